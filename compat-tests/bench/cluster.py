@@ -1,7 +1,7 @@
 """Three nodes, each voter and broker, on this machine: what a replicated gigabyte costs, and how long a failover takes.
 
 One cluster after the other, each alone. Every topic has three replicas and wants two in sync; producers use acks=all.
-The first round is the warm-up and is not counted. Times of detection are Kafka's defaults for both.
+The first rounds are warm-ups and are not counted. Times of detection are Kafka's defaults for both.
 """
 
 import dataclasses
@@ -9,9 +9,10 @@ import os
 import shutil
 import time
 
-from bench import perf_tools, wire
-from bench.load import GB, LEADERS_LIMIT_S, ROOM, need_room
+from bench import aged, perf_tools, wire
+from bench.load import GB, LEADERS_LIMIT_S, ROOM, need_room, numbered
 from bench.progress import say
+from bench.table import AGED
 from bench.workloads import Workload
 from harness.cluster import Cluster
 
@@ -20,7 +21,9 @@ SETTINGS = {"broker.heartbeat.interval.ms": "2000", "broker.session.timeout.ms":
             "replica.lag.time.max.ms": "30000"}
 SATURATED = Workload("replicated", "", 1024, 6)
 STEADY = dataclasses.replace(SATURATED, rate=5_000_000)
-STEADY_S = 20
+STEADY_S = 10
+# Of the bytes of a long run: three nodes and a Java producer share the machine.
+AGE_SHARE = 0.2
 FAILOVER_LIMIT_S = 120
 TOPIC_PARTITIONS = 1000
 
@@ -28,13 +31,16 @@ TOPIC_PARTITIONS = 1000
 def measure(contestants, options, work, results):
     """All of it. `options`: size (bytes each round), rounds, many (partitions), kafka_scripts."""
     for contestant in contestants:
-        need_room(work, ROOM * NODES * options.size * (options.rounds + 1))
+        need_room(work, NODES * options.size * ROOM * (options.rounds + options.warm_ups))
         say(f"three nodes: {contestant.title}")
         folder = work / f"cluster-{contestant.name}"
-        cluster = Cluster(folder, NODES, {**contestant.settings, **SETTINGS}, contestant.target)
+        settings = {**contestant.settings, **SETTINGS, **(aged.SETTINGS if options.age else {})}
+        cluster = Cluster(folder, NODES, settings, contestant.target)
         with cluster:
             trial = Trial(contestant.name, cluster, options, results)
-            trial.loads()
+            trial.loads(numbered(options))
+            if options.age:
+                Trial(contestant.name, cluster, options, results.under(AGED)).aged_loads()
             trial.failovers()
             trial.many()
         shutil.rmtree(folder)
@@ -49,25 +55,33 @@ class Trial:
         for node in cluster.nodes:
             wire.insist(node, [wire.broker_ready(NODES)], LEADERS_LIMIT_S)
 
-    def loads(self):
+    def aged_loads(self) -> None:
+        """A long run with retention, which also warms the nodes up; then the loads."""
+        self._produce("long-run", SATURATED, int(self.options.age * AGE_SHARE), aged.RETAINED)
+        self.loads(numbered(self.options)[self.options.warm_ups:])
+
+    def loads(self, rounds):
         """A saturating producer, then one at a fixed rate."""
-        for number in range(self.options.rounds + 1):
+        for number, label in rounds:
             counts = number > 0
             cpu, run, gb = self._produce(f"saturated-{number}", SATURATED, self.options.size)
-            say(f"round {number} {self.name}: {cpu / gb:.2f} CPU s/GB, {gb * 1000 / run.seconds:.0f} MB/s")
+            say(f"{label} {self.name}: {cpu / gb:.2f} CPU s/GB, {gb * 1000 / run.seconds:.0f} MB/s")
             if counts:
                 self._add("produce_cpu", cpu / gb)
                 self._add("produce_mb_per_s", gb * 1000 / run.seconds)
+            if number < 0:
+                continue  # one warm-up at the fixed rate will do
             _, run, _ = self._produce(f"steady-{number}", STEADY, STEADY.rate * STEADY_S)
-            say(f"round {number} {self.name}: at 5 MB/s {run.latencies_ms}")
+            say(f"{label} {self.name}: at 5 MB/s {run.latencies_ms}")
             if counts:
                 for quantile, ms in run.latencies_ms.items():
                     self._add(f"steady_{quantile}", ms)
         self._add("memory_mb", sum(node.memory_bytes() for node in self.cluster.nodes) / 1e6)
 
-    def _produce(self, topic, workload, size):
+    def _produce(self, topic, workload, size, settings=None):
         os.sync()
-        self._create(topic, workload.partitions)
+        topic = self.results.prefix + topic
+        self._create(topic, workload.partitions, settings)
         records = -(-size // workload.record_bytes)
         before = self._cpu_s()
         run = perf_tools.produce(self.options.kafka_scripts, self, topic, workload, records)
@@ -80,9 +94,9 @@ class Trial:
     def _add(self, measure, value):
         self.results.add(f"cluster.{measure}", self.name, value)
 
-    def _create(self, topic, partitions):
+    def _create(self, topic, partitions, settings=None):
         first = self.cluster.nodes[0]
-        wire.insist(first, [wire.create_topic(topic, partitions, NODES)], LEADERS_LIMIT_S)
+        wire.insist(first, [wire.create_topic(topic, partitions, NODES, settings)], LEADERS_LIMIT_S)
         for node in self.cluster.nodes:
             wire.insist(node, [wire.topic_ready(topic, partitions)], LEADERS_LIMIT_S)
 

@@ -2,15 +2,17 @@
 
 Batches go to all partitions in turn. Then the broker is left alone until it writes nothing more, stopped, and started
 again with nothing of its files in the page cache. One partition after the other is read to its end, in a random order;
-each round has partitions of its own, and the first round is not counted.
+each round has partitions of its own. Those of the warm-up are read again and again, so that a JVM is warm.
 """
 
 import os
 import shutil
 import time
+from contextlib import ExitStack, suppress
+from itertools import groupby
 from pathlib import Path
 
-from bench import replay, wire
+from bench import replay, throttle, wire
 from bench.load import GB, LEADERS_LIMIT_S, ROOM, need_room
 from bench.progress import say
 from bench.table import COLD_READS
@@ -19,44 +21,72 @@ from bench.workloads import Workload
 # Of a round's size: what is read belongs to so many rounds, and little would fit into any cache.
 SIZES = 4
 # Bytes written in so many seconds that are none: metadata goes on.
-STILL_WINDOW_S, STILL_BYTES, STILL_LIMIT_S = 35, 1_000_000, 1200
+STILL_WINDOW_S, STILL_BYTES, STILL_LIMIT_S = 22, 1_000_000, 1200
+# Of each of `--warm-ups`.
+WARM_UP_S = 2
 
 
 def measure(contestants, options, work, results):
-    """All kinds of reads. `options`: size (bytes each round), rounds."""
-    for kind in COLD_READS:
-        for contestant in contestants:
-            size = SIZES * options.size
-            need_room(work, ROOM * size)
-            subject = contestant.subject(work, kind.name)
-            fill(subject, kind.partitions, size)
-            forget(subject.data)
-            with subject.running([wire.broker_ready(), wire.topic_ready("cold", kind.partitions)]):
-                for number in range(options.rounds + 1):
-                    read(subject, kind, (number, options.rounds + 1), results)
-            shutil.rmtree(subject.data)
+    """All kinds of reads, with new data directories. `options`: size (bytes each round), rounds, warm_ups."""
+    subjects = [contestant.subject(work, "cold") for contestant in contestants]
+    fill_and_read(subjects, options, results)
+    for subject in subjects:
+        shutil.rmtree(subject.data)
 
 
-def fill(subject, partitions, size):
-    """Produces to all partitions in turn and waits until the broker has put everything in its place."""
-    load = Workload("cold", "", 1024, partitions)
-    with subject.running([wire.broker_ready()]):
-        wire.insist(subject, [wire.create_topic("cold", partitions), wire.topic_ready("cold", partitions)],
-                    LEADERS_LIMIT_S)
-        run = replay.produce(None, subject, "cold", load, size // load.record_bytes)
-        began = time.monotonic()
-        before = written(subject)
-        while True:
-            time.sleep(STILL_WINDOW_S)
-            now = written(subject)
-            if now - before < STILL_BYTES:
-                break
-            if time.monotonic() - began > STILL_LIMIT_S:
-                raise RuntimeError(f"{subject.name} still writes {STILL_LIMIT_S} s after the last record")
-            before = now
-        waited = time.monotonic() - began - STILL_WINDOW_S
-        say(f"{subject.name}: {size / GB:.1f} GB in {partitions} partitions, {size / 1e6 / run.seconds:.0f} MB/s, "
-            f"still after {waited:.0f} s")
+def fill_and_read(subjects, options, results):
+    """All kinds of reads, with brokers that are stopped. Few partitions come first: each start loads all topics."""
+    by_size = sorted(COLD_READS, key=lambda kind: kind.partitions)
+    for partitions, kinds in groupby(by_size, lambda kind: kind.partitions):
+        kinds = list(kinds)
+        size = options.size * (SIZES if kinds[0].readers == 1 else 1)
+        need_room(subjects[0].work, ROOM * size * len(subjects))
+        fill(subjects, partitions, size)
+        for kind in kinds:
+            for subject in subjects:
+                try:
+                    restart_and_read(subject, kind, options, results)
+                except throttle.Unavailable as why:
+                    results.remarks.append(f"{kind.title}: not measured, the disk cannot be limited: {why}")
+                    break
+
+
+def fill(subjects, partitions, size):
+    """Produces to all partitions in turn and waits until the brokers have put everything in its place."""
+    load, topic = Workload("cold", "", 1024, partitions), f"cold-{partitions}"
+    with ExitStack() as running:
+        for subject in subjects:
+            running.enter_context(subject.running([wire.broker_ready()]))
+            wire.insist(subject, [wire.create_topic(topic, partitions), wire.topic_ready(topic, partitions)],
+                        LEADERS_LIMIT_S)
+            replay.produce(None, subject, topic, load, size // load.record_bytes)
+            say(f"{subject.name}: {size / GB:.1f} GB in {partitions} partitions")
+        wait_until_still(subjects, STILL_WINDOW_S)
+
+
+def wait_until_still(subjects, window_s: int) -> None:
+    """Waits until no broker has written anything to speak of for `window_s` seconds."""
+    readings: list[int] = []
+    while len(readings) <= window_s or readings[-1] - readings[-1 - window_s] >= STILL_BYTES * len(subjects):
+        if len(readings) > STILL_LIMIT_S:
+            raise RuntimeError(f"a broker still writes {STILL_LIMIT_S} s after the last record")
+        readings.append(sum(map(written, subjects)))
+        time.sleep(1)
+
+
+def restart_and_read(subject, kind, options, results):
+    """The warm-up and all rounds of one kind of read."""
+    with ExitStack() as running:
+        running.enter_context(subject.running([wire.broker_ready(),
+                                               wire.topic_ready(f"cold-{kind.partitions}", kind.partitions)]))
+        warm = time.monotonic() + WARM_UP_S * options.warm_ups
+        while time.monotonic() < warm:
+            read_part(subject, kind, 0, options.rounds + 1)
+        if kind.reads_per_s:
+            running.enter_context(throttle.reads_limited(subject.pid, subject.data, kind.reads_per_s))
+        forget(subject.data)
+        for number in range(1, options.rounds + 1):
+            read(subject, kind, (number, options.rounds + 1), results)
 
 
 def written(subject):
@@ -71,11 +101,11 @@ def io_of(subject):
 
 
 def forget(folder):
-    """Drops the files of a stopped broker from the page cache."""
+    """Drops the files of a broker from the page cache."""
     os.sync()
     for path in Path(folder).rglob("*"):
         if path.is_file():
-            with open(path, "rb") as file:
+            with suppress(FileNotFoundError), open(path, "rb") as file:
                 os.posix_fadvise(file.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
 
 
@@ -90,21 +120,24 @@ def reads_of_disk(folder):
     return None
 
 
+def read_part(subject, kind, part: int, parts: int) -> dict:
+    """Reads the partitions of one round; returns the driver's report."""
+    return replay.wait(replay.start(subject, f"cold-{kind.partitions}", "each", {
+        "partitions": kind.partitions, "part": part, "parts": parts, "readers": kind.readers}), 10 * GB, 0)
+
+
 def read(subject, kind, turn, results):
-    """Reads the partitions of one round."""
+    """Measures one round."""
     number, rounds = turn
-    cpu, disk, reads = subject.quiet_cpu_s(), io_of(subject)["read_bytes"], reads_of_disk(subject.data)
-    report = replay.wait(replay.start(subject, "cold", "each", {
-        "partitions": kind.partitions, "part": number, "parts": rounds, "readers": kind.readers}), 10 * GB, 0)
-    gb = report["bytes"] / GB
+    disk, reads = io_of(subject)["read_bytes"], reads_of_disk(subject.data)
+    report, cpu_s = subject.cpu_s_of(lambda: read_part(subject, kind, number, rounds))
     figures = {
-        "cpu": (subject.quiet_cpu_s() - cpu) / gb,
+        "cpu": cpu_s / (report["bytes"] / GB),
         "mb_per_s": report["mb_per_s"],
         "disk_bytes": (io_of(subject)["read_bytes"] - disk) / report["bytes"],
     }
     if reads is not None:
         figures["disk_reads"] = (reads_of_disk(subject.data) - reads) / (report["bytes"] / 1e6)
-    say(f"round {number} {subject.name}: {', '.join(f'{name} {value:.2f}' for name, value in figures.items())}")
+    say(f"{kind.name} {subject.name}: {', '.join(f'{name} {value:.2f}' for name, value in figures.items())}")
     for name, value in figures.items():
-        if number > 0:
-            results.add(f"{kind.name}.{name}", subject.name, value)
+        results.add(f"{kind.name}.{name}", subject.name, value)

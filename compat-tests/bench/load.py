@@ -1,7 +1,7 @@
 """What it costs a broker to take a gigabyte in and to give it out again.
 
 Both brokers run all the while, so that both stay warm, but only one works at a time; who goes first alternates. Every
-round has its own topic, and old ones stay, as they would. The first round is the warm-up: it is measured, kept apart
+round has its own topic, and old ones stay, as they would. The first rounds are warm-ups: measured, kept apart
 and not counted. CPU time is read when a broker is quiet, so that work it put off is charged to whom it belongs.
 """
 
@@ -10,7 +10,7 @@ import shutil
 from contextlib import ExitStack
 from pathlib import Path
 
-from bench import wire
+from bench import replay, wire
 from bench.progress import say
 from harness.stores import Stores
 
@@ -20,13 +20,10 @@ LEADERS_LIMIT_S = 60
 ROOM = 2.5
 
 
-def measure(contestants, options, work, results, workloads):
-    """All workloads. `options`: size (bytes each round), rounds, kafka_scripts."""
-    for workload in workloads:
-        size = int(options.size * workload.share)
-        records = -(-size // workload.record_bytes)
-        need_room(work, ROOM * size * (options.rounds + 1) * len(contestants))
-        say(f"workload {workload.name}: {workload.what}; {records} records a round")
+def measure(contestants, options, work, results):
+    """All workloads. `options`: workloads, size (bytes each round), rounds, warm_ups, kafka_scripts."""
+    for workload in options.workloads:
+        need_room(work, ROOM * options.size * workload.share * (options.rounds + options.warm_ups) * len(contestants))
         stores = Stores(Path(work) / "stores") if workload.tls else None
         with ExitStack() as running:
             subjects = []
@@ -34,7 +31,7 @@ def measure(contestants, options, work, results, workloads):
                 subject = contestant.subject(work, f"load-{workload.name}", stores)
                 running.enter_context(subject.running([wire.broker_ready()]))
                 subjects.append(subject)
-            rounds(subjects, workload, records, options, results)
+            rounds(subjects, workload, options, results)
             results.remarks += [remark for subject in subjects for remark in subject.remarks]
         for subject in subjects:
             shutil.rmtree(subject.data)
@@ -48,19 +45,35 @@ def need_room(work, size_bytes):
                            "choose another --work, a smaller --size or fewer --rounds")
 
 
-def rounds(subjects, workload, records, options, results):
-    """The warm-up, then the rounds that count, then what is left on the disk."""
+def numbered(options) -> list[tuple[int, str]]:
+    """Number and name of each round. Those that count begin with 1, warm-ups have lower numbers."""
+    return [(number, f"round {number}/{options.rounds}" if number > 0 else "warm-up")
+            for number in range(1 - options.warm_ups, options.rounds + 1)]
+
+
+def rounds(subjects, workload, options, results):
+    """The warm-ups, then the rounds that count, then what is left on the disk. Returns the topics."""
+    records = -(-int(options.size * workload.share) // workload.record_bytes)
+    say(f"workload {workload.name}: {workload.what}; {records} records a round")
     empty = {subject.name: subject.disk_bytes() for subject in subjects}
-    for number in range(options.rounds + 1):
-        label = f"round {number}/{options.rounds}" if number else "warm-up"
+    topics = []
+    for number, label in numbered(options):
+        topics.append(f"{workload.name}-{len(topics)}")
         for subject in subjects if number % 2 == 0 else reversed(subjects):
             turn = Turn(subject, workload, records, options.kafka_scripts, results)
-            turn.take(number, label)
+            turn.take(topics[-1], label, counts=number > 0, is_first=len(topics) == 1)
+        if workload.floor and number > 0:
+            os.sync()
+            latencies_ms = replay.floor(subjects[0], workload, records).latencies_ms
+            say(f"{label} minimal program: {latencies_ms}")
+            for name, value in latencies_ms.items():
+                results.add(f"{workload.name}.floor_{name}", "ottla", value)
     for subject in subjects:
-        produced = records * workload.record_bytes * (options.rounds + 1)
+        produced = records * workload.record_bytes * len(topics)
         note = f"{workload.name}.disk_per_byte"
         results.add(note, subject.name, (subject.disk_bytes() - empty[subject.name]) / produced)
-        results.add(f"{workload.name}.end_mb", subject.name, subject.still_memory_mb())
+        results.add(f"{workload.name}.end_mb", subject.name, subject.memory_bytes() / 1e6)
+    return topics
 
 
 class Turn:
@@ -72,20 +85,19 @@ class Turn:
         self.gb = records * workload.record_bytes / GB
         self.prefix = workload.name
 
-    def take(self, number, label):
-        """Produces, then consumes. Number 0 is the warm-up."""
+    def take(self, topic, label, counts, is_first):
+        """Produces, then consumes."""
         subject, workload = self.subject, self.workload
-        if number == 0:
+        if not counts:
             self.prefix = f"{workload.name}.warm-up"
         os.sync()  # what the other broker left for the kernel to write must not slow this one down
-        topic = f"{workload.name}-{number}"
         wire.insist(subject, [wire.create_topic(topic, workload.partitions),
                               wire.topic_ready(topic, workload.partitions)], LEADERS_LIMIT_S)
         if workload.rate:
             # The first requests open files and warm code; at a fixed rate they would be the slowest thousandth.
             workload.driver.produce(self.scripts, subject, topic, workload, max(1, self.records // 20))
         self._phase("produce", label, topic, workload.driver.produce)
-        if number == 0:
+        if is_first:
             memory_mb = subject.still_memory_mb()
             self.results.add(f"{workload.name}.loaded_mb", subject.name, memory_mb)
             say(f"{label} {subject.name}: {memory_mb:.1f} MB resident after {self.gb:.2f} GB")
@@ -94,11 +106,10 @@ class Turn:
 
     def _phase(self, verb, label, topic, drive):
         subject = self.subject
-        before = subject.quiet_cpu_s()
-        run = drive(self.scripts, subject, topic, self.workload, self.records)
-        cpu = (subject.quiet_cpu_s() - before) / self.gb
+        run, cpu_s = subject.cpu_s_of(lambda: drive(self.scripts, subject, topic, self.workload, self.records))
+        cpu = cpu_s / self.gb
         rate = self.gb * 1000 / run.seconds
         figures = {"cpu": cpu, "mb_per_s": rate, "wall": run.seconds / self.gb, **run.latencies_ms}
         for name, value in figures.items():
             self.results.add(f"{self.prefix}.{verb}_{name}", subject.name, value)
-        say(f"{label} {subject.name}: {verb} {cpu:.2f} CPU s/GB, {rate:.0f} MB/s")
+        say(f"{label} {subject.name}: {verb} {cpu:.3f} CPU s/GB, {rate:.0f} MB/s {run.latencies_ms or ''}")

@@ -34,7 +34,7 @@ def produce(scripts, subject, topic, workload, records):
     """Produces `records` records and waits for all acknowledgements."""
     rate = str(workload.rate // workload.record_bytes or -1)
     out, err = run(scripts, "kafka-producer-perf-test", records * workload.record_bytes,
-                   [*subject.reached_by, "--topic", topic, "--num-records", str(records),
+                   [*address(subject, workload), "--topic", topic, "--num-records", str(records),
                     "--record-size", str(workload.record_bytes), "--throughput", rate, *QUIET,
                     "--command-property", *workload.producer])
     return producer_report(out, err, records)
@@ -43,7 +43,7 @@ def produce(scripts, subject, topic, workload, records):
 def consume(scripts, subject, topic, workload, records):
     """Reads `records` records from the beginning, in a new group."""
     out, err = run(scripts, "kafka-consumer-perf-test", records * workload.record_bytes,
-                   [*subject.reached_by, "--topic", topic, "--num-records", str(records),
+                   [*address(subject, workload), "--topic", topic, "--num-records", str(records),
                     "--group", f"{topic}-readers", "--timeout", str(CONSUME_TIMEOUT_MS), *QUIET])
     return consumer_report(out, err, records)
 
@@ -57,12 +57,17 @@ class Shared:
     def consume(scripts, subject, topic, workload, records):
         """Reads and acknowledges `records` records from the beginning, in a new share group."""
         group = f"{topic}-workers"
-        run(scripts, "kafka-configs", 0, [*subject.reached_by, "--entity-type", "groups", "--entity-name", group,
-                                          "--alter", "--add-config", "share.auto.offset.reset=earliest"])
+        run(scripts, "kafka-configs", 0, [*address(subject, workload), "--entity-type", "groups", "--entity-name",
+                                          group, "--alter", "--add-config", "share.auto.offset.reset=earliest"])
         out, err = run(scripts, "kafka-share-consumer-perf-test", records * workload.record_bytes,
-                       [*subject.reached_by, "--topic", topic, "--num-records", str(records), "--group", group,
+                       [*address(subject, workload), "--topic", topic, "--num-records", str(records), "--group", group,
                         "--timeout", str(CONSUME_TIMEOUT_MS), *QUIET])
         return consumer_report(out, err, records)
+
+
+def address(subject, workload) -> list[str]:
+    """The arguments with which a tool connects."""
+    return subject.reached_by_tls if workload.tls else ["--bootstrap-server", subject.bootstrap]
 
 
 def run(scripts, name, size_bytes, arguments):

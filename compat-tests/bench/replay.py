@@ -22,7 +22,7 @@ START_LIMIT_S = 120
 def program():
     """The compiled driver; compiled now if the source is newer."""
     cache = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache") / "ottla" / "bench"
-    version = hashlib.sha256(SOURCE.read_bytes()).hexdigest()[:16]
+    version = hashlib.sha256(b"".join(map(Path.read_bytes, sorted(SOURCE.parent.glob("*.rs"))))).hexdigest()[:16]
     path = cache / f"replay-{version}"
     if not path.exists():
         cache.mkdir(parents=True, exist_ok=True)
@@ -49,7 +49,18 @@ def consume(_, subject, topic, workload, records):
     size = records * workload.record_bytes
     report = wait(start(subject, topic, "fetch", {
         "bytes": size, "partitions": workload.partitions, "connections": workload.readers, "wait": 20}), size, 0)
+    if report["bytes"] < 0.99 * size:
+        raise RuntimeError(f"{report['bytes']} of {size} bytes were read")
     return run_of(report, 0)
+
+
+def floor(subject, workload, records: int) -> Run:
+    """Writes and syncs the records of a workload at its rate, without a broker, on the disk of `subject`."""
+    size = records * workload.record_bytes
+    report = wait(start(subject, "none", "floor", {
+        "file": subject.work / "floor", "bytes": size, "record": workload.record_bytes, "rate": workload.rate}),
+        size, workload.rate)
+    return run_of(report, workload.rate)
 
 
 class Tail:

@@ -1,5 +1,6 @@
 """The numbers: every single measurement, by measure and broker. Nothing is averaged away before the end."""
 
+import copy
 import statistics
 
 
@@ -9,10 +10,17 @@ class Results:
     def __init__(self):
         self.samples = {}
         self.remarks = []
+        self.prefix = ""
+
+    def under(self, prefix: str) -> "Results":
+        """The same results; what is added through the returned object has `prefix` before its measure."""
+        view = copy.copy(self)
+        view.prefix += prefix
+        return view
 
     def add(self, measure, broker, value):
         """Notes one measurement."""
-        self.samples.setdefault(measure, {}).setdefault(broker, []).append(value)
+        self.samples.setdefault(self.prefix + measure, {}).setdefault(broker, []).append(value)
 
     def of(self, measure, broker):
         """All measurements of one kind; empty if there are none."""

@@ -8,20 +8,23 @@ directly. Both get their defaults, but for the rebalance delay (harness.broker.C
 import os
 import subprocess
 import time
+from collections.abc import Callable
 from contextlib import contextmanager
 from dataclasses import dataclass, field
 from pathlib import Path
+from typing import TypeVar
 
 from bench import wire
 from bench.progress import say
 from harness.broker import START_LIMIT_S, Broker, Target, free_ports
 
+T = TypeVar("T")
 # What kafka-server-start.sh gives the JVM. Of two contradicting options the JVM takes the later.
 KAFKA_JVM = ["-server", "-Xms1g", "-Xmx1g", "-XX:+UseG1GC", "-XX:MaxGCPauseMillis=20",
              "-XX:InitiatingHeapOccupancyPercent=35", "-XX:+ExplicitGCInvokesConcurrent"]
 # A broker is quiet when it used at most so much CPU in a window; what it did before that belongs to the work before.
 # An idle JVM needs a few hundredths of a core for itself.
-QUIET_WINDOW_S, QUIET_CPU_S, QUIET_LIMIT_S = 1, 0.05, 60
+QUIET_WINDOW_S, QUIET_CPU_S, QUIET_LIMIT_S = 0.4, 0.02, 60
 # Two readings of memory are equal within this share: a JVM never stands quite still.
 STILL_WINDOW_S, STILL_SHARE, STILL_LIMIT_S = 2, 0.005, 60
 
@@ -52,8 +55,8 @@ class Subject(Broker):
         self.contestant = contestant
         self.command = []
         self.remarks = []
-        # What Kafka's tools are told of how to connect.
-        self.reached_by = ["--bootstrap-server", self.bootstrap]
+        # What Kafka's tools are told to connect with TLS.
+        self.reached_by_tls = []
 
     @property
     def name(self):
@@ -74,7 +77,7 @@ class Subject(Broker):
         client = stores.folder / "client.properties"
         client.write_text("security.protocol=SSL\nssl.truststore.type=PEM\n"
                           f"ssl.truststore.location={stores.folder / 'ca.pem'}\n", encoding="utf-8")
-        self.reached_by = ["--bootstrap-server", f"{self.host}:{port}", "--command-config", str(client)]
+        self.reached_by_tls = ["--bootstrap-server", f"{self.host}:{port}", "--command-config", str(client)]
 
     def prepare(self):
         """Finds out the command line of the bare process."""
@@ -118,6 +121,13 @@ class Subject(Broker):
                 self._remark(f"still busy {QUIET_LIMIT_S} s after its work; its CPU time includes those")
                 return now
             before = now
+
+    def cpu_s_of(self, work: Callable[[], T]) -> tuple[T, float]:
+        """Does `work` once the broker is quiet. Returns its result and its CPU time, with what the broker put off."""
+        self.quiet_cpu_s()
+        before = self.cpu_s()
+        result = work()
+        return result, self.quiet_cpu_s() - before
 
     def still_memory_mb(self):
         """Resident memory in MB, once two readings agree."""

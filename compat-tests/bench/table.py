@@ -4,6 +4,9 @@ from dataclasses import dataclass, replace
 
 from bench.groups import PROTOCOLS, SIZES
 
+# Before the measures that are taken after a long run.
+AGED = "aged."
+
 
 @dataclass(frozen=True)
 class Below:
@@ -54,6 +57,22 @@ class AtLeastKafkas:
 
 
 @dataclass(frozen=True)
+class AtMostFloors:
+    """A goal for a produce latency of Ottla, beside that of a minimal program that writes and syncs."""
+
+    times: float
+
+    def shown(self, _: str) -> str:
+        """For the table."""
+        return f"≤ {self.times:g} × minimal"
+
+    def met(self, results, measure: str) -> bool | None:
+        """`None` when one of the two was not measured."""
+        ours, floor = (results.median(name, "ottla") for name in (measure, measure.replace(".produce_", ".floor_")))
+        return None if ours is None or floor is None else ours <= self.times * floor
+
+
+@dataclass(frozen=True)
 class Row:
     """One line of the table."""
 
@@ -76,13 +95,27 @@ LOAD_ROWS = [
     Row("produce_p50", "produce latency, half of all requests", "ms", 2),
     Row("produce_p99", "produce latency, 99 %", "ms", 2),
     Row("produce_p999", "produce latency, 99.9 %", "ms", 2),
+    Row("floor_p50", "minimal program that writes and syncs, half of all records", "ms", 2),
+    Row("floor_p99", "minimal program that writes and syncs, 99 %", "ms", 2),
     Row("produce_wall", "wall time per GB produced", "s", 2),
-    Row("consume_cpu", "broker CPU per GB consumed", "s", 2),
+    Row("consume_cpu", "broker CPU per GB consumed", "s", 3),
     Row("consume_mb_per_s", "throughput of consuming", "MB/s", 0),
     Row("consume_wall", "wall time per GB consumed", "s", 2),
     Row("loaded_mb", "resident memory after {first}", "MB"),
     Row("end_mb", "resident memory after {all} in and out", "MB"),
     Row("disk_per_byte", "bytes on disk per byte produced", "", 3),
+]
+
+PARTITION_ROWS = [
+    Row("partitions.created_mib", "100,000 partitions: resident memory", "MiB", 0, Below(200)),
+    Row("partitions.restarted_mib", "100,000 partitions: resident memory after a restart", "MiB", 0, Below(200)),
+]
+
+LONG_RUN_ROWS = [
+    Row(f"{AGED}run_cpu", "long run: broker CPU per GB", "s", 2),
+    Row(f"{AGED}run_written", "long run: bytes written per byte produced", "", 2),
+    Row(f"{AGED}run_disk_mb", "long run: on disk at its end", "MB", 0),
+    Row(f"{AGED}run_memory_mb", "long run: resident memory at its end", "MB", 0),
 ]
 
 CLUSTER_ROWS = [
@@ -104,20 +137,23 @@ class ColdRead:
 
     partitions: int
     readers: int = 1
+    reads_per_s: int = 0
+    """The limit of the disk; 0 is none."""
 
     @property
     def name(self):
         """Of its measures."""
-        return f"cold-{self.partitions}"
+        return f"cold-{self.partitions}" + (f"-at-{self.reads_per_s}" if self.reads_per_s else "")
 
     @property
     def title(self):
         """For the table."""
-        one = f"one of {self.partitions:,} partitions"
+        one = f"one of {self.partitions:,} partitions" + (f", {self.reads_per_s:,} IOPS" if self.reads_per_s else "")
         return one if self.readers == 1 else f"{one}, {self.readers} consumers of the same"
 
 
-COLD_READS = [ColdRead(500), ColdRead(5000), ColdRead(16, readers=50)]
+COLD_READS = [ColdRead(500), ColdRead(500, reads_per_s=3000), ColdRead(5000),
+              ColdRead(5000, reads_per_s=3000), ColdRead(16, readers=50)]
 COLD_ROWS = [
     Row("mb_per_s", "throughput", "MB/s", 0, AtLeastKafkas(1)),
     Row("cpu", "broker CPU per GB", "s", 2, AtMostKafkas(1)),
@@ -139,13 +175,14 @@ GROUP_ROWS = [
 ]
 
 
-def rows(parts, workloads, size, rounds, many, results):
+def rows(options, results):
     """The lines for the parts that ran; of a workload, those that its driver measured or that have a goal."""
+    parts, size, many, rounds = options.parts, options.size, options.many, options.rounds + options.warm_ups
     lines = list(START_ROWS) if "start" in parts else []
     if "load" in parts:
-        for workload in workloads:
+        for workload in options.workloads:
             gb = size * workload.share / 1e9
-            said = {"first": f"{gb:g} GB produced", "all": f"{gb * (rounds + 1):g} GB"}
+            said = {"first": f"{gb:g} GB produced", "all": f"{gb * rounds:g} GB"}
             for row in LOAD_ROWS:
                 title = f"{workload.name}: {row.title.format(**said)}"
                 goal = workload.goals.get(row.measure)
@@ -161,6 +198,11 @@ def rows(parts, workloads, size, rounds, many, results):
         lines += [replace(row, measure=f"{protocol}-{size}.{row.measure}",
                           title=f"{size:,} members, {protocol}: {row.title}")
                   for protocol in PROTOCOLS for size in SIZES for row in GROUP_ROWS]
+    if "partitions" in parts:
+        lines += PARTITION_ROWS
+    if options.age:
+        again = [replace(row, measure=AGED + row.measure, title=f"aged, {row.title}") for row in lines]
+        lines += [row for row in LONG_RUN_ROWS + again if results.samples.get(row.measure)]
     return lines
 
 

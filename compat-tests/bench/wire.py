@@ -1,4 +1,4 @@
-"""Just enough of Kafka's protocol to see a broker at work: four requests, encoded once, and a client that insists.
+"""Just enough of Kafka's protocol to see a broker at work: a few requests, encoded once, and a client that insists.
 
 The versions are ones from before the flexible encoding that Kafka 4.3 still serves. A connection comes from another
 loopback address than it goes to: a client that knocks while nobody listens can otherwise end up connected to itself.
@@ -12,12 +12,12 @@ from typing import Callable
 
 from hostile.frames import crc32c, frame, varint
 
-PRODUCE, METADATA, CREATE_TOPICS = (0, 7), (3, 4), (19, 4)
+PRODUCE, METADATA, CREATE_TOPICS, DELETE_TOPICS = (0, 7), (3, 4), (19, 4), (20, 3)
 CORRELATION = 1
 CLIENT = "ottla-bench"
 ANSWER_BYTES_MAX = 4 << 20
 ANSWER_LIMIT_S = 30
-TOPIC_ALREADY_EXISTS = 36
+UNKNOWN_TOPIC, TOPIC_ALREADY_EXISTS = 3, 36
 # Between two attempts: short beside what has passed, so that it costs no precision and the broker no CPU.
 PAUSE_MIN_S = 0.0005
 PAUSE_SHARE = 1 / 500
@@ -55,10 +55,11 @@ def produce(topic, now_ms):
     return Step("Produce", request(PRODUCE, body), refusal)
 
 
-def create_topic(topic, partitions, replicas=1):
+def create_topic(topic, partitions, replicas=1, settings=None):
     """A topic; one that is there already is as good."""
-    body = struct.pack(">i", 1) + text(topic)
-    body += struct.pack(">ihiiib", partitions, replicas, 0, 0, ANSWER_LIMIT_S * 1000, 0)
+    entries = [text(name) + text(value) for name, value in (settings or {}).items()]
+    body = struct.pack(">i", 1) + text(topic) + struct.pack(">ihii", partitions, replicas, 0, len(entries))
+    body += b"".join(entries) + struct.pack(">ib", ANSWER_LIMIT_S * 1000, 0)
 
     def refusal(answer):
         answer.take(">i")  # throttle time
@@ -68,6 +69,19 @@ def create_topic(topic, partitions, replicas=1):
         return None if code in (0, TOPIC_ALREADY_EXISTS) else f"error code {code}: {answer.text()}"
 
     return Step("CreateTopics", request(CREATE_TOPICS, body), refusal)
+
+
+def delete_topic(topic: str) -> Step:
+    """Deletes a topic; one that is gone already is as good."""
+    body = struct.pack(">i", 1) + text(topic) + struct.pack(">i", ANSWER_LIMIT_S * 1000)
+
+    def refusal(answer: "Answer") -> str | None:
+        answer.take(">ii")  # throttle time, one topic
+        answer.text()
+        (code,) = answer.take(">h")
+        return None if code in (0, UNKNOWN_TOPIC) else f"error code {code}"
+
+    return Step("DeleteTopics", request(DELETE_TOPICS, body), refusal)
 
 
 def topic_ready(topic, partitions, create=False, without=None):

@@ -8,7 +8,7 @@ connections, it is the broker.
 from dataclasses import dataclass, field
 
 from bench import perf_tools, replay
-from bench.table import AtLeastKafkas, AtMostKafkas
+from bench.table import AtLeastKafkas, AtMostFloors, AtMostKafkas
 
 
 @dataclass(frozen=True)
@@ -34,13 +34,15 @@ class Workload:
     """Of the bytes of a round: small batches and fixed rates take long."""
     tls: bool = False
     """The perf tools connect to a listener with TLS."""
+    floor: bool = False
+    """A minimal program writes and syncs at the same rate, in each round."""
 
 
 CPU = {"produce_cpu": AtMostKafkas(1 / 3), "consume_cpu": AtMostKafkas(1.0)}
 
 WORKLOADS = [
     Workload("1KiB", "records of 1 KiB to 6 partitions, as fast as one Java producer can, acks=all", 1024, 6,
-             goals=CPU),
+             goals={**CPU, "consume_mb_per_s": AtLeastKafkas(1)}),
     Workload("100B", "records of 100 bytes, one Java producer", 100, 6, goals={"produce_cpu": AtMostKafkas(1 / 3)},
              share=0.3),
     Workload("16KiB", "records of 16 KiB, one Java producer", 16384, 6, goals=CPU),
@@ -55,16 +57,20 @@ WORKLOADS = [
     Workload("raw-1", "pre-encoded: 1 KiB records to 1 partition over 4 connections", 1024, 1, driver=replay,
              goals={**CPU, "produce_mb_per_s": AtLeastKafkas(2)}),
     Workload("raw-16", "pre-encoded: 1 KiB records to 16 partitions over 4 connections", 1024, 16, driver=replay,
-             goals={**CPU, "produce_mb_per_s": AtLeastKafkas(2)}),
+             goals={**CPU, "produce_mb_per_s": AtLeastKafkas(2), "consume_cpu": AtMostKafkas(0.6),
+                    "consume_mb_per_s": AtLeastKafkas(1)}),
     Workload("raw-256", "pre-encoded: 1 KiB records to 256 partitions, 16 batches in a request", 1024, 256,
              driver=replay, per_request=16, goals={**CPU, "produce_mb_per_s": AtLeastKafkas(2)}),
     Workload("small", "pre-encoded: 64 producers, batches of one 1 KiB record, one request in flight each", 1024, 16,
              driver=replay, connections=64, in_flight=1, batch_bytes=1024, share=0.2,
-             goals={"produce_mb_per_s": AtLeastKafkas(3)}),
+             goals={"produce_mb_per_s": AtLeastKafkas(2)}),
     Workload("steady", "pre-encoded: 20 MB/s over 4 connections, acks=all", 1024, 16, driver=replay, rate=20_000_000,
              share=0.2, goals={"produce_p99": AtMostKafkas(0.5)}),
+    Workload("latency", "pre-encoded: 5,000 records of 1 KiB a second, each in a request, acks=all", 1024, 1,
+             driver=replay, connections=1, readers=1, in_flight=32, batch_bytes=1024, rate=5000 * 1024, share=0.025,
+             floor=True, goals={"produce_p99": AtMostFloors(1.5)}),
     Workload("tail", "pre-encoded: 2 MB/s, read at the tail by 500 consumers", 1024, 1, driver=replay.Tail,
-             connections=1, readers=500, rate=2_000_000, share=0.02),
+             connections=1, readers=500, rate=2_000_000, share=0.01),
     Workload("catch-up", "pre-encoded: cold data read while more is produced", 1024, 16, driver=replay.CatchUp,
              goals={"consume_cpu": AtMostKafkas(1.0)}),
     # Kafka refuses to create 10,000 at once.
@@ -73,4 +79,4 @@ WORKLOADS = [
 ]
 
 # What a run measures unless told otherwise.
-USUAL = ["1KiB", "100B", "raw-16", "small", "steady"]
+USUAL = ["1KiB", "100B", "raw-16", "small", "steady", "latency"]

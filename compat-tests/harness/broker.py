@@ -22,7 +22,6 @@ READY = re.compile(r"Kafka\s*Server started")
 PANIC = re.compile(r"panicked at")
 START_LIMIT_S = {"ottla": 60, "kafka": 300}
 STOP_LIMIT_S = 60
-CLOCK_TICKS = os.sysconf("SC_CLK_TCK")
 # The same node for both, so that what tools print about it can be compared.
 COMMON = {"node.id": "1", "group.initial.rebalance.delay.ms": "0", "group.streams.initial.rebalance.delay.ms": "0"}
 # Members of the newer groups learn of a change by their next heartbeat; the defaults are for large clusters.
@@ -225,8 +224,8 @@ class Broker:
 
     def cpu_s(self):
         """User and system time of all threads of the process until now."""
-        after_name = Path(f"/proc/{self.pid}/stat").read_text().rsplit(")", 1)[1].split()
-        return (int(after_name[11]) + int(after_name[12])) / CLOCK_TICKS
+        # The clock that clock_getcpuclockid(3) returns. /proc counts hundredths of a second: a tenth of a GB read.
+        return time.clock_gettime(~self.pid << 3 | 2)
 
     def memory_bytes(self):
         """Resident memory of the process now."""

@@ -9,6 +9,8 @@
 //! at a fixed rate from the moment when the schedule wanted the send, so that a stalled broker is not spared
 //! (coordinated omission).
 
+mod floor;
+
 use std::collections::VecDeque;
 use std::env;
 use std::fmt::Write as _;
@@ -40,6 +42,8 @@ usage: replay <command> --broker HOST:PORT --topic NAME [option value]...
            --max 1048576   --total 52428800
   tail     --seconds N --connections N         every connection reads every partition from its end, for N seconds
            --partitions 1
+  floor    --file PATH --bytes N --rate N      no broker: appends records to a new file at this rate, and syncs them
+           --record 1024
 ";
 
 type Outcome<T> = Result<T, String>;
@@ -87,6 +91,7 @@ fn run(arguments: Vec<String>) -> Outcome<String> {
         "fetch" => fetch(&options),
         "each" => each(&options),
         "tail" => tail(&options),
+        "floor" => floor::floor(&options),
         _ => Err(HELP.into()),
     }
 }
@@ -529,21 +534,19 @@ fn fetch(options: &Options) -> Outcome<String> {
             .map(|partition| Cursor { partition: partition as i32, offset: 0 })
             .collect();
         let mut peer = Peer::connect(&broker)?;
+        let mut ends = ends(&mut peer, &topic, partitions)?;
+        ends.sort_by_key(|end| end.partition);
         let (left, done, topic) = (left.clone(), done.clone(), topic.clone());
         Ok(move |_: Instant| {
             let (mut latencies, mut correlation) = (Vec::new(), 0);
-            let mut quiet = 0;
-            while left.load(Ordering::Relaxed) > 0 && !cursors.is_empty() {
+            // A fetch at the end of all partitions would wait, and that time would count.
+            let has_more = |cursor: &Cursor| cursor.offset < ends[cursor.partition as usize].offset;
+            while left.load(Ordering::Relaxed) > 0 && cursors.iter().any(has_more) {
                 let at = Instant::now();
                 // The first partition of the last answer goes to the end, as clients do.
                 cursors.rotate_left(1);
                 peer.send(&mut frame(1, 11, &fetch_body(&topic, &cursors, wait, min, total, max)), correlation)?;
                 let got = take_fetched(peer.receive(correlation)?, &mut cursors)?;
-                quiet = if got == 0 { quiet + 1 } else { 0 };
-                if quiet >= 4 {
-                    // Connections share one count, and this one has read all of its partitions.
-                    return Ok(latencies);
-                }
                 left.fetch_sub(got as i64, Ordering::Relaxed);
                 done.fetch_add(got, Ordering::Relaxed);
                 latencies.push(at.elapsed().as_micros() as u32);
@@ -564,6 +567,7 @@ fn each(options: &Options) -> Outcome<String> {
     let (partitions, readers) = (options.number("partitions", None)?, options.number("readers", Some(1))?.max(1));
     let done = Arc::new(AtomicU64::new(0));
     let read = done.clone();
+    until_led(&broker, &topic, partitions)?;
     let run = together(readers, |_| {
         let (mut peer, topic, done) = (Peer::connect(&broker)?, topic.clone(), done.clone());
         let mut wanted = ends(&mut peer, &topic, partitions)?;
@@ -666,7 +670,7 @@ impl Run {
     fn report(mut self, bytes: u64) -> String {
         self.latencies_us.sort_unstable();
         let mut line = format!(
-            "{{\"bytes\":{bytes},\"seconds\":{:.3},\"mb_per_s\":{:.1},\"requests\":{}",
+            "{{\"bytes\":{bytes},\"seconds\":{:.6},\"mb_per_s\":{:.1},\"requests\":{}",
             self.seconds,
             bytes as f64 / 1e6 / self.seconds,
             self.latencies_us.len()
