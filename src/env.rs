@@ -9,6 +9,7 @@
 #[cfg(test)]
 pub mod memory;
 mod names;
+mod timer;
 
 use std::future::Future;
 use std::io;
@@ -25,7 +26,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use rand::{Rng, RngCore, SeedableRng};
 use rand_chacha::ChaCha12Rng;
-use socket2::{Domain, Protocol, Socket, Type};
+use socket2::{Domain, Protocol, SockRef, Socket, Type};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::sync::Semaphore;
 use tokio::task::{AbortHandle, JoinHandle};
@@ -34,6 +35,7 @@ use tokio::time::Instant;
 use crate::ids::{KafkaUuid, WallMillis};
 
 pub use names::canonical_host_name;
+pub use timer::ReusedTimer;
 
 /// A future on the heap.
 pub type BoxFuture<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
@@ -148,6 +150,11 @@ impl Env {
     /// Sleeps for `duration`.
     pub async fn sleep(&self, duration: Duration) {
         tokio::time::sleep(duration).await;
+    }
+
+    /// Blocks this thread for `duration`: for background work that leaves the disk to others. Never used in simulation.
+    pub fn sleep_blocking(&self, duration: Duration) {
+        std::thread::sleep(duration);
     }
 
     /// Sleeps until `deadline`.
@@ -358,6 +365,10 @@ fn with_short_path<T>(path: &Path, open: impl FnOnce(&Path) -> io::Result<T>) ->
 /// Connections that may wait to be accepted; the kernel has a limit of its own (`net.core.somaxconn`).
 const BACKLOG: u32 = 1024;
 
+/// Bytes that a socket takes beyond those that TCP may send at once. Megabytes of them would leave the processor's
+/// caches before they are sent. Unlike a small send buffer, this does not limit a connection with a long round trip.
+const UNSENT_BYTES_MAX: u32 = 128 << 10;
+
 /// The kernel's TCP.
 struct KernelNet;
 
@@ -427,6 +438,8 @@ impl Listener for KernelListener {
             });
             let (stream, peer) = accepted.await?;
             stream.set_nodelay(true)?;
+            // A kernel without this option only buffers more.
+            let _ = SockRef::from(&stream).set_tcp_notsent_lowat(UNSENT_BYTES_MAX);
             Ok((Box::new(stream) as Box<dyn Duplex>, peer))
         })
     }

@@ -203,7 +203,7 @@ impl LoggingIn<'_> {
         let reply = api_versions::handle(&ctx, request).await;
         let knows_versions = matches!(&reply, Reply::Now(answer) if answer.error_code == 0);
         self.session.put(SaslState::Greeting { knows_versions });
-        finish(&ctx, reply)
+        finish(ctx, reply)
     }
 
     /// Begins a login by the mechanism that the client chooses.

@@ -42,7 +42,7 @@ pub async fn dispatch(services: Arc<Services>, connection: Arc<Connection>, fram
     if let Some(sasl) = &connection.sasl {
         match sasl.admission(header::api_key(&frame), received) {
             Admission::Serve => {}
-            Admission::LogIn => return authentication::log_in(&services, &connection, frame).await,
+            Admission::LogIn => return Box::pin(authentication::log_in(&services, &connection, frame)).await,
             Admission::Expired => {
                 tracing::info!(connection = connection.id, peer = %connection.peer, "connection closed: login expired");
                 return DispatchOutcome::Close;
@@ -77,7 +77,7 @@ pub async fn dispatch(services: Arc<Services>, connection: Arc<Connection>, fram
             let ctx =
                 Context { received, spent, not_taken, ..Context::new(services, connection, request, request_bytes) };
             match api.route == Route::Controller && !ctx.connection.controller {
-                true => run_on_controller(ctx, api, frame, body).await,
+                true => Box::pin(run_on_controller(ctx, api, frame, body)).await,
                 false => run(ctx, api, body).await,
             }
         }
@@ -255,13 +255,10 @@ fn decode_utf8<Q: Decodable>(api_key: i16, version: i16, body: Bytes) -> Result<
 }
 
 /// Encodes the answer of a handler, now or as soon as it is there.
-pub(super) fn finish<A: IntoResponse>(ctx: &Context, reply: Reply<A>) -> DispatchOutcome {
+pub(super) fn finish<A: IntoResponse>(ctx: Context, reply: Reply<A>) -> DispatchOutcome {
     match reply {
-        Reply::Now(answer) => respond(ctx, answer).map_or(DispatchOutcome::Close, DispatchOutcome::Now),
-        Reply::Later(answer) => {
-            let ctx = ctx.clone();
-            DispatchOutcome::Later(Box::pin(async move { respond(&ctx, answer.await) }))
-        }
+        Reply::Now(answer) => respond(&ctx, answer).map_or(DispatchOutcome::Close, DispatchOutcome::Now),
+        Reply::Later(answer) => DispatchOutcome::Later(Box::pin(async move { respond(&ctx, answer.await) })),
         Reply::Silent => DispatchOutcome::Silent,
         Reply::Close => DispatchOutcome::Close,
     }

@@ -154,10 +154,10 @@ macro_rules! api {
                 let Some(mut request) = decode::<$request>(&ctx, body) else { return DispatchOutcome::Close };
                 let verdict = ctx.access().map_or(Verdict::Allowed, |access| request.authorize(&access));
                 if let Verdict::Denied(answer) = verdict {
-                    return finish(&ctx, Reply::Now(answer));
+                    return finish(ctx, Reply::Now(answer));
                 }
                 let reply = handlers::$handler::handle(&ctx, request).await;
-                finish(&ctx, verdict.complete(reply))
+                finish(ctx, verdict.complete(reply))
             })
         }
         fn decodes(version: i16, body: Bytes) -> Result<usize, String> {

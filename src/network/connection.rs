@@ -2,40 +2,37 @@
 //!
 //! One task runs two loops. The reader takes a frame, charges the budget, awaits the ordered part of its request and
 //! queues the reply. The writer awaits the reply at the head of the queue, adds those behind it that are ready, and
-//! writes them in one vectored write. Only the head is waited for, so a connection holds at most one response that is
-//! larger than [`UNWRITTEN_BYTES_MAX`].
+//! writes them in one vectored write. Only the head is waited for, so a connection holds at most one large response.
 //!
-//! Invariants: responses leave in the order of requests. A client that does not read its responses is not read either:
-//! at most [`PENDING_REPLIES_MAX`] replies are queued, and no frame is taken while [`UNWRITTEN_BYTES_MAX`] of responses
-//! wait. When the client closes its side or sends something malformed, its earlier requests are still answered. A panic
-//! ends this connection and no other.
+//! Invariants: responses leave in the order of requests. A client that does not read its responses is not read either
+//! ([`ReplyQueue::room`]). When the client closes its side or sends something malformed, its earlier requests are still
+//! answered. A panic ends this connection and no other.
 
+use std::future::poll_fn;
 use std::io;
+use std::pin::pin;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::task::Poll;
 use std::time::Duration;
 
 use bytes::{Buf, Bytes};
-use futures_util::FutureExt;
-use tokio::io::{AsyncReadExt, AsyncWriteExt, ReadHalf, WriteHalf};
-use tokio::sync::{Notify, mpsc, watch};
+use tokio::io::{AsyncReadExt, AsyncWrite, AsyncWriteExt, ReadHalf, WriteHalf};
+use tokio::sync::watch;
 use tokio::time::Instant;
 
 use super::budget::Charge;
 use super::opening::LOGIN_TIMEOUT;
+use super::rare_event::rare;
+use super::replies::{PendingReply, PendingResponse, ReplyQueue};
 use super::slots::LastUse;
 use super::stats::ListenerStats;
-use super::{NetworkPhase, NetworkState};
+use super::{NetworkLimits, NetworkPhase, NetworkState};
 use crate::api::context::Connection;
 use crate::api::dispatch::DispatchOutcome;
-use crate::env::{BoxFuture, Duplex};
+use crate::env::{Duplex, ReusedTimer};
 use crate::wire::frame::FrameBuffer;
-use crate::wire::reply::{Outgoing, Response};
+use crate::wire::reply::Outgoing;
 
-/// Most replies that are queued on one connection; Kafka has one request in flight per connection.
-const PENDING_REPLIES_MAX: usize = 32;
-/// Bytes of finished responses on one connection above which no further request is read.
-const UNWRITTEN_BYTES_MAX: usize = 1024 * 1024;
 /// Bytes, and pieces, at which responses are written without looking for more.
 const WRITE_BYTES: usize = 256 * 1024;
 const WRITE_PARTS: usize = 64;
@@ -52,28 +49,6 @@ enum ReadEnd {
     Broken,
 }
 
-/// A reply in the queue. Its request stays charged until the response was written.
-struct PendingReply {
-    answer: PendingResponse,
-    charge: Charge,
-}
-
-enum PendingResponse {
-    Now(Response),
-    Later(BoxFuture<'static, Option<Response>>),
-}
-
-/// Replies that are queued and not yet written.
-#[derive(Default)]
-struct ReplyQueue {
-    replies: AtomicUsize,
-    /// Bytes of responses that are finished.
-    bytes: AtomicUsize,
-    /// Times that something was written.
-    writes: AtomicUsize,
-    written: Notify,
-}
-
 /// Serves a connection until it ends.
 pub(super) async fn serve(
     shared: Arc<NetworkState>,
@@ -83,7 +58,6 @@ pub(super) async fn serve(
     used: Arc<LastUse>,
 ) {
     let (read_half, write_half) = tokio::io::split(stream);
-    let (queue, pending) = mpsc::channel(PENDING_REPLIES_MAX);
     let backlog = ReplyQueue::default();
     let reader = RequestReader {
         shared: &shared,
@@ -95,26 +69,23 @@ pub(super) async fn serve(
         is_open: false,
         stream: read_half,
         buffer: FrameBuffer::new(),
+        timer: ReusedTimer::default(),
     };
-    let writer = ResponseWriter { shared: &shared, stats: &stats, backlog: &backlog, stream: write_half };
+    let timer = ReusedTimer::default();
+    let writer = ResponseWriter { shared: &shared, stats: &stats, backlog: &backlog, stream: write_half, timer };
     let mut phase = shared.phase.subscribe();
-    let mut writing = std::pin::pin!(writer.run(pending));
+    let mut writing = pin!(writer.run());
     let serving = async {
-        let end = tokio::select! {
-            biased;
-            _ = &mut writing => return,
-            end = reader.run(queue) => end,
-        };
-        match end {
-            ReadEnd::Done => writing.await,
-            ReadEnd::Idle => stats.idle_closed.add(1),
-            ReadEnd::Broken => {}
+        match backlog.run(reader.run(), writing.as_mut()).await {
+            Some(ReadEnd::Done) => writing.await,
+            Some(ReadEnd::Idle) => stats.idle_closed.add(1),
+            Some(ReadEnd::Broken) | None => {}
         }
     };
     tokio::select! {
         biased;
-        () = reached(&mut phase, NetworkPhase::Closed) => {}
-        () = used.must_close() => {
+        () = rare(reached(&mut phase, NetworkPhase::Closed)) => {}
+        () = rare(used.must_close()) => {
             let Connection { id, peer, .. } = &*connection;
             tracing::info!(connection = id, %peer, "connection closed: max.connections is exceeded");
         }
@@ -139,21 +110,24 @@ struct RequestReader<'a> {
     is_open: bool,
     stream: ReadHalf<Box<dyn Duplex>>,
     buffer: FrameBuffer,
+    timer: ReusedTimer,
 }
 
 impl RequestReader<'_> {
-    async fn run(mut self, queue: mpsc::Sender<PendingReply>) -> ReadEnd {
+    async fn run(mut self) -> ReadEnd {
         let mut phase = self.shared.phase.subscribe();
+        let mut draining = pin!(rare(reached(&mut phase, NetworkPhase::Draining)));
         loop {
-            if self.is_throttled() && !self.throttle_ended(&mut phase).await {
+            if self.is_throttled() && !self.throttle_ended(&mut draining).await {
                 return ReadEnd::Done;
             }
-            self.backlog.bytes_below(UNWRITTEN_BYTES_MAX).await;
+            // One read may bring thousands of small requests: other connections get their turn in between.
+            tokio::task::consume_budget().await;
             // The place in the queue comes first: a request that was read is a request that can be answered.
-            let Ok(place) = queue.reserve().await else { return ReadEnd::Broken };
+            self.backlog.room().await;
             let next = tokio::select! {
                 biased;
-                () = reached(&mut phase, NetworkPhase::Draining) => return ReadEnd::Done,
+                () = &mut draining => return ReadEnd::Done,
                 next = self.next_frame() => next,
             };
             let (frame, charge) = match next {
@@ -161,7 +135,7 @@ impl RequestReader<'_> {
                 Err(end) => return end,
             };
             // An earlier request may have exceeded a quota while this one arrived.
-            if self.is_throttled() && !self.throttle_ended(&mut phase).await {
+            if self.is_throttled() && !self.throttle_ended(&mut draining).await {
                 return ReadEnd::Done;
             }
             self.stats.requests.add(1);
@@ -170,14 +144,13 @@ impl RequestReader<'_> {
                 DispatchOutcome::Now(response) => PendingResponse::Now(response),
                 DispatchOutcome::Later(response) => PendingResponse::Later(response),
                 DispatchOutcome::Last(response) => {
-                    place.send(PendingReply { answer: PendingResponse::Later(response), charge });
+                    self.backlog.push(PendingReply { answer: PendingResponse::Later(response), charge });
                     return ReadEnd::Done;
                 }
                 DispatchOutcome::Silent => continue,
                 DispatchOutcome::Close => return ReadEnd::Done,
             };
-            self.backlog.queued(&answer);
-            place.send(PendingReply { answer, charge });
+            self.backlog.push(PendingReply { answer, charge });
         }
     }
 
@@ -186,11 +159,11 @@ impl RequestReader<'_> {
     }
 
     /// Waits until the client is not throttled any more (KIP-219). False if the network stops before.
-    async fn throttle_ended(&mut self, phase: &mut watch::Receiver<NetworkPhase>) -> bool {
+    async fn throttle_ended(&mut self, mut draining: impl Future<Output = ()> + Unpin) -> bool {
         while let Some(until) = self.connection.throttled_until.get(|| self.shared.env.now()) {
             tokio::select! {
                 biased;
-                () = reached(phase, NetworkPhase::Draining) => return false,
+                () = &mut draining => return false,
                 () = self.shared.env.sleep_until(until) => {}
             }
         }
@@ -199,11 +172,11 @@ impl RequestReader<'_> {
 
     /// Reads until a frame is whole.
     async fn next_frame(&mut self) -> Result<(Bytes, Charge), ReadEnd> {
-        let limits = self.shared.limits.load_full();
+        let NetworkLimits { frame_bytes_max, login_bytes_max, idle_max, .. } = **self.shared.limits.load();
         let mut charge = self.shared.budget.charge();
         self.is_open = self.is_open || self.connection.is_open();
         let mut deadline = (!self.is_open).then(|| self.accepted + LOGIN_TIMEOUT);
-        let frame_bytes_max = if self.is_open { limits.frame_bytes_max } else { limits.login_bytes_max };
+        let frame_bytes_max = if self.is_open { frame_bytes_max } else { login_bytes_max };
         loop {
             match self.buffer.take(frame_bytes_max) {
                 Ok(Some(frame)) => {
@@ -224,7 +197,7 @@ impl RequestReader<'_> {
                     let _ = deadline.get_or_insert_with(|| self.shared.env.now() + OVERDRAWN_FRAME_TIMEOUT);
                 }
             }
-            self.read(growth, limits.idle_max, deadline).await?;
+            self.read(growth, idle_max, deadline).await?;
         }
     }
 
@@ -239,14 +212,9 @@ impl RequestReader<'_> {
             let env = &self.shared.env;
             let left = deadline.map(|deadline| deadline.saturating_duration_since(env.now()));
             let timeout = idle_max.into_iter().chain(left).min();
-            let writes = self.backlog.writes.load(Ordering::Relaxed);
+            let was_busy = self.backlog.is_busy();
             let mut room = self.buffer.room(growth);
-            let read = self.stream.read_buf(&mut room);
-            let read = match timeout {
-                Some(timeout) => env.timeout(timeout, read).await,
-                None => Some(read.await),
-            };
-            match read {
+            match self.timer.timeout(timeout, self.stream.read_buf(&mut room)).await {
                 Some(Ok(0)) => return Err(ReadEnd::Done),
                 Some(Ok(count)) => {
                     self.buffer.arrived(count, growth);
@@ -255,7 +223,7 @@ impl RequestReader<'_> {
                 }
                 Some(Err(_)) => return Err(ReadEnd::Broken),
                 // A client that waits for a response, or has just received one, is not idle.
-                None if self.buffer.is_empty() && self.backlog.moved_since(writes) => {}
+                None if self.buffer.is_empty() && was_busy => {}
                 None => return Err(ReadEnd::Idle),
             }
         }
@@ -267,11 +235,12 @@ struct ResponseWriter<'a> {
     stats: &'a ListenerStats,
     backlog: &'a ReplyQueue,
     stream: WriteHalf<Box<dyn Duplex>>,
+    timer: ReusedTimer,
 }
 
 impl ResponseWriter<'_> {
     /// Writes replies until the queue has ended, the socket is broken or a reply closes the connection.
-    async fn run(mut self, mut queue: mpsc::Receiver<PendingReply>) {
+    async fn run(mut self) {
         let mut head = None;
         let mut outgoing = Outgoing::default();
         let mut charges = Vec::new();
@@ -279,7 +248,7 @@ impl ResponseWriter<'_> {
         while !closing {
             let Some(PendingReply { answer, charge }) = (match head.take() {
                 Some(pending) => Some(pending),
-                None => queue.recv().await,
+                None => self.backlog.next().await,
             }) else {
                 break;
             };
@@ -292,7 +261,7 @@ impl ResponseWriter<'_> {
             outgoing.push(response);
             charges.push(charge);
             while outgoing.remaining() < WRITE_BYTES && outgoing.parts() < WRITE_PARTS {
-                let Ok(PendingReply { answer, charge }) = queue.try_recv() else { break };
+                let Some(PendingReply { answer, charge }) = self.backlog.take() else { break };
                 let bytes = answer.finished_bytes();
                 match answer.ready() {
                     Ok(Some(response)) => outgoing.push(response),
@@ -312,7 +281,7 @@ impl ResponseWriter<'_> {
                 return;
             }
             self.stats.responses.add(charges.len() as u64);
-            self.backlog.written(charges.len(), finished_bytes);
+            self.backlog.note_written(charges.len(), finished_bytes);
             charges.clear();
         }
         // The client sees an orderly end; a failure here changes nothing.
@@ -322,14 +291,19 @@ impl ResponseWriter<'_> {
     async fn write(&mut self, outgoing: &mut Outgoing) -> io::Result<()> {
         let idle_max = self.shared.limits.load().idle_max;
         while outgoing.has_remaining() {
-            let write = self.stream.write_buf(outgoing);
-            let written = match idle_max {
-                Some(timeout) => self.shared.env.timeout(timeout, write).await,
-                None => Some(write.await),
+            if outgoing.remaining() >= WRITE_BYTES {
+                share_the_runtime().await;
+            }
+            let written = match outgoing.parts() > 1 && self.stream.is_write_vectored() {
+                true => self.timer.timeout(idle_max, self.stream.write_vectored(&outgoing.next_slices())).await,
+                false => self.timer.timeout(idle_max, self.stream.write(outgoing.chunk())).await,
             };
             match written {
                 Some(Ok(0)) => return Err(io::ErrorKind::WriteZero.into()),
-                Some(Ok(count)) => self.stats.bytes_out.add(count as u64),
+                Some(Ok(count)) => {
+                    outgoing.advance(count);
+                    self.stats.bytes_out.add(count as u64);
+                }
                 Some(Err(error)) => return Err(error),
                 None => {
                     self.stats.idle_closed.add(1);
@@ -341,48 +315,16 @@ impl ResponseWriter<'_> {
     }
 }
 
-impl PendingResponse {
-    /// Bytes that were finished when it was queued.
-    fn finished_bytes(&self) -> usize {
-        match self {
-            PendingResponse::Now(response) => response.len(),
-            PendingResponse::Later(_) => 0,
+/// To be awaited before a long copy. The runtime lets other tasks go first, and rouses a second worker for a task that
+/// wakes itself: without one, no socket is watched while this worker is busy.
+async fn share_the_runtime() {
+    let mut has_yielded = false;
+    let once = poll_fn(|context| {
+        if std::mem::replace(&mut has_yielded, true) {
+            return Poll::Ready(());
         }
-    }
-
-    /// The response if it is there without waiting, else the answer as it was.
-    fn ready(self) -> Result<Option<Response>, PendingResponse> {
-        match self {
-            PendingResponse::Now(response) => Ok(Some(response)),
-            PendingResponse::Later(mut response) => match response.as_mut().now_or_never() {
-                Some(response) => Ok(response),
-                None => Err(PendingResponse::Later(response)),
-            },
-        }
-    }
-}
-
-impl ReplyQueue {
-    fn queued(&self, answer: &PendingResponse) {
-        self.replies.fetch_add(1, Ordering::Relaxed);
-        self.bytes.fetch_add(answer.finished_bytes(), Ordering::Relaxed);
-    }
-
-    fn written(&self, replies: usize, bytes: usize) {
-        self.replies.fetch_sub(replies, Ordering::Relaxed);
-        self.bytes.fetch_sub(bytes, Ordering::Relaxed);
-        self.writes.fetch_add(1, Ordering::Relaxed);
-        self.written.notify_one();
-    }
-
-    /// True if a reply is queued, or was written after the first `writes` ones.
-    fn moved_since(&self, writes: usize) -> bool {
-        self.replies.load(Ordering::Relaxed) > 0 || self.writes.load(Ordering::Relaxed) != writes
-    }
-
-    async fn bytes_below(&self, limit: usize) {
-        while self.bytes.load(Ordering::Relaxed) >= limit {
-            self.written.notified().await;
-        }
-    }
+        context.waker().wake_by_ref();
+        Poll::Pending
+    });
+    once.await;
 }

@@ -15,6 +15,8 @@ mod budget;
 mod connection;
 mod limits;
 mod opening;
+mod rare_event;
+mod replies;
 mod slots;
 mod stats;
 #[cfg(test)]

@@ -46,8 +46,8 @@ impl AsyncRead for Counted {
 }
 
 impl AsyncWrite for Counted {
-    fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
-        Pin::new(&mut self.0).poll_write(cx, bytes)
+    fn poll_write(self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
+        self.poll_write_vectored(cx, &[io::IoSlice::new(bytes)])
     }
 
     fn poll_write_vectored(
@@ -335,6 +335,23 @@ async fn a_client_that_does_not_read_is_not_read() {
     world.parked.add_permits(100);
     for _ in 0..100 {
         assert!(client.answer().await.is_some());
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_long_pipeline_of_mixed_requests_never_stalls() {
+    let world = world(limits()).await;
+    let mut client = world.client().await;
+    let kinds = ["now", "now", "now", "park", "silent", "sleep 1", "big 400000"];
+    let requests: Vec<&str> = (0..2000).map(|_| kinds[world.env.random_below(kinds.len() as u64) as usize]).collect();
+    for request in &requests {
+        client.send(request.as_bytes()).await;
+    }
+    for request in requests.into_iter().filter(|request| *request != "silent") {
+        world.parked.add_permits(usize::from(request == "park"));
+        // Sooner than the idle timeout, which would wake a connection that has stalled.
+        let answer = world.env.timeout(Duration::from_secs(10), client.answer()).await.expect("an answer").unwrap();
+        assert!(if request.starts_with("big") { answer.len() == 400_000 } else { answer == request.as_bytes() });
     }
 }
 

@@ -3,6 +3,7 @@
 //! Both hold what new connections use, and take other certificates while they run; connections that are open keep
 //! theirs. Invariant: the settings that the certificates come from are read whole before anything is replaced.
 
+use std::cell::Cell;
 use std::fmt;
 use std::future::Future;
 use std::io::{self, IoSlice};
@@ -12,7 +13,7 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
-use bytes::BytesMut;
+use bytes::{Buf, BytesMut};
 use ring::digest;
 use rustls::client::WebPkiServerVerifier;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
@@ -34,8 +35,13 @@ use crate::env::Duplex;
 /// The first byte of a TLS handshake.
 const HANDSHAKE: u8 = 0x16;
 
-/// Bytes that are read from a socket at once: four records.
-const READ_AHEAD_BYTES: usize = 64 * 1024;
+/// Bytes that are read from a socket at once: eight records.
+const READ_AHEAD_BYTES: usize = 128 * 1024;
+
+thread_local! {
+    /// The buffer of the connection that last had nothing more to read on this thread, for the next one.
+    static SPARE_BUFFER: Cell<BytesMut> = Cell::default();
+}
 
 /// Whether clients show a certificate (`ssl.client.auth`).
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -382,18 +388,22 @@ impl AsyncRead for RecordStream {
     fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
         let RecordStream { ahead, stream } = &mut *self;
         if ahead.is_empty() {
+            if !ahead.try_reclaim(READ_AHEAD_BYTES) {
+                *ahead = SPARE_BUFFER.take();
+            }
             ahead.reserve(READ_AHEAD_BYTES);
             let read = pin!(stream.read_buf(ahead)).poll(cx);
             match read {
                 Poll::Ready(read) => _ = read?,
                 Poll::Pending => {
-                    *ahead = BytesMut::new();
+                    SPARE_BUFFER.set(std::mem::take(ahead));
                     return Poll::Pending;
                 }
             }
         }
-        let taken = ahead.split_to(ahead.len().min(buf.remaining()));
-        buf.put_slice(&taken);
+        let count = ahead.len().min(buf.remaining());
+        buf.put_slice(&ahead[..count]);
+        ahead.advance(count);
         Poll::Ready(Ok(()))
     }
 }

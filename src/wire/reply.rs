@@ -185,6 +185,18 @@ impl Outgoing {
     pub fn parts(&self) -> usize {
         self.parts.len()
     }
+
+    /// The pieces for the next vectored write: as many as the kernel takes in one call, or as fill a socket's buffer.
+    pub fn next_slices(&self) -> Vec<IoSlice<'_>> {
+        const SLICES_MAX: usize = 1024;
+        const ENOUGH_BYTES: usize = 1 << 20;
+        let mut bytes = 0;
+        let is_needed = |part: &&Bytes| {
+            bytes += part.len();
+            bytes - part.len() < ENOUGH_BYTES
+        };
+        self.parts.iter().take(SLICES_MAX).take_while(is_needed).map(|part| IoSlice::new(part)).collect()
+    }
 }
 
 impl Buf for Outgoing {
@@ -194,14 +206,6 @@ impl Buf for Outgoing {
 
     fn chunk(&self) -> &[u8] {
         self.parts.front().map_or(&[], |part| part)
-    }
-
-    fn chunks_vectored<'a>(&'a self, slices: &mut [IoSlice<'a>]) -> usize {
-        let count = slices.len().min(self.parts.len());
-        for (slice, part) in slices.iter_mut().zip(&self.parts) {
-            *slice = IoSlice::new(part);
-        }
-        count
     }
 
     fn advance(&mut self, mut count: usize) {
@@ -303,10 +307,9 @@ mod tests {
             }
             let mut bytes = Vec::new();
             while outgoing.has_remaining() {
-                let mut slices = [IoSlice::new(&[]); 4];
-                let filled = outgoing.chunks_vectored(&mut slices);
+                let slices = outgoing.next_slices();
                 assert_eq!(&slices[0][..], outgoing.chunk());
-                let available: Vec<u8> = slices[..filled].iter().flat_map(|slice| slice.to_vec()).collect();
+                let available: Vec<u8> = slices.iter().flat_map(|slice| slice.to_vec()).collect();
                 let count = available.len().min(step);
                 bytes.extend_from_slice(&available[..count]);
                 outgoing.advance(count);

@@ -46,6 +46,7 @@ pub async fn verify_produced(
         knows_abortable: version >= KNOWS_ABORTABLE_SINCE,
         retriable: ErrorCode::NotEnoughReplicas,
     };
-    let verified = ctx.services.transactions.verify(&client, &writes).await;
+    // On the heap: else the future of every produce would have its size, and be copied with it.
+    let verified = Box::pin(ctx.services.transactions.verify(&client, &writes)).await;
     writes.iter().map(|(partition, _)| (partition.topic_id(), partition.index())).zip(verified).collect()
 }

@@ -9,6 +9,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures_util::FutureExt;
 
 use super::topic_settings::{chunk_span, produce_rules};
 use super::{Core, Partition, Role};
@@ -275,15 +276,19 @@ impl Partition {
         acks: Acks,
         timeout: Duration,
     ) -> BoxFuture<'static, Commit> {
-        let (partition, env) = (self.clone(), self.env.clone());
+        let partition = self.clone();
         // Registered before this returns, so that the wait cannot miss the commit.
-        let reached = match acks {
+        let mut reached = match acks {
             Acks::None => return Box::pin(std::future::ready(Ok(()))),
             Acks::All if !sabotage::on(sabotage::AcksAllOfOne) => self.committed(epoch, end),
             Acks::Leader | Acks::All => self.synced(end),
         };
         Box::pin(async move {
-            env.timeout(timeout, reached).await.unwrap_or(Err(ErrorCode::RequestTimedOut))?;
+            // Batches of one request share a group commit: only the first of them waits, and needs a timer.
+            match reached.as_mut().now_or_never() {
+                Some(commit) => commit?,
+                None => partition.env.timeout(timeout, reached).await.unwrap_or(Err(ErrorCode::RequestTimedOut))?,
+            }
             if acks == Acks::All { partition.check_committed_on_minimum() } else { Ok(()) }
         })
     }
