@@ -254,9 +254,9 @@ pub enum Timestamps {
 /// Makes a checked batch the log's: base offset, leader epoch and, where asked for, timestamps. Works in place if
 /// the memory of `batch` is not shared, otherwise on one copy. Recomputes the CRC only if it changed what the CRC
 /// covers.
-pub fn stamp(batch: Bytes, base_offset: Offset, epoch: LeaderEpoch, timestamps: Timestamps) -> Bytes {
-    assert!(batch.len() >= HEADER_BYTES, "a batch is checked before it is stamped");
-    let mut bytes = batch.try_into_mut().unwrap_or_else(|shared| BytesMut::from(&shared[..]));
+pub fn stamp(batch: impl Into<BytesMut>, base_offset: Offset, epoch: LeaderEpoch, timestamps: Timestamps) -> Bytes {
+    let mut bytes = batch.into();
+    assert!(bytes.len() >= HEADER_BYTES, "a batch is checked before it is stamped");
     put(&mut bytes, layout::BASE_OFFSET, base_offset.to_be_bytes());
     put(&mut bytes, layout::LEADER_EPOCH, epoch.to_be_bytes());
     let rewrite = match timestamps {

@@ -9,8 +9,8 @@ use super::layout;
 const POLYNOMIAL: u32 = 0x82f6_3b78;
 /// x^0.
 const ONE: u32 = 1 << 31;
-/// x^(2^n) for every n that the length of a part in bits may need.
-const POWERS: [u32; 64] = powers();
+/// `POWERS[place][digit]` moves a checksum past `digit × 256^place` bytes.
+static POWERS: [[u32; 256]; size_of::<usize>()] = powers();
 
 const fn product(mut one: u32, mut other: u32) -> u32 {
     let mut product = 0;
@@ -22,12 +22,17 @@ const fn product(mut one: u32, mut other: u32) -> u32 {
     product
 }
 
-const fn powers() -> [u32; 64] {
-    let mut powers = [ONE >> 1; 64];
-    let mut at = 1;
-    while at < powers.len() {
-        powers[at] = product(powers[at - 1], powers[at - 1]);
-        at += 1;
+const fn powers() -> [[u32; 256]; size_of::<usize>()] {
+    let mut powers = [[ONE; 256]; size_of::<usize>()];
+    let (mut place, mut step) = (0, ONE >> 8);
+    while place < powers.len() {
+        let mut digit = 1;
+        while digit < 256 {
+            powers[place][digit] = product(powers[place][digit - 1], step);
+            digit += 1;
+        }
+        step = product(powers[place][255], step);
+        place += 1;
     }
     powers
 }
@@ -39,13 +44,8 @@ pub fn of(bytes: &[u8]) -> u32 {
 
 /// The checksum of two pieces of bytes, from that of the first, that of the second and the length of the second.
 pub fn joined(first: u32, second: u32, second_bytes: usize) -> u32 {
-    let mut bits = second_bytes as u64 * 8;
-    let mut moved = first;
-    while bits != 0 {
-        moved = product(POWERS[bits.trailing_zeros() as usize], moved);
-        bits &= bits - 1;
-    }
-    moved ^ second
+    let digits = second_bytes.to_le_bytes().into_iter().zip(&POWERS).filter(|(digit, _)| *digit != 0);
+    digits.fold(first, |moved, (digit, powers)| product(powers[usize::from(digit)], moved)) ^ second
 }
 
 /// Continues the checksum `sum` over a batch whose own CRC is known to be right: its records are not read for it.
@@ -67,6 +67,11 @@ mod tests {
     use crate::records::BatchBuilder;
 
     proptest! {
+        #[test]
+        fn parts_of_any_length_are_joined(first: u32, second: u32, bytes in 1..1usize << 31) {
+            prop_assert_eq!(joined(first, second, bytes), crc32c::crc32c_combine(first, second, bytes));
+        }
+
         #[test]
         fn joining_is_as_good_as_computing(bytes in prop::collection::vec(any::<u8>(), 0..5000), at: u16) {
             let (first, second) = bytes.split_at(usize::from(at) % (bytes.len() + 1));

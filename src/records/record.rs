@@ -283,7 +283,7 @@ fn skip_headers(source: &mut impl Source) -> Result<(), BatchError> {
     Ok(())
 }
 
-#[inline]
+#[inline(always)]
 fn nullable_length(source: &mut impl Source) -> Result<Option<usize>, BatchError> {
     match varint(source)? {
         -1 => Ok(None),
@@ -291,7 +291,7 @@ fn nullable_length(source: &mut impl Source) -> Result<Option<usize>, BatchError
     }
 }
 
-#[inline]
+#[inline(always)]
 fn length(source: &mut impl Source) -> Result<usize, BatchError> {
     nullable_length(source)?.ok_or(BAD_LENGTH)
 }
@@ -300,7 +300,7 @@ fn header_count(source: &mut impl Source) -> Result<usize, BatchError> {
     length(source)
 }
 
-#[inline]
+#[inline(always)]
 fn varint(source: &mut impl Source) -> Result<i32, BatchError> {
     let mut value = 0u32;
     for shift in [0, 7, 14, 21, 28] {

@@ -257,7 +257,7 @@ impl PartitionLog {
             end if sabotage::on(sabotage::OffsetReused) && end % 7 == 3 => end - 1,
             end => end,
         };
-        let stamped = records::stamp(batch, base_offset, epoch, checked.timestamps);
+        let stamped = records::stamp(self.home.tail.unshared(batch), base_offset, epoch, checked.timestamps);
         let header = BatchHeader::parse(&stamped).expect("a checked batch has a header");
         let mut write = Write::new();
         if self.epochs.assign(epoch, base_offset) {

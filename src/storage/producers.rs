@@ -9,7 +9,7 @@ mod rewind;
 
 use std::collections::{BTreeMap, VecDeque};
 
-use bytes::{Buf, BufMut, Bytes, BytesMut, TryGetError};
+use bytes::{Buf, BufMut, Bytes, TryGetError};
 
 use super::aborted::AbortedTransaction;
 use super::append_origin::AppendOrigin;
@@ -340,8 +340,9 @@ impl Producers {
     /// The row of one producer for the store; `None` if it is not known.
     pub fn encode_one(&self, id: ProducerId) -> Option<Bytes> {
         let producer = self.by_id(id)?;
-        let bytes = ROW_HEAD_BYTES + producer.batches.len() * ROW_BATCH_BYTES + ROW_ENDED_BYTES;
-        let mut row = BytesMut::with_capacity(bytes);
+        let ended_bytes = producer.ended.map_or(0, |_| ROW_ENDED_BYTES);
+        let bytes = ROW_HEAD_BYTES + producer.batches.len() * ROW_BATCH_BYTES + ended_bytes;
+        let mut row = Vec::with_capacity(bytes);
         row.put_u8(if producer.ended.is_some() { ROW_VERSION_ENDED } else { ROW_VERSION });
         row.put_i64(id);
         row.put_i16(producer.epoch);
@@ -360,7 +361,7 @@ impl Producers {
             row.put_i64(ended.first_offset);
             row.put_i64(ended.marker_offset);
         }
-        Some(row.freeze())
+        Some(row.into())
     }
 
     /// Takes up a producer from its row, replacing what was known of it. An error says what is wrong with the row. Once

@@ -3,7 +3,7 @@
 //! Invariants: `log_start ≤ high_watermark ≤ log_end`; the row is in the same atomic write as the batch that moved
 //! `log_end`, so a start reads it and scans nothing.
 
-use bytes::{Buf, BufMut, Bytes, BytesMut};
+use bytes::{Buf, BufMut, Bytes};
 
 use super::retention::Chunk;
 use crate::ids::{KafkaUuid, Offset, TopicIdPartition};
@@ -39,7 +39,7 @@ impl LogState {
     }
 
     pub fn encode(&self) -> Bytes {
-        let mut row = BytesMut::with_capacity(LENGTH);
+        let mut row = Vec::with_capacity(LENGTH);
         row.put_u8(VERSION);
         row.put_u128(self.id.topic.0);
         row.put_i32(self.id.partition);
@@ -48,7 +48,7 @@ impl LogState {
         }
         row.put_u64(self.bytes);
         put_chunk(&mut row, &self.open);
-        row.freeze()
+        row.into()
     }
 
     /// Reads a row; `None` if it is malformed or breaks an invariant.
@@ -86,11 +86,11 @@ impl LogRole {
             LogRole::Future { from } => (FUTURE, from),
             LogRole::Leaving { to } => (LEAVING, to),
         };
-        let mut row = BytesMut::with_capacity(18);
+        let mut row = Vec::with_capacity(18);
         row.put_u8(ROLE_VERSION);
         row.put_u8(role);
         row.put_u128(directory.0);
-        Some(row.freeze())
+        Some(row.into())
     }
 
     /// Reads a `Role` row; `None` if it is malformed.
@@ -105,7 +105,7 @@ impl LogRole {
     }
 }
 
-fn put_chunk(row: &mut BytesMut, chunk: &Chunk) {
+fn put_chunk(row: &mut Vec<u8>, chunk: &Chunk) {
     row.put_i64(chunk.base_offset);
     row.put_i64(chunk.next_offset);
     row.put_u64(chunk.bytes);
@@ -123,10 +123,10 @@ fn take_chunk(rest: &mut &[u8]) -> Option<Chunk> {
 
 /// The value of a `Chunk` row.
 pub fn encode_chunk(chunk: &Chunk) -> Bytes {
-    let mut row = BytesMut::with_capacity(33);
+    let mut row = Vec::with_capacity(33);
     row.put_u8(VERSION);
     put_chunk(&mut row, chunk);
-    row.freeze()
+    row.into()
 }
 
 /// Reads a `Chunk` row; `None` if it is malformed.
@@ -140,10 +140,10 @@ pub fn decode_chunk(row: &[u8]) -> Option<Chunk> {
 
 /// The value of a `Cleaned` row.
 pub fn encode_cleaned(cleaned_to: Offset) -> Bytes {
-    let mut row = BytesMut::with_capacity(9);
+    let mut row = Vec::with_capacity(9);
     row.put_u8(CLEANED_VERSION);
     row.put_i64(cleaned_to);
-    row.freeze()
+    row.into()
 }
 
 /// Reads a `Cleaned` row; `None` if it is malformed.

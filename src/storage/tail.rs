@@ -10,15 +10,18 @@
 //! high watermark, which is not.
 
 mod reach;
+mod slabs;
 
 use std::collections::{HashMap, VecDeque};
 
-use bytes::Bytes;
+use bytes::{Bytes, BytesMut};
+use foldhash::fast::RandomState;
 use parking_lot::Mutex;
 
 use super::keys::LogNumber;
 use crate::ids::Offset;
 use reach::Reach;
+use slabs::{SHARED_BYTES, Slabs};
 
 /// What a batch takes besides its bytes, and how much of that is not counted.
 const ENTRY_BYTES: usize = 128;
@@ -37,7 +40,7 @@ struct Cached {
 }
 
 struct CachedLogs {
-    logs: HashMap<LogNumber, VecDeque<Cached>>,
+    logs: HashMap<LogNumber, VecDeque<Cached>, RandomState>,
     /// Logs in the order of their appends, each with `Cached::at`; some of these batches may be gone.
     order: VecDeque<(LogNumber, u64)>,
     count: usize,
@@ -45,6 +48,7 @@ struct CachedLogs {
     /// Bytes that were ever appended.
     appended: u64,
     reach: Reach,
+    slabs: Slabs,
 }
 
 /// The tail cache of one data directory.
@@ -64,8 +68,22 @@ pub enum Tail {
 impl TailCache {
     /// A cache of at most `bytes_max` bytes of batches, or more while memory is idle.
     pub fn new(bytes_max: usize) -> TailCache {
-        let (logs, order, reach) = (HashMap::new(), VecDeque::new(), Reach::new(bytes_max));
-        TailCache { state: Mutex::new(CachedLogs { logs, order, count: 0, bytes: 0, appended: 0, reach }), bytes_max }
+        let (logs, order, reach) = (HashMap::default(), VecDeque::new(), Reach::new(bytes_max));
+        let state = CachedLogs { logs, order, count: 0, bytes: 0, appended: 0, reach, slabs: Slabs::default() };
+        TailCache { state: Mutex::new(state), bytes_max }
+    }
+
+    /// A batch in memory that may be changed and kept here: a copy, if it shares its memory with a request.
+    pub fn unshared(&self, batch: Bytes) -> BytesMut {
+        if !SHARED_BYTES.contains(&batch.len()) {
+            return batch.into();
+        }
+        let mut copy = {
+            let state = &mut *self.state.lock();
+            state.slabs.take(batch.len(), state.bytes)
+        };
+        copy.extend_from_slice(&batch);
+        copy
     }
 
     /// Adds the batch `base..next`, the newest of `log`.
@@ -95,6 +113,9 @@ impl TailCache {
         let allowed = held.map(allowed);
         self.state.lock().reach.fit(allowed);
         while self.state.lock().trim(0) {}
+        let state = &mut *self.state.lock();
+        state.slabs.shrink_to(state.bytes);
+        state.slabs.free_unused();
     }
 
     /// Reads whole batches from the one that holds `from`, up to the batch that starts at `up_to`. Stops before

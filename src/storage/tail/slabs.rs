@@ -1,0 +1,78 @@
+//! The memory of appended batches: slabs that are filled one after the other, and used again in the same order.
+//!
+//! An allocation for each batch is freed long afterwards, mostly by another thread. The allocator then hands out fresh
+//! pages and returns the old ones to the kernel, which costs more than to copy the batch.
+//!
+//! Invariants: a slab is used again only when no batch in it is referred to. A batch keeps its whole slab alive, so
+//! small ones have an allocation of their own.
+
+use std::collections::VecDeque;
+use std::ops::RangeInclusive;
+
+use bytes::BytesMut;
+
+const SLAB_BYTES: usize = 512 << 10;
+/// Sizes of batches that share slabs. The rest of a slab that the next batch does not fit into is an eighth at most.
+pub(super) const SHARED_BYTES: RangeInclusive<usize> = SLAB_BYTES / 64..=SLAB_BYTES / 8;
+/// Slabs that are kept besides those that the cache fills.
+const SPARE_SLABS: usize = 2;
+
+#[derive(Default)]
+pub(super) struct Slabs {
+    /// The unused rest of each slab, oldest first; the last one is being filled.
+    rests: VecDeque<BytesMut>,
+}
+
+impl Slabs {
+    /// An empty buffer with room for `bytes`, a size of [`SHARED_BYTES`]. The cache holds `cached_bytes`.
+    pub(super) fn take(&mut self, bytes: usize, cached_bytes: usize) -> BytesMut {
+        let mut slab = self.rests.pop_back_if(|rest| rest.capacity() >= bytes).unwrap_or_else(|| {
+            let unused = self.rests.pop_front_if(|oldest| oldest.try_reclaim(SLAB_BYTES));
+            self.shrink_to(cached_bytes);
+            unused.unwrap_or_else(|| BytesMut::with_capacity(SLAB_BYTES))
+        });
+        self.rests.push_back(slab.split_off(bytes));
+        slab
+    }
+
+    /// Forgets the oldest slabs if there are more than a cache of `cached_bytes` fills. Each is freed with its last
+    /// batch.
+    pub(super) fn shrink_to(&mut self, cached_bytes: usize) {
+        let needed = cached_bytes / (SLAB_BYTES - SHARED_BYTES.end()) + SPARE_SLABS;
+        self.rests.drain(..self.rests.len().saturating_sub(needed));
+    }
+
+    /// Frees slabs without batches, as when producers have changed to batches of other sizes.
+    pub(super) fn free_unused(&mut self) {
+        while self.rests.pop_front_if(|oldest| oldest.try_reclaim(SLAB_BYTES)).is_some() {}
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use bytes::Bytes;
+
+    use super::*;
+
+    const BATCH_BYTES: usize = 15_000;
+
+    #[test]
+    fn a_batch_that_is_held_keeps_its_bytes_and_holds_up_no_other_slab() {
+        let (mut slabs, mut cached, mut held) = (Slabs::default(), VecDeque::<Bytes>::new(), Vec::new());
+        for number in 0..5000 {
+            let mut batch = slabs.take(BATCH_BYTES, cached.len() * BATCH_BYTES);
+            assert_eq!((batch.len(), batch.capacity()), (0, BATCH_BYTES));
+            batch.resize(BATCH_BYTES, number as u8);
+            cached.push_back(batch.freeze());
+            if number % 701 == 0 {
+                held.push((number as u8, cached[cached.len() - 1].clone()));
+            }
+            cached.drain(..cached.len().saturating_sub(100));
+            assert!(slabs.rests.len() <= 4 + SPARE_SLABS);
+        }
+        assert!(held.iter().all(|(number, batch)| batch.iter().all(|byte| byte == number)));
+        drop((cached, held));
+        slabs.free_unused();
+        assert!(slabs.rests.is_empty());
+    }
+}
