@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
+use futures_util::future::join_all;
 
 use super::registry::Partitions;
 use crate::config::Config;
@@ -14,6 +15,8 @@ use crate::env::Env;
 
 /// Kafka's `LogManager.InitialTaskDelayMs`.
 const FIRST_SWEEP: Duration = Duration::from_secs(30);
+/// Partitions whose deletions may share a sync. Producers wait behind no more than these.
+const PARTITIONS_AT_ONCE: usize = 64;
 
 /// The periodic retention task.
 #[derive(Clone)]
@@ -49,8 +52,8 @@ impl RetentionSweep {
 
     /// One pass over all partitions.
     pub async fn sweep(&self) {
-        for partition in self.partitions.all() {
-            partition.expire().await;
+        for partitions in self.partitions.all().chunks(PARTITIONS_AT_ONCE) {
+            join_all(partitions.iter().map(|partition| partition.expire())).await;
         }
         self.partitions.log_dirs().reclaim(&self.env).await;
     }

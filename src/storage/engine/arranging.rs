@@ -20,6 +20,7 @@ use super::rocks::Store;
 use super::value_format::FileNumber;
 use super::write::{Op, StorageFailure};
 use crate::env::Env;
+use crate::storage::keys;
 
 /// Bytes of a file that are looked at to find out whether it pays.
 const SAMPLE_BYTES: u64 = 8 << 20;
@@ -27,6 +28,8 @@ const SAMPLE_BYTES: u64 = 8 << 20;
 const BATCHES_MAX: usize = 1 << 20;
 /// Rows that change with one write, which producers may have to wait behind.
 const ROWS_MAX: usize = 256;
+/// Bytes of batches that are copied for each byte of rows that is merged, at least.
+const COPIED_PER_MERGED: u64 = 16;
 /// While others use the disk, it is left to them for so many times as long as it was used.
 const LEFT_TO_OTHERS: u32 = 3;
 const PAUSE_MAX: Duration = Duration::from_secs(5);
@@ -142,6 +145,16 @@ impl Arranging<'_> {
         self.copy(&batches, &sources)?;
         self.store.drop_copied(&copied, &batches)?;
         Ok(copied.pop())
+    }
+
+    /// Merges the tables of rows, in which each arranged batch now has two. `merged_at` bytes had been copied the last
+    /// time; returns that number anew. All rows are written again, so the more there are, the less often it happens.
+    pub(super) fn merge_rows(&self, merged_at: u64) -> Result<u64, StorageFailure> {
+        let copied = self.copied.load(Ordering::Relaxed);
+        if copied - merged_at <= self.store.table_bytes()? * COPIED_PER_MERGED {
+            return Ok(merged_at);
+        }
+        self.store.compact(&[keys::all_batches()]).map(|()| copied)
     }
 
     fn pace(&self) -> Pace<'_> {

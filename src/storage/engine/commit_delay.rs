@@ -56,7 +56,9 @@ impl CommitDelay {
     /// A group of `written` writes took `commit`; `left` wait behind it.
     pub(super) fn committed(&mut self, written: usize, left: usize, commit: Duration) {
         self.under_way = written + left;
-        self.commit = (self.commit * 7 + commit) / 8;
+        // One stall of the disk says nothing about the next groups, which would all wait for as long as they may.
+        let usual = if self.commit.is_zero() { commit } else { commit.min(2 * self.commit) };
+        self.commit = (self.commit * 7 + usual) / 8;
     }
 }
 
@@ -82,6 +84,14 @@ mod tests {
         assert_eq!(delay.choose(1, 100), None, "one at a time");
         (0..1000).for_each(|_| delay.committed(5, 0, Duration::from_secs(1)));
         assert_eq!(delay.choose(1, 100), Some((5, PAUSE_MAX)));
+    }
+
+    #[test]
+    fn one_stall_of_the_disk_does_not_lengthen_the_next_waits() {
+        let mut delay = CommitDelay::default();
+        (0..100).for_each(|_| delay.committed(5, 0, COMMIT));
+        delay.committed(5, 0, 1000 * COMMIT);
+        assert!(delay.choose(1, 100).unwrap().1 < 2 * COMMIT);
     }
 
     #[test]

@@ -39,7 +39,7 @@ pub(super) fn open(path: &Path, direct: bool) -> io::Result<File> {
 }
 
 /// The size of a large page of x86-64 and, mostly, of others.
-const LARGE_PAGE: usize = 2 << 20;
+pub(super) const LARGE_PAGE: usize = 2 << 20;
 
 /// Memory at a multiple of [`BLOCK`].
 pub(super) struct Aligned {
@@ -66,7 +66,7 @@ impl Aligned {
 
     /// `length` zeros, some multiples of [`LARGE_PAGE`], that are used again and again. All of a page is resident when
     /// one of its bytes was touched.
-    fn large(length: usize) -> Aligned {
+    pub(super) fn large(length: usize) -> Aligned {
         let Ok(bytes) = MmapMut::map_anon(length + LARGE_PAGE) else { return Aligned::zeroed(length) };
         // Without them it works as well.
         let _ = bytes.advise(Advice::HugePage);
@@ -164,9 +164,14 @@ impl Pool {
 
     /// The bytes `at..at + length` of `file`; a buffer has room for them and for a block on either side.
     pub(super) fn read_exact(self: &Arc<Pool>, file: &File, at: u64, length: usize) -> io::Result<Bytes> {
-        let mut buffer = self.take();
-        let range = read_range(file, &mut buffer, at, length)?;
-        Ok(self.share(buffer).slice(range))
+        let mut pooled = Pooled { buffer: None, pool: self.clone() };
+        let range = read_range(file, pooled.buffer.insert(self.take()), at, length)?;
+        Ok(Bytes::from_owner(pooled).slice(range))
+    }
+
+    /// Buffers that are being read into or shared. Each refers to the pool, as does its one owner.
+    pub(super) fn shared(self: &Arc<Pool>) -> usize {
+        Arc::strong_count(self) - 1
     }
 
     /// The buffer as bytes; it comes back when they are dropped.

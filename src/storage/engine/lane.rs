@@ -108,7 +108,7 @@ impl Lane {
         *end = (*end).max(to);
     }
 
-    /// The ranges noted since the last call.
+    /// The ranges noted since the last call, in the order of their starts.
     pub(super) fn take_dead(&self) -> Vec<(Key, Key)> {
         std::mem::take(&mut *self.dead.lock()).into_iter().collect()
     }
@@ -158,7 +158,7 @@ impl Lane {
 
     /// Why no more writes are taken, if it is so.
     pub(super) fn failure(&self) -> Option<StorageFailure> {
-        self.failure.lock().clone()
+        self.failed.load(Ordering::Acquire).then(|| self.failure.lock().clone()).flatten()
     }
 
     /// Takes no more writes from now on.
@@ -173,8 +173,8 @@ impl Lane {
 
     /// Queues `write`. Refuses, without calling `done`, if the lane has failed or is closed.
     pub(super) fn submit(&self, write: Write) -> Result<(), StorageFailure> {
-        if self.failed.load(Ordering::Acquire) {
-            return Err(self.failure().unwrap_or(StorageFailure("failed".into())));
+        if let Some(failure) = self.failure() {
+            return Err(failure);
         }
         let is_wanted = {
             let mut queue = self.queue.lock();

@@ -74,6 +74,8 @@ struct Upkeep {
     looked_at: FileNumber,
     /// The last one when there were too few of them.
     too_few: FileNumber,
+    /// Bytes that had been arranged when the tables of their rows were last merged.
+    merged_at: u64,
 }
 
 struct EngineState {
@@ -112,6 +114,9 @@ impl Engine {
                 };
                 delay.committed(writes, lane.queued_writes(), env.now() - begun);
                 lane.finish(group, outcome);
+                if lane.queued_bytes() == 0 && lane.failure().is_none() {
+                    worker.use_pause().unwrap_or_else(|failure| lane.fail_with(failure));
+                }
             }
             if lane.failure().is_none()
                 && let Err(failure) = worker.finish()
@@ -284,7 +289,7 @@ impl Engine {
             if moves.is_empty() {
                 return Ok(());
             }
-            moves.into_iter().try_for_each(|ops| self.0.lane.write_alone(ops))?;
+            moves.iter().try_for_each(|batches| self.0.lane.write_alone(store.read_to_move(batches)?))?;
             if !more {
                 return store.drop_dead_files();
             }
@@ -313,6 +318,7 @@ impl Engine {
             }
             Ok(done) => {
                 upkeep.looked_at = done.unwrap_or(last);
+                upkeep.merged_at = work.merge_rows(upkeep.merged_at)?;
                 Ok(true)
             }
             Err(failure) => {

@@ -12,6 +12,7 @@
 use std::collections::{HashMap, HashSet};
 
 use bytes::Bytes;
+use foldhash::fast::RandomState;
 
 use super::row_changes::RowChanges;
 use super::value_format::{Position, ValuePlace};
@@ -38,7 +39,7 @@ enum BatchRow {
 /// The rows that wait for the memtables.
 #[derive(Default)]
 pub(super) struct PendingRows {
-    state: HashMap<Key, Bytes>,
+    state: HashMap<Key, Bytes, RandomState>,
     batches: Vec<(Key, BatchRow)>,
     bytes: usize,
     /// Of the newest group; `None` if nothing waits.
@@ -76,7 +77,12 @@ impl PendingRows {
         self.batches.len() >= WAITING_BATCHES_MAX || self.bytes >= WAITING_BYTES_MAX
     }
 
-    /// Everything that waits, as one write batch; `None` if nothing does. It waits on until [`PendingRows::clear`].
+    /// True if enough rows wait to use a pause of the writers for them.
+    pub(super) fn fills_a_pause(&self) -> bool {
+        self.batches.len() >= WAITING_BATCHES_MAX / 4
+    }
+
+    /// Everything that waits, as row changes; `None` if nothing does. It waits on until [`PendingRows::clear`].
     pub(super) fn rows(&mut self) -> Option<Vec<u8>> {
         let position = self.position?;
         let mut rows = RowChanges::with_capacity(self.bytes + (self.batches.len() + self.state.len()) * 32);
@@ -138,8 +144,6 @@ impl Places {
 pub(super) trait LivingBatches {
     /// True if the row of `key` says that its batch lies in this place.
     fn lies_at(&self, key: &Key, place: ValuePlace) -> Result<bool, StorageFailure>;
-    /// Reads the batch in a place where one lies.
-    fn batch_at(&self, place: ValuePlace) -> Result<Bytes, StorageFailure>;
 }
 
 /// The values and the row changes of a group that goes to `position`.
@@ -149,7 +153,7 @@ pub(super) fn compose<'a>(
     there: &dyn LivingBatches,
 ) -> Result<(Vec<NewValue<'a>>, Vec<u8>), StorageFailure> {
     let mut places = Places::from(position);
-    let mut values = Vec::new();
+    let mut values = Vec::with_capacity(group.len());
     let mut rows = RowChanges::with_capacity(group.len() * 256);
     let mut put_batch = |rows: &mut RowChanges, key: &Key, value: NewValue<'a>| match places.next(value.bytes.len()) {
         Some(place) => {
@@ -168,9 +172,9 @@ pub(super) fn compose<'a>(
             Op::Delete(family, key) => rows.delete(*family, key.as_slice()),
             Op::DeleteRange(family, from, to) => rows.delete_range(*family, from.as_slice(), to.as_slice()),
             // The row that would be read is the one from before the group.
-            Op::Move(key, _) | Op::Repoint(key, ..) if touched.has(key) => {}
-            Op::Move(key, from) | Op::Repoint(key, from, _) if !there.lies_at(key, *from)? => {}
-            Op::Move(key, from) => put_batch(&mut rows, key, NewValue::owned(there.batch_at(*from)?.to_vec())),
+            Op::Move(key, ..) | Op::Repoint(key, ..) if touched.has(key) => {}
+            Op::Move(key, from, _) | Op::Repoint(key, from, _) if !there.lies_at(key, *from)? => {}
+            Op::Move(key, _, batch) => put_batch(&mut rows, key, NewValue::unchecked(batch)),
             Op::Repoint(key, _, to) => rows.put(Family::Batches, key.as_slice(), &[&placed_row(*to)]),
         }
         touched.note(op);
@@ -200,7 +204,7 @@ impl<'a> Touched<'a> {
             Op::Put(Family::Batches, key, _)
             | Op::PutChecked(key, _)
             | Op::Delete(Family::Batches, key)
-            | Op::Move(key, _)
+            | Op::Move(key, ..)
             | Op::Repoint(key, ..) => {
                 self.keys.insert(key);
             }
@@ -218,9 +222,10 @@ impl<'a> Touched<'a> {
 /// several times in one group write their state once.
 fn latest(group: &[Write]) -> impl Iterator<Item = (&Op, bool)> {
     let ops = || group.iter().flat_map(|write| &write.ops);
-    let mut last: HashMap<&Key, usize> = HashMap::new();
+    let mut last: HashMap<&Key, usize, RandomState> = HashMap::default();
     // A deletion between two writes of a row would be lost with the first of them; it is rare.
     if group.len() > 1 && is_puts(group) {
+        last.reserve(2 * group.len());
         last.extend(ops().enumerate().filter_map(|(index, op)| match op {
             Op::Put(Family::State, key, _) => Some((key, index)),
             _ => None,
@@ -274,16 +279,14 @@ mod tests {
     use super::super::row_changes::{self, RowChange};
     use super::*;
 
+    const MOVED: Bytes = Bytes::from_static(&[9; VALUE_BYTES_MIN]);
+
     /// Every batch lies where it is looked for.
     struct Living;
 
     impl LivingBatches for Living {
         fn lies_at(&self, _: &Key, _: ValuePlace) -> Result<bool, StorageFailure> {
             Ok(true)
-        }
-
-        fn batch_at(&self, place: ValuePlace) -> Result<Bytes, StorageFailure> {
-            Ok(Bytes::from(vec![9; place.length as usize]))
         }
     }
 
@@ -307,21 +310,22 @@ mod tests {
         let delete = Op::Delete(Family::Batches, key);
         let delete_range = Op::DeleteRange(Family::Batches, keys::batch(1, 0), keys::batch(1, 9));
         let to = ValuePlace { file: 3, ..from };
-        for moved in [Op::Move(key, from), Op::Repoint(key, from, to)] {
+        for moved in [Op::Move(key, from, MOVED), Op::Repoint(key, from, to)] {
             assert_eq!(last_of(vec![moved.clone()], &key), Some(true));
             assert_eq!(last_of(vec![delete.clone(), moved.clone()], &key), Some(false));
             assert_eq!(last_of(vec![delete_range.clone(), moved.clone()], &key), Some(false));
             assert_eq!(last_of(vec![moved, delete_range.clone()], &key), Some(false));
         }
         let elsewhere = keys::batch(1, 9);
-        assert_eq!(last_of(vec![delete_range, Op::Move(elsewhere, from)], &elsewhere), Some(true));
+        assert_eq!(last_of(vec![delete_range, Op::Move(elsewhere, from, MOVED)], &elsewhere), Some(true));
     }
 
     #[test]
     fn a_batch_that_its_group_has_put_stays_as_it_was_put() {
         let (key, anew) = (keys::batch(1, 5), Bytes::from(vec![1; VALUE_BYTES_MIN]));
         let from = ValuePlace { file: 1, at: 16, length: VALUE_BYTES_MIN as u32 };
-        let group = [Write { ops: vec![Op::Put(Family::Batches, key, anew), Op::Move(key, from)], ..Write::default() }];
+        let group =
+            [Write { ops: vec![Op::Put(Family::Batches, key, anew), Op::Move(key, from, MOVED)], ..Write::default() }];
         let (values, _) = compose(Position { file: 2, at: 16 }, &group, &Living).unwrap();
         assert_eq!(values.len(), 1);
         assert_eq!(values[0].bytes[0], 1);

@@ -185,9 +185,9 @@ impl PieceCache {
         }
     }
 
-    /// Lets the bound follow idle memory, and gives all back once no reader has come for a while; returns whether it
-    /// did. To be called every second; `allowed` says how much a cache may hold that holds so many bytes now.
-    pub(super) fn fit(&self, allowed: &dyn Fn(usize) -> usize) -> bool {
+    /// Lets the bound follow idle memory, and gives all back once no reader has come for a while. To be called every
+    /// second; `allowed` says how much a cache may hold that holds so many bytes now.
+    pub(super) fn fit(&self, allowed: &dyn Fn(usize) -> usize) {
         let (count, least) = (self.pieces.held.lock().pieces.len(), self.pieces.pieces_max);
         let bound_max = bound_by_memory((count, least), BUFFER_BYTES, allowed);
         let now = self.pieces.env.now();
@@ -203,7 +203,6 @@ impl PieceCache {
             drop(held);
             self.pieces.pool.clear();
         }
-        is_unread
     }
 
     /// Forgets the pieces of a deleted file.

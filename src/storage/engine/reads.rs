@@ -36,6 +36,8 @@ pub(super) struct ValueReader {
     helpers: ReadHelpers,
     checked: Arc<CheckedValues>,
     reads: AtomicU64,
+    /// `reads` at the last call of [`ValueReader::fit_cache`].
+    reads_at_fit: AtomicU64,
 }
 
 /// Where a value goes in the answer, and where it is read from.
@@ -66,6 +68,7 @@ impl ValueReader {
             helpers: ReadHelpers::new(env),
             checked,
             reads: AtomicU64::new(0),
+            reads_at_fit: AtomicU64::new(0),
         }
     }
 
@@ -83,9 +86,10 @@ impl ValueReader {
     pub(super) fn fit_cache(&self, allowed: &dyn Fn(usize) -> usize) {
         if !self.chunks.is_off() {
             self.chunks.fit(allowed);
-            if self.pieces.fit(allowed) {
-                self.helpers.clear();
-            }
+            self.pieces.fit(allowed);
+        }
+        if self.reads_at_fit.swap(self.reads(), Ordering::Relaxed) == self.reads() {
+            self.helpers.clear();
         }
     }
 
@@ -138,6 +142,20 @@ impl ValueReader {
         Ok(found)
     }
 
+    /// As [`ValueReader::read`], past the caches.
+    pub(super) fn read_uncached(
+        &self,
+        places: &[ValuePlace],
+        file_of: impl Fn(FileNumber) -> Option<Arc<ValueFile>>,
+    ) -> io::Result<Vec<Option<Bytes>>> {
+        let files: Vec<_> = places.iter().map(|place| file_of(place.file)).collect();
+        let value = |index: usize| Some(WantedValue { index, place: places[index], file: files[index].as_ref()? });
+        let wanted: Vec<_> = (0..places.len()).filter_map(value).collect();
+        let mut found = vec![None; places.len()];
+        self.read_runs(&near_runs(&wanted).collect::<Vec<_>>(), &mut found)?;
+        Ok(found)
+    }
+
     /// The value out of the one or two chunks that hold it: those there are, or with `load` also those there are not.
     fn out_of_chunks(
         &self,
@@ -176,16 +194,21 @@ impl ValueReader {
 
     /// Reads values out of no chunk, those that lie near each other as one piece.
     fn read_alone(&self, wanted: &[WantedValue<'_>], found: &mut [Option<Bytes>]) -> io::Result<()> {
-        let (mut runs, mut pieces) = (Vec::new(), Vec::new());
+        let mut runs = Vec::new();
         for (run, is_here) in near_runs(wanted).flat_map(|run| self.by_holder(run)) {
             let piece = piece_of(run);
             if is_here || is_to_keep(&piece) {
                 give(run, &self.pieces.read(&piece)?, found);
             } else {
                 runs.push(run);
-                pieces.push(piece);
             }
         }
+        self.read_runs(&runs, found)
+    }
+
+    /// Reads each run from the disk, as one piece.
+    fn read_runs(&self, runs: &[&[WantedValue<'_>]], found: &mut [Option<Bytes>]) -> io::Result<()> {
+        let pieces = runs.iter().map(|run| piece_of(run)).collect();
         for (run, bytes) in runs.iter().zip(self.helpers.read(pieces)?) {
             give(run, &bytes, found);
         }

@@ -20,13 +20,14 @@ use parking_lot::Mutex;
 use rocksdb::checkpoint::Checkpoint;
 use rocksdb::{
     BlockBasedOptions, BottommostLevelCompaction, Cache, ColumnFamily, ColumnFamilyDescriptor, CompactOptions, DB,
-    DBCompressionType, FlushOptions, Options, ReadOptions, WriteBatch, WriteOptions,
+    DBCompressionType, FlushOptions, Options, Range, ReadOptions, WriteBatch, WriteOptions,
 };
 
 use super::full::{Failure, retry_while_full};
 use super::options::EngineOptions;
 use super::pending::{self, LivingBatches, PendingRows, StoredBatch, is_puts};
 use super::read_ahead::ReadAhead;
+use super::row_changes::{self, RowChange};
 use super::value_format::{Position, ValuePlace};
 use super::values::ValueLog;
 use super::volume;
@@ -123,20 +124,35 @@ pub(super) fn failure(context: &str) -> impl Fn(rocksdb::Error) -> Failure + '_ 
     }
 }
 
-fn unlogged() -> WriteOptions {
-    let mut options = WriteOptions::default();
-    options.disable_wal(true);
-    options
+fn family_of(rows: &DB, family: Family) -> Result<&ColumnFamily, StorageFailure> {
+    let name = match family {
+        Family::State => STATE,
+        Family::Batches => BATCHES,
+    };
+    rows.cf_handle(name).ok_or_else(|| StorageFailure(format!("column family {name} is missing")))
+}
+
+/// Puts encoded row changes into the memtables, all or none.
+fn apply(rows: &DB, changes: &[u8]) -> Result<(), Failure> {
+    let (state, batches) = (family_of(rows, Family::State)?, family_of(rows, Family::Batches)?);
+    let of = |family| if family == Family::State { state } else { batches };
+    let mut batch = WriteBatch::with_capacity_bytes(changes.len());
+    for change in row_changes::read(changes).map_err(|why| StorageFailure(why.into()))? {
+        match change {
+            RowChange::Put(family, key, value) => batch.put_cf(of(family), key, value),
+            RowChange::Delete(family, key) => batch.delete_cf(of(family), key),
+            RowChange::DeleteRange(family, from, to) => batch.delete_range_cf(of(family), from, to),
+        }
+    }
+    let mut unlogged = WriteOptions::default();
+    unlogged.disable_wal(true);
+    rows.write_opt(batch, &unlogged).map_err(failure("write"))
 }
 
 impl LivingBatches for Store {
     fn lies_at(&self, key: &Key, place: ValuePlace) -> Result<bool, StorageFailure> {
         let held = self.0.rows.get_pinned_cf(self.family(Family::Batches)?, key).map_err(failed("read"))?;
         Ok(held.is_some_and(|row| pending::place_of(&row) == Some(place)))
-    }
-
-    fn batch_at(&self, place: ValuePlace) -> Result<Bytes, StorageFailure> {
-        self.read_one(place)?.ok_or_else(|| StorageFailure("a living value is gone".into()))
     }
 }
 
@@ -153,8 +169,7 @@ impl Store {
             ColumnFamilyDescriptor::new(BATCHES, batches_options(&cache)),
         ];
         let rows = DB::open_cf_descriptors(&settings, directory.join("rows"), families).map_err(failed("open"))?;
-        let state = rows.cf_handle(STATE).ok_or_else(|| StorageFailure("column family state is missing".into()))?;
-        let flushed = rows.get_cf(state, keys::position()).map_err(failed("read"))?;
+        let flushed = rows.get_cf(family_of(&rows, Family::State)?, keys::position()).map_err(failed("read"))?;
         let from = match flushed {
             None => None,
             Some(row) => Some(Position::decode(&row).ok_or_else(|| StorageFailure("malformed position row".into()))?),
@@ -162,7 +177,7 @@ impl Store {
         let mut unflushed = 0;
         let values = ValueLog::open(env, &directory.join("values"), options, from, &mut |group| {
             unflushed += group.len() as u64;
-            rows.write_opt(WriteBatch::from_data(group), &unlogged()).map_err(io::Error::other)
+            apply(&rows, group).map_err(|failure| io::Error::other(StorageFailure::from(failure).0))
         });
         let values = values.map_err(io_failed("value log"))?;
         let unflushed = AtomicU64::new(unflushed);
@@ -180,11 +195,7 @@ impl Store {
     }
 
     fn family(&self, family: Family) -> Result<&ColumnFamily, StorageFailure> {
-        let name = match family {
-            Family::State => STATE,
-            Family::Batches => BATCHES,
-        };
-        self.0.rows.cf_handle(name).ok_or_else(|| StorageFailure(format!("column family {name} is missing")))
+        family_of(&self.0.rows, family)
     }
 
     /// Writes a group: values and row changes into the value log, with one sync; the rows follow later, all at once, if
@@ -216,8 +227,7 @@ impl Store {
                 retry_while_full(wait, || self.apply_pending())?;
             }
         } else {
-            let write = || self.0.rows.write_opt(WriteBatch::from_data(&rows), &unlogged());
-            retry_while_full(wait, || write().map_err(failure("write")))?;
+            retry_while_full(wait, || apply(&self.0.rows, &rows))?;
             self.0.read_ahead.invalidate();
         }
         let row_bytes = rows.len() as u64;
@@ -233,6 +243,12 @@ impl Store {
         Ok(())
     }
 
+    /// Applies waiting rows while no write is queued, so that no acknowledgement has to wait for that later.
+    pub(super) fn use_pause(&self) -> Result<(), StorageFailure> {
+        let is_worth_it = self.0.pending.lock().fills_a_pause();
+        if is_worth_it { self.apply_pending_for(Family::Batches) } else { Ok(()) }
+    }
+
     /// The next flush has to wait until a quota that is used up leaves room.
     fn note_quota(&self, failure: &Failure) {
         if matches!(failure, Failure::NoRoom(why) if !why.contains("No space left on device")) {
@@ -244,7 +260,7 @@ impl Store {
     fn apply_pending(&self) -> Result<(), Failure> {
         let mut pending = self.0.pending.lock();
         if let Some(rows) = pending.rows() {
-            self.0.rows.write_opt(WriteBatch::from_data(&rows), &unlogged()).map_err(failure("write"))?;
+            apply(&self.0.rows, &rows)?;
             pending.clear();
         }
         Ok(())
@@ -383,17 +399,27 @@ impl Store {
         rows.status().map_err(failed("scan"))
     }
 
-    /// Lets compaction eat the tombstones of `ranges`.
+    /// Merges the tables that hold the rows of batches in `ranges`, which are in the order of their starts: tombstones
+    /// and replaced rows go, and a read looks into one table.
     pub(super) fn compact(&self, ranges: &[(Key, Key)]) -> Result<(), StorageFailure> {
         let batches = self.family(Family::Batches)?;
         self.flush(true)?;
         let mut options = CompactOptions::default();
         options.set_exclusive_manual_compaction(false);
-        options.set_bottommost_level_compaction(BottommostLevelCompaction::Force);
-        for (from, to) in ranges {
+        options.set_bottommost_level_compaction(BottommostLevelCompaction::ForceOptimized);
+        let bytes_between = |from: &Key, to: &Key| {
+            self.0.rows.get_approximate_sizes_cf(batches, &[Range::new(from.as_slice(), to.as_slice())]).iter().sum()
+        };
+        for (from, to) in reclaiming::join_near(ranges, bytes_between) {
             self.0.rows.compact_range_cf_opt(batches, Some(from), Some(to), &options);
         }
         Ok(())
+    }
+
+    /// Bytes of the tables that hold the rows of batches.
+    pub(super) fn table_bytes(&self) -> Result<u64, StorageFailure> {
+        let bytes = self.0.rows.property_int_value_cf(self.family(Family::Batches)?, "rocksdb.live-sst-files-size");
+        Ok(bytes.map_err(failed("size of the tables"))?.unwrap_or(0))
     }
 }
 

@@ -1,8 +1,7 @@
-//! The row changes that a group of the value log carries: RocksDB's write batch, written and read without RocksDB.
+//! The row changes that a group of the value log carries (`docs/formats.md`).
 //!
-//! A write batch is: sequence u64, count u32 (both little-endian), then for each change a tag, a family (varint) unless
-//! the tag says the default one, and one or two strings with varint lengths. Invariants: pure; reading never panics;
-//! only the changes that the engine writes are known.
+//! The encoding is the engine's own: RocksDB never sees these bytes, so no release of it can make them unreadable.
+//! Invariants: pure; reading never panics.
 
 use crate::storage::keys::Family;
 
@@ -10,10 +9,10 @@ const DELETION: u8 = 0x04;
 const VALUE: u8 = 0x05;
 const RANGE_DELETION: u8 = 0x0e;
 
-/// The numbers RocksDB gives the families of a store: they are created in this order, after `default`.
 const STATE: u64 = 1;
 const BATCHES: u64 = 2;
 
+/// Eight zeros, then the number of changes.
 const PREFIX_BYTES: usize = 12;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -23,7 +22,7 @@ pub(super) enum RowChange<'a> {
     DeleteRange(Family, &'a [u8], &'a [u8]),
 }
 
-/// A write batch in the making.
+/// Row changes that are being encoded.
 pub(super) struct RowChanges {
     bytes: Vec<u8>,
     count: u32,
@@ -55,7 +54,7 @@ impl RowChanges {
         self.bytes.extend_from_slice(to);
     }
 
-    /// The bytes of the write batch.
+    /// The encoded changes.
     pub(super) fn finish(mut self) -> Vec<u8> {
         self.bytes[8..PREFIX_BYTES].copy_from_slice(&self.count.to_le_bytes());
         self.bytes
@@ -78,7 +77,7 @@ impl RowChanges {
     }
 }
 
-/// Every change of a write batch, in order. The error says what is wrong with the bytes.
+/// Every change, in order. The error says what is wrong with the bytes.
 pub(super) fn read(bytes: &[u8]) -> Result<Vec<RowChange<'_>>, &'static str> {
     let (prefix, mut rest) = bytes.split_at_checked(PREFIX_BYTES).ok_or("the row changes end early")?;
     let count = u32::from_le_bytes([prefix[8], prefix[9], prefix[10], prefix[11]]);
@@ -134,9 +133,9 @@ mod tests {
     fn puts_deletions_and_ranges_are_read() {
         let mut bytes = vec![0; 8];
         bytes.extend(3u32.to_le_bytes());
-        bytes.extend([VALUE, 1, 2, b'k', b'1', 1, b'v']);
-        bytes.extend([DELETION, 2, 1, b'd']);
-        bytes.extend([RANGE_DELETION, 2, 1, b'a', 1, b'z']);
+        bytes.extend([5, 1, 2, b'k', b'1', 1, b'v']);
+        bytes.extend([4, 2, 1, b'd']);
+        bytes.extend([14, 2, 1, b'a', 1, b'z']);
         let expected = [
             RowChange::Put(Family::State, b"k1", b"v"),
             RowChange::Delete(Family::Batches, b"d"),

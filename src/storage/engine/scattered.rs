@@ -14,7 +14,7 @@ use bytes::Bytes;
 use parking_lot::{Condvar, Mutex};
 
 use super::chunk_cache::ValueFile;
-use super::direct::{self, Pool};
+use super::direct::{self, LARGE_PAGE, Pool};
 use super::volume::BLOCK;
 use crate::env::Env;
 
@@ -27,6 +27,10 @@ const QUEUE_MAX: usize = 4 * HELPERS;
 /// Pieces of such lengths are read into memory that is used again; so many of these buffers are kept.
 const POOLED_BYTES: RangeInclusive<usize> = 64 << 10..=256 << 10;
 const POOLED_MAX: usize = 32;
+/// Pieces of such lengths are read into a large page each, which the disk fills faster. A piece uses a small part of
+/// it, so only so many are in use at a time.
+const LARGE_PAGE_BYTES: RangeInclusive<usize> = 128 << 10..=LARGE_PAGE - 2 * BLOCK;
+const LARGE_PAGES_MAX: usize = 8;
 
 /// Some bytes of a file.
 pub(super) struct Piece {
@@ -35,17 +39,23 @@ pub(super) struct Piece {
     pub length: usize,
 }
 
+/// The memory that pieces are read into.
+struct PiecePools {
+    small_pages: Arc<Pool>,
+    large_pages: Arc<Pool>,
+}
+
 /// The threads that help; they begin with the first read that needs them and end with this.
 pub(super) struct ReadHelpers {
     env: Env,
     queue: OnceLock<SyncSender<Arc<SharedRead>>>,
-    pool: Arc<Pool>,
+    pools: Arc<PiecePools>,
 }
 
 /// A read of many pieces, shared by its caller and the helpers.
 struct SharedRead {
     pieces: Vec<Piece>,
-    pool: Arc<Pool>,
+    pools: Arc<PiecePools>,
     /// The first piece that no thread has taken.
     next: AtomicUsize,
     progress: Mutex<Progress>,
@@ -61,24 +71,26 @@ struct Progress {
 
 impl ReadHelpers {
     pub(super) fn new(env: &Env) -> ReadHelpers {
-        let pool = Pool::new(POOLED_BYTES.end() + 2 * BLOCK, POOLED_MAX);
-        ReadHelpers { env: env.clone(), queue: OnceLock::new(), pool }
+        let small_pages = Pool::new(POOLED_BYTES.end() + 2 * BLOCK, POOLED_MAX);
+        let pools = Arc::new(PiecePools { small_pages, large_pages: Pool::new(LARGE_PAGE, LARGE_PAGES_MAX) });
+        ReadHelpers { env: env.clone(), queue: OnceLock::new(), pools }
     }
 
     /// Gives the memory back that is kept for the next reads.
     pub(super) fn clear(&self) {
-        self.pool.clear();
+        self.pools.small_pages.clear();
+        self.pools.large_pages.clear();
     }
 
     /// Reads all pieces; returns them in their order.
     pub(super) fn read(&self, pieces: Vec<Piece>) -> io::Result<Vec<Bytes>> {
         if pieces.len() < SHARED_MIN {
-            return pieces.iter().map(|piece| piece.read(&self.pool)).collect();
+            return pieces.iter().map(|piece| piece.read(&self.pools)).collect();
         }
         let count = pieces.len();
         let shared = Arc::new(SharedRead {
             pieces,
-            pool: self.pool.clone(),
+            pools: self.pools.clone(),
             next: AtomicUsize::new(0),
             progress: Mutex::default(),
             helper_left: Condvar::new(),
@@ -113,10 +125,14 @@ fn help(calls: &Mutex<Receiver<Arc<SharedRead>>>) {
 }
 
 impl Piece {
-    fn read(&self, pool: &Arc<Pool>) -> io::Result<Bytes> {
-        match POOLED_BYTES.contains(&self.length) {
-            true => pool.read_exact(&self.file.file, self.at, self.length),
-            false => direct::read_exact(&self.file.file, self.at, self.length),
+    fn read(&self, pools: &PiecePools) -> io::Result<Bytes> {
+        let (file, at, length) = (&self.file.file, self.at, self.length);
+        if LARGE_PAGE_BYTES.contains(&length) && pools.large_pages.shared() < LARGE_PAGES_MAX {
+            pools.large_pages.read_exact(file, at, length)
+        } else if POOLED_BYTES.contains(&length) {
+            pools.small_pages.read_exact(file, at, length)
+        } else {
+            direct::read_exact(file, at, length)
         }
     }
 }
@@ -140,7 +156,7 @@ impl SharedRead {
         loop {
             let at = self.next.fetch_add(1, Ordering::Relaxed);
             let Some(piece) = self.pieces.get(at) else { break };
-            read.push((at, piece.read(&self.pool)));
+            read.push((at, piece.read(&self.pools)));
         }
         self.progress.lock().read.append(&mut read);
     }
@@ -202,6 +218,17 @@ mod tests {
     }
 
     #[test]
+    fn few_pieces_have_a_large_page_at_a_time() {
+        let bytes: Vec<u8> = (0..300_000u32).map(|at| (at % 251) as u8).collect();
+        let (file, helpers) = (file(&bytes), ReadHelpers::new(&Env::real()));
+        let read = |at: u64| helpers.read(vec![Piece { file: file.clone(), at, length: 200_000 }]).unwrap();
+        let held: Vec<Bytes> = (0..3 * LARGE_PAGES_MAX as u64).flat_map(read).collect();
+        assert_eq!(helpers.pools.large_pages.shared(), LARGE_PAGES_MAX);
+        assert!(held.into_iter().enumerate().all(|(at, piece)| piece == bytes[at..at + 200_000]));
+        assert_eq!(helpers.pools.large_pages.shared(), 0);
+    }
+
+    #[test]
     fn one_piece_that_cannot_be_read_fails_the_read() {
         let (file, helpers) = (file(&[1; 10_000]), ReadHelpers::new(&Env::real()));
         let piece = |at: u64| Piece { file: file.clone(), at, length: 1000 };
@@ -214,8 +241,8 @@ mod tests {
         let file = file(&[1; 10_000]);
         let pieces = (0..4).map(|at| Piece { file: file.clone(), at: at * 1000, length: 1000 }).collect();
         let (next, progress) = (AtomicUsize::new(0), Mutex::default());
-        let pool = Pool::new(0, 0);
-        let shared = SharedRead { pieces, pool, next, progress, helper_left: Condvar::new() };
+        let pools = ReadHelpers::new(&Env::real()).pools;
+        let shared = SharedRead { pieces, pools, next, progress, helper_left: Condvar::new() };
         // It takes a piece and ends without having read it.
         shared.progress.lock().helping += 1;
         let leaving = HelperGuard(&shared);

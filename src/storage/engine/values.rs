@@ -1,7 +1,7 @@
 //! The value log: batches, written once, in groups; at the same time the write-ahead log of the rows that point to
 //! them.
 //!
-//! A *group* is what one group commit writes: header, values, then the row changes (a RocksDB write batch) that belong
+//! A *group* is what one group commit writes: header, values, then the row changes ([`super::row_changes`]) that belong
 //! to them. One write, one sync, whole or not at all: a checksum covers all of it. RocksDB keeps the rows without a log
 //! of its own; what its memtables lose in a crash is applied again from the groups behind the flushed position.
 //!
@@ -28,7 +28,7 @@ use bytes::{BufMut, Bytes};
 use parking_lot::{Mutex, RwLock};
 
 use super::chunk_cache::ValueFile;
-use super::direct::{self, Aligned};
+use super::direct::{self, Aligned, LARGE_PAGE};
 use super::full::Failure;
 use super::groups::{self, StoredFile};
 use super::options::EngineOptions;
@@ -42,8 +42,8 @@ use crate::env::Env;
 use crate::records::checksum::continued_over_batch;
 use crate::storage::backups;
 
-/// Bytes that are written with one call.
-const WRITE_BYTES: usize = 1 << 20;
+/// Bytes that are written with one call, until a group is larger: a broker without much to write needs no large page.
+const WRITE_BYTES: usize = 16 << 10;
 
 /// A value on its way into the log.
 pub(super) struct NewValue<'a> {
@@ -145,6 +145,9 @@ impl Active {
     /// Puts one group, and writes what waits. Returns its bytes.
     fn put_group(&mut self, flags: u8, values: &[NewValue<'_>], rows: &[u8]) -> io::Result<u64> {
         let values_bytes: usize = values.iter().map(|value| value.bytes.len()).sum();
+        if self.filled + HEADER_BYTES + values_bytes + rows.len() > WRITE_BYTES {
+            self.use_large_page();
+        }
         let mut header = Vec::with_capacity(HEADER_BYTES);
         header.put_u32(GROUP_MAGIC);
         header.put_u8(flags);
@@ -160,6 +163,15 @@ impl Active {
             std::iter::once(header.as_slice()).chain(values.iter().map(|value| value.bytes.as_ref())).chain([rows]);
         pieces.into_iter().try_for_each(|piece| self.put(piece)).and_then(|()| self.flush())?;
         Ok((HEADER_BYTES + values_bytes + rows.len()) as u64)
+    }
+
+    /// The disk gets a large page as one piece of memory, and small pages as one piece each, which takes half as long
+    /// again.
+    fn use_large_page(&mut self) {
+        if self.buffer.as_ref().len() < LARGE_PAGE {
+            let small = std::mem::replace(&mut self.buffer, Aligned::large(LARGE_PAGE));
+            self.buffer.as_mut_slice()[..self.filled].copy_from_slice(&small.as_ref()[..self.filled]);
+        }
     }
 
     /// A file that ends at `end` with whole groups.
@@ -361,6 +373,11 @@ impl ValueLog {
         self.reader.read(places, |number| self.files.read().get(&number).cloned())
     }
 
+    /// The same for values that no consumer has asked for: the caches stay as they are.
+    pub(super) fn read_uncached(&self, places: &[ValuePlace]) -> io::Result<Vec<Option<Bytes>>> {
+        self.reader.read_uncached(places, |number| self.files.read().get(&number).cloned())
+    }
+
     /// About how many bytes lie between two places.
     pub(super) fn distance(&self, (file, at): (FileNumber, u64), (other_file, other_at): (FileNumber, u64)) -> u64 {
         let place = |file, at| u64::from(file) * self.options.value_file_bytes_max + at;
@@ -443,18 +460,24 @@ impl ValueLog {
         let mut copy = OpenOptions::new().write(true).create_new(true).open(to)?;
         let mut at = 0;
         while at < end.at {
-            let length = (end.at - at).min(WRITE_BYTES as u64);
+            let length = (end.at - at).min(LARGE_PAGE as u64);
             copy.write_all(&direct::read_exact(&source.file, at, length as usize)?)?;
             at += length;
         }
         Ok(())
     }
 
-    /// Deletes a file in which nothing lives. Reads under way finish.
+    /// Deletes a file in which nothing lives. Reads under way finish. Blocking, for a fraction of a second.
     pub(super) fn delete(&self, number: FileNumber) -> io::Result<()> {
-        self.files.write().remove(&number);
+        let removed = self.files.write().remove(&number);
         self.reader.forget(number);
-        fs::remove_file(self.folder.join(name_of(number)))
+        fs::remove_file(self.folder.join(name_of(number)))?;
+        if let Some(unread) = removed.and_then(Arc::into_inner)
+            && let Err(error) = volume::free_in_steps(&self.env, &unread.file, &self.folder)
+        {
+            tracing::debug!(%error, file = number, "a deleted value file is freed all at once");
+        }
+        Ok(())
     }
 }
 

@@ -2,15 +2,25 @@
 
 use std::fs::{self, File};
 use std::io;
+use std::os::unix::fs::MetadataExt;
 use std::path::Path;
+use std::time::Duration;
 
 use rustix::fs::{Advice, AtFlags, FallocateFlags, StatxFlags, fadvise, fallocate, statx};
+
+use crate::env::Env;
 
 /// What every disk and file system in use accepts as a unit, in bytes.
 pub(super) const BLOCK: usize = 4096;
 
 /// More than one flush of rows and the compaction after it write.
 const FLUSH_BYTES: u64 = 32 << 20;
+/// Bytes of a deleted file that are freed at a time.
+const FREED_BYTES: u64 = 2 << 20;
+/// After each such step the disk is left to others for so many times as long.
+const LEFT_TO_OTHERS: u32 = 2;
+/// After so long the rest of a file is freed at once: deletions have to keep up with producers.
+const FREEING_MAX: Duration = Duration::from_millis(250);
 
 /// Fails if a quota leaves no room for a flush of rows. RocksDB takes a used-up quota for a broken disk, so it is not
 /// asked to write before there is room.
@@ -23,6 +33,28 @@ pub(super) fn check_quota(folder: &Path) -> io::Result<()> {
         Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
         _ => allocated,
     }
+}
+
+/// Frees the blocks of a file that was deleted from `folder`, a few at a time: a disk that discards a whole value file
+/// holds up every sync for tens of milliseconds. A file that a backup links to is left as it is.
+pub(super) fn free_in_steps(env: &Env, file: &File, folder: &Path) -> io::Result<()> {
+    let metadata = file.metadata()?;
+    if metadata.nlink() > 0 || metadata.len() <= FREED_BYTES {
+        return Ok(());
+    }
+    // A power cut must not bring the name back for a part of the file.
+    File::open(folder)?.sync_all()?;
+    let deadline = env.now() + FREEING_MAX;
+    for steps_left in (1..metadata.len().div_ceil(FREED_BYTES)).rev() {
+        let begun = env.now();
+        file.set_len(steps_left * FREED_BYTES)?;
+        let pause = (env.now() - begun) * LEFT_TO_OTHERS;
+        if env.now() + pause > deadline {
+            break;
+        }
+        env.sleep_blocking(pause);
+    }
+    Ok(())
 }
 
 /// True if direct I/O works on `file` in units of [`BLOCK`]. An older kernel does not tell; its file systems do.

@@ -27,8 +27,9 @@ pub enum Op {
     Delete(Family, Key),
     /// Deletes `from ≤ key < to`.
     DeleteRange(Family, Key, Key),
-    /// Writes the batch of this row anew if it still lies in this place: how a file of dead batches is emptied.
-    Move(Key, ValuePlace),
+    /// Writes the batch of this row anew if it still lies in the place that these bytes were read from: how a file of
+    /// dead batches is emptied.
+    Move(Key, ValuePlace, Bytes),
     /// Has this row name the copy in the second place if its batch still lies in the first.
     Repoint(Key, ValuePlace, ValuePlace),
 }

@@ -1,9 +1,10 @@
 //! Getting disk space back: value files in which nothing lives are deleted, and living batches that lie beside too many
 //! dead ones are written anew.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::{Store, io_failed};
+use crate::storage::engine::copy_sources::PlacedBatch;
 use crate::storage::engine::pending::place_of;
 use crate::storage::engine::value_format::FileNumber;
 use crate::storage::engine::write::{Op, StorageFailure};
@@ -13,11 +14,16 @@ use crate::storage::keys::{self, Family, Key};
 const GARBAGE_PERCENT_MAX: u64 = 10;
 /// Bytes moved per write by a reclaim: what producers may have to wait behind.
 const MOVE_BYTES_MAX: usize = 1 << 20;
+/// The size at which RocksDB ends a table (`target_file_size_base`).
+const TABLE_BYTES: u64 = 64 << 20;
 
 impl Store {
     /// Deletes value files in which nothing lives, and says which batches to move so that more files can go: those that
     /// share a file with the dead, if the dead are too many. They fit into `room` bytes; true if there are more.
-    pub(in crate::storage::engine) fn reclaim(&self, room: u64) -> Result<(Vec<Vec<Op>>, bool), StorageFailure> {
+    pub(in crate::storage::engine) fn reclaim(
+        &self,
+        room: u64,
+    ) -> Result<(Vec<Vec<PlacedBatch>>, bool), StorageFailure> {
         let closed = self.flushed_files()?;
         let living = self.living()?;
         let (mut all, mut dead, mut mixed) = (0, 0, Vec::new());
@@ -33,7 +39,7 @@ impl Store {
             }
         }
         mixed.sort_unstable();
-        let (mut victims, mut moved) = (Vec::new(), 0);
+        let (mut victims, mut moved) = (BTreeSet::new(), 0);
         while dead * 100 > all * GARBAGE_PERCENT_MAX
             && let Some((_, number, size, garbage)) = mixed.pop()
         {
@@ -43,9 +49,17 @@ impl Store {
                 return Ok((self.moves(&victims)?, more));
             }
             (all, dead) = (all - size, dead - garbage);
-            victims.push(number);
+            victims.insert(number);
         }
         Ok((self.moves(&victims)?, false))
+    }
+
+    /// Reads batches that are to be moved. The lane only writes them: producers would wait for each of its reads.
+    pub(in crate::storage::engine) fn read_to_move(&self, batches: &[PlacedBatch]) -> Result<Vec<Op>, StorageFailure> {
+        let places: Vec<_> = batches.iter().map(|(_, place)| *place).collect();
+        let read = self.0.values.read_uncached(&places).map_err(io_failed("read a batch"))?;
+        let moves = batches.iter().zip(read).map(|(&(key, place), batch)| Some(Op::Move(key, place, batch?)));
+        moves.collect::<Option<_>>().ok_or_else(|| StorageFailure("a living value is gone".into()))
     }
 
     /// Number and size of the value files that no start will read groups from: what is flushed before they are looked
@@ -81,8 +95,8 @@ impl Store {
         Ok(living)
     }
 
-    fn moves(&self, victims: &[FileNumber]) -> Result<Vec<Vec<Op>>, StorageFailure> {
-        let mut moves: Vec<Vec<Op>> = Vec::new();
+    fn moves(&self, victims: &BTreeSet<FileNumber>) -> Result<Vec<Vec<PlacedBatch>>, StorageFailure> {
+        let mut moves: Vec<Vec<PlacedBatch>> = Vec::new();
         let mut bytes = MOVE_BYTES_MAX;
         if victims.is_empty() {
             return Ok(moves);
@@ -97,11 +111,40 @@ impl Store {
                 }
                 bytes += place.length as usize;
                 if let Some(write) = moves.last_mut() {
-                    write.push(Op::Move(key, place));
+                    write.push((key, place));
                 }
             }
             true
         })?;
         Ok(moves)
+    }
+}
+
+/// Joins ranges that may share a table of RocksDB. A table holds the rows of many logs, and a compaction for each log
+/// would write it again for each. `ranges` are in the order of their starts.
+pub(super) fn join_near(ranges: &[(Key, Key)], bytes_between: impl Fn(&Key, &Key) -> u64) -> Vec<(Key, Key)> {
+    let mut joined: Vec<(Key, Key)> = Vec::new();
+    for &(from, to) in ranges {
+        match joined.last_mut() {
+            Some((_, end)) if from <= *end || bytes_between(end, &from) < TABLE_BYTES => *end = to.max(*end),
+            _ => joined.push((from, to)),
+        }
+    }
+    joined
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn logs_that_share_a_table_are_compacted_together() {
+        let logs = |first, last| (keys::batch(first, 0), keys::batch(last, 10));
+        let large_log = keys::batch(5000, 0);
+        let bytes_between = |from: &Key, to: &Key| if (from..to).contains(&&large_log) { TABLE_BYTES } else { 100 };
+        let many: Vec<_> = (1..=9000).filter(|log| *log != 5000).map(|log| logs(log, log)).collect();
+        assert_eq!(join_near(&many, bytes_between), [logs(1, 4999), logs(5001, 9000)]);
+        assert_eq!(join_near(&[logs(1, 9000), logs(2, 2)], bytes_between), [logs(1, 9000)]);
+        assert_eq!(join_near(&[], bytes_between), []);
     }
 }

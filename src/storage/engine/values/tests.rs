@@ -147,6 +147,25 @@ fn a_group_without_room_is_undone() {
     }
 }
 
+#[test]
+fn a_deleted_file_is_emptied_unless_a_backup_or_a_reader_has_it() {
+    const BYTES: u64 = 5 << 20;
+    for (has_backup, has_reader) in [(false, false), (true, false), (false, true)] {
+        let (root, backup) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+        let (log, _) = open(root.path(), None);
+        append(&log, &[Bytes::from(vec![7; BYTES as usize])], &[], true).unwrap();
+        assert_eq!(log.next().unwrap().file, 2);
+        let watched = File::open(path(root.path())).unwrap();
+        if has_backup {
+            log.back_up(backup.path()).unwrap();
+        }
+        let _reader = has_reader.then(|| log.files.read()[&1].clone());
+        log.delete(1).unwrap();
+        assert!(!path(root.path()).exists());
+        assert_eq!(watched.metadata().unwrap().len() > BYTES, has_backup || has_reader);
+    }
+}
+
 fn flip(root: &Path, at: u64) {
     let mut bytes = fs::read(path(root)).unwrap();
     bytes[at as usize] ^= 1;
