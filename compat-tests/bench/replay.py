@@ -70,13 +70,13 @@ class Tail:
     def produce(_, subject, topic, workload, records):
         """Both at once; the CPU time of both is told as that of producing."""
         size = records * workload.record_bytes
-        seconds = max(5, size // workload.rate)
         tail = start(subject, topic, "tail", {
-            "seconds": seconds + 2, "partitions": workload.partitions, "connections": workload.readers})
+            "bytes": size, "seconds": size // workload.rate + START_LIMIT_S // 2, "partitions": workload.partitions,
+            "connections": workload.readers})
         tail.stdout.readline()  # every consumer knows where the end is
         run = produce(None, subject, topic, workload, records)
         report = wait(tail, size, workload.rate)
-        if report["bytes"] < 0.9 * size * workload.readers:
+        if report["bytes"] < size * workload.readers:
             raise RuntimeError(f"{workload.readers} consumers read {report['bytes']} bytes of {size} each")
         return run
 

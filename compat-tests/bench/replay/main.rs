@@ -41,7 +41,7 @@ usage: replay <command> --broker HOST:PORT --topic NAME [option value]...
            --readers 1                         so many connections read the same
            --max 1048576   --total 52428800
   tail     --seconds N --connections N         every connection reads every partition from its end, for N seconds
-           --partitions 1
+           --partitions 1  --bytes N           or until it has read N bytes of batches
   floor    --file PATH --bytes N --rate N      no broker: appends records to a new file at this rate, and syncs them
            --record 1024
 ";
@@ -640,19 +640,21 @@ fn tail(options: &Options) -> Outcome<String> {
     let connections = options.number("connections", Some(1))?.max(1);
     let (broker, topic) = (options.text("broker", None)?, options.text("topic", None)?);
     let (partitions, seconds) = (options.number("partitions", Some(1))?, options.number("seconds", None)?);
+    let bytes = options.number("bytes", Some(u64::MAX))?;
     let done = Arc::new(AtomicU64::new(0));
     let run = together(connections, |_| {
         let mut peer = Peer::connect(&broker)?;
         let mut cursors = ends(&mut peer, &topic, partitions)?;
         let (done, topic) = (done.clone(), topic.clone());
         Ok(move |start: Instant| {
-            let mut correlation = 0;
-            while start.elapsed() < Duration::from_secs(seconds) {
+            let (mut correlation, mut read) = (0, 0);
+            while read < bytes && start.elapsed() < Duration::from_secs(seconds) {
                 let body = fetch_body(&topic, &cursors, 500, 1, 50 << 20, 1 << 20);
                 peer.send(&mut frame(1, 11, &body), correlation)?;
-                done.fetch_add(take_fetched(peer.receive(correlation)?, &mut cursors)?, Ordering::Relaxed);
+                read += take_fetched(peer.receive(correlation)?, &mut cursors)?;
                 correlation += 1;
             }
+            done.fetch_add(read, Ordering::Relaxed);
             Ok(Vec::new())
         })
     })?;
