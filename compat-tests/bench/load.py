@@ -71,7 +71,8 @@ def rounds(subjects, workload, options, results):
     for subject in subjects:
         produced = records * workload.record_bytes * len(topics)
         note = f"{workload.name}.disk_per_byte"
-        results.add(note, subject.name, (subject.disk_bytes() - empty[subject.name]) / produced)
+        if not results.prefix:  # an aged broker may still be freeing the topics of the load before
+            results.add(note, subject.name, (subject.disk_bytes() - empty[subject.name]) / produced)
         results.add(f"{workload.name}.end_mb", subject.name, subject.memory_bytes() / 1e6)
     return topics
 
