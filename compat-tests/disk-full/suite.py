@@ -22,6 +22,8 @@ from harness.volume import PATIENCE_S, Volume, await_state
 VOLUME_BYTES = 400 << 20
 # What the broker keeps back by default: a twentieth of the volume.
 RESERVE_BYTES = VOLUME_BYTES // 20
+# The broker starts with so little room.
+START_BYTES = 2 << 20
 PARTITIONS = 3
 LENGTH = 2000
 # Acknowledgements that show that a producer is at work.
@@ -66,6 +68,7 @@ def fill_and_free(kind, volume, report):
             volume.leave(RESERVE_BYTES * 3 // 4)
             await_state(broker, full=True)
             broker.kill()
+            volume.leave(START_BYTES)
             broker.start()
             await_state(broker, full=True)
             volume.give_back()

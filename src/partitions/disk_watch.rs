@@ -3,13 +3,18 @@
 //! Invariant: a failed directory takes its own partitions offline, and no others. The last one stops the broker.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::time::Duration;
+
+use futures_util::future::join_all;
+use tokio::time::Instant;
 
 use super::registry::Partitions;
 use crate::env::Env;
 use crate::ids::KafkaUuid;
+use crate::storage::dirs::DataDir;
 
-/// The time between two looks. The directory itself counts what is written in between.
+/// The longest time between two looks. The directory itself counts what is written in between.
 const PAUSE: Duration = Duration::from_secs(1);
 
 /// The watching task.
@@ -36,7 +41,22 @@ impl DiskWatch {
             if !log_dirs.open.is_empty() && offline.len() == log_dirs.open.len() {
                 log_dirs.all_failed.send_replace(true);
             }
-            self.env.sleep(PAUSE).await;
+            let until = self.env.now() + PAUSE;
+            join_all(log_dirs.open.iter().map(|directory| self.look_when_due(directory, until))).await;
+            self.env.sleep_until(until).await;
+        }
+    }
+
+    /// Looks at a directory as often as its producers make that necessary.
+    async fn look_when_due(&self, directory: &Arc<DataDir>, until: Instant) {
+        loop {
+            tokio::select! {
+                biased;
+                () = self.env.sleep_until(until) => return,
+                () = directory.look_due() => {}
+            }
+            let directory = Arc::clone(directory);
+            self.env.priority_blocking(move || directory.look()).await;
         }
     }
 

@@ -438,6 +438,11 @@ impl DataDir {
         }
     }
 
+    /// Waits until so much was written that it is time for [`DataDir::look`].
+    pub async fn look_due(&self) {
+        self.home.reserve.look_due().await;
+    }
+
     /// Whether records of producers are refused for want of room.
     pub fn is_full(&self) -> bool {
         self.home.reserve.is_low() || self.home.engine.is_full()

@@ -8,6 +8,8 @@
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
+use tokio::sync::Notify;
+
 use super::append_origin::AppendOrigin;
 
 /// The room of a file system.
@@ -24,6 +26,10 @@ const RESERVE_BYTES_MAX: u64 = 1 << 30;
 const VOLUME_PARTS: u64 = 20;
 /// The state ends when this part of the reserve is free on top of it.
 const MARGIN_PARTS: u64 = 16;
+/// The next look is due when this part of the reserve has been written,
+const UNSEEN_PARTS: u64 = 16;
+/// but no sooner than after so many bytes.
+const UNSEEN_BYTES_MIN: u64 = 1 << 20;
 
 /// What a look at the disk has changed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -43,13 +49,14 @@ pub struct Reserve {
     /// Bytes written since then.
     since: AtomicU64,
     low: AtomicBool,
+    look_due: Notify,
 }
 
 impl Reserve {
     /// A reserve by `ottla.disk.reserve.bytes`. Until the first look there is room.
     pub fn new(setting: i64) -> Reserve {
-        let (bytes, since) = (AtomicU64::new(0), AtomicU64::new(0));
-        Reserve { setting, bytes, free: AtomicU64::new(u64::MAX), since, low: AtomicBool::new(false) }
+        let (bytes, since, look_due) = (AtomicU64::new(0), AtomicU64::new(0), Notify::new());
+        Reserve { setting, bytes, free: AtomicU64::new(u64::MAX), since, low: AtomicBool::new(false), look_due }
     }
 
     /// Takes notice of how much room there is, while `queued_bytes` are still to be written.
@@ -70,7 +77,17 @@ impl Reserve {
 
     /// Counts what is about to be written.
     pub fn note(&self, bytes: u64) {
-        self.since.fetch_add(bytes, Ordering::Relaxed);
+        let before = self.since.fetch_add(bytes, Ordering::Relaxed);
+        let step = (self.bytes() / UNSEEN_PARTS).max(UNSEEN_BYTES_MIN);
+        if self.bytes() > 0 && before % step + bytes >= step {
+            self.look_due.notify_one();
+        }
+    }
+
+    /// Waits until so much was written that the last look is too old. Another program may have taken the room since,
+    /// and fast producers would then use up the reserve within a second.
+    pub async fn look_due(&self) {
+        self.look_due.notified().await;
     }
 
     /// Whether there is room for a batch of this origin.
@@ -108,6 +125,8 @@ fn is_low(left: u64, reserve: u64, was_low: bool) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use futures_util::FutureExt;
+
     use super::*;
 
     fn space(usable_bytes: u64) -> Space {
@@ -150,6 +169,19 @@ mod tests {
         assert_eq!(admitted(&reserve), (false, false));
         assert_eq!(reserve.look(space(300), 0), None, "most of it was given back");
         assert_eq!(admitted(&reserve), (true, true));
+    }
+
+    #[test]
+    fn a_look_is_due_long_before_producers_could_have_used_the_reserve() {
+        for (setting, due_after_mib) in [(64 << 20, Some(4)), (100, Some(1)), (0, None)] {
+            let reserve = Reserve::new(setting);
+            reserve.look(space(1 << 40), 0);
+            let is_due = |_: &u32| {
+                (0..4).for_each(|_| reserve.note(1 << 18));
+                reserve.look_due().now_or_never().is_some()
+            };
+            assert_eq!((1..100).find(is_due), due_after_mib, "{setting}");
+        }
     }
 
     #[test]

@@ -60,6 +60,8 @@ pub(super) fn shared_options(background_jobs: i32) -> Options {
     options.set_keep_log_file_num(4);
     options.set_max_log_file_size(1 << 20);
     options.set_max_manifest_file_size(4 << 20);
+    // By default each start takes 4 MiB ahead for each database, which a nearly full disk may not have.
+    options.set_manifest_preallocation_size(64 << 10);
     options.set_max_open_files(1024);
     options.set_skip_stats_update_on_db_open(true);
     options.set_stats_dump_period_sec(0);
