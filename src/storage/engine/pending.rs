@@ -14,7 +14,7 @@ use std::collections::{HashMap, HashSet};
 use bytes::Bytes;
 use foldhash::fast::RandomState;
 
-use super::row_changes::RowChanges;
+use super::row_changes::{RowChange, RowChanges};
 use super::value_format::{Position, ValuePlace};
 use super::values::NewValue;
 use super::write::{Op, StorageFailure, Write};
@@ -31,16 +31,11 @@ const PLACED: u8 = 1;
 const WAITING_BATCHES_MAX: usize = 1024;
 const WAITING_BYTES_MAX: usize = 1 << 20;
 
-enum BatchRow {
-    Inline(Bytes),
-    At(ValuePlace),
-}
-
 /// The rows that wait for the memtables.
 #[derive(Default)]
 pub(super) struct PendingRows {
     state: HashMap<Key, Bytes, RandomState>,
-    batches: Vec<(Key, BatchRow)>,
+    batches: Vec<(Key, StoredBatch)>,
     bytes: usize,
     /// Of the newest group; `None` if nothing waits.
     position: Option<Position>,
@@ -58,10 +53,10 @@ impl PendingRows {
                 }
                 Op::Put(Family::Batches, key, value) | Op::PutChecked(key, value) => {
                     let row = match places.next(value.len()) {
-                        Some(place) => BatchRow::At(place),
-                        None => BatchRow::Inline(value.clone()),
+                        Some(place) => StoredBatch::At(place),
+                        None => StoredBatch::Inline(value.clone()),
                     };
-                    self.bytes += if matches!(row, BatchRow::At(_)) { ValuePlace::BYTES } else { value.len() };
+                    self.bytes += if matches!(row, StoredBatch::At(_)) { ValuePlace::BYTES } else { value.len() };
                     self.batches.push((*key, row));
                 }
                 Op::Delete(..) | Op::DeleteRange(..) | Op::Move(..) | Op::Repoint(..) => {
@@ -82,25 +77,31 @@ impl PendingRows {
         self.batches.len() >= WAITING_BATCHES_MAX / 4
     }
 
-    /// Everything that waits, as row changes; `None` if nothing does. It waits on until [`PendingRows::clear`].
-    pub(super) fn rows(&mut self) -> Option<Vec<u8>> {
-        let position = self.position?;
-        let mut rows = RowChanges::with_capacity(self.bytes + (self.batches.len() + self.state.len()) * 32);
+    /// True if no row waits.
+    pub(super) fn is_empty(&self) -> bool {
+        self.position.is_none()
+    }
+
+    /// Visits everything that waits. It waits on until [`PendingRows::clear`].
+    pub(super) fn visit(&mut self, visit: &mut dyn FnMut(RowChange<'_>)) {
+        let Some(position) = self.position else { return };
+        let mut put = |family, key: &Key, value: &[u8]| visit(RowChange::Put(family, key.as_slice(), value));
         // Stable: of two rows of one batch the newer one stays behind.
         self.batches.sort_by_key(|(key, _)| *key);
+        let mut inline = [INLINE; VALUE_BYTES_MIN];
         for (key, row) in &self.batches {
             match row {
-                BatchRow::At(place) => rows.put(Family::Batches, key.as_slice(), &[&placed_row(*place)]),
-                BatchRow::Inline(batch) => rows.put(Family::Batches, key.as_slice(), &[&[INLINE], batch]),
+                StoredBatch::At(place) => put(Family::Batches, key, &placed_row(*place)),
+                StoredBatch::Inline(batch) => {
+                    inline[1..=batch.len()].copy_from_slice(batch);
+                    put(Family::Batches, key, &inline[..=batch.len()]);
+                }
             }
         }
         let mut states: Vec<(&Key, &Bytes)> = self.state.iter().collect();
         states.sort_unstable_by_key(|(key, _)| **key);
-        for (key, value) in states {
-            rows.put(Family::State, key.as_slice(), &[value]);
-        }
-        rows.put(Family::State, keys::position().as_slice(), &[&position.encode()]);
-        Some(rows.finish())
+        states.into_iter().for_each(|(key, value)| put(Family::State, key, value));
+        put(Family::State, &keys::position(), &position.encode());
     }
 
     /// What waited is in the memtables.

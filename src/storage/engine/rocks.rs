@@ -93,6 +93,9 @@ fn batches_options(cache: &Cache) -> Options {
     options.set_level_zero_file_num_compaction_trigger(L0_FILES);
     options.set_level_zero_slowdown_writes_trigger(4 * L0_FILES);
     options.set_level_zero_stop_writes_trigger(6 * L0_FILES);
+    // For the same reason level 1 is small, and so is the step from each level to the next.
+    options.set_max_bytes_for_level_base(16 << 20);
+    options.set_max_bytes_for_level_multiplier(4.0);
     options
 }
 
@@ -136,16 +139,20 @@ fn family_of(rows: &DB, family: Family) -> Result<&ColumnFamily, StorageFailure>
 
 /// Puts encoded row changes into the memtables, all or none.
 fn apply(rows: &DB, changes: &[u8]) -> Result<(), Failure> {
+    let changes = row_changes::read(changes).map_err(|why| StorageFailure(why.into()))?;
+    apply_each(rows, |add| changes.into_iter().for_each(add))
+}
+
+/// Puts the row changes that `list` names into the memtables, all or none.
+fn apply_each(rows: &DB, list: impl FnOnce(&mut dyn FnMut(RowChange<'_>))) -> Result<(), Failure> {
     let (state, batches) = (family_of(rows, Family::State)?, family_of(rows, Family::Batches)?);
     let of = |family| if family == Family::State { state } else { batches };
-    let mut batch = WriteBatch::with_capacity_bytes(changes.len());
-    for change in row_changes::read(changes).map_err(|why| StorageFailure(why.into()))? {
-        match change {
-            RowChange::Put(family, key, value) => batch.put_cf(of(family), key, value),
-            RowChange::Delete(family, key) => batch.delete_cf(of(family), key),
-            RowChange::DeleteRange(family, from, to) => batch.delete_range_cf(of(family), from, to),
-        }
-    }
+    let mut batch = WriteBatch::default();
+    list(&mut |change| match change {
+        RowChange::Put(family, key, value) => batch.put_cf(of(family), key, value),
+        RowChange::Delete(family, key) => batch.delete_cf(of(family), key),
+        RowChange::DeleteRange(family, from, to) => batch.delete_range_cf(of(family), from, to),
+    });
     let mut unlogged = WriteOptions::default();
     unlogged.disable_wal(true);
     rows.write_opt(batch, &unlogged).map_err(failure("write"))
@@ -261,8 +268,8 @@ impl Store {
     /// Puts the rows that wait into the memtables. The lock is not held while the lane waits for room.
     fn apply_pending(&self) -> Result<(), Failure> {
         let mut pending = self.0.pending.lock();
-        if let Some(rows) = pending.rows() {
-            apply(&self.0.rows, &rows)?;
+        if !pending.is_empty() {
+            apply_each(&self.0.rows, |add| pending.visit(add))?;
             pending.clear();
         }
         Ok(())
