@@ -13,6 +13,7 @@ use tokio::sync::Notify;
 use super::commit_delay::CommitDelay;
 use super::full::Fullness;
 use super::write::{Op, StorageFailure, Write};
+use crate::env::Env;
 use crate::storage::keys::{Family, Key};
 
 /// Queued bytes above which [`Lane::room`] makes producers wait.
@@ -63,14 +64,16 @@ impl Lane {
     }
 
     /// Waits for writes; `None` when the engine was closed and everything queued is written.
-    pub(super) fn next_group_blocking(&self, delay: &mut CommitDelay) -> Option<Vec<Write>> {
+    pub(super) fn next_group_blocking(&self, env: &Env, delay: &mut CommitDelay) -> Option<Vec<Write>> {
         let mut queue = self.queue.lock();
         queue.wanted = 1;
         while queue.writes.is_empty() {
             if queue.closed {
                 return None;
             }
+            let idle_since = env.now();
             self.filled.wait(&mut queue);
+            delay.idled(env.now() - idle_since);
         }
         // No group is on its way, so whatever counts as queued is still here.
         let (queued, bytes) = (queue.writes.len(), self.queued_bytes.load(Ordering::Acquire));
