@@ -6,9 +6,11 @@
 
 #![allow(clippy::disallowed_methods, clippy::disallowed_types, reason = "this is the door")]
 
+mod duplex;
 #[cfg(test)]
 pub mod memory;
 mod names;
+mod relay;
 mod timer;
 
 use std::future::Future;
@@ -27,22 +29,19 @@ use parking_lot::Mutex;
 use rand::{Rng, RngCore, SeedableRng};
 use rand_chacha::ChaCha12Rng;
 use socket2::{Domain, Protocol, SockRef, Socket, Type};
-use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::sync::Semaphore;
 use tokio::task::{AbortHandle, JoinHandle};
 use tokio::time::Instant;
 
 use crate::ids::{KafkaUuid, WallMillis};
 
+pub use duplex::Duplex;
 pub use names::canonical_host_name;
+pub use relay::WakeRelay;
 pub use timer::ReusedTimer;
 
 /// A future on the heap.
 pub type BoxFuture<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
-
-/// A byte stream between two processes.
-pub trait Duplex: AsyncRead + AsyncWrite + Send + Unpin {}
-impl<T: AsyncRead + AsyncWrite + Send + Unpin> Duplex for T {}
 
 /// A bound listener.
 pub trait Listener: Send + Sync {
@@ -256,6 +255,7 @@ impl Env {
         let (working, worked) = mpsc::channel();
         let work = move || {
             let _working: mpsc::Sender<()> = working;
+            relay::IS_OUTSIDE.set(true);
             body();
         };
         let handle = std::thread::Builder::new().name(name.to_owned()).spawn(work)?;
@@ -263,6 +263,14 @@ impl Env {
         threads.retain(|thread| !thread.handle.is_finished());
         threads.push(RunningThread { handle, worked });
         Ok(())
+    }
+
+    /// Starts a relay for tasks that such threads wake often. In simulation, or without file descriptors, they are
+    /// woken directly.
+    pub fn wake_relay(&self) -> WakeRelay {
+        let Some(Ok((relay, work))) = (!self.0.simulated).then(WakeRelay::new) else { return WakeRelay::default() };
+        self.spawn(work);
+        relay
     }
 
     /// Waits until every thread has ended, but no longer than `timeout`.

@@ -23,7 +23,7 @@ impl Net for SimulatedNet {
     fn connect<'a>(&'a self, host: &'a str, port: u16) -> BoxFuture<'a, io::Result<Box<dyn Duplex>>> {
         Box::pin(async move {
             let stream = TcpStream::connect((host, port)).await?;
-            Ok(Box::new(stream) as Box<dyn Duplex>)
+            Ok(Box::new(Box::pin(stream)) as Box<dyn Duplex>)
         })
     }
 }
@@ -32,7 +32,7 @@ impl Listener for SimulatedListener {
     fn accept(&self) -> BoxFuture<'_, io::Result<(Box<dyn Duplex>, SocketAddr)>> {
         Box::pin(async move {
             let (stream, peer) = self.0.accept().await?;
-            Ok((Box::new(stream) as Box<dyn Duplex>, peer))
+            Ok((Box::new(Box::pin(stream)) as Box<dyn Duplex>, peer))
         })
     }
 

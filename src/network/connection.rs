@@ -16,7 +16,6 @@ use std::task::Poll;
 use std::time::Duration;
 
 use bytes::{Buf, Bytes};
-use tokio::io::{AsyncReadExt, AsyncWrite, AsyncWriteExt, ReadHalf, WriteHalf};
 use tokio::sync::watch;
 use tokio::time::Instant;
 
@@ -26,6 +25,7 @@ use super::rare_event::rare;
 use super::replies::{PendingReply, PendingResponse, ReplyQueue};
 use super::slots::LastUse;
 use super::stats::ListenerStats;
+use super::stream::SharedStream;
 use super::{NetworkLimits, NetworkPhase, NetworkState};
 use crate::api::context::Connection;
 use crate::api::dispatch::DispatchOutcome;
@@ -38,6 +38,8 @@ const WRITE_BYTES: usize = 256 * 1024;
 const WRITE_PARTS: usize = 64;
 /// How long the frame that may exceed the budget has to arrive.
 const OVERDRAWN_FRAME_TIMEOUT: Duration = Duration::from_secs(30);
+/// How long the runtime may take to report bytes that are in the socket already.
+const UNREAD_BYTES_TIMEOUT: Duration = Duration::from_millis(100);
 
 /// Why a connection is not read any more.
 enum ReadEnd {
@@ -57,7 +59,7 @@ pub(super) async fn serve(
     stats: Arc<ListenerStats>,
     used: Arc<LastUse>,
 ) {
-    let (read_half, write_half) = tokio::io::split(stream);
+    let stream = SharedStream::new(stream);
     let backlog = ReplyQueue::default();
     let reader = RequestReader {
         shared: &shared,
@@ -67,21 +69,21 @@ pub(super) async fn serve(
         used: &used,
         accepted: shared.env.now(),
         is_open: false,
-        stream: read_half,
+        stream: &stream,
         buffer: FrameBuffer::new(),
         timer: ReusedTimer::default(),
     };
     let timer = ReusedTimer::default();
-    let writer = ResponseWriter { shared: &shared, stats: &stats, backlog: &backlog, stream: write_half, timer };
+    let writer = ResponseWriter { shared: &shared, stats: &stats, backlog: &backlog, stream: &stream, timer };
     let mut phase = shared.phase.subscribe();
     let mut writing = pin!(writer.run());
-    let serving = async {
+    let serving = pin!(async {
         match backlog.run(reader.run(), writing.as_mut()).await {
             Some(ReadEnd::Done) => writing.await,
             Some(ReadEnd::Idle) => stats.idle_closed.add(1),
             Some(ReadEnd::Broken) | None => {}
         }
-    };
+    });
     tokio::select! {
         biased;
         () = rare(reached(&mut phase, NetworkPhase::Closed)) => {}
@@ -89,7 +91,7 @@ pub(super) async fn serve(
             let Connection { id, peer, .. } = &*connection;
             tracing::info!(connection = id, %peer, "connection closed: max.connections is exceeded");
         }
-        () = serving => {}
+        () = shared.relay.run(serving) => {}
     }
 }
 
@@ -108,7 +110,7 @@ struct RequestReader<'a> {
     accepted: Instant,
     /// True from the first login on, or always without one: a client that logs in again has as much time as any other.
     is_open: bool,
-    stream: ReadHalf<Box<dyn Duplex>>,
+    stream: &'a SharedStream,
     buffer: FrameBuffer,
     timer: ReusedTimer,
 }
@@ -213,8 +215,15 @@ impl RequestReader<'_> {
             let left = deadline.map(|deadline| deadline.saturating_duration_since(env.now()));
             let timeout = idle_max.into_iter().chain(left).min();
             let was_busy = self.backlog.is_busy();
+            // The kernel enlarges a socket for what is awaited: not before a login.
+            let missing = if self.is_open { self.buffer.missing() } else { 0 };
             let mut room = self.buffer.room(growth);
-            match self.timer.timeout(timeout, self.stream.read_buf(&mut room)).await {
+            let mut read = self.timer.timeout(timeout, self.stream.read(&mut room, missing)).await;
+            if read.is_none() && timeout != left && self.stream.may_have_unread_bytes() {
+                // A client that sends slowly is not idle.
+                read = self.timer.timeout(Some(UNREAD_BYTES_TIMEOUT), self.stream.read(&mut room, 0)).await;
+            }
+            match read {
                 Some(Ok(0)) => return Err(ReadEnd::Done),
                 Some(Ok(count)) => {
                     self.buffer.arrived(count, growth);
@@ -234,7 +243,7 @@ struct ResponseWriter<'a> {
     shared: &'a NetworkState,
     stats: &'a ListenerStats,
     backlog: &'a ReplyQueue,
-    stream: WriteHalf<Box<dyn Duplex>>,
+    stream: &'a SharedStream,
     timer: ReusedTimer,
 }
 
@@ -285,33 +294,29 @@ impl ResponseWriter<'_> {
             charges.clear();
         }
         // The client sees an orderly end; a failure here changes nothing.
-        let _ = self.stream.shutdown().await;
+        let idle_max = self.shared.limits.load().idle_max;
+        let _ = self.timer.timeout(idle_max, self.stream.shutdown()).await;
     }
 
     async fn write(&mut self, outgoing: &mut Outgoing) -> io::Result<()> {
         let idle_max = self.shared.limits.load().idle_max;
+        let timed_out = || {
+            self.stats.idle_closed.add(1);
+            io::Error::from(io::ErrorKind::TimedOut)
+        };
         while outgoing.has_remaining() {
             if outgoing.remaining() >= WRITE_BYTES {
                 share_the_runtime().await;
             }
-            let written = match outgoing.parts() > 1 && self.stream.is_write_vectored() {
-                true => self.timer.timeout(idle_max, self.stream.write_vectored(&outgoing.next_slices())).await,
-                false => self.timer.timeout(idle_max, self.stream.write(outgoing.chunk())).await,
-            };
-            match written {
-                Some(Ok(0)) => return Err(io::ErrorKind::WriteZero.into()),
-                Some(Ok(count)) => {
-                    outgoing.advance(count);
-                    self.stats.bytes_out.add(count as u64);
-                }
-                Some(Err(error)) => return Err(error),
-                None => {
-                    self.stats.idle_closed.add(1);
-                    return Err(io::ErrorKind::TimedOut.into());
-                }
+            let count = self.timer.timeout(idle_max, self.stream.write(outgoing)).await.ok_or_else(timed_out)??;
+            if count == 0 {
+                return Err(io::ErrorKind::WriteZero.into());
             }
+            outgoing.advance(count);
+            self.stats.bytes_out.add(count as u64);
         }
-        self.stream.flush().await
+        // TLS holds the last records back while the socket is full.
+        self.timer.timeout(idle_max, self.stream.flush()).await.ok_or_else(timed_out)?
     }
 }
 

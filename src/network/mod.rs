@@ -19,6 +19,7 @@ mod rare_event;
 mod replies;
 mod slots;
 mod stats;
+mod stream;
 #[cfg(test)]
 mod tests;
 
@@ -43,7 +44,7 @@ use crate::api::context::{Connection, Services};
 use crate::api::dispatch::{self, DispatchOutcome};
 use crate::api::quotas::Quotas;
 use crate::config::{ListenerSetting, SecurityProtocol};
-use crate::env::{BoxFuture, Duplex, Env, Listener};
+use crate::env::{BoxFuture, Duplex, Env, Listener, WakeRelay};
 use crate::security::listeners::ListenerSecurity;
 use budget::Budget;
 use slots::{ConnectionSlot, Slots};
@@ -123,6 +124,7 @@ impl Listeners {
         };
         let stats = Arc::new(Stats { listeners: self.bound.iter().map(by_listener).collect() });
         let shared = Arc::new(NetworkState {
+            relay: self.env.wake_relay(),
             budget: Budget::new(limits.in_flight_bytes_max),
             limits: ArcSwap::from_pointee(limits),
             dispatch,
@@ -161,6 +163,7 @@ enum NetworkPhase {
 
 /// What all listeners and connections share.
 struct NetworkState {
+    relay: WakeRelay,
     env: Env,
     limits: ArcSwap<NetworkLimits>,
     dispatch: Dispatch,

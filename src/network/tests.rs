@@ -4,12 +4,14 @@
 //! `sleep <ms>`, `throttle <ms>` or `big <bytes>`. Every answer repeats its frame, or has the bytes
 //! that were asked for.
 
+mod pieces;
+
 use std::collections::BTreeMap;
 use std::io;
 use std::net::SocketAddr;
-use std::pin::Pin;
+use std::pin::{Pin, pin};
 use std::sync::Arc;
-use std::task::{Context, Poll};
+use std::task::{Context, Poll, Waker, ready};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -37,11 +39,41 @@ struct Pipes {
 }
 
 /// The broker's end of a pipe.
-struct Counted(DuplexStream, Arc<Counter>);
+struct Counted(DuplexStream, Arc<Counter>, Mutex<ReceiveQueue>);
+
+/// What a socket holds back from its reader until the low-water mark is reached.
+#[derive(Default)]
+struct ReceiveQueue {
+    mark: usize,
+    bytes: Vec<u8>,
+    is_readable: bool,
+    reader: Option<Waker>,
+}
+
+impl Duplex for Counted {
+    fn set_low_water_mark(&self, bytes: usize) -> io::Result<()> {
+        let mut queue = self.2.lock();
+        queue.mark = bytes;
+        queue.reader.iter().for_each(Waker::wake_by_ref);
+        Ok(())
+    }
+}
 
 impl AsyncRead for Counted {
-    fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, room: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.0).poll_read(cx, room)
+    fn poll_read(self: Pin<&mut Self>, cx: &mut Context<'_>, room: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
+        let Counted(pipe, _, queue) = self.get_mut();
+        let queue = queue.get_mut();
+        queue.reader = Some(cx.waker().clone());
+        if queue.mark <= 1 && queue.bytes.is_empty() {
+            return Pin::new(pipe).poll_read(cx, room);
+        }
+        while !queue.is_readable {
+            queue.is_readable =
+                queue.bytes.len() >= queue.mark || ready!(pin!(pipe.read_buf(&mut queue.bytes)).poll(cx))? == 0;
+        }
+        room.put_slice(queue.bytes.drain(..room.remaining().min(queue.bytes.len())).as_slice());
+        queue.is_readable = !queue.bytes.is_empty();
+        Poll::Ready(Ok(()))
     }
 }
 
@@ -88,7 +120,7 @@ impl Net for Pipes {
     fn connect<'a>(&'a self, host: &'a str, port: u16) -> BoxFuture<'a, io::Result<Box<dyn Duplex>>> {
         let (ours, theirs) = tokio::io::duplex(PIPE_BYTES);
         let peer = SocketAddr::new(host.parse().unwrap(), port);
-        let theirs = Counted(theirs, Arc::clone(&self.writes));
+        let theirs = Counted(theirs, Arc::clone(&self.writes), Mutex::default());
         let sent = self.listener.lock().as_ref().unwrap().try_send((Box::new(theirs), peer));
         Box::pin(async move {
             sent.map_err(|_| io::Error::from(io::ErrorKind::ConnectionRefused))?;
@@ -195,12 +227,16 @@ fn listener(host: &str, port: u16) -> ListenerSetting {
 }
 
 async fn world(limits: NetworkLimits) -> World {
+    secured_world(limits, &BTreeMap::new()).await
+}
+
+async fn secured_world(limits: NetworkLimits, security: &BTreeMap<String, Arc<ListenerSecurity>>) -> World {
     let pipes = Arc::new(Pipes::default());
     let env = Env::simulated(1, 0, Arc::clone(&pipes) as Arc<dyn Net>);
     let script = Script::new(&env);
     let network = Listeners::bind(&env, &[listener("", 9092)]).await.unwrap();
     let quotas = quotas(&env);
-    let network = network.serve(limits, quotas.clone(), script.dispatch());
+    let network = network.secured(security).serve(limits, quotas.clone(), script.dispatch());
     network.open();
     World { env, pipes, network, handled: script.handled, parked: script.parked, quotas }
 }
@@ -618,7 +654,17 @@ async fn over_real_sockets() {
     assert_eq!(client.answer().await.map(|body| body.len()), Some(5_000_000));
     client.send(&[b' '; 5_000_000]).await;
     assert_eq!(client.answer().await.map(|body| body.len()), Some(20));
+    // The broker waits for the rest of a request with a low-water mark, which a small one behind it never reaches.
+    let bytes_in = || network.stats().listeners[0].bytes_in.value();
+    let before = bytes_in();
+    client.stream.write_i32(50_000).await.unwrap();
+    while bytes_in() == before {
+        tokio::task::yield_now().await;
+    }
+    client.stream.write_all(&[b' '; 50_000]).await.unwrap();
+    assert_eq!(client.answer().await.map(|body| body.len()), Some(20));
+    assert_eq!(env.timeout(Duration::from_secs(60), client.ask("now")).await.flatten().as_deref(), Some("now"));
     network.stop(Duration::from_secs(10)).await;
     assert_eq!(client.answer().await, None);
-    assert_eq!(network.stats().listeners.iter().map(|listener| listener.responses.value()).sum::<u64>(), 2);
+    assert_eq!(network.stats().listeners.iter().map(|listener| listener.responses.value()).sum::<u64>(), 4);
 }

@@ -186,8 +186,10 @@ pub fn unsigned_message(user: &str, now_ms: i64) -> Vec<u8> {
 
 #[cfg(test)]
 mod tests {
-    use ring::rand::SystemRandom;
-    use ring::signature::{ECDSA_P256_SHA256_FIXED_SIGNING, EcdsaKeyPair, KeyPair};
+    use aws_lc_rs::rand::SystemRandom;
+    use aws_lc_rs::signature::{
+        ECDSA_P256_SHA256_FIXED_SIGNING, ECDSA_P521_SHA512_FIXED_SIGNING, EcdsaKeyPair, KeyPair,
+    };
 
     use super::*;
     use crate::security::sample;
@@ -275,10 +277,21 @@ mod tests {
     }
 
     #[test]
+    fn a_key_on_the_largest_curve_signs_with_its_own_algorithm_only() {
+        let pair = EcdsaKeyPair::generate(&ECDSA_P521_SHA512_FIXED_SIGNING).unwrap();
+        let (x, y) = pair.public_key().as_ref()[1..].split_at(66);
+        let key = json!({ "kty": "EC", "crv": "P-521", "x": BASE64_URL.encode(x), "y": BASE64_URL.encode(y) });
+        let keys = TokenKeys::new("file:/keys".into());
+        keys.replace(json!({ "keys": [key] }).to_string().as_bytes()).unwrap();
+        let signature = pair.sign(&SystemRandom::new(), b"token").unwrap();
+        let holds = |algorithm, message: &[u8]| keys.verify(algorithm, None, message, signature.as_ref()).is_ok();
+        assert!(holds("ES512", b"token") && !holds("ES512", b"other") && !holds("ES256", b"token"));
+    }
+
+    #[test]
     fn only_the_providers_signature_counts() {
         let random = SystemRandom::new();
-        let generated = EcdsaKeyPair::generate_pkcs8(&ECDSA_P256_SHA256_FIXED_SIGNING, &random).unwrap();
-        let pair = EcdsaKeyPair::from_pkcs8(&ECDSA_P256_SHA256_FIXED_SIGNING, generated.as_ref(), &random).unwrap();
+        let pair = EcdsaKeyPair::generate(&ECDSA_P256_SHA256_FIXED_SIGNING).unwrap();
         let point = pair.public_key().as_ref();
         let (x, y) = (BASE64_URL.encode(&point[1..33]), BASE64_URL.encode(&point[33..]));
         let keys = TokenKeys::new("file:/keys".into());

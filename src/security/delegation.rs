@@ -7,10 +7,10 @@
 
 use std::collections::BTreeMap;
 
+use aws_lc_rs::hmac;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use parking_lot::Mutex;
-use ring::hmac;
 
 use super::Secret;
 use super::scram::{ScramCredential, ScramMechanism};

@@ -2,7 +2,6 @@
 
 /// The first value of some bytes.
 pub struct DerValue<'a> {
-    pub tag: u8,
     pub content: &'a [u8],
     /// What follows the value.
     pub rest: &'a [u8],
@@ -10,7 +9,7 @@ pub struct DerValue<'a> {
 
 /// Takes the first value apart; `None` if there is none.
 pub fn first(bytes: &[u8]) -> Option<DerValue<'_>> {
-    let (&[tag, first], rest) = bytes.split_first_chunk::<2>()?;
+    let (&[_tag, first], rest) = bytes.split_first_chunk::<2>()?;
     let (length, rest) = match first {
         0..=0x7f => (usize::from(first), rest),
         0x81..=0x84 => {
@@ -20,7 +19,7 @@ pub fn first(bytes: &[u8]) -> Option<DerValue<'_>> {
         _ => return None,
     };
     let (content, rest) = rest.split_at_checked(length)?;
-    Some(DerValue { tag, content, rest })
+    Some(DerValue { content, rest })
 }
 
 /// A value of these parts.
@@ -50,7 +49,7 @@ mod tests {
             let content = vec![7; length];
             let bytes = [value(4, &[&content]), vec![9]].concat();
             let read = first(&bytes).unwrap();
-            assert_eq!((read.tag, read.content, read.rest), (4, &content[..], &[9][..]));
+            assert_eq!((read.content, read.rest), (&content[..], &[9][..]));
             assert!(first(&bytes[..bytes.len() - 2]).is_none());
         }
         assert!(first(&[4, 0x80]).is_none() && first(&[4, 0x89]).is_none());

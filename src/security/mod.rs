@@ -25,7 +25,7 @@ pub mod token_keys;
 
 use std::fmt;
 
-use ring::hmac;
+use aws_lc_rs::hmac;
 
 /// A text or key that must not be shown.
 #[derive(Clone, PartialEq, Eq, Default)]
@@ -45,7 +45,7 @@ fn same_secret(one: &[u8], other: &[u8]) -> bool {
 
 /// A file made by keytool or openssl, with the password `secret` throughout.
 #[cfg(test)]
-fn sample(name: &str) -> Vec<u8> {
+pub(crate) fn sample(name: &str) -> Vec<u8> {
     std::fs::read(format!("{}/src/security/samples/{name}", env!("CARGO_MANIFEST_DIR"))).unwrap()
 }
 

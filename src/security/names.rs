@@ -54,12 +54,6 @@ pub fn has_common_name(certificate: &[u8], host: &str) -> bool {
     })
 }
 
-/// The public key in a certificate, as its algorithm writes it.
-pub fn public_key(certificate: &[u8]) -> Option<Vec<u8>> {
-    let (_, parsed) = X509Certificate::from_der(certificate).ok()?;
-    Some(parsed.public_key().subject_public_key.data.to_vec())
-}
-
 fn tag(value: &x509_parser::der_parser::asn1_rs::Any<'_>) -> u8 {
     // Strings are primitive values of the universal class.
     value.header.tag().0 as u8

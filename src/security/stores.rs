@@ -5,14 +5,14 @@
 
 use std::fmt::Display;
 
+use aws_lc_rs::digest;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use p12_keystore::{KeyStore, Pkcs12Archive, Pkcs12ImportPolicy};
-use ring::digest;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, PrivatePkcs8KeyDer};
 
-use super::{Secret, der, names};
+use super::{Secret, der};
 
 /// A key with its certificate, and those of its issuers.
 pub struct TlsIdentity {
@@ -44,12 +44,6 @@ fn is_pem(bytes: &[u8]) -> bool {
 
 /// The key and certificates of a key store.
 pub fn identity(bytes: &[u8], passwords: &StorePasswords) -> Result<TlsIdentity, String> {
-    let TlsIdentity { chain, key } = stored(bytes, passwords)?;
-    let key = completed(key, &chain);
-    Ok(TlsIdentity { chain, key })
-}
-
-fn stored(bytes: &[u8], passwords: &StorePasswords) -> Result<TlsIdentity, String> {
     if bytes.starts_with(&JKS_MAGIC) {
         let entries = jks_entries(bytes, Some(&passwords.store))?;
         let key = entries.into_iter().find_map(|entry| match entry {
@@ -218,40 +212,6 @@ fn jks_entries(bytes: &[u8], password: Option<&Secret>) -> Result<Vec<JksEntry>,
     Ok(entries)
 }
 
-/// The key with its public half, which Java leaves out of keys on elliptic curves, and without which they are not
-/// taken.
-fn completed(key: PrivateKeyDer<'static>, chain: &[CertificateDer<'static>]) -> PrivateKeyDer<'static> {
-    const SEQUENCE: u8 = 0x30;
-    const OCTETS: u8 = 0x04;
-    const BITS: u8 = 0x03;
-    const PUBLIC: u8 = 0xa1;
-    const ELLIPTIC: &[u8] = &[0x06, 0x07, 0x2a, 0x86, 0x48, 0xce, 0x3d, 0x02, 0x01];
-    let complete = || {
-        // Version, algorithm, then the key as a value in a value.
-        let info = der::first(key.secret_der())?;
-        let version = der::first(info.content)?;
-        let algorithm = der::first(version.rest)?;
-        let secret = der::first(der::first(algorithm.rest)?.content)?;
-        let mut part = der::first(secret.content)?;
-        while !part.rest.is_empty() {
-            part = der::first(part.rest)?;
-        }
-        if !algorithm.content.starts_with(ELLIPTIC) || part.tag == PUBLIC {
-            return None;
-        }
-        let public = names::public_key(chain.first()?)?;
-        let public = der::value(PUBLIC, &[&der::value(BITS, &[&[0], &public])]);
-        let secret = der::value(OCTETS, &[&der::value(SEQUENCE, &[secret.content, &public])]);
-        let version = der::value(version.tag, &[version.content]);
-        let algorithm = der::value(algorithm.tag, &[algorithm.content]);
-        Some(der::value(SEQUENCE, &[&version, &algorithm, &secret]))
-    };
-    match complete() {
-        Some(completed) => PrivateKeyDer::Pkcs8(PrivatePkcs8KeyDer::from(completed)),
-        None => key,
-    }
-}
-
 /// Undoes Sun's protection of a key: a salt, the key under a stream of hashes, and a checksum.
 fn unprotect(protected: &[u8], password: &Secret) -> Result<Vec<u8>, String> {
     let content = der::first(protected).and_then(|info| der::first(der::first(info.content)?.rest));
@@ -295,11 +255,11 @@ mod tests {
     }
 
     #[test]
-    fn a_key_that_keytool_made_gets_its_public_half() {
+    fn a_key_that_keytool_made_is_used_without_its_public_half() {
         let made = identity(&sample("keytool.p12"), &passwords("secret", "")).unwrap();
         let provider = crate::security::tls::built_in();
-        assert!(provider.key_provider.load_private_key(made.key.clone_key()).is_ok());
-        assert!(completed(made.key.clone_key(), &made.chain).secret_der() == made.key.secret_der(), "once is enough");
+        let key = provider.key_provider.load_private_key(made.key).unwrap();
+        assert_eq!(rustls::sign::CertifiedKey::new(made.chain, key).keys_match(), Ok(()));
     }
 
     #[test]

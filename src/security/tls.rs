@@ -3,18 +3,15 @@
 //! Both hold what new connections use, and take other certificates while they run; connections that are open keep
 //! theirs. Invariant: the settings that the certificates come from are read whole before anything is replaced.
 
-use std::cell::Cell;
+mod record_stream;
+
 use std::fmt;
-use std::future::Future;
-use std::io::{self, IoSlice};
-use std::pin::{Pin, pin};
+use std::io;
 use std::sync::Arc;
-use std::task::{Context, Poll};
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
-use bytes::{Buf, BytesMut};
-use ring::digest;
+use aws_lc_rs::digest;
 use rustls::client::WebPkiServerVerifier;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::crypto::CryptoProvider;
@@ -25,23 +22,16 @@ use rustls::{
     CertificateError, ClientConfig, DigitallySignedStruct, RootCertStore, ServerConfig, SignatureScheme,
     SupportedProtocolVersion, version,
 };
-use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, ReadBuf};
+use tokio::io::AsyncReadExt;
 use tokio_rustls::{TlsAcceptor, TlsConnector};
 
 use super::names::{PrincipalMapping, alternative_names, distinguished_name, has_common_name};
 use super::stores::TlsIdentity;
 use crate::env::Duplex;
+use record_stream::RecordStream;
 
 /// The first byte of a TLS handshake.
 const HANDSHAKE: u8 = 0x16;
-
-/// Bytes that are read from a socket at once: eight records.
-const READ_AHEAD_BYTES: usize = 128 * 1024;
-
-thread_local! {
-    /// The buffer of the connection that last had nothing more to read on this thread, for the next one.
-    static SPARE_BUFFER: Cell<BytesMut> = Cell::default();
-}
 
 /// Whether clients show a certificate (`ssl.client.auth`).
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -68,9 +58,8 @@ pub struct TlsMaterial {
 }
 
 /// The algorithms that are built in.
-#[expect(deprecated, reason = "the provider with key exchanges against quantum computers takes minutes more to build")]
 pub fn built_in() -> CryptoProvider {
-    rustls::crypto::ring::default_provider()
+    rustls::crypto::aws_lc_rs::default_provider()
 }
 
 /// A hash of these bytes, for [`TlsMaterial::fingerprint`].
@@ -332,7 +321,7 @@ impl TlsServer {
             Err(why) => return Err(why.to_string()),
         }
         let in_use = self.0.load_full();
-        let stream = RecordStream { ahead: BytesMut::from(&first[..]), stream };
+        let stream = RecordStream::new(&first, stream);
         let accepted = TlsAcceptor::from(Arc::clone(&in_use.config)).accept(stream).await;
         let stream = accepted.map_err(|why| format!("TLS handshake failed: {why}"))?;
         let shown = stream.get_ref().1.peer_certificates().and_then(|chain| chain.first());
@@ -371,89 +360,7 @@ impl TlsClient {
     pub async fn connect(&self, host: &str, stream: Box<dyn Duplex>) -> io::Result<Box<dyn Duplex>> {
         let name = ServerName::try_from(host.to_owned()).map_err(io::Error::other)?;
         let connector = TlsConnector::from(Arc::clone(&self.0.load().config));
-        let stream = RecordStream { ahead: BytesMut::new(), stream };
+        let stream = RecordStream::new(&[], stream);
         Ok(Box::new(connector.connect(name, stream).await?))
-    }
-}
-
-/// The stream below TLS. rustls reads 4 KiB at a time; this asks the system for more at once. What it writes, several
-/// records, reaches the system together. An idle connection holds no buffer.
-struct RecordStream {
-    /// What was read and not yet taken.
-    ahead: BytesMut,
-    stream: Box<dyn Duplex>,
-}
-
-impl AsyncRead for RecordStream {
-    fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
-        let RecordStream { ahead, stream } = &mut *self;
-        if ahead.is_empty() {
-            if !ahead.try_reclaim(READ_AHEAD_BYTES) {
-                *ahead = SPARE_BUFFER.take();
-            }
-            ahead.reserve(READ_AHEAD_BYTES);
-            let read = pin!(stream.read_buf(ahead)).poll(cx);
-            match read {
-                Poll::Ready(read) => _ = read?,
-                Poll::Pending => {
-                    SPARE_BUFFER.set(std::mem::take(ahead));
-                    return Poll::Pending;
-                }
-            }
-        }
-        let count = ahead.len().min(buf.remaining());
-        buf.put_slice(&ahead[..count]);
-        ahead.advance(count);
-        Poll::Ready(Ok(()))
-    }
-}
-
-impl AsyncWrite for RecordStream {
-    fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &[u8]) -> Poll<io::Result<usize>> {
-        Pin::new(&mut self.stream).poll_write(cx, buf)
-    }
-
-    fn poll_write_vectored(
-        mut self: Pin<&mut Self>,
-        cx: &mut Context<'_>,
-        bufs: &[IoSlice<'_>],
-    ) -> Poll<io::Result<usize>> {
-        Pin::new(&mut self.stream).poll_write_vectored(cx, bufs)
-    }
-
-    fn is_write_vectored(&self) -> bool {
-        self.stream.is_write_vectored()
-    }
-
-    fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.stream).poll_flush(cx)
-    }
-
-    fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.stream).poll_shutdown(cx)
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use tokio::io::{AsyncWriteExt, duplex};
-
-    use super::*;
-
-    #[tokio::test]
-    async fn what_was_read_ahead_comes_out_in_order() {
-        let (near, mut far) = duplex(1 << 20);
-        let sent: Vec<u8> = (0..200_000u32).map(|number| number as u8).collect();
-        far.write_all(&sent).await.unwrap();
-        drop(far);
-        let mut stream = RecordStream { ahead: BytesMut::from(&[7u8][..]), stream: Box::new(near) };
-        let (mut read, mut piece) = (Vec::new(), [0; 4096]);
-        loop {
-            match stream.read(&mut piece).await.unwrap() {
-                0 => break,
-                count => read.extend_from_slice(&piece[..count]),
-            }
-        }
-        assert_eq!(read, [&[7], &sent[..]].concat());
     }
 }

@@ -6,13 +6,13 @@
 use std::sync::Arc;
 
 use arc_swap::ArcSwap;
+use aws_lc_rs::signature::{
+    ECDSA_P256_SHA256_FIXED, ECDSA_P384_SHA384_FIXED, ECDSA_P521_SHA512_FIXED, RSA_PKCS1_2048_8192_SHA256,
+    RSA_PKCS1_2048_8192_SHA384, RSA_PKCS1_2048_8192_SHA512, RSA_PSS_2048_8192_SHA256, RSA_PSS_2048_8192_SHA384,
+    RSA_PSS_2048_8192_SHA512, RsaParameters, RsaPublicKeyComponents, UnparsedPublicKey,
+};
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD as BASE64_URL;
-use ring::signature::{
-    ECDSA_P256_SHA256_FIXED, ECDSA_P384_SHA384_FIXED, RSA_PKCS1_2048_8192_SHA256, RSA_PKCS1_2048_8192_SHA384,
-    RSA_PKCS1_2048_8192_SHA512, RSA_PSS_2048_8192_SHA256, RSA_PSS_2048_8192_SHA384, RSA_PSS_2048_8192_SHA512,
-    RsaParameters, RsaPublicKeyComponents, UnparsedPublicKey,
-};
 use serde_json::Value;
 use tokio::sync::Notify;
 
@@ -122,6 +122,7 @@ impl KeyMaterial {
                 let algorithm = match (curve.as_str(), algorithm) {
                     ("P-256", "ES256") => &ECDSA_P256_SHA256_FIXED,
                     ("P-384", "ES384") => &ECDSA_P384_SHA384_FIXED,
+                    ("P-521", "ES512") => &ECDSA_P521_SHA512_FIXED,
                     _ => return false,
                 };
                 UnparsedPublicKey::new(algorithm, point).verify(message, signature).is_ok()

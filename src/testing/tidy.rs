@@ -85,8 +85,8 @@ const WALLS: &[(&str, &[&str])] = &[
     ("memmap2", &["src/storage/engine/direct.rs"]),
     ("rustix", &["src/storage/dirs.rs", "src/storage/engine/volume.rs", "src/server/descriptors.rs"]),
     ("rustls", &["src/security/"]),
-    ("tokio_rustls", &["src/security/tls.rs"]),
-    ("ring", &["src/security/"]),
+    ("tokio_rustls", &["src/security/tls"]),
+    ("aws_lc_rs", &["src/security/"]),
     ("x509_parser", &["src/security/names.rs"]),
     ("p12_keystore", &["src/security/stores.rs"]),
     (
@@ -99,6 +99,7 @@ const WALLS: &[(&str, &[&str])] = &[
             "src/tools/topics.rs",
         ],
     ),
+    ("nix", &["src/env/duplex.rs"]),
     ("socket2", &["src/env.rs"]),
     ("tikv_jemallocator", &["src/lib.rs"]),
 ];

@@ -94,33 +94,44 @@ impl FrameBuffer {
 
     /// True if the frame that is arriving is above [`SMALL_FRAME_BYTES`].
     pub fn is_big(&self) -> bool {
-        self.announced().is_some_and(|size| size > SMALL_FRAME_BYTES as i32)
+        self.size() > SMALL_FRAME_BYTES
+    }
+
+    /// Bytes that have to arrive, at least, before a frame is whole.
+    pub fn missing(&self) -> usize {
+        (SIZE_BYTES + self.size()).saturating_sub(self.bytes.len())
     }
 
     /// How many bytes the next read may take: the rest of a big frame but not all at once, or a window.
     pub fn growth(&self) -> usize {
-        let size = usize::try_from(self.announced().unwrap_or(0)).unwrap_or(0);
-        let missing = (SIZE_BYTES + size).saturating_sub(self.bytes.len());
-        if size > WINDOW_BYTES_MAX { missing.min(GROWTH_BYTES_MAX) } else { self.window.max(missing) }
+        let missing = self.missing();
+        if self.size() > WINDOW_BYTES_MAX { missing.min(GROWTH_BYTES_MAX) } else { self.window.max(missing) }
     }
 
     /// Room to read up to `growth` more bytes into.
     pub fn room(&mut self, growth: usize) -> Limit<&mut BytesMut> {
-        // Half a window is room enough; asking for all of it would move the bytes on every read.
+        // Half a window is room enough; asking for all of it would move the bytes on every read. A frame that will not
+        // fit moves now, while little of it is here.
         let spare = self.bytes.capacity() - self.bytes.len();
-        if spare < growth.min(self.window / 2) {
+        if spare < growth.min(self.missing().max(self.window / 2)) {
             self.bytes.reserve(growth);
         }
         (&mut self.bytes).limit(growth)
     }
 
-    /// Adapts the window to a read that could have taken `growth` bytes and took `count`.
+    /// Adapts the window to a read that could have taken `growth` bytes and took `count`. It does not shrink for
+    /// the first few bytes of a frame that will need it.
     pub fn arrived(&mut self, count: usize, growth: usize) {
         if count >= growth.min(self.window) {
             self.window = (self.window * 2).min(WINDOW_BYTES_MAX);
-        } else if count < self.window / 4 {
+        } else if count.max(self.size()) < self.window / 4 {
             self.window = (self.window / 2).max(SMALL_FRAME_BYTES);
         }
+    }
+
+    /// The size of the frame that is arriving; 0 until it is known.
+    fn size(&self) -> usize {
+        usize::try_from(self.announced().unwrap_or(0)).unwrap_or(0)
     }
 
     fn announced(&self) -> Option<i32> {

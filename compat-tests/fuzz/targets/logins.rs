@@ -14,6 +14,7 @@ use bytes::BufMut;
 use futures_util::FutureExt;
 use libfuzzer_sys::fuzz_target;
 use ottla::config::{Config, Sources};
+use ottla::env::Duplex;
 use ottla::security::Secret;
 use ottla::security::bearer::TokenRules;
 use ottla::security::listeners::SecuritySettings;
@@ -133,6 +134,8 @@ fn exchange(mechanism: SaslMechanism, keys: Option<Arc<TokenKeys>>, mut bytes: &
 
 /// A client that has sent everything and reads nothing.
 struct Sent(Vec<u8>, usize);
+
+impl Duplex for Sent {}
 
 impl AsyncRead for Sent {
     fn poll_read(mut self: Pin<&mut Self>, _: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
