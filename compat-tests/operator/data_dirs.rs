@@ -186,6 +186,22 @@ fn every_accident_is_survived_and_can_be_undone() {
 }
 
 #[test]
+fn the_first_client_after_a_crash_sees_every_acknowledged_record() {
+    // So many that it takes a moment until the last one leads.
+    const LAST: i32 = 9000;
+    let root = tempfile::tempdir().unwrap();
+    let mut broker = Broker::start(root.path());
+    let topic = broker.client().topic("t", LAST + 1, &[]);
+    for appended in 1..=5 {
+        broker.client().append(&topic, LAST, Batch::sized(700).bytes());
+        broker.kill();
+        broker = Broker::start(root.path());
+        let records = broker.client().fetch(&topic, LAST, 0).records.unwrap_or_default();
+        assert_eq!(batches(&records).len(), appended);
+    }
+}
+
+#[test]
 fn a_disk_that_is_lost_for_good_costs_only_what_was_on_it() {
     let stored = Stored::new();
     for lost in NAMES {

@@ -166,7 +166,7 @@ impl Server {
         match &lifecycle {
             Some(lifecycle) => {
                 env.spawn(show_state(lifecycle.states(), collector.clone()));
-                lifecycle.running().await?;
+                until_leading(lifecycle, &services).await?;
             }
             None => collector.state.store(broker_state::RUNNING, Ordering::Relaxed),
         }
@@ -228,6 +228,15 @@ impl Server {
         self.env.blocking(move || log_dirs.close(true)).await;
         self.env.abort_all();
     }
+}
+
+/// Waits until the broker is unfenced and its partitions have their roles. Before that, a consumer would see the high
+/// watermarks that were last stored, and miss the last records from before a crash.
+async fn until_leading(lifecycle: &LifecycleHandle, services: &Services) -> Result<(), String> {
+    lifecycle.running().await?;
+    let unfenced = services.metadata.image().index.next_offset;
+    services.partitions.reconciled_to(unfenced).await;
+    Ok(())
 }
 
 async fn start_reconciler(
