@@ -49,7 +49,7 @@ mod tests {
             let content = vec![7; length];
             let bytes = [value(4, &[&content]), vec![9]].concat();
             let read = first(&bytes).unwrap();
-            assert_eq!((read.content, read.rest), (&content[..], &[9][..]));
+            assert_eq!((bytes[0], read.content, read.rest), (4, &content[..], &[9][..]));
             assert!(first(&bytes[..bytes.len() - 2]).is_none());
         }
         assert!(first(&[4, 0x80]).is_none() && first(&[4, 0x89]).is_none());

@@ -85,7 +85,7 @@ const WALLS: &[(&str, &[&str])] = &[
     ("memmap2", &["src/storage/engine/direct.rs"]),
     ("rustix", &["src/storage/dirs.rs", "src/storage/engine/volume.rs", "src/server/descriptors.rs"]),
     ("rustls", &["src/security/"]),
-    ("tokio_rustls", &["src/security/tls"]),
+    ("tokio_rustls", &["src/security/tls.rs", "src/security/tls/record_stream.rs"]),
     ("aws_lc_rs", &["src/security/"]),
     ("x509_parser", &["src/security/names.rs"]),
     ("p12_keystore", &["src/security/stores.rs"]),
