@@ -33,12 +33,18 @@ impl Services {
         let acted_upon = async {
             let answer = asked.await;
             if answer.is_ok() {
-                self.partitions.reconciled_to(self.metadata.image().index.next_offset).await;
+                self.reconciled().await;
             }
             answer
         };
         let timed_out = Err(ErrorCode::RequestTimedOut.into());
         self.env.timeout(millis(timeout_ms), acted_upon).await.unwrap_or(timed_out)
+    }
+
+    /// Waits until the partitions of this broker have the roles that the current metadata gives them.
+    pub async fn reconciled(&self) {
+        let current = self.metadata.image().index.next_offset;
+        self.partitions.reconciled_to(current).await;
     }
 }
 

@@ -234,8 +234,7 @@ impl Server {
 /// watermarks that were last stored, and miss the last records from before a crash.
 async fn until_leading(lifecycle: &LifecycleHandle, services: &Services) -> Result<(), String> {
     lifecycle.running().await?;
-    let unfenced = services.metadata.image().index.next_offset;
-    services.partitions.reconciled_to(unfenced).await;
+    services.reconciled().await;
     Ok(())
 }
 
