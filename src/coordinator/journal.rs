@@ -43,7 +43,7 @@ impl Journal for PartitionJournal {
         if sabotage::on(sabotage::CommitAnsweredEarly) {
             return Box::pin(std::future::ready(Ok(())));
         }
-        self.partition.committed(self.epoch, end)
+        Box::pin(self.partition.committed(self.epoch, end))
     }
 
     fn log_start(&self) -> Offset {

@@ -6,7 +6,9 @@
 //! by the requests in flight, which the network layer limits.
 
 use std::collections::VecDeque;
+use std::pin::Pin;
 use std::sync::Arc;
+use std::task::{Context, Poll};
 
 use tokio::sync::{Notify, oneshot};
 
@@ -33,6 +35,32 @@ impl FetchWait {
     }
 }
 
+/// One wait for an offset.
+pub enum OffsetWait {
+    Over(Commit),
+    Registered(oneshot::Receiver<Commit>),
+}
+
+impl OffsetWait {
+    /// True if the outcome is known.
+    pub fn is_over(&self) -> bool {
+        !matches!(self, OffsetWait::Registered(outcome) if outcome.is_empty())
+    }
+}
+
+impl Future for OffsetWait {
+    type Output = Commit;
+
+    fn poll(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Commit> {
+        match self.get_mut() {
+            OffsetWait::Over(outcome) => Poll::Ready(*outcome),
+            OffsetWait::Registered(outcome) => {
+                Pin::new(outcome).poll(context).map(|outcome| outcome.unwrap_or(Err(ErrorCode::NotLeaderOrFollower)))
+            }
+        }
+    }
+}
+
 /// Requests that wait for one kind of offset to be reached.
 #[derive(Default)]
 pub struct OffsetWaits {
@@ -41,13 +69,13 @@ pub struct OffsetWaits {
 }
 
 impl OffsetWaits {
-    /// Begins a wait; the future resolves when the offset is `end` or higher.
-    pub fn register(&mut self, end: Offset) -> impl Future<Output = Commit> + Send + use<> {
+    /// Begins a wait, which resolves when the offset is `end` or higher.
+    pub fn register(&mut self, end: Offset) -> OffsetWait {
         let (sender, outcome) = oneshot::channel();
         // Requests wait for the end of the log, so a new one mostly belongs behind all others.
         let behind = self.waits.iter().rev().take_while(|(offset, _)| *offset > end).count();
         self.waits.insert(self.waits.len() - behind, (end, sender));
-        async move { outcome.await.unwrap_or(Err(ErrorCode::NotLeaderOrFollower)) }
+        OffsetWait::Registered(outcome)
     }
 
     pub fn is_empty(&self) -> bool {

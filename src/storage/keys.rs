@@ -18,6 +18,9 @@
 //! Invariants: integers are big-endian and non-negative, so byte order is numeric order; a log number is never given
 //! twice, so rows that outlive their log (a crash between deletion and clean-up) can never be read as another log's.
 
+use std::cmp::Ordering;
+use std::hash::{Hash, Hasher};
+
 use crate::ids::{Offset, ProducerId};
 
 /// The number of a log within its data directory, given at creation, never reused.
@@ -52,7 +55,7 @@ pub enum RowKind {
 const LONGEST: usize = 15;
 
 /// A key, held in place: building one allocates nothing.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Key {
     bytes: [u8; LONGEST],
     length: u8,
@@ -76,6 +79,31 @@ impl Key {
 
     pub fn as_slice(&self) -> &[u8] {
         &self.bytes[..usize::from(self.length)]
+    }
+
+    /// A number in the order of keys: quicker to compare and to hash than bytes.
+    fn as_number(&self) -> u128 {
+        let mut bytes = [self.length; LONGEST + 1];
+        bytes[..LONGEST].copy_from_slice(&self.bytes);
+        u128::from_be_bytes(bytes)
+    }
+}
+
+impl Ord for Key {
+    fn cmp(&self, other: &Key) -> Ordering {
+        self.as_number().cmp(&other.as_number())
+    }
+}
+
+impl PartialOrd for Key {
+    fn partial_cmp(&self, other: &Key) -> Option<Ordering> {
+        Some(self.cmp(other))
+    }
+}
+
+impl Hash for Key {
+    fn hash<H: Hasher>(&self, state: &mut H) {
+        state.write_u128(self.as_number());
     }
 }
 

@@ -84,7 +84,7 @@ impl TransactionManager {
             }),
         };
         match appended {
-            Ok(committed) => committed,
+            Ok(committed) => Box::pin(committed),
             Err(code) => Box::pin(std::future::ready(Err(code))),
         }
     }

@@ -9,16 +9,14 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures_util::FutureExt;
 
 use super::topic_settings::{chunk_span, produce_rules};
 use super::{Core, Partition, Role};
 use crate::config::CompressionType;
-use crate::env::BoxFuture;
 use crate::error::ErrorCode;
 use crate::ids::{LeaderEpoch, Offset, WallMillis};
 use crate::partitions::verifications::Verified;
-use crate::partitions::waiters::Commit;
+use crate::partitions::waiters::{Commit, OffsetWait};
 use crate::records::{self, BatchHeader, Checked, ProduceRefused};
 use crate::sabotage;
 use crate::storage::append_origin::AppendOrigin;
@@ -86,13 +84,34 @@ impl From<ProduceRefused> for AppendRefused {
 pub struct Produced {
     partition: Arc<Partition>,
     appended: Appended,
-    acknowledged: BoxFuture<'static, Commit>,
+    wait: AckWait,
+}
+
+/// What a producer waits for.
+struct AckWait {
+    reached: OffsetWait,
+    acks: Acks,
+    timeout: Duration,
+}
+
+impl AckWait {
+    /// Resolves when the producer may be answered: with acks=all, when the in-sync replicas have its batch, else when
+    /// this leader's disk does. `RequestTimedOut` after the timeout; the records stay in the log.
+    async fn outcome(self, partition: &Partition) -> Commit {
+        let AckWait { reached, acks, timeout } = self;
+        // Batches of one request share a group commit: only the first of them waits, and needs a timer.
+        match reached.is_over() {
+            true => reached.await?,
+            false => partition.env.timeout(timeout, reached).await.unwrap_or(Err(ErrorCode::RequestTimedOut))?,
+        }
+        if acks == Acks::All { partition.check_committed_on_minimum() } else { Ok(()) }
+    }
 }
 
 impl Produced {
     /// Resolves when the producer may be answered: to the place of the batch, and the log start.
     pub async fn acknowledged(self) -> Result<(Appended, Offset), ErrorCode> {
-        self.acknowledged.await?;
+        self.wait.outcome(&self.partition).await?;
         Ok((self.appended, self.partition.offsets_if_any().map_or(-1, |offsets| offsets.log_start)))
     }
 }
@@ -150,8 +169,8 @@ impl Partition {
             tracing::debug!(partition = %self.name(), code = refused.code.name(), reason = refused.message, "a batch was refused");
         })?;
         // The wait begins here, in the order of the appends, so that it cannot miss the commit.
-        let acknowledged = self.acknowledged((appended.epoch, appended.end_offset), acks, timeout);
-        Ok(Produced { partition: self.clone(), appended, acknowledged })
+        let wait = self.begin_ack_wait((appended.epoch, appended.end_offset), acks, timeout);
+        Ok(Produced { partition: self.clone(), appended, wait })
     }
 
     /// Checks a batch by the rules of its origin, and recompresses it if the topic asks for that. Takes no lock.
@@ -248,48 +267,44 @@ impl Partition {
 
     /// Resolves when the high watermark is at least `end`, an offset that the log had in `epoch`. Fails if this replica
     /// stops leading first, or has not led without a break since `epoch`: the log may have other records there now.
-    pub fn committed(&self, epoch: LeaderEpoch, end: Offset) -> BoxFuture<'static, Commit> {
+    pub fn committed(&self, epoch: LeaderEpoch, end: Offset) -> OffsetWait {
         let mut core = self.core.lock();
         match core.leading_since(epoch) {
-            _ if sabotage::on(sabotage::AckBeforeWrite) => Box::pin(std::future::ready(Ok(()))),
-            Ok(()) if core.high_watermark < end => Box::pin(core.waiters.get_or_insert_default().commits.register(end)),
-            outcome => Box::pin(std::future::ready(outcome)),
+            _ if sabotage::on(sabotage::AckBeforeWrite) => OffsetWait::Over(Ok(())),
+            Ok(()) if core.high_watermark < end => core.waiters.get_or_insert_default().commits.register(end),
+            outcome => OffsetWait::Over(outcome),
         }
     }
 
     /// Resolves when everything below `end` is on this leader's stable storage.
-    pub fn synced(&self, end: Offset) -> BoxFuture<'static, Commit> {
+    pub fn synced(&self, end: Offset) -> OffsetWait {
         let mut core = self.core.lock();
         match core.role {
-            _ if core.durable_end >= end => Box::pin(std::future::ready(Ok(()))),
-            Role::Offline(code) => Box::pin(std::future::ready(Err(code))),
-            Role::Leading(_) | Role::Following(_) => Box::pin(core.waiters.get_or_insert_default().syncs.register(end)),
+            _ if core.durable_end >= end => OffsetWait::Over(Ok(())),
+            Role::Offline(code) => OffsetWait::Over(Err(code)),
+            Role::Leading(_) | Role::Following(_) => core.waiters.get_or_insert_default().syncs.register(end),
         }
     }
 
-    /// Resolves when the producer of a batch that ended at `end` in `epoch` may be answered: with acks=all, when the
-    /// in-sync replicas have it, else when this leader's disk does. `RequestTimedOut` after `timeout`; the records stay
-    /// in the log.
-    pub fn acknowledged(
-        self: &Arc<Self>,
-        (epoch, end): (LeaderEpoch, Offset),
-        acks: Acks,
-        timeout: Duration,
-    ) -> BoxFuture<'static, Commit> {
-        let partition = self.clone();
-        // Registered before this returns, so that the wait cannot miss the commit.
-        let mut reached = match acks {
-            Acks::None => return Box::pin(std::future::ready(Ok(()))),
+    /// Begins the wait of a producer whose batch ended at `end` in `epoch`.
+    fn begin_ack_wait(&self, (epoch, end): (LeaderEpoch, Offset), acks: Acks, timeout: Duration) -> AckWait {
+        let reached = match acks {
+            Acks::None => OffsetWait::Over(Ok(())),
             Acks::All if !sabotage::on(sabotage::AcksAllOfOne) => self.committed(epoch, end),
             Acks::Leader | Acks::All => self.synced(end),
         };
-        Box::pin(async move {
-            // Batches of one request share a group commit: only the first of them waits, and needs a timer.
-            match reached.as_mut().now_or_never() {
-                Some(commit) => commit?,
-                None => partition.env.timeout(timeout, reached).await.unwrap_or(Err(ErrorCode::RequestTimedOut))?,
-            }
-            if acks == Acks::All { partition.check_committed_on_minimum() } else { Ok(()) }
-        })
+        AckWait { reached, acks, timeout }
+    }
+
+    /// The wait of a producer, for a batch that a test has appended itself.
+    #[cfg(test)]
+    pub fn acknowledged(
+        self: &Arc<Self>,
+        end: (LeaderEpoch, Offset),
+        acks: Acks,
+        timeout: Duration,
+    ) -> crate::env::BoxFuture<'static, Commit> {
+        let (partition, wait) = (self.clone(), self.begin_ack_wait(end, acks, timeout));
+        Box::pin(async move { wait.outcome(&partition).await })
     }
 }

@@ -6,6 +6,7 @@
 use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
 
+use foldhash::fast::RandomState;
 use parking_lot::Mutex;
 
 /// To check a shorter value costs no more than to look it up.
@@ -18,7 +19,7 @@ pub(super) struct CheckedValues(Mutex<BTreeMap<usize, CheckedBuffer>>);
 struct CheckedBuffer {
     end: usize,
     /// Addresses of values.
-    whole: HashSet<usize>,
+    whole: HashSet<usize, RandomState>,
 }
 
 /// Says that a cache holds a buffer. To be dropped before the buffer.
@@ -31,7 +32,7 @@ impl CheckedValues {
     /// To be called with a buffer that is kept for as long as the result.
     pub(super) fn hold(self: &Arc<Self>, buffer: &[u8]) -> HeldBuffer {
         let start = buffer.as_ptr().addr();
-        self.0.lock().insert(start, CheckedBuffer { end: start + buffer.len(), whole: HashSet::new() });
+        self.0.lock().insert(start, CheckedBuffer { end: start + buffer.len(), whole: HashSet::default() });
         HeldBuffer { values: self.clone(), start }
     }
 
