@@ -6,6 +6,8 @@
 
 #![allow(clippy::disallowed_methods, clippy::disallowed_types, reason = "this is the door")]
 
+mod cpu_load;
+mod deferred;
 mod duplex;
 #[cfg(test)]
 pub mod memory;
@@ -33,8 +35,10 @@ use tokio::sync::Semaphore;
 use tokio::task::{AbortHandle, JoinHandle};
 use tokio::time::Instant;
 
+use self::cpu_load::CpuLoad;
 use crate::ids::{KafkaUuid, WallMillis};
 
+pub use deferred::{deferring, notify_soon};
 pub use duplex::Duplex;
 pub use names::canonical_host_name;
 pub use relay::WakeRelay;
@@ -84,6 +88,7 @@ struct Inner {
     simulated: bool,
     gate: Arc<Mutex<Gate>>,
     blocking: Arc<Semaphore>,
+    cpu_load: Mutex<CpuLoad>,
 }
 
 /// A thread, and a channel that is closed when it has done its work.
@@ -127,7 +132,8 @@ impl Env {
         let tasks = Mutex::new(Vec::new());
         let blocking = Arc::new(Semaphore::new(BLOCKING_THREADS_MAX));
         let (rng, threads, gate) = (Mutex::new(rng), Mutex::default(), Arc::default());
-        Env(Arc::new(Inner { wall, rng, net, tasks, threads, simulated, gate, blocking }))
+        let cpu_load = Mutex::new(CpuLoad::new(simulated));
+        Env(Arc::new(Inner { wall, rng, net, tasks, threads, simulated, gate, blocking, cpu_load }))
     }
 
     /// Monotonic now.
@@ -144,6 +150,17 @@ impl Env {
             }
             Wall::From(start_ms, start) => start_ms + start.elapsed().as_millis() as i64,
         }
+    }
+
+    /// True if the processors of the machine have hardly been idle of late. Simulated ones have time to spare.
+    pub fn is_cpu_saturated(&self) -> bool {
+        self.0.cpu_load.lock().is_saturated(self.now())
+    }
+
+    /// Has the processors count as saturated from now on.
+    #[cfg(test)]
+    pub fn saturate_cpu(&self) {
+        *self.0.cpu_load.lock() = CpuLoad::Simulated { is_saturated: true };
     }
 
     /// Sleeps for `duration`.

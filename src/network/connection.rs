@@ -20,6 +20,7 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 
 use super::budget::Charge;
+use super::coalescing::Coalescing;
 use super::opening::LOGIN_TIMEOUT;
 use super::rare_event::rare;
 use super::replies::{PendingReply, PendingResponse, ReplyQueue};
@@ -29,7 +30,7 @@ use super::stream::SharedStream;
 use super::{NetworkLimits, NetworkPhase, NetworkState};
 use crate::api::context::Connection;
 use crate::api::dispatch::DispatchOutcome;
-use crate::env::{Duplex, ReusedTimer};
+use crate::env::{Duplex, ReusedTimer, deferring};
 use crate::wire::frame::FrameBuffer;
 use crate::wire::reply::Outgoing;
 
@@ -71,6 +72,7 @@ pub(super) async fn serve(
         is_open: false,
         stream: &stream,
         buffer: FrameBuffer::new(),
+        coalescing: Coalescing::new(),
         timer: ReusedTimer::default(),
     };
     let timer = ReusedTimer::default();
@@ -84,6 +86,7 @@ pub(super) async fn serve(
             Some(ReadEnd::Broken) | None => {}
         }
     });
+    let serving = pin!(deferring(serving));
     tokio::select! {
         biased;
         () = rare(reached(&mut phase, NetworkPhase::Closed)) => {}
@@ -112,6 +115,7 @@ struct RequestReader<'a> {
     is_open: bool,
     stream: &'a SharedStream,
     buffer: FrameBuffer,
+    coalescing: Coalescing,
     timer: ReusedTimer,
 }
 
@@ -141,6 +145,7 @@ impl RequestReader<'_> {
                 return ReadEnd::Done;
             }
             self.stats.requests.add(1);
+            self.coalescing.note_request(frame.len(), self.backlog.is_busy());
             self.used.touch((self.shared.env.now() - self.shared.began).as_millis() as u64);
             let answer = match (self.shared.dispatch)(Arc::clone(self.connection), frame).await {
                 DispatchOutcome::Now(response) => PendingResponse::Now(response),
@@ -174,7 +179,8 @@ impl RequestReader<'_> {
 
     /// Reads until a frame is whole.
     async fn next_frame(&mut self) -> Result<(Bytes, Charge), ReadEnd> {
-        let NetworkLimits { frame_bytes_max, login_bytes_max, idle_max, .. } = **self.shared.limits.load();
+        let NetworkLimits { frame_bytes_max, login_bytes_max, idle_max, coalesce_max, .. } =
+            **self.shared.limits.load();
         let mut charge = self.shared.budget.charge();
         self.is_open = self.is_open || self.connection.is_open();
         let mut deadline = (!self.is_open).then(|| self.accepted + LOGIN_TIMEOUT);
@@ -199,17 +205,54 @@ impl RequestReader<'_> {
                     let _ = deadline.get_or_insert_with(|| self.shared.env.now() + OVERDRAWN_FRAME_TIMEOUT);
                 }
             }
-            self.read(growth, idle_max, deadline).await?;
+            let read = match self.read_coalesced(growth, coalesce_max).await {
+                Some(read) => read,
+                None => self.read(growth, idle_max, deadline).await.ok_or(ReadEnd::Idle)?,
+            };
+            match read {
+                Ok(0) => return Err(ReadEnd::Done),
+                Ok(count) => {
+                    self.buffer.arrived(count, growth);
+                    self.stats.bytes_in.add(count as u64);
+                }
+                Err(_) => return Err(ReadEnd::Broken),
+            }
         }
     }
 
-    /// Reads what there is, up to `growth` bytes.
+    /// Reads what there is, or waits a moment for several requests. `None` if they are not expected, or do not come.
+    async fn read_coalesced(&mut self, growth: usize, wait_max: Duration) -> Option<io::Result<usize>> {
+        let awaited = self.coalescing.wanted_bytes()?.checked_sub(self.buffer.len())?;
+        if wait_max.is_zero() || !self.is_open {
+            return None;
+        }
+        let (mut room, mut has_waited) = (self.buffer.room(growth), false);
+        let read = poll_fn(|context| {
+            let read = self.stream.poll_read(context, &mut room);
+            if read.is_pending() && !std::mem::replace(&mut has_waited, true) {
+                match self.shared.env.is_cpu_saturated().then(|| self.stream.wake_for(awaited)) {
+                    Some(Ok(())) => {}
+                    Some(Err(_)) | None => return Poll::Ready(None),
+                }
+            }
+            read.map(Some)
+        });
+        let read = self.timer.timeout(Some(wait_max), read).await;
+        match read {
+            None => self.coalescing.note_timed_out(),
+            Some(Some(_)) if has_waited => self.coalescing.note_arrived(),
+            Some(_) => {}
+        }
+        read.flatten()
+    }
+
+    /// Reads what there is, up to `growth` bytes. `None` if the client is idle.
     async fn read(
         &mut self,
         growth: usize,
         idle_max: Option<Duration>,
         deadline: Option<Instant>,
-    ) -> Result<(), ReadEnd> {
+    ) -> Option<io::Result<usize>> {
         loop {
             let env = &self.shared.env;
             let left = deadline.map(|deadline| deadline.saturating_duration_since(env.now()));
@@ -223,17 +266,9 @@ impl RequestReader<'_> {
                 // A client that sends slowly is not idle.
                 read = self.timer.timeout(Some(UNREAD_BYTES_TIMEOUT), self.stream.read(&mut room, 0)).await;
             }
-            match read {
-                Some(Ok(0)) => return Err(ReadEnd::Done),
-                Some(Ok(count)) => {
-                    self.buffer.arrived(count, growth);
-                    self.stats.bytes_in.add(count as u64);
-                    return Ok(());
-                }
-                Some(Err(_)) => return Err(ReadEnd::Broken),
-                // A client that waits for a response, or has just received one, is not idle.
-                None if self.buffer.is_empty() && was_busy => {}
-                None => return Err(ReadEnd::Idle),
+            // A client that waits for a response, or has just received one, is not idle.
+            if read.is_some() || !(self.buffer.is_empty() && was_busy) {
+                return read;
             }
         }
     }

@@ -12,6 +12,7 @@
 //! After [`Network::stop`] no connection is open and no port is bound.
 
 mod budget;
+mod coalescing;
 mod connection;
 mod limits;
 mod opening;

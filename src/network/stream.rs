@@ -3,11 +3,13 @@
 //! A large request arrives in many pieces: Java's producer sends two TLS records for each batch. To be woken for each
 //! costs more than to decrypt it, so the reader sleeps until the rest of its frame is in the socket.
 //!
-//! Invariant: while a read waits, the socket's low-water mark is 1 or at most what the client still has to send.
+//! Invariant: while a read waits, the socket's low-water mark is 1 or at most what is still to come of the bytes that
+//! it awaits.
 
 use std::future::poll_fn;
 use std::io;
 use std::pin::{Pin, pin};
+use std::task::{Context, Poll};
 
 use bytes::{Buf, BufMut};
 use parking_lot::Mutex;
@@ -37,14 +39,35 @@ impl SharedStream {
     /// Reads what there is. If there is nothing, may sleep until the `missing` bytes of a frame have arrived.
     pub(super) async fn read(&self, room: &mut impl BufMut, missing: usize) -> io::Result<usize> {
         let read = poll_fn(|context| {
-            let mut marked = self.0.lock();
-            let read = pin!(marked.stream.read_buf(room)).poll(context);
+            let read = self.poll_read(context, room);
             if read.is_pending() {
-                marked.wake_for(missing)?;
+                self.wake_for(missing.min(MARK_BYTES_MAX))?;
             }
             read
         });
         read.await
+    }
+
+    /// Reads what there is. If there is nothing, [`SharedStream::wake_for`] has to follow.
+    pub(super) fn poll_read(&self, context: &mut Context<'_>, room: &mut impl BufMut) -> Poll<io::Result<usize>> {
+        pin!(self.0.lock().stream.read_buf(room)).poll(context)
+    }
+
+    /// Lets the reader sleep until `awaited` bytes have arrived. Fails only if the mark stays too high.
+    pub(super) fn wake_for(&self, awaited: usize) -> io::Result<()> {
+        let MarkedStream { stream, low_water_mark } = &mut *self.0.lock();
+        let mark = match awaited.saturating_sub(stream.withheld_bytes()) {
+            ..MARK_BYTES_MIN => 1,
+            unsent => unsent,
+        };
+        if mark != *low_water_mark {
+            match stream.set_low_water_mark(mark) {
+                Ok(()) => *low_water_mark = mark,
+                Err(error) if mark < *low_water_mark => return Err(error),
+                Err(_) => {}
+            }
+        }
+        Ok(())
     }
 
     /// True if bytes may have arrived without waking the reader.
@@ -54,11 +77,12 @@ impl SharedStream {
 
     /// Writes as much as the stream takes at once.
     pub(super) async fn write(&self, outgoing: &Outgoing) -> io::Result<usize> {
+        let slices = (outgoing.parts() > 1 && self.0.lock().stream.is_write_vectored()).then(|| outgoing.next_slices());
         let write = poll_fn(|context| {
             let stream = &mut self.0.lock().stream;
-            match outgoing.parts() > 1 && stream.is_write_vectored() {
-                true => Pin::new(stream).poll_write_vectored(context, &outgoing.next_slices()),
-                false => Pin::new(stream).poll_write(context, outgoing.chunk()),
+            match &slices {
+                Some(slices) => Pin::new(stream).poll_write_vectored(context, slices),
+                None => Pin::new(stream).poll_write(context, outgoing.chunk()),
             }
         });
         write.await
@@ -70,23 +94,5 @@ impl SharedStream {
 
     pub(super) async fn shutdown(&self) -> io::Result<()> {
         poll_fn(|context| Pin::new(&mut self.0.lock().stream).poll_shutdown(context)).await
-    }
-}
-
-impl MarkedStream {
-    /// Fails only if the mark stays too high.
-    fn wake_for(&mut self, missing: usize) -> io::Result<()> {
-        let mark = match missing.saturating_sub(self.stream.withheld_bytes()) {
-            ..MARK_BYTES_MIN => 1,
-            unsent => unsent.min(MARK_BYTES_MAX),
-        };
-        if mark != self.low_water_mark {
-            match self.stream.set_low_water_mark(mark) {
-                Ok(()) => self.low_water_mark = mark,
-                Err(error) if mark < self.low_water_mark => return Err(error),
-                Err(_) => {}
-            }
-        }
-        Ok(())
     }
 }

@@ -4,6 +4,7 @@
 //! *failed* and takes no more.
 
 use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::time::Duration;
 
@@ -13,27 +14,29 @@ use tokio::sync::Notify;
 use super::commit_delay::CommitDelay;
 use super::full::Fullness;
 use super::write::{Op, StorageFailure, Write};
-use crate::env::Env;
+use crate::env::notify_soon;
 use crate::storage::keys::{Family, Key};
 
 /// Queued bytes above which [`Lane::room`] makes producers wait.
 const QUEUE_BYTES_MAX: usize = 128 << 20;
 /// Most bytes that one group commit takes from the queue: bounds the latency of the writes behind it.
 const GROUP_BYTES_MAX: usize = 8 << 20;
+/// Queued bytes for which the lane is woken at once, although their connection may have more.
+const DEFERRED_BYTES_MAX: usize = 512 << 10;
 
 #[derive(Default)]
 struct Queue {
     writes: VecDeque<Write>,
     closed: bool,
-    /// Writes for which the lane waits; it need not hear of fewer.
-    wanted: usize,
+    /// Writes for which the lane waits; it need not hear of fewer. `None` while it commits.
+    wanted: Option<usize>,
 }
 
 /// What producers and the lane share.
 #[derive(Default)]
 pub(super) struct Lane {
     queue: Mutex<Queue>,
-    filled: Condvar,
+    filled: Arc<Condvar>,
     /// The same signal for the lane of the in-memory twin, which is a task.
     filled_async: Notify,
     queued_bytes: AtomicUsize,
@@ -51,6 +54,7 @@ pub(super) struct Lane {
 
 impl Lane {
     fn take_group(&self, queue: &mut Queue) -> Vec<Write> {
+        queue.wanted = None;
         let mut group = Vec::with_capacity(queue.writes.len().min(256));
         let mut bytes = 0;
         while let Some(write) = queue.writes.front() {
@@ -64,24 +68,22 @@ impl Lane {
     }
 
     /// Waits for writes; `None` when the engine was closed and everything queued is written.
-    pub(super) fn next_group_blocking(&self, env: &Env, delay: &mut CommitDelay) -> Option<Vec<Write>> {
+    pub(super) fn next_group_blocking(&self, delay: &mut CommitDelay) -> Option<Vec<Write>> {
         let mut queue = self.queue.lock();
-        queue.wanted = 1;
+        queue.wanted = Some(1);
         while queue.writes.is_empty() {
             if queue.closed {
                 return None;
             }
-            let idle_since = env.now();
             self.filled.wait(&mut queue);
-            delay.idled(env.now() - idle_since);
         }
         // No group is on its way, so whatever counts as queued is still here.
         let (queued, bytes) = (queue.writes.len(), self.queued_bytes.load(Ordering::Acquire));
         if let Some((wanted, pause)) = delay.choose(queued, bytes)
             && !queue.closed
         {
-            queue.wanted = wanted;
-            self.filled.wait_for(&mut queue, pause);
+            queue.wanted = Some(wanted);
+            self.filled.wait_while_for(&mut queue, |queue| queue.writes.len() < wanted && !queue.closed, pause);
             delay.waited(queued, queue.writes.len());
         }
         Some(self.take_group(&mut queue))
@@ -92,7 +94,7 @@ impl Lane {
             let filled = self.filled_async.notified();
             {
                 let mut queue = self.queue.lock();
-                queue.wanted = 1;
+                queue.wanted = Some(1);
                 if !queue.writes.is_empty() {
                     return Some(self.take_group(&mut queue));
                 }
@@ -186,10 +188,13 @@ impl Lane {
             }
             self.queued_bytes.fetch_add(write.bytes, Ordering::AcqRel);
             queue.writes.push_back(write);
-            queue.writes.len() == queue.wanted
+            queue.wanted.is_some_and(|wanted| queue.writes.len() >= wanted)
         };
         if is_wanted {
-            self.filled.notify_one();
+            match self.queued_bytes() < DEFERRED_BYTES_MAX {
+                true => notify_soon(&self.filled),
+                false => _ = self.filled.notify_one(),
+            }
             self.filled_async.notify_one();
         }
         Ok(())

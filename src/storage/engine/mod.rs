@@ -106,7 +106,7 @@ impl Engine {
         let (lane_of_thread, env_of_thread) = (lane.clone(), env.clone());
         env.thread("ottla-lane", move || {
             let (lane, env, mut delay) = (lane_of_thread, env_of_thread, CommitDelay::default());
-            while let Some(mut group) = lane.next_group_blocking(&env, &mut delay) {
+            while let Some(mut group) = lane.next_group_blocking(&mut delay) {
                 let (writes, begun) = (group.len(), env.now());
                 let outcome = match lane.failure() {
                     Some(failure) => Err(failure),

@@ -1,0 +1,92 @@
+//! Notifications of other threads that wait until a task has done all that it can do at once.
+//!
+//! A connection that has read several batches queues a write for each. If the first one woke the lane, that would
+//! commit a part of them, or go to sleep again to wait for the rest.
+//!
+//! Invariant: a deferred notification is sent when the poll ends in which it was asked for, also by a panic.
+
+use std::cell::{Cell, RefCell};
+use std::future::poll_fn;
+use std::pin::Pin;
+use std::sync::Arc;
+
+use parking_lot::Condvar;
+
+thread_local! {
+    static IS_DEFERRING: Cell<bool> = const { Cell::new(false) };
+    /// Each one once.
+    static DEFERRED: RefCell<Vec<Arc<Condvar>>> = const { RefCell::new(Vec::new()) };
+}
+
+struct PollEnd;
+
+/// The output of `future`, in whose polls [`notify_soon`] is deferred. It must not block on a thread that it notifies.
+pub fn deferring<F: Future>(mut future: Pin<&mut F>) -> impl Future<Output = F::Output> {
+    poll_fn(move |context| {
+        let _end = PollEnd;
+        IS_DEFERRING.set(true);
+        future.as_mut().poll(context)
+    })
+}
+
+/// Wakes a thread that waits for `signal`: within [`deferring`] at the end of the poll, elsewhere now.
+pub fn notify_soon(signal: &Arc<Condvar>) {
+    if !IS_DEFERRING.get() {
+        signal.notify_one();
+        return;
+    }
+    DEFERRED.with_borrow_mut(|deferred| {
+        if !deferred.iter().any(|listed| Arc::ptr_eq(listed, signal)) {
+            deferred.push(Arc::clone(signal));
+        }
+    });
+}
+
+impl Drop for PollEnd {
+    fn drop(&mut self) {
+        IS_DEFERRING.set(false);
+        DEFERRED.with_borrow_mut(|deferred| deferred.drain(..).for_each(|signal| _ = signal.notify_one()));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::panic::{AssertUnwindSafe, catch_unwind};
+    use std::pin::pin;
+    use std::time::Duration;
+
+    use futures_util::FutureExt;
+    use parking_lot::Mutex;
+
+    use super::*;
+
+    /// True if `notify` wakes a thread that waits.
+    fn wakes(notify: impl FnOnce(&Arc<Condvar>) + Send) -> bool {
+        let (lock, signal) = (Mutex::new(()), Arc::default());
+        std::thread::scope(|scope| {
+            let mut waiting = lock.lock();
+            scope.spawn(|| {
+                drop(lock.lock());
+                notify(&signal);
+            });
+            !signal.wait_for(&mut waiting, Duration::from_secs(60)).timed_out()
+        })
+    }
+
+    #[test]
+    fn a_notification_is_sent_however_the_poll_ends() {
+        assert!(wakes(notify_soon));
+        for panics in [false, true] {
+            assert!(wakes(|signal| {
+                let task = pin!(async {
+                    (0..3).for_each(|_| notify_soon(signal));
+                    assert_eq!(DEFERRED.with_borrow(Vec::len), 1);
+                    assert!(!panics, "asked to");
+                    std::future::pending::<()>().await;
+                });
+                assert_eq!(catch_unwind(AssertUnwindSafe(|| deferring(task).now_or_never())).is_err(), panics);
+                assert!(!IS_DEFERRING.get());
+            }));
+        }
+    }
+}
