@@ -68,6 +68,11 @@ def rounds(subjects, workload, options, results):
             say(f"{label} minimal program: {latencies_ms}")
             for name, value in latencies_ms.items():
                 results.add(f"{workload.name}.floor_{name}", "ottla", value)
+        if workload.ceiling and number > 0:
+            os.sync()
+            rate = records * workload.record_bytes / 1e6 / replay.ceiling(subjects[0], workload, records).seconds
+            say(f"{label} minimal server: {rate:.0f} MB/s")
+            results.add(f"{workload.name}.ceiling_mb_per_s", "ottla", rate)
     for subject in subjects:
         produced = records * workload.record_bytes * len(topics)
         note = f"{workload.name}.disk_per_byte"

@@ -92,6 +92,7 @@ START_ROWS = [
 LOAD_ROWS = [
     Row("produce_cpu", "broker CPU per GB produced", "s", 2),
     Row("produce_mb_per_s", "throughput of producing", "MB/s", 0),
+    Row("ceiling_mb_per_s", "minimal server that writes and syncs, throughput", "MB/s", 0),
     Row("produce_p50", "produce latency, half of all requests", "ms", 2),
     Row("produce_p99", "produce latency, 99 %", "ms", 2),
     Row("produce_p999", "produce latency, 99.9 %", "ms", 2),

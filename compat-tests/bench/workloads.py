@@ -36,6 +36,8 @@ class Workload:
     """The perf tools connect to a listener with TLS."""
     floor: bool = False
     """A minimal program writes and syncs at the same rate, in each round."""
+    ceiling: bool = False
+    """The same producers write to a minimal server that syncs, in each round."""
 
 
 CPU = {"produce_cpu": AtMostKafkas(1 / 3), "consume_cpu": AtMostKafkas(1.0)}
@@ -62,7 +64,7 @@ WORKLOADS = [
     Workload("raw-256", "pre-encoded: 1 KiB records to 256 partitions, 16 batches in a request", 1024, 256,
              driver=replay, per_request=16, goals={**CPU, "produce_mb_per_s": AtLeastKafkas(2)}),
     Workload("small", "pre-encoded: 64 producers, batches of one 1 KiB record, one request in flight each", 1024, 16,
-             driver=replay, connections=64, in_flight=1, batch_bytes=1024, share=0.2,
+             driver=replay, connections=64, in_flight=1, batch_bytes=1024, share=0.2, ceiling=True,
              goals={"produce_mb_per_s": AtLeastKafkas(2)}),
     Workload("steady", "pre-encoded: 20 MB/s over 4 connections, acks=all", 1024, 16, driver=replay, rate=20_000_000,
              share=0.2, goals={"produce_p99": AtMostKafkas(0.5)}),

@@ -9,6 +9,7 @@
 //! at a fixed rate from the moment when the schedule wanted the send, so that a stalled broker is not spared
 //! (coordinated omission).
 
+mod ceiling;
 mod floor;
 
 use std::collections::VecDeque;
@@ -44,6 +45,7 @@ usage: replay <command> --broker HOST:PORT --topic NAME [option value]...
            --partitions 1  --bytes N           or until it has read N bytes of batches
   floor    --file PATH --bytes N --rate N      no broker: appends records to a new file at this rate, and syncs them
            --record 1024
+  ceiling  --file PATH  --threads 2            no broker: as produce, to a minimal server that appends and syncs
 ";
 
 type Outcome<T> = Result<T, String>;
@@ -92,6 +94,7 @@ fn run(arguments: Vec<String>) -> Outcome<String> {
         "each" => each(&options),
         "tail" => tail(&options),
         "floor" => floor::floor(&options),
+        "ceiling" => ceiling::ceiling(&options),
         _ => Err(HELP.into()),
     }
 }
@@ -377,15 +380,20 @@ fn check_produced(body: &[u8]) -> Outcome<()> {
 }
 
 fn produce(options: &Options) -> Outcome<String> {
+    let broker = options.text("broker", None)?;
+    until_led(&broker, &options.text("topic", None)?, options.number("partitions", Some(1))?)?;
+    produce_to(&broker, options)
+}
+
+fn produce_to(broker: &str, options: &Options) -> Outcome<String> {
     let connections = options.number("connections", Some(1))?.max(1);
     let (total, rate) = (options.number("bytes", None)?, options.number("rate", Some(0))?);
-    let (window, broker) = (options.number("in-flight", Some(5))?.max(1) as usize, options.text("broker", None)?);
+    let window = options.number("in-flight", Some(5))?.max(1) as usize;
     let left = Arc::new(AtomicI64::new(total as i64));
     let done = Arc::new(AtomicU64::new(0));
-    until_led(&broker, &options.text("topic", None)?, options.number("partitions", Some(1))?)?;
     let run = together(connections, |number| {
         let line = line(options, number)?;
-        let peer = Peer::connect(&broker)?;
+        let peer = Peer::connect(broker)?;
         let (left, done) = (left.clone(), done.clone());
         Ok(move |start: Instant| produce_line(peer, line, window, rate / connections, &left, &done, start))
     })?;
