@@ -163,6 +163,14 @@ impl Env {
         *self.0.cpu_load.lock() = CpuLoad::Simulated { is_saturated: true };
     }
 
+    /// Lets other threads of the machine go first, then other tasks, also those of sockets that have become ready.
+    pub async fn make_way(&self) {
+        if !self.0.simulated {
+            std::thread::yield_now();
+            tokio::task::yield_now().await;
+        }
+    }
+
     /// Sleeps for `duration`.
     pub async fn sleep(&self, duration: Duration) {
         tokio::time::sleep(duration).await;

@@ -1,7 +1,8 @@
 """Connections without end, and handshakes of TLS that are begun and left, from many addresses, while another client
 sends and reads over TLS. That client notices no error; how long its records take is reported for each kind of flood.
 
-Everything is on this machine: the flood comes from addresses of 127.0.0.0/8 and goes to a broker of this test.
+Everything is on this machine: the flood comes from addresses of 127.0.0.0/8 and goes to a broker of this test. The
+flooders take processor time from the client, so each flood also goes to a second broker ("elsewhere"), for comparison.
 """
 
 import multiprocessing
@@ -26,9 +27,13 @@ from harness.stores import Stores
 
 STALLED = 1000
 FLOODERS = 4
-ROUNDS = 400
+ROUNDS = 3000
 TOPIC = "witness"
 LIMIT_S = 120
+# Connections a second of the floods that leave processor time to the client.
+PACED = 1000
+# At a full backlog the kernel would try again after a second, in which there would be no flood.
+RETRY_S = 0.01
 
 
 def client_hello():
@@ -91,11 +96,19 @@ class Witness(threading.Thread):
             report.figure(f"{what}-{name}", round(value, 1), "ms")
 
 
-def flood(index, address, said, reads, stopping, made):
+def flood(index, address, kind, stopping, made):
     """Connects, says something and resets the connection, until it is stopped; `made` counts the connections."""
+    said, reads, rate = kind
+    began = time.monotonic()
     while not stopping.is_set():
         number = made.value
-        with connect(address, f"127.{10 + index}.{number // 250 % 250}.{1 + number % 250}") as connection:
+        if rate:
+            time.sleep(max(0, began + number * FLOODERS / rate - time.monotonic()))
+        try:
+            connection = connect(address, f"127.{10 + index}.{number // 250 % 250}.{1 + number % 250}", RETRY_S)
+        except TimeoutError:
+            continue
+        with connection:
             connection.sendall(said)
             # The other half of the handshake is computed for nothing.
             if reads and not connection.recv(1):
@@ -106,10 +119,10 @@ def flood(index, address, said, reads, stopping, made):
 class Flood:
     """Processes that flood the broker until the block ends."""
 
-    def __init__(self, address, said, reads):
+    def __init__(self, address, kind):
         apart = multiprocessing.get_context("spawn")
         self.stopping, self.made = apart.Event(), [apart.Value("i", 0) for _ in range(FLOODERS)]
-        self.processes = [apart.Process(target=flood, args=(index, address, said, reads, self.stopping, made))
+        self.processes = [apart.Process(target=flood, args=(index, address, kind, self.stopping, made))
                           for index, made in enumerate(self.made)]
 
     def __enter__(self):
@@ -134,11 +147,24 @@ class Flood:
                 raise RuntimeError("a flooder was not served")
 
 
-def connect(address, source):
+def connect(address, source, timeout_s=30):
     """A connection from another address, which ends with a reset: no port is left waiting."""
-    connection = socket.create_connection(address, timeout=30, source_address=(source, 0))
+    connection = socket.create_connection(address, timeout=timeout_s, source_address=(source, 0))
+    connection.settimeout(30)
     connection.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
     return connection
+
+
+def tls_broker(work: Path, stores: Stores) -> Broker:
+    """A broker whose only listener for clients has TLS."""
+    work.mkdir()
+    broker = Broker(Target.from_env(), work, stores.settings())
+    listener = f"SSL://{broker.bootstrap}"
+    controller = f",CONTROLLER://127.0.0.1:{broker.second_port}" if broker.target.kind == "kafka" else ""
+    broker.settings.update({"listeners": listener + controller, "advertised.listeners": listener,
+                            "listener.security.protocol.map": "SSL:SSL,CONTROLLER:PLAINTEXT",
+                            "inter.broker.listener.name": "SSL"})
+    return broker
 
 
 def main():
@@ -148,14 +174,9 @@ def main():
     most = resource.getrlimit(resource.RLIMIT_NOFILE)[1]
     resource.setrlimit(resource.RLIMIT_NOFILE, (most, most))
     stores, hello = Stores(work / "stores"), client_hello()
-    broker = Broker(Target.from_env(), work, stores.settings())
-    listener = f"SSL://{broker.bootstrap}"
-    controller = f",CONTROLLER://127.0.0.1:{broker.second_port}" if broker.target.kind == "kafka" else ""
-    broker.settings.update({"listeners": listener + controller, "advertised.listeners": listener,
-                            "listener.security.protocol.map": "SSL:SSL,CONTROLLER:PLAINTEXT",
-                            "inter.broker.listener.name": "SSL"})
+    broker, neighbour = (tls_broker(work / name, stores) for name in ("broker", "neighbour"))
     address = (broker.host, broker.port)
-    with broker:
+    with broker, neighbour:
         settings = {"bootstrap.servers": broker.bootstrap, "security.protocol": "SSL",
                     "ssl.ca.location": str(stores.folder / "ca.pem")}
         admin = AdminClient(settings)
@@ -172,9 +193,13 @@ def main():
             witness.measure(report, "stalled")
             for connection in stalled:
                 connection.close()
-        for what, said, reads in (("connections", hello[:1], False), ("handshakes", hello, True)):
+        floods = {"paced-connections": (hello[:1], False, PACED), "paced-handshakes": (hello, True, PACED),
+                  "connections": (hello[:1], False, 0), "handshakes": (hello, True, 0)}
+        for what, kind in floods.items():
             with report.check(f"flood-of-{what}"):
-                with Flood(address, said, reads) as attack:
+                with Flood((neighbour.host, neighbour.port), kind):
+                    witness.measure(report, f"{what}-elsewhere")
+                with Flood(address, kind) as attack:
                     witness.measure(report, what)
                 report.figure(f"{what}-rate", attack.rate, "1/s")
         with report.check("witness"):

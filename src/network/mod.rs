@@ -12,6 +12,7 @@
 //! After [`Network::stop`] no connection is open and no port is bound.
 
 mod budget;
+mod bursts;
 mod coalescing;
 mod connection;
 mod limits;
@@ -36,7 +37,7 @@ use arc_swap::ArcSwap;
 use bytes::Bytes;
 use futures_util::FutureExt;
 use parking_lot::Mutex;
-use tokio::sync::{Semaphore, watch};
+use tokio::sync::watch;
 use tokio::time::Instant;
 
 use crate::api::audit_limit::AuditLimit;
@@ -55,6 +56,8 @@ pub use stats::{ListenerStats, Stats};
 
 /// Pause after an accept that failed, for example because the process has no file descriptor left.
 const ACCEPT_RETRY: Duration = Duration::from_millis(100);
+/// About what it takes to accept a connection and to start its task.
+const ACCEPT_WORK: Duration = Duration::from_micros(15);
 
 /// Most connections above a creation rate that are closed after a delay; more are closed at once.
 const DELAYED_CLOSES_MAX: usize = 1000;
@@ -133,7 +136,7 @@ impl Listeners {
             slots: Slots::default(),
             rate: ConnectionRate::new(self.env.now()),
             delayed_closes: Arc::new(AtomicUsize::new(0)),
-            handshakes: opening::turns(),
+            handshakes: opening::HandshakeTurns::new(),
             failed_handshakes: AuditLimit::new(opening::FAILURES_LOGGED_MAX),
             next_id: AtomicU64::new(0),
             began: self.env.now(),
@@ -172,7 +175,7 @@ struct NetworkState {
     slots: Slots,
     /// Connections above the creation rate of their address that are not closed yet.
     delayed_closes: Arc<AtomicUsize>,
-    handshakes: Semaphore,
+    handshakes: opening::HandshakeTurns,
     failed_handshakes: AuditLimit,
     budget: Budget,
     rate: ConnectionRate,
@@ -261,6 +264,7 @@ impl Acceptor {
         if !self.bound.controller {
             connection::reached(&mut phase, NetworkPhase::Serving).await;
         }
+        let (env, mut burst) = (&self.shared.env, bursts::Burst::default());
         loop {
             let accepted = tokio::select! {
                 biased;
@@ -271,9 +275,13 @@ impl Acceptor {
                 Ok((stream, peer)) => self.admit(stream, peer),
                 Err(error) => {
                     tracing::warn!(listener = &*self.bound.name, %error, "error while accepting connection");
-                    self.shared.env.sleep(ACCEPT_RETRY).await;
+                    env.sleep(ACCEPT_RETRY).await;
                 }
             }
+            if burst.must_make_way(env.now()) {
+                env.make_way().await;
+            }
+            burst.note(ACCEPT_WORK, env.now());
         }
     }
 

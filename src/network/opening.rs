@@ -11,12 +11,14 @@ use std::task::Poll;
 use std::thread::available_parallelism;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 
 use super::NetworkState;
+use super::bursts::Burst;
 use crate::api::context::Connection;
 use crate::api::principal::Principal;
-use crate::env::Duplex;
+use crate::env::{Duplex, Env};
 use crate::security::listeners::ListenerSecurity;
 
 /// How long a client may take to be known: the handshake of TLS, and then its login. Kafka gives it
@@ -26,24 +28,43 @@ pub(super) const LOGIN_TIMEOUT: Duration = Duration::from_secs(60);
 /// Most lines about failed handshakes that are logged in a second.
 pub(super) const FAILURES_LOGGED_MAX: i32 = 100;
 
+/// A shorter step of a handshake has computed no key.
+const COMPUTING_MIN: Duration = Duration::from_micros(50);
+
 /// The turns of handshakes: as many are computed at a time.
-pub(super) fn turns() -> Semaphore {
-    Semaphore::new(available_parallelism().map_or(1, |processors| processors.get().div_ceil(2)))
+pub(super) struct HandshakeTurns {
+    turns: Semaphore,
+    burst: Mutex<Burst>,
 }
 
-/// Does some work, and holds a turn only while it computes, not while it waits for the client.
-async fn in_turns<T>(turns: &Semaphore, work: impl Future<Output = T>) -> T {
-    let mut work = pin!(work);
-    loop {
-        let turn = turns.acquire().await;
-        let step = poll_fn(|cx| Poll::Ready(work.as_mut().poll(cx))).await;
-        drop(turn);
-        if let Poll::Ready(done) = step {
-            return done;
+impl HandshakeTurns {
+    pub(super) fn new() -> HandshakeTurns {
+        let turns = Semaphore::new(available_parallelism().map_or(1, |processors| processors.get().div_ceil(2)));
+        HandshakeTurns { turns, burst: Mutex::default() }
+    }
+
+    /// Does some work, and holds a turn only while it computes, not while it waits for the client.
+    async fn run<T>(&self, env: &Env, work: impl Future<Output = T>) -> T {
+        let mut work = pin!(work);
+        loop {
+            let turn = self.turns.acquire().await;
+            if self.burst.lock().must_make_way(env.now()) {
+                env.make_way().await;
+            }
+            let began = env.now();
+            let step = poll_fn(|cx| Poll::Ready(work.as_mut().poll(cx))).await;
+            let ended = env.now();
+            if ended - began >= COMPUTING_MIN {
+                self.burst.lock().note(ended - began, ended);
+            }
+            drop(turn);
+            if let Poll::Ready(done) = step {
+                return done;
+            }
+            // The work has seen to it that this task is woken.
+            let mut was_woken = false;
+            poll_fn(|_| if std::mem::replace(&mut was_woken, true) { Poll::Ready(()) } else { Poll::Pending }).await;
         }
-        // The work has seen to it that this task is woken.
-        let mut was_woken = false;
-        poll_fn(|_| if std::mem::replace(&mut was_woken, true) { Poll::Ready(()) } else { Poll::Pending }).await;
     }
 }
 
@@ -55,7 +76,7 @@ pub(super) async fn open(
     security: Option<&ListenerSecurity>,
 ) -> Option<Box<dyn Duplex>> {
     let Some(tls) = security.and_then(|security| security.tls.as_ref()) else { return Some(stream) };
-    let opened = shared.env.timeout(LOGIN_TIMEOUT, in_turns(&shared.handshakes, tls.accept(stream))).await;
+    let opened = shared.env.timeout(LOGIN_TIMEOUT, shared.handshakes.run(&shared.env, tls.accept(stream))).await;
     match opened.unwrap_or_else(|| Err("the client takes too long for its TLS handshake".into())) {
         Ok((stream, name)) => {
             // A client that logs in by SASL is who it logs in as.
@@ -81,16 +102,17 @@ mod tests {
 
     use super::*;
 
-    #[test]
-    fn work_that_waits_holds_no_turn() {
-        let (turns, first, second) = (Semaphore::new(1), Notify::new(), Notify::new());
-        let mut waiting = Box::pin(in_turns(&turns, first.notified()));
+    #[tokio::test(start_paused = true)]
+    async fn work_that_waits_holds_no_turn() {
+        let (env, handshakes) = (Env::real(), HandshakeTurns { turns: Semaphore::new(1), burst: Mutex::default() });
+        let (turns, first, second) = (&handshakes.turns, Notify::new(), Notify::new());
+        let mut waiting = Box::pin(handshakes.run(&env, first.notified()));
         assert!(waiting.as_mut().now_or_never().is_none());
         assert_eq!(turns.available_permits(), 1);
         let held = turns.try_acquire().unwrap();
         first.notify_one();
         second.notify_one();
-        let mut other = Box::pin(in_turns(&turns, second.notified()));
+        let mut other = Box::pin(handshakes.run(&env, second.notified()));
         assert!(waiting.as_mut().now_or_never().is_none() && other.as_mut().now_or_never().is_none());
         drop(held);
         assert!(waiting.now_or_never().is_some(), "it was first");
