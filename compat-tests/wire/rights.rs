@@ -3,6 +3,8 @@
 //! `rights.golden` holds the answers of Kafka 4.4. To record them again, start a Kafka with the settings that
 //! [`SETTINGS`] has, and run this with its address in `OTTLA_RIGHTS_AT` and with `UPDATE=1`.
 
+mod sweep;
+
 use std::fmt::Write;
 
 use kafka_protocol::messages::add_partitions_to_txn_request::AddPartitionsToTxnTopic;
@@ -436,7 +438,10 @@ fn rights_are_those_of_kafka() {
         return;
     }
     let broker = Broker::with(&SETTINGS);
-    let found = transcript(&|| broker.client());
+    assert_as_recorded(&golden, &transcript(&|| broker.client()));
+}
+
+fn assert_as_recorded(golden: &str, found: &str) {
     let expected = std::fs::read_to_string(golden).unwrap();
     let differences: Vec<String> = expected
         .lines()

@@ -156,6 +156,10 @@ authorized!(DeleteShareGroupOffsetsRequest => DeleteShareGroupOffsetsResponse, |
         &mut request.topics,
         |topic| access.topic(&topic.topic_name),
         |answer: &mut DeleteShareGroupOffsetsResponse, topic, code| {
+            // An error of the group stands for all topics.
+            if answer.error_code != 0 {
+                return;
+            }
             let result = DeleteShareGroupOffsetsResponseTopic::default().with_topic_name(topic.topic_name);
             answer.responses.push(result.with_error_code(code).with_error_message(None));
         },
