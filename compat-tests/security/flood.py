@@ -104,11 +104,7 @@ def flood(index, address, kind, stopping, made):
         number = made.value
         if rate:
             time.sleep(max(0, began + number * FLOODERS / rate - time.monotonic()))
-        try:
-            connection = connect(address, f"127.{10 + index}.{number // 250 % 250}.{1 + number % 250}", RETRY_S)
-        except TimeoutError:
-            continue
-        with connection:
+        with connect(address, f"127.{10 + index}.{number // 250 % 250}.{1 + number % 250}") as connection:
             connection.sendall(said)
             # The other half of the handshake is computed for nothing.
             if reads and not connection.recv(1):
@@ -147,9 +143,15 @@ class Flood:
                 raise RuntimeError("a flooder was not served")
 
 
-def connect(address, source, timeout_s=30):
+def connect(address, source):
     """A connection from another address, which ends with a reset: no port is left waiting."""
-    connection = socket.create_connection(address, timeout=timeout_s, source_address=(source, 0))
+    deadline, connection = time.monotonic() + 30, None
+    while connection is None:
+        try:
+            connection = socket.create_connection(address, timeout=RETRY_S, source_address=(source, 0))
+        except TimeoutError:
+            if time.monotonic() > deadline:
+                raise
     connection.settimeout(30)
     connection.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
     return connection
