@@ -110,10 +110,15 @@ fn show_struct(shape: &Struct, body: &mut Cursor<'_>) -> String {
 /// Sends a request, and shows its answer.
 fn ask<Q: Request>(client: &mut Client, version: i16, request: Q) -> String {
     let frame = client.frame(version, &request);
-    client.write(&frame).expect("the broker reads");
+    show_response(client, &frame, Q::KEY, version)
+}
+
+/// Sends a frame, and shows every field of the response.
+fn show_response(client: &mut Client, frame: &[u8], api_key: i16, version: i16) -> String {
+    client.write(frame).expect("the broker reads");
     let Some(frame) = client.read_frame() else { return "closed".into() };
-    let (_, body) = header::parse_response(&frame, Q::KEY, version).unwrap();
-    show_struct(&schema::response(Q::KEY, version).unwrap().body, &mut Cursor::new(&body))
+    let (_, body) = header::parse_response(&frame, api_key, version).unwrap();
+    show_struct(&schema::response(api_key, version).unwrap().body, &mut Cursor::new(&body))
 }
 
 const TOPIC: i8 = 2;

@@ -113,10 +113,7 @@ fn ask_sample(client: &mut Client, api: &Api, version: i16, topic_id: Uuid) -> S
     let mut body = SampleBody { api: api.name, topic_id, bytes: BytesMut::new() };
     body.put_struct(&request.body);
     let frame = client.frame_of(api.key, version, request.header_version, &body.bytes);
-    client.write(&frame).expect("the broker reads");
-    let Some(frame) = client.read_frame() else { return "closed".into() };
-    let (_, body) = header::parse_response(&frame, api.key, version).unwrap();
-    show_struct(&schema::response(api.key, version).unwrap().body, &mut Cursor::new(&body))
+    show_response(client, &frame, api.key, version)
 }
 
 /// `connect` is told whether the listener of controllers is wanted.
