@@ -154,7 +154,8 @@ impl Env {
 
     /// True if the processors of the machine have hardly been idle of late. Simulated ones have time to spare.
     pub fn is_cpu_saturated(&self) -> bool {
-        self.0.cpu_load.lock().is_saturated(self.now())
+        // Another thread may be reading the load, which no worker waits for.
+        self.0.cpu_load.try_lock().is_some_and(|mut load| load.is_saturated(self.now()))
     }
 
     /// Has the processors count as saturated from now on.

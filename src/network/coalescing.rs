@@ -5,7 +5,8 @@
 //! while the processors are saturated. A wait runs out if the client sends slowly, keeps fewer requests in flight, or
 //! flushes. If that happens often, the connection pauses, for longer each time.
 //!
-//! Invariant: a client that sends small requests, or one at a time, is never kept waiting. Pure.
+//! Invariant: a client that sends only small requests, or only one at a time, is never kept waiting. One that has
+//! streamed and goes on with one at a time loses [`UNPIPELINED_MAX`] waits at most. Pure.
 
 use std::ops::RangeInclusive;
 
@@ -13,6 +14,8 @@ use std::ops::RangeInclusive;
 const REQUESTS: usize = 4;
 /// Usual sizes of requests that are coalesced. A larger one is worth its own wake-ups.
 const REQUEST_BYTES: RangeInclusive<usize> = 32 << 10..=256 << 10;
+/// After so many requests that each came alone, the next one is not waited for.
+const UNPIPELINED_MAX: u32 = 2;
 /// Pipelined requests before an attempt.
 const PAUSE_REQUESTS: RangeInclusive<u32> = 16..=16_384;
 /// Each wait that succeeds earns one credit. An attempt begins with the first of these, and ends when it cannot pay the
@@ -25,6 +28,8 @@ const CREDIT_MAX: u32 = 64;
 pub(super) struct Coalescing {
     /// The size of requests, smoothed.
     request_bytes: usize,
+    /// The last requests, in a row, that came when all earlier ones had their responses.
+    unpipelined: u32,
     credit: u32,
     /// Pipelined requests that are still to be read at once, and how many the next failure costs.
     paused: u32,
@@ -34,12 +39,13 @@ pub(super) struct Coalescing {
 impl Coalescing {
     pub(super) fn new() -> Coalescing {
         let pause = *PAUSE_REQUESTS.start();
-        Coalescing { request_bytes: 0, credit: CREDIT_FIRST, paused: pause, next_pause: pause }
+        Coalescing { request_bytes: 0, unpipelined: 0, credit: CREDIT_FIRST, paused: pause, next_pause: pause }
     }
 
     /// Notes a request. It is pipelined if an earlier one has no response yet.
     pub(super) fn note_request(&mut self, bytes: usize, is_pipelined: bool) {
         self.request_bytes = self.request_bytes - self.request_bytes / 4 + bytes / 4;
+        self.unpipelined = if is_pipelined { 0 } else { self.unpipelined.saturating_add(1) };
         if is_pipelined && REQUEST_BYTES.contains(&self.request_bytes) {
             self.paused = self.paused.saturating_sub(1);
         }
@@ -47,7 +53,8 @@ impl Coalescing {
 
     /// How many bytes are worth a wait if the socket is empty.
     pub(super) fn wanted_bytes(&self) -> Option<usize> {
-        let waits = self.paused == 0 && REQUEST_BYTES.contains(&self.request_bytes);
+        let waits =
+            self.paused == 0 && self.unpipelined < UNPIPELINED_MAX && REQUEST_BYTES.contains(&self.request_bytes);
         // Requests differ a little.
         waits.then(|| REQUESTS * self.request_bytes - self.request_bytes / 8)
     }
@@ -106,6 +113,14 @@ mod tests {
             assert_eq!(waits(&mut Coalescing::new(), bytes, requests, 1000), (0, 0), "{requests} of {bytes} bytes");
         }
         assert!(waits(&mut Coalescing::new(), 100_000, 1000, 1).0 > 240);
+    }
+
+    #[test]
+    fn a_producer_that_stops_streaming_is_soon_read_at_once() {
+        let mut coalescing = Coalescing::new();
+        assert!(waits(&mut coalescing, 100_000, 1001, 1).0 > 240);
+        assert_eq!(waits(&mut coalescing, 100_000, 1, 1000), (0, 2));
+        assert!(waits(&mut coalescing, 100_000, 1000, 1).0 > 240);
     }
 
     #[test]

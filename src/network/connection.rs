@@ -223,17 +223,15 @@ impl RequestReader<'_> {
     /// Reads what there is, or waits a moment for several requests. `None` if they are not expected, or do not come.
     async fn read_coalesced(&mut self, growth: usize, wait_max: Duration) -> Option<io::Result<usize>> {
         let awaited = self.coalescing.wanted_bytes()?.checked_sub(self.buffer.len())?;
-        if wait_max.is_zero() || !self.is_open {
+        if wait_max.is_zero() || !self.is_open || !self.shared.env.is_cpu_saturated() {
             return None;
         }
         let (mut room, mut has_waited) = (self.buffer.room(growth), false);
         let read = poll_fn(|context| {
             let read = self.stream.poll_read(context, &mut room);
-            if read.is_pending() && !std::mem::replace(&mut has_waited, true) {
-                match self.shared.env.is_cpu_saturated().then(|| self.stream.wake_for(awaited)) {
-                    Some(Ok(())) => {}
-                    Some(Err(_)) | None => return Poll::Ready(None),
-                }
+            let begins_to_wait = read.is_pending() && !std::mem::replace(&mut has_waited, true);
+            if begins_to_wait && self.stream.wake_for(awaited).is_err() {
+                return Poll::Ready(None);
             }
             read.map(Some)
         });
