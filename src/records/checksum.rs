@@ -12,14 +12,40 @@ const ONE: u32 = 1 << 31;
 /// `POWERS[place][digit]` moves a checksum past `digit × 256^place` bytes.
 static POWERS: [[u32; 256]; size_of::<usize>()] = powers();
 
-const fn product(mut one: u32, mut other: u32) -> u32 {
-    let mut product = 0;
-    while one != 0 {
-        product ^= other & (one >> 31).wrapping_neg();
-        one <<= 1;
-        other = (other >> 1) ^ (POLYNOMIAL & (other & 1).wrapping_neg());
+/// `OVERFLOW[place][byte]` is that byte of a polynomial, times x^32.
+const OVERFLOW: &[[u32; 256]; 4] = &overflow();
+
+/// Multiplies as integers, every fourth bit at a time, so that no carry reaches the next bit that counts.
+const fn product(one: u32, other: u32) -> u32 {
+    const EVERY_FOURTH: u64 = 0x1111_1111_1111_1111;
+    let (mut wide, mut pair) = (0, 0);
+    while pair < 16 {
+        let (first, second) = (pair / 4, pair % 4);
+        let part = (one as u64 & EVERY_FOURTH << first) * (other as u64 & EVERY_FOURTH << second);
+        wide ^= part & EVERY_FOURTH << ((first + second) % 4);
+        pair += 1;
+    }
+    let (mut product, above, mut place) = ((wide >> 31) as u32, (wide << 1).to_le_bytes(), 0);
+    while place < OVERFLOW.len() {
+        product ^= OVERFLOW[place][above[place] as usize];
+        place += 1;
     }
     product
+}
+
+const fn overflow() -> [[u32; 256]; 4] {
+    let (mut overflow, mut entry) = ([[0; 256]; 4], 0);
+    while entry < 4 * 256 {
+        let (place, byte) = (entry / 256, entry % 256);
+        let (mut moved, mut bits) = ((byte as u32) << (8 * place), 0);
+        while bits < 32 {
+            moved = (moved >> 1) ^ (POLYNOMIAL & (moved & 1).wrapping_neg());
+            bits += 1;
+        }
+        overflow[place][byte] = moved;
+        entry += 1;
+    }
+    overflow
 }
 
 const fn powers() -> [[u32; 256]; size_of::<usize>()] {

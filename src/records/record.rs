@@ -227,6 +227,7 @@ fn walk(
     if source.is_spent()? { Ok(()) } else { Err(LEFT_OVER) }
 }
 
+#[inline(always)]
 fn glance(source: &mut impl Source) -> Result<Glance, BatchError> {
     let front = front(source)?;
     let key_is_null = skip_field(source)?;
@@ -251,7 +252,7 @@ impl Front {
     }
 }
 
-#[inline]
+#[inline(always)]
 fn front(source: &mut impl Source) -> Result<Front, BatchError> {
     let record_bytes = length(source)?;
     let end = source.position() + record_bytes as u64;
@@ -262,7 +263,7 @@ fn front(source: &mut impl Source) -> Result<Front, BatchError> {
 }
 
 /// Skips a key or value; true if it is null.
-#[inline]
+#[inline(always)]
 fn skip_field(source: &mut impl Source) -> Result<bool, BatchError> {
     match nullable_length(source)? {
         None => Ok(true),
@@ -273,7 +274,7 @@ fn skip_field(source: &mut impl Source) -> Result<bool, BatchError> {
     }
 }
 
-#[inline]
+#[inline(always)]
 fn skip_headers(source: &mut impl Source) -> Result<(), BatchError> {
     for _ in 0..header_count(source)? {
         let key_bytes = length(source)?;
@@ -296,6 +297,7 @@ fn length(source: &mut impl Source) -> Result<usize, BatchError> {
     nullable_length(source)?.ok_or(BAD_LENGTH)
 }
 
+#[inline(always)]
 fn header_count(source: &mut impl Source) -> Result<usize, BatchError> {
     length(source)
 }
@@ -313,7 +315,7 @@ fn varint(source: &mut impl Source) -> Result<i32, BatchError> {
     Err(BAD_VARINT)
 }
 
-#[inline]
+#[inline(always)]
 fn varlong(source: &mut impl Source) -> Result<i64, BatchError> {
     let mut value = 0u64;
     for shift in [0, 7, 14, 21, 28, 35, 42, 49, 56, 63] {

@@ -128,8 +128,12 @@ pub fn check_produced(batch: &[u8], rules: &ProduceRules<'_>) -> Result<Checked,
 
 /// Re-encodes a checked batch if its topic wants another codec or its offset deltas were not 0, 1, 2…; otherwise
 /// gives it back untouched, without what follows it. The size limits hold for the result.
-pub fn conform(batch: Bytes, checked: Checked, rules: &ProduceRules<'_>) -> Result<(Bytes, Checked), ProduceRefused> {
-    let batch = batch.slice(..checked.header.size_bytes());
+pub fn conform(
+    mut batch: Bytes,
+    checked: Checked,
+    rules: &ProduceRules<'_>,
+) -> Result<(Bytes, Checked), ProduceRefused> {
+    batch.truncate(checked.header.size_bytes());
     let Some(codec) = checked.rebuild else {
         return Ok((batch, checked));
     };
@@ -291,6 +295,7 @@ struct RecordWalk {
 }
 
 impl RecordWalk {
+    #[inline(always)]
     fn see(&mut self, header: &BatchHeader, glance: Glance, rules: &ProduceRules<'_>) {
         let timestamp = header.record_timestamp(glance.timestamp_delta);
         if rules.compacted && glance.key_is_null {
