@@ -188,7 +188,8 @@ impl LoggingIn<'_> {
             }
             Ok(Admitted::Call { request, body, .. }) => {
                 let (services, connection) = (Arc::clone(self.services), Arc::clone(self.connection));
-                Ok((Context::new(services, connection, request, frame.len()), body))
+                let received = services.env.now();
+                Ok((Context::new(services, connection, request, frame.len(), received), body))
             }
         }
     }

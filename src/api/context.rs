@@ -6,6 +6,7 @@ use std::future::Future;
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
+use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use parking_lot::Mutex;
@@ -31,7 +32,7 @@ use crate::api::transactions::{TransactionConnections, TransactionManager};
 use crate::api::translate::address;
 use crate::config::Config;
 use crate::coordinator::{GroupCoordinator, ShareCoordinator, TransactionCoordinator};
-use crate::env::Env;
+use crate::env::{Env, ReusedTimer};
 use crate::error::{ApiError, ErrorCode};
 use crate::ids::{BrokerId, KafkaUuid};
 use crate::metadata::{HeartbeatConnection, Metadata};
@@ -169,14 +170,15 @@ pub struct Context {
 }
 
 impl Context {
-    /// The context of a request that has just arrived.
+    /// The context of a request that has arrived at `received`.
     pub fn new(
         services: Arc<Services>,
         connection: Arc<Connection>,
         request: RequestHead,
         request_bytes: usize,
+        received: Instant,
     ) -> Context {
-        let (received, principal) = (services.env.now(), connection.principal());
+        let principal = connection.principal();
         Context { services, request, connection, principal, received, request_bytes, spent: None, not_taken: None }
     }
 
@@ -237,6 +239,8 @@ pub struct Connection {
     principal: ArcSwap<Principal>,
     /// Requests are not read before this time.
     pub throttled_until: ThrottledUntil,
+    /// The timer of the last request that has waited.
+    timer: Mutex<ReusedTimer>,
 }
 
 /// Name and version of a client library.
@@ -262,7 +266,16 @@ impl Connection {
             heartbeats: OnceLock::new(),
             principal: ArcSwap::from_pointee(Principal::anonymous()),
             throttled_until: ThrottledUntil::default(),
+            timer: Mutex::default(),
         }
+    }
+
+    /// As [`Env::timeout`], but cheaper for requests that wait one after the other: each takes over the last timer.
+    pub async fn timeout<F: Future>(&self, limit: Duration, future: F) -> Option<F::Output> {
+        let mut timer = std::mem::take(&mut *self.timer.lock());
+        let output = timer.timeout(Some(limit), future).await;
+        *self.timer.lock() = timer;
+        output
     }
 
     /// True once the client is known as well as the listener demands.

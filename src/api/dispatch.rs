@@ -75,7 +75,7 @@ pub async fn dispatch(services: Arc<Services>, connection: Arc<Connection>, fram
             let spent = services.quotas.watch(Resource::Request).then(|| RequestTime::since(&services.env, received));
             let not_taken = (connection.controller || api.route != Route::Here).then(Arc::default);
             let ctx =
-                Context { received, spent, not_taken, ..Context::new(services, connection, request, request_bytes) };
+                Context { spent, not_taken, ..Context::new(services, connection, request, request_bytes, received) };
             match api.route == Route::Controller && !ctx.connection.controller {
                 true => Box::pin(run_on_controller(ctx, api, frame, body)).await,
                 false => run(ctx, api, body).await,

@@ -42,6 +42,7 @@ pub mod offset_commits;
 pub mod offset_lookups;
 pub mod operations;
 pub mod principal;
+mod produce_response;
 pub mod producer_ids;
 pub mod quotas;
 pub mod redirects;

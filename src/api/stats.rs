@@ -54,7 +54,9 @@ impl ApiStats {
             let micros = taken.as_micros() as u64;
             counters.answers.fetch_add(1, Ordering::Relaxed);
             counters.answer_micros.fetch_add(micros, Ordering::Relaxed);
-            counters.answer_micros_max.fetch_max(micros, Ordering::Relaxed);
+            if micros > counters.answer_micros_max.load(Ordering::Relaxed) {
+                counters.answer_micros_max.fetch_max(micros, Ordering::Relaxed);
+            }
         }
     }
 

@@ -10,6 +10,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 
+use tokio::sync::oneshot::error::TryRecvError;
 use tokio::sync::{Notify, oneshot};
 
 use crate::error::ErrorCode;
@@ -17,6 +18,9 @@ use crate::ids::Offset;
 
 /// The outcome of a wait for an offset.
 pub type Commit = Result<(), ErrorCode>;
+
+/// The outcome of a wait whose partition was dropped.
+const PARTITION_GONE: Commit = Err(ErrorCode::NotLeaderOrFollower);
 
 /// A fetch that waits for any of its partitions.
 #[derive(Default)]
@@ -42,9 +46,15 @@ pub enum OffsetWait {
 }
 
 impl OffsetWait {
-    /// True if the outcome is known.
-    pub fn is_over(&self) -> bool {
-        !matches!(self, OffsetWait::Registered(outcome) if outcome.is_empty())
+    /// The outcome, if it is known by now. Ends the wait, as a poll does that is ready.
+    pub fn outcome(&mut self) -> Option<Commit> {
+        match self {
+            OffsetWait::Over(outcome) => Some(*outcome),
+            OffsetWait::Registered(outcome) => match outcome.try_recv() {
+                Err(TryRecvError::Empty) => None,
+                outcome => Some(outcome.unwrap_or(PARTITION_GONE)),
+            },
+        }
     }
 }
 
@@ -55,7 +65,7 @@ impl Future for OffsetWait {
         match self.get_mut() {
             OffsetWait::Over(outcome) => Poll::Ready(*outcome),
             OffsetWait::Registered(outcome) => {
-                Pin::new(outcome).poll(context).map(|outcome| outcome.unwrap_or(Err(ErrorCode::NotLeaderOrFollower)))
+                Pin::new(outcome).poll(context).map(|outcome| outcome.unwrap_or(PARTITION_GONE))
             }
         }
     }
@@ -112,7 +122,8 @@ impl FetchWaits {
     }
 
     pub fn wake(&mut self) {
-        self.0.drain(..).for_each(|fetch| fetch.news.notify_one());
+        self.0.iter().for_each(|fetch| fetch.news.notify_one());
+        self.0.clear();
     }
 }
 

@@ -2,7 +2,6 @@
 //! transaction in its partition.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 
 use kafka_protocol::messages::ProduceRequest;
 
@@ -22,7 +21,7 @@ const ADDS_PARTITIONS_SINCE: i16 = 12;
 pub async fn verify_produced(
     ctx: &Context,
     request: &ProduceRequest,
-    topics: &[Result<Arc<Topic>, ErrorCode>],
+    topics: &[Result<&Topic, ErrorCode>],
 ) -> BTreeMap<(TopicId, PartitionIndex), Result<Verified, ErrorCode>> {
     let (version, partitions) = (ctx.request.version, &ctx.services.partitions);
     let Some(id) = &request.transactional_id else { return BTreeMap::new() };

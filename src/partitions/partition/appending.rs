@@ -6,7 +6,6 @@
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::time::Duration;
 
 use bytes::Bytes;
 
@@ -16,7 +15,7 @@ use crate::config::CompressionType;
 use crate::error::ErrorCode;
 use crate::ids::{LeaderEpoch, Offset, WallMillis};
 use crate::partitions::verifications::Verified;
-use crate::partitions::waiters::{Commit, OffsetWait};
+use crate::partitions::waiters::OffsetWait;
 use crate::records::{self, BatchHeader, Checked, ProduceRefused};
 use crate::sabotage;
 use crate::storage::append_origin::AppendOrigin;
@@ -91,28 +90,46 @@ pub struct Produced {
 struct AckWait {
     reached: OffsetWait,
     acks: Acks,
-    timeout: Duration,
+    /// The log start or the error, from when the wait has ended.
+    outcome: Option<Result<Offset, ErrorCode>>,
 }
 
 impl AckWait {
-    /// Resolves when the producer may be answered: with acks=all, when the in-sync replicas have its batch, else when
-    /// this leader's disk does. `RequestTimedOut` after the timeout; the records stay in the log.
-    async fn outcome(self, partition: &Partition) -> Commit {
-        let AckWait { reached, acks, timeout } = self;
-        // Batches of one request share a group commit: only the first of them waits, and needs a timer.
-        match reached.is_over() {
-            true => reached.await?,
-            false => partition.env.timeout(timeout, reached).await.unwrap_or(Err(ErrorCode::RequestTimedOut))?,
+    /// Waits until the producer may be answered: with acks=all, until the in-sync replicas have its batch, else until
+    /// this leader's disk does.
+    async fn wait(&mut self, partition: &Partition) {
+        if self.outcome.is_none() {
+            self.outcome = Some((&mut self.reached).await.and_then(|()| self.acknowledge(partition)));
         }
-        if acks == Acks::All { partition.check_committed_on_minimum() } else { Ok(()) }
+    }
+
+    /// The log start, if the batch is acknowledged by now.
+    fn outcome(mut self, partition: &Partition) -> Result<Offset, ErrorCode> {
+        self.outcome.unwrap_or_else(|| {
+            self.reached.outcome().unwrap_or(Err(ErrorCode::RequestTimedOut))?;
+            self.acknowledge(partition)
+        })
+    }
+
+    fn acknowledge(&self, partition: &Partition) -> Result<Offset, ErrorCode> {
+        let core = partition.core.lock();
+        if self.acks == Acks::All {
+            partition.check_committed_on_minimum(&core)?;
+        }
+        Ok(core.log.as_ref().map_or(-1, |_| core.durable_start))
     }
 }
 
 impl Produced {
-    /// Resolves when the producer may be answered: to the place of the batch, and the log start.
-    pub async fn acknowledged(self) -> Result<(Appended, Offset), ErrorCode> {
-        self.wait.outcome(&self.partition).await?;
-        Ok((self.appended, self.partition.offsets_if_any().map_or(-1, |offsets| offsets.log_start)))
+    /// Waits until the producer may be answered. The caller sets the timeout, once for all batches of a request.
+    pub fn wait(&mut self) -> impl Future<Output = ()> {
+        self.wait.wait(&self.partition)
+    }
+
+    /// The place of the batch, and the log start. `RequestTimedOut` if the batch is not acknowledged yet; it stays in
+    /// the log.
+    pub fn outcome(self) -> Result<(Appended, Offset), ErrorCode> {
+        Ok((self.appended, self.wait.outcome(&self.partition)?))
     }
 }
 
@@ -121,6 +138,7 @@ struct ValidBatch {
     batch: Bytes,
     checked: Checked,
     now_ms: WallMillis,
+    chunk_ms_max: i64,
 }
 
 impl Partition {
@@ -147,38 +165,38 @@ impl Partition {
         }
     }
 
-    /// Appends a producer's batch. If a large one has to be recompressed, that happens on a blocking thread. The
-    /// producer waits at most `timeout` for its answer.
+    /// Appends a producer's batch. If a large one has to be recompressed, that happens on a blocking thread.
     pub async fn append_produced(
-        self: &Arc<Self>,
+        self: Arc<Self>,
         batch: Bytes,
         acks: Acks,
-        timeout: Duration,
         verified: Verified,
     ) -> Result<Produced, AppendRefused> {
         self.meters.produce_requests.fetch_add(1, Ordering::Relaxed);
-        let keeps_codec = self.settings.load().compression_type == CompressionType::Producer;
-        let appended = if keeps_codec || batch.len() <= COMPRESSED_AT_ONCE_BYTES {
+        let keeps_codec = || self.settings.load().compression_type == CompressionType::Producer;
+        let appended = if batch.len() <= COMPRESSED_AT_ONCE_BYTES || keeps_codec() {
             self.append_verified(batch, Origin::Client, acks, verified)
         } else {
             let partition = self.clone();
-            self.env.blocking(move || partition.append_verified(batch, Origin::Client, acks, verified)).await
+            let append = move || partition.append_verified(batch, Origin::Client, acks, verified);
+            // On the heap: else the future of every produce would have its size.
+            Box::pin(self.env.blocking(append)).await
         };
         let appended = appended.inspect_err(|refused| {
             self.meters.failed_produce.fetch_add(1, Ordering::Relaxed);
             tracing::debug!(partition = %self.name(), code = refused.code.name(), reason = refused.message, "a batch was refused");
         })?;
         // The wait begins here, in the order of the appends, so that it cannot miss the commit.
-        let wait = self.begin_ack_wait((appended.epoch, appended.end_offset), acks, timeout);
-        Ok(Produced { partition: self.clone(), appended, wait })
+        let wait = self.begin_ack_wait((appended.epoch, appended.end_offset), acks);
+        Ok(Produced { partition: self, appended, wait })
     }
 
     /// Checks a batch by the rules of its origin, and recompresses it if the topic asks for that. Takes no lock.
     fn validate(&self, batch: Bytes, origin: Origin) -> Result<ValidBatch, AppendRefused> {
-        let now_ms = self.env.wall_ms();
+        let (now_ms, settings) = (self.env.wall_ms(), self.settings.load());
         let (batch, checked) = match origin {
             Origin::Client => {
-                let rules = produce_rules((self.topic(), self.index()), &self.settings.load(), now_ms);
+                let rules = produce_rules((self.topic(), self.index()), &settings, now_ms);
                 let checked = records::check_produced(&batch, &rules)?;
                 records::conform(batch, checked, &rules)?
             }
@@ -187,7 +205,7 @@ impl Partition {
                 (batch, Checked::as_is(header))
             }
         };
-        Ok(ValidBatch { batch, checked, now_ms })
+        Ok(ValidBatch { batch, checked, now_ms, chunk_ms_max: chunk_span(&settings) })
     }
 
     /// Checks leadership and ISR and appends the batch, under one lock.
@@ -198,9 +216,8 @@ impl Partition {
         acks: Acks,
         verified: Verified,
     ) -> Result<Appended, AppendRefused> {
-        let ValidBatch { batch, checked, now_ms } = valid;
+        let ValidBatch { batch, checked, now_ms, chunk_ms_max } = valid;
         let (count, bytes) = (u64::try_from(checked.header.records_count).unwrap_or(0), batch.len() as u64);
-        let chunk_ms_max = chunk_span(&self.settings.load());
         let mut core = self.core.lock();
         let core = &mut *core;
         let epoch = self.check_append(core, origin, acks)?;
@@ -287,13 +304,13 @@ impl Partition {
     }
 
     /// Begins the wait of a producer whose batch ended at `end` in `epoch`.
-    fn begin_ack_wait(&self, (epoch, end): (LeaderEpoch, Offset), acks: Acks, timeout: Duration) -> AckWait {
+    fn begin_ack_wait(&self, (epoch, end): (LeaderEpoch, Offset), acks: Acks) -> AckWait {
         let reached = match acks {
             Acks::None => OffsetWait::Over(Ok(())),
             Acks::All if !sabotage::on(sabotage::AcksAllOfOne) => self.committed(epoch, end),
             Acks::Leader | Acks::All => self.synced(end),
         };
-        AckWait { reached, acks, timeout }
+        AckWait { reached, acks, outcome: None }
     }
 
     /// The wait of a producer, for a batch that a test has appended itself.
@@ -302,9 +319,12 @@ impl Partition {
         self: &Arc<Self>,
         end: (LeaderEpoch, Offset),
         acks: Acks,
-        timeout: Duration,
-    ) -> crate::env::BoxFuture<'static, Commit> {
-        let (partition, wait) = (self.clone(), self.begin_ack_wait(end, acks, timeout));
-        Box::pin(async move { wait.outcome(&partition).await })
+        timeout: std::time::Duration,
+    ) -> crate::env::BoxFuture<'static, Result<(), ErrorCode>> {
+        let (partition, mut wait) = (self.clone(), self.begin_ack_wait(end, acks));
+        Box::pin(async move {
+            partition.env.timeout(timeout, wait.wait(&partition)).await;
+            wait.outcome(&partition).map(drop)
+        })
     }
 }

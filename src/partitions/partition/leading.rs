@@ -237,8 +237,7 @@ impl Partition {
     }
 
     /// Fails if the ISR shrank below its minimum while a record was being replicated.
-    pub(super) fn check_committed_on_minimum(&self) -> Result<(), ErrorCode> {
-        let core = self.core.lock();
+    pub(super) fn check_committed_on_minimum(&self, core: &Core) -> Result<(), ErrorCode> {
         let on_minimum = |replicas: &Replicas| {
             replicas.is_only_replica() || self.with_isr_rules(|rules| replicas.committed_on_minimum(rules))
         };

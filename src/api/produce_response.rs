@@ -1,0 +1,111 @@
+//! The second half of a Produce: the wait for its batches, and the response.
+//!
+//! Invariant: topics and partitions are answered in the order of the request.
+
+use kafka_protocol::messages::ProduceResponse;
+use kafka_protocol::messages::produce_response::{
+    BatchIndexAndErrorMessage, NodeEndpoint, PartitionProduceResponse, TopicProduceResponse,
+};
+use kafka_protocol::protocol::StrBytes;
+
+use crate::api::context::Services;
+use crate::api::deadlines::millis;
+use crate::api::redirects::Redirects;
+use crate::api::translate::text;
+use crate::error::ErrorCode;
+use crate::ids::{PartitionIndex, TopicId};
+use crate::partitions::{AppendRefused, Produced};
+
+/// One partition's part of the request: an appended batch that waits to be acknowledged, or why there is none.
+pub(super) type Appending = Result<Produced, AppendRefused>;
+
+/// One topic's part of the request.
+pub(super) struct TopicAppends {
+    /// Without partitions so far.
+    pub response: TopicProduceResponse,
+    /// `None` if there is no such topic.
+    pub id: Option<TopicId>,
+    pub partitions: Vec<(PartitionIndex, Appending)>,
+}
+
+/// Waits until every appended batch may be answered.
+pub(super) async fn wait_for_acks(topics: &mut [TopicAppends]) {
+    for topic in topics {
+        for (_, appending) in &mut topic.partitions {
+            if let Ok(produced) = appending {
+                produced.wait().await;
+            }
+        }
+    }
+}
+
+/// The response as of now: batches that are not acknowledged have timed out.
+pub(super) fn respond(services: &Services, listener: &str, mut topics: Vec<TopicAppends>) -> ProduceResponse {
+    let mut response = ProduceResponse::default();
+    response.responses = topics.iter_mut().map(take_response).collect();
+    if response.responses.iter().flat_map(|topic| &topic.partition_responses).any(|part| part.error_code != 0) {
+        redirect(services, listener, &topics, &mut response);
+    }
+    response
+}
+
+fn take_response(topic: &mut TopicAppends) -> TopicProduceResponse {
+    let partitions = topic.partitions.drain(..).map(|(index, appending)| settle(index, appending));
+    std::mem::take(&mut topic.response).with_partition_responses(partitions.collect())
+}
+
+/// Adds the leaders of partitions that are led elsewhere, and their nodes.
+fn redirect(services: &Services, listener: &str, topics: &[TopicAppends], response: &mut ProduceResponse) {
+    let image = services.metadata.image();
+    let mut redirects = Redirects::new(&image, listener);
+    let may_be_replaced = || {
+        let session = millis(services.config.load().broker().broker_session_timeout_ms);
+        services.metadata.may_be_replaced(session)
+    };
+    for partition in response.responses.iter_mut().flat_map(|topic| &mut topic.partition_responses) {
+        // Producers give up at a gap, which may only mean that another leader has the batches before it.
+        if partition.error_code == ErrorCode::OutOfOrderSequenceNumber.code() && may_be_replaced() {
+            partition.error_code = ErrorCode::NotLeaderOrFollower.code();
+        }
+    }
+    let is_elsewhere = |part: &&mut PartitionProduceResponse| part.error_code == ErrorCode::NotLeaderOrFollower.code();
+    for (TopicAppends { id, .. }, topic) in topics.iter().zip(&mut response.responses) {
+        for partition in topic.partition_responses.iter_mut().filter(is_elsewhere) {
+            if let Some((leader, epoch)) = id.and_then(|id| redirects.leader(id, partition.index)) {
+                partition.current_leader.leader_id = leader.0.into();
+                partition.current_leader.leader_epoch = epoch;
+            }
+        }
+    }
+    let nodes = redirects.nodes().into_iter().map(|node| {
+        NodeEndpoint::default()
+            .with_node_id(node.id.0.into())
+            .with_host(text(&node.host))
+            .with_port(i32::from(node.port))
+            .with_rack(node.rack.as_deref().map(text))
+    });
+    response.node_endpoints = nodes.collect();
+}
+
+fn settle(index: PartitionIndex, appending: Appending) -> PartitionProduceResponse {
+    let mut response = PartitionProduceResponse::default();
+    response.index = index;
+    match appending.and_then(|produced| Ok(produced.outcome()?)) {
+        Ok((appended, log_start)) => {
+            response.base_offset = appended.base_offset;
+            response.log_append_time_ms = appended.append_time_ms;
+            response.log_start_offset = log_start;
+        }
+        Err(AppendRefused { code, message, records }) => {
+            let error = |(index, message): (i32, Option<String>)| {
+                let message = message.map(StrBytes::from_string);
+                BatchIndexAndErrorMessage::default().with_batch_index(index).with_batch_index_error_message(message)
+            };
+            response.base_offset = -1;
+            response.error_code = code.code();
+            response.error_message = (!records.is_empty()).then(|| StrBytes::from_string(message));
+            response.record_errors = records.into_iter().map(error).collect();
+        }
+    }
+    response
+}
