@@ -4,8 +4,10 @@
 //! *failed* and takes no more.
 
 use std::collections::{BTreeMap, VecDeque};
+use std::future::poll_fn;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
+use std::task::{Poll, Waker};
 use std::time::Duration;
 
 use parking_lot::{Condvar, Mutex};
@@ -30,6 +32,8 @@ struct Queue {
     closed: bool,
     /// Writes for which the lane waits; it need not hear of fewer. `None` while it commits.
     wanted: Option<usize>,
+    /// The lane of the in-memory twin, which is a task, while it waits.
+    task: Option<Waker>,
 }
 
 /// What producers and the lane share.
@@ -37,8 +41,6 @@ struct Queue {
 pub(super) struct Lane {
     queue: Mutex<Queue>,
     filled: Arc<Condvar>,
-    /// The same signal for the lane of the in-memory twin, which is a task.
-    filled_async: Notify,
     queued_bytes: AtomicUsize,
     drained: Notify,
     failure: Mutex<Option<StorageFailure>>,
@@ -90,20 +92,15 @@ impl Lane {
     }
 
     pub(super) async fn next_group(&self) -> Option<Vec<Write>> {
-        loop {
-            let filled = self.filled_async.notified();
-            {
-                let mut queue = self.queue.lock();
-                queue.wanted = Some(1);
-                if !queue.writes.is_empty() {
-                    return Some(self.take_group(&mut queue));
-                }
-                if queue.closed {
-                    return None;
-                }
+        let next = poll_fn(|context| {
+            let mut queue = self.queue.lock();
+            if queue.writes.is_empty() && !queue.closed {
+                queue.task = Some(context.waker().clone());
+                return Poll::Pending;
             }
-            filled.await;
-        }
+            Poll::Ready((!queue.writes.is_empty()).then(|| self.take_group(&mut queue)))
+        });
+        next.await
     }
 
     /// Takes note that batches between two keys are dead: their space can be reclaimed.
@@ -181,22 +178,22 @@ impl Lane {
         if let Some(failure) = self.failure() {
             return Err(failure);
         }
-        let is_wanted = {
+        let (is_wanted, task) = {
             let mut queue = self.queue.lock();
             if queue.closed {
                 return Err(StorageFailure("closed".into()));
             }
             self.queued_bytes.fetch_add(write.bytes, Ordering::AcqRel);
             queue.writes.push_back(write);
-            queue.wanted.is_some_and(|wanted| queue.writes.len() >= wanted)
+            (queue.wanted.is_some_and(|wanted| queue.writes.len() >= wanted), queue.task.take())
         };
         if is_wanted {
             match self.queued_bytes() < DEFERRED_BYTES_MAX {
                 true => notify_soon(&self.filled),
                 false => _ = self.filled.notify_one(),
             }
-            self.filled_async.notify_one();
         }
+        task.into_iter().for_each(Waker::wake);
         Ok(())
     }
 
@@ -243,8 +240,8 @@ impl Lane {
         self.queue.lock().closed = true;
         self.fullness.end();
         self.filled.notify_all();
-        self.filled_async.notify_waiters();
-        self.filled_async.notify_one();
+        let task = self.queue.lock().task.take();
+        task.into_iter().for_each(Waker::wake);
     }
 
     /// Waits so long, or until the end; false once no more writes are taken. Blocking.

@@ -114,8 +114,8 @@ impl Engine {
                 };
                 delay.committed(writes, lane.queued_writes(), env.now() - begun);
                 lane.finish(group, outcome);
-                if lane.queued_bytes() == 0 && lane.failure().is_none() {
-                    worker.use_pause().unwrap_or_else(|failure| lane.fail_with(failure));
+                if lane.failure().is_none() {
+                    worker.use_pause(lane.queued_bytes() == 0).unwrap_or_else(|failure| lane.fail_with(failure));
                 }
             }
             if lane.failure().is_none()

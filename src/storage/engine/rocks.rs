@@ -217,7 +217,7 @@ impl Store {
         wait: &dyn Fn(&str) -> bool,
     ) -> Result<(), StorageFailure> {
         let may_wait = is_puts(group);
-        if !may_wait {
+        if !may_wait || self.0.pending.lock().is_full() {
             retry_while_full(wait, || self.apply_pending())?;
         }
         let (position, rows, written) = retry_while_full(wait, || {
@@ -227,14 +227,7 @@ impl Store {
             Ok((position, rows, written.inspect_err(|failure| self.note_quota(failure))?))
         })?;
         if may_wait {
-            let is_full = {
-                let mut pending = self.0.pending.lock();
-                pending.add(group, position);
-                pending.is_full()
-            };
-            if is_full {
-                retry_while_full(wait, || self.apply_pending())?;
-            }
+            self.0.pending.lock().add(group, position);
         } else {
             retry_while_full(wait, || apply(&self.0.rows, &rows))?;
             self.0.read_ahead.invalidate();
@@ -252,9 +245,13 @@ impl Store {
         Ok(())
     }
 
-    /// Applies waiting rows while no write is queued, so that no acknowledgement has to wait for that later.
-    pub(super) fn use_pause(&self) -> Result<(), StorageFailure> {
-        let is_worth_it = self.0.pending.lock().fills_a_pause();
+    /// Applies waiting rows after a group was acknowledged, while its clients prepare their next requests: if no more
+    /// may wait, or if enough wait and the lane `is_idle`.
+    pub(super) fn use_pause(&self, is_idle: bool) -> Result<(), StorageFailure> {
+        let is_worth_it = {
+            let pending = self.0.pending.lock();
+            pending.is_full() || (is_idle && pending.fills_a_pause())
+        };
         if is_worth_it { self.apply_pending_for(Family::Batches) } else { Ok(()) }
     }
 
