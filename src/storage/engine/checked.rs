@@ -3,10 +3,9 @@
 //! Invariant: a value is known by its place in a buffer that a cache holds, and forgotten with that buffer. What is
 //! known is true of these very bytes, never of what is read into the same memory later.
 
-use std::collections::{BTreeMap, HashSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use foldhash::fast::RandomState;
 use parking_lot::Mutex;
 
 /// To check a shorter value costs no more than to look it up.
@@ -18,8 +17,8 @@ pub(super) struct CheckedValues(Mutex<BTreeMap<usize, CheckedBuffer>>);
 
 struct CheckedBuffer {
     end: usize,
-    /// Addresses of values.
-    whole: HashSet<usize, RandomState>,
+    /// For every [`LENGTH_MIN`] bytes, the address of the whole value that begins there, or 0.
+    whole: Vec<usize>,
 }
 
 /// Says that a cache holds a buffer. To be dropped before the buffer.
@@ -32,7 +31,8 @@ impl CheckedValues {
     /// To be called with a buffer that is kept for as long as the result.
     pub(super) fn hold(self: &Arc<Self>, buffer: &[u8]) -> HeldBuffer {
         let start = buffer.as_ptr().addr();
-        self.0.lock().insert(start, CheckedBuffer { end: start + buffer.len(), whole: HashSet::default() });
+        let whole = vec![0; buffer.len() / LENGTH_MIN];
+        self.0.lock().insert(start, CheckedBuffer { end: start + buffer.len(), whole });
         HeldBuffer { values: self.clone(), start }
     }
 
@@ -42,22 +42,22 @@ impl CheckedValues {
             return is_whole(value);
         }
         let at = value.as_ptr().addr();
-        if self.buffer_of(value, |buffer| buffer.whole.contains(&at)) == Some(true) {
+        if self.slot_of(value, |slot| *slot == at) == Some(true) {
             return true;
         }
         let found = is_whole(value);
         if found {
-            self.buffer_of(value, |buffer| buffer.whole.insert(at));
+            self.slot_of(value, |slot| *slot = at);
         }
         found
     }
 
-    /// Does something with the buffer that holds a value; `None` if no cache does.
-    fn buffer_of<T>(&self, value: &[u8], act: impl FnOnce(&mut CheckedBuffer) -> T) -> Option<T> {
+    /// Does something with the entry of a value in its buffer; `None` if no cache holds that.
+    fn slot_of<T>(&self, value: &[u8], act: impl FnOnce(&mut usize) -> T) -> Option<T> {
         let at = value.as_ptr().addr();
         let mut buffers = self.0.lock();
-        let (_, buffer) = buffers.range_mut(..=at).next_back()?;
-        (at + value.len() <= buffer.end).then(|| act(buffer))
+        let (start, buffer) = buffers.range_mut(..=at).next_back()?;
+        (at + value.len() <= buffer.end).then(|| act(&mut buffer.whole[(at - start) / LENGTH_MIN]))
     }
 }
 

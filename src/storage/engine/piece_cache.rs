@@ -37,6 +37,8 @@ const DROPPED_MAX: usize = 4096;
 
 /// File and first byte.
 type PieceStart = (FileNumber, u64);
+/// Start and end of a piece.
+type PieceSpan = (PieceStart, u64);
 
 struct HeldPiece {
     /// Before the bytes, which are dropped after it.
@@ -78,19 +80,19 @@ pub(super) struct PieceCache {
 
 impl Held {
     /// The piece that holds these bytes.
-    fn holding(&self, (file, at): PieceStart, length: usize) -> Option<PieceStart> {
-        let (start, piece) = self.pieces.range(..=(file, at)).next_back()?;
-        (start.0 == file && at + length as u64 <= start.1 + piece.bytes.len() as u64).then_some(*start)
+    fn holding(&self, wanted: PieceStart, length: usize) -> Option<PieceSpan> {
+        let (&start, piece) = self.pieces.range(..=wanted).next_back()?;
+        Some((start, start.1 + piece.bytes.len() as u64)).filter(|span| covers(*span, wanted, length))
     }
 
     /// The piece with these bytes that is being read.
-    fn reading(&self, start: PieceStart, length: usize) -> Option<PieceStart> {
+    fn reading(&self, start: PieceStart, length: usize) -> Option<PieceSpan> {
         covering(&self.reading, start, length)
     }
 
     /// A reader wants bytes that are not here. If they were, there is too little room.
     fn note_missed(&mut self, start: PieceStart, length: usize) {
-        if let Some(dropped) = covering(&self.dropped, start, length) {
+        if let Some((dropped, _)) = covering(&self.dropped, start, length) {
             self.dropped.remove(&dropped);
             self.bound = (self.bound + 1).min(self.bound_max);
         }
@@ -114,9 +116,13 @@ impl Held {
 }
 
 /// The one of these pieces, each with its end, that has all of these bytes.
-fn covering(pieces: &BTreeMap<PieceStart, u64>, (file, at): PieceStart, length: usize) -> Option<PieceStart> {
-    let (start, end) = pieces.range(..=(file, at)).next_back()?;
-    (start.0 == file && at + length as u64 <= *end).then_some(*start)
+fn covering(pieces: &BTreeMap<PieceStart, u64>, wanted: PieceStart, length: usize) -> Option<PieceSpan> {
+    let (&start, &end) = pieces.range(..=wanted).next_back()?;
+    Some((start, end)).filter(|span| covers(*span, wanted, length))
+}
+
+fn covers((start, end): PieceSpan, (file, at): PieceStart, length: usize) -> bool {
+    start.0 == file && start.1 <= at && at + length as u64 <= end
 }
 
 impl PieceCache {
@@ -135,7 +141,7 @@ impl PieceCache {
         let start = (piece.file.number, piece.at);
         let mut held = self.pieces.held.lock();
         loop {
-            if let Some(holder) = held.holding(start, piece.length)
+            if let Some((holder, _)) = held.holding(start, piece.length)
                 && let Some(found) = held.pieces.get_mut(&holder)
             {
                 found.is_used = true;
@@ -153,11 +159,18 @@ impl PieceCache {
         self.pieces.load(piece, true)
     }
 
-    /// The piece with this value, which is here or on its way.
-    pub(super) fn holder(&self, place: &ValuePlace) -> Option<PieceStart> {
-        let (start, length) = ((place.file, place.at), place.length as usize);
-        let held = self.pieces.held.lock();
-        held.holding(start, length).or_else(|| held.reading(start, length))
+    /// A search for the piece that has a value, and is here or on its way. Values that follow each other mostly share
+    /// one, so the search remembers the last piece: it is for one read, not to be kept.
+    pub(super) fn holders(&self) -> impl FnMut(&ValuePlace) -> Option<PieceStart> {
+        let mut last = None;
+        move |place| {
+            let (start, length) = ((place.file, place.at), place.length as usize);
+            last = last.filter(|last| covers(*last, start, length)).or_else(|| {
+                let held = self.pieces.held.lock();
+                held.holding(start, length).or_else(|| held.reading(start, length))
+            });
+            last.map(|(start, _)| start)
+        }
     }
 
     /// Has the first of these pieces read for a reader that will want them.
@@ -257,7 +270,7 @@ mod tests {
     }
 
     fn holder(cache: &PieceCache, file: FileNumber, kilobyte: u64, length: u32) -> Option<PieceStart> {
-        cache.holder(&ValuePlace { file, at: kilobyte << 10, length })
+        cache.holders()(&ValuePlace { file, at: kilobyte << 10, length })
     }
 
     fn wait_until_read(cache: &PieceCache) {
@@ -273,6 +286,10 @@ mod tests {
         cache.read_ahead(vec![piece(&file, 10, 20), piece(&file, 50, 5)]);
         let found = [(1, 5), (1, 19), (2, 1)].map(|(file, kilobytes)| holder(&cache, file, 12, kilobytes << 10));
         assert_eq!(found, [Some((1, 10 << 10)), None, None]);
+        let places =
+            [10, 29, 30, 50, 12, 9].map(|kilobyte| ValuePlace { file: 1, at: kilobyte << 10, length: 1 << 10 });
+        let found = places.each_ref().map(cache.holders()).map(|found| found.map(|(_, at)| at >> 10));
+        assert_eq!(found, [Some(10), Some(10), None, Some(50), Some(10), None], "one search for all");
         wait_until_read(&cache);
         let first = cache.read(&piece(&file, 12, 5)).unwrap();
         assert_eq!((first.len(), first[0], first[first.len() - 1]), (5 << 10, 12, 16));

@@ -55,6 +55,9 @@ struct ChunkShare {
     pays: bool,
 }
 
+/// The files that one read uses.
+type OpenFiles = BTreeMap<FileNumber, Arc<ValueFile>>;
+
 /// The chunk that was used last.
 type RecentChunk = Option<(ChunkKey, Bytes)>;
 
@@ -106,14 +109,11 @@ impl ValueReader {
         file_of: impl Fn(FileNumber) -> Option<Arc<ValueFile>>,
     ) -> io::Result<Vec<Option<Bytes>>> {
         self.reads.fetch_add(1, Ordering::Relaxed);
-        let mut files: BTreeMap<FileNumber, Option<Arc<ValueFile>>> = BTreeMap::new();
+        let files = files_of(places, &file_of);
+        let mut wanted = wanted_values(places, &files);
         // They lie in few chunks, and mostly in that of the one before.
         let mut shares: Vec<ChunkShare> = Vec::new();
-        for place in places {
-            let file = files.entry(place.file).or_insert_with(|| file_of(place.file));
-            if file.as_ref().is_none_or(|file| file.is_arranged()) {
-                continue;
-            }
+        for WantedValue { place, .. } in wanted.iter().filter(|value| !value.file.is_arranged()) {
             let (key, length) = (chunk_of(place), place.length as usize);
             match shares.iter_mut().rfind(|share| share.key == key) {
                 Some(share) => share.bytes += length,
@@ -123,22 +123,14 @@ impl ValueReader {
         shares.iter_mut().for_each(|share| share.pays = self.chunks.pays(share.bytes));
         let mut recent = None;
         let mut found: Vec<Option<Bytes>> = vec![None; places.len()];
-        let mut alone = Vec::new();
-        for (index, &place) in places.iter().enumerate() {
-            let Some(Some(file)) = files.get(&place.file) else { continue };
-            if file.is_arranged() {
-                alone.push(WantedValue { index, place, file });
-                continue;
-            }
+        for &WantedValue { index, place, file } in wanted.iter().filter(|value| !value.file.is_arranged()) {
             let pays = shares.iter().rfind(|share| share.key == chunk_of(&place)).is_some_and(|share| share.pays);
             let next_file = || file_of(place.file + 1);
-            match self.out_of_chunks((file, &next_file), place, pays, &mut recent)? {
-                Some(value) => found[index] = Some(value),
-                None => alone.push(WantedValue { index, place, file }),
-            }
+            found[index] = self.out_of_chunks((file, &next_file), place, pays, &mut recent)?;
         }
         self.chunks.note_used(shares.iter().map(|share| (share.key, share.bytes)));
-        self.read_alone(&alone, &mut found)?;
+        wanted.retain(|value| found[value.index].is_none());
+        self.read_alone(&wanted, &mut found)?;
         Ok(found)
     }
 
@@ -148,9 +140,8 @@ impl ValueReader {
         places: &[ValuePlace],
         file_of: impl Fn(FileNumber) -> Option<Arc<ValueFile>>,
     ) -> io::Result<Vec<Option<Bytes>>> {
-        let files: Vec<_> = places.iter().map(|place| file_of(place.file)).collect();
-        let value = |index: usize| Some(WantedValue { index, place: places[index], file: files[index].as_ref()? });
-        let wanted: Vec<_> = (0..places.len()).filter_map(value).collect();
+        let files = files_of(places, file_of);
+        let wanted = wanted_values(places, &files);
         let mut found = vec![None; places.len()];
         self.read_runs(&near_runs(&wanted).collect::<Vec<_>>(), &mut found)?;
         Ok(found)
@@ -221,8 +212,9 @@ impl ValueReader {
         &self,
         mut rest: &'a [WantedValue<'b>],
     ) -> impl Iterator<Item = (&'a [WantedValue<'b>], bool)> {
-        let holder =
-            |value: &WantedValue<'_>| value.file.is_arranged().then(|| self.pieces.holder(&value.place)).flatten();
+        let mut holders = self.pieces.holders();
+        let mut holder =
+            move |value: &WantedValue<'_>| value.file.is_arranged().then(|| holders(&value.place)).flatten();
         std::iter::from_fn(move || {
             let first = holder(rest.first()?);
             let count = 1 + rest[1..].iter().take_while(|value| holder(value) == first).count();
@@ -244,15 +236,30 @@ impl ValueReader {
         if self.chunks.is_off() || !first.is_some_and(|file| file.is_arranged()) {
             return;
         }
-        let is_missing = |place: &ValuePlace| self.pieces.holder(place).is_none();
-        let missing = places.filter(is_missing);
-        let missing: Vec<_> = missing.filter_map(|place| Some((place, file_of(place.file)?))).collect();
-        let wanted = missing.iter().enumerate().filter(|(_, (_, file))| file.is_arranged());
-        let wanted: Vec<_> = wanted.map(|(index, (place, file))| WantedValue { index, place: *place, file }).collect();
+        let mut holders = self.pieces.holders();
+        let missing: Vec<_> = places.filter(|place| holders(place).is_none()).collect();
+        let files = files_of(&missing, file_of);
+        let mut wanted = wanted_values(&missing, &files);
+        wanted.retain(|value| value.file.is_arranged());
         let pieces = near_runs(&wanted).map(piece_of);
         let is_worth_it = |piece: &Piece| (PIECE_BYTES_MIN..=PIECE_BYTES_MAX as usize).contains(&piece.length);
         self.pieces.read_ahead(pieces.filter(is_worth_it).collect());
     }
+}
+
+/// The files of these places, without those that are gone.
+fn files_of(places: &[ValuePlace], file_of: impl Fn(FileNumber) -> Option<Arc<ValueFile>>) -> OpenFiles {
+    let numbers = places.chunk_by(|one, next| one.file == next.file).map(|same| same[0].file);
+    numbers.filter_map(|number| Some((number, file_of(number)?))).collect()
+}
+
+/// The values at these places, as far as they lie in `files`.
+fn wanted_values<'a>(places: &[ValuePlace], files: &'a OpenFiles) -> Vec<WantedValue<'a>> {
+    let value =
+        |(index, &place): (usize, &ValuePlace)| Some(WantedValue { index, place, file: files.get(&place.file)? });
+    let mut wanted = Vec::with_capacity(places.len());
+    wanted.extend(places.iter().enumerate().filter_map(value));
+    wanted
 }
 
 /// True if a piece is to be kept for other readers.

@@ -63,6 +63,7 @@ impl Store {
             BatchReader { store: self, rows, bytes: 0, bytes_max, span_max, begin, seen, visit, outcome, left };
         let generation = self.0.read_ahead.generation();
         let mut known = floor_of.and_then(|at| self.0.read_ahead.take(&at)).unwrap_or_default();
+        ahead.rows.reserve(known.len());
         let mut last = None;
         while let Some(&(key, place)) = known.front().filter(|(key, _)| *key < range.1)
             && ahead.goes_on()
@@ -73,7 +74,9 @@ impl Store {
         }
         let is_all = ahead.goes_on() && !known.is_empty();
         last = known.back().map(|(key, _)| *key).or(last);
-        known.into_iter().for_each(|(key, place)| ahead.leave(key, &StoredBatch::At(place)));
+        if let Some(left) = &mut ahead.left {
+            left.append(&mut known);
+        }
         if (ahead.goes_on() && !is_all) || (last.is_some() && ahead.runs_low()) {
             let range = (last.unwrap_or(range.0), range.1);
             let floor_of = if last.is_none() { floor_of } else { None };
@@ -183,7 +186,8 @@ impl BatchReader<'_> {
             StoredBatch::At(place) => Some(*place),
             StoredBatch::Inline(_) => None,
         });
-        let places: Vec<ValuePlace> = placed.collect();
+        let mut places = Vec::with_capacity(self.rows.len());
+        places.extend(placed);
         let mut read = self.store.0.values.read(&places).map_err(io_failed("read a batch"))?.into_iter();
         let mut rows = std::mem::take(&mut self.rows).into_iter();
         while let Some((key, held)) = rows.next() {
