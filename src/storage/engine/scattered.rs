@@ -24,9 +24,10 @@ const HELPERS: usize = 3;
 const SHARED_MIN: usize = 4;
 /// Calls for help that wait; with more, the disk has enough to do.
 const QUEUE_MAX: usize = 4 * HELPERS;
-/// Pieces of such lengths are read into memory that is used again; so many of these buffers are kept.
-const POOLED_BYTES: RangeInclusive<usize> = 64 << 10..=256 << 10;
-const POOLED_MAX: usize = 32;
+/// Pieces of such lengths are read into memory that is used again: new memory has to be zeroed first.
+const POOLED_BYTES: [RangeInclusive<usize>; 3] = [6 << 10..=20 << 10, 20 << 10..=64 << 10, 64 << 10..=256 << 10];
+/// Bytes of unused buffers that are kept for each of these lengths.
+const POOL_BYTES_MAX: usize = 8 << 20;
 /// Pieces of such lengths are read into a large page each, which the disk fills faster. A piece uses a small part of
 /// it, so only so many are in use at a time.
 const LARGE_PAGE_BYTES: RangeInclusive<usize> = 128 << 10..=LARGE_PAGE - 2 * BLOCK;
@@ -41,7 +42,7 @@ pub(super) struct Piece {
 
 /// The memory that pieces are read into.
 struct PiecePools {
-    small_pages: Arc<Pool>,
+    small_pages: [Arc<Pool>; POOLED_BYTES.len()],
     large_pages: Arc<Pool>,
 }
 
@@ -71,14 +72,14 @@ struct Progress {
 
 impl ReadHelpers {
     pub(super) fn new(env: &Env) -> ReadHelpers {
-        let small_pages = Pool::new(POOLED_BYTES.end() + 2 * BLOCK, POOLED_MAX);
+        let small_pages = POOLED_BYTES.map(|bytes| Pool::new(bytes.end() + 2 * BLOCK, POOL_BYTES_MAX / bytes.end()));
         let pools = Arc::new(PiecePools { small_pages, large_pages: Pool::new(LARGE_PAGE, LARGE_PAGES_MAX) });
         ReadHelpers { env: env.clone(), queue: OnceLock::new(), pools }
     }
 
     /// Gives the memory back that is kept for the next reads.
     pub(super) fn clear(&self) {
-        self.pools.small_pages.clear();
+        self.pools.small_pages.iter().for_each(|pool| pool.clear());
         self.pools.large_pages.clear();
     }
 
@@ -129,8 +130,8 @@ impl Piece {
         let (file, at, length) = (&self.file.file, self.at, self.length);
         if LARGE_PAGE_BYTES.contains(&length) && pools.large_pages.shared() < LARGE_PAGES_MAX {
             pools.large_pages.read_exact(file, at, length)
-        } else if POOLED_BYTES.contains(&length) {
-            pools.small_pages.read_exact(file, at, length)
+        } else if let Some(fitting) = POOLED_BYTES.iter().position(|bytes| bytes.contains(&length)) {
+            pools.small_pages[fitting].read_exact(file, at, length)
         } else {
             direct::read_exact(file, at, length)
         }
@@ -215,6 +216,20 @@ mod tests {
                 });
             }
         });
+    }
+
+    #[test]
+    fn the_longest_piece_of_each_pool_fits_its_buffer_wherever_it_begins() {
+        let bytes: Vec<u8> = (0..300_000u32).map(|at| (at % 251) as u8).collect();
+        let (file, helpers) = (file(&bytes), ReadHelpers::new(&Env::real()));
+        let read = |at: usize, length| helpers.read(vec![Piece { file: file.clone(), at: at as u64, length }]).unwrap();
+        let _large_pages: Vec<_> = (0..LARGE_PAGES_MAX).map(|_| read(0, *LARGE_PAGE_BYTES.start())).collect();
+        for (pool, lengths) in helpers.pools.small_pages.iter().zip(POOLED_BYTES) {
+            for at in [0, 1, BLOCK - 1] {
+                let piece = read(at, *lengths.end());
+                assert_eq!((&piece[0][..], pool.shared()), (&bytes[at..at + lengths.end()], 1));
+            }
+        }
     }
 
     #[test]
