@@ -3,6 +3,7 @@
 //! Nothing is refused here, because nothing can be undone: offsets are given by then, and writes behind this one rely
 //! on it. That producers are refused meanwhile is the business of [`crate::storage::reserve`].
 
+use std::io;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
@@ -35,6 +36,17 @@ impl From<Failure> for StorageFailure {
             Failure::Final(failure) => failure,
         }
     }
+}
+
+/// True if nothing is wrong with the disk: it is full, or a quota or the file descriptors are used up.
+pub(super) fn is_full(error: &io::Error) -> bool {
+    let lacks_descriptors = matches!(error.raw_os_error(), Some(libc::EMFILE | libc::ENFILE));
+    lacks_descriptors || matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded)
+}
+
+/// For steps that may be left undone: a copy-on-write file system needs room even to shorten a file.
+pub(super) fn unless_full(outcome: io::Result<()>) -> io::Result<()> {
+    outcome.or_else(|error| if is_full(&error) { Ok(()) } else { Err(error) })
 }
 
 /// Whether a writer waits for room.

@@ -3,7 +3,7 @@
 //! Invariants: nothing is written. A walk leaves nothing out: every byte of a file is in its header, under the checksum
 //! of a group, or a zero behind the last group, or it is reported. A group that ends early at the end of the last file
 //! is what a crash leaves behind and a note, unless it is whole once a byte of its header is mended: then that byte was
-//! changed afterwards.
+//! changed afterwards. A last group that was written over zeros and lacks one of its sectors is a note, too.
 
 use std::fs::File;
 use std::io;
@@ -20,6 +20,9 @@ use super::value_format::{
 };
 use super::volume::{self, BLOCK};
 use crate::storage::findings::Finding;
+
+/// The smallest unit that a disk writes whole or not at all.
+const SECTOR: usize = 512;
 
 /// Where a whole group lies.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -245,6 +248,10 @@ impl StoredFile {
         if !is_last {
             return damage("a group ends early, or its checksum is wrong".into());
         }
+        if self.lacks_a_sector(at, group)? && !self.was_whole(at, salt)? {
+            let what = "a group was written in part: the next start cuts it off (a power cut does this)";
+            return Ok(Finding::note(&self.path, Some(at), what));
+        }
         if group.is_some_and(|group| group.end() <= self.length) {
             return damage("the checksum of the last group is wrong".into());
         }
@@ -256,18 +263,29 @@ impl StoredFile {
         Ok(Finding::note(&self.path, Some(at), what))
     }
 
+    /// True if the file ends with preallocated zeros, and a sector of its broken last group, at `at`, is still zero.
+    fn lacks_a_sector(&self, at: u64, group: Option<ValueGroup>) -> io::Result<bool> {
+        let bytes = self.read(at, (self.length - at) as usize)?;
+        let used = used_bytes(&bytes).max(group.map_or(0, |group| (group.end() - at) as usize));
+        let is_changed_zero = bytes.iter().filter(|&&byte| byte != 0).count() == 1;
+        if is_changed_zero || used + BLOCK > bytes.len() {
+            return Ok(false);
+        }
+        let (first, others) = bytes[..used].split_at(used.min(SECTOR - at as usize % SECTOR));
+        Ok(std::iter::once(first).chain(others.chunks(SECTOR)).any(|sector| used_bytes(sector) == 0))
+    }
+
     /// True if there is a whole group at `at`, the last of the file, once one byte of its header is mended.
     fn was_whole(&self, at: u64, salt: u32) -> io::Result<bool> {
         let bytes = self.read(at, (self.length - at) as usize)?;
         let Some((header, body)) = bytes.split_at_checked(HEADER_BYTES) else { return Ok(false) };
-        let used = HEADER_BYTES + body.iter().rposition(|&byte| byte != 0).map_or(0, |last| last + 1);
+        let used = HEADER_BYTES + used_bytes(body);
         let mut mended = header.to_vec();
         for (place, original) in header.iter().enumerate() {
             for byte in 0..=u8::MAX {
                 mended[place] = byte;
                 let end = ValueGroup::of_header(&mended, at).map_or(0, |group| (group.end() - at) as usize);
-                let fits = used <= end && end <= bytes.len() && bytes.len() - end < BLOCK;
-                if fits && is_whole(&mended, &bytes[HEADER_BYTES..end], salt) {
+                if (used..=bytes.len()).contains(&end) && is_whole(&mended, &bytes[HEADER_BYTES..end], salt) {
                     return Ok(true);
                 }
             }
@@ -275,6 +293,11 @@ impl StoredFile {
         }
         Ok(false)
     }
+}
+
+/// Bytes up to the last one that is not zero.
+fn used_bytes(bytes: &[u8]) -> usize {
+    bytes.iter().rposition(|&byte| byte != 0).map_or(0, |last| last + 1)
 }
 
 /// True if the checksum at the end of the header is that of the rest of it and the body.

@@ -309,6 +309,9 @@ impl Store {
     pub(super) fn finish(&self) -> Result<(), StorageFailure> {
         let flushed = self.flush(true);
         self.0.rows.cancel_all_background_work(true);
+        if let Err(error) = self.0.values.finish() {
+            tracing::warn!(%error, "the last value file keeps its preallocated space");
+        }
         flushed
     }
 

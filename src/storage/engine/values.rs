@@ -6,7 +6,8 @@
 //! of its own; what its memtables lose in a crash is applied again from the groups behind the flushed position.
 //!
 //! Files are written in whole blocks (direct I/O). Behind the last group its block is filled with zeros; the next group
-//! begins right behind the last one, and writes that block again: its first bytes stay what they were.
+//! begins right behind the last one, and writes that block again: its first bytes stay what they were. More zeros may
+//! follow in the last file ([`preallocation`]).
 //!
 //! Invariants: the lane is the only writer, but for whole files of copies ([`copies`]); a file is synced before the
 //! next one is begun, so only the last file can have a torn end, which is cut off at the start; a group is written
@@ -15,6 +16,7 @@
 //! open.
 
 mod copies;
+mod preallocation;
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -27,9 +29,10 @@ use std::sync::Arc;
 use bytes::{BufMut, Bytes};
 use parking_lot::{Mutex, RwLock};
 
+use self::preallocation::Preallocation;
 use super::chunk_cache::ValueFile;
 use super::direct::{self, Aligned, LARGE_PAGE};
-use super::full::Failure;
+use super::full::{Failure, is_full, unless_full};
 use super::groups::{self, StoredFile};
 use super::options::EngineOptions;
 use super::reads::ValueReader;
@@ -88,6 +91,7 @@ struct Active {
     filled: usize,
     /// The start of `buffer` before the group that is being written: a group for which there is no room is undone.
     kept: Aligned,
+    prepared: Preallocation,
 }
 
 /// Numbers of files that the lane leaves out, for files of copies.
@@ -108,12 +112,6 @@ pub(super) struct ValueLog {
     /// Every file, also the active one, for readers.
     files: RwLock<BTreeMap<FileNumber, Arc<ValueFile>>>,
     reader: ValueReader,
-}
-
-/// True if nothing is wrong with the disk: it is full, or a quota or the file descriptors are used up.
-fn is_full(error: &io::Error) -> bool {
-    let lacks_descriptors = matches!(error.raw_os_error(), Some(libc::EMFILE | libc::ENFILE));
-    lacks_descriptors || matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded)
 }
 
 fn failure(error: io::Error) -> Failure {
@@ -137,7 +135,7 @@ impl Active {
     fn begin(target: Arc<ValueFile>, salt: u32, buffer: Aligned) -> io::Result<Active> {
         let header = file_header(target.number, salt);
         target.set_written(header.len() as u64);
-        let mut active = Active { target, salt, at: 0, buffer, filled: 0, kept: Aligned::zeroed(BLOCK) };
+        let mut active = Active::resume(target, salt, 0, buffer)?;
         active.put(&header)?;
         Ok(active)
     }
@@ -181,7 +179,8 @@ impl Active {
         if filled > 0 && direct::read_blocks(&target.file, &mut buffer.as_mut_slice()[..BLOCK], at)? < filled {
             return Err(io::ErrorKind::UnexpectedEof.into());
         }
-        Ok(Active { target, salt, at, buffer, filled, kept: Aligned::zeroed(BLOCK) })
+        let (kept, prepared) = (Aligned::zeroed(BLOCK), Preallocation::default());
+        Ok(Active { target, salt, at, buffer, filled, kept, prepared })
     }
 
     fn end(&self) -> u64 {
@@ -231,24 +230,25 @@ impl Active {
     fn undo(&mut self, (at, filled): (u64, usize)) -> io::Result<()> {
         (self.at, self.filled) = (at, filled);
         self.buffer.as_mut_slice()[..filled].copy_from_slice(&self.kept.as_ref()[..filled]);
-        if self.end() == FILE_HEADER_BYTES as u64 {
-            // The header of the file goes with the first group.
-            return self.target.file.set_len(0);
-        }
-        let whole = filled.next_multiple_of(BLOCK);
-        let buffer = self.buffer.as_mut_slice();
-        buffer[filled..whole].fill(0);
-        self.target.file.set_len(at + whole as u64)?;
-        self.target.file.write_all_at(&buffer[..whole], at)
+        self.trim()?;
+        if self.has_group() { self.flush() } else { Ok(()) }
     }
 
     /// The same, on a file system that has no room for this either: a copy-on-write one writes every block anew. The
     /// start of the group that stays in the file is a torn one, and the next group is written over it.
     fn undo_without_room(&mut self, before: (u64, usize)) -> Result<(), Failure> {
-        match self.undo(before) {
-            Err(error) if !is_full(&error) => Err(broken(error)),
-            _ => Ok(()),
-        }
+        unless_full(self.undo(before)).map_err(broken)
+    }
+
+    /// False while not even the header of the file may be on the disk: it goes with the first group.
+    fn has_group(&self) -> bool {
+        self.end() > FILE_HEADER_BYTES as u64
+    }
+
+    /// Ends the file with the block of its last group. Zeros lie behind that, or the start of a group without room.
+    fn trim(&mut self) -> io::Result<()> {
+        self.prepared = Preallocation::default();
+        self.target.file.set_len(if self.has_group() { self.end().next_multiple_of(BLOCK as u64) } else { 0 })
     }
 }
 
@@ -323,10 +323,9 @@ impl ValueLog {
     pub(super) fn next(&self) -> Result<Position, Failure> {
         let (mut active, mut spare) = (self.active.lock(), self.spare.lock());
         // A closed file has a group: without one there is no header.
-        let left_out = if active.end() > FILE_HEADER_BYTES as u64 { spare.wanted } else { 0 };
+        let left_out = if active.has_group() { spare.wanted } else { 0 };
         if active.end() >= self.options.value_file_bytes_max || left_out > 0 {
-            // What a group without room may have left behind its end: see `undo_without_room`.
-            active.target.file.set_len(active.end().next_multiple_of(BLOCK as u64)).map_err(failure)?;
+            active.trim().map_err(failure)?;
             active.target.file.sync_data().map_err(broken)?;
             let number = active.target.number + 1 + left_out;
             let file = direct::open(&self.folder.join(name_of(number)), self.options.direct).map_err(failure)?;
@@ -356,11 +355,19 @@ impl ValueLog {
                 return Err(failure(error));
             }
         };
+        let end = active.end();
+        let Active { target, prepared, .. } = &mut *active;
         if sync {
-            active.target.file.sync_data().map_err(broken)?;
+            prepared.extend(&target.file, end - written..end, self.options.value_file_bytes_max).map_err(broken)?;
+            target.file.sync_data().map_err(broken)?;
         }
-        active.target.set_written(active.end());
+        target.set_written(end);
         Ok(written)
+    }
+
+    /// Frees the space that was prepared for further groups.
+    pub(super) fn finish(&self) -> io::Result<()> {
+        unless_full(self.active.lock().trim())
     }
 
     /// Makes what was written without a sync outlive a power cut.

@@ -148,6 +148,44 @@ fn a_group_without_room_is_undone() {
 }
 
 #[test]
+fn zeros_ahead_of_small_groups_survive_a_kill_and_go_at_the_end_of_a_file() {
+    for direct in [true, false] {
+        let root = tempfile::tempdir().unwrap();
+        let beyond = |end: u64| fs::metadata(path(root.path())).unwrap().len() - end.next_multiple_of(BLOCK as u64);
+        let mut written = Vec::new();
+        let mut write = |log: &ValueLog, count: usize, sync: bool| {
+            for _ in 0..count {
+                written.push(written.len().to_be_bytes().to_vec());
+                log.next().unwrap();
+                append(log, &[Bytes::from(vec![7; 3000])], &written[written.len() - 1], sync).unwrap();
+            }
+            written.clone()
+        };
+        let (log, _) = try_open(root.path(), None, direct).unwrap();
+        write(&log, 30, false);
+        assert_eq!(beyond(log.end().at), 0, "without syncs there is nothing to save");
+        let (rows, end) = (write(&log, 10, true), log.end());
+        assert!(beyond(end.at) > 0);
+        drop(log);
+
+        let (log, found) = try_open(root.path(), None, direct).unwrap();
+        assert_eq!((found, log.end()), (rows, end), "zeros are no torn group");
+        write(&log, 10, true);
+        log.finish().unwrap();
+        assert_eq!(beyond(log.end().at), 0);
+
+        write(&log, 1, true);
+        let end = log.end().at;
+        assert!(beyond(end) > 0);
+        log.want_numbers(1);
+        let rows = write(&log, 1, true);
+        assert_eq!((log.active(), beyond(end)), (3, 0));
+        drop(log);
+        assert_eq!(try_open(root.path(), None, direct).unwrap().1, rows);
+    }
+}
+
+#[test]
 fn a_deleted_file_is_emptied_unless_a_backup_or_a_reader_has_it() {
     const BYTES: u64 = 5 << 20;
     for (has_backup, has_reader) in [(false, false), (true, false), (false, true)] {
