@@ -10,8 +10,11 @@ import shutil
 from contextlib import ExitStack
 from pathlib import Path
 
-from bench import replay, wire
+from bench import machine, replay, wire
 from bench.progress import say
+from bench.results import Results
+from bench.subject import Subject
+from bench.workloads import Workload
 from harness.stores import Stores
 
 GB = 1e9
@@ -63,16 +66,9 @@ def rounds(subjects, workload, options, results):
             turn = Turn(subject, workload, records, options.kafka_scripts, results)
             turn.take(topics[-1], label, counts=number > 0, is_first=len(topics) == 1)
         if workload.floor and number > 0:
-            os.sync()
-            latencies_ms = replay.floor(subjects[0], workload, records).latencies_ms
-            say(f"{label} minimal program: {latencies_ms}")
-            for name, value in latencies_ms.items():
-                results.add(f"{workload.name}.floor_{name}", "ottla", value)
+            measure_floor(subjects[0], workload, records, results)
         if workload.ceiling and number > 0:
-            os.sync()
-            rate = records * workload.record_bytes / 1e6 / replay.ceiling(subjects[0], workload, records).seconds
-            say(f"{label} minimal server: {rate:.0f} MB/s")
-            results.add(f"{workload.name}.ceiling_mb_per_s", "ottla", rate)
+            measure_ceilings(subjects[0], workload, records, results)
     for subject in subjects:
         produced = records * workload.record_bytes * len(topics)
         note = f"{workload.name}.disk_per_byte"
@@ -80,6 +76,31 @@ def rounds(subjects, workload, options, results):
             results.add(note, subject.name, (subject.disk_bytes() - empty[subject.name]) / produced)
         results.add(f"{workload.name}.end_mb", subject.name, subject.memory_bytes() / 1e6)
     return topics
+
+
+def measure_floor(subject: Subject, workload: Workload, records: int, results: Results) -> None:
+    """One round of the minimal program that writes and syncs at the rate of the workload."""
+    os.sync()
+    stolen = machine.stolen_s()
+    run = replay.floor(subject, workload, records)
+    figures = {**run.latencies_ms, "stolen": stolen_percent(stolen, run.seconds)}
+    say(f"minimal program: {figures}")
+    for name, value in figures.items():
+        results.add(f"{workload.name}.floor_{name}", "ottla", value)
+
+
+def measure_ceilings(subject: Subject, workload: Workload, records: int, results: Results) -> None:
+    """One round of the minimal server, with and without a disk."""
+    for name, syncs in (("ceiling", True), ("answering", False)):
+        os.sync()
+        rate = records * workload.record_bytes / 1e6 / replay.ceiling(subject, workload, records, syncs).seconds
+        say(f"minimal server that {'syncs' if syncs else 'only answers'}: {rate:.0f} MB/s")
+        results.add(f"{workload.name}.{name}_mb_per_s", "ottla", rate)
+
+
+def stolen_percent(before_s: float, seconds: float) -> float:
+    """The share of a run for which the hypervisor held the cores. Above 1 %, it decides the 99th percentile."""
+    return 100 * (machine.stolen_s() - before_s) / (seconds * (os.cpu_count() or 1))
 
 
 class Turn:
@@ -111,11 +132,13 @@ class Turn:
             self._phase("consume", label, topic, workload.driver.consume)
 
     def _phase(self, verb, label, topic, drive):
-        subject = self.subject
+        subject, stolen = self.subject, machine.stolen_s()
         run, cpu_s = subject.cpu_s_of(lambda: drive(self.scripts, subject, topic, self.workload, self.records))
         cpu = cpu_s / self.gb
         rate = self.gb * 1000 / run.seconds
         figures = {"cpu": cpu, "mb_per_s": rate, "wall": run.seconds / self.gb, **run.latencies_ms}
+        if self.workload.floor and run.latencies_ms:
+            figures["stolen"] = stolen_percent(stolen, run.seconds)
         for name, value in figures.items():
             self.results.add(f"{self.prefix}.{verb}_{name}", subject.name, value)
         say(f"{label} {subject.name}: {verb} {cpu:.3f} CPU s/GB, {rate:.0f} MB/s {run.latencies_ms or ''}")

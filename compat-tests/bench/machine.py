@@ -38,6 +38,12 @@ def memory_bytes():
     return 0
 
 
+def stolen_s() -> float:
+    """Seconds, over all cores, for which a hypervisor has not let this machine run since it started."""
+    ticks = Path("/proc/stat").read_text().split(maxsplit=9)[8]
+    return int(ticks) / os.sysconf("SC_CLK_TCK")
+
+
 def file_system(folder):
     """The kind of file system that a folder is on."""
     path = os.path.realpath(folder)

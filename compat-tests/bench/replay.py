@@ -63,11 +63,11 @@ def floor(subject, workload, records: int) -> Run:
     return run_of(report, workload.rate)
 
 
-def ceiling(subject, workload, records: int) -> Run:
-    """Produces the records of a workload to a minimal server, which syncs them on the disk of `subject`."""
+def ceiling(subject, workload, records: int, syncs: bool) -> Run:
+    """Produces the records of a workload to a minimal server, which may sync them on the disk of `subject`."""
     size = records * workload.record_bytes
     report = wait(start(subject, "none", "ceiling", {
-        "file": subject.work / "ceiling", "threads": len(os.sched_getaffinity(0)), "bytes": size,
+        "file": subject.work / "ceiling" if syncs else "", "threads": len(os.sched_getaffinity(0)), "bytes": size,
         "connections": workload.connections, "record": workload.record_bytes, "batch": workload.batch_bytes,
         "in-flight": workload.in_flight}), size, 0)
     return run_of(report, 0)

@@ -37,7 +37,7 @@ class Workload:
     floor: bool = False
     """A minimal program writes and syncs at the same rate, in each round."""
     ceiling: bool = False
-    """The same producers write to a minimal server that syncs, in each round."""
+    """The same producers write to a minimal server, with and without a disk, in each round."""
 
 
 CPU = {"produce_cpu": AtMostKafkas(1 / 3), "consume_cpu": AtMostKafkas(1.0)}

@@ -45,7 +45,8 @@ usage: replay <command> --broker HOST:PORT --topic NAME [option value]...
            --partitions 1  --bytes N           or until it has read N bytes of batches
   floor    --file PATH --bytes N --rate N      no broker: appends records to a new file at this rate, and syncs them
            --record 1024
-  ceiling  --file PATH  --threads 2            no broker: as produce, to a minimal server that appends and syncs
+  ceiling  --threads 2                         no broker: as produce, to a minimal server that only answers
+           --file PATH                         and that writes and syncs first, in new files of this name
 ";
 
 type Outcome<T> = Result<T, String>;
