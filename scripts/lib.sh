@@ -110,3 +110,8 @@ build() {
   fi
   (cd "$root" && cargo build --release --locked --bin ottla) >&2
 }
+
+# Builds the broker as the wire tests and the simulation do, so that nothing is left to compile after them.
+build_for_tests() {
+  (cd "$root" && cargo optimised-test --locked --no-run --test simulation) >&2
+}

@@ -4,11 +4,11 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use super::broker::{Broker, run, text};
+use super::groups::{commit, committed};
 use crate::asks::Topic;
 use crate::batch::{Batch, base_offset, batches};
-use crate::broker::{Broker, run, text};
 use crate::client::Client;
-use crate::groups::{commit, committed};
 
 /// Appends until it is told to stop; gives the offsets that were acknowledged.
 fn load(address: SocketAddr, topic: Topic, partition: i32, stop: Arc<AtomicBool>) -> std::thread::JoinHandle<i64> {

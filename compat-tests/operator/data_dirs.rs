@@ -12,11 +12,11 @@ use rand::rngs::StdRng;
 use rand::seq::SliceRandom;
 use rand::{Rng, SeedableRng};
 
+use super::broker::{Broker, PROGRAM};
+use super::groups;
 use crate::asks::code;
 use crate::batch::{Batch, batches};
-use crate::broker::{Broker, PROGRAM};
 use crate::client::Client;
-use crate::groups;
 
 const NAMES: [&str; 3] = ["a", "b", "c"];
 const PARTITIONS: i32 = 6;

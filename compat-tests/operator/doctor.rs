@@ -2,7 +2,7 @@
 
 use std::net::TcpListener;
 
-use crate::broker::{Broker, run, text};
+use super::broker::{Broker, run, text};
 
 #[test]
 fn a_healthy_broker_behaves_as_kafka_does() {

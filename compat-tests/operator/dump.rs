@@ -1,8 +1,8 @@
 //! `ottla dump` prints what was written, for people and for programs.
 
+use super::broker::{Broker, run, text};
+use super::groups::commit;
 use crate::batch::Batch;
-use crate::broker::{Broker, run, text};
-use crate::groups::commit;
 
 #[test]
 fn batches_records_offsets_and_metadata() {

@@ -2,7 +2,7 @@
 //!
 //! `formats/<n>` is what the first program with that format left behind, without the files that RocksDB never reads
 //! again. A new format adds a folder: `OTTLA_FORMAT_TO=compat-tests/operator/formats/<n> cargo test --release --test
-//! operator formats` writes it with the program that was built, or with the one that `OTTLA_FORMAT_PROGRAM` names.
+//! wire formats` writes it with the program that was built, or with the one that `OTTLA_FORMAT_PROGRAM` names.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -13,11 +13,11 @@ use kafka_protocol::messages::describe_client_quotas_request::ComponentData;
 use kafka_protocol::messages::{AlterClientQuotasRequest, DeleteTopicsRequest, DescribeClientQuotasRequest};
 use ottla::records;
 
+use super::broker::{Broker, PROGRAM};
+use super::groups::{commit, committed};
 use crate::asks::{self, Topic, code};
 use crate::batch::{Batch, CODECS, Record, base_offset, batches};
-use crate::broker::{Broker, PROGRAM};
 use crate::client::Client;
-use crate::groups::{commit, committed};
 
 /// Nothing that is stored expires, however old the folder is.
 const KEPT: &[&str] = &["offsets.retention.minutes=2147483647", "log.cleaner.backoff.ms=5"];
@@ -75,10 +75,10 @@ fn fill(client: &mut Client) {
         [FOR_EVER, ("cleanup.policy", "compact"), ("segment.ms", "1000"), ("min.cleanable.dirty.ratio", "0")];
     let compacted = client.topic("compacted", 1, &settings);
     for (step, value) in ["first", "second", "third"].into_iter().enumerate() {
-        let at = crate::broker::now_ms() - 1_000_000 + step as i64 * STEP_MS;
+        let at = super::broker::now_ms() - 1_000_000 + step as i64 * STEP_MS;
         client.append(&compacted, 0, keyed(at, &[("k", value), (["p", "q", "r"][step], value)]).bytes());
     }
-    client.append(&compacted, 0, keyed(crate::broker::now_ms(), &[("end", "end")]).bytes());
+    client.append(&compacted, 0, keyed(super::broker::now_ms(), &[("end", "end")]).bytes());
     while read(client, &compacted, 0, 0) != compacted_records() {}
 
     let gone = client.topic("gone", 1, &[]);

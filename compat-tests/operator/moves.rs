@@ -2,9 +2,9 @@
 
 use std::path::PathBuf;
 
+use super::broker::{Broker, run, text};
 use crate::asks::code;
 use crate::batch::{Batch, base_offset, batches};
-use crate::broker::{Broker, run, text};
 use crate::replicas::{arrival, move_to, replicas};
 
 const BATCHES: i64 = 12;

@@ -3,8 +3,8 @@
 use bytes::Bytes;
 use ottla::records::{BatchBuilder, batches, record};
 
+use super::broker::{Broker, run, text};
 use crate::asks::Topic;
-use crate::broker::{Broker, run, text};
 use crate::client::Client;
 
 /// Letters of two groups: every third is of a topic that does not exist.

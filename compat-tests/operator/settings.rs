@@ -5,8 +5,8 @@ use std::process::{Command, Output, Stdio};
 
 use ottla::env::canonical_host_name;
 
+use super::broker::{Broker, PROGRAM, run, text};
 use crate::asks;
-use crate::broker::{Broker, PROGRAM, run, text};
 
 /// What `ottla config` prints of this file.
 fn config_of(bytes: &[u8]) -> Output {

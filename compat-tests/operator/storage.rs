@@ -4,8 +4,8 @@ use std::path::Path;
 
 use kafka_protocol::messages::ApiVersionsRequest;
 
+use super::broker::{Broker, run, text};
 use crate::asks;
-use crate::broker::{Broker, run, text};
 
 const ID: &str = "5L6g3nShT-eMCtK--X86sw";
 

@@ -1,6 +1,6 @@
 //! `ottla topics`, `api-versions` and `cluster-id`: the lines and exit codes of Kafka's tools.
 
-use crate::broker::{Broker, run, text};
+use super::broker::{Broker, run, text};
 
 /// Runs one of them; gives its exit code and what it printed.
 fn tool(broker: &Broker, arguments: &[&str]) -> (i32, String) {

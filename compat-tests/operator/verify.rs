@@ -11,11 +11,11 @@ use ottla::records::BatchHeader;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 
+use super::broker::{Broker, now_ms, run, text};
+use super::groups;
 use crate::asks::{self, Topic};
 use crate::batch::{Batch, Record, base_offset, batches};
-use crate::broker::{Broker, now_ms, run, text};
 use crate::client::Client;
-use crate::groups;
 
 /// Fills a broker with a bit of everything that is stored.
 fn populate(broker: &Broker) {

@@ -12,7 +12,8 @@
 //! * `settings`: what changes while the broker runs;
 //! * `quotas`: clients that are told to wait;
 //! * `metrics`: the port that operators and their probes ask;
-//! * `limits`, `absurd`, `hostile`, `hostile_batches`: clients that take too much, ask for too much, and lie.
+//! * `limits`, `absurd`, `hostile`, `hostile_batches`: clients that take too much, ask for too much, and lie;
+//! * `operator`, in the folder beside this one: the built program and its commands.
 //!
 //! `OTTLA_FRAMES` is the number of hostile frames: 5,000 unless it says otherwise.
 //!
@@ -35,6 +36,8 @@ mod members;
 mod metrics;
 mod moves;
 mod offsets;
+#[path = "../operator/mod.rs"]
+mod operator;
 mod order;
 mod produce_rules;
 mod producers;

@@ -15,21 +15,15 @@
 //!
 //! `OTTLA_FLIPS` is the number of bytes that are changed, one at a time: 400 unless it says otherwise.
 //!
+//! These tests are a module of the wire tests' program. `scripts/check` runs them apart from the others: a process that
+//! is being started holds, for a moment, the file locks and sockets of every broker in this one.
+//!
 //! Invariants: no test sleeps; a broker is gone when its test ends, however it ends.
 
 #![allow(clippy::disallowed_methods, reason = "tests have no Env")]
 
-#[allow(dead_code, reason = "shared with the wire tests")]
-#[path = "../wire/asks.rs"]
-mod asks;
 mod backup;
-#[allow(dead_code, reason = "shared with the wire tests")]
-#[path = "../wire/batch.rs"]
-mod batch;
 mod broker;
-#[allow(dead_code, reason = "shared with the wire tests")]
-#[path = "../wire/client.rs"]
-mod client;
 mod data_dirs;
 mod doctor;
 mod dump;
@@ -37,8 +31,6 @@ mod formats;
 mod groups;
 mod moves;
 mod redrive;
-#[path = "../wire/replicas.rs"]
-mod replicas;
 mod settings;
 mod storage;
 mod topics;
