@@ -103,12 +103,14 @@ keep_rocksdb() {
 
 # Builds the broker.
 build() {
+  local options=()
   if [ ! -x "$binary" ]; then
     say "first build: six to twenty minutes on two cores, half of them for RocksDB"
-    # What later builds would reuse costs time now, and those after the next change write it as well.
-    local -x CARGO_INCREMENTAL=0
+    # What later builds would reuse costs time now, and those after the next change write it as well. Only for the
+    # broker's own crate: CARGO_INCREMENTAL would also change scripts/rocksdb, and the next build would have another RocksDB.
+    options=(--config profile.release.package.ottla.incremental=false)
   fi
-  (cd "$root" && cargo build --release --locked --bin ottla) >&2
+  (cd "$root" && cargo build --release --locked --bin ottla "${options[@]}") >&2
 }
 
 # Builds the broker as the wire tests and the simulation do, so that nothing is left to compile after them.
