@@ -400,9 +400,11 @@ def performance(s):
     s.step("offsets", OFFSETS, "--topic", "perf", code=0, view=lambda lines: [str(_sum_of_offsets(lines))],
            expect=["^30000$"])
     consume = ("--topic", "perf", "--num-records", "30000", "--timeout", "30000", *quiet)
-    s.step("consume", "kafka-consumer-perf-test", *consume, view=normalise.shapes, expect=["data.consumed.in.MB"])
-    s.step("consume-detailed", "kafka-consumer-perf-test", *consume, "--show-detailed-stats", "--hide-header",
-           view=normalise.shapes)
+    # Without a name the tool draws one for its group, and later cases list all groups.
+    s.step("consume", "kafka-consumer-perf-test", *consume, "--group", "perf", view=normalise.shapes,
+           expect=["data.consumed.in.MB"])
+    s.step("consume-detailed", "kafka-consumer-perf-test", *consume, "--group", "perf-detailed",
+           "--show-detailed-stats", "--hide-header", view=normalise.shapes)
 
 
 def _sum_of_offsets(lines):

@@ -1,6 +1,7 @@
 """Groups of every type in every state that a silent member can hold, as the tools for groups show them."""
 
 from held import Classic, Consumer, Sharer, Streamer
+from session import NEVER_MS
 
 TOOLS = {Classic: "kafka-consumer-groups", Consumer: "kafka-consumer-groups", Sharer: "kafka-share-groups",
          Streamer: "kafka-streams-groups"}
@@ -50,9 +51,9 @@ def group_states(s):
         look(s, first, "Empty")
         s.step("list-at-the-end", "kafka-groups", "--list", unordered=True)
     for kind, group, protocol in ((Consumer, "slow", "consumer"), (Streamer, "slow-job", "streams")):
-        # The second member waits for its share until fifteen seconds after the first one got all.
+        # The second member waits for its share until the interval has passed since the first one got all.
         s.step(f"{group}-interval", "kafka-configs", "--alter", "--entity-type", "groups", "--entity-name", group,
-               "--add-config", f"{protocol}.assignment.interval.ms=15000")
+               "--add-config", f"{protocol}.assignment.interval.ms={NEVER_MS}")
         with kind(port, group, "one", "held") as first:
             wait(s, first, "Stable")
             with kind(port, group, "two", "held"):

@@ -12,6 +12,14 @@ from harness.broker import Broker, Target
 
 STEP_LIMIT_S = 120
 UNTIL_LIMIT_S = 60
+# Longer than any run: what a tool shows must not depend on how long the tools before it took.
+NEVER_MS = 86_400_000
+TIMELESS = {
+    # Both brokers delete groups without members and offsets at this interval, by default ten minutes.
+    "offsets.retention.check.interval.ms": str(NEVER_MS),
+    "group.consumer.max.assignment.interval.ms": str(NEVER_MS),
+    "group.streams.max.assignment.interval.ms": str(NEVER_MS),
+}
 
 
 class Outcome:
@@ -31,7 +39,7 @@ class Session:
 
     def __init__(self, kind, work, scripts):
         self.kind = kind
-        self.broker = Broker(Target.from_env(kind), work, name=kind)
+        self.broker = Broker(Target.from_env(kind), work, TIMELESS, name=kind)
         self.tool = Path(scripts) / "tool"
         self.work = Path(work) / f"{kind}-files"
         self.archive = Path(work) / "tools.jsa"
