@@ -92,11 +92,9 @@ func (l library) protocol() error {
 		if _, err := settle(assignor, []*member{m}, whole); err != nil {
 			return err
 		}
-		described, err := l.admin.DescribeConsumerGroups(context.Background(), "by-"+assignor)
-		if err != nil {
-			// The connection is from before the last crash, and the library notices only now.
-			described, err = l.admin.DescribeConsumerGroups(context.Background(), "by-"+assignor)
-		}
+		described, err := ofGroups(func(admin *kadm.Client) (kadm.DescribedConsumerGroups, error) {
+			return admin.DescribeConsumerGroups(context.Background(), "by-"+assignor)
+		})
 		if err != nil {
 			return err
 		}

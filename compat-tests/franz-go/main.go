@@ -125,13 +125,29 @@ func (l library) DeleteRecords(topic string, partition int32, before int64) erro
 	return deleted.Error()
 }
 
-func (l library) DeleteGroup(group string) error {
-	_, err := l.admin.DeleteGroup(context.Background(), group)
+// ofGroups asks about groups through a client of its own. A client learns that a restart has ended a connection only
+// when it next uses it, and it has one to the seed and one to each broker. The library repeats every request that fails
+// so, but not the FindCoordinator before a request about a group.
+func ofGroups[Answer any](ask func(admin *kadm.Client) (Answer, error)) (answer Answer, err error) {
+	client, err := newClient()
+	if err != nil {
+		return answer, err
+	}
+	defer client.Close()
+	return ask(kadm.NewClient(client))
+}
+
+func (library) DeleteGroup(group string) error {
+	_, err := ofGroups(func(admin *kadm.Client) (kadm.DeleteGroupResponse, error) {
+		return admin.DeleteGroup(context.Background(), group)
+	})
 	return err
 }
 
-func (l library) Committed(group, topic string, partition int32) (int64, error) {
-	committed, err := l.admin.FetchOffsets(context.Background(), group)
+func (library) Committed(group, topic string, partition int32) (int64, error) {
+	committed, err := ofGroups(func(admin *kadm.Client) (kadm.OffsetResponses, error) {
+		return admin.FetchOffsets(context.Background(), group)
+	})
 	if err != nil {
 		return -1, err
 	}
