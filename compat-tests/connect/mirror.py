@@ -40,6 +40,9 @@ def mirror_maker(source, work):
         "target.bootstrap.servers": TARGET,
         "source->target.enabled": "true",
         "target->source.enabled": "false",
+        # Heartbeats would create a topic at the source at a moment of their own. A new topic restarts the tasks, and a
+        # task that stops drops the offset syncs it has not sent: offsets then lag until more records come.
+        "target->source.emit.heartbeats.enabled": "false",
         "topics": "mirror-.*",
         "groups": ".*",
         "tasks.max": "2",
