@@ -1,6 +1,9 @@
 //! A backup of a broker under load, restored elsewhere: nothing acknowledged before it is missing, groups go on.
 
+use std::fs;
 use std::net::SocketAddr;
+use std::os::unix::fs::PermissionsExt;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -89,6 +92,73 @@ fn a_backup_under_load_has_everything_acknowledged_before_it() {
         broker.stop();
         assert_eq!(run(&["verify", &backup]).status.code(), Some(0), "the backup stays as it was");
     }
+}
+
+/// The files and folders from `path` downwards that other users have a right to.
+fn open_to_others(path: &Path) -> Vec<PathBuf> {
+    let inside = fs::read_dir(path).into_iter().flatten().flat_map(|entry| open_to_others(&entry.unwrap().path()));
+    let is_open = fs::metadata(path).unwrap().permissions().mode() & 0o007 != 0;
+    inside.chain(is_open.then(|| path.to_owned())).collect()
+}
+
+fn succeeds(arguments: &[&str]) {
+    let done = run(arguments);
+    assert!(done.status.success(), "{arguments:?}: {}", text(&done.stderr));
+}
+
+#[test]
+fn copies_are_closed_to_other_users() {
+    let root = tempfile::tempdir().unwrap();
+    let at = |name: &str| root.path().join(name).to_str().unwrap().to_owned();
+    let broker = Broker::start(at("data").as_ref());
+    let mut client = broker.client();
+    let topic = client.topic("t", 1, &[]);
+    client.append(&topic, 0, Batch::sized(2000).bytes());
+    for name in ["backup-made", "restored-made"] {
+        fs::create_dir(at(name)).unwrap();
+        fs::set_permissions(at(name), fs::Permissions::from_mode(0o755)).unwrap();
+    }
+    for (kind, options) in [("new", &[][..]), ("made", &["--copy"])] {
+        let (backup, restored) = (at(&format!("backup-{kind}")), at(&format!("restored-{kind}")));
+        succeeds(&[&["backup", "--data-dir", &at("data"), &backup], options].concat());
+        assert_eq!(open_to_others(backup.as_ref()), Vec::<PathBuf>::new());
+        // As an earlier release left it.
+        for file in ["1/meta.properties", "1/metadata/CURRENT"] {
+            fs::set_permissions(Path::new(&backup).join(file), fs::Permissions::from_mode(0o644)).unwrap();
+        }
+        succeeds(&["restore", &backup, &restored]);
+        assert_eq!(open_to_others(restored.as_ref()), Vec::<PathBuf>::new());
+    }
+}
+
+#[test]
+fn a_new_volume_counts_as_empty() {
+    let root = tempfile::tempdir().unwrap();
+    let at = |name: &str| root.path().join(name).to_str().unwrap().to_owned();
+    let broker = Broker::start(at("data").as_ref());
+    broker.client().topic("t", 1, &[]);
+    for volume in ["backup", "restored"] {
+        fs::create_dir_all(root.path().join(volume).join("lost+found")).unwrap();
+    }
+    succeeds(&["backup", "--copy", "--data-dir", &at("data"), &at("backup")]);
+    broker.stop();
+    succeeds(&["verify", &at("backup")]);
+    succeeds(&["restore", &at("backup"), &at("restored")]);
+    Broker::start(at("restored").as_ref()).client().known("t");
+}
+
+#[test]
+#[cfg(target_os = "linux")]
+fn a_backup_that_only_the_broker_sees_is_a_failure() {
+    let root = tempfile::tempdir().unwrap();
+    let (data, backup) = (root.path().join("data"), root.path().join("backup"));
+    let broker = Broker::start(&data);
+    // As with a private /tmp, this path leads somewhere in the broker's process alone.
+    let private = format!("/proc/self/task/{}/root{}", broker.process_id(), backup.display());
+    let made = run(&["backup", "--data-dir", data.to_str().unwrap(), &private]);
+    assert!(backup.join("backup.json").exists(), "{}", text(&made.stderr));
+    assert_eq!(made.status.code(), Some(1));
+    assert!(text(&made.stderr).contains("the backup is not here"), "{}", text(&made.stderr));
 }
 
 #[test]

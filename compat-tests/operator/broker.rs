@@ -80,6 +80,10 @@ impl Broker {
         self.address
     }
 
+    pub fn process_id(&self) -> u32 {
+        self.process.id()
+    }
+
     pub fn client(&self) -> Client {
         Client::connect(self.address)
     }

@@ -12,6 +12,11 @@ use crate::env::Env;
 use crate::offline;
 use crate::server::{AdminCommand, AdminResponse, SOCKET};
 
+/// What is said of a backup that the broker has made and this command cannot find.
+const ELSEWHERE: &str = "the backup is not here: the broker sees another folder under this path, and has written it \
+    there. A service has its own /tmp and /var/tmp, which are deleted when it stops, and a container has its own \
+    files. Choose a folder that both see";
+
 /// Copy a running broker, consistently, while it serves.
 ///
 /// Everything acknowledged before the command began is in the backup: records, topics, settings, groups and their
@@ -23,7 +28,7 @@ use crate::server::{AdminCommand, AdminResponse, SOCKET};
 /// Exit code: 0 done, 1 failed, 2 the broker could not be asked.
 #[derive(Args)]
 pub(super) struct Backup {
-    /// A folder that is empty or does not exist.
+    /// A folder that is empty or does not exist, and that the broker sees under the same path.
     #[arg(value_name = "DEST")]
     destination: PathBuf,
 
@@ -39,10 +44,15 @@ impl Backup {
             Ok(destination) => destination,
             Err(failure) => return refuse(&format!("{}: {failure}", self.destination.display()), 2),
         };
-        let order = AdminCommand::Backup { destination, own_copies: self.copy };
+        let was_backup = offline::is_backup(&destination);
+        let order = AdminCommand::Backup { destination: destination.clone(), own_copies: self.copy };
         match ask(directories, &order) {
             Err(why) => refuse(&why, 2),
             Ok(AdminResponse::Failed(why)) => refuse(&why, 1),
+            // The broker refuses a folder with a backup in it, so one that was here before is not the new one.
+            Ok(AdminResponse::Done { .. }) if was_backup || !offline::is_backup(&destination) => {
+                refuse(&format!("{}: {ELSEWHERE}", destination.display()), 1)
+            }
             Ok(AdminResponse::Done { files, bytes }) => {
                 print_line(format!("{}: {files} files, {bytes} bytes", self.destination.display()));
                 ExitCode::SUCCESS

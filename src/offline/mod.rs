@@ -14,5 +14,5 @@ mod verify;
 
 pub use dump::{DumpRequest, dump};
 pub use format::{FormatRequest, Quorum, format, info};
-pub use restore::restore;
+pub use restore::{is_backup, restore};
 pub use verify::{Report, verify};

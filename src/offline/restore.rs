@@ -24,11 +24,7 @@ pub fn restore(folder: &Path, targets: &[PathBuf]) -> Result<Manifest, String> {
         return Err(format!("the backup holds {held} data directories ({}), {given} are given", wanted.join(", ")));
     }
     for target in targets {
-        let failed = |e: io::Error| format!("{}: {e}", target.display());
-        fs::create_dir_all(target).map_err(failed)?;
-        if fs::read_dir(target).map_err(failed)?.next().is_some() {
-            return Err(format!("{}: is not empty", target.display()));
-        }
+        backups::prepare(target).map_err(|e| format!("{}: {e}", target.display()))?;
     }
     for (source, target) in manifest.folders(folder).zip(targets) {
         put_back(&source, target).map_err(|e| format!("{}: {e}", target.display()))?;
@@ -36,14 +32,19 @@ pub fn restore(folder: &Path, targets: &[PathBuf]) -> Result<Manifest, String> {
     Ok(manifest)
 }
 
+/// True if this process sees a backup in `folder`.
+pub fn is_backup(folder: &Path) -> bool {
+    folder.join(backups::MANIFEST).exists()
+}
+
 fn put_back(source: &Path, target: &Path) -> io::Result<()> {
     const IDENTITY: &str = "meta.properties";
     copy_tree(source, target, &|name| name != IDENTITY)?;
     // What was acknowledged since the backup is not here: the broker must not say that it is.
     fs::write(target.join(RESTORED), [])?;
-    backups::sync_tree(target)?;
+    backups::close_and_sync(target)?;
     fs::copy(source.join(IDENTITY), target.join(IDENTITY))?;
-    backups::sync_tree(target).map(drop)
+    backups::close_and_sync(target).map(drop)
 }
 
 fn copy_tree(source: &Path, target: &Path, wanted: &dyn Fn(&str) -> bool) -> io::Result<()> {
@@ -51,7 +52,7 @@ fn copy_tree(source: &Path, target: &Path, wanted: &dyn Fn(&str) -> bool) -> io:
         let entry = entry?;
         let (from, to) = (entry.path(), target.join(entry.file_name()));
         if from.is_dir() {
-            fs::create_dir(&to)?;
+            backups::prepare(&to)?;
             copy_tree(&from, &to, &|_| true)?;
         } else if entry.file_name().to_str().is_some_and(wanted) {
             fs::copy(&from, &to)?;

@@ -46,13 +46,10 @@ impl BackupSource {
             offline => return Err(failed(&format!("{offline} data directories are offline and would be missing"))),
         }
         let begun_ms = env.wall_ms();
-        std::fs::create_dir_all(to).map_err(|e| failed(&e))?;
-        if std::fs::read_dir(to).map_err(|e| failed(&e))?.next().is_some() {
-            return Err(failed(&"is not empty"));
-        }
+        backups::prepare(to).map_err(|e| failed(&e))?;
         let folders: Vec<PathBuf> = (1..=self.directories.len()).map(|number| to.join(number.to_string())).collect();
         for (directory, folder) in self.directories.iter().zip(&folders) {
-            std::fs::create_dir(folder).map_err(|e| failed(&e))?;
+            backups::prepare(folder).map_err(|e| failed(&e))?;
             directory.back_up(folder)?;
         }
         if let Some(first) = folders.first() {

@@ -1,18 +1,26 @@
 //! What a backup is on disk: a folder with one numbered data directory for each of the broker's, and a manifest.
 //!
-//! Invariant: the manifest is written last, after everything else is on stable storage: a folder without one is no
-//! backup.
+//! Invariants: the manifest is written last, after everything else is on stable storage: a folder without one is no
+//! backup. Other users of the machine can read no part of a copy at any time: it holds records and passwords.
 
-use std::fs::{self, File};
+use std::fs::{self, File, Permissions};
 use std::io::{self, Write as _};
+use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 
+use super::dirs::create_durably;
 use crate::ids::WallMillis;
 
 /// Name of the manifest's file.
 pub const MANIFEST: &str = "backup.json";
 
 const FORMAT: u32 = 1;
+
+/// The folder that an empty ext4 volume has. Only root may enter it.
+const LOST_AND_FOUND: &str = "lost+found";
+
+/// The bits of a mode that say what other users may do.
+const OTHERS: u32 = 0o007;
 
 /// What a backup holds.
 #[derive(Clone, PartialEq, Eq, Debug, serde::Serialize, serde::Deserialize)]
@@ -62,13 +70,14 @@ impl Manifest {
     /// Makes everything in `folder` durable and then writes the manifest, which lists it.
     pub fn seal(mut self, folder: &Path) -> io::Result<Manifest> {
         self.format = FORMAT;
-        let files = sync_tree(folder)?;
+        let files = close_and_sync(folder)?;
         let inside = files.into_iter().map(|(path, bytes)| {
             let path = path.strip_prefix(folder).map(Path::to_owned).unwrap_or(path);
             (path, bytes)
         });
         self.files = inside.collect();
         let mut file = File::create(folder.join(MANIFEST))?;
+        close(&folder.join(MANIFEST))?;
         file.write_all(&serde_json::to_vec_pretty(&self)?)?;
         file.sync_all()?;
         File::open(folder)?.sync_all()?;
@@ -76,13 +85,26 @@ impl Manifest {
     }
 }
 
-/// Syncs every file and folder below `folder`; gives path and size of the files, in order.
-pub fn sync_tree(folder: &Path) -> io::Result<Vec<(PathBuf, u64)>> {
+/// Makes `folder` ready to take a copy: there, empty, and closed to other users.
+pub fn prepare(folder: &Path) -> io::Result<()> {
+    create_durably(folder)?;
+    if !entries(folder)?.is_empty() {
+        return Err(io::Error::other("is not empty"));
+    }
+    match close(folder) {
+        // The root of a volume may belong to another user. The folders that a copy creates in it are closed.
+        Err(failure) if failure.kind() == io::ErrorKind::PermissionDenied => Ok(()),
+        closed => closed,
+    }
+}
+
+/// Closes every file and folder below `folder` to other users and syncs it; gives path and size of the files, in order.
+pub fn close_and_sync(folder: &Path) -> io::Result<Vec<(PathBuf, u64)>> {
     let mut files = Vec::new();
-    for entry in fs::read_dir(folder)? {
-        let path = entry?.path();
+    for path in entries(folder)? {
+        close(&path)?;
         if path.is_dir() {
-            files.extend(sync_tree(&path)?);
+            files.extend(close_and_sync(&path)?);
         } else {
             let file = File::open(&path)?;
             file.sync_all()?;
@@ -105,9 +127,7 @@ pub fn link_or_copy(from: &Path, to: &Path) -> io::Result<()> {
 
 /// Replaces every file below `folder` that has another name elsewhere by a copy of its own.
 pub fn own_copies(folder: &Path) -> io::Result<()> {
-    use std::os::unix::fs::MetadataExt;
-    for entry in fs::read_dir(folder)? {
-        let path = entry?.path();
+    for path in entries(folder)? {
         if path.is_dir() {
             own_copies(&path)?;
         } else if fs::metadata(&path)?.nlink() > 1 {
@@ -117,4 +137,19 @@ pub fn own_copies(folder: &Path) -> io::Result<()> {
         }
     }
     Ok(())
+}
+
+/// What is in `folder`, without what its file system has put there.
+fn entries(folder: &Path) -> io::Result<Vec<PathBuf>> {
+    let mut paths: Vec<PathBuf> = fs::read_dir(folder)?.map(|entry| Ok(entry?.path())).collect::<io::Result<_>>()?;
+    paths.retain(|path| !path.ends_with(LOST_AND_FOUND));
+    Ok(paths)
+}
+
+/// Takes all rights to a file or folder from other users.
+fn close(path: &Path) -> io::Result<()> {
+    match fs::metadata(path)?.mode() {
+        mode if mode & OTHERS == 0 => Ok(()),
+        mode => fs::set_permissions(path, Permissions::from_mode(mode & !OTHERS)),
+    }
 }

@@ -151,7 +151,7 @@ impl LockedDir {
 
 /// Creates a folder and those above it that are missing, so that a power cut takes none of them back. Other users of
 /// the machine cannot enter them: the metadata holds what logins are checked with.
-fn create_durably(path: &Path) -> io::Result<()> {
+pub(super) fn create_durably(path: &Path) -> io::Result<()> {
     let path = std::path::absolute(path)?;
     let missing: Vec<&Path> = path.ancestors().take_while(|folder| !folder.exists()).collect();
     fs::DirBuilder::new().recursive(true).mode(FOLDER_MODE).create(&path)?;
