@@ -2,7 +2,9 @@
 
 use super::broker::{Broker, run, text};
 use super::groups::commit;
+use crate::asks::code;
 use crate::batch::Batch;
+use crate::versions::alter;
 
 #[test]
 fn batches_records_offsets_and_metadata() {
@@ -39,4 +41,42 @@ fn batches_records_offsets_and_metadata() {
         }
     }
     assert_eq!(run(&["dump", path, "--offsets", "x"]).status.code(), Some(2));
+}
+
+#[test]
+fn secrets_of_the_metadata_are_hidden() {
+    const BROKER: i8 = 4;
+    const SET: i8 = 0;
+    const SECRETS: [(&str, &str); 3] = [
+        ("listener.name.other.ssl.key.password", "hunter2"),
+        (
+            "listener.name.other.plain.sasl.jaas.config",
+            "org.apache.kafka.common.security.plain.PlainLoginModule required user_admin=\"hunter2\";",
+        ),
+        ("some.plugin.token", "hunter2"),
+    ];
+    let root = tempfile::tempdir().unwrap();
+    let (data, file) = (root.path().join("data"), root.path().join("server.properties"));
+    std::fs::write(&file, format!("node.id=1\nlog.dirs={}\n", data.display())).unwrap();
+    let user = "SCRAM-SHA-256=[name=alice,password=hunter2]";
+    let id = "5L6g3nShT-eMCtK--X86sw";
+    let formatted =
+        run(&["storage", "format", "--config", file.to_str().unwrap(), "-t", id, "--standalone", "-S", user]);
+    assert!(formatted.status.success(), "{}", text(&formatted.stderr));
+    let broker = Broker::with(&data, &["node.id=1"]);
+    for (key, value) in SECRETS.into_iter().chain([("log.retention.ms", "86400777")]) {
+        assert_eq!(
+            alter(&mut broker.client(), 1, (BROKER, "1"), &[(key, SET, Some(value))], false),
+            code::NONE,
+            "{key}"
+        );
+    }
+    broker.stop();
+    for options in [&[][..], &["--json"]] {
+        let printed = text(&run(&[&["dump", data.to_str().unwrap(), "--metadata"], options].concat()).stdout);
+        assert!(!printed.contains("hunter2") && !printed.contains("salt"), "{printed}");
+        for shown in SECRETS.map(|(key, _)| key).into_iter().chain(["alice", "86400777"]) {
+            assert!(printed.contains(shown), "{shown}: {printed}");
+        }
+    }
 }

@@ -36,7 +36,8 @@ pub(super) struct DumpArgs {
     #[arg(long)]
     records: bool,
 
-    /// Print the metadata log instead: votes, snapshot, entries and their records.
+    /// Print the metadata log instead: votes, snapshot, entries and their records. Passwords, login settings, SCRAM
+    /// credentials and the values of unknown settings are hidden.
     #[arg(long)]
     metadata: bool,
 

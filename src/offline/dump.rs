@@ -1,4 +1,6 @@
 //! `ottla dump`: what data directories hold, readable; in spirit Kafka's `DumpLogSegments`.
+//!
+//! Invariant: no secret of the metadata is printed, because people paste this output into reports.
 
 use std::ops::Range;
 use std::path::{Path, PathBuf};
@@ -8,10 +10,11 @@ use bytes::Bytes;
 use serde_json::{Value, json};
 
 use super::directory::{self, Names};
+use crate::config::{SettingRow, broker_row};
 use crate::coordinator::GroupRecord;
 use crate::coordinator::transaction::TransactionRecord;
 use crate::ids::{Offset, internal_topics};
-use crate::metadata::{StoredEntry, StoredMetadata, StoredPayload};
+use crate::metadata::{MetadataRecord, ResourceKind, StoredEntry, StoredMetadata, StoredPayload};
 use crate::records::{self, BatchHeader, Record};
 use crate::storage::engine::{Batch, Frozen, StorageFailure};
 use crate::storage::keys::{self, Family, LogNumber, RowKind};
@@ -261,7 +264,7 @@ impl Dump<'_> {
             },
         );
         for record in stored.snapshot_image.records() {
-            let text = format!("{record:?}");
+            let text = metadata_record(&record);
             self.line(|| format!("snapshot: {text}"), || json!({"kind": "snapshotRecord", "record": text}));
         }
         for entry in &stored.entries {
@@ -295,7 +298,7 @@ impl Dump<'_> {
                         )
                     },
                     || {
-                        let shown: Vec<String> = records.iter().map(|record| format!("{record:?}")).collect();
+                        let shown: Vec<String> = records.iter().map(metadata_record).collect();
                         let body = json!({"controllerEpoch": epoch, "offset": next, "time": wall_ms,
                             "applied": applied, "records": shown});
                         object("round", body)
@@ -303,11 +306,27 @@ impl Dump<'_> {
                 );
                 if !self.request.json {
                     for record in records {
-                        self.line(|| format!("| {record:?}"), || Value::Null);
+                        self.line(|| format!("| {}", metadata_record(record)), || Value::Null);
                     }
                 }
             }
         }
+    }
+}
+
+/// A record of the metadata without its secrets.
+fn metadata_record(record: &MetadataRecord) -> String {
+    match record {
+        // As in DescribeConfigs, an unknown key may be the password of a plugin.
+        MetadataRecord::Config { kind: kind @ ResourceKind::Broker, name, key, value: Some(_) }
+            if broker_row(key).is_none_or(SettingRow::sensitive) =>
+        {
+            format!("Config {{ kind: {kind:?}, name: {name:?}, key: {key:?}, value: [hidden] }}")
+        }
+        MetadataRecord::ScramCredential { user, mechanism, credential: Some(_) } => {
+            format!("ScramCredential {{ user: {user:?}, mechanism: {mechanism:?}, credential: [hidden] }}")
+        }
+        record => format!("{record:?}"),
     }
 }
 

@@ -32,7 +32,7 @@ const LAYERS: &[(&str, &str)] = &[
         "server",
         "ids error env metrics config wire security storage peer metadata partitions coordinator api network http",
     ),
-    ("offline", "ids env records security storage peer metadata coordinator"),
+    ("offline", "ids env config records security storage peer metadata coordinator"),
     ("doctor", "error env records wire"),
     ("redrive", "ids error env config records security peer"),
     ("tools", "ids error peer"),
