@@ -7,6 +7,8 @@
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::time::{Duration, Instant};
 
 use rand::rngs::StdRng;
 use rand::seq::SliceRandom;
@@ -186,6 +188,24 @@ fn every_accident_is_survived_and_can_be_undone() {
 }
 
 #[test]
+fn a_refused_start_does_not_wait_for_its_disks() {
+    /// How long the program waits for threads that do not end.
+    const CLOSE_TIMEOUT: Duration = Duration::from_secs(10);
+    let stored = Stored::new();
+    let accidents: [fn(&Path); 2] = [
+        |scene| fs::remove_dir_all(scene.join("b")).unwrap(),
+        |scene| fs::write(scene.join("a/metadata/CURRENT"), "damaged").unwrap(),
+    ];
+    for accident in accidents {
+        let scene = stored.scene();
+        accident(scene.path());
+        let began = Instant::now();
+        let why = Broker::of(PROGRAM, &log_dirs(scene.path(), &NAMES), &[]).err().expect("a refusal");
+        assert!(began.elapsed() < CLOSE_TIMEOUT, "{why}");
+    }
+}
+
+#[test]
 fn the_first_client_after_a_crash_sees_every_acknowledged_record() {
     // So many that it takes a moment until the last one leads.
     const LAST: i32 = 9000;
@@ -252,8 +272,10 @@ fn the_data_of_a_real_kafka_is_left_alone() {
 fn connections_leave_file_descriptors_to_the_disk() {
     let root = tempfile::tempdir().unwrap();
     let script = root.path().join("limited");
-    fs::write(&script, format!("#!/bin/sh\nulimit -n 256\nexec '{PROGRAM}' \"$@\"\n")).unwrap();
-    fs::set_permissions(&script, std::os::unix::fs::PermissionsExt::from_mode(0o755)).unwrap();
+    let text = root.path().join("text");
+    fs::write(&text, format!("#!/bin/sh\nulimit -n 256\nexec '{PROGRAM}' \"$@\"\n")).unwrap();
+    // A file that this process writes could not be run while a child of another test has it open.
+    assert!(Command::new("install").args([&text, &script]).status().unwrap().success());
     let broker = Broker::of(script.to_str().unwrap(), &root.path().join("data"), &[]).unwrap();
     let mut client = broker.client();
     let topic = client.topic("t", 1, &[("max.message.bytes", "10000000")]);

@@ -124,13 +124,20 @@ impl Disks {
             lost.push(lose(index, &paths[index], Some(locked), &why));
         }
         lost.sort_by_key(|lost| lost.index);
-        let metadata = early.map_or_else(opened, Ok)?;
+        let metadata = early.map_or_else(opened, Ok).inspect_err(|_| close(&directories))?;
         let snapshot_log_bytes = crate::metadata::SNAPSHOT_LOG_BYTES;
         Ok(Disks { directories, lost, metadata, cluster_id, directory_id, snapshot_log_bytes })
     }
 
     pub(super) fn paths(&self) -> Vec<PathBuf> {
         self.directories.iter().map(|directory| directory.path.clone()).collect()
+    }
+}
+
+/// Ends the threads of the directories of a start that is refused, for which the process would wait.
+pub(super) fn close(directories: &[Arc<DataDir>]) {
+    for directory in directories {
+        directory.engine().close(false);
     }
 }
 

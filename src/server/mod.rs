@@ -94,7 +94,8 @@ impl Server {
         let config = &start.loaded.config;
         let new = NewNode { cluster_id: start.cluster_id.clone(), has_peers: quorum::is_one_of_several(config) };
         let disks = open_disks(&env, config.broker().clone(), new).await?;
-        Server::start_on((env, start), disks, |_| {}).await
+        let directories = disks.directories.clone();
+        Server::start_on((env, start), disks, |_| {}).await.inspect_err(|_| disks::close(&directories))
     }
 
     /// Starts a broker on simulated disks. `seen` gets to see what is inside as soon as there is anything: long before
