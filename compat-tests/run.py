@@ -2,6 +2,7 @@
 """Runs the compatibility suites: real clients and tools, unmodified, against a real broker process.
 
     compat-tests/run.py                          all suites, small sizes
+    compat-tests/run.py --short --jobs 3         what scripts/test runs: a part of most, three programs at a time
     compat-tests/run.py --full kill retention    these two, at the sizes of a release
     compat-tests/run.py --against kafka java     the same suite against a real Apache Kafka
     compat-tests/run.py --compare tools          the tools against both, output compared line by line
@@ -21,6 +22,8 @@ import sys
 import tempfile
 import threading
 import time
+from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 HERE = Path(__file__).resolve().parent
@@ -30,17 +33,29 @@ sys.dont_write_bytecode = True  # the clone stays as it is
 from harness import broker as brokers  # noqa: E402
 from harness import cluster as clusters  # noqa: E402
 from harness import control, toolchain  # noqa: E402
-from suites import SUITES  # noqa: E402
+from suites import SHORT, SUITES, Program, Suite  # noqa: E402
+
+# The programs that run now, to be ended with this one.
+RUNNING: set[subprocess.Popen] = set()
+ENDING = threading.Event()
 
 
 class Outcome:
     """What one program reported."""
 
-    def __init__(self, label):
+    def __init__(self, label: str, is_live: bool = True):
         self.label = label
+        self.is_live, self.held_back = is_live, []
         self.ok, self.skipped, self.failed = [], [], []
         self.figures = []
         self.seconds = 0.0
+
+    def say(self, text: str) -> None:
+        """Prints at once, or at the end if other programs print too."""
+        if self.is_live:
+            print(text, flush=True)
+        else:
+            self.held_back.append(text)
 
     def take(self, line):
         """Notes a line of a program if it is a fact; see harness/report.py."""
@@ -64,7 +79,6 @@ class Outcome:
 def main():
     options = arguments()
     brokers.exit_on_sigterm()
-    chosen = [suite for suite in SUITES if not options.suites or suite.name in options.suites]
     if options.list:
         for suite in SUITES:
             print(f"{suite.name:18} {suite.what}")
@@ -76,9 +90,11 @@ def main():
     if options.against == "ottla":
         os.environ["OTTLA_BIN"] = str(Path(os.environ.get("OTTLA_BIN") or build()).resolve())
     work = Path(tempfile.mkdtemp(prefix="ottla-compat-"))
-    outcomes = []
-    for suite in chosen:
-        outcomes += run_suite(suite, options, work)
+    # Everything is built first: a compiler beside a suite would take its time away.
+    programs, outcomes = [], []
+    for suite in chosen(options):
+        programs += prepare(suite, options, outcomes)
+    outcomes += run_all(programs, options.jobs, lambda program: run_and_tell(program, work / program.label, options))
     print_summary(outcomes)
     failed = any(outcome.failed for outcome in outcomes)
     if failed or options.keep:
@@ -94,6 +110,8 @@ def arguments():
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("suites", nargs="*", metavar="suite", help=f"any of: {' '.join(names)} (default: all)")
     parser.add_argument("--full", action="store_true", help="sizes of a release: 50 kills, 5 GB, 100,000 frames")
+    parser.add_argument("--short", action="store_true", help="only the suites and cases of SHORT in suites.py")
+    parser.add_argument("--jobs", type=int, default=1, help="how many programs run at a time")
     parser.add_argument("--against", choices=["ottla", "kafka"], default="ottla", help="the broker under test")
     parser.add_argument("--compare", action="store_true", help="tools: run them against a real Kafka too and compare")
     parser.add_argument("--kafka-scripts", default=HERE / "kafka", metavar="DIR", help="folder with run-kafka and tool")
@@ -113,6 +131,12 @@ def arguments():
         parser.error(f"--through {options.through}: there are nodes 1 to {options.nodes}")
     if unknown:
         parser.error(f"no such suite: {' '.join(sorted(unknown))}")
+    if options.jobs < 1:
+        parser.error(f"--jobs {options.jobs}: at least 1")
+    if options.short and (options.full or options.cases):
+        parser.error("--short chooses sizes and cases itself")
+    if options.short and (long := set(options.suites) - set(SHORT)):
+        parser.error(f"not in the short run: {' '.join(sorted(long))}")
     return options
 
 
@@ -123,34 +147,61 @@ def build():
     return result.stdout.decode().splitlines()[-1]
 
 
-def run_suite(suite, options, work):
-    """Prepares a suite and runs its programs one after another."""
-    print(f"\n== {suite.name}: {suite.what}", flush=True)
+def chosen(options: argparse.Namespace) -> list[Suite]:
+    """The suites to run, in the order in which they start."""
+    by_name = {suite.name: suite for suite in SUITES}
+    names = SHORT if options.short else by_name
+    return [by_name[name] for name in names if not options.suites or name in options.suites]
+
+
+def prepare(suite: Suite, options: argparse.Namespace, unprepared: list[Outcome]) -> list[Program]:
+    """Fetches and builds what a suite needs, and returns its programs. If it cannot, `unprepared` is told why."""
+    print(f"== {suite.name}: {suite.what}", flush=True)
     outcome = Outcome(suite.name)
     try:
-        programs = suite.prepare(options)
+        return SHORT[suite.name].of(suite, options) if options.short else suite.prepare(options)
     except toolchain.Missing as why:
         # Asked for by name it must run; as one of all it may be left out, and the summary says so.
         (outcome.failed if options.suites else outcome.skipped).append(("toolchain", str(why)))
         print(f"   {why}", flush=True)
-        return [outcome]
     except Exception as error:
         outcome.failed.append(("prepare", str(error)))
         print(f"   cannot prepare: {error}", flush=True)
-        return [outcome]
-    return [run_program(program, work / program.label, options) for program in programs]
+    unprepared.append(outcome)
+    return []
 
 
-def run_program(program, work, options):
+def run_all(programs: list[Program], jobs: int, run: Callable[[Program], Outcome]) -> list[Outcome]:
+    """Runs the programs, `jobs` at a time. When this process is interrupted, they end and no other starts."""
+    pool = ThreadPoolExecutor(jobs)
+    try:
+        return list(pool.map(run, programs))
+    finally:
+        ENDING.set()
+        pool.shutdown(wait=False, cancel_futures=True)
+        for process in list(RUNNING):
+            end_group(process, threading.Event())
+
+
+def run_and_tell(program: Program, work: Path, options: argparse.Namespace) -> Outcome:
+    """Runs one program; what it says is printed in one piece."""
+    outcome = Outcome(program.label, is_live=options.jobs == 1)
+    outcome.say(f"\n-- {program.label}")
+    run_program(program, work, options, outcome)
+    if outcome.held_back:
+        print("\n".join(outcome.held_back), flush=True)
+    return outcome
+
+
+def run_program(program: Program, work: Path, options: argparse.Namespace, outcome: Outcome) -> None:
     """Runs one program, with a broker, or a cluster of several nodes, of its own if it wants one."""
     work.mkdir(parents=True, exist_ok=True)
-    outcome = Outcome(program.label)
     began = time.monotonic()
     env = {**os.environ, **program.env, "OTTLA_WORK": str(work)}
     if not program.broker:
         watch(program, env, work, outcome)
         outcome.seconds = time.monotonic() - began
-        return outcome
+        return
     nodes = max(options.nodes, program.nodes)
     if nodes > 1:
         broker = clusters.RollingCluster(work, nodes, options.through)
@@ -158,11 +209,11 @@ def run_program(program, work, options):
         broker = brokers.Broker(brokers.Target.from_env(), work)
     line = None
     try:
-        print(f"   {program.label}: broker ready after {broker.start():.2f} s", flush=True)
+        outcome.say(f"   {program.label}: broker ready after {broker.start():.2f} s")
         line = control.ControlServer(broker)
         watch(program, {**env, "OTTLA_BOOTSTRAP": broker.bootstrap, "OTTLA_CONTROL": line.address}, work, outcome)
         if outcome.failed:
-            print("\n".join(["   --- end of the broker's log ---", *broker.log_tail(15).splitlines()]), flush=True)
+            outcome.say("\n".join(["   --- end of the broker's log ---", *broker.log_tail(15).splitlines()]))
         if not broker.alive():
             outcome.failed.append(("broker", "it ended by itself"))
         elif broker.panics:
@@ -171,13 +222,12 @@ def run_program(program, work, options):
             outcome.failed.append(("shutdown", "exit code not 0 after SIGTERM"))
     except RuntimeError as error:
         outcome.failed.append(("broker", str(error)))
-        print(f"   {error}", flush=True)
+        outcome.say(f"   {error}")
     finally:
         if line:
             line.close()
         broker.kill()
     outcome.seconds = time.monotonic() - began
-    return outcome
 
 
 def watch(program, env, work, outcome):
@@ -186,6 +236,9 @@ def watch(program, env, work, outcome):
     process = subprocess.Popen(command, cwd=work, env=env, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE,
                                stderr=subprocess.STDOUT, start_new_session=True)
     late = threading.Event()
+    RUNNING.add(process)
+    if ENDING.is_set():  # while its broker started
+        end_group(process, late)
     timer = threading.Timer(program.limit_s, end_group, [process, late])
     timer.start()
     tail = []
@@ -197,10 +250,11 @@ def watch(program, env, work, outcome):
                 line = raw.decode(errors="replace").rstrip()
                 tail = (tail + [line])[-40:]
                 if outcome.take(line) or line.startswith("# "):
-                    print(f"   {line}", flush=True)
+                    outcome.say(f"   {line}")
         code = process.wait()
     finally:
         timer.cancel()
+        RUNNING.discard(process)
         if process.poll() is None:
             end_group(process, late)
     if late.is_set():
@@ -210,7 +264,7 @@ def watch(program, env, work, outcome):
     elif not outcome.ok and not outcome.skipped and not outcome.failed:
         outcome.failed.append(("checks", "the program reported none"))
     if outcome.failed:
-        print("\n".join(["   --- end of its log ---", *("   " + line for line in tail)]), flush=True)
+        outcome.say("\n".join(["   --- end of its log ---", *("   " + line for line in tail)]))
 
 
 def end_group(process, late):

@@ -5,6 +5,7 @@ one of its own, with the address in `OTTLA_BOOTSTRAP` and the control line in `O
 """
 
 import sys
+from argparse import Namespace
 from dataclasses import dataclass, field
 from pathlib import Path
 
@@ -35,6 +36,22 @@ class Suite:
     name: str
     what: str
     prepare: object
+
+
+@dataclass
+class Part:
+    """What the short run takes of a suite: these cases and programs, or all of them."""
+
+    cases: str | None = None
+    programs: str | None = None
+
+    def of(self, suite: Suite, options: Namespace) -> list[Program]:
+        """Prepares the suite, and returns the programs of this part."""
+        programs = suite.prepare(Namespace(**{**vars(options), "cases": self.cases}))
+        if self.programs is None:
+            return programs
+        by_label = {program.label: program for program in programs}
+        return [by_label[label] for label in self.programs.split()]
 
 
 def _tools(options):
@@ -211,6 +228,11 @@ def _image(options):
     return [Program("image", ["bash", "-c", 'exec "$0" "$OTTLA_BIN"', HERE.parent / "docker" / "test"])]
 
 
+def _package(options: Namespace) -> list[Program]:
+    toolchain.need("cargo", "dpkg-deb", "dpkg-shlibdeps")
+    return [Program("package", [sys.executable, HERE / "package" / "suite.py"])]
+
+
 def _retention(options):
     python = toolchain.python_with("confluent", HERE / "python-confluent" / "requirements.txt")
     size, slack = ("5G", "0") if options.full else ("1G", "300M")
@@ -310,6 +332,7 @@ SUITES = [
     Suite("chaos", "three nodes: processes, networks, disks and clocks fail in forty ways; most of them take root", _chaos),
     Suite("hostile", "malformed, oversized and slow input; nobody else may notice", _hostile),
     Suite("image", "what the container image starts with, in a scratch root; takes root", _image),
+    Suite("package", "what the Debian package and the archive hold", _package),
     Suite("retention", "expired data gives its disk space back", _retention),
     Suite("disk-full", "a small disk is filled; producers wait, nothing is lost; takes root", _disk_full),
     Suite("long-life", "every kind of retention on a small disk: its usage stays flat; then it is filled; takes root",
@@ -319,3 +342,26 @@ SUITES = [
     Suite("security", "every client logs in over TLS by every mechanism, and is told why if it may not", _security),
     Suite("quotas", "quotas hold the official perf tools to their rate", _quotas),
 ]
+
+# The run of scripts/test and of CI: every client, and of the rest what fits into some minutes. Nothing here judges a
+# speed, so that programs can run side by side. The longest come first, so that none is left to run alone at the end.
+SHORT = {
+    "connect": Part(),
+    "mirror": Part(),
+    "security": Part(cases="logins"),
+    "streams": Part(),
+    "share": Part(programs="share"),
+    "tools": Part(cases="verifiable versions"),
+    "java": Part(),
+    "python-confluent": Part(),
+    "kafka-python": Part(),
+    "aiokafka": Part(),
+    "franz-go": Part(),
+    "sarama": Part(),
+    "kafka-go": Part(),
+    "rdkafka": Part(),
+    "kafkajs": Part(),
+    "node-rdkafka": Part(),
+    "image": Part(),
+    "package": Part(),
+}

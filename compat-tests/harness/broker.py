@@ -76,13 +76,15 @@ def free_ports(count):
     ports = []
     while len(ports) < count:
         port = CHANCE.randint(first, last)
+        # The claim comes first: to try the port of another run could keep its broker from starting.
+        if not claim(port):
+            continue
         with socket.socket() as s:
             try:
                 s.bind(("127.0.0.1", port))
             except OSError:
                 continue
-        if claim(port):
-            ports.append(port)
+        ports.append(port)
     return ports
 
 
