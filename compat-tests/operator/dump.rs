@@ -80,3 +80,18 @@ fn secrets_of_the_metadata_are_hidden() {
         }
     }
 }
+
+#[test]
+fn a_batch_of_more_than_100_mib_is_verified_and_dumped() {
+    let root = tempfile::tempdir().unwrap();
+    let path = root.path().to_str().unwrap();
+    let broker = Broker::with(root.path(), &["ottla.max.decompressed.batch.bytes=130000000"]);
+    let mut client = broker.client();
+    let topic = client.topic("t", 1, &[]);
+    client.append(&topic, 0, crate::large_batches::large(4, super::broker::now_ms()));
+    broker.stop();
+    let verified = run(&["verify", path]);
+    assert!(verified.status.success(), "{}", text(&verified.stdout));
+    let dumped = text(&run(&["dump", path, "--records", "--offsets", "2..3"]).stdout);
+    assert!(dumped.contains("isvalid: true") && dumped.contains("| offset: 2 "), "{dumped:.600}");
+}

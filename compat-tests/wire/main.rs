@@ -9,6 +9,7 @@
 //! * `compaction`: what is left of a compacted topic; `controllers`: nodes that are no brokers;
 //! * `disks`: disks that fill up, fail and are damaged; `moves`: replicas that go from one to another (`replicas` says
 //!   where they are);
+//! * `large_batches`: those that decode to more than the broker ever holds;
 //! * `settings`: what changes while the broker runs;
 //! * `quotas`: clients that are told to wait;
 //! * `metrics`: the port that operators and their probes ask;
@@ -31,6 +32,7 @@ mod disks;
 mod fetch_rules;
 mod hostile;
 mod hostile_batches;
+mod large_batches;
 mod limits;
 mod members;
 mod metrics;

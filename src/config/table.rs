@@ -1301,6 +1301,10 @@ settings! {
         "ottla.idle.memory.percent" ottla_idle_memory_percent: i32 = "25", Between(0, 90), ReadOnly, Yes,
             "Share of idle memory, in percent, that each cache may take besides its own for consumers that lag, as long \
              as it is idle; a container's limit counts.";
+        "ottla.max.decompressed.batch.bytes" ottla_max_decompressed_batch_bytes: i64 = "-1", AtLeast(-1), ClusterWide,
+            Yes,
+            "Most bytes that a compressed batch may decode to; -1 means 100 times max.message.bytes, and at least \
+             100 MiB.";
         "ottla.metrics.listener" ottla_metrics_listener: String = "127.0.0.1:9404",
             Custom { check: rules::metrics_listener, allowed: "{host}:{port}, or empty" }, ReadOnly, Yes,
             "Where metrics are served over HTTP; empty turns them off.";
@@ -1397,6 +1401,11 @@ settings! {
         "min.insync.replicas" min_insync_replicas: i32 = "1", AtLeast(1), PerTopic, Yes,
             "In-sync replicas needed to accept a record sent with acks=all; never more than the replicas there are.",
             from &[("min.insync.replicas", 1)];
+        hidden "ottla.max.decompressed.batch.bytes" ottla_max_decompressed_batch_bytes: i64 = "-1", AtLeast(-1),
+            PerTopic, Yes,
+            "Most bytes that a compressed batch may decode to; -1 means 100 times max.message.bytes, and at least \
+             100 MiB.",
+            from &[("ottla.max.decompressed.batch.bytes", 1)];
         "preallocate" preallocate: bool = "false", Any, PerTopic, Ignored(NO_SEGMENTS),
             "Whether the file of a segment is created at full size.", from &[("log.preallocate", 1)];
         "remote.copy.lag.bytes" remote_copy_lag_bytes: i64 = "-1", AtLeast(-1), PerTopic, Ignored(NO_TIERS),

@@ -4,13 +4,14 @@
 //! records of unknown types are skipped: a journal that cannot be read completely is not served.
 
 use std::fmt;
+use std::ops::ControlFlow;
 
 use bytes::Bytes;
 
 use super::shard::{Journal, Shard};
 use crate::error::ErrorCode;
 use crate::ids::Offset;
-use crate::records::{self, BatchHeader, EndMarker};
+use crate::records::{self, BatchHeader, EndMarker, Record, RecordChoice};
 
 /// How much of the journal is read at once.
 const READ_BYTES: usize = 1 << 20;
@@ -71,18 +72,18 @@ fn replay_batch<S: Shard>(shard: &mut S, from: Offset, header: &BatchHeader, bat
         return Ok(());
     }
     let transaction = header.is_transactional().then_some(header.producer_id);
-    for record in records::records(batch).map_err(|error| error.to_string())? {
-        let offset = record.offset(header);
-        if offset < from {
-            continue;
-        }
+    let mut replay = |offset, record: Record| {
         let key = record.key.ok_or_else(|| format!("the record at offset {offset} has no key"))?;
         let decoded = S::decode(key, record.value);
         if let Some(record) = decoded.map_err(|reason| format!("the record at offset {offset}: {reason}"))? {
             shard.replay(offset, record, transaction);
         }
-    }
-    Ok(())
+        Ok(())
+    };
+    let failure = records::visit_records(batch, &RecordChoice::since(from), |record| {
+        replay(record.offset(header), record).map_or_else(ControlFlow::Break, ControlFlow::Continue)
+    });
+    failure.map_err(|error| error.to_string())?.map_or(Ok(()), Err)
 }
 
 #[cfg(test)]

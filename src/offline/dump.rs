@@ -2,7 +2,7 @@
 //!
 //! Invariant: no secret of the metadata is printed, because people paste this output into reports.
 
-use std::ops::Range;
+use std::ops::{ControlFlow, Range};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -15,7 +15,7 @@ use crate::coordinator::GroupRecord;
 use crate::coordinator::transaction::TransactionRecord;
 use crate::ids::{Offset, internal_topics};
 use crate::metadata::{MetadataRecord, ResourceKind, StoredEntry, StoredMetadata, StoredPayload};
-use crate::records::{self, BatchHeader, Record};
+use crate::records::{self, BatchHeader, Record, RecordChoice};
 use crate::storage::engine::{Batch, Frozen, StorageFailure};
 use crate::storage::keys::{self, Family, LogNumber, RowKind};
 use crate::storage::state::LogState;
@@ -201,41 +201,45 @@ impl Dump<'_> {
     }
 
     fn records(&mut self, log: &NamedLog, header: &BatchHeader, bytes: &Bytes) {
-        for record in records::records(bytes).unwrap_or_default() {
-            let offset = record.offset(header);
-            if self.ended || !self.request.offsets.contains(&offset) {
-                continue;
-            }
-            let group = coordinator_record(log, &record);
-            let (key, value) = (record.key.as_ref(), record.value.as_ref());
-            let timestamp = record.timestamp(header);
-            self.line(
-                || {
-                    let size = |bytes: Option<&Bytes>| bytes.map_or(-1, |bytes| bytes.len() as i64);
-                    let keys: Vec<String> = record.headers.iter().map(|header| shown(Some(&header.key))).collect();
-                    let what = match &group {
-                        Some(group) => group.clone(),
-                        None => format!("key: {} payload: {}", shown(key), shown(value)),
-                    };
-                    format!(
-                        "| offset: {offset} timestamp: {timestamp} keySize: {} valueSize: {} headerKeys: [{}] {what}",
-                        size(key),
-                        size(value),
-                        keys.join(",")
-                    )
-                },
-                || {
-                    let headers = record.headers.iter();
-                    let headers: Vec<Value> =
-                        headers.map(|h| json!([as_json(Some(&h.key)), as_json(h.value.as_ref())])).collect();
-                    json!({
-                        "kind": "record", "topic": log.topic, "partition": log.state.id.partition, "offset": offset,
-                        "timestamp": timestamp, "key": as_json(key), "value": as_json(value), "headers": headers,
-                        "decoded": group,
-                    })
-                },
-            );
-        }
+        let offsets = self.request.offsets.start..=self.request.offsets.end.saturating_sub(1);
+        // The line of the batch has said what is wrong with it.
+        _ = records::visit_records(bytes, &RecordChoice { offsets, record_bytes_max: usize::MAX }, |record| {
+            self.record(log, header, &record);
+            if self.ended { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+        });
+    }
+
+    fn record(&mut self, log: &NamedLog, header: &BatchHeader, record: &Record) {
+        let offset = record.offset(header);
+        let group = coordinator_record(log, record);
+        let (key, value) = (record.key.as_ref(), record.value.as_ref());
+        let timestamp = record.timestamp(header);
+        self.line(
+            || {
+                let size = |bytes: Option<&Bytes>| bytes.map_or(-1, |bytes| bytes.len() as i64);
+                let keys: Vec<String> = record.headers.iter().map(|header| shown(Some(&header.key))).collect();
+                let what = match &group {
+                    Some(group) => group.clone(),
+                    None => format!("key: {} payload: {}", shown(key), shown(value)),
+                };
+                format!(
+                    "| offset: {offset} timestamp: {timestamp} keySize: {} valueSize: {} headerKeys: [{}] {what}",
+                    size(key),
+                    size(value),
+                    keys.join(",")
+                )
+            },
+            || {
+                let headers = record.headers.iter();
+                let headers: Vec<Value> =
+                    headers.map(|h| json!([as_json(Some(&h.key)), as_json(h.value.as_ref())])).collect();
+                json!({
+                    "kind": "record", "topic": log.topic, "partition": log.state.id.partition, "offset": offset,
+                    "timestamp": timestamp, "key": as_json(key), "value": as_json(value), "headers": headers,
+                    "decoded": group,
+                })
+            },
+        );
     }
 
     fn metadata(&mut self, stored: &StoredMetadata) {

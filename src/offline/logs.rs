@@ -290,15 +290,10 @@ pub(super) fn check_batch(bytes: &Bytes, base: Offset) -> Result<BatchHeader, St
     if header.magic != records::MAGIC {
         return Err(format!("the batch has format {}", header.magic));
     }
-    let held = records::records(bytes).map_err(|error| error.to_string())?;
-    let mut before = -1;
-    for record in &held {
-        if record.offset_delta <= before || record.offset_delta > header.last_offset_delta {
-            return Err(format!("record {} of the batch is out of order", record.offset_delta));
-        }
-        before = record.offset_delta;
+    match records::find_disorder(bytes).map_err(|error| error.to_string())? {
+        Some(offset_delta) => Err(format!("record {offset_delta} of the batch is out of order")),
+        None => Ok(header),
     }
-    Ok(header)
 }
 
 /// What is wrong with where a sound batch stands in its log, after one that ended before `next`.

@@ -10,8 +10,9 @@ use std::fmt;
 use bytes::{BufMut, Bytes, BytesMut};
 
 use super::checksum;
-use super::compression::{self, Codec};
+use super::compression::{Codec, Encoder};
 use super::record::{self, Fields, Header};
+use super::stream::{self, RecordDeltas};
 use super::{HEADER_BYTES, MAGIC, NO_SEQUENCE, NO_TIMESTAMP, attributes, layout};
 use crate::error::ErrorCode;
 use crate::ids::{LeaderEpoch, Offset, ProducerId, WallMillis};
@@ -34,7 +35,7 @@ pub enum BatchError {
     Record(&'static str),
     /// The codec refuses the block of records.
     Compression(String),
-    /// More than [`compression::DECODED_BYTES_MAX`] bytes, or the caller's limit, once decoded.
+    /// More bytes than the caller's limit, once decoded or encoded anew.
     TooLarge,
 }
 
@@ -276,14 +277,21 @@ pub fn stamp(batch: impl Into<BytesMut>, base_offset: Offset, epoch: LeaderEpoch
 
 /// Encodes the records of a batch anew: with another codec, and with offset deltas 0, 1, 2… Everything else stays.
 pub fn rebuild(batch: &Bytes, codec: Codec, level: Option<i32>) -> Result<Bytes, BatchError> {
-    let header = BatchHeader::parse(batch)?;
-    let body = compression::compress(codec, level, &record::renumbered(batch)?)?;
+    rebuild_with(batch, codec, Encoder::new(codec, level, usize::MAX))
+}
+
+/// As [`rebuild`], with an encoder of `codec` that has a limit.
+pub(super) fn rebuild_with(batch: &[u8], codec: Codec, encoder: Encoder) -> Result<Bytes, BatchError> {
+    let header = record::header_v2(batch)?;
+    let mut offsets = 0..;
+    let renumbered = |deltas| Some(RecordDeltas { offset: offsets.next()?, ..deltas });
+    let body = stream::copy_records(&header, batch, encoder, renumbered)?;
     let attributes = (header.attributes & !attributes::CODEC) | codec.id();
     let last_offset_delta = header.records_count.saturating_sub(1);
     Ok(BatchHeader { attributes, last_offset_delta, ..header }.seal(&body))
 }
 
-/// Builds a small uncompressed batch: what coordinators write.
+/// Builds a small batch: what coordinators write.
 pub struct BatchBuilder {
     header: BatchHeader,
     body: BytesMut,
@@ -352,6 +360,12 @@ impl BatchBuilder {
     pub fn build(self) -> Bytes {
         assert!(!self.is_empty(), "a batch has at least one record");
         self.header.seal(&self.body)
+    }
+
+    /// As [`BatchBuilder::build`], with the records compressed.
+    pub fn build_compressed(self, codec: Codec) -> Result<Bytes, BatchError> {
+        let plain = self.build();
+        if codec == Codec::None { Ok(plain) } else { rebuild(&plain, codec, None) }
     }
 }
 

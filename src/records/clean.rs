@@ -7,11 +7,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
 
 use super::batch::{BatchError, BatchHeader, EndMarker};
-use super::compression::{self, Codec};
-use super::record::{self, Raw};
+use super::compression::{DECODED_BYTES_MAX, Encoder};
+use super::stream::{self, RecordDeltas, RecordKey};
 use super::{NO_TIMESTAMP, attributes};
 use crate::ids::{Offset, ProducerId, WallMillis};
 
@@ -80,21 +80,16 @@ pub fn clean(
 
 /// Shows the key and offset of every record that has a key.
 pub fn visit_keys(batch: &Bytes, visit: &mut dyn FnMut(&[u8], Offset)) -> Result<(), BatchError> {
-    let header = BatchHeader::parse(batch)?;
-    record::visit_raw(batch, &mut |record| {
-        if let Some(key) = record.key {
-            visit(key, offset_of(&header, &record));
+    stream::visit_keyed(batch, &mut |record| {
+        if let RecordKey::Held(key) = record.key {
+            visit(key, record.offset);
         }
     })
 }
 
-fn offset_of(header: &BatchHeader, record: &Raw<'_>) -> Offset {
-    header.base_offset.saturating_add(i64::from(record.offset_delta))
-}
-
 /// Which records of a batch stay: one bit each, in order.
 struct Survivors {
-    stays: Vec<bool>,
+    stays: Vec<u64>,
     count: i32,
     tombstones: bool,
     /// Timestamps of the first of them and the largest of them.
@@ -109,16 +104,21 @@ fn survivors(
     is_last: &mut dyn FnMut(&[u8], Offset) -> bool,
 ) -> Result<Survivors, BatchError> {
     let mut kept = Survivors { stays: Vec::new(), count: 0, tombstones: false, first_ms: -1, largest_ms: NO_TIMESTAMP };
-    record::visit_raw(batch, &mut |record| {
+    let mut index = 0;
+    stream::visit_keyed(batch, &mut |record| {
         let stays = header.is_control()
             || match record.key {
-                Some(key) => !(record.value_is_null && expired) && is_last(key, offset_of(header, &record)),
+                RecordKey::Held(key) => !(record.value_is_null && expired) && is_last(key, record.offset),
                 // Cannot be produced to a compacted topic; left over from before it was one.
-                None => false,
+                RecordKey::Null => false,
+                // It is compared with no other, so all its records stay, and the last one says what holds.
+                RecordKey::TooLong => true,
             };
-        kept.stays.push(stays);
+        kept.stays.resize(index / 64 + 1, 0);
+        kept.stays[index / 64] |= u64::from(stays) << (index % 64);
+        index += 1;
         if stays {
-            let timestamp_ms = header.record_timestamp(record.timestamp_delta);
+            let timestamp_ms = record.timestamp_ms;
             if kept.count == 0 {
                 kept.first_ms = timestamp_ms;
             }
@@ -136,17 +136,15 @@ fn rewritten(
     kept: &Survivors,
     delete_horizon_ms: Option<WallMillis>,
 ) -> Result<Bytes, BatchError> {
-    let codec = header.codec()?;
     let base_timestamp = delete_horizon_ms.unwrap_or(kept.first_ms);
-    let mut block = BytesMut::with_capacity(batch.len());
-    let mut stays = kept.stays.iter();
-    record::visit_raw(batch, &mut |record| {
-        if stays.next() == Some(&true) {
-            let timestamp_delta = header.record_timestamp(record.timestamp_delta).wrapping_sub(base_timestamp);
-            record::put_parts(&mut block, timestamp_delta, i64::from(record.offset_delta), record.rest);
-        }
-    })?;
-    let body = if codec == Codec::None { block.freeze() } else { compression::compress(codec, None, &block)? };
+    let mut stays = kept.stays.iter().flat_map(|bits| (0..64).map(move |bit| bits >> bit & 1 == 1));
+    let place = |deltas: RecordDeltas| {
+        let timestamp = header.record_timestamp(deltas.timestamp).wrapping_sub(base_timestamp);
+        stays.next()?.then_some(RecordDeltas { timestamp, ..deltas })
+    };
+    // The producer may have compressed harder than the codec's default does.
+    let encoder = Encoder::new(header.codec()?, None, DECODED_BYTES_MAX.max(4 * batch.len()));
+    let body = stream::copy_records(header, batch, encoder, place)?;
     let bit = if delete_horizon_ms.is_some() { attributes::DELETE_HORIZON } else { 0 };
     let header = BatchHeader {
         attributes: (header.attributes & !attributes::DELETE_HORIZON) | bit,

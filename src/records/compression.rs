@@ -15,9 +15,9 @@ use lz4_flex::block::DecompressError;
 use zstd::zstd_safe::DCtx;
 
 use super::batch::BatchError;
+use super::long_snappy::LongSnappy;
 
-/// Largest decoded size of one batch: what a hostile batch can make us decode. Kafka has no such limit; the default of
-/// `socket.request.max.bytes` is as large, so no uncompressed batch could ever be larger.
+/// Most decoded bytes of one batch that are held at once. A larger batch is only ever read as a stream.
 pub const DECODED_BYTES_MAX: usize = 100 * 1024 * 1024;
 
 /// A codec, with Kafka's number (`CompressionType.id`).
@@ -71,13 +71,109 @@ pub fn decompress(codec: Codec, data: &[u8], limit_bytes: usize) -> Result<Bytes
 /// snappy knows none, `None` means the codec's default.
 pub fn compress(codec: Codec, level: Option<i32>, data: &[u8]) -> Result<Bytes, BatchError> {
     let encoded = match codec {
-        Codec::None => Ok(data.to_vec()),
-        Codec::Gzip => gzip(level, data),
-        Codec::Snappy => xerial_snappy(data),
-        Codec::Lz4 => lz4(level, data),
+        // Knowing the size, zstd takes no more memory than the data needs.
         Codec::Zstd => zstd::bulk::compress(data, level.unwrap_or(zstd::DEFAULT_COMPRESSION_LEVEL)),
+        _ => Packer::new(codec, level).and_then(|mut packer| {
+            packer.write(data)?;
+            packer.finish()
+        }),
     };
     encoded.map(Bytes::from).map_err(broken)
+}
+
+/// Encodes a block of records that arrives in pieces, without holding more of it than [`PENDING_BYTES_MAX`].
+pub(super) struct Encoder {
+    codec: Codec,
+    level: Option<i32>,
+    /// More encoded bytes than this are [`BatchError::TooLarge`].
+    bytes_max: usize,
+    pending: Vec<u8>,
+    /// None as long as everything is pending.
+    packer: Option<Packer>,
+}
+
+const PENDING_BYTES_MAX: usize = 1024 * 1024;
+
+impl Encoder {
+    pub fn new(codec: Codec, level: Option<i32>, bytes_max: usize) -> Encoder {
+        // The length of a batch is an i32, and counts most of its header.
+        let bytes_max = bytes_max.min(i32::MAX as usize - super::HEADER_BYTES);
+        Encoder { codec, level, bytes_max, pending: Vec::new(), packer: None }
+    }
+
+    pub fn write(&mut self, data: &[u8]) -> Result<(), BatchError> {
+        self.pending.extend_from_slice(data);
+        if self.pending.len() < PENDING_BYTES_MAX {
+            return Ok(());
+        }
+        let packer = match &mut self.packer {
+            Some(packer) => packer,
+            none => none.insert(Packer::new(self.codec, self.level).map_err(broken)?),
+        };
+        let packed_bytes = packer.write(&self.pending).map_err(broken)?;
+        self.pending.clear();
+        if packed_bytes > self.bytes_max { Err(BatchError::TooLarge) } else { Ok(()) }
+    }
+
+    pub fn finish(self) -> Result<Bytes, BatchError> {
+        let encoded = match self.packer {
+            Some(mut packer) => packer.write(&self.pending).and_then(|_| packer.finish()).map_err(broken)?.into(),
+            None if self.codec == Codec::None => self.pending.into(),
+            None => compress(self.codec, self.level, &self.pending)?,
+        };
+        if encoded.len() > self.bytes_max { Err(BatchError::TooLarge) } else { Ok(encoded) }
+    }
+}
+
+/// The encoder of one codec, with what it has written so far.
+enum Packer {
+    None(Vec<u8>),
+    Gzip(flate2::write::GzEncoder<Vec<u8>>),
+    Xerial(Vec<u8>),
+    Lz4(lz4_flex::frame::FrameEncoder<Vec<u8>>),
+    Lz4High(lz4::Encoder<Vec<u8>>),
+    Zstd(zstd::stream::write::Encoder<'static, Vec<u8>>),
+}
+
+impl Packer {
+    fn new(codec: Codec, level: Option<i32>) -> io::Result<Packer> {
+        Ok(match (codec, level) {
+            (Codec::None, _) => Packer::None(Vec::new()),
+            (Codec::Gzip, _) => Packer::Gzip(gzip(level)),
+            (Codec::Snappy, _) => Packer::Xerial(XERIAL_HEADER.to_vec()),
+            (Codec::Lz4, None | Some(LZ4_LEVEL_DEFAULT)) => Packer::Lz4(lz4()),
+            (Codec::Lz4, Some(level)) => Packer::Lz4High(lz4_high(level)?),
+            (Codec::Zstd, _) => {
+                let level = level.unwrap_or(zstd::DEFAULT_COMPRESSION_LEVEL);
+                Packer::Zstd(zstd::stream::write::Encoder::new(Vec::new(), level)?)
+            }
+        })
+    }
+
+    /// Returns the number of encoded bytes so far.
+    fn write(&mut self, data: &[u8]) -> io::Result<usize> {
+        match self {
+            Packer::None(out) => out.write_all(data).map(|()| out.len()),
+            Packer::Gzip(encoder) => encoder.write_all(data).map(|()| encoder.get_ref().len()),
+            Packer::Xerial(out) => xerial_blocks(data, out).map(|()| out.len()),
+            Packer::Lz4(encoder) => encoder.write_all(data).map(|()| encoder.get_ref().len()),
+            Packer::Lz4High(encoder) => encoder.write_all(data).map(|()| encoder.writer().len()),
+            Packer::Zstd(encoder) => encoder.write_all(data).map(|()| encoder.get_ref().len()),
+        }
+    }
+
+    fn finish(self) -> io::Result<Vec<u8>> {
+        match self {
+            Packer::None(out) | Packer::Xerial(out) => Ok(out),
+            Packer::Gzip(encoder) => encoder.finish(),
+            Packer::Lz4(encoder) => Ok(encoder.finish()?),
+            Packer::Lz4High(encoder) => {
+                let (encoded, finished) = encoder.finish();
+                finished.map(|()| encoded)
+            }
+            Packer::Zstd(encoder) => encoder.finish(),
+        }
+    }
 }
 
 /// Runs `run` over the decoded bytes of `data`, never holding more of them than the codec's own window or block.
@@ -92,7 +188,10 @@ pub(super) fn with_reader<T>(
             run(&mut rest)
         }
         Codec::Gzip => run(&mut GzipReader(flate2::bufread::GzDecoder::new(data))),
-        Codec::Snappy => borrowed(&BLOCK, |block| run(&mut BlockReader::snappy(data, block))),
+        Codec::Snappy => match long_snappy(data) {
+            Some(mut reader) => run(&mut reader),
+            None => borrowed(&BLOCK, |block| run(&mut BlockReader::snappy(data, block))),
+        },
         Codec::Lz4 => borrowed(&BLOCK, |block| {
             let mut reader = BlockReader::lz4(data, block).map_err(broken)?;
             run(&mut reader)
@@ -140,14 +239,12 @@ fn truncated() -> io::Error {
     invalid("compressed data ends early")
 }
 
-fn gzip(level: Option<i32>, data: &[u8]) -> io::Result<Vec<u8>> {
+fn gzip(level: Option<i32>) -> flate2::write::GzEncoder<Vec<u8>> {
     let level = match level {
         Some(level @ 0..=9) => flate2::Compression::new(level as u32),
         _ => flate2::Compression::default(),
     };
-    let mut encoder = flate2::write::GzEncoder::new(Vec::new(), level);
-    encoder.write_all(data)?;
-    encoder.finish()
+    flate2::write::GzEncoder::new(Vec::new(), level)
 }
 
 /// Reads gzip members one after the other. Java's `GZIPInputStream` stops where no further member begins, whatever lies
@@ -176,45 +273,43 @@ const XERIAL_HEADER: [u8; 16] = [0x82, b'S', b'N', b'A', b'P', b'P', b'Y', 0, 0,
 const XERIAL_MAGIC_BYTES: usize = 8;
 const XERIAL_BLOCK_BYTES: usize = 32 * 1024;
 
-fn xerial_snappy(data: &[u8]) -> io::Result<Vec<u8>> {
+fn xerial_blocks(data: &[u8], out: &mut Vec<u8>) -> io::Result<()> {
     let mut encoder = snap::raw::Encoder::new();
-    let mut out = XERIAL_HEADER.to_vec();
     for block in data.chunks(XERIAL_BLOCK_BYTES) {
         let encoded = encoder.compress_vec(block)?;
         out.extend_from_slice(&(encoded.len() as u32).to_be_bytes());
         out.extend_from_slice(&encoded);
     }
-    Ok(out)
+    Ok(())
+}
+
+/// A reader of `data` if that is one snappy block without a frame, and too long to be held.
+fn long_snappy(data: &[u8]) -> Option<LongSnappy<'_>> {
+    let is_framed = data.starts_with(&XERIAL_HEADER[..XERIAL_MAGIC_BYTES]);
+    let length = snap::raw::decompress_len(data).ok()?;
+    (!is_framed && length > DECODED_BYTES_MAX).then(|| LongSnappy::new(data, length))
 }
 
 /// The level that Kafka's clients and brokers have when nothing is set. They encode it as the fast kind of LZ4; every
 /// other level is one of the high compression kind (`Lz4BlockOutputStream`).
 const LZ4_LEVEL_DEFAULT: i32 = 9;
 
-fn lz4(level: Option<i32>, data: &[u8]) -> io::Result<Vec<u8>> {
-    if let Some(level) = level.filter(|&level| level != LZ4_LEVEL_DEFAULT) {
-        return lz4_high(level, data);
-    }
+fn lz4() -> lz4_flex::frame::FrameEncoder<Vec<u8>> {
     use lz4_flex::frame::{BlockMode, BlockSize, FrameEncoder, FrameInfo};
     let frame = FrameInfo::new().block_size(BlockSize::Max64KB).block_mode(BlockMode::Independent);
-    let mut encoder = FrameEncoder::with_frame_info(frame, Vec::new());
-    encoder.write_all(data)?;
-    Ok(encoder.finish()?)
+    FrameEncoder::with_frame_info(frame, Vec::new())
 }
 
 /// LZ4's library takes levels below 3 for the fast kind, and calls the lowest of the other kind 3.
-fn lz4_high(level: i32, data: &[u8]) -> io::Result<Vec<u8>> {
+fn lz4_high(level: i32) -> io::Result<lz4::Encoder<Vec<u8>>> {
     let level = u32::try_from(level.clamp(3, 12)).unwrap_or(3);
-    let mut encoder = lz4::EncoderBuilder::new()
+    lz4::EncoderBuilder::new()
         .level(level)
         .block_size(lz4::BlockSize::Max64KB)
         .block_mode(lz4::BlockMode::Independent)
         .block_checksum(lz4::liblz4::BlockChecksum::NoBlockChecksum)
         .checksum(lz4::ContentChecksum::NoChecksum)
-        .build(Vec::new())?;
-    encoder.write_all(data)?;
-    let (encoded, finished) = encoder.finish();
-    finished.map(|()| encoded)
+        .build(Vec::new())
 }
 
 /// How a sequence of independently compressed blocks is framed.
@@ -542,6 +637,19 @@ mod tests {
         }
     }
 
+    fn read_as_long(block: &[u8]) -> Option<Vec<u8>> {
+        let mut decoded = Vec::new();
+        LongSnappy::new(block, snap::raw::decompress_len(block).ok()?).read_to_end(&mut decoded).ok()?;
+        Some(decoded)
+    }
+
+    #[test]
+    fn a_long_snappy_block_is_read_beyond_its_history() {
+        let words: Vec<u8> = (0..20_000u32).flat_map(|n| format!("record {} ", n * n % 977).into_bytes()).collect();
+        let data = words.repeat(100);
+        assert!(read_as_long(&snap::raw::Encoder::new().compress_vec(&data).unwrap()) == Some(data));
+    }
+
     #[test]
     fn a_failed_decoder_leaves_nothing_behind_for_the_next() {
         let good = compress(Codec::Zstd, None, &[1; 5000]).unwrap();
@@ -568,6 +676,16 @@ mod tests {
                 let encoded = compress(codec, None, &data).unwrap();
                 prop_assert_eq!(&decoded(codec, &encoded), &data, "{:?}", codec);
             }
+        }
+
+        #[test]
+        fn snappy_decoders_agree(data in prop::collection::vec(0u8..3, 1..3000), edit in any::<(usize, u8)>()) {
+            let mut block = snap::raw::Encoder::new().compress_vec(&data).unwrap();
+            prop_assert_eq!(read_as_long(&block), Some(data));
+            let at = edit.0 % block.len();
+            block[at] = edit.1;
+            prop_assume!(snap::raw::decompress_len(&block).is_ok_and(|length| length < 1 << 20));
+            prop_assert_eq!(read_as_long(&block), snap::raw::Decoder::new().decompress_vec(&block).ok());
         }
 
         #[test]

@@ -32,7 +32,9 @@ pub mod checksum;
 pub mod clean;
 mod committed;
 pub mod compression;
+mod long_snappy;
 pub mod record;
+mod stream;
 pub mod validate;
 
 pub use batch::{
@@ -41,7 +43,8 @@ pub use batch::{
 };
 pub use committed::CommittedBatches;
 pub use compression::{Codec, decompress};
-pub use record::{Header, Record, find_timestamp, max_timestamp_record, records};
+pub use record::{Header, Record, find_disorder, find_timestamp, max_timestamp_record, records};
+pub use stream::{RecordChoice, visit_records};
 pub use validate::{Checked, Compression, ProduceRefused, ProduceRules, check_produced, conform};
 
 /// Bytes before the first record.

@@ -1,8 +1,8 @@
 //! The records inside a batch: walking over them without allocating, reading them as values, finding them by timestamp.
 //!
 //! Invariants: a walk visits exactly `records_count` records and fails if bytes are missing, left over, or disagree
-//! with a length. A walk over a compressed batch holds one window of decoded bytes, never the whole block, and stops
-//! at [`DECODED_BYTES_MAX`]. Nothing here panics on hostile bytes.
+//! with a length. A walk over a compressed batch holds one window of decoded bytes, never the whole block. Nothing
+//! here panics on hostile bytes.
 
 use std::cell::Cell;
 use std::io::{self, Read};
@@ -43,10 +43,17 @@ impl Record {
     pub fn timestamp(&self, batch: &BatchHeader) -> i64 {
         batch.record_timestamp(self.timestamp_delta)
     }
+
+    /// About the memory that the record takes.
+    pub fn held_bytes(&self) -> usize {
+        let of = |field: &Option<Bytes>| field.as_ref().map_or(0, Bytes::len);
+        let headers = self.headers.iter().map(|header| size_of::<Header>() + header.key.len() + of(&header.value));
+        size_of::<Record>() + of(&self.key) + of(&self.value) + headers.sum::<usize>()
+    }
 }
 
-/// Reads every record of one batch into memory, decompressing if needed. For coordinators, which trust their own
-/// topics; the hot path walks instead.
+/// Reads every record of one batch into memory, decompressing if needed. For small batches: more than
+/// [`DECODED_BYTES_MAX`] is an error. [`super::visit_records`] reads a batch of any size.
 pub fn records(batch: &Bytes) -> Result<Vec<Record>, BatchError> {
     let header = header_v2(batch)?;
     let body = decoded(&header, batch)?;
@@ -56,17 +63,14 @@ pub fn records(batch: &Bytes) -> Result<Vec<Record>, BatchError> {
     for _ in 0..header.records_count {
         records.push(source.record(&body)?);
     }
-    if !source.is_spent()? {
-        return Err(LEFT_OVER);
-    }
-    Ok(records)
+    source.end().map(|()| records)
 }
 
 /// The first record at or after offset `from` whose timestamp is at least `target_ms`: its offset and timestamp.
 pub fn find_timestamp(batch: &[u8], target_ms: i64, from: Offset) -> Result<Option<(Offset, i64)>, BatchError> {
     let header = header_v2(batch)?;
     let mut found = None;
-    scan(&header, batch, |glance| {
+    scan(&header, batch, usize::MAX, |glance| {
         let (offset, timestamp) = glance.place(&header);
         if offset < from || timestamp < target_ms {
             return ControlFlow::Continue(());
@@ -82,7 +86,7 @@ pub fn find_timestamp(batch: &[u8], target_ms: i64, from: Offset) -> Result<Opti
 pub fn max_timestamp_record(batch: &[u8], from: Offset) -> Result<Option<(Offset, i64)>, BatchError> {
     let header = header_v2(batch)?;
     let mut largest: Option<(Offset, i64)> = None;
-    scan(&header, batch, |glance| {
+    scan(&header, batch, usize::MAX, |glance| {
         let (offset, timestamp) = glance.place(&header);
         if offset >= from && largest.is_none_or(|(_, so_far)| timestamp > so_far) {
             largest = Some((offset, timestamp));
@@ -92,60 +96,29 @@ pub fn max_timestamp_record(batch: &[u8], from: Offset) -> Result<Option<(Offset
     Ok(largest)
 }
 
-/// The block of records of a batch, decompressed, with offset deltas 0, 1, 2… The rest of each record stays as it is.
-pub(super) fn renumbered(batch: &Bytes) -> Result<BytesMut, BatchError> {
+/// Checks that every record parses, and that their offsets rise within those of the batch. Returns the offset delta of
+/// the first record that is out of order.
+pub fn find_disorder(batch: &[u8]) -> Result<Option<i32>, BatchError> {
     let header = header_v2(batch)?;
-    let block = decoded(&header, batch)?;
-    let mut source = Slice { bytes: &block, at: 0 };
-    let mut out = BytesMut::with_capacity(block.len());
-    for offset_delta in 0..i64::from(header.records_count) {
-        let front = front(&mut source)?;
-        let rest_bytes = front.end.checked_sub(source.position()).ok_or(BAD_RECORD_LENGTH)?;
-        let rest = source.take(usize::try_from(rest_bytes).map_err(|_| CUT_SHORT)?)?;
-        put_parts(&mut out, front.timestamp_delta, offset_delta, &block[rest]);
-    }
-    if source.is_spent()? { Ok(out) } else { Err(LEFT_OVER) }
+    let (mut before, mut found) = (-1, None);
+    scan(&header, batch, usize::MAX, |glance| {
+        if glance.offset_delta <= before || glance.offset_delta > header.last_offset_delta {
+            found = Some(glance.offset_delta);
+            return ControlFlow::Break(());
+        }
+        before = glance.offset_delta;
+        ControlFlow::Continue(())
+    })?;
+    Ok(found)
 }
 
-/// Writes a record of these deltas and of the bytes that another had from its key on.
-pub(super) fn put_parts(out: &mut BytesMut, timestamp_delta: i64, offset_delta: i64, rest: &[u8]) {
+/// Writes what stands before the key of a record that has `rest_bytes` from its key on.
+pub(super) fn put_front(out: &mut BytesMut, timestamp_delta: i64, offset_delta: i64, rest_bytes: usize) {
     let front_bytes = 1 + varlong_bytes(timestamp_delta) + varlong_bytes(offset_delta);
-    put_varlong(out, (front_bytes + rest.len()) as i64);
+    put_varlong(out, (front_bytes + rest_bytes) as i64);
     out.put_u8(0);
     put_varlong(out, timestamp_delta);
     put_varlong(out, offset_delta);
-    out.put_slice(rest);
-}
-
-/// A record as it lies in the decoded block.
-pub(super) struct Raw<'a> {
-    pub offset_delta: i32,
-    pub timestamp_delta: i64,
-    pub key: Option<&'a [u8]>,
-    pub value_is_null: bool,
-    /// Everything from the key on.
-    pub rest: &'a [u8],
-}
-
-/// Shows every record of a batch to `visit`, with the bytes that make it up. Holds the whole decoded block.
-pub(super) fn visit_raw(batch: &Bytes, visit: &mut dyn FnMut(Raw<'_>)) -> Result<(), BatchError> {
-    let header = header_v2(batch)?;
-    let block = decoded(&header, batch)?;
-    let mut source = Slice { bytes: &block, at: 0 };
-    for _ in 0..header.records_count {
-        let front = front(&mut source)?;
-        let start = source.at;
-        let key = match nullable_length(&mut source)? {
-            None => None,
-            Some(bytes) => Some(&block[source.take(bytes)?]),
-        };
-        let value_is_null = skip_field(&mut source)?;
-        skip_headers(&mut source)?;
-        front.close(&source)?;
-        let Front { offset_delta, timestamp_delta, .. } = front;
-        visit(Raw { offset_delta, timestamp_delta, key, value_is_null, rest: &block[start..source.at] });
-    }
-    if source.is_spent()? { Ok(()) } else { Err(LEFT_OVER) }
 }
 
 /// What a walk sees of a record without reading key, value and headers.
@@ -167,24 +140,35 @@ impl Glance {
 
 /// Walks over the records of a batch until `visit` breaks off. Allocates nothing per record, and nothing per batch
 /// unless the codec does. That no bytes are left over is known only of a walk that was not broken off.
+/// A compressed batch of more than `decoded_bytes_max` is [`BatchError::TooLarge`].
 pub(super) fn scan(
     header: &BatchHeader,
     batch: &[u8],
+    decoded_bytes_max: usize,
     visit: impl FnMut(Glance) -> ControlFlow<()>,
 ) -> Result<(), BatchError> {
-    let body = body(header, batch)?;
     match header.codec()? {
-        Codec::None => walk(Slice { bytes: body, at: 0 }, header.records_count, visit),
-        codec => compression::with_reader(codec, body, |reader| {
-            compression::borrowed(&WINDOW, |window| {
-                window.resize(WINDOW_BYTES, 0);
-                walk(Stream { reader, window, at: 0, filled: 0, passed: 0 }, header.records_count, visit)
-            })
-        }),
+        Codec::None => walk(Slice { bytes: body(header, batch)?, at: 0 }, header.records_count, visit),
+        _ => streamed(header, batch, decoded_bytes_max, |source| walk(source, header.records_count, visit)),
     }
 }
 
-fn header_v2(batch: &[u8]) -> Result<BatchHeader, BatchError> {
+/// Runs `run` over the decoded records of a batch, of which one window is held at a time.
+pub(super) fn streamed<T>(
+    header: &BatchHeader,
+    batch: &[u8],
+    decoded_bytes_max: usize,
+    run: impl FnOnce(Stream<'_>) -> Result<T, BatchError>,
+) -> Result<T, BatchError> {
+    compression::with_reader(header.codec()?, body(header, batch)?, |reader| {
+        compression::borrowed(&WINDOW, |window| {
+            window.resize(WINDOW_BYTES, 0);
+            run(Stream { reader, window, at: 0, filled: 0, passed: 0, bytes_max: decoded_bytes_max as u64 })
+        })
+    })
+}
+
+pub(super) fn header_v2(batch: &[u8]) -> Result<BatchHeader, BatchError> {
     let header = BatchHeader::parse(batch)?;
     if header.magic != MAGIC {
         return Err(BatchError::Magic(header.magic));
@@ -224,7 +208,7 @@ fn walk(
             return Ok(());
         }
     }
-    if source.is_spent()? { Ok(()) } else { Err(LEFT_OVER) }
+    source.end()
 }
 
 #[inline(always)]
@@ -239,21 +223,31 @@ fn glance(source: &mut impl Source) -> Result<Glance, BatchError> {
 }
 
 /// What stands before the key, and where the record must end.
-struct Front {
+pub(super) struct Front {
     end: u64,
-    record_bytes: usize,
-    offset_delta: i32,
-    timestamp_delta: i64,
+    pub record_bytes: usize,
+    pub offset_delta: i32,
+    pub timestamp_delta: i64,
 }
 
 impl Front {
-    fn close(&self, source: &impl Source) -> Result<(), BatchError> {
+    pub fn close(&self, source: &impl Source) -> Result<(), BatchError> {
         if source.position() == self.end { Ok(()) } else { Err(BAD_RECORD_LENGTH) }
+    }
+
+    /// How much of the record `source` has still to give.
+    pub fn rest_bytes(&self, source: &impl Source) -> Result<usize, BatchError> {
+        self.end.checked_sub(source.position()).map(|bytes| bytes as usize).ok_or(BAD_RECORD_LENGTH)
+    }
+
+    /// The record that has these bytes from its key on.
+    pub fn with_rest(self, rest: &Bytes) -> Result<Record, BatchError> {
+        Slice { bytes: rest, at: 0 }.rest_of(&Front { end: rest.len() as u64, ..self }, rest)
     }
 }
 
 #[inline(always)]
-fn front(source: &mut impl Source) -> Result<Front, BatchError> {
+pub(super) fn front(source: &mut impl Source) -> Result<Front, BatchError> {
     let record_bytes = length(source)?;
     let end = source.position() + record_bytes as u64;
     source.byte()?; // attributes: no bit has a meaning in v2
@@ -264,7 +258,7 @@ fn front(source: &mut impl Source) -> Result<Front, BatchError> {
 
 /// Skips a key or value; true if it is null.
 #[inline(always)]
-fn skip_field(source: &mut impl Source) -> Result<bool, BatchError> {
+pub(super) fn skip_field(source: &mut impl Source) -> Result<bool, BatchError> {
     match nullable_length(source)? {
         None => Ok(true),
         Some(bytes) => {
@@ -275,7 +269,7 @@ fn skip_field(source: &mut impl Source) -> Result<bool, BatchError> {
 }
 
 #[inline(always)]
-fn skip_headers(source: &mut impl Source) -> Result<(), BatchError> {
+pub(super) fn skip_headers(source: &mut impl Source) -> Result<(), BatchError> {
     for _ in 0..header_count(source)? {
         let key_bytes = length(source)?;
         source.skip(key_bytes)?;
@@ -285,7 +279,7 @@ fn skip_headers(source: &mut impl Source) -> Result<(), BatchError> {
 }
 
 #[inline(always)]
-fn nullable_length(source: &mut impl Source) -> Result<Option<usize>, BatchError> {
+pub(super) fn nullable_length(source: &mut impl Source) -> Result<Option<usize>, BatchError> {
     match varint(source)? {
         -1 => Ok(None),
         length => usize::try_from(length).map(Some).map_err(|_| BAD_LENGTH),
@@ -329,13 +323,18 @@ fn varlong(source: &mut impl Source) -> Result<i64, BatchError> {
 }
 
 /// Where a walk takes its bytes from: a slice for uncompressed batches, a decoder for the others.
-trait Source {
+pub(super) trait Source {
     fn byte(&mut self) -> Result<u8, BatchError>;
     fn skip(&mut self, count: usize) -> Result<(), BatchError>;
     /// Bytes taken so far.
     fn position(&self) -> u64;
     /// True if no byte is left.
     fn is_spent(&mut self) -> Result<bool, BatchError>;
+
+    /// Fails if bytes are left.
+    fn end(&mut self) -> Result<(), BatchError> {
+        if self.is_spent()? { Ok(()) } else { Err(LEFT_OVER) }
+    }
 }
 
 struct Slice<'a> {
@@ -361,6 +360,11 @@ impl Slice<'_> {
     /// Reads the record here; `body` holds the same bytes as the slice.
     fn record(&mut self, body: &Bytes) -> Result<Record, BatchError> {
         let front = front(self)?;
+        self.rest_of(&front, body)
+    }
+
+    /// Reads a record from its key on.
+    fn rest_of(&mut self, front: &Front, body: &Bytes) -> Result<Record, BatchError> {
         let key = self.field(body)?;
         let value = self.field(body)?;
         let mut headers = Vec::new();
@@ -369,7 +373,7 @@ impl Slice<'_> {
             headers.push(Header { key, value: self.field(body)? });
         }
         front.close(self)?;
-        let Front { offset_delta, timestamp_delta, .. } = front;
+        let Front { offset_delta, timestamp_delta, .. } = *front;
         Ok(Record { offset_delta, timestamp_delta, key, value, headers })
     }
 }
@@ -410,7 +414,8 @@ thread_local! {
     static WINDOW: Cell<Vec<u8>> = const { Cell::new(Vec::new()) };
 }
 
-struct Stream<'a> {
+/// Decoded bytes, seen through a window.
+pub(super) struct Stream<'a> {
     reader: &'a mut dyn Read,
     window: &'a mut [u8],
     /// `at..filled` of `window` is decoded and not yet taken.
@@ -418,9 +423,28 @@ struct Stream<'a> {
     filled: usize,
     /// Bytes decoded before those in the window.
     passed: u64,
+    bytes_max: u64,
 }
 
 impl Stream<'_> {
+    /// Hands the next `count` bytes to `take`, in pieces.
+    pub fn pass(
+        &mut self,
+        mut count: usize,
+        mut take: impl FnMut(&[u8]) -> Result<(), BatchError>,
+    ) -> Result<(), BatchError> {
+        while count > 0 {
+            if self.at == self.filled && !self.refill()? {
+                return Err(CUT_SHORT);
+            }
+            let piece = count.min(self.filled - self.at);
+            take(&self.window[self.at..self.at + piece])?;
+            self.at += piece;
+            count -= piece;
+        }
+        Ok(())
+    }
+
     /// Decodes the next bytes once the window is used up; false at the end.
     fn refill(&mut self) -> Result<bool, BatchError> {
         self.passed += self.filled as u64;
@@ -432,7 +456,7 @@ impl Stream<'_> {
                 Err(error) => return Err(BatchError::Compression(error.to_string())),
             }
         };
-        if self.passed + self.filled as u64 > DECODED_BYTES_MAX as u64 {
+        if self.passed + self.filled as u64 > self.bytes_max {
             return Err(BatchError::TooLarge);
         }
         Ok(self.filled > 0)

@@ -10,7 +10,7 @@ use std::ops::ControlFlow;
 use bytes::Bytes;
 
 use super::batch::{self, BatchError, BatchHeader, LENGTH_OVERHEAD, Timestamps, crc_matches};
-use super::compression::Codec;
+use super::compression::{Codec, Encoder};
 use super::record::{self, Glance};
 use super::{MAGIC, NO_TIMESTAMP, layout};
 use crate::error::ErrorCode;
@@ -28,6 +28,8 @@ pub struct ProduceRules<'a> {
     pub max_message_bytes: i32,
     /// `max.decompressed.message.bytes`: of one record in a compressed batch.
     pub max_record_bytes: i32,
+    /// `ottla.max.decompressed.batch.bytes`: of all records in a compressed batch.
+    pub max_decoded_bytes: usize,
     /// `segment.bytes`.
     pub segment_bytes: i32,
     /// `cleanup.policy` contains `compact`: every record needs a key.
@@ -138,7 +140,8 @@ pub fn conform(
         return Ok((batch, checked));
     };
     let level = rules.compression.and_then(|wanted| wanted.level);
-    let rebuilt = batch::rebuild(&batch, codec, level)?;
+    let encoder = Encoder::new(codec, level, usize::try_from(rules.max_message_bytes).unwrap_or(usize::MAX));
+    let rebuilt = batch::rebuild_with(&batch, codec, encoder)?;
     check_message_bytes(rebuilt.len(), rules)?;
     check_segment_bytes(rebuilt.len(), rules)?;
     let header = BatchHeader::parse(&rebuilt)?;
@@ -264,7 +267,7 @@ fn walk_records(header: &BatchHeader, batch: &[u8], rules: &ProduceRules<'_>) ->
     };
     let compressed = header.codec()? != Codec::None;
     let mut too_large = None;
-    record::scan(header, batch, |glance| {
+    record::scan(header, batch, rules.max_decoded_bytes, |glance| {
         if compressed && exceeds(glance.record_bytes, rules.max_record_bytes) {
             too_large = Some(glance.record_bytes);
             return ControlFlow::Break(());
@@ -374,6 +377,7 @@ mod tests {
             place: ("t", 3),
             max_message_bytes: 1_048_588,
             max_record_bytes: i32::MAX,
+            max_decoded_bytes: 100 << 20,
             segment_bytes: 1 << 30,
             compacted: false,
             log_append_time: false,

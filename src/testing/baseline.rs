@@ -158,7 +158,7 @@ fn every_public_setting_has_a_row_that_agrees() {
 #[test]
 fn settings_of_topics_and_groups_come_from_the_keys_that_kafka_takes() {
     let theirs: BTreeMap<&str, &str> = facts("synonym").map(|fact| (fact[0], fact[1])).collect();
-    for row in TOPIC_ROWS.iter().chain(GROUP_ROWS) {
+    for row in TOPIC_ROWS.iter().chain(GROUP_ROWS).filter(|row| !row.name.starts_with("ottla.")) {
         let ours: Vec<&str> = row.synonyms.iter().map(|(key, _)| *key).collect();
         assert_eq!(ours.join(","), theirs.get(row.name).copied().unwrap_or(""), "{}", row.name);
     }

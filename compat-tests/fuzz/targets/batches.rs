@@ -96,6 +96,7 @@ fn rules_of(bits: u8) -> ProduceRules<'static> {
         place: ("fuzz", 0),
         max_message_bytes: DECODED_BYTES_MAX as i32,
         max_record_bytes: i32::MAX,
+        max_decoded_bytes: 100 * DECODED_BYTES_MAX,
         segment_bytes: DECODED_BYTES_MAX as i32,
         compacted: bits & 8 != 0,
         log_append_time: bits & 16 != 0,

@@ -8,6 +8,7 @@
 //! so that a record may have two copies.
 
 use std::collections::BTreeMap;
+use std::ops::ControlFlow;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
@@ -23,8 +24,7 @@ use crate::ids::{Offset, PartitionIndex};
 use crate::metadata::{MutationQuota, NewTopic, ResourceKind};
 use crate::partitions::share::{DeadLetters, GiveUpReason};
 use crate::partitions::{Isolation, ReadRequest};
-use crate::records::record::{self, Header};
-use crate::records::{BatchBuilder, BatchHeader};
+use crate::records::{self, BatchBuilder, BatchHeader, Header, RecordChoice};
 
 /// The last version that names topics.
 const PRODUCE_VERSION: i16 = 12;
@@ -35,6 +35,8 @@ const TIMEOUT: Duration = Duration::from_secs(30);
 /// Letters are sent together up to about this size.
 const BATCH_BYTES: usize = 512 << 10;
 const READ_BYTES: usize = 1 << 20;
+/// Decoded records are kept up to about this size.
+const KNOWN_BYTES_MAX: usize = 32 << 20;
 const NAME: &str = "errors.deadletterqueue.topic.name";
 
 /// Key and value of a record.
@@ -53,6 +55,8 @@ struct Originals<'a> {
     known: BTreeMap<Offset, Content>,
     /// Everything from the first to before the second is known.
     read: (Offset, Offset),
+    /// No larger record fits the dead-letter topic.
+    record_bytes_max: usize,
 }
 
 impl Services {
@@ -132,7 +136,8 @@ impl Services {
         let from = from.unwrap_or_else(|| hosted.key.topic.to_string());
         let bytes_max = topic.message_bytes_max.min(BATCH_BYTES);
         let now_ms = self.env.wall_ms();
-        let mut originals = Originals { hosted, known: BTreeMap::new(), read: (0, 0) };
+        let record_bytes_max = topic.message_bytes_max;
+        let mut originals = Originals { hosted, known: BTreeMap::new(), read: (0, 0), record_bytes_max };
         let mut batch = BatchBuilder::new(now_ms);
         for (letters, offset) in
             letters.iter().flat_map(|letters| (letters.first..=letters.last).map(move |at| (letters, at)))
@@ -250,11 +255,20 @@ impl Originals<'_> {
             };
             let read = self.hosted.partition.read(asked).await.ok()?;
             (self.known, self.read) = (BTreeMap::new(), (offset, offset + 1));
+            let choice = RecordChoice { offsets: offset..=Offset::MAX, record_bytes_max: self.record_bytes_max };
+            let mut held_bytes = 0;
             for batch in &read.batches {
                 let header = BatchHeader::parse(batch).ok()?;
-                let records = record::records(batch).ok()?.into_iter();
-                self.known.extend(records.map(|record| (record.offset(&header), (record.key, record.value))));
-                self.read.1 = header.next_offset();
+                let full_at = records::visit_records(batch, &choice, |record| {
+                    let at = record.offset(&header);
+                    held_bytes += record.held_bytes();
+                    self.known.insert(at, (record.key, record.value));
+                    if held_bytes < KNOWN_BYTES_MAX { ControlFlow::Continue(()) } else { ControlFlow::Break(at + 1) }
+                });
+                self.read.1 = full_at.ok()?.unwrap_or(header.next_offset());
+                if held_bytes >= KNOWN_BYTES_MAX {
+                    break;
+                }
             }
         }
         self.known.get(&offset).cloned()

@@ -4,6 +4,7 @@
 //! and the queued write, so none of them can change in between, and the order of offsets is that of the writes. A
 //! refused batch gets no offset.
 
+use std::mem;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
@@ -16,6 +17,7 @@ use crate::error::ErrorCode;
 use crate::ids::{LeaderEpoch, Offset, WallMillis};
 use crate::partitions::verifications::Verified;
 use crate::partitions::waiters::OffsetWait;
+use crate::records::compression::DECODED_BYTES_MAX;
 use crate::records::{self, BatchHeader, Checked, ProduceRefused};
 use crate::sabotage;
 use crate::storage::append_origin::AppendOrigin;
@@ -151,12 +153,22 @@ impl Partition {
     /// As [`Partition::append`]. A batch that begins a transaction here needs the word of its coordinator.
     pub fn append_verified(
         self: &Arc<Self>,
-        batch: Bytes,
+        mut batch: Bytes,
         origin: Origin,
         acks: Acks,
         verified: Verified,
     ) -> Result<Appended, AppendRefused> {
-        match self.validate(batch, origin) {
+        self.append_validated(self.validate(&mut batch, origin, usize::MAX), origin, acks, verified)
+    }
+
+    fn append_validated(
+        self: &Arc<Self>,
+        validated: Result<ValidBatch, AppendRefused>,
+        origin: Origin,
+        acks: Acks,
+        verified: Verified,
+    ) -> Result<Appended, AppendRefused> {
+        match validated {
             Ok(batch) => self.write(batch, origin, acks, verified),
             // As in Kafka, an invalid batch is refused as such only by a broker that could append it.
             Err(refused) => {
@@ -165,17 +177,17 @@ impl Partition {
         }
     }
 
-    /// Appends a producer's batch. If a large one has to be recompressed, that happens on a blocking thread.
+    /// Appends a producer's batch. A blocking thread does what takes long: it recompresses large batches, and checks
+    /// those that decode to more than [`DECODED_BYTES_MAX`].
     pub async fn append_produced(
         self: Arc<Self>,
-        batch: Bytes,
+        mut batch: Bytes,
         acks: Acks,
         verified: Verified,
     ) -> Result<Produced, AppendRefused> {
         self.meters.produce_requests.fetch_add(1, Ordering::Relaxed);
-        let keeps_codec = || self.settings.load().compression_type == CompressionType::Producer;
-        let appended = if batch.len() <= COMPRESSED_AT_ONCE_BYTES || keeps_codec() {
-            self.append_verified(batch, Origin::Client, acks, verified)
+        let appended = if let Some(validated) = self.validate_at_once(&mut batch) {
+            self.append_validated(validated, Origin::Client, acks, verified)
         } else {
             let partition = self.clone();
             let append = move || partition.append_verified(batch, Origin::Client, acks, verified);
@@ -191,18 +203,38 @@ impl Partition {
         Ok(Produced { partition: self, appended, wait })
     }
 
-    /// Checks a batch by the rules of its origin, and recompresses it if the topic asks for that. Takes no lock.
-    fn validate(&self, batch: Bytes, origin: Origin) -> Result<ValidBatch, AppendRefused> {
+    /// Validates a producer's batch, unless that takes too long for an async worker; `batch` is left as it is then.
+    fn validate_at_once(&self, batch: &mut Bytes) -> Option<Result<ValidBatch, AppendRefused>> {
+        let keeps_codec = || self.settings.load().compression_type == CompressionType::Producer;
+        if batch.len() > COMPRESSED_AT_ONCE_BYTES && !keeps_codec() {
+            return None;
+        }
+        match self.validate(batch, Origin::Client, DECODED_BYTES_MAX) {
+            // Only decoding tells the size, and the topic may allow more than was tried.
+            Err(refused) if refused.code == ErrorCode::MessageTooLarge && !batch.is_empty() => None,
+            validated => Some(validated),
+        }
+    }
+
+    /// Checks a batch by the rules of its origin, decoding `decoded_bytes_max` at most. Takes one that passes out of
+    /// `batch`, and recompresses it if the topic asks for that. Takes no lock.
+    fn validate(
+        &self,
+        batch: &mut Bytes,
+        origin: Origin,
+        decoded_bytes_max: usize,
+    ) -> Result<ValidBatch, AppendRefused> {
         let (now_ms, settings) = (self.env.wall_ms(), self.settings.load());
         let (batch, checked) = match origin {
             Origin::Client => {
-                let rules = produce_rules((self.topic(), self.index()), &settings, now_ms);
-                let checked = records::check_produced(&batch, &rules)?;
-                records::conform(batch, checked, &rules)?
+                let mut rules = produce_rules((self.topic(), self.index()), &settings, now_ms);
+                rules.max_decoded_bytes = rules.max_decoded_bytes.min(decoded_bytes_max);
+                let checked = records::check_produced(batch, &rules)?;
+                records::conform(mem::take(batch), checked, &rules)?
             }
             Origin::Coordinator(_) => {
-                let header = BatchHeader::parse(&batch).map_err(|_| ErrorCode::CorruptMessage)?;
-                (batch, Checked::as_is(header))
+                let header = BatchHeader::parse(batch).map_err(|_| ErrorCode::CorruptMessage)?;
+                (mem::take(batch), Checked::as_is(header))
             }
         };
         Ok(ValidBatch { batch, checked, now_ms, chunk_ms_max: chunk_span(&settings) })

@@ -2,6 +2,7 @@
 
 use crate::config::{CompressionType, TimestampType, TopicSettings};
 use crate::ids::{PartitionIndex, WallMillis};
+use crate::records::compression::DECODED_BYTES_MAX;
 use crate::records::{Codec, Compression, ProduceRules};
 
 /// The rules of Produce for the topic of the partition at `place`.
@@ -14,6 +15,7 @@ pub(super) fn produce_rules<'a>(
         place,
         max_message_bytes: settings.max_message_bytes,
         max_record_bytes: settings.max_decompressed_message_bytes,
+        max_decoded_bytes: max_decoded_bytes(settings),
         segment_bytes: settings.segment_bytes,
         compacted: settings.cleanup_policy.compact,
         log_append_time: settings.message_timestamp_type == TimestampType::LogAppendTime,
@@ -22,6 +24,15 @@ pub(super) fn produce_rules<'a>(
         now_ms,
         compression: compression(settings),
     }
+}
+
+/// What a batch may decode to, as a multiple of `max.message.bytes`, unless a setting names a size.
+const EXPANSION_MAX: usize = 100;
+
+fn max_decoded_bytes(settings: &TopicSettings) -> usize {
+    let message_bytes = usize::try_from(settings.max_message_bytes).unwrap_or(0);
+    let following = message_bytes.saturating_mul(EXPANSION_MAX).max(DECODED_BYTES_MAX);
+    usize::try_from(settings.ottla_max_decompressed_batch_bytes).unwrap_or(following)
 }
 
 /// How long the records of one chunk may span: a chunk expires as a whole, so it must be short against the retention,

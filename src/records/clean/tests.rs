@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use proptest::prelude::*;
 
 use super::*;
+use crate::records::Codec;
 use crate::records::batch::{rebuild, stamp};
 use crate::records::{BatchBuilder, Header, Record, Timestamps, crc_matches, records};
 

@@ -1,0 +1,174 @@
+//! The records of a batch of any size, one after the other, for readers that need more than a glance: compaction,
+//! recompression, loading, and tools.
+//!
+//! Invariant: besides one window of decoded bytes, only the one key or record that the caller is shown is held, and
+//! memory is taken for bytes that are there, never for a length that claims them.
+
+use std::ops::{ControlFlow, RangeInclusive};
+
+use bytes::{Bytes, BytesMut};
+
+use super::batch::{BatchError, BatchHeader};
+use super::compression::{DECODED_BYTES_MAX, Encoder};
+use super::record::{self, Record, Source, Stream};
+use crate::ids::Offset;
+
+/// Which records of a batch are read.
+#[derive(Clone, Debug)]
+pub struct RecordChoice {
+    pub offsets: RangeInclusive<Offset>,
+    /// Records that are larger are passed over.
+    pub record_bytes_max: usize,
+}
+
+impl RecordChoice {
+    /// Every record at or after an offset.
+    pub fn since(offset: Offset) -> RecordChoice {
+        RecordChoice { offsets: offset..=Offset::MAX, record_bytes_max: usize::MAX }
+    }
+}
+
+/// Shows the chosen records to `visit` until that breaks off; returns what it broke off with.
+pub fn visit_records<T>(
+    batch: &[u8],
+    choice: &RecordChoice,
+    mut visit: impl FnMut(Record) -> ControlFlow<T>,
+) -> Result<Option<T>, BatchError> {
+    let header = record::header_v2(batch)?;
+    record::streamed(&header, batch, usize::MAX, |mut source| {
+        for _ in 0..header.records_count {
+            let front = record::front(&mut source)?;
+            let offset = header.base_offset.saturating_add(i64::from(front.offset_delta));
+            let rest_bytes = front.rest_bytes(&source)?;
+            if !choice.offsets.contains(&offset) || front.record_bytes > choice.record_bytes_max {
+                source.skip(rest_bytes)?;
+                continue;
+            }
+            let mut rest = Vec::new();
+            hold(&mut source, rest_bytes, &mut rest)?;
+            if let ControlFlow::Break(outcome) = visit(front.with_rest(&Bytes::from(rest))?) {
+                return Ok(Some(outcome));
+            }
+        }
+        source.end().map(|()| None)
+    })
+}
+
+/// The key of a record.
+#[derive(Clone, Copy)]
+pub(super) enum RecordKey<'a> {
+    Null,
+    Held(&'a [u8]),
+    /// Longer than [`DECODED_BYTES_MAX`].
+    TooLong,
+}
+
+/// A record without its value and headers.
+pub(super) struct KeyedRecord<'a> {
+    pub offset: Offset,
+    pub timestamp_ms: i64,
+    pub key: RecordKey<'a>,
+    pub value_is_null: bool,
+}
+
+/// Shows every record of a batch to `visit`.
+pub(super) fn visit_keyed(batch: &[u8], visit: &mut dyn FnMut(KeyedRecord<'_>)) -> Result<(), BatchError> {
+    let header = record::header_v2(batch)?;
+    record::streamed(&header, batch, usize::MAX, |mut source| {
+        let mut held = Vec::new();
+        for _ in 0..header.records_count {
+            let front = record::front(&mut source)?;
+            let key = match record::nullable_length(&mut source)? {
+                None => RecordKey::Null,
+                Some(bytes) if bytes > DECODED_BYTES_MAX => source.skip(bytes).map(|()| RecordKey::TooLong)?,
+                Some(bytes) => {
+                    hold(&mut source, bytes, &mut held)?;
+                    RecordKey::Held(&held)
+                }
+            };
+            let value_is_null = record::skip_field(&mut source)?;
+            record::skip_headers(&mut source)?;
+            front.close(&source)?;
+            let offset = header.base_offset.saturating_add(i64::from(front.offset_delta));
+            let timestamp_ms = header.record_timestamp(front.timestamp_delta);
+            visit(KeyedRecord { offset, timestamp_ms, key, value_is_null });
+        }
+        source.end()
+    })
+}
+
+/// Where a record stands in its batch.
+#[derive(Clone, Copy)]
+pub(super) struct RecordDeltas {
+    pub offset: i32,
+    pub timestamp: i64,
+}
+
+/// Encodes a block of the records to which `place` gives new deltas. From its key on, a record stays as it is.
+pub(super) fn copy_records(
+    header: &BatchHeader,
+    batch: &[u8],
+    mut out: Encoder,
+    mut place: impl FnMut(RecordDeltas) -> Option<RecordDeltas>,
+) -> Result<Bytes, BatchError> {
+    record::streamed(header, batch, usize::MAX, |mut source| {
+        let mut new_front = BytesMut::new();
+        for _ in 0..header.records_count {
+            let front = record::front(&mut source)?;
+            let rest_bytes = front.rest_bytes(&source)?;
+            let Some(deltas) = place(RecordDeltas { offset: front.offset_delta, timestamp: front.timestamp_delta })
+            else {
+                source.skip(rest_bytes)?;
+                continue;
+            };
+            new_front.clear();
+            record::put_front(&mut new_front, deltas.timestamp, i64::from(deltas.offset), rest_bytes);
+            out.write(&new_front)?;
+            source.pass(rest_bytes, |bytes| out.write(bytes))?;
+        }
+        source.end()
+    })?;
+    out.finish()
+}
+
+fn hold(source: &mut Stream<'_>, count: usize, held: &mut Vec<u8>) -> Result<(), BatchError> {
+    held.clear();
+    source.pass(count, |bytes| {
+        held.extend_from_slice(bytes);
+        Ok(())
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::records::batch::rebuild;
+    use crate::records::{BatchBuilder, Codec, records};
+
+    #[test]
+    fn only_the_chosen_records_are_read() {
+        let mut builder = BatchBuilder::new(0);
+        for value_bytes in [1, 2, 3_000_000, 4, 5] {
+            builder.push(0, Some(b"key"), Some(&vec![7; value_bytes]), &[]);
+        }
+        let plain = builder.build();
+        let all = records(&plain).unwrap();
+        for codec in Codec::ALL {
+            let batch = rebuild(&plain, codec, None).unwrap();
+            let read = |choice: RecordChoice| {
+                let mut found = Vec::new();
+                let visit = |record| {
+                    found.push(record);
+                    ControlFlow::<()>::Continue(())
+                };
+                assert_eq!(visit_records(&batch, &choice, visit), Ok(None));
+                found
+            };
+            assert!(read(RecordChoice::since(0)) == all, "{codec:?}");
+            assert_eq!(read(RecordChoice { offsets: 1..=3, record_bytes_max: 100 }), [all[1].clone(), all[3].clone()]);
+            let first =
+                visit_records(&batch, &RecordChoice::since(3), |record| ControlFlow::Break(record.offset_delta));
+            assert_eq!(first, Ok(Some(3)));
+        }
+    }
+}
