@@ -589,9 +589,9 @@ settings! {
         "offsets.topic.segment.bytes" offsets_topic_segment_bytes: i32 = "104857600", AtLeast(1), ReadOnly,
             Partly("bounds the size of a batch, and how much of a compacted log is active"),
             "Size of a segment of __consumer_offsets.";
-        "offsets.topic.compression.codec" offsets_topic_compression_codec: i32 = "0", Any, ReadOnly,
-            Ignored("group records are stored uncompressed"),
-            "Compression of __consumer_offsets, by number.";
+        "offsets.topic.compression.codec" offsets_topic_compression_codec: i32 = "0", Between(0, 4), ReadOnly, Yes,
+            "Codec of __consumer_offsets: 0 none, 1 gzip, 2 snappy, 3 lz4, 4 zstd. A group's state must fit one batch, \
+             so large groups need one.";
         "offsets.load.buffer.size" offsets_load_buffer_size: i32 = "5242880", AtLeast(1), ReadOnly,
             Ignored("groups are loaded in steps of a fixed size"),
             "Bytes read at once when groups are loaded.";
@@ -826,9 +826,8 @@ settings! {
             Ignored("share state is loaded in steps of a fixed size"),
             "Bytes read at a time while share state is loaded.";
         "share.coordinator.state.topic.compression.codec"
-            share_coordinator_state_topic_compression_codec: i32 = "0", Any, ReadOnly,
-            Ignored("share state is stored uncompressed"),
-            "Codec of __share_group_state, by its number.";
+            share_coordinator_state_topic_compression_codec: i32 = "0", Between(0, 4), ReadOnly, Yes,
+            "Codec of __share_group_state: 0 none, 1 gzip, 2 snappy, 3 lz4, 4 zstd.";
         "share.coordinator.state.topic.segment.bytes"
             share_coordinator_state_topic_segment_bytes: i32 = "104857600", AtLeast(1), ReadOnly, Yes,
             "Size of a segment of __share_group_state.";

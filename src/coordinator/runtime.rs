@@ -364,11 +364,13 @@ impl<'a, S: Shard> ServingShard<'a, S> {
             let (key, value) = S::encode(record);
             batch.push(now, Some(&key), value.as_deref(), &[]);
         }
-        if batch.size_bytes() > self.context.journal.max_batch_bytes() {
+        let codec = S::codec(&self.context.options.config.load());
+        let batch = batch.build_compressed(codec).map_err(|error| error.code())?;
+        if batch.len() > self.context.journal.max_batch_bytes() {
             return Err(ErrorCode::MessageTooLarge);
         }
         let verified = transaction.map_or(Verified::Unchecked, |open| open.verified);
-        self.context.journal.append(batch.build(), verified)
+        self.context.journal.append(batch, verified)
     }
 
     /// Calls `reply` once everything appended so far is committed, or with the reason why that cannot be awaited.

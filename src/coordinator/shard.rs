@@ -15,6 +15,7 @@ use crate::error::ErrorCode;
 use crate::ids::{Offset, ProducerId, ProducerIdentity, WallMillis};
 use crate::metadata::ClusterImage;
 use crate::partitions::Verified;
+use crate::records::Codec;
 pub use crate::records::TransactionMarker;
 
 /// Names a request within one shard until it is answered. A state machine may keep the id (of a parked JoinGroup) and
@@ -73,12 +74,22 @@ pub trait Shard: Default + Send + 'static {
         }
     }
 
+    /// How the batches of the journal are compressed.
+    fn codec(_config: &Config) -> Codec {
+        Codec::None
+    }
+
     /// Key and value of a record in the journal; no value is a tombstone.
     fn encode(record: &Self::Record) -> (Bytes, Option<Bytes>);
 
     /// The record behind a key and value. `None`: a record of a type that this version does not know, skipped at load.
     /// The error says what is wrong with the bytes, for the operator.
     fn decode(key: Bytes, value: Option<Bytes>) -> Result<Option<Self::Record>, String>;
+}
+
+/// The codec that a setting names by its number.
+pub(super) fn codec_of(number: i32) -> Codec {
+    i16::try_from(number).ok().and_then(Codec::from_id).expect("the table of settings allows no other number")
 }
 
 /// What a shard wants done. All of it happens, or, if the journal refuses the records, none of it.

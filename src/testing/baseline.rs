@@ -86,7 +86,7 @@ const OWN_DEFAULTS: [&str; 6] =
     ["broker.id", "controller.listener.names", "log.dir", "log.dirs", "node.id", "process.roles"];
 
 /// Keys whose rule Kafka describes in other words, or checks only when it uses the value.
-const OWN_WORDS: [&str; 15] = [
+const OWN_WORDS: [&str; 17] = [
     "authorizer.class.name",
     "controller.quorum.bootstrap.servers",
     "controller.quorum.voters",
@@ -95,6 +95,7 @@ const OWN_WORDS: [&str; 15] = [
     "group.coordinator.rebalance.protocols",
     "leader.replication.throttled.replicas",
     "max.connections.per.ip.overrides",
+    "offsets.topic.compression.codec",
     "remote.log.metadata.manager.class.name",
     "remote.log.metadata.manager.impl.prefix",
     "remote.log.metadata.manager.listener.name",
@@ -102,6 +103,7 @@ const OWN_WORDS: [&str; 15] = [
     "remote.log.storage.manager.impl.prefix",
     "sasl.oauthbearer.assertion.algorithm",
     "share.auto.offset.reset",
+    "share.coordinator.state.topic.compression.codec",
 ];
 
 #[test]

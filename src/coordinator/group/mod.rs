@@ -56,9 +56,11 @@ use self::share::{ShareGroup, ShareUpdate};
 use self::streams::StreamsGroup;
 use self::types::Group;
 use self::update::ClassicUpdate;
-use super::shard::{Decision, DecisionContext, RequestId, Shard, TimerChange};
+use super::shard::{Decision, DecisionContext, RequestId, Shard, TimerChange, codec_of};
+use crate::config::Config;
 use crate::error::{ApiError, ErrorCode};
 use crate::ids::{Offset, PartitionIndex, ProducerId, TopicName};
+use crate::records::Codec;
 
 /// The groups whose ids belong to one partition of `__consumer_offsets`.
 #[derive(Default)]
@@ -491,6 +493,10 @@ impl Shard for GroupShard {
             }
             code => code,
         }
+    }
+
+    fn codec(config: &Config) -> Codec {
+        codec_of(config.broker().offsets_topic_compression_codec)
     }
 
     fn encode(record: &GroupRecord) -> (Bytes, Option<Bytes>) {

@@ -28,9 +28,11 @@ pub use self::record::{SharePartitionKey, ShareStateRecord};
 use self::record::{ShareSnapshot, ShareUpdate};
 pub use self::requests::*;
 use self::state::ShareState;
-use super::shard::{Decision, DecisionContext, RequestId, Shard, TimerChange};
+use super::shard::{Decision, DecisionContext, RequestId, Shard, TimerChange, codec_of};
+use crate::config::Config;
 use crate::error::ErrorCode;
 use crate::ids::{Offset, ProducerId};
+use crate::records::Codec;
 
 /// Tombstones in one batch.
 const DELETED_MAX: usize = 1000;
@@ -258,6 +260,10 @@ impl Shard for ShareStateShard {
     fn loaded(&self, context: &DecisionContext<'_>) -> Vec<TimerChange<ShareStateTimer>> {
         let interval_ms = context.config.broker().share_coordinator_cold_partition_snapshot_interval_ms;
         vec![TimerChange::Set(ShareStateTimer::Sweep, context.now.saturating_add(i64::from(interval_ms)))]
+    }
+
+    fn codec(config: &Config) -> Codec {
+        codec_of(config.broker().share_coordinator_state_topic_compression_codec)
     }
 
     fn encode(record: &ShareStateRecord) -> (Bytes, Option<Bytes>) {
