@@ -56,7 +56,7 @@ pub struct TransactionShard {
 /// A transactional id of the shard.
 struct IdEntry {
     value: TransactionValue,
-    /// The epoch that the latest request has raised: the same request may come again.
+    /// The epoch that the latest request or abort has raised: its producer may not have heard of the new one.
     raised_epoch: Option<i16>,
     /// Requests that wait until the transaction is complete.
     waiting: Vec<(RequestId, AddPartitions)>,
@@ -102,14 +102,20 @@ impl TransactionShard {
         }
         if value.state == TransactionState::Ongoing {
             // The producer comes again, and finds the transaction aborted.
-            let aborted = self.end(&request.id, value.fenced(now, version), context);
+            let mut aborted = self.end(&request.id, value.fenced(now, version), context);
+            aborted.next.get_or_insert_default().push(raised_by_abort(&request.id, value, version));
             return with_answer(aborted, id, Err(ErrorCode::ConcurrentTransactions));
         }
         let held_epoch = request.held.map(|held| held.epoch);
-        let is_current = held_epoch.is_none_or(|epoch| epoch == value.producer_epoch);
+        let is_behind = held_epoch.is_some_and(|epoch| entry.has_raised(epoch));
+        // An abort may have raised the last epoch, to one in which no producer can work.
+        let is_current = held_epoch.is_none_or(|epoch| epoch == value.producer_epoch)
+            || (is_behind && value.producer_epoch > EPOCH_MAX);
         let next = match request.new_producer_id {
-            _ if !is_current && held_epoch.is_some_and(|epoch| entry.has_raised(epoch)) => {
-                return Decision::answer(id, TransactionAnswer::InitTransactionalId(Some(value.producer())));
+            _ if !is_current && is_behind => {
+                let again = value.initialized(value.producer(), timeout_ms, now, version);
+                let previous_producer_id = value.previous_producer_id;
+                return answer(TransactionValue { previous_producer_id, ..again }, held_epoch);
             }
             _ if !is_current => return Decision::refuse(id, ErrorCode::ProducerFenced),
             _ if !value.is_used_up() => {
@@ -303,8 +309,8 @@ impl TransactionShard {
 impl IdEntry {
     /// True if the producer that had this epoch got the one that holds now.
     fn has_raised(&self, epoch: i16) -> bool {
-        let next = if epoch >= EPOCH_MAX { 0 } else { epoch.saturating_add(1) };
-        self.raised_epoch == Some(epoch) && self.value.producer_epoch == next
+        let now = self.value.producer_epoch;
+        self.raised_epoch == Some(epoch) && (now == epoch.saturating_add(1) || (now == 0 && epoch >= EPOCH_MAX))
     }
 
     fn may_wait(&self, request: &AddPartitions) -> bool {
@@ -323,6 +329,13 @@ impl PreparedTransaction {
             topics: value.topics.clone().unwrap_or_default(),
         }
     }
+}
+
+/// What is remembered when the coordinator aborts the transaction `open`. From `transaction.version` 2 on, its producer
+/// may ask for the next epoch with the one it has, until another producer has begun.
+fn raised_by_abort(id: &TransactionalId, open: &TransactionValue, version: i16) -> SoftTransactionChange {
+    let raised = (version >= EPOCH_PER_TRANSACTION).then_some(open.producer_epoch);
+    SoftTransactionChange::RaisedEpoch(id.clone(), raised)
 }
 
 fn with_answer(

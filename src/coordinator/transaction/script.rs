@@ -17,7 +17,7 @@ use crate::coordinator::script_lines::{ScriptLine, duration};
 use crate::coordinator::stage::{Scripted, Stage, scripts};
 use crate::metadata::MetadataRecord;
 
-scripts! { TransactionShard: epochs old_clients fencing retries used_up_epochs waiting markers sweeps }
+scripts! { TransactionShard: epochs old_clients fencing recovery retries used_up_epochs waiting markers sweeps }
 
 impl Scripted for TransactionShard {
     const FOLDER: &'static str = "transaction";

@@ -4,7 +4,7 @@
 //! Invariant: one decision writes about [`SWEEP_BYTES`] at most, or a single record; the rest follows at once.
 
 use super::record::{TransactionRecord, TransactionTopic, TransactionValue};
-use super::{PreparedTransaction, TransactionShard, TransactionTimer};
+use super::{PreparedTransaction, TransactionShard, TransactionTimer, raised_by_abort};
 use crate::coordinator::shard::{Decision, DecisionContext, TimerChange};
 
 /// Well below the largest batch of `__transaction_state` (1 MiB).
@@ -51,7 +51,8 @@ impl TransactionShard {
     /// Aborts transactions that have been open for longer than their timeout.
     pub(super) fn abort_timed_out(&self, context: &DecisionContext<'_>) -> Decision<TransactionShard> {
         let version = context.image.features.transaction_version();
-        let (mut decision, mut batch, mut prepared) = (Decision::nothing(), SweepBatch::default(), Vec::new());
+        let mut decision: Decision<TransactionShard> = Decision::nothing();
+        let (mut batch, mut prepared) = (SweepBatch::default(), Vec::new());
         let late = self.ids.iter().filter(|(_, entry)| entry.value.is_timed_out(context.now));
         for (id, entry) in late {
             if !batch.take(RECORD_BYTES + id.len() + bytes_of(&entry.value)) {
@@ -62,6 +63,7 @@ impl TransactionShard {
             let aborted = entry.value.fenced(context.now, version);
             prepared.push(PreparedTransaction::new(id, &aborted));
             decision.records.push(TransactionRecord::State(id.clone(), Some(aborted)));
+            decision.next.get_or_insert_default().push(raised_by_abort(id, &entry.value, version));
         }
         self.hand_out(&mut decision, prepared);
         let next = match batch.is_full {

@@ -1,8 +1,8 @@
 //! How the state of a transactional id changes (Kafka's `TransactionMetadata`). Pure.
 //!
 //! Invariants: the epochs of one producer id only rise. If the coordinator or another producer ends a transaction, the
-//! epoch rises, and the producer that began it cannot go on. A producer id whose epochs are used up is replaced by a
-//! new one.
+//! epoch rises, and the producer that began it cannot go on in its own. A producer id whose epochs are used up is
+//! replaced by a new one.
 
 use super::record::{NO_PRODUCER_ID, TransactionState, TransactionTopic, TransactionValue};
 use super::requests::{AddPartitions, EndTransaction};
