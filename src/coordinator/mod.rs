@@ -29,12 +29,15 @@
 //! [`shard`] holds the interface of a state machine, [`runtime`] the actor, `load` what happens before it serves,
 //! [`journal`] the partition behind it, `message` the format of records, `requests` the table of requests, [`registry`]
 //! the shards on this broker, [`group`] the state machine of `__consumer_offsets`, [`transaction`] that of
-//! `__transaction_state`, and [`share`] that of `__share_group_state`.
+//! `__transaction_state`, and [`share`] that of `__share_group_state`. `pattern` reads clients' regular expressions.
 
 pub mod group;
 pub mod journal;
+#[cfg(test)]
+mod kafka_tests;
 mod load;
 pub(crate) mod message;
+pub(crate) mod pattern;
 pub mod registry;
 mod requests;
 pub mod runtime;

@@ -94,8 +94,7 @@ const WALLS: &[(&str, &[&str])] = &[
         &[
             "src/security/names.rs",
             "src/config/subscriptions.rs",
-            "src/coordinator/group/consumer/subscription.rs",
-            "src/api/handlers/list_transactions.rs",
+            "src/coordinator/pattern/mod.rs",
             "src/tools/topics.rs",
         ],
     ),

@@ -10,10 +10,10 @@ use kafka_protocol::messages::{
     TransactionalId as WireTransactionalId,
 };
 use kafka_protocol::protocol::StrBytes;
-use regex::Regex;
 
 use crate::api::translate::text;
 use crate::api::{Context, Reply};
+use crate::coordinator::pattern::{Alphabet, NamePattern};
 use crate::coordinator::transaction::{ListTransactions, ListedTransaction, TransactionState};
 use crate::error::ErrorCode;
 
@@ -23,8 +23,7 @@ const NEVER_LISTED: [&str; 2] = ["Dead", "PrepareEpochFence"];
 pub async fn handle(ctx: &Context, request: ListTransactionsRequest) -> Reply<ListTransactionsResponse> {
     let answer = ListTransactionsResponse::default();
     let pattern = request.transactional_id_pattern.as_deref().filter(|pattern| !pattern.is_empty());
-    // The whole id has to match.
-    let pattern = match pattern.map(|pattern| Regex::new(&format!("^(?:{pattern})$"))).transpose() {
+    let pattern = match pattern.map(|pattern| NamePattern::parse(pattern, Alphabet::Unicode)).transpose() {
         Ok(pattern) => pattern,
         Err(_) => return Reply::Now(answer.with_error_code(ErrorCode::InvalidRegularExpression.code())),
     };
@@ -55,8 +54,7 @@ pub async fn handle(ctx: &Context, request: ListTransactionsRequest) -> Reply<Li
                 Err(_) => {}
             }
         }
-        let is_wanted =
-            |listed: &ListedTransaction| pattern.as_ref().is_none_or(|pattern| pattern.is_match(&listed.id));
+        let is_wanted = |listed: &ListedTransaction| pattern.as_ref().is_none_or(|pattern| pattern.matches(&listed.id));
         answer.with_transaction_states(states.into_iter().filter(is_wanted).map(wire).collect())
     }))
 }

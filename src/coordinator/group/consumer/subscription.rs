@@ -6,11 +6,10 @@
 use std::fmt;
 use std::sync::Arc;
 
-use regex::Regex;
-
 use super::GroupRecord;
 use super::record::{RegexKey, RegexValue};
 use super::update::ConsumerUpdate;
+use crate::coordinator::pattern::{Alphabet, NamePattern};
 use crate::error::{ApiError, ErrorCode};
 use crate::ids::TopicName;
 
@@ -39,16 +38,11 @@ impl TopicAccess {
     }
 }
 
-fn compiled(regex: &str) -> Result<Regex, ApiError> {
-    // Only the first line of an error says what is wrong; the rest shows where.
-    let invalid = |error: regex::Error| {
-        let text = error.to_string();
-        let reason = text.lines().last().unwrap_or_default().trim_start_matches("error: ");
+fn compiled(regex: &str) -> Result<NamePattern, ApiError> {
+    NamePattern::parse(regex, Alphabet::Ascii).map_err(|reason| {
         let message = format!("SubscribedTopicRegex `{regex}` is not a valid regular expression: {reason}.");
         ApiError::new(ErrorCode::InvalidRegularExpression, message)
-    };
-    // By itself first, so that the error shows what the client sent and brackets cannot close ours.
-    Regex::new(regex).and_then(|_| Regex::new(&format!("^(?:{regex})$"))).map_err(invalid)
+    })
 }
 
 impl ConsumerUpdate<'_> {
@@ -75,10 +69,14 @@ impl ConsumerUpdate<'_> {
             if before.is_some() && !is_due {
                 continue;
             }
-            let pattern = compiled(regex)?;
+            let pattern = match compiled(regex) {
+                // An earlier version has accepted it. Its members keep their topics, and the others are not refused.
+                Err(_) if before.is_some() => continue,
+                compiled => compiled?,
+            };
             let names = image.topics.iter().map(|topic| &topic.name);
             let topics: Vec<TopicName> =
-                names.filter(|name| pattern.is_match(name) && access.allows(name)).cloned().collect();
+                names.filter(|name| pattern.matches(name) && access.allows(name)).cloned().collect();
             if before.is_none_or(|before| before.topics != topics) {
                 let value = RegexValue { topics, version: image.index.next_offset, resolved_ms: now };
                 records.push(GroupRecord::ConsumerRegex(key(regex), Some(value)));
@@ -101,8 +99,8 @@ mod tests {
     #[test]
     fn expressions_match_whole_names() {
         let pattern = compiled("a|b.*").unwrap();
-        assert!(pattern.is_match("a") && pattern.is_match("bcd"));
-        assert!(!pattern.is_match("ab") && !pattern.is_match("xb"));
+        assert!(pattern.matches("a") && pattern.matches("bcd"));
+        assert!(!pattern.matches("ab") && !pattern.matches("xb"));
         assert_eq!(compiled("a)(b").unwrap_err().code, ErrorCode::InvalidRegularExpression);
         let refused = compiled("[").unwrap_err();
         assert!(refused.message.starts_with("SubscribedTopicRegex `[` is not a valid regular expression: "));
