@@ -33,9 +33,21 @@ pub struct MessageReader<'a> {
 
 /// A type that messages have fields of.
 pub trait MessageField: Sized {
+    /// True if a tagged field of this type is written even at its default.
+    const IS_ALWAYS_TAGGED: bool = false;
+
     fn write(&self, out: &mut MessageWriter);
     /// Reads a field. `name` is for the error, which says what is wrong with the bytes.
     fn read(message: &mut MessageReader<'_>, name: &str) -> Result<Self, String>;
+
+    /// Writes the field as the content of a tag.
+    fn write_tagged(&self, out: &mut MessageWriter) {
+        self.write(out);
+    }
+
+    fn read_tagged(message: &mut MessageReader<'_>, name: &str) -> Result<Self, String> {
+        Self::read(message, name)
+    }
 }
 
 /// A value in an internal topic: its version, an i16, and the fields of that version.
@@ -319,11 +331,15 @@ impl MessageField for Option<Bytes> {
     }
 }
 
-/// A structure that may be null. A byte in front says whether it is there.
+/// A structure that may be null. A byte in front says whether it is there: 1, or else -1; in a tag, 1 or else 0.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct NullableStruct<T>(pub Option<T>);
 
 impl<T: MessageField> MessageField for NullableStruct<T> {
+    /// Kafka takes a missing tag for a structure of defaults, not for null. Here it is null, because Ottla once wrote
+    /// null so, and no member of Kafka's has a structure of defaults.
+    const IS_ALWAYS_TAGGED: bool = true;
+
     fn write(&self, out: &mut MessageWriter) {
         let presence: i8 = if self.0.is_some() { 1 } else { -1 };
         presence.write(out);
@@ -334,6 +350,16 @@ impl<T: MessageField> MessageField for NullableStruct<T> {
 
     fn read(message: &mut MessageReader<'_>, name: &str) -> Result<NullableStruct<T>, String> {
         let is_present = i8::read(message, name)? >= 0;
+        Ok(NullableStruct(if is_present { Some(T::read(message, name)?) } else { None }))
+    }
+
+    fn write_tagged(&self, out: &mut MessageWriter) {
+        out.varint(u32::from(self.0.is_some()));
+        self.0.iter().for_each(|value| value.write(out));
+    }
+
+    fn read_tagged(message: &mut MessageReader<'_>, name: &str) -> Result<NullableStruct<T>, String> {
+        let is_present = message.varint(name)? != 0;
         Ok(NullableStruct(if is_present { Some(T::read(message, name)?) } else { None }))
     }
 }
@@ -364,6 +390,11 @@ impl<T: MessageField> MessageField for Vec<T> {
 
     fn read(message: &mut MessageReader<'_>, name: &str) -> Result<Vec<T>, String> {
         Option::<Vec<T>>::read(message, name)?.ok_or_else(|| format!("{name} is null"))
+    }
+
+    /// Kafka's tagged arrays may be null, which says no more than an empty one.
+    fn read_tagged(message: &mut MessageReader<'_>, name: &str) -> Result<Vec<T>, String> {
+        Option::<Vec<T>>::read(message, name).map(Option::unwrap_or_default)
     }
 }
 
@@ -398,8 +429,8 @@ macro_rules! structure {
                 #[allow(unused_mut)]
                 let mut tagged: Vec<(u32, &dyn Fn(&mut $crate::coordinator::message::MessageWriter))> = Vec::new();
                 $(
-                    let write = |out: &mut $crate::coordinator::message::MessageWriter| self.$field.write(out);
-                    structure!(@write self.$field, write, out, tagged $(, $default, $versions $(, $tag)?)?);
+                    let write = structure!(@writer self.$field $($(, $tag)?)?);
+                    structure!(@write self.$field, $type, write, out, tagged $(, $default, $versions $(, $tag)?)?);
                 )*
                 out.tagged_fields(&tagged);
             }
@@ -412,7 +443,7 @@ macro_rules! structure {
                 )*
                 message.tagged_fields(|_tag, _field| {
                     $($($(if _tag == $tag {
-                        $field = $crate::coordinator::message::MessageField::read(_field, stringify!($field))?;
+                        $field = $crate::coordinator::message::MessageField::read_tagged(_field, stringify!($field))?;
                         return Ok(true);
                     })?)?)*
                     Ok(false)
@@ -421,16 +452,26 @@ macro_rules! structure {
             }
         }
     };
-    (@write $value:expr, $write:ident, $out:ident, $tagged:ident) => {
+    (@writer $value:expr) => {
+        |out: &mut $crate::coordinator::message::MessageWriter| $value.write(out)
+    };
+    (@writer $value:expr, $tag:literal) => {
+        |out: &mut $crate::coordinator::message::MessageWriter| $value.write_tagged(out)
+    };
+    (@write $value:expr, $type:ty, $write:ident, $out:ident, $tagged:ident) => {
         $write($out)
     };
-    (@write $value:expr, $write:ident, $out:ident, $tagged:ident, $default:expr, $versions:expr) => {
+    (@write $value:expr, $type:ty, $write:ident, $out:ident, $tagged:ident, $default:expr, $versions:expr) => {
         if ($versions).contains(&$out.version) {
             $write($out);
         }
     };
-    (@write $value:expr, $write:ident, $out:ident, $tagged:ident, $default:expr, $versions:expr, $tag:literal) => {
-        if ($versions).contains(&$out.version) && $value != $default {
+    (
+        @write $value:expr, $type:ty, $write:ident, $out:ident, $tagged:ident,
+        $default:expr, $versions:expr, $tag:literal
+    ) => {
+        let is_always_tagged = <$type as $crate::coordinator::message::MessageField>::IS_ALWAYS_TAGGED;
+        if ($versions).contains(&$out.version) && (is_always_tagged || $value != $default) {
             $tagged.push(($tag, &$write));
         }
     };

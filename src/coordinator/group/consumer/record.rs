@@ -170,7 +170,7 @@ mod tests {
             assignor: Some("uniform".into()),
             classic: NullableStruct(None),
         };
-        let value = b"\0\0\x02i\0\x02c\x03/h\x03\x02t\x02u\x04r.*\0\0\0\x10\x08uniform\0";
+        let value = b"\0\0\x02i\0\x02c\x03/h\x03\x02t\x02u\x04r.*\0\0\0\x10\x08uniform\x01\0\x01\0";
         check(GroupRecord::ConsumerMember(key(), Some(member.clone())), 5, value);
         let protocols = vec![ClassicProtocolValue { name: "range".into(), metadata: Bytes::from_static(&[1, 2]) }];
         let classic = ConsumerMemberValue {
