@@ -8,7 +8,7 @@
 //!   that need a function, `value` and `typed` the types.
 //! * `encoding`, `properties` and `env_vars` read the static sources; `layers` puts them over each other;
 //!   `origins` remembers where each was written.
-//! * `startup` and `listeners` refuse what does not fit together.
+//! * `startup`, `group_limits` and `listeners` refuse what does not fit together.
 //! * `topics`, `groups`, `subscriptions` and `dynamic` are the settings that change while running; `describe` is
 //!   DescribeConfigs, `manual` the documentation.
 //!
@@ -19,6 +19,7 @@ mod describe;
 mod dynamic;
 mod encoding;
 mod env_vars;
+mod group_limits;
 mod groups;
 mod layers;
 mod listeners;

@@ -15,6 +15,7 @@ pub fn refusals(broker: &BrokerSettings) -> Vec<String> {
     [ids(broker), logs(broker), replication(broker), network(broker), quorum(broker), authorizer(broker)]
         .into_iter()
         .flatten()
+        .chain(super::group_limits::demands(broker))
         .filter(|(holds, _)| !holds)
         .map(|(_, why)| why)
         .collect()
