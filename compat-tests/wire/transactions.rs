@@ -46,11 +46,15 @@ pub struct TransactionalProducer {
 impl TransactionalProducer {
     /// Waits until the coordinator is there, and begins.
     pub fn begin(broker: &Broker, name: &str) -> TransactionalProducer {
-        TransactionalProducer::with(broker, name, NEW, 60_000)
+        TransactionalProducer::on(broker.client(), name)
     }
 
-    fn with(broker: &Broker, name: &str, protocol: Protocol, timeout_ms: i32) -> TransactionalProducer {
-        let mut client = broker.client();
+    /// As [`TransactionalProducer::begin`], on a connection to any broker.
+    pub fn on(client: Client, name: &str) -> TransactionalProducer {
+        TransactionalProducer::with(client, name, NEW, 60_000)
+    }
+
+    fn with(mut client: Client, name: &str, protocol: Protocol, timeout_ms: i32) -> TransactionalProducer {
         let find = FindCoordinatorRequest::default().with_key_type(1).with_coordinator_keys(vec![text(name)]);
         while client.call(4, &find).coordinators[0].error_code == code::COORDINATOR_NOT_AVAILABLE {}
         let init = InitProducerIdRequest::default()
@@ -165,7 +169,7 @@ fn records_count_once_their_transaction_is_committed() {
     let mut consumer = broker.client();
     for (name, protocol) in [("new", NEW), ("old", OLD)] {
         let topic = consumer.topic(name, 2, &[]);
-        let mut producer = TransactionalProducer::with(&broker, name, protocol, 60_000);
+        let mut producer = TransactionalProducer::with(broker.client(), name, protocol, 60_000);
         let write = |producer: &mut TransactionalProducer, value| {
             if protocol.produce < 12 {
                 assert_eq!(producer.write(&topic, 0, value), code::INVALID_TXN_STATE, "it was not added");
@@ -227,7 +231,7 @@ fn a_second_producer_ends_the_first() {
 fn a_transaction_that_takes_too_long_is_aborted() {
     let broker = Broker::with(&[("transaction.abort.timed.out.transaction.cleanup.interval.ms", "10")]);
     let topic = broker.client().topic("t", 2, &[]);
-    let mut producer = TransactionalProducer::with(&broker, "slow", NEW, 1);
+    let mut producer = TransactionalProducer::with(broker.client(), "slow", NEW, 1);
     assert_eq!(producer.write(&topic, 0, "lost"), code::NONE);
     assert_eq!(producer.completed(), "CompleteAbort");
     assert_eq!(producer.write(&topic, 0, "late"), code::INVALID_PRODUCER_EPOCH);
@@ -266,7 +270,7 @@ fn a_transaction_survives_a_restart() {
 fn transactions_and_their_groups_have_names() {
     let broker = Broker::start();
     let topic = broker.client().topic("t", 2, &[]);
-    let mut producer = TransactionalProducer::with(&broker, "producer", OLD, 60_000);
+    let mut producer = TransactionalProducer::with(broker.client(), "producer", OLD, 60_000);
     assert_eq!(producer.add(&topic, 0), code::NONE);
     assert_eq!(producer.commit_offset("", &topic, 1), code::INVALID_GROUP_ID);
     producer.name.clear();

@@ -4,6 +4,7 @@
 //! caller's. A batch that is sent twice is stored once: it has a producer id and a sequence number.
 
 use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -30,10 +31,20 @@ const PAUSE: Duration = Duration::from_millis(200);
 const TIMEOUT: Duration = Duration::from_secs(30);
 const FETCH_BYTES: i32 = 1 << 20;
 const CLIENT_ID: &str = "ottla-redrive";
-/// Isolation level: only what was committed.
-const READ_COMMITTED: i8 = 1;
+/// How long a commit is kept: a hundred years, where the broker's default is a week.
+const RETENTION_MS: i64 = 100 * 365 * 24 * 3600 * 1000;
+/// The last version of OffsetCommit that can name a retention.
+const COMMIT_VERSION: i16 = 4;
 const EARLIEST: i64 = -2;
 const LATEST: i64 = -1;
+
+/// What a fetch returns, by the number of its isolation level.
+#[derive(Clone, Copy)]
+pub enum Visible {
+    Everything = 0,
+    /// What lies before the first open transaction.
+    Committed = 1,
+}
 
 /// Why a request has no result.
 enum AskFailure {
@@ -54,6 +65,8 @@ pub struct Cluster {
     /// The addresses to begin with, and to fall back to.
     bootstrap: Vec<Address>,
     nodes: BTreeMap<i32, Peer>,
+    /// The node that has answered last what any node can answer.
+    answering: Option<Peer>,
     /// The leader of each partition of a topic; `None`: there is no such topic.
     topics: BTreeMap<String, Option<Vec<i32>>>,
     coordinator: Option<Peer>,
@@ -67,6 +80,7 @@ impl Cluster {
             connector,
             bootstrap,
             nodes: BTreeMap::new(),
+            answering: None,
             topics: BTreeMap::new(),
             coordinator: None,
             producer: None,
@@ -110,22 +124,31 @@ impl Cluster {
         Ok(self.topics.get(topic).and_then(Option::as_ref))
     }
 
-    /// Asks the nodes that are known, one after the other, for the leaders of a topic.
+    /// Asks one node after the other until one answers: those that are known, then those to begin with.
+    async fn ask_any<Q: Request>(&mut self, version: i16, request: &Q) -> Result<Q::Response, AskFailure> {
+        let known = self.nodes.values().cloned();
+        let first = self.bootstrap.iter().map(|address| self.connector.peer(address.clone(), CLIENT_ID));
+        let peers: Vec<Peer> = self.answering.take().into_iter().chain(known).chain(first).collect();
+        let mut failures = BTreeMap::new();
+        for peer in peers {
+            let Entry::Vacant(failure) = failures.entry(peer.address().to_string()) else { continue };
+            match peer.call(version, request, TIMEOUT).await {
+                Ok(answer) => {
+                    self.answering = Some(peer);
+                    return Ok(answer);
+                }
+                Err(failed) => drop(failure.insert(failed.to_string())),
+            }
+        }
+        Err(AskFailure::Passing(failures.into_values().collect::<Vec<_>>().join("; ")))
+    }
+
+    /// Asks for the leaders of a topic.
     async fn look_up(&mut self, topic: &str) -> Result<Option<Vec<i32>>, AskFailure> {
         let request = MetadataRequest::default()
             .with_topics(Some(vec![MetadataRequestTopic::default().with_name(Some(topic_name(topic)))]))
             .with_allow_auto_topic_creation(false);
-        let mut failures = Vec::new();
-        let answer = loop {
-            let Some(address) = self.bootstrap.get(failures.len()) else {
-                return Err(AskFailure::Passing(failures.join("; ")));
-            };
-            let peer = self.connector.peer(address.clone(), CLIENT_ID);
-            match peer.call(9, &request, TIMEOUT).await {
-                Ok(answer) => break answer,
-                Err(failed) => failures.push(failed.to_string()),
-            }
-        };
+        let answer = self.ask_any(9, &request).await?;
         self.nodes = answer
             .brokers
             .iter()
@@ -167,10 +190,16 @@ impl Cluster {
 
     /// The first offset of a partition, and the end of what is committed.
     pub async fn ends(&mut self, topic: &str, partition: PartitionIndex) -> Result<(Offset, Offset), String> {
-        Ok((self.offset_at(topic, partition, EARLIEST).await?, self.offset_at(topic, partition, LATEST).await?))
+        Ok((self.offset_at(topic, partition, EARLIEST).await?.0, self.offset_at(topic, partition, LATEST).await?.0))
     }
 
-    async fn offset_at(&mut self, topic: &str, partition: PartitionIndex, at: i64) -> Result<Offset, String> {
+    /// The timestamp of the first record of a partition, if there is one.
+    pub async fn first_timestamp(&mut self, topic: &str, partition: PartitionIndex) -> Result<Option<i64>, String> {
+        Ok(Some(self.offset_at(topic, partition, 0).await?.1).filter(|timestamp_ms| *timestamp_ms >= 0))
+    }
+
+    /// Offset and timestamp of the first record at or after a time.
+    async fn offset_at(&mut self, topic: &str, partition: PartitionIndex, at: i64) -> Result<(Offset, i64), String> {
         let asked = ListOffsetsPartition::default()
             .with_partition_index(partition)
             .with_current_leader_epoch(-1)
@@ -178,14 +207,14 @@ impl Cluster {
         let asked = ListOffsetsTopic::default().with_name(topic_name(topic)).with_partitions(vec![asked]);
         let request = ListOffsetsRequest::default()
             .with_replica_id(BrokerId(-1))
-            .with_isolation_level(READ_COMMITTED)
+            .with_isolation_level(Visible::Committed as i8)
             .with_topics(vec![asked]);
         self.insist(async |cluster| {
             let answer = cluster.ask_leader((topic, partition), 4, &request).await?;
             let found = answer.topics.iter().flat_map(|topic| &topic.partitions).next();
             let found = found.ok_or_else(|| unanswered(topic, partition))?;
             check(ErrorCode::from_code(found.error_code), &format!("{topic}-{partition}"))?;
-            Ok(found.offset)
+            Ok((found.offset, found.timestamp))
         })
         .await
     }
@@ -196,6 +225,7 @@ impl Cluster {
         topic: &str,
         partition: PartitionIndex,
         from: Offset,
+        visible: Visible,
     ) -> Result<Option<FetchedLetters>, String> {
         let asked = FetchPartition::default()
             .with_partition(partition)
@@ -209,7 +239,7 @@ impl Cluster {
             .with_max_wait_ms(500)
             .with_min_bytes(1)
             .with_max_bytes(FETCH_BYTES)
-            .with_isolation_level(READ_COMMITTED)
+            .with_isolation_level(visible as i8)
             .with_session_epoch(-1)
             .with_topics(vec![asked]);
         self.insist(async |cluster| {
@@ -223,7 +253,8 @@ impl Cluster {
             check(code, &format!("{topic}-{partition}"))?;
             let aborted = found.aborted_transactions.unwrap_or_default();
             let aborted = aborted.iter().map(|one| (one.producer_id.0, one.first_offset)).collect();
-            Ok(Some(FetchedLetters { records: found.records.unwrap_or_default(), aborted }))
+            let unstable = found.last_stable_offset..found.high_watermark;
+            Ok(Some(FetchedLetters { records: found.records.unwrap_or_default(), aborted, unstable }))
         })
         .await
     }
@@ -236,10 +267,7 @@ impl Cluster {
                 let request = InitProducerIdRequest::default().with_transactional_id(None);
                 let id = self
                     .insist(async |cluster| {
-                        cluster.leaders(topic).await?;
-                        let any = cluster.nodes.values().next().cloned();
-                        let any = any.ok_or_else(|| AskFailure::Passing("no broker is registered".into()))?;
-                        let answer = any.call(1, &request, TIMEOUT).await?;
+                        let answer = cluster.ask_any(1, &request).await?;
                         check(ErrorCode::from_code(answer.error_code), "a producer id")?;
                         Ok(answer.producer_id.0)
                     })
@@ -294,9 +322,7 @@ impl Cluster {
     ) -> Result<Q::Response, AskFailure> {
         if self.coordinator.is_none() {
             let find = FindCoordinatorRequest::default().with_key(text(group));
-            let any = self.nodes.values().next().cloned();
-            let any = any.ok_or_else(|| AskFailure::Passing("no broker is registered".into()))?;
-            let found = any.call(2, &find, TIMEOUT).await?;
+            let found = self.ask_any(2, &find).await?;
             check(ErrorCode::from_code(found.error_code), &format!("group {group}"))?;
             let address = Address { host: found.host.to_string(), port: u16::try_from(found.port).unwrap_or(0) };
             self.coordinator = Some(self.connector.peer(address, CLIENT_ID));
@@ -328,7 +354,7 @@ impl Cluster {
         .await
     }
 
-    /// Commits an offset with its metadata, for a group without members.
+    /// Commits an offset with its metadata, for a group without members. It does not expire.
     pub async fn commit(
         &mut self,
         group: &str,
@@ -338,16 +364,16 @@ impl Cluster {
         let committed = OffsetCommitRequestPartition::default()
             .with_partition_index(partition)
             .with_committed_offset(offset)
-            .with_committed_leader_epoch(-1)
             .with_committed_metadata(Some(text(metadata)));
         let committed =
             OffsetCommitRequestTopic::default().with_name(topic_name(topic)).with_partitions(vec![committed]);
         let request = OffsetCommitRequest::default()
             .with_group_id(GroupId(text(group)))
             .with_generation_id_or_member_epoch(-1)
+            .with_retention_time_ms(RETENTION_MS)
             .with_topics(vec![committed]);
         self.insist(async |cluster| {
-            let answer = cluster.ask_coordinator(group, 7, &request).await?;
+            let answer = cluster.ask_coordinator(group, COMMIT_VERSION, &request).await?;
             let found = answer.topics.iter().flat_map(|topic| &topic.partitions).next();
             let found = found.ok_or_else(|| unanswered(topic, partition))?;
             check(ErrorCode::from_code(found.error_code), &format!("group {group}: {topic}-{partition}"))

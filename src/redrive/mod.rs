@@ -12,6 +12,8 @@ mod letters;
 mod login;
 mod memory;
 mod origin;
+mod originals;
+mod placement;
 mod report;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -19,11 +21,12 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use self::cluster::Cluster;
+use self::cluster::{Cluster, Visible};
 use self::letters::Letter;
 pub use self::login::connector;
 use self::memory::SentMemory;
 use self::origin::LetterOrigin;
+use self::originals::OriginalRecords;
 pub use self::report::RedriveReport;
 use crate::env::Env;
 use crate::error::ErrorCode;
@@ -68,11 +71,14 @@ pub struct Filter {
 }
 
 impl Filter {
-    fn picks(&self, origin: &LetterOrigin) -> bool {
+    /// The error says why that cannot be known.
+    fn picks(&self, origin: &LetterOrigin) -> Result<bool, String> {
         let names = |wanted: &[String], name: &str| wanted.is_empty() || wanted.iter().any(|one| one == name);
-        names(&self.origins, &origin.topic)
-            && names(&self.readers, &origin.reader)
-            && origin.error.contains(&self.error)
+        let may_pick = names(&self.origins, &origin.topic) && origin.error.contains(&self.error);
+        if may_pick && !self.readers.is_empty() && origin.reader.is_empty() {
+            return Err("no header names their group, so --group cannot pick them: --from can".into());
+        }
+        Ok(may_pick && names(&self.readers, &origin.reader))
     }
 }
 
@@ -99,8 +105,7 @@ struct Run<'a> {
     noted: Instant,
     looked_at: i64,
     total: i64,
-    /// Records of the last original partition that was looked at, from an offset on.
-    originals: (RedriveTarget, Offset, Vec<Letter>),
+    originals: OriginalRecords,
 }
 
 /// Sends back what the plan picks. `note` is told every second how far it is. The error says why the run has ended
@@ -122,7 +127,7 @@ pub async fn run(
         noted: now,
         looked_at: 0,
         total: 0,
-        originals: Default::default(),
+        originals: OriginalRecords::default(),
     };
     let ended = run.topic().await;
     (run.report, ended)
@@ -132,14 +137,22 @@ impl Run<'_> {
     async fn topic(&mut self) -> Result<(), String> {
         let (plan, topic) = (self.plan, &*self.plan.topic);
         let count = self.cluster.partitions(topic).await?.ok_or_else(|| format!("topic {topic} does not exist"))?;
-        let mut parts = Vec::new();
+        let (mut parts, mut remembers) = (Vec::new(), false);
         for partition in (0..).take(count) {
             let (first, end) = self.cluster.ends(topic, partition).await?;
             let (offset, text) = self.cluster.committed(&plan.memory, topic, partition).await?;
             let memory = SentMemory::read(offset, &text).map_err(|why| format!("group {}: {why}", plan.memory))?;
+            remembers |= offset >= 0;
+            if offset >= 0 && !plan.is_dry_run {
+                // What another tool or an earlier version has committed would expire.
+                self.cluster.commit(&plan.memory, (topic, partition), (offset, &text)).await?;
+            }
             let from = if plan.again { first } else { first.max(memory.start()) };
             self.total += (end - from).max(0);
             parts.push((partition, memory, from..end));
+        }
+        if !remembers && !plan.again && self.total > 0 {
+            (self.note)(&format!("group {} remembers no earlier run: beginning with the first record", plan.memory));
         }
         for (partition, memory, offsets) in parts {
             self.partition(partition, memory, offsets).await?;
@@ -155,7 +168,7 @@ impl Run<'_> {
     ) -> Result<(), String> {
         let (topic, mut at) = (&*self.plan.topic, offsets.start);
         while at < offsets.end && !self.is_full() {
-            let Some(fetched) = self.cluster.fetch(topic, partition, at).await? else {
+            let Some(fetched) = self.cluster.fetch(topic, partition, at, Visible::Committed).await? else {
                 // Retention was faster.
                 at = self.cluster.ends(topic, partition).await?.0.max(at + 1);
                 continue;
@@ -215,7 +228,11 @@ impl Run<'_> {
         let mut parcels: BTreeMap<RedriveTarget, Vec<Parcel>> = BTreeMap::new();
         for letter in letters.iter().filter(|letter| plan.again || !memory.has(letter.offset)) {
             let origin = LetterOrigin::read(&letter.headers);
-            let picked = if plan.filter.picks(&origin) { self.pack(letter, &origin).await? } else { None };
+            let picked = match plan.filter.picks(&origin) {
+                Ok(true) => self.pack((partition, letter), &origin).await?,
+                Ok(false) => None,
+                Err(why) => Some(Err(why)),
+            };
             match picked {
                 Some(Ok((target, parcel))) => parcels.entry(target).or_default().push(parcel),
                 Some(Err(why)) => {
@@ -262,7 +279,7 @@ impl Run<'_> {
     /// Makes a record ready to go. `None`: it was sent back too often. The inner error says why it cannot go.
     async fn pack(
         &mut self,
-        letter: &Letter,
+        (lies_in, letter): (PartitionIndex, &Letter),
         origin: &LetterOrigin,
     ) -> Result<Option<Result<(RedriveTarget, Parcel), String>>, String> {
         let plan = self.plan;
@@ -273,36 +290,21 @@ impl Run<'_> {
         let Some(count) = self.cluster.partitions(to).await?.filter(|count| *count > 0) else {
             return Ok(Some(Err(format!("topic {to} does not exist"))));
         };
-        let original = if origin.lacks_headers { self.original(origin).await? } else { None };
-        let has_copy = !origin.lacks_headers || letter.key.is_some() || letter.value.is_some();
-        let Some(mut record) = original.or_else(|| has_copy.then(|| letter.clone())) else {
-            return Ok(Some(Err(format!("topic {} no longer has them, and they were not copied", origin.topic))));
+        let mut record = match self.originals.record_of(&mut self.cluster, letter, origin).await? {
+            Ok(record) => record,
+            Err(why) => return Ok(Some(Err(why))),
         };
         let attempts = origin.attempts.max(LetterOrigin::read(&record.headers).attempts);
         if plan.filter.attempts_max.is_some_and(|most| attempts >= most) {
             return Ok(None);
         }
         record.headers = LetterOrigin { attempts, ..origin.clone() }.headers(&record.headers);
-        let partition = origin.partition.unwrap_or(0).rem_euclid(i32::try_from(count).unwrap_or(i32::MAX));
+        let count = PartitionIndex::try_from(count).unwrap_or(PartitionIndex::MAX);
+        let own = origin.partition.filter(|own| *to == origin.topic && (0..count).contains(own));
+        let by_key = || record.key.as_deref().map(|key| placement::partition_of(key, count));
+        let partition = own.or_else(by_key).unwrap_or(origin.partition.unwrap_or(lies_in).rem_euclid(count));
         let parcel = Parcel { offset: letter.offset, from: origin.topic.clone(), record };
         Ok(Some(Ok(((to.clone(), partition), parcel))))
-    }
-
-    /// The record that a dead letter stands for, from the topic in which it failed.
-    async fn original(&mut self, origin: &LetterOrigin) -> Result<Option<Letter>, String> {
-        let (Some(partition), Some(offset)) = (origin.partition, origin.offset) else { return Ok(None) };
-        let place = (origin.topic.clone(), partition);
-        let (known, from, records) = &self.originals;
-        let reaches = records.last().is_some_and(|last| (*from..=last.offset).contains(&offset));
-        if *known != place || !reaches {
-            let exists =
-                self.cluster.partitions(&place.0).await?.is_some_and(|count| (0..count as i32).contains(&partition));
-            let fetched = if exists { self.cluster.fetch(&place.0, partition, offset).await? } else { None };
-            let found = fetched.unwrap_or_default().letters(offset);
-            let records = found.map_err(|why| format!("{}-{partition}: {why}", place.0))?.0;
-            self.originals = (place, offset, records);
-        }
-        Ok(self.originals.2.iter().find(|record| record.offset == offset).cloned())
     }
 
     /// Sends records to one partition, in their order. A batch that is refused goes in halves, until the records at

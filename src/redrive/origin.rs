@@ -6,6 +6,7 @@
 //! | Kafka Connect (KIP-298) | `__connect.errors.` |
 //! | Kafka Streams (KIP-1034) | `__streams.errors.` |
 //! | Spring for Apache Kafka | `kafka_dlt-` |
+//! | its retry topics (`@RetryableTopic`) | `kafka_original-`, `kafka_exception-`, `retry_topic-` |
 //!
 //! Invariant: what is sent back has the headers that the record had before it failed, and [`ATTEMPTS`].
 
@@ -17,34 +18,42 @@ use crate::records::record::Header;
 /// The header that counts how often a record was sent back, as decimal text.
 pub const ATTEMPTS: &str = "ottla.redrive.attempts";
 
-/// The names that one kind of writer gives its headers, after their common beginning.
+/// The names that one kind of writer gives its headers.
 struct Writer {
-    prefix: &'static str,
-    topic: &'static str,
-    partition: &'static str,
-    offset: &'static str,
-    reader: &'static str,
+    /// What stands before `topic`, `partition` and `offset`.
+    place: &'static str,
+    /// None if it does not say who gave up.
+    reader: Option<&'static str>,
     error: &'static str,
 }
 
-const fn writer(prefix: &'static str, reader: &'static str, error: &'static str) -> Writer {
-    Writer { prefix, topic: "topic", partition: "partition", offset: "offset", reader, error }
-}
-
 const SHARE_GROUPS: &str = "__dlq.errors.";
+const RETRY_TOPICS: &str = "kafka_original-";
+const SPRING_GROUP: Option<&str> = Some("kafka_dlt-original-consumer-group");
 
-const WRITERS: [Writer; 4] = [
-    writer(SHARE_GROUPS, "group", "message"),
-    writer("__connect.errors.", "connector.name", "exception.message"),
-    writer("__streams.errors.", "application.id", "message"),
+const WRITERS: [Writer; 5] = [
+    Writer { place: SHARE_GROUPS, reader: Some("__dlq.errors.group"), error: "__dlq.errors.message" },
     Writer {
-        prefix: "kafka_dlt-",
-        topic: "original-topic",
-        partition: "original-partition",
-        offset: "original-offset",
-        reader: "original-consumer-group",
-        error: "exception-message",
+        place: "__connect.errors.",
+        reader: Some("__connect.errors.connector.name"),
+        error: "__connect.errors.exception.message",
     },
+    Writer { place: "__streams.errors.", reader: None, error: "__streams.errors.message" },
+    Writer { place: "kafka_dlt-original-", reader: SPRING_GROUP, error: "kafka_dlt-exception-message" },
+    Writer { place: RETRY_TOPICS, reader: SPRING_GROUP, error: "kafka_exception-message" },
+];
+
+/// What the headers begin with that these writers add. Those of retry topics count attempts: a record that kept them
+/// would get no further one.
+const ADDED: [&str; 8] = [
+    SHARE_GROUPS,
+    "__connect.errors.",
+    "__streams.errors.",
+    "kafka_dlt-",
+    RETRY_TOPICS,
+    "kafka_exception-",
+    "kafka_key-exception-",
+    "retry_topic-",
 ];
 
 /// Where a dead letter comes from, and why it is one.
@@ -53,7 +62,7 @@ pub struct LetterOrigin {
     pub topic: String,
     pub partition: Option<PartitionIndex>,
     pub offset: Option<Offset>,
-    /// The group, or the connector, that gave the record up.
+    /// The group, or the connector, that gave the record up; empty if no header says.
     pub reader: String,
     pub error: String,
     /// How often the record was sent back before.
@@ -66,22 +75,24 @@ impl LetterOrigin {
     /// What the headers of a dead letter say; without a topic, if they say nothing.
     pub fn read(headers: &[Header]) -> LetterOrigin {
         let value = |name: &str| {
-            let found = headers.iter().rev().find(|header| header.key == name.as_bytes());
+            let mut named = headers.iter().filter(|header| header.key == name.as_bytes());
+            // Each retry topic on the way may add its own name; the first is the topic of the application.
+            let found = if name.starts_with(RETRY_TOPICS) { named.next() } else { named.next_back() };
             found.and_then(|header| header.value.clone())
         };
         let text = |name: &str| value(name).map(|value| String::from_utf8_lossy(&value).into_owned());
         let attempts = text(ATTEMPTS).and_then(|text| text.parse().ok()).unwrap_or(0);
         for writer in &WRITERS {
-            let named = |rest: &str| format!("{}{rest}", writer.prefix);
-            let Some(topic) = text(&named(writer.topic)) else { continue };
+            let named = |rest: &str| format!("{}{rest}", writer.place);
+            let Some(topic) = text(&named("topic")) else { continue };
             return LetterOrigin {
                 topic,
-                partition: value(&named(writer.partition)).and_then(|value| number(&value)?.try_into().ok()),
-                offset: value(&named(writer.offset)).and_then(|value| number(&value)),
-                reader: text(&named(writer.reader)).unwrap_or_default(),
-                error: text(&named(writer.error)).unwrap_or_default(),
+                partition: value(&named("partition")).and_then(|value| number(&value)?.try_into().ok()),
+                offset: value(&named("offset")).and_then(|value| number(&value)),
+                reader: writer.reader.and_then(text).unwrap_or_default(),
+                error: text(writer.error).unwrap_or_default(),
                 attempts,
-                lacks_headers: writer.prefix == SHARE_GROUPS,
+                lacks_headers: writer.place == SHARE_GROUPS,
             };
         }
         LetterOrigin { attempts, ..LetterOrigin::default() }
@@ -90,7 +101,7 @@ impl LetterOrigin {
     /// The headers with which the record is sent back.
     pub fn headers(&self, headers: &[Header]) -> Vec<Header> {
         let own = |header: &&Header| {
-            header.key != ATTEMPTS && !WRITERS.iter().any(|writer| header.key.starts_with(writer.prefix.as_bytes()))
+            header.key != ATTEMPTS && !ADDED.iter().any(|prefix| header.key.starts_with(prefix.as_bytes()))
         };
         let attempts = self.attempts.saturating_add(1).to_string();
         let counter = Header { key: Bytes::from_static(ATTEMPTS.as_bytes()), value: Some(attempts.into()) };
