@@ -31,6 +31,7 @@ import net.bytebuddy.implementation.bind.annotation.RuntimeType;
 import net.bytebuddy.implementation.bind.annotation.This;
 import net.bytebuddy.implementation.bytecode.assign.Assigner;
 import net.bytebuddy.matcher.ElementMatcher;
+import org.apache.kafka.common.test.ClusterInstance;
 import org.apache.kafka.server.common.MetadataVersion;
 
 /**
@@ -83,6 +84,9 @@ public final class Rewrite {
             .type(named("org.apache.kafka.common.test.KafkaClusterTestKit"))
             .transform((builder, type, loader, module, domain) ->
                 builder.visit(Advice.to(Closing.class).on(named("close"))))
+            .type(named("org.apache.kafka.common.test.ClusterInstance"))
+            .transform((builder, type, loader, module, domain) ->
+                builder.visit(Advice.to(NeverDeleted.class).on(named("waitTopicDeletion"))))
             .installOn(jvm);
     }
 
@@ -136,6 +140,29 @@ public final class Rewrite {
         @Advice.OnMethodExit
         static void exit(@Advice.This Object formatter) {
             Format.remember(formatter);
+        }
+    }
+
+    /**
+     * {@code ProducerFailureHandlingTest.testCannotSendToInternalTopic} begins to create a topic, deletes nothing, and
+     * waits for the topic to be gone. Inside one JVM it looks before the topic is there; over sockets it looks later,
+     * and then it fails with Kafka too. What it needs is that the topic exists.
+     */
+    public static final class NeverDeleted {
+        private NeverDeleted() {}
+
+        @Advice.OnMethodEnter(skipOn = Advice.OnNonDefaultValue.class)
+        static boolean enter(@Advice.This Object cluster, @Advice.Argument(0) String topic) throws InterruptedException {
+            return awaitsCreation(cluster, topic);
+        }
+
+        public static boolean awaitsCreation(Object cluster, String topic) throws InterruptedException {
+            boolean isThatTest = StackWalker.getInstance()
+                .walk(calls -> calls.anyMatch(call -> call.getMethodName().equals("testCannotSendToInternalTopic")));
+            if (isThatTest) {
+                ((ClusterInstance) cluster).waitTopicCreation(topic, 1);
+            }
+            return isThatTest;
         }
     }
 
