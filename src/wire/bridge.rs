@@ -138,7 +138,13 @@ pub fn via(api_key: i16, version: i16) -> i16 {
 /// The body of a request as the version [`via`] has it.
 pub fn request(api_key: i16, version: i16, body: Bytes) -> Result<Bytes, Malformed> {
     let shape = |version| schema::request(api_key, version);
-    between(shape(version), shape(via(api_key, version)), body)
+    match (shape(version), shape(via(api_key, version))) {
+        // Handlers of these APIs read private numbers, so older versions must lose those that a client has sent, too.
+        (Some(from), Some(to)) if from.body.tagged.is_some() && ROWS.iter().any(|row| row.0 == api_key) => {
+            reshape(from, to, &body)
+        }
+        (from, to) => between(from, to, body),
+    }
 }
 
 /// The body of a response in `version`, from the one of the version [`via`].
@@ -393,6 +399,18 @@ mod tests {
     }
 
     #[test]
+    fn an_older_version_cannot_name_one_topic_and_carry_the_id_of_another() {
+        use kafka_protocol::messages::offset_commit_request::{OffsetCommitRequest, OffsetCommitRequestTopic};
+        use kafka_protocol::protocol::{Decodable, Encodable};
+        let mut topic = OffsetCommitRequestTopic::default();
+        carry_id(&mut topic.unknown_tagged_fields, TOPIC_ID, KafkaUuid(7));
+        let mut body = BytesMut::new();
+        OffsetCommitRequest::default().with_topics(vec![topic]).encode(&mut body, 9).unwrap();
+        let read = OffsetCommitRequest::decode(&mut request(8, 9, body.freeze()).unwrap(), 9).unwrap();
+        assert_eq!(carried_id(&read.topics[0].unknown_tagged_fields, TOPIC_ID), None);
+    }
+
+    #[test]
     fn any_body_of_a_row_becomes_one_of_the_shape_that_is_known() {
         for (key, version, known) in ROWS.iter().copied() {
             assert_eq!(via(key, version), known);
@@ -412,7 +430,8 @@ mod tests {
     fn versions_without_a_row_stay_as_they_are() {
         assert_eq!(via(8, 9), 9);
         let body = Bytes::from_static(&[1, 2, 3]);
-        assert_eq!(request(8, 9, body.clone()), Ok(body.clone()));
-        assert_eq!(request(2, 11, body.clone()), Ok(body), "ListOffsets has the same shape in both");
+        assert_eq!(request(8, 7, body.clone()), Ok(body.clone()));
+        assert_eq!(request(0, 9, body.clone()), Ok(body.clone()), "Produce has no row");
+        assert_eq!(response(2, 11, body.clone()), Ok(body), "ListOffsets has the same shape in both");
     }
 }
