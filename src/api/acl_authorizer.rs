@@ -11,7 +11,9 @@ use std::fmt;
 
 use crate::api::audit_limit::AuditLimit;
 use crate::api::authorizer::{Authorizer, Question, Requester};
+use crate::api::principal::Principal;
 use crate::env::Env;
+use crate::metadata::ClusterImage;
 use crate::metadata::{Acls, Metadata};
 use crate::security::acl::{
     Acl, AclRule, EVERYBODY, Operation, PatternType, Permission, ResourcePattern, ResourceType, WILDCARD, covers,
@@ -62,6 +64,8 @@ enum MatchingRule {
         allows: bool,
     },
     Acl(Acl),
+    /// This node has no metadata yet, so it cannot know whether an ACL decides.
+    NotLoaded,
 }
 
 impl MatchingRule {
@@ -69,6 +73,7 @@ impl MatchingRule {
         match self {
             MatchingRule::SuperUser => true,
             MatchingRule::Default { allows } => *allows,
+            MatchingRule::NotLoaded => false,
             MatchingRule::Acl(acl) => acl.rule.permission == Permission::Allow,
         }
     }
@@ -80,6 +85,7 @@ impl fmt::Display for MatchingRule {
             MatchingRule::SuperUser => f.write_str("SuperUser"),
             MatchingRule::Default { allows: true } => f.write_str("DefaultAllow"),
             MatchingRule::Default { allows: false } => f.write_str("DefaultDeny"),
+            MatchingRule::NotLoaded => f.write_str("OnlySuperUsersUntilAclsAreLoaded"),
             MatchingRule::Acl(acl) => write!(f, "MatchingAcl(acl={acl})"),
         }
     }
@@ -117,6 +123,13 @@ fn decide(settings: &AuthorizerSettings, acls: &Acls, requester: &Requester, que
     allowed.map_or(default, MatchingRule::Acl)
 }
 
+/// False while a new node cannot tell that no ACL is about a resource. Nodes that are no super users have to form their
+/// quorum all the same: where there are none, or where they come without a name.
+fn is_open_by_default(settings: &AuthorizerSettings, image: &ClusterImage, requester: &Requester) -> bool {
+    let is_nameless = requester.principal.to_string() == Principal::anonymous().to_string();
+    !image.cluster_id.is_none() || settings.super_users.is_empty() || is_nameless
+}
+
 /// True if some resource of this type is open to the client: one that an ACL allows, and that no other denies.
 fn has_any(acls: &Acls, requester: &Requester, operation: Operation, resource_type: ResourceType) -> bool {
     let theirs = acls.iter().filter(|(pattern, rule)| {
@@ -147,7 +160,13 @@ fn has_any(acls: &Acls, requester: &Requester, operation: Operation, resource_ty
 
 impl Authorizer for AclAuthorizer {
     fn authorize(&self, requester: &Requester, question: Question<'_>) -> bool {
-        let rule = decide(&self.settings, &self.metadata.image().acls, requester, &question);
+        let image = self.metadata.image();
+        let rule = match decide(&self.settings, &image.acls, requester, &question) {
+            MatchingRule::Default { allows: true } if !is_open_by_default(&self.settings, &image, requester) => {
+                MatchingRule::NotLoaded
+            }
+            rule => rule,
+        };
         self.log(requester, &question, &rule);
         rule.allows()
     }
@@ -183,8 +202,7 @@ mod tests {
     use std::sync::Arc;
 
     use super::*;
-    use crate::api::principal::Principal;
-    use crate::metadata::{ClusterImage, MetadataRecord};
+    use crate::metadata::MetadataRecord;
 
     /// `ALLOW alice READ foo`, `DENY * ALL f*` for a prefix, or `ALLOW alice READ *` for all.
     fn acl(text: &str) -> Acl {
@@ -209,6 +227,15 @@ mod tests {
     fn image(acls: &[&str]) -> ClusterImage {
         let record = |text: &&str| MetadataRecord::AccessControl { acl: acl(text), exists: true };
         ClusterImage::default().replay(&acls.iter().map(record).collect::<Vec<_>>())
+    }
+
+    #[test]
+    fn a_node_without_metadata_does_not_take_the_lack_of_acls_for_a_permission() {
+        let settings = AuthorizerSettings { super_users: ["User:node".to_owned()].into(), ..Default::default() };
+        let id = crate::ids::KafkaUuid(7).into();
+        let (empty, loaded) = (image(&[]), image(&[]).replay(&[MetadataRecord::ClusterId { id }]));
+        let is_open = |image, user| is_open_by_default(&settings, image, &requester(user));
+        assert!(!is_open(&empty, "alice") && is_open(&loaded, "alice") && is_open(&empty, "ANONYMOUS"));
     }
 
     fn requester(user: &str) -> Requester {

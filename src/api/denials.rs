@@ -684,7 +684,9 @@ authorized!(DeleteTopicsRequest => DeleteTopicsResponse, |request, access| {
     let check = |name: &str, id: TopicId| {
         let is_known_missing = id.is_zero() && !access.exists(name);
         let may_know = || access.may(Operation::Describe, ResourceType::Topic, name);
-        if is_known_missing && may_know() { Ok(()) } else { access.topic_or_id(name, id) }
+        // It is answered here: the handler would delete a topic that has been made meanwhile.
+        let told = |code| if is_known_missing && may_know() { ErrorCode::UnknownTopicOrPartition } else { code };
+        access.topic_or_id(name, id).map_err(told)
     };
     let by_name = take(&mut request.topic_names, |name| check(name, TopicId::ZERO));
     let by_either = take(&mut request.topics, |topic| {
