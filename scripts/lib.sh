@@ -44,10 +44,12 @@ install_packages() {
   "${as_root[@]}" env DEBIAN_FRONTEND=noninteractive apt-get install -y -qq --no-install-recommends "$@" >&2
 }
 
-# What a build needs: a C++ compiler, make (jemalloc), libclang, and Rust.
+# What a build needs: a C++ compiler, make (jemalloc), Perl (OpenSSL), libclang, and Rust.
 need_build_tools() {
   local missing=()
   if ! have cc || ! have c++ || ! have make; then missing+=(build-essential); fi
+  # The Perl that every Debian has lacks modules.
+  perl -MFindBin -MIPC::Cmd -e '' 2>/dev/null || missing+=(perl)
   have pkg-config || missing+=(pkg-config)
   # It brings the libclang that is needed; libclang-dev would be another 240 MB.
   have_libclang || missing+=(clang)

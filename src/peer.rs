@@ -9,7 +9,10 @@
 //! wait; a response is walked by the guard before it is decoded; memory for a response grows with the bytes that
 //! arrived.
 
+pub mod kubernetes;
 mod login;
+pub mod tokens;
+pub mod web;
 
 use std::collections::VecDeque;
 use std::fmt;
@@ -113,14 +116,20 @@ impl Connector {
 
     /// Opens a connection on which requests can be sent.
     pub async fn open(&self, address: &Address) -> io::Result<Box<dyn Duplex>> {
+        Ok(self.open_for(address).await?.0)
+    }
+
+    /// A new connection, and how long its login counts.
+    async fn open_for(&self, address: &Address) -> io::Result<(Box<dyn Duplex>, Option<Duration>)> {
         let mut stream = self.env.net().connect(&address.host, address.port).await?;
         if let Some(tls) = &self.security.tls {
             stream = tls.connect(&address.host, stream).await?;
         }
-        if let Some(login) = &self.security.login {
-            login::log_in(&self.env, &mut *stream, login).await?;
-        }
-        Ok(stream)
+        let session = match self.security.credentials() {
+            Some(credentials) => login::log_in(&self.env, &mut *stream, &credentials).await?,
+            None => None,
+        };
+        Ok((stream, session))
     }
 }
 
@@ -218,6 +227,9 @@ pub fn decode<Q: Request>(version: i16, body: Bytes) -> Result<Q::Response, Stri
     Q::Response::decode(&mut body, known).map_err(|error| error.to_string())
 }
 
+/// The share of a login's life after which its connection makes way for a new one.
+const SESSION_SHARE: f64 = 0.85;
+
 /// The task that owns a connection.
 struct PeerConnection {
     connector: Connector,
@@ -241,9 +253,11 @@ impl PeerConnection {
     async fn run(mut self) {
         while let Some(first) = self.queue.recv().await {
             match self.connect(first.deadline).await {
-                Ok(stream) => {
+                Ok((stream, session)) => {
                     let mut in_flight = VecDeque::new();
-                    let ended = self.serve(stream, first, &mut in_flight).await;
+                    let retires = session
+                        .and_then(|session| self.connector.env.now().checked_add(session.mul_f64(SESSION_SHARE)));
+                    let ended = self.serve(stream, retires, first, &mut in_flight).await;
                     let Some(why) = ended else { return };
                     tracing::debug!(peer = %self.address, why, "node disconnected");
                     for call in in_flight {
@@ -257,9 +271,9 @@ impl PeerConnection {
         }
     }
 
-    async fn connect(&self, deadline: Instant) -> Result<Box<dyn Duplex>, String> {
+    async fn connect(&self, deadline: Instant) -> Result<(Box<dyn Duplex>, Option<Duration>), String> {
         let timeout = deadline.saturating_duration_since(self.connector.env.now());
-        match self.connector.env.timeout(timeout, self.connector.open(&self.address)).await {
+        match self.connector.env.timeout(timeout, self.connector.open_for(&self.address)).await {
             None => Err("connection setup timed out".into()),
             Some(connected) => connected.map_err(|failure| failure.to_string()),
         }
@@ -278,10 +292,11 @@ impl PeerConnection {
     }
 
     /// Sends requests and receives responses until the connection fails, and says why; `None` after the last handle was
-    /// dropped.
+    /// dropped. From `retires` on nothing more is sent, because the other side would close the connection over it.
     async fn serve(
         &mut self,
         stream: Box<dyn Duplex>,
+        retires: Option<Instant>,
         first: QueuedRequest,
         in_flight: &mut VecDeque<InFlight>,
     ) -> Option<String> {
@@ -293,7 +308,11 @@ impl PeerConnection {
         loop {
             let growth = incoming.growth();
             let deadline = in_flight.iter().map(|call| call.deadline).min();
-            let has_room = in_flight.len() < IN_FLIGHT_MAX && outgoing.len() < OUTGOING_BYTES;
+            let is_retired = retires.is_some_and(|retires| env.now() >= retires);
+            if is_retired && in_flight.is_empty() {
+                return Some("its login is about to expire".into());
+            }
+            let has_room = !is_retired && in_flight.len() < IN_FLIGHT_MAX && outgoing.len() < OUTGOING_BYTES;
             let mut room = incoming.room(growth);
             tokio::select! {
                 biased;
@@ -314,6 +333,7 @@ impl PeerConnection {
                 () = env.sleep_until(deadline.unwrap_or_else(|| env.now())), if deadline.is_some() => {
                     return Some("request timed out".into());
                 }
+                () = env.sleep_until(retires.unwrap_or_else(|| env.now())), if retires.is_some() && !is_retired => {}
                 call = self.queue.recv(), if has_room => self.send(call?, &mut outgoing, in_flight),
             }
         }

@@ -96,11 +96,11 @@ async fn decide(
     }
 }
 
-/// Refuses stores of keys and certificates that new connections of this broker could not use.
+/// Refuses stores of keys and certificates, and login settings, that new connections of this broker could not use.
 async fn check_stores(ctx: &Context, image: &ClusterImage, asked: &SettingAlteration) -> Result<(), ApiError> {
     let services = &ctx.services;
     let is_own = asked.kind == ResourceKind::Broker && !asked.name.is_empty() && !ctx.connection.controller;
-    if !is_own || !services.security.has_tls() {
+    if !is_own || !services.security.is_used() {
         return Ok(());
     }
     let current = DynamicScope::Broker.usable(&image.settings.of(ResourceKind::Broker, &asked.name));

@@ -33,7 +33,7 @@ use crate::api::{Body, Reply};
 use crate::env::Env;
 use crate::error::ErrorCode;
 use crate::security::Secret;
-use crate::security::listeners::{EnabledMechanism, ListenerSecurity};
+use crate::security::listeners::EnabledMechanism;
 use crate::security::sasl::{SaslExchange, SaslInput, SaslMechanism, SaslStep};
 use crate::security::scram::ScramUser;
 use crate::wire::reply::{Response, ResponseTo};
@@ -127,12 +127,10 @@ impl SaslSession {
 
 /// Handles a frame that is part of a login.
 pub async fn log_in(services: &Arc<Services>, connection: &Arc<Connection>, frame: Bytes) -> DispatchOutcome {
-    let (Some(session), Some(security)) =
-        (&connection.sasl, services.security.listeners.get(&*connection.listener).cloned())
-    else {
+    let (Some(session), Some(offered)) = (&connection.sasl, services.security.mechanisms(&connection.listener)) else {
         return DispatchOutcome::Close;
     };
-    let client = LoggingIn { services, connection, session, security };
+    let client = LoggingIn { services, connection, session, offered };
     match session.take() {
         SaslState::Greeting { knows_versions } => match header::api_key(&frame) {
             Some(table::API_VERSIONS) if !knows_versions => client.tell_versions(frame).await,
@@ -150,7 +148,7 @@ struct LoggingIn<'a> {
     services: &'a Arc<Services>,
     connection: &'a Arc<Connection>,
     session: &'a SaslSession,
-    security: Arc<ListenerSecurity>,
+    offered: Arc<[EnabledMechanism]>,
 }
 
 impl LoggingIn<'_> {
@@ -214,7 +212,7 @@ impl LoggingIn<'_> {
             Err(outcome) => return outcome,
         };
         let Some(request) = decode::<SaslHandshakeRequest>(&ctx, body) else { return DispatchOutcome::Close };
-        let offered = &self.security.mechanisms;
+        let offered = &self.offered;
         let names = offered.iter().map(|offered| text(offered.mechanism.name())).collect();
         let answer = SaslHandshakeResponse::default().with_mechanisms(names);
         let to = ResponseTo::from(&ctx.request);

@@ -5,7 +5,8 @@ use std::process::ExitCode;
 
 use clap::Args;
 
-use super::{read_text, refuse};
+use super::{MACHINE, environment, read_text, refuse};
+use crate::config::ClientSettings;
 use crate::env::Env;
 use crate::peer::{Address, Connector};
 use crate::redrive;
@@ -25,10 +26,15 @@ pub(super) struct ClientArgs {
 impl ClientArgs {
     /// What opens connections, and the addresses to begin with. Must run inside a runtime.
     pub(super) fn read(&self, env: &Env) -> Result<(Connector, Vec<Address>), String> {
+        let connect = |text: String| {
+            // Not on this thread, because a provider may run a runtime of its own.
+            let load = || ClientSettings::load(&text, &environment(), MACHINE);
+            let settings = std::thread::scope(|scope| scope.spawn(load).join());
+            redrive::connector(env, &settings.unwrap_or_else(|panic| std::panic::resume_unwind(panic))?)
+        };
         let connector = match &self.command_config {
-            Some(path) => read_text(path)
-                .and_then(|text| redrive::connector(env, &text).map_err(|why| format!("{}: {why}", path.display())))?,
-            None => redrive::connector(env, "")?,
+            Some(path) => connect(read_text(path)?).map_err(|why| format!("{}: {why}", path.display()))?,
+            None => Connector::plaintext(env),
         };
         let address = |text: &String| {
             let (host, port) = text.trim().rsplit_once(':').unwrap_or_default();

@@ -26,13 +26,18 @@ mod topics;
 mod verify;
 
 use crate::api::loggers::ApplyFilter;
-use crate::config::{self, Config, Loaded, Sources};
+use crate::config::{self, Config, Loaded, Machine, Sources};
 use crate::env::{self, Env};
-use crate::server::{Server, Start};
+use crate::peer::kubernetes;
+use crate::server::{Server, Start, check_security};
 use signals::Signals;
 
 /// How long the process waits at its end for tasks and blocking work that use the disks.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Reads what settings refer to.
+const MACHINE: Machine =
+    Machine { read_text: Some(read_text), is_file: Path::is_file, read_kubernetes: Some(kubernetes::read) };
 
 /// A durable, drop-in Apache Kafka broker.
 ///
@@ -64,6 +69,9 @@ enum Command {
     /// Run the broker (the default).
     Start,
     /// Print every setting with its value in force and where it comes from, then exit.
+    ///
+    /// First it does what a start does with the settings, without listening and without touching the data: it opens key
+    /// stores, trust stores and login files, and asks identity providers. What would end a start ends it with code 2.
     Config,
     /// Print a generated document: apis, configuration or metrics.
     Docs {
@@ -108,13 +116,16 @@ pub fn main() -> ExitCode {
     let environment = environment();
     let cluster_id = config::cluster_id(&environment);
     let sources = sources(&cli, environment);
-    let loaded = match sources.and_then(|sources| Config::load(sources).map_err(|e| e.to_string())) {
+    let loaded = match sources.and_then(|sources| Config::load_on(sources, MACHINE).map_err(|e| e.to_string())) {
         Ok(loaded) => loaded,
         Err(refusal) if matches!(cli.command, Some(Command::Storage(_))) => return refuse(&refusal, 1),
         Err(refusal) => return refuse(&refusal, 2),
     };
     match cli.command {
-        Some(Command::Config) => print_config(&loaded),
+        Some(Command::Config) => client::run_client(async |env| match check_security(&env, &loaded.config).await {
+            Ok(warnings) => print_config(&loaded, &warnings),
+            Err(refusal) => refuse(&refusal, 2),
+        }),
         Some(Command::Backup(backup)) => backup.run(&loaded),
         Some(Command::Storage(storage)) => storage.run(&with_host_name(loaded)),
         _ => start(with_host_name(loaded), cluster_id, signals),
@@ -216,7 +227,7 @@ fn print_file(path: &Path) -> ExitCode {
     }
 }
 
-fn print_config(loaded: &Loaded) -> ExitCode {
+fn print_config(loaded: &Loaded, of_security: &[String]) -> ExitCode {
     for setting in loaded.config.describe_broker() {
         let value = if setting.sensitive { "(hidden)" } else { setting.value.as_deref().unwrap_or("null") };
         let origin = match setting.source {
@@ -226,7 +237,7 @@ fn print_config(loaded: &Loaded) -> ExitCode {
         };
         print_line(format!("{}={value}  # {origin}", setting.name));
     }
-    for warning in &loaded.warnings {
+    for warning in loaded.warnings.iter().chain(of_security) {
         print_line(format!("# warning: {warning}"));
     }
     ExitCode::SUCCESS

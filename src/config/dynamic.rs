@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use super::layers::{Config, Layer, SettingSource};
+use super::layers::{Config, Layer, SettingSource, is_key_or_trust_store};
 use super::startup;
 use super::table::{SettingRow, Update, broker_row, listener_key};
 
@@ -43,9 +43,15 @@ impl Config {
         let mut layers: Vec<Layer> = self.layers().iter().filter(|layer| layer.source.is_static()).cloned().collect();
         layers.push(Layer { source: SettingSource::ClusterDynamic, values: usable(cluster, DynamicScope::Cluster) });
         layers.push(Layer { source: SettingSource::BrokerDynamic, values: usable(broker, DynamicScope::Broker) });
-        let mut config = Config::assemble(layers, self.shared_listeners());
-        config.login_file.clone_from(&self.login_file);
-        config
+        self.with_layers(layers)
+    }
+
+    /// The settings about logins that were made while running, with their texts.
+    pub fn dynamic_logins(&self) -> BTreeMap<String, String> {
+        let is_about_logins = |name: &str| name.contains("sasl.") || name.ends_with("connections.max.reauth.ms");
+        let mut values = self.values_of(SettingSource::BrokerDynamic);
+        values.retain(|name, _| is_about_logins(name));
+        values
     }
 
     /// Checks dynamic settings before they are stored: all that the scope will have, not only what changes. The error
@@ -58,6 +64,7 @@ impl Config {
         for (name, text) in values {
             if let Some(row) = broker_row(name) {
                 row.parse(name, text)?;
+                only_static(row, text).map_or(Ok(()), |why| Err(format!("{name} {why}")))?;
             }
         }
         if scope == DynamicScope::Cluster {
@@ -149,11 +156,24 @@ fn wrapped(why: &str) -> String {
 /// Unknown keys stay and are described, because a plugin of Kafka may know them.
 fn usable(values: &BTreeMap<String, String>, scope: DynamicScope) -> BTreeMap<String, String> {
     let keep = |name: &str, text: &str| match broker_row(name) {
-        Some(row) => fits(row, name, scope) && row.accepts(text),
+        Some(row) => fits(row, name, scope) && row.accepts(text) && only_static(row, text).is_none(),
         None => true,
     };
     let kept = values.iter().filter(|(name, text)| keep(name, text));
     kept.map(|(name, text)| (name.clone(), text.clone())).collect()
+}
+
+/// Why a value is not taken over the network, where its sender could have this node's files sent anywhere.
+fn only_static(row: &SettingRow, text: &str) -> Option<&'static str> {
+    let is_place =
+        row.name.starts_with("sasl.oauthbearer.") && [".url", ".file"].iter().any(|end| row.name.ends_with(end));
+    if is_place {
+        return Some("cannot be set while the broker runs: it is read at a start");
+    }
+    let is_placeholder = |rest: &str| rest.split_once('}').is_some_and(|(inside, _)| inside.contains(':'));
+    (row.sensitive() && text.split("${").skip(1).any(is_placeholder)).then_some(
+        "has a placeholder, which is resolved only in the settings of a start: its very letters would be the secret",
+    )
 }
 
 /// The settings of one listener that may be set for all brokers (`DynamicBrokerConfig.CLUSTER_LEVEL_LISTENER_CONFIGS`).
@@ -171,11 +191,6 @@ fn fits(row: &SettingRow, name: &str, scope: DynamicScope) -> bool {
     }
 }
 
-/// True for the keys that change only for a named listener (`SslConfigs.RECONFIGURABLE_CONFIGS`).
-fn is_key_or_trust_store(name: &str) -> bool {
-    name.starts_with("ssl.keystore.") || name.starts_with("ssl.truststore.") || name == "ssl.key.password"
-}
-
 fn refuse_any(values: &BTreeMap<String, String>, refused: &dyn Fn(&str) -> bool, why: &str) -> Result<(), String> {
     let names: Vec<&str> = values.keys().map(String::as_str).filter(|name| refused(name)).collect();
     if names.is_empty() { Ok(()) } else { Err(format!("{why}: [{}]", names.join(", "))) }
@@ -185,6 +200,19 @@ fn refuse_any(values: &BTreeMap<String, String>, refused: &dyn Fn(&str) -> bool,
 mod tests {
     use super::super::samples::{config, map};
     use super::*;
+
+    #[test]
+    fn files_addresses_and_placeholders_are_not_taken_over_the_network() {
+        for (key, text) in [
+            ("listener.name.a.oauthbearer.sasl.oauthbearer.token.endpoint.url", "http://localhost/"),
+            ("listener.name.a.sasl.oauthbearer.assertion.file", "/etc/ottla/server.properties"),
+            ("listener.name.a.plain.sasl.jaas.config", "Module required user_admin=\"${file:/secrets:admin}\";"),
+        ] {
+            let (fixed, values) = (config(&[]), map(&[(key, text)]));
+            assert!(fixed.check_broker_dynamic(DynamicScope::Broker, &values).unwrap_err().starts_with(key));
+            assert_eq!(fixed.with_dynamic(&map(&[]), &values).text(key), None);
+        }
+    }
 
     #[test]
     fn this_broker_beats_the_cluster_beats_what_is_static() {

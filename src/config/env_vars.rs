@@ -2,10 +2,13 @@
 //!
 //! `KAFKA_CFG_*` means the same as `KAFKA_*`: compose files that were written for Bitnami's images have it.
 //!
-//! Invariants: pure; the environment arrives as a list. Values are taken as they are. If both forms set a key,
-//! `KAFKA_*` wins.
+//! Invariants: pure; the environment arrives as a list. The image writes values into a properties file, so a backslash
+//! is an escape in them. If both forms set a key, `KAFKA_*` wins.
 
 use std::collections::BTreeMap;
+
+use super::table::broker_row;
+use super::{bitnami, properties};
 
 /// Variables that begin like settings and are read by the image's scripts instead.
 const EXCLUDED: [&str; 13] = [
@@ -41,23 +44,16 @@ pub fn cluster_id(environment: &[(String, String)]) -> Option<String> {
     CLUSTER_IDS.into_iter().find_map(value).map(|(_, value)| value.clone())
 }
 
-/// The file of login settings that `KAFKA_OPTS` names, as Java would take it from there.
-pub fn login_file(environment: &[(String, String)]) -> Option<&str> {
-    const OPTION: &str = "-Djava.security.auth.login.config=";
-    let (_, options) = environment.iter().find(|(name, _)| name == "KAFKA_OPTS")?;
-    let mut path =
-        options.split_whitespace().filter_map(|option| option.trim_matches(['"', '\'']).strip_prefix(OPTION));
-    path.next_back().map(|path| path.trim_start_matches('=').trim_matches(['"', '\'']))
-}
-
 /// The settings that `environment` contains. If it says what to advertise and not where to listen, the broker listens
 /// on the advertised ports of every interface.
-pub fn settings(environment: &[(String, String)]) -> BTreeMap<String, Variable> {
+pub fn settings(environment: &[(String, String)]) -> Result<BTreeMap<String, Variable>, String> {
     let mut settings: BTreeMap<String, Variable> = BTreeMap::new();
     let (synonyms, own): (Vec<_>, Vec<_>) = environment.iter().partition(|(name, _)| name.starts_with(SYNONYM));
     for (name, value) in synonyms.into_iter().chain(own) {
         if let Some(key) = setting_name(name) {
-            settings.insert(key, Variable { name: name.clone(), value: value.clone() });
+            let value =
+                properties::value_of(value).map_err(|why| format!("{name}: {why} (write two backslashes for one)"))?;
+            settings.insert(key, Variable { name: name.clone(), value });
         }
     }
     let said = |key: &str| settings.get(key).filter(|variable| !variable.value.is_empty());
@@ -65,7 +61,20 @@ pub fn settings(environment: &[(String, String)]) -> BTreeMap<String, Variable> 
         let listeners = Variable { name: advertised.name.clone(), value: on_every_interface(&advertised.value) };
         settings.insert("listeners".to_owned(), listeners);
     }
-    settings
+    Ok(settings)
+}
+
+/// One line for each setting whose variable loses a backslash that escapes nothing, as in `\w`.
+pub fn dropped_backslashes(environment: &[(String, String)]) -> Vec<String> {
+    let drops = |value: &str| {
+        let value = value.replace(r"\\", "");
+        value
+            .split('\\')
+            .skip(1)
+            .any(|rest| rest.starts_with(|next: char| next.is_ascii_graphic() && !"tnrfu\"=:".contains(next)))
+    };
+    let names = environment.iter().filter(|(name, value)| setting_name(name).is_some() && drops(value));
+    names.map(|(name, _)| format!("{name} loses a backslash, as in Kafka's image: write two for one")).collect()
 }
 
 const SYNONYM: &str = "KAFKA_CFG_";
@@ -73,11 +82,14 @@ const SYNONYM: &str = "KAFKA_CFG_";
 /// The key that a variable sets: `KAFKA_` or `KAFKA_CFG_` goes, `_` stands for `.`, `__` for `_`, and `___` for `-`.
 fn setting_name(variable: &str) -> Option<String> {
     let name = variable.strip_prefix(SYNONYM).or_else(|| variable.strip_prefix("KAFKA_"))?;
-    if EXCLUDED.contains(&variable) {
+    if EXCLUDED.contains(&variable) || bitnami::is_own_variable(variable) {
         return None;
     }
     // The order of these replacements is the image's; it decides what a run of four or more underscores means.
-    Some(name.to_lowercase().replace('_', ".").replace("...", "-").replace("..", "_"))
+    let key = name.to_lowercase().replace('_', ".").replace("...", "-").replace("..", "_");
+    // Bitnami's image knows the two listeners that have an underscore in their names.
+    let joined = key.replace(".sasl.ssl.", ".sasl_ssl.").replace(".sasl.plaintext.", ".sasl_plaintext.");
+    Some(if variable.starts_with(SYNONYM) && broker_row(&joined).is_some() { joined } else { key })
 }
 
 /// The same listeners with `0.0.0.0` for every host.
@@ -122,11 +134,21 @@ mod tests {
     #[test]
     fn both_prefixes_set_a_key_and_the_shorter_one_wins() {
         let both = [("KAFKA_NODE_ID", "3"), ("KAFKA_CFG_NODE_ID", "4"), ("KAFKA_CFG_LOG_DIRS", "/data")];
-        let read = settings(&environment(&both));
+        let read = settings(&environment(&both)).unwrap();
         let variable = |name: &str, value: &str| Variable { name: name.to_owned(), value: value.to_owned() };
         let expected =
             [("log.dirs", variable("KAFKA_CFG_LOG_DIRS", "/data")), ("node.id", variable("KAFKA_NODE_ID", "3"))];
         assert_eq!(read, expected.map(|(key, variable)| (key.to_owned(), variable)).into());
+    }
+
+    #[test]
+    fn a_backslash_is_an_escape() {
+        let value = |text: &str| settings(&environment(&[("KAFKA_A", text)])).map(|read| read["a"].value.clone());
+        assert_eq!(value(r"RULE:^CN=(\\w+)$/$1/\nb").unwrap(), "RULE:^CN=(\\w+)$/$1/\nb");
+        assert_eq!(value("a \\\r\n  b\n c\\ d\\").unwrap(), "a b\n c d");
+        assert!(value(r"C:\users").unwrap_err().starts_with("KAFKA_A: Malformed"));
+        let warned = |text: &str| dropped_backslashes(&environment(&[("KAFKA_A", text), ("OTHER", r"\w")])).len();
+        assert_eq!([r"\w", r"\\w", r"a\nb \ c"].map(warned), [1, 0, 0]);
     }
 
     #[test]
@@ -135,14 +157,15 @@ mod tests {
         assert_eq!(id(&[("KAFKA_KRAFT_CLUSTER_ID", "b"), ("CLUSTER_ID", "a")]).as_deref(), Some("a"));
         assert_eq!(id(&[("KAFKA_KRAFT_CLUSTER_ID", "b"), ("CLUSTER_ID", "")]).as_deref(), Some("b"));
         assert_eq!(id(&[("CLUSTER_ID", "")]), None);
-        assert!(settings(&environment(&[("KAFKA_KRAFT_CLUSTER_ID", "b")])).is_empty());
+        assert!(settings(&environment(&[("KAFKA_KRAFT_CLUSTER_ID", "b")])).unwrap().is_empty());
     }
 
     #[test]
     fn listeners_follow_what_is_advertised() {
         let advertised = "PLAINTEXT://localhost:9092,TC-0://kafka.example:19092";
-        let listeners =
-            |pairs: &[(&str, &str)]| settings(&environment(pairs)).remove("listeners").map(|variable| variable.value);
+        let listeners = |pairs: &[(&str, &str)]| {
+            settings(&environment(pairs)).unwrap().remove("listeners").map(|variable| variable.value)
+        };
         let derived = listeners(&[("KAFKA_ADVERTISED_LISTENERS", advertised)]);
         assert_eq!(derived.as_deref(), Some("PLAINTEXT://0.0.0.0:9092,TC-0://0.0.0.0:19092"));
         let both = [("KAFKA_ADVERTISED_LISTENERS", advertised), ("KAFKA_LISTENERS", "PLAINTEXT://:1")];

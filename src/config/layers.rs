@@ -9,11 +9,15 @@ use std::fmt;
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use super::bitnami::{self, FirstUser};
+use super::honoured_values::STANDARD_AUTHORIZER;
+use super::java_options::JavaOptions;
 use super::listeners::{self, ListenerSetting, SecurityProtocol};
 use super::origins::Origins;
-use super::providers::{Providers, ReadText, is_provider_key};
+use super::providers::{Machine, Providers, ReadText, is_provider_key};
 use super::rules::{self, Voter};
 use super::table::{BROKER_ROWS, BrokerSettings, Honoured, SettingRow, broker_row, listener_key};
+use super::value::trim;
 use super::{env_vars, properties, startup};
 
 /// The source of a value, in ascending order of precedence.
@@ -129,7 +133,16 @@ pub struct Config {
     layers: Vec<Layer>,
     broker: Arc<BrokerSettings>,
     listeners: Arc<[ListenerSetting]>,
-    pub(super) login_file: Option<Arc<str>>,
+    found: Arc<FoundAtStart>,
+}
+
+/// What a start has found beside the settings.
+struct FoundAtStart {
+    java: JavaOptions,
+    first_users: Vec<FirstUser>,
+    providers: Providers,
+    /// The settings of key stores and trust stores that have placeholders, as they were written.
+    store_placeholders: BTreeMap<String, String>,
 }
 
 // The texts contain passwords.
@@ -142,19 +155,25 @@ impl fmt::Debug for Config {
 impl Config {
     /// Reads, checks and layers what a broker is started with.
     pub fn load(sources: Sources) -> Result<Loaded, ConfigError> {
-        let login_file = env_vars::login_file(&sources.env).map(Arc::from);
-        let (environment, read_text) = (sources.env.clone(), sources.read_text);
+        let machine = Machine::reading(sources.read_text);
+        Config::load_on(sources, machine)
+    }
+
+    /// As [`Config::load`], and `machine` reads what the settings and variables name.
+    pub fn load_on(sources: Sources, machine: Machine) -> Result<Loaded, ConfigError> {
+        let environment = sources.env.clone();
         let (mut layers, origins) = static_layers(sources)?;
-        let text = |name: &str| text_in(&layers, name).map(str::to_owned);
-        Providers::new(text, &environment, read_text)?.resolve(&mut layers)?;
-        let mut warnings = drop_repetitions(&mut layers, &origins);
+        let mut warnings = env_vars::dropped_backslashes(&environment);
+        let found = FoundAtStart::resolve(&mut layers, &environment, machine, &mut warnings)?;
+        warnings.extend(drop_repetitions(&mut layers, &origins));
         let (problems, without_effect) = review(&layers, &origins);
         warnings.extend(without_effect);
         if !problems.is_empty() {
             return Err(ConfigError { problems });
         }
         join_names(&mut layers);
-        let mut config = Config { login_file, ..Config::assemble(layers, Arc::from([])) };
+        let broker = typed_settings(&layers);
+        let mut config = Config { layers, broker, listeners: Arc::from([]), found: Arc::new(found) };
         let mut problems = startup::refusals(&config.broker);
         let listeners = listeners::resolve(&config.broker, &|key: &str| config.is_set(key));
         match listeners {
@@ -162,6 +181,7 @@ impl Config {
             Err(problem) => problems.push(problem),
         }
         if problems.is_empty() {
+            warnings.extend(config.for_no_listener(&origins));
             return Ok(Loaded { config, warnings });
         }
         let explain = |problem| origins.explain(problem, &|key: &str| config.source_of(key));
@@ -222,13 +242,22 @@ impl Config {
         text.trim().parse().ok()
     }
 
+    /// The settings in force on one listener, and for one mechanism of SASL there. Security reads only these types.
+    pub fn on_listener(&self, listener: &str, mechanism: Option<&str>) -> BrokerSettings {
+        BrokerSettings::read(&|key: &str| self.for_listener(listener, mechanism, key).map(str::to_owned))
+    }
+
     /// The text of a key for one listener, and for one mechanism of SASL there: the closest that is set, else that of
     /// the key itself, else its default.
     pub fn for_listener(&self, listener: &str, mechanism: Option<&str>, key: &str) -> Option<&str> {
-        let prefix = format!("listener.name.{}", listener.to_lowercase());
-        let of_mechanism = mechanism.map(|mechanism| format!("{prefix}.{}.{key}", mechanism.to_lowercase()));
-        let of_mechanism = of_mechanism.and_then(|key| self.text(&key));
-        of_mechanism.or_else(|| self.text(&format!("{prefix}.{key}"))).or_else(|| self.text_or_default(key))
+        let of_mechanism = mechanism.and_then(|mechanism| self.text(&own_key(listener, Some(mechanism), key)));
+        let text = of_mechanism.or_else(|| self.text(&own_key(listener, None, key)));
+        text.or_else(|| self.text_or_default(key)).map(trim)
+    }
+
+    /// True if the key is set for this very listener, or for this very mechanism there.
+    pub fn is_set_on(&self, listener: &str, mechanism: Option<&str>, key: &str) -> bool {
+        self.is_set(&own_key(listener, mechanism, key))
     }
 
     /// What a listener speaks, also one of other nodes; `None` if nothing says so.
@@ -236,9 +265,36 @@ impl Config {
         listeners::protocol_of(&self.broker, &|key: &str| self.is_set(key), listener)
     }
 
-    /// The file that the Java option `java.security.auth.login.config` names in `KAFKA_OPTS`.
+    /// The file that the Java option `java.security.auth.login.config` names.
     pub fn login_file(&self) -> Option<&str> {
-        self.login_file.as_deref()
+        self.java().login_file()
+    }
+
+    /// What `KAFKA_OPTS` and its like say.
+    pub fn java(&self) -> &JavaOptions {
+        &self.found.java
+    }
+
+    /// The users of SCRAM that a new cluster begins with.
+    pub fn first_users(&self) -> &[FirstUser] {
+        &self.found.first_users
+    }
+
+    /// True if the settings name no other node.
+    pub fn is_alone(&self) -> bool {
+        startup::is_alone(&self.broker)
+    }
+
+    /// The same settings, with the keys, certificates and their passwords that providers give now. May block.
+    pub fn with_stores_read_again(&self) -> Result<Config, String> {
+        let mut values = self.found.store_placeholders.clone();
+        if values.is_empty() {
+            return Ok(self.clone());
+        }
+        self.found.providers.resolve(&mut values)?;
+        let mut layers = self.layers.clone();
+        replace_static(&mut layers, values);
+        Ok(self.with_layers(layers))
     }
 
     /// True if something other than the default gives the key its value, even if it gives the same value.
@@ -252,18 +308,28 @@ impl Config {
         layer.map_or(SettingSource::Default, |layer| layer.source)
     }
 
-    /// Layers over each other, weakest first, with the listeners found at the start.
-    pub(super) fn assemble(layers: Vec<Layer>, listeners: Arc<[ListenerSetting]>) -> Config {
-        let broker = BrokerSettings::read(&|name: &str| text_in(&layers, name).map(str::to_owned));
-        Config { layers, broker: Arc::new(broker), listeners, login_file: None }
+    /// Other layers, weakest first, with what was found at the start.
+    pub(super) fn with_layers(&self, layers: Vec<Layer>) -> Config {
+        let (listeners, found) = (self.listeners.clone(), self.found.clone());
+        Config { broker: typed_settings(&layers), layers, listeners, found }
+    }
+
+    /// One line for each setting of a listener that does not exist: it may have been meant to protect one that does.
+    fn for_no_listener(&self, origins: &Origins) -> Vec<String> {
+        let is_lost = |name: &str| {
+            let listener = name.strip_prefix("listener.name.").and_then(|rest| rest.split('.').next());
+            listener.is_some_and(|listener| listener != listener.to_lowercase() || self.protocol_of(listener).is_none())
+        };
+        let lost = effective(&self.layers).into_keys().filter(|name| is_lost(name) && broker_row(name).is_some());
+        let warning = |name: String| {
+            let place = origins.place(&name, self.source_of(&name));
+            format!("`{name}`, set {place}, has no effect: it does not have the name of a listener in small letters")
+        };
+        lost.map(warning).collect()
     }
 
     pub(super) fn layers(&self) -> &[Layer] {
         &self.layers
-    }
-
-    pub(super) fn shared_listeners(&self) -> Arc<[ListenerSetting]> {
-        self.listeners.clone()
     }
 
     /// The text of a broker's key, from the strongest layer that sets it.
@@ -277,6 +343,65 @@ impl Config {
     }
 }
 
+impl FoundAtStart {
+    /// Adds to the static `layers` what Bitnami's variables stand for, and resolves their placeholders.
+    fn resolve(
+        layers: &mut [Layer],
+        environment: &[(String, String)],
+        machine: Machine,
+        warnings: &mut Vec<String>,
+    ) -> Result<FoundAtStart, String> {
+        let (mut java, written) = (JavaOptions::of(environment), effective(layers));
+        let mut providers = Providers::new(&written, environment, machine)?;
+        let derived = bitnami::derive(environment, &written, java.login_file().is_some(), &machine)?;
+        derived.login_file.into_iter().for_each(|path| java.set_login_file(path));
+        warnings.extend(derived.warnings);
+        if !derived.settings.is_empty() {
+            providers.add_directories(bitnami::PROVIDER);
+        }
+        for layer in layers.iter_mut().filter(|layer| layer.source == SettingSource::Environment) {
+            layer.values.extend(derived.settings.clone());
+        }
+        let mut values = effective(layers);
+        values.retain(|_, text| text.contains("${"));
+        let mut store_placeholders = values.clone();
+        store_placeholders.retain(|name, _| broker_row(name).is_some_and(|row| is_key_or_trust_store(row.name)));
+        providers.resolve(&mut values)?;
+        replace_static(layers, values);
+        Ok(FoundAtStart { java, first_users: derived.first_users, providers, store_placeholders })
+    }
+}
+
+/// True for the keys that change only for a named listener (`SslConfigs.RECONFIGURABLE_CONFIGS`).
+pub(super) fn is_key_or_trust_store(name: &str) -> bool {
+    name.starts_with("ssl.keystore.") || name.starts_with("ssl.truststore.") || name == "ssl.key.password"
+}
+
+/// `key` as it is written for one listener, or for one mechanism there.
+fn own_key(listener: &str, mechanism: Option<&str>, key: &str) -> String {
+    let mechanism = mechanism.map(|mechanism| format!("{mechanism}.")).unwrap_or_default();
+    format!("listener.name.{listener}.{mechanism}").to_lowercase() + key
+}
+
+fn typed_settings(layers: &[Layer]) -> Arc<BrokerSettings> {
+    Arc::new(BrokerSettings::read(&|name: &str| text_in(layers, name).map(str::to_owned)))
+}
+
+/// The texts that count.
+fn effective(layers: &[Layer]) -> BTreeMap<String, String> {
+    layers.iter().flat_map(|layer| layer.values.clone()).collect()
+}
+
+/// Puts each value into the strongest static layer that has its key.
+fn replace_static(layers: &mut [Layer], values: BTreeMap<String, String>) {
+    for (name, text) in values {
+        let mut of_start = layers.iter_mut().rev().filter(|layer| layer.source.is_static());
+        if let Some(written) = of_start.find_map(|layer| layer.values.get_mut(&name)) {
+            *written = text;
+        }
+    }
+}
+
 fn text_in<'a>(layers: &'a [Layer], name: &str) -> Option<&'a str> {
     layers.iter().rev().find_map(|layer| layer.values.get(name)).map(String::as_str)
 }
@@ -284,12 +409,12 @@ fn text_in<'a>(layers: &'a [Layer], name: &str) -> Option<&'a str> {
 fn static_layers(sources: Sources) -> Result<(Vec<Layer>, Origins), ConfigError> {
     let (path, entries) = match sources.file {
         Some((path, text)) => {
-            let entries = properties::parse(&text).map_err(|why| format!("{}: {why}", path.display()))?;
+            let entries = properties::parse_settings(&text).map_err(|why| format!("{}: {why}", path.display()))?;
             (Some(path), entries)
         }
         None => (None, BTreeMap::new()),
     };
-    let variables = env_vars::settings(&sources.env);
+    let variables = env_vars::settings(&sources.env)?;
     let origins = Origins::new(path.as_deref(), &entries, &variables);
     let file = entries.into_iter().map(|(key, entry)| (key, entry.value)).collect();
     let environment = variables.into_iter().map(|(key, variable)| (key, variable.value)).collect();
@@ -351,17 +476,32 @@ fn review(layers: &[Layer], origins: &Origins) -> (Vec<String>, Vec<String>) {
             continue;
         };
         if let Err(problem) = row.parse(name, text) {
-            problems.push(format!("{problem} (allowed: {}; set {})", allowed(row), origins.place(name, source)));
+            // The other sentences say themselves what is built in.
+            let is_kafkas = !problem.starts_with(name);
+            let allowed = if is_kafkas { format!("allowed: {}; ", allowed(row)) } else { String::new() };
+            problems.push(format!("{problem} ({allowed}set {})", origins.place(name, source)));
         }
-        if is_quoted(text) {
-            let place = origins.place(name, source);
-            warnings.push(format!("`{name}`, set {place}, is in quotes, which are part of its value"));
+        if let Some(surprise) = surprise(row, text) {
+            warnings.push(format!("`{name}`, set {}, {surprise}", origins.place(name, source)));
         }
         if let Some(reason) = without_effect(row, name) {
             warnings.push(format!("`{name}`, set {}, has no effect: {reason}", origins.place(name, source)));
         }
     }
     (problems, warnings)
+}
+
+/// What a valid value means, where its writer may have meant something else.
+fn surprise(row: &SettingRow, text: &str) -> Option<&'static str> {
+    if is_quoted(text) {
+        return Some("is in quotes, which are part of its value");
+    }
+    if row.sensitive() && text.split_once("${").is_some_and(|(_, rest)| rest.contains('}')) {
+        return Some("has a placeholder that nothing in config.providers resolves: its very letters are the secret");
+    }
+    let is_of_zookeeper = row.name == "authorizer.class.name" && !["", STANDARD_AUTHORIZER].contains(&trim(text));
+    is_of_zookeeper
+        .then_some("stands for StandardAuthorizer here: ACLs in ZooKeeper are not read, and must be made anew")
 }
 
 fn is_quoted(text: &str) -> bool {
@@ -583,6 +723,8 @@ mod tests {
         assert_eq!(warned("listener.name.plaintext.ssl.client.auth=none"), 0);
         assert_eq!(warned("listener.name.plaintext.queued.max.requests=7"), 1);
         let wrong = from_file("listener.name.plaintext.ssl.client.auth=maybe").unwrap_err();
+        assert_eq!(warned("listener.name.PLAINTEXT.ssl.client.auth=required"), 1);
+        assert_eq!(warned("listener.name.other.ssl.client.auth=required"), 1);
         let start = "Invalid value maybe for configuration listener.name.plaintext.ssl.client.auth:";
         assert!(wrong.to_string().starts_with(start), "{wrong}");
     }

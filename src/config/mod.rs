@@ -7,20 +7,27 @@
 //! * `table` has one row per key and makes [`BrokerSettings`] and [`TopicSettings`] from it; `rules` are the checks
 //!   that need a function, `value` and `typed` the types.
 //! * `encoding`, `properties` and `env_vars` read the static sources; `layers` puts them over each other;
-//!   `origins` remembers where each was written.
-//! * `startup`, `group_limits` and `listeners` refuse what does not fit together.
+//!   `origins` remembers where each was written. `providers`, `bitnami` and `java_options` add what stands elsewhere.
+//! * `startup`, `group_limits` and `listeners` refuse what does not fit together, `honoured_values` what only Java
+//!   could do.
+//! * `client` is the file of a command; `java_pattern` reads regular expressions as Java does.
 //! * `topics`, `groups`, `subscriptions` and `dynamic` are the settings that change while running; `describe` is
 //!   DescribeConfigs, `manual` the documentation.
 //!
 //! Invariants: everything here is pure: files, environment and command line arrive as texts. Metadata is not known
 //! here; it hands over its overrides as plain maps. Sentences that clients see are Kafka's.
 
+mod bitnami;
+mod client;
 mod describe;
 mod dynamic;
 mod encoding;
 mod env_vars;
 mod group_limits;
 mod groups;
+mod honoured_values;
+mod java_options;
+mod java_pattern;
 mod layers;
 mod listeners;
 mod manual;
@@ -30,6 +37,8 @@ mod providers;
 mod rules;
 #[cfg(test)]
 mod samples;
+#[cfg(test)]
+mod spellings;
 mod startup;
 mod subscriptions;
 mod table;
@@ -37,20 +46,24 @@ mod topics;
 mod typed;
 mod value;
 
+pub use bitnami::FirstUser;
+pub use client::{ClientSettings, security_settings};
 pub use describe::{Described, Synonym};
 pub use dynamic::DynamicScope;
 pub use encoding::decode;
 pub use env_vars::cluster_id;
 pub use groups::OffsetReset;
+pub use java_options::{JavaOptions, Proxy, file_of_url};
+pub use java_pattern::{JavaPattern, Replacement};
 pub use layers::{Config, ConfigError, Loaded, SettingSource, Sources};
 pub use listeners::{ListenerSetting, SecurityProtocol};
 pub use manual::configuration_markdown;
 pub use properties::parse as parse_properties;
-pub use providers::ReadText;
+pub use providers::{KubernetesObject, Machine, ReadKubernetes, ReadText};
 pub use subscriptions::{ClientAttribute, ClientSubscription};
 pub use table::{
     BROKER_ROWS, BrokerSettings, GROUP_ROWS, GroupSettings, Honoured, SUBSCRIPTION_ROWS, SettingRow, TOPIC_ROWS,
     TopicSettings, Update, broker_row, group_row, subscription_row, topic_row,
 };
-pub use typed::{ClassName, CleanupPolicy, CompressionType, Password, TimestampType};
-pub use value::{SettingType, SettingValue, Valid};
+pub use typed::{ClassName, CleanupPolicy, ClientCertificates, CompressionType, Password, TimestampType};
+pub use value::{SettingType, SettingValue, Valid, trim};

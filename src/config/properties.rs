@@ -29,6 +29,30 @@ pub fn parse(text: &str) -> Result<BTreeMap<String, PropertyEntry>, String> {
     Ok(entries)
 }
 
+/// Parses a file of settings. PEM whose lines are not continued is refused: they would be printed as unknown keys.
+pub fn parse_settings(text: &str) -> Result<BTreeMap<String, PropertyEntry>, String> {
+    let entries = parse(text)?;
+    match entries.iter().find(|(key, _)| key.starts_with("-----")) {
+        None => Ok(entries),
+        Some((_, PropertyEntry { line, .. })) => Err(format!(
+            "line {line} is part of a text in PEM, and does not belong to a setting: end each line of that text but the \
+             last with a backslash"
+        )),
+    }
+}
+
+/// The value that `text` has behind the `=` of a file. Unlike there, a line end without a backslash stays in it.
+pub(super) fn value_of(text: &str) -> Result<String, String> {
+    let (mut joined, mut is_continued) = (String::new(), false);
+    for line in text.split_inclusive('\n') {
+        let line = if is_continued { line.trim_start_matches(is_blank) } else { line };
+        let kept = continued(line.trim_end_matches(['\r', '\n']));
+        is_continued = kept.is_some();
+        joined.push_str(kept.unwrap_or(line));
+    }
+    unescape(&joined)
+}
+
 /// The lines of a text, with their numbers from 1.
 struct Lines<'a> {
     rest: &'a str,
@@ -190,6 +214,12 @@ mod tests {
         let why = "Malformed \\uxxxx encoding. (in a path, write two backslashes for one)";
         assert_eq!(parse("a=1\nlog.dirs=C:\\users"), Err(format!("line 2: log.dirs: {why}")));
         assert_eq!(parse("a=\\u12"), Err(format!("line 1: a: {why}")));
+    }
+
+    #[test]
+    fn lines_of_a_key_do_not_become_names_of_settings() {
+        let why = parse_settings("a=-----BEGIN PRIVATE KEY-----\nc2VjcmV0\n-----END PRIVATE KEY-----").unwrap_err();
+        assert!(why.starts_with("line 3 is part of a text in PEM") && !why.contains("c2VjcmV0"), "{why}");
     }
 
     #[test]

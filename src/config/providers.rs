@@ -1,19 +1,54 @@
-//! Values that stand elsewhere: `${file:/path:key}`, `${dir:/path:file}` and `${env:NAME}` (KIP-297, KIP-421).
+//! Values that stand elsewhere: `${file:/path:key}`, `${dir:/path:file}` and `${env:NAME}` (KIP-297, KIP-421), and
+//! Strimzi's `${secrets:namespace/name:key}`.
 //!
 //! `config.providers` names the providers and `config.providers.<name>.class` says what each is. Only what a broker is
 //! started with is resolved, never a value that came over the network. Invariant: errors name the placeholder and never
 //! show a value.
 
 use std::collections::BTreeMap;
-use std::path::Path;
+use std::collections::btree_map::Entry;
+use std::path::{Component, Path};
 
-use super::layers::Layer;
+use super::java_pattern::JavaPattern;
 use super::properties;
 
 /// Reads a file as text; the error is a sentence that names it.
 pub type ReadText = fn(&Path) -> Result<String, String>;
 
+/// Reads the entries of a Secret or ConfigMap, from the cluster of Kubernetes that the environment tells of.
+pub type ReadKubernetes = fn(&KubernetesObject, &[(String, String)]) -> Result<BTreeMap<String, String>, String>;
+
+/// How values outside the settings are read.
+#[derive(Clone, Copy, Debug)]
+pub struct Machine {
+    /// `None`: there are no files.
+    pub read_text: Option<ReadText>,
+    pub is_file: fn(&Path) -> bool,
+    pub read_kubernetes: Option<ReadKubernetes>,
+}
+
+impl Machine {
+    /// A machine on which only the files that providers name can be read.
+    pub fn reading(read_text: Option<ReadText>) -> Machine {
+        Machine { read_text, is_file: |_| false, read_kubernetes: None }
+    }
+
+    pub(super) fn read(&self, path: &Path) -> Result<String, String> {
+        self.read_text.ok_or(NO_VALUE)?(path)
+    }
+}
+
+/// A Secret or a ConfigMap.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub struct KubernetesObject {
+    pub is_secret: bool,
+    /// `None`: that of the pod.
+    pub namespace: Option<String>,
+    pub name: String,
+}
+
 const PREFIX: &str = "config.providers";
+const NO_VALUE: &str = "there is no such value";
 
 /// True for the settings of a provider, which stand in no table.
 pub(super) fn is_provider_key(name: &str) -> bool {
@@ -21,76 +56,98 @@ pub(super) fn is_provider_key(name: &str) -> bool {
 }
 
 /// What a provider looks in.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum ProviderKind {
+#[derive(Clone, Debug)]
+enum Provider {
     /// Keys of a properties file.
-    File,
+    File {
+        allowed: Vec<String>,
+    },
     /// Files of a directory, whole.
-    Directory,
-    Environment,
+    Directory {
+        allowed: Vec<String>,
+    },
+    Environment {
+        allowed: Option<JavaPattern>,
+    },
+    /// `separator` stands between the values of a key with `*` or `?`.
+    Kubernetes {
+        is_secret: bool,
+        separator: String,
+    },
 }
 
-impl ProviderKind {
-    fn of_class(class: &str) -> Option<ProviderKind> {
-        match class.trim().strip_prefix("org.apache.kafka.common.config.provider.")? {
-            "FileConfigProvider" => Some(ProviderKind::File),
-            "DirectoryConfigProvider" => Some(ProviderKind::Directory),
-            "EnvVarConfigProvider" => Some(ProviderKind::Environment),
-            _ => None,
-        }
+impl Provider {
+    fn named(name: &str, settings: &BTreeMap<String, String>) -> Result<Provider, String> {
+        let key = format!("{PREFIX}.{name}.class");
+        let class = settings.get(&key).ok_or_else(|| format!("{PREFIX} names {name}, and {key} is not set"))?.trim();
+        let parameter = |parameter: &str| settings.get(&format!("{PREFIX}.{name}.param.{parameter}"));
+        let allowed = list(parameter("allowed.paths"));
+        let separator = parameter("separator").map_or("\n", String::as_str).to_owned();
+        let of_kafka = class.strip_prefix("org.apache.kafka.common.config.provider.");
+        Ok(match (of_kafka, class.strip_prefix("io.strimzi.kafka.")) {
+            (Some("FileConfigProvider"), _) => Provider::File { allowed },
+            (Some("DirectoryConfigProvider"), _) => Provider::Directory { allowed },
+            (Some("EnvVarConfigProvider"), _) | (_, Some("EnvVarConfigProvider")) => {
+                let allowed =
+                    parameter("allowlist.pattern").map(|pattern| JavaPattern::new(pattern.trim())).transpose();
+                let refused = |why| format!("{PREFIX}.{name}.param.allowlist.pattern: {why}");
+                Provider::Environment { allowed: allowed.map_err(refused)? }
+            }
+            (_, Some("KubernetesSecretConfigProvider")) => Provider::Kubernetes { is_secret: true, separator },
+            (_, Some("KubernetesConfigMapConfigProvider")) => Provider::Kubernetes { is_secret: false, separator },
+            _ => {
+                return Err(format!(
+                    "{key}={class} is a Java class, which cannot be run here; FileConfigProvider, \
+                     DirectoryConfigProvider and EnvVarConfigProvider of org.apache.kafka.common.config.provider are \
+                     built in, and Strimzi's providers for Secrets and ConfigMaps"
+                ));
+            }
+        })
     }
 }
 
-/// The providers that the settings name.
-pub(super) struct Providers<'a> {
-    kinds: BTreeMap<String, (ProviderKind, Vec<String>)>,
-    environment: &'a [(String, String)],
-    read: Option<ReadText>,
+fn list(text: Option<&String>) -> Vec<String> {
+    let entries = text.into_iter().flat_map(|text| text.split(',')).map(str::trim);
+    entries.filter(|entry| !entry.is_empty()).map(str::to_owned).collect()
 }
 
-impl<'a> Providers<'a> {
-    /// Reads the settings of the providers with `text`.
+/// The objects that were read for one resolution: a key and its certificate come from one version of their Secret.
+type ReadObjects = BTreeMap<KubernetesObject, BTreeMap<String, String>>;
+
+/// The providers that the settings name.
+pub(super) struct Providers {
+    providers: BTreeMap<String, Provider>,
+    environment: Vec<(String, String)>,
+    machine: Machine,
+}
+
+impl Providers {
+    /// Reads the settings of the providers.
     pub(super) fn new(
-        text: impl Fn(&str) -> Option<String>,
-        environment: &'a [(String, String)],
-        read: Option<ReadText>,
-    ) -> Result<Providers<'a>, String> {
-        let mut kinds = BTreeMap::new();
-        let list = |text: Option<String>| {
-            let text = text.unwrap_or_default();
-            let entries = text.split(',').map(str::trim).filter(|entry| !entry.is_empty());
-            entries.map(str::to_owned).collect::<Vec<_>>()
-        };
-        for name in list(text(PREFIX)) {
-            let key = format!("{PREFIX}.{name}.class");
-            let class = text(&key).ok_or_else(|| format!("{PREFIX} names {name}, and {key} is not set"))?;
-            let kind = ProviderKind::of_class(&class).ok_or_else(|| {
-                format!(
-                    "{key}={class} is a Java class, which cannot be run here; FileConfigProvider, \
-                     DirectoryConfigProvider and EnvVarConfigProvider of org.apache.kafka.common.config.provider are \
-                     built in"
-                )
-            })?;
-            let allowed = list(text(&format!("{PREFIX}.{name}.param.allowed.paths")));
-            kinds.insert(name, (kind, allowed));
-        }
-        Ok(Providers { kinds, environment, read })
+        settings: &BTreeMap<String, String>,
+        environment: &[(String, String)],
+        machine: Machine,
+    ) -> Result<Providers, String> {
+        let named = |name: String| Provider::named(&name, settings).map(|provider| (name, provider));
+        let providers = list(settings.get(PREFIX)).into_iter().map(named).collect::<Result<_, _>>()?;
+        Ok(Providers { providers, environment: environment.to_vec(), machine })
+    }
+
+    /// Adds a provider that reads whole files.
+    pub(super) fn add_directories(&mut self, name: &str) {
+        self.providers.entry(name.to_owned()).or_insert(Provider::Directory { allowed: Vec::new() });
     }
 
     /// Puts the values in place of the placeholders.
-    pub(super) fn resolve(&self, layers: &mut [Layer]) -> Result<(), String> {
-        if self.kinds.is_empty() {
-            return Ok(());
-        }
-        for (name, text) in layers.iter_mut().flat_map(|layer| &mut layer.values) {
-            if !is_provider_key(name) {
-                *text = self.resolved(text).map_err(|why| format!("{name}: {why}"))?;
-            }
+    pub(super) fn resolve(&self, values: &mut BTreeMap<String, String>) -> Result<(), String> {
+        let mut objects = ReadObjects::new();
+        for (name, text) in values.iter_mut().filter(|(name, _)| !is_provider_key(name)) {
+            *text = self.resolved(text, &mut objects).map_err(|why| format!("{name}: {why}"))?;
         }
         Ok(())
     }
 
-    fn resolved(&self, text: &str) -> Result<String, String> {
+    fn resolved(&self, text: &str, objects: &mut ReadObjects) -> Result<String, String> {
         let (mut resolved, mut rest) = (String::new(), text);
         while let Some((before, behind)) = rest.split_once("${") {
             resolved.push_str(before);
@@ -98,8 +155,9 @@ impl<'a> Providers<'a> {
                 // Without a closing bracket it is no placeholder.
                 return Ok(resolved + "${" + behind);
             };
-            match self.value(placeholder)? {
-                Some(value) => resolved.push_str(&value),
+            let named = placeholder.split_once(':').and_then(|(name, rest)| Some((self.providers.get(name)?, rest)));
+            match named.map(|(provider, place)| self.value(provider, place, objects)) {
+                Some(value) => resolved.push_str(&value.map_err(|why| format!("${{{placeholder}}}: {why}"))?),
                 // Of another program: it stays as it is, as in Kafka.
                 None => resolved.push_str(&format!("${{{placeholder}}}")),
             }
@@ -108,32 +166,60 @@ impl<'a> Providers<'a> {
         Ok(resolved + rest)
     }
 
-    /// The value of `provider:path:key`; `None` if there is no such provider.
-    fn value(&self, placeholder: &str) -> Result<Option<String>, String> {
-        let Some((provider, rest)) = placeholder.split_once(':') else { return Ok(None) };
-        let Some((kind, allowed)) = self.kinds.get(provider) else { return Ok(None) };
-        let missing = || format!("${{{placeholder}}}: there is no such value");
-        let (path, key) = rest.split_once(':').unwrap_or(("", rest));
-        if *kind == ProviderKind::Environment {
-            let found = self.environment.iter().find(|(name, _)| name == key);
-            return found.map(|(_, value)| Some(value.clone())).ok_or_else(missing);
-        }
-        let path = Path::new(path);
-        if !allowed.is_empty() && !allowed.iter().any(|allowed| path.starts_with(allowed)) {
-            return Err(format!("${{{placeholder}}}: allowed.paths of the provider does not have it"));
-        }
-        let read = |path: &Path| match self.read {
-            Some(read) => read(path).map_err(|why| format!("${{{placeholder}}}: {why}")),
-            None => Err(missing()),
-        };
-        match kind {
-            ProviderKind::File => {
-                let entries = properties::parse(&read(path)?).map_err(|why| format!("${{{placeholder}}}: {why}"))?;
-                entries.get(key).map(|entry| Some(entry.value.clone())).ok_or_else(missing)
+    /// The value at `place`, which is `path:key` or `key`.
+    fn value(&self, provider: &Provider, place: &str, objects: &mut ReadObjects) -> Result<String, String> {
+        let (path, key) = place.split_once(':').unwrap_or(("", place));
+        let found = match provider {
+            Provider::File { allowed } => {
+                let text = self.machine.read(within(path, allowed)?)?;
+                properties::parse_settings(&text)?.remove(key).map(|entry| entry.value)
             }
-            _ if key.contains('/') || key == ".." => Err(missing()),
-            _ => read(&path.join(key)).map(Some),
-        }
+            Provider::Directory { .. } if key.contains('/') || key == ".." => None,
+            Provider::Directory { allowed } => Some(self.machine.read(&within(path, allowed)?.join(key))?),
+            Provider::Environment { allowed: Some(pattern) } if pattern.matches(key) != Some(true) => {
+                return Err("allowlist.pattern of the provider does not have it".into());
+            }
+            Provider::Environment { .. } => {
+                self.environment.iter().find(|(name, _)| name == key).map(|(_, value)| value.clone())
+            }
+            Provider::Kubernetes { is_secret, separator } => {
+                let entries = match objects.entry(kubernetes_object(*is_secret, path)?) {
+                    Entry::Occupied(read) => read.into_mut(),
+                    Entry::Vacant(unread) => {
+                        let entries = self.machine.read_kubernetes.ok_or(NO_VALUE)?(unread.key(), &self.environment)?;
+                        unread.insert(entries)
+                    }
+                };
+                let pattern =
+                    JavaPattern::new(&format!(r"\Q{}\E", key.replace('*', r"\E.*\Q").replace('?', r"\E.\Q")))?;
+                let fitting = entries.iter().filter(|(name, _)| pattern.matches(name) == Some(true));
+                fitting.map(|(_, value)| value.clone()).reduce(|all, next| all + separator + &next)
+            }
+        };
+        found.ok_or_else(|| NO_VALUE.to_owned())
+    }
+}
+
+/// The path, if `allowed.paths` of its provider is empty or has it.
+fn within<'a>(path: &'a str, allowed: &[String]) -> Result<&'a Path, String> {
+    let path = Path::new(path);
+    let climbs = path.components().any(|part| part == Component::ParentDir);
+    match allowed.is_empty() || (!climbs && allowed.iter().any(|allowed| path.starts_with(allowed))) {
+        true => Ok(path),
+        false => Err("allowed.paths of the provider does not have it".into()),
+    }
+}
+
+/// The object that `namespace/name` or `name` stands for.
+fn kubernetes_object(is_secret: bool, path: &str) -> Result<KubernetesObject, String> {
+    let (namespace, name) = path.split_once('/').map_or((None, path), |(namespace, name)| (Some(namespace), name));
+    let is_name = |name: &str| {
+        name.starts_with(|first: char| first.is_ascii_alphanumeric())
+            && name.chars().all(|letter| letter.is_ascii_alphanumeric() || matches!(letter, '-' | '.'))
+    };
+    match is_name(name) && namespace.is_none_or(is_name) {
+        true => Ok(KubernetesObject { is_secret, namespace: namespace.map(str::to_owned), name: name.to_owned() }),
+        false => Err("expected namespace/name:key".into()),
     }
 }
 
@@ -187,6 +273,30 @@ mod tests {
     }
 
     #[test]
+    fn strimzi_reads_secrets_and_stores_are_read_again() {
+        use std::sync::atomic::{AtomicU8, Ordering};
+        static READS: AtomicU8 = AtomicU8::new(0);
+        let read: ReadKubernetes = |object, _| {
+            assert_eq!((object.is_secret, object.namespace.as_deref(), &*object.name), (true, Some("n"), "s"));
+            let version = READS.fetch_add(1, Ordering::Relaxed);
+            Ok(["a.crt", "a.key", "b.crt"].map(|key| (key.to_owned(), format!("{key}{version}"))).into())
+        };
+        let settings = [
+            ("config.providers", "secrets"),
+            ("config.providers.secrets.class", "io.strimzi.kafka.KubernetesSecretConfigProvider"),
+            ("listener.name.plaintext.ssl.keystore.key", "${secrets:n/s:a.key}"),
+            ("ssl.truststore.certificates", "${secrets:n/s:*.crt}"),
+            ("broker.rack", "${secrets:n/s:a.crt}"),
+        ];
+        let overrides = settings.map(|(key, value)| (key.to_owned(), value.to_owned())).into();
+        let machine = Machine { read_kubernetes: Some(read), ..Machine::reading(None) };
+        let config = Config::load_on(Sources { overrides, ..Sources::default() }, machine).unwrap().config;
+        let texts = |config: &Config| [2, 3, 4].map(|at| config.text(settings[at].0).unwrap().to_owned());
+        assert_eq!(texts(&config), ["a.key0", "a.crt0\nb.crt0", "a.crt0"]);
+        assert_eq!(texts(&config.with_stores_read_again().unwrap()), ["a.key1", "a.crt1\nb.crt1", "a.crt0"]);
+    }
+
+    #[test]
     fn what_is_missing_is_named() {
         let refused = |settings: &[(&str, &str)]| load(settings).err().unwrap_or_default();
         assert!(
@@ -197,6 +307,10 @@ mod tests {
         let outside =
             [("config.providers.dir.param.allowed.paths", "/other"), ("broker.rack", "${dir:/run/d:password}")];
         assert!(refused(&outside).contains("allowed.paths"));
+        let climbing = [outside[0], ("broker.rack", "${dir:/other/../run/d:password}")];
+        assert!(refused(&climbing).contains("allowed.paths"));
+        let unlisted = [("config.providers.env.param.allowlist.pattern", "MY_.*"), ("broker.rack", "${env:RACK}")];
+        assert!(refused(&unlisted).contains("allowlist.pattern"));
         assert!(refused(&[("config.providers.env.class", "com.example.Vault")]).contains("com.example.Vault"));
     }
 }

@@ -114,22 +114,23 @@ fn quorum(broker: &BrokerSettings) -> Vec<Demand> {
     ]
 }
 
-/// The authorizer of Kafka that Ottla has built in.
-const STANDARD_AUTHORIZER: &str = "org.apache.kafka.metadata.authorizer.StandardAuthorizer";
+/// True if the settings name no other node: this one is the whole cluster, unless others join it.
+pub fn is_alone(broker: &BrokerSettings) -> bool {
+    let voters = voter_ids(&broker.controller_quorum_voters).unwrap_or_default();
+    let elsewhere = voters.is_empty() && broker.controller_quorum_bootstrap_servers.len() > 1;
+    voters.iter().all(|id| *id == broker.node_id)
+        && !elsewhere
+        && broker.process_roles.iter().any(|role| role == "controller")
+}
 
 fn authorizer(broker: &BrokerSettings) -> Vec<Demand> {
-    let class = &broker.authorizer_class_name;
-    let unknown = format!(
-        "authorizer.class.name={class} is a Java class, which cannot be run here. Use {STANDARD_AUTHORIZER}, which is \
-         built in."
-    );
     let entries = broker.super_users.split(';').map(str::trim);
     let nameless = entries.filter(|user| !user.is_empty()).find(|user| !user.contains(':'));
     let unnamed = format!(
         "expected a string in format principalType:principalName but got {} in super.users",
         nameless.unwrap_or_default()
     );
-    vec![(class.is_empty() || class == STANDARD_AUTHORIZER, unknown), (nameless.is_none(), unnamed)]
+    vec![(nameless.is_none(), unnamed)]
 }
 
 #[cfg(test)]
@@ -174,9 +175,8 @@ mod tests {
     }
 
     #[test]
-    fn only_the_authorizer_that_is_built_in() {
-        check(&[("authorizer.class.name", STANDARD_AUTHORIZER), ("super.users", "User:a;")], &[]);
-        check(&[("authorizer.class.name", "kafka.security.authorizer.AclAuthorizer")], &["is a Java class"]);
+    fn super_users_have_a_type() {
+        check(&[("super.users", "User:a;")], &[]);
         check(&[("super.users", "User:a;b")], &["but got b in super.users"]);
     }
 

@@ -7,9 +7,11 @@
 
 use std::fmt;
 
-use super::rules;
-use super::typed::{ClassName, CleanupPolicy, CompressionType, Password, TimestampType, Typed, typed};
+use super::typed::{
+    ClassName, CleanupPolicy, ClientCertificates, CompressionType, Password, TimestampType, Typed, typed,
+};
 use super::value::{SettingType, SettingValue, Valid, invalid};
+use super::{honoured_values, rules};
 
 /// When a setting may change.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -66,6 +68,7 @@ impl SettingRow {
     pub fn parse(&self, name: &str, text: &str) -> Result<SettingValue, String> {
         let value = self.kind.parse(text).map_err(|why| invalid(name, &text, &why))?;
         self.valid.check(name, &value)?;
+        honoured_values::check(self.name, name, &value)?;
         Ok(value)
     }
 
@@ -225,7 +228,12 @@ const THROTTLED: &str = "[partitionId]:[brokerId],... or *";
 
 // Why a setting has no effect.
 const THREADS: &str = "tokio workers serve all requests";
-const NO_SECURITY: &str = "Kerberos and Java classes are not built in";
+const NO_KERBEROS: &str = "Kerberos is not built in";
+const OF_KAFKA: &str = "Kafka's own classes by name; another one ends the start";
+const OF_JAVA: &str = "the names that Java knows are accepted and change nothing; another one ends the start";
+const REFUSED: &str = "a class ends the start, because it cannot be run";
+const BY_FACTOR: &str = "a token is renewed by sasl.login.refresh.window.factor alone";
+const UNSIGNED: &str = "assertions are not made here, only read from sasl.oauthbearer.assertion.file";
 const NO_WARMUP: &str = "no task is warmed up, as in Kafka 4.4";
 const NO_JVM: &str = "classes of the JVM cannot be loaded";
 const NO_SEGMENTS: &str = "logs are kept by the storage engine, without segments or indexes";
@@ -383,10 +391,10 @@ settings! {
         "delete.topic.enable" delete_topic_enable: bool = "true", Any, ReadOnly, Yes,
             "Whether topics may be deleted.";
         "create.topic.policy.class.name" create_topic_policy_class_name: Option<ClassName> = null, Any, ReadOnly,
-            Ignored(NO_JVM),
+            Partly(REFUSED),
             "A class that judges new topics.";
         "alter.config.policy.class.name" alter_config_policy_class_name: Option<ClassName> = null, Any, ReadOnly,
-            Ignored(NO_JVM),
+            Partly(REFUSED),
             "A class that judges changes of settings.";
         "message.max.bytes" message_max_bytes: i32 = "1048588", AtLeast(0), ClusterWide, Yes,
             "Largest record batch accepted, in bytes, compressed.";
@@ -889,7 +897,7 @@ settings! {
             "How long a partition waits to be added to a busy transaction.";
     }
     section "Security" {
-        "authorizer.class.name" authorizer_class_name: String = "", Any, ReadOnly, Partly("StandardAuthorizer only"),
+        "authorizer.class.name" authorizer_class_name: String = "", Any, ReadOnly, Partly(OF_KAFKA),
             "The class that decides who may do what.";
         hidden "super.users" super_users: String = "", Any, ReadOnly, Yes,
             "Principals that may do everything, separated by semicolons.";
@@ -897,24 +905,24 @@ settings! {
             Yes,
             "Whether a resource without rules is open to all.";
         "principal.builder.class" principal_builder_class: ClassName = PRINCIPAL_BUILDER, Any, PerBroker,
-            Ignored(NO_SECURITY),
+            Partly(OF_KAFKA),
             "The class that names who is at the other end of a connection.";
         "sasl.enabled.mechanisms" sasl_enabled_mechanisms: Vec<String> = "GSSAPI", Distinct, PerBroker,
-            Partly("PLAIN, SCRAM-SHA-256, SCRAM-SHA-512, OAUTHBEARER; read at a start"),
+            Partly("PLAIN, SCRAM-SHA-256, SCRAM-SHA-512, OAUTHBEARER"),
             "SASL mechanisms offered to clients.";
         "sasl.mechanism.inter.broker.protocol" sasl_mechanism_inter_broker_protocol: String = "GSSAPI", Any,
-            PerBroker, Partly("read at a start"),
+            PerBroker, Yes,
             "SASL mechanism between brokers.";
         "sasl.mechanism.controller.protocol" sasl_mechanism_controller_protocol: String = "GSSAPI", Any, ReadOnly,
             Yes,
             "SASL mechanism towards controllers.";
-        "sasl.jaas.config" sasl_jaas_config: Option<Password> = null, Any, PerBroker, Partly("PLAIN, SCRAM and OAUTHBEARER; read at a start"),
+        "sasl.jaas.config" sasl_jaas_config: Option<Password> = null, Any, PerBroker, Partly("PLAIN, SCRAM and OAUTHBEARER"),
             "Login modules with their credentials.";
         "sasl.server.callback.handler.class" sasl_server_callback_handler_class: Option<ClassName> = null, Any,
-            ReadOnly, Partly("OAuthBearerValidatorCallbackHandler only"),
+            ReadOnly, Partly(OF_KAFKA),
             "The class that checks SASL credentials.";
         "sasl.kerberos.service.name" sasl_kerberos_service_name: Option<String> = null, Any, PerBroker,
-            Ignored(NO_SECURITY),
+            Ignored(NO_KERBEROS),
             "Kerberos name of the service.";
         "sasl.oauthbearer.jwks.endpoint.url" sasl_oauthbearer_jwks_endpoint_url: Option<String> = null, Any, ReadOnly,
             Yes,
@@ -934,8 +942,8 @@ settings! {
         "sasl.oauthbearer.clock.skew.seconds" sasl_oauthbearer_clock_skew_seconds: i32 = "30", Any, ReadOnly,
             Yes,
             "Clock difference tolerated when a token is checked.";
-        "ssl.client.auth" ssl_client_auth: String = "none", OneOf(&["required", "requested", "none"]), PerBroker,
-            Yes,
+        "ssl.client.auth" ssl_client_auth: ClientCertificates = "none", OneOf(&["required", "requested", "none"]),
+            PerBroker, Yes,
             "Whether clients must show a certificate.";
         "ssl.protocol" ssl_protocol: String = "TLSv1.3", Any, PerBroker, Yes,
             "TLS version to begin with.";
@@ -1153,112 +1161,114 @@ settings! {
             remote_log_storage_manager_impl_prefix: String = "rsm.config.", Any, ReadOnly, Ignored(NO_TIERS),
             "Prefix of the settings of that class.";
         "sasl.client.callback.handler.class"
-            sasl_client_callback_handler_class: Option<ClassName> = null, Any, ReadOnly, Ignored(NO_SECURITY),
+            sasl_client_callback_handler_class: Option<ClassName> = null, Any, ReadOnly, Partly(OF_KAFKA),
             "The class that answers for a client of SASL.";
         "sasl.kerberos.kinit.cmd" sasl_kerberos_kinit_cmd: String = "/usr/bin/kinit", Any, PerBroker,
-            Ignored(NO_SECURITY),
+            Ignored(NO_KERBEROS),
             "The command that gets a Kerberos ticket.";
         "sasl.kerberos.min.time.before.relogin" sasl_kerberos_min_time_before_relogin: i64 = "60000", Any, PerBroker,
-            Ignored(NO_SECURITY),
+            Ignored(NO_KERBEROS),
             "Shortest time between two Kerberos logins, in milliseconds.";
         "sasl.kerberos.principal.to.local.rules"
             sasl_kerberos_principal_to_local_rules: Vec<String> = "DEFAULT", Distinct,
-            PerBroker, Ignored(NO_SECURITY),
+            PerBroker, Ignored(NO_KERBEROS),
             "Rules from a Kerberos principal to a short name.";
         "sasl.kerberos.ticket.renew.jitter" sasl_kerberos_ticket_renew_jitter: f64 = "0.05", Any, PerBroker,
-            Ignored(NO_SECURITY),
+            Ignored(NO_KERBEROS),
             "Random part of the time at which a ticket is renewed.";
         "sasl.kerberos.ticket.renew.window.factor"
-            sasl_kerberos_ticket_renew_window_factor: f64 = "0.8", Any, PerBroker, Ignored(NO_SECURITY),
+            sasl_kerberos_ticket_renew_window_factor: f64 = "0.8", Any, PerBroker, Ignored(NO_KERBEROS),
             "Share of a ticket's life after which it is renewed.";
         "sasl.login.callback.handler.class"
-            sasl_login_callback_handler_class: Option<ClassName> = null, Any, ReadOnly, Ignored(NO_SECURITY),
+            sasl_login_callback_handler_class: Option<ClassName> = null, Any, ReadOnly, Partly(OF_KAFKA),
             "The class that answers for a login.";
-        "sasl.login.class" sasl_login_class: Option<ClassName> = null, Any, ReadOnly, Ignored(NO_SECURITY),
+        "sasl.login.class" sasl_login_class: Option<ClassName> = null, Any, ReadOnly, Partly(OF_KAFKA),
             "The class that logs in.";
         "sasl.login.connect.timeout.ms" sasl_login_connect_timeout_ms: Option<i32> = null, Any, ReadOnly,
-            Ignored(NO_SECURITY),
+            Yes,
             "How long a login waits for a connection.";
         "sasl.login.read.timeout.ms" sasl_login_read_timeout_ms: Option<i32> = null, Any, ReadOnly,
-            Ignored(NO_SECURITY),
+            Yes,
             "How long a login waits for an answer.";
         "sasl.login.refresh.buffer.seconds"
-            sasl_login_refresh_buffer_seconds: i16 = "300", Any, PerBroker, Ignored(NO_SECURITY),
+            sasl_login_refresh_buffer_seconds: i16 = "300", Any, PerBroker, Ignored(BY_FACTOR),
             "Time left of a credential when it is refreshed at the latest.";
         "sasl.login.refresh.min.period.seconds"
-            sasl_login_refresh_min_period_seconds: i16 = "60", Any, PerBroker, Ignored(NO_SECURITY),
+            sasl_login_refresh_min_period_seconds: i16 = "60", Any, PerBroker, Ignored(BY_FACTOR),
             "Shortest time between two refreshes of a credential.";
         "sasl.login.refresh.window.factor" sasl_login_refresh_window_factor: f64 = "0.8", Any, PerBroker,
-            Ignored(NO_SECURITY),
+            Yes,
             "Share of a credential's life after which it is refreshed.";
         "sasl.login.refresh.window.jitter" sasl_login_refresh_window_jitter: f64 = "0.05", Any, PerBroker,
-            Ignored(NO_SECURITY),
+            Ignored(BY_FACTOR),
             "Random part of the time at which a credential is refreshed.";
         "sasl.login.retry.backoff.max.ms" sasl_login_retry_backoff_max_ms: i64 = "10000", Any, ReadOnly,
-            Ignored(NO_SECURITY),
+            Yes,
             "Longest pause between two attempts of a login.";
-        "sasl.login.retry.backoff.ms" sasl_login_retry_backoff_ms: i64 = "100", Any, ReadOnly, Ignored(NO_SECURITY),
+        "sasl.login.retry.backoff.ms" sasl_login_retry_backoff_ms: i64 = "100", Any, ReadOnly, Yes,
             "First pause between two attempts of a login.";
         "sasl.oauthbearer.assertion.algorithm"
             sasl_oauthbearer_assertion_algorithm: String = "RS256", OneOfAnyCase(&["ES256", "RS256"]),
-            ReadOnly, Ignored(NO_SECURITY),
+            ReadOnly, Ignored(UNSIGNED),
             "Algorithm that signs a token assertion.";
         "sasl.oauthbearer.assertion.claim.aud"
-            sasl_oauthbearer_assertion_claim_aud: Option<String> = null, Any, ReadOnly, Ignored(NO_SECURITY),
+            sasl_oauthbearer_assertion_claim_aud: Option<String> = null, Any, ReadOnly, Ignored(UNSIGNED),
             "Audience of a token assertion.";
         "sasl.oauthbearer.assertion.claim.exp.seconds"
             sasl_oauthbearer_assertion_claim_exp_seconds: i32 = "300", Between(0, 86400),
-            ReadOnly, Ignored(NO_SECURITY),
+            ReadOnly, Ignored(UNSIGNED),
             "Life of a token assertion.";
         "sasl.oauthbearer.assertion.claim.iss"
-            sasl_oauthbearer_assertion_claim_iss: Option<String> = null, Any, ReadOnly, Ignored(NO_SECURITY),
+            sasl_oauthbearer_assertion_claim_iss: Option<String> = null, Any, ReadOnly, Ignored(UNSIGNED),
             "Issuer of a token assertion.";
         "sasl.oauthbearer.assertion.claim.jti.include"
-            sasl_oauthbearer_assertion_claim_jti_include: bool = "false", Any, ReadOnly, Ignored(NO_SECURITY),
+            sasl_oauthbearer_assertion_claim_jti_include: bool = "false", Any, ReadOnly, Ignored(UNSIGNED),
             "Whether a token assertion has an id.";
         "sasl.oauthbearer.assertion.claim.nbf.seconds"
             sasl_oauthbearer_assertion_claim_nbf_seconds: i32 = "60", Between(0, 3600),
-            ReadOnly, Ignored(NO_SECURITY),
+            ReadOnly, Ignored(UNSIGNED),
             "How far back a token assertion is valid.";
         "sasl.oauthbearer.assertion.claim.sub"
-            sasl_oauthbearer_assertion_claim_sub: Option<String> = null, Any, ReadOnly, Ignored(NO_SECURITY),
+            sasl_oauthbearer_assertion_claim_sub: Option<String> = null, Any, ReadOnly, Ignored(UNSIGNED),
             "Subject of a token assertion.";
         "sasl.oauthbearer.assertion.file" sasl_oauthbearer_assertion_file: Option<String> = null, Any, ReadOnly,
-            Ignored(NO_SECURITY),
+            Yes,
             "File with a token assertion.";
         "sasl.oauthbearer.assertion.private.key.file"
-            sasl_oauthbearer_assertion_private_key_file: Option<String> = null, Any, ReadOnly, Ignored(NO_SECURITY),
+            sasl_oauthbearer_assertion_private_key_file: Option<String> = null, Any, ReadOnly, Ignored(UNSIGNED),
             "File with the key that signs token assertions.";
         "sasl.oauthbearer.assertion.private.key.passphrase"
             sasl_oauthbearer_assertion_private_key_passphrase: Option<Password> = null, Any,
-            ReadOnly, Ignored(NO_SECURITY),
+            ReadOnly, Ignored(UNSIGNED),
             "Password of that key.";
         "sasl.oauthbearer.assertion.template.file"
-            sasl_oauthbearer_assertion_template_file: Option<String> = null, Any, ReadOnly, Ignored(NO_SECURITY),
+            sasl_oauthbearer_assertion_template_file: Option<String> = null, Any, ReadOnly, Ignored(UNSIGNED),
             "File with further claims of a token assertion.";
         "sasl.oauthbearer.client.credentials.client.id"
-            sasl_oauthbearer_client_credentials_client_id: Option<String> = null, Any, ReadOnly, Ignored(NO_SECURITY),
+            sasl_oauthbearer_client_credentials_client_id: Option<String> = null, Any, ReadOnly, Yes,
             "Client id for the token provider.";
         "sasl.oauthbearer.client.credentials.client.secret"
             sasl_oauthbearer_client_credentials_client_secret: Option<Password> = null, Any,
-            ReadOnly, Ignored(NO_SECURITY),
+            ReadOnly, Yes,
             "Secret of that client id.";
+        hidden "sasl.oauthbearer.header.urlencode" sasl_oauthbearer_header_urlencode: bool = "false", Any, ReadOnly, Yes,
+            "Whether client id, secret and scope are URL-encoded for the token provider.";
         "sasl.oauthbearer.jwks.endpoint.refresh.ms"
             sasl_oauthbearer_jwks_endpoint_refresh_ms: i64 = "3600000", Any, ReadOnly, Yes,
             "How often the keys of the token provider are read again.";
         "sasl.oauthbearer.jwks.endpoint.retry.backoff.max.ms"
-            sasl_oauthbearer_jwks_endpoint_retry_backoff_max_ms: i64 = "10000", Any, ReadOnly, Ignored(NO_SECURITY),
+            sasl_oauthbearer_jwks_endpoint_retry_backoff_max_ms: i64 = "10000", Any, ReadOnly, Yes,
             "Longest pause between two attempts to read those keys.";
         "sasl.oauthbearer.jwks.endpoint.retry.backoff.ms"
-            sasl_oauthbearer_jwks_endpoint_retry_backoff_ms: i64 = "100", Any, ReadOnly, Ignored(NO_SECURITY),
+            sasl_oauthbearer_jwks_endpoint_retry_backoff_ms: i64 = "100", Any, ReadOnly, Yes,
             "First pause between two attempts to read those keys.";
         "sasl.oauthbearer.jwt.retriever.class"
-            sasl_oauthbearer_jwt_retriever_class: ClassName = JWT_RETRIEVER, Any, ReadOnly, Ignored(NO_SECURITY),
+            sasl_oauthbearer_jwt_retriever_class: ClassName = JWT_RETRIEVER, Any, ReadOnly, Partly(OF_KAFKA),
             "The class that gets a token.";
         "sasl.oauthbearer.jwt.validator.class"
-            sasl_oauthbearer_jwt_validator_class: ClassName = JWT_VALIDATOR, Any, ReadOnly, Ignored(NO_SECURITY),
+            sasl_oauthbearer_jwt_validator_class: ClassName = JWT_VALIDATOR, Any, ReadOnly, Partly(OF_KAFKA),
             "The class that checks a token.";
-        "sasl.oauthbearer.scope" sasl_oauthbearer_scope: Option<String> = null, Any, ReadOnly, Ignored(NO_SECURITY),
+        "sasl.oauthbearer.scope" sasl_oauthbearer_scope: Option<String> = null, Any, ReadOnly, Yes,
             "Scope asked of the token provider.";
         "sasl.oauthbearer.scope.claim.name" sasl_oauthbearer_scope_claim_name: String = "scope", Any, ReadOnly,
             Yes,
@@ -1267,22 +1277,22 @@ settings! {
             Yes,
             "Claim with the subject of a token.";
         "sasl.oauthbearer.token.endpoint.url"
-            sasl_oauthbearer_token_endpoint_url: Option<String> = null, Any, ReadOnly, Ignored(NO_SECURITY),
+            sasl_oauthbearer_token_endpoint_url: Option<String> = null, Any, ReadOnly, Yes,
             "Where tokens are asked for.";
-        "security.providers" security_providers: Option<String> = null, Any, ReadOnly, Ignored(NO_JVM),
+        "security.providers" security_providers: Option<String> = null, Any, ReadOnly, Partly(REFUSED),
             "Classes of security providers.";
         "ssl.engine.factory.class" ssl_engine_factory_class: Option<ClassName> = null, Any, PerBroker,
-            Ignored(NO_SECURITY),
+            Partly(OF_KAFKA),
             "The class that makes TLS engines.";
-        "ssl.keymanager.algorithm" ssl_keymanager_algorithm: String = "SunX509", Any, PerBroker, Ignored(NO_SECURITY),
+        "ssl.keymanager.algorithm" ssl_keymanager_algorithm: String = "SunX509", Any, PerBroker, Partly(OF_JAVA),
             "How keys are chosen.";
-        "ssl.provider" ssl_provider: Option<String> = null, Any, PerBroker, Ignored(NO_SECURITY),
+        "ssl.provider" ssl_provider: Option<String> = null, Any, PerBroker, Partly(OF_JAVA),
             "The security provider of TLS.";
         "ssl.secure.random.implementation" ssl_secure_random_implementation: Option<String> = null, Any, PerBroker,
-            Ignored(NO_SECURITY),
+            Partly(OF_JAVA),
             "The source of random numbers of TLS.";
         "ssl.trustmanager.algorithm" ssl_trustmanager_algorithm: String = "PKIX", Any, PerBroker,
-            Ignored(NO_SECURITY),
+            Partly(OF_JAVA),
             "How certificates are trusted.";
     }
     section "Ottla" {

@@ -117,6 +117,10 @@ impl Typed for ClassName {
 pub struct Password(String);
 
 impl Password {
+    pub(super) fn new(secret: &str) -> Password {
+        Password(secret.to_owned())
+    }
+
     /// The secret itself. Never log it.
     pub fn reveal(&self) -> &str {
         &self.0
@@ -134,6 +138,27 @@ impl Typed for Password {
 
     fn from_value(value: SettingValue) -> Option<Self> {
         String::from_value(value).map(Password)
+    }
+}
+
+/// Whether clients show a certificate (`ssl.client.auth`).
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum ClientCertificates {
+    None,
+    Requested,
+    Required,
+}
+
+impl Typed for ClientCertificates {
+    const KIND: SettingType = SettingType::String;
+
+    fn from_value(value: SettingValue) -> Option<Self> {
+        match String::from_value(value)?.as_str() {
+            "none" => Some(ClientCertificates::None),
+            "requested" => Some(ClientCertificates::Requested),
+            "required" => Some(ClientCertificates::Required),
+            _ => None,
+        }
     }
 }
 

@@ -5,7 +5,6 @@
 mod cluster_health;
 mod collect;
 mod connections;
-mod fetch;
 mod share_groups;
 
 use std::sync::Arc;
@@ -15,7 +14,6 @@ use hyper::body::{Bytes, Incoming};
 use hyper::{Method, Request, Response, StatusCode, header};
 
 pub use collect::{Collector, broker_state};
-pub use fetch::fetch;
 
 use crate::env::{BoxFuture, Env, Listener};
 

@@ -54,6 +54,8 @@ pub use quorum::describe::{QuorumReplica, QuorumState};
 pub use quorum::rocks_store::RocksMetaStore;
 pub use quorum::settings::{QuorumSettings, StartError, Timing};
 pub use quorum::store::{MemoryStore, MetaStore, StoreWrite};
-pub use quorum::stored::{StoredEntry, StoredMetadata, StoredPayload, write_bootstrap, write_first_voters};
+pub use quorum::stored::{
+    StoredEntry, StoredMetadata, StoredPayload, read_bootstrap, write_bootstrap, write_first_voters,
+};
 pub use quorum::types::{Member, MemberEndpoint, VoterChange, VoterId};
 pub use remote::protocol_name;

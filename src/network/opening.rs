@@ -76,9 +76,11 @@ pub(super) async fn open(
     security: Option<&ListenerSecurity>,
 ) -> Option<Box<dyn Duplex>> {
     let Some(tls) = security.and_then(|security| security.tls.as_ref()) else { return Some(stream) };
-    let opened = shared.env.timeout(LOGIN_TIMEOUT, shared.handshakes.run(&shared.env, tls.accept(stream))).await;
+    let opened =
+        shared.env.timeout(LOGIN_TIMEOUT, shared.handshakes.run(&shared.env, tls.accept_unless_probe(stream))).await;
     match opened.unwrap_or_else(|| Err("the client takes too long for its TLS handshake".into())) {
-        Ok((stream, name)) => {
+        Ok(None) => None,
+        Ok(Some((stream, name))) => {
             // A client that logs in by SASL is who it logs in as.
             if let Some(name) = name.filter(|_| connection.sasl.is_none()) {
                 connection.authenticated(Principal::user(&name));

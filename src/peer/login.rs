@@ -1,16 +1,18 @@
 //! Logs a new connection in by SASL, before it carries requests.
 
+use std::fmt::Display;
 use std::io;
+use std::time::Duration;
 
 use bytes::{BufMut, Bytes, BytesMut};
 use kafka_protocol::messages::{SaslAuthenticateRequest, SaslHandshakeRequest};
 use kafka_protocol::protocol::{Request, StrBytes};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-use super::{decode, encode};
+use super::{decode, encode, tokens};
 use crate::env::{Duplex, Env};
 use crate::security::bearer;
-use crate::security::listeners::Login;
+use crate::security::listeners::{Credentials, Login};
 use crate::security::sasl::SaslMechanism;
 use crate::security::scram::ScramClient;
 use crate::wire::frame::FrameBuffer;
@@ -22,50 +24,68 @@ const AUTHENTICATE_VERSION: i16 = 2;
 /// The largest answer during a login (`sasl.server.max.receive.size`).
 const ANSWER_BYTES_MAX: usize = 512 * 1024;
 
-/// Logs in on `stream`. The error says why it failed.
-pub async fn log_in(env: &Env, stream: &mut dyn Duplex, login: &Login) -> io::Result<()> {
-    let refused = |why: String| io::Error::new(io::ErrorKind::PermissionDenied, format!("login failed: {why}"));
-    let mut login_connection = LoginConnection { stream, correlation_id: 0 };
-    let request = SaslHandshakeRequest::default().with_mechanism(StrBytes::from_static_str(login.mechanism.name()));
-    let answer = login_connection.call(HANDSHAKE_VERSION, &request).await?;
-    if answer.error_code != 0 {
-        let offered: Vec<&str> = answer.mechanisms.iter().map(|name| name.as_str()).collect();
-        return Err(refused(format!("{} is not offered, but {}", login.mechanism, offered.join(", "))));
-    }
-    match login.mechanism {
-        SaslMechanism::Plain => {
-            let token = [b"\0", login.user.as_bytes(), b"\0", &login.password.0].concat();
-            login_connection.token(token).await?;
+/// Logs in on `stream`; returns how long the login counts, if the other side has a limit. The error says why it failed.
+pub async fn log_in(env: &Env, stream: &mut dyn Duplex, credentials: &Credentials) -> io::Result<Option<Duration>> {
+    let mut connection = LoginConnection { stream, correlation_id: 0, session_ms: 0 };
+    match credentials {
+        Credentials::Missing(why) => return Err(refused(why)),
+        Credentials::Token(source) => {
+            let token = Box::pin(tokens::token(env, source)).await.map_err(refused)?;
+            connection.shake_hands(SaslMechanism::OAuthBearer).await?;
+            // A refusal comes as a text, which is acknowledged before the error follows.
+            let refusal = connection.token(bearer::message(&token, &source.extensions)).await?;
+            if !refusal.is_empty() {
+                tokens::refused(env, source);
+                connection.token(bearer::ACKNOWLEDGED.to_vec()).await?;
+                return Err(refused("the token is refused"));
+            }
         }
-        SaslMechanism::OAuthBearer => {
-            login_connection.token(bearer::unsigned_message(&login.user, env.wall_ms())).await?;
-        }
-        SaslMechanism::Scram(mechanism) => {
-            let mut client = ScramClient::new(mechanism, &login.user, login.password.clone(), env.random_text());
-            let challenge = login_connection.token(client.first()).await?;
-            let last = client.last(&challenge).map_err(refused)?;
-            let proof = login_connection.token(last).await?;
+        Credentials::Password(Login { mechanism: SaslMechanism::Scram(mechanism), user, password }) => {
+            connection.shake_hands(SaslMechanism::Scram(*mechanism)).await?;
+            let mut client = ScramClient::new(*mechanism, user, password.clone(), env.random_text());
+            let challenge = connection.token(client.first()).await?;
+            let proof = connection.token(client.last(&challenge).map_err(refused)?).await?;
             client.verify(&proof).map_err(refused)?;
         }
+        Credentials::Password(Login { mechanism, user, password }) => {
+            connection.shake_hands(*mechanism).await?;
+            connection.token([b"\0", user.as_bytes(), b"\0", &password.0].concat()).await?;
+        }
     }
-    Ok(())
+    Ok(u64::try_from(connection.session_ms).ok().filter(|millis| *millis > 0).map(Duration::from_millis))
+}
+
+fn refused(why: impl Display) -> io::Error {
+    io::Error::new(io::ErrorKind::PermissionDenied, format!("login failed: {why}"))
 }
 
 /// A connection that has not logged in yet: one request at a time.
 struct LoginConnection<'a> {
     stream: &'a mut dyn Duplex,
     correlation_id: i32,
+    /// What the last answer says of the life of the login; 0: it has no end.
+    session_ms: i64,
 }
 
 impl LoginConnection<'_> {
+    async fn shake_hands(&mut self, mechanism: SaslMechanism) -> io::Result<()> {
+        let request = SaslHandshakeRequest::default().with_mechanism(StrBytes::from_static_str(mechanism.name()));
+        let answer = self.call(HANDSHAKE_VERSION, &request).await?;
+        if answer.error_code != 0 {
+            let offered: Vec<&str> = answer.mechanisms.iter().map(|name| name.as_str()).collect();
+            return Err(refused(format!("{mechanism} is not offered, but {}", offered.join(", "))));
+        }
+        Ok(())
+    }
+
     /// Sends a token and returns the one in the answer.
     async fn token(&mut self, token: Vec<u8>) -> io::Result<Bytes> {
         let request = SaslAuthenticateRequest::default().with_auth_bytes(token.into());
         let answer = self.call(AUTHENTICATE_VERSION, &request).await?;
         if answer.error_code != 0 {
-            let why = answer.error_message.as_deref().unwrap_or("no reason was given").to_owned();
-            return Err(io::Error::new(io::ErrorKind::PermissionDenied, format!("login failed: {why}")));
+            return Err(refused(answer.error_message.as_deref().unwrap_or("no reason was given")));
         }
+        self.session_ms = answer.session_lifetime_ms;
         Ok(answer.auth_bytes)
     }
 

@@ -1,38 +1,23 @@
 //! The connections of a client, from a file as Kafka's tools take it with `--command-config`.
-//!
-//! The settings of a client are read as those of a listener that is called [`CLIENT`]: both have one meaning.
 
-use crate::config::{self, Config, Sources};
+use crate::config::ClientSettings;
 use crate::env::Env;
 use crate::peer::Connector;
 use crate::security::listeners::OutgoingSecurity;
 
-const CLIENT: &str = "CLIENT";
-
-/// Connects as the text of a settings file says. The error names the setting.
-pub fn connector(env: &Env, text: &str) -> Result<Connector, String> {
-    let settings = config::parse_properties(text)?;
-    let value = |key: &str| settings.get(key).map(|entry| entry.value.trim());
-    let protocol = value("security.protocol").unwrap_or("PLAINTEXT").to_uppercase();
-    let mechanism = value("sasl.mechanism").unwrap_or("GSSAPI").to_uppercase();
-    let protocols = format!("PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT,{CLIENT}:{protocol}");
-    let mut overrides = vec![("listener.security.protocol.map".to_owned(), protocols)];
-    for (key, entry) in &settings {
-        let name = match key.as_str() {
-            "sasl.jaas.config" => format!("listener.name.client.{}.{key}", mechanism.to_lowercase()),
-            key if key.starts_with("ssl.") => format!("listener.name.client.{key}"),
-            _ => continue,
-        };
-        overrides.push((name, entry.value.clone()));
-    }
-    let loaded = Config::load(Sources { overrides, ..Sources::default() }).map_err(|why| why.to_string())?;
-    let security = OutgoingSecurity::of_client(&loaded.config, CLIENT, &mechanism, &|path| std::fs::read(path))?;
-    Ok(Connector::new(env, &security))
+/// Connects with these settings, and the stores and the login file that they name.
+pub fn connector(env: &Env, settings: &ClientSettings) -> Result<Connector, String> {
+    Ok(Connector::new(env, &OutgoingSecurity::of_command(settings, &|path| std::fs::read(path))?))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::config::Machine;
+
+    fn connector(env: &Env, text: &str) -> Result<Connector, String> {
+        super::connector(env, &ClientSettings::load(text, &[], Machine::reading(None))?)
+    }
 
     #[tokio::test]
     async fn settings_are_those_of_kafkas_tools() {

@@ -5,19 +5,21 @@
 //!
 //! Invariant: the caller brings the time. Tokens are never logged.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD as BASE64_URL;
-use serde_json::{Value, json};
+use serde_json::{Map, Value, json};
 
 use super::token_keys::{TokenKeys, decoded};
+use crate::config::trim;
 
 /// What ends a field of a message.
 const END: char = '\u{1}';
 
 /// The answer of a client to the refusal of its token.
-const ACKNOWLEDGED: &[u8] = b"\x01";
+pub const ACKNOWLEDGED: &[u8] = b"\x01";
 
 /// What a token must be like.
 #[derive(Clone, Debug)]
@@ -69,6 +71,9 @@ impl TokenRules {
         let &[head, claims, signature] = parts.as_slice() else { return Err(invalid("it has not three parts")) };
         let json = |part: &str| decoded(part).and_then(|bytes| serde_json::from_slice::<Value>(&bytes).ok());
         let (header, claims) = json(head).zip(json(claims)).ok_or_else(|| invalid("it is malformed"))?;
+        if !header["crit"].is_null() {
+            return Err(invalid("it has a critical header, and none is understood here"));
+        }
         let algorithm = header["alg"].as_str().unwrap_or_default();
         match &self.keys {
             None if algorithm == "none" && signature.is_empty() => {}
@@ -88,8 +93,12 @@ impl TokenRules {
         if now_ms >= expires_ms.saturating_add(self.skew_ms) {
             return Err(invalid("it has expired"));
         }
-        let begun = [time("iat"), time("nbf")].into_iter().flatten().all(|begin| begin <= now_ms + self.skew_ms);
-        if !begun {
+        if ["iat", "nbf"].iter().any(|name| !claims[name].is_null() && time(name).is_none_or(|millis| millis < 0)) {
+            return Err(invalid("one of its times is malformed"));
+        }
+        // Kafka does not mind a provider whose clock is ahead.
+        let issued = time("iat").filter(|_| self.keys.is_none());
+        if [issued, time("nbf")].into_iter().flatten().any(|begin| begin > now_ms + self.skew_ms) {
             return Err(invalid("its time has not come"));
         }
         if self.keys.is_some() && time("iat").is_none() {
@@ -110,7 +119,7 @@ impl TokenRules {
         if let Some(missing) = self.required_scope.iter().find(|wanted| !scope.contains(&wanted.as_str())) {
             return Err(TokenRefusal { status: "insufficient_scope", why: format!("it lacks the scope {missing}") });
         }
-        let user = claims[&self.subject_claim].as_str().map(str::trim).filter(|user| !user.is_empty());
+        let user = claims[&self.subject_claim].as_str().map(trim).filter(|user| !user.is_empty());
         let user = user.ok_or_else(|| invalid(format!("it has no claim {}", self.subject_claim)))?.to_owned();
         Ok(TokenHolder { user, expires_ms })
     }
@@ -177,18 +186,35 @@ fn parts(message: &str) -> Option<(&str, &str)> {
 
 /// The message of a node that logs in to another one with a token of its own, which is not signed.
 pub fn unsigned_message(user: &str, now_ms: i64) -> Vec<u8> {
+    message(&unsigned_token(Map::from_iter([("sub".into(), user.into())]), now_ms), &BTreeMap::new())
+}
+
+/// A token with these claims that is good for an hour, and not signed.
+pub fn unsigned_token(mut claims: Map<String, Value>, now_ms: i64) -> String {
     const LIFE_S: i64 = 3600;
     let now = now_ms / 1000;
+    claims.extend([("iat".into(), now.into()), ("exp".into(), (now + LIFE_S).into())]);
     let part = |json: Value| BASE64_URL.encode(json.to_string());
-    let claims = part(json!({ "sub": user, "iat": now, "exp": now + LIFE_S }));
-    format!("n,,{END}auth=Bearer {}.{claims}.{END}{END}", part(json!({ "alg": "none" }))).into_bytes()
+    format!("{}.{}.", part(json!({ "alg": "none" })), part(claims.into()))
+}
+
+/// The message of a client that shows a token.
+pub fn message(token: &str, extensions: &BTreeMap<String, String>) -> Vec<u8> {
+    let extensions: String = extensions.iter().map(|(key, value)| format!("{key}={value}{END}")).collect();
+    format!("n,,{END}auth=Bearer {token}{END}{extensions}{END}").into_bytes()
+}
+
+/// When a token says that it expires, in milliseconds since 1970. Nothing else of it is checked.
+pub fn expiry_ms(token: &str) -> Option<i64> {
+    let claims: Value = serde_json::from_slice(&decoded(token.split('.').nth(1)?)?).ok()?;
+    claims["exp"].as_f64().map(|seconds| (seconds * 1000.0) as i64)
 }
 
 #[cfg(test)]
 mod tests {
     use aws_lc_rs::rand::SystemRandom;
     use aws_lc_rs::signature::{
-        ECDSA_P256_SHA256_FIXED_SIGNING, ECDSA_P521_SHA512_FIXED_SIGNING, EcdsaKeyPair, KeyPair,
+        ECDSA_P256_SHA256_FIXED_SIGNING, ECDSA_P521_SHA512_FIXED_SIGNING, EcdsaKeyPair, Ed25519KeyPair, KeyPair,
     };
 
     use super::*;
@@ -274,6 +300,34 @@ mod tests {
         assert_eq!(keys.replace(&sample("jwks.json")), Ok(1));
         let token = String::from_utf8(sample("token.jwt")).unwrap();
         assert_eq!(rules(Some(keys)).check(token.trim(), NOW_MS), Ok(holder()));
+    }
+
+    #[test]
+    fn keys_are_read_as_providers_spell_them() {
+        use base64::engine::general_purpose::STANDARD;
+        let mut document: Value = serde_json::from_slice(&sample("jwks.json")).unwrap();
+        let modulus = [vec![0], decoded(document["keys"][0]["n"].as_str().unwrap()).unwrap()].concat();
+        document["keys"][0]["n"] = STANDARD.encode(modulus).into();
+        let pair = Ed25519KeyPair::generate().unwrap();
+        let edwards = json!({ "kty": "OKP", "crv": "Ed25519", "kid": "ed", "x": BASE64_URL.encode(pair.public_key()) });
+        document["keys"].as_array_mut().unwrap().push(edwards);
+        let keys = TokenKeys::new("file:/keys".into());
+        assert_eq!(keys.replace(document.to_string().as_bytes()), Ok(2));
+        let rules = rules(Some(keys.clone()));
+        assert_eq!(rules.check(String::from_utf8(sample("token.jwt")).unwrap().trim(), NOW_MS), Ok(holder()));
+        let check = |header: Value, edit: fn(&mut Value)| {
+            let mut claims = claims();
+            edit(&mut claims);
+            let text = format!("{}.{}", part(&header), part(&claims));
+            let token = format!("{text}.{}", BASE64_URL.encode(pair.sign(text.as_bytes())));
+            rules.check(&token, NOW_MS).map(|holder| holder.user).unwrap_or_else(|refused| refused.why)
+        };
+        let header = || json!({ "alg": "EdDSA", "kid": "ed" });
+        assert_eq!(check(header(), |claims| claims["iat"] = json!(NOW_MS / 1000 + 120)), "alice");
+        assert_eq!(check(header(), |claims| claims["sub"] = json!(" admin\u{a0}")), "admin\u{a0}");
+        assert!(check(header(), |claims| claims["nbf"] = json!("9999999999")).contains("malformed"));
+        assert!(check(json!({ "alg": "EdDSA", "kid": "ed", "crit": ["x"], "x": 1 }), |_| {}).contains("critical"));
+        assert!(keys.replace(br#"{"keys":[]}"#).is_err() && check(header(), |_| {}).contains("no key"));
     }
 
     #[test]

@@ -1,8 +1,8 @@
 //! Login settings in the form of Java's JAAS: `sasl.jaas.config`, and the file that
 //! `-Djava.security.auth.login.config` names.
 //!
-//! They are data here: the modules of Kafka are known by their names, and no other is accepted. Invariant: errors never
-//! show a value, which may be a password.
+//! They are data here: the modules of Kafka are known by their names, and no other is accepted in a section that is
+//! used. Invariant: errors never show a value, which may be a password.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -10,6 +10,7 @@ use std::iter::Peekable;
 use std::str::Chars;
 
 use super::Secret;
+use crate::config::JavaOptions;
 
 /// A login module of Kafka.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -48,6 +49,11 @@ impl LoginEntry {
         self.options.get(name).and_then(|value| std::str::from_utf8(&value.0).ok())
     }
 
+    /// The options that are texts.
+    pub fn texts(&self) -> impl Iterator<Item = (String, String)> {
+        self.options.keys().filter_map(|name| Some((name.clone(), self.option(name)?.to_owned())))
+    }
+
     /// The users whom PLAIN admits: options `user_<name>="<password>"`.
     pub fn plain_users(&self) -> BTreeMap<String, Secret> {
         let user =
@@ -69,30 +75,78 @@ impl fmt::Display for JaasError {
 /// The one module that a `sasl.jaas.config` holds.
 pub fn entry(text: &str) -> Result<LoginEntry, JaasError> {
     let mut tokens = Tokens::new(text);
-    let entry = tokens.entry()?;
+    let WrittenEntry { class, options } = tokens.entry()?;
     match tokens.next()? {
-        Token::End => Ok(entry),
+        Token::End => Ok(LoginEntry { module: LoginModule::named(&class)?, options }),
         _ => Err(JaasError("it holds more than one login module".into())),
     }
 }
 
-/// The sections of a file: `Name { module …; module …; };`.
+/// All sections of a file that needs no options of Java.
 pub fn file(text: &str) -> Result<BTreeMap<String, Vec<LoginEntry>>, JaasError> {
-    let mut tokens = Tokens::new(text);
-    let mut sections = BTreeMap::new();
-    loop {
-        let name = match tokens.next()? {
-            Token::End => return Ok(sections),
-            Token::Text(name) => name,
-            Token::Mark(mark) => return Err(JaasError(format!("expected the name of a section, found `{mark}`"))),
-        };
-        tokens.expect('{')?;
-        let mut entries = Vec::new();
-        while !tokens.takes('}')? {
-            entries.push(tokens.entry()?);
+    let (file, none) = (LoginFile::parse(text)?, JavaOptions::default());
+    file.0
+        .iter()
+        .filter_map(|(name, _)| Some(file.section(name, &none)?.map(|entries| (name.clone(), entries))))
+        .collect()
+}
+
+/// The sections of a file, `Name { module …; module …; };`, of which some may be for other programs.
+pub struct LoginFile(Vec<(String, Vec<WrittenEntry>)>);
+
+/// A login module of any class.
+struct WrittenEntry {
+    class: String,
+    options: BTreeMap<String, Secret>,
+}
+
+impl LoginFile {
+    /// The error names the line.
+    pub fn parse(text: &str) -> Result<LoginFile, JaasError> {
+        let mut tokens = Tokens::new(text);
+        tokens.sections().map(LoginFile).map_err(|JaasError(why)| {
+            let read: String = text.chars().take(text.chars().count() - tokens.left.count()).collect();
+            let line = read.trim_end().replace("\r\n", "\n").split(['\n', '\r']).count();
+            JaasError(format!("line {line}: {why}"))
+        })
+    }
+
+    /// The modules of a section, with `${name}` replaced by that option of Java; `None` if there is no such section.
+    pub fn section(&self, name: &str, java: &JavaOptions) -> Option<Result<Vec<LoginEntry>, JaasError>> {
+        /// What ZooKeeper checks its own clients with.
+        const OF_ZOOKEEPER: &str = "org.apache.zookeeper.server.auth.DigestLoginModule";
+        let mut named = self.0.iter().filter(|(one, _)| one == name);
+        let (_, entries) = named.next()?;
+        if named.next().is_some() {
+            return Some(Err(JaasError(format!("it has two sections {name}"))));
         }
-        tokens.expect(';')?;
-        sections.insert(name, entries);
+        let entry = |written: &WrittenEntry| {
+            let option = |(key, value): (&String, &Secret)| Ok((key.clone(), expanded(key, value, java)?));
+            Ok(LoginEntry {
+                module: LoginModule::named(&written.class)?,
+                options: written.options.iter().map(option).collect::<Result<_, _>>()?,
+            })
+        };
+        Some(entries.iter().filter(|written| written.class != OF_ZOOKEEPER).map(entry).collect())
+    }
+}
+
+/// The value of the option `key`, as Java expands it in a file.
+fn expanded(key: &str, value: &Secret, java: &JavaOptions) -> Result<Secret, JaasError> {
+    let text = String::from_utf8_lossy(&value.0);
+    let (mut expanded, mut rest) = (String::new(), &*text);
+    while let Some((before, (name, behind))) =
+        rest.split_once("${").and_then(|(before, behind)| Some((before, behind.split_once('}')?)))
+    {
+        let unset = || JaasError(format!("the option {key} has ${{{name}}}, and KAFKA_OPTS has no -D{name}=…"));
+        let value = if name == "/" { "/" } else { java.value(name).ok_or_else(unset)? };
+        expanded.extend([before, value]);
+        rest = behind;
+    }
+    expanded.push_str(rest);
+    match expanded.is_empty() && !text.is_empty() {
+        true => Err(JaasError(format!("the option {key} is empty with the options of Java in it"))),
+        false => Ok(Secret(expanded.into_bytes())),
     }
 }
 
@@ -113,6 +167,24 @@ struct Tokens<'a> {
 impl Tokens<'_> {
     fn new(text: &str) -> Tokens<'_> {
         Tokens { left: text.chars().peekable(), held: None }
+    }
+
+    fn sections(&mut self) -> Result<Vec<(String, Vec<WrittenEntry>)>, JaasError> {
+        let mut sections = Vec::new();
+        loop {
+            let name = match self.next()? {
+                Token::End => return Ok(sections),
+                Token::Text(name) => name,
+                Token::Mark(mark) => return Err(JaasError(format!("expected the name of a section, found `{mark}`"))),
+            };
+            self.expect('{')?;
+            let mut entries = Vec::new();
+            while !self.takes('}')? {
+                entries.push(self.entry()?);
+            }
+            self.expect(';')?;
+            sections.push((name, entries));
+        }
     }
 
     fn next(&mut self) -> Result<Token, JaasError> {
@@ -138,7 +210,7 @@ impl Tokens<'_> {
     /// Passes blanks and comments.
     fn skip_blanks(&mut self) {
         loop {
-            while self.left.next_if(|next| next.is_whitespace()).is_some() {}
+            while self.left.next_if(|next| *next <= ' ' || next.is_whitespace()).is_some() {}
             if self.left.next_if_eq(&'/').is_none() {
                 return;
             }
@@ -152,7 +224,7 @@ impl Tokens<'_> {
                 }
             } else {
                 // A single slash begins a comment, too.
-                while self.left.next_if(|next| *next != '\n').is_some() {}
+                while self.left.next_if(|next| !matches!(next, '\n' | '\r')).is_some() {}
             }
         }
     }
@@ -217,7 +289,7 @@ impl Tokens<'_> {
     }
 
     /// `Module flag key=value … ;`.
-    fn entry(&mut self) -> Result<LoginEntry, JaasError> {
+    fn entry(&mut self) -> Result<WrittenEntry, JaasError> {
         const FLAGS: [&str; 4] = ["required", "requisite", "sufficient", "optional"];
         let class = self.text("the login module")?;
         let flag = self.text("the control flag, such as `required`,")?;
@@ -234,12 +306,12 @@ impl Tokens<'_> {
             let value = self.text(&format!("the value of the option {name}"))?;
             options.insert(name, Secret(value.into_bytes()));
         }
-        Ok(LoginEntry { module: LoginModule::named(&class)?, options })
+        Ok(WrittenEntry { class, options })
     }
 }
 
 fn is_word(letter: char) -> bool {
-    letter.is_alphanumeric() || matches!(letter, '_' | '$' | '.' | '-')
+    letter.is_alphanumeric() || matches!(letter, '_' | '$' | '.' | '-' | '*')
 }
 
 #[cfg(test)]
@@ -302,6 +374,23 @@ mod tests {
         assert_eq!(sections["KafkaServer"][0].option("username"), Some("admin"));
         assert!(file("KafkaServer {").unwrap_err().0.contains("missing"));
         assert!(file("KafkaServer { }").unwrap_err().0.contains("it ends where `;`"));
+    }
+
+    #[test]
+    fn only_the_section_that_is_used_is_judged_and_expanded() {
+        let text = format!(
+            "Client {{ com.example.Other required a=\"${{none}}\"; }};\r// comment\rKafkaServer {{ {PLAIN} required \
+             user_admin=\"a${{admin.pw}}${{/}}${{\"; }};"
+        );
+        let file = LoginFile::parse(&text).unwrap();
+        let java = JavaOptions::of(&[("KAFKA_OPTS".into(), "-Dadmin.pw=secret".into())]);
+        assert_eq!(file.section("KafkaServer", &java).unwrap().unwrap()[0].option("user_admin"), Some("asecret/${"));
+        let refused = |name: &str| file.section(name, &JavaOptions::default()).unwrap().unwrap_err().0;
+        assert!(refused("KafkaServer").contains("user_admin has ${admin.pw}") && refused("Client").contains("Other"));
+        assert!(file.section("KafkaClient", &java).is_none());
+        let twice = LoginFile::parse("A { }; A { };").unwrap();
+        assert!(twice.section("A", &java).unwrap().unwrap_err().0.contains("two sections A"));
+        assert!(LoginFile::parse("A {\r\n\r\n b c; };").err().unwrap().0.starts_with("line 3: "));
     }
 
     #[test]

@@ -1,125 +1,191 @@
-//! Reads what the settings of a listener say about TLS, with the files that they name.
+//! Reads what settings say about TLS, with the files that they name.
 //!
-//! Settings are Kafka's (`ssl.*`), also for one listener. A store is either files or, in PEM, the settings themselves.
+//! Settings are Kafka's (`ssl.*`). A store is either a file or, in PEM, the settings themselves. Invariant: the
+//! authorities of the system are trusted only if no setting and no option of Java speaks of a trust store.
 
 use std::io;
 
+use rustls::pki_types::CertificateDer;
+
 use super::Secret;
-use super::names::PrincipalMapping;
+use super::mapping::PrincipalMapping;
 use super::stores::{self, StorePasswords, TlsIdentity};
 use super::tls::{ClientCertificates, TlsMaterial, fingerprint};
-use crate::config::Config;
+use crate::config::{BrokerSettings, JavaOptions, Password, file_of_url, parse_properties};
 
 /// Reads a file by its path.
 pub type ReadFile<'a> = &'a dyn Fn(&str) -> io::Result<Vec<u8>>;
 
+/// What settings refer to.
+#[derive(Clone, Copy)]
+pub struct Surroundings<'a> {
+    pub java: &'a JavaOptions,
+    pub read_file: ReadFile<'a>,
+}
+
+/// Which end of connections the settings are read for.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum End {
+    Listener(ClientCertificates),
+    Outgoing,
+}
+
+const LOCATION: &str = "ssl.truststore.location";
+const INLINE: &str = "ssl.truststore.certificates";
+
+/// Everything about TLS for one end. The error names the setting.
+pub fn read(settings: &BrokerSettings, end: End, around: Surroundings<'_>) -> Result<TlsMaterial, String> {
+    let mut reader = MaterialReader { settings, around, seen: Vec::new() };
+    let identity = reader.identity()?;
+    let trusted = reader.trusted(end != End::Listener(ClientCertificates::None))?;
+    let rules = &settings.ssl_principal_mapping_rules;
+    let mapping = PrincipalMapping::parse(rules).map_err(|why| format!("ssl.principal.mapping.rules: {why}"))?;
+    let algorithm = settings.ssl_endpoint_identification_algorithm.to_lowercase();
+    if end == End::Outgoing && !["", "https", "ldaps"].contains(&algorithm.as_str()) {
+        return Err(format!("ssl.endpoint.identification.algorithm={algorithm}: expected https, or an empty value"));
+    }
+    let (protocols, cipher_suites) = (protocols(settings), settings.ssl_cipher_suites.clone());
+    reader.seen.push(format!("{end:?} {protocols:?} {cipher_suites:?} {algorithm:?} {rules:?}").into_bytes());
+    Ok(TlsMaterial {
+        identity,
+        trusted,
+        protocols,
+        cipher_suites,
+        client_certificates: if let End::Listener(asked) = end { asked } else { ClientCertificates::None },
+        checks_host_names: !algorithm.is_empty(),
+        mapping,
+        fingerprint: fingerprint(&reader.seen),
+    })
+}
+
+fn protocols(settings: &BrokerSettings) -> Vec<String> {
+    let mut protocols = settings.ssl_enabled_protocols.clone();
+    if protocols.is_empty() {
+        protocols = vec!["TLSv1.2".into(), "TLSv1.3".into()];
+    }
+    // It is the highest one that is offered.
+    if settings.ssl_protocol.eq_ignore_ascii_case("TLSv1.2") && protocols.iter().any(|one| one == "TLSv1.2") {
+        protocols.retain(|protocol| protocol != "TLSv1.3");
+    }
+    protocols
+}
+
+/// Refuses options with which Java would keep out certificates that are accepted here.
+fn refuse_stricter_java(around: Surroundings<'_>) -> Result<(), String> {
+    const REVOCATION: &str = "com.sun.net.ssl.checkRevocation";
+    const PROPERTIES: &str = "java.security.properties";
+    if around.java.value(REVOCATION).is_some_and(|value| !value.eq_ignore_ascii_case("false")) {
+        return Err(format!("-D{REVOCATION} is set, and revoked certificates cannot be told from others here"));
+    }
+    let path = around.java.value(PROPERTIES).map(|named| named.trim_start_matches('='));
+    // Java goes on without a file that it cannot read.
+    let bytes = path.and_then(|path| (around.read_file)(file_of_url(path).unwrap_or(path)).ok()).unwrap_or_default();
+    let entries = parse_properties(&String::from_utf8_lossy(&bytes)).unwrap_or_default();
+    match ["jdk.certpath.disabledAlgorithms", "jdk.tls.disabledAlgorithms"]
+        .iter()
+        .find(|key| entries.contains_key(**key))
+    {
+        Some(key) => Err(format!("-D{PROPERTIES} names a file that sets {key}, which cannot be honoured here")),
+        None => Ok(()),
+    }
+}
+
 /// Collects what is read, because certificates are renewed when it changes.
 struct MaterialReader<'a> {
-    config: &'a Config,
-    listener: &'a str,
-    read_file: ReadFile<'a>,
+    settings: &'a BrokerSettings,
+    around: Surroundings<'a>,
     seen: Vec<Vec<u8>>,
 }
 
-/// Everything about TLS for the listener called `listener`. The error names the setting.
-pub fn read(config: &Config, listener: &str, read_file: ReadFile<'_>) -> Result<TlsMaterial, String> {
-    let mut reader = MaterialReader { config, listener, read_file, seen: Vec::new() };
-    reader.material().map_err(|why| format!("Listener {listener}: {why}"))
+/// An empty value takes back, for one listener, what is set for all.
+fn filled(text: Option<&str>) -> Option<&str> {
+    text.filter(|text| !text.is_empty())
 }
 
-fn list(text: &str) -> Vec<String> {
-    text.split(',').map(str::trim).filter(|entry| !entry.is_empty()).map(str::to_owned).collect()
+fn revealed(password: &Option<Password>) -> Option<&str> {
+    filled(password.as_ref().map(Password::reveal))
+}
+
+fn secret(text: &str) -> Secret {
+    Secret(text.into())
 }
 
 impl MaterialReader<'_> {
-    fn text(&mut self, key: &str) -> Option<String> {
-        let text = self.config.for_listener(self.listener, None, key).filter(|text| !text.is_empty())?;
-        self.seen.push(text.as_bytes().to_vec());
-        Some(text.to_owned())
-    }
-
-    fn secret(&mut self, key: &str) -> Option<Secret> {
-        self.text(key).map(|text| Secret(text.into_bytes()))
-    }
-
-    fn file(&mut self, key: &str) -> Result<Option<Vec<u8>>, String> {
-        let Some(path) = self.text(key) else { return Ok(None) };
-        let bytes = (self.read_file)(&path).map_err(|why| format!("{key}={path}: {why}"))?;
+    fn file(&mut self, key: &str, path: &str) -> Result<Vec<u8>, String> {
+        // A text in PEM that was given for a path may hold a key.
+        let shown = if path.contains("-BEGIN ") { "(a text in PEM, not a path)" } else { path };
+        let bytes = (self.around.read_file)(path).map_err(|why| format!("{key}={shown}: {why}"))?;
         self.seen.push(bytes.clone());
-        Ok(Some(bytes))
-    }
-
-    fn material(&mut self) -> Result<TlsMaterial, String> {
-        if let Some(class) = self.text("ssl.engine.factory.class") {
-            return Err(format!("ssl.engine.factory.class={class} is a Java class, which cannot be run here"));
-        }
-        let (identity, trusted) = (self.identity()?, self.trusted()?);
-        let client_certificates = match self.client_auth().as_deref() {
-            Some("required") => ClientCertificates::Required,
-            Some("requested") => ClientCertificates::Requested,
-            _ => ClientCertificates::None,
-        };
-        let rules = self.text("ssl.principal.mapping.rules").unwrap_or_default();
-        let mapping = PrincipalMapping::parse(&rules).map_err(|why| format!("ssl.principal.mapping.rules: {why}"))?;
-        let mut protocols = list(&self.text("ssl.enabled.protocols").unwrap_or_default());
-        // The highest one that is offered.
-        if self.text("ssl.protocol").as_deref() == Some("TLSv1.2") {
-            protocols.retain(|protocol| protocol != "TLSv1.3");
-        }
-        Ok(TlsMaterial {
-            identity,
-            trusted,
-            protocols,
-            cipher_suites: list(&self.text("ssl.cipher.suites").unwrap_or_default()),
-            client_certificates,
-            checks_host_names: self.text("ssl.endpoint.identification.algorithm").is_some(),
-            mapping,
-            fingerprint: fingerprint(&self.seen),
-        })
-    }
-
-    /// Where clients log in by SASL, only the setting of the listener itself asks for certificates.
-    fn client_auth(&mut self) -> Option<String> {
-        const KEY: &str = "ssl.client.auth";
-        let has_sasl = self.config.protocol_of(self.listener).is_some_and(|protocol| protocol.has_sasl());
-        let own = format!("listener.name.{}.{KEY}", self.listener.to_lowercase());
-        match has_sasl && self.config.text(&own).is_none() {
-            true => None,
-            false => self.text(KEY),
-        }
+        Ok(bytes)
     }
 
     fn identity(&mut self) -> Result<Option<TlsIdentity>, String> {
-        let passwords = StorePasswords {
-            store: self.secret("ssl.keystore.password").unwrap_or_default(),
-            key: self.secret("ssl.key.password").unwrap_or_default(),
-        };
         const CHAIN: &str = "ssl.keystore.certificate.chain";
-        match (self.text("ssl.keystore.key"), self.text(CHAIN)) {
-            (Some(key), Some(chain)) => {
-                let identity = stores::pem_identity(key.as_bytes(), chain.as_bytes(), &passwords.key);
+        let settings = self.settings;
+        let passwords = StorePasswords {
+            store: revealed(&settings.ssl_keystore_password).map(secret).unwrap_or_default(),
+            key: revealed(&settings.ssl_key_password).map(secret).unwrap_or_default(),
+        };
+        let path = filled(settings.ssl_keystore_location.as_deref());
+        match (revealed(&settings.ssl_keystore_key), revealed(&settings.ssl_keystore_certificate_chain), path) {
+            (Some(_), _, Some(_)) => Err("both ssl.keystore.key and ssl.keystore.location are set".into()),
+            (Some(key), Some(chain), None) => {
+                self.seen.extend([key.into(), chain.into()]);
+                let identity = stores::pem_identity(key, chain, &passwords.key);
                 identity.map(Some).map_err(|why| format!("ssl.keystore.key and {CHAIN}: {why}"))
             }
-            (Some(_), None) => Err(format!("ssl.keystore.key is set, and {CHAIN} is not")),
-            (None, Some(_)) => Err(format!("{CHAIN} is set, and ssl.keystore.key is not")),
-            (None, None) => {
-                let Some(bytes) = self.file("ssl.keystore.location")? else { return Ok(None) };
-                stores::identity(&bytes, &passwords).map(Some).map_err(|why| format!("ssl.keystore.location: {why}"))
+            (Some(_), None, None) => Err(format!("ssl.keystore.key is set, and {CHAIN} is not")),
+            (None, Some(_), _) => Err(format!("{CHAIN} is set, and ssl.keystore.key is not")),
+            (None, None, Some(path)) => {
+                let identity = stores::identity(&self.file("ssl.keystore.location", path)?, &passwords);
+                identity.map(Some).map_err(|why| format!("ssl.keystore.location={path}: {why}"))
             }
+            (None, None, None) => Ok(None),
         }
     }
 
-    fn trusted(&mut self) -> Result<Vec<rustls::pki_types::CertificateDer<'static>>, String> {
-        const INLINE: &str = "ssl.truststore.certificates";
-        if let Some(text) = self.text(INLINE) {
-            return stores::pem_certificates(text.as_bytes()).map_err(|why| format!("{INLINE}: {why}"));
+    /// `is_used`: this end checks the certificates of the other one.
+    fn trusted(&mut self, is_used: bool) -> Result<Vec<CertificateDer<'static>>, String> {
+        const OF_JAVA: &str = "javax.net.ssl.trustStore";
+        let (settings, java) = (self.settings, self.around.java);
+        if is_used {
+            refuse_stricter_java(self.around)?;
         }
-        let password = self.secret("ssl.truststore.password");
-        let Some(bytes) = self.file("ssl.truststore.location")? else { return Ok(Vec::new()) };
-        let trusted = stores::certificates(&bytes, password.as_ref());
-        match trusted.map_err(|why| format!("ssl.truststore.location: {why}"))? {
-            none if none.is_empty() => Err("ssl.truststore.location: it has no certificate".into()),
-            trusted => Ok(trusted),
+        let (path, password) =
+            (settings.ssl_truststore_location.as_deref(), revealed(&settings.ssl_truststore_password));
+        match (revealed(&settings.ssl_truststore_certificates), filled(path)) {
+            (Some(_), Some(_)) => Err(format!("both {INLINE} and {LOCATION} are set")),
+            (Some(text), None) => {
+                self.seen.push(text.into());
+                stores::pem_certificates(text).map_err(|why| format!("{INLINE}: {why}"))
+            }
+            // Java opens a store without its password, and finds nothing in it.
+            (None, Some(path)) if !is_used && password.is_none() => {
+                Ok(stores::certificates(&self.file(LOCATION, path)?, None).unwrap_or_default())
+            }
+            (None, Some(path)) => self.trust_store(LOCATION, path, password),
+            (None, None) if !is_used => Ok(Vec::new()),
+            (None, None) if path.is_some() => Err(format!("{LOCATION} is empty")),
+            (None, None) if settings.ssl_truststore_certificates.is_some() => Err(format!("{INLINE} is empty")),
+            (None, None) if password.is_some() => Err(format!("ssl.truststore.password is set, and {LOCATION} is not")),
+            (None, None) => match java.value(OF_JAVA) {
+                Some(path) => self.trust_store(
+                    &format!("-D{OF_JAVA}"),
+                    path,
+                    filled(java.value("javax.net.ssl.trustStorePassword")),
+                ),
+                None => Ok(Vec::new()),
+            },
         }
+    }
+
+    fn trust_store(
+        &mut self,
+        key: &str,
+        path: &str,
+        password: Option<&str>,
+    ) -> Result<Vec<CertificateDer<'static>>, String> {
+        let trusted = stores::certificates(&self.file(key, path)?, password.map(secret).as_ref());
+        trusted.map_err(|why| format!("{key}={path}: {why}"))
     }
 }

@@ -1,9 +1,10 @@
 //! Who a client is, and what it may do: login settings, the exchanges of SASL, and ACLs.
 //!
 //! `acl` says what an ACL is. `jaas` reads the login settings of Kafka. The exchanges of SASL are `plain`, `scram` and
-//! `bearer`; `sasl` puts them behind one type. `delegation` has the passwords of delegation tokens. `stores` reads keys
-//! and certificates, `names` the names in them, and `tls` uses them. `listeners` says what each listener and each
-//! outgoing connection uses, `material` its part about TLS.
+//! `bearer`; `sasl` puts them behind one type. `delegation` has the passwords of delegation tokens. `stores` and `pem`
+//! read keys and certificates, `names` the names in them, of which `mapping` makes principals; `trust` judges them and
+//! `tls` uses them. `listeners` says what each listener and each outgoing connection uses: `material` is its part about
+//! TLS, `logins` that about SASL, `identity_provider` and `web_access` that about OAUTHBEARER.
 //!
 //! Invariants: the caller brings files, time and the randomness of logins. Secrets are compared in constant time and
 //! never print.
@@ -12,16 +13,22 @@ pub mod acl;
 pub mod bearer;
 pub mod delegation;
 mod der;
+pub mod identity_provider;
 pub mod jaas;
 pub mod listeners;
+mod logins;
+mod mapping;
 mod material;
 mod names;
+mod pem;
 mod plain;
 pub mod sasl;
 pub mod scram;
 mod stores;
 pub mod tls;
 pub mod token_keys;
+mod trust;
+pub mod web_access;
 
 use std::fmt;
 

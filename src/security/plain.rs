@@ -23,7 +23,12 @@ pub fn authenticate(users: &BTreeMap<String, Secret>, message: &[u8]) -> Result<
     // A user who does not exist takes as long as one who does.
     let known = users.get(user);
     let none = Secret::default();
-    if !same_secret(password.as_bytes(), &known.unwrap_or(&none).0) || known.is_none() {
+    let expected = &known.unwrap_or(&none).0;
+    // Java reads the UTF-8 of a properties file as Latin-1, so its clients send each byte of an `ä` as a letter.
+    let of_java: String = expected.iter().copied().map(char::from).collect();
+    if !(same_secret(password.as_bytes(), expected) | same_secret(password.as_bytes(), of_java.as_bytes()))
+        || known.is_none()
+    {
         return failed("Invalid username or password");
     }
     if !acts_as.is_empty() && acts_as != user {

@@ -1,18 +1,19 @@
-//! Keys and certificates in the forms that Kafka takes: PEM, PKCS12 and JKS.
+//! Keys and certificates in the forms that Kafka takes: PEM, PKCS12, JKS and JCEKS.
 //!
 //! The bytes say which form a store has, as in Java, where `ssl.keystore.type` matters for PEM only. Invariant: errors
 //! never show a password or a key.
 
-use std::fmt::Display;
+mod jks;
+mod pkcs12;
 
-use aws_lc_rs::digest;
-use base64::Engine;
-use base64::engine::general_purpose::STANDARD as BASE64;
-use p12_keystore::{KeyStore, Pkcs12Archive, Pkcs12ImportPolicy};
-use rustls::pki_types::pem::PemObject;
-use rustls::pki_types::{CertificateDer, PrivateKeyDer, PrivatePkcs8KeyDer};
+use std::sync::LazyLock;
 
-use super::{Secret, der};
+use openssl::pkey::PKey;
+use openssl::provider::Provider;
+use rustls::pki_types::{CertificateDer, PrivateKeyDer};
+
+use super::{Secret, der, pem};
+use jks::JksEntry;
 
 /// A key with its certificate, and those of its issuers.
 pub struct TlsIdentity {
@@ -35,202 +36,79 @@ impl StorePasswords {
     }
 }
 
-const JKS_MAGIC: [u8; 4] = [0xfe, 0xed, 0xfe, 0xed];
-
-/// True for text with PEM blocks.
-fn is_pem(bytes: &[u8]) -> bool {
-    bytes.windows(11).any(|window| window == b"-----BEGIN ")
-}
-
 /// The key and certificates of a key store.
 pub fn identity(bytes: &[u8], passwords: &StorePasswords) -> Result<TlsIdentity, String> {
-    if bytes.starts_with(&JKS_MAGIC) {
-        let entries = jks_entries(bytes, Some(&passwords.store))?;
-        let key = entries.into_iter().find_map(|entry| match entry {
+    let (key, chain) = if jks::is_one(bytes) {
+        let key = jks::entries(bytes, Some(&passwords.store))?.into_iter().find_map(|entry| match entry {
             JksEntry::Key { protected, chain } => Some((protected, chain)),
             JksEntry::Trusted(_) => None,
         });
         let (protected, chain) = key.ok_or("it has no key")?;
-        let key = unprotect(&protected, passwords.of_key())?;
-        return Ok(TlsIdentity { chain, key: PrivateKeyDer::Pkcs8(PrivatePkcs8KeyDer::from(key)) });
-    }
-    if is_pem(bytes) {
-        return pem_identity(bytes, bytes, &passwords.key);
-    }
-    let password = text(&passwords.store)?;
-    let store = KeyStore::from_pkcs12(bytes, password, Pkcs12ImportPolicy::Relaxed).map_err(unreadable)?;
-    let (_, keys) = store.private_key_chain().ok_or("it has no key")?;
-    let chain = keys.certs().iter().map(|certificate| CertificateDer::from(certificate.as_der().to_vec())).collect();
-    let key = PrivatePkcs8KeyDer::from(keys.key().as_der().to_vec());
-    Ok(TlsIdentity { chain, key: PrivateKeyDer::Pkcs8(key) })
+        (jks::unprotect(&protected, passwords.of_key())?, chain)
+    } else if let Some(text) = pem::text(bytes) {
+        return pem_identity(&text, &text, &passwords.key);
+    } else {
+        pkcs12::entries(bytes, &passwords.store)?.keys.into_iter().next().ok_or("it has no key with a certificate")?
+    };
+    Ok(TlsIdentity { chain, key: PrivateKeyDer::Pkcs8(key.into()) })
 }
 
 /// A key and its certificates in PEM, which may be one text.
-pub fn pem_identity(key: &[u8], chain: &[u8], password: &Secret) -> Result<TlsIdentity, String> {
+pub fn pem_identity(key: &str, chain: &str, password: &Secret) -> Result<TlsIdentity, String> {
     let chain = pem_certificates(chain)?;
-    if chain.is_empty() {
-        return Err("it has no certificate".into());
-    }
-    let key = match encrypted_block(key)? {
-        Some(_) if password.0.is_empty() => return Err("its key is encrypted, and there is no ssl.key.password".into()),
-        Some(encrypted) => {
-            let store = Pkcs12Archive::from_pkcs12(&store_of(&encrypted), text(password)?);
-            let store = store.map_err(|why| format!("its key cannot be decrypted: wrong password? ({why})"))?;
-            let key = store.keys.first().ok_or("it has no private key")?.key.as_der().to_vec();
-            PrivateKeyDer::Pkcs8(PrivatePkcs8KeyDer::from(key))
+    let block = pem::blocks(key, "PRIVATE KEY")?.into_iter().next().ok_or("it has no private key")?;
+    let key = match block.label.as_str() {
+        "ENCRYPTED PRIVATE KEY" if password.0.is_empty() => {
+            return Err("its key is encrypted, and there is no ssl.key.password".into());
         }
-        None => PrivateKeyDer::from_pem_slice(key).map_err(|_| "it has no private key")?,
+        "ENCRYPTED PRIVATE KEY" => {
+            PKey::private_key_from_pkcs8_passphrase(&block.bytes, for_openssl(password)?.as_bytes())
+                .map_err(|_| "its key cannot be decrypted: wrong password?")?
+        }
+        _ => PKey::private_key_from_der(&block.bytes).map_err(|_| "its key is malformed")?,
     };
-    Ok(TlsIdentity { chain, key })
+    let key = key.private_key_to_pkcs8().map_err(|_| "its key is malformed")?;
+    Ok(TlsIdentity { chain, key: PrivateKeyDer::Pkcs8(key.into()) })
 }
 
-/// The certificates of a trust store. Without a password its bytes are taken as they are.
+/// The certificates of a trust store, which has at least one. Of an entry with a key only that key's own certificate
+/// is trusted, and none of its issuers. Without a password the bytes of JKS are taken as they are.
 pub fn certificates(bytes: &[u8], password: Option<&Secret>) -> Result<Vec<CertificateDer<'static>>, String> {
-    if bytes.starts_with(&JKS_MAGIC) {
+    let trusted: Vec<CertificateDer<'static>> = if jks::is_one(bytes) {
         let trusted = |entry| match entry {
-            JksEntry::Trusted(certificate) => vec![certificate],
-            JksEntry::Key { chain, .. } => chain,
+            JksEntry::Trusted(certificate) => Some(certificate),
+            JksEntry::Key { chain, .. } => chain.into_iter().next(),
         };
-        return Ok(jks_entries(bytes, password)?.into_iter().flat_map(trusted).collect());
-    }
-    if is_pem(bytes) {
-        return pem_certificates(bytes);
-    }
-    let none = Secret::default();
-    let archive = Pkcs12Archive::from_pkcs12(bytes, text(password.unwrap_or(&none))?).map_err(unreadable)?;
-    Ok(archive.certs.iter().map(|bag| CertificateDer::from(bag.cert.as_der().to_vec())).collect())
+        jks::entries(bytes, password)?.into_iter().filter_map(trusted).collect()
+    } else if let Some(text) = pem::text(bytes) {
+        return pem_certificates(&text);
+    } else {
+        let entries = pkcs12::entries(bytes, password.unwrap_or(&Secret::default()))?;
+        entries.keys.into_iter().filter_map(|(_, chain)| chain.into_iter().next()).chain(entries.trusted).collect()
+    };
+    if trusted.is_empty() { Err("it has no certificate".into()) } else { Ok(trusted) }
 }
 
-/// The certificates in a text of PEM blocks.
-pub fn pem_certificates(text: &[u8]) -> Result<Vec<CertificateDer<'static>>, String> {
-    CertificateDer::pem_slice_iter(text).collect::<Result<_, _>>().map_err(|why| format!("malformed PEM: {why}"))
-}
-
-fn unreadable(why: impl Display) -> String {
-    format!("it cannot be read, its password may be wrong: {why}")
-}
-
-fn text(password: &Secret) -> Result<&str, String> {
-    std::str::from_utf8(&password.0).map_err(|_| "its password is not UTF-8".into())
-}
-
-/// A PKCS12 store with nothing but an encrypted key. Java and openssl encrypt keys in as many ways as stores.
-fn store_of(encrypted_key: &[u8]) -> Vec<u8> {
-    const DATA: &[u8] = b"\x06\x09\x2a\x86\x48\x86\xf7\x0d\x01\x07\x01";
-    const ENCRYPTED_KEY: &[u8] = b"\x06\x0b\x2a\x86\x48\x86\xf7\x0d\x01\x0c\x0a\x01\x02";
-    let sequence = |parts: &[&[u8]]| der::value(0x30, parts);
-    let data = |content: Vec<u8>| sequence(&[DATA, &der::value(0xa0, &[&der::value(4, &[&content])])]);
-    let bag = sequence(&[ENCRYPTED_KEY, &der::value(0xa0, &[encrypted_key])]);
-    sequence(&[b"\x02\x01\x03", &data(sequence(&[&data(sequence(&[&bag]))]))])
-}
-
-/// The bytes of an encrypted key, if there is one.
-fn encrypted_block(pem: &[u8]) -> Result<Option<Vec<u8>>, String> {
-    const KIND: &str = "ENCRYPTED PRIVATE KEY-----";
-    let pem = String::from_utf8_lossy(pem);
-    let Some((_, block)) = pem.split_once(&format!("-----BEGIN {KIND}")) else { return Ok(None) };
-    let block = block.split("-----END").next().unwrap_or_default();
-    let block: String = block.split_whitespace().collect();
-    BASE64.decode(block).map(Some).map_err(|why| format!("malformed PEM: {why}"))
-}
-
-/// An entry of a JKS file.
-enum JksEntry {
-    Key { protected: Vec<u8>, chain: Vec<CertificateDer<'static>> },
-    Trusted(CertificateDer<'static>),
-}
-
-/// Takes fields off the front of a JKS file.
-struct JksReader<'a>(&'a [u8]);
-
-impl<'a> JksReader<'a> {
-    fn take(&mut self, count: usize) -> Result<&'a [u8], String> {
-        let (taken, rest) = self.0.split_at_checked(count).ok_or("the file ends too early")?;
-        self.0 = rest;
-        Ok(taken)
-    }
-
-    fn number(&mut self, bytes: usize) -> Result<usize, String> {
-        Ok(self.take(bytes)?.iter().fold(0, |number, byte| number << 8 | usize::from(*byte)))
-    }
-
-    fn certificate(&mut self, version: usize) -> Result<CertificateDer<'static>, String> {
-        if version > 1 {
-            // Its type, which is always X.509.
-            let length = self.number(2)?;
-            self.take(length)?;
-        }
-        let length = self.number(4)?;
-        Ok(CertificateDer::from(self.take(length)?.to_vec()))
+/// The certificates in a text of PEM blocks, which has at least one.
+pub fn pem_certificates(text: &str) -> Result<Vec<CertificateDer<'static>>, String> {
+    let certificate = |mut block: pem::PemBlock| {
+        // A TRUSTED CERTIFICATE has OpenSSL's notes behind it.
+        let notes = der::first(&block.bytes).map_or(0, |value| value.rest.len());
+        block.bytes.truncate(block.bytes.len() - notes);
+        CertificateDer::from(block.bytes)
+    };
+    match pem::blocks(text, "CERTIFICATE")? {
+        none if none.is_empty() => Err("it has no certificate in PEM".into()),
+        blocks => Ok(blocks.into_iter().map(certificate).collect()),
     }
 }
 
-fn sha1(parts: &[&[u8]]) -> Vec<u8> {
-    let mut context = digest::Context::new(&digest::SHA1_FOR_LEGACY_USE_ONLY);
-    parts.iter().for_each(|part| context.update(part));
-    context.finish().as_ref().to_vec()
-}
-
-const SHA1_BYTES: usize = 20;
-
-/// A password as JKS hashes it.
-fn utf16(password: &Secret) -> Vec<u8> {
-    String::from_utf8_lossy(&password.0).encode_utf16().flat_map(u16::to_be_bytes).collect()
-}
-
-fn jks_entries(bytes: &[u8], password: Option<&Secret>) -> Result<Vec<JksEntry>, String> {
-    let (content, checksum) = bytes.split_last_chunk::<SHA1_BYTES>().ok_or("the file ends too early")?;
-    if let Some(password) = password
-        && sha1(&[&utf16(password), b"Mighty Aphrodite", content]) != checksum
-    {
-        return Err("keystore was tampered with, or password was incorrect".into());
-    }
-    let mut fields = JksReader(content);
-    fields.take(JKS_MAGIC.len())?;
-    let (version, count) = (fields.number(4)?, fields.number(4)?);
-    let mut entries = Vec::new();
-    for _ in 0..count {
-        let kind = fields.number(4)?;
-        // Its name and its date.
-        let name = fields.number(2)?;
-        fields.take(name + 8)?;
-        entries.push(match kind {
-            1 => {
-                let length = fields.number(4)?;
-                let protected = fields.take(length)?.to_vec();
-                let count = fields.number(4)?;
-                let mut chain = Vec::new();
-                for _ in 0..count {
-                    chain.push(fields.certificate(version)?);
-                }
-                JksEntry::Key { protected, chain }
-            }
-            2 => JksEntry::Trusted(fields.certificate(version)?),
-            _ => return Err("it has an entry of an unknown kind".into()),
-        });
-    }
-    Ok(entries)
-}
-
-/// Undoes Sun's protection of a key: a salt, the key under a stream of hashes, and a checksum.
-fn unprotect(protected: &[u8], password: &Secret) -> Result<Vec<u8>, String> {
-    let content = der::first(protected).and_then(|info| der::first(der::first(info.content)?.rest));
-    let content = content.map(|value| value.content);
-    let parts = content.and_then(|content| {
-        let (salt, rest) = content.split_first_chunk::<SHA1_BYTES>()?;
-        Some((salt, rest.split_last_chunk::<SHA1_BYTES>()?))
-    });
-    let (salt, (hidden, checksum)) = parts.ok_or("its key is malformed")?;
-    let password = utf16(password);
-    let (mut key, mut mask) = (Vec::with_capacity(hidden.len()), salt.to_vec());
-    for part in hidden.chunks(SHA1_BYTES) {
-        mask = sha1(&[&password, &mask]);
-        key.extend(part.iter().zip(&mask).map(|(byte, mask)| byte ^ mask));
-    }
-    match sha1(&[&password, &key]) == checksum {
-        true => Ok(key),
-        false => Err("its key cannot be decrypted: wrong password?".into()),
-    }
+/// A password that OpenSSL can take. From now on OpenSSL also knows the old ciphers that Java decrypts: DES, RC2, RC4.
+fn for_openssl(password: &Secret) -> Result<&str, String> {
+    static OLD_CIPHERS: LazyLock<Option<Provider>> = LazyLock::new(|| Provider::try_load(None, "legacy", true).ok());
+    LazyLock::force(&OLD_CIPHERS);
+    let text = std::str::from_utf8(&password.0).ok().filter(|text| !text.contains('\0'));
+    text.ok_or_else(|| "its password is not text".into())
 }
 
 #[cfg(test)]
@@ -276,7 +154,7 @@ mod tests {
 
     #[test]
     fn trust_stores_hold_certificates_whoever_wrote_them() {
-        let expected = pem_certificates(&sample("ca.pem")).unwrap();
+        let expected = certificates(&sample("ca.pem"), None).unwrap();
         assert_eq!(expected.len(), 1);
         for name in ["trust.p12", "trust-openssl.p12", "trust.jks"] {
             let found = certificates(&sample(name), Some(&Secret(b"secret".to_vec())));

@@ -4,46 +4,39 @@
 //! theirs. Invariant: the settings that the certificates come from are read whole before anything is replaced.
 
 mod record_stream;
+mod signatures;
+mod verifier;
 
 use std::fmt;
 use std::io;
 use std::sync::Arc;
-use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use aws_lc_rs::digest;
-use rustls::client::WebPkiServerVerifier;
-use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::crypto::CryptoProvider;
-use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
-use rustls::server::WebPkiClientVerifier;
-use rustls::sign::{CertifiedKey, SingleCertAndKey};
-use rustls::{
-    CertificateError, ClientConfig, DigitallySignedStruct, RootCertStore, ServerConfig, SignatureScheme,
-    SupportedProtocolVersion, version,
-};
+use rustls::pki_types::{CertificateDer, ServerName};
+use rustls::server::NoServerSessionStorage;
+use rustls::sign::SingleCertAndKey;
+use rustls::{ClientConfig, ServerConfig, SupportedProtocolVersion, version};
 use tokio::io::AsyncReadExt;
 use tokio_rustls::{TlsAcceptor, TlsConnector};
 
-use super::names::{PrincipalMapping, alternative_names, distinguished_name, has_common_name};
+use super::mapping::PrincipalMapping;
+use super::names::{alternative_names, distinguished_name};
 use super::stores::TlsIdentity;
+use super::trust::{OtherSide, Trust, first_warning};
+pub use crate::config::ClientCertificates;
 use crate::env::Duplex;
 use record_stream::RecordStream;
+use verifier::{ClientVerifier, ServerVerifier};
 
 /// The first byte of a TLS handshake.
 const HANDSHAKE: u8 = 0x16;
 
-/// Whether clients show a certificate (`ssl.client.auth`).
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum ClientCertificates {
-    None,
-    Requested,
-    Required,
-}
-
 /// What the settings of one listener say about TLS, with the files that they name.
 pub struct TlsMaterial {
     pub identity: Option<TlsIdentity>,
+    /// Empty only if no setting names a trust store: then the authorities of the system are trusted.
     pub trusted: Vec<CertificateDer<'static>>,
     /// `ssl.enabled.protocols`.
     pub protocols: Vec<String>,
@@ -87,25 +80,23 @@ impl TlsMaterial {
         Ok(Arc::new(provider))
     }
 
-    fn versions(&self) -> Result<Vec<&'static SupportedProtocolVersion>, String> {
+    /// The versions that are enabled and have a cipher suite.
+    fn versions(&self, provider: &CryptoProvider) -> Result<Vec<&'static SupportedProtocolVersion>, String> {
         let known = [("TLSv1.3", &version::TLS13), ("TLSv1.2", &version::TLS12)];
         let enabled = known.iter().filter(|(name, _)| self.protocols.iter().any(|protocol| protocol == name));
-        let versions: Vec<&'static SupportedProtocolVersion> = enabled.map(|(_, version)| *version).collect();
+        let mut versions: Vec<&'static SupportedProtocolVersion> = enabled.map(|(_, version)| *version).collect();
+        if versions.is_empty() {
+            return Err("ssl.enabled.protocols names neither TLSv1.2 nor TLSv1.3, and no other is built in".into());
+        }
+        versions.retain(|version| provider.cipher_suites.iter().any(|suite| suite.version() == *version));
         match versions.is_empty() {
-            true => Err("ssl.enabled.protocols names neither TLSv1.2 nor TLSv1.3, and no other is built in".into()),
+            true => Err("ssl.cipher.suites names none that is built in for ssl.enabled.protocols".into()),
             false => Ok(versions),
         }
     }
 
-    fn roots(&self) -> Result<Arc<RootCertStore>, String> {
-        let mut roots = RootCertStore::empty();
-        if self.trusted.is_empty() {
-            roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
-        }
-        for certificate in &self.trusted {
-            roots.add(certificate.clone()).map_err(|why| format!("a certificate of the trust store: {why}"))?;
-        }
-        Ok(Arc::new(roots))
+    fn trust(&self) -> Result<Trust, String> {
+        if self.trusted.is_empty() { Ok(Trust::of_the_system()) } else { Trust::of(&self.trusted) }
     }
 
     /// The own certificate.
@@ -113,118 +104,52 @@ impl TlsMaterial {
         self.identity.as_ref()?.chain.first()
     }
 
-    /// Refuses the certificate of another side that these roots do not stand for.
+    /// Refuses the certificate of another side that this trust store does not stand for.
     fn trusts(&self, other: &TlsMaterial, now_ms: i64) -> Result<(), String> {
         let Some((leaf, chain)) = other.identity.as_ref().and_then(|identity| identity.chain.split_first()) else {
             return Ok(());
         };
-        let verifier = WebPkiServerVerifier::builder_with_provider(self.roots()?, self.provider()?).build();
-        let verifier = verifier.map_err(|why| format!("the trust store: {why}"))?;
-        let verifier = ServerVerifier { verifier, checks_host_names: false };
-        let name = ServerName::try_from("localhost").map_err(|why| why.to_string())?;
-        let now = UnixTime::since_unix_epoch(Duration::from_millis(u64::try_from(now_ms).unwrap_or(0)));
-        let verified = verifier.verify_server_cert(leaf, chain, &name, &[], now);
-        verified.map(drop).map_err(|why| {
-            format!("the key store and the trust store, one of them new and one in use, do not fit each other: {why}")
-        })
+        self.trust()?.check(leaf, chain, OtherSide::Server, now_ms).map_err(|why| rustls::Error::from(why).to_string())
     }
 
-    /// The own certificate and key. It is not checked: clients judge it.
     fn certified(&self, provider: &CryptoProvider) -> Result<Option<SingleCertAndKey>, String> {
-        let Some(TlsIdentity { chain, key }) = &self.identity else { return Ok(None) };
-        let key = provider.key_provider.load_private_key(key.clone_key());
-        let key = key.map_err(|why| format!("the private key: {why}"))?;
-        Ok(Some(SingleCertAndKey::from(CertifiedKey::new(chain.clone(), key))))
+        self.identity.as_ref().map(|identity| signatures::certified(identity, provider).map(Into::into)).transpose()
     }
 
     fn server(&self) -> Result<ServerConfig, String> {
         let provider = self.provider()?;
-        let identity = self.certified(&provider)?;
-        let identity = identity.ok_or(
-            "it has no key store: set ssl.keystore.location, or ssl.keystore.key and \
-                                       ssl.keystore.certificate.chain",
+        let identity = self.certified(&provider)?.ok_or(
+            "it has no key store: set ssl.keystore.location, or ssl.keystore.key and ssl.keystore.certificate.chain",
         )?;
         let builder = ServerConfig::builder_with_provider(Arc::clone(&provider));
-        let builder = builder.with_protocol_versions(&self.versions()?).map_err(|why| why.to_string())?;
+        let builder = builder.with_protocol_versions(&self.versions(&provider)?).map_err(|why| why.to_string())?;
         let builder = match self.client_certificates {
             ClientCertificates::None => builder.with_no_client_auth(),
             wanted => {
-                let verifier = WebPkiClientVerifier::builder_with_provider(self.roots()?, provider);
-                let verifier =
-                    if wanted == ClientCertificates::Requested { verifier.allow_unauthenticated() } else { verifier };
-                builder.with_client_cert_verifier(verifier.build().map_err(|why| format!("the trust store: {why}"))?)
+                let verifier = ClientVerifier::new(self.trust()?, wanted == ClientCertificates::Required);
+                builder.with_client_cert_verifier(Arc::new(verifier))
             }
         };
-        Ok(builder.with_cert_resolver(Arc::new(identity)))
+        let mut config = builder.with_cert_resolver(Arc::new(identity));
+        if self.client_certificates != ClientCertificates::None {
+            // A session that is resumed shows no certificate, and rustls would resume it long after that has expired.
+            config.session_storage = Arc::new(NoServerSessionStorage {});
+            config.send_tls13_tickets = 0;
+        }
+        Ok(config)
     }
 
     fn client(&self) -> Result<ClientConfig, String> {
         let provider = self.provider()?;
-        let identity = self.certified(&provider)?;
-        let verifier = WebPkiServerVerifier::builder_with_provider(self.roots()?, Arc::clone(&provider)).build();
-        let verifier = verifier.map_err(|why| format!("the trust store: {why}"))?;
+        let (identity, versions) = (self.certified(&provider)?, self.versions(&provider)?);
         let builder = ClientConfig::builder_with_provider(provider);
-        let builder = builder.with_protocol_versions(&self.versions()?).map_err(|why| why.to_string())?;
-        let verifier = ServerVerifier { verifier, checks_host_names: self.checks_host_names };
+        let builder = builder.with_protocol_versions(&versions).map_err(|why| why.to_string())?;
+        let verifier = ServerVerifier { trust: self.trust()?, checks_host_names: self.checks_host_names };
         let builder = builder.dangerous().with_custom_certificate_verifier(Arc::new(verifier));
         Ok(match identity {
             Some(identity) => builder.with_client_cert_resolver(Arc::new(identity)),
             None => builder.with_no_client_auth(),
         })
-    }
-}
-
-/// Accepts a trusted certificate with the name of the host, where Java looks for it; or whatever name it has.
-#[derive(Debug)]
-struct ServerVerifier {
-    verifier: Arc<WebPkiServerVerifier>,
-    checks_host_names: bool,
-}
-
-impl ServerVerifier {
-    fn accepts_name(&self, certificate: &CertificateDer<'_>, host: &ServerName<'_>) -> bool {
-        !self.checks_host_names
-            || matches!(host, ServerName::DnsName(name) if has_common_name(certificate, name.as_ref()))
-    }
-}
-
-impl ServerCertVerifier for ServerVerifier {
-    fn verify_server_cert(
-        &self,
-        end_entity: &CertificateDer<'_>,
-        intermediates: &[CertificateDer<'_>],
-        server_name: &ServerName<'_>,
-        ocsp_response: &[u8],
-        now: UnixTime,
-    ) -> Result<ServerCertVerified, rustls::Error> {
-        match self.verifier.verify_server_cert(end_entity, intermediates, server_name, ocsp_response, now) {
-            Err(rustls::Error::InvalidCertificate(
-                CertificateError::NotValidForName | CertificateError::NotValidForNameContext { .. },
-            )) if self.accepts_name(end_entity, server_name) => Ok(ServerCertVerified::assertion()),
-            other => other,
-        }
-    }
-
-    fn verify_tls12_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signature: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        self.verifier.verify_tls12_signature(message, certificate, signature)
-    }
-
-    fn verify_tls13_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signature: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        self.verifier.verify_tls13_signature(message, certificate, signature)
-    }
-
-    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.verifier.supported_verify_schemes()
     }
 }
 
@@ -287,10 +212,10 @@ impl<T> TlsEnd<T> {
                 "Keystore SubjectAltNames do not match:  existing={{SAN={old_names:?}}}, new={{SAN={new_names:?}}}"
             ));
         }
-        match between_brokers {
-            Some(now_ms) => current.material.trusts(next, now_ms).and_then(|()| next.trusts(&current.material, now_ms)),
-            None => Ok(()),
-        }
+        let Some(now_ms) = between_brokers else { return Ok(()) };
+        current.material.trusts(next, now_ms).and_then(|()| next.trusts(&current.material, now_ms)).map_err(|why| {
+            format!("the key store and the trust store, one of them new and one in use, do not fit each other: {why}")
+        })
     }
 
     /// Has new connections use other material; false if it is the same.
@@ -304,21 +229,44 @@ impl<T> TlsEnd<T> {
     }
 }
 
+/// An encrypted connection, and the name of its client if that has shown a certificate.
+pub type EncryptedConnection = (Box<dyn Duplex>, Option<String>);
+
 impl TlsServer {
     pub fn new(material: TlsMaterial) -> Result<TlsServer, String> {
         TlsEnd::build(material, TlsMaterial::server)
     }
 
+    /// What is weak about the listener called `name`. A certificate is spoken of once.
+    pub(super) fn warnings(&self, name: &str, now_ms: i64) -> Vec<String> {
+        let material = &self.0.load().material;
+        let chain = material.identity.iter().flat_map(|identity| &identity.chain);
+        let mut warnings: Vec<String> = chain.filter_map(|certificate| first_warning(certificate, now_ms)).collect();
+        if material.trusted.is_empty() && material.client_certificates != ClientCertificates::None {
+            warnings.push(format!(
+                "listener {name} has no trust store: it admits clients with a certificate of any public authority"
+            ));
+        }
+        warnings
+    }
+
     /// Encrypts a new connection; and the name of the client, if it shows a certificate. The error is a sentence for
     /// the log.
-    pub async fn accept(&self, mut stream: Box<dyn Duplex>) -> Result<(Box<dyn Duplex>, Option<String>), String> {
+    pub async fn accept(&self, stream: Box<dyn Duplex>) -> Result<EncryptedConnection, String> {
+        self.accept_unless_probe(stream).await?.ok_or_else(|| "it was closed before a TLS handshake".into())
+    }
+
+    /// As [`TlsServer::accept`]; `None` for a health check, which closes the connection or sends an empty line.
+    pub async fn accept_unless_probe(
+        &self,
+        mut stream: Box<dyn Duplex>,
+    ) -> Result<Option<EncryptedConnection>, String> {
         // An alert would look like a frame of hundreds of megabytes to a client without TLS.
         let mut first = [0];
-        match stream.read(&mut first).await {
-            Ok(1) if first[0] == HANDSHAKE => {}
-            Ok(0) => return Err("it was closed before a TLS handshake".into()),
-            Ok(_) => return Err("the client does not speak TLS: it may be set to PLAINTEXT".into()),
-            Err(why) => return Err(why.to_string()),
+        match (stream.read(&mut first).await, first[0]) {
+            (Ok(1), HANDSHAKE) => {}
+            (Ok(0) | Err(_), _) | (_, b'\r' | b'\n') => return Ok(None),
+            _ => return Err("the client does not speak TLS: it may be set to PLAINTEXT".into()),
         }
         let in_use = self.0.load_full();
         let stream = RecordStream::new(&first, stream);
@@ -330,10 +278,10 @@ impl TlsServer {
             Some(certificate) => {
                 let full = distinguished_name(certificate)?;
                 let name = in_use.material.mapping.name(&full);
-                Some(name.ok_or_else(|| format!("no rule of ssl.principal.mapping.rules fits {full}"))?)
+                Some(name.ok_or_else(|| format!("no rule of ssl.principal.mapping.rules fits {full:?}"))?)
             }
         };
-        Ok((Box::new(stream), name))
+        Ok(Some((Box::new(stream), name)))
     }
 }
 
@@ -354,6 +302,11 @@ impl TlsClient {
 
     pub fn new(material: TlsMaterial) -> Result<TlsClient, String> {
         TlsEnd::build(material, TlsMaterial::client)
+    }
+
+    /// Refuses a listener whose certificate this end does not trust.
+    pub(super) fn trusts(&self, listener: &TlsServer, now_ms: i64) -> Result<(), String> {
+        self.0.load().material.trusts(&listener.0.load().material, now_ms)
     }
 
     /// Encrypts a new connection to `host`.

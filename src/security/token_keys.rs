@@ -4,17 +4,20 @@
 //! secret is refused.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use aws_lc_rs::signature::{
-    ECDSA_P256_SHA256_FIXED, ECDSA_P384_SHA384_FIXED, ECDSA_P521_SHA512_FIXED, RSA_PKCS1_2048_8192_SHA256,
+    ECDSA_P256_SHA256_FIXED, ECDSA_P384_SHA384_FIXED, ECDSA_P521_SHA512_FIXED, ED25519, RSA_PKCS1_2048_8192_SHA256,
     RSA_PKCS1_2048_8192_SHA384, RSA_PKCS1_2048_8192_SHA512, RSA_PSS_2048_8192_SHA256, RSA_PSS_2048_8192_SHA384,
-    RSA_PSS_2048_8192_SHA512, RsaParameters, RsaPublicKeyComponents, UnparsedPublicKey,
+    RSA_PSS_2048_8192_SHA512, RsaParameters, RsaPublicKeyComponents, UnparsedPublicKey, VerificationAlgorithm,
 };
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD as BASE64_URL;
 use serde_json::Value;
 use tokio::sync::Notify;
+
+use super::web_access::WebAccess;
 
 /// One public key.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -42,7 +45,10 @@ pub struct TokenKeys {
     /// `sasl.oauthbearer.jwks.endpoint.url`.
     pub url: String,
     keys: ArcSwap<Vec<TokenKey>>,
-    /// Told when a token names a key that is not there.
+    pub access: WebAccess,
+    /// `sasl.oauthbearer.jwks.endpoint.refresh.ms`.
+    pub refresh: Duration,
+    /// Told when a token is signed by a key that is not there.
     pub missed: Notify,
 }
 
@@ -53,7 +59,12 @@ pub fn decoded(text: &str) -> Option<Vec<u8>> {
 
 impl TokenKeys {
     pub fn new(url: String) -> Arc<TokenKeys> {
-        Arc::new(TokenKeys { url, keys: ArcSwap::default(), missed: Notify::new() })
+        TokenKeys::at(url, WebAccess::default(), Duration::from_secs(3600))
+    }
+
+    /// No keys yet; they are fetched this way, and this often.
+    pub fn at(url: String, access: WebAccess, refresh: Duration) -> Arc<TokenKeys> {
+        Arc::new(TokenKeys { url, keys: ArcSwap::default(), access, refresh, missed: Notify::new() })
     }
 
     /// Takes the keys of a JWKS document in place of those before; how many there are.
@@ -62,12 +73,10 @@ impl TokenKeys {
         let keys = document["keys"].as_array().ok_or("it has no list of keys")?;
         // Keys of other kinds are for other purposes.
         let keys: Vec<TokenKey> = keys.iter().filter_map(key).collect();
-        if keys.is_empty() {
-            return Err("it has no key that could have signed a token".into());
-        }
         let count = keys.len();
+        // A provider that has withdrawn all its keys has withdrawn those before, too.
         self.keys.store(Arc::new(keys));
-        Ok(count)
+        if count == 0 { Err("it has no key that could have signed a token".into()) } else { Ok(count) }
     }
 
     /// Checks that a key of the provider has signed `message` by `algorithm`; the error is for the log.
@@ -81,23 +90,33 @@ impl TokenKeys {
         }
         match candidates.any(|key| key.material.has_signed(algorithm, message, signature)) {
             true => Ok(()),
-            false => Err(format!("its signature by {algorithm:?} is wrong")),
+            false => {
+                // The provider may have put another key in its place.
+                self.missed.notify_one();
+                Err(format!("its signature by {algorithm:?} is wrong"))
+            }
         }
     }
 }
 
 fn key(json: &Value) -> Option<TokenKey> {
     let text = |name: &str| json[name].as_str();
-    let bytes = |name: &str| decoded(text(name)?);
+    // Providers also write the other alphabet of base64, and numbers with a zero in front or without one.
+    let bytes = |name: &str| decoded(&text(name)?.replace('+', "-").replace('/', "_").replace(['\r', '\n'], ""));
+    let number = |name: &str| Some(bytes(name)?.into_iter().skip_while(|byte| *byte == 0).collect::<Vec<u8>>());
     if text("use").is_some_and(|purpose| purpose != "sig") {
         return None;
     }
     let material = match text("kty")? {
-        "RSA" => KeyMaterial::Rsa { modulus: bytes("n")?, exponent: bytes("e")? },
+        "RSA" => KeyMaterial::Rsa { modulus: number("n")?, exponent: number("e")? },
         "EC" => {
-            let point = [vec![4], bytes("x")?, bytes("y")?].concat();
+            let width = text("crv")?.strip_prefix("P-")?.parse::<u16>().ok()?.div_ceil(8);
+            let padded =
+                |number: Vec<u8>| Some([vec![0; usize::from(width).checked_sub(number.len())?], number].concat());
+            let point = [vec![4], padded(number("x")?)?, padded(number("y")?)?].concat();
             KeyMaterial::Elliptic { curve: text("crv")?.to_owned(), point }
         }
+        "OKP" if text("crv")? == "Ed25519" => KeyMaterial::Elliptic { curve: "Ed25519".into(), point: bytes("x")? },
         _ => return None,
     };
     Some(TokenKey { id: text("kid").map(str::to_owned), material })
@@ -119,10 +138,11 @@ impl KeyMaterial {
                 RsaPublicKeyComponents { n: modulus, e: exponent }.verify(parameters, message, signature).is_ok()
             }
             KeyMaterial::Elliptic { curve, point } => {
-                let algorithm = match (curve.as_str(), algorithm) {
+                let algorithm: &dyn VerificationAlgorithm = match (curve.as_str(), algorithm) {
                     ("P-256", "ES256") => &ECDSA_P256_SHA256_FIXED,
                     ("P-384", "ES384") => &ECDSA_P384_SHA384_FIXED,
                     ("P-521", "ES512") => &ECDSA_P521_SHA512_FIXED,
+                    ("Ed25519", "EdDSA" | "Ed25519") => &ED25519,
                     _ => return false,
                 };
                 UnparsedPublicKey::new(algorithm, point).verify(message, signature).is_ok()

@@ -9,14 +9,15 @@ mod announce;
 #[cfg(test)]
 mod authorizer_tests;
 mod backup;
-mod certificates;
 mod descriptors;
 mod disks;
+mod first_users;
 mod follow;
 mod full_disk;
 mod intact;
 mod lifecycle;
 mod quorum;
+mod security;
 mod token_keys;
 
 use std::collections::BTreeMap;
@@ -49,8 +50,9 @@ use crate::partitions::{
     Arranger, Cleaner, DirectoryReports, DiskWatch, IsrChanges, Moves, Partitions, Reconciler, ReplicationContext,
     RetentionSweep, shrink_isrs,
 };
-use crate::security::listeners::{OutgoingSecurity, SecuritySettings};
+use crate::security::listeners::OutgoingSecurity;
 use crate::storage::dirs::{BrokerLife, NotTaken};
+pub use security::check_security;
 
 use disks::{Disks, NewNode};
 use follow::ImageFollower;
@@ -117,7 +119,7 @@ impl Server {
     ) -> Result<Server, String> {
         let began = env.now();
         let config = start.loaded.config.clone();
-        let security = read_security(&env, &config).await?;
+        let security = Box::pin(security::open(&env, &config)).await?;
         let listeners =
             Listeners::bind(&env, config.listeners()).await.map_err(|failure| format!("listeners: {failure}"))?;
         let addresses: Vec<_> = listeners.addresses().map(|(name, address)| (name.to_owned(), address)).collect();
@@ -158,7 +160,6 @@ impl Server {
         let settings = follower.settings();
         env.spawn(follower.run(metadata.watch()));
         start_partition_tasks(&services);
-        token_keys::start(&services).await?;
         let network = serve(&services, listeners, settings.clone());
         let state = AtomicU8::new(broker_state::STARTING);
         let collector = Arc::new(Collector { services: services.clone(), network: network.stats(), state });
@@ -171,6 +172,8 @@ impl Server {
             }
             None => collector.state.store(broker_state::RUNNING, Ordering::Relaxed),
         }
+        // No client may get in by a static setting that a dynamic one replaces.
+        security::renew(&services).await;
         network.open();
         admin::serve(&env, source, &services.partitions);
         let server = Server { env, network, lifecycle, services, collector, addresses, metrics_address };
@@ -254,7 +257,7 @@ fn serve(services: &Arc<Services>, listeners: Listeners, settings: watch::Receiv
     let (limits, quotas) = (limits_of(&services.config.load()), services.quotas.clone());
     let listeners = listeners.secured(&services.security.listeners);
     let network = listeners.serve(limits, quotas, dispatch_to(services.clone()));
-    services.env.spawn(certificates::follow(services.clone(), settings.clone()));
+    security::follow(services, settings.clone());
     services.env.spawn(limit(network.clone(), settings));
     network
 }
@@ -332,12 +335,6 @@ async fn open_disks(env: &Env, settings: BrokerSettings, new: NewNode) -> Result
     }
 }
 
-/// What the settings say about security, and the files that they name.
-async fn read_security(env: &Env, config: &Config) -> Result<SecuritySettings, String> {
-    let config = config.clone();
-    env.blocking(move || SecuritySettings::of(&config, &|path: &str| std::fs::read(path))).await
-}
-
 /// What the quorum needs of the disks.
 struct QuorumDisk {
     store: Arc<dyn MetaStore>,
@@ -366,7 +363,9 @@ async fn start_metadata(
     let supported = supported_features();
     let features = feature_ranges();
     let bootstrap_features = supported.iter().filter(|feature| feature.initial > 0);
-    let bootstrap_features = bootstrap_features.map(|feature| (feature.name.to_owned(), feature.initial)).collect();
+    let bootstrap_features: Vec<_> =
+        bootstrap_features.map(|feature| (feature.name.to_owned(), feature.initial)).collect();
+    first_users::add(env, config, &disk.store, &bootstrap_features).await?;
     let topic_defaults = TopicDefaults {
         partitions: broker.num_partitions,
         replication_factor: i16::try_from(broker.default_replication_factor).unwrap_or(i16::MAX),

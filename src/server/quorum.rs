@@ -40,8 +40,5 @@ fn endpoints(config: &Config, addresses: &[(String, SocketAddr)]) -> Vec<MemberE
 
 /// True if the cluster has other nodes, so that this one must not choose the id of a new cluster.
 pub(super) fn is_one_of_several(config: &Config) -> bool {
-    let node = config.broker().node_id;
-    let others = config.voters().iter().any(|(id, ..)| *id != node);
-    let elsewhere = config.voters().is_empty() && config.bootstrap_controllers().len() > 1;
-    others || elsewhere || !config.has_role("controller")
+    !config.is_alone()
 }

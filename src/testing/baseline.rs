@@ -73,7 +73,8 @@ fn error_codes_are_those_of_kafka() {
 }
 
 /// Keys of plugins, and quotas that Kafka's table does not have although it knows them.
-const NOT_IN_THE_TABLE: [&str; 5] = [
+const NOT_IN_THE_TABLE: [&str; 6] = [
+    "sasl.oauthbearer.header.urlencode",
     "allow.everyone.if.no.acl.found",
     "super.users",
     "follower.replication.throttled.rate",

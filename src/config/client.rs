@@ -1,0 +1,58 @@
+//! The security settings of a client, as Kafka's tools take them with `--command-config`.
+//!
+//! Invariants: pure. `ssl.*` and `sasl.*` have the rows of the broker's table, so both have one meaning. `KAFKA_*`
+//! variables are the broker's settings, and do not count here.
+
+use std::collections::BTreeMap;
+
+use super::java_options::JavaOptions;
+use super::listeners::SecurityProtocol;
+use super::properties;
+use super::providers::{Machine, Providers};
+use super::table::{BrokerSettings, broker_row};
+use super::value::trim;
+
+/// How a client connects and logs in.
+#[derive(Clone, Debug)]
+pub struct ClientSettings {
+    pub protocol: SecurityProtocol,
+    /// `sasl.mechanism`, in capitals.
+    pub mechanism: String,
+    /// Of these only `ssl.*` and `sasl.*` are set.
+    pub security: BrokerSettings,
+    pub java: JavaOptions,
+}
+
+impl ClientSettings {
+    /// Reads the text of a file. The error names the setting.
+    pub fn load(text: &str, environment: &[(String, String)], machine: Machine) -> Result<ClientSettings, String> {
+        let mut values: BTreeMap<String, String> =
+            properties::parse_settings(text)?.into_iter().map(|(key, entry)| (key, entry.value)).collect();
+        let providers = Providers::new(&values, environment, machine)?;
+        values.retain(|key, _| is_about_security(key));
+        providers.resolve(&mut values)?;
+        let word = |key: &str, default: &str| values.get(key).map_or(default, |text| trim(text)).to_uppercase();
+        let (protocol, mechanism) = (word("security.protocol", "PLAINTEXT"), word("sasl.mechanism", "GSSAPI"));
+        let protocol = SecurityProtocol::from_name(&protocol).ok_or_else(|| {
+            format!("security.protocol={protocol}: expected PLAINTEXT, SSL, SASL_PLAINTEXT or SASL_SSL")
+        })?;
+        Ok(ClientSettings {
+            protocol,
+            mechanism,
+            security: security_settings(&values)?,
+            java: JavaOptions::of(environment),
+        })
+    }
+}
+
+fn is_about_security(key: &str) -> bool {
+    ["ssl.", "sasl.", "security."].iter().any(|start| key.starts_with(start))
+}
+
+/// The settings about security among `values`, checked and typed; all others have their defaults.
+pub fn security_settings(values: &BTreeMap<String, String>) -> Result<BrokerSettings, String> {
+    for (name, text) in values.iter().filter(|(name, _)| is_about_security(name)) {
+        broker_row(name).map(|row| row.parse(name, text)).transpose()?;
+    }
+    Ok(BrokerSettings::read(&|key: &str| values.get(key).filter(|_| is_about_security(key)).cloned()))
+}

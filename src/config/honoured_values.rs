@@ -1,0 +1,123 @@
+//! The values of security settings that Kafka hands to Java unchecked: names of classes, algorithms and protocols.
+//!
+//! Kafka runs such a class or does not start. Invariants: pure. A value that is not listed here is refused wherever it
+//! is set, because to go on without it could admit clients that Kafka keeps out.
+
+use super::value::SettingValue;
+
+/// The authorizer of Kafka that is built in.
+pub const STANDARD_AUTHORIZER: &str = "org.apache.kafka.metadata.authorizer.StandardAuthorizer";
+
+const SECURITY: &str = "org.apache.kafka.common.security.";
+const STORES: &[&str] = &["JKS", "PKCS12", "PEM", "JCEKS"];
+const MECHANISMS: &[&str] = &["PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512", "OAUTHBEARER", "GSSAPI"];
+
+/// What a setting may be.
+enum Honourable {
+    /// Classes that are built in; a name that begins with a dot lies below [`SECURITY`].
+    Classes(&'static [&'static str]),
+    Words(&'static [&'static str]),
+    /// Names of Java's algorithms, in small letters or capitals.
+    AnyCase(&'static [&'static str]),
+    CipherSuites,
+}
+
+use Honourable::{AnyCase, CipherSuites, Classes, Words};
+
+fn honourable(key: &str) -> Option<Honourable> {
+    Some(match key {
+        // The two of ZooKeeper's time have the same rules.
+        "authorizer.class.name" => Classes(&[
+            STANDARD_AUTHORIZER,
+            "kafka.security.authorizer.AclAuthorizer",
+            "kafka.security.auth.SimpleAclAuthorizer",
+        ]),
+        "principal.builder.class" => Classes(&[".authenticator.DefaultKafkaPrincipalBuilder"]),
+        "create.topic.policy.class.name" | "alter.config.policy.class.name" | "security.providers" => Classes(&[]),
+        "sasl.server.callback.handler.class" => Classes(&[
+            ".plain.internals.PlainServerCallbackHandler",
+            ".scram.internals.ScramServerCallbackHandler",
+            ".oauthbearer.OAuthBearerValidatorCallbackHandler",
+            ".oauthbearer.secured.OAuthBearerValidatorCallbackHandler",
+            ".oauthbearer.internals.unsecured.OAuthBearerUnsecuredValidatorCallbackHandler",
+        ]),
+        "sasl.login.callback.handler.class" => Classes(&[
+            ".authenticator.AbstractLogin$DefaultLoginCallbackHandler",
+            ".oauthbearer.OAuthBearerLoginCallbackHandler",
+            ".oauthbearer.secured.OAuthBearerLoginCallbackHandler",
+            ".oauthbearer.internals.unsecured.OAuthBearerUnsecuredLoginCallbackHandler",
+        ]),
+        "sasl.client.callback.handler.class" => Classes(&[
+            ".authenticator.SaslClientCallbackHandler",
+            ".oauthbearer.internals.OAuthBearerSaslClientCallbackHandler",
+        ]),
+        "sasl.login.class" => {
+            Classes(&[".authenticator.DefaultLogin", ".oauthbearer.internals.OAuthBearerRefreshingLogin"])
+        }
+        "sasl.oauthbearer.jwt.validator.class" => Classes(&[
+            ".oauthbearer.DefaultJwtValidator",
+            ".oauthbearer.BrokerJwtValidator",
+            ".oauthbearer.ClientJwtValidator",
+        ]),
+        "sasl.oauthbearer.jwt.retriever.class" => Classes(&[
+            ".oauthbearer.DefaultJwtRetriever",
+            ".oauthbearer.ClientCredentialsJwtRetriever",
+            ".oauthbearer.FileJwtRetriever",
+        ]),
+        "ssl.engine.factory.class" => Classes(&[".ssl.DefaultSslEngineFactory"]),
+        "sasl.enabled.mechanisms" | "sasl.mechanism.inter.broker.protocol" | "sasl.mechanism.controller.protocol" => {
+            Words(MECHANISMS)
+        }
+        "ssl.provider" => Words(&["SunJSSE"]),
+        "ssl.enabled.protocols" => Words(&["TLSv1.3", "TLSv1.2", "TLSv1.1", "TLSv1", "SSLv3", "SSLv2Hello"]),
+        "ssl.protocol" => AnyCase(&["TLSv1.3", "TLSv1.2", "TLS", "TLSv1.1", "TLSv1", "SSL", "SSLv3"]),
+        "ssl.cipher.suites" => CipherSuites,
+        "ssl.keystore.type" | "ssl.truststore.type" => AnyCase(STORES),
+        "ssl.keymanager.algorithm" => AnyCase(&["SunX509", "PKIX", "NewSunX509"]),
+        "ssl.trustmanager.algorithm" => AnyCase(&["PKIX", "SunX509", "SunPKIX", "X509", "X.509"]),
+        "ssl.secure.random.implementation" => {
+            AnyCase(&["SHA1PRNG", "DRBG", "NativePRNG", "NativePRNGBlocking", "NativePRNGNonBlocking"])
+        }
+        // Kafka starts with the last three as long as it connects nowhere, and so does Ottla.
+        "ssl.endpoint.identification.algorithm" => AnyCase(&["https", "ldaps", "none", "\"\"", "''"]),
+        _ => return None,
+    })
+}
+
+/// Refuses a value of `key` that cannot be honoured. `name` is the key as it was written, with its listener.
+pub(super) fn check(key: &str, name: &str, value: &SettingValue) -> Result<(), String> {
+    let Some(honourable) = honourable(key) else { return Ok(()) };
+    let words = match value {
+        SettingValue::Text(word) => std::slice::from_ref(word),
+        SettingValue::List(words) => words,
+        _ => &[],
+    };
+    let Some(word) = words.iter().find(|word| !word.is_empty() && !honourable.has(word)) else { return Ok(()) };
+    Err(match honourable {
+        Classes([]) => format!("{name}={word} is a Java class, which cannot be run here"),
+        Classes(classes) => {
+            let classes: Vec<String> = classes.iter().map(|class| full_name(class)).collect();
+            format!("{name}={word} is a Java class, which cannot be run here; built in: {}", classes.join(", "))
+        }
+        Words(known) | AnyCase(known) => format!("{name}: {word} is not built in; use one of {}", known.join(", ")),
+        CipherSuites => format!("{name}: {word} is not Java's name of a cipher suite, such as TLS_AES_128_GCM_SHA256"),
+    })
+}
+
+impl Honourable {
+    fn has(&self, word: &str) -> bool {
+        match self {
+            Classes(classes) => classes.iter().any(|class| full_name(class) == word),
+            Words(known) => known.contains(&word),
+            AnyCase(known) => known.iter().any(|one| one.eq_ignore_ascii_case(word)),
+            CipherSuites => {
+                let is_suite = word.contains("_SHA") || word.ends_with("_MD5") || word.ends_with("_SCSV");
+                is_suite && (word.starts_with("TLS_") || word.starts_with("SSL_"))
+            }
+        }
+    }
+}
+
+fn full_name(class: &str) -> String {
+    class.strip_prefix('.').map_or_else(|| class.to_owned(), |rest| format!("{SECURITY}{rest}"))
+}

@@ -1,0 +1,104 @@
+//! Gets the tokens with which this process logs in by OAUTHBEARER, and keeps each until it is due.
+//!
+//! Invariants: a provider is asked by one task at a time. While it is away, a token that has not expired stays in use.
+
+use std::sync::Arc;
+
+use serde_json::Value;
+
+use super::web::{self, WebRequest};
+use crate::env::Env;
+use crate::security::identity_provider::{
+    ClientProof, HeldToken, TOKEN_URL, TokenEndpoint, TokenOrigin, TokenSource, form_encoded,
+};
+use crate::security::{Secret, bearer};
+
+/// The shortest time for which a token is kept, whatever it says and whatever becomes of the login.
+const KEPT_MS_MIN: i64 = 1000;
+/// How long a token is kept that does not say when it expires.
+const LIFE_MS_UNKNOWN: i64 = 60_000;
+
+/// A token to log in with now. The error is a sentence for the operator.
+pub async fn token(env: &Env, source: &Arc<TokenSource>) -> Result<String, String> {
+    let endpoint = match &source.origin {
+        TokenOrigin::Unsigned(claims) => return Ok(bearer::unsigned_token(claims.clone(), env.wall_ms())),
+        TokenOrigin::File(path) => return read(env, path).await.map_err(|why| format!("{TOKEN_URL}: {why}")),
+        TokenOrigin::Endpoint(endpoint) => endpoint,
+    };
+    let mut held = source.held.load_full();
+    let is_usable = held.as_ref().is_some_and(|held| env.wall_ms() < held.expires_ms);
+    let is_due = held.as_ref().is_none_or(|held| env.wall_ms() >= held.renew_ms);
+    if !is_usable || (is_due && source.turn.available_permits() > 0) {
+        // A task of its own, because a connection gives up sooner than a provider may answer.
+        let renewal = env.spawn(renew(env.clone(), source.clone()));
+        let renewed =
+            if is_usable { env.timeout(endpoint.access.backoff * 10, renewal).await } else { Some(renewal.await) };
+        match renewed.map(|ended| ended.unwrap_or_else(|why| Err(why.to_string()))) {
+            Some(Err(why)) if !is_usable => return Err(why),
+            _ => held = source.held.load_full(),
+        }
+    }
+    Ok(held.map(|held| String::from_utf8_lossy(&held.token.0).into_owned()).unwrap_or_default())
+}
+
+/// Has the token that a broker has refused replaced soon: the provider may have withdrawn its key.
+pub fn refused(env: &Env, source: &TokenSource) {
+    let soon = env.wall_ms() + KEPT_MS_MIN;
+    source.held.rcu(|held| {
+        held.as_ref().map(|held| {
+            Arc::new(HeldToken {
+                token: held.token.clone(),
+                renew_ms: held.renew_ms.min(soon),
+                expires_ms: held.expires_ms,
+            })
+        })
+    });
+}
+
+/// Fetches the next token, unless another task has just done so.
+async fn renew(env: Env, source: Arc<TokenSource>) -> Result<(), String> {
+    let TokenOrigin::Endpoint(endpoint) = &source.origin else { return Ok(()) };
+    let Ok(_turn) = source.turn.try_acquire() else {
+        // The answer to the other task is the answer to this one.
+        drop(source.turn.acquire().await);
+        let is_usable = source.held.load().as_ref().is_some_and(|held| env.wall_ms() < held.expires_ms);
+        return is_usable.then_some(()).ok_or_else(|| format!("{TOKEN_URL}={}: it has given no token", endpoint.url));
+    };
+    let token = match fetch(&env, endpoint).await {
+        Ok(token) => token,
+        Err(why) => {
+            let why = format!("{TOKEN_URL}={}: {why}", endpoint.url);
+            tracing::warn!("no new token: {why}");
+            env.sleep(std::time::Duration::from_millis(KEPT_MS_MIN as u64)).await;
+            return Err(why);
+        }
+    };
+    let now_ms = env.wall_ms();
+    let life_ms = bearer::expiry_ms(&token).map_or(LIFE_MS_UNKNOWN, |end| end.saturating_sub(now_ms)).max(KEPT_MS_MIN);
+    let (renew_ms, expires_ms) =
+        (now_ms.saturating_add((life_ms as f64 * source.window) as i64), now_ms.saturating_add(life_ms));
+    source.held.store(Some(Arc::new(HeldToken { token: Secret(token.into_bytes()), renew_ms, expires_ms })));
+    Ok(())
+}
+
+async fn fetch(env: &Env, endpoint: &TokenEndpoint) -> Result<String, String> {
+    const ASSERTION: &str = "&client_assertion_type=urn%3Aietf%3Aparams%3Aoauth%3Aclient-assertion-type%3Ajwt-bearer";
+    let (form, authorization) = match &endpoint.proof {
+        ClientProof::Basic(header) => (endpoint.form.clone(), Some(header)),
+        ClientProof::AssertionFile(path) => {
+            let assertion = read(env, path).await.map_err(|why| format!("sasl.oauthbearer.assertion.file: {why}"))?;
+            (format!("{}{ASSERTION}&client_assertion={}", endpoint.form, form_encoded(&assertion)), None)
+        }
+    };
+    let body =
+        web::send(env, &endpoint.access, &WebRequest { url: &endpoint.url, authorization, form: Some(&form) }).await?;
+    let json: Value = serde_json::from_slice(&body).map_err(|_| "its answer is no JSON")?;
+    let token = ["access_token", "id_token"].iter().find_map(|field| json[field].as_str().map(str::trim));
+    token.filter(|token| !token.is_empty()).map(str::to_owned).ok_or_else(|| "its answer has no access_token".into())
+}
+
+async fn read(env: &Env, path: &str) -> Result<String, String> {
+    let named = path.to_owned();
+    let text = env.blocking(move || std::fs::read_to_string(named)).await;
+    text.map(|text| text.trim().to_owned()).map_err(|why| format!("{path}: {why}"))
+}

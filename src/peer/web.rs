@@ -1,0 +1,285 @@
+//! Requests to web servers: identity providers, and the API of Kubernetes.
+//!
+//! Invariants: a redirect never leads from `https:` to `http:`, and a request with credentials never to another server.
+//! Errors show no header and no body of a request.
+
+use std::fmt::Display;
+use std::io;
+use std::sync::Arc;
+
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD as BASE64;
+use http_body_util::{BodyExt, Full, Limited};
+use hyper::body::{Bytes, Incoming};
+use hyper::client::conn::http1;
+use hyper::http::request::Builder;
+use hyper::http::uri::Authority;
+use hyper::{Method, Request, Response, StatusCode, Uri, header};
+use hyper_util::rt::TokioIo;
+
+use crate::config::Proxy;
+use crate::env::{Duplex, Env};
+use crate::security::Secret;
+use crate::security::tls::TlsClient;
+use crate::security::web_access::WebAccess;
+
+/// The largest document that is taken. A Secret of Kubernetes has up to 1 MiB, and comes in base64.
+const BYTES_MAX: usize = 4 << 20;
+const REDIRECTS_MAX: usize = 10;
+const USER_AGENT: &str = concat!("ottla/", env!("CARGO_PKG_VERSION"));
+
+/// What a web server is asked.
+#[derive(Default)]
+pub struct WebRequest<'a> {
+    /// Begins with `http:` or `https:`.
+    pub url: &'a str,
+    /// The value of the header `Authorization`.
+    pub authorization: Option<&'a Secret>,
+    /// The body of a POST; `None` for a GET.
+    pub form: Option<&'a str>,
+}
+
+/// Why an attempt failed.
+struct WebFailure {
+    why: String,
+    may_pass: bool,
+}
+
+fn passing(why: impl Display) -> WebFailure {
+    WebFailure { why: why.to_string(), may_pass: true }
+}
+
+fn lasting(why: impl Display) -> WebFailure {
+    WebFailure { why: why.to_string(), may_pass: false }
+}
+
+/// The body of the answer. Failures that may pass are tried again, as `access` says.
+pub async fn send(env: &Env, access: &WebAccess, request: &WebRequest<'_>) -> Result<Bytes, String> {
+    let (deadline, mut pause) = (env.now() + access.backoff_max, access.backoff);
+    loop {
+        match Box::pin(Exchange { env, access, request }.follow()).await {
+            Ok(body) => return Ok(body),
+            Err(failure) if !failure.may_pass || env.now() >= deadline => return Err(failure.why),
+            Err(_) => env.sleep_until(deadline.min(env.now() + pause)).await,
+        }
+        pause *= 2;
+    }
+}
+
+/// One attempt, with its redirects.
+struct Exchange<'a> {
+    env: &'a Env,
+    access: &'a WebAccess,
+    request: &'a WebRequest<'a>,
+}
+
+impl Exchange<'_> {
+    async fn follow(&self) -> Result<Bytes, WebFailure> {
+        let mut target = WebAddress::of(self.request.url)?;
+        for _ in 0..=REDIRECTS_MAX {
+            let answer = self.by_any_way(&target).await?;
+            let location = answer.headers().get(header::LOCATION).and_then(|location| location.to_str().ok());
+            let Some(location) = location.filter(|_| answer.status().is_redirection()) else {
+                return judged(answer);
+            };
+            let next = WebAddress::of(&target.joined(location))?;
+            let has_credentials = self.request.authorization.is_some() || self.request.form.is_some();
+            if (target.is_encrypted && !next.is_encrypted) || (has_credentials && next.host != target.host) {
+                return Err(lasting(format!("the redirect to {} is not followed, because it is less safe", next.uri)));
+            }
+            target = next;
+        }
+        Err(lasting("it redirects too often"))
+    }
+
+    async fn by_any_way(&self, target: &WebAddress) -> Result<Response<Bytes>, WebFailure> {
+        let Some(proxy) = self.access.java.proxy_for(target.scheme(), &target.host) else {
+            return self.in_time(target, None).await;
+        };
+        let answer = self.in_time(target, Some(&proxy)).await;
+        let is_good = |answer: &Response<Bytes>| answer.status().is_success() || answer.status().is_redirection();
+        if proxy.is_optional
+            && !answer.as_ref().is_ok_and(is_good)
+            && let Ok(direct) = self.in_time(target, None).await
+        {
+            return Ok(direct);
+        }
+        answer.map_err(|failure| WebFailure { why: format!("through the proxy: {}", failure.why), ..failure })
+    }
+
+    async fn in_time(&self, target: &WebAddress, proxy: Option<&Proxy>) -> Result<Response<Bytes>, WebFailure> {
+        let answer = self.env.timeout(self.access.timeout, self.once(target, proxy)).await;
+        answer.unwrap_or_else(|| Err(passing("no answer in time")))
+    }
+
+    async fn once(&self, target: &WebAddress, proxy: Option<&Proxy>) -> Result<Response<Bytes>, WebFailure> {
+        let path = target.uri.path_and_query().map_or("/", |path| path.as_str());
+        let mut request = Request::builder().uri(path);
+        let mut stream = match proxy {
+            None => self.env.net().connect(&target.host, target.port).await.map_err(passing)?,
+            Some(proxy) => {
+                let (stream, to_proxy) = self.to_proxy(proxy).await?;
+                if target.is_encrypted {
+                    self.tunnel(stream, to_proxy, target).await?
+                } else {
+                    request = to_proxy.uri(format!("http://{}{path}", target.authority));
+                    stream
+                }
+            }
+        };
+        if target.is_encrypted {
+            let of_system = || TlsClient::of_the_system().map(Arc::new).map_err(lasting);
+            let tls = self.access.tls.clone().map_or_else(of_system, Ok)?;
+            let failed =
+                |why: io::Error| if why.kind() == io::ErrorKind::InvalidData { lasting(why) } else { passing(why) };
+            stream = tls.connect(&target.host, stream).await.map_err(failed)?;
+        }
+        request = request.header(header::HOST, &target.authority).header(header::ACCEPT, "application/json");
+        if let Some(authorization) = self.request.authorization {
+            request = request.header(header::AUTHORIZATION, &authorization.0[..]);
+        }
+        if self.request.form.is_some() {
+            request = request.method(Method::POST).header(header::CONTENT_TYPE, "application/x-www-form-urlencoded");
+        }
+        let (head, body) = self.ask(stream, request, self.request.form.unwrap_or_default()).await?.into_parts();
+        Ok(Response::from_parts(head, Limited::new(body, BYTES_MAX).collect().await.map_err(passing)?.to_bytes()))
+    }
+
+    /// A connection to the proxy, and the beginning of a request to it.
+    async fn to_proxy(&self, proxy: &Proxy) -> Result<(Box<dyn Duplex>, Builder), WebFailure> {
+        let (user, address) =
+            proxy.address.rsplit_once('@').map_or((None, &*proxy.address), |(user, rest)| (Some(user), rest));
+        let address: Authority = address.parse().map_err(|_| lasting("its address is not [http://]host:port"))?;
+        let stream = self.env.net().connect(address.host().trim_matches(['[', ']']), address.port_u16().unwrap_or(80));
+        let mut request = Request::builder();
+        if let Some(user) = user {
+            request =
+                request.header(header::PROXY_AUTHORIZATION, format!("Basic {}", BASE64.encode(percent_decoded(user))));
+        }
+        Ok((stream.await.map_err(passing)?, request))
+    }
+
+    async fn tunnel(
+        &self,
+        stream: Box<dyn Duplex>,
+        request: Builder,
+        target: &WebAddress,
+    ) -> Result<Box<dyn Duplex>, WebFailure> {
+        let address = format!("{}:{}", target.uri.host().unwrap_or_default(), target.port);
+        let answer =
+            self.ask(stream, request.method(Method::CONNECT).uri(&address).header(header::HOST, &address), "").await?;
+        if !answer.status().is_success() {
+            return Err(refusal(answer.status(), ""));
+        }
+        let tunnel = hyper::upgrade::on(answer).await.map_err(passing)?;
+        let parts = tunnel.downcast::<TokioIo<Box<dyn Duplex>>>().map_err(|_| lasting("it opens no tunnel"))?;
+        Ok(parts.io.into_inner())
+    }
+
+    async fn ask(
+        &self,
+        stream: Box<dyn Duplex>,
+        request: Builder,
+        body: &str,
+    ) -> Result<Response<Incoming>, WebFailure> {
+        let request = request.header(header::USER_AGENT, USER_AGENT).body(Full::new(Bytes::from(body.to_owned())));
+        let request = request.map_err(lasting)?;
+        let (mut sender, connection) = http1::handshake(TokioIo::new(stream)).await.map_err(passing)?;
+        self.env.spawn(async move {
+            // The answer says what went wrong.
+            let _ = connection.with_upgrades().await;
+        });
+        sender.send_request(request).await.map_err(passing)
+    }
+}
+
+/// The body of an answer that is a success.
+fn judged(answer: Response<Bytes>) -> Result<Bytes, WebFailure> {
+    if answer.status().is_success() {
+        return Ok(answer.into_body());
+    }
+    // OAuth and Kubernetes give their reasons in these fields.
+    let json: serde_json::Value = serde_json::from_slice(answer.body()).unwrap_or_default();
+    let reason = ["error", "message"].iter().find_map(|field| json[field].as_str());
+    let reason = reason.map(|reason| format!(": {:?}", reason.chars().take(300).collect::<String>()));
+    Err(refusal(answer.status(), &reason.unwrap_or_default()))
+}
+
+fn refusal(status: StatusCode, reason: &str) -> WebFailure {
+    let may_pass =
+        status.is_server_error() || [StatusCode::REQUEST_TIMEOUT, StatusCode::TOO_MANY_REQUESTS].contains(&status);
+    WebFailure { why: format!("the answer is {status}{reason}"), may_pass }
+}
+
+fn percent_decoded(text: &str) -> Vec<u8> {
+    let mut parts = text.split('%');
+    let mut bytes = parts.next().unwrap_or_default().as_bytes().to_vec();
+    for part in parts {
+        match part.split_at_checked(2).and_then(|(code, rest)| Some((u8::from_str_radix(code, 16).ok()?, rest))) {
+            Some((byte, rest)) => bytes.extend([byte].into_iter().chain(rest.bytes())),
+            None => bytes.extend([b'%'].into_iter().chain(part.bytes())),
+        }
+    }
+    bytes
+}
+
+/// An address, taken apart.
+struct WebAddress {
+    uri: Uri,
+    is_encrypted: bool,
+    /// Host and port as they are written.
+    authority: String,
+    host: String,
+    port: u16,
+}
+
+impl WebAddress {
+    fn of(url: &str) -> Result<WebAddress, WebFailure> {
+        let uri: Uri = url.parse().map_err(lasting)?;
+        let is_encrypted = match uri.scheme_str().map(str::to_lowercase).as_deref() {
+            Some("https") => true,
+            Some("http") => false,
+            _ => return Err(lasting("the address begins with neither https:// nor http://")),
+        };
+        let written = uri.host().ok_or_else(|| lasting("the address has no host"))?;
+        let authority = uri.port_u16().map_or_else(|| written.to_owned(), |port| format!("{written}:{port}"));
+        let (host, port) = (
+            written.trim_matches(['[', ']']).to_owned(),
+            uri.port_u16().unwrap_or(if is_encrypted { 443 } else { 80 }),
+        );
+        Ok(WebAddress { uri, is_encrypted, authority, host, port })
+    }
+
+    fn scheme(&self) -> &'static str {
+        if self.is_encrypted { "https" } else { "http" }
+    }
+
+    /// The address that `location` means in an answer from here.
+    fn joined(&self, location: &str) -> String {
+        let (scheme, authority, path) = (self.scheme(), &self.authority, self.uri.path());
+        match location {
+            _ if location.split(['/', '?']).next().is_some_and(|first| first.contains(':')) => location.to_owned(),
+            _ if location.starts_with("//") => format!("{scheme}:{location}"),
+            _ if location.starts_with('/') => format!("{scheme}://{authority}{location}"),
+            _ if location.starts_with('?') => format!("{scheme}://{authority}{path}{location}"),
+            _ => format!("{scheme}://{authority}{}/{location}", path.rsplit_once('/').unwrap_or_default().0),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_redirect_may_be_relative() {
+        let from = WebAddress::of("https://u@a:1/b/c?d").ok().unwrap();
+        let joined = ["http://x/y", "//x/y", "/y?z=a://", "y", "?y"].map(|location| from.joined(location));
+        assert_eq!(
+            joined,
+            ["http://x/y", "https://x/y", "https://a:1/y?z=a://", "https://a:1/b/y", "https://a:1/b/c?y"]
+        );
+        assert!(WebAddress::of("file://a/b").is_err());
+        assert_eq!(percent_decoded("u%40x:5%"), b"u@x:5%");
+    }
+}

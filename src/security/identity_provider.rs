@@ -1,0 +1,276 @@
+//! What the settings say about OAUTHBEARER: what tokens must be like, and where this process gets its own.
+//!
+//! Invariants: tokens without a signature are believed only if the settings speak of them. Secrets never print.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use arc_swap::ArcSwapOption;
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD as BASE64;
+use serde_json::{Map, Value};
+use tokio::sync::Semaphore;
+
+use super::Secret;
+use super::bearer::TokenRules;
+use super::jaas::LoginEntry;
+use super::material::Surroundings;
+use super::token_keys::TokenKeys;
+use super::web_access::WebAccess;
+use crate::config::{BrokerSettings, ClassName, file_of_url};
+
+const KEYS_URL: &str = "sasl.oauthbearer.jwks.endpoint.url";
+/// The setting that says where tokens come from.
+pub const TOKEN_URL: &str = "sasl.oauthbearer.token.endpoint.url";
+/// Kafka's class that checks signed tokens; earlier releases have it in another package.
+const VALIDATOR: &str = "OAuthBearerValidatorCallbackHandler";
+
+/// Where this process gets the tokens that it logs in with.
+#[derive(Debug)]
+pub struct TokenSource {
+    pub origin: TokenOrigin,
+    /// What is sent beside a token (KIP-342).
+    pub extensions: BTreeMap<String, String>,
+    /// The share of a token's life after which the next one is fetched.
+    pub window: f64,
+    /// The last token that was fetched.
+    pub held: ArcSwapOption<HeldToken>,
+    /// One fetch at a time.
+    pub turn: Semaphore,
+}
+
+/// What makes tokens.
+#[derive(Debug)]
+pub enum TokenOrigin {
+    /// This process does, with these claims and without a signature.
+    Unsigned(Map<String, Value>),
+    /// Another program keeps one in this file.
+    File(String),
+    Endpoint(Box<TokenEndpoint>),
+}
+
+/// The grant `client_credentials` of a provider (RFC 6749, 4.4).
+#[derive(Debug)]
+pub struct TokenEndpoint {
+    pub url: String,
+    pub access: WebAccess,
+    /// The body of a request, without the assertion.
+    pub form: String,
+    pub proof: ClientProof,
+}
+
+/// How a client proves to a provider who it is.
+#[derive(Debug)]
+pub enum ClientProof {
+    /// The value of the header `Authorization`.
+    Basic(Secret),
+    /// The file that holds a signed assertion (RFC 7523).
+    AssertionFile(String),
+}
+
+/// A token, with times in milliseconds since 1970.
+#[derive(Debug)]
+pub struct HeldToken {
+    pub token: Secret,
+    pub renew_ms: i64,
+    pub expires_ms: i64,
+}
+
+fn is_class(class: &Option<ClassName>, name: &str) -> bool {
+    class.as_ref().is_some_and(|class| class.0.ends_with(name))
+}
+
+fn filled(text: &Option<String>) -> Option<&str> {
+    text.as_deref().filter(|text| !text.is_empty())
+}
+
+/// What the settings of a listener ask of tokens.
+pub(super) fn token_rules(
+    settings: &BrokerSettings,
+    entry: &LoginEntry,
+    around: Surroundings<'_>,
+) -> Result<TokenRules, String> {
+    if !is_class(&settings.sasl_server_callback_handler_class, VALIDATOR) {
+        return unsigned_token_rules(settings, entry);
+    }
+    let validator = &settings.sasl_oauthbearer_jwt_validator_class.0;
+    if validator.ends_with("ClientJwtValidator") {
+        return Err(format!(
+            "sasl.oauthbearer.jwt.validator.class={validator} checks no signature, and is for clients"
+        ));
+    }
+    let url = filled(&settings.sasl_oauthbearer_jwks_endpoint_url);
+    let url = url.ok_or_else(|| format!("{KEYS_URL} is not set: no key could check a token"))?;
+    let audiences = settings.sasl_oauthbearer_expected_audience.clone();
+    if audiences.is_empty() && !settings.sasl_oauthbearer_allow_unverified_audience {
+        return Err("set sasl.oauthbearer.expected.audience, or sasl.oauthbearer.allow.unverified.audience=true".into());
+    }
+    let issuer = filled(&settings.sasl_oauthbearer_expected_issuer).map(str::to_owned);
+    if issuer.is_none() && !settings.sasl_oauthbearer_allow_unverified_issuer {
+        return Err("set sasl.oauthbearer.expected.issuer, or sasl.oauthbearer.allow.unverified.issuer=true".into());
+    }
+    let access = web_access(KEYS_URL, url, entry, around)?.retrying(
+        settings.sasl_oauthbearer_jwks_endpoint_retry_backoff_ms,
+        settings.sasl_oauthbearer_jwks_endpoint_retry_backoff_max_ms,
+    );
+    let refresh = Duration::from_millis(u64::try_from(settings.sasl_oauthbearer_jwks_endpoint_refresh_ms).unwrap_or(0));
+    Ok(TokenRules {
+        keys: Some(TokenKeys::at(url.to_owned(), access, refresh)),
+        subject_claim: settings.sasl_oauthbearer_sub_claim_name.clone(),
+        scope_claim: settings.sasl_oauthbearer_scope_claim_name.clone(),
+        required_scope: Vec::new(),
+        audiences,
+        issuer,
+        skew_ms: i64::from(settings.sasl_oauthbearer_clock_skew_seconds) * 1000,
+    })
+}
+
+/// Tokens without a signature are for tests.
+fn unsigned_token_rules(settings: &BrokerSettings, entry: &LoginEntry) -> Result<TokenRules, String> {
+    const SKEW: &str = "unsecuredValidatorAllowableClockSkewMs";
+    let is_named = is_class(&settings.sasl_server_callback_handler_class, "UnsecuredValidatorCallbackHandler");
+    if !is_named && !entry.options.keys().any(|option| option.starts_with("unsecured")) {
+        return Err(format!(
+            "OAUTHBEARER without sasl.server.callback.handler.class believes whatever an unsigned token says. For \
+             production set it to org.apache.kafka.common.security.oauthbearer.{VALIDATOR}; for tests, say so with an \
+             option such as unsecuredLoginStringClaim_sub in the login settings"
+        ));
+    }
+    let option = |name: &str, default: &'static str| {
+        entry.option(name).map(str::trim).filter(|text| !text.is_empty()).unwrap_or(default)
+    };
+    let skew_ms: u32 = option(SKEW, "0").parse().map_err(|_| format!("{SKEW} is not a number"))?;
+    Ok(TokenRules {
+        keys: None,
+        subject_claim: option("unsecuredValidatorPrincipalClaimName", "sub").to_owned(),
+        scope_claim: option("unsecuredValidatorScopeClaimName", "scope").to_owned(),
+        required_scope: option("unsecuredValidatorRequiredScope", "").split_whitespace().map(str::to_owned).collect(),
+        audiences: Vec::new(),
+        issuer: None,
+        skew_ms: skew_ms.into(),
+    })
+}
+
+/// Where the settings say that tokens come from; `None` if they do not.
+pub(super) fn token_source(
+    settings: &BrokerSettings,
+    entry: &LoginEntry,
+    around: Surroundings<'_>,
+) -> Result<Option<TokenSource>, String> {
+    let (claims, handler) = (unsigned_claims(entry)?, &settings.sasl_login_callback_handler_class);
+    let asks_provider = is_class(handler, "OAuthBearerLoginCallbackHandler");
+    let origin = match filled(&settings.sasl_oauthbearer_token_endpoint_url) {
+        _ if !asks_provider && !claims.is_empty() => TokenOrigin::Unsigned(claims),
+        None if asks_provider => return Err(format!("{TOKEN_URL} is not set")),
+        None => return Ok(None),
+        Some(url) => match (file_of_url(url), endpoint(url, settings, entry, around)) {
+            (Some(path), _) => TokenOrigin::File(path.to_owned()),
+            (None, Ok(endpoint)) => TokenOrigin::Endpoint(Box::new(endpoint)),
+            (None, Err(why)) if asks_provider => return Err(why),
+            // Without the handler Kafka does not look at the address, which may be there for clients.
+            (None, Err(_)) => return Ok(None),
+        },
+    };
+    let mut extensions = BTreeMap::new();
+    for (name, value) in entry.texts() {
+        let Some(key) = name.strip_prefix("extension_").or_else(|| name.strip_prefix("unsecuredLoginExtension_"))
+        else {
+            continue;
+        };
+        let is_key = !key.is_empty() && key != "auth" && key.chars().all(|letter| letter.is_ascii_alphabetic());
+        if !is_key || !value.chars().all(|letter| letter.is_ascii_graphic() || letter.is_ascii_whitespace()) {
+            return Err(format!("the option {name} is no extension that RFC 7628 allows"));
+        }
+        extensions.insert(key.to_owned(), value);
+    }
+    let window = settings.sasl_login_refresh_window_factor.clamp(0.5, 0.95);
+    Ok(Some(TokenSource { origin, extensions, window, held: ArcSwapOption::empty(), turn: Semaphore::new(1) }))
+}
+
+/// The claims that `unsecuredLogin…Claim_<name>` give. A list begins with the letter that separates its entries.
+fn unsigned_claims(entry: &LoginEntry) -> Result<Map<String, Value>, String> {
+    let mut claims = Map::new();
+    for (name, text) in entry.texts() {
+        let Some((kind, claim)) = name.strip_prefix("unsecuredLogin").and_then(|rest| rest.split_once("Claim_")) else {
+            continue;
+        };
+        let value = match kind {
+            "String" => Value::from(text),
+            "Number" => text.trim().parse::<f64>().map_err(|_| format!("the option {name} is not a number"))?.into(),
+            "List" => text.chars().next().into_iter().flat_map(|mark| text.split(mark).skip(1)).collect(),
+            _ => continue,
+        };
+        claims.insert(claim.to_owned(), value);
+    }
+    Ok(claims)
+}
+
+fn endpoint(
+    url: &str,
+    settings: &BrokerSettings,
+    entry: &LoginEntry,
+    around: Surroundings<'_>,
+) -> Result<TokenEndpoint, String> {
+    let either = |setting: Option<&str>, option: &str| {
+        setting.or(entry.option(option)).map(str::trim).filter(|text| !text.is_empty()).map(str::to_owned)
+    };
+    let id = either(filled(&settings.sasl_oauthbearer_client_credentials_client_id), "clientId");
+    let secret = settings.sasl_oauthbearer_client_credentials_client_secret.as_ref().map(|secret| secret.reveal());
+    let mut form = "grant_type=client_credentials".to_owned();
+    form.extend(
+        either(filled(&settings.sasl_oauthbearer_scope), "scope")
+            .map(|scope| format!("&scope={}", form_encoded(&scope))),
+    );
+    let proof = match (filled(&settings.sasl_oauthbearer_assertion_file), id, either(secret, "clientSecret")) {
+        (Some(path), id, _) => {
+            form.extend(id.map(|id| format!("&client_id={}", form_encoded(&id))));
+            ClientProof::AssertionFile(path.to_owned())
+        }
+        _ if filled(&settings.sasl_oauthbearer_assertion_claim_iss).is_some() => {
+            return Err("sasl.oauthbearer.assertion.claim.iss is set, and assertions are not made here: set \
+                        sasl.oauthbearer.assertion.file, or a client id and a secret"
+                .into());
+        }
+        (None, Some(id), Some(secret)) => {
+            let pair = [id, secret]
+                .map(|text| if settings.sasl_oauthbearer_header_urlencode { form_encoded(&text) } else { text });
+            ClientProof::Basic(Secret(format!("Basic {}", BASE64.encode(pair.join(":"))).into_bytes()))
+        }
+        _ => {
+            return Err(format!(
+                "{TOKEN_URL} needs clientId and clientSecret in the login settings, or \
+                 sasl.oauthbearer.client.credentials.client.id and sasl.oauthbearer.client.credentials.client.secret"
+            ));
+        }
+    };
+    let mut access = web_access(TOKEN_URL, url, entry, around)?
+        .retrying(settings.sasl_login_retry_backoff_ms, settings.sasl_login_retry_backoff_max_ms);
+    let timeouts = [settings.sasl_login_connect_timeout_ms, settings.sasl_login_read_timeout_ms];
+    let millis = |set: Option<i32>| set.and_then(|millis| u64::try_from(millis).ok()).filter(|millis| *millis > 0);
+    access.timeout = timeouts.iter().map(|set| millis(*set).map_or(access.timeout / 2, Duration::from_millis)).sum();
+    Ok(TokenEndpoint { url: url.to_owned(), access, form, proof })
+}
+
+/// The way to the address in the setting `key`. As in Kafka, the stores for it are options of the login module.
+fn web_access(key: &str, url: &str, entry: &LoginEntry, around: Surroundings<'_>) -> Result<WebAccess, String> {
+    const ALLOWED: &str = "org.apache.kafka.sasl.oauthbearer.allowed.urls";
+    let scheme = url.split_once(':').map(|(scheme, _)| scheme.to_lowercase()).unwrap_or_default();
+    if !["http", "https", "file"].contains(&scheme.as_str()) {
+        return Err(format!("{key}={url}: expected an address that begins with https:, http: or file:"));
+    }
+    if around.java.value(ALLOWED).is_some_and(|allowed| !allowed.split(',').any(|one| one.trim() == url)) {
+        return Err(format!("{key}={url} is not among those of -D{ALLOWED}"));
+    }
+    let access = WebAccess::to(url, &entry.texts().collect(), around.java, around.read_file);
+    access.map_err(|why| format!("the options of OAuthBearerLoginModule, for {key}: {why}"))
+}
+
+/// A value in a form of the web.
+pub fn form_encoded(text: &str) -> String {
+    let encoded = |byte: u8| match byte {
+        b' ' => "+".to_owned(),
+        _ if byte.is_ascii_alphanumeric() || b"-_.*".contains(&byte) => char::from(byte).to_string(),
+        _ => format!("%{byte:02X}"),
+    };
+    text.bytes().map(encoded).collect()
+}

@@ -1,0 +1,234 @@
+//! What the settings say about logins by SASL: those of a listener's clients, and that of this process to others.
+//!
+//! Invariant: a mechanism that cannot do what its settings ask for is refused, never weakened.
+
+use std::cell::OnceCell;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use super::Secret;
+use super::bearer::TokenRules;
+use super::identity_provider::{self, TokenSource};
+use super::jaas::{self, LoginEntry, LoginFile, LoginModule};
+use super::material::Surroundings;
+use super::sasl::SaslMechanism;
+use crate::config::{self, BrokerSettings, Config};
+
+const ENABLED_MECHANISMS: &str = "sasl.enabled.mechanisms";
+const JAAS_CONFIG: &str = "sasl.jaas.config";
+const HANDLER: &str = "sasl.server.callback.handler.class";
+
+/// A mechanism that a listener offers.
+#[derive(Clone, Debug)]
+pub struct EnabledMechanism {
+    pub mechanism: SaslMechanism,
+    /// `connections.max.reauth.ms`: how long a login counts; `None`: as long as the connection.
+    pub session_max: Option<Duration>,
+    pub plain_users: Arc<BTreeMap<String, Secret>>,
+    /// What OAUTHBEARER asks of tokens; `None` for other mechanisms.
+    pub token_rules: Option<Arc<TokenRules>>,
+}
+
+/// A user with a password.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Login {
+    pub mechanism: SaslMechanism,
+    pub user: String,
+    pub password: Secret,
+}
+
+/// How this process logs in to others.
+#[derive(Clone, Debug)]
+pub enum Credentials {
+    Password(Login),
+    Token(Arc<TokenSource>),
+    /// The settings do not say; the text tells what they lack.
+    Missing(String),
+}
+
+/// Reads login settings, and the login file if they need it.
+pub struct LoginReader<'a> {
+    around: Surroundings<'a>,
+    file: OnceCell<Result<LoginFile, String>>,
+}
+
+impl<'a> LoginReader<'a> {
+    pub fn new(around: Surroundings<'a>) -> LoginReader<'a> {
+        LoginReader { around, file: OnceCell::new() }
+    }
+
+    /// What a listener offers, in the order of `sasl.enabled.mechanisms`.
+    pub fn mechanisms(&self, config: &Config, listener: &str) -> Result<Vec<EnabledMechanism>, String> {
+        let mut mechanisms = Vec::new();
+        for name in config.on_listener(listener, None).sasl_enabled_mechanisms {
+            let mechanism =
+                mechanism(&name).map_err(|why| format!("Listener {listener}: {ENABLED_MECHANISMS}: {why}"))?;
+            let settings = config.on_listener(listener, Some(&name));
+            let entries = self.of_listener(config, listener, mechanism)?;
+            let entries = entries.ok_or_else(|| not_found(listener, mechanism))?;
+            let handler = settings.sasl_server_callback_handler_class.as_ref().map_or("", |class| &class.0);
+            // Kafka looks only at the handler of the mechanism itself.
+            if !handler.is_empty() && !handles(handler, mechanism) && config.is_set_on(listener, Some(&name), HANDLER) {
+                return Err(format!("Listener {listener}: {HANDLER}={handler} cannot check logins by {mechanism}"));
+            }
+            let mut token_rules = None;
+            if mechanism == SaslMechanism::OAuthBearer {
+                let entry = entries.iter().find(|entry| entry.module == LoginModule::OAuthBearer);
+                let rules = identity_provider::token_rules(
+                    &settings,
+                    entry.ok_or_else(|| not_found(listener, mechanism))?,
+                    self.around,
+                );
+                token_rules = Some(Arc::new(rules.map_err(|why| format!("Listener {listener}: {why}"))?));
+            }
+            // Of two entries with one user the first counts.
+            let plain = entries.iter().rev().filter(|entry| entry.module == LoginModule::Plain);
+            let session_ms = u64::try_from(settings.connections_max_reauth_ms).ok().filter(|millis| *millis > 0);
+            mechanisms.push(EnabledMechanism {
+                mechanism,
+                session_max: session_ms.map(Duration::from_millis),
+                plain_users: Arc::new(plain.flat_map(LoginEntry::plain_users).collect()),
+                token_rules,
+            });
+        }
+        match mechanisms.is_empty() {
+            true => Err(format!("Listener {listener} uses SASL, and {ENABLED_MECHANISMS} names no mechanism")),
+            false => Ok(mechanisms),
+        }
+    }
+
+    /// How this node logs in to a listener of other nodes.
+    pub fn of_node(&self, config: &Config, listener: &str, mechanism_name: &str) -> Result<Credentials, String> {
+        let told = |why: String| {
+            format!(
+                "This node logs in to listener {listener} of other nodes by {mechanism_name}, as \
+                 sasl.mechanism.inter.broker.protocol or sasl.mechanism.controller.protocol says: {why}"
+            )
+        };
+        let mechanism = mechanism(mechanism_name).map_err(told)?;
+        let entries = self.of_listener(config, listener, mechanism)?.ok_or_else(|| not_found(listener, mechanism))?;
+        let settings = config.on_listener(listener, Some(mechanism_name));
+        Ok(match self.credentials(&settings, mechanism, &entries).map_err(told)? {
+            Credentials::Missing(why) => Credentials::Missing(told(why)),
+            found => found,
+        })
+    }
+
+    /// How a command logs in.
+    pub fn of_client(&self, settings: &BrokerSettings, mechanism_name: &str) -> Result<Credentials, String> {
+        let mechanism = mechanism(mechanism_name).map_err(|why| format!("sasl.mechanism: {why}"))?;
+        let entries = match &settings.sasl_jaas_config {
+            Some(text) => vec![jaas::entry(text.reveal()).map_err(|why| format!("{JAAS_CONFIG}: {why}"))?],
+            None => self.section(&["KafkaClient"])?.ok_or_else(|| {
+                format!("no login settings are found: set {JAAS_CONFIG}, or add a section KafkaClient to {THE_FILE}")
+            })?,
+        };
+        match self.credentials(settings, mechanism, &entries)? {
+            Credentials::Missing(why) => Err(why),
+            found => Ok(found),
+        }
+    }
+
+    fn credentials(
+        &self,
+        settings: &BrokerSettings,
+        mechanism: SaslMechanism,
+        entries: &[LoginEntry],
+    ) -> Result<Credentials, String> {
+        let of = |module: LoginModule| entries.iter().filter(move |entry| entry.module == module);
+        // Kafka takes the user of either module for either mechanism.
+        let mut candidates = match mechanism {
+            SaslMechanism::Plain => of(LoginModule::Plain).chain(of(LoginModule::Scram)),
+            SaslMechanism::Scram(_) => of(LoginModule::Scram).chain(of(LoginModule::Plain)),
+            SaslMechanism::OAuthBearer => {
+                let entry =
+                    of(LoginModule::OAuthBearer).next().ok_or("the login settings lack OAuthBearerLoginModule")?;
+                return Ok(match identity_provider::token_source(settings, entry, self.around)? {
+                    Some(source) => Credentials::Token(Arc::new(source)),
+                    None => Credentials::Missing(
+                        "no token can be had: set sasl.oauthbearer.token.endpoint.url, or for tests \
+                         unsecuredLoginStringClaim_sub in the login settings"
+                            .into(),
+                    ),
+                });
+            }
+        };
+        let login = candidates.find_map(|entry| {
+            Some(Login {
+                mechanism,
+                user: entry.option("username")?.to_owned(),
+                password: entry.options.get("password")?.clone(),
+            })
+        });
+        Ok(login.map_or_else(
+            || Credentials::Missing("the login settings lack username and password".into()),
+            Credentials::Password,
+        ))
+    }
+
+    /// The login modules of a mechanism on a listener: that of the settings, else those of the file, which serve all
+    /// mechanisms.
+    fn of_listener(
+        &self,
+        config: &Config,
+        listener: &str,
+        mechanism: SaslMechanism,
+    ) -> Result<Option<Vec<LoginEntry>>, String> {
+        let is_own = config.is_set_on(listener, Some(mechanism.name()), JAAS_CONFIG);
+        match config.on_listener(listener, Some(mechanism.name())).sasl_jaas_config.filter(|_| is_own) {
+            Some(text) => {
+                let entry =
+                    jaas::entry(text.reveal()).map_err(|why| format!("{}: {why}", jaas_key(listener, mechanism)))?;
+                Ok(Some(vec![entry]))
+            }
+            None => self.section(&[&format!("{}.KafkaServer", listener.to_lowercase()), "KafkaServer"]),
+        }
+    }
+
+    /// The first of these sections that the login file has.
+    fn section(&self, names: &[&str]) -> Result<Option<Vec<LoginEntry>>, String> {
+        let Some(path) = self.around.java.login_file() else { return Ok(None) };
+        let refused = |why: &str| format!("{path}, which java.security.auth.login.config names: {why}");
+        let file = self.file.get_or_init(|| {
+            let bytes = (self.around.read_file)(path).map_err(|why| why.to_string())?;
+            LoginFile::parse(&config::decode(&bytes)?).map_err(|why| why.0)
+        });
+        let file = file.as_ref().map_err(|why| refused(why))?;
+        names.iter().find_map(|name| file.section(name, self.around.java)).transpose().map_err(|why| refused(&why.0))
+    }
+}
+
+const THE_FILE: &str = "the file that -Djava.security.auth.login.config names in KAFKA_OPTS";
+
+fn jaas_key(listener: &str, mechanism: SaslMechanism) -> String {
+    format!("listener.name.{listener}.{mechanism}.{JAAS_CONFIG}").to_lowercase()
+}
+
+fn not_found(listener: &str, mechanism: SaslMechanism) -> String {
+    format!(
+        "Listener {listener} offers {mechanism}, and no login settings are found for it: set {}, or add its login module \
+         to the section KafkaServer of {THE_FILE}",
+        jaas_key(listener, mechanism)
+    )
+}
+
+/// True if this one of Kafka's handlers is made for the mechanism.
+fn handles(class: &str, mechanism: SaslMechanism) -> bool {
+    class.contains(match mechanism {
+        SaslMechanism::Plain => ".plain.",
+        SaslMechanism::Scram(_) => ".scram.",
+        SaslMechanism::OAuthBearer => ".oauthbearer.",
+    })
+}
+
+/// The mechanism with this name, or what to do instead.
+fn mechanism(name: &str) -> Result<SaslMechanism, String> {
+    SaslMechanism::named(name).ok_or_else(|| {
+        let built_in = SaslMechanism::ALL.map(SaslMechanism::name).join(", ");
+        match name {
+            "GSSAPI" => format!("GSSAPI (Kerberos), which is the default, is not built in; use one of {built_in}"),
+            _ => format!("{name} is not built in; use one of {built_in}"),
+        }
+    })
+}

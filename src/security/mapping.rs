@@ -1,0 +1,173 @@
+//! The rules that make a principal of the distinguished name in a certificate (`ssl.principal.mapping.rules`, KIP-371).
+//!
+//! Invariant: a rule gives the name that it gives in Kafka, or it is refused when it is read.
+
+use crate::config::{JavaPattern, Replacement};
+
+/// One rule: the first whose pattern is the whole name makes the principal.
+#[derive(Clone, Debug)]
+enum MappingRule {
+    /// The distinguished name itself.
+    Default,
+    Pattern {
+        pattern: Box<JavaPattern>,
+        replacement: Vec<Replacement>,
+        letters: Letters,
+    },
+}
+
+#[derive(Clone, Copy, Debug)]
+enum Letters {
+    Kept,
+    Small,
+    Capital,
+}
+
+/// `ssl.principal.mapping.rules`.
+#[derive(Clone, Debug)]
+pub struct PrincipalMapping(Vec<MappingRule>);
+
+impl PrincipalMapping {
+    /// Parses `DEFAULT` and `RULE:pattern/replacement/[L|U]`, separated by commas.
+    pub fn parse(text: &str) -> Result<PrincipalMapping, String> {
+        let (mut rules, mut rest) = (Vec::new(), text);
+        loop {
+            rest = rest.trim_start_matches(|letter: char| letter == ',' || letter.is_ascii_whitespace());
+            if rest.is_empty() {
+                return Ok(PrincipalMapping(rules));
+            }
+            let (rule, left) = rule(rest).map_err(|why| format!("Invalid rule: `{rest}`: {why}"))?;
+            rules.push(rule);
+            rest = left;
+        }
+    }
+
+    /// The principal's name; `None` if no rule fits, or if it cannot be told whether one does.
+    pub fn name(&self, distinguished_name: &str) -> Option<String> {
+        for rule in &self.0 {
+            let MappingRule::Pattern { pattern, replacement, letters } = rule else {
+                return Some(distinguished_name.to_owned());
+            };
+            if pattern.matches(distinguished_name)? {
+                let name = pattern.replace_all(distinguished_name, replacement)?;
+                return Some(match letters {
+                    Letters::Kept => name,
+                    Letters::Small => name.to_lowercase(),
+                    Letters::Capital => name.to_uppercase(),
+                });
+            }
+        }
+        None
+    }
+}
+
+/// The first rule of a text, and what is behind it.
+fn rule(text: &str) -> Result<(MappingRule, &str), String> {
+    let Some(body) = text.strip_prefix("RULE:") else {
+        let (word, left) = text.split_once(',').unwrap_or((text, ""));
+        let is_default = word.trim() == "DEFAULT";
+        return is_default
+            .then_some((MappingRule::Default, left))
+            .ok_or("expected DEFAULT or RULE:pattern/replacement/".into());
+    };
+    let parts = until_slash(body).and_then(|(pattern, body)| Some((pattern, until_slash(body)?)));
+    let (pattern, (written, body)) = parts.ok_or("expected RULE:pattern/replacement/")?;
+    let (flag, left) = body.split_once(',').unwrap_or((body, ""));
+    let letters = match flag.trim() {
+        "" => Letters::Kept,
+        "L" => Letters::Small,
+        "U" => Letters::Capital,
+        _ => return Err("only L or U may follow the last slash".into()),
+    };
+    let pattern = JavaPattern::new(pattern).map_err(|why| format!("its pattern is not understood: {why}"))?;
+    let replacement = replacement(written, &pattern).ok_or("a `$` in its replacement names no group of its pattern")?;
+    Ok((MappingRule::Pattern { pattern: Box::new(pattern), replacement, letters }, left))
+}
+
+/// The text before the next slash without a backslash, and what is behind it.
+fn until_slash(text: &str) -> Option<(&str, &str)> {
+    let mut is_escaped = false;
+    text.split_once(|letter| {
+        let ends = letter == '/' && !is_escaped;
+        is_escaped = letter == '\\' && !is_escaped;
+        ends
+    })
+}
+
+/// Reads `$1`, `${name}` and escapes. Kafka takes the number of a group that is missing for letters, unless the pattern
+/// has no group at all.
+fn replacement(text: &str, pattern: &JavaPattern) -> Option<Vec<Replacement>> {
+    let (mut parts, mut letters) = (Vec::new(), text.chars().peekable());
+    let digit = |letter: Option<&char>| letter?.to_digit(10).map(|digit| digit as usize);
+    while let Some(letter) = letters.next() {
+        parts.push(match (letter, digit(letters.peek())) {
+            ('\\', _) => Replacement::Letter(letters.next()?),
+            ('$', Some(first)) if first > pattern.groups() => {
+                (pattern.groups() > 0).then_some(Replacement::Letter('$'))?
+            }
+            ('$', Some(_)) => {
+                let mut group = 0;
+                while let Some(longer) =
+                    digit(letters.peek()).map(|next| group * 10 + next).filter(|longer| *longer <= pattern.groups())
+                {
+                    group = longer;
+                    letters.next();
+                }
+                Replacement::Group(group)
+            }
+            ('$', None) => {
+                letters.next_if_eq(&'{')?;
+                Replacement::Group(
+                    pattern.group_named(&letters.by_ref().take_while(|next| *next != '}').collect::<String>())?,
+                )
+            }
+            _ => Replacement::Letter(letter),
+        });
+    }
+    Some(parts)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn mapped(rules: &str, name: &str) -> Option<String> {
+        PrincipalMapping::parse(rules).unwrap().name(name)
+    }
+
+    #[test]
+    fn patterns_and_replacements_are_javas() {
+        for (rules, expected) in [
+            (r"RULE:^CN=(?!admin)(\p{Alnum}+)$/corp\\$1/", r"corp\alice"),
+            (r"RULE:\QCN=\E(?<user>.*)/${user}\$$2$10/", "alice$$2alice0"),
+            (",, RULE:.*/svc/ ,", "svcsvc"),
+            ("RULE:CN=(.*?)/x$1/U", "XALICE"),
+            (r"RULE:CN=(\d)?\w+/$1$0/L", "cn=alice"),
+        ] {
+            assert_eq!(mapped(rules, "CN=alice").as_deref(), Some(expected), "{rules}");
+        }
+        for rules in ["RULE:a/$1/", "RULE:(a)/$/", "RULE:(a)/${b}/"] {
+            assert!(PrincipalMapping::parse(rules).unwrap_err().contains("names no group"), "{rules}");
+        }
+    }
+
+    #[test]
+    fn rules_map_as_in_kafka() {
+        let duke = "CN=Duke,OU=ServiceUsers,O=Org,C=US";
+        assert_eq!(mapped("RULE:^CN=(.*?),OU=ServiceUsers.*$/$1/L", duke).as_deref(), Some("duke"));
+        let both = "RULE:^CN=(.*?),OU=(.*?),O=(.*?),.*$/$1@$2/U,DEFAULT";
+        assert_eq!(mapped(both, "CN=duke,OU=sme,O=x,L=y").as_deref(), Some("DUKE@SME"));
+        assert_eq!(mapped(both, "CN=other").as_deref(), Some("CN=other"));
+        assert_eq!(mapped("RULE:^CN=a$/x/", "CN=b"), None);
+        assert_eq!(mapped(r"RULE:^CN=a\/b$/slash\/1/", "CN=a/b").as_deref(), Some("slash/1"));
+        assert_eq!(mapped("RULE:CN=a/x/", "CN=ab"), None, "a pattern fits the whole name");
+        assert_eq!(mapped("DEFAULT", duke).as_deref(), Some(duke));
+    }
+
+    #[test]
+    fn malformed_rules_are_refused() {
+        for rules in ["default", "DEFAULT/L", "RULE:a/b", "RULE:a/b/LU", "RULE:(a/b/", "RULE:"] {
+            assert!(PrincipalMapping::parse(rules).is_err(), "{rules}");
+        }
+    }
+}

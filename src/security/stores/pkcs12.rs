@@ -1,0 +1,83 @@
+//! Stores in PKCS12, and what Java takes for their entries.
+//!
+//! `p12_keystore` tells which certificates are marked as trusted, but reads only DER and the usual ciphers. OpenSSL
+//! reads the others, such as those of Bouncy Castle, and does not tell.
+
+use openssl::pkcs12::Pkcs12;
+use openssl::pkey::PKey;
+use openssl::x509::X509;
+use p12_keystore::Pkcs12Archive;
+use p12_keystore::error::Error;
+use rustls::pki_types::CertificateDer;
+
+use super::for_openssl;
+use crate::security::Secret;
+use crate::security::trust::has_signed;
+
+/// What a store holds.
+pub struct Pkcs12Entries {
+    /// Each in PKCS8, with its certificate and the issuers of that.
+    pub keys: Vec<(Vec<u8>, Vec<CertificateDer<'static>>)>,
+    /// The certificates that are entries of their own.
+    pub trusted: Vec<CertificateDer<'static>>,
+}
+
+/// Opens a store.
+pub fn entries(bytes: &[u8], password: &Secret) -> Result<Pkcs12Entries, String> {
+    let password = for_openssl(password)?;
+    match Pkcs12Archive::from_pkcs12(bytes, password) {
+        Ok(archive) => of_archive(&archive).map_err(|_| "it has a malformed key or certificate".into()),
+        Err(Error::MacError(_)) => Err("keystore was tampered with, or password was incorrect".into()),
+        Err(_) => {
+            let store = Pkcs12::from_der(bytes).map_err(|_| "it is neither PEM, PKCS12, JKS nor JCEKS")?;
+            by_openssl(&store, password).map_err(|_| "it cannot be read: its password may be wrong".into())
+        }
+    }
+}
+
+type OrErrors<T> = Result<T, openssl::error::ErrorStack>;
+
+fn of_archive(archive: &Pkcs12Archive) -> OrErrors<Pkcs12Entries> {
+    let all = archive.certs.iter().map(|bag| X509::from_der(bag.cert.as_der())).collect::<OrErrors<Vec<_>>>()?;
+    let mut keys = Vec::new();
+    for bag in &archive.keys {
+        let key = PKey::private_key_from_der(bag.key.as_der())?;
+        let fitting =
+            || archive.certs.iter().zip(&all).filter(|(_, one)| one.public_key().is_ok_and(|of| of.public_eq(&key)));
+        // A certificate that was replaced may be left as an entry of its own, with the same key.
+        if let Some((_, own)) = fitting().find(|(bag, _)| bag.local_key_id.is_some()).or_else(|| fitting().next()) {
+            keys.push((bag.key.as_der().to_vec(), in_der(chain(own, &all))?));
+        }
+    }
+    // OpenSSL before 3.2 cannot mark a certificate, and a store without a key has no other purpose.
+    let marked = archive.certs.iter().zip(&all).filter(|(bag, _)| bag.trusted || archive.keys.is_empty());
+    Ok(Pkcs12Entries { keys, trusted: in_der(marked.map(|(_, certificate)| certificate))? })
+}
+
+fn by_openssl(store: &Pkcs12, password: &str) -> OrErrors<Pkcs12Entries> {
+    let parsed = store.parse2(password)?;
+    let mut others: Vec<X509> = parsed.ca.into_iter().flatten().collect();
+    let (Some(key), Some(own)) = (parsed.pkey, parsed.cert) else {
+        return Ok(Pkcs12Entries { keys: Vec::new(), trusted: in_der(&others)? });
+    };
+    let chain: Vec<X509> = chain(&own, &others).into_iter().cloned().collect();
+    // An entry of its own has a name, and is there once more if it is an issuer of the key's certificate, too.
+    for issuer in &chain {
+        others.iter().position(|other| other == issuer).map(|at| others.remove(at));
+    }
+    others.retain(|other| other.alias().is_some());
+    Ok(Pkcs12Entries { keys: vec![(key.private_key_to_pkcs8()?, in_der(&chain)?)], trusted: in_der(&others)? })
+}
+
+/// A certificate and its issuers among `all`, which come in any order.
+fn chain<'a>(own: &'a X509, all: &'a [X509]) -> Vec<&'a X509> {
+    let mut chain = vec![own];
+    while let Some(issuer) = all.iter().find(|one| !chain.contains(one) && has_signed(one, chain[chain.len() - 1])) {
+        chain.push(issuer);
+    }
+    chain
+}
+
+fn in_der<'a>(certificates: impl IntoIterator<Item = &'a X509>) -> OrErrors<Vec<CertificateDer<'static>>> {
+    certificates.into_iter().map(|certificate| certificate.to_der().map(CertificateDer::from)).collect()
+}

@@ -1,0 +1,108 @@
+//! What rustls asks about the certificate of the other side, answered by [`Trust`].
+
+use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
+use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
+use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
+use rustls::{CertificateError, DigitallySignedStruct, DistinguishedName, Error, ProtocolVersion, SignatureScheme};
+
+use super::signatures;
+use crate::security::names::{alternative_names, is_of_host};
+use crate::security::trust::{OtherSide, Trust};
+
+/// Accepts a trusted certificate with the name of the host; or whatever name it has.
+#[derive(Debug)]
+pub struct ServerVerifier {
+    pub trust: Trust,
+    pub checks_host_names: bool,
+}
+
+/// Accepts a trusted certificate of a client.
+#[derive(Debug)]
+pub struct ClientVerifier {
+    trust: Trust,
+    is_required: bool,
+    /// Java's clients show only a certificate that one of these has issued.
+    issuers: Vec<DistinguishedName>,
+}
+
+impl ClientVerifier {
+    pub fn new(trust: Trust, is_required: bool) -> ClientVerifier {
+        ClientVerifier { issuers: trust.subjects().map(DistinguishedName::from).collect(), trust, is_required }
+    }
+}
+
+fn millis(now: UnixTime) -> i64 {
+    i64::try_from(now.as_secs()).unwrap_or(i64::MAX).saturating_mul(1000)
+}
+
+/// The methods that both traits of rustls have.
+macro_rules! check_signatures {
+    () => {
+        fn verify_tls12_signature(
+            &self,
+            message: &[u8],
+            certificate: &CertificateDer<'_>,
+            signed: &DigitallySignedStruct,
+        ) -> Result<HandshakeSignatureValid, Error> {
+            signatures::verify(ProtocolVersion::TLSv1_2, message, certificate, signed)
+        }
+
+        fn verify_tls13_signature(
+            &self,
+            message: &[u8],
+            certificate: &CertificateDer<'_>,
+            signed: &DigitallySignedStruct,
+        ) -> Result<HandshakeSignatureValid, Error> {
+            signatures::verify(ProtocolVersion::TLSv1_3, message, certificate, signed)
+        }
+
+        fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
+            signatures::schemes()
+        }
+    };
+}
+
+impl ServerCertVerifier for ServerVerifier {
+    fn verify_server_cert(
+        &self,
+        own: &CertificateDer<'_>,
+        issuers: &[CertificateDer<'_>],
+        host: &ServerName<'_>,
+        _ocsp_response: &[u8],
+        now: UnixTime,
+    ) -> Result<ServerCertVerified, Error> {
+        self.trust.check(own, issuers, OtherSide::Server, millis(now))?;
+        match !self.checks_host_names || is_of_host(own, &host.to_str()) {
+            true => Ok(ServerCertVerified::assertion()),
+            false => Err(CertificateError::NotValidForNameContext {
+                expected: host.to_owned(),
+                presented: alternative_names(own).into_iter().flatten().collect(),
+            }
+            .into()),
+        }
+    }
+
+    check_signatures!();
+}
+
+impl ClientCertVerifier for ClientVerifier {
+    fn client_auth_mandatory(&self) -> bool {
+        self.is_required
+    }
+
+    fn root_hint_subjects(&self) -> &[DistinguishedName] {
+        &self.issuers
+    }
+
+    fn verify_client_cert(
+        &self,
+        own: &CertificateDer<'_>,
+        issuers: &[CertificateDer<'_>],
+        now: UnixTime,
+    ) -> Result<ClientCertVerified, Error> {
+        self.trust.check(own, issuers, OtherSide::Client, millis(now))?;
+        Ok(ClientCertVerified::assertion())
+    }
+
+    check_signatures!();
+}

@@ -1,0 +1,278 @@
+//! Which certificates a trust store stands for: those that Java 17 accepts by default.
+//!
+//! OpenSSL finds and validates the path. This file adds the rules in which Java differs from it:
+//!
+//! * A certificate that is itself in the trust store is accepted as it is.
+//! * A trusted certificate issues others only if it says `CA:TRUE`, or is self-signed and of version 1. Its own dates
+//!   do not count.
+//! * MD5 and keys below RSA 1024 are refused. SHA-1 and RSA below 2048 bits are accepted, with one warning each.
+//! * Only the certificate of the other side itself has to name the purpose for which it is shown.
+
+use std::collections::BTreeSet;
+use std::fmt;
+use std::sync::Arc;
+
+use openssl::asn1::{Asn1Time, Asn1TimeRef};
+use openssl::error::ErrorStack;
+use openssl::nid::Nid;
+use openssl::pkey::Id;
+use openssl::stack::Stack;
+use openssl::x509::store::X509StoreBuilder;
+use openssl::x509::verify::X509VerifyFlags;
+use openssl::x509::{X509, X509NameRef, X509StoreContext};
+use parking_lot::Mutex;
+use rustls::pki_types::CertificateDer;
+use rustls::{CertificateError, OtherError};
+use x509_parser::extensions::ParsedExtension;
+
+use super::names::{distinguished_name, parsed};
+
+/// The most certificates that the other side may show (`jdk.tls.maxCertificateChainLength`).
+const CHAIN_MAX: usize = 10;
+
+/// The most certificates that a process warns of.
+const WARNED_MAX: usize = 1000;
+
+/// What the other side is.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum OtherSide {
+    Client,
+    Server,
+}
+
+/// The certificates of a trust store.
+pub struct Trust {
+    anchors: Vec<Anchor>,
+    is_of_system: bool,
+}
+
+struct Anchor {
+    der: CertificateDer<'static>,
+    certificate: X509,
+    may_issue: bool,
+}
+
+impl fmt::Debug for Trust {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} trusted certificates", self.anchors.len())
+    }
+}
+
+impl Trust {
+    /// Trusts these.
+    pub fn of(trusted: &[CertificateDer<'static>]) -> Result<Trust, String> {
+        let anchors = trusted.iter().cloned().map(Anchor::new).collect::<Option<_>>();
+        Ok(Trust { anchors: anchors.ok_or("the trust store has a malformed certificate")?, is_of_system: false })
+    }
+
+    /// Trusts the authorities that the operating system has, or `SSL_CERT_FILE` and `SSL_CERT_DIR`.
+    pub fn of_the_system() -> Trust {
+        let anchors = rustls_native_certs::load_native_certs().certs.into_iter().filter_map(Anchor::new).collect();
+        Trust { anchors, is_of_system: true }
+    }
+
+    /// The names of the trusted certificates, in DER.
+    pub fn subjects(&self) -> impl Iterator<Item = Vec<u8>> {
+        self.anchors.iter().filter_map(|anchor| anchor.certificate.subject_name().to_der().ok())
+    }
+
+    /// Checks the certificate of the other side, which came with `issuers`.
+    pub fn check(
+        &self,
+        own: &CertificateDer<'_>,
+        issuers: &[CertificateDer<'_>],
+        role: OtherSide,
+        now_ms: i64,
+    ) -> Result<(), CertificateError> {
+        if self.anchors.is_empty() {
+            return Err(refused("no trust store is set, and this system has no certificates: install ca-certificates"));
+        }
+        if issuers.len() >= CHAIN_MAX {
+            return Err(refused("its chain is too long"));
+        }
+        let shown = [own].into_iter().chain(issuers).map(|der| X509::from_der(der)).collect::<Result<Vec<_>, _>>();
+        let shown = shown.map_err(|_| CertificateError::BadEncoding)?;
+        let path = match self.anchors.iter().any(|anchor| anchor.der == *own) {
+            true => vec![shown[0].clone()],
+            false if !serves(own, role)? => return Err(CertificateError::InvalidPurpose),
+            false => self.path(&shown, role, now_ms)?,
+        };
+        if path.iter().any(|certificate| key_strength(certificate) == Strength::Broken) {
+            return Err(refused("a key in its chain is too short"));
+        }
+        let warnings = path.iter().filter_map(|certificate| first_warning(&certificate.to_der().ok()?, now_ms));
+        warnings.for_each(|warning| tracing::warn!("{warning}"));
+        Ok(())
+    }
+
+    /// The certificates from the first that is shown to one that is trusted. Authorities may share a name, and
+    /// OpenSSL would try only one of them.
+    fn path(&self, shown: &[X509], role: OtherSide, now_ms: i64) -> Result<Vec<X509>, CertificateError> {
+        let mut refusal = CertificateError::UnknownIssuer;
+        let is_named =
+            |anchor: &&Anchor| shown.iter().any(|one| is_same(one.issuer_name(), anchor.certificate.subject_name()));
+        for anchor in self.anchors.iter().filter(is_named) {
+            let found = match anchor.may_issue {
+                true => validated(shown, &anchor.certificate).unwrap_or(Err(CertificateError::BadEncoding)),
+                false => Err(refused("its issuer is in the trust store, but is no authority (CA:TRUE, keyCertSign)")),
+            };
+            match found.and_then(|path| self.check_issued(&path[..path.len() - 1], role, now_ms).map(|()| path)) {
+                Ok(path) => return Ok(path),
+                Err(why) => refusal = why,
+            }
+        }
+        Err(refusal)
+    }
+
+    /// Checks the dates and the digests of the certificates below a trusted one.
+    fn check_issued(&self, issued: &[X509], role: OtherSide, now_ms: i64) -> Result<(), CertificateError> {
+        let now = Asn1Time::from_unix(now_ms / 1000).map_err(|_| CertificateError::Expired)?;
+        for certificate in issued {
+            let before = |earlier: &_, later: &_| Asn1TimeRef::compare(earlier, later).is_ok_and(|order| order.is_le());
+            if !before(certificate.not_before(), &now) {
+                return Err(CertificateError::NotValidYet);
+            }
+            if !before(&now, certificate.not_after()) {
+                return Err(CertificateError::Expired);
+            }
+            match digest_strength(certificate) {
+                Strength::Broken => return Err(refused("a certificate of its chain is signed with MD5 or the like")),
+                Strength::Weak if self.is_of_system && role == OtherSide::Server => {
+                    return Err(refused("a public authority's certificate is signed with SHA-1"));
+                }
+                Strength::Weak | Strength::Good => {}
+            }
+        }
+        Ok(())
+    }
+}
+
+impl Anchor {
+    fn new(der: CertificateDer<'static>) -> Option<Anchor> {
+        let (certificate, fields) = (X509::from_der(&der).ok()?, parsed(&der).ok()?);
+        let is_authority = fields.basic_constraints().is_ok_and(|found| found.is_some_and(|found| found.value.ca));
+        let signs = fields.key_usage().is_ok_and(|usage| usage.is_none_or(|usage| usage.value.key_cert_sign()));
+        let is_old_root = certificate.version() == 0 && has_signed(&certificate, &certificate);
+        Some(Anchor { may_issue: (is_authority && signs) || is_old_root, certificate, der })
+    }
+}
+
+/// The path that OpenSSL finds from `shown[0]` to `anchor`, both included. It does not look at dates.
+fn validated(shown: &[X509], anchor: &X509) -> Result<Result<Vec<X509>, CertificateError>, ErrorStack> {
+    let own = &shown[0];
+    // Scripts often give an authority and its certificates one name. OpenSSL then takes these for self-signed.
+    let is_namesake = is_same(own.subject_name(), anchor.subject_name()) && has_signed(anchor, own);
+    let mut store = X509StoreBuilder::new()?;
+    store.add_cert(if is_namesake { own.clone() } else { anchor.clone() })?;
+    store.set_flags(X509VerifyFlags::PARTIAL_CHAIN | X509VerifyFlags::NO_CHECK_TIME | X509VerifyFlags::POLICY_CHECK)?;
+    let mut issuers = Stack::new()?;
+    shown[1..].iter().try_for_each(|issuer| issuers.push(issuer.clone()))?;
+    X509StoreContext::new()?.init(&store.build(), own, &issuers, |context| {
+        Ok(match (context.verify_cert()?, context.chain()) {
+            (true, _) if is_namesake => Ok(vec![own.clone(), anchor.clone()]),
+            (true, Some(path)) if path.len() > 1 => Ok(path.iter().map(ToOwned::to_owned).collect()),
+            _ => Err(refused(context.error().error_string())),
+        })
+    })
+}
+
+/// True if the key of `issuer` has signed `certificate`, which names it.
+pub fn has_signed(issuer: &X509, certificate: &X509) -> bool {
+    is_same(issuer.subject_name(), certificate.issuer_name())
+        && issuer.public_key().and_then(|key| certificate.verify(&key)).unwrap_or(false)
+}
+
+fn is_same(one: &X509NameRef, other: &X509NameRef) -> bool {
+    one.try_cmp(other).is_ok_and(|order| order.is_eq())
+}
+
+/// True if no extension keeps the certificate from being shown in this role.
+fn serves(certificate: &[u8], role: OtherSide) -> Result<bool, CertificateError> {
+    let fields = parsed(certificate).map_err(|_| CertificateError::BadEncoding)?;
+    let is_client = role == OtherSide::Client;
+    // OpenSSL refuses the ones that are malformed.
+    Ok(fields.extensions().iter().all(|extension| match extension.parsed_extension() {
+        // Java has ciphers for which a server only decrypts.
+        ParsedExtension::KeyUsage(usage) => usage.digital_signature() || (!is_client && usage.key_encipherment()),
+        ParsedExtension::ExtendedKeyUsage(usage) => {
+            usage.any || if is_client { usage.client_auth } else { usage.server_auth }
+        }
+        ParsedExtension::NSCertType(kind) => {
+            if is_client {
+                kind.ssl_client()
+            } else {
+                kind.ssl_server()
+            }
+        }
+        ParsedExtension::ParseError { .. } => {
+            !["2.5.29.15", "2.5.29.37"].contains(&extension.oid.to_id_string().as_str())
+        }
+        _ => true,
+    }))
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum Strength {
+    Broken,
+    Weak,
+    Good,
+}
+
+fn key_strength(certificate: &X509) -> Strength {
+    match certificate.public_key().map(|key| (key.id(), key.bits())) {
+        Ok((Id::RSA | Id::RSA_PSS | Id::DSA, ..1024) | (Id::EC, ..224)) | Err(_) => Strength::Broken,
+        Ok((Id::RSA | Id::RSA_PSS | Id::DSA, ..2048)) => Strength::Weak,
+        Ok(_) => Strength::Good,
+    }
+}
+
+fn digest_strength(certificate: &X509) -> Strength {
+    match certificate.signature_algorithm().object().nid().signature_algorithms().map(|parts| parts.digest) {
+        None | Some(Nid::MD2 | Nid::MD4 | Nid::MD5 | Nid::MDC2 | Nid::SHA | Nid::RIPEMD160) => Strength::Broken,
+        Some(Nid::SHA1) => Strength::Weak,
+        Some(_) => Strength::Good,
+    }
+}
+
+/// A warning if the certificate is weak or has expired, and this process has not warned of it before.
+pub fn first_warning(der: &[u8], now_ms: i64) -> Option<String> {
+    static WARNED: Mutex<BTreeSet<[u8; 32]>> = Mutex::new(BTreeSet::new());
+    let certificate = X509::from_der(der).ok()?;
+    // The signature on a self-signed certificate protects nothing, unless it is all that the certificate is for.
+    let is_root = is_same(certificate.subject_name(), certificate.issuer_name())
+        && parsed(der).ok()?.basic_constraints().is_ok_and(|found| found.is_some_and(|found| found.value.ca));
+    let faults = [
+        (!is_root && digest_strength(&certificate) != Strength::Good, "is signed with SHA-1 or weaker"),
+        (key_strength(&certificate) != Strength::Good, "has a weak key, such as RSA 1024"),
+        (certificate.not_after() < Asn1Time::from_unix(now_ms / 1000).ok()?, "has expired"),
+    ];
+    let faults: Vec<&str> = faults.iter().filter(|(has, _)| *has).map(|(_, fault)| *fault).collect();
+    if faults.is_empty() {
+        return None;
+    }
+    let name = distinguished_name(der).ok()?;
+    let mut warned = WARNED.lock();
+    let is_new = warned.len() < WARNED_MAX && warned.insert(openssl::sha::sha256(der));
+    is_new.then(|| format!("the certificate of {name:?} {}: replace it", faults.join(" and ")))
+}
+
+/// A reason for which rustls has no name. It prints that with `Debug`.
+struct CertificateRefusal(&'static str);
+
+impl fmt::Debug for CertificateRefusal {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.0)
+    }
+}
+
+impl fmt::Display for CertificateRefusal {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.0)
+    }
+}
+
+impl std::error::Error for CertificateRefusal {}
+
+fn refused(why: &'static str) -> CertificateError {
+    CertificateError::Other(OtherError(Arc::new(CertificateRefusal(why))))
+}

@@ -1,0 +1,48 @@
+//! The users of SCRAM that Bitnami's variables name, as records that a new cluster begins with.
+//!
+//! As with that image, a cluster that has begun keeps its users: only `kafka-configs` changes them.
+
+use std::io;
+use std::sync::Arc;
+
+use crate::config::{Config, FirstUser};
+use crate::env::Env;
+use crate::metadata::{self, MetaStore, MetadataRecord};
+use crate::security::sasl::SaslMechanism;
+use crate::security::scram::{ITERATIONS_MIN, ScramCredential};
+
+/// Adds the users to the first records in `store`, or to the levels of `features` if it has none.
+pub(super) async fn add(
+    env: &Env,
+    config: &Config,
+    store: &Arc<dyn MetaStore>,
+    features: &[(String, i16)],
+) -> Result<(), String> {
+    if config.first_users().is_empty() || !config.has_role("controller") {
+        return Ok(());
+    }
+    let (of_task, store, users, features) =
+        (env.clone(), store.clone(), config.first_users().to_vec(), features.to_vec());
+    let written = env.blocking(move || write(&of_task, &*store, &users, &features)).await;
+    written.map_err(|why| format!("the users of KAFKA_CLIENT_USERS cannot be stored: {why}"))
+}
+
+fn write(env: &Env, store: &dyn MetaStore, users: &[FirstUser], features: &[(String, i16)]) -> io::Result<()> {
+    let level = |(name, level): &(String, i16)| MetadataRecord::FeatureLevel { name: name.clone(), level: *level };
+    let mut records = metadata::read_bootstrap(store)?.unwrap_or_else(|| features.iter().map(level).collect());
+    let count = records.len();
+    for FirstUser { name, password, mechanism } in users {
+        let Some(SaslMechanism::Scram(mechanism)) = SaslMechanism::named(mechanism) else { continue };
+        let is_same = |record: &MetadataRecord| match record {
+            MetadataRecord::ScramCredential { user, mechanism: of, .. } => user == name && *of == mechanism,
+            _ => false,
+        };
+        if !records.iter().any(is_same) {
+            let salt = env.random_text().into_bytes();
+            let salted = mechanism.salted_password(password.reveal().as_bytes(), &salt, ITERATIONS_MIN);
+            let credential = Some(ScramCredential::new(mechanism, &salted, salt, ITERATIONS_MIN));
+            records.push(MetadataRecord::ScramCredential { user: name.clone(), mechanism, credential });
+        }
+    }
+    if records.len() == count { Ok(()) } else { metadata::write_bootstrap(store, &records) }
+}

@@ -1,0 +1,80 @@
+//! Opens what the security settings name, and takes new certificates and login settings into use while the broker runs.
+//!
+//! Certificate managers replace files in place, and `kafka-configs` names other ones. Both are noticed; connections
+//! that are open keep what they began with.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::sync::watch;
+
+use super::token_keys;
+use crate::api::Services;
+use crate::config::Config;
+use crate::env::Env;
+use crate::peer::tokens;
+use crate::security::listeners::{Credentials, SecuritySettings};
+
+/// How often the files are looked at.
+const PAUSE: Duration = Duration::from_secs(10);
+
+/// Does all that a start does about security, and listens nowhere. Returns the warnings, or why the start would end.
+pub async fn check_security(env: &Env, config: &Config) -> Result<Vec<String>, String> {
+    Ok(open(env, config).await?.warnings(env.wall_ms()))
+}
+
+/// Reads stores and login files, and asks identity providers for their keys and for this node's first token.
+pub(super) async fn open(env: &Env, config: &Config) -> Result<SecuritySettings, String> {
+    let config = config.clone();
+    let security = env.blocking(move || SecuritySettings::of(&config, &|path: &str| std::fs::read(path))).await?;
+    for keys in security.token_keys() {
+        let count = token_keys::renew(env, &keys).await?;
+        tracing::info!(count, url = keys.url, "keys of the identity provider");
+    }
+    for outgoing in [&security.to_brokers, &security.to_controllers] {
+        if let Some(Credentials::Token(source)) = outgoing.credentials().as_deref() {
+            tokens::token(env, source).await?;
+        }
+    }
+    Ok(security)
+}
+
+/// Warns of what is weak, and follows the files, the settings and the identity providers, for ever.
+pub(super) fn follow(services: &Arc<Services>, mut settings: watch::Receiver<Arc<Config>>) {
+    if !services.security.is_used() {
+        return;
+    }
+    let (env, services) = (&services.env, services.clone());
+    services.security.warnings(env.wall_ms()).iter().for_each(|warning| tracing::warn!("{warning}"));
+    for keys in services.security.token_keys() {
+        env.spawn(token_keys::follow(env.clone(), keys));
+    }
+    env.spawn(async move {
+        loop {
+            tokio::select! {
+                biased;
+                changed = settings.changed() => if changed.is_err() { return },
+                () = services.env.sleep(PAUSE) => {}
+            }
+            renew(&services).await;
+        }
+    });
+}
+
+/// Has new connections use what the settings in force and their files say now.
+pub(super) async fn renew(services: &Services) {
+    if !services.security.is_used() {
+        return;
+    }
+    let (security, config) = (services.security.clone(), services.config.clone());
+    let renew = move || security.renew(&config.load(), &|path: &str| std::fs::read(path));
+    for change in services.env.blocking(renew).await {
+        match change {
+            Ok(what) if what == "login settings" => tracing::info!("new login settings are in use"),
+            Ok(what) => tracing::info!("new certificates are in use: {what}"),
+            Err(why) => {
+                tracing::error!("certificates or logins cannot be renewed, the earlier ones stay in use: {why}")
+            }
+        }
+    }
+}
