@@ -22,10 +22,10 @@ COPY . .
 RUN CARGO_TARGET_DIR=/target cargo build --release --locked --bin ottla
 
 FROM debian:bookworm-slim AS broker
-# Health checks call nc and pgrep. `sh` is bash, because dash drops variables with a dash in their name, such as
-# KAFKA_LISTENER_NAME_SECURE_SCRAM-SHA-512_SASL_JAAS_CONFIG.
+# Identity providers need ca-certificates, health checks call nc and pgrep. `sh` is bash, because dash drops
+# variables with a dash in their name, such as KAFKA_LISTENER_NAME_SECURE_SCRAM-SHA-512_SASL_JAAS_CONFIG.
 RUN apt-get update \
- && apt-get install -y --no-install-recommends netcat-openbsd procps \
+ && apt-get install -y --no-install-recommends ca-certificates netcat-openbsd procps \
  && rm -rf /var/lib/apt/lists/* \
  && ln -sf bash /bin/sh \
  && useradd --uid 1000 --create-home --home-dir /home/appuser --shell /bin/bash appuser
