@@ -287,9 +287,17 @@ def _security(options):
     told = "\n\n".join("\n".join([name, *map(str, command)]) for name, command in clients.items())
     confluent = clients["python-confluent"][0]
     programs = [Program("logins", [confluent, HERE / "security" / "suite.py"], env={"OTTLA_CLIENTS": told}),
+                Program("setups", [confluent, HERE / "security" / "setups.py"]),
+                Program("beyond", [confluent, HERE / "security" / "beyond.py"]),
                 Program("moving", [confluent, HERE / "security" / "moving.py"]),
                 Program("flood", [confluent, HERE / "security" / "flood.py"])]
-    return [program for program in programs if program.label in (options.cases or "logins moving flood").split()]
+    every = "logins setups moving flood" + (" beyond" if options.against == "ottla" else "")
+    return [program for program in programs if program.label in (options.cases or every).split()]
+
+
+def _coordinators(options: Namespace) -> list[Program]:
+    toolchain.need("java", "mvn")
+    return [Program("coordinators", [sys.executable, HERE / "coordinators" / "suite.py"])]
 
 
 def _kafka_tests(options):
@@ -332,6 +340,7 @@ SUITES = [
     Suite("chaos", "three nodes: processes, networks, disks and clocks fail in forty ways; most of them take root", _chaos),
     Suite("hostile", "malformed, oversized and slow input; nobody else may notice", _hostile),
     Suite("image", "what the container image starts with, in a scratch root; takes root", _image),
+    Suite("coordinators", "the coordinators' records, expressions and limits against Kafka's own code", _coordinators),
     Suite("package", "what the Debian package and the archive hold", _package),
     Suite("retention", "expired data gives its disk space back", _retention),
     Suite("disk-full", "a small disk is filled; producers wait, nothing is lost; takes root", _disk_full),
@@ -348,10 +357,11 @@ SUITES = [
 SHORT = {
     "connect": Part(),
     "mirror": Part(),
-    "security": Part(cases="logins"),
+    "security": Part(cases="beyond logins setups"),
     "streams": Part(),
     "share": Part(programs="share"),
     "tools": Part(cases="verifiable versions"),
+    "coordinators": Part(),
     "java": Part(),
     "python-confluent": Part(),
     "kafka-python": Part(),
