@@ -41,7 +41,7 @@ WORKDIR /opt/kafka
 EXPOSE 9092
 VOLUME ["/etc/kafka/secrets", "/var/lib/kafka/data", "/mnt/shared/config"]
 # SIGTERM is a clean shutdown: `run` becomes the broker.
-CMD ["/etc/kafka/docker/run"]
+CMD ["/opt/kafka/docker/run"]
 
 FROM broker AS with-tools
 USER root
