@@ -11,7 +11,7 @@ use super::table::broker_row;
 use super::{bitnami, properties};
 
 /// Variables that begin like settings and are read by the image's scripts instead.
-const EXCLUDED: [&str; 13] = [
+const EXCLUDED: [&str; 18] = [
     "KAFKA_VERSION",
     "KAFKA_HEAP_OPTS",
     "KAFKA_LOG4J_OPTS",
@@ -23,6 +23,11 @@ const EXCLUDED: [&str; 13] = [
     "KAFKA_LOG4J_LOGGERS",
     "KAFKA_TOOLS_LOG4J_LOGLEVEL",
     "KAFKA_JMX_HOSTNAME",
+    "KAFKA_SSL_KEYSTORE_FILENAME",
+    "KAFKA_SSL_KEYSTORE_CREDENTIALS",
+    "KAFKA_SSL_KEY_CREDENTIALS",
+    "KAFKA_SSL_TRUSTSTORE_FILENAME",
+    "KAFKA_SSL_TRUSTSTORE_CREDENTIALS",
     // Of Bitnami's images: the id of the cluster, and that there is no ZooKeeper.
     "KAFKA_KRAFT_CLUSTER_ID",
     "KAFKA_ENABLE_KRAFT",

@@ -3,6 +3,7 @@
 //! Kafka runs such a class or does not start. Invariants: pure. A value that is not listed here is refused wherever it
 //! is set, because to go on without it could admit clients that Kafka keeps out.
 
+use super::listeners::SecurityProtocol;
 use super::value::SettingValue;
 
 /// The authorizer of Kafka that is built in.
@@ -78,10 +79,20 @@ fn honourable(key: &str) -> Option<Honourable> {
         "ssl.secure.random.implementation" => {
             AnyCase(&["SHA1PRNG", "DRBG", "NativePRNG", "NativePRNGBlocking", "NativePRNGNonBlocking"])
         }
-        // Kafka starts with the last three as long as it connects nowhere, and so does Ottla.
-        "ssl.endpoint.identification.algorithm" => AnyCase(&["https", "ldaps", "none", "\"\"", "''"]),
+        "ssl.endpoint.identification.algorithm" => AnyCase(&["https", "ldaps"]),
         _ => return None,
     })
+}
+
+/// True for the usual mistakes with which Kafka starts while the setting is unused. Where it is used, they fail.
+fn is_usual_mistake(key: &str, word: &str) -> bool {
+    match key {
+        "ssl.endpoint.identification.algorithm" => ["none", "\"\"", "''"].contains(&word.to_lowercase().as_str()),
+        "sasl.enabled.mechanisms" | "sasl.mechanism.inter.broker.protocol" | "sasl.mechanism.controller.protocol" => {
+            SecurityProtocol::from_name(word).is_some()
+        }
+        _ => false,
+    }
 }
 
 /// Refuses a value of `key` that cannot be honoured. `name` is the key as it was written, with its listener.
@@ -92,7 +103,11 @@ pub(super) fn check(key: &str, name: &str, value: &SettingValue) -> Result<(), S
         SettingValue::List(words) => words,
         _ => &[],
     };
-    let Some(word) = words.iter().find(|word| !word.is_empty() && !honourable.has(word)) else { return Ok(()) };
+    let Some(word) =
+        words.iter().find(|word| !word.is_empty() && !honourable.has(word) && !is_usual_mistake(key, word))
+    else {
+        return Ok(());
+    };
     Err(match honourable {
         Classes([]) => format!("{name}={word} is a Java class, which cannot be run here"),
         Classes(classes) => {

@@ -91,14 +91,7 @@ const WALLS: &[(&str, &[&str])] = &[
     ("p12_keystore", &["src/security/stores/pkcs12.rs"]),
     ("openssl", &["src/security/"]),
     ("fancy_regex", &["src/config/java_pattern.rs"]),
-    (
-        "regex",
-        &[
-            "src/config/subscriptions.rs",
-            "src/coordinator/pattern/mod.rs",
-            "src/tools/topics.rs",
-        ],
-    ),
+    ("regex", &["src/config/subscriptions.rs", "src/coordinator/pattern/mod.rs", "src/tools/topics.rs"]),
     ("nix", &["src/env/duplex.rs"]),
     ("socket2", &["src/env.rs"]),
     ("tikv_jemallocator", &["src/lib.rs"]),

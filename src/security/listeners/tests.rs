@@ -114,6 +114,10 @@ fn what_cannot_be_done_is_refused() {
     let refused = |more: &[(&str, &str)]| read(&[&SASL[..], more].concat(), None).unwrap_err();
     assert!(refused(&[]).contains("sasl.enabled.mechanisms: GSSAPI (Kerberos)"));
     assert!(refused(&[("sasl.enabled.mechanisms", "OTHER")]).contains("OTHER is not built in"));
+    let mistaken = [("sasl.mechanism.inter.broker.protocol", "PLAINTEXT"), ("sasl.enabled.mechanisms", "PLAIN")];
+    assert!(read(&mistaken, None).is_ok(), "it is not used");
+    let file = format!("KafkaServer {{ {PLAIN}; }};");
+    assert!(read(&[&SASL[..], &mistaken].concat(), Some(&file)).unwrap_err().contains("PLAINTEXT is not built in"));
     let handler = [
         ("sasl.enabled.mechanisms", "PLAIN"),
         ("listener.name.sasl_plaintext.plain.sasl.server.callback.handler.class", "com.example.Ldap"),
