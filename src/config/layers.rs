@@ -4,7 +4,7 @@
 //! of this broker. A [`Config`] never changes; a new one takes its place. Values of static layers were checked when
 //! they were loaded, values of dynamic layers when they were added, so every text that counts parses.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -17,6 +17,7 @@ use super::origins::Origins;
 use super::providers::{Machine, Providers, ReadText, is_provider_key};
 use super::rules::{self, Voter};
 use super::table::{BROKER_ROWS, BrokerSettings, Honoured, SettingRow, broker_row, listener_key};
+use super::typed::ClientCertificates;
 use super::value::trim;
 use super::{env_vars, properties, startup};
 
@@ -140,6 +141,8 @@ pub struct Config {
 struct FoundAtStart {
     java: JavaOptions,
     first_users: Vec<FirstUser>,
+    /// The keys that follow from Bitnami's variables.
+    derived: BTreeSet<String>,
     providers: Providers,
     /// The settings of key stores and trust stores that have placeholders, as they were written.
     store_placeholders: BTreeMap<String, String>,
@@ -182,6 +185,7 @@ impl Config {
         }
         if problems.is_empty() {
             warnings.extend(config.for_no_listener(&origins));
+            warnings.extend(config.without_certificates());
             return Ok(Loaded { config, warnings });
         }
         let explain = |problem| origins.explain(problem, &|key: &str| config.source_of(key));
@@ -314,6 +318,21 @@ impl Config {
         Config { broker: typed_settings(&layers), layers, listeners, found }
     }
 
+    /// One line for each listener of SASL_SSL to which `ssl.client.auth` seems to apply, and does not.
+    fn without_certificates(&self) -> impl Iterator<Item = String> {
+        const KEY: &str = "ssl.client.auth";
+        // Bitnami's image sets it by itself.
+        let is_asked_for = self.broker.ssl_client_auth != ClientCertificates::None && !self.found.derived.contains(KEY);
+        let listeners =
+            self.listeners.iter().filter(move |one| is_asked_for && one.protocol == SecurityProtocol::SaslSsl);
+        listeners.filter(|one| !self.is_set_on(&one.name, None, KEY)).map(|ListenerSetting { name, .. }| {
+            format!(
+                "`{KEY}` does not apply to listener {name}, which has SASL, as in Kafka: set {}",
+                own_key(name, None, KEY)
+            )
+        })
+    }
+
     /// One line for each setting of a listener that does not exist: it may have been meant to protect one that does.
     fn for_no_listener(&self, origins: &Origins) -> Vec<String> {
         let is_lost = |name: &str| {
@@ -368,7 +387,13 @@ impl FoundAtStart {
         store_placeholders.retain(|name, _| broker_row(name).is_some_and(|row| is_key_or_trust_store(row.name)));
         providers.resolve(&mut values)?;
         replace_static(layers, values);
-        Ok(FoundAtStart { java, first_users: derived.first_users, providers, store_placeholders })
+        Ok(FoundAtStart {
+            java,
+            first_users: derived.first_users,
+            derived: derived.settings.into_keys().collect(),
+            providers,
+            store_placeholders,
+        })
     }
 }
 
@@ -725,6 +750,10 @@ mod tests {
         let wrong = from_file("listener.name.plaintext.ssl.client.auth=maybe").unwrap_err();
         assert_eq!(warned("listener.name.PLAINTEXT.ssl.client.auth=required"), 1);
         assert_eq!(warned("listener.name.other.ssl.client.auth=required"), 1);
+        let beside_sasl =
+            "listeners=PLAINTEXT://:1,SASL_SSL://:2\ncontroller.listener.names=SSL\nssl.client.auth=required\n";
+        assert_eq!(warned(beside_sasl), 1);
+        assert_eq!(warned(&format!("{beside_sasl}listener.name.sasl_ssl.ssl.client.auth=none")), 0);
         let start = "Invalid value maybe for configuration listener.name.plaintext.ssl.client.auth:";
         assert!(wrong.to_string().starts_with(start), "{wrong}");
     }

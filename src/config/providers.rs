@@ -67,7 +67,7 @@ enum Provider {
         allowed: Vec<String>,
     },
     Environment {
-        allowed: Option<JavaPattern>,
+        allowed: Option<Box<JavaPattern>>,
     },
     /// `separator` stands between the values of a key with `*` or `?`.
     Kubernetes {
@@ -88,8 +88,9 @@ impl Provider {
             (Some("FileConfigProvider"), _) => Provider::File { allowed },
             (Some("DirectoryConfigProvider"), _) => Provider::Directory { allowed },
             (Some("EnvVarConfigProvider"), _) | (_, Some("EnvVarConfigProvider")) => {
-                let allowed =
-                    parameter("allowlist.pattern").map(|pattern| JavaPattern::new(pattern.trim())).transpose();
+                let allowed = parameter("allowlist.pattern")
+                    .map(|pattern| JavaPattern::new(pattern.trim()).map(Box::new))
+                    .transpose();
                 let refused = |why| format!("{PREFIX}.{name}.param.allowlist.pattern: {why}");
                 Provider::Environment { allowed: allowed.map_err(refused)? }
             }

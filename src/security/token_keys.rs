@@ -76,7 +76,11 @@ impl TokenKeys {
         let count = keys.len();
         // A provider that has withdrawn all its keys has withdrawn those before, too.
         self.keys.store(Arc::new(keys));
-        if count == 0 { Err("it has no key that could have signed a token".into()) } else { Ok(count) }
+        if count == 0 {
+            Err("it has no public key of RSA, EC or Ed25519; shared secrets (oct) are not taken".into())
+        } else {
+            Ok(count)
+        }
     }
 
     /// Checks that a key of the provider has signed `message` by `algorithm`; the error is for the log.
