@@ -107,7 +107,7 @@ keep_rocksdb() {
 build() {
   local options=()
   if [ ! -x "$binary" ]; then
-    say "first build: six to twenty minutes on two cores, half of them for RocksDB"
+    say "first build: ten to 25 minutes on two cores, half of them for RocksDB and OpenSSL"
     # What later builds would reuse costs time now, and those after the next change write it as well. Only for the
     # broker's own crate: CARGO_INCREMENTAL would also change scripts/rocksdb, and the next build would have another RocksDB.
     options=(--config profile.release.package.ottla.incremental=false)

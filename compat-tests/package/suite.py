@@ -14,8 +14,8 @@ from harness.report import Report
 ROOT = Path(__file__).resolve().parent.parent.parent
 SETTINGS = "./etc/ottla/server.properties"
 DOCUMENTS = "./usr/share/doc/ottla"
-# One line of the notices of RocksDB, AWS-LC and jemalloc, and one crate.
-NOTICED = ["rocksdb/LICENSE.Apache", "aws-lc/LICENSE", "Jason Evans", "\ntokio "]
+# One line of the notices of RocksDB, AWS-LC, OpenSSL and jemalloc, and one crate.
+NOTICED = ["rocksdb/LICENSE.Apache", "aws-lc/LICENSE", "openssl/LICENSE.txt", "Jason Evans", "\ntokio "]
 
 
 def output(*command: str | Path) -> bytes:
