@@ -109,6 +109,11 @@ class Setups:
             yield Case(f"signed-by-{name}", port, None, issue("admin", issuer))
         yield Case("namesake-signed-by-bob", port, None, issue("bob", bob))
         yield Case("beside-a-trusted-leaf", port, None, self.alice)
+        # Their names do not fit into a handshake.
+        many = [issue(str(number) + f"/OU={'x' * 60}" * 60, extensions=None) for number in range(20)]
+        if not self.node.is_kafka:
+            port = self.asking({**self.stores, **pem("truststore", self.pki.trusting(*many, bob))})
+            yield Case("among-many", port, "CN=bob", bob)
         for kind in ("JKS", "PKCS12"):
             both = self.pki.of_keytool(kind, self.own, carol)
             port = self.asking({**protected("keystore", kind, both), **protected("truststore", kind, both)})
@@ -148,14 +153,14 @@ class Setups:
         texts = {key: " \\\n".join(path.read_text().splitlines()) for key, path in inline.items()}
         port = self.asking({**texts, "ssl.keystore.type": "PEM", "ssl.truststore.type": "PEM"})
         yield Case("store-in-settings", port, "CN=alice", self.alice)
-        for number, (rules, name) in enumerate({
+        for number, (rules, principal) in enumerate({
             r"RULE:^CN=(?!admin)(\\p{Alnum}+)$/corp\\\\$1/": "corp\\alice",
             r",RULE:\\QCN=\\E(?<user>\\w+)/${user}$2/U": "ALICE$2",
             "RULE:.*/svc/": "svcsvc",
             "RULE:^CN=bob$/bob/": None,
         }.items()):
             port = self.asking({**self.stores, "ssl.principal.mapping.rules": rules})
-            yield Case(f"mapping-{number}", port, name, self.alice)
+            yield Case(f"mapping-{number}", port, principal, self.alice)
 
     def passwords(self) -> Iterator[Case]:
         """A login file that has come a long way, and login settings."""
@@ -218,7 +223,7 @@ def check_clients(report: Report, work: Path, pki: Pki, group: str) -> None:
         for case in cases:
             with report.check(case.name):
                 for version in (ssl.TLSVersion.TLSv1_3, ssl.TLSVersion.TLSv1_2):
-                    context = None if case.login else tls(case.identity and case.identity.whole, version)
+                    context = None if case.login else tls(case.identity.whole if case.identity else None, version)
                     found = admitted_as(case.port, context, case.login)
                     assert found == case.expected, f"{version.name}: {found}, not {case.expected}"
         if group in ("tokens", "all"):

@@ -9,6 +9,9 @@ use super::signatures;
 use crate::security::names::{alternative_names, is_of_host};
 use crate::security::trust::{OtherSide, Trust};
 
+/// Java takes no message of a handshake above 32 KiB, and TLS no list of names above 64.
+const ISSUERS_BYTES_MAX: usize = 30_000;
+
 /// Accepts a trusted certificate with the name of the host; or whatever name it has.
 #[derive(Debug)]
 pub struct ServerVerifier {
@@ -27,7 +30,12 @@ pub struct ClientVerifier {
 
 impl ClientVerifier {
     pub fn new(trust: Trust, is_required: bool) -> ClientVerifier {
-        ClientVerifier { issuers: trust.subjects().map(DistinguishedName::from).collect(), trust, is_required }
+        let mut subjects: Vec<Vec<u8>> = trust.subjects().collect();
+        // Without names, clients show whichever certificate they have.
+        if subjects.iter().map(|subject| subject.len() + 2).sum::<usize>() > ISSUERS_BYTES_MAX {
+            subjects.clear();
+        }
+        ClientVerifier { issuers: subjects.into_iter().map(DistinguishedName::from).collect(), trust, is_required }
     }
 }
 
