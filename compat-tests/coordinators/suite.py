@@ -35,7 +35,7 @@ SETTINGS = {
 }
 
 
-def java():
+def java() -> list[str]:
     """The beginning of a command that runs one of the classes in `src`."""
     toolchain.need("java", "javac", "mvn")
     home = subprocess.run([HERE.parent / "kafka" / "install"], check=True, stdout=subprocess.PIPE, text=True).stdout
@@ -49,7 +49,7 @@ def java():
             "-cp", f"{folder}:{jars}"]
 
 
-def main():
+def main() -> int:
     exit_on_sigterm()
     report, command, target = Report(), java(), Target.from_env()
     work = Path(os.environ.get("OTTLA_WORK", ".")).resolve()

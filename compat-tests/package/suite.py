@@ -25,7 +25,9 @@ def output(*command: str | Path) -> bytes:
 
 def content(files: tarfile.TarFile, name: str) -> bytes:
     """The bytes of one file."""
-    return files.extractfile(name).read()
+    file = files.extractfile(name)
+    assert file, f"{name} is no plain file"
+    return file.read()
 
 
 def main() -> int:
