@@ -5,7 +5,8 @@
 #   docker run -p 9092:9092 ottla
 #   docker run -p 9092:9092 -v ottla:/var/lib/kafka/data -e KAFKA_LOG_DIRS=/var/lib/kafka/data ... ottla
 #
-# As in Kafka's image, one single KAFKA_* variable drops all its defaults (docker/kafka-docker/server.properties).
+# As in Kafka's image, one single KAFKA_* variable drops all its defaults (docker/kafka-docker/server.properties). With
+# variables and without KAFKA_LOG_DIRS, the data is in /var/lib/kafka/data, unless /tmp/kafka-logs exists.
 # kafka-topics, kafka-broker-api-versions, kafka-storage and `kafka-cluster cluster-id` need no Java. An image with Java
 # and all of Kafka's tools:
 #
