@@ -27,10 +27,10 @@ pub enum Replacement {
 impl JavaPattern {
     /// The error says what is not understood.
     pub fn new(pattern: &str) -> Result<JavaPattern, String> {
-        let mut translation = Translation { left: pattern.chars().peekable(), text: String::new(), depth: 0 };
-        let flags = translation.run()?;
+        let mut syntax = JavaSyntax { left: pattern.chars().peekable(), text: String::new(), depth: 0 };
+        let flags = syntax.run()?;
         let compile = |text: &str| Regex::new(text).map_err(|why| why.to_string());
-        let (anywhere, whole) = (compile(&translation.text)?, compile(&format!(r"\A(?:{})\z", translation.text))?);
+        let (anywhere, whole) = (compile(&syntax.text)?, compile(&format!(r"\A(?:{})\z", syntax.text))?);
         Ok(JavaPattern { anywhere, whole, folds_ascii: flags.contains('i') && !flags.contains('u') })
     }
 
@@ -93,14 +93,14 @@ const POSIX: [(&str, &str); 13] = [
     ("Space", SPACE),
 ];
 
-struct Translation<'a> {
+struct JavaSyntax<'a> {
     left: Peekable<Chars<'a>>,
     text: String,
     /// How many brackets are open.
     depth: usize,
 }
 
-impl Translation<'_> {
+impl JavaSyntax<'_> {
     /// Translates everything, and returns the flags that occur.
     fn run(&mut self) -> Result<String, String> {
         let mut flags = String::new();
