@@ -7,6 +7,7 @@ one of its own, with the address in `OTTLA_BOOTSTRAP` and the control line in `O
 import sys
 from argparse import Namespace
 from dataclasses import dataclass, field
+from functools import partial
 from pathlib import Path
 
 from harness import toolchain
@@ -210,6 +211,12 @@ def _operations(options):
     return [Program("operations", command, limit_s=3600)]
 
 
+def _with_cases(name: str, options: Namespace) -> list[Program]:
+    python = toolchain.python_with("confluent", HERE / "python-confluent" / "requirements.txt")
+    command = [python, HERE / name / "suite.py", *(["--full"] if options.full else []), *(options.cases or "").split()]
+    return [Program(name, command, limit_s=3600)]
+
+
 def _chaos(options):
     python = toolchain.python_with("confluent", HERE / "python-confluent" / "requirements.txt")
     command = [python, HERE / "chaos" / "suite.py", "--rounds", options.rounds or "1"]
@@ -337,6 +344,12 @@ SUITES = [
           _transaction_rate),
     Suite("operations", "docs/operations.md, step by step: a node is down, added, drained, replaced, upgraded",
           _operations),
+    Suite("runbooks", "the runbooks of docs/operations.md as printed, under load; the records are counted afterwards",
+          partial(_with_cases, "runbooks")),
+    Suite("restarts", "nodes are killed and started at once; two live nodes with one id are refused",
+          partial(_with_cases, "restarts")),
+    Suite("monitoring", "health pages, and a real Prometheus with the dashboard and the alerts on three nodes",
+          partial(_with_cases, "monitoring")),
     Suite("chaos", "three nodes: processes, networks, disks and clocks fail in forty ways; most of them take root", _chaos),
     Suite("hostile", "malformed, oversized and slow input; nobody else may notice", _hostile),
     Suite("image", "what the container image starts with, in a scratch root; takes root", _image),
