@@ -6,6 +6,7 @@ use std::process::ExitCode;
 
 use clap::Args;
 
+use super::progress::with_progress;
 use super::{print_line, refuse};
 use crate::config::Loaded;
 use crate::env::Env;
@@ -46,7 +47,8 @@ impl Backup {
         };
         let was_backup = offline::is_backup(&destination);
         let order = AdminCommand::Backup { destination: destination.clone(), own_copies: self.copy };
-        match ask(directories, &order) {
+        let made = || if self.copy { offline::own_bytes(&destination) } else { offline::stored_bytes(&[&destination]) };
+        match with_progress("backup", || (made(), offline::stored_bytes(directories)), || ask(directories, &order)) {
             Err(why) => refuse(&why, 2),
             Ok(AdminResponse::Failed(why)) => refuse(&why, 1),
             // The broker refuses a folder with a backup in it, so one that was here before is not the new one.
@@ -97,7 +99,8 @@ pub(super) struct Restore {
 
 impl Restore {
     pub(super) fn run(&self) -> ExitCode {
-        match offline::restore(&self.backup, &self.directories) {
+        let measure = || (offline::stored_bytes(&self.directories), offline::stored_bytes(&[&self.backup]));
+        match with_progress("restore", measure, || offline::restore(&self.backup, &self.directories)) {
             Err(why) => refuse(&why, 1),
             Ok(manifest) => {
                 let (node, cluster) = (manifest.node_id, manifest.cluster_id);

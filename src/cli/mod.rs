@@ -19,6 +19,7 @@ mod backup;
 mod client;
 mod doctor;
 mod dump;
+mod progress;
 mod redrive;
 mod signals;
 mod storage;

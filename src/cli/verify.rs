@@ -2,10 +2,12 @@
 
 use std::path::PathBuf;
 use std::process::ExitCode;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use clap::Args;
 use serde_json::json;
 
+use super::progress::with_progress;
 use super::{print_line, refuse};
 use crate::offline::{self, Report};
 
@@ -29,7 +31,10 @@ pub(super) struct Verify {
 
 impl Verify {
     pub(super) fn run(&self) -> ExitCode {
-        match offline::verify(&self.directories) {
+        let read_bytes = AtomicU64::default();
+        // Records are read twice.
+        let measure = || (read_bytes.load(Ordering::Relaxed) / 2, offline::stored_bytes(&self.directories));
+        match with_progress("verify", measure, || offline::verify_counting(&self.directories, &read_bytes)) {
             Err(why) => refuse(&why, 2),
             Ok(report) => {
                 self.print(&report);

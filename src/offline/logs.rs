@@ -6,6 +6,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::Bytes;
 
@@ -44,6 +45,8 @@ pub(super) struct LogCheck<'a> {
     pub names: &'a Names,
     pub findings: &'a mut Vec<Finding>,
     pub counts: &'a mut Counts,
+    /// Grows by every batch that is read.
+    pub read_bytes: &'a AtomicU64,
 }
 
 impl LogCheck<'_> {
@@ -198,7 +201,7 @@ impl LogCheck<'_> {
         let mut found = Vec::new();
         let mut producers = Producers::default();
         let (frozen, counts) = (self.frozen, &mut *self.counts);
-        let rows = &self.rows;
+        let (rows, read_bytes) = (&self.rows, self.read_bytes);
         frozen.scan(Family::Batches, range, &mut |row| {
             let Some(base) = keys::base_of_batch(log.number, row.key) else {
                 found
@@ -223,6 +226,7 @@ impl LogCheck<'_> {
                 Ok(header) => {
                     counts.records += u64::from(header.records_count.max(0).unsigned_abs());
                     counts.bytes += header.size_bytes() as u64;
+                    read_bytes.fetch_add(header.size_bytes() as u64, Ordering::Relaxed);
                     let offsets = (base, header.last_offset());
                     for what in out_of_place(log, &header, next) {
                         report(offsets, what);

@@ -14,5 +14,5 @@ mod verify;
 
 pub use dump::{DumpRequest, dump};
 pub use format::{FormatRequest, Quorum, format, info};
-pub use restore::{is_backup, restore};
-pub use verify::{Report, verify};
+pub use restore::{is_backup, own_bytes, restore, stored_bytes};
+pub use verify::{Report, verify, verify_counting};

@@ -5,6 +5,7 @@
 
 use std::fs;
 use std::io;
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use crate::storage::backups::{self, Manifest};
@@ -35,6 +36,25 @@ pub fn restore(folder: &Path, targets: &[PathBuf]) -> Result<Manifest, String> {
 /// True if this process sees a backup in `folder`.
 pub fn is_backup(folder: &Path) -> bool {
     folder.join(backups::MANIFEST).exists()
+}
+
+/// About the bytes of the files below these folders, while they may change.
+pub fn stored_bytes(folders: &[impl AsRef<Path>]) -> u64 {
+    folders.iter().map(|folder| bytes_below(folder.as_ref(), u64::MAX)).sum()
+}
+
+/// As [`stored_bytes`], without the files that have another name elsewhere.
+pub fn own_bytes(folder: &Path) -> u64 {
+    bytes_below(folder, 1)
+}
+
+fn bytes_below(folder: &Path, names_max: u64) -> u64 {
+    let bytes = |entry: fs::DirEntry| match entry.metadata() {
+        Ok(found) if found.is_dir() => bytes_below(&entry.path(), names_max),
+        Ok(found) if found.nlink() <= names_max => found.len(),
+        _ => 0,
+    };
+    fs::read_dir(folder).into_iter().flatten().flatten().map(bytes).sum()
 }
 
 fn put_back(source: &Path, target: &Path) -> io::Result<()> {

@@ -4,8 +4,10 @@
 //! read with its checksums; the write-ahead log and manifests are read by us, because RocksDB takes damage at their
 //! end for a crash; then rows, batches, metadata and identity are held against each other.
 
+use std::fmt::Display;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
 
 use super::directory::{self, Names};
 use super::logs::{LogCheck, rows_folder};
@@ -42,6 +44,11 @@ impl Report {
 /// Examines data directories of one node, or a backup of them. The error says why that is not possible, for example
 /// because a broker is running on one.
 pub fn verify(paths: &[PathBuf]) -> Result<Report, String> {
+    verify_counting(paths, &AtomicU64::default())
+}
+
+/// As [`verify`]; adds to `read_bytes` as it goes. Records are read twice: as the value log, and as batches.
+pub fn verify_counting(paths: &[PathBuf], read_bytes: &AtomicU64) -> Result<Report, String> {
     let paths = directory::directories(paths)?;
     let _locks = paths.iter().map(|path| directory::lock(path)).collect::<Result<Vec<_>, _>>()?;
     let mut report = Report::default();
@@ -55,26 +62,33 @@ pub fn verify(paths: &[PathBuf]) -> Result<Report, String> {
     }
     let names = Names(Arc::new(metadata.as_ref().map(|(_, stored)| stored.image.clone()).unwrap_or_default()));
     for path in &paths {
-        match Identity::read(path) {
-            Err(why) => report.findings.push(Finding::damage(&path.join("meta.properties"), None, why)),
-            Ok(None) => {
-                let finding = Finding::damage(&path.join("meta.properties"), None, "is not there");
-                report.findings.push(finding);
-            }
-            Ok(Some(identity)) => check_identity(path, &identity, metadata.as_ref(), &mut report.findings),
-        }
+        let logs_before = report.counts.logs;
         if path.join("records").is_dir() {
-            check_records(path, &names, &mut report);
+            check_records(path, &names, &mut report, read_bytes);
         }
+        let file = path.join("meta.properties");
+        let wrong = match Identity::read(path) {
+            Err(why) => vec![why],
+            Ok(None) => vec!["is not there".to_owned()],
+            Ok(Some(identity)) => {
+                let has_logs = report.counts.logs > logs_before;
+                let mut wrong = Vec::from_iter(check_text(&file, &identity));
+                if let Some((home, stored)) = &metadata {
+                    wrong.extend(check_identity(&identity, stored, home == path, has_logs));
+                }
+                wrong
+            }
+        };
+        report.findings.extend(wrong.into_iter().map(|what| Finding::damage(&file, None, what)));
     }
     report.findings.sort_by_key(|finding| std::cmp::Reverse(finding.severity));
     Ok(report)
 }
 
-fn check_records(path: &Path, names: &Names, report: &mut Report) {
+fn check_records(path: &Path, names: &Names, report: &mut Report, read_bytes: &AtomicU64) {
     let Report { counts, findings } = report;
     let records = path.join("records");
-    let frozen = match Frozen::open(&records, true, findings) {
+    let frozen = match Frozen::open_counting(&records, true, findings, read_bytes) {
         Ok(frozen) => frozen,
         Err(failure) => {
             findings.push(Finding::damage(&records, None, format!("cannot be opened: {}", failure.0)));
@@ -83,43 +97,56 @@ fn check_records(path: &Path, names: &Names, report: &mut Report) {
     };
     let checked = frozen.check_tables(findings).and_then(|()| {
         let rows = rows_folder(path);
-        LogCheck { frozen: &frozen, rows, names, findings, counts }.run()
+        LogCheck { frozen: &frozen, rows, names, findings, counts, read_bytes }.run()
     });
     if let Err(failure) = checked {
         report.findings.push(Finding::damage(&records, None, failure.0));
     }
 }
 
-/// `meta.properties` has no checksum: it must be exactly what we write, and say what the metadata says.
-fn check_identity(
-    path: &Path,
-    identity: &Identity,
-    metadata: Option<&(PathBuf, StoredMetadata)>,
-    findings: &mut Vec<Finding>,
-) {
-    let file = path.join("meta.properties");
-    let text = std::fs::read_to_string(&file).unwrap_or_default();
+/// `meta.properties` has no checksum: it must be exactly what we write.
+fn check_text(file: &Path, identity: &Identity) -> Option<String> {
+    let text = std::fs::read_to_string(file).unwrap_or_default();
     // Kafka's own tool begins with an empty comment and the date.
-    if text != identity.text() && !text.starts_with("#\n#") {
-        findings.push(Finding::damage(&file, None, "is not as ottla writes it"));
-    }
-    let Some((home, stored)) = metadata else { return };
-    let mut differs = |what: &str, ours: String, theirs: String| {
-        let what = format!("{what} is {ours}, the metadata says {theirs}");
-        findings.push(Finding::damage(&file, None, what));
+    (text != identity.text() && !text.starts_with("#\n#")).then(|| "is not as ottla writes it".to_owned())
+}
+
+/// What the metadata says against the identity of a directory; `is_home`: it holds the metadata. The metadata need not
+/// know a directory: it may be that of a controller that does not vote, or a new disk whose broker has not registered.
+fn check_identity(identity: &Identity, stored: &StoredMetadata, is_home: bool, has_logs: bool) -> Vec<String> {
+    let Identity { cluster_id, node_id, directory_id } = identity;
+    let mut wrong = Vec::new();
+    let mut differs = |what: &str, ours: &dyn Display, theirs: String| {
+        wrong.push(format!("{what} is {ours}, the metadata says {theirs}"));
     };
     let cluster = &stored.image.cluster_id;
-    if !cluster.is_none() && identity.cluster_id != cluster.to_string() {
-        differs("cluster.id", identity.cluster_id.clone(), cluster.to_string());
+    if !cluster.is_none() && *cluster_id != cluster.to_string() {
+        differs("cluster.id", cluster_id, cluster.to_string());
     }
-    let Some((node, directory)) = stored.voters.first().copied() else { return };
-    if node != identity.node_id {
-        differs("node.id", identity.node_id.to_string(), node.to_string());
+    let brokers = || stored.image.brokers.iter();
+    let of_brokers = brokers().flat_map(|broker| broker.log_dirs.iter().map(|id| (broker.id.0, *id)));
+    let known: Vec<(i32, KafkaUuid)> = of_brokers.chain(stored.voters.iter().copied()).collect();
+    let owner = known.iter().find(|(_, id)| id == directory_id).map(|(node, _)| *node);
+    // Static voters have no directory id, and no other controller has their log.
+    let is_static = !stored.voters.is_empty() && stored.voters.iter().all(|(_, id)| id.is_zero());
+    if let Some(owner) = owner.filter(|owner| owner != node_id) {
+        differs("node.id", node_id, owner.to_string());
+    } else if is_static && stored.voters.iter().all(|(node, _)| node != node_id) {
+        differs("node.id", node_id, one_of(stored.voters.iter().map(|(node, _)| node)));
     }
-    let broker = stored.image.brokers.iter().find(|broker| broker.id.0 == node);
-    let known: Vec<KafkaUuid> = broker.map(|broker| broker.log_dirs.clone()).unwrap_or_default();
-    let is_known = known.is_empty() || known.contains(&identity.directory_id);
-    if !is_known || (home == path && identity.directory_id != directory) {
-        differs("directory.id", identity.directory_id.to_string(), directory.to_string());
+    let registered = brokers().find(|broker| broker.id.0 == *node_id).map(|broker| &broker.log_dirs[..]);
+    match (&stored.voters[..], registered) {
+        ([(node, id)], _) if is_home && !is_static && node == node_id && id != directory_id => {
+            differs("directory.id", directory_id, id.to_string());
+        }
+        (_, Some(ids)) if has_logs && !ids.is_empty() && !ids.contains(directory_id) => {
+            differs("directory.id", directory_id, one_of(ids.iter()));
+        }
+        _ => {}
     }
+    wrong
+}
+
+fn one_of(values: impl Iterator<Item = impl Display>) -> String {
+    values.map(|value| value.to_string()).collect::<Vec<_>>().join(" or ")
 }

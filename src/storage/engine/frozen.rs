@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use std::io;
 use std::ops::Bound;
 use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::Bytes;
 use rocksdb::{
@@ -115,6 +116,16 @@ impl Frozen {
     /// Opens the `records` folder and reads what a start would apply again. With `thorough`, every group of the value
     /// log is checked, not only those.
     pub fn open(folder: &Path, thorough: bool, findings: &mut Vec<Finding>) -> Result<Frozen, StorageFailure> {
+        Frozen::open_counting(folder, thorough, findings, &AtomicU64::default())
+    }
+
+    /// As [`Frozen::open`]; adds the bytes of the value log to `read_bytes` as they are read.
+    pub fn open_counting(
+        folder: &Path,
+        thorough: bool,
+        findings: &mut Vec<Finding>,
+        read_bytes: &AtomicU64,
+    ) -> Result<Frozen, StorageFailure> {
         let options = quiet_options();
         let families = ["default", "state", "batches"].map(|name| ColumnFamilyDescriptor::new(name, options.clone()));
         let rows = folder.join("rows");
@@ -137,7 +148,8 @@ impl Frozen {
                 findings.push(Finding::damage(&rows, None, "the position row is malformed"));
             }
         }
-        frozen.read_groups(files, thorough, findings).map_err(|e| StorageFailure(format!("value log: {e}")))?;
+        let read = frozen.read_groups(files, thorough, findings, read_bytes);
+        read.map_err(|e| StorageFailure(format!("value log: {e}")))?;
         Ok(frozen)
     }
 
@@ -146,7 +158,13 @@ impl Frozen {
         self.rows.cf_handle(name).ok_or_else(|| StorageFailure(format!("column family {name} is missing")))
     }
 
-    fn read_groups(&mut self, files: Vec<StoredFile>, thorough: bool, findings: &mut Vec<Finding>) -> io::Result<()> {
+    fn read_groups(
+        &mut self,
+        files: Vec<StoredFile>,
+        thorough: bool,
+        findings: &mut Vec<Finding>,
+        read_bytes: &AtomicU64,
+    ) -> io::Result<()> {
         let last = files.last().map(|file| file.number);
         let flushed = self.position;
         let mut met = flushed.is_none();
@@ -168,6 +186,7 @@ impl Frozen {
                 }
                 met |= flushed == Some(here);
                 groups.push(*group);
+                read_bytes.fetch_add(group.values().end - group.at, Ordering::Relaxed);
                 Ok(())
             })?;
             findings.extend(found);
