@@ -348,6 +348,8 @@ SUITES = [
           partial(_with_cases, "runbooks")),
     Suite("restarts", "nodes are killed and started at once; two live nodes with one id are refused",
           partial(_with_cases, "restarts")),
+    Suite("backups", "every kind of node and its backup is verified; a deleted topic is restored",
+          partial(_with_cases, "backups")),
     Suite("monitoring", "health pages, and a real Prometheus with the dashboard and the alerts on three nodes",
           partial(_with_cases, "monitoring")),
     Suite("chaos", "three nodes: processes, networks, disks and clocks fail in forty ways; most of them take root", _chaos),

@@ -37,6 +37,7 @@ mod doctor;
 pub mod offline;
 mod redrive;
 mod tools;
+mod topic_restore;
 
 pub mod cli;
 pub mod server;

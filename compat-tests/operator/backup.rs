@@ -1,13 +1,15 @@
 //! A backup of a broker under load, restored elsewhere: nothing acknowledged before it is missing, groups go on.
 
 use std::fs;
+use std::io::{BufRead, BufReader};
 use std::net::SocketAddr;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use super::broker::{Broker, run, text};
+use super::broker::{Broker, PROGRAM, run, text};
 use super::groups::{commit, committed};
 use crate::asks::Topic;
 use crate::batch::{Batch, base_offset, batches};
@@ -168,4 +170,20 @@ fn nobody_to_ask_is_said() {
     let asked = run(&["backup", "--data-dir", path, "/nonexistent/backup"]);
     assert_eq!(asked.status.code(), Some(2));
     assert!(text(&asked.stderr).contains("no broker answers at"), "{}", text(&asked.stderr));
+}
+
+#[test]
+fn a_long_backup_says_how_far_it_is() {
+    let root = tempfile::tempdir().unwrap();
+    let at = |name: &str| root.path().join(name).to_str().unwrap().to_owned();
+    let broker = Broker::start(at("data").as_ref());
+    broker.signal("STOP");
+    let mut command = Command::new(PROGRAM);
+    command.env_clear().args(["backup", "--data-dir", &at("data"), &at("backup")]);
+    let mut backup = command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
+    let line = BufReader::new(backup.stderr.take().unwrap()).lines().next().unwrap().unwrap();
+    broker.signal("CONT");
+    let done = backup.wait_with_output().unwrap();
+    assert!(line.starts_with("backup: 0 %, 0 of about "), "{line}");
+    assert!(done.status.success() && text(&done.stdout).lines().count() == 1, "{done:?}");
 }

@@ -88,12 +88,17 @@ impl Broker {
         Client::connect(self.address)
     }
 
-    /// SIGTERM, and waits for the end.
-    pub fn stop(mut self) {
+    /// Sends it the signal of this name.
+    pub fn signal(&self, name: &str) {
         let id = self.process.id().to_string();
         // The shell's own: a bare machine has no such program.
-        let killed = Command::new("sh").args(["-c", "kill \"$0\"", &id]).status().expect("sh runs");
+        let killed = Command::new("sh").args(["-c", "kill -s \"$0\" \"$1\"", name, &id]).status().expect("sh runs");
         assert!(killed.success());
+    }
+
+    /// SIGTERM, and waits for the end.
+    pub fn stop(mut self) {
+        self.signal("TERM");
         let status = self.process.wait().expect("an end");
         assert!(status.success(), "{status}");
     }

@@ -8,6 +8,7 @@
 //! * `formats`: data directories of earlier releases;
 //! * `moves`: a broker killed while a replica moves between its directories;
 //! * `redrive`: dead letters sent back;
+//! * `restore_topic`: batches that choose their offsets;
 //! * `settings`: what people write, in every encoding; signals and closed pipes;
 //! * `storage`: what kafka-storage.sh does;
 //! * `topics`: what health checks ask of Kafka's tools;
@@ -31,6 +32,7 @@ mod formats;
 mod groups;
 mod moves;
 mod redrive;
+mod restore_topic;
 mod settings;
 mod storage;
 mod topics;

@@ -84,7 +84,8 @@ fn ask(directories: &[String], order: &AdminCommand) -> Result<AdminResponse, St
 /// Make data directories from a backup.
 ///
 /// They are copies: the backup stays as it is. A broker started on them is the one that was copied, with its cluster id
-/// and node id; do not run both in one network under one name.
+/// and node id; do not run both in one network under one name. To bring one topic back into a running cluster, use
+/// `ottla restore-topic`.
 ///
 /// Exit code: 0 done, 1 refused or failed.
 #[derive(Args)]

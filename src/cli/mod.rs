@@ -21,6 +21,7 @@ mod doctor;
 mod dump;
 mod progress;
 mod redrive;
+mod restore_topic;
 mod signals;
 mod storage;
 mod topics;
@@ -88,6 +89,7 @@ enum Command {
     Dump(dump::DumpArgs),
     Backup(backup::Backup),
     Restore(backup::Restore),
+    RestoreTopic(restore_topic::RestoreTopic),
     Doctor(doctor::Doctor),
     Redrive(redrive::Redrive),
 }
@@ -109,6 +111,7 @@ pub fn main() -> ExitCode {
         Some(Command::Verify(verify)) => return verify.run(),
         Some(Command::Dump(dump)) => return dump.run(),
         Some(Command::Restore(restore)) => return restore.run(),
+        Some(Command::RestoreTopic(restore)) => return restore.run(),
         Some(Command::Doctor(doctor)) => return doctor.run(),
         Some(Command::Redrive(redrive)) => return redrive.run(),
         Some(Command::Storage(storage)) if !storage.needs_settings() => return storage.run_alone(),

@@ -34,6 +34,7 @@ mod committed;
 pub mod compression;
 mod long_snappy;
 pub mod record;
+pub mod restored;
 mod stream;
 pub mod validate;
 

@@ -1,4 +1,4 @@
-//! A client of any Kafka cluster since 2.4: what a redrive reads and writes, with patience for leaders that change.
+//! A client of any Kafka cluster since 2.4: what a command reads and writes, with patience for leaders that change.
 //!
 //! Invariants: every request has a deadline; a passing error is waited out for [`PATIENCE`] at most, then it is the
 //! caller's. A batch that is sent twice is stored once: it has a producer id and a sequence number.
@@ -30,7 +30,6 @@ const PATIENCE: Duration = Duration::from_secs(60);
 const PAUSE: Duration = Duration::from_millis(200);
 const TIMEOUT: Duration = Duration::from_secs(30);
 const FETCH_BYTES: i32 = 1 << 20;
-const CLIENT_ID: &str = "ottla-redrive";
 /// How long a commit is kept: a hundred years, where the broker's default is a week.
 const RETENTION_MS: i64 = 100 * 365 * 24 * 3600 * 1000;
 /// The last version of OffsetCommit that can name a retention.
@@ -47,7 +46,7 @@ pub enum Visible {
 }
 
 /// Why a request has no result.
-enum AskFailure {
+pub enum AskFailure {
     /// It may have one later.
     Passing(String),
     Lasting(String),
@@ -62,6 +61,7 @@ impl From<PeerFailed> for AskFailure {
 /// A client of a cluster.
 pub struct Cluster {
     connector: Connector,
+    client_id: &'static str,
     /// The addresses to begin with, and to fall back to.
     bootstrap: Vec<Address>,
     nodes: BTreeMap<i32, Peer>,
@@ -69,15 +69,17 @@ pub struct Cluster {
     answering: Option<Peer>,
     /// The leader of each partition of a topic; `None`: there is no such topic.
     topics: BTreeMap<String, Option<Vec<i32>>>,
-    coordinator: Option<Peer>,
+    /// The group that was asked for last, and its coordinator.
+    coordinator: Option<(String, Peer)>,
     producer: Option<ProducerId>,
     sequences: BTreeMap<(String, PartitionIndex), i32>,
 }
 
 impl Cluster {
-    pub fn new(connector: Connector, bootstrap: Vec<Address>) -> Cluster {
+    pub fn new(connector: Connector, bootstrap: Vec<Address>, client_id: &'static str) -> Cluster {
         Cluster {
             connector,
+            client_id,
             bootstrap,
             nodes: BTreeMap::new(),
             answering: None,
@@ -89,7 +91,7 @@ impl Cluster {
     }
 
     /// Asks until there is a result or an error that lasts.
-    async fn insist<T>(
+    pub async fn insist<T>(
         &mut self,
         mut ask: impl AsyncFnMut(&mut Cluster) -> Result<T, AskFailure>,
     ) -> Result<T, String> {
@@ -125,9 +127,9 @@ impl Cluster {
     }
 
     /// Asks one node after the other until one answers: those that are known, then those to begin with.
-    async fn ask_any<Q: Request>(&mut self, version: i16, request: &Q) -> Result<Q::Response, AskFailure> {
+    pub async fn ask_any<Q: Request>(&mut self, version: i16, request: &Q) -> Result<Q::Response, AskFailure> {
         let known = self.nodes.values().cloned();
-        let first = self.bootstrap.iter().map(|address| self.connector.peer(address.clone(), CLIENT_ID));
+        let first = self.bootstrap.iter().map(|address| self.connector.peer(address.clone(), self.client_id));
         let peers: Vec<Peer> = self.answering.take().into_iter().chain(known).chain(first).collect();
         let mut failures = BTreeMap::new();
         for peer in peers {
@@ -156,7 +158,7 @@ impl Cluster {
                 let port = u16::try_from(broker.port).unwrap_or(0);
                 let address = Address { host: broker.host.to_string(), port };
                 let known = self.nodes.get(&broker.node_id.0).filter(|peer| *peer.address() == address);
-                let peer = known.cloned().unwrap_or_else(|| self.connector.peer(address, CLIENT_ID));
+                let peer = known.cloned().unwrap_or_else(|| self.connector.peer(address, self.client_id));
                 (broker.node_id.0, peer)
             })
             .collect();
@@ -174,7 +176,7 @@ impl Cluster {
     }
 
     /// Asks the leader of a partition.
-    async fn ask_leader<Q: Request>(
+    pub async fn ask_leader<Q: Request>(
         &mut self,
         (topic, partition): (&str, PartitionIndex),
         version: i16,
@@ -314,21 +316,21 @@ impl Cluster {
     }
 
     /// Asks the coordinator of a group.
-    async fn ask_coordinator<Q: Request>(
+    pub async fn ask_coordinator<Q: Request>(
         &mut self,
         group: &str,
         version: i16,
         request: &Q,
     ) -> Result<Q::Response, AskFailure> {
-        if self.coordinator.is_none() {
+        if self.coordinator.as_ref().is_none_or(|(known, _)| known != group) {
             let find = FindCoordinatorRequest::default().with_key(text(group));
             let found = self.ask_any(2, &find).await?;
             check(ErrorCode::from_code(found.error_code), &format!("group {group}"))?;
             let address = Address { host: found.host.to_string(), port: u16::try_from(found.port).unwrap_or(0) };
-            self.coordinator = Some(self.connector.peer(address, CLIENT_ID));
+            self.coordinator = Some((group.to_owned(), self.connector.peer(address, self.client_id)));
         }
         match &self.coordinator {
-            Some(coordinator) => Ok(coordinator.call(version, request, TIMEOUT).await?),
+            Some((_, coordinator)) => Ok(coordinator.call(version, request, TIMEOUT).await?),
             None => Err(AskFailure::Passing(format!("group {group} has no coordinator"))),
         }
     }
@@ -383,7 +385,7 @@ impl Cluster {
 }
 
 /// Sorts an error: does it pass?
-fn check(code: ErrorCode, what: &str) -> Result<(), AskFailure> {
+pub fn check(code: ErrorCode, what: &str) -> Result<(), AskFailure> {
     let why = || format!("{what}: {}", code.name());
     match code {
         ErrorCode::None => Ok(()),
@@ -395,6 +397,8 @@ fn check(code: ErrorCode, what: &str) -> Result<(), AskFailure> {
         | ErrorCode::CoordinatorLoadInProgress
         | ErrorCode::CoordinatorNotAvailable
         | ErrorCode::NotCoordinator
+        | ErrorCode::NotController
+        | ErrorCode::OffsetNotAvailable
         | ErrorCode::NotEnoughReplicas
         | ErrorCode::NotEnoughReplicasAfterAppend
         | ErrorCode::KafkaStorageError
@@ -405,14 +409,14 @@ fn check(code: ErrorCode, what: &str) -> Result<(), AskFailure> {
     }
 }
 
-fn unanswered(topic: &str, partition: PartitionIndex) -> AskFailure {
+pub fn unanswered(topic: &str, partition: PartitionIndex) -> AskFailure {
     AskFailure::Passing(format!("{topic}-{partition}: the broker says nothing of it"))
 }
 
-fn text(text: &str) -> StrBytes {
+pub fn text(text: &str) -> StrBytes {
     StrBytes::from_string(text.to_owned())
 }
 
-fn topic_name(name: &str) -> TopicName {
+pub fn topic_name(name: &str) -> TopicName {
     TopicName(text(name))
 }

@@ -7,7 +7,7 @@
 //! Invariants: a record is remembered only once all replicas in sync have it. Records that one partition has for
 //! another keep their order. A run ends where the topic ended when it began: what fails again waits for the next run.
 
-mod cluster;
+pub mod cluster;
 mod letters;
 mod login;
 mod memory;
@@ -120,7 +120,7 @@ pub async fn run(
     let mut run = Run {
         plan,
         env,
-        cluster: Cluster::new(connector, plan.bootstrap.clone()),
+        cluster: Cluster::new(connector, plan.bootstrap.clone(), "ottla-redrive"),
         report: RedriveReport::new(plan.is_dry_run),
         note,
         began: now,

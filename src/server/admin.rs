@@ -88,10 +88,10 @@ async fn execute(
     if !destination.is_absolute() {
         return AdminResponse::Failed(format!("{}: not an absolute path", destination.display()));
     }
-    let (of_work, source, shown) = (env.clone(), source.clone(), destination.display().to_string());
+    let shown = destination.display().to_string();
     // One directory is copied after the other: no log may move from one that is still to be copied to one that was.
     let _held = partitions.log_dirs().hold_moves().await;
-    let made = env.blocking(move || source.back_up(&of_work, &destination, own_copies)).await;
+    let made = source.clone().back_up(env, partitions, destination, own_copies).await;
     match made {
         Ok(manifest) => {
             let bytes = manifest.files.iter().map(|(_, bytes)| bytes).sum();

@@ -6,14 +6,21 @@
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::time::Duration;
 
 use crate::config::Config;
 use crate::env::Env;
+use crate::ids::{Offset, PartitionIndex};
 use crate::metadata::MetaStore;
+use crate::partitions::{Partition, Partitions};
 use crate::storage::backups::{self, Manifest};
 use crate::storage::dirs::DataDir;
 
 use super::disks::Disks;
+
+/// How long a backup waits for the records in it to be committed, and how often it looks.
+const COMMIT_TIMEOUT: Duration = Duration::from_secs(3);
+const COMMIT_PAUSE: Duration = Duration::from_millis(20);
 
 /// The disks that a backup copies.
 pub(super) struct BackupSource {
@@ -37,8 +44,26 @@ impl BackupSource {
     }
 
     /// Makes a backup in `to`, which must be empty or not exist. With `own_copies`, no file in it shares its bytes with
-    /// the broker's. Blocking.
-    pub(super) fn back_up(&self, env: &Env, to: &Path, own_copies: bool) -> Result<Manifest, String> {
+    /// the broker's.
+    pub(super) async fn back_up(
+        self: Arc<Self>,
+        env: &Env,
+        partitions: &Partitions,
+        to: PathBuf,
+        own_copies: bool,
+    ) -> Result<Manifest, String> {
+        let (of_work, folder) = (env.clone(), to.clone());
+        let mut manifest = env.blocking(move || self.copy(&of_work, &folder)).await?;
+        manifest.uncommitted = uncommitted(env, partitions).await;
+        env.blocking(move || {
+            let owned = if own_copies { backups::own_copies(&to) } else { Ok(()) };
+            owned.and_then(|()| manifest.seal(&to)).map_err(|e| format!("{}: {e}", to.display()))
+        })
+        .await
+    }
+
+    /// Copies records and metadata; the manifest is still to be sealed. Blocking.
+    fn copy(&self, env: &Env, to: &Path) -> Result<Manifest, String> {
         let failed = |what: &dyn std::fmt::Display| format!("{}: {what}", to.display());
         let failed_since = self.directories.iter().filter(|directory| directory.engine().failure().is_some()).count();
         match self.lost + failed_since {
@@ -55,10 +80,7 @@ impl BackupSource {
         if let Some(first) = folders.first() {
             self.metadata.back_up(&first.join("metadata")).map_err(|e| failed(&e))?;
         }
-        if own_copies {
-            backups::own_copies(to).map_err(|e| failed(&e))?;
-        }
-        let manifest = Manifest {
+        Ok(Manifest {
             format: 0,
             program: format!("ottla {}", env!("CARGO_PKG_VERSION")),
             cluster_id: self.cluster_id.clone(),
@@ -66,7 +88,23 @@ impl BackupSource {
             begun_ms,
             directories: self.directories.iter().map(|directory| super::absolute(&directory.path).into()).collect(),
             files: Vec::new(),
-        };
-        manifest.seal(to).map_err(|e| failed(&e))
+            uncommitted: Vec::new(),
+        })
+    }
+}
+
+/// Waits until all is committed that the logs hold now, and so all that was copied; names the logs for which that
+/// takes too long. The high watermark that is stored with a log does not tell: it is that from before its last write.
+async fn uncommitted(env: &Env, partitions: &Partitions) -> Vec<(String, PartitionIndex, Offset)> {
+    let end = |partition: Arc<Partition>| Some((partition.offsets_if_any()?.log_end, partition));
+    let mut waiting: Vec<_> = partitions.all().into_iter().filter_map(end).collect();
+    let high_watermark = |partition: &Partition| partition.offsets_if_any().map_or(0, |it| it.high_watermark);
+    let deadline = env.now() + COMMIT_TIMEOUT;
+    loop {
+        waiting.retain(|(end, partition)| high_watermark(partition) < *end);
+        if waiting.is_empty() || env.now() >= deadline {
+            return waiting.iter().map(|(_, it)| (it.topic_id().to_string(), it.index(), high_watermark(it))).collect();
+        }
+        env.sleep(COMMIT_PAUSE).await;
     }
 }

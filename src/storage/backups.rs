@@ -9,7 +9,7 @@ use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 
 use super::dirs::create_durably;
-use crate::ids::WallMillis;
+use crate::ids::{Offset, PartitionIndex, TopicIdPartition, WallMillis};
 
 /// Name of the manifest's file.
 pub const MANIFEST: &str = "backup.json";
@@ -37,6 +37,9 @@ pub struct Manifest {
     pub directories: Vec<PathBuf>,
     /// Path and size of every file.
     pub files: Vec<(PathBuf, u64)>,
+    /// Topic id, partition and high watermark of the logs whose last records were not committed.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub uncommitted: Vec<(String, PartitionIndex, Offset)>,
 }
 
 impl Manifest {
@@ -59,6 +62,12 @@ impl Manifest {
     /// Its data directories in `folder`.
     pub fn folders(&self, folder: &Path) -> impl Iterator<Item = PathBuf> {
         (1..=self.directories.len()).map(|number| folder.join(number.to_string()))
+    }
+
+    /// Where the committed records of a log end, if that may be before its end.
+    pub fn committed_end(&self, id: TopicIdPartition) -> Option<Offset> {
+        let topic = id.topic.to_string();
+        self.uncommitted.iter().find(|log| log.0 == topic && log.1 == id.partition).map(|log| log.2)
     }
 
     /// What of the files is not there as it was.

@@ -36,7 +36,8 @@ const LAYERS: &[(&str, &str)] = &[
     ("doctor", "error env records wire"),
     ("redrive", "ids error env config records security peer"),
     ("tools", "ids error peer"),
-    ("cli", "ids error env config api peer server metrics offline doctor redrive tools"),
+    ("topic_restore", "ids error env records peer offline redrive"),
+    ("cli", "ids error env config api peer server metrics offline doctor redrive tools topic_restore"),
     ("main", "cli"),
     ("testing", "error config api metrics offline"),
 ];
@@ -69,6 +70,7 @@ const WALLS: &[(&str, &[&str])] = &[
             "src/doctor/",
             "src/redrive/",
             "src/tools/",
+            "src/topic_restore/live_topic.rs",
             "src/server/authorizer_tests.rs",
         ],
     ),

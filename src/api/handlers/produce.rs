@@ -13,6 +13,7 @@
 //!   partition (KIP-890). From v12 on the coordinator adds the partition; before, the client does. v11 knows that a
 //!   transaction may be aborted (120), before it is 48.
 //! * A message is sent only where records are at fault; for the rest clients have a text of their own.
+//! * Not in Kafka: the client id of `ottla restore-topic` sends [`restored`] batches, and needs Alter on the topic.
 
 use std::collections::BTreeMap;
 
@@ -20,6 +21,7 @@ use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProdu
 use kafka_protocol::messages::produce_response::TopicProduceResponse;
 use kafka_protocol::messages::{ProduceRequest, ProduceResponse};
 
+use crate::api::authorizer::{Operation, ResourceType};
 use crate::api::deadlines::write_patience;
 use crate::api::produce_response::{Appending, TopicAppends, respond, wait_for_acks};
 use crate::api::transactions::verify_produced;
@@ -28,7 +30,7 @@ use crate::error::ErrorCode;
 use crate::ids::internal_topics;
 use crate::metadata::{ClusterImage, Topic};
 use crate::partitions::{Acks, Verified};
-use crate::records::{BatchHeader, Codec};
+use crate::records::{BatchHeader, Codec, restored};
 
 /// The client id that may write to internal topics (Kafka's `AdminUtils.ADMIN_CLIENT_ID`).
 const ADMIN_CLIENT_ID: &str = "__admin_client";
@@ -111,6 +113,13 @@ async fn append(
 ) -> Appending {
     let partition = ctx.services.partitions.of(topic, data.index)?;
     let records = data.records.unwrap_or_default();
+    if &*ctx.request.client_id == restored::CLIENT_ID {
+        if !ctx.rights().may(Operation::Alter.on(ResourceType::Topic), &topic.name) {
+            return Err(ErrorCode::TopicAuthorizationFailed.into());
+        }
+        // On the heap: else the future of every produce would have its size.
+        return Box::pin(partition.append_restored(records, acks)).await;
+    }
     let codec = || BatchHeader::parse(&records).ok().and_then(|header| header.codec().ok());
     if ctx.request.version < ZSTD_SINCE && codec() == Some(Codec::Zstd) {
         return Err(ErrorCode::UnsupportedCompressionType.into());

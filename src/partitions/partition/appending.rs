@@ -18,6 +18,7 @@ use crate::ids::{LeaderEpoch, Offset, WallMillis};
 use crate::partitions::verifications::Verified;
 use crate::partitions::waiters::OffsetWait;
 use crate::records::compression::DECODED_BYTES_MAX;
+use crate::records::restored::RestoredBatch;
 use crate::records::{self, BatchHeader, Checked, ProduceRefused};
 use crate::sabotage;
 use crate::storage::append_origin::AppendOrigin;
@@ -141,6 +142,8 @@ struct ValidBatch {
     checked: Checked,
     now_ms: WallMillis,
     chunk_ms_max: i64,
+    /// The base offset of a restored batch: it is refused if the log ends elsewhere.
+    restored_at: Option<Offset>,
 }
 
 impl Partition {
@@ -203,6 +206,28 @@ impl Partition {
         Ok(Produced { partition: self, appended, wait })
     }
 
+    /// Appends batches from a backup, each only if the log ends where it begins (`OffsetOutOfRange`). The producer's
+    /// answer is that for the last one.
+    pub async fn append_restored(self: Arc<Self>, batches: Bytes, acks: Acks) -> Result<Produced, AppendRefused> {
+        let partition = self.clone();
+        let append = move || {
+            let (now_ms, settings) = (partition.env.wall_ms(), partition.settings());
+            let rules = produce_rules((partition.topic(), partition.index()), &settings, now_ms);
+            let mut last = Err(ErrorCode::InvalidRecord.into());
+            for restored in RestoredBatch::check(batches, rules.max_decoded_bytes).map_err(ProduceRefused::from)? {
+                let (checked, restored_at) = (Checked::as_is(restored.header), Some(restored.header.base_offset));
+                let chunk_ms_max = chunk_span(&settings);
+                let valid = ValidBatch { batch: restored.bytes, checked, now_ms, chunk_ms_max, restored_at };
+                last = Ok(partition.write(valid, Origin::Client, acks, Verified::Unchecked)?);
+            }
+            last
+        };
+        let appended: Result<Appended, AppendRefused> = self.env.blocking(append).await;
+        let appended = appended?;
+        let wait = self.begin_ack_wait((appended.epoch, appended.end_offset), acks);
+        Ok(Produced { partition: self, appended, wait })
+    }
+
     /// Validates a producer's batch, unless that takes too long for an async worker; `batch` is left as it is then.
     fn validate_at_once(&self, batch: &mut Bytes) -> Option<Result<ValidBatch, AppendRefused>> {
         let keeps_codec = || self.settings.load().compression_type == CompressionType::Producer;
@@ -237,7 +262,7 @@ impl Partition {
                 (mem::take(batch), Checked::as_is(header))
             }
         };
-        Ok(ValidBatch { batch, checked, now_ms, chunk_ms_max: chunk_span(&settings) })
+        Ok(ValidBatch { batch, checked, now_ms, chunk_ms_max: chunk_span(&settings), restored_at: None })
     }
 
     /// Checks leadership and ISR and appends the batch, under one lock.
@@ -248,13 +273,16 @@ impl Partition {
         acks: Acks,
         verified: Verified,
     ) -> Result<Appended, AppendRefused> {
-        let ValidBatch { batch, checked, now_ms, chunk_ms_max } = valid;
+        let ValidBatch { batch, checked, now_ms, chunk_ms_max, restored_at } = valid;
         let (count, bytes) = (u64::try_from(checked.header.records_count).unwrap_or(0), batch.len() as u64);
         let mut core = self.core.lock();
         let core = &mut *core;
         let epoch = self.check_append(core, origin, acks)?;
         let high_watermark = core.high_watermark;
         let log = core.log.as_mut().ok_or(ErrorCode::UnknownTopicOrPartition)?;
+        if restored_at.is_some_and(|base_offset| base_offset != log.log_end()) {
+            return Err(ErrorCode::OffsetOutOfRange.into());
+        }
         let done = self.when_written(log, i64::from(checked.header.last_offset_delta) + 1);
         let origin = match origin {
             Origin::Client => AppendOrigin::Client,

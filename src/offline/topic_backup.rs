@@ -1,0 +1,318 @@
+//! One topic as backups hold it: its settings, the best copy of each partition, and the offsets of groups.
+//!
+//! Invariants: nothing is written. What is read is what a consumer of committed records would get: no marker, nothing
+//! of a transaction that was aborted or is open, nothing that the backup calls uncommitted. About [`WINDOW_BYTES`] of a
+//! log are held at a time.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::{ControlFlow, Range};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use bytes::Bytes;
+
+use super::directory;
+use super::logs::check_batch;
+use crate::coordinator::GroupRecord;
+use crate::ids::{BrokerId, Offset, PartitionIndex, ProducerId, TopicId, internal_topics};
+use crate::metadata::{ClusterImage, ResourceKind, SettingMap, Topic};
+use crate::records::clean::AbortedRanges;
+use crate::records::{self, BatchHeader, Record, RecordChoice};
+use crate::storage::aborted::{AbortedSearch, AbortedTransaction};
+use crate::storage::backups::Manifest;
+use crate::storage::dirs::{Identity, LockedDir};
+use crate::storage::engine::{Frozen, Row};
+use crate::storage::findings::Severity;
+use crate::storage::keys::{self, Family, Key, LogNumber, RowKind};
+use crate::storage::producers::Producers;
+use crate::storage::state::{LogRole, LogState};
+
+const WINDOW_BYTES: usize = 1 << 20;
+
+/// Offset and metadata, by group and partition.
+pub type BackedUpOffsets = BTreeMap<Arc<str>, BTreeMap<PartitionIndex, (Offset, Arc<str>)>>;
+
+/// A topic in backups.
+pub struct TopicBackup {
+    pub id: TopicId,
+    pub replication_factor: usize,
+    pub settings: SettingMap,
+    /// By partition.
+    pub logs: Vec<LogCopy>,
+    /// Empty unless they were asked for.
+    pub groups: BackedUpOffsets,
+    /// What the operator should know of the copies, as sentences.
+    pub notes: Vec<String>,
+}
+
+/// One node's copy of a partition.
+pub struct LogCopy {
+    /// From the log start to the end of what is committed.
+    pub offsets: Range<Offset>,
+    /// About the bytes of its batches.
+    pub bytes: u64,
+    directory: Arc<CopiedDir>,
+    number: LogNumber,
+    log_end: Offset,
+    /// Producer and first offset of the transactions that have no marker.
+    open: Vec<(ProducerId, Offset)>,
+}
+
+/// A data directory in a backup.
+struct CopiedDir {
+    path: PathBuf,
+    identity: Identity,
+    /// `None` for the directory of a stopped node.
+    manifest: Option<Manifest>,
+    frozen: Frozen,
+    /// `None` unless the metadata of a controller is in it.
+    image: Option<ClusterImage>,
+    _lock: LockedDir,
+}
+
+impl TopicBackup {
+    /// Finds the topic `name` in backups of nodes of one cluster. The error says what is missing.
+    pub fn open(backups: &[PathBuf], name: &str, with_groups: bool) -> Result<TopicBackup, String> {
+        if internal_topics::is_internal(name) {
+            return Err(format!("--topic {name}: an internal topic cannot be restored by itself"));
+        }
+        let directories = open_directories(backups)?;
+        let (image, topic) = newest_with(&directories, name)?;
+        let mut notes = Vec::new();
+        let logs = best_copies(&directories, topic, &mut notes)?;
+        let mut groups = BackedUpOffsets::new();
+        if let Some(journals) = image.topics.by_name(internal_topics::CONSUMER_OFFSETS).filter(|_| with_groups) {
+            let journals = best_copies(&directories, journals, &mut notes);
+            for journal in journals.map_err(|why| format!("{why}, or go without the offsets of groups: --no-groups"))? {
+                journal.read_offsets(topic, &mut groups)?;
+            }
+            groups.retain(|_, offsets| !offsets.is_empty());
+        }
+        let replicas = topic.partitions.iter().map(|it| it.replicas.len().saturating_sub(it.adding.len()));
+        let settings = (*image.settings.of(ResourceKind::Topic, name)).clone();
+        Ok(TopicBackup { id: topic.id, replication_factor: replicas.max().unwrap_or(1), settings, logs, groups, notes })
+    }
+}
+
+fn open_directories(backups: &[PathBuf]) -> Result<Vec<Arc<CopiedDir>>, String> {
+    let mut directories: Vec<Arc<CopiedDir>> = Vec::new();
+    let mut seen = BTreeSet::new();
+    for backup in backups.iter().filter(|backup| seen.insert(backup.canonicalize().unwrap_or(backup.to_path_buf()))) {
+        let manifest = Manifest::read(backup)?;
+        if let Some(missing) = manifest.as_ref().and_then(|manifest| manifest.missing(backup)) {
+            return Err(format!("{}: the backup is not whole: {missing}", backup.display()));
+        }
+        for path in directory::directories(std::slice::from_ref(backup))? {
+            let opened =
+                CopiedDir::open(&path, manifest.clone()).map_err(|why| format!("{}: {why}", path.display()))?;
+            if let Some(other) = directories.iter().find(|it| it.identity.cluster_id != opened.identity.cluster_id) {
+                return Err(format!("{} and {} are of different clusters", other.path.display(), path.display()));
+            }
+            directories.push(Arc::new(opened));
+        }
+    }
+    Ok(directories)
+}
+
+/// The newest metadata that has the topic.
+fn newest_with<'a>(directories: &'a [Arc<CopiedDir>], name: &str) -> Result<(&'a ClusterImage, &'a Topic), String> {
+    let images = || directories.iter().filter_map(|directory| directory.image.as_ref());
+    let found = || images().filter_map(|image| Some((image, &**image.topics.by_name(name)?)));
+    match found().max_by_key(|(image, _)| image.index.next_offset) {
+        Some((_, topic)) if found().any(|(_, other)| other.id != topic.id) => {
+            Err(format!("the backups hold different topics called {name}: name only those from before it was deleted"))
+        }
+        Some(newest) => Ok(newest),
+        None if images().next().is_none() => {
+            Err("no backup holds the metadata of the cluster: add the backup of a controller".into())
+        }
+        None => Err(format!("--topic {name}: the backups have no such topic")),
+    }
+}
+
+/// For each partition the copy with most committed records; of several, the newest.
+fn best_copies(directories: &[Arc<CopiedDir>], topic: &Topic, notes: &mut Vec<String>) -> Result<Vec<LogCopy>, String> {
+    let mut copies: BTreeMap<PartitionIndex, Vec<LogCopy>> = BTreeMap::new();
+    for directory in directories {
+        for (partition, copy) in directory.logs_of(topic.id)? {
+            copies.entry(partition).or_default().push(copy);
+        }
+    }
+    let (mut best, mut missing, mut holders) = (Vec::new(), Vec::new(), BTreeSet::new());
+    for (partition, index) in topic.partitions.iter().zip(0..) {
+        let (name, copies) = (format!("{}-{index}", topic.name), copies.remove(&index).unwrap_or_default());
+        let is_in_sync = |copy: &LogCopy| {
+            let node = BrokerId(copy.directory.identity.node_id);
+            partition.isr.contains(&node) || partition.elr.contains(&node)
+        };
+        // The tail of a replica that is out of sync may be one that its leader never had.
+        let rank = |copy: &LogCopy| {
+            (is_in_sync(copy), copy.offsets.end, copy.directory.manifest.as_ref().map(|manifest| manifest.begun_ms))
+        };
+        let Some(copy) = copies.into_iter().max_by_key(rank) else {
+            holders.extend(partition.replicas.iter().map(|id| id.0));
+            missing.push(index);
+            continue;
+        };
+        if !is_in_sync(&copy) {
+            notes
+                .push(format!("{name}: no backup is of a replica that was in sync; its newest records may be missing"));
+        }
+        if copy.offsets.end < copy.log_end {
+            notes.push(format!("{name}: offsets from {} on were not committed, and are left out", copy.offsets.end));
+        }
+        if !copy.open.is_empty() {
+            notes.push(format!("{name}: the records of {} open transactions are left out", copy.open.len()));
+        }
+        best.push(copy);
+    }
+    if !missing.is_empty() {
+        let name = &topic.name;
+        return Err(format!("the backups lack partitions {missing:?} of {name}: add backups of the nodes {holders:?}"));
+    }
+    Ok(best)
+}
+
+impl CopiedDir {
+    fn open(path: &Path, manifest: Option<Manifest>) -> Result<CopiedDir, String> {
+        let _lock = directory::lock(path)?;
+        let identity = Identity::read(path)?.ok_or("has no meta.properties")?;
+        let mut findings = Vec::new();
+        let image = directory::metadata(path, &mut findings)?.map(|stored| stored.image);
+        let frozen = Frozen::open(&path.join("records"), false, &mut findings).map_err(|failure| failure.0)?;
+        if let Some(damage) = findings.iter().find(|finding| finding.severity == Severity::Damage) {
+            return Err(format!("is damaged (see ottla verify): {damage}"));
+        }
+        let image = image.filter(|image| !image.cluster_id.is_none());
+        Ok(CopiedDir { path: path.to_owned(), identity, manifest, frozen, image, _lock })
+    }
+
+    /// Visits rows until `visit` returns false; `None` from it means that the row is malformed.
+    fn scan(&self, range: (Key, Key), mut visit: impl FnMut(Row<'_>) -> Option<bool>) -> Result<(), String> {
+        let mut is_sound = true;
+        let scanned = self.frozen.scan(Family::State, range, &mut |row| {
+            let goes_on = visit(row);
+            is_sound = goes_on.is_some();
+            goes_on.unwrap_or(false)
+        });
+        scanned.map_err(|failure| self.damaged(&failure.0))?;
+        if is_sound { Ok(()) } else { Err(self.damaged("a row is malformed")) }
+    }
+
+    fn damaged(&self, what: &str) -> String {
+        format!("{}: is damaged (see ottla verify): {what}", self.path.display())
+    }
+
+    /// The logs of a topic, without those that a move between directories has only begun.
+    fn logs_of(self: &Arc<Self>, topic: TopicId) -> Result<Vec<(PartitionIndex, LogCopy)>, String> {
+        let mut states = BTreeMap::new();
+        self.scan(keys::kind_range(RowKind::Log), |row| {
+            let state = LogState::decode(row.value)?;
+            if state.id.topic == topic {
+                states.insert(keys::log_of(row.key)?, state);
+            }
+            Some(true)
+        })?;
+        self.scan(keys::kind_range(RowKind::Role), |row| {
+            if let LogRole::Future { .. } = LogRole::decode(row.value)? {
+                states.remove(&keys::log_of(row.key)?);
+            }
+            Some(true)
+        })?;
+        let copy = |(number, state): (LogNumber, LogState)| {
+            let mut producers = Producers::default();
+            let rows = keys::log_range(RowKind::Producer, number);
+            self.scan(rows, |row| producers.decode_one(row.value).ok().map(|_| true))?;
+            let open = producers.iter().filter_map(|(id, producer)| Some((id, producer.txn_first_offset?))).collect();
+            let LogState { id, log_start, log_end, high_watermark, bytes, .. } = state;
+            let committed = self.manifest.as_ref().and_then(|manifest| manifest.committed_end(id)).unwrap_or(log_end);
+            let offsets = log_start..committed.max(high_watermark).clamp(log_start, log_end);
+            Ok((id.partition, LogCopy { offsets, bytes, directory: self.clone(), number, log_end, open }))
+        };
+        states.into_iter().map(copy).collect()
+    }
+}
+
+impl LogCopy {
+    /// The next batches with committed records, which may be none, and moves `from` behind them. It begins at 0, and
+    /// has reached the end of [`LogCopy::offsets`] when all is read.
+    pub fn read(&self, from: &mut Offset) -> Result<Vec<(BatchHeader, Bytes)>, String> {
+        let CopiedDir { frozen, .. } = &*self.directory;
+        let (first, end) = (*from, self.offsets.end);
+        let (mut batches, mut bytes, mut damage) = (Vec::new(), 0, None);
+        let range = (keys::batch(self.number, first), keys::batch(self.number, end));
+        let scanned = frozen.scan(Family::Batches, range, &mut |row| {
+            match self.batch(&row) {
+                Ok(batch) => {
+                    bytes += batch.1.len();
+                    batches.push(batch);
+                }
+                Err(why) => damage = Some(why),
+            }
+            damage.is_none() && bytes < WINDOW_BYTES
+        });
+        if let Some(why) = damage.or(scanned.err().map(|failure| failure.0)) {
+            return Err(self.directory.damaged(&why));
+        }
+        *from = batches.last().filter(|_| bytes >= WINDOW_BYTES).map_or(end, |(header, _)| header.next_offset());
+        let hidden = self.hidden(first..*from)?;
+        batches.retain(|(header, _)| {
+            let has_records = header.records_count > 0 && header.next_offset() > self.offsets.start;
+            has_records && !header.is_control() && !hidden.has(header)
+        });
+        Ok(batches)
+    }
+
+    fn batch(&self, row: &Row<'_>) -> Result<(BatchHeader, Bytes), String> {
+        let found = keys::base_of_batch(self.number, row.key).zip(row.batch());
+        let (base, place) = found.ok_or("the row of a batch is malformed")?;
+        let read = self.directory.frozen.read(place).and_then(|bytes| Ok((check_batch(&bytes, base)?, bytes)));
+        read.map_err(|why| format!("the batch at offset {base}: {why}"))
+    }
+
+    /// The transactions with records among these offsets that were aborted or are open.
+    fn hidden(&self, offsets: Range<Offset>) -> Result<AbortedRanges, String> {
+        let mut search = AbortedSearch::new(offsets.end);
+        let (_, rows_end) = keys::log_range(RowKind::Aborted, self.number);
+        self.directory.scan((keys::numbered(RowKind::Aborted, self.number, offsets.start), rows_end), |row| {
+            Some(search.visit(AbortedTransaction::decode(keys::number_of(row.key)?, row.value)?))
+        })?;
+        let mut hidden = AbortedRanges::default();
+        for aborted in search.found {
+            hidden.add(aborted.producer_id, aborted.first_offset, aborted.last_offset);
+        }
+        for (producer, first) in &self.open {
+            hidden.add(*producer, *first, Offset::MAX);
+        }
+        Ok(hidden)
+    }
+
+    /// Replays what this partition of `__consumer_offsets` says of a topic.
+    fn read_offsets(&self, topic: &Topic, groups: &mut BackedUpOffsets) -> Result<(), String> {
+        let mut replay = |record: Record| {
+            let key = record.key.as_deref().unwrap_or_default();
+            match GroupRecord::decode(key, record.value.as_deref()) {
+                Ok(Some(GroupRecord::Offset(key, value))) if key.topic == topic.name => {
+                    let offsets = groups.entry(key.group).or_default();
+                    match value.filter(|value| value.topic_id.is_zero() || value.topic_id == topic.id) {
+                        Some(value) => offsets.insert(key.partition, (value.offset, value.metadata)),
+                        None => offsets.remove(&key.partition),
+                    };
+                }
+                Ok(_) => {}
+                Err(why) => return ControlFlow::Break(why),
+            }
+            ControlFlow::Continue(())
+        };
+        let (mut from, choice) = (0, RecordChoice::since(self.offsets.start));
+        while from < self.offsets.end {
+            for (_, batch) in self.read(&mut from)? {
+                let malformed = records::visit_records(&batch, &choice, &mut replay);
+                if let Some(why) = malformed.unwrap_or_else(|error| Some(error.to_string())) {
+                    return Err(self.directory.damaged(&format!("a record of a group: {why}")));
+                }
+            }
+        }
+        Ok(())
+    }
+}
