@@ -10,13 +10,15 @@ use tokio::time::Instant;
 
 /// The limit of one kind of line, such as those of the authorizer (`ottla.authorizer.log.rate.max`).
 pub struct AuditLimit {
-    lines_per_second: u64,
-    second: Mutex<AuditSecond>,
+    /// So many lines are written in each period.
+    lines_max: u64,
+    period: Duration,
+    written: Mutex<AuditPeriod>,
 }
 
 /// What was written lately.
 #[derive(Default)]
-struct AuditSecond {
+struct AuditPeriod {
     began: Option<Instant>,
     lines: u64,
     left_out: u64,
@@ -24,21 +26,27 @@ struct AuditSecond {
 
 impl AuditLimit {
     pub fn new(lines_per_second: i32) -> AuditLimit {
-        AuditLimit { lines_per_second: u64::try_from(lines_per_second).unwrap_or(0), second: Mutex::default() }
+        let lines_max = u64::try_from(lines_per_second).unwrap_or(0);
+        AuditLimit { lines_max, period: Duration::from_secs(1), written: Mutex::default() }
+    }
+
+    /// One line in each `period`.
+    pub fn one_in(period: Duration) -> AuditLimit {
+        AuditLimit { lines_max: 1, period, written: Mutex::default() }
     }
 
     /// `None`: the line is left out. Else it is written, and this many were left out since the one before.
     pub fn admit(&self, now: Instant) -> Option<u64> {
-        let mut second = self.second.lock();
-        if second.began.is_none_or(|began| now.duration_since(began) >= Duration::from_secs(1)) {
-            (second.began, second.lines) = (Some(now), 0);
+        let mut written = self.written.lock();
+        if written.began.is_none_or(|began| now.duration_since(began) >= self.period) {
+            (written.began, written.lines) = (Some(now), 0);
         }
-        if second.lines >= self.lines_per_second {
-            second.left_out += 1;
+        if written.lines >= self.lines_max {
+            written.left_out += 1;
             return None;
         }
-        second.lines += 1;
-        Some(std::mem::take(&mut second.left_out))
+        written.lines += 1;
+        Some(std::mem::take(&mut written.left_out))
     }
 }
 

@@ -158,7 +158,8 @@ impl LoggingIn<'_> {
 
     /// Closes the connection without an answer.
     fn refuse(&self, why: &str) -> DispatchOutcome {
-        let Connection { id, peer, .. } = &**self.connection;
+        let Connection { id, peer, listener, .. } = &**self.connection;
+        self.services.failed_logins.note(listener);
         tracing::info!(connection = id, %peer, "connection closed: authentication failed: {why}");
         DispatchOutcome::Close
     }

@@ -95,6 +95,7 @@ pub struct Access {
     pub version: i16,
     /// True for a request to a listener of controllers.
     pub to_controller: bool,
+    is_forwarded: bool,
 }
 
 impl Access {
@@ -141,6 +142,13 @@ impl Access {
         (self.may_see(ResourceType::Cluster, CLUSTER_NAME) || may_write()).then_some(()).ok_or(denied)
     }
 
+    /// True for a node of the cluster that asks a controller for itself.
+    pub fn is_node_at_controller(&self) -> bool {
+        self.to_controller
+            && !self.is_forwarded
+            && self.may(Operation::ClusterAction, ResourceType::Cluster, CLUSTER_NAME)
+    }
+
     pub fn cluster(&self) -> Result<(), ErrorCode> {
         self.check(ResourceType::Cluster, CLUSTER_NAME)
     }
@@ -183,6 +191,7 @@ impl Context {
             image: self.services.metadata.image(),
             version: self.request.version,
             to_controller: self.connection.controller,
+            is_forwarded: self.connection.forwarded,
         })
     }
 

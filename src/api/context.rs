@@ -13,6 +13,7 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use crate::api::acl_authorizer::AclAuthorizer;
+use crate::api::audit_limit::AuditLimit;
 use crate::api::authentication::{self, SaslSession};
 use crate::api::authorizer::Authorizer;
 use crate::api::broker_peers::BrokerPeers;
@@ -24,7 +25,7 @@ use crate::api::principal::Principal;
 use crate::api::producer_ids::ProducerIds;
 use crate::api::quotas::Quotas;
 use crate::api::share::{ShareConnection, ShareGroups};
-use crate::api::stats::ApiStats;
+use crate::api::stats::{ApiStats, FailedLogins};
 use crate::api::telemetry::{Client, Presence, Telemetry};
 use crate::api::throttling::{RequestTime, ThrottledUntil};
 use crate::api::topics_in_creation::TopicsInCreation;
@@ -74,6 +75,9 @@ pub struct Services {
     pub forwarding: Forwarding,
     pub quotas: Arc<Quotas>,
     pub api_stats: ApiStats,
+    pub failed_logins: FailedLogins,
+    /// Of warnings about nodes that are not authorized.
+    pub(super) refused_nodes: AuditLimit,
     pub loggers: Loggers,
     pub telemetry: Arc<Telemetry>,
     pub leader_offsets: LeaderOffsets,
@@ -124,6 +128,8 @@ impl Services {
         Services {
             token_passwords: TokenPasswords::new(token_key, disguise.clone()),
             quotas: Quotas::new(&env, config.load().broker()),
+            failed_logins: FailedLogins::new(security.listeners.keys()),
+            refused_nodes: AuditLimit::one_in(Duration::from_secs(60)),
             connector,
             authorizer,
             disguise,
@@ -199,6 +205,11 @@ impl Context {
     /// the new controller has to be asked.
     pub fn take_not_taken(&self) -> bool {
         self.not_taken.as_ref().is_some_and(|not_taken| not_taken.swap(false, Ordering::Relaxed))
+    }
+
+    /// Counts an error in the answer to this request.
+    pub fn count_error(&self, code: ErrorCode) {
+        self.services.api_stats.failed(self.request.api_key, code);
     }
 
     /// The client as subscriptions to client metrics see it.

@@ -189,7 +189,6 @@ refused_at_the_top! { |_request, access| access.cluster(),
     BrokerRegistrationRequest => BrokerRegistrationResponse,
     DescribeAclsRequest => DescribeAclsResponse message,
     DescribeLogDirsRequest => DescribeLogDirsResponse,
-    DescribeQuorumRequest => DescribeQuorumResponse message,
     EnvelopeRequest => EnvelopeResponse,
     ListConfigResourcesRequest => ListConfigResourcesResponse,
     ListPartitionReassignmentsRequest => ListPartitionReassignmentsResponse message,
@@ -197,6 +196,11 @@ refused_at_the_top! { |_request, access| access.cluster(),
     UnregisterBrokerRequest => UnregisterBrokerResponse message,
     UpdateFeaturesRequest => UpdateFeaturesResponse message,
     UpdateRaftVoterRequest => UpdateRaftVoterResponse,
+}
+
+// Nodes ask the controller for their pages of health.
+refused_at_the_top! { |_request, access| if access.is_node_at_controller() { Ok(()) } else { access.cluster() },
+    DescribeQuorumRequest => DescribeQuorumResponse message,
 }
 
 refused_at_the_top! { |request, access| access.group(&request.group_id),

@@ -18,6 +18,7 @@ use crate::api::quotas::Resource;
 use crate::api::table::{self, Api, Route, Scope};
 use crate::api::throttling::{RequestTime, timed};
 use crate::env::BoxFuture;
+use crate::error::ErrorCode;
 use crate::wire::header::{self, RequestHead};
 use crate::wire::reply::{Body, NotEncodable, Response, ResponseTo};
 use crate::wire::{PRIVATE_API, bridge, guard, schema, text};
@@ -117,7 +118,13 @@ async fn run_on_controller(ctx: Context, api: &'static Api, frame: Bytes, body: 
 /// The response to a message of the metadata quorum, from another controller or from a broker.
 async fn quorum_message(services: Arc<Services>, connection: Arc<Connection>, frame: Bytes) -> Option<Response> {
     let refused = match header::parse(&frame) {
-        _ if !services.may_act_as_node(&connection) => "not authorized for CLUSTER_ACTION".to_owned(),
+        _ if !services.may_act_as_node(&connection) => {
+            if let Some(left_out) = services.refused_nodes.admit(services.env.now()) {
+                let (principal, peer) = (connection.principal().to_string(), connection.peer);
+                tracing::warn!(?principal, %peer, left_out, "a message of the quorum is refused: its sender is not in super.users and lacks CLUSTER_ACTION");
+            }
+            return None;
+        }
         Err(malformed) => malformed.to_string(),
         Ok((request, body)) => match services.metadata.peer_message(body).await {
             Ok(answer) => {
@@ -212,6 +219,9 @@ pub(super) fn admit(frame: &Bytes, controller: bool) -> Result<Admitted, String>
 
 /// What a handler may answer: a message of the protocol crate, or a body that it encoded itself.
 pub(super) trait IntoResponse: Send + 'static {
+    /// False for a body, whose handler counts the errors in it: its records are not to be walked.
+    const IS_MESSAGE: bool = true;
+
     fn into_response(self, to: ResponseTo) -> Result<Response, NotEncodable>;
 }
 
@@ -222,6 +232,8 @@ impl<M: Encodable + Send + 'static> IntoResponse for M {
 }
 
 impl IntoResponse for Body {
+    const IS_MESSAGE: bool = false;
+
     fn into_response(self, to: ResponseTo) -> Result<Response, NotEncodable> {
         Response::with_body(to, self)
     }
@@ -264,7 +276,7 @@ pub(super) fn finish<A: IntoResponse>(ctx: Context, reply: Reply<A>) -> Dispatch
     }
 }
 
-fn respond(ctx: &Context, answer: impl IntoResponse) -> Option<Response> {
+fn respond<A: IntoResponse>(ctx: &Context, answer: A) -> Option<Response> {
     let to = ResponseTo::from(&ctx.request);
     let ResponseTo { api_key, correlation_id, .. } = to;
     let mut response = encode(to, answer)?;
@@ -274,6 +286,9 @@ fn respond(ctx: &Context, answer: impl IntoResponse) -> Option<Response> {
     }
     let taken = ctx.services.env.now() - ctx.received;
     ctx.services.api_stats.answered(api_key, taken);
+    if A::IS_MESSAGE {
+        response.errors(to, &mut |code| ctx.count_error(ErrorCode::from_code(code)));
+    }
     let (connection, bytes) = (ctx.connection.id, response.len());
     tracing::debug!(connection, api_key, correlation_id, ?taken, bytes, "response");
     Some(response)

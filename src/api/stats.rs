@@ -1,9 +1,15 @@
-//! Counters of requests and their times, by API.
+//! Counters of requests, their times and their errors, by API; and of failed logins.
 //!
-//! Invariant: counters only grow; they are read without stopping the writers, so one reading may be a request apart.
+//! Invariants: counters only grow; they are read without stopping the writers, so one reading may be a request apart.
+//! Counting takes no lock, and allocates only at the first error of an API.
 
+use std::collections::BTreeMap;
+use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
+
+use crate::error::ErrorCode;
+use crate::metrics::{Histogram, HistogramReading};
 
 /// Above the highest API key of Kafka 4.4 (94).
 const API_KEYS: usize = 128;
@@ -16,9 +22,9 @@ pub struct ApiStats {
 #[derive(Default)]
 struct Counters {
     requests: AtomicU64,
-    answers: AtomicU64,
-    answer_micros: AtomicU64,
-    answer_micros_max: AtomicU64,
+    answers: Histogram,
+    /// In the order of [`ErrorCode::ALL`].
+    errors: OnceLock<Box<[AtomicU64]>>,
 }
 
 /// A reading of one API's counters.
@@ -26,13 +32,12 @@ struct Counters {
 pub struct ApiReading {
     /// Requests that reached their handler.
     pub requests: u64,
-    /// Responses that were encoded; requests that expect none are not in here.
-    pub answers: u64,
-    /// Microseconds from the last byte of the request to the encoded response, summed up.
-    pub answer_micros: u64,
-    /// The longest of them.
-    pub answer_micros_max: u64,
+    /// Times from the last byte of a request to its encoded response; requests that expect none are not in here.
+    pub answers: HistogramReading,
 }
+
+/// Connections whose login by SASL failed, by listener.
+pub struct FailedLogins(BTreeMap<String, AtomicU64>);
 
 impl Default for ApiStats {
     fn default() -> ApiStats {
@@ -51,28 +56,54 @@ impl ApiStats {
     /// Notes that a response was encoded, `taken` after its request had arrived.
     pub fn answered(&self, api_key: i16, taken: Duration) {
         if let Some(counters) = self.counters(api_key) {
-            let micros = taken.as_micros() as u64;
-            counters.answers.fetch_add(1, Ordering::Relaxed);
-            counters.answer_micros.fetch_add(micros, Ordering::Relaxed);
-            if micros > counters.answer_micros_max.load(Ordering::Relaxed) {
-                counters.answer_micros_max.fetch_max(micros, Ordering::Relaxed);
-            }
+            counters.answers.note(taken);
         }
+    }
+
+    /// Notes an error in a response, or in one of its parts. `NONE` is none.
+    pub fn failed(&self, api_key: i16, code: ErrorCode) {
+        if code.is_error()
+            && let (Some(counters), Ok(place)) = (self.counters(api_key), ErrorCode::ALL.binary_search(&code))
+        {
+            let errors = counters.errors.get_or_init(|| ErrorCode::ALL.iter().map(|_| AtomicU64::new(0)).collect());
+            errors[place].fetch_add(1, Ordering::Relaxed);
+        }
+    }
+
+    /// The errors that an API has answered, and how often.
+    pub fn errors(&self, api_key: i16) -> impl Iterator<Item = (ErrorCode, u64)> {
+        let counts = self.counters(api_key).and_then(|counters| counters.errors.get()).into_iter().flatten();
+        let counts = counts.map(|count| count.load(Ordering::Relaxed));
+        ErrorCode::ALL.iter().copied().zip(counts).filter(|(_, count)| *count > 0)
     }
 
     /// The counters of one API; all zero for a key that does not exist.
     pub fn read(&self, api_key: i16) -> ApiReading {
         let Some(counters) = self.counters(api_key) else { return ApiReading::default() };
-        ApiReading {
-            requests: counters.requests.load(Ordering::Relaxed),
-            answers: counters.answers.load(Ordering::Relaxed),
-            answer_micros: counters.answer_micros.load(Ordering::Relaxed),
-            answer_micros_max: counters.answer_micros_max.load(Ordering::Relaxed),
-        }
+        ApiReading { requests: counters.requests.load(Ordering::Relaxed), answers: counters.answers.read() }
     }
 
     fn counters(&self, api_key: i16) -> Option<&Counters> {
         self.by_key.get(usize::try_from(api_key).ok()?)
+    }
+}
+
+impl FailedLogins {
+    /// No failure yet on these listeners.
+    pub fn new<'a>(listeners: impl Iterator<Item = &'a String>) -> FailedLogins {
+        FailedLogins(listeners.map(|listener| (listener.clone(), AtomicU64::new(0))).collect())
+    }
+
+    /// Counts one failure.
+    pub fn note(&self, listener: &str) {
+        if let Some(count) = self.0.get(listener) {
+            count.fetch_add(1, Ordering::Relaxed);
+        }
+    }
+
+    /// The failures on a listener.
+    pub fn of(&self, listener: &str) -> u64 {
+        self.0.get(listener).map_or(0, |count| count.load(Ordering::Relaxed))
     }
 }
 
@@ -89,8 +120,11 @@ mod tests {
         stats.answered(3, Duration::from_micros(2));
         stats.requested(-1);
         stats.requested(i16::MAX);
-        let expected = ApiReading { requests: 2, answers: 2, answer_micros: 7, answer_micros_max: 5 };
-        assert_eq!(stats.read(3), expected);
+        let ApiReading { requests, answers } = stats.read(3);
+        assert_eq!((requests, answers.count(), answers.micros), (2, 2, 7));
+        ErrorCode::ALL.iter().for_each(|code| stats.failed(3, *code));
+        let errors = ErrorCode::ALL.iter().filter(|code| code.is_error()).map(|code| (*code, 1));
+        assert!(stats.errors(3).eq(errors) && stats.errors(4).next().is_none());
         assert_eq!(stats.read(4), ApiReading::default());
     }
 }

@@ -1,14 +1,10 @@
 //! Collects the values of all metrics in `crate::metrics` for a scrape.
-//!
-//! Invariant: a metric is only set through its row, with the row's labels (or none, for the broker's total of a metric
-//! per topic).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU8, AtomicU64, Ordering};
-use std::time::Duration;
+use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU64, Ordering};
 
-use metrics::{Label, with_local_recorder};
+use metrics::with_local_recorder;
 use metrics_exporter_prometheus::PrometheusBuilder;
 
 use crate::api::Services;
@@ -16,16 +12,16 @@ use crate::api::quotas::Resource;
 use crate::api::table::APIS;
 use crate::coordinator::group::{GroupSummary, SummarizeGroups};
 use crate::coordinator::transaction::{CountTransactions, TransactionCounts, TransactionState};
-use crate::http::cluster_health::{self, OfflinePartition};
-use crate::http::share_groups;
+use crate::http::group_series::{GROUPS_TIMEOUT, GroupProgress};
+use crate::http::health::{Health, cluster};
+use crate::http::quorum_series::QuorumWindow;
+use crate::http::series::{describe, flag, histogram, set};
+use crate::http::{cluster_series, group_series, share_groups};
 use crate::ids::{BrokerId, Offset, PartitionIndex, TopicIdPartition};
 use crate::metadata::{ClusterImage, PartitionRegistration, Topic};
-use crate::metrics::{self as table, Metric, MetricKind};
+use crate::metrics::{self as table, Condition};
 use crate::network::Stats;
 use crate::partitions::{LogOffsets, Partition};
-
-/// Partitions without a leader that have a series each; all of them are counted.
-const OFFLINE_PARTITIONS_MAX: i32 = 100;
 
 /// Kafka's broker states (`BrokerState`).
 pub mod broker_state {
@@ -39,15 +35,16 @@ pub mod broker_state {
 /// How long after the longest timeout a transaction counts as late.
 const LATE_BY_MS: i64 = 5 * 60 * 1000;
 
-/// How long a scrape waits for the groups.
-pub(super) const GROUPS_TIMEOUT: Duration = Duration::from_secs(1);
-
 /// The parts of a broker that have metrics.
 pub struct Collector {
     pub services: Arc<Services>,
     pub network: Arc<Stats>,
     /// One of [`broker_state`].
     pub state: AtomicU8,
+    /// True from the moment that the listeners serve clients.
+    pub has_started: AtomicBool,
+    pub health: Health,
+    quorum: QuorumWindow,
 }
 
 /// Sums of one topic or of the broker.
@@ -63,19 +60,25 @@ struct Sums {
     corrupt_reads: u64,
 }
 
-/// Sets one series. Counters are set to their total: they live in the broker, not in the recorder.
-pub(super) fn set(metric: &Metric, labels: &[&str], value: f64) {
-    debug_assert!(labels.is_empty() || labels.len() == metric.labels.len(), "{}", metric.name);
-    // The exporter takes two backslashes for one that was escaped before.
-    let label = |(name, value): (&&'static str, &&str)| Label::new(*name, value.replace('\\', "\\\\"));
-    let labels: Vec<Label> = metric.labels.iter().zip(labels).map(label).collect();
-    match metric.kind {
-        MetricKind::Counter => metrics::counter!(metric.name, labels).absolute(value as u64),
-        MetricKind::Gauge => metrics::gauge!(metric.name, labels).set(value),
-    }
-}
-
 impl Collector {
+    /// The collector of a broker that starts.
+    pub fn new(services: Arc<Services>, network: Arc<Stats>, health: Health) -> Collector {
+        let state = AtomicU8::new(broker_state::STARTING);
+        Collector {
+            services,
+            network,
+            state,
+            has_started: AtomicBool::new(false),
+            health,
+            quorum: QuorumWindow::default(),
+        }
+    }
+
+    /// Watches the health of the node, whether or not anybody scrapes; never returns.
+    pub async fn watch(self: Arc<Self>) {
+        self.health.watch(|| self.quorum.sample(&self.services)).await;
+    }
+
     /// The page for Prometheus.
     pub async fn render(&self) -> String {
         let answers = self.services.groups.send_to_all(&SummarizeGroups);
@@ -91,18 +94,21 @@ impl Collector {
             describe();
             let image = self.services.metadata.image();
             self.cluster(&image);
+            self.conditions();
+            self.security();
             self.partitions(&image);
             self.cleaner();
             self.requests();
             self.quotas();
             self.groups(&groups);
-            share_groups::collect(&self.services, &shared);
+            group_series::collect(self.progress(&image, &groups).iter().chain(&shared));
+            share_groups::collect(&self.services);
             self.transactions(transactions.into_iter().flatten());
             self.clients();
             self.process();
         });
         let pushed = self.services.telemetry.page(self.services.env.wall_ms());
-        recorder.handle().render() + &pushed
+        recorder.handle().render() + &self.histograms() + &pushed
     }
 
     /// Why this broker should get no traffic now; `None` if it is ready.
@@ -126,6 +132,12 @@ impl Collector {
         }
     }
 
+    /// Why this node has not caught up since its start; `None` once it has. It serves clients by then.
+    pub fn not_caught_up(&self) -> Option<&'static str> {
+        let has_started = self.has_started.load(Ordering::Relaxed);
+        self.health.not_caught_up().or((!has_started).then_some("this node is starting"))
+    }
+
     /// Problems of the disks, one per line. The broker is ready all the same: clients that read, or delete records to
     /// make room, must reach it.
     pub fn disk_problems(&self) -> String {
@@ -140,46 +152,41 @@ impl Collector {
         lines
     }
 
-    /// Problems of the cluster, one per line. The broker is ready all the same.
-    pub fn cluster_problems(&self) -> String {
-        cluster_health::describe(&self.services.metadata.image(), self.services.node)
-    }
-
     fn cluster(&self, image: &ClusterImage) {
-        let fenced = image.brokers.iter().filter(|broker| broker.fenced).count();
-        let brokers = image.brokers.iter().count();
-        let mut offline = 0;
-        for OfflinePartition { topic, index, partition } in cluster_health::offline_partitions(image) {
-            if offline < OFFLINE_PARTITIONS_MAX {
-                let why = cluster_health::why_offline(image, partition);
-                set(&table::OFFLINE_PARTITION, &[topic, &index.to_string(), &why], 1.0);
-            }
-            offline += 1;
+        if self.services.metadata.is_active() {
+            cluster_series::collect(image);
         }
-        for (broker, count) in cluster_health::out_of_sync(image, self.services.node) {
+        for (broker, count) in cluster::out_of_sync(image, self.services.node) {
             set(&table::OUT_OF_SYNC, &[&broker.to_string()], count as f64);
         }
-        let metadata = &self.services.metadata;
-        let leader = if metadata.is_active() {
-            Some(self.services.node)
-        } else {
-            metadata.active_controller().map(|(id, _)| id)
-        };
-        set(&table::ACTIVE_CONTROLLER, &[], f64::from(u8::from(metadata.is_active())));
-        set(&table::OFFLINE_PARTITIONS, &[], f64::from(offline));
-        set(&table::GLOBAL_TOPICS, &[], image.topics.len() as f64);
-        set(&table::GLOBAL_PARTITIONS, &[], image.topics.partition_count() as f64);
-        set(&table::ACTIVE_BROKERS, &[], (brokers - fenced) as f64);
-        set(&table::FENCED_BROKERS, &[], fenced as f64);
-        set(&table::TIMED_OUT_HEARTBEATS, &[], metadata.timed_out_heartbeats() as f64);
-        set(&table::UNCLEAN_ELECTIONS, &[], metadata.unclean_elections() as f64);
-        set(&table::LAST_APPLIED, &[], (image.index.next_offset - 1) as f64);
-        set(&table::RAFT_EPOCH, &[], f64::from(image.index.controller_epoch));
-        set(&table::RAFT_LEADER, &[], f64::from(leader.map_or(-1, |id| id.0)));
-        set(&table::RAFT_HIGH_WATERMARK, &[], image.index.next_offset as f64);
-        for topic in image.topics.iter() {
-            set(&table::TOPIC_PARTITIONS, &[&topic.name], topic.partitions.len() as f64);
+        self.quorum.collect(&self.services);
+    }
+
+    fn conditions(&self) {
+        let found = self.health.findings();
+        for condition in Condition::ALL {
+            flag(&table::CONDITION, &[condition.name], found.iter().any(|finding| finding.condition == condition));
         }
+        flag(&table::CAUGHT_UP, &[], self.not_caught_up().is_none());
+        flag(&table::MAY_STOP, &[], self.health.seemed_free_to_stop());
+        set(&table::CATCH_UP_LAG, &[], self.health.records_behind() as f64);
+    }
+
+    fn security(&self) {
+        for stats in &self.network.listeners {
+            let failed = stats.failed_handshakes.value() + self.services.failed_logins.of(&stats.listener);
+            set(&table::FAILED_LOGINS, &[&stats.listener], failed as f64);
+        }
+        for (listener, store, seconds) in self.services.security.expiry_times() {
+            set(&table::CERTIFICATE_EXPIRY, &[listener, store], seconds as f64);
+        }
+    }
+
+    fn histograms(&self) -> String {
+        let answers = APIS.iter().map(|api| (api.name, self.services.api_stats.read(api.key).answers));
+        let syncs = self.services.partitions.log_dirs().commit_times();
+        histogram(&table::REQUEST_DURATION, answers.filter(|(_, times)| times.count() > 0))
+            + &histogram(&table::SYNC_DURATION, [("", syncs)].into_iter())
     }
 
     fn cleaner(&self) {
@@ -273,7 +280,10 @@ impl Collector {
             let reading = self.services.api_stats.read(api.key);
             if reading.requests > 0 {
                 set(&table::REQUESTS, &[api.name], reading.requests as f64);
-                set(&table::REQUEST_TIME, &[api.name], (reading.answer_micros / 1000) as f64);
+                set(&table::REQUEST_TIME, &[api.name], (reading.answers.micros / 1000) as f64);
+            }
+            for (code, count) in self.services.api_stats.errors(api.key) {
+                set(&table::REQUEST_ERRORS, &[api.name, code.name()], count as f64);
             }
         }
         let (sessions, partitions) = self.services.fetch_sessions.counts();
@@ -301,12 +311,10 @@ impl Collector {
     }
 
     fn groups(&self, groups: &[GroupSummary]) {
-        let image = self.services.metadata.image();
         let mut states: BTreeMap<(&str, &str), usize> = BTreeMap::new();
         for group in groups {
             *states.entry((group.group_type.name(), group.state.name())).or_default() += 1;
             set(&table::GROUP_MEMBERS, &[&group.group], group.members as f64);
-            self.lag(&image, group);
         }
         for ((group_type, state), count) in states {
             set(&table::GROUPS_BY_STATE, &[group_type, state], count as f64);
@@ -344,17 +352,19 @@ impl Collector {
         Some(hosted.offsets_if_any()?.high_watermark)
     }
 
-    fn lag(&self, image: &ClusterImage, group: &GroupSummary) {
-        for (topic, partition, committed) in &group.offsets {
-            let index = partition.to_string();
-            let labels: &[&str] = &[&group.group, topic, &index];
-            set(&table::GROUP_OFFSET, labels, *committed as f64);
-            let Some(id) = id_of(image, topic, *partition) else { continue };
-            let end = self.hosted_high_watermark(id).or_else(|| self.services.leader_offsets.high_watermark(id));
-            if let Some(end) = end {
-                set(&table::GROUP_LAG, labels, (end - committed).max(0) as f64);
-            }
+    fn progress(&self, image: &ClusterImage, groups: &[GroupSummary]) -> Vec<GroupProgress> {
+        let end = |id| self.hosted_high_watermark(id).or_else(|| self.services.leader_offsets.high_watermark(id));
+        let mut progress = Vec::new();
+        for group in groups {
+            progress.extend(group.offsets.iter().map(|(topic, partition, committed)| GroupProgress {
+                group: group.group.clone(),
+                topic: topic.clone(),
+                partition: *partition,
+                offset: *committed,
+                lag: id_of(image, topic, *partition).and_then(end).map(|end| end.saturating_sub(*committed).max(0)),
+            }));
         }
+        progress
     }
 
     fn clients(&self) {
@@ -381,6 +391,12 @@ impl Collector {
             let ticks: f64 = after.split_whitespace().skip(11).take(2).filter_map(|n| n.parse::<f64>().ok()).sum();
             set(&table::CPU, &[], ticks / 100.0);
         }
+        let moved = std::fs::read_to_string("/proc/self/io").unwrap_or_default();
+        for (field, metric) in [("read_bytes: ", &table::DISK_READ), ("write_bytes: ", &table::DISK_WRITTEN)] {
+            if let Some(bytes) = moved.lines().find_map(|line| line.strip_prefix(field)?.parse().ok()) {
+                set(metric, &[], bytes);
+            }
+        }
         if let Ok(open) = std::fs::read_dir("/proc/self/fd") {
             set(&table::OPEN_FILES, &[], open.count() as f64);
         }
@@ -389,15 +405,6 @@ impl Collector {
 
 fn id_of(image: &ClusterImage, topic: &str, partition: PartitionIndex) -> Option<TopicIdPartition> {
     Some(TopicIdPartition { topic: image.topics.by_name(topic)?.id, partition })
-}
-
-fn describe() {
-    for metric in table::METRICS {
-        match metric.kind {
-            MetricKind::Counter => metrics::describe_counter!(metric.name, metric.help),
-            MetricKind::Gauge => metrics::describe_gauge!(metric.name, metric.help),
-        }
-    }
 }
 
 fn proc_numbers(path: &str) -> Vec<f64> {
@@ -462,11 +469,11 @@ fn replication(
     let min_isr = (partition.settings().min_insync_replicas.max(1) as usize).min(replicas);
     let leads = registration.leader == Some(node);
     let states = [leads && isr < replicas, leads && isr < min_isr, leads && isr == min_isr];
-    set(&table::PARTITION_ISR, labels, isr as f64);
-    set(&table::PARTITION_REPLICAS, labels, replicas as f64);
-    set(&table::PARTITION_UNDER_REPLICATED, labels, f64::from(u8::from(states[0])));
-    set(&table::PARTITION_UNDER_MIN_ISR, labels, f64::from(u8::from(states[1])));
-    set(&table::PARTITION_AT_MIN_ISR, labels, f64::from(u8::from(states[2])));
+    set(&table::PARTITION_ISR, labels, if leads { isr as f64 } else { 0.0 });
+    set(&table::PARTITION_REPLICAS, labels, if leads { replicas as f64 } else { 0.0 });
+    flag(&table::PARTITION_UNDER_REPLICATED, labels, states[0]);
+    flag(&table::PARTITION_UNDER_MIN_ISR, labels, states[1]);
+    flag(&table::PARTITION_AT_MIN_ISR, labels, states[2]);
     states
 }
 
@@ -481,34 +488,8 @@ fn log_gauges(partition: &Partition) {
     set(&table::LOG_START, labels, log_start as f64);
     set(&table::LOG_END, labels, log_end as f64);
     set(&table::PARTITION_LSO_LAG, labels, (high_watermark - last_stable) as f64);
-    set(&table::TOPIC_CURRENT_OFFSET, labels, high_watermark as f64);
-    set(&table::TOPIC_OLDEST_OFFSET, labels, log_start as f64);
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn labels_are_escaped() {
-        let recorder = PrometheusBuilder::new().build_recorder();
-        let table = [
-            (r"a\b", r"a\\b"),
-            (r"a\\b", r"a\\\\b"),
-            (r#"a""#, r#"a\""#),
-            (r#"a\""#, r#"a\\\""#),
-            ("a\\\n", r"a\\\n"),
-            (r"a\", r"a\\"),
-        ];
-        with_local_recorder(&recorder, || {
-            for (index, (group, _)) in table.iter().enumerate() {
-                set(&table::GROUP_MEMBERS, &[group], index as f64);
-            }
-        });
-        let page = recorder.handle().render();
-        for (index, (group, escaped)) in table.iter().enumerate() {
-            let line = format!("kafka_consumergroup_members{{consumergroup=\"{escaped}\"}} {index}\n");
-            assert!(page.contains(&line), "{group}: {page}");
-        }
+    if partition.leader_epoch().is_some() {
+        set(&table::TOPIC_CURRENT_OFFSET, labels, high_watermark as f64);
+        set(&table::TOPIC_OLDEST_OFFSET, labels, log_start as f64);
     }
 }

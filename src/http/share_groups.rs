@@ -5,35 +5,27 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use futures_util::future::join_all;
 
-use super::collect::{GROUPS_TIMEOUT, set};
+use super::group_series::{GROUPS_TIMEOUT, GroupProgress};
+use super::series::set;
 use crate::api::Services;
 use crate::api::share::HostedSharePartition;
-use crate::coordinator::group::{GroupId, GroupSummary};
-use crate::ids::{Offset, PartitionIndex, TopicIdPartition, TopicName};
+use crate::coordinator::group::GroupSummary;
+use crate::ids::TopicIdPartition;
 use crate::metrics as table;
 use crate::partitions::share::AcknowledgeType;
 
-/// How far a share group has come in a partition.
-pub struct SharedProgress {
-    group: GroupId,
-    topic: TopicName,
-    partition: PartitionIndex,
-    start: Offset,
-    lag: i64,
-}
-
 /// Asks the share coordinators how far the share groups have come; nothing is known if they take too long.
-pub async fn progress(services: &Services, groups: &[GroupSummary]) -> Vec<SharedProgress> {
+pub async fn progress(services: &Services, groups: &[GroupSummary]) -> Vec<GroupProgress> {
     let asked = groups.iter().filter(|group| !group.shared.is_empty()).map(|group| async move {
         let ids: Vec<TopicIdPartition> = group.shared.iter().map(|shared| shared.id).collect();
         let progress = services.share_progress(&group.group, &ids).await;
         let known = group.shared.iter().zip(progress).filter(|(_, progress)| progress.start >= 0);
-        let known = known.map(|(shared, progress)| SharedProgress {
+        let known = known.map(|(shared, progress)| GroupProgress {
             group: group.group.clone(),
             topic: shared.topic.clone(),
             partition: shared.id.partition,
-            start: progress.start,
-            lag: progress.lag,
+            offset: progress.start,
+            lag: (progress.lag >= 0).then_some(progress.lag),
         });
         known.collect::<Vec<_>>()
     });
@@ -41,15 +33,8 @@ pub async fn progress(services: &Services, groups: &[GroupSummary]) -> Vec<Share
     answers.unwrap_or_default().into_iter().flatten().collect()
 }
 
-/// Sets all metrics of share groups.
-pub fn collect(services: &Services, progress: &[SharedProgress]) {
-    for SharedProgress { group, topic, partition, start, lag } in progress {
-        let labels: &[&str] = &[group, topic, &partition.to_string()];
-        set(&table::GROUP_OFFSET, labels, *start as f64);
-        if *lag >= 0 {
-            set(&table::GROUP_LAG, labels, *lag as f64);
-        }
-    }
+/// Sets the metrics of deliveries.
+pub fn collect(services: &Services) {
     let hosted = services.share_groups.all_hosted();
     hosted.iter().for_each(|hosted| deliveries(hosted));
     letters(&hosted);

@@ -10,6 +10,7 @@ mod controller;
 mod controller_connections;
 mod fields;
 mod image;
+mod inquiry;
 mod node;
 mod quorum;
 mod remote;
@@ -49,10 +50,13 @@ pub use image::settings::{ResourceKind, SettingMap, Settings};
 pub use image::tokens::{DelegationToken, DelegationTokens};
 pub use image::topics::{Topic, TopicChanges, Topics};
 pub use image::{ActiveController, ClusterImage, ImageIndex, ReplayError};
+pub use inquiry::{QuorumInquiry, Unreached};
 pub use node::{BrokerProfile, Metadata, MetadataOptions, SNAPSHOT_LOG_BYTES};
 pub use quorum::describe::{QuorumReplica, QuorumState};
+pub use quorum::figures::QuorumFigures;
 pub use quorum::rocks_store::RocksMetaStore;
 pub use quorum::settings::{QuorumSettings, StartError, Timing};
+pub use quorum::standing::RaftStanding;
 pub use quorum::store::{MemoryStore, MetaStore, StoreWrite};
 pub use quorum::stored::{
     StoredEntry, StoredMetadata, StoredPayload, read_bootstrap, write_bootstrap, write_first_voters,

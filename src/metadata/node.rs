@@ -83,7 +83,7 @@ pub struct Metadata {
     pub(super) env: Env,
     /// Opens the connections to other nodes.
     pub(super) connector: Connector,
-    published: Arc<Published>,
+    pub(super) published: Arc<Published>,
     pub(super) role: NodeRole,
     ended: watch::Receiver<Option<String>>,
     /// What this broker says of itself when it registers.
@@ -226,11 +226,6 @@ impl Metadata {
             NodeRole::Controller { tasks, .. } => tasks.sessions.clone(),
             NodeRole::Observer { .. } => Sessions::default(),
         }
-    }
-
-    /// Unclean elections that this controller has seen in the log since its start.
-    pub fn unclean_elections(&self) -> u64 {
-        self.published.unclean_elections()
     }
 
     /// True if this node is the active controller: its claim has been applied, and it still leads as far as it knows.

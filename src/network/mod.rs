@@ -345,7 +345,8 @@ impl Acceptor {
         let (shared, security) = (Arc::clone(&self.shared), self.bound.security.clone());
         let of_connection = Arc::clone(&self.stats);
         let serving = async move {
-            if let Some(stream) = opening::open(&shared, stream, &connection, security.as_deref()).await {
+            if let Some(stream) = opening::open(&shared, stream, &connection, security.as_deref(), &of_connection).await
+            {
                 connection::serve(shared, stream, connection, of_connection, used).await;
             }
         };

@@ -16,6 +16,7 @@ use tokio::sync::Semaphore;
 
 use super::NetworkState;
 use super::bursts::Burst;
+use super::stats::ListenerStats;
 use crate::api::context::Connection;
 use crate::api::principal::Principal;
 use crate::env::{Duplex, Env};
@@ -74,6 +75,7 @@ pub(super) async fn open(
     stream: Box<dyn Duplex>,
     connection: &Arc<Connection>,
     security: Option<&ListenerSecurity>,
+    stats: &ListenerStats,
 ) -> Option<Box<dyn Duplex>> {
     let Some(tls) = security.and_then(|security| security.tls.as_ref()) else { return Some(stream) };
     let opened =
@@ -89,6 +91,7 @@ pub(super) async fn open(
         }
         Err(why) => {
             let Connection { id, peer, .. } = &**connection;
+            stats.failed_handshakes.add(1);
             if let Some(left_out) = shared.failed_handshakes.admit(shared.env.now()) {
                 tracing::info!(connection = id, %peer, left_out, "connection closed: {why}");
             }

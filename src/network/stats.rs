@@ -41,6 +41,8 @@ pub struct ListenerStats {
     pub idle_closed: Counter,
     /// Connections that ended because the code that served them panicked.
     pub panicked: Counter,
+    /// Connections whose TLS handshake failed.
+    pub failed_handshakes: Counter,
     /// Frames that arrived whole.
     pub requests: Counter,
     /// Responses that were handed to the socket.

@@ -15,6 +15,7 @@ use crate::config::Config;
 use crate::env::Env;
 use crate::error::ErrorCode;
 use crate::ids::{KafkaUuid, PartitionIndex, TopicName};
+use crate::metrics::HistogramReading;
 use crate::storage::dirs::{DataDir, LockedDir};
 
 /// Most preferred directories that are remembered; a new one then replaces the oldest.
@@ -126,6 +127,11 @@ impl LogDirs {
     /// Group commits (one sync each) since the start.
     pub fn group_commits(&self) -> u64 {
         self.open.iter().map(|directory| directory.engine().groups()).sum()
+    }
+
+    /// How long they took, in all directories.
+    pub fn commit_times(&self) -> HistogramReading {
+        self.open.iter().fold(HistogramReading::default(), |sum, directory| sum + directory.engine().commit_times())
     }
 
     /// Waits until producers may queue more bytes, in every directory.

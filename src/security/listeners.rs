@@ -173,6 +173,19 @@ impl SecuritySettings {
         !self.listeners.is_empty() || self.has_tls() || self.to_controllers.credentials().is_some()
     }
 
+    /// Listener, store and time of expiry, for the certificates that new connections use. Those of a listener are
+    /// also those of this node's connections to it.
+    pub fn expiry_times(&self) -> Vec<(&str, &'static str, i64)> {
+        let outgoing = [&self.to_brokers, &self.to_controllers].into_iter();
+        let outgoing = outgoing.filter_map(|out| Some((out.listener.as_str(), out.tls.as_ref()?.expiry_times())));
+        let own =
+            self.listeners.iter().filter_map(|(name, one)| Some((name.as_str(), one.tls.as_ref()?.expiry_times())));
+        let by_listener: BTreeMap<_, _> = outgoing.chain(own).collect();
+        let times =
+            by_listener.into_iter().flat_map(|(name, stores)| stores.map(|(store, end)| Some((name, store, end?))));
+        times.flatten().collect()
+    }
+
     /// What starts, and is weak or will not work.
     pub fn warnings(&self, now_ms: i64) -> Vec<String> {
         let mut warnings = Vec::new();

@@ -22,7 +22,7 @@ use tokio::io::AsyncReadExt;
 use tokio_rustls::{TlsAcceptor, TlsConnector};
 
 use super::mapping::PrincipalMapping;
-use super::names::{alternative_names, distinguished_name};
+use super::names::{alternative_names, distinguished_name, parsed};
 use super::stores::TlsIdentity;
 use super::trust::{OtherSide, Trust, first_warning};
 pub use crate::config::ClientCertificates;
@@ -216,6 +216,15 @@ impl<T> TlsEnd<T> {
         current.material.trusts(next, now_ms).and_then(|()| next.trusts(&current.material, now_ms)).map_err(|why| {
             format!("the key store and the trust store, one of them new and one in use, do not fit each other: {why}")
         })
+    }
+
+    /// When the stores in use expire, in seconds since 1970: the key store with the first certificate of its chain,
+    /// the trust store with its last. Old authorities stay in trust stores, and do no harm there.
+    pub(super) fn expiry_times(&self) -> [(&'static str, Option<i64>); 2] {
+        let material = &self.0.load().material;
+        let end = |certificate: &CertificateDer<'_>| Some(parsed(certificate).ok()?.validity().not_after.timestamp());
+        let chain = material.identity.iter().flat_map(|identity| &identity.chain);
+        [("key", chain.filter_map(end).min()), ("trust", material.trusted.iter().filter_map(end).max())]
     }
 
     /// Has new connections use other material; false if it is the same.

@@ -42,7 +42,7 @@ pub(super) fn announce(server: &Server, warnings: &[String], data: &[PathBuf], c
     warn_of_open_listeners(&config);
     match server.metrics_address {
         Some(address) => {
-            tracing::info!("metrics on http://{address}/metrics, health on /health/live and /health/ready")
+            tracing::info!("metrics on http://{address}/metrics, health on /health/live, ready, caught-up and may-stop")
         }
         None => tracing::info!("metrics are disabled (ottla.metrics.listener)"),
     }

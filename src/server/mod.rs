@@ -25,7 +25,7 @@ use std::future::pending;
 use std::net::SocketAddr;
 use std::path::Path;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU8, Ordering};
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
@@ -39,11 +39,11 @@ use crate::api::{ServiceParts, Services, supported_features};
 use crate::config::{BrokerSettings, Config, Loaded};
 use crate::coordinator::{CoordinatorOptions, GroupCoordinator, ShareCoordinator, TransactionCoordinator};
 use crate::env::Env;
-use crate::http::{Collector, broker_state};
+use crate::http::{Collector, Health, broker_state};
 use crate::ids::{BrokerId, ClusterId, KafkaUuid, internal_topics};
 use crate::metadata::{
-    BrokerProfile, ControllerSettings, Endpoint, FeatureRanges, MetaStore, Metadata, MetadataOptions, ResourceKind,
-    Rules, SettingMap, TokenLifetimes, TopicDefaults,
+    BrokerProfile, ControllerSettings, Endpoint, FeatureRanges, MetaStore, Metadata, MetadataOptions, QuorumInquiry,
+    ResourceKind, Rules, SettingMap, TokenLifetimes, TopicDefaults, read_bootstrap,
 };
 use crate::network::{Listeners, Network, NetworkLimits, dispatch_to};
 use crate::partitions::{
@@ -130,6 +130,7 @@ impl Server {
         let lag_ms_max = shared_config.load().broker().replica_lag_time_max_ms.max(0) as u64;
         let replication = ReplicationContext::new(&env, node, Duration::from_millis(lag_ms_max));
         let partitions = Partitions::new(replication, disks.directories, disks.lost);
+        let store = disks.metadata.clone();
         let quorum_disk = QuorumDisk {
             store: disks.metadata,
             id: disks.directory_id,
@@ -161,9 +162,7 @@ impl Server {
         env.spawn(follower.run(metadata.watch()));
         start_partition_tasks(&services);
         let network = serve(&services, listeners, settings.clone());
-        let state = AtomicU8::new(broker_state::STARTING);
-        let collector = Arc::new(Collector { services: services.clone(), network: network.stats(), state });
-        let metrics_address = serve_metrics(&env, &shared_config.load(), &collector).await?;
+        let (collector, metrics_address) = observe(&services, &network, (store, &addresses), start.announce).await?;
         let lifecycle = is_broker.then(|| Lifecycle::of(&services, settings).start());
         match &lifecycle {
             Some(lifecycle) => {
@@ -175,6 +174,7 @@ impl Server {
         // No client may get in by a static setting that a dynamic one replaces.
         security::renew(&services).await;
         network.open();
+        collector.has_started.store(true, Ordering::Relaxed);
         admin::serve(&env, source, &services.partitions);
         let server = Server { env, network, lifecycle, services, collector, addresses, metrics_address };
         if start.announce {
@@ -459,6 +459,27 @@ fn coordinator_options(
         config: config.clone(),
         commit_timeout: Duration::from_millis(u64::try_from(commit_timeout_ms).unwrap_or(0).max(1)),
     }
+}
+
+/// Serves metrics and health. The health is watched if anybody can learn of it: by that listener, or from the log of a
+/// broker that `announces` itself.
+async fn observe(
+    services: &Arc<Services>,
+    network: &Network,
+    (store, addresses): (Arc<dyn MetaStore>, &[(String, SocketAddr)]),
+    announces: bool,
+) -> Result<(Arc<Collector>, Option<SocketAddr>), String> {
+    let (env, config) = (&services.env, services.config.load_full());
+    let formatted = env.blocking(move || read_bootstrap(&*store)).await;
+    let formatted = formatted.map_err(|failure| format!("the metadata store: {failure}"))?.unwrap_or_default();
+    let inquiry = QuorumInquiry::new(services.metadata.clone(), quorum::settings(&config, addresses).seeds());
+    let health = Health::new(services.clone(), inquiry, formatted);
+    let collector = Arc::new(Collector::new(services.clone(), network.stats(), health));
+    let address = serve_metrics(env, &config, &collector).await?;
+    if announces || address.is_some() {
+        env.spawn(collector.clone().watch());
+    }
+    Ok((collector, address))
 }
 
 async fn serve_metrics(env: &Env, config: &Config, collector: &Arc<Collector>) -> Result<Option<SocketAddr>, String> {

@@ -20,10 +20,10 @@ const LAYERS: &[(&str, &str)] = &[
     ("records", "ids error"),
     ("wire", "ids error env"),
     ("security", "env config"),
-    ("storage", "ids error env sabotage records"),
+    ("storage", "ids error env metrics sabotage records"),
     ("peer", "env config wire security"),
     ("metadata", "ids error env sabotage wire security storage peer"),
-    ("partitions", "ids error env sabotage config records wire storage peer metadata"),
+    ("partitions", "ids error env metrics sabotage config records wire storage peer metadata"),
     ("coordinator", "ids error env sabotage config records metadata partitions"),
     ("api", "ids error env sabotage config records wire security storage peer metadata partitions coordinator metrics"),
     ("network", "ids error env config wire security api"),
@@ -64,6 +64,7 @@ const WALLS: &[(&str, &[&str])] = &[
             "src/wire/",
             "src/peer",
             "src/metadata/remote.rs",
+            "src/metadata/inquiry.rs",
             "src/metadata/voters.rs",
             "src/partitions/fetcher",
             "src/api/",
@@ -268,11 +269,25 @@ fn is_current(name: &str, generated: &str) {
     assert!(held == generated, "docs/{name} is not current: run scripts/fix (or UPDATE=1 cargo test tidy)");
 }
 
+/// As [`is_current`] for one table in a page that is written by hand. The table is found by its first line.
+fn has_current_table(name: &str, table: &str) {
+    let page = fs::read_to_string(root().join("docs").join(name)).unwrap();
+    let head = table.lines().next().unwrap();
+    let (before, rest) = page.split_once(head).unwrap_or_else(|| panic!("docs/{name} lacks the table {head}"));
+    let after = rest.find("\n\n").map_or("", |end| &rest[end + 1..]);
+    is_current(name, &format!("{before}{table}{after}"));
+}
+
 #[test]
 fn generated_documents_are_current() {
     is_current("apis.md", &crate::api::apis_markdown());
     is_current("configuration.md", &crate::config::configuration_markdown());
     is_current("metrics.md", &crate::metrics::metrics_markdown());
+    is_current("prometheus/alerts.yml", &crate::metrics::alert_rules());
+    is_current("grafana/dashboard.json", &crate::metrics::dashboard_json());
+    has_current_table("monitoring.md", &crate::metrics::alerts_markdown());
+    has_current_table("monitoring.md", &crate::metrics::panels_markdown());
+    has_current_table("troubleshooting.md", &crate::metrics::conditions_markdown());
 }
 
 #[test]

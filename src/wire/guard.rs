@@ -10,7 +10,7 @@
 
 use super::Malformed;
 use super::primitives::Cursor;
-use super::schema::{Kind, Message, Struct};
+use super::schema::{Kind, Message, Scalar, Struct};
 
 /// Most array elements in one body.
 ///
@@ -49,6 +49,12 @@ pub fn offset_of(message: &Message, body: &[u8], name: &str) -> Option<usize> {
         walk.value(&field.kind).ok()?;
     }
     (before.count() < message.body.fields.len()).then(|| walk.cursor.position())
+}
+
+/// Calls `found` with the value of every field of `body` that is an error code, unless it is 0.
+pub(super) fn errors(message: &Message, body: &[u8], found: &mut dyn FnMut(i16)) {
+    // The body is our own. If it were malformed, its reader would say so.
+    let _ = Walk { cursor: Cursor::new(body), elements: 0 }.errors_in(&message.body, found);
 }
 
 struct Walk<'a> {
@@ -95,6 +101,30 @@ impl Walk<'_> {
                 _ => Err(self.cursor.malformed("neither a struct nor null")),
             },
         }
+    }
+
+    /// As [`Walk::fields`], into every array of structs.
+    fn errors_in(&mut self, shape: &Struct, found: &mut dyn FnMut(i16)) -> Result<(), Malformed> {
+        for field in &shape.fields {
+            match &field.kind {
+                Kind::Scalar(Scalar::I16) if field.name.ends_with("error_code") => match self.cursor.i16()? {
+                    0 => {}
+                    code => found(code),
+                },
+                Kind::Array { compact, element, .. } => {
+                    for _ in 0..self.cursor.length(*compact)?.unwrap_or(0) {
+                        match &**element {
+                            Kind::Struct { nullable: false, shape } => self.errors_in(shape, found)?,
+                            kind => self.value(kind)?,
+                        }
+                    }
+                }
+                kind => self.value(kind)?,
+            }
+            // An answer may have more elements than a request.
+            self.elements = 0;
+        }
+        shape.tagged.as_ref().map_or(Ok(()), |_| self.tagged(shape))
     }
 
     fn skip(&mut self, length: Option<usize>, nullable: bool) -> Result<(), Malformed> {

@@ -121,6 +121,14 @@ impl Response {
         field.map_or(0, |field| i32::from_be_bytes(*field))
     }
 
+    /// Calls `found` with every error code but 0 in a response that [`Response::encode`] has made. Allocates nothing.
+    pub fn errors(&self, to: ResponseTo, found: &mut dyn FnMut(i16)) {
+        let Some(message) = schema::response(to.api_key, to.version) else { return };
+        // The correlation id, and from header version 1 on a byte that says that no tagged fields follow.
+        let body_at = SIZE_BYTES + 4 + usize::from(message.header_version > 0);
+        guard::errors(message, self.rest.first().map_or(&self.head[body_at..], |body| body), found);
+    }
+
     /// Bytes on the wire, the four of the size included.
     pub fn len(&self) -> usize {
         self.head.len() + self.rest.iter().map(Bytes::len).sum::<usize>()

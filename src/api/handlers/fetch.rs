@@ -43,7 +43,10 @@ pub async fn handle(ctx: &Context, request: FetchRequest) -> Reply<Body> {
     };
     let mut plan = match plan {
         Ok(plan) => plan,
-        Err(error) => return Reply::Now(empty(version, error, 0, 0)),
+        Err(error) => {
+            ctx.count_error(error);
+            return Reply::Now(empty(version, error, 0, 0));
+        }
     };
     let image = services.metadata.image();
     let mut authorize = ctx.fetch_rights(is_follower);
@@ -74,6 +77,7 @@ pub async fn handle(ctx: &Context, request: FetchRequest) -> Reply<Body> {
             Ok(read) => fetched(key, read),
             Err(error) => refused(version, key, error, &mut redirects),
         });
+        let partitions = partitions.inspect(|partition| ctx.count_error(partition.error));
         let (partitions, nodes) = (partitions.collect(), redirects.nodes());
         let response =
             Fetched { throttle_time_ms: 0, error: ErrorCode::None, session_id: plan.session_id, partitions, nodes };

@@ -66,8 +66,10 @@ pub async fn handle(ctx: &Context, request: ProduceRequest) -> Reply<ProduceResp
     }
     let wait_ms = ctx.throttle_produce();
     if request.acks == 0 {
-        let failed = topics.iter().flat_map(|topic| &topic.partitions).any(|(_, outcome)| outcome.is_err());
-        return if failed { Reply::Close } else { Reply::Silent };
+        let outcomes = topics.iter().flat_map(|topic| &topic.partitions);
+        let refusals = outcomes.filter_map(|(_, outcome)| outcome.as_ref().err());
+        let failed = refusals.inspect(|refused| ctx.count_error(refused.code)).count();
+        return if failed > 0 { Reply::Close } else { Reply::Silent };
     }
     let (services, connection) = (ctx.services.clone(), ctx.connection.clone());
     Reply::Later(Box::pin(async move {

@@ -29,6 +29,7 @@ pub async fn handle(ctx: &Context, request: ShareFetchRequest) -> Reply<Body> {
     let (member, partitions) = match asked {
         Ok(asked) => asked,
         Err(refused) => {
+            ctx.count_error(refused.code);
             // A member that finds no place tries again at once.
             let is_full = refused.code == ErrorCode::ShareSessionLimitReached;
             let (env, wait) = (ctx.services.env.clone(), millis(if is_full { request.max_wait_ms } else { 0 }));

@@ -65,6 +65,7 @@ impl ShareFetchAnswer {
         let image = ctx.services.metadata.image();
         let mut redirects = Redirects::new(&image, &ctx.connection.listener);
         for (id, answer) in &mut partitions {
+            answer.error.into_iter().chain(answer.acknowledge_error).for_each(|code| ctx.count_error(code));
             if [answer.error, answer.acknowledge_error].contains(&Some(ErrorCode::NotLeaderOrFollower)) {
                 answer.leader = Some(redirects.leader(id.topic, id.partition).unwrap_or((BrokerId(-1), -1)));
             }

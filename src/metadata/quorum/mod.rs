@@ -4,6 +4,7 @@
 //! are in the log, and change by requests; KIP-853). Invariant: nothing outside this folder names openraft.
 
 pub mod describe;
+pub mod figures;
 mod format;
 mod incoming_snapshot;
 mod log_store;
@@ -18,6 +19,7 @@ pub mod rocks_store;
 mod roster;
 mod serve;
 pub mod settings;
+pub mod standing;
 pub mod start;
 mod state_machine;
 pub mod store;

@@ -69,7 +69,9 @@ impl Sender {
     ) -> Result<PeerResponse, String> {
         let envelope = Envelope { cluster_id: self.cluster_id(), from: self.me, to };
         let body = messages::encode_request(&envelope, request);
+        self.published.figures.note_request(body.len());
         let answer = peer.call_raw(PRIVATE_API, 0, body, timeout).await.map_err(|failed| failed.to_string())?;
+        self.published.figures.note_response(answer.len());
         let answer =
             messages::decode_response(&answer).map_err(|malformed| format!("{}: {malformed}", peer.address()))?;
         answer.map_err(|why| format!("{}: {why}", peer.address()))

@@ -11,8 +11,8 @@ use arc_swap::ArcSwap;
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
-use crate::metadata::image::record::MetadataRecord;
 use crate::metadata::image::{ClusterImage, ImageIndex};
+use crate::metadata::quorum::figures::QuorumFigures;
 use crate::metadata::quorum::types::EncodedRound;
 
 /// Bytes of rounds that are kept; an observer that is further behind gets the whole image.
@@ -35,7 +35,7 @@ pub struct Published {
     pub(super) log_weight: AtomicU64,
     /// What a restart would have to read besides.
     pub(super) snapshot_bytes: AtomicU64,
-    unclean_elections: AtomicU64,
+    pub figures: QuorumFigures,
 }
 
 /// The newest rounds, each with the index of the image that it made into the next.
@@ -57,22 +57,8 @@ impl Published {
             kept: Mutex::default(),
             log_weight: AtomicU64::new(0),
             snapshot_bytes: AtomicU64::new(snapshot_bytes),
-            unclean_elections: AtomicU64::new(0),
+            figures: QuorumFigures::default(),
         })
-    }
-
-    /// Counts the leaders that `records` elect uncleanly (Kafka's `ControllerMetricsChanges`).
-    pub(super) fn count_elections(&self, records: &[MetadataRecord]) {
-        let is_unclean = |record: &&MetadataRecord| match record {
-            MetadataRecord::PartitionChange { change, .. } => change.recovering == Some(true),
-            _ => false,
-        };
-        let count = records.iter().filter(is_unclean).count();
-        self.unclean_elections.fetch_add(count as u64, Ordering::Relaxed);
-    }
-
-    pub fn unclean_elections(&self) -> u64 {
-        self.unclean_elections.load(Ordering::Relaxed)
     }
 
     /// The newest image.
@@ -176,19 +162,6 @@ mod tests {
         assert!(published.since(other_epoch).is_none());
         published.keep(index(20), round(1), index(21));
         assert_eq!((lengths(7), lengths(20)), (None, Some(vec![1])), "a gap takes what was before it");
-    }
-
-    #[test]
-    fn unclean_elections_are_counted_and_nothing_else() {
-        use crate::ids::KafkaUuid;
-        use crate::metadata::image::partitions::PartitionChange;
-        let published = Published::new(ClusterImage::default(), 0, 0);
-        let record = |recovering| {
-            let change = PartitionChange { recovering, ..PartitionChange::default() };
-            MetadataRecord::PartitionChange { topic: KafkaUuid(101), index: 0, change }
-        };
-        published.count_elections(&[record(None), record(Some(true)), record(Some(false)), record(Some(true))]);
-        assert_eq!(published.unclean_elections(), 2);
     }
 
     #[test]

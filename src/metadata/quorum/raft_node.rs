@@ -17,6 +17,7 @@ use tokio::time::Instant;
 use crate::env::Env;
 use crate::metadata::image::record::MetadataRecord;
 use crate::metadata::image::{ClusterImage, ImageIndex};
+use crate::metadata::quorum::figures::unclean_elections;
 use crate::metadata::quorum::format::Proposal;
 use crate::metadata::quorum::incoming_snapshot::IncomingSnapshot;
 use crate::metadata::quorum::network::Sender;
@@ -194,6 +195,7 @@ impl RaftNode {
 
     /// Proposes records that were decided from the image with the index `stamp`, and waits for the outcome.
     pub async fn propose(&self, stamp: ImageIndex, records: Vec<MetadataRecord>) -> Proposed {
+        let (began, unclean) = (self.env.now(), unclean_elections(&records));
         let round = Proposal { stamp, wall_ms: self.env.wall_ms(), records }.encode();
         let written = tokio::select! {
             biased;
@@ -210,7 +212,10 @@ impl RaftNode {
         };
         self.snapshot_if_due().await;
         match outcome {
-            RoundOutcome::Applied { next } => Proposed::Applied { next },
+            RoundOutcome::Applied { next } => {
+                self.published.figures.note_commit(self.env.now() - began, unclean);
+                Proposed::Applied { next }
+            }
             RoundOutcome::Stale => Proposed::Stale,
             RoundOutcome::NotARound => Proposed::Unknown("a round was applied as something else".into()),
         }

@@ -46,6 +46,7 @@ use parking_lot::Mutex;
 
 use super::keys::{Family, Key};
 use crate::env::Env;
+use crate::metrics::HistogramReading;
 use arranging::{Arranging, bytes_of};
 use commit_delay::CommitDelay;
 use full::{Failure, ROOM_PAUSE};
@@ -112,7 +113,9 @@ impl Engine {
                     Some(failure) => Err(failure),
                     None => worker.write(&mut group, sync, &|why| lane.wait_for_room(why)),
                 };
-                delay.committed(writes, lane.queued_writes(), env.now() - begun);
+                let taken = env.now() - begun;
+                delay.committed(writes, lane.queued_writes(), taken);
+                lane.commit_times.note(taken);
                 lane.finish(group, outcome);
                 if lane.failure().is_none() {
                     worker.use_pause(lane.queued_bytes() == 0).unwrap_or_else(|failure| lane.fail_with(failure));
@@ -200,6 +203,11 @@ impl Engine {
     /// Bytes that wait for the lane.
     pub fn queued_bytes(&self) -> usize {
         self.0.lane.queued_bytes()
+    }
+
+    /// How long the group commits took.
+    pub fn commit_times(&self) -> HistogramReading {
+        self.0.lane.commit_times.read()
     }
 
     /// Group commits so far.

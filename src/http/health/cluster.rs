@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 
+use crate::http::health::finding::counted;
 use crate::ids::BrokerId;
 use crate::metadata::{ClusterImage, PartitionRegistration};
 
@@ -79,10 +80,6 @@ fn state(image: &ClusterImage, partition: &PartitionRegistration, id: BrokerId) 
         Some(broker) if !broker.has_online(partition.directory(id)) => "has lost the directory",
         Some(_) => "is about to lead",
     }
-}
-
-fn counted(count: usize, noun: &str) -> String {
-    format!("{count} {noun}{}", if count == 1 { "" } else { "s" })
 }
 
 #[cfg(test)]

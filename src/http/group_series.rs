@@ -1,0 +1,43 @@
+//! The series of how far groups have come, under the names of kafka_exporter. They come from the group's coordinator.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use super::series::set;
+use crate::coordinator::group::GroupId;
+use crate::ids::{Offset, PartitionIndex, TopicName};
+use crate::metrics as table;
+
+/// How long a scrape waits for the groups.
+pub const GROUPS_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// How far a group of any type has come in a partition.
+pub struct GroupProgress {
+    pub group: GroupId,
+    pub topic: TopicName,
+    pub partition: PartitionIndex,
+    pub offset: Offset,
+    /// `None` if the end of the partition is not known.
+    pub lag: Option<i64>,
+}
+
+/// Sets the series of each partition, and their sums by topic. A lag is summed only if that of every partition is known.
+pub fn collect<'a>(progress: impl Iterator<Item = &'a GroupProgress>) {
+    let mut sums: BTreeMap<[&str; 2], (f64, Option<f64>)> = BTreeMap::new();
+    for GroupProgress { group, topic, partition, offset, lag } in progress {
+        let labels: &[&str] = &[group, topic, &partition.to_string()];
+        set(&table::GROUP_OFFSET, labels, *offset as f64);
+        if let Some(lag) = lag {
+            set(&table::GROUP_LAG, labels, *lag as f64);
+        }
+        let (offsets, lags) = sums.entry([group, topic]).or_insert((0.0, Some(0.0)));
+        *offsets += *offset as f64;
+        *lags = lags.zip(*lag).map(|(sum, lag)| sum + lag as f64);
+    }
+    for (labels, (offsets, lags)) in sums {
+        set(&table::GROUP_OFFSET_SUM, &labels, offsets);
+        if let Some(lags) = lags {
+            set(&table::GROUP_LAG_SUM, &labels, lags);
+        }
+    }
+}

@@ -1,0 +1,24 @@
+//! A condition that holds now, with its details. Pure.
+
+use std::fmt;
+
+use crate::metrics::Condition;
+
+/// One line of `/health/ready`.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct HealthFinding {
+    pub condition: &'static Condition,
+    /// May hold what another node or a user has said.
+    pub details: String,
+}
+
+impl fmt::Display for HealthFinding {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}: {}", self.condition.text, self.details.replace(char::is_control, " "))
+    }
+}
+
+/// `1 replica`, `2 replicas`.
+pub fn counted(count: usize, noun: &str) -> String {
+    format!("{count} {noun}{}", if count == 1 { "" } else { "s" })
+}

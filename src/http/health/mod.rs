@@ -1,0 +1,240 @@
+//! The health of this node and its cluster: the conditions that hold, whether the node has caught up since its start,
+//! and whether it may be stopped.
+//!
+//! One task asks the leader of the quorum every second and writes the log. Invariants: only `may_stop` waits for
+//! another node. A node that has caught up stays so. What is not known is a reason not to stop.
+
+pub mod cluster;
+mod finding;
+mod quorum;
+mod replicas;
+mod users;
+mod warnings;
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use parking_lot::Mutex;
+
+use self::finding::{HealthFinding, counted};
+use self::quorum::{OwnIdentity, QuorumView};
+use self::replicas::ReplicaSurvey;
+use self::users::FormattedUsers;
+use self::warnings::{ConditionLog, CopyLog, CopyProgress};
+use crate::api::Services;
+use crate::api::deadlines::millis;
+use crate::ids::TopicIdPartition;
+use crate::metadata::{ClusterImage, MetadataRecord, QuorumInquiry, QuorumState, Unreached};
+use crate::metrics::Condition;
+
+/// The pause between two looks; the shorter one until the node has caught up, and while the quorum is in trouble.
+const PAUSE: Duration = Duration::from_secs(1);
+const SHORT_PAUSE: Duration = Duration::from_millis(250);
+
+/// How often `may_stop` looks whether the voters have answered anew.
+const CONFIRM_PAUSE: Duration = Duration::from_millis(50);
+
+const NO_CONTROLLER: &str = "no active controller answers, so the state of the cluster is not known";
+
+/// The health of a node.
+pub struct Health {
+    services: Arc<Services>,
+    inquiry: QuorumInquiry,
+    users: FormattedUsers,
+    survey: Mutex<Arc<ReplicaSurvey>>,
+    last: Mutex<Arc<HealthLook>>,
+    has_caught_up: AtomicBool,
+}
+
+/// What the task saw last.
+#[derive(Default)]
+struct HealthLook {
+    /// `None` without a leader that most voters answer.
+    view: Option<QuorumView>,
+    findings: Vec<HealthFinding>,
+    /// Committed records that the replicas outside the ISR lack.
+    records_behind: i64,
+}
+
+impl Health {
+    /// `formatted`: the records that this node's directory was formatted with.
+    pub fn new(services: Arc<Services>, inquiry: QuorumInquiry, formatted: Vec<MetadataRecord>) -> Health {
+        let users = FormattedUsers::new(formatted, &services.metadata.image());
+        let (survey, last, has_caught_up) = Default::default();
+        Health { services, inquiry, users, survey, last, has_caught_up }
+    }
+
+    /// Every condition that holds.
+    pub fn findings(&self) -> Vec<HealthFinding> {
+        let (image, last) = (self.services.metadata.image(), self.last.lock().clone());
+        let mut found = last.findings.clone();
+        if let behind @ 1.. = self.survey(&image).behind.len() {
+            let (replicas, records) = (counted(behind, "replica"), last.records_behind);
+            let details = format!("{replicas} not in sync, at least {records} records behind");
+            found.push(HealthFinding { condition: &Condition::CATCHING_UP, details });
+        }
+        found.extend(self.users.findings(&self.services, &image));
+        found
+    }
+
+    /// The same, one per line.
+    pub fn conditions(&self) -> String {
+        self.findings().iter().map(|finding| format!("{finding}\n")).collect()
+    }
+
+    /// The conditions, then fenced brokers and partitions in trouble, one per line.
+    pub fn problems(&self) -> String {
+        self.conditions() + &self.survey(&self.services.metadata.image()).cluster_problems
+    }
+
+    /// Committed records that this node's replicas outside the ISR lack.
+    pub fn records_behind(&self) -> i64 {
+        self.last.lock().records_behind
+    }
+
+    /// Why this node has not caught up since its start; `None` once it has.
+    pub fn not_caught_up(&self) -> Option<&'static str> {
+        if self.has_caught_up.load(Ordering::Relaxed) {
+            return None;
+        }
+        let (services, last) = (&self.services, self.last.lock().clone());
+        let Some(view) = &last.view else { return Some(NO_CONTROLLER) };
+        if services.metadata.applied_end() < view.committed {
+            return Some("this node lacks metadata");
+        }
+        let (config, image) = (services.config.load(), services.metadata.image());
+        // Before its new registration, the ISRs in the image are those of its last run.
+        let own = image.brokers.by_id(services.node).filter(|own| own.incarnation == services.metadata.incarnation());
+        if config.has_role("broker") && own.is_none_or(|own| own.fenced) {
+            return Some("the controller has not unfenced this broker yet");
+        }
+        if !self.survey(&image).behind.is_empty() {
+            return Some("replicas of this node are not in the ISR yet");
+        }
+        let behind = view.voter_behind(self.identity(), config.broker().controller_quorum_auto_join_enable);
+        self.has_caught_up.fetch_or(behind.is_none(), Ordering::Relaxed);
+        behind
+    }
+
+    /// What a stop costs whenever it is made; or the reasons not to stop now. A voter counts only if it answers after
+    /// this call began: the node that was stopped a moment ago must not.
+    pub async fn may_stop(&self) -> Result<Vec<String>, Vec<String>> {
+        let (env, silence) = (&self.services.env, self.silence());
+        // Four heartbeats of the quorum.
+        let deadline = env.now() + silence * 2 / 5;
+        let unknown = || vec![NO_CONTROLLER.to_owned()];
+        let state = self.inquiry.ask_leader(silence * 2 / 5).await.ok_or_else(unknown)?;
+        let first = QuorumView::new(state, silence.as_millis() as i64, 0);
+        self.judge_stop(&first)?;
+        let mut view = QuorumView { heard_since_ms: first.now_ms(), committed: first.state.high_watermark, ..first };
+        loop {
+            let verdict = self.judge_stop(&view);
+            if verdict.is_ok() || env.now() >= deadline {
+                return verdict;
+            }
+            env.sleep(CONFIRM_PAUSE).await;
+            let state = self.inquiry.ask_leader(silence * 2 / 5).await;
+            view.state = state.filter(|state| state.leader == view.state.leader).ok_or_else(unknown)?;
+        }
+    }
+
+    /// As [`Health::may_stop`], by what was seen last.
+    pub fn seemed_free_to_stop(&self) -> bool {
+        let last = self.last.lock().clone();
+        last.view.as_ref().is_some_and(|view| self.judge_stop(view).is_ok())
+    }
+
+    fn judge_stop(&self, view: &QuorumView) -> Result<Vec<String>, Vec<String>> {
+        // Read before the image, which therefore has at least these entries.
+        let applied_end = self.services.metadata.applied_end();
+        let (image, me) = (self.services.metadata.image(), self.identity());
+        let (survey, mut objections) = (self.survey(&image), view.objections(me, &image));
+        objections.extend(survey.objections.iter().cloned());
+        if applied_end < view.committed {
+            objections.push("this node lacks metadata, so the ISRs are not known".into());
+        }
+        match survey.too_few_replicas {
+            _ if !objections.is_empty() => Err(objections),
+            _ if view.is_alone(me, &image) => {
+                Ok(vec!["this node is the whole cluster: nothing is served without it".into()])
+            }
+            0 => Ok(Vec::new()),
+            count => Ok(vec![format!("{} with too few replicas to do without this node", counted(count, "partition"))]),
+        }
+    }
+
+    /// Looks and logs; never returns. `looked` is called after each look.
+    pub async fn watch(&self, looked: impl Fn()) {
+        let (services, mut conditions, mut copies) = (&self.services, ConditionLog::default(), CopyLog::default());
+        loop {
+            let (view, findings) = self.ask_quorum().await;
+            let survey = self.survey(&services.metadata.image());
+            let records_behind = self.lag(&survey.behind);
+            let is_calm = findings.is_empty();
+            *self.last.lock() = Arc::new(HealthLook { view, findings, records_behind });
+            let (now, session) = (services.env.now(), services.config.load().broker().broker_session_timeout_ms);
+            conditions.note(&self.findings(), now, millis(session));
+            let progress = CopyProgress {
+                replicas: survey.behind.len() + survey.arriving.len(),
+                records_left: records_behind + self.lag(&survey.arriving),
+                bytes_in: services.partitions.replication().figures.bytes_in.load(Ordering::Relaxed),
+            };
+            copies.note(progress, now);
+            looked();
+            services.env.sleep(if self.not_caught_up().is_none() && is_calm { PAUSE } else { SHORT_PAUSE }).await;
+        }
+    }
+
+    /// Asks the leader; and every controller, if there is no leader or a voter is silent: their failures say why.
+    async fn ask_quorum(&self) -> (Option<QuorumView>, Vec<HealthFinding>) {
+        let (silence, earlier) = (self.silence(), self.last.lock().view.as_ref().map(|view| view.state.high_watermark));
+        let view = |state: QuorumState| {
+            let committed = earlier.unwrap_or(state.high_watermark);
+            Some(QuorumView::new(state, silence.as_millis() as i64, committed)).filter(QuorumView::has_majority)
+        };
+        let mut best = self.inquiry.ask_leader(silence).await.and_then(view);
+        let (mut silent, mut found) = (Vec::new(), Vec::new());
+        if !best.as_ref().is_some_and(QuorumView::is_complete) {
+            for answer in self.inquiry.ask_all(silence).await {
+                match answer {
+                    Ok(state) => best = best.or_else(|| view(state?)),
+                    Err(Unreached::Silent(why)) => silent.push(why),
+                    Err(Unreached::Refused(details)) => {
+                        found.push(HealthFinding { condition: &Condition::REFUSED, details })
+                    }
+                }
+            }
+        }
+        match &best {
+            Some(view) => found.extend(view.findings(self.identity())),
+            None => {
+                let details = if silent.is_empty() { "no leader is elected".into() } else { silent.join("; ") };
+                found.insert(0, HealthFinding { condition: &Condition::NO_CONTROLLER, details });
+            }
+        }
+        (best, found)
+    }
+
+    fn survey(&self, image: &ClusterImage) -> Arc<ReplicaSurvey> {
+        let min_isr = self.services.config.load().broker().min_insync_replicas;
+        let mut survey = self.survey.lock();
+        if survey.made_of != (image.index, min_isr) {
+            *survey = Arc::new(ReplicaSurvey::of(image, self.services.node, min_isr));
+        }
+        survey.clone()
+    }
+
+    fn lag(&self, replicas: &[TopicIdPartition]) -> i64 {
+        replicas.iter().filter_map(|id| self.services.partitions.hosted(*id).ok()?.lag()).sum()
+    }
+
+    fn identity(&self) -> OwnIdentity {
+        OwnIdentity { node: self.services.node, directory: self.services.metadata.voter_directory() }
+    }
+
+    /// How long a voter may be silent.
+    fn silence(&self) -> Duration {
+        millis(self.services.config.load().broker().controller_quorum_fetch_timeout_ms.max(500))
+    }
+}

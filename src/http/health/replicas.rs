@@ -1,0 +1,104 @@
+//! What an image says of the replicas of this node. It takes one walk over all partitions, so it is made once for each
+//! image that is asked about, not for each probe. Pure.
+
+use crate::http::health::cluster;
+use crate::http::health::finding::counted;
+use crate::ids::{BrokerId, TopicIdPartition};
+use crate::metadata::{ClusterImage, ImageIndex, ResourceKind};
+
+/// Partitions that `/health/may-stop` names; the others are counted.
+const NAMED_MAX: usize = 10;
+
+/// The replicas of one node in one image.
+#[derive(Default)]
+pub struct ReplicaSurvey {
+    /// What it was made of: the image, and the `min.insync.replicas` of topics that have none.
+    pub made_of: (ImageIndex, i32),
+    /// Replicas that are not in the ISR of a partition with a leader.
+    pub behind: Vec<TopicIdPartition>,
+    /// Those that a reassignment adds. They are not part of `behind`: the partition does not count on them yet.
+    pub arriving: Vec<TopicIdPartition>,
+    /// Partitions that need this node in their ISR, one per line.
+    pub objections: Vec<String>,
+    /// Partitions that have too few replicas to do without any of them.
+    pub too_few_replicas: usize,
+    /// See [`cluster::describe`].
+    pub cluster_problems: String,
+}
+
+impl ReplicaSurvey {
+    pub fn of(image: &ClusterImage, node: BrokerId, default_min_isr: i32) -> ReplicaSurvey {
+        let (made_of, cluster_problems) = ((image.index, default_min_isr), cluster::describe(image, node));
+        let mut survey = ReplicaSurvey { made_of, cluster_problems, ..ReplicaSurvey::default() };
+        let mut endangered = 0;
+        for topic in image.topics.iter() {
+            let own = image.settings.of(ResourceKind::Topic, &topic.name);
+            let own = own.get("min.insync.replicas").and_then(|text| text.trim().parse().ok());
+            let min_isr = own.unwrap_or(default_min_isr).max(1) as usize;
+            for (index, partition) in (0..).zip(&topic.partitions) {
+                if partition.leader.is_none() || !partition.replicas.contains(&node) {
+                    continue;
+                }
+                if !partition.isr.contains(&node) {
+                    let list = if partition.adding.contains(&node) { &mut survey.arriving } else { &mut survey.behind };
+                    list.push(TopicIdPartition { topic: topic.id, partition: index });
+                    continue;
+                }
+                // To wait helps only until every other replica is in sync.
+                let (others, left) = (partition.replicas.len() - 1, partition.isr.len() - 1);
+                survey.too_few_replicas += usize::from(others < min_isr);
+                if left < min_isr.min(others) {
+                    endangered += 1;
+                    if endangered <= NAMED_MAX {
+                        let (name, left) = (&topic.name, counted(left, "in-sync replica"));
+                        survey
+                            .objections
+                            .push(format!("{name}-{index} would have {left}, min.insync.replicas is {min_isr}"));
+                    }
+                }
+            }
+        }
+        if endangered > NAMED_MAX {
+            survey.objections.push(format!("and {} more", counted(endangered - NAMED_MAX, "partition")));
+        }
+        survey
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::ids::KafkaUuid;
+    use crate::metadata::{MetadataRecord, PartitionRegistration};
+
+    /// Of node 1, with `min.insync.replicas=2`: behind, arriving, objections, too few replicas.
+    fn survey(replicas: &[i32], isr: &[i32], adding: &[i32]) -> [usize; 4] {
+        let ids = |ids: &[i32]| ids.iter().copied().map(BrokerId).collect::<Vec<_>>();
+        let (leader, none) = (isr.first().copied().map(BrokerId), PartitionRegistration::default());
+        let registration =
+            PartitionRegistration { replicas: ids(replicas), isr: ids(isr), adding: ids(adding), leader, ..none };
+        let image = ClusterImage::default().replay(&[
+            MetadataRecord::Topic { id: KafkaUuid(7), name: "orders".into() },
+            MetadataRecord::Partition { topic: KafkaUuid(7), index: 0, registration },
+        ]);
+        let found = ReplicaSurvey::of(&image, BrokerId(1), 2);
+        [found.behind.len(), found.arriving.len(), found.objections.len(), found.too_few_replicas]
+    }
+
+    #[test]
+    fn a_node_is_needed_only_where_waiting_helps() {
+        assert_eq!(survey(&[1, 2, 3], &[1, 2, 3], &[]), [0, 0, 0, 0]);
+        assert_eq!(survey(&[1, 2, 3], &[1, 2], &[]), [0, 0, 1, 0]);
+        assert_eq!(survey(&[1], &[1], &[]), [0, 0, 0, 1]);
+        assert_eq!(survey(&[1, 2], &[1, 2], &[]), [0, 0, 0, 1]);
+        assert_eq!(survey(&[1, 2], &[1], &[]), [0, 0, 1, 1], "the last copy");
+        assert_eq!(survey(&[2, 3, 4], &[2], &[]), [0, 0, 0, 0]);
+    }
+
+    #[test]
+    fn a_replica_is_behind_only_where_there_is_a_leader() {
+        assert_eq!(survey(&[1, 2, 3], &[2], &[]), [1, 0, 0, 0]);
+        assert_eq!(survey(&[1, 2, 3], &[2, 3], &[1]), [0, 1, 0, 0]);
+        assert_eq!(survey(&[1, 2, 3], &[], &[]), [0, 0, 0, 0]);
+    }
+}

@@ -1,0 +1,66 @@
+//! Whether anybody can log in by SCRAM, and whether the users of `--add-scram` have become part of the cluster.
+
+use parking_lot::Mutex;
+
+use crate::api::Services;
+use crate::http::health::finding::HealthFinding;
+use crate::metadata::{ClusterImage, MetadataRecord};
+use crate::metrics::Condition;
+
+/// The users that the directory of this node was formatted with.
+pub struct FormattedUsers {
+    were_given: bool,
+    /// Those not seen in the cluster yet. Only the first start looks for them: later they may have been deleted.
+    awaited: Mutex<Vec<MetadataRecord>>,
+}
+
+impl FormattedUsers {
+    /// `formatted`: the first records of the directory; `image`: what this node knows when it starts.
+    pub fn new(mut formatted: Vec<MetadataRecord>, image: &ClusterImage) -> FormattedUsers {
+        formatted.retain(|record| matches!(record, MetadataRecord::ScramCredential { .. }));
+        let were_given = !formatted.is_empty();
+        formatted.retain(|_| image.cluster_id.is_none());
+        FormattedUsers { were_given, awaited: Mutex::new(formatted) }
+    }
+
+    /// What keeps users from logging in; nothing while this node has no metadata.
+    pub fn findings(&self, services: &Services, image: &ClusterImage) -> Vec<HealthFinding> {
+        if image.cluster_id.is_none() {
+            return Vec::new();
+        }
+        let listeners = services.security.listeners.keys();
+        let mut found: Vec<_> =
+            listeners.filter_map(|listener| self.without_users(services, image, listener)).collect();
+        let mut missing = Vec::new();
+        self.awaited.lock().retain(|record| match record {
+            MetadataRecord::ScramCredential { user, mechanism, .. }
+                if image.scram_credentials.get(user, *mechanism).is_none() =>
+            {
+                missing.push(format!("{user:?} ({})", mechanism.name()));
+                true
+            }
+            _ => false,
+        });
+        if !missing.is_empty() {
+            let details = format!("--add-scram for {} is not in force", missing.join(", "));
+            found.push(HealthFinding { condition: &Condition::SCRAM_UNUSED, details });
+        }
+        found
+    }
+
+    /// A listener that offers other mechanisms, too, may have no need of SCRAM, unless this node was given users.
+    fn without_users(&self, services: &Services, image: &ClusterImage, listener: &str) -> Option<HealthFinding> {
+        let offered = services.security.mechanisms(listener)?;
+        let names = offered.iter().map(|offered| offered.mechanism.name());
+        let scram: Vec<&str> = names.filter(|name| name.starts_with("SCRAM-")).collect();
+        let is_needed = !scram.is_empty() && (self.were_given || scram.len() == offered.len());
+        let has_users = || {
+            image.scram_credentials.iter().any(|(_, mechanism, _)| scram.contains(&mechanism.name()))
+                || image.delegation_tokens.iter().next().is_some()
+        };
+        (is_needed && !has_users()).then(|| HealthFinding {
+            condition: &Condition::NO_SCRAM_USER,
+            details: format!("listener {listener} offers {}, and the cluster has no such user", scram.join(" and ")),
+        })
+    }
+}

@@ -1,0 +1,82 @@
+//! When the log speaks of a condition, and of records that are being copied. Time arrives as an argument.
+//!
+//! Invariant: a condition is warned of once it has lasted longer than a restart takes, then every five minutes; its end
+//! is logged only if it was warned of.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use tokio::time::Instant;
+
+use crate::http::health::finding::{HealthFinding, counted};
+use crate::metrics::Condition;
+
+const REPEAT_AFTER: Duration = Duration::from_secs(300);
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(5);
+
+/// The conditions that hold, by name: since when, and when they were last warned of.
+#[derive(Default)]
+pub struct ConditionLog(BTreeMap<&'static str, (Instant, Option<Instant>)>);
+
+impl ConditionLog {
+    /// Takes what holds now. `session` is `broker.session.timeout.ms`.
+    pub fn note(&mut self, found: &[HealthFinding], now: Instant, session: Duration) {
+        for condition in Condition::ALL {
+            let mut lines = found.iter().filter(|finding| finding.condition.name == condition.name).peekable();
+            if lines.peek().is_none() {
+                if let Some((since, Some(_))) = self.0.remove(condition.name) {
+                    tracing::info!(
+                        condition = condition.name,
+                        seconds = (now - since).as_secs(),
+                        "a condition has ended"
+                    );
+                }
+                continue;
+            }
+            let (since, warned) = self.0.entry(condition.name).or_insert((now, None));
+            if now >= warned.map_or(*since + session * condition.sessions_unlogged, |at| at + REPEAT_AFTER) {
+                *warned = Some(now);
+                lines.for_each(|finding| tracing::warn!(condition = condition.name, "{finding}"));
+            }
+        }
+    }
+}
+
+/// How far replicas outside the ISR are.
+#[derive(Clone, Copy, Default)]
+pub struct CopyProgress {
+    pub replicas: usize,
+    /// Committed records that they lack, as far as their leaders have told.
+    pub records_left: i64,
+    /// Bytes fetched from leaders since the start.
+    pub bytes_in: u64,
+}
+
+/// Logs the progress of a node that copies its data.
+#[derive(Default)]
+pub struct CopyLog {
+    /// Bytes fetched when no replica was last behind.
+    bytes_before: u64,
+    /// When the first line of this copy was written.
+    began: Option<Instant>,
+    /// When the last line of any copy was written.
+    logged: Option<Instant>,
+}
+
+impl CopyLog {
+    pub fn note(&mut self, progress: CopyProgress, now: Instant) {
+        let CopyProgress { replicas, records_left, bytes_in } = progress;
+        let fetched_mb = (bytes_in - self.bytes_before) / 1_000_000;
+        if replicas == 0 {
+            if let Some(began) = self.began.take() {
+                tracing::info!(fetched_mb, seconds = (now - began).as_secs(), "this node has copied its data");
+            }
+            self.bytes_before = bytes_in;
+        } else if records_left > 0 && self.logged.is_none_or(|logged| now >= logged + PROGRESS_INTERVAL) {
+            self.began.get_or_insert(now);
+            self.logged = Some(now);
+            let replicas = counted(replicas, "replica");
+            tracing::info!(records_left, fetched_mb, "this node copies its data from the leaders: {replicas}");
+        }
+    }
+}

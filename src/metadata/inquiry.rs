@@ -1,0 +1,136 @@
+//! How any node learns the state of the quorum: it asks the leader by Kafka's DescribeQuorum. Read-only.
+//!
+//! Invariants: every question ends with its timeout. There is at most one connection for each controller that is known.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use kafka_protocol::messages::describe_quorum_request::{PartitionData, TopicData};
+use kafka_protocol::messages::describe_quorum_response::ReplicaState;
+use kafka_protocol::messages::{DescribeQuorumRequest, DescribeQuorumResponse, TopicName as WireTopicName};
+use kafka_protocol::protocol::StrBytes;
+use parking_lot::Mutex;
+
+use crate::error::ErrorCode;
+use crate::ids::{BrokerId, KafkaUuid, Offset};
+use crate::metadata::node::{Metadata, NodeRole};
+use crate::metadata::quorum::describe::{QuorumReplica, QuorumState};
+use crate::metadata::quorum::figures::QuorumFigures;
+use crate::metadata::quorum::standing::RaftStanding;
+use crate::peer::{Address, Peer};
+
+/// The first version with the ids of directories.
+const VERSION: i16 = 2;
+
+/// What TLS and SASL say when one side does not accept the other. A node that is down says none of it.
+const REFUSALS: [&str; 4] = ["peer certificate", "fatal alert", "corrupt message", "login failed"];
+
+/// Asks controllers about the quorum.
+pub struct QuorumInquiry {
+    metadata: Metadata,
+    /// Where controllers listen, by the settings.
+    seeds: Vec<Address>,
+    peers: Mutex<BTreeMap<Address, Peer>>,
+}
+
+/// Why a controller gave no answer, in a sentence that begins with its address.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum Unreached {
+    /// It is down, cut off or too slow.
+    Silent(String),
+    /// It runs, but TLS, the login or its authorizer stands in the way.
+    Refused(String),
+}
+
+impl QuorumInquiry {
+    pub fn new(metadata: Metadata, seeds: Vec<Address>) -> QuorumInquiry {
+        QuorumInquiry { metadata, seeds, peers: Mutex::default() }
+    }
+
+    /// What the leader that this node knows says. That one may have lost its voters.
+    pub async fn ask_leader(&self, timeout: Duration) -> Option<QuorumState> {
+        if let Some(state) = self.metadata.quorum_state() {
+            return Some(state);
+        }
+        let (_, address) = self.metadata.active_controller()?;
+        self.ask(address, timeout).await.ok()?
+    }
+
+    /// What every controller says; `None` from one that does not lead.
+    pub async fn ask_all(&self, timeout: Duration) -> Vec<Result<Option<QuorumState>, Unreached>> {
+        let mut known: BTreeSet<Address> = self.seeds.iter().cloned().collect();
+        known.extend(self.metadata.active_controller().map(|(_, address)| address));
+        if let NodeRole::Controller { quorum, .. } = &self.metadata.role {
+            known.extend(quorum.member_addresses());
+        }
+        self.peers.lock().retain(|address, _| known.contains(address));
+        join_all(known.into_iter().map(|address| self.ask(address, timeout))).await
+    }
+
+    async fn ask(&self, address: Address, timeout: Duration) -> Result<Option<QuorumState>, Unreached> {
+        let connect = |address: &Address| self.metadata.connector.peer(address.clone(), "ottla-health");
+        let peer = self.peers.lock().entry(address).or_insert_with_key(connect).clone();
+        let topic = TopicData::default()
+            .with_topic_name(WireTopicName(StrBytes::from_static_str("__cluster_metadata")))
+            .with_partitions(vec![PartitionData::default()]);
+        let request = DescribeQuorumRequest::default().with_topics(vec![topic]);
+        match peer.call(VERSION, &request, timeout).await.map_err(|failed| failed.to_string()) {
+            Ok(answer) if answer.error_code == ErrorCode::ClusterAuthorizationFailed.code() => {
+                let why = "this node is not authorized there: add its principal to super.users";
+                Err(Unreached::Refused(format!("{}: {why}", peer.address())))
+            }
+            Ok(answer) => Ok(state(&answer)),
+            Err(why) if REFUSALS.iter().any(|words| why.contains(words)) => Err(Unreached::Refused(why)),
+            Err(why) => Err(Unreached::Silent(why)),
+        }
+    }
+}
+
+impl Metadata {
+    /// The directory by which this controller is known as a voter: zero for a static one. `None` on a broker only.
+    pub fn voter_directory(&self) -> Option<KafkaUuid> {
+        match &self.role {
+            NodeRole::Controller { quorum, .. } => Some(KafkaUuid(quorum.own_id().directory)),
+            NodeRole::Observer { .. } => None,
+        }
+    }
+
+    /// Where this node stands in the quorum.
+    pub fn standing(&self) -> RaftStanding {
+        match &self.role {
+            NodeRole::Controller { quorum, .. } => quorum.standing(),
+            NodeRole::Observer { .. } => RaftStanding { state: "observer", vote: None, log_end: self.applied_end() },
+        }
+    }
+
+    /// What this node has sent and committed since its start.
+    pub fn quorum_figures(&self) -> &QuorumFigures {
+        &self.published.figures
+    }
+
+    /// The first entry of the raft log that is not part of this node's image.
+    pub fn applied_end(&self) -> Offset {
+        self.published.next_entry() as Offset
+    }
+}
+
+/// The quorum in an answer, without the addresses of its nodes.
+fn state(answer: &DescribeQuorumResponse) -> Option<QuorumState> {
+    let partition = answer.topics.first()?.partitions.first().filter(|partition| partition.error_code == 0)?;
+    let replica = |told: &ReplicaState| QuorumReplica {
+        id: BrokerId(told.replica_id.0),
+        directory: told.replica_directory_id.into(),
+        log_end: told.log_end_offset,
+        fetched_ms: told.last_fetch_timestamp,
+        caught_up_ms: told.last_caught_up_timestamp,
+    };
+    Some(QuorumState {
+        leader: BrokerId(partition.leader_id.0),
+        leader_epoch: partition.leader_epoch,
+        high_watermark: partition.high_watermark,
+        voters: partition.current_voters.iter().map(replica).collect(),
+        observers: partition.observers.iter().map(replica).collect(),
+        nodes: Vec::new(),
+    })
+}

@@ -1,0 +1,49 @@
+//! Where this node stands in the quorum, for metrics and health. Nothing here changes the quorum.
+//!
+//! Positions are those of the raft log, as in DescribeQuorum: an offset counts entries, not metadata records.
+
+use openraft::ServerState;
+use openraft::async_runtime::WatchReceiver;
+
+use crate::ids::{BrokerId, Offset};
+use crate::metadata::quorum::raft_node::RaftNode;
+use crate::metadata::quorum::types::VoterId;
+use crate::peer::Address;
+
+/// Where a node stands in the quorum.
+pub struct RaftStanding {
+    /// Kafka's name: `leader`, `follower`, `candidate` or `observer`.
+    pub state: &'static str,
+    /// Whom it voted for, or follows, in its term.
+    pub vote: Option<BrokerId>,
+    /// The first entry that it does not have.
+    pub log_end: Offset,
+}
+
+impl RaftNode {
+    /// The id under which this controller votes, or would.
+    pub fn own_id(&self) -> VoterId {
+        self.sender.me
+    }
+
+    /// Where the members listen, as far as this node knows.
+    pub fn member_addresses(&self) -> impl Iterator<Item = Address> {
+        self.sender.roster.addresses().into_iter()
+    }
+
+    /// Where this controller stands.
+    pub fn standing(&self) -> RaftStanding {
+        let metrics = self.raft.metrics();
+        let now = metrics.borrow_watched();
+        let state = match now.state {
+            ServerState::Leader => "leader",
+            ServerState::Follower => "follower",
+            ServerState::Candidate => "candidate",
+            ServerState::Learner | ServerState::Shutdown => "observer",
+        };
+        // A controller that is no member pulls the metadata, and its own log stays empty.
+        let log_end = now.last_log_index.map_or(0, |last| last + 1).max(self.published.next_entry());
+        let vote = (state != "observer" && now.current_term > 0).then(|| BrokerId(now.vote.leader_id.node_id.node));
+        RaftStanding { state, vote, log_end: log_end as Offset }
+    }
+}

@@ -1,0 +1,115 @@
+//! Every condition in which a node runs and yet something is wrong.
+//!
+//! A row gives the line of `/health/ready`, the warning in the log, the series of `ottla_health_condition`, the alert
+//! and the entry in `docs/troubleshooting.md`.
+
+/// One row of the table.
+#[derive(PartialEq, Eq, Debug)]
+pub struct Condition {
+    /// The value of the label `condition`.
+    pub name: &'static str,
+    /// How its line begins; the details follow.
+    pub text: &'static str,
+    /// For how many times `broker.session.timeout.ms` it may last without a warning: a restart causes it, too.
+    pub sessions_unlogged: u32,
+    /// The name of its alert, how long the condition lasts before that fires, and its severity.
+    pub alert: (&'static str, &'static str, &'static str),
+    pub cause: &'static str,
+    pub solution: &'static str,
+}
+
+impl Condition {
+    pub const NO_CONTROLLER: Condition = Condition {
+        name: "no_controller",
+        text: "the quorum is lost and no controller is active",
+        sessions_unlogged: 1,
+        alert: ("OttlaQuorumLost", "1m", "critical"),
+        cause: "Most voters are down, or this node cannot reach them. No leader can be elected and no topic created",
+        solution: "Start the voters that the line names. If their disks are gone, see the runbook for a lost majority",
+    };
+    pub const REFUSED: Condition = Condition {
+        name: "controller_refuses",
+        text: "this node and a controller do not accept each other",
+        sessions_unlogged: 1,
+        alert: ("OttlaControllerRefuses", "1m", "critical"),
+        cause: "A certificate is not trusted, a login fails, or the authorizer does not know this node",
+        solution: "Correct the trust store or the login of the controller listener. Name every node in `super.users` \
+                   of every controller",
+    };
+    pub const OBSERVER: Condition = Condition {
+        name: "only_observer",
+        text: "this controller is only an observer",
+        sessions_unlogged: 2,
+        alert: ("OttlaControllerOnlyObserves", "10m", "warning"),
+        cause: "In a dynamic quorum a new controller, or one with a new disk, has no vote until it is added",
+        solution: "`kafka-metadata-quorum remove-controller` for the voter of the old disk, then `add-controller`. Or \
+                   set `controller.quorum.auto.join.enable=true`",
+    };
+    pub const VOTER_SILENT: Condition = Condition {
+        name: "voter_silent",
+        text: "a voter does not answer",
+        sessions_unlogged: 3,
+        alert: ("OttlaVoterSilent", "5m", "warning"),
+        cause: "The voter is down or cut off, or its disk was replaced. The quorum survives one failure less",
+        solution: "Start it, or remove it from a dynamic quorum. Stop no other voter before that",
+    };
+    pub const VOTER_LAGS: Condition = Condition {
+        name: "voter_lags",
+        text: "a voter lags",
+        sessions_unlogged: 3,
+        alert: ("OttlaVoterLags", "5m", "warning"),
+        cause: "The voter answers, but lacks committed metadata",
+        solution: "Normal for a moment after its start. Else check its disk and its network",
+    };
+    pub const CATCHING_UP: Condition = Condition {
+        name: "catching_up",
+        text: "this node is catching up",
+        sessions_unlogged: 3,
+        alert: ("OttlaNodeCatchesUp", "30m", "warning"),
+        cause: "Replicas of this node are not in the ISR: it was down, has a new disk, or is too slow",
+        solution: "Wait for `/health/caught-up` before you stop another node. If the number of records does not fall, \
+                   check the disk, the network and the replication quotas",
+    };
+    pub const NO_SCRAM_USER: Condition = Condition {
+        name: "no_scram_user",
+        text: "no user can log in by SCRAM",
+        sessions_unlogged: 1,
+        alert: ("OttlaNoScramUser", "5m", "critical"),
+        cause: "A listener offers SCRAM, and the cluster has no user for its mechanisms",
+        solution: "Add users with `kafka-configs` over another listener. Or, while the cluster is empty, format every \
+                   controller again with the same `--add-scram`",
+    };
+    pub const SCRAM_UNUSED: Condition = Condition {
+        name: "add_scram_unused",
+        text: "users that this node was formatted with do not exist",
+        sessions_unlogged: 1,
+        alert: ("OttlaFormattedUsersMissing", "5m", "warning"),
+        cause: "`--add-scram` counts only on the controller that is active first, and that one was formatted without \
+                these users",
+        solution: "Add them with `kafka-configs`. If they are not needed, the next restart ends the warning",
+    };
+
+    /// Every condition, the gravest first.
+    pub const ALL: [&Condition; 8] = [
+        &Condition::NO_CONTROLLER,
+        &Condition::REFUSED,
+        &Condition::OBSERVER,
+        &Condition::VOTER_SILENT,
+        &Condition::VOTER_LAGS,
+        &Condition::CATCHING_UP,
+        &Condition::NO_SCRAM_USER,
+        &Condition::SCRAM_UNUSED,
+    ];
+}
+
+/// The table of `docs/troubleshooting.md`.
+#[cfg(test)]
+pub fn conditions_markdown() -> String {
+    let mut page = String::from("| Line | `condition` | Warning after | Cause | Solution |\n|---|---|---|---|---|\n");
+    for Condition { name, text, sessions_unlogged, cause, solution, .. } in Condition::ALL {
+        // The default of `broker.session.timeout.ms`.
+        let seconds = sessions_unlogged * 9;
+        page += &format!("| `{text}` | `{name}` | {seconds} s | {cause} | {solution} |\n");
+    }
+    page
+}

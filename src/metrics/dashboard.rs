@@ -1,0 +1,104 @@
+//! Every panel of the dashboard, once. `docs/grafana/dashboard.json` and the table in `docs/monitoring.md` are made of
+//! these rows.
+//!
+//! Invariant: a count of faults is 0 on a healthy cluster, not absent, so that "No data" means that nothing is known.
+
+use serde_json::{Value, json};
+
+/// Title, Grafana's unit, query, legend. A panel without a legend shows one number. `{JOB}` selects the cluster.
+type PanelRow = (&'static str, &'static str, &'static str, &'static str);
+
+#[rustfmt::skip]
+const SECTIONS: &[(&str, &[PanelRow])] = &[
+    ("Cluster", &[
+        ("Brokers", "none", "sum(kafka_brokers{JOB})", ""),
+        ("Active controllers", "none", "sum(kafka_controller_kafkacontroller_activecontrollercount{JOB})", ""),
+        ("Topics", "none", "sum(kafka_controller_kafkacontroller_globaltopiccount{JOB})", ""),
+        ("Partitions", "none", "sum(kafka_controller_kafkacontroller_globalpartitioncount{JOB})", ""),
+        ("Without a leader", "none", "sum(kafka_controller_kafkacontroller_offlinepartitionscount{JOB})", ""),
+        ("Below min ISR", "none", "sum(kafka_server_replicamanager_underminisrpartitioncount{JOB})", ""),
+    ]),
+    ("Health", &[
+        ("Nodes that report a condition", "none", "sum by (condition) (ottla_health_condition{JOB})", "{{condition}}"),
+        ("Under-replicated partitions", "none", "kafka_server_replicamanager_underreplicatedpartitions{JOB}", "{{instance}}"),
+        ("Records to catch up", "short", "ottla_catch_up_lag_records{JOB}", "{{instance}}"),
+        ("May be stopped", "none", "ottla_may_stop{JOB}", "{{instance}}"),
+        ("Led partitions", "none", "kafka_server_replicamanager_leadercount{JOB}", "{{instance}}"),
+        ("End of the metadata log", "none", "kafka_server_raftmetrics_log_end_offset{JOB}", "{{instance}}"),
+    ]),
+    ("Traffic", &[
+        ("Bytes in", "Bps", r#"rate(kafka_server_brokertopicmetrics_bytesin_total{JOB,topic=""}[RATE])"#, "{{instance}}"),
+        ("Bytes out", "Bps", r#"rate(kafka_server_brokertopicmetrics_bytesout_total{JOB,topic=""}[RATE])"#, "{{instance}}"),
+        ("Records in, by topic", "cps",
+            r#"topk(20, sum by (topic) (rate(kafka_server_brokertopicmetrics_messagesin_total{JOB,topic!=""}[RATE])))"#, "{{topic}}"),
+        ("Lag of groups", "short", "topk(20, sum by (consumergroup, topic) (kafka_consumergroup_lag{JOB}))", "{{consumergroup}} {{topic}}"),
+        ("Size of topics, all replicas", "bytes", "topk(20, sum by (topic) (kafka_log_log_size{JOB}))", "{{topic}}"),
+        ("Connections", "none", "sum by (listener) (kafka_server_socket_server_metrics_connection_count{JOB})", "{{listener}}"),
+    ]),
+    ("Requests", &[
+        ("Requests", "reqps", "sum by (request) (rate(kafka_network_requestmetrics_requests_total{JOB}[RATE]))", "{{request}}"),
+        ("Time of a request, 99th percentile", "s",
+            "histogram_quantile(0.99, sum by (request, le) (rate(ottla_request_duration_seconds_bucket{JOB}[RATE])))", "{{request}}"),
+        ("Errors", "cps", "sum by (request, error) (rate(kafka_network_requestmetrics_errors_total{JOB}[RATE]))", "{{request}} {{error}}"),
+    ]),
+    ("Nodes", &[
+        ("Time of a disk sync, 99th percentile", "s",
+            "histogram_quantile(0.99, rate(ottla_disk_sync_duration_seconds_bucket{JOB}[RATE]))", "{{instance}}"),
+        ("Processors in use", "none", "rate(process_cpu_seconds_total{JOB}[RATE])", "{{instance}}"),
+        ("Memory", "bytes", "process_resident_memory_bytes{JOB}", "{{instance}}"),
+        ("Failed logins", "cps",
+            "sum by (listener) (rate(kafka_server_socket_server_metrics_failed_authentication_total{JOB}[RATE]))", "{{listener}}"),
+        ("Time until a certificate expires", "dtdurations",
+            "min by (instance) (ottla_certificate_expiry_timestamp_seconds{JOB}) - time()", "{{instance}}"),
+        ("Open files", "none", "process_open_fds{JOB}", "{{instance}}"),
+    ]),
+];
+
+/// Grafana's grid has this many columns.
+const COLUMNS: usize = 24;
+
+/// `docs/grafana/dashboard.json`.
+pub fn dashboard_json() -> String {
+    let source = json!({"type": "prometheus", "uid": "${datasource}"});
+    let (mut panels, mut y) = (Vec::<Value>::new(), 0);
+    for (section, rows) in SECTIONS {
+        let place = json!({"x": 0, "y": y, "w": COLUMNS, "h": 1});
+        panels.push(json!({"id": panels.len() + 1, "type": "row", "title": section, "gridPos": place}));
+        y += 1;
+        let (kind, width, height) = if rows[0].3.is_empty() { ("stat", 4, 4) } else { ("timeseries", 8, 8) };
+        for line in rows.chunks(COLUMNS / width) {
+            for (column, (title, unit, query, legend)) in line.iter().enumerate() {
+                let query = query.replace("JOB", r#"job="$job""#).replace("RATE", "$__rate_interval");
+                panels.push(json!({
+                    "id": panels.len() + 1, "type": kind, "title": title, "datasource": source,
+                    "gridPos": {"x": column * width, "y": y, "w": width, "h": height},
+                    "fieldConfig": {"defaults": {"unit": unit, "color": {"mode": "palette-classic"}}, "overrides": []},
+                    // A number is that of now, not the last one that was known.
+                    "targets": [{"refId": "A", "expr": query, "legendFormat": legend, "instant": legend.is_empty()}],
+                }));
+            }
+            y += height;
+        }
+    }
+    let variables = json!([
+        {"name": "datasource", "label": "Prometheus", "type": "datasource", "query": "prometheus"},
+        {"name": "job", "label": "Cluster", "type": "query", "datasource": source, "refresh": 2,
+         "query": "label_values(ottla_build_info, job)"},
+    ]);
+    let dashboard = json!({
+        "uid": "ottla", "title": "Ottla", "description": "Generated from src/metrics/; do not edit.",
+        "schemaVersion": 39, "refresh": "30s", "time": {"from": "now-1h", "to": "now"},
+        "templating": {"list": variables}, "panels": panels,
+    });
+    format!("{dashboard:#}\n")
+}
+
+/// The table of `docs/monitoring.md`.
+pub fn panels_markdown() -> String {
+    let mut page = String::from("| Section | Panels |\n|---|---|\n");
+    for (section, rows) in SECTIONS {
+        let titles: Vec<&str> = rows.iter().map(|(title, ..)| *title).collect();
+        page += &format!("| {section} | {} |\n", titles.join("; "));
+    }
+    page
+}
