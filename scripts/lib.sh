@@ -89,6 +89,26 @@ need_client_tools() {
   have ip || [ -x /usr/sbin/ip ] || missing+=(iproute2)
   have mkfs.ext4 || [ -x /usr/sbin/mkfs.ext4 ] || missing+=(e2fsprogs)
   install_packages "${missing[@]}" || say "not all client toolchains could be installed; their suites will be left out"
+  need_prometheus || say "Prometheus could not be fetched; the checks that need it will be left out"
+}
+
+# Unpacks Debian's Prometheus and promtool into the cache. To install the package would start a service.
+need_prometheus() {
+  local folder=$cache/tools/prometheus
+  if [ -x "$folder/promtool" ] || { have prometheus && have promtool; }; then return 0; fi
+  have apt-get || return 1
+  mkdir -p "$folder/package/lists/partial"
+  # With lists of its own, apt needs no root.
+  local apt=(apt-get -qq -o "Dir::State::Lists=$folder/package/lists" -o "Dir::Cache=$folder/package" -o "APT::Sandbox::User=$(id -un)")
+  (
+    cd "$folder/package" || exit 1
+    "${apt[@]}" update || say "apt-get update failed; trying with the package lists that it has fetched"
+    # From Debian 13 on, promtool is a package of its own.
+    "${apt[@]}" download prometheus && { "${apt[@]}" download promtool 2>/dev/null || true; } &&
+      for package in ./*.deb; do dpkg-deb -x "$package" .; done &&
+      mv usr/bin/prometheus usr/bin/promtool "$folder"
+  ) >&2 || return 1
+  rm -rf "$folder/package"
 }
 
 # Lets a new clone use the RocksDB that an older one has built. Cargo goes by the dates of files, and in a new clone all are

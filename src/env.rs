@@ -22,7 +22,7 @@ use std::os::fd::AsRawFd;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::pin::Pin;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, mpsc};
 use std::task::{Poll, Waker};
 use std::time::Duration;
@@ -86,6 +86,7 @@ struct Inner {
     tasks: Mutex<Vec<AbortHandle>>,
     threads: Mutex<Vec<RunningThread>>,
     simulated: bool,
+    is_aborted: AtomicBool,
     gate: Arc<Mutex<Gate>>,
     blocking: Arc<Semaphore>,
     cpu_load: Mutex<CpuLoad>,
@@ -133,7 +134,18 @@ impl Env {
         let blocking = Arc::new(Semaphore::new(BLOCKING_THREADS_MAX));
         let (rng, threads, gate) = (Mutex::new(rng), Mutex::default(), Arc::default());
         let cpu_load = Mutex::new(CpuLoad::new(simulated));
-        Env(Arc::new(Inner { wall, rng, net, tasks, threads, simulated, gate, blocking, cpu_load }))
+        Env(Arc::new(Inner {
+            wall,
+            rng,
+            net,
+            tasks,
+            threads,
+            simulated,
+            is_aborted: AtomicBool::new(false),
+            gate,
+            blocking,
+            cpu_load,
+        }))
     }
 
     /// Monotonic now.
@@ -237,9 +249,15 @@ impl Env {
 
     /// Aborts every task spawned through this `Env`: the end of a process, for tests that crash a broker.
     pub fn abort_all(&self) {
+        self.0.is_aborted.store(true, Ordering::Release);
         for task in self.0.tasks.lock().drain(..) {
             task.abort();
         }
+    }
+
+    /// True after [`Env::abort_all`], or without a runtime: what is dropped with the tasks must not start others.
+    pub fn has_ended(&self) -> bool {
+        self.0.is_aborted.load(Ordering::Acquire) || tokio::runtime::Handle::try_current().is_err()
     }
 
     /// Runs blocking disk work off the async workers; inline in simulation, where no disk blocks. Clients can ask for

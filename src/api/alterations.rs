@@ -10,6 +10,7 @@ use std::collections::BTreeSet;
 use kafka_protocol::messages::incremental_alter_configs_request::AlterableConfig;
 
 use crate::api::Context;
+use crate::api::admin_log::{listed, made};
 use crate::api::config_changes::{broker_changes, changes, check_form};
 use crate::api::config_views::resource;
 use crate::api::forward;
@@ -42,7 +43,11 @@ pub async fn alter(ctx: &Context, asked: &[RequestedAlteration<'_>], validate_on
         let changes = read_changes(asked)?;
         if asked.kind == resource::BROKER_LOGGER {
             check_loggers_name(asked.name, ctx.services.node)?;
-            return ctx.services.loggers.alter(asked.configs, validate_only).map(|()| None);
+            ctx.services.loggers.alter(asked.configs, validate_only)?;
+            let level = |one: &AlterableConfig| format!("{}={}", &*one.name, one.value.as_deref().unwrap_or("unset"));
+            let levels = listed(asked.configs.iter().map(level));
+            ctx.admin_log().unless(validate_only).note(format_args!("log levels changed: {levels}"));
+            return Ok(None);
         }
         alteration(ctx, &image, asked, changes).map(Some)
     };
@@ -83,7 +88,13 @@ async fn decide(
             return outcomes;
         }
         let timeout_ms = services.config.load().broker().request_timeout_ms;
-        let decided = services.metadata.alter_configs(alterations.clone(), validate_only);
+        let alterations = alterations.clone();
+        let decided = ctx.administer(|services, log| async move {
+            let outcomes = services.metadata.alter_configs(alterations.clone(), validate_only).await?;
+            let log = log.unless(validate_only);
+            made(&alterations, &outcomes).for_each(|alteration| log.note_settings(alteration));
+            Ok(outcomes)
+        });
         match ctx.within(timeout_ms, decided).await {
             Ok(outcomes) => return outcomes,
             Err(why) => {

@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use parking_lot::Mutex;
+use tokio::sync::Semaphore;
 use tokio::time::Instant;
 
 use crate::api::acl_authorizer::AclAuthorizer;
@@ -43,6 +44,9 @@ use crate::security::Secret;
 use crate::security::delegation::TokenPasswords;
 use crate::security::listeners::SecuritySettings;
 use crate::wire::header::RequestHead;
+
+/// Administrative changes that are followed to their end although no client waits for them any more.
+const ABANDONED_CHANGES_MAX: usize = 1024;
 
 /// The parts of the broker that handlers use.
 pub struct Services {
@@ -78,6 +82,8 @@ pub struct Services {
     pub failed_logins: FailedLogins,
     /// Of warnings about nodes that are not authorized.
     pub(super) refused_nodes: AuditLimit,
+    /// A place for each change that goes on without its client.
+    pub(super) abandoned_changes: Arc<Semaphore>,
     pub loggers: Loggers,
     pub telemetry: Arc<Telemetry>,
     pub leader_offsets: LeaderOffsets,
@@ -150,6 +156,7 @@ impl Services {
             topics_in_creation: TopicsInCreation::default(),
             forwarding: Forwarding::default(),
             api_stats: ApiStats::default(),
+            abandoned_changes: Arc::new(Semaphore::new(ABANDONED_CHANGES_MAX)),
             loggers: Loggers::default(),
             telemetry: Arc::default(),
             leader_offsets: LeaderOffsets::default(),
@@ -248,6 +255,8 @@ pub struct Connection {
     heartbeats: OnceLock<HeartbeatConnection>,
     /// Anonymous until the client has authenticated itself; a new authentication replaces it.
     principal: ArcSwap<Principal>,
+    /// The group whose offsets this client last set without being a member, unless it has described groups since.
+    pub(super) sets_offsets_of: Mutex<Option<Arc<str>>>,
     /// Requests are not read before this time.
     pub throttled_until: ThrottledUntil,
     /// The timer of the last request that has waited.
@@ -276,6 +285,7 @@ impl Connection {
             share_sessions: OnceLock::new(),
             heartbeats: OnceLock::new(),
             principal: ArcSwap::from_pointee(Principal::anonymous()),
+            sets_offsets_of: Mutex::new(None),
             throttled_until: ThrottledUntil::default(),
             timer: Mutex::default(),
         }

@@ -26,7 +26,13 @@ impl Context {
     /// Changes when the token with this HMAC expires; that time, in milliseconds since 1970.
     pub async fn change_token(&self, hmac: &[u8], change: TokenChange) -> Result<i64, ApiError> {
         let id = self.token_with(hmac)?;
-        let changed = self.services.metadata.change_delegation_token(id, self.principal.to_string(), change);
+        let requester = self.principal.to_string();
+        let verb = if matches!(change, TokenChange::Renew(_)) { "renewed" } else { "expired" };
+        let changed = self.administer(|services, log| async move {
+            let expires_ms = services.metadata.change_delegation_token(id.clone(), requester, change).await?;
+            log.note(format_args!("delegation token {id} {verb}: it ends at {expires_ms} ms"));
+            Ok(expires_ms)
+        });
         self.within(self.services.config.load().broker().request_timeout_ms, changed).await
     }
 

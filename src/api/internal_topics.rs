@@ -7,6 +7,7 @@
 use std::sync::Arc;
 
 use crate::api::Services;
+use crate::api::admin_log::AdminLog;
 use crate::api::endpoints::live_brokers;
 use crate::api::topics_in_creation::CreationGuard;
 use crate::config::Config;
@@ -35,7 +36,7 @@ impl Services {
 
     /// Starts to create those of `names` that are not being created, as far as `quota` goes, and returns at once. The
     /// names must be legal.
-    pub fn auto_create(self: &Arc<Self>, names: &[&str], quota: MutationQuota) {
+    pub fn auto_create(self: &Arc<Self>, names: &[&str], quota: MutationQuota, log: AdminLog) {
         let claimed = |name: &&str| Some((self.topics_in_creation.claim(name)?, self.topic_to_create(name)));
         let (claims, topics): (Vec<CreationGuard>, Vec<NewTopic>) = names.iter().filter_map(claimed).unzip();
         if topics.is_empty() {
@@ -45,7 +46,9 @@ impl Services {
         let timeout_ms = self.config.load().broker().request_timeout_ms;
         self.env.spawn(async move {
             let asked = services.metadata.create_own_topics(topics, quota);
-            log_failures(&claims, services.within(timeout_ms, asked).await);
+            let outcomes = services.within(timeout_ms, asked).await;
+            log.note_created("created automatically", outcomes.as_deref().unwrap_or_default());
+            log_failures(&claims, outcomes);
         });
     }
 

@@ -15,6 +15,7 @@
 
 pub mod acl_authorizer;
 mod acl_views;
+mod admin_log;
 pub mod alterations;
 pub mod audit_limit;
 pub mod authentication;

@@ -9,25 +9,27 @@ use kafka_protocol::messages::{AddRaftVoterRequest, AddRaftVoterResponse};
 use crate::api::translate::message;
 use crate::api::{Context, Reply};
 use crate::error::ApiError;
-use crate::ids::BrokerId;
-use crate::metadata::{Member, MemberEndpoint};
+use crate::ids::{BrokerId, KafkaUuid};
+use crate::metadata::{Member, MemberEndpoint, Metadata};
 use crate::peer::Address;
 use crate::wire::bridge;
 
 /// Adds the voter, on the leader of the quorum.
 pub async fn handle(ctx: &Context, request: AddRaftVoterRequest) -> Reply<AddRaftVoterResponse> {
-    let ctx = ctx.clone();
-    Reply::Later(Box::pin(async move {
+    Reply::Later(Box::pin(ctx.administer(|services, log| async move {
         let response = AddRaftVoterResponse::default();
-        match add(&ctx, &request).await {
-            Ok(()) => response.with_error_message(None),
+        match add(&services.metadata, &request).await {
+            Ok(()) => {
+                let (id, directory) = (request.voter_id, KafkaUuid::from(request.voter_directory_id));
+                log.note(format_args!("voter {id} with directory {directory} added"));
+                response.with_error_message(None)
+            }
             Err(refused) => response.with_error_code(refused.code.code()).with_error_message(message(&refused)),
         }
-    }))
+    })))
 }
 
-async fn add(ctx: &Context, request: &AddRaftVoterRequest) -> Result<(), ApiError> {
-    let metadata = &ctx.services.metadata;
+async fn add(metadata: &Metadata, request: &AddRaftVoterRequest) -> Result<(), ApiError> {
     metadata.check_cluster(request.cluster_id.as_deref())?;
     let endpoints = request.listeners.iter().map(|listener| MemberEndpoint {
         listener: listener.name.to_string(),

@@ -9,6 +9,7 @@ use kafka_protocol::messages::alter_client_quotas_request::{EntryData, OpData};
 use kafka_protocol::messages::alter_client_quotas_response::{EntityData, EntryData as EntryResult};
 use kafka_protocol::messages::{AlterClientQuotasRequest, AlterClientQuotasResponse};
 
+use crate::api::admin_log::{listed, made};
 use crate::api::translate::{message, text};
 use crate::api::{Context, Reply};
 use crate::error::{ApiError, ErrorCode};
@@ -48,7 +49,18 @@ async fn alter(ctx: &Context, accepted: Vec<QuotaAlteration>, validate_only: boo
         return Vec::new();
     }
     let patience_ms = ctx.services.config.load().broker().request_timeout_ms;
-    let asked = ctx.services.metadata.alter_client_quotas(accepted, validate_only);
+    let asked = ctx.administer(|services, log| async move {
+        let outcomes = services.metadata.alter_client_quotas(accepted.clone(), validate_only).await?;
+        let log = log.unless(validate_only);
+        for QuotaAlteration { entity, changes } in made(accepted, &outcomes) {
+            let change = |(key, value): (String, Option<f64>)| match value {
+                Some(value) => format!("{key}={value}"),
+                None => format!("{key} deleted"),
+            };
+            log.note(format_args!("quotas of {entity} changed: {}", listed(changes.into_iter().map(change))));
+        }
+        Ok(outcomes)
+    });
     match ctx.within(patience_ms, asked).await {
         Ok(outcomes) => outcomes,
         Err(why) => vec![Err(why); count],

@@ -9,6 +9,7 @@ use kafka_protocol::messages::alter_partition_reassignments_response::{
 };
 use kafka_protocol::messages::{AlterPartitionReassignmentsRequest, AlterPartitionReassignmentsResponse};
 
+use crate::api::admin_log::{listed, made};
 use crate::api::translate::{message, our_broker_ids};
 use crate::api::{Context, Reply};
 use crate::error::{ApiError, ErrorCode};
@@ -19,9 +20,18 @@ pub async fn handle(
     ctx: &Context,
     request: AlterPartitionReassignmentsRequest,
 ) -> Reply<AlterPartitionReassignmentsResponse> {
-    let services = &ctx.services;
-    let asked = request.topics.iter().flat_map(reassignments).collect();
-    let asked = services.metadata.reassign(asked, request.allow_replication_factor_change);
+    let wanted: Vec<Reassignment> = request.topics.iter().flat_map(reassignments).collect();
+    let factor_may_change = request.allow_replication_factor_change;
+    let asked = ctx.administer(|services, log| async move {
+        let outcomes = services.metadata.reassign(wanted.clone(), factor_may_change).await?;
+        for Reassignment { topic, index, target } in made(wanted, &outcomes) {
+            match target {
+                Some(target) => log.note(format_args!("{topic}-{index} reassigned to brokers {}", listed(target))),
+                None => log.note(format_args!("reassignment of {topic}-{index} cancelled")),
+            }
+        }
+        Ok(outcomes)
+    });
     let response = AlterPartitionReassignmentsResponse::default()
         .with_allow_replication_factor_change(request.allow_replication_factor_change)
         .with_error_message(None);

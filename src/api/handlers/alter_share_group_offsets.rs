@@ -7,6 +7,7 @@ use kafka_protocol::messages::alter_share_group_offsets_response::{
 };
 use kafka_protocol::messages::{AlterShareGroupOffsetsRequest, AlterShareGroupOffsetsResponse};
 
+use crate::api::admin_log::listed;
 use crate::api::translate::message;
 use crate::api::{Context, Reply};
 use crate::coordinator::group::GroupId;
@@ -16,14 +17,13 @@ use crate::metadata::ClusterImage;
 
 /// Sets the offsets of partitions that exist; the others get an error.
 pub async fn handle(ctx: &Context, request: AlterShareGroupOffsetsRequest) -> Reply<AlterShareGroupOffsetsResponse> {
-    let services = ctx.services.clone();
-    Reply::Later(Box::pin(async move {
+    Reply::Later(Box::pin(ctx.administer(|services, log| async move {
         let image = services.metadata.image();
         let group = GroupId::from(request.group_id.as_str());
         let offsets = known_offsets(&image, &request);
         let outcomes = match offsets.is_empty() {
             true => Ok(BTreeMap::new()),
-            false => services.set_share_offsets(&group, offsets).await,
+            false => services.set_share_offsets(&group, offsets.clone()).await,
         };
         let outcomes = match outcomes {
             Ok(outcomes) => outcomes,
@@ -32,6 +32,11 @@ pub async fn handle(ctx: &Context, request: AlterShareGroupOffsetsRequest) -> Re
                 return answer.with_error_message(message(&refused));
             }
         };
+        let set = offsets.iter().filter(|(id, _)| outcomes.get(id) == Some(&ErrorCode::None));
+        let set = listed(set.filter_map(|(id, offset)| {
+            Some(format!("{}-{}={offset}", image.topics.by_id(id.topic)?.name, id.partition))
+        }));
+        log.unless(set.is_empty()).note(format_args!("offsets of share group {group:?} set: {set}"));
         let topics = request.topics.into_iter().map(|topic| {
             let id = image.topics.by_name(&topic.topic_name).map_or(TopicId::ZERO, |known| known.id);
             let partitions = topic.partitions.iter().map(|partition| {
@@ -47,7 +52,7 @@ pub async fn handle(ctx: &Context, request: AlterShareGroupOffsetsRequest) -> Re
             answer.with_topic_id(id.into()).with_partitions(partitions)
         });
         AlterShareGroupOffsetsResponse::default().with_error_message(None).with_responses(topics.collect())
-    }))
+    })))
 }
 
 fn known_offsets(image: &ClusterImage, request: &AlterShareGroupOffsetsRequest) -> BTreeMap<TopicIdPartition, Offset> {

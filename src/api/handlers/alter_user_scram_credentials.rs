@@ -12,6 +12,7 @@ use crate::api::{Context, Reply};
 use crate::error::ApiError;
 use crate::metadata::{ScramAlterations, ScramUpsertion};
 use crate::security::Secret;
+use crate::security::scram::ScramMechanism;
 
 /// Answers once the credentials are in the image.
 pub async fn handle(
@@ -25,8 +26,20 @@ pub async fn handle(
         deletions: request.deletions.iter().map(|one| (one.name.to_string(), one.mechanism)).collect(),
         upsertions: request.upsertions.into_iter().map(upsertion).collect(),
     };
+    let altered = ctx.administer(|services, log| async move {
+        let deleted = alterations.deletions.iter().map(|(user, mechanism)| (user.clone(), *mechanism, "deleted"));
+        let set = alterations.upsertions.iter().map(|one| (one.user.clone(), one.mechanism, "set"));
+        let changes: Vec<_> = deleted.chain(set).collect();
+        let outcomes = services.metadata.alter_scram_credentials(alterations).await?;
+        for (user, mechanism, verb) in changes {
+            if let (Some(Ok(())), Some(mechanism)) = (outcomes.get(&user), ScramMechanism::from_code(mechanism)) {
+                log.note(format_args!("{} password of user {user:?} {verb}", mechanism.name()));
+            }
+        }
+        Ok(outcomes)
+    });
     let patience_ms = ctx.services.config.load().broker().request_timeout_ms;
-    let outcomes = match ctx.within(patience_ms, ctx.services.metadata.alter_scram_credentials(alterations)).await {
+    let outcomes = match ctx.within(patience_ms, altered).await {
         Ok(outcomes) => outcomes,
         Err(refused) => users.into_iter().map(|user| (user, Err(refused.clone()))).collect(),
     };

@@ -21,6 +21,8 @@ const MEMBER_TYPES: [i8; 2] = [0, 1];
 
 /// Describes every group in the order of the request.
 pub async fn handle(ctx: &Context, request: ConsumerGroupDescribeRequest) -> Reply<ConsumerGroupDescribeResponse> {
+    // Tools describe a group before they reset its offsets.
+    ctx.connection.sets_offsets_of.lock().take();
     let (image, rights) = (ctx.services.metadata.image(), ctx.rights());
     let has_groups = ctx.services.has_consumer_groups();
     let groups: Vec<(WireGroupId, i32)> = request

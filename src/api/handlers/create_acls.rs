@@ -8,6 +8,7 @@ use kafka_protocol::messages::create_acls_response::AclCreationResult;
 use kafka_protocol::messages::{CreateAclsRequest, CreateAclsResponse};
 
 use crate::api::acl_views::{self, AclNumbers, NO_AUTHORIZER};
+use crate::api::admin_log::{AdminChange, made};
 use crate::api::translate::message;
 use crate::api::{Context, Reply};
 use crate::error::{ApiError, ErrorCode};
@@ -21,7 +22,7 @@ pub async fn handle(ctx: &Context, request: CreateAclsRequest) -> Reply<CreateAc
     let patience_ms = ctx.services.config.load().broker().request_timeout_ms;
     let outcomes = match count {
         0 => Vec::new(),
-        _ => match ctx.within(patience_ms, ctx.services.metadata.create_acls(valid)).await {
+        _ => match ctx.within(patience_ms, create(ctx, valid)).await {
             Ok(outcomes) => outcomes,
             Err(refused) => vec![Err(refused); count],
         },
@@ -36,6 +37,14 @@ pub async fn handle(ctx: &Context, request: CreateAclsRequest) -> Reply<CreateAc
         }
     };
     Reply::Now(CreateAclsResponse::default().with_results(wanted.into_iter().map(result).collect()))
+}
+
+fn create(ctx: &Context, acls: Vec<Acl>) -> AdminChange<Result<Vec<Result<(), ApiError>>, ApiError>> {
+    ctx.administer(|services, log| async move {
+        let outcomes = services.metadata.create_acls(acls.clone()).await?;
+        made(acls, &outcomes).for_each(|acl| log.note(format_args!("ACL created: {acl}")));
+        Ok(outcomes)
+    })
 }
 
 fn acl(ctx: &Context, creation: &AclCreation) -> Result<Acl, ApiError> {

@@ -69,7 +69,11 @@ async fn create(
     ctx.check_tokens_enabled()?;
     let renewers = request.renewers.iter().map(|one| format!("{}:{}", &*one.principal_type, &*one.principal_name));
     let (owner, requester) = (owner.to_string(), ctx.principal.to_string());
-    let metadata = &ctx.services.metadata;
-    let created = metadata.create_delegation_token(owner, requester, renewers.collect(), request.max_lifetime_ms);
+    let (renewers, lifetime_ms) = (renewers.collect(), request.max_lifetime_ms);
+    let created = ctx.administer(|services, log| async move {
+        let (id, token) = services.metadata.create_delegation_token(owner, requester, renewers, lifetime_ms).await?;
+        log.note(format_args!("delegation token {id} created for {:?}", token.owner));
+        Ok((id, token))
+    });
     ctx.within(ctx.services.config.load().broker().request_timeout_ms, created).await
 }

@@ -9,6 +9,7 @@ use kafka_protocol::messages::create_partitions_request::CreatePartitionsTopic;
 use kafka_protocol::messages::create_partitions_response::CreatePartitionsTopicResult;
 use kafka_protocol::messages::{CreatePartitionsRequest, CreatePartitionsResponse};
 
+use crate::api::admin_log::made;
 use crate::api::translate::{message, our_broker_ids, topic_name};
 use crate::api::{Context, Reply};
 use crate::error::{ApiError, ErrorCode};
@@ -26,9 +27,15 @@ pub async fn handle(ctx: &Context, request: CreatePartitionsRequest) -> Reply<Cr
     let wanted: Vec<Growth> = unique.map(growth).collect();
     let mutations = ctx.mutations(STRICT_SINCE);
     if !wanted.is_empty() {
-        let services = &ctx.services;
-        let quota = mutations.quota();
-        let asked = services.metadata.create_partitions(wanted.clone(), request.validate_only, quota);
+        let (growths, validate_only, quota) = (wanted.clone(), request.validate_only, mutations.quota());
+        let asked = ctx.administer(|services, log| async move {
+            let outcomes = services.metadata.create_partitions(growths.clone(), validate_only, quota).await?;
+            let log = log.unless(validate_only);
+            for Growth { topic, count, .. } in made(growths, &outcomes) {
+                log.note(format_args!("topic {topic} grown to {count} partitions"));
+            }
+            Ok(outcomes)
+        });
         let outcomes = match ctx.within(request.timeout_ms, asked).await {
             Ok(outcomes) => outcomes,
             Err(why) => vec![Err(why); wanted.len()],

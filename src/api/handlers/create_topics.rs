@@ -53,7 +53,12 @@ async fn create(
         return Vec::new();
     }
     let services = &ctx.services;
-    let asked = services.metadata.create_topics(wanted.clone(), request.validate_only, quota);
+    let (topics, validate_only, is_logged_elsewhere) = (wanted.clone(), request.validate_only, is_of_broker(ctx));
+    let asked = ctx.administer(|services, log| async move {
+        let outcomes = services.metadata.create_topics(topics, validate_only, quota).await?;
+        log.unless(validate_only || is_logged_elsewhere).note_created("created", &outcomes);
+        Ok(outcomes)
+    });
     let config = services.config.load_full();
     let result = |(topic, outcome): (&NewTopic, Result<CreatedTopic, ApiError>)| match outcome {
         Ok(created) => success(ctx.request.version, &config, topic, &created),
@@ -63,6 +68,13 @@ async fn create(
         Ok(outcomes) => wanted.iter().zip(outcomes).map(result).collect(),
         Err(why) => wanted.iter().map(|topic| failure(&topic.name, &why)).collect(),
     }
+}
+
+/// True for the request of a broker that creates topics by itself. It logs them, because it knows who missed them.
+fn is_of_broker(ctx: &Context) -> bool {
+    let (connection, client_id) = (&ctx.connection, &ctx.request.client_id);
+    let is_named_so = client_id.starts_with("broker-") && client_id.ends_with("-to-controller");
+    is_named_so && connection.controller && !connection.forwarded && ctx.services.may_act_as_node(connection)
 }
 
 /// The names that occur more than once: none of them is created.

@@ -3,11 +3,14 @@
 //! v1: the first that Kafka 4 serves, with pattern types. v2: flexible. v3: users as resources. Without an authorizer
 //! every version refuses each filter with 54.
 
+use std::collections::BTreeSet;
+
 use kafka_protocol::messages::delete_acls_request::DeleteAclsFilter;
 use kafka_protocol::messages::delete_acls_response::{DeleteAclsFilterResult, DeleteAclsMatchingAcl};
 use kafka_protocol::messages::{DeleteAclsRequest, DeleteAclsResponse};
 
 use crate::api::acl_views::{self, AclNumbers, NO_AUTHORIZER};
+use crate::api::admin_log::AdminChange;
 use crate::api::translate::{message, text};
 use crate::api::{Context, Reply};
 use crate::error::{ApiError, ErrorCode};
@@ -20,7 +23,7 @@ pub async fn handle(ctx: &Context, request: DeleteAclsRequest) -> Reply<DeleteAc
     let patience_ms = ctx.services.config.load().broker().request_timeout_ms;
     let deleted = match valid.is_empty() {
         true => Ok(Vec::new()),
-        false => ctx.within(patience_ms, ctx.services.metadata.delete_acls(valid)).await,
+        false => ctx.within(patience_ms, delete(ctx, valid)).await,
     };
     let mut deleted = deleted.map(Vec::into_iter);
     let result = |wanted: Result<AclFilter, ApiError>| {
@@ -35,6 +38,16 @@ pub async fn handle(ctx: &Context, request: DeleteAclsRequest) -> Reply<DeleteAc
         }
     };
     Reply::Now(DeleteAclsResponse::default().with_filter_results(wanted.into_iter().map(result).collect()))
+}
+
+fn delete(ctx: &Context, filters: Vec<AclFilter>) -> AdminChange<Result<Vec<Vec<Acl>>, ApiError>> {
+    ctx.administer(|services, log| async move {
+        let deleted = services.metadata.delete_acls(filters).await?;
+        // Two filters may match the same one.
+        let distinct: BTreeSet<&Acl> = deleted.iter().flatten().collect();
+        distinct.into_iter().for_each(|acl| log.note(format_args!("ACL deleted: {acl}")));
+        Ok(deleted)
+    })
 }
 
 fn asked(ctx: &Context, filter: &DeleteAclsFilter) -> Result<AclFilter, ApiError> {

@@ -10,6 +10,7 @@ use futures_util::future::join_all;
 use kafka_protocol::messages::delete_groups_response::DeletableGroupResult;
 use kafka_protocol::messages::{DeleteGroupsRequest, DeleteGroupsResponse, GroupId as WireGroupId};
 
+use crate::api::admin_log::AdminLog;
 use crate::api::{Context, Reply, Services};
 use crate::coordinator::group::{DeleteGroup, GroupId};
 use crate::error::ErrorCode;
@@ -17,7 +18,10 @@ use crate::error::ErrorCode;
 /// Deletes each group by itself.
 pub async fn handle(ctx: &Context, request: DeleteGroupsRequest) -> Reply<DeleteGroupsResponse> {
     let groups = distinct(request.groups_names);
-    let answers: Vec<_> = groups.iter().map(|group| delete(ctx.services.clone(), group.as_str().into())).collect();
+    let answers: Vec<_> = groups
+        .iter()
+        .map(|group| ctx.administer(|services, log| delete(services, group.as_str().into(), log)))
+        .collect();
     Reply::Later(Box::pin(async move {
         let answers = join_all(answers).await;
         let mut results = Vec::with_capacity(answers.len());
@@ -30,7 +34,7 @@ pub async fn handle(ctx: &Context, request: DeleteGroupsRequest) -> Reply<Delete
 }
 
 /// Deletes a group; of a share group first what the share coordinators keep.
-async fn delete(services: Arc<Services>, group: GroupId) -> Result<(), ErrorCode> {
+async fn delete(services: Arc<Services>, group: GroupId, log: AdminLog) -> Result<(), ErrorCode> {
     if services.metadata.image().features.share_version() > 0 {
         match services.delete_share_offsets(&group, None).await {
             Ok(outcomes) => outcomes.into_values().find(|code| code.is_error()).map_or(Ok(()), Err)?,
@@ -39,7 +43,9 @@ async fn delete(services: Arc<Services>, group: GroupId) -> Result<(), ErrorCode
             Err(refused) => return Err(refused.code),
         }
     }
-    services.groups.send(&group, DeleteGroup(Arc::clone(&group))).await
+    services.groups.send(&group, DeleteGroup(Arc::clone(&group))).await?;
+    log.note(format_args!("group {group:?} deleted"));
+    Ok(())
 }
 
 fn distinct(groups: Vec<WireGroupId>) -> Vec<WireGroupId> {

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use kafka_protocol::messages::delete_share_group_offsets_response::DeleteShareGroupOffsetsResponseTopic;
 use kafka_protocol::messages::{DeleteShareGroupOffsetsRequest, DeleteShareGroupOffsetsResponse};
 
+use crate::api::admin_log::listed;
 use crate::api::translate::{message, text};
 use crate::api::{Context, Reply};
 use crate::coordinator::group::GroupId;
@@ -16,8 +17,7 @@ const NOTHING_TO_DELETE: &str = "There is no offset information to delete.";
 
 /// Deletes what is known of each topic.
 pub async fn handle(ctx: &Context, request: DeleteShareGroupOffsetsRequest) -> Reply<DeleteShareGroupOffsetsResponse> {
-    let services = ctx.services.clone();
-    Reply::Later(Box::pin(async move {
+    Reply::Later(Box::pin(ctx.administer(|services, log| async move {
         let image = services.metadata.image();
         let id = |name: &str| image.topics.by_name(name).map(|topic| topic.id);
         let known: BTreeSet<TopicId> = request.topics.iter().filter_map(|topic| id(&topic.topic_name)).collect();
@@ -29,6 +29,10 @@ pub async fn handle(ctx: &Context, request: DeleteShareGroupOffsetsRequest) -> R
                 return answer.with_error_message(message(&refused));
             }
         };
+        let deleted = outcomes.iter().filter(|(_, code)| !code.is_error());
+        let deleted = listed(deleted.filter_map(|(id, _)| Some(&image.topics.by_id(*id)?.name)));
+        let group = request.group_id.as_str();
+        log.unless(deleted.is_empty()).note(format_args!("offsets of share group {group:?} deleted: {deleted}"));
         let topics = request.topics.into_iter().map(|topic| {
             let id = id(&topic.topic_name);
             let outcome = id.and_then(|id| outcomes.get(&id).copied());
@@ -40,5 +44,5 @@ pub async fn handle(ctx: &Context, request: DeleteShareGroupOffsetsRequest) -> R
                 .with_error_message(if outcome.is_some() { None } else { missing })
         });
         DeleteShareGroupOffsetsResponse::default().with_error_message(None).with_responses(topics.collect())
-    }))
+    })))
 }

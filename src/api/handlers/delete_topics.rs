@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use kafka_protocol::messages::delete_topics_response::DeletableTopicResult;
 use kafka_protocol::messages::{DeleteTopicsRequest, DeleteTopicsResponse};
 
+use crate::api::admin_log::made;
 use crate::api::translate::{message, topic_name};
 use crate::api::{Context, Reply};
 use crate::error::{ApiError, ErrorCode};
@@ -26,7 +27,12 @@ pub async fn handle(ctx: &Context, request: DeleteTopicsRequest) -> Reply<Delete
     let Targets { chosen, refused: mut results } = targets(&services.metadata.image(), &request);
     let mutations = ctx.mutations(STRICT_SINCE);
     if !chosen.is_empty() {
-        let asked = services.metadata.delete_topics(chosen.keys().copied().collect(), mutations.quota());
+        let (topics, quota) = (chosen.clone(), mutations.quota());
+        let asked = ctx.administer(|services, log| async move {
+            let outcomes = services.metadata.delete_topics(topics.keys().copied().collect(), quota).await?;
+            made(&topics, &outcomes).for_each(|(id, name)| log.note(format_args!("topic {name} deleted: id {id}")));
+            Ok(outcomes)
+        });
         let outcomes = match ctx.within(request.timeout_ms, asked).await {
             Ok(outcomes) => outcomes,
             Err(why) => vec![Err(why); chosen.len()],

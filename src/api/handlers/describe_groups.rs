@@ -24,6 +24,8 @@ const REPEATED_BYTES_MAX: usize = 64 << 20;
 
 /// Describes every group in the order of the request. A group that is named twice is described twice.
 pub async fn handle(ctx: &Context, request: DescribeGroupsRequest) -> Reply<DescribeGroupsResponse> {
+    // Tools describe a group before they reset its offsets.
+    ctx.connection.sets_offsets_of.lock().take();
     let version = ctx.request.version;
     let (asked, rights) = (request.include_authorized_operations, ctx.rights());
     let allowed = |group: &str| rights.group_operations(asked, group);

@@ -7,6 +7,7 @@ use kafka_protocol::messages::elect_leaders_request::TopicPartitions;
 use kafka_protocol::messages::elect_leaders_response::{PartitionResult, ReplicaElectionResult};
 use kafka_protocol::messages::{ElectLeadersRequest, ElectLeadersResponse};
 
+use crate::api::admin_log::listed;
 use crate::api::translate::{message, topic_name};
 use crate::api::{Context, Reply};
 use crate::error::{ApiError, ErrorCode};
@@ -16,10 +17,19 @@ use crate::metadata::{Elected, Election};
 /// Asks the quorum, and answers once the leaders are in the image.
 pub async fn handle(ctx: &Context, request: ElectLeadersRequest) -> Reply<ElectLeadersResponse> {
     let partitions = request.topic_partitions.as_deref().map(partitions);
-    let services = &ctx.services;
     let outcome = match election(ctx.request.version, request.election_type) {
         Ok(election) => {
-            let asked = services.metadata.elect_leaders(election, partitions.clone());
+            let partitions = partitions.clone();
+            let asked = ctx.administer(|services, log| async move {
+                let kind = if matches!(election, Election::Unclean) { "unclean" } else { "preferred" };
+                let elected = services.metadata.elect_leaders(election, partitions).await?;
+                let won: Vec<&Elected> = elected.iter().filter(|(_, _, outcome)| outcome.is_ok()).collect();
+                for of_topic in won.chunk_by(|one, next| one.0 == next.0) {
+                    let (topic, indexes) = (&of_topic[0].0, listed(of_topic.iter().map(|(_, index, _)| index)));
+                    log.note(format_args!("{kind} election in topic {topic}: partitions {indexes}"));
+                }
+                Ok(elected)
+            });
             ctx.within(request.timeout_ms, asked).await
         }
         Err(why) => Err(why),

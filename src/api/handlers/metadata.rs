@@ -133,7 +133,7 @@ fn creates_topics(ctx: &Context) -> bool {
 fn create<'a>(ctx: &Context, missing: impl Iterator<Item = &'a str>) {
     let legal: Vec<&str> = missing.filter(|name| check_topic_name(name).is_ok()).collect();
     // What the client's quota does not allow is not created; it will ask again.
-    ctx.services.auto_create(&legal, ctx.mutations(0).quota());
+    ctx.services.auto_create(&legal, ctx.mutations(0).quota(), ctx.admin_log());
 }
 
 /// A topic that is not shown, by the name or the id it was asked for with.

@@ -13,9 +13,12 @@ use kafka_protocol::messages::offset_commit_request::OffsetCommitRequestTopic;
 use kafka_protocol::messages::offset_commit_response::{OffsetCommitResponsePartition, OffsetCommitResponseTopic};
 use kafka_protocol::messages::{OffsetCommitRequest, OffsetCommitResponse};
 
+use crate::api::admin_log::listed;
 use crate::api::offset_commits::{CheckedOffsets, RequestedOffsets, offset_messages};
 use crate::api::{Context, Reply};
+use crate::coordinator::group::TopicOutcome;
 use crate::coordinator::group::{CommitOffsets, CommitPartition};
+use crate::env::BoxFuture;
 use crate::error::ErrorCode;
 use crate::wire::bridge;
 
@@ -48,6 +51,36 @@ pub async fn handle(ctx: &Context, request: OffsetCommitRequest) -> Reply<Offset
         topics: known,
     };
     let group = commit.group.clone();
-    let answer = ctx.services.groups.send(&group, commit);
+    let answer = if is_reset(ctx, &commit) { reset(ctx, commit) } else { ctx.services.groups.send(&group, commit) };
     Reply::Later(Box::pin(async move { response(request.topics, refused.codes(answer.await)) }))
+}
+
+/// True for a commit that is administrative. A tool's commit looks like that of a consumer which assigns partitions to
+/// itself, and that one commits all the time. So of the commits without a member, the first of a connection counts,
+/// the first after it has described groups, and all of Java's admin client.
+fn is_reset(ctx: &Context, commit: &CommitOffsets) -> bool {
+    let is_first = || ctx.connection.sets_offsets_of.lock().as_ref() != Some(&commit.group);
+    commit.generation < 0
+        && commit.member_id.is_empty()
+        && (ctx.request.client_id.starts_with("adminclient") || is_first())
+}
+
+/// Commits, and logs the offsets that were set.
+fn reset(ctx: &Context, commit: CommitOffsets) -> BoxFuture<'static, Result<Vec<TopicOutcome>, ErrorCode>> {
+    let offsets = commit.topics.iter().flat_map(|topic| {
+        topic.partitions.iter().map(|partition| format!("{}-{}={}", topic.name, partition.index, partition.offset))
+    });
+    let (offsets, group, connection): (Vec<String>, _, _) =
+        (offsets.collect(), commit.group.clone(), ctx.connection.clone());
+    let answer = ctx.services.groups.send(&group, commit);
+    Box::pin(ctx.administer(|_, log| async move {
+        let outcomes = answer.await?;
+        let codes = outcomes.iter().flat_map(|topic| &topic.partitions);
+        let set = listed(offsets.iter().zip(codes).filter(|(_, (_, code))| !code.is_error()).map(|(offset, _)| offset));
+        if !set.is_empty() {
+            log.note(format_args!("offsets of group {group:?} set from outside the group: {set}"));
+            *connection.sets_offsets_of.lock() = Some(group);
+        }
+        Ok(outcomes)
+    }))
 }

@@ -8,6 +8,7 @@ use kafka_protocol::messages::offset_delete_request::OffsetDeleteRequestTopic;
 use kafka_protocol::messages::offset_delete_response::{OffsetDeleteResponsePartition, OffsetDeleteResponseTopic};
 use kafka_protocol::messages::{OffsetDeleteRequest, OffsetDeleteResponse};
 
+use crate::api::admin_log::listed;
 use crate::api::{Context, Reply};
 use crate::coordinator::group::{DeleteOffsets, GroupId, TopicOutcome};
 use crate::error::ErrorCode;
@@ -24,6 +25,15 @@ pub async fn handle(ctx: &Context, request: OffsetDeleteRequest) -> Reply<Offset
     let group = GroupId::from(request.group_id.as_str());
     let topics = request.topics.iter().filter_map(|topic| existing(&image, topic)).collect();
     let answer = ctx.services.groups.send(&group, DeleteOffsets { group: group.clone(), topics });
+    let answer = ctx.administer(|_, log| async move {
+        let outcomes = answer.await?;
+        let deleted = outcomes.iter().flat_map(|TopicOutcome { topic, partitions }| {
+            partitions.iter().filter(|(_, code)| !code.is_error()).map(move |(index, _)| format!("{topic}-{index}"))
+        });
+        let deleted = listed(deleted);
+        log.unless(deleted.is_empty()).note(format_args!("offsets of group {group:?} deleted: {deleted}"));
+        Ok::<_, ErrorCode>(outcomes)
+    });
     Reply::Later(Box::pin(async move {
         match answer.await {
             Ok(outcomes) => response(&image, &request.topics, outcomes),

@@ -7,25 +7,28 @@ use kafka_protocol::messages::{RemoveRaftVoterRequest, RemoveRaftVoterResponse};
 use crate::api::translate::message;
 use crate::api::{Context, Reply};
 use crate::error::ApiError;
-use crate::ids::BrokerId;
+use crate::ids::{BrokerId, KafkaUuid};
+use crate::metadata::Metadata;
 
 /// How long the change may take to be committed (`request.timeout.ms`).
 const PATIENCE: Duration = Duration::from_secs(30);
 
 /// Removes the voter, on the leader of the quorum.
 pub async fn handle(ctx: &Context, request: RemoveRaftVoterRequest) -> Reply<RemoveRaftVoterResponse> {
-    let ctx = ctx.clone();
-    Reply::Later(Box::pin(async move {
+    Reply::Later(Box::pin(ctx.administer(|services, log| async move {
         let response = RemoveRaftVoterResponse::default();
-        match remove(&ctx, &request).await {
-            Ok(()) => response.with_error_message(None),
+        match remove(&services.metadata, &request).await {
+            Ok(()) => {
+                let (id, directory) = (request.voter_id, KafkaUuid::from(request.voter_directory_id));
+                log.note(format_args!("voter {id} with directory {directory} removed"));
+                response.with_error_message(None)
+            }
             Err(refused) => response.with_error_code(refused.code.code()).with_error_message(message(&refused)),
         }
-    }))
+    })))
 }
 
-async fn remove(ctx: &Context, request: &RemoveRaftVoterRequest) -> Result<(), ApiError> {
-    let metadata = &ctx.services.metadata;
+async fn remove(metadata: &Metadata, request: &RemoveRaftVoterRequest) -> Result<(), ApiError> {
     metadata.check_cluster(request.cluster_id.as_deref())?;
     metadata.remove_voter(BrokerId(request.voter_id), request.voter_directory_id.into(), PATIENCE).await
 }

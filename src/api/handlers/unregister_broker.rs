@@ -12,7 +12,12 @@ use crate::ids::BrokerId;
 pub async fn handle(ctx: &Context, request: UnregisterBrokerRequest) -> Reply<UnregisterBrokerResponse> {
     let services = &ctx.services;
     let patience_ms = services.config.load().broker().request_timeout_ms;
-    let asked = services.metadata.unregister_broker(BrokerId(request.broker_id.0));
+    let id = BrokerId(request.broker_id.0);
+    let asked = ctx.administer(|services, log| async move {
+        services.metadata.unregister_broker(id).await?;
+        log.note(format_args!("broker {id} unregistered"));
+        Ok(())
+    });
     let response = UnregisterBrokerResponse::default().with_error_message(None);
     Reply::Now(match ctx.within(patience_ms, asked).await {
         Ok(()) => response,

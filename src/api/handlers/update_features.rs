@@ -8,6 +8,7 @@ use kafka_protocol::messages::update_features_request::FeatureUpdateKey;
 use kafka_protocol::messages::update_features_response::UpdatableFeatureResult;
 use kafka_protocol::messages::{UpdateFeaturesRequest, UpdateFeaturesResponse};
 
+use crate::api::admin_log::listed;
 use crate::api::translate::message;
 use crate::api::{Context, Reply};
 use crate::metadata::{FeatureUpdate, UpgradeType};
@@ -17,9 +18,15 @@ const RESULTS_MAX: i16 = 1;
 
 /// Asks the quorum, and answers once the levels are in the image.
 pub async fn handle(ctx: &Context, request: UpdateFeaturesRequest) -> Reply<UpdateFeaturesResponse> {
-    let services = &ctx.services;
-    let updates = request.feature_updates.iter().map(|update| self::update(ctx.request.version, update)).collect();
-    let asked = services.metadata.update_features(updates, request.validate_only);
+    let updates: Vec<FeatureUpdate> =
+        request.feature_updates.iter().map(|update| self::update(ctx.request.version, update)).collect();
+    let validate_only = request.validate_only;
+    let asked = ctx.administer(|services, log| async move {
+        let levels = listed(updates.iter().map(|update| format!("{}={}", update.name, update.level)));
+        services.metadata.update_features(updates, validate_only).await?;
+        log.unless(validate_only || levels.is_empty()).note(format_args!("features updated: {levels}"));
+        Ok(())
+    });
     let response = UpdateFeaturesResponse::default().with_error_message(None);
     Reply::Now(match ctx.within(request.timeout_ms, asked).await {
         Err(why) => response.with_error_code(why.code.code()).with_error_message(message(&why)),

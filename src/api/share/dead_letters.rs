@@ -118,8 +118,9 @@ impl Services {
         };
         let timeout_ms = self.config.load().broker().request_timeout_ms;
         let asked = self.metadata.create_own_topics(vec![topic], MutationQuota::default());
-        if let Err(refused) = self.within(timeout_ms, asked).await.and_then(|mut results| results.remove(0)) {
-            tracing::warn!(topic = name, %refused, "cannot create a dead-letter topic");
+        match self.within(timeout_ms, asked).await.and_then(|mut results| results.remove(0)) {
+            Ok(_) => tracing::info!(topic = name, "this broker has created a dead-letter topic"),
+            Err(refused) => tracing::warn!(topic = name, %refused, "cannot create a dead-letter topic"),
         }
     }
 
