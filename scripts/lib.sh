@@ -99,7 +99,8 @@ need_prometheus() {
   have apt-get || return 1
   mkdir -p "$folder/package/lists/partial"
   # With lists of its own, apt needs no root.
-  local apt=(apt-get -qq -o "Dir::State::Lists=$folder/package/lists" -o "Dir::Cache=$folder/package" -o "APT::Sandbox::User=$(id -un)")
+  local apt=(apt-get -qq -o "Dir::State::Lists=$folder/package/lists" -o "Dir::Cache=$folder/package")
+  apt+=(-o "APT::Sandbox::User=$(id -un)")
   (
     cd "$folder/package" || exit 1
     "${apt[@]}" update || say "apt-get update failed; trying with the package lists that it has fetched"

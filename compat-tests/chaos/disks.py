@@ -7,7 +7,7 @@ import asks
 import shims
 from bed import LENGTH, TOPIC, Witness
 from harness import load
-from harness.volume import Volume, await_state
+from harness.volume import Volume, ask, await_state
 
 VOLUME_BYTES = 400 << 20
 
@@ -124,7 +124,7 @@ def slow_controller(bed, report):
 
 def unfenced(bed, node):
     """Fails if a broker is fenced, as that node knows."""
-    if bed.cluster.target.kind == "ottla" and bed.metric(node, "kafka_controller_kafkacontroller_fencedbrokercount"):
+    if bed.cluster.target.kind == "ottla" and "fenced" in ask(node, "/health/ready"):
         raise AssertionError("a broker is fenced although its heartbeats need no disk")
 
 

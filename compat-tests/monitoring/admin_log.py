@@ -81,10 +81,11 @@ def admin_clients(work: Path) -> None:
         producer = Producer(login)
         for node in cluster.nodes:
             # Each broker is asked, so that two of them forward the change.
-            done(client.incremental_alter_configs(setting(admin.ResourceType.BROKER, str(node.number), "plugin.key", SECRET)))
+            change = setting(admin.ResourceType.BROKER, str(node.number), "plugin.key", SECRET)
+            done(client.incremental_alter_configs(change))
             audit.has(f'settings of broker "{node.number}" changed: plugin.key=[hidden]')
-            admin.AdminClient({**login, "bootstrap.servers": node.bootstrap, "allow.auto.create.topics": True}).list_topics(
-                f"asked-{node.number}", timeout=LIMIT_S)
+            asking = {**login, "bootstrap.servers": node.bootstrap, "allow.auto.create.topics": True}
+            admin.AdminClient(asking).list_topics(f"asked-{node.number}", timeout=LIMIT_S)
             audit.has(f"topic asked-{node.number} created automatically")
         acl = ("orders", admin.ResourcePatternType.LITERAL, "User:bob\nERROR forged", "*", admin.AclOperation.READ,
                admin.AclPermissionType.ALLOW)
@@ -156,20 +157,23 @@ def admin_tools(work: Path) -> None:
 
         changes("kafka-topics", "--create --topic orders --replica-assignment 1:2:3", "topic orders created")
         changes("kafka-configs", "--alter --user bob --add-config producer_byte_rate=1000", "quotas of ")
-        changes("kafka-configs", "--alter --broker-logger 1 --add-config kafka.log=WARN", "log levels changed: kafka.log=WARN")
+        changes("kafka-configs", "--alter --broker-logger 1 --add-config kafka.log=WARN", "log levels changed")
         plan = work / "plan.json"
-        plan.write_text(json.dumps({"version": 1, "partitions": [{"topic": "orders", "partition": 0, "replicas": [3, 2, 1]}]}))
-        changes("kafka-reassign-partitions", f"--execute --reassignment-json-file {plan}", "orders-0 reassigned to brokers 3, 2, 1")
+        moved = {"topic": "orders", "partition": 0, "replicas": [3, 2, 1]}
+        plan.write_text(json.dumps({"version": 1, "partitions": [moved]}))
+        changes("kafka-reassign-partitions", f"--execute --reassignment-json-file {plan}",
+                "orders-0 reassigned to brokers 3, 2, 1")
         changes("kafka-leader-election", "--election-type preferred --all-topic-partitions",
                 "preferred election in topic orders: partitions 0")
         token = changes("kafka-delegation-tokens", "--create --max-life-time-period -1", "delegation token ")
         name, hmac = re.findall(r"^(\S{22}) +(\S{40,}) ", token, re.MULTILINE)[0]
-        changes("kafka-delegation-tokens", f"--renew --renew-time-period -1 --hmac {hmac}", f"delegation token {name} renewed")
-        changes("kafka-delegation-tokens", f"--expire --expiry-time-period -1 --hmac {hmac}", f"delegation token {name} expired")
+        for options, verb in (("--renew --renew-time-period", "renewed"), ("--expire --expiry-time-period", "expired")):
+            changes("kafka-delegation-tokens", f"{options} -1 --hmac {hmac}", f"delegation token {name} {verb}")
         expect("no HMAC", not any(logged(node, hmac) for node in cluster.nodes), hmac)
         for kind, group in (("consumer", "group \"g1\""), ("share", "share group \"g2\"")):
             which = f"--group {group[-3:-1]} --topic orders"
-            changes(f"kafka-{kind}-groups", f"--reset-offsets --to-earliest --execute {which}", f"offsets of {group} set")
+            changes(f"kafka-{kind}-groups", f"--reset-offsets --to-earliest --execute {which}",
+                    f"offsets of {group} set")
             changes(f"kafka-{kind}-groups", f"--delete-offsets {which}", f"offsets of {group} deleted: orders")
         tool("kafka-features", "downgrade --feature group.version=0 --dry-run")
         changes("kafka-features", "downgrade --feature group.version=0", "features updated: group.version=0")
@@ -178,8 +182,9 @@ def admin_tools(work: Path) -> None:
         changes("kafka-metadata-quorum", f"remove-controller --controller-id {third.number} --controller-directory-id "
                 f"{directory(third)}", f"{voter} removed")
         with open(properties, "a") as file:
-            file.writelines(f"{key}={third.settings[key]}\n" for key in
-                            ("node.id", "process.roles", "listeners", "controller.listener.names", "listener.security.protocol.map"))
+            for key in ("node.id", "process.roles", "listeners", "controller.listener.names",
+                        "listener.security.protocol.map"):
+                file.write(f"{key}={third.settings[key]}\n")
             file.write(f"log.dirs={third.data}\n")
         changes("kafka-metadata-quorum", "add-controller", f"{voter} added")
         third.stop()

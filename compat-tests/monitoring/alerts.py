@@ -73,6 +73,6 @@ def alert_rules(work: Path) -> None:
         ],
     } for name, inputs in FAULTS.items()]
     work.mkdir(parents=True)
-    (work / "tests.yml").write_text(json.dumps({"rule_files": [str(RULES)], "evaluation_interval": "1m", "tests": tests}))
+    (work / "tests.yml").write_text(json.dumps({"rule_files": [str(RULES)], "tests": tests}))
     must(program("promtool"), "check", "rules", RULES)
     must(program("promtool"), "test", "rules", work / "tests.yml")

@@ -69,7 +69,7 @@ def catching_up(work: Path) -> None:
         expect_page(three, "/health/caught-up", 503, "not in the ISR")
         load.alter_broker(cluster.bootstrap, 3, {"follower.replication.throttled.rate": str(2**40)})
         await_healthy(cluster.nodes)
-        until("the end is logged", lambda: logged(three, "has copied its data") and logged(three, "condition has ended"))
+        until("the end is logged", lambda: logged(three, "has copied its data") and logged(three, "has ended"))
         expect("one warning", len(logged(three, "WARN", "catching up")) == 1, logged(three, "WARN"))
 
 

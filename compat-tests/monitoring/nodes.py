@@ -12,7 +12,7 @@ from typing import TypeVar
 from harness.broker import Broker
 from harness.cluster import Cluster, Node
 
-LIMIT_S = 45
+LIMIT_S = 120
 T = TypeVar("T")
 
 

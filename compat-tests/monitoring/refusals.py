@@ -1,6 +1,5 @@
 """Nodes that do not accept each other, and clusters in which no user can log in, say why."""
 
-from functools import partial
 from pathlib import Path
 
 from confluent_kafka.admin import (
@@ -25,7 +24,8 @@ PLAIN = "org.apache.kafka.common.security.plain.PlainLoginModule required"
 
 def with_certificates(stores: Stores) -> dict[str, str]:
     """Settings of nodes that show their certificates to controllers."""
-    return {**stores.settings(), **AUTHORIZER, "ssl.client.auth": "required", "super.users": f"User:{NODE};User:ANONYMOUS",
+    return {**stores.settings(), **AUTHORIZER, "ssl.client.auth": "required",
+            "super.users": f"User:{NODE};User:ANONYMOUS",
             "listener.security.protocol.map": "PLAINTEXT:PLAINTEXT,CONTROLLER:SSL"}
 
 
@@ -41,7 +41,7 @@ def wrong_trust(work: Path) -> None:
             await_condition(node, "controller_refuses", 503, "invalid peer certificate")
             await_condition(node, "no_controller", 503)
             await_page(node, "/health/caught-up", 503, "no active controller")
-            expect("at most a line for each controller", len(logged(node, "WARN", "do not accept")) <= 3, node.log_tail())
+            expect("a line for each controller", len(logged(node, "WARN", "do not accept")) <= 3, node.log_tail())
 
 
 def not_super_user(work: Path) -> None:
@@ -50,8 +50,9 @@ def not_super_user(work: Path) -> None:
     with starting(cluster):
         for node in cluster.nodes:
             await_condition(node, "controller_refuses", 503, "super.users")
-            refused = until("the principal is named", partial(logged, node, "WARN", "is refused", NODE))
-            expect("once", len(refused) == 1, refused)
+        first = cluster.node(1)  # the others ask it first
+        refused = until("the principal is named", lambda: logged(first, "WARN", "is refused", f"User:{NODE}"))
+        expect("once", len(refused) == 1, refused)
 
 
 def node_by_acl(work: Path) -> None:
@@ -95,10 +96,11 @@ def scram_on_one_node(work: Path) -> None:
         await_condition(three, "add_scram_unused", 200, '--add-scram for "admin"')
         failed = 'kafka_server_socket_server_metrics_failed_authentication_total{listener="PLAINTEXT"}'
         expect("no failed login yet", metric(one, failed) == 0, metric(one, failed))
-        stranger = AdminClient({"bootstrap.servers": one.bootstrap, "security.protocol": "SASL_PLAINTEXT", "log_level": 0,
-                                "sasl.mechanism": "SCRAM-SHA-256", "sasl.username": "admin", "sasl.password": "secret"})
-        until("a failed login is counted", lambda: stranger.poll(0) is not None and metric(one, failed))
-        del stranger
+        stranger = AdminClient({"bootstrap.servers": one.bootstrap, "security.protocol": "SASL_PLAINTEXT",
+                                "sasl.mechanism": "SCRAM-SHA-256", "sasl.username": "admin", "sasl.password": "secret",
+                                "log_level": 0})
+        expect("no login", stranger.describe_cluster(request_timeout=1).exception(), "it has logged in")
+        until("a failed login is counted", lambda: metric(one, failed))
         user = UserScramCredentialUpsertion("admin", ScramCredentialInfo(ScramMechanism.SCRAM_SHA_256, 4096), b"secret")
 
         def add() -> bool:

@@ -63,7 +63,8 @@ def prometheus(work: Path) -> None:
         controller(cluster).kill()
         sums(server, 2)
         pending = {"OttlaNodeDown", "OttlaVoterSilent", "OttlaBrokerFenced", "OttlaUnderReplicated"}
-        until("the alerts of a dead node", lambda: {one["labels"]["alertname"] for one in server.get("alerts")["alerts"]},
+        until("the alerts of a dead node",
+              lambda: {one["labels"]["alertname"] for one in server.get("alerts")["alerts"]},
               lambda active: active == pending)
 
 

@@ -149,12 +149,14 @@ def node_down(operator):
     expect("still ready", status == 200, text)
     expect("why a partition is offline", "lone-0 has no leader: broker 3 is fenced" in text, text)
     expect("what is not in sync", "not in sync on broker 3" in text, text)
-    series = metric(one, "ottla_partition_without_leader")
+    active = next(node for node in cluster.nodes[:2]
+                  if metric(node, "kafka_controller_kafkacontroller_activecontrollercount")[""])
+    series = metric(active, "ottla_partition_without_leader")
     expect("the metric names it", series == {'{topic="lone",partition="0",why="broker 3 is fenced"}': 1.0}, series)
     for name in ("kafka_server_replicamanager_underreplicatedpartitions", "ottla_replicas_out_of_sync"):
         expect(name, sum(metric(one, name).values()) > 0, metric(one, name))
     for name, value in (("fencedbrokercount", 1), ("activebrokercount", 2), ("offlinepartitionscount", 1)):
-        seen = metric(one, f"kafka_controller_kafkacontroller_{name}")
+        seen = metric(active, f"kafka_controller_kafkacontroller_{name}")
         expect(name, seen == {"": value}, seen)
     expect("the tool says the same", len(operator.describe("--unavailable-partitions")) == 1, "no or other lines")
     fenced = operator.tool("kafka-cluster list-endpoints", "--include-fenced-brokers")

@@ -121,7 +121,8 @@ async fn quorum_message(services: Arc<Services>, connection: Arc<Connection>, fr
         _ if !services.may_act_as_node(&connection) => {
             if let Some(left_out) = services.refused_nodes.admit(services.env.now()) {
                 let (principal, peer) = (connection.principal().to_string(), connection.peer);
-                tracing::warn!(?principal, %peer, left_out, "a message of the quorum is refused: its sender is not in super.users and lacks CLUSTER_ACTION");
+                let why = "its sender is not in super.users and lacks CLUSTER_ACTION";
+                tracing::warn!(?principal, %peer, left_out, "a message of the quorum is refused: {why}");
             }
             return None;
         }

@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use crate::error::ErrorCode;
-use crate::metrics::{Histogram, HistogramReading};
+use crate::metrics::{HistogramReading, TimeHistogram};
 
 /// Above the highest API key of Kafka 4.4 (94).
 const API_KEYS: usize = 128;
@@ -22,7 +22,7 @@ pub struct ApiStats {
 #[derive(Default)]
 struct Counters {
     requests: AtomicU64,
-    answers: Histogram,
+    answers: TimeHistogram,
     /// In the order of [`ErrorCode::ALL`].
     errors: OnceLock<Box<[AtomicU64]>>,
 }

@@ -21,7 +21,7 @@ pub struct GroupProgress {
     pub lag: Option<i64>,
 }
 
-/// Sets the series of each partition, and their sums by topic. A lag is summed only if that of every partition is known.
+/// Sets the series of each partition, and their sums by topic. Lags are summed only if all of them are known.
 pub fn collect<'a>(progress: impl Iterator<Item = &'a GroupProgress>) {
     let mut sums: BTreeMap<[&str; 2], (f64, Option<f64>)> = BTreeMap::new();
     for GroupProgress { group, topic, partition, offset, lag } in progress {

@@ -16,7 +16,7 @@ const BUCKETS: usize = BOUNDS_MICROS.len() + 1;
 
 /// Times that any thread may note.
 #[derive(Default, Debug)]
-pub struct Histogram {
+pub struct TimeHistogram {
     micros: AtomicU64,
     counts: [AtomicU64; BUCKETS],
 }
@@ -29,7 +29,7 @@ pub struct HistogramReading {
     counts: [u64; BUCKETS],
 }
 
-impl Histogram {
+impl TimeHistogram {
     /// Counts one time.
     pub fn note(&self, taken: Duration) {
         let micros = taken.as_micros() as u64;
@@ -74,7 +74,7 @@ mod tests {
 
     #[test]
     fn a_bucket_counts_what_is_not_above_its_bound() {
-        let histogram = Histogram::default();
+        let histogram = TimeHistogram::default();
         for micros in [0, 100, 101, 60_000_000] {
             histogram.note(Duration::from_micros(micros));
         }

@@ -11,7 +11,7 @@ mod histogram;
 mod table;
 
 pub use conditions::Condition;
-pub use histogram::{Histogram, HistogramReading};
+pub use histogram::{HistogramReading, TimeHistogram};
 pub use table::*;
 #[cfg(test)]
 pub use {

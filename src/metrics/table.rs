@@ -78,15 +78,20 @@ metrics! {
     OFFLINE_REPLICAS Gauge "kafka_server_replicamanager_offlinereplicacount" [] "Hosted partitions whose directory failed.";
     PRODUCER_IDS Gauge "kafka_server_replicamanager_produceridcount" [] "Idempotent producers with state here.";
     ACTIVE_CONTROLLER Gauge "kafka_controller_kafkacontroller_activecontrollercount" [] "1 if this node is the controller.";
-    OFFLINE_PARTITIONS Gauge "kafka_controller_kafkacontroller_offlinepartitionscount" [] "Partitions without a leader. From the active controller.";
+    OFFLINE_PARTITIONS Gauge "kafka_controller_kafkacontroller_offlinepartitionscount" []
+        "Partitions without a leader. From the active controller.";
     OFFLINE_PARTITION Gauge "ottla_partition_without_leader" ["topic" "partition" "why"]
         "1 for each of the first hundred partitions without a leader, with the reason. From the active controller.";
     OUT_OF_SYNC Gauge "ottla_replicas_out_of_sync" ["broker"]
         "Replicas that are not in sync of partitions led by this broker, by the broker that they are on.";
-    GLOBAL_TOPICS Gauge "kafka_controller_kafkacontroller_globaltopiccount" [] "Topics of the cluster. From the active controller.";
-    GLOBAL_PARTITIONS Gauge "kafka_controller_kafkacontroller_globalpartitioncount" [] "Partitions of the cluster. From the active controller.";
-    ACTIVE_BROKERS Gauge "kafka_controller_kafkacontroller_activebrokercount" [] "Brokers that are not fenced. From the active controller.";
-    FENCED_BROKERS Gauge "kafka_controller_kafkacontroller_fencedbrokercount" [] "Brokers that are fenced. From the active controller.";
+    GLOBAL_TOPICS Gauge "kafka_controller_kafkacontroller_globaltopiccount" []
+        "Topics of the cluster. From the active controller.";
+    GLOBAL_PARTITIONS Gauge "kafka_controller_kafkacontroller_globalpartitioncount" []
+        "Partitions of the cluster. From the active controller.";
+    ACTIVE_BROKERS Gauge "kafka_controller_kafkacontroller_activebrokercount" []
+        "Brokers that are not fenced. From the active controller.";
+    FENCED_BROKERS Gauge "kafka_controller_kafkacontroller_fencedbrokercount" []
+        "Brokers that are fenced. From the active controller.";
     TIMED_OUT_HEARTBEATS Gauge "kafka_controller_kafkacontroller_timedoutbrokerheartbeatcount" []
         "Heartbeats of brokers that this controller did not answer in time.";
     UNCLEAN_ELECTIONS Counter "kafka_controller_controllerstats_uncleanleaderelections_total" []
@@ -96,7 +101,8 @@ metrics! {
     PARTITION_AT_MIN_ISR Gauge "kafka_cluster_partition_atminisr" ["topic" "partition"] "1 if at min.insync.replicas.";
     PARTITION_UNDER_REPLICATED Gauge "kafka_cluster_partition_underreplicated" ["topic" "partition"]
         "1 if the ISR is smaller than the replica list.";
-    PARTITION_ISR Gauge "kafka_cluster_partition_insyncreplicascount" ["topic" "partition"] "In-sync replicas; 0 on a follower.";
+    PARTITION_ISR Gauge "kafka_cluster_partition_insyncreplicascount" ["topic" "partition"]
+        "In-sync replicas; 0 on a follower.";
     PARTITION_REPLICAS Gauge "kafka_cluster_partition_replicascount" ["topic" "partition"] "Replicas; 0 on a follower.";
     PARTITION_LSO_LAG Gauge "kafka_cluster_partition_laststableoffsetlag" ["topic" "partition"]
         "High watermark minus last stable offset.";
@@ -159,7 +165,8 @@ metrics! {
     GROUP_OFFSET_SUM Gauge "kafka_consumergroup_current_offset_sum" ["consumergroup" "topic"]
         "The offsets of a group, summed over the partitions of a topic.";
     GROUP_LAG_SUM Gauge "kafka_consumergroup_lag_sum" ["consumergroup" "topic"] "The lag of a group, summed likewise.";
-    GROUP_MEMBERS Gauge "kafka_consumergroup_members" ["consumergroup"] "Members of a group. This and the four before come from its coordinator.";
+    GROUP_MEMBERS Gauge "kafka_consumergroup_members" ["consumergroup"]
+        "Members of a group. This and the four before come from its coordinator.";
     SHARE_UNDER_WAY Gauge "kafka_server_sharepartitionmetrics_inflightmessagecount" ["group" "topic" "partition"]
         "Records of a led partition from the first that a share group is not done with to the last that was delivered.";
     SHARE_LOCKED Gauge "ottla_share_locked_records" ["group" "topic" "partition"]
@@ -193,11 +200,14 @@ metrics! {
     TOPIC_LEADER Gauge "kafka_topic_partition_leader" ["topic" "partition"] "The broker that leads, -1 if none.";
     TOPIC_REPLICAS Gauge "kafka_topic_partition_replicas" ["topic" "partition"] "Replicas.";
     TOPIC_ISR Gauge "kafka_topic_partition_in_sync_replica" ["topic" "partition"] "In-sync replicas.";
-    TOPIC_PREFERRED Gauge "kafka_topic_partition_leader_is_preferred" ["topic" "partition"] "1 if the first replica leads.";
+    TOPIC_PREFERRED Gauge "kafka_topic_partition_leader_is_preferred" ["topic" "partition"]
+        "1 if the first replica leads.";
     TOPIC_UNDER_REPLICATED Gauge "kafka_topic_partition_under_replicated_partition" ["topic" "partition"]
         "1 if the ISR is smaller than the replica list.";
-    TOPIC_CURRENT_OFFSET Gauge "kafka_topic_partition_current_offset" ["topic" "partition"] "High watermark. From the leader.";
-    TOPIC_OLDEST_OFFSET Gauge "kafka_topic_partition_oldest_offset" ["topic" "partition"] "First readable offset. From the leader.";
+    TOPIC_CURRENT_OFFSET Gauge "kafka_topic_partition_current_offset" ["topic" "partition"]
+        "High watermark. From the leader.";
+    TOPIC_OLDEST_OFFSET Gauge "kafka_topic_partition_oldest_offset" ["topic" "partition"]
+        "First readable offset. From the leader.";
     RAFT_EPOCH Gauge "kafka_server_raftmetrics_current_epoch" [] "Epoch of the metadata quorum's controller.";
     RAFT_LEADER Gauge "kafka_server_raftmetrics_current_leader" [] "Node that leads the metadata quorum, -1 if none.";
     RAFT_HIGH_WATERMARK Gauge "kafka_server_raftmetrics_high_watermark" []
@@ -205,7 +215,8 @@ metrics! {
     RAFT_LOG_END Gauge "kafka_server_raftmetrics_log_end_offset" [] "End of the metadata log on this node, in entries.";
     RAFT_STATE Gauge "kafka_server_raftmetrics_current_state" ["current_state"]
         "1, with this node's state in the quorum: leader, follower, candidate or observer.";
-    RAFT_VOTE Gauge "kafka_server_raftmetrics_current_vote" [] "Node that this voter has voted for or follows, -1 if none.";
+    RAFT_VOTE Gauge "kafka_server_raftmetrics_current_vote" []
+        "Node that this voter has voted for or follows, -1 if none.";
     RAFT_VOTERS Gauge "kafka_server_raftmetrics_number_of_voters" [] "Voters. From the active controller.";
     RAFT_OBSERVERS Gauge "kafka_server_raftmetrics_number_of_observers" []
         "Nodes without a vote that have fetched metadata in the last five minutes. From the active controller.";
@@ -214,16 +225,20 @@ metrics! {
     RAFT_FETCH_RATE Gauge "kafka_server_raftmetrics_fetch_records_rate" [] "The same on every other node.";
     RAFT_COMMIT_TIME Gauge "kafka_server_raftmetrics_commit_latency_avg" []
         "Milliseconds that this controller's commits took in the last 30 s, on average; NaN if it made none.";
-    RAFT_REQUESTS Counter "kafka_server_raftchannelmetrics_request_total" [] "Messages of the quorum that this node has sent.";
+    RAFT_REQUESTS Counter "kafka_server_raftchannelmetrics_request_total" []
+        "Messages of the quorum that this node has sent.";
     RAFT_RESPONSES Counter "kafka_server_raftchannelmetrics_response_total" [] "Answers to them.";
     RAFT_BYTES_OUT Counter "kafka_server_raftchannelmetrics_outgoing_byte_total" [] "Bytes of those messages.";
     RAFT_BYTES_IN Counter "kafka_server_raftchannelmetrics_incoming_byte_total" [] "Bytes of those answers.";
-    CONDITION Gauge "ottla_health_condition" ["condition"] "1 while a condition of docs/troubleshooting.md holds, else 0.";
+    CONDITION Gauge "ottla_health_condition" ["condition"]
+        "1 while a condition of docs/troubleshooting.md holds, else 0.";
     CAUGHT_UP Gauge "ottla_caught_up" [] "1 once this node has caught up since its start, as /health/caught-up.";
     MAY_STOP Gauge "ottla_may_stop" [] "1 if this node may be stopped, as /health/may-stop but some seconds late.";
-    CATCH_UP_LAG Gauge "ottla_catch_up_lag_records" [] "Committed records that this node's replicas outside the ISR lack.";
+    CATCH_UP_LAG Gauge "ottla_catch_up_lag_records" []
+        "Committed records that this node's replicas outside the ISR lack.";
     DISK_READ Gauge "kafka_server_kafkaserver_linux_disk_read_bytes" [] "Bytes that the process has read from disks.";
-    DISK_WRITTEN Gauge "kafka_server_kafkaserver_linux_disk_write_bytes" [] "Bytes that the process has written to disks.";
+    DISK_WRITTEN Gauge "kafka_server_kafkaserver_linux_disk_write_bytes" []
+        "Bytes that the process has written to disks.";
     SYNC_DURATION Histogram "ottla_disk_sync_duration_seconds" []
         "Time of a group commit in a data directory: its write and, unless ottla.sync.before.ack=false, its sync.";
     MEMORY Gauge "process_resident_memory_bytes" [] "Resident memory of the process.";

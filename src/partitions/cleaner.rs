@@ -123,6 +123,9 @@ impl Cleaner {
     }
 
     fn set_aside(&self, id: TopicIdPartition, reason: &str) {
+        if self.partitions.log_dirs().is_closed() {
+            return;
+        }
         tracing::error!(partition = ?id, reason, "cannot be compacted and is set aside until the next start");
         self.partitions.log_dirs().cleaner.uncleanable.lock().insert(id);
     }

@@ -345,6 +345,10 @@ impl Fetcher {
         match outcome {
             Ok(()) => self.pauses.end(id),
             Err(FetchFailure::Failed(FollowerError::Outdated)) => {}
+            // The broker stops.
+            Err(FetchFailure::Failed(FollowerError::Storage(_))) if self.partitions.log_dirs().is_closed() => {
+                self.pauses.until_next_epoch(id, at.epoch);
+            }
             // An image with the next epoch will follow.
             Err(FetchFailure::Refused(ErrorCode::FencedLeaderEpoch)) => self.pauses.until_next_epoch(id, at.epoch),
             Err(outcome) => {

@@ -146,7 +146,9 @@ impl LogDirs {
         let log_dirs = self.clone();
         env.blocking(move || {
             for directory in &log_dirs.open {
-                if let Err(failure) = directory.reclaim() {
+                if let Err(failure) = directory.reclaim()
+                    && !log_dirs.is_closed()
+                {
                     tracing::warn!(directory = %directory.path.display(), %failure, "cannot give disk space back");
                 }
             }
@@ -157,6 +159,11 @@ impl LogDirs {
     /// Bytes of old batches that were put in the order of their partitions since the start.
     pub fn arranged_bytes(&self) -> u64 {
         self.open.iter().map(|directory| directory.engine().arranged_bytes()).sum()
+    }
+
+    /// True from the moment that [`LogDirs::close`] begins. A write that is refused then is no fault of a disk.
+    pub(super) fn is_closed(&self) -> bool {
+        self.open.iter().any(|directory| directory.engine().is_closed())
     }
 
     /// Writes what is queued and closes the engines. Blocking.

@@ -95,7 +95,7 @@ impl Moves {
                     0
                 }
                 Err(why) => {
-                    if !std::mem::replace(&mut failing, true) {
+                    if !std::mem::replace(&mut failing, true) && !self.partitions.log_dirs().is_closed() {
                         tracing::error!(
                             ?partition,
                             why,

@@ -305,7 +305,9 @@ impl Reconciler {
         // The log's row is queued before its batches, so it needs no wait of its own.
         home.create_log(id, |_| {})
             .inspect_err(|failure| {
-                tracing::error!(topic = %topic, partition = id.partition, %failure, "cannot create a log");
+                if !home.engine().is_closed() {
+                    tracing::error!(topic = %topic, partition = id.partition, %failure, "cannot create a log");
+                }
             })
             .ok()
     }

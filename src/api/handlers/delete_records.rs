@@ -3,10 +3,8 @@
 //! v0-1: the same. v2: flexible. Offset -1 means the high watermark. The answer is the low watermark; -1 with an error.
 //! Topics that are only compacted are refused with 44, internal topics with 17.
 
-use std::pin::pin;
 use std::time::Duration;
 
-use futures_util::FutureExt;
 use futures_util::future::join_all;
 use kafka_protocol::messages::delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};
 use kafka_protocol::messages::delete_records_response::{DeleteRecordsPartitionResult, DeleteRecordsTopicResult};
@@ -65,17 +63,16 @@ impl RecordDeletion<'_> {
         if settings.cleanup_policy.compact && !settings.cleanup_policy.delete {
             return Err(ErrorCode::PolicyViolation);
         }
-        // The start of the log moves at the first poll, however long the other replicas then take.
-        let log_start = || partition.offsets_if_any().map(|offsets| offsets.log_start);
-        let (before, mut deletion) = (log_start(), pin!(partition.delete_records(asked.offset)));
-        let at_once = deletion.as_mut().now_or_never();
-        if let Some(start) = log_start().filter(|start| Some(*start) > before) {
-            let index = asked.partition_index;
-            self.ctx.admin_log().note(format_args!("records of {topic}-{index} deleted before offset {start}"));
-        }
-        match at_once {
-            Some(outcome) => outcome,
-            None => deletion.await,
-        }
+        let (name, before) = (format!("{topic}-{}", asked.partition_index), asked.offset);
+        let deletion = self.ctx.administer(|_, log| async move {
+            let log_start = || partition.offsets_if_any().map(|offsets| offsets.log_start);
+            let (old_start, outcome) = (log_start(), partition.delete_records(before).await);
+            // They are gone from the leader even if the wait for the other replicas has failed.
+            if let Some(start) = log_start().filter(|start| Some(*start) > old_start) {
+                log.note(format_args!("records of {name} deleted before offset {start}"));
+            }
+            outcome
+        });
+        deletion.await
     }
 }

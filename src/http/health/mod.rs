@@ -28,9 +28,10 @@ use crate::ids::TopicIdPartition;
 use crate::metadata::{ClusterImage, MetadataRecord, QuorumInquiry, QuorumState, Unreached};
 use crate::metrics::Condition;
 
-/// The pause between two looks; the shorter one until the node has caught up, and while the quorum is in trouble.
+/// The pause between two looks; the shorter one during an election, and while a node that has just started catches up.
 const PAUSE: Duration = Duration::from_secs(1);
 const SHORT_PAUSE: Duration = Duration::from_millis(250);
+const JUST_STARTED: Duration = Duration::from_secs(10);
 
 /// How often `may_stop` looks whether the voters have answered anew.
 const CONFIRM_PAUSE: Duration = Duration::from_millis(50);
@@ -167,11 +168,12 @@ impl Health {
     /// Looks and logs; never returns. `looked` is called after each look.
     pub async fn watch(&self, looked: impl Fn()) {
         let (services, mut conditions, mut copies) = (&self.services, ConditionLog::default(), CopyLog::default());
+        let started = services.env.now();
         loop {
             let (view, findings) = self.ask_quorum().await;
             let survey = self.survey(&services.metadata.image());
             let records_behind = self.lag(&survey.behind);
-            let is_calm = findings.is_empty();
+            let is_electing = view.is_none() && findings.iter().all(|one| one.condition != &Condition::REFUSED);
             *self.last.lock() = Arc::new(HealthLook { view, findings, records_behind });
             let (now, session) = (services.env.now(), services.config.load().broker().broker_session_timeout_ms);
             conditions.note(&self.findings(), now, millis(session));
@@ -182,7 +184,8 @@ impl Health {
             };
             copies.note(progress, now);
             looked();
-            services.env.sleep(if self.not_caught_up().is_none() && is_calm { PAUSE } else { SHORT_PAUSE }).await;
+            let is_joining = self.not_caught_up().is_some() && now < started + JUST_STARTED;
+            services.env.sleep(if is_electing || is_joining { SHORT_PAUSE } else { PAUSE }).await;
         }
     }
 

@@ -17,7 +17,7 @@ use super::commit_delay::CommitDelay;
 use super::full::Fullness;
 use super::write::{Op, StorageFailure, Write};
 use crate::env::notify_soon;
-use crate::metrics::Histogram;
+use crate::metrics::TimeHistogram;
 use crate::storage::keys::{Family, Key};
 
 /// Queued bytes above which [`Lane::room`] makes producers wait.
@@ -51,7 +51,7 @@ pub(super) struct Lane {
     /// Groups committed so far: one sync each.
     groups: AtomicU64,
     /// How long the disk took for each.
-    pub(super) commit_times: Histogram,
+    pub(super) commit_times: TimeHistogram,
     fullness: Fullness,
     ended: Mutex<bool>,
     ended_signal: Condvar,

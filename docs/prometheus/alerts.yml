@@ -1,0 +1,186 @@
+# Generated from src/metrics/; do not edit. Each cluster is a job whose name begins with "ottla".
+groups:
+  - name: ottla
+    rules:
+      - alert: OttlaNodeDown
+        expr: 'up{job=~"ottla.*"} == 0'
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          description: 'The process does not answer. See its log.'
+      - alert: OttlaNoController
+        expr: 'sum by (job) (kafka_controller_kafkacontroller_activecontrollercount{job=~"ottla.*"}) != 1'
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          description: 'Not exactly one controller is active. Check that most controllers run, and that all are scraped.'
+      - alert: OttlaPartitionsOffline
+        expr: 'kafka_controller_kafkacontroller_offlinepartitionscount{job=~"ottla.*"} > 0'
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          description: 'Partitions cannot be read or written. `ottla_partition_without_leader` names them with the reason.'
+      - alert: OttlaBelowMinIsr
+        expr: 'sum by (job) (kafka_server_replicamanager_underminisrpartitioncount{job=~"ottla.*"}) > 0'
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          description: 'Producers with acks=all get errors. Bring the missing broker back.'
+      - alert: OttlaDirectoryFailed
+        expr: 'kafka_log_logmanager_offlinelogdirectorycount{job=~"ottla.*"} > 0'
+        for: 0m
+        labels:
+          severity: critical
+        annotations:
+          description: 'A data directory is offline. See the log for the reason, replace the disk, restart the node.'
+      - alert: OttlaDiskFull
+        expr: 'ottla_full_log_directory_count{job=~"ottla.*"} > 0'
+        for: 0m
+        labels:
+          severity: critical
+        annotations:
+          description: 'Producers wait. Free space or delete records.'
+      - alert: OttlaCorruptRecords
+        expr: 'increase(ottla_corrupt_reads_total{job=~"ottla.*",topic=""}[10m]) > 0'
+        for: 0m
+        labels:
+          severity: critical
+        annotations:
+          description: 'The disk returned other bytes than were written. Nothing of them was served. Replace the disk.'
+      - alert: OttlaDiskFillsUp
+        expr: 'predict_linear(node_filesystem_avail_bytes{mountpoint="/var/lib/ottla"}[6h], 86400) < 0'
+        for: 30m
+        labels:
+          severity: warning
+        annotations:
+          description: 'The disk is full within a day. From node_exporter; use the mount point of `log.dirs`.'
+      - alert: OttlaSlowDisk
+        expr: 'histogram_quantile(0.99, rate(ottla_disk_sync_duration_seconds_bucket{job=~"ottla.*"}[5m])) > 1'
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          description: 'One sync in a hundred takes more than a second, and producers wait for it. Check the disk.'
+      - alert: OttlaUnderReplicated
+        expr: 'sum by (job) (kafka_server_replicamanager_underreplicatedpartitions{job=~"ottla.*"}) > 0'
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          description: 'Partitions have fewer copies than configured. `ottla_replicas_out_of_sync` names the broker.'
+      - alert: OttlaBrokerFenced
+        expr: 'kafka_controller_kafkacontroller_fencedbrokercount{job=~"ottla.*"} > 0'
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          description: 'A registered broker does not take part. `/health/ready` names it.'
+      - alert: OttlaUncleanElection
+        expr: 'increase(kafka_controller_controllerstats_uncleanleaderelections_total{job=~"ottla.*"}[10m]) > 0'
+        for: 0m
+        labels:
+          severity: warning
+        annotations:
+          description: 'A leader may lack committed records. Compare with the producers.'
+      - alert: OttlaConsumerLag
+        expr: 'max by (job, consumergroup, topic) (kafka_consumergroup_lag{job=~"ottla.*"}) > 100000'
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          description: 'A group does not keep up. Choose the limit for each topic.'
+      - alert: OttlaCompactionFailed
+        expr: 'kafka_log_logcleanermanager_uncleanable_partitions_count{job=~"ottla.*"} > 0'
+        for: 0m
+        labels:
+          severity: warning
+        annotations:
+          description: 'The log names the partition and the reason; it is compacted again after a restart.'
+      - alert: OttlaUnclaimedLogs
+        expr: 'ottla_unclaimed_partitions{job=~"ottla.*"} > 0'
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          description: 'Data directories hold partitions that the metadata does not know, as after a restore from an old copy. They are kept.'
+      - alert: OttlaFailedLogins
+        expr: 'rate(kafka_server_socket_server_metrics_failed_authentication_total{job=~"ottla.*"}[5m]) > 1'
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          description: 'More than one login or TLS handshake a second fails. The log has the addresses.'
+      - alert: OttlaCertificateExpires
+        expr: 'ottla_certificate_expiry_timestamp_seconds{job=~"ottla.*"} - time() < 14 * 86400'
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          description: 'A certificate expires within 14 days. Replace its file; no restart is needed.'
+      - alert: OttlaFileDescriptors
+        expr: 'process_open_fds{job=~"ottla.*"} > 50000'
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          description: 'Many files and connections are open. Compare with `LimitNOFILE` or `ulimit -Hn`.'
+      - alert: OttlaQuorumLost
+        expr: 'max by (job) (ottla_health_condition{job=~"ottla.*",condition="no_controller"}) > 0'
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          description: 'Most voters are down, or this node cannot reach them. No leader can be elected and no topic created. Start the voters that the line names. If their disks are gone, see the runbook for a lost majority.'
+      - alert: OttlaControllerRefuses
+        expr: 'max by (job) (ottla_health_condition{job=~"ottla.*",condition="controller_refuses"}) > 0'
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          description: 'A certificate is not trusted, a login fails, or the authorizer does not know this node. Correct the trust store or the login of the controller listener. Name every node in `super.users` of every controller.'
+      - alert: OttlaControllerOnlyObserves
+        expr: 'max by (job) (ottla_health_condition{job=~"ottla.*",condition="only_observer"}) > 0'
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          description: 'In a dynamic quorum a new controller, or one with a new disk, has no vote until it is added. `kafka-metadata-quorum remove-controller` for the voter of the old disk, then `add-controller`. Or set `controller.quorum.auto.join.enable=true`.'
+      - alert: OttlaVoterSilent
+        expr: 'max by (job) (ottla_health_condition{job=~"ottla.*",condition="voter_silent"}) > 0'
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          description: 'The voter is down or cut off, or its disk was replaced. The quorum survives one failure less. Start it, or remove it from a dynamic quorum. Stop no other voter before that.'
+      - alert: OttlaVoterLags
+        expr: 'max by (job) (ottla_health_condition{job=~"ottla.*",condition="voter_lags"}) > 0'
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          description: 'The voter answers, but lacks committed metadata. Normal for a moment after its start. Else check its disk and its network.'
+      - alert: OttlaNodeCatchesUp
+        expr: 'max by (job) (ottla_health_condition{job=~"ottla.*",condition="catching_up"}) > 0'
+        for: 30m
+        labels:
+          severity: warning
+        annotations:
+          description: 'Replicas of this node are not in the ISR: it was down, has a new disk, or is too slow. Wait for `/health/caught-up` before you stop another node. If the number of records does not fall, check the disk, the network and the replication quotas.'
+      - alert: OttlaNoScramUser
+        expr: 'max by (job) (ottla_health_condition{job=~"ottla.*",condition="no_scram_user"}) > 0'
+        for: 5m
+        labels:
+          severity: critical
+        annotations:
+          description: 'A listener offers SCRAM, and the cluster has no user for its mechanisms. Add users with `kafka-configs` over another listener. Or, while the cluster is empty, format every controller again with the same `--add-scram`.'
+      - alert: OttlaFormattedUsersMissing
+        expr: 'max by (job) (ottla_health_condition{job=~"ottla.*",condition="add_scram_unused"}) > 0'
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          description: '`--add-scram` counts only on the controller that is active first, and that one was formatted without these users. Add them with `kafka-configs`. If they are not needed, the next restart ends the warning.'
