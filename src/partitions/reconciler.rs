@@ -10,7 +10,7 @@
 //!   offline, because its log may come back with the disk. Only if no directory is offline and another broker leads,
 //!   the disk counts as replaced: then an empty log is created elsewhere and fetched from the leader
 //!   (`Partition.createLogInAssignedDirectoryId`). If the controller names none and a directory was lost at the start,
-//!   the partition is offline, too.
+//!   the partition is offline, too. An unclean election may name another directory: the log begins anew there.
 //! * Images are ignored until one has this life of the broker. An older one may lack topics whose logs are here, or
 //!   name this broker the leader of an epoch that an earlier life of it held.
 //! * A topic that has not changed since the last image, settings included, is not looked at.
@@ -212,7 +212,8 @@ impl Reconciler {
         (settings, changed): &(Arc<TopicSettings>, bool),
     ) {
         let hosted = self.partitions.hosted(id).ok();
-        let partition = match hosted.filter(|held| held.directory().is_some() || !self.is_replaced(registration)) {
+        let gets_log = |held: &Partition| self.is_replaced(registration) || self.begins_anew(held, registration);
+        let partition = match hosted.filter(|held| held.directory().is_some() || !gets_log(held)) {
             Some(partition) => {
                 if *changed {
                     partition.configure(settings.clone());
@@ -299,6 +300,14 @@ impl Reconciler {
         let is_led_elsewhere = registration.leader.is_some_and(|leader| leader != node);
         let all_online = self.partitions.log_dirs().offline().0 == 0;
         is_led_elsewhere && all_online && !is_here && !directory::is_reserved(assigned)
+    }
+
+    /// True if an unclean election has given up the directory of this replica, and named one that is online.
+    fn begins_anew(&self, held: &Partition, registration: &PartitionRegistration) -> bool {
+        let (node, log_dirs) = (self.partitions.node(), self.partitions.log_dirs());
+        let is_online = |id: KafkaUuid| log_dirs.online().any(|directory| directory.id == id);
+        let was_gone = held.assigned_directory().is_some_and(|id| !directory::is_reserved(id) && !is_online(id));
+        was_gone && registration.leader == Some(node) && is_online(registration.directory(node))
     }
 
     fn create_log(&self, id: TopicIdPartition, topic: &TopicName, home: &DataDir) -> Option<PartitionLog> {

@@ -7,6 +7,7 @@ use crate::error::{ApiError, ErrorCode};
 use crate::ids::{BrokerId, KafkaUuid, PartitionIndex};
 use crate::metadata::controller::partition_change::{Election, Plan};
 use crate::metadata::controller::round::{ControllerRequest, Round};
+use crate::metadata::image::brokers::Brokers;
 use crate::metadata::image::partitions::PartitionRegistration;
 
 /// Most elections that one pass over all partitions decides (`MAX_ELECTIONS_PER_IMBALANCE`).
@@ -81,7 +82,7 @@ impl ControllerRequest for ElectLeaders {
         let partitions = self.partitions.unwrap_or_else(|| every_partition(round));
         let mut answers = Vec::with_capacity(if all { 0 } else { partitions.len() });
         for (topic, index) in partitions {
-            let outcome = elect(round, &topic, index, self.election);
+            let outcome = elect(round, (&topic, index), self.election, !all);
             if !(all && outcome.as_ref().is_err_and(|why| why.code == ErrorCode::ElectionNotNeeded)) {
                 answers.push((topic, index, outcome));
             }
@@ -98,8 +99,13 @@ fn every_partition(round: &Round) -> Vec<(String, PartitionIndex)> {
 }
 
 /// Elects a leader of one partition. `ElectionNotNeeded`, `PreferredLeaderNotAvailable` or
-/// `EligibleLeadersNotAvailable` if the leader stays the same.
-fn elect(round: &mut Round, name: &str, index: PartitionIndex, election: Election) -> Result<(), ApiError> {
+/// `EligibleLeadersNotAvailable` if the leader stays the same. `is_named`: the request names this partition.
+fn elect(
+    round: &mut Round,
+    (name, index): (&str, PartitionIndex),
+    election: Election,
+    is_named: bool,
+) -> Result<(), ApiError> {
     let image = round.image();
     let unknown = |what: String| ApiError::new(ErrorCode::UnknownTopicOrPartition, format!("No such {what}"));
     let topic = image.topics.by_name(name).ok_or_else(|| unknown(format!("topic as {name}")))?;
@@ -111,10 +117,27 @@ fn elect(round: &mut Round, name: &str, index: PartitionIndex, election: Electio
     }
     let mut plan = Plan::new(topic, index, partition, round.rules().elections(image, topic));
     plan.election = election;
+    if is_named
+        && election == Election::Unclean
+        && let Some((broker, directory)) = new_home(partition, &image.brokers)
+    {
+        plan.put(broker, directory);
+    }
     let none = if preferred { ErrorCode::PreferredLeaderNotAvailable } else { ErrorCode::EligibleLeadersNotAvailable };
     let change = plan.decide(&image.brokers).ok_or(none)?;
     round.accept(vec![change]);
     Ok(())
+}
+
+/// Where an empty log may begin for a partition of which every replica was in a directory that is gone.
+fn new_home(partition: &PartitionRegistration, brokers: &Brokers) -> Option<(BrokerId, KafkaUuid)> {
+    let is_gone = |id: &BrokerId| brokers.by_id(*id).is_some_and(|broker| !broker.has_online(partition.directory(*id)));
+    let mut active = partition.replicas.iter().filter(|id| brokers.is_active(**id));
+    let home = active.find_map(|id| {
+        let broker = brokers.by_id(*id)?;
+        Some((*id, *broker.log_dirs.iter().min_by_key(|directory| broker.cordoned_dirs.contains(directory))?))
+    });
+    home.filter(|_| partition.replicas.iter().all(is_gone))
 }
 
 /// Make preferred replicas the leaders where they are not.

@@ -132,6 +132,11 @@ impl Partition {
         Some(FutureLog { directory: future.directory(), bytes: future.bytes(), lag })
     }
 
+    /// The directory in which the controller last believed this replica to be.
+    pub fn assigned_directory(&self) -> Option<KafkaUuid> {
+        self.core.lock().moving.assigned
+    }
+
     /// Notes in which directory the controller believes this replica to be.
     pub fn set_assigned_directory(self: &Arc<Self>, directory: KafkaUuid) {
         let mut core = self.core.lock();
