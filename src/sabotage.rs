@@ -62,6 +62,11 @@ sabotages! {
         ReassignedTooEarly
         TermResumed
         ToldWithDivergence;
+    /// The faults of voters that meet empty disks; each must be found by the simulation of a lost majority within 40
+    /// seeds.
+    OF_LOST_MAJORITIES:
+        FoundedUnasked
+        HistoryUnchecked;
 }
 
 #[cfg(feature = "sabotage")]

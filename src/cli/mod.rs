@@ -20,6 +20,7 @@ mod client;
 mod doctor;
 mod dump;
 mod progress;
+mod recover;
 mod redrive;
 mod restore_topic;
 mod signals;
@@ -90,6 +91,7 @@ enum Command {
     Backup(backup::Backup),
     Restore(backup::Restore),
     RestoreTopic(restore_topic::RestoreTopic),
+    Recover(recover::Recover),
     Doctor(doctor::Doctor),
     Redrive(redrive::Redrive),
 }
@@ -115,7 +117,8 @@ pub fn main() -> ExitCode {
         Some(Command::Doctor(doctor)) => return doctor.run(),
         Some(Command::Redrive(redrive)) => return redrive.run(),
         Some(Command::Storage(storage)) if !storage.needs_settings() => return storage.run_alone(),
-        Some(Command::Start | Command::Config | Command::Backup(_) | Command::Storage(_)) | None => {}
+        Some(Command::Start | Command::Config | Command::Backup(_) | Command::Recover(_) | Command::Storage(_))
+        | None => {}
     }
     let environment = environment();
     let cluster_id = config::cluster_id(&environment);
@@ -131,6 +134,7 @@ pub fn main() -> ExitCode {
             Err(refusal) => refuse(&refusal, 2),
         }),
         Some(Command::Backup(backup)) => backup.run(&loaded),
+        Some(Command::Recover(recover)) => recover.run(&with_host_name(loaded).config),
         Some(Command::Storage(storage)) => storage.run(&with_host_name(loaded)),
         _ => start(with_host_name(loaded), cluster_id, signals),
     }

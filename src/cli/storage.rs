@@ -149,7 +149,7 @@ impl Format {
 
 /// Where the controller of this node listens, in the order of `controller.listener.names`. A port that the system is to
 /// choose is not known before the start, which tells it to the quorum then.
-fn controller_endpoints(config: &Config) -> Vec<(String, String, u16)> {
+pub(super) fn controller_endpoints(config: &Config) -> Vec<(String, String, u16)> {
     let names = config.broker().controller_listener_names.iter().map(|name| name.to_uppercase());
     let endpoint = |name: String| {
         let listener = config.listeners().iter().find(|listener| listener.controller && listener.name == name)?;

@@ -13,6 +13,7 @@ mod image;
 mod inquiry;
 mod node;
 mod quorum;
+mod recovery;
 mod remote;
 mod requests;
 #[cfg(test)]
@@ -44,6 +45,7 @@ pub use image::client_quotas::{
 };
 pub use image::credentials::ScramCredentials;
 pub use image::features::Features;
+pub use image::history::History;
 pub use image::partitions::{PartitionChange, PartitionRegistration, directory};
 pub use image::record::MetadataRecord;
 pub use image::settings::{ResourceKind, SettingMap, Settings};
@@ -54,6 +56,7 @@ pub use inquiry::{QuorumInquiry, Unreached};
 pub use node::{BrokerProfile, Metadata, MetadataOptions, SNAPSHOT_LOG_BYTES};
 pub use quorum::describe::{QuorumReplica, QuorumState};
 pub use quorum::figures::QuorumFigures;
+pub use quorum::rewrite::{write_joining, write_only_voter};
 pub use quorum::rocks_store::RocksMetaStore;
 pub use quorum::settings::{QuorumSettings, StartError, Timing};
 pub use quorum::standing::RaftStanding;
@@ -62,4 +65,5 @@ pub use quorum::stored::{
     StoredEntry, StoredMetadata, StoredPayload, read_bootstrap, write_bootstrap, write_first_voters,
 };
 pub use quorum::types::{Member, MemberEndpoint, VoterChange, VoterId};
+pub use recovery::{Recovery, SurvivingCopy};
 pub use remote::protocol_name;

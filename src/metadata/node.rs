@@ -33,6 +33,7 @@ use crate::metadata::quorum::settings::{QuorumSettings, StartError};
 use crate::metadata::quorum::start::QuorumOptions;
 use crate::metadata::quorum::store::MetaStore;
 use crate::metadata::quorum::stored::{read_bootstrap, read_first_voters};
+use crate::metadata::quorum::types::VoterId;
 use crate::peer::{Address, Connector};
 use crate::security::listeners::OutgoingSecurity;
 
@@ -125,10 +126,14 @@ impl Metadata {
         }
         let cluster_id = options.cluster_id.unwrap_or_default();
         let connector = Connector::new(env, &options.security);
-        let observer = Observer::start(&connector, options.node, options.directory, cluster_id.uuid(), &options.quorum);
+        let me = VoterId::new(options.node, options.directory);
+        let observer = Observer::start(&connector, me, options.store, cluster_id.uuid(), &options.quorum).await?;
         let published = observer.published().clone();
         let (end, ended) = watch::channel(None);
-        let role = NodeRole::Observer { observer, end: Arc::new(end) };
+        let end = Arc::new(end);
+        let (of_task, tell) = (observer.clone(), end.clone());
+        env.spawn(async move { tell.send_replace(Some(of_task.ended().await)) });
+        let role = NodeRole::Observer { observer, end };
         let (env, connections, last_heartbeat) = (env.clone(), Arc::default(), Arc::default());
         Ok(Metadata { env, connector, published, role, ended, registration, cluster_id, connections, last_heartbeat })
     }

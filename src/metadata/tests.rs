@@ -109,8 +109,8 @@ async fn a_new_cluster_starts_with_its_broker_at_work() {
     let broker = image.brokers.by_id(BrokerId(1)).unwrap();
     assert!(!broker.fenced && image.brokers.is_active(BrokerId(1)));
     assert_eq!((broker.epoch, broker.incarnation), (metadata.broker_epoch(), metadata.incarnation()));
-    // Claim, cluster id, two features and one setting come before the registration.
-    assert_eq!(broker.epoch, 5);
+    // Claim, cluster id, two features, one setting and the history come before the registration.
+    assert_eq!(broker.epoch, 6);
 }
 
 #[tokio::test(start_paused = true)]

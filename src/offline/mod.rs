@@ -9,12 +9,14 @@ mod dump;
 pub mod features;
 mod format;
 mod logs;
+mod recover;
 mod restore;
 mod topic_backup;
 mod verify;
 
 pub use dump::{DumpRequest, dump};
 pub use format::{FormatRequest, Quorum, format, info};
+pub use recover::{RecoverRequest, Rescue, RescueKind};
 pub use restore::{is_backup, own_bytes, restore, stored_bytes};
 pub(crate) use topic_backup::{LogCopy, TopicBackup};
 pub use verify::{Report, verify, verify_counting};

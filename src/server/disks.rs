@@ -7,10 +7,11 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use crate::api::supported_features;
 use crate::config::BrokerSettings;
 use crate::env::Env;
 use crate::ids::{ClusterId, KafkaUuid};
-use crate::metadata::{MemoryStore, MetaStore, RocksMetaStore};
+use crate::metadata::{MemoryStore, MetaStore, MetadataRecord, RocksMetaStore, write_bootstrap};
 use crate::partitions::LostDir;
 use crate::storage::dirs::{DataDir, DirOptions, Identity, LockedDir, NotTaken};
 use crate::storage::engine::{EngineOptions, MemoryDisk, VALUE_FILE_BYTES_MAX};
@@ -294,6 +295,14 @@ impl SimulatedDisks {
         let snapshot_log_bytes = crate::metadata::SNAPSHOT_LOG_BYTES;
         let records = MemoryDisk::new();
         SimulatedDisks { records, more: Vec::new(), snapshot_log_bytes, metadata, cluster_id, directory_id }
+    }
+
+    /// What `storage format` does for a voter of a static quorum.
+    pub fn format(&self) -> std::io::Result<()> {
+        let features = supported_features().iter().filter(|feature| feature.name != "kraft.version");
+        let levels = features.map(|feature| (feature.name.to_owned(), feature.initial));
+        let records: Vec<_> = levels.map(|(name, level)| MetadataRecord::FeatureLevel { name, level }).collect();
+        write_bootstrap(&**self.metadata.lock(), &records)
     }
 
     /// Power cut: of the unsynced writes, the first few survive on each disk.

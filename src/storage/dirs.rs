@@ -6,7 +6,7 @@
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Read, Write as _};
-use std::os::unix::fs::DirBuilderExt;
+use std::os::unix::fs::{DirBuilderExt, MetadataExt};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -128,6 +128,16 @@ impl LockedDir {
             Err(fs::TryLockError::Error(e)) => return Err(NotTaken::Failed(format!("cannot lock {shown}: {e}"))),
         }
         Ok(LockedDir { path: path.to_owned(), identity: None, lock })
+    }
+
+    /// Refuses a user other than the broker's, who could not use the files that this process writes.
+    pub fn check_owner(&self) -> Result<(), String> {
+        let shown = self.path.display();
+        let owner = fs::metadata(self.path.join("meta.properties")).map_err(|e| format!("{shown}: {e}"))?.uid();
+        if owner != rustix::process::geteuid().as_raw() {
+            return Err(format!("log.dirs: {shown} belongs to user {owner}. Run the command as that user"));
+        }
+        Ok(())
     }
 
     /// Creates those of these folders that are missing in it, durably.

@@ -191,6 +191,7 @@ impl Claimant {
         let mut records = vec![MetadataRecord::ControllerClaim { epoch, node, directory, incarnation }];
         if image.cluster_id.is_none() {
             records.extend(self.bootstrap.iter().cloned());
+            records.push(self.quorum.new_history().record());
         }
         match self.quorum.propose(image.index, records).await {
             Proposed::Applied { .. } => {

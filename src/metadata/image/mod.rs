@@ -10,6 +10,7 @@ pub mod brokers;
 pub mod client_quotas;
 pub mod credentials;
 pub mod features;
+pub mod history;
 pub mod partitions;
 pub mod record;
 pub mod settings;

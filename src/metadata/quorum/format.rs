@@ -5,6 +5,7 @@
 //! | `b` | the first records of a new cluster, if the directory was formatted with some |
 //! | `c` | the id of the last entry known to be committed: may lag behind |
 //! | `e` + index `u64` | one log entry |
+//! | `h` | what a node without a log knows of its history, and why a node is excluded |
 //! | `i` | the first voters of a dynamic quorum, if the directory was formatted with them |
 //! | `k` + node, directory | nothing: that voter has promised something to this node |
 //! | `p` | the id of the last purged entry |
@@ -21,6 +22,7 @@ use openraft::impls::leader_id_adv::LeaderId;
 use crate::ids::{KafkaUuid, WallMillis};
 use crate::metadata::fields::{FieldReader, FieldWriter, MalformedMetadata};
 use crate::metadata::image::ImageIndex;
+use crate::metadata::image::history::History;
 use crate::metadata::image::record::{MetadataRecord, RECORD_BYTES_MIN};
 use crate::metadata::quorum::types::{
     EncodedRound, LogEntry, LogId, Member, MemberEndpoint, Membership, SnapshotMeta, StoredMembership, Vote, VoterId,
@@ -30,6 +32,7 @@ use crate::peer::Address;
 pub const BOOTSTRAP_KEY: &[u8] = b"b";
 pub const COMMITTED_KEY: &[u8] = b"c";
 pub const FIRST_VOTERS_KEY: &[u8] = b"i";
+pub const HISTORY_KEY: &[u8] = b"h";
 pub const PURGED_KEY: &[u8] = b"p";
 pub const SNAPSHOT_KEY: &[u8] = b"s";
 pub const VOTE_KEY: &[u8] = b"v";
@@ -219,6 +222,42 @@ pub fn decode_first_voters(bytes: &[u8]) -> Result<BTreeMap<VoterId, Member>, Ma
     let voters = members(&mut fields)?;
     ended(&fields)?;
     Ok(voters)
+}
+
+/// What a node remembers of its history beside its log.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct HistoryRow {
+    /// The history of the last image that it pulled.
+    pub history: Option<History>,
+    /// Its cluster has been founded.
+    pub is_founded: bool,
+    /// Why it must not start, as a sentence for the operator.
+    pub exclusion: Option<String>,
+}
+
+pub fn encode_history(row: &HistoryRow) -> Vec<u8> {
+    let mut out = FieldWriter::new();
+    out.u8(VERSION);
+    out.optional(row.history.as_ref(), put_history);
+    out.bool(row.is_founded);
+    out.optional(row.exclusion.as_deref(), FieldWriter::str);
+    out.into_bytes()
+}
+
+pub fn decode_history(bytes: &[u8]) -> Result<HistoryRow, MalformedMetadata> {
+    let mut fields = versioned(bytes)?;
+    let (history, is_founded) = (fields.optional(history)?, fields.bool()?);
+    let exclusion = fields.optional(FieldReader::string)?;
+    ended(&fields)?;
+    Ok(HistoryRow { history, is_founded, exclusion })
+}
+
+pub(super) fn put_history(out: &mut FieldWriter, history: &History) {
+    out.str(&history.to_string());
+}
+
+pub(super) fn history(fields: &mut FieldReader<'_>) -> Result<History, MalformedMetadata> {
+    History::parse(fields.str()?).ok_or(MalformedMetadata("a history that cannot be read"))
 }
 
 /// Records that a new cluster begins with, in the place of the program's own defaults.

@@ -2,7 +2,9 @@
 //!
 //! The bytes are ours, so that nodes with different releases of the library understand each other. A request is
 //! version u8, cluster id, sender (node and directory), addressee (the same, if only one node may answer), kind u8,
-//! fields. A response is version u8, a flag whether the request was served, then the fields or a sentence why not.
+//! fields. The sender's provenance comes before the kind, as a kind of its own: a release that does not know it refuses
+//! the request, and gets it again without. A response is version u8, a flag whether the request was served, then the
+//! fields or a sentence why not.
 //!
 //! Invariant: what comes from another node is never trusted: lengths are checked against what is there. Pure.
 
@@ -15,12 +17,16 @@ use crate::ids::{BrokerId, KafkaUuid};
 use crate::metadata::fields::{FieldReader, FieldWriter, MalformedMetadata};
 use crate::metadata::image::ImageIndex;
 use crate::metadata::quorum::format;
+use crate::metadata::quorum::provenance::Provenance;
 use crate::metadata::quorum::types::{
     EncodedRound, LogId, Member, QuorumTypes, SnapshotMeta, Vote, VoterChange, VoterId,
 };
 use crate::peer::Address;
 
 const VERSION: u8 = 0;
+
+/// Why every release refuses a request that it does not know.
+pub const UNKNOWN_REQUEST: &str = "a request of an unknown kind: sent by a newer release";
 
 /// The fewest bytes of an entry and of a round, with their lengths.
 const ENTRY_BYTES_MIN: usize = 42;
@@ -35,16 +41,20 @@ mod kind {
     pub const PULL: u8 = 6;
     pub const KNOWS_SENDER: u8 = 7;
     pub const CHANGE: u8 = 8;
+    pub const OF_SENDER: u8 = 9;
+    pub const PROVENANCE: u8 = 10;
 }
 
 /// The sender of a request, and its addressee.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Envelope {
     /// Zero if the sender does not know it yet.
     pub cluster_id: KafkaUuid,
     pub from: VoterId,
     /// The only node that may serve the request.
     pub to: Option<VoterId>,
+    /// Of the sender; `None` if it or the addressee is of a release that knows no histories.
+    pub provenance: Option<Provenance>,
 }
 
 /// A request to a controller.
@@ -58,6 +68,8 @@ pub enum PeerRequest {
     Pull(PullRequest),
     /// Whether the other knows the sender: a voter that starts with nothing wants to know.
     KnowsSender,
+    /// The provenance of the other.
+    Provenance,
     /// A change of the voters, sent to the leader.
     Change {
         id: VoterId,
@@ -101,6 +113,12 @@ pub enum PeerResponse {
     Pull(PullResponse),
     /// True if the sender has voted for the other, or acknowledged something to it: it had a disk with a log then.
     KnowsSender(bool),
+    /// Also the answer to any request of a node whose provenance conflicts with it.
+    Provenance {
+        provenance: Provenance,
+        /// The log has more than the first voters.
+        has_entries: bool,
+    },
     /// A Kafka error code, 0 if the change was made, and its message.
     Change {
         code: i16,
@@ -135,6 +153,10 @@ pub fn encode_request(envelope: &Envelope, request: &PeerRequest) -> Bytes {
     out.uuid(envelope.cluster_id);
     format::put_voter(&mut out, &envelope.from);
     out.optional(envelope.to.as_ref(), format::put_voter);
+    if let Some(provenance) = &envelope.provenance {
+        out.u8(kind::OF_SENDER);
+        put_provenance(&mut out, provenance);
+    }
     match request {
         PeerRequest::Append(append) => {
             out.u8(kind::APPEND);
@@ -173,6 +195,7 @@ pub fn encode_request(envelope: &Envelope, request: &PeerRequest) -> Bytes {
             out.u32(*wait_ms);
         }
         PeerRequest::KnowsSender => out.u8(kind::KNOWS_SENDER),
+        PeerRequest::Provenance => out.u8(kind::PROVENANCE),
         PeerRequest::Change { id, change } => {
             out.u8(kind::CHANGE);
             format::put_voter(&mut out, id);
@@ -193,7 +216,11 @@ pub fn decode_request(body: &Bytes) -> Result<(Envelope, PeerRequest), Malformed
     let cluster_id = fields.uuid()?;
     let from = format::voter(&mut fields)?;
     let to = fields.optional(format::voter)?;
-    let request = match fields.u8()? {
+    let (provenance, kind) = match fields.u8()? {
+        kind::OF_SENDER => (Some(provenance(&mut fields)?), fields.u8()?),
+        kind => (None, kind),
+    };
+    let request = match kind {
         kind::APPEND => {
             let vote = vote(&mut fields)?;
             let prev_log_id = fields.optional(format::log_id)?;
@@ -218,6 +245,7 @@ pub fn decode_request(body: &Bytes) -> Result<(Envelope, PeerRequest), Malformed
             PeerRequest::Pull(PullRequest { index, next_entry: fields.u64()?, wait_ms: fields.u32()? })
         }
         kind::KNOWS_SENDER => PeerRequest::KnowsSender,
+        kind::PROVENANCE => PeerRequest::Provenance,
         kind::CHANGE => {
             let id = format::voter(&mut fields)?;
             let change = match (fields.u8()?, fields.optional(format::member)?) {
@@ -228,10 +256,10 @@ pub fn decode_request(body: &Bytes) -> Result<(Envelope, PeerRequest), Malformed
             };
             PeerRequest::Change { id, change }
         }
-        _ => return Err(MalformedMetadata("a request of an unknown kind: sent by a newer release")),
+        _ => return Err(MalformedMetadata(UNKNOWN_REQUEST)),
     };
     format::ended(&fields)?;
-    Ok((Envelope { cluster_id, from, to }, request))
+    Ok((Envelope { cluster_id, from, to, provenance }, request))
 }
 
 /// The bytes of a response, or of the reason why there is none.
@@ -250,18 +278,7 @@ fn put_response(out: &mut FieldWriter, answer: &PeerResponse) {
     match answer {
         PeerResponse::Append(append) => {
             out.u8(kind::APPEND);
-            match append {
-                AppendEntriesResponse::Success => out.u8(0),
-                AppendEntriesResponse::PartialSuccess(last) => {
-                    out.u8(1);
-                    out.optional(last.as_ref(), format::put_log_id);
-                }
-                AppendEntriesResponse::Conflict => out.u8(2),
-                AppendEntriesResponse::HigherVote(vote) => {
-                    out.u8(3);
-                    put_vote(out, vote);
-                }
-            }
+            put_appended(out, append);
         }
         PeerResponse::Vote(VoteResponse { vote, vote_granted, last_log_id }) => {
             out.u8(kind::VOTE);
@@ -300,10 +317,30 @@ fn put_response(out: &mut FieldWriter, answer: &PeerResponse) {
             out.u8(kind::KNOWS_SENDER);
             out.bool(*is_known);
         }
+        PeerResponse::Provenance { provenance, has_entries } => {
+            out.u8(kind::PROVENANCE);
+            put_provenance(out, provenance);
+            out.bool(*has_entries);
+        }
         PeerResponse::Change { code, why } => {
             out.u8(kind::CHANGE);
             out.i16(*code);
             out.str(why);
+        }
+    }
+}
+
+fn put_appended(out: &mut FieldWriter, append: &AppendEntriesResponse<QuorumTypes>) {
+    match append {
+        AppendEntriesResponse::Success => out.u8(0),
+        AppendEntriesResponse::PartialSuccess(last) => {
+            out.u8(1);
+            out.optional(last.as_ref(), format::put_log_id);
+        }
+        AppendEntriesResponse::Conflict => out.u8(2),
+        AppendEntriesResponse::HigherVote(vote) => {
+            out.u8(3);
+            put_vote(out, vote);
         }
     }
 }
@@ -341,11 +378,26 @@ pub fn decode_response(body: &Bytes) -> Result<Result<PeerResponse, String>, Mal
             PeerResponse::Pull(PullResponse { leader, voters, next_entry, payload })
         }
         kind::KNOWS_SENDER => PeerResponse::KnowsSender(fields.bool()?),
+        kind::PROVENANCE => {
+            PeerResponse::Provenance { provenance: provenance(&mut fields)?, has_entries: fields.bool()? }
+        }
         kind::CHANGE => PeerResponse::Change { code: fields.i16()?, why: fields.str()?.to_owned() },
         _ => return Err(MalformedMetadata("a response of an unknown kind")),
     };
     format::ended(&fields)?;
     Ok(Ok(answer))
+}
+
+fn put_provenance(out: &mut FieldWriter, provenance: &Provenance) {
+    out.i32(provenance.node);
+    out.optional(provenance.history.as_ref(), format::put_history);
+    out.bool(provenance.has_log);
+    out.bool(provenance.is_founded);
+}
+
+fn provenance(fields: &mut FieldReader<'_>) -> Result<Provenance, MalformedMetadata> {
+    let (node, history) = (fields.i32()?, fields.optional(format::history)?);
+    Ok(Provenance { node, history, has_log: fields.bool()?, is_founded: fields.bool()? })
 }
 
 fn put_vote(out: &mut FieldWriter, vote: &Vote) {
@@ -375,6 +427,7 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
+    use crate::metadata::image::history::History;
     use crate::metadata::image::record::MetadataRecord;
     use crate::metadata::quorum::format::Proposal;
     use crate::metadata::quorum::types::{LogEntry, MemberEndpoint};
@@ -398,6 +451,11 @@ mod tests {
         Proposal { stamp, wall_ms: 5, records: vec![MetadataRecord::NoOp] }.encode()
     }
 
+    fn recovered() -> Provenance {
+        let history = History { id: KafkaUuid(3), founded_ms: 4, is_partial: false, recoveries: vec![KafkaUuid(5)] };
+        Provenance { node: 1, history: Some(history), has_log: true, is_founded: false }
+    }
+
     fn requests() -> Vec<PeerRequest> {
         let (vote, id) = ids();
         let entries =
@@ -410,6 +468,7 @@ mod tests {
             PeerRequest::Append(append),
             PeerRequest::Vote(candidacy.clone()),
             PeerRequest::PreVote(candidacy),
+            PeerRequest::Provenance,
             PeerRequest::Snapshot(SnapshotPart { vote, meta, total_bytes: 100, at: 5, bytes }),
             PeerRequest::Transfer(TransferLeaderRequest::new(vote, voter(2), Some(id))),
             PeerRequest::Pull(PullRequest { index: ImageIndex::default(), next_entry: 9, wait_ms: 500 }),
@@ -437,14 +496,16 @@ mod tests {
             Ok(PeerResponse::Pull(news(PullPayload::Rounds(vec![round()])))),
             Ok(PeerResponse::Pull(news(PullPayload::Snapshot(Bytes::from_static(b"image"))))),
             Ok(PeerResponse::KnowsSender(true)),
+            Ok(PeerResponse::Provenance { provenance: recovered(), has_entries: true }),
             Ok(PeerResponse::Change { code: 7, why: "later".into() }),
         ]
     }
 
     #[test]
     fn everything_reads_back_and_no_prefix_does() {
-        let envelope = Envelope { cluster_id: KafkaUuid(9), from: voter(1), to: Some(voter(2)) };
-        for request in requests() {
+        let with_both = |request: PeerRequest| [(request.clone(), None), (request, Some(recovered()))];
+        for (request, provenance) in requests().into_iter().flat_map(with_both) {
+            let envelope = Envelope { cluster_id: KafkaUuid(9), from: voter(1), to: Some(voter(2)), provenance };
             let bytes = encode_request(&envelope, &request);
             let (read_envelope, read) = decode_request(&bytes).unwrap();
             assert_eq!((read_envelope, format!("{read:?}")), (envelope, format!("{request:?}")));
@@ -461,11 +522,11 @@ mod tests {
 
     proptest! {
         #[test]
-        fn decoders_survive_anything(bytes in proptest::collection::vec(any::<u8>(), 0..200), kind in 1u8..9) {
+        fn decoders_survive_anything(bytes in proptest::collection::vec(any::<u8>(), 0..200), kind in 1u8..11) {
             let bytes = Bytes::from(bytes);
             let _ = decode_request(&bytes);
             let _ = decode_response(&bytes);
-            let envelope = Envelope { cluster_id: KafkaUuid(9), from: voter(1), to: None };
+            let envelope = Envelope { cluster_id: KafkaUuid(9), from: voter(1), to: None, provenance: None };
             let mut lying = encode_request(&envelope, &PeerRequest::KnowsSender).to_vec();
             *lying.last_mut().unwrap() = kind;
             lying.extend_from_slice(&bytes);

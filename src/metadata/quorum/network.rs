@@ -16,14 +16,17 @@ use openraft::raft::{
     AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, TransferLeaderRequest, TransferLeaderResponse,
     VoteRequest, VoteResponse,
 };
+use parking_lot::Mutex;
 
 use crate::env::Env;
 use crate::ids::KafkaUuid;
+use crate::metadata::quorum::history_guard::HistoryGuard;
 use crate::metadata::quorum::messages::{self, Envelope, PeerRequest, PeerResponse, SnapshotPart};
 use crate::metadata::quorum::published::Published;
 use crate::metadata::quorum::roster::Roster;
 use crate::metadata::quorum::types::{Member, QuorumTypes, RaftSnapshot, Vote, VoterId};
-use crate::peer::{Address, Connector, Peer};
+use crate::peer::{Address, Connector, Peer, PeerFailed};
+use crate::sabotage;
 use crate::wire::PRIVATE_API;
 
 /// How long an append with entries may take: the other side syncs its disk.
@@ -45,6 +48,26 @@ pub struct Sender {
     pub cluster_id: KafkaUuid,
     pub published: Arc<Published>,
     pub roster: Arc<Roster>,
+    pub guard: Arc<HistoryGuard>,
+    pub founding: Arc<Mutex<Founding>>,
+}
+
+/// Which voters have told this node that their logs are empty.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub enum Founding {
+    #[default]
+    TooFew,
+    ByMajority,
+    ByAll,
+}
+
+/// Why a request was not served, with a sentence for the log.
+pub enum CallFailed {
+    /// The other node has neither answered nor refused the connection.
+    Unanswered(String),
+    /// The other node is of a release that does not know the request.
+    UnknownRequest(String),
+    Other(String),
 }
 
 impl Sender {
@@ -67,14 +90,71 @@ impl Sender {
         request: &PeerRequest,
         timeout: Duration,
     ) -> Result<PeerResponse, String> {
-        let envelope = Envelope { cluster_id: self.cluster_id(), from: self.me, to };
-        let body = messages::encode_request(&envelope, request);
+        let answer = self.try_call(peer, to, request, timeout).await;
+        answer.map_err(|(CallFailed::Unanswered(why) | CallFailed::UnknownRequest(why) | CallFailed::Other(why))| why)
+    }
+
+    /// As [`Sender::call`], for a caller that tells failures apart. A node of another history is a failure.
+    pub async fn try_call(
+        &self,
+        peer: &Peer,
+        to: Option<VoterId>,
+        request: &PeerRequest,
+        timeout: Duration,
+    ) -> Result<PeerResponse, CallFailed> {
+        let provenance = Some(self.guard.provenance()).filter(|_| !sabotage::on(sabotage::HistoryUnchecked));
+        let envelope = Envelope { cluster_id: self.cluster_id(), from: self.me, to, provenance };
+        let answer = match self.exchange(peer, &envelope, request, timeout).await {
+            Err(CallFailed::UnknownRequest(_)) if !matches!(request, PeerRequest::Provenance) => {
+                self.exchange(peer, &Envelope { provenance: None, ..envelope }, request, timeout).await?
+            }
+            answer => answer?,
+        };
+        if let PeerResponse::Provenance { provenance, .. } = &answer
+            && !sabotage::on(sabotage::HistoryUnchecked)
+            && !self.guard.admits(provenance, true).await
+        {
+            return Err(CallFailed::Other(format!("{}: has another history of this cluster", peer.address())));
+        }
+        Ok(answer)
+    }
+
+    /// True if this node knows that its cluster has been founded.
+    pub fn is_founded(&self) -> bool {
+        self.guard.provenance().is_founded && !sabotage::on(sabotage::FoundedUnasked)
+    }
+
+    /// Refuses a candidate with an empty log, be it this node or another, unless the cluster is new.
+    pub fn check_candidate(&self, request: &VoteRequest<QuorumTypes>) -> Result<(), String> {
+        let is_empty = request.last_log_id.is_none_or(|last| last.index == 0);
+        if is_empty && (self.is_founded() || *self.founding.lock() == Founding::TooFew) {
+            return Err(format!("{} elects no empty log: its cluster may have one", self.me));
+        }
+        Ok(())
+    }
+
+    async fn exchange(
+        &self,
+        peer: &Peer,
+        envelope: &Envelope,
+        request: &PeerRequest,
+        timeout: Duration,
+    ) -> Result<PeerResponse, CallFailed> {
+        let body = messages::encode_request(envelope, request);
         self.published.figures.note_request(body.len());
-        let answer = peer.call_raw(PRIVATE_API, 0, body, timeout).await.map_err(|failed| failed.to_string())?;
+        let answer = peer.call_raw(PRIVATE_API, 0, body, timeout).await.map_err(|failed| match failed {
+            PeerFailed::NotSent(why) => CallFailed::Other(why),
+            PeerFailed::Unanswered(why) => CallFailed::Unanswered(why),
+        })?;
         self.published.figures.note_response(answer.len());
-        let answer =
-            messages::decode_response(&answer).map_err(|malformed| format!("{}: {malformed}", peer.address()))?;
-        answer.map_err(|why| format!("{}: {why}", peer.address()))
+        match messages::decode_response(&answer) {
+            Ok(Ok(answer)) => Ok(answer),
+            Ok(Err(why)) if why.contains(messages::UNKNOWN_REQUEST) => {
+                Err(CallFailed::UnknownRequest(format!("{}: {why}", peer.address())))
+            }
+            Ok(Err(why)) => Err(CallFailed::Other(format!("{}: {why}", peer.address()))),
+            Err(malformed) => Err(CallFailed::Other(format!("{}: {malformed}", peer.address()))),
+        }
     }
 }
 
@@ -172,6 +252,7 @@ impl RaftNetworkV2<QuorumTypes> for MemberConnection {
         request: VoteRequest<QuorumTypes>,
         option: RPCOption,
     ) -> Result<VoteAnswer, RPCError<QuorumTypes>> {
+        self.sender.check_candidate(&request).map_err(Failed::from_string)?;
         let answer = self.request_vote(PeerRequest::Vote(request), option).await?;
         if answer.vote_granted {
             self.note_promise().await?;
@@ -184,6 +265,7 @@ impl RaftNetworkV2<QuorumTypes> for MemberConnection {
         request: VoteRequest<QuorumTypes>,
         option: RPCOption,
     ) -> Result<VoteAnswer, RPCError<QuorumTypes>> {
+        self.sender.check_candidate(&request).map_err(Failed::from_string)?;
         Ok(self.request_vote(PeerRequest::PreVote(request), option).await?)
     }
 

@@ -4,11 +4,13 @@ use std::sync::Arc;
 
 use crate::ids::{BrokerId, KafkaUuid};
 use crate::metadata::image::ClusterImage;
+use crate::metadata::quorum::history_guard::{GuardParts, HistoryGuard};
 use crate::metadata::quorum::network::Sender;
 use crate::metadata::quorum::published::Published;
 use crate::metadata::quorum::pull::{LeaderHint, Puller};
 use crate::metadata::quorum::roster::Roster;
-use crate::metadata::quorum::settings::QuorumSettings;
+use crate::metadata::quorum::settings::{QuorumSettings, StartError};
+use crate::metadata::quorum::store::MetaStore;
 use crate::metadata::quorum::types::VoterId;
 use crate::peer::{Address, Connector};
 
@@ -17,29 +19,46 @@ use crate::peer::{Address, Connector};
 pub struct Observer {
     published: Arc<Published>,
     leader: LeaderHint,
+    guard: Arc<HistoryGuard>,
 }
 
 impl Observer {
     /// Starts to pull; returns before anything is known.
-    pub fn start(
+    pub async fn start(
         connector: &Connector,
-        node: BrokerId,
-        directory: KafkaUuid,
+        me: VoterId,
+        store: Arc<dyn MetaStore>,
         cluster_id: KafkaUuid,
         settings: &QuorumSettings,
-    ) -> Observer {
-        let published = Published::new(ClusterImage::default(), 0, 0);
+    ) -> Result<Observer, StartError> {
+        let (env, seeds) = (connector.env().clone(), settings.seeds());
+        let (published, roster) = (Published::new(ClusterImage::default(), 0, 0), Arc::new(Roster::outside_quorum()));
+        let parts = GuardParts {
+            node: BrokerId(me.node),
+            store,
+            published: published.clone(),
+            roster: roster.clone(),
+            seeds: seeds.len(),
+        };
+        let guard = connector.env().blocking(move || HistoryGuard::open(&env, parts)).await?;
         let sender = Sender {
             env: connector.env().clone(),
             connector: connector.clone(),
-            me: VoterId::new(node, directory),
+            me,
             cluster_id,
             published: published.clone(),
-            roster: Arc::new(Roster::outside_quorum()),
+            roster,
+            guard: guard.clone(),
+            founding: Arc::default(),
         };
         let leader = LeaderHint::default();
-        connector.env().spawn(Puller::new(sender, settings.seeds(), leader.clone()).run(|| true));
-        Observer { published, leader }
+        connector.env().spawn(Puller::new(sender, seeds, leader.clone()).run(|| true));
+        Ok(Observer { published, leader, guard })
+    }
+
+    /// Waits until the controllers turn out to have another history of the cluster, and says so.
+    pub async fn ended(&self) -> String {
+        self.guard.ended().await
     }
 
     pub fn published(&self) -> &Arc<Published> {

@@ -5,7 +5,7 @@
 
 use std::collections::VecDeque;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use arc_swap::ArcSwap;
 use parking_lot::Mutex;
@@ -30,6 +30,8 @@ pub struct Published {
     news: watch::Sender<Arc<ClusterImage>>,
     /// The first entry of the raft log that is not part of the image.
     next_entry: AtomicU64,
+    /// Entries of this node's own log are part of the image.
+    has_log: AtomicBool,
     kept: Mutex<RecentRounds>,
     /// What a restart would have to replay.
     pub(super) log_weight: AtomicU64,
@@ -54,6 +56,7 @@ impl Published {
             image: ArcSwap::new(image.clone()),
             news: watch::Sender::new(image),
             next_entry: AtomicU64::new(next_entry),
+            has_log: AtomicBool::new(next_entry > 0),
             kept: Mutex::default(),
             log_weight: AtomicU64::new(0),
             snapshot_bytes: AtomicU64::new(snapshot_bytes),
@@ -126,6 +129,16 @@ impl Published {
     /// The first entry of the raft log that is not part of the image.
     pub fn next_entry(&self) -> u64 {
         self.next_entry.load(Ordering::Acquire)
+    }
+
+    /// True if this node has applied entries of its own log; otherwise it has only pulled images.
+    pub fn has_log(&self) -> bool {
+        self.has_log.load(Ordering::Acquire)
+    }
+
+    /// Notes that an image which this node's own log has made is published.
+    pub(super) fn note_log(&self) {
+        self.has_log.store(true, Ordering::Release);
     }
 
     /// Notes how far the raft log has been applied.

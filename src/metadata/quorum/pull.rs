@@ -13,6 +13,7 @@ use tokio::time::Instant;
 
 use crate::ids::BrokerId;
 use crate::metadata::image::ClusterImage;
+use crate::metadata::image::history::History;
 use crate::metadata::quorum::format::Proposal;
 use crate::metadata::quorum::messages::{PeerRequest, PeerResponse, PullPayload, PullRequest, PullResponse};
 use crate::metadata::quorum::network::Sender;
@@ -130,7 +131,7 @@ impl Puller {
         if !response.voters.is_empty() {
             self.sender.roster.note(response.voters);
         }
-        match response.payload {
+        let image = match response.payload {
             PullPayload::Rounds(rounds) => {
                 let mut image = published.image();
                 for round in rounds {
@@ -140,13 +141,14 @@ impl Puller {
                     }
                     image = Arc::new(image.try_replay(&records)?);
                 }
-                published.publish(image);
+                image
             }
             PullPayload::Snapshot(bytes) => {
-                let image = self.sender.env.priority_blocking(move || ClusterImage::decode_snapshot(&bytes)).await?;
-                published.publish(Arc::new(image));
+                Arc::new(self.sender.env.priority_blocking(move || ClusterImage::decode_snapshot(&bytes)).await?)
             }
-        }
+        };
+        self.sender.guard.note_pulled(History::of(&image)).await?;
+        published.publish(image);
         published.applied(response.next_entry);
         Ok(())
     }

@@ -236,6 +236,7 @@ impl RaftNode {
         tokio::select! {
             biased;
             reason = self.raft_ended() => reason,
+            reason = self.sender.guard.ended() => reason,
             Ok(reason) = stop_reason.wait_for(Option::is_some) => reason.clone().unwrap_or_default(),
         }
     }

@@ -1,7 +1,7 @@
 //! Answers what other nodes request over the private API.
 //!
-//! Invariants: nodes of another cluster are refused, and so is what was meant for another member, which may be this
-//! node with an earlier disk.
+//! Invariants: nodes of another cluster or of another history are refused, and so is what was meant for another member,
+//! which may be this node with an earlier disk.
 
 use std::cmp::Ordering;
 use std::time::Duration;
@@ -35,16 +35,25 @@ impl RaftNode {
     }
 
     async fn serve(&self, envelope: Envelope, request: PeerRequest) -> Result<PeerResponse, String> {
-        let Envelope { cluster_id, from, to } = envelope;
+        let Envelope { cluster_id, from, to, provenance } = envelope;
         let ours = self.sender.cluster_id();
         if !(cluster_id.is_zero() || ours.is_zero() || cluster_id == ours) {
             return Err(format!("this is cluster {ours}, not {cluster_id}"));
+        }
+        if let Some(provenance) = &provenance {
+            if !self.sender.guard.admits(provenance, false).await {
+                return Ok(self.provenance());
+            }
+            if matches!(request, PeerRequest::Provenance | PeerRequest::PreVote(_) | PeerRequest::Vote(_)) {
+                self.sender.guard.note_voter(provenance);
+            }
         }
         if let Some(to) = to.filter(|to| *to != self.sender.me) {
             return Err(format!("this is {}, not {to}", self.sender.me));
         }
         match request {
             PeerRequest::KnowsSender => Ok(PeerResponse::KnowsSender(self.sender.roster.knows(&from))),
+            PeerRequest::Provenance => Ok(self.provenance()),
             PeerRequest::Pull(_) if from == self.sender.me => Err("the request came from this node".into()),
             PeerRequest::Pull(pull) => Ok(PeerResponse::Pull(self.pulled(from, pull).await)),
             _ if !self.may_vote() => Err(format!("{} is not part of the quorum yet", self.sender.me)),
@@ -57,10 +66,12 @@ impl RaftNode {
                 Ok(PeerResponse::Append(answer))
             }
             PeerRequest::Vote(request) => {
+                self.sender.check_candidate(&request)?;
                 self.note_promise(from).await?;
                 self.raft.vote(request).await.map(PeerResponse::Vote).map_err(|e| e.to_string())
             }
             PeerRequest::PreVote(request) => {
+                self.sender.check_candidate(&request)?;
                 self.raft.pre_vote(request).await.map(PeerResponse::Vote).map_err(|e| e.to_string())
             }
             PeerRequest::Snapshot(part) => self.take_snapshot(from, part).await.map(PeerResponse::Snapshot),
@@ -74,6 +85,10 @@ impl RaftNode {
                 Ok(PeerResponse::Transfer(outcome.is_ok()))
             }
         }
+    }
+
+    fn provenance(&self) -> PeerResponse {
+        PeerResponse::Provenance { provenance: self.sender.guard.provenance(), has_entries: !self.has_empty_log() }
     }
 
     /// Notes that `from` has promised something: a candidate has voted for itself, a leader has acknowledged what it

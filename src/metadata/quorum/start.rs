@@ -2,16 +2,14 @@
 //!
 //! Invariant: a voter that lost its disk does not vote again in a term in which it has voted. A dynamic voter with a
 //! new directory is another voter. A static one is known by its node's id only: if its directory was not formatted by
-//! hand, it first asks every other voter, and begins only if none knows it.
+//! hand, it first asks every other voter, and begins only if none knows it. A voter with an empty log founds no quorum
+//! before it has asked the others (`founding`).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
-use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::Duration;
 
-use openraft::errors::RaftError;
 use openraft::{Config, Raft, SnapshotPolicy};
 use openraft_rt::deterministic_rng::DeterministicRng;
 use openraft_rt_tokio::TokioRuntime;
@@ -20,8 +18,10 @@ use tokio::sync::watch;
 
 use crate::env::Env;
 use crate::ids::{BrokerId, KafkaUuid};
+use crate::metadata::image::features::KRAFT_VERSION;
+use crate::metadata::image::history::History;
+use crate::metadata::quorum::history_guard::{GuardParts, HistoryGuard};
 use crate::metadata::quorum::log_store::LogStore;
-use crate::metadata::quorum::messages::{PeerRequest, PeerResponse};
 use crate::metadata::quorum::network::{MemberConnections, Sender};
 use crate::metadata::quorum::pull::{LeaderHint, Puller};
 use crate::metadata::quorum::raft_node::RaftNode;
@@ -31,14 +31,10 @@ use crate::metadata::quorum::state_machine::StateMachine;
 use crate::metadata::quorum::store::MetaStore;
 use crate::metadata::quorum::types::{Member, VoterId};
 use crate::metadata::quorum::voter_updater::VoterUpdater;
-use crate::metadata::quorum::watchdog;
 use crate::metadata::quorum::writer::StoreWriter;
+use crate::metadata::quorum::{static_voters, watchdog};
 use crate::peer::{Address, Connector};
 use crate::sabotage;
-
-/// How long a voter may take to say whether it knows this one, and the pause before the next attempt.
-const KNOWS_SENDER_TIMEOUT: Duration = Duration::from_secs(2);
-const KNOWS_SENDER_PAUSE: Duration = Duration::from_millis(200);
 
 /// What a quorum is started with.
 pub struct QuorumOptions {
@@ -69,9 +65,15 @@ impl RaftNode {
         let is_dynamic = !matches!(initial_voters, InitialVoters::Static { .. });
         let me = initial_voters.voter_id(options.node, options.directory);
         let writer = StoreWriter::start(env, options.store.clone());
-        let opening =
-            Opening { connector: connector.clone(), store: options.store, writer: writer.clone(), initial_voters };
-        let (log, machine, sender, initial_voters) = env.blocking(move || opening.open(me, options.cluster_id)).await?;
+        let fixed = initial_voters.fixed_addresses();
+        let opening = Opening {
+            connector: connector.clone(),
+            store: options.store,
+            writer: writer.clone(),
+            fixed: fixed.clone(),
+            seeds: options.seeds.len(),
+        };
+        let (log, machine, sender) = env.blocking(move || opening.open(me, options.cluster_id)).await?;
         let published = sender.published.clone();
         let config = Arc::new(config(timing)?);
         let raft = scoped(env, Raft::new(me, config, MemberConnections(sender.clone()), log, machine));
@@ -92,62 +94,94 @@ impl RaftNode {
             caught_up: Arc::default(),
             listener: member.endpoints.first().map_or("CONTROLLER", |endpoint| &endpoint.listener).into(),
         };
-        if let Err(error) = scoped(env, quorum.begin_or_resume(initial_voters, member.clone())).await {
+        if let Err(error) = scoped(env, quorum.begin_or_resume(initial_voters, member.clone(), &options.seeds)).await {
             quorum.shutdown().await;
             return Err(error);
         }
         env.spawn(watchdog::watch(quorum.clone(), writer));
         if is_dynamic {
-            env.spawn(VoterUpdater { quorum: quorum.clone(), member, auto_join: options.auto_join }.run());
+            let auto_join = options.auto_join || quorum.was_static_voter();
+            env.spawn(VoterUpdater { quorum: quorum.clone(), member, auto_join }.run());
             let puller = Puller::new(quorum.sender.clone(), options.seeds, quorum.leader_hint.clone());
             let of_puller = quorum.clone();
             env.spawn(puller.run(move || !of_puller.is_member()));
+        } else {
+            env.spawn(static_voters::keep(quorum.clone(), fixed));
         }
         Ok(quorum)
     }
 
     /// Begins a quorum, or resumes with the one that the store knows.
-    pub(super) async fn begin_or_resume(
+    async fn begin_or_resume(
         &self,
-        initial_voters: InitialVoters,
+        initial: InitialVoters,
         member: Member,
+        seeds: &[Address],
     ) -> Result<(), StartError> {
-        let me = self.sender.me;
         // Raft publishes its voters and its leader before it answers, so the metrics below are current.
-        if self.raft.is_initialized().await.map_err(quorum_error)? {
-            self.check_voters(&initial_voters)?;
+        let is_initialized = self.raft.is_initialized().await.map_err(quorum_error)?;
+        if is_initialized {
+            self.check_voters(&initial)?;
             self.allow_votes();
-            if self.is_only_voter() && !self.raft.is_leader() {
+        }
+        if self.is_only_voter() {
+            if !self.raft.is_leader() {
                 // No other voter can lead: no need to wait for a timeout.
                 self.raft.trigger().elect(false).await.map_err(quorum_error)?;
             }
-        } else {
-            match initial_voters {
-                InitialVoters::OnlyThisNode => return self.begin_alone(member).await,
-                InitialVoters::Static { voters, formatted: true } => self.begin(static_members(&voters)).await?,
-                InitialVoters::Static { voters, formatted: false } => {
-                    let quorum = self.clone();
-                    self.env.spawn(async move { quorum.begin_unless_known(voters).await });
-                }
-                InitialVoters::Dynamic { mut first } => match (first.remove(&me), first.is_empty()) {
-                    (Some(member), true) => return self.begin_alone(member).await,
-                    (Some(member), false) => {
-                        first.insert(me, member);
-                        self.begin(first).await?;
-                    }
-                    // An operator adds it, or it joins by itself.
-                    (None, _) => self.allow_votes(),
-                },
-            }
-        }
-        if self.is_only_voter() {
             return self.wait_until_leading().await.map_err(StartError::Quorum);
+        }
+        if !self.has_empty_log() {
+            let mut others = self.sender.roster.addresses();
+            others.extend(seeds.iter().cloned());
+            others.retain(|address| Some(address) != self.sender.roster.address(&self.sender.me).as_ref());
+            let quorum = self.clone();
+            self.env.spawn(async move { quorum.greet(&Vec::from_iter(others)).await });
+            return Ok(());
+        }
+        match initial {
+            InitialVoters::OnlyThisNode => return self.begin_alone(member).await,
+            InitialVoters::Static { voters, formatted } => {
+                let is_vouched_for = formatted || is_initialized || self.sender.guard.is_joining();
+                self.begin_static(voters, is_vouched_for);
+            }
+            InitialVoters::Dynamic { first } => self.begin_dynamic(first, seeds).await?,
         }
         Ok(())
     }
 
+    /// `is_vouched_for`: this node cannot have lost a vote, or the operator takes that risk.
+    fn begin_static(&self, mut voters: BTreeMap<BrokerId, Address>, is_vouched_for: bool) {
+        let (quorum, members) = (self.clone(), static_members(&voters));
+        voters.remove(&BrokerId(self.sender.me.node));
+        self.env.spawn(async move {
+            if is_vouched_for || quorum.is_unknown_to(&voters).await {
+                quorum.allow_votes();
+                quorum.found_or_join(members, voters.into_values().collect()).await;
+            }
+        });
+    }
+
+    async fn begin_dynamic(&self, first: BTreeMap<VoterId, Member>, seeds: &[Address]) -> Result<(), StartError> {
+        let me = self.sender.me;
+        self.allow_votes();
+        // Any other node is added by an operator, or joins by itself.
+        let Some(member) = first.get(&me) else { return Ok(()) };
+        if first.len() == 1 {
+            // The listener of this node does not answer yet.
+            let is_own = |seed: &&Address| member.endpoints.iter().any(|own| own.address == **seed);
+            let others: Vec<Address> = seeds.iter().filter(|seed| !is_own(seed)).cloned().collect();
+            return if self.may_found_alone(&others).await { self.begin_alone(member.clone()).await } else { Ok(()) };
+        }
+        let others = first.iter().filter(|(id, _)| **id != me).filter_map(|(_, member)| member.endpoints.first());
+        let (quorum, others) = (self.clone(), others.map(|endpoint| endpoint.address.clone()).collect());
+        self.env.spawn(async move { quorum.found_or_join(first, others).await });
+        Ok(())
+    }
+
     async fn begin_alone(&self, member: Member) -> Result<(), StartError> {
-        self.begin(BTreeMap::from([(self.sender.me, member)])).await?;
+        self.raft.initialize(BTreeMap::from([(self.sender.me, member)])).await.map_err(quorum_error)?;
+        self.allow_votes();
         self.wait_until_leading().await.map_err(StartError::Quorum)
     }
 
@@ -155,69 +189,41 @@ impl RaftNode {
         self.may_vote.store(true, Ordering::Release);
     }
 
-    async fn begin(&self, members: BTreeMap<VoterId, Member>) -> Result<(), StartError> {
-        self.raft.initialize(members).await.map_err(quorum_error)?;
-        self.allow_votes();
-        Ok(())
+    /// True if the log has this node as a static voter, and its settings name no voters any more.
+    fn was_static_voter(&self) -> bool {
+        let was = self.voters().contains_key(&VoterId { directory: 0, ..self.sender.me });
+        if was && self.image().features.level(KRAFT_VERSION) < 1 {
+            tracing::warn!(
+                "controller.quorum.voters is not set, and the quorum is static: this controller does not vote until \
+                 kraft.version is raised to 1 (kafka-features upgrade), or the setting is back"
+            );
+        }
+        was
     }
 
     /// Refuses a store whose voters are not those of the settings.
     fn check_voters(&self, initial_voters: &InitialVoters) -> Result<(), StartError> {
-        let me = self.sender.me;
+        let (me, image) = (self.sender.me, self.image());
         let voters: BTreeSet<VoterId> = self.raft.voter_ids().collect();
-        let expected = match initial_voters {
-            InitialVoters::OnlyThisNode => BTreeSet::from([me]),
-            InitialVoters::Static { voters, .. } => static_members(voters).into_keys().collect(),
+        let named = |voters: &BTreeSet<VoterId>| voters.iter().map(VoterId::to_string).collect::<Vec<_>>().join(", ");
+        let is_recovered = History::of(&image).is_some_and(|history| !history.recoveries.is_empty());
+        let why = match initial_voters {
             // The log says who they are, with or without this node.
             InitialVoters::Dynamic { .. } => return Ok(()),
-        };
-        if voters == expected || (matches!(initial_voters, InitialVoters::OnlyThisNode) && voters.contains(&me)) {
-            return Ok(());
-        }
-        let named = |voters: &BTreeSet<VoterId>| voters.iter().map(VoterId::to_string).collect::<Vec<_>>().join(", ");
-        Err(StartError::Identity(match initial_voters {
-            InitialVoters::Static { .. } => {
+            InitialVoters::OnlyThisNode if voters.contains(&me) => return Ok(()),
+            InitialVoters::OnlyThisNode => format!("its voters are [{}], this is {me}", named(&voters)),
+            InitialVoters::Static { voters: set, .. } => {
+                let expected: BTreeSet<VoterId> = static_members(set).into_keys().collect();
+                let is_growing = voters.is_empty() || (is_recovered && voters.is_subset(&expected));
+                let turns_dynamic = image.features.level(KRAFT_VERSION) > 0 && voters.contains(&me);
+                if voters == expected || is_growing || turns_dynamic {
+                    return Ok(());
+                }
                 format!("its voters are [{}], controller.quorum.voters says [{}]", named(&voters), named(&expected))
             }
-            _ => format!("its voters are [{}], this is {me}", named(&voters)),
-        }))
-    }
-
-    /// Begins with the voters of the settings once every other one has said that it does not know this node.
-    async fn begin_unless_known(&self, voters: BTreeMap<BrokerId, Address>) {
-        let me = self.sender.me;
-        for (node, address) in voters.iter().filter(|(node, _)| node.0 != me.node) {
-            let other = VoterId::new(*node, KafkaUuid::ZERO);
-            let peer = self.sender.peer(address.clone());
-            let mut asked = false;
-            loop {
-                match self.sender.call(&peer, Some(other), &PeerRequest::KnowsSender, KNOWS_SENDER_TIMEOUT).await {
-                    Ok(PeerResponse::KnowsSender(true)) => {
-                        return self.stop_with_error(format!(
-                            "controller {node} has heard of this controller before, and its metadata directory is \
-                             empty: if it was lost, empty and format it (storage format) to take part again, or a \
-                             vote that was cast might be cast twice"
-                        ));
-                    }
-                    Ok(PeerResponse::KnowsSender(false)) => break,
-                    Ok(_) => tracing::warn!(controller = %node, "the answer does not match the request"),
-                    Err(why) if !asked => {
-                        tracing::info!(controller = %node, why, "waiting for every controller, because this one's \
-                                       directory was not formatted by hand");
-                    }
-                    Err(_) => {}
-                }
-                asked = true;
-                self.env.sleep(KNOWS_SENDER_PAUSE).await;
-            }
-        }
-        match self.raft.initialize(static_members(&voters)).await {
-            Ok(()) => self.allow_votes(),
-            Err(RaftError::Fatal(fatal)) => tracing::info!(%fatal, "ended before the quorum was formed"),
-            Err(RaftError::APIError(refused)) => {
-                self.stop_with_error(format!("the quorum cannot be formed: {refused}"))
-            }
-        }
+        };
+        let hint = if is_recovered { "; start with the settings that `ottla recover` was given" } else { "" };
+        Err(StartError::Identity(why + hint))
     }
 }
 
@@ -231,18 +237,23 @@ struct Opening {
     connector: Connector,
     store: Arc<dyn MetaStore>,
     writer: StoreWriter,
-    initial_voters: InitialVoters,
+    /// `controller.quorum.voters`.
+    fixed: BTreeMap<BrokerId, Address>,
+    /// The number of other controllers in the settings.
+    seeds: usize,
 }
 
 impl Opening {
-    fn open(self, me: VoterId, cluster_id: KafkaUuid) -> io::Result<(LogStore, StateMachine, Sender, InitialVoters)> {
-        let Opening { connector, store, writer, initial_voters } = self;
+    fn open(self, me: VoterId, cluster_id: KafkaUuid) -> Result<(LogStore, StateMachine, Sender), StartError> {
+        let Opening { connector, store, writer, fixed, seeds } = self;
         let env = connector.env().clone();
-        let roster = Arc::new(Roster::open(initial_voters.fixed_addresses(), &*store, writer.clone())?);
+        let roster = Arc::new(Roster::open(fixed, &*store, writer.clone())?);
         let log = LogStore::open(&*store, writer.clone())?;
-        let machine = StateMachine::open(&env, store, writer, roster.clone())?;
-        let sender = Sender { env, connector, me, cluster_id, published: machine.published(), roster };
-        Ok((log, machine, sender, initial_voters))
+        let machine = StateMachine::open(&env, store.clone(), writer, roster.clone())?;
+        let (node, published) = (BrokerId(me.node), machine.published());
+        let parts = GuardParts { node, store, published: published.clone(), roster: roster.clone(), seeds };
+        let (guard, founding) = (HistoryGuard::open(&env, parts)?, Arc::default());
+        Ok((log, machine, Sender { env, connector, me, cluster_id, published, roster, guard, founding }))
     }
 }
 
@@ -266,7 +277,7 @@ fn config(timing: Timing) -> Result<Config, StartError> {
         enable_leader_restore: Some(sabotage::on(sabotage::TermResumed)),
         // Off by default in the library. A voter whose lost disk was replaced by one that its owner has formatted
         // begins with nothing and is brought everything anew; one without a format does not begin
-        // (`begin_unless_known`). Only what the leader believes of that voter goes back, nothing that is committed.
+        // (`is_unknown_to`). Only what the leader believes of that voter goes back, nothing that is committed.
         // That it may have voted before is the operator's risk, as with Kafka's static voters.
         allow_log_reversion: Some(true),
         // Off by default in the library; without it a leader without quorum can block an election (issue 2080).

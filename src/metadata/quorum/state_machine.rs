@@ -89,6 +89,7 @@ impl StateMachine {
         let next = self.image.index;
         self.published.keep(proposal.stamp, round, next);
         self.published.publish(self.image.clone());
+        self.published.note_log();
         Ok(RoundOutcome::Applied { next: next.next_offset })
     }
 
@@ -147,6 +148,7 @@ impl RaftStateMachine<QuorumTypes> for StateMachine {
         self.image = Arc::new(image);
         self.published.snapshot_bytes.store(snapshot.len() as u64, Ordering::Relaxed);
         self.published.publish(self.image.clone());
+        self.published.note_log();
         self.published.applied(meta.last_log_id.map_or(0, |id| id.index + 1));
         Ok(())
     }

@@ -111,6 +111,9 @@ impl StoredMetadata {
             format::FIRST_VOTERS_KEY => {
                 format::decode_first_voters(value)?;
             }
+            format::HISTORY_KEY => {
+                format::decode_history(value)?;
+            }
             format::BOOTSTRAP_KEY => {
                 format::decode_bootstrap(value)?;
             }

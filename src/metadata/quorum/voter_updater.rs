@@ -2,7 +2,8 @@
 //! voters if `controller.quorum.auto.join.enable` says so.
 //!
 //! It sends requests to the leader until that is so; the leader decides. A voter that lost its disk returns with
-//! another directory: it has its earlier entry removed first (KIP-1186).
+//! another directory: it has its earlier entry removed first (KIP-1186). A static voter that starts without
+//! `controller.quorum.voters` does the same with its entry, which has no directory.
 
 use std::time::Duration;
 

@@ -125,12 +125,41 @@ impl RaftNode {
         timeout: Duration,
         until_committed: bool,
     ) -> Result<(), ApiError> {
+        let changing = self.begin_change()?;
+        check_change(&self.facts(), id, &change)?;
+        self.make_change((id, change), changing, timeout, until_committed).await
+    }
+
+    /// Changes a voter as `controller.quorum.voters` says, at any `kraft.version`. Returns once that is committed.
+    pub(super) async fn change_static_voter(
+        &self,
+        id: VoterId,
+        change: VoterChange,
+        timeout: Duration,
+    ) -> Result<(), ApiError> {
+        let changing = self.begin_change()?;
+        let facts = self.facts();
+        if !facts.settled || facts.voters.contains_key(&id) == matches!(change, VoterChange::Add(_)) {
+            return Err(timed_out("The voters have changed meanwhile."));
+        }
+        self.make_change((id, change), changing, timeout, true).await
+    }
+
+    fn begin_change(&self) -> Result<OwnedMutexGuard<()>, ApiError> {
         if !self.leads() {
             return Err(ApiError::new(ErrorCode::NotLeaderOrFollower, "This node does not lead the quorum."));
         }
         let changing = Arc::clone(&self.changing).try_lock_owned();
-        let changing = changing.map_err(|_| timed_out("Another change of the voters is under way."))?;
-        check_change(&self.facts(), id, &change)?;
+        changing.map_err(|_| timed_out("Another change of the voters is under way."))
+    }
+
+    async fn make_change(
+        &self,
+        (id, change): (VoterId, VoterChange),
+        changing: OwnedMutexGuard<()>,
+        timeout: Duration,
+        until_committed: bool,
+    ) -> Result<(), ApiError> {
         let change = match change {
             VoterChange::Add(member) => {
                 self.add_learner(id, member, timeout.min(CATCH_UP_TIMEOUT)).await?;

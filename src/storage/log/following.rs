@@ -173,6 +173,14 @@ impl PartitionLog {
         self.producers.release_completed(high_watermark);
     }
 
+    /// Stores the end of the log as its high watermark: for the one replica that a recovery goes on with.
+    pub fn commit_all(&mut self) -> Result<(), StorageFailure> {
+        let mut write = Write::new();
+        self.state.high_watermark = self.state.log_end;
+        self.put_state(&mut write);
+        self.home.engine.submit(write)
+    }
+
     /// Forgets epochs that began at the end of the log: nothing was written in them.
     pub fn drop_unused_epochs(
         &mut self,

@@ -1,0 +1,186 @@
+//! The founding of a quorum: a voter with an empty log finds out whether its cluster is new.
+//!
+//! Invariant: this node neither stands nor votes for an empty log before it has asked the other voters, and never after
+//! one of them has shown that the cluster was founded. Then it waits for a leader to send it the log.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use openraft::async_runtime::WatchReceiver;
+use openraft::errors::{InitializeError, RaftError};
+use tokio::time::Instant;
+
+use crate::ids::{BrokerId, KafkaUuid};
+use crate::metadata::image::ImageIndex;
+use crate::metadata::image::history::History;
+use crate::metadata::quorum::messages::{PeerRequest, PeerResponse, PullPayload, PullRequest};
+use crate::metadata::quorum::network::{CallFailed, Founding};
+use crate::metadata::quorum::raft_node::RaftNode;
+use crate::metadata::quorum::types::{Member, VoterId};
+use crate::peer::Address;
+use crate::sabotage;
+
+/// How long a voter may take to answer, and the pause before it is asked again.
+const ASK_TIMEOUT: Duration = Duration::from_secs(2);
+const ASK_PAUSE: Duration = Duration::from_millis(50);
+
+/// How long a majority of empty voters waits for one that refuses connections: it may be starting.
+const ABSENT_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// How long it waits for one that does not answer: it may hang. Well below `initial.broker.registration.timeout.ms`.
+const SILENT_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// What another controller has, as far as one question tells.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum PeerLog {
+    Empty,
+    /// The cluster has been founded.
+    Founded,
+    /// Entries, of which none is known to be committed.
+    Uncommitted,
+    Silent,
+    Absent,
+}
+
+impl RaftNode {
+    /// True if the log has no entry but the first voters.
+    pub(super) fn has_empty_log(&self) -> bool {
+        self.raft.metrics().borrow_watched().last_log_index.is_none_or(|last| last == 0)
+    }
+
+    /// The history that this node gives to a cluster whose first controller it becomes.
+    pub fn new_history(&self) -> History {
+        let is_partial = *self.sender.founding.lock() == Founding::ByMajority;
+        History { id: self.env.random_uuid(), founded_ms: self.env.wall_ms(), is_partial, recoveries: Vec::new() }
+    }
+
+    /// Asks the other controllers once; false if one of them shows that the cluster has been founded.
+    pub(super) async fn may_found_alone(&self, seeds: &[Address]) -> bool {
+        let logs = if self.sender.guard.is_joining() { Vec::new() } else { self.ask_all(seeds).await };
+        let is_founded = self.sender.guard.is_joining() || logs.contains(&PeerLog::Founded);
+        if is_founded {
+            self.join_founded().await;
+        }
+        !is_founded
+    }
+
+    /// Founds a quorum of `members` together with the voters at `others`, unless the cluster has been founded.
+    pub(super) async fn found_or_join(&self, members: BTreeMap<VoterId, Member>, others: Vec<Address>) {
+        let mut majority_since: Option<Instant> = None;
+        while self.has_empty_log() {
+            let logs = if sabotage::on(sabotage::FoundedUnasked) { Vec::new() } else { self.ask_all(&others).await };
+            if logs.contains(&PeerLog::Founded) || self.sender.is_founded() {
+                return self.join_founded().await;
+            }
+            let empty = logs.iter().filter(|log| **log == PeerLog::Empty).count();
+            if empty == logs.len() {
+                return self.found(members, Founding::ByAll).await;
+            }
+            if (empty + 1) * 2 <= members.len() || logs.contains(&PeerLog::Uncommitted) {
+                majority_since = None;
+            } else if self.has_waited(&mut majority_since, &logs, &others) {
+                return self.found(members, Founding::ByMajority).await;
+            }
+            self.env.sleep(ASK_PAUSE).await;
+        }
+    }
+
+    /// True once a majority of empty voters has waited long enough for the rest.
+    fn has_waited(&self, since: &mut Option<Instant>, logs: &[PeerLog], others: &[Address]) -> bool {
+        let timeout = if logs.contains(&PeerLog::Silent) { SILENT_TIMEOUT } else { ABSENT_TIMEOUT };
+        let missing = others.iter().zip(logs).filter(|(_, log)| **log != PeerLog::Empty);
+        let missing = missing.map(|(address, _)| address.to_string()).collect::<Vec<_>>().join(", ");
+        let since = *since.get_or_insert_with(|| {
+            tracing::info!(missing, ?timeout, "this controller waits for voters that may have the cluster's metadata");
+            self.env.now()
+        });
+        let has_waited = self.env.now() >= since + timeout;
+        if has_waited {
+            tracing::warn!(missing, "this controller begins a new cluster, although some voters have not answered");
+        }
+        has_waited
+    }
+
+    async fn found(&self, members: BTreeMap<VoterId, Member>, founding: Founding) {
+        *self.sender.founding.lock() = founding;
+        match self.raft.initialize(members).await {
+            // A candidate or a leader was quicker, or an earlier process got this far.
+            Ok(()) | Err(RaftError::APIError(InitializeError::NotAllowed(_))) => {}
+            Err(RaftError::Fatal(fatal)) => tracing::info!(%fatal, "raft ended before the quorum was formed"),
+            Err(RaftError::APIError(refused)) => {
+                self.stop_with_error(format!("the quorum cannot be formed: {refused}"));
+            }
+        }
+    }
+
+    async fn join_founded(&self) {
+        tracing::info!("this controller has no metadata log yet, and waits for that of its cluster");
+        if let Err(error) = self.sender.guard.note_founded().await {
+            self.stop_with_error(format!("the metadata store cannot be written: {error}"));
+        }
+    }
+
+    /// Tells the other controllers this node's provenance, so that a conflict shows before any election.
+    pub(super) async fn greet(&self, others: &[Address]) {
+        let greet = async |address: &Address| {
+            self.sender.try_call(&self.sender.peer(address.clone()), None, &PeerRequest::Provenance, ASK_TIMEOUT).await
+        };
+        // A conflict is acted on where it is noticed, and a voter that is away is no concern here.
+        join_all(others.iter().map(greet)).await;
+    }
+
+    async fn ask_all(&self, others: &[Address]) -> Vec<PeerLog> {
+        join_all(others.iter().map(|address| self.ask(address))).await
+    }
+
+    async fn ask(&self, address: &Address) -> PeerLog {
+        let peer = self.sender.peer(address.clone());
+        let mut answer = self.sender.try_call(&peer, None, &PeerRequest::Provenance, ASK_TIMEOUT).await;
+        if matches!(answer, Err(CallFailed::UnknownRequest(_))) {
+            // An older release tells no provenance, but what it has committed.
+            let pull = PullRequest { index: ImageIndex::default(), next_entry: 0, wait_ms: 0 };
+            answer = self.sender.try_call(&peer, None, &PeerRequest::Pull(pull), ASK_TIMEOUT).await;
+        }
+        match answer {
+            Ok(PeerResponse::Provenance { provenance, .. }) if provenance.is_founded => PeerLog::Founded,
+            Ok(PeerResponse::Provenance { has_entries: true, .. }) => PeerLog::Uncommitted,
+            Ok(PeerResponse::Provenance { .. }) => PeerLog::Empty,
+            Ok(PeerResponse::Pull(pulled)) if pulled.payload == PullPayload::Rounds(Vec::new()) => PeerLog::Empty,
+            Ok(PeerResponse::Pull(_)) => PeerLog::Founded,
+            Err(CallFailed::Unanswered(_)) => PeerLog::Silent,
+            Ok(_) | Err(_) => PeerLog::Absent,
+        }
+    }
+
+    /// Waits until every other voter has said that it does not know this node; false if one does, and this node ends.
+    pub(super) async fn is_unknown_to(&self, others: &BTreeMap<BrokerId, Address>) -> bool {
+        for (node, address) in others {
+            let other = VoterId::new(*node, KafkaUuid::ZERO);
+            let peer = self.sender.peer(address.clone());
+            let mut asked = false;
+            loop {
+                match self.sender.call(&peer, Some(other), &PeerRequest::KnowsSender, ASK_TIMEOUT).await {
+                    Ok(PeerResponse::KnowsSender(true)) => {
+                        self.stop_with_error(format!(
+                            "controller {node} has heard of this controller before, and its metadata directory is \
+                             empty: if it was lost, empty and format it (storage format) to take part again, or a \
+                             vote that was cast might be cast twice"
+                        ));
+                        return false;
+                    }
+                    Ok(PeerResponse::KnowsSender(false)) => break,
+                    Ok(_) => tracing::warn!(controller = %node, "the answer does not match the request"),
+                    Err(why) if !asked => {
+                        tracing::info!(controller = %node, why, "waiting for every controller, because this one's \
+                                       directory was not formatted by hand");
+                    }
+                    Err(_) => {}
+                }
+                asked = true;
+                self.env.sleep(4 * ASK_PAUSE).await;
+            }
+        }
+        true
+    }
+}

@@ -1,0 +1,210 @@
+//! Keeps this node within one history of its cluster, and ends it when that history has no future.
+//!
+//! Invariants: a node that is excluded stays so across restarts, until `ottla recover` decides; a node without a log
+//! remembers on its disk which history its partitions belong to.
+
+use std::collections::BTreeSet;
+use std::io;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use tokio::sync::watch;
+
+use crate::env::Env;
+use crate::ids::BrokerId;
+use crate::metadata::image::history::History;
+use crate::metadata::quorum::format::{self, HistoryRow};
+use crate::metadata::quorum::provenance::{Exclusion, Meeting, Provenance};
+use crate::metadata::quorum::published::Published;
+use crate::metadata::quorum::roster::Roster;
+use crate::metadata::quorum::settings::StartError;
+use crate::metadata::quorum::store::MetaStore;
+
+/// Most nodes of other histories that are remembered.
+const STRANGERS_MAX: usize = 64;
+
+/// How long a node without a quorum still answers the others, which may have to end because of it.
+const LAST_ANSWERS: Duration = Duration::from_secs(2);
+
+const REJOIN: &str = "`ottla recover --rejoin` sets the metadata of this node aside and keeps its partitions";
+
+/// What this node knows of its own history and of the other nodes'.
+pub struct HistoryGuard {
+    env: Env,
+    node: i32,
+    store: Arc<dyn MetaStore>,
+    published: Arc<Published>,
+    roster: Arc<Roster>,
+    /// The number of controllers in the settings.
+    seeds: usize,
+    row: Mutex<HistoryRow>,
+    /// Held while the row is written.
+    writing: tokio::sync::Mutex<()>,
+    /// Another voter has shown that the cluster has been founded.
+    has_seen_founding: AtomicBool,
+    /// Nodes of other histories that the log has named.
+    reported: Mutex<BTreeSet<i32>>,
+    /// Voters that have another history.
+    lost_voters: Mutex<BTreeSet<i32>>,
+    end_reason: watch::Sender<Option<String>>,
+}
+
+/// What a guard is opened with.
+pub struct GuardParts {
+    pub node: BrokerId,
+    pub store: Arc<dyn MetaStore>,
+    pub published: Arc<Published>,
+    pub roster: Arc<Roster>,
+    /// The number of controllers in the settings.
+    pub seeds: usize,
+}
+
+impl HistoryGuard {
+    /// Reads what the store remembers, and refuses a node that is excluded. Blocks on the disk.
+    pub fn open(env: &Env, parts: GuardParts) -> Result<Arc<HistoryGuard>, StartError> {
+        let GuardParts { node, store, published, roster, seeds } = parts;
+        let row = store.get(format::HISTORY_KEY)?.map(|row| format::decode_history(&row));
+        let row = row.transpose().map_err(io::Error::from)?.unwrap_or_default();
+        if let Some(why) = row.exclusion {
+            return Err(StartError::Quorum(why));
+        }
+        Ok(Arc::new(HistoryGuard {
+            env: env.clone(),
+            node: node.0,
+            store,
+            published,
+            roster,
+            seeds,
+            row: Mutex::new(row),
+            writing: tokio::sync::Mutex::new(()),
+            has_seen_founding: AtomicBool::new(false),
+            reported: Mutex::default(),
+            lost_voters: Mutex::default(),
+            end_reason: watch::Sender::new(None),
+        }))
+    }
+
+    /// The provenance of this node now.
+    pub fn provenance(&self) -> Provenance {
+        // Read before the image, which is published first.
+        let has_log = self.published.has_log();
+        let row = self.row.lock();
+        let history = History::of(&self.published.image()).or_else(|| row.history.clone());
+        let is_founded = history.is_some() || row.is_founded || self.has_seen_founding.load(Ordering::Acquire);
+        Provenance { node: self.node, history, has_log, is_founded }
+    }
+
+    /// True if this node's disk says that it joins a cluster that exists.
+    pub fn is_joining(&self) -> bool {
+        self.row.lock().is_founded
+    }
+
+    /// Notes what a voter has told of itself: this node helps to elect no empty log once the cluster is founded.
+    pub fn note_voter(&self, voter: &Provenance) {
+        self.has_seen_founding.fetch_or(voter.is_founded, Ordering::AcqRel);
+    }
+
+    /// Remembers, durably, that the cluster has been founded.
+    pub async fn note_founded(&self) -> io::Result<()> {
+        self.write(|row| row.is_founded = true).await
+    }
+
+    /// Remembers, durably, the history of an image that is about to be published.
+    pub async fn note_pulled(&self, history: Option<History>) -> io::Result<()> {
+        if history.is_none() || self.published.has_log() || self.row.lock().history == history {
+            return Ok(());
+        }
+        self.write(|row| (row.history, row.is_founded) = (history, true)).await
+    }
+
+    async fn write(&self, change: impl FnOnce(&mut HistoryRow)) -> io::Result<()> {
+        let _writing = self.writing.lock().await;
+        let mut row = self.row.lock().clone();
+        change(&mut row);
+        let (store, value) = (self.store.clone(), format::encode_history(&row));
+        let write = move || store.put_many(vec![(format::HISTORY_KEY.to_vec(), Some(value))], true);
+        self.env.priority_blocking(write).await?;
+        *self.row.lock() = row;
+        Ok(())
+    }
+
+    /// Compares another node's provenance with this one's; false if they must not work together.
+    pub async fn admits(&self, other: &Provenance, has_answered: bool) -> bool {
+        let provenance = self.provenance();
+        let Some(own) = provenance.history.as_ref().filter(|_| provenance.conflicts_with(other)) else {
+            self.lost_voters.lock().remove(&other.node);
+            self.reported.lock().remove(&other.node);
+            return true;
+        };
+        let members = self.roster.members();
+        let has_voted = members.keys().any(|voter| voter.node == other.node && self.roster.knows(voter));
+        let has_taken_part = has_voted || self.published.image().brokers.by_id(BrokerId(other.node)).is_some();
+        let voters = members.keys().map(|voter| voter.node).collect();
+        let meeting = Meeting { own, other, has_answered, voters, has_taken_part };
+        self.report(&meeting);
+        if let Some(exclusion) = meeting.exclusion() {
+            let why = explain(exclusion, other.node);
+            if let Err(error) = self.write(|row| row.exclusion = Some(why.clone())).await {
+                tracing::error!(%error, "the metadata store cannot note that this node is excluded");
+            }
+            self.end_reason.send_replace(Some(why));
+        } else if other.node != self.node && meeting.costs_a_voter() {
+            self.lose_voter(other.node, if members.is_empty() { self.seeds } else { members.len() });
+        }
+        false
+    }
+
+    fn report(&self, meeting: &Meeting<'_>) {
+        let mut reported = self.reported.lock();
+        let Some(theirs) = meeting.other.history.as_ref().filter(|_| reported.len() < STRANGERS_MAX) else { return };
+        if reported.insert(meeting.other.node) {
+            tracing::error!(
+                node = meeting.other.node,
+                %theirs,
+                own = %meeting.own,
+                "a node has another history of this cluster, and its messages are refused"
+            );
+        }
+    }
+
+    /// Ends this node if the voters that are left are no majority.
+    fn lose_voter(&self, node: i32, voters: usize) {
+        let mut lost = self.lost_voters.lock();
+        if lost.insert(node) && lost.len() * 2 >= voters {
+            let why = format!(
+                "controllers {lost:?} have another history of this cluster, so the history of this node has no quorum. \
+                 To keep it, stop the others and run `ottla recover` on a controller that has it. To give it up: \
+                 {REJOIN}"
+            );
+            let (env, end_reason) = (self.env.clone(), self.end_reason.clone());
+            self.env.spawn(async move {
+                env.sleep(LAST_ANSWERS).await;
+                end_reason.send_replace(Some(why));
+            });
+        }
+    }
+
+    /// Waits until this node must serve nothing any more, and says why.
+    pub async fn ended(&self) -> String {
+        let mut end_reason = self.end_reason.subscribe();
+        // The sender lives in `self`: waiting cannot fail.
+        let reason = end_reason.wait_for(Option::is_some).await;
+        reason.ok().and_then(|reason| reason.clone()).unwrap_or_default()
+    }
+}
+
+fn explain(exclusion: Exclusion, node: i32) -> String {
+    match exclusion {
+        Exclusion::Superseded => format!(
+            "controller {node} has another history of this cluster: `ottla recover` has replaced the quorum that this \
+             node was a voter of. To join the new one: {REJOIN}"
+        ),
+        Exclusion::FoundedInError => format!(
+            "controller {node} has another history of this cluster: it has the older metadata, and this node helped \
+             to begin an empty log while it was away. To return to the older one: {REJOIN}. To keep the newer one, \
+             run `ottla recover` here"
+        ),
+    }
+}

@@ -1,0 +1,131 @@
+//! What a node tells of its metadata log with every message, and what follows when two nodes differ.
+//!
+//! Invariants: nodes of two histories exchange no entries, votes or images, except that a node without a log follows
+//! its history through a recovery. A quorum that works is ended only by one of its own voters, which was recovered or
+//! had a log before the quorum was founded without it. Pure.
+
+use std::collections::BTreeSet;
+
+use crate::metadata::image::history::History;
+
+/// The state of one node's metadata log.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct Provenance {
+    pub node: i32,
+    /// `None` until the node has seen a committed record.
+    pub history: Option<History>,
+    /// The node has applied entries of its own log; otherwise it has only pulled images.
+    pub has_log: bool,
+    /// The node knows that its cluster has been founded, though it may not have any of the log.
+    pub is_founded: bool,
+}
+
+impl Provenance {
+    /// True if the two nodes must not work together.
+    pub fn conflicts_with(&self, other: &Provenance) -> bool {
+        let (Some(own), Some(theirs)) = (&self.history, &other.history) else { return false };
+        let follows = |node: &Provenance, from: &History, to: &History| !node.has_log && to.is_recovered_from(from);
+        own != theirs && !follows(self, own, theirs) && !follows(other, theirs, own)
+    }
+}
+
+/// This node has met one whose provenance conflicts with its own.
+pub struct Meeting<'a> {
+    pub own: &'a History,
+    pub other: &'a Provenance,
+    /// The other node has answered, at an address that this node has for its quorum. A request may come from any copy.
+    pub has_answered: bool,
+    /// The node ids of the voters; none if this node has not learnt them yet.
+    pub voters: BTreeSet<i32>,
+    /// The other node has voted, or registered as a broker, in this node's history.
+    pub has_taken_part: bool,
+}
+
+/// Why a node serves nothing any more.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Exclusion {
+    /// The other node was recovered: the log of this one ends the history that was given up.
+    Superseded,
+    /// This node's history was founded while the other voter was away with an older log.
+    FoundedInError,
+}
+
+impl Meeting<'_> {
+    /// Whether this one meeting excludes this node for good.
+    pub fn exclusion(&self) -> Option<Exclusion> {
+        let (own, theirs) = (self.own, self.other.history.as_ref()?);
+        if theirs.is_recovered_from(own) {
+            return self.has_answered.then_some(Exclusion::Superseded);
+        }
+        let was_absent = own.is_partial && own.recoveries.is_empty() && !self.has_taken_part;
+        let is_older = theirs.id != own.id && theirs.founded_ms < own.founded_ms && self.other.has_log;
+        (was_absent && is_older && self.voters.contains(&self.other.node)).then_some(Exclusion::FoundedInError)
+    }
+
+    /// True if the other node is lost to this node's quorum. A voter from before a recovery is not: it stops itself.
+    pub fn costs_a_voter(&self) -> bool {
+        let related = |theirs: &History| self.own.is_recovered_from(theirs) || theirs.is_recovered_from(self.own);
+        let is_voter = if self.voters.is_empty() { self.has_answered } else { self.voters.contains(&self.other.node) };
+        is_voter && !self.other.history.as_ref().is_some_and(related)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::ids::KafkaUuid;
+
+    fn history(founded_ms: i64, is_partial: bool, recoveries: &[u128]) -> History {
+        let recoveries = recoveries.iter().copied().map(KafkaUuid).collect();
+        History { id: KafkaUuid(founded_ms as u128), founded_ms, is_partial, recoveries }
+    }
+
+    fn voter(history: &History) -> Provenance {
+        Provenance { node: 3, history: Some(history.clone()), has_log: true, is_founded: true }
+    }
+
+    fn meeting<'a>(own: &'a History, other: &'a Provenance) -> Meeting<'a> {
+        Meeting { own, other, has_answered: true, voters: [1, 2, 3].into(), has_taken_part: false }
+    }
+
+    #[test]
+    fn only_a_node_without_a_log_follows_a_recovery() {
+        let (old, recovered, foreign) = (history(1, false, &[]), history(1, false, &[7]), history(2, false, &[]));
+        let observer = |history| Provenance { has_log: false, ..voter(history) };
+        let conflict = |one: &Provenance, other: &Provenance| {
+            assert_eq!(one.conflicts_with(other), other.conflicts_with(one));
+            one.conflicts_with(other)
+        };
+        assert!(!conflict(&voter(&old), &voter(&old)));
+        assert!(!conflict(&voter(&old), &Provenance::default()));
+        assert!(!conflict(&observer(&old), &voter(&recovered)));
+        assert!(conflict(&voter(&old), &voter(&recovered)));
+        assert!(conflict(&observer(&recovered), &voter(&old)));
+        assert!(conflict(&observer(&old), &voter(&foreign)));
+    }
+
+    #[test]
+    fn a_recovered_copy_ends_no_quorum_by_calling_it() {
+        let (old, recovered) = (history(1, false, &[]), history(1, false, &[7]));
+        let copy = voter(&recovered);
+        assert_eq!(meeting(&old, &copy).exclusion(), Some(Exclusion::Superseded));
+        let called = Meeting { has_answered: false, ..meeting(&old, &copy) };
+        assert_eq!((called.exclusion(), called.costs_a_voter()), (None, false));
+        let returned = voter(&old);
+        let seen = meeting(&recovered, &returned);
+        assert_eq!((seen.exclusion(), seen.costs_a_voter()), (None, false));
+    }
+
+    #[test]
+    fn a_founding_yields_only_to_an_absent_voter_with_an_older_log() {
+        let (older, partial) = (voter(&history(1, false, &[])), history(2, true, &[]));
+        assert_eq!(meeting(&partial, &older).exclusion(), Some(Exclusion::FoundedInError));
+        assert_eq!(Meeting { has_taken_part: true, ..meeting(&partial, &older) }.exclusion(), None);
+        assert_eq!(Meeting { voters: [1, 2].into(), ..meeting(&partial, &older) }.exclusion(), None);
+        assert_eq!(meeting(&partial, &voter(&history(3, false, &[]))).exclusion(), None);
+        for own in [history(2, false, &[]), history(2, true, &[7])] {
+            let met = meeting(&own, &older);
+            assert_eq!((met.exclusion(), met.costs_a_voter()), (None, true));
+        }
+    }
+}

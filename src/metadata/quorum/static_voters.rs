@@ -1,0 +1,52 @@
+//! What the leader of a static quorum does to bring the voters in the log in line with `controller.quorum.voters`.
+//!
+//! After `ottla recover` the log names one voter: the others are added as they answer. After `kraft.version` was raised
+//! to 1 the log gets the addresses of the voters, so that nodes can do without the setting.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use crate::ids::{BrokerId, KafkaUuid};
+use crate::metadata::image::features::KRAFT_VERSION;
+use crate::metadata::image::history::History;
+use crate::metadata::quorum::messages::{PeerRequest, PeerResponse};
+use crate::metadata::quorum::raft_node::RaftNode;
+use crate::metadata::quorum::types::{Member, MemberEndpoint, VoterChange, VoterId};
+use crate::peer::Address;
+
+const PAUSE: Duration = Duration::from_millis(500);
+const ASK_TIMEOUT: Duration = Duration::from_secs(2);
+const CHANGE_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// Runs for ever.
+pub(super) async fn keep(quorum: RaftNode, voters: BTreeMap<BrokerId, Address>) {
+    loop {
+        quorum.env.sleep(PAUSE).await;
+        for (node, address) in &voters {
+            let id = VoterId::new(*node, KafkaUuid::ZERO);
+            let Some(change) = next_change(&quorum, id, address).await else { continue };
+            match quorum.change_static_voter(id, change.clone(), CHANGE_TIMEOUT).await {
+                Ok(()) => tracing::info!(voter = %node, ?change, "the quorum has changed a voter"),
+                Err(why) => tracing::debug!(voter = %node, ?change, %why, "the quorum has not changed a voter yet"),
+            }
+        }
+    }
+}
+
+async fn next_change(quorum: &RaftNode, id: VoterId, address: &Address) -> Option<VoterChange> {
+    if !quorum.leads() {
+        return None;
+    }
+    let (image, voters) = (quorum.image(), quorum.voters());
+    if image.features.level(KRAFT_VERSION) > 0 {
+        let endpoints = vec![MemberEndpoint { listener: quorum.listener.to_string(), address: address.clone() }];
+        return voters.get(&id)?.endpoints.is_empty().then_some(VoterChange::Update(Member { endpoints }));
+    }
+    if voters.contains_key(&id) || History::of(&image)?.recoveries.is_empty() {
+        return None;
+    }
+    // A voter from before the recovery does not get this far.
+    let peer = quorum.sender.peer(address.clone());
+    let answer = quorum.sender.call(&peer, Some(id), &PeerRequest::Provenance, ASK_TIMEOUT).await;
+    matches!(answer, Ok(PeerResponse::Provenance { .. })).then(|| VoterChange::Add(Member::default()))
+}

@@ -1,0 +1,246 @@
+//! The image that a cluster goes on with when one surviving controller replaces its quorum (`ottla recover`).
+//!
+//! The lost voters may have committed more than the survivor has. Invariants: every epoch, metadata offset and producer
+//! id continues above whatever they can have used; every broker is fenced; no replica is elected that was not in sync,
+//! unless the survivor leaves the cluster. Pure.
+
+use crate::ids::{BrokerId, KafkaUuid, PartitionIndex, TopicId, WallMillis};
+use crate::metadata::image::brokers::Broker;
+use crate::metadata::image::features::KRAFT_VERSION;
+use crate::metadata::image::history::History;
+use crate::metadata::image::partitions::{PartitionRegistration, directory};
+use crate::metadata::image::record::MetadataRecord;
+use crate::metadata::image::{ClusterImage, ImageIndex};
+
+/// How far epochs, and how far offsets and producer ids, rise at least.
+const EPOCH_STRIDE: i32 = 1_000_000;
+const ID_STRIDE: i64 = 1 << 40;
+
+/// Counters also rise with the time since this moment (2026-01-01), so that a backup that is recovered a second time
+/// continues above its first recovery.
+const CLOCK_START_MS: WallMillis = 1_767_225_600_000;
+
+/// One recovery.
+pub struct Recovery {
+    pub node: BrokerId,
+    /// The ids of the survivor's data directories; none if it is no broker.
+    pub directories: Vec<KafkaUuid>,
+    /// The level of `kraft.version` that fits the survivor's settings.
+    pub kraft_version: i16,
+    /// The survivor leaves the other brokers, and becomes a cluster of its own.
+    pub is_alone: bool,
+    pub id: KafkaUuid,
+    pub now_ms: WallMillis,
+}
+
+/// What the survivor has of a partition.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum SurvivingCopy {
+    /// Its replica was in sync, or eligible to lead.
+    InSync,
+    /// Its replica may lack acknowledged records.
+    Behind,
+    Missing,
+}
+
+impl Recovery {
+    /// What the survivor has of a partition.
+    pub fn copy_of(&self, partition: &PartitionRegistration) -> SurvivingCopy {
+        let home = partition.directory(self.node);
+        let is_unknown = [directory::UNASSIGNED, directory::MIGRATING].contains(&home);
+        let is_here = self.directories.contains(&home) || (is_unknown && !self.directories.is_empty());
+        if !is_here || !partition.replicas.contains(&self.node) {
+            SurvivingCopy::Missing
+        } else if partition.isr.contains(&self.node) || partition.elr.contains(&self.node) {
+            SurvivingCopy::InSync
+        } else {
+            SurvivingCopy::Behind
+        }
+    }
+
+    /// The partitions of which the survivor has this kind of copy.
+    pub fn partitions(&self, image: &ClusterImage, copy: SurvivingCopy) -> Vec<(TopicId, PartitionIndex)> {
+        let of_topics = image.topics.iter().flat_map(|topic| {
+            let chosen = (0..).zip(&topic.partitions).filter(|(_, partition)| self.copy_of(partition) == copy);
+            chosen.map(|(index, _)| (topic.id, index))
+        });
+        of_topics.collect()
+    }
+
+    /// An epoch that the lost voters cannot have reached from `epoch`.
+    pub fn epoch_after(&self, epoch: i32) -> Result<i32, String> {
+        let seconds = (self.now_ms.saturating_sub(CLOCK_START_MS) / 1000).clamp(0, 1 << 30) as i32;
+        let next = epoch.checked_add(EPOCH_STRIDE).filter(|next| *next < i32::MAX - EPOCH_STRIDE);
+        next.map(|next| next.max(seconds)).ok_or_else(|| format!("epoch {epoch} is too large to be raised"))
+    }
+
+    fn id_after(&self, id: i64) -> Result<i64, String> {
+        let micros = self.now_ms.saturating_sub(CLOCK_START_MS).clamp(0, 1 << 42) * 1000;
+        id.checked_add(ID_STRIDE).map(|next| next.max(micros)).ok_or_else(|| format!("{id} is too large to be raised"))
+    }
+
+    /// The image after the recovery.
+    pub fn image(&self, before: &ClusterImage) -> Result<ClusterImage, String> {
+        let mut records = Vec::new();
+        for record in before.records() {
+            records.push(match record {
+                MetadataRecord::ControllerClaim { .. } => continue,
+                MetadataRecord::RegisterBroker(broker) if self.is_alone && broker.id != self.node => continue,
+                MetadataRecord::RegisterBroker(broker) => {
+                    MetadataRecord::RegisterBroker(Broker { fenced: true, shutting_down: None, ..broker })
+                }
+                MetadataRecord::Partition { topic, index, registration } => {
+                    let registration = self.partition(registration, before.features.has_elr())?;
+                    MetadataRecord::Partition { topic, index, registration }
+                }
+                MetadataRecord::ProducerIds { next } => MetadataRecord::ProducerIds { next: self.id_after(next)? },
+                other => other,
+            });
+        }
+        records.push(MetadataRecord::FeatureLevel { name: KRAFT_VERSION.to_owned(), level: self.kraft_version });
+        records.push(self.history(before).record());
+        let index = ImageIndex {
+            controller_epoch: self.epoch_after(before.index.controller_epoch)?,
+            next_offset: self.id_after(before.index.next_offset)?,
+        };
+        let image = ClusterImage::default().try_replay(&records).map_err(|misfit| misfit.to_string())?;
+        Ok(ClusterImage { index, ..image })
+    }
+
+    /// A node that leaves is no relation of its cluster, whose voters would otherwise take themselves for superseded.
+    fn history(&self, before: &ClusterImage) -> History {
+        let mut history = match History::of(before).filter(|_| !self.is_alone) {
+            Some(history) => history,
+            None => History { id: self.id, founded_ms: self.now_ms, ..History::default() },
+        };
+        history.recoveries.push(self.id);
+        history
+    }
+
+    /// A partition without a leader. The first broker that returns with an eligible replica is elected.
+    fn partition(&self, mut partition: PartitionRegistration, has_elr: bool) -> Result<PartitionRegistration, String> {
+        let (me, copy) = (self.node, self.copy_of(&partition));
+        let (eligible, last_leader) =
+            if copy == SurvivingCopy::InSync || (self.is_alone && copy == SurvivingCopy::Behind) {
+                (vec![me], Some(me))
+            } else {
+                let mut eligible = [&partition.isr[..], &partition.elr[..]].concat();
+                eligible.sort_unstable();
+                (eligible, partition.leader.or(partition.last_known_elr.first().copied()))
+            };
+        if self.is_alone && copy != SurvivingCopy::Missing {
+            (partition.directories, partition.replicas) = (vec![partition.directory(me)], vec![me]);
+            (partition.adding, partition.removing) = (Vec::new(), Vec::new());
+        }
+        if has_elr {
+            (partition.isr, partition.elr) = (Vec::new(), eligible);
+            partition.last_known_elr = last_leader.into_iter().collect();
+        } else if let Some(last) = last_leader.filter(|last| eligible.contains(last)) {
+            // Without eligible leader replicas the last member of an ISR stays in it.
+            (partition.isr, partition.elr) = (vec![last], Vec::new());
+        }
+        partition.leader = None;
+        partition.leader_epoch = self.epoch_after(partition.leader_epoch)?;
+        partition.partition_epoch = self.epoch_after(partition.partition_epoch)?;
+        Ok(partition)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::metadata::image::features::ELR_VERSION;
+
+    const TOPIC: TopicId = KafkaUuid(500);
+    const NOW_MS: WallMillis = CLOCK_START_MS + 400 * 24 * 3_600_000;
+
+    fn ids(nodes: &[i32]) -> Vec<BrokerId> {
+        nodes.iter().copied().map(BrokerId).collect()
+    }
+
+    /// Node 1 is in sync in partition 0, behind in 1, no replica of 2, and has lost the directory of 3.
+    fn before(elr: i16) -> ClusterImage {
+        let partition = |index, replicas: &[i32], isr: &[i32]| {
+            let home = |node: &i32| KafkaUuid(if (index, *node) == (3, 1) { 999 } else { 100 + *node as u128 });
+            let registration = PartitionRegistration {
+                directories: replicas.iter().map(home).collect(),
+                replicas: ids(replicas),
+                isr: ids(isr),
+                leader: Some(BrokerId(isr[0])),
+                leader_epoch: 4,
+                ..PartitionRegistration::default()
+            };
+            MetadataRecord::Partition { topic: TOPIC, index, registration }
+        };
+        let mut records = vec![
+            MetadataRecord::ClusterId { id: KafkaUuid(7).into() },
+            MetadataRecord::FeatureLevel { name: ELR_VERSION.into(), level: elr },
+            MetadataRecord::ProducerIds { next: 3000 },
+            MetadataRecord::Topic { id: TOPIC, name: "t".into() },
+            partition(0, &[2, 1, 3], &[2, 1]),
+            partition(1, &[1, 2, 3], &[3, 2]),
+            partition(2, &[2], &[2]),
+            partition(3, &[2, 1], &[2]),
+        ];
+        records.extend((1..=3).map(|id| MetadataRecord::RegisterBroker(Broker::plain(id))));
+        ClusterImage::default().replay(&records)
+    }
+
+    fn recovery(is_alone: bool, now_ms: WallMillis) -> Recovery {
+        let directories = vec![KafkaUuid(101)];
+        Recovery { node: BrokerId(1), directories, kraft_version: 1, is_alone, id: KafkaUuid(42), now_ms }
+    }
+
+    fn partitions(image: &ClusterImage) -> &[PartitionRegistration] {
+        &image.topics.by_id(TOPIC).unwrap().partitions
+    }
+
+    #[test]
+    fn only_replicas_that_were_in_sync_may_lead() {
+        let recovery = recovery(false, NOW_MS);
+        let copies: Vec<_> = partitions(&before(1)).iter().map(|partition| recovery.copy_of(partition)).collect();
+        assert_eq!(
+            copies,
+            [SurvivingCopy::InSync, SurvivingCopy::Behind, SurvivingCopy::Missing, SurvivingCopy::Missing]
+        );
+        let after = recovery.image(&before(1)).unwrap();
+        let eligible: Vec<_> = partitions(&after).iter().map(|partition| partition.elr.clone()).collect();
+        assert_eq!(eligible, [ids(&[1]), ids(&[2, 3]), ids(&[2]), ids(&[2])]);
+        assert!(partitions(&after).iter().all(|partition| partition.leader.is_none() && partition.isr.is_empty()));
+        assert_eq!(after.brokers.iter().filter(|broker| broker.fenced).count(), 3);
+        assert!(History::of(&after).unwrap().is_recovered_from(&History::default()));
+        assert_eq!(ClusterImage::decode_snapshot(&after.encode_snapshot()).unwrap(), after);
+
+        let without_elr = recovery.image(&before(0)).unwrap();
+        let isrs: Vec<_> = partitions(&without_elr).iter().map(|partition| partition.isr.clone()).collect();
+        assert_eq!(isrs, [ids(&[1]), ids(&[3]), ids(&[2]), ids(&[2])]);
+    }
+
+    #[test]
+    fn a_node_that_leaves_is_the_only_replica_of_all_it_has() {
+        let after = recovery(true, NOW_MS).image(&before(1)).unwrap();
+        let replicas: Vec<_> = partitions(&after).iter().map(|partition| partition.replicas.clone()).collect();
+        assert_eq!(replicas, [ids(&[1]), ids(&[1]), ids(&[2]), ids(&[2, 1])]);
+        assert_eq!((&partitions(&after)[1].elr, after.brokers.len()), (&ids(&[1]), 1));
+        assert!(!History::of(&after).unwrap().is_recovered_from(&History::default()));
+    }
+
+    #[test]
+    fn counters_rise_with_every_recovery_whatever_the_clock_says() {
+        let counters = |image: &ClusterImage| {
+            let partition = &partitions(image)[0];
+            let epochs = [partition.leader_epoch, partition.partition_epoch, image.index.controller_epoch];
+            [&epochs.map(i64::from)[..], &[image.index.next_offset, image.producer_ids]].concat()
+        };
+        let is_above = |later: &ClusterImage, earlier: &ClusterImage, by: i64| {
+            counters(later).iter().zip(counters(earlier)).all(|(later, earlier)| *later >= earlier + by)
+        };
+        let first = recovery(false, NOW_MS).image(&before(1)).unwrap();
+        for now_ms in [i64::MIN, 0, NOW_MS, i64::MAX] {
+            assert!(is_above(&recovery(false, now_ms).image(&first).unwrap(), &first, 1_000_000));
+        }
+        let an_hour_later = recovery(false, NOW_MS + 3_600_000).image(&before(1)).unwrap();
+        assert!(is_above(&an_hour_later, &first, 3600), "the same backup is recovered twice");
+        assert!(recovery(false, NOW_MS).epoch_after(i32::MAX - 5).is_err());
+    }
+}

@@ -1,0 +1,300 @@
+//! `ottla recover`: a stopped node becomes the only voter of its cluster, or gets ready to join the node that did.
+//!
+//! Invariants: nothing is written before [`Rescue::carry_out`]; the directories stay locked from the first look to the
+//! last write; the metadata as it was stays in a folder beside the new one; no record is deleted.
+
+use std::collections::BTreeSet;
+use std::fmt::Write as _;
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use super::directory;
+use crate::env::Env;
+use crate::ids::{BrokerId, KafkaUuid, PartitionIndex, TopicId};
+use crate::metadata::{
+    self, ClusterImage, Member, MemberEndpoint, MetaStore, Recovery, RocksMetaStore, StoredMetadata, StoredPayload,
+    SurvivingCopy, VoterId,
+};
+use crate::peer::Address;
+use crate::storage::dirs::{DataDir, DirOptions, Identity, LockedDir};
+use crate::storage::engine::{EngineOptions, VALUE_FILE_BYTES_MAX};
+use crate::storage::findings::Severity;
+use crate::storage::survey::Survey;
+
+/// Most topics that one line of the plan names.
+const NAMED_MAX: usize = 10;
+
+/// What becomes of the node.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum RescueKind {
+    /// It is the only voter, and the other brokers keep their replicas.
+    OnlyVoter,
+    /// It is a cluster of its own.
+    Alone,
+    /// It takes its metadata from the other controllers.
+    Rejoin,
+}
+
+/// What a recover command asks for, and the settings of its node.
+pub struct RecoverRequest {
+    pub kind: RescueKind,
+    pub node: BrokerId,
+    pub log_dirs: Vec<PathBuf>,
+    pub is_controller: bool,
+    pub is_broker: bool,
+    /// The ids in `controller.quorum.voters`.
+    pub static_voters: Vec<i32>,
+    /// `controller.quorum.bootstrap.servers` has a value.
+    pub has_bootstrap_servers: bool,
+    /// Where the controller of this node listens: listener, host, port.
+    pub endpoints: Vec<(String, String, u16)>,
+}
+
+/// A recovery that has been examined and may be carried out.
+pub struct Rescue {
+    env: Env,
+    request: RecoverRequest,
+    /// Each with its identity.
+    directories: Vec<LockedDir>,
+    /// The index of the directory with the metadata.
+    home: usize,
+    /// Empty if there is none, or if it cannot be read and is to be set aside.
+    stored: StoredMetadata,
+    recovery: Recovery,
+}
+
+impl Rescue {
+    /// Locks and reads the directories. The error is a sentence for the operator.
+    pub fn examine(env: &Env, request: RecoverRequest) -> Result<Rescue, String> {
+        check_settings(&request)?;
+        let directories =
+            request.log_dirs.iter().map(|path| lock(path, request.node)).collect::<Result<Vec<_>, _>>()?;
+        let home = metadata_home(&request.log_dirs)?;
+        let stored = match home.map(|home| read(&request.log_dirs[home])) {
+            Some(Ok(stored)) => stored,
+            Some(Err(why)) if request.kind != RescueKind::Rejoin => return Err(why),
+            Some(Err(_)) | None => StoredMetadata::default(),
+        };
+        if stored.image.cluster_id.is_none() && request.kind != RescueKind::Rejoin {
+            return Err(
+                "log.dirs: no directory holds a metadata log: this node has never been a voter, or its disk was \
+                        replaced. Recover a controller that has one"
+                    .into(),
+            );
+        }
+        let ids = directories.iter().filter_map(|locked| locked.identity.as_ref()).map(|known| known.directory_id);
+        let recovery = Recovery {
+            node: request.node,
+            directories: ids.filter(|_| request.is_broker).collect(),
+            kraft_version: i16::from(request.static_voters.is_empty()),
+            is_alone: request.kind == RescueKind::Alone,
+            id: env.random_uuid(),
+            now_ms: env.wall_ms(),
+        };
+        Ok(Rescue { env: env.clone(), request, directories, home: home.unwrap_or(0), stored, recovery })
+    }
+
+    /// What will be kept and what may be lost, for the operator.
+    pub fn plan(&self) -> String {
+        let (node, image) = (self.request.node, &self.stored.image);
+        let mut lines = vec![self.state()];
+        if self.request.kind == RescueKind::Rejoin {
+            lines.push(format!("Node {node} sets its metadata aside, and takes that of the other controllers."));
+            lines.push("Kept: its partitions. Topics that the other controllers do not know stay on the disk.".into());
+            lines.push("May be lost: records that only this node has, where another broker leads.".into());
+            return lines.join("\n");
+        }
+        let [in_sync, behind, missing] = [SurvivingCopy::InSync, SurvivingCopy::Behind, SurvivingCopy::Missing]
+            .map(|copy| self.recovery.partitions(image, copy));
+        let is_alone = self.recovery.is_alone;
+        lines.push(match is_alone {
+            true => format!("Node {node} becomes a cluster of its own, and the only replica of all that it has."),
+            false => format!("Node {node} becomes the only voter."),
+        });
+        lines.push("Kept:".into());
+        let (acls, users) = (image.acls.iter().count(), image.scram_credentials.iter().count());
+        lines.push(format!("  {} topics, their settings, {acls} ACLs, {users} SCRAM credentials", image.topics.len()));
+        lines.push(format!("  {} partitions that are in sync on this node, with all their records", in_sync.len()));
+        lines.push("May be lost:".into());
+        lines.push("  whatever the cluster did after this node's metadata ends, and the records since then".into());
+        if !behind.is_empty() {
+            let fate = match is_alone {
+                true => "they are served as they are",
+                false => "they wait for a broker that was in sync, or for an unclean election",
+            };
+            lines.push(format!(
+                "  the newest records of {} partitions that are not in sync here; {fate}:",
+                behind.len()
+            ));
+            lines.push(format!("    {}", named(image, &behind)));
+        }
+        if !missing.is_empty() {
+            let fate = if is_alone { "they stay offline" } else { "they wait for the brokers that have them" };
+            lines.push(format!("  {} partitions of which this node has no replica; {fate}:", missing.len()));
+            lines.push(format!("    {}", named(image, &missing)));
+        }
+        lines.join("\n")
+    }
+
+    /// How new the metadata is: operators compare this line between nodes.
+    fn state(&self) -> String {
+        let (node, image) = (self.request.node, &self.stored.image);
+        if image.cluster_id.is_none() {
+            return format!("Node {node} has no metadata log that can be read.");
+        }
+        let voters: Vec<i32> = self.stored.voters.iter().map(|(node, _)| *node).collect();
+        let (cluster, end) = (&image.cluster_id, image.index.next_offset);
+        let mut state =
+            format!("Node {node} of cluster {cluster}, voters {voters:?}: its metadata ends at offset {end}");
+        let changed_ms = self.stored.entries.iter().rev().find_map(|entry| match entry.payload {
+            StoredPayload::Round { wall_ms, .. } => Some(wall_ms),
+            StoredPayload::Blank | StoredPayload::Membership(_) => None,
+        });
+        if let Some(changed_ms) = changed_ms {
+            let minutes = self.recovery.now_ms.saturating_sub(changed_ms).max(0) / 60_000;
+            // Writing to a string cannot fail.
+            let _ = write!(state, ", last changed {} h {} min ago", minutes / 60, minutes % 60);
+        }
+        state + "."
+    }
+
+    /// Changes the directories, tells `progress` of each step, and returns what to do next. Blocking.
+    pub fn carry_out(self, progress: impl Fn(&str)) -> Result<String, String> {
+        let home = &self.directories[self.home];
+        let (folder, aside) = (home.path.join("metadata"), format!("metadata-before-{}", self.recovery.now_ms));
+        let aside = home.path.join(aside);
+        let failed = |error: std::io::Error| format!("{}: {error}", folder.display());
+        if self.request.kind == RescueKind::Rejoin {
+            if folder.exists() {
+                progress(&format!("moving the metadata to {}", aside.display()));
+                fs::rename(&folder, &aside).map_err(failed)?;
+            }
+            home.create_folders(&["metadata"]).map_err(|refused| refused.why())?;
+            metadata::write_joining(&RocksMetaStore::open(&folder).map_err(failed)?).map_err(failed)?;
+            return Ok(self.next_steps());
+        }
+        let image = self.recovery.image(&self.stored.image)?;
+        let store = RocksMetaStore::open(&folder).map_err(failed)?;
+        progress(&format!("copying the metadata to {}", aside.display()));
+        store.back_up(&aside).map_err(failed)?;
+        progress("writing the new metadata");
+        metadata::write_only_voter(&store, &image, self.voter()).map_err(failed)?;
+        let in_sync = self.recovery.partitions(&self.stored.image, SurvivingCopy::InSync).into_iter().collect();
+        for directory in self.directories.iter().filter(|directory| directory.path.join("records").is_dir()) {
+            progress(&format!("raising the high watermarks in {}", directory.path.display()));
+            commit_all(&self.env, directory, &in_sync).map_err(|why| format!("{why}. Run the command again"))?;
+        }
+        Ok(self.next_steps())
+    }
+
+    /// This node as its settings make it a voter.
+    fn voter(&self) -> (VoterId, Member) {
+        let node = self.request.node;
+        if self.request.static_voters.len() > 1 {
+            return (VoterId::new(node, KafkaUuid::ZERO), Member::default());
+        }
+        let endpoint = |(listener, host, port): &(String, String, u16)| MemberEndpoint {
+            listener: listener.clone(),
+            address: Address { host: host.clone(), port: *port },
+        };
+        let home = self.directories[self.home].identity.as_ref().map(|identity| identity.directory_id);
+        let endpoints = self.request.endpoints.iter().map(endpoint).collect();
+        (VoterId::new(node, home.unwrap_or_default()), Member { endpoints })
+    }
+
+    fn next_steps(&self) -> String {
+        let joins = match self.request.static_voters.is_empty() {
+            true => "A controller then votes after `kafka-metadata-quorum add-controller`, or by auto-join.",
+            false => "A controller of controller.quorum.voters becomes a voter by itself.",
+        };
+        match self.request.kind {
+            RescueKind::Alone => "Done. Start this node with these settings.".into(),
+            RescueKind::Rejoin if self.request.is_controller => format!("Done. Start this node. {joins}"),
+            RescueKind::Rejoin => "Done. Start this node.".into(),
+            RescueKind::OnlyVoter => format!(
+                "Done. Start this node with these settings. Format and start the nodes with new disks; on controllers \
+                 that have their old disks, run `ottla recover --rejoin` first. {joins} Producers with acks=all and \
+                 consumer groups wait until min.insync.replicas brokers are back."
+            ),
+        }
+    }
+}
+
+fn check_settings(request: &RecoverRequest) -> Result<(), String> {
+    let has_others = request.has_bootstrap_servers || request.static_voters.iter().any(|id| *id != request.node.0);
+    match request.kind {
+        RescueKind::Rejoin if !has_others => Err("--rejoin: neither controller.quorum.voters nor \
+                                                  controller.quorum.bootstrap.servers names a controller to join. Give \
+                                                  the node's settings with --config"
+            .into()),
+        RescueKind::OnlyVoter | RescueKind::Alone if !request.is_controller => {
+            Err("process.roles: this node is no controller, and has no metadata log to recover".into())
+        }
+        _ => Ok(()),
+    }
+}
+
+/// Locks a directory of this node that this user may change.
+fn lock(path: &Path, node: BrokerId) -> Result<LockedDir, String> {
+    let shown = path.display();
+    let identity = Identity::read(path)?;
+    let identity = identity.ok_or_else(|| format!("log.dirs: {shown} is no data directory (no meta.properties)"))?;
+    if identity.node_id != node.0 {
+        let theirs = identity.node_id;
+        return Err(format!("node.id={node}: {shown} belongs to node {theirs}. Give its settings with --config"));
+    }
+    let mut locked = directory::lock(path)?;
+    locked.check_owner()?;
+    locked.identity = Some(identity);
+    Ok(locked)
+}
+
+fn metadata_home(paths: &[PathBuf]) -> Result<Option<usize>, String> {
+    let mut home = None;
+    for (index, path) in paths.iter().enumerate() {
+        let survey = Survey::of(path).map_err(|error| format!("log.dirs: {}: {error}", path.display()))?;
+        if let Some(other) = survey.has_metadata.then(|| home.replace(index)).flatten() {
+            let (one, other) = (path.display(), paths[other].display());
+            return Err(format!("log.dirs: {other} and {one} both hold the metadata of a node"));
+        }
+    }
+    Ok(home)
+}
+
+fn read(path: &Path) -> Result<StoredMetadata, String> {
+    let mut findings = Vec::new();
+    let stored = directory::metadata(path, &mut findings)?.unwrap_or_default();
+    match findings.iter().find(|finding| finding.severity == Severity::Damage) {
+        Some(damage) => Err(format!("the metadata is damaged; recover another controller, or a backup: {damage}")),
+        None => Ok(stored),
+    }
+}
+
+/// `orders (3), payments (1)`: the topics of partitions that are sorted by topic, and how many each has among them.
+fn named(image: &ClusterImage, partitions: &[(TopicId, PartitionIndex)]) -> String {
+    let of_topics = || partitions.chunk_by(|one, other| one.0 == other.0);
+    let name = |of_topic: &[(TopicId, PartitionIndex)]| {
+        Some(format!("{} ({})", image.topics.by_id(of_topic.first()?.0)?.name, of_topic.len()))
+    };
+    let names = of_topics().take(NAMED_MAX).filter_map(name).collect::<Vec<_>>().join(", ");
+    match of_topics().count().saturating_sub(NAMED_MAX) {
+        0 => names,
+        more => format!("{names} and {more} more topics"),
+    }
+}
+
+/// A follower learns the high watermark late, and it does not move below `min.insync.replicas`: without this step the
+/// last acknowledged records could not be read until another broker is back.
+fn commit_all(env: &Env, locked: &LockedDir, partitions: &BTreeSet<(TopicId, PartitionIndex)>) -> Result<(), String> {
+    let engine =
+        EngineOptions { sync: true, value_file_bytes_max: VALUE_FILE_BYTES_MAX, direct: false, read_cache_bytes: 0 };
+    let options = DirOptions { engine, tail_bytes: 0, idle_memory_percent: 0, reserve_bytes: 0 };
+    let directory = DataDir::open(env, locked, &options)?;
+    let committed = directory.logs().and_then(|logs| {
+        let mut chosen = logs.into_iter().filter(|log| partitions.contains(&(log.id().topic, log.id().partition)));
+        chosen.try_for_each(|mut log| log.commit_all())
+    });
+    directory.engine().close(true);
+    let failure = committed.err().or_else(|| directory.engine().failure());
+    failure.map_or(Ok(()), |failure| Err(format!("{}: {failure}", locked.path.display())))
+}
