@@ -23,14 +23,16 @@ mod workload;
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use cluster::lost_majority::run_lost_majority;
 use cluster::{run_broker, run_cluster};
 #[cfg(feature = "sabotage")]
 use ottla::sabotage;
 use report::{BrokenInvariant, Report};
 
-/// Seeds of an everyday run: of one broker, and of a cluster.
+/// Seeds of an everyday run: of one broker, of a cluster, and of a cluster that loses most of its voters.
 const SEEDS: u64 = 60;
 const CLUSTER_SEEDS: u64 = 6;
+const LOST_MAJORITY_SEEDS: u64 = 24;
 /// Begins the line in which one process reports to another what came of a run.
 const REPORT: &str = "report: ";
 
@@ -96,6 +98,11 @@ fn cluster_seeds_keep_every_invariant() {
     keep_every_invariant("cluster_seeds_keep_every_invariant", CLUSTER_SEEDS, run_cluster);
 }
 
+#[test]
+fn lost_majority_seeds_elect_no_empty_log() {
+    play_seeds("lost_majority_seeds_elect_no_empty_log", LOST_MAJORITY_SEEDS, run_lost_majority);
+}
+
 /// `OTTLA_LOG=ottla=debug` prints what the brokers log.
 fn log_to_stdout() {
     let Ok(filter) = std::env::var("OTTLA_LOG") else { return };
@@ -103,15 +110,20 @@ fn log_to_stdout() {
     subscriber.without_time().with_ansi(false).with_writer(std::io::stdout).init();
 }
 
-fn keep_every_invariant(test: &str, seeds: u64, run: Run) {
+/// Plays the seeds that the environment asks for; the reports, unless it asks for one seed and its trace.
+fn play_seeds(test: &str, seeds: u64, run: Run) -> Option<Vec<Report>> {
     if let Some(seed) = number_in("OTTLA_SEED") {
         log_to_stdout();
         let report = run(seed, true).unwrap_or_else(|broken| panic!("{broken}"));
         println!("{REPORT}{report}");
-        return;
+        return None;
     }
-    let count = number_in("OTTLA_SEEDS").unwrap_or(seeds);
-    let reports = play_all(test, count).unwrap_or_else(|words| panic!("\n{words}"));
+    Some(play_all(test, number_in("OTTLA_SEEDS").unwrap_or(seeds)).unwrap_or_else(|words| panic!("\n{words}")))
+}
+
+fn keep_every_invariant(test: &str, seeds: u64, run: Run) {
+    let Some(reports) = play_seeds(test, seeds, run) else { return };
+    let count = reports.len() as u64;
     let sum = |of: fn(&Report) -> u64| reports.iter().map(of).sum::<u64>();
     println!(
         "{count} seeds: {} simulated seconds, {} starts, {} records acknowledged, {} events",
@@ -159,6 +171,12 @@ fn every_sabotage_is_found() {
 #[test]
 fn every_sabotage_of_a_cluster_is_found() {
     find(sabotage::OF_CLUSTERS, 700, run_cluster);
+}
+
+#[cfg(feature = "sabotage")]
+#[test]
+fn every_sabotage_of_a_lost_majority_is_found() {
+    find(sabotage::OF_LOST_MAJORITIES, 40, run_lost_majority);
 }
 
 #[cfg(feature = "sabotage")]

@@ -9,6 +9,7 @@
 //! between two steps nothing runs: that is when the state of the nodes is checked.
 
 pub mod checker;
+pub mod lost_majority;
 mod node;
 pub mod plan;
 
@@ -246,11 +247,7 @@ impl World {
             let now_ms = self.sim.elapsed().as_millis() as u64;
             let run = self.cluster.run.clone();
             run.set_now_ms(now_ms);
-            while self.faults.front().is_some_and(|(at, _)| *at <= now_ms)
-                && let Some((_, fault)) = self.faults.pop_front()
-            {
-                self.apply(fault)?;
-            }
+            self.apply_due(now_ms)?;
             self.remove_stopped();
             let is_done = self.sim.step().map_err(|failure| failure.to_string())?;
             if let Some(panic) = panicked() {
@@ -271,6 +268,15 @@ impl World {
                 return Err(otherwise.to_owned());
             }
         }
+    }
+
+    fn apply_due(&mut self, now_ms: u64) -> Result<(), String> {
+        while self.faults.front().is_some_and(|(at, _)| *at <= now_ms)
+            && let Some((_, fault)) = self.faults.pop_front()
+        {
+            self.apply(fault)?;
+        }
+        Ok(())
     }
 
     /// The node that a fault strikes now.

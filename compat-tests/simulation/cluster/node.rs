@@ -41,6 +41,9 @@ pub struct Node {
     disks: RefCell<Rc<SimulatedDisks>>,
     life: Cell<u32>,
     has_stopped: Cell<bool>,
+    /// Words of the error with which it may end by itself.
+    allowed_end: Cell<Option<&'static str>>,
+    has_ended: Cell<bool>,
     process: RefCell<Option<Process>>,
 }
 
@@ -54,6 +57,8 @@ impl Node {
             disks: RefCell::new(Rc::new(SimulatedDisks::new(cluster_id, KafkaUuid::ZERO))),
             life: Cell::new(0),
             has_stopped: Cell::new(false),
+            allowed_end: Cell::new(None),
+            has_ended: Cell::new(false),
             process: RefCell::new(None),
         };
         node.wipe(lot);
@@ -117,6 +122,25 @@ impl Node {
     /// True once the process has done what it does before it exits.
     pub fn has_stopped(&self) -> bool {
         self.has_stopped.get()
+    }
+
+    /// From now on it may end by itself, with an error that has these words.
+    pub fn may_end_with(&self, words: &'static str) {
+        self.allowed_end.set(Some(words));
+    }
+
+    /// True once a process has ended by itself, as it was allowed to.
+    pub fn has_ended(&self) -> bool {
+        self.has_ended.get()
+    }
+
+    async fn end(&self, run: &RunState, why: String) -> turmoil::Result {
+        if !self.allowed_end.get().is_some_and(|words| why.contains(words)) {
+            return Err(format!("{} ended by itself: {why}", self.name()).into());
+        }
+        run.note(self.name(), format_args!("ends: {why}"));
+        self.has_ended.set(true);
+        self.exit().await
     }
 
     /// Its process is no more.
@@ -207,7 +231,10 @@ pub async fn live(run: Rc<RunState>, node: Rc<Node>, plan: Rc<Plan>, seed: u64) 
         biased;
         server = Server::start_simulated(env, start, &disks, |services| {
             of_process(&|process| process.services = Some(services.clone()));
-        }) => server?,
+        }) => match server {
+            Ok(server) => server,
+            Err(why) => return node.end(&run, why).await,
+        },
         () = stop.notified() => {
             run.note(name, format_args!("is stopped before it was ready, life {life}"));
             return node.exit().await;
@@ -220,7 +247,7 @@ pub async fn live(run: Rc<RunState>, node: Rc<Node>, plan: Rc<Plan>, seed: u64) 
     run.note(name, format_args!("is ready, life {life}"));
     tokio::select! {
         biased;
-        why = server.failed() => return Err(format!("{name} ended by itself: {why}").into()),
+        why = server.failed() => return node.end(&run, why).await,
         () = stop.notified() => {}
     }
     server.stop().await;

@@ -199,6 +199,11 @@ impl Plan {
         plan.heal()
     }
 
+    /// Three nodes with both roles, and no faults yet.
+    pub fn draw_three(rng: &mut ChaCha12Rng) -> Plan {
+        Plan { is_quiet: false, ..Plan::draw_world(rng, vec![BOTH; 3]) }
+    }
+
     /// A world without faults.
     fn draw_world(rng: &mut ChaCha12Rng, roles: Vec<Roles>) -> Plan {
         Plan {

@@ -1,0 +1,174 @@
+"""One case for each runbook of docs/operations.md. Each returns the number of records that it has counted."""
+
+from confluent_kafka import Producer
+from machines import LIMIT_S, Machine, Site, expect
+from traffic import (
+    PARTITIONS,
+    TOPIC,
+    Traffic,
+    await_full_strength,
+    commit,
+    committed,
+    expect_records,
+    survives_the_loss_of_node_1,
+)
+
+from harness import load
+from harness.cases import until
+
+
+def lost_disk_static(site: Site) -> int:
+    """Node 3 gets a new disk."""
+    site.found()
+    traffic = Traffic(site)
+    site.nodes[2].lose_disk()
+    site.follow("Lost disk, static quorum")
+    return survives_the_loss_of_node_1(site, traffic)
+
+
+def lost_disk_dynamic(site: Site) -> int:
+    """Node 3 gets a new disk, and with it is a new voter."""
+    site.found(dynamic=True)
+    traffic = Traffic(site)
+    site.nodes[2].lose_disk()
+    traffic.ledger.await_every_partition()
+    site.follow("Lost disk, dynamic quorum")
+    return survives_the_loss_of_node_1(site, traffic)
+
+
+def lose_majority(site: Site, dynamic: bool) -> Traffic:
+    """Nodes 2 and 3 are lost in the middle of writes. Node 1 alone serves all that was acknowledged."""
+    site.found(dynamic)
+    traffic = Traffic(site)
+    commit(site.bootstrap, 7)
+    await_full_strength(site)
+    for node in site.nodes[1:]:
+        node.kill()
+    for node in site.nodes[1:]:
+        node.lose_disk()
+    site.follow("Lost majority")
+    site.nodes[0].await_ready()
+    expect_records(site.nodes[0].address(), traffic.acknowledged())
+    return traffic
+
+
+def lost_majority_static(site: Site) -> int:
+    """The new nodes become voters by themselves."""
+    traffic = lose_majority(site, dynamic=False)
+    site.follow("Lost disk, static quorum", on=(2, 3))
+    expect(committed(site.bootstrap) == 7, "the group has lost its offset")
+    return survives_the_loss_of_node_1(site, traffic)
+
+
+def lost_majority_dynamic(site: Site) -> int:
+    """The new nodes are added."""
+    traffic = lose_majority(site, dynamic=True)
+    site.follow("One node grown into three", block=1)
+    return survives_the_loss_of_node_1(site, traffic)
+
+
+def new_addresses(site: Site) -> int:
+    """Every port of every node changes. A topic with one replica on each node shows that no partition is lost."""
+    site.found(dynamic=True)
+    moved = [Machine.new_ports() for _ in site.nodes]
+    both = ",".join([site.bootstrap, *(f"127.0.0.1:{ports[9092]}" for ports in moved)])
+    traffic, single = Traffic(site, bootstrap=both), Traffic(site, "single", replicas=1, bootstrap=both)
+    for node, ports in zip(site.nodes, moved, strict=True):
+        node.ports = ports
+    for node in site.nodes:
+        node.configure(site.settings(dynamic=True))
+    site.choose_newest(site.follow("New addresses"))
+    site.follow("New addresses", block=1)
+    return single.finish() + survives_the_loss_of_node_1(site, traffic)
+
+
+def grown_into_three(site: Site) -> int:
+    """A single node with Kafka's usual settings for one, and a group."""
+    first = site.nodes[0]
+    first.configure({"controller.quorum.voters": f"1@{first.address(9093)}", "offsets.topic.num.partitions": "6",
+                     "offsets.topic.replication.factor": "1", "broker.session.timeout.ms": "3000",
+                     "broker.heartbeat.interval.ms": "500"})
+    first.format()
+    site.start(first)
+    traffic = Traffic(site, replicas=1)
+    commit(site.bootstrap, 7)
+    for node in site.nodes[1:]:
+        node.configure(site.settings(dynamic=True))
+    for block in range(3):
+        site.follow("One node grown into three", block)
+    counted = survives_the_loss_of_node_1(site, traffic)
+    expect(committed(site.bootstrap) == 7, "the group has lost its offset")
+    return counted
+
+
+def made_dynamic(site: Site) -> int:
+    """Afterwards every voter has a directory id, by which Kafka's tool can remove it."""
+    site.found()
+    traffic = Traffic(site)
+    site.follow("Static quorum made dynamic")
+    await_full_strength(site)
+    shown = site.shell(site.nodes[0], "kafka-metadata-quorum --bootstrap-server host-1:9092 describe --replication\n")
+    voters = {line.split()[1] for line in shown.splitlines() if line.split()[-1:] in (["Leader"], ["Follower"])}
+    directories = {(node.data / "meta.properties").read_text().split("directory.id=")[1].strip() for node in site.nodes}
+    expect(voters == directories, shown)
+    return survives_the_loss_of_node_1(site, traffic)
+
+
+def deleted_topic(site: Site) -> int:
+    """The topic comes back from a backup that was made under load, while another is written to."""
+    site.found()
+    traffic, other = Traffic(site), Traffic(site, "other")
+    commit(site.bootstrap, 7)
+    before = traffic.acknowledged()
+    traffic.ledger.await_every_partition()
+    site.follow("A whole cluster restored", on=(1,))
+    traffic.finish()
+    admin = load.admin(site.bootstrap)
+    admin.delete_topics([TOPIC])[TOPIC].result(LIMIT_S)
+    until("the offsets go with the topic", lambda: committed(site.bootstrap) < 0)
+    site.follow("A topic deleted by mistake")
+    expect(committed(site.bootstrap) == 7, "the group has lost its offset")
+    return expect_records(site.bootstrap, before) + other.finish()
+
+
+def whole_cluster(site: Site) -> int:
+    """Backups of different ages, made under load. What came after them is gone."""
+    site.found()
+    traffic, single = Traffic(site), Traffic(site, "single", replicas=1)
+    commit(site.bootstrap, 7)
+    before, single_before = traffic.acknowledged(), single.acknowledged()
+    for role in (2, 1, 3):
+        site.follow("A whole cluster restored", on=(role,))
+        load.create_topic(site.bootstrap, f"after-{role}", 1, replicas=3)
+        traffic.ledger.await_every_partition()
+    traffic.finish()
+    single.finish()
+    site.choose_newest(site.follow("A whole cluster restored", block=1))
+    site.follow("A whole cluster restored", block=2)
+    topics = set(load.admin(site.bootstrap).list_topics(timeout=LIMIT_S).topics)
+    expect("after-2" in topics and "after-3" not in topics, topics)
+    expect(committed(site.bootstrap) == 7, "the group has lost its offset")
+    counted = expect_records(site.bootstrap, single_before, "single")
+    counted += survives_the_loss_of_node_1(site, Traffic(site, "new"))
+    return counted + expect_records(site.bootstrap, before)
+
+
+def only_disk_gone(site: Site) -> int:
+    """Partition 2 of a topic with one replica begins anew; the others keep their records."""
+    site.found()
+    other = Traffic(site, "other")
+    site.shell(site.nodes[0], f"kafka-topics --bootstrap-server host-1:9092 --create --topic {TOPIC} "
+                              "--replica-assignment 1,2,3\n")
+    each = load.fill(site.bootstrap, TOPIC, PARTITIONS, 60_000, 200)
+    site.nodes[2].lose_disk()
+    site.follow("Lost disk, static quorum")
+    expect("Partition: 2" in site.follow("A partition whose only disk is gone"), "the partition was not offline")
+    producer = Producer({"bootstrap.servers": site.bootstrap})
+    producer.produce(TOPIC, load.value(2, 0, 200), partition=2)
+    expect(producer.flush(LIMIT_S) == 0, "the partition takes no record")
+    expect(expect_records(site.bootstrap, [each, each, 1]) == 2 * each + 1, "the partition is not new")
+    return 2 * each + 1 + other.finish()
+
+
+CASES = [lost_disk_static, lost_disk_dynamic, lost_majority_static, lost_majority_dynamic, new_addresses,
+         grown_into_three, made_dynamic, deleted_topic, whole_cluster, only_disk_gone]
