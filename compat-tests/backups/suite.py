@@ -236,14 +236,15 @@ def deleted_topic(work: Path, _: Report) -> None:
         ottla("restore-topic", backups[0], "--topic", "orders", *to, code=1, says="the backups lack partitions")
         ottla("restore-topic", *backups, "--topic", "other", *to, code=1, says="no such topic")
         assert not topics.exists("orders")
-        member = Consumer({**topics.settings, "group.id": "busy", "enable.auto.commit": False})
+        member = Consumer({**topics.settings, "group.id": "busy", "enable.auto.commit": False,
+                           "auto.offset.reset": "earliest"})
         member.subscribe(["latest"])
         until("a member of the group", lambda: member.poll(0.1))
         ottla("restore-topic", *backups, "--topic", "orders", *to, code=1,
               says='group "busy" is not set: it has active members (it had 0=100 1=21)')
         assert topics.committed("billing") == offsets["billing"]
         member.close()
-        ottla("restore-topic", *backups, "--topic", "orders", *to, says="4 partitions, 197 records, offsets of 2 groups")
+        ottla("restore-topic", *backups, "--topic", "orders", *to, says="197 records, offsets of 2 groups")
         assert topics.committed("busy") == offsets["busy"]
         ottla("restore-topic", *backups, "--topic", "latest", *to, "--as", "copy")
         until("the settings", lambda: topics.own_settings("copy") == before["latest"][1])
@@ -260,7 +261,7 @@ def deleted_topic(work: Path, _: Report) -> None:
 
 
 def uncommitted(work: Path, _: Report) -> None:
-    """What only the leader has, and an open transaction, stay out. The last acknowledged record is in, from any copy."""
+    """What only the leader has, and an open transaction, stay out. The last acknowledged record is in."""
     with Cluster(work, 2, {**PATIENT, "offsets.topic.replication.factor": "2",
                            "transaction.state.log.replication.factor": "2"}) as cluster:
         leader, follower = cluster.nodes
@@ -312,7 +313,8 @@ def interrupted(work: Path, _: Report) -> None:
         topics.create("t", 1, 1, {"retention.ms": "987654321"})
         end = load.fill(broker.bootstrap, "t", 1, 40_000_000, 10_000)
         before = topics.state("t")
-        restore = ("restore-topic", *back_up([broker], work / "backups"), "--topic", "t", "--bootstrap-server", broker.bootstrap)
+        (backup,) = back_up([broker], work / "backups")
+        restore = ("restore-topic", backup, "--topic", "t", "--bootstrap-server", broker.bootstrap)
         topics.delete("t")
         with halfway(topics, restore, end) as run:
             send(topics.producer(), "t", 0, range(1))
@@ -333,6 +335,22 @@ def interrupted(work: Path, _: Report) -> None:
         topics.delete("t")
         topics.create("t", 2, 1)
         ottla(*restore, code=1, says="t exists with 2 partitions, the backup has 1")
+
+
+def compacted_since(work: Path, _: Report) -> None:
+    """A second run, as for a group that was active, knows its own records after compaction has been at work."""
+    with Broker(Target.from_env(), work, {"log.cleaner.backoff.ms": "100"}) as broker:
+        topics = Topics(broker.bootstrap)
+        topics.create("t", 1, 1)
+        for first in (0, 100, 200):
+            send(topics.producer(linger_ms=200), "t", 0, range(first, first + 100), keys=150)
+        (backup,) = back_up([broker], work / "backups")
+        restore = ("restore-topic", backup, "--topic", "t", "--as", "new", "--bootstrap-server", broker.bootstrap,
+                   "--set", "cleanup.policy=compact", "--set", "segment.ms=1", "--set", "min.cleanable.dirty.ratio=0")
+        ottla(*restore)
+        until("compaction", lambda: len(topics.read("new")) < 300)
+        ottla(*restore, says="restored new")
+        assert load.watermarks(broker.bootstrap, "new", 1)[0][1] == 300
 
 
 def secured(work: Path, _: Report) -> None:
@@ -358,7 +376,8 @@ def secured(work: Path, _: Report) -> None:
 
         topics.create("t", 1, 1)
         send(topics.producer(), "t", 0, range(20))
-        restore = ("restore-topic", *back_up([broker], work / "backups"), "--topic", "t", "--as", "new", "--set", "retention.ms=-1",
+        (backup,) = back_up([broker], work / "backups")
+        restore = ("restore-topic", backup, "--topic", "t", "--as", "new", "--set", "retention.ms=-1",
                    "--bootstrap-server", f"127.0.0.1:{port}", "--command-config", work / "client")
         allow(AclOperation.CREATE, AclOperation.ALTER_CONFIGS, AclOperation.READ, AclOperation.WRITE)
         ottla(*restore, code=1, says="this takes the rights Write and Alter")
@@ -371,4 +390,4 @@ def secured(work: Path, _: Report) -> None:
 if __name__ == "__main__":
     sys.exit(run_cases({"verify-static": verify_static, "verify-dynamic": verify_dynamic,
                         "deleted-topic": deleted_topic, "uncommitted": uncommitted, "interrupted": interrupted,
-                        "secured": secured}, {}))
+                        "compacted-since": compacted_since, "secured": secured}, {}))
