@@ -341,7 +341,7 @@ def compacted_since(work: Path, _: Report) -> None:
     """A second run, as for a group that was active, knows its own records after compaction has been at work."""
     with Broker(Target.from_env(), work, {"log.cleaner.backoff.ms": "100"}) as broker:
         topics = Topics(broker.bootstrap)
-        topics.create("t", 1, 1)
+        topics.create("t", 1, 1, {"message.timestamp.type": "LogAppendTime"})
         for first in (0, 100, 200):
             send(topics.producer(linger_ms=200), "t", 0, range(first, first + 100), keys=150)
         (backup,) = back_up([broker], work / "backups")

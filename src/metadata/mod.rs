@@ -31,7 +31,7 @@ pub use controller::isr::{AlterPartition, Altered, AlteredPartition};
 pub use controller::partition_change::Election;
 pub use controller::partitions::{Growth, MutationQuota};
 pub use controller::reassignments::{Reassignment, is_under_way};
-pub use controller::registrations::Registration;
+pub use controller::registrations::{Registration, incarnation_under, lock_of};
 pub use controller::rules::{ControllerSettings, FeatureRanges, Rules, SettingsCheck, TokenLifetimes, TopicDefaults};
 pub use controller::sessions::{Heartbeat, HeartbeatConnection};
 pub use controller::settings::{Alteration, CORDONED_DIRS, SettingAlteration, SettingChange};

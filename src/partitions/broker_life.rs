@@ -39,6 +39,11 @@ impl LogDirs {
         lives.all(|life| life == Some(first)).then_some(first)
     }
 
+    /// Names the lock of the first data directory: see [`DataDir::lock_id`].
+    pub fn lock_id(&self) -> Option<u64> {
+        self.open.first()?.lock_id()
+    }
+
     /// What each data directory remembers. Blocking.
     pub fn lives(&self) -> Vec<DirLife> {
         let life = |directory: &Arc<DataDir>| DirLife {

@@ -18,12 +18,18 @@ use crate::api::Services;
 use crate::config::Config;
 use crate::env::Env;
 use crate::error::ErrorCode;
-use crate::metadata::{Heartbeat, Metadata, Registration};
+use crate::ids::KafkaUuid;
+use crate::metadata::{Heartbeat, Metadata, Registration, incarnation_under, lock_of};
 use crate::partitions::Partitions;
 use crate::server::full_disk::FullDiskFencing;
+use crate::storage::dirs::BrokerLife;
 
 /// Pause before a failed request is retried; it doubles up to the interval of heartbeats.
 const RETRY: Duration = Duration::from_millis(20);
+
+/// The longest pause of a broker that is not registered: while there is no controller, and after a refusal.
+const ELECTION_RETRY_MAX: Duration = Duration::from_millis(100);
+const REFUSAL_RETRY_MAX: Duration = Duration::from_secs(1);
 
 /// Interval of heartbeats during a controlled shutdown.
 const SHUTDOWN_INTERVAL: Duration = Duration::from_millis(50);
@@ -178,7 +184,7 @@ impl LifecycleTask {
         let timeout = self.of.config().broker().initial_broker_registration_timeout_ms;
         let deadline = env.now() + Duration::from_millis(u64::try_from(timeout).unwrap_or(0));
         let mut pause = RETRY;
-        let mut logged = false;
+        let (mut logged, mut warned) = (false, false);
         loop {
             let refused = match metadata.register_broker(self.of.registration.clone()).await {
                 Ok(epoch) => {
@@ -199,7 +205,12 @@ impl LifecycleTask {
                 );
                 return Err(EpochEnd::Failed(why));
             }
-            if !std::mem::replace(&mut logged, true) {
+            if refused.code == ErrorCode::DuplicateBrokerRegistration && !std::mem::replace(&mut warned, true) {
+                tracing::warn!(
+                    why = %refused,
+                    "another process has this node.id, or had it within broker.session.timeout.ms: waiting for its end"
+                );
+            } else if !std::mem::replace(&mut logged, true) && !warned {
                 tracing::info!(why = %refused, "unable to register with the controller yet, retrying");
             }
             if *self.shutting_down.borrow() {
@@ -211,7 +222,8 @@ impl LifecycleTask {
                 why = metadata.ended() => return Err(EpochEnd::Failed(why)),
                 () = env.sleep(pause) => {}
             }
-            pause = (pause * 2).min(Duration::from_secs(1));
+            let is_refused = refused.code != ErrorCode::NotController;
+            pause = (pause * 2).min(if is_refused { REFUSAL_RETRY_MAX } else { ELECTION_RETRY_MAX });
         }
     }
 
@@ -328,6 +340,20 @@ impl LifecycleTask {
             *state = next;
             changed
         });
+    }
+}
+
+/// The id that this process registers under. It names the `lock` that the process holds, by which the controller knows
+/// that the one before it has ended.
+pub(super) fn incarnation(env: &Env, remembered: Option<BrokerLife>, lock: Option<u64>) -> KafkaUuid {
+    match remembered {
+        // A life that was begun and never heard of its registration has done nothing: this is it once more. Taken for
+        // another it would seem that what it remembers is not what it had. One that remembers nothing loses nothing
+        // that way, and must not name a lock that is not its own: no epoch would tell the controller so.
+        Some(BrokerLife { begun: Some(begun), epoch }) if epoch >= 0 || lock.is_none_or(|it| it == lock_of(begun)) => {
+            begun
+        }
+        _ => lock.map_or_else(|| env.random_uuid(), |lock| incarnation_under(lock, env.random_uuid())),
     }
 }
 

@@ -378,10 +378,8 @@ async fn start_metadata(
     let remembering = broker.ottla_sync_before_ack.then(|| partitions.log_dirs().clone());
     let remembered = env.blocking(move || remembering?.remembered_life()).await;
     let previous_epoch = remembered.map_or(-1, |life| life.epoch);
-    // A life that was begun and never heard of its registration has done nothing: this is it once more. Taken for
-    // another it would seem that what it remembers is not what it had.
     let begun = remembered.and_then(|life| life.begun);
-    let incarnation = begun.unwrap_or_else(|| env.random_uuid());
+    let incarnation = lifecycle::incarnation(env, remembered, partitions.log_dirs().lock_id());
     let options = MetadataOptions {
         store: disk.store,
         node: BrokerId(broker.node_id),
@@ -411,7 +409,7 @@ async fn start_metadata(
             return Err(missing);
         }
     }
-    if begun.is_none() && broker.ottla_sync_before_ack {
+    if begun != Some(incarnation) && broker.ottla_sync_before_ack {
         partitions.log_dirs().begin_life(BrokerLife { epoch: previous_epoch, begun: Some(incarnation) }).await;
     }
     Ok(metadata)

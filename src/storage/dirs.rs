@@ -30,6 +30,9 @@ pub const FORMAT_VERSION: u16 = 2;
 /// Who may enter a folder that the broker creates: its own user, and to read its own group.
 const FOLDER_MODE: u32 = 0o750;
 
+/// Where Linux has an id that it draws at every boot.
+const BOOT_ID: &str = "/proc/sys/kernel/random/boot_id";
+
 /// A file that marks a directory which was put back from a backup, until a broker has registered with it.
 pub const RESTORED: &str = "restored";
 
@@ -313,7 +316,7 @@ pub struct DataDir {
 
 /// What a directory is made of, kept as long as it is open.
 enum Holder {
-    Disk { _lock: File },
+    Disk { lock: File },
     Memory(MemoryDisk),
 }
 
@@ -331,7 +334,7 @@ impl DataDir {
         }
         let engine = Engine::open(env, &locked.path.join("records"), &engine_options)
             .map_err(|failure| format!("log.dirs: cannot open the records in {shown}: {failure}"))?;
-        DataDir::over(engine, identity.directory_id, locked.path.clone(), Holder::Disk { _lock: lock }, options)
+        DataDir::over(engine, identity.directory_id, locked.path.clone(), Holder::Disk { lock }, options)
     }
 
     /// The in-memory twin over a simulated disk.
@@ -375,6 +378,22 @@ impl DataDir {
 
     pub fn engine(&self) -> &Engine {
         &self.home.engine
+    }
+
+    /// A number for the lock that this process holds: the same for every process that gets this very lock until the
+    /// machine boots, and another for a copy of the directory, here or elsewhere. `None` if the system does not tell.
+    pub fn lock_id(&self) -> Option<u64> {
+        let lock = match &self.holder {
+            Holder::Memory(_) => String::new(),
+            Holder::Disk { lock } => {
+                let file = lock.metadata().ok()?;
+                let boot = fs::read_to_string(BOOT_ID).ok().filter(|boot| !boot.trim().is_empty())?;
+                format!("{boot} {} {}", file.dev(), file.ino())
+            }
+        };
+        // FNV-1a: the next process may be another release.
+        let mix = |hash: u64, byte: u8| (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3);
+        Some(format!("{} {lock}", self.id).bytes().fold(0xcbf2_9ce4_8422_2325, mix))
     }
 
     /// What was last noted of the broker's life; `None` if nothing was, or the directory comes from a backup. Blocking.

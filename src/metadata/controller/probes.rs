@@ -25,13 +25,16 @@ impl ControllerTasks {
     pub async fn probe_suspect_brokers(self) {
         let mut active = self.requests.active.clone();
         let overdue = self.settings.heartbeat_interval * 5 / 4;
+        let mut pause = PAUSE;
         loop {
+            pause = (pause * 2).min(PAUSE);
             tokio::select! {
                 biased;
-                () = self.sessions.connection_closed() => {}
+                // A process that ends may close this connection before its port: the next probes follow soon.
+                () = self.sessions.connection_closed() => pause = RETRY_PAUSE / 2,
                 // The node of the controller before may have ended.
                 changed = active.changed() => if changed.is_err() { return },
-                () = self.env().sleep(PAUSE) => {}
+                () = self.env().sleep(pause) => {}
             }
             if !self.requests.is_active() {
                 continue;

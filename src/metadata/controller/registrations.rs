@@ -2,6 +2,7 @@
 //!
 //! Invariants: a registration of a new incarnation starts fenced and gets a new epoch, the offset of its record. The
 //! record comes last, so that an earlier incarnation whose cleaning did not make it into the log is cleaned up again.
+//! An incarnation with a session is replaced only by one that proves that it has ended.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -33,6 +34,17 @@ pub struct Registration {
     pub previous_epoch: i64,
 }
 
+/// The id of an incarnation whose process holds the lock of a data directory: half of it names the lock, the other half
+/// is `random`. To Kafka, and to earlier releases, it is an id like any other.
+pub fn incarnation_under(lock: u64, random: KafkaUuid) -> KafkaUuid {
+    KafkaUuid((random.0 << 64) | u128::from(lock))
+}
+
+/// The lock that an incarnation names; a random number if it names none.
+pub fn lock_of(incarnation: KafkaUuid) -> u64 {
+    incarnation.0 as u64
+}
+
 /// Register a broker, fenced until it has caught up.
 pub struct RegisterBroker {
     pub registration: Registration,
@@ -58,7 +70,8 @@ impl ControllerRequest for RegisterBroker {
             return Err(ApiError::new(ErrorCode::InconsistentClusterId, message));
         }
         let other = image.brokers.by_id(registration.id);
-        let other = other.filter(|broker| broker.incarnation != registration.incarnation);
+        let other =
+            other.filter(|broker| broker.incarnation != registration.incarnation && !has_ended(broker, &registration));
         if !own && other.is_some_and(|other| sessions.is_live(image, other, rules.controller.session_timeout, now)) {
             let message = "Another broker is registered with that broker id. If the broker was recently restarted this \
                            should self-resolve once the heartbeat manager expires the broker's session.";
@@ -140,6 +153,13 @@ fn register(round: &mut Round, registration: Registration, clean: bool) -> Resul
     let epoch = broker.epoch;
     round.accept(vec![MetadataRecord::RegisterBroker(broker)]);
     Ok(epoch)
+}
+
+/// True if the process that registers holds the lock that the earlier one held all its life. Ids of directories and the
+/// previous epoch prove nothing: a copy has them too. But another epoch shows that the two do not follow each other.
+fn has_ended(earlier: &Broker, registration: &Registration) -> bool {
+    lock_of(earlier.incarnation) == lock_of(registration.incarnation)
+        && [earlier.epoch, -1].contains(&registration.previous_epoch)
 }
 
 /// True if the broker names the epoch that it was last registered under.

@@ -57,7 +57,7 @@ struct BrokerSession {
     applied: Offset,
     /// The connection that the heartbeat came on; `None` in this process.
     connection: Option<u64>,
-    /// That connection has closed, and the broker has not been probed since.
+    /// That connection has closed.
     closed: bool,
 }
 
@@ -120,17 +120,16 @@ impl Sessions {
     }
 
     /// The unfenced brokers that may be gone, each with its epoch: their connection closed, their last heartbeat is
-    /// longer ago than `overdue`, or this controller has received none yet. A closed connection counts once.
+    /// longer ago than `overdue`, or this controller has received none yet.
     pub fn suspects(&self, image: &ClusterImage, overdue: Duration, now: Instant) -> Vec<(BrokerId, i64)> {
         let mut table = self.table.lock();
         table.begin(image, now);
         let mut suspects = Vec::new();
         for broker in image.brokers.iter().filter(|broker| !broker.fenced) {
-            let session = table.by_broker.get_mut(&broker.id).filter(|session| session.epoch == broker.epoch);
+            let session = table.by_broker.get(&broker.id).filter(|session| session.epoch == broker.epoch);
             // A broker that ended together with the last controller had no connection to this one that could close.
-            let is_suspect = session.is_none_or(|session| {
-                std::mem::take(&mut session.closed) || now.duration_since(session.received) > overdue
-            });
+            let is_suspect =
+                session.is_none_or(|session| session.closed || now.duration_since(session.received) > overdue);
             if is_suspect && table.gone.get(&broker.id) != Some(&broker.epoch) {
                 suspects.push((broker.id, broker.epoch));
             }
@@ -284,7 +283,7 @@ mod tests {
         assert_eq!(sessions.suspects(&image, late, at(2)), [], "no heartbeat came on it");
         drop(sessions.watch_connection(2));
         assert_eq!(sessions.suspects(&image, late, at(2)), [(BrokerId(2), 0)]);
-        assert_eq!(sessions.suspects(&image, late, at(2)), [], "named once");
+        assert_eq!(sessions.suspects(&image, late, at(2)), [(BrokerId(2), 0)], "its port may close later");
         assert_eq!(sessions.suspects(&image, late, at(5)), [(BrokerId(1), 0), (BrokerId(2), 0)]);
         note(&sessions, &image, (1, 0, 5), at(6));
         assert!(!sessions.end(BrokerId(1), 0, at(5)), "a heartbeat came meanwhile");

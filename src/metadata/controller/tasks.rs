@@ -54,11 +54,17 @@ impl ControllerTasks {
     /// Answers a heartbeat; `connection` is the one that it came on, if not in this process.
     pub async fn heartbeat(&self, heartbeat: Heartbeat, connection: Option<u64>) -> Result<HeartbeatAnswer, ApiError> {
         self.sessions.note_heartbeat(&self.published.image(), &heartbeat, connection, self.env().now());
+        let Heartbeat { id, epoch, .. } = heartbeat;
         let answer = self.requests.request(BrokerHeartbeat { heartbeat, sessions: self.sessions.clone() }).await;
         if answer.as_ref().is_err_and(|refused| refused.code == ErrorCode::RequestTimedOut) {
             self.sessions.note_timeout();
         }
-        answer?
+        let answer = answer??;
+        if answer.shut_down {
+            // It is fenced and ends now: its id is free for the next process, wherever that runs.
+            self.sessions.end(id, epoch, self.env().now());
+        }
+        Ok(answer)
     }
 
     /// Fences brokers whose sessions have expired, makes preferred replicas the leaders again, elects leaders uncleanly

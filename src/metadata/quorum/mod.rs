@@ -29,6 +29,7 @@ mod state_machine;
 mod static_voters;
 pub mod store;
 pub mod stored;
+mod succession;
 pub mod types;
 mod voter_updater;
 mod voters;

@@ -29,6 +29,7 @@ use crate::metadata::quorum::roster::Roster;
 use crate::metadata::quorum::settings::{InitialVoters, StartError, Timing};
 use crate::metadata::quorum::state_machine::StateMachine;
 use crate::metadata::quorum::store::MetaStore;
+use crate::metadata::quorum::succession;
 use crate::metadata::quorum::types::{Member, VoterId};
 use crate::metadata::quorum::voter_updater::VoterUpdater;
 use crate::metadata::quorum::writer::StoreWriter;
@@ -98,6 +99,7 @@ impl RaftNode {
             quorum.shutdown().await;
             return Err(error);
         }
+        env.spawn(succession::watch(quorum.clone()));
         env.spawn(watchdog::watch(quorum.clone(), writer));
         if is_dynamic {
             let auto_join = options.auto_join || quorum.was_static_voter();

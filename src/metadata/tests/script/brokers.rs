@@ -7,12 +7,12 @@ use crate::metadata::controller::heartbeats::BrokerHeartbeat;
 use crate::metadata::controller::isr::AlterPartitions;
 use crate::metadata::{
     AlterPartition, AlteredPartition, DirectoryAssignment, Heartbeat, HeartbeatAnswer, PartitionRegistration,
-    Registration,
+    Registration, incarnation_under,
 };
 
 impl Runner {
     /// `metadata-max=n`, `life=n`, `rack=r`, `dirs=1,2` (by default one that has the number of the broker),
-    /// `previous=epoch`, or `clean` for the right one.
+    /// `previous=epoch`, or `clean` for the right one, `lock=n` for the lock that its process holds.
     pub(super) fn registration(&self, words: &Words<'_>) -> Registration {
         let max = words.number("metadata-max", 30);
         let id: i32 = words.0[0].parse().unwrap();
@@ -23,9 +23,13 @@ impl Runner {
             ("eligible.leader.replicas.version", (0, 1)),
         ];
         let stored = self.epoch_of(BrokerId(id));
+        let life = KafkaUuid(words.number("life", 1));
         Registration {
             id: BrokerId(id),
-            incarnation: KafkaUuid(words.number("life", 1)),
+            incarnation: match words.value("lock") {
+                Some(lock) => incarnation_under(lock.parse().unwrap(), life),
+                None => life,
+            },
             rack: words.value("rack").map(str::to_owned),
             endpoints: Vec::new(),
             features: features.iter().map(|(name, range)| ((*name).to_owned(), *range)).collect(),
