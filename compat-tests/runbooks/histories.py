@@ -167,13 +167,17 @@ def old_voters_are_refused(site: Site) -> int:
 
 def copy_served_alone(site: Site) -> int:
     """The backup of node 2 is served beside the live cluster, as docs/backup.md says. Neither disturbs the other."""
-    site.found()
+    site.found(dynamic=True)
     traffic = Traffic(site)
     commit(site.bootstrap, 7)
     before = traffic.acknowledged()
     site.follow("A whole cluster restored", on=(2,))
     copy = site.add(9, {"node.id": "2", "offsets.topic.replication.factor": "1"})
     shutil.move(site.nodes[1].folder / "backup", copy.folder)
+    site.shell(copy, "ottla restore /backup/monday /var/lib/ottla\n")
+    copy.start()
+    copy.await_refusal("ottla recover --alone")
+    shutil.rmtree(copy.data)
     site.roles[1] = copy
     site.follow("Serve a copy alone", on=(1,), page="backup.md")
     site.start(copy)

@@ -171,7 +171,7 @@ impl Rescue {
             }
             home.create_folders(&["metadata"]).map_err(|refused| refused.why())?;
             metadata::write_joining(&RocksMetaStore::open(&folder).map_err(failed)?).map_err(failed)?;
-            return Ok(self.next_steps());
+            return self.finish();
         }
         let image = self.recovery.image(&self.stored.image)?;
         let store = RocksMetaStore::open(&folder).map_err(failed)?;
@@ -183,6 +183,13 @@ impl Rescue {
         for directory in self.directories.iter().filter(|directory| directory.path.join("records").is_dir()) {
             progress(&format!("raising the high watermarks in {}", directory.path.display()));
             commit_all(&self.env, directory, &in_sync).map_err(|why| format!("{why}. Run the command again"))?;
+        }
+        self.finish()
+    }
+
+    fn finish(&self) -> Result<String, String> {
+        for directory in &self.directories {
+            directory.note_recovered().map_err(|error| format!("{}: {error}", directory.path.display()))?;
         }
         Ok(self.next_steps())
     }

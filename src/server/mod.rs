@@ -17,6 +17,7 @@ mod full_disk;
 mod intact;
 mod lifecycle;
 mod quorum;
+mod restored;
 mod security;
 mod token_keys;
 
@@ -402,17 +403,31 @@ async fn start_metadata(
         snapshot_log_bytes: disk.snapshot_log_bytes,
     };
     let metadata = Metadata::start(env, options).await.map_err(|failure| failure.to_string())?;
-    if !broker.ottla_unclean_start_enable && !quorum::is_one_of_several(config) && metadata.image().brokers.len() <= 1 {
-        let (partitions, image) = (partitions.clone(), metadata.image());
-        if let Err(missing) = env.blocking(move || intact::check(&partitions, &image)).await {
-            metadata.shutdown().await;
-            return Err(missing);
-        }
+    if let Err(why) = check_data(env, config, (partitions, &metadata), addresses).await {
+        metadata.shutdown().await;
+        return Err(why);
     }
     if begun != Some(incarnation) && broker.ottla_sync_before_ack {
         partitions.log_dirs().begin_life(BrokerLife { epoch: previous_epoch, begun: Some(incarnation) }).await;
     }
     Ok(metadata)
+}
+
+/// Refuses a start on directories that are incomplete, or a copy of another node's.
+async fn check_data(
+    env: &Env,
+    config: &Config,
+    (partitions, metadata): (&Partitions, &Metadata),
+    addresses: &[(String, SocketAddr)],
+) -> Result<(), String> {
+    if config.has_role("broker") {
+        restored::check(partitions, metadata, &quorum::settings(config, addresses))?;
+    }
+    let (partitions, image) = (partitions.clone(), metadata.image());
+    if config.broker().ottla_unclean_start_enable || quorum::is_one_of_several(config) || image.brokers.len() > 1 {
+        return Ok(());
+    }
+    env.blocking(move || intact::check(&partitions, &image)).await
 }
 
 fn feature_ranges() -> FeatureRanges {

@@ -36,6 +36,11 @@ const BOOT_ID: &str = "/proc/sys/kernel/random/boot_id";
 /// A file that marks a directory which was put back from a backup, until a broker has registered with it.
 pub const RESTORED: &str = "restored";
 
+/// True for a restored directory that `ottla recover` has not seen: that command writes a word into the mark.
+pub fn is_unrecovered_copy(path: &Path) -> bool {
+    fs::metadata(path.join(RESTORED)).is_ok_and(|mark| mark.len() == 0)
+}
+
 /// The cluster and node that a directory belongs to, and its id: Kafka's `meta.properties`.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Identity {
@@ -131,6 +136,11 @@ impl LockedDir {
             Err(fs::TryLockError::Error(e)) => return Err(NotTaken::Failed(format!("cannot lock {shown}: {e}"))),
         }
         Ok(LockedDir { path: path.to_owned(), identity: None, lock })
+    }
+
+    /// Notes that a restored directory has been recovered.
+    pub fn note_recovered(&self) -> io::Result<()> {
+        if is_unrecovered_copy(&self.path) { write_durably(&self.path, RESTORED, b"recovered\n") } else { Ok(()) }
     }
 
     /// Refuses a user other than the broker's, who could not use the files that this process writes.

@@ -213,7 +213,10 @@ impl RaftNode {
             // The log says who they are, with or without this node.
             InitialVoters::Dynamic { .. } => return Ok(()),
             InitialVoters::OnlyThisNode if voters.contains(&me) => return Ok(()),
-            InitialVoters::OnlyThisNode => format!("its voters are [{}], this is {me}", named(&voters)),
+            InitialVoters::OnlyThisNode => format!(
+                "its voters are [{}], this is {me}; to serve it without its cluster, run `ottla recover --alone`",
+                named(&voters)
+            ),
             InitialVoters::Static { voters: set, .. } => {
                 let expected: BTreeSet<VoterId> = static_members(set).into_keys().collect();
                 let is_growing = voters.is_empty() || (is_recovered && voters.is_subset(&expected));

@@ -1,0 +1,27 @@
+//! The start of a node of a cluster on directories that `ottla restore` has made.
+//!
+//! Invariant: a copy of a dynamic voter does not start at another address, where it would take the voter's place.
+
+use crate::metadata::{Metadata, QuorumSettings};
+use crate::partitions::Partitions;
+use crate::storage::dirs::is_unrecovered_copy;
+
+const ADVICE: &str = "To serve the copy without its cluster, run `ottla recover --alone` first. To restore a whole \
+                      cluster, run `ottla recover` on one node and `ottla recover --rejoin` on the others";
+
+/// Refuses a copy that would disturb its cluster, and warns of one that needs it.
+pub(super) fn check(partitions: &Partitions, metadata: &Metadata, quorum: &QuorumSettings) -> Result<(), String> {
+    let Some((_, path)) = partitions.log_dirs().paths().find(|(_, path)| is_unrecovered_copy(path)) else {
+        return Ok(());
+    };
+    let (path, voters) = (path.display(), metadata.controllers());
+    if voters.iter().all(|(node, _)| *node == partitions.node()) {
+        return Ok(());
+    }
+    let has_moved = voters.iter().any(|(node, known)| *node == partitions.node() && *known != quorum.endpoints);
+    if has_moved && quorum.voters.len() <= 1 {
+        return Err(format!("log.dirs: {path} is a restored copy of one voter of several. {ADVICE}"));
+    }
+    tracing::warn!(%path, "this directory is a restored copy of one node, and waits for its cluster. {ADVICE}");
+    Ok(())
+}
