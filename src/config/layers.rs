@@ -229,6 +229,11 @@ impl Config {
         rules::parse_voters(&self.broker.controller_quorum_voters).unwrap_or_default()
     }
 
+    /// The entries of `ottla.initial.controllers`.
+    pub fn initial_controllers(&self) -> Vec<Voter> {
+        rules::parse_voters(&self.broker.ottla_initial_controllers).unwrap_or_default()
+    }
+
     /// Host and port of every entry of `controller.quorum.bootstrap.servers`.
     pub fn bootstrap_controllers(&self) -> Vec<(String, u16)> {
         let entries = self.broker.controller_quorum_bootstrap_servers.iter();

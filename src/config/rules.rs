@@ -4,6 +4,7 @@
 //! refused before.
 
 use super::value::{SettingValue, invalid};
+use crate::ids::KafkaUuid;
 
 /// Splits `host:port`; the host may be empty and loses the brackets of an IPv6 address. `None` if it is not one.
 pub fn host_port(text: &str) -> Option<(&str, u16)> {
@@ -50,6 +51,15 @@ pub fn parse_voters(entries: &[String]) -> Result<Vec<Voter>, String> {
 
 pub fn voters(_name: &str, value: &SettingValue) -> Result<(), String> {
     if let SettingValue::List(entries) = value { voter_ids(entries).map(drop) } else { Ok(()) }
+}
+
+pub fn confirmed_directory(name: &str, value: &SettingValue) -> Result<(), String> {
+    match value {
+        SettingValue::Text(text) if !["any", "none"].contains(&&**text) && KafkaUuid::parse(text).is_none() => {
+            Err(format!("{name} must be any, none, or the directory.id of a meta.properties"))
+        }
+        _ => Ok(()),
+    }
 }
 
 pub fn bootstrap_servers(name: &str, value: &SettingValue) -> Result<(), String> {

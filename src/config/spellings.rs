@@ -10,6 +10,8 @@ const SAMPLES: &[(&str, &str)] = &[
     ("process.roles", "controller,broker"),
     ("controller.quorum.voters", "1@localhost:9093"),
     ("controller.quorum.bootstrap.servers", "localhost:9093"),
+    ("ottla.confirmed.directory.id", "none"),
+    ("ottla.initial.controllers", "1@localhost:9093"),
     ("listeners", "PLAINTEXT://:1"),
     ("advertised.listeners", "PLAINTEXT://a:1"),
     ("listener.security.protocol.map", "PLAINTEXT:SSL,CONTROLLER:SSL"),

@@ -107,7 +107,10 @@ fn quorum(broker: &BrokerSettings) -> Vec<Demand> {
     let alone = "If process.roles is broker, either controller.quorum.bootstrap.servers must contain the set of \
                  bootstrap controllers or controller.quorum.voters must contain a parseable set of controllers.";
     let found = !voters.is_empty() || !broker.controller_quorum_bootstrap_servers.is_empty();
+    let both =
+        "ottla.initial.controllers founds a dynamic quorum, controller.quorum.voters is a static one: remove one";
     vec![
+        (voters.is_empty() || broker.ottla_initial_controllers.is_empty(), both.into()),
         (voters.is_empty() || !has("controller") || voters.contains(&node), absent),
         (has("controller") || !voters.contains(&node), present),
         (has("controller") || found, alone.into()),
@@ -118,7 +121,8 @@ fn quorum(broker: &BrokerSettings) -> Vec<Demand> {
 pub fn is_alone(broker: &BrokerSettings) -> bool {
     let voters = voter_ids(&broker.controller_quorum_voters).unwrap_or_default();
     let elsewhere = voters.is_empty() && broker.controller_quorum_bootstrap_servers.len() > 1;
-    voters.iter().all(|id| *id == broker.node_id)
+    let initial = voter_ids(&broker.ottla_initial_controllers).unwrap_or_default();
+    voters.iter().chain(&initial).all(|id| *id == broker.node_id)
         && !elsewhere
         && broker.process_roles.iter().any(|role| role == "controller")
 }

@@ -1328,6 +1328,15 @@ settings! {
         "ottla.tail.cache.bytes" ottla_tail_cache_bytes: i64 = "67108864", AtLeast(0), ReadOnly, Yes,
             "Memory for recently appended batches, from which consumers at the end are served; less if they keep up, \
              more if one falls behind and memory is idle.";
+        "ottla.confirmed.directory.id" ottla_confirmed_directory_id: Option<String> = null,
+            Custom { check: rules::confirmed_directory, allowed: "any, none, or a directory id" }, ReadOnly, Yes,
+            "The empty metadata directory with which a static voter may take part although the others have heard of it \
+             before: its id, `any` or `none`. Without this setting, `storage format` confirms a directory. The \
+             container image formats every empty volume, and so sets `none`.";
+        "ottla.initial.controllers" ottla_initial_controllers: Vec<String> = "",
+            Custom { check: rules::voters, allowed: "{id}@{host}:{port},..." }, ReadOnly, Yes,
+            "The first voters of a dynamic quorum, instead of `storage format --initial-controllers`. They found it \
+             once all of them run and none has metadata. Later, a node with an empty directory joins as an observer.";
         "ottla.unclean.start.enable" ottla_unclean_start_enable: bool = "false", Any, ReadOnly, Yes,
             "Whether a broker starts although something that it acknowledged is missing: a data directory, or part of \
              its metadata. It serves what is left and deletes nothing. Otherwise the start ends with an error that \

@@ -394,7 +394,7 @@ async fn start_metadata(
             previous_epoch,
             incarnation: Some(incarnation),
         },
-        quorum: quorum::settings(config, addresses),
+        quorum: quorum::settings_on(config, addresses, disk.id),
         bootstrap_features,
         // What counts as in sync is the cluster's to say, not each broker's (KIP-966): Kafka writes it down as well.
         bootstrap_settings: SettingMap::from([(MIN_ISR.to_owned(), broker.min_insync_replicas.to_string())]),

@@ -4,23 +4,34 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
 use crate::config::Config;
-use crate::ids::BrokerId;
+use crate::ids::{BrokerId, KafkaUuid};
 use crate::metadata::{MemberEndpoint, QuorumSettings, Timing};
 use crate::peer::Address;
 
+/// As [`settings`], with what the operator has confirmed of the metadata's `directory`.
+pub(super) fn settings_on(config: &Config, addresses: &[(String, SocketAddr)], directory: KafkaUuid) -> QuorumSettings {
+    let confirmed = config.broker().ottla_confirmed_directory_id.as_deref();
+    let is_confirmed = confirmed.map(|id| id == "any" || KafkaUuid::parse(id) == Some(directory));
+    // The start itself writes the first users, as a format by hand would.
+    let format_confirms = is_confirmed.unwrap_or(config.first_users().is_empty());
+    let (formatted, unconfirmed) = (is_confirmed == Some(true), (!format_confirms).then_some(directory));
+    QuorumSettings { formatted, unconfirmed, ..settings(config, addresses) }
+}
+
 /// The settings about the quorum; `addresses` are the listeners as they were bound.
 pub(super) fn settings(config: &Config, addresses: &[(String, SocketAddr)]) -> QuorumSettings {
-    let voters: BTreeMap<BrokerId, Address> =
-        config.voters().into_iter().map(|(id, host, port)| (BrokerId(id), Address { host, port })).collect();
+    let voter = |(id, host, port)| (BrokerId(id), Address { host, port });
     let bootstrap = config.bootstrap_controllers().into_iter().map(|(host, port)| Address { host, port });
     let timeout_ms = u64::try_from(config.broker().controller_quorum_fetch_timeout_ms).unwrap_or(0);
     QuorumSettings {
         controller: config.has_role("controller"),
-        voters,
+        voters: config.voters().into_iter().map(voter).collect(),
+        initial_controllers: config.initial_controllers().into_iter().map(voter).collect(),
         bootstrap: bootstrap.collect(),
         endpoints: endpoints(config, addresses),
         auto_join: config.broker().controller_quorum_auto_join_enable,
         formatted: false,
+        unconfirmed: None,
         timing: Timing::noticing_within(timeout_ms),
     }
 }

@@ -17,7 +17,7 @@ use crate::metadata::image::history::History;
 use crate::metadata::quorum::messages::{PeerRequest, PeerResponse, PullPayload, PullRequest};
 use crate::metadata::quorum::network::{CallFailed, Founding};
 use crate::metadata::quorum::raft_node::RaftNode;
-use crate::metadata::quorum::types::{Member, VoterId};
+use crate::metadata::quorum::types::{Member, MemberEndpoint, VoterId};
 use crate::peer::Address;
 use crate::sabotage;
 
@@ -67,23 +67,92 @@ impl RaftNode {
 
     /// Founds a quorum of `members` together with the voters at `others`, unless the cluster has been founded.
     pub(super) async fn found_or_join(&self, members: BTreeMap<VoterId, Member>, others: Vec<Address>) {
-        let mut majority_since: Option<Instant> = None;
+        match self.await_founding(&others).await {
+            Some(founding) => self.found(members, founding).await,
+            None if self.has_empty_log() => self.join_founded().await,
+            None => {}
+        }
+    }
+
+    /// The same for a static voter whose `directory` only a script has formatted. It joins a cluster that has been
+    /// founded only if no other voter knows it, and casts no vote until then.
+    pub(super) async fn found_or_join_unconfirmed(
+        &self,
+        members: BTreeMap<VoterId, Member>,
+        others: &BTreeMap<BrokerId, Address>,
+        directory: KafkaUuid,
+    ) {
+        let advice = format!(
+            "set ottla.confirmed.directory.id (in a container: KAFKA_OTTLA_CONFIRMED_DIRECTORY_ID={directory}; without \
+             a volume: any)"
+        );
+        match self.await_founding(&Vec::from_iter(others.values().cloned())).await {
+            Some(founding) => self.found(members, founding).await,
+            None if self.is_unknown_to(others, &advice).await => self.join_founded().await,
+            None => return,
+        }
+        self.allow_votes();
+    }
+
+    /// Founds a dynamic quorum of `controllers` once all of them have an empty log, unless the cluster has been
+    /// founded. Only the first of them names the voters, so there is one list of directories even if a disk changes.
+    pub(super) async fn found_named_or_join(&self, controllers: BTreeMap<BrokerId, Address>) {
+        let me = self.sender.me;
+        let others = controllers.iter().filter(|(node, _)| node.0 != me.node);
+        let others: Vec<Address> = others.map(|(_, address)| address.clone()).collect();
+        let mut has_said = false;
         while self.has_empty_log() {
-            let logs = if sabotage::on(sabotage::FoundedUnasked) { Vec::new() } else { self.ask_all(&others).await };
+            let logs = self.ask_all(&others).await;
             if logs.contains(&PeerLog::Founded) || self.sender.is_founded() {
                 return self.join_founded().await;
             }
-            let empty = logs.iter().filter(|log| **log == PeerLog::Empty).count();
-            if empty == logs.len() {
-                return self.found(members, Founding::ByAll).await;
+            if logs.iter().all(|log| *log == PeerLog::Empty) {
+                if controllers.keys().next() != Some(&BrokerId(me.node)) {
+                    *self.sender.founding.lock() = Founding::ByAll;
+                    return;
+                }
+                if let Some(members) = self.with_directories(&controllers) {
+                    return self.found(members, Founding::ByAll).await;
+                }
             }
-            if (empty + 1) * 2 <= members.len() || logs.contains(&PeerLog::Uncommitted) {
-                majority_since = None;
-            } else if self.has_waited(&mut majority_since, &logs, &others) {
-                return self.found(members, Founding::ByMajority).await;
+            if !std::mem::replace(&mut has_said, true) {
+                tracing::info!("this controller has no metadata log, and waits for every initial controller");
             }
             self.env.sleep(ASK_PAUSE).await;
         }
+    }
+
+    /// The controllers as voters, once each of them has pulled from this one and so told its directory.
+    fn with_directories(&self, controllers: &BTreeMap<BrokerId, Address>) -> Option<BTreeMap<VoterId, Member>> {
+        let pulling = self.observers.recent(self.env.wall_ms());
+        let voter = |(node, address): (&BrokerId, &Address)| {
+            let mut known = std::iter::once(self.sender.me).chain(pulling.iter().map(|(id, _)| *id));
+            let endpoint = MemberEndpoint { listener: self.listener.to_string(), address: address.clone() };
+            Some((known.find(|id| id.node == node.0)?, Member { endpoints: vec![endpoint] }))
+        };
+        controllers.iter().map(voter).collect()
+    }
+
+    /// Waits until enough of the other voters have an empty log; `None` if the cluster has been founded.
+    async fn await_founding(&self, others: &[Address]) -> Option<Founding> {
+        let mut majority_since: Option<Instant> = None;
+        while self.has_empty_log() {
+            let logs = if sabotage::on(sabotage::FoundedUnasked) { Vec::new() } else { self.ask_all(others).await };
+            if logs.contains(&PeerLog::Founded) || self.sender.is_founded() {
+                return None;
+            }
+            let empty = logs.iter().filter(|log| **log == PeerLog::Empty).count();
+            if empty == logs.len() {
+                return Some(Founding::ByAll);
+            }
+            if empty * 2 < others.len() || logs.contains(&PeerLog::Uncommitted) {
+                majority_since = None;
+            } else if self.has_waited(&mut majority_since, &logs, others) {
+                return Some(Founding::ByMajority);
+            }
+            self.env.sleep(ASK_PAUSE).await;
+        }
+        None
     }
 
     /// True once a majority of empty voters has waited long enough for the rest.
@@ -154,7 +223,8 @@ impl RaftNode {
     }
 
     /// Waits until every other voter has said that it does not know this node; false if one does, and this node ends.
-    pub(super) async fn is_unknown_to(&self, others: &BTreeMap<BrokerId, Address>) -> bool {
+    /// `advice` says how the operator confirms the directory.
+    pub(super) async fn is_unknown_to(&self, others: &BTreeMap<BrokerId, Address>, advice: &str) -> bool {
         for (node, address) in others {
             let other = VoterId::new(*node, KafkaUuid::ZERO);
             let peer = self.sender.peer(address.clone());
@@ -164,8 +234,8 @@ impl RaftNode {
                     Ok(PeerResponse::KnowsSender(true)) => {
                         self.stop_with_error(format!(
                             "controller {node} has heard of this controller before, and its metadata directory is \
-                             empty: if it was lost, empty and format it (storage format) to take part again, or a \
-                             vote that was cast might be cast twice"
+                             empty: if it was lost, {advice} to take part again, or a vote that was cast \
+                             might be cast twice"
                         ));
                         return false;
                     }

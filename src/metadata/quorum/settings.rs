@@ -71,7 +71,11 @@ pub enum InitialVoters {
         voters: BTreeMap<BrokerId, Address>,
         /// The directory was formatted by hand: the operator vouches that this node has not voted yet.
         formatted: bool,
+        /// See [`QuorumSettings::unconfirmed`].
+        unconfirmed: Option<KafkaUuid>,
     },
+    /// The voters are in the log. The first ones are these nodes, with the directories that they have then.
+    Named { controllers: BTreeMap<BrokerId, Address> },
     /// The voters are in the log. A node whose directory was formatted with the first ones begins with them; any other
     /// waits to be added.
     Dynamic { first: BTreeMap<VoterId, Member> },
@@ -82,7 +86,9 @@ impl InitialVoters {
     pub fn voter_id(&self, node: BrokerId, directory: KafkaUuid) -> VoterId {
         match self {
             InitialVoters::Static { .. } => VoterId::new(node, KafkaUuid::ZERO),
-            InitialVoters::OnlyThisNode | InitialVoters::Dynamic { .. } => VoterId::new(node, directory),
+            InitialVoters::OnlyThisNode | InitialVoters::Named { .. } | InitialVoters::Dynamic { .. } => {
+                VoterId::new(node, directory)
+            }
         }
     }
 
@@ -90,7 +96,9 @@ impl InitialVoters {
     pub fn fixed_addresses(&self) -> BTreeMap<BrokerId, Address> {
         match self {
             InitialVoters::Static { voters, .. } => voters.clone(),
-            InitialVoters::OnlyThisNode | InitialVoters::Dynamic { .. } => BTreeMap::new(),
+            InitialVoters::OnlyThisNode | InitialVoters::Named { .. } | InitialVoters::Dynamic { .. } => {
+                BTreeMap::new()
+            }
         }
     }
 }
@@ -110,6 +118,10 @@ pub struct QuorumSettings {
     pub auto_join: bool,
     /// The directory was formatted by hand, not by this start. One that `storage format` has made says so itself.
     pub formatted: bool,
+    /// The id of the directory, if a script has formatted it and the operator has not confirmed it.
+    pub unconfirmed: Option<KafkaUuid>,
+    /// `ottla.initial.controllers`.
+    pub initial_controllers: BTreeMap<BrokerId, Address>,
     pub timing: Timing,
 }
 
@@ -123,6 +135,8 @@ impl Default for QuorumSettings {
             endpoints: Vec::new(),
             auto_join: false,
             formatted: false,
+            unconfirmed: None,
+            initial_controllers: BTreeMap::new(),
             timing: Timing::default(),
         }
     }
@@ -132,7 +146,8 @@ impl QuorumSettings {
     /// Addresses at which some controller is found.
     pub fn seeds(&self) -> Vec<Address> {
         let mut seeds = self.bootstrap.clone();
-        seeds.extend(self.voters.values().filter(|address| !self.bootstrap.contains(address)).cloned());
+        let named = self.voters.values().chain(self.initial_controllers.values());
+        seeds.extend(named.filter(|address| !self.bootstrap.contains(address)).cloned());
         seeds.retain(|address| self.endpoints.iter().all(|endpoint| endpoint.address != *address));
         seeds
     }
@@ -160,10 +175,14 @@ impl QuorumSettings {
                 let why = format!("node.id={node}: this controller is not in controller.quorum.voters");
                 return Err(StartError::Identity(why));
             }
-            return Ok(InitialVoters::Static { voters: self.voters.clone(), formatted: formatted || self.formatted });
+            let (formatted, unconfirmed) = (formatted || self.formatted, self.unconfirmed);
+            return Ok(InitialVoters::Static { voters: self.voters.clone(), formatted, unconfirmed });
         }
         Ok(match first {
             Some(first) => InitialVoters::Dynamic { first },
+            None if self.initial_controllers.contains_key(&node) && !self.seeds().is_empty() => {
+                InitialVoters::Named { controllers: self.initial_controllers.clone() }
+            }
             // The settings name other controllers, which this one joins.
             None if self.voters.is_empty() && !self.seeds().is_empty() => {
                 InitialVoters::Dynamic { first: BTreeMap::new() }

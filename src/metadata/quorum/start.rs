@@ -37,6 +37,9 @@ use crate::metadata::quorum::{static_voters, watchdog};
 use crate::peer::{Address, Connector};
 use crate::sabotage;
 
+/// How an operator confirms the empty directory of a static voter.
+const FORMAT_ADVICE: &str = "empty and format it (storage format)";
+
 /// What a quorum is started with.
 pub struct QuorumOptions {
     pub store: Arc<dyn MetaStore>,
@@ -143,21 +146,34 @@ impl RaftNode {
         }
         match initial {
             InitialVoters::OnlyThisNode => return self.begin_alone(member).await,
-            InitialVoters::Static { voters, formatted } => {
-                let is_vouched_for = formatted || is_initialized || self.sender.guard.is_joining();
-                self.begin_static(voters, is_vouched_for);
+            InitialVoters::Static { voters, formatted, unconfirmed } => {
+                let has_begun = is_initialized || self.sender.guard.is_joining();
+                self.begin_static(voters, formatted || has_begun, unconfirmed.filter(|_| formatted && !has_begun));
+            }
+            InitialVoters::Named { controllers } => {
+                self.allow_votes();
+                let quorum = self.clone();
+                self.env.spawn(async move { quorum.found_named_or_join(controllers).await });
             }
             InitialVoters::Dynamic { first } => self.begin_dynamic(first, seeds).await?,
         }
         Ok(())
     }
 
-    /// `is_vouched_for`: this node cannot have lost a vote, or the operator takes that risk.
-    fn begin_static(&self, mut voters: BTreeMap<BrokerId, Address>, is_vouched_for: bool) {
+    /// `is_vouched_for`: this node cannot have lost a vote, or the operator takes that risk; unless only a script has
+    /// formatted the directory `unconfirmed`.
+    fn begin_static(
+        &self,
+        mut voters: BTreeMap<BrokerId, Address>,
+        is_vouched_for: bool,
+        unconfirmed: Option<KafkaUuid>,
+    ) {
         let (quorum, members) = (self.clone(), static_members(&voters));
         voters.remove(&BrokerId(self.sender.me.node));
         self.env.spawn(async move {
-            if is_vouched_for || quorum.is_unknown_to(&voters).await {
+            if let Some(directory) = unconfirmed {
+                quorum.found_or_join_unconfirmed(members, &voters, directory).await;
+            } else if is_vouched_for || quorum.is_unknown_to(&voters, FORMAT_ADVICE).await {
                 quorum.allow_votes();
                 quorum.found_or_join(members, voters.into_values().collect()).await;
             }
@@ -187,7 +203,7 @@ impl RaftNode {
         self.wait_until_leading().await.map_err(StartError::Quorum)
     }
 
-    fn allow_votes(&self) {
+    pub(super) fn allow_votes(&self) {
         self.may_vote.store(true, Ordering::Release);
     }
 
@@ -211,7 +227,7 @@ impl RaftNode {
         let is_recovered = History::of(&image).is_some_and(|history| !history.recoveries.is_empty());
         let why = match initial_voters {
             // The log says who they are, with or without this node.
-            InitialVoters::Dynamic { .. } => return Ok(()),
+            InitialVoters::Named { .. } | InitialVoters::Dynamic { .. } => return Ok(()),
             InitialVoters::OnlyThisNode if voters.contains(&me) => return Ok(()),
             InitialVoters::OnlyThisNode => format!(
                 "its voters are [{}], this is {me}; to serve it without its cluster, run `ottla recover --alone`",
