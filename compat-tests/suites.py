@@ -373,6 +373,7 @@ SHORT = {
     "connect": Part(),
     "mirror": Part(),
     "security": Part(cases="beyond logins setups"),
+    "runbooks": Part(cases="lost_majority_static old_voters_are_refused deleted_topic copy_served_alone"),
     "streams": Part(),
     "share": Part(programs="share"),
     "tools": Part(cases="verifiable versions"),

@@ -74,8 +74,10 @@ def two_histories_meet(site: Site) -> int:
     broker = site.add(4, {**site.settings(dynamic=False), "process.roles": "broker"})
     broker.format()
     site.start(broker)
+    broker.kill()
     survivor.kill()
     replace_disks(lost)
+    broker.start()
     site.start(*lost)
     broker.await_refusal(ANOTHER)
     broker.start()
@@ -104,6 +106,37 @@ def founder_with_an_empty_disk(site: Site) -> int:
     site.start(first)
     expect(TOPIC in load.admin(first.address()).list_topics(timeout=LIMIT_S).topics, "the topic is gone")
     await_full_strength(site)
+    return traffic.count()
+
+
+def founder_while_the_others_are_down(site: Site) -> int:
+    """Node 1 founds a cluster of its own, and ends when the old one calls it."""
+    traffic = written(site, dynamic=True)
+    first, *others = site.nodes
+    for node in site.nodes:
+        node.kill()
+    first.lose_disk()
+    first.format("--standalone")
+    site.start(first)
+    site.start(*others)
+    first.await_refusal(ANOTHER)
+    return traffic.count()
+
+
+def recovered_twice(site: Site) -> int:
+    """--rejoin is forgotten on node 2: it ends, and can still rejoin."""
+    traffic = written(site, dynamic=True)
+    first, second, _ = site.nodes
+    for node in site.nodes:
+        node.kill()
+    for node in (first, second):
+        node.must("recover", "--yes")
+    site.start(first)
+    second.start()
+    second.await_refusal(ANOTHER)
+    second.must("recover", "--rejoin", "--yes")
+    site.start(second)
+    second.await_health("caught-up")
     return traffic.count()
 
 
@@ -189,5 +222,5 @@ def copy_served_alone(site: Site) -> int:
     return counted + traffic.finish()
 
 
-CASES = [empty_voters_elect_the_survivor, two_histories_meet, founder_with_an_empty_disk, old_voters_are_refused,
-         copy_served_alone]
+CASES = [empty_voters_elect_the_survivor, two_histories_meet, founder_with_an_empty_disk,
+         founder_while_the_others_are_down, recovered_twice, old_voters_are_refused, copy_served_alone]

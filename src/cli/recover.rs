@@ -73,7 +73,8 @@ impl Recover {
             is_controller: config.has_role("controller"),
             is_broker: config.has_role("broker"),
             static_voters: config.voters().into_iter().map(|(id, ..)| id).collect(),
-            has_bootstrap_servers: !config.bootstrap_controllers().is_empty(),
+            has_bootstrap_servers: !(config.bootstrap_controllers().is_empty()
+                && config.initial_controllers().is_empty()),
             endpoints: controller_endpoints(config),
         }
     }

@@ -44,7 +44,7 @@ pub struct RecoverRequest {
     pub is_broker: bool,
     /// The ids in `controller.quorum.voters`.
     pub static_voters: Vec<i32>,
-    /// `controller.quorum.bootstrap.servers` has a value.
+    /// `controller.quorum.bootstrap.servers` or `ottla.initial.controllers` has a value.
     pub has_bootstrap_servers: bool,
     /// Where the controller of this node listens: listener, host, port.
     pub endpoints: Vec<(String, String, u16)>,
@@ -116,7 +116,7 @@ impl Rescue {
         lines.push(format!("  {} topics, their settings, {acls} ACLs, {users} SCRAM credentials", image.topics.len()));
         lines.push(format!("  {} partitions that are in sync on this node, with all their records", in_sync.len()));
         lines.push("May be lost:".into());
-        lines.push("  whatever the cluster did after this node's metadata ends, and the records since then".into());
+        lines.push("  all changes and records after this node's metadata ends, even if other brokers have them".into());
         if !behind.is_empty() {
             let fate = match is_alone {
                 true => "they are served as they are",

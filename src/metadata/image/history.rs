@@ -46,6 +46,11 @@ impl History {
             && self.recoveries.starts_with(&other.recoveries)
     }
 
+    /// True after a recovery, unless the node has left its cluster with it (`--alone`): that recovery is its founding.
+    pub fn awaits_voters(&self) -> bool {
+        self.recoveries.last().is_some_and(|last| *last != self.id)
+    }
+
     /// Reads the text that `Display` writes.
     pub fn parse(text: &str) -> Option<History> {
         let mut words = text.split(' ');

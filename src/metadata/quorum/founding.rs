@@ -51,7 +51,7 @@ impl RaftNode {
 
     /// The history that this node gives to a cluster whose first controller it becomes.
     pub fn new_history(&self) -> History {
-        let is_partial = *self.sender.founding.lock() == Founding::ByMajority;
+        let is_partial = *self.sender.founding.lock() != Founding::ByAll;
         History { id: self.env.random_uuid(), founded_ms: self.env.wall_ms(), is_partial, recoveries: Vec::new() }
     }
 
@@ -61,6 +61,8 @@ impl RaftNode {
         let is_founded = self.sender.guard.is_joining() || logs.contains(&PeerLog::Founded);
         if is_founded {
             self.join_founded().await;
+        } else if logs.iter().all(|log| *log == PeerLog::Empty) {
+            *self.sender.founding.lock() = Founding::ByAll;
         }
         !is_founded
     }
@@ -135,7 +137,7 @@ impl RaftNode {
 
     /// Waits until enough of the other voters have an empty log; `None` if the cluster has been founded.
     async fn await_founding(&self, others: &[Address]) -> Option<Founding> {
-        let mut majority_since: Option<Instant> = None;
+        let mut majority_since = None;
         while self.has_empty_log() {
             let logs = if sabotage::on(sabotage::FoundedUnasked) { Vec::new() } else { self.ask_all(others).await };
             if logs.contains(&PeerLog::Founded) || self.sender.is_founded() {
@@ -156,15 +158,18 @@ impl RaftNode {
     }
 
     /// True once a majority of empty voters has waited long enough for the rest.
-    fn has_waited(&self, since: &mut Option<Instant>, logs: &[PeerLog], others: &[Address]) -> bool {
+    fn has_waited(&self, since: &mut Option<(Instant, Duration)>, logs: &[PeerLog], others: &[Address]) -> bool {
         let timeout = if logs.contains(&PeerLog::Silent) { SILENT_TIMEOUT } else { ABSENT_TIMEOUT };
         let missing = others.iter().zip(logs).filter(|(_, log)| **log != PeerLog::Empty);
         let missing = missing.map(|(address, _)| address.to_string()).collect::<Vec<_>>().join(", ");
-        let since = *since.get_or_insert_with(|| {
+        // A voter that hung and now refuses connections is being restarted.
+        since.take_if(|(_, before)| *before > timeout);
+        let (since, before) = since.get_or_insert_with(|| {
             tracing::info!(missing, ?timeout, "this controller waits for voters that may have the cluster's metadata");
-            self.env.now()
+            (self.env.now(), timeout)
         });
-        let has_waited = self.env.now() >= since + timeout;
+        *before = timeout;
+        let has_waited = self.env.now() >= *since + timeout;
         if has_waited {
             tracing::warn!(missing, "this controller begins a new cluster, although some voters have not answered");
         }
@@ -191,12 +196,16 @@ impl RaftNode {
     }
 
     /// Tells the other controllers this node's provenance, so that a conflict shows before any election.
-    pub(super) async fn greet(&self, others: &[Address]) {
-        let greet = async |address: &Address| {
-            self.sender.try_call(&self.sender.peer(address.clone()), None, &PeerRequest::Provenance, ASK_TIMEOUT).await
-        };
-        // A conflict is acted on where it is noticed, and a voter that is away is no concern here.
-        join_all(others.iter().map(greet)).await;
+    pub(super) fn greet(&self, seeds: &[Address]) {
+        let (mut others, own) = (self.sender.roster.addresses(), self.sender.roster.address(&self.sender.me));
+        others.extend(seeds.iter().cloned());
+        for address in others.into_iter().filter(|address| Some(address) != own.as_ref()) {
+            let sender = self.sender.clone();
+            // A conflict is acted on where it is noticed, and a voter that is away is no concern here.
+            self.env.spawn(async move {
+                sender.call(&sender.peer(address), None, &PeerRequest::Provenance, ASK_TIMEOUT).await
+            });
+        }
     }
 
     async fn ask_all(&self, others: &[Address]) -> Vec<PeerLog> {

@@ -47,7 +47,7 @@ pub struct HistoryGuard {
     /// Nodes of other histories that the log has named.
     reported: Mutex<BTreeSet<i32>>,
     /// Voters that have another history.
-    lost_voters: Mutex<BTreeSet<i32>>,
+    lost_voters: Arc<Mutex<BTreeSet<i32>>>,
     end_reason: watch::Sender<Option<String>>,
 }
 
@@ -81,7 +81,7 @@ impl HistoryGuard {
             writing: tokio::sync::Mutex::new(()),
             has_seen_founding: AtomicBool::new(false),
             reported: Mutex::default(),
-            lost_voters: Mutex::default(),
+            lost_voters: Arc::default(),
             end_reason: watch::Sender::new(None),
         }))
     }
@@ -111,9 +111,14 @@ impl HistoryGuard {
         self.write(|row| row.is_founded = true).await
     }
 
-    /// Remembers, durably, the history of an image that is about to be published.
+    /// Remembers, durably, the history of an image that is about to be published. Refuses another history: a
+    /// controller compares histories when a pull arrives, and may have none until later.
     pub async fn note_pulled(&self, history: Option<History>) -> io::Result<()> {
-        if history.is_none() || self.published.has_log() || self.row.lock().history == history {
+        let own = self.provenance();
+        if own.conflicts_with(&Provenance { history: history.clone(), has_log: true, ..Provenance::default() }) {
+            return Err(io::Error::other("the metadata that was pulled is of another history of this cluster"));
+        }
+        if history.is_none() || own.has_log || self.row.lock().history == history {
             return Ok(());
         }
         self.write(|row| (row.history, row.is_founded) = (history, true)).await
@@ -178,10 +183,13 @@ impl HistoryGuard {
                  To keep it, stop the others and run `ottla recover` on a controller that has it. To give it up: \
                  {REJOIN}"
             );
-            let (env, end_reason) = (self.env.clone(), self.end_reason.clone());
+            let (env, lost, end_reason) = (self.env.clone(), self.lost_voters.clone(), self.end_reason.clone());
             self.env.spawn(async move {
                 env.sleep(LAST_ANSWERS).await;
-                end_reason.send_replace(Some(why));
+                // It may have been a copy that spoke in the name of a voter.
+                if lost.lock().len() * 2 >= voters {
+                    end_reason.send_replace(Some(why));
+                }
             });
         }
     }

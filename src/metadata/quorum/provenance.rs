@@ -1,8 +1,8 @@
 //! What a node tells of its metadata log with every message, and what follows when two nodes differ.
 //!
 //! Invariants: nodes of two histories exchange no entries, votes or images, except that a node without a log follows
-//! its history through a recovery. A quorum that works is ended only by one of its own voters, which was recovered or
-//! had a log before the quorum was founded without it. Pure.
+//! its history through a recovery. A quorum that works is ended only by one of its own voters that was recovered, or by
+//! a controller that had a log when the quorum was founded without it. Pure.
 
 use std::collections::BTreeSet;
 
@@ -58,15 +58,20 @@ impl Meeting<'_> {
             return self.has_answered.then_some(Exclusion::Superseded);
         }
         let was_absent = own.is_partial && own.recoveries.is_empty() && !self.has_taken_part;
-        let is_older = theirs.id != own.id && theirs.founded_ms < own.founded_ms && self.other.has_log;
-        (was_absent && is_older && self.voters.contains(&self.other.node)).then_some(Exclusion::FoundedInError)
+        // The clocks of new machines may be wrong, and a founding that heard every voter cannot have been an error.
+        let is_whole = !theirs.is_partial && theirs.recoveries.is_empty();
+        let is_older = theirs.id != own.id && (is_whole || theirs.founded_ms < own.founded_ms);
+        (was_absent && is_older && self.other.has_log).then_some(Exclusion::FoundedInError)
     }
 
     /// True if the other node is lost to this node's quorum. A voter from before a recovery is not: it stops itself.
     pub fn costs_a_voter(&self) -> bool {
         let related = |theirs: &History| self.own.is_recovered_from(theirs) || theirs.is_recovered_from(self.own);
         let is_voter = if self.voters.is_empty() { self.has_answered } else { self.voters.contains(&self.other.node) };
-        is_voter && !self.other.history.as_ref().is_some_and(related)
+        // `ottla recover` was run on two nodes, and each would wait for the other to rejoin.
+        let is_rival = self.has_answered && self.voters.len() == 1 && self.own.awaits_voters();
+        let is_rival = is_rival && self.other.history.as_ref().is_some_and(|theirs| theirs.id == self.own.id);
+        (is_voter || is_rival) && !self.other.history.as_ref().is_some_and(related)
     }
 }
 
@@ -117,12 +122,24 @@ mod tests {
     }
 
     #[test]
+    fn of_two_recovered_nodes_the_one_that_asks_gives_way() {
+        let (own, rival, old) =
+            (history(1, false, &[7]), voter(&history(1, false, &[8])), voter(&history(1, false, &[])));
+        let only_voter = |other| Meeting { voters: [1].into(), ..meeting(&own, other) };
+        assert!(only_voter(&rival).costs_a_voter());
+        assert!(!Meeting { has_answered: false, ..only_voter(&rival) }.costs_a_voter());
+        assert!(!only_voter(&old).costs_a_voter());
+    }
+
+    #[test]
     fn a_founding_yields_only_to_an_absent_voter_with_an_older_log() {
         let (older, partial) = (voter(&history(1, false, &[])), history(2, true, &[]));
         assert_eq!(meeting(&partial, &older).exclusion(), Some(Exclusion::FoundedInError));
         assert_eq!(Meeting { has_taken_part: true, ..meeting(&partial, &older) }.exclusion(), None);
-        assert_eq!(Meeting { voters: [1, 2].into(), ..meeting(&partial, &older) }.exclusion(), None);
-        assert_eq!(meeting(&partial, &voter(&history(3, false, &[]))).exclusion(), None);
+        assert_eq!(meeting(&partial, &Provenance { has_log: false, ..older.clone() }).exclusion(), None);
+        assert_eq!(meeting(&partial, &voter(&history(3, true, &[]))).exclusion(), None);
+        let by_a_wrong_clock = voter(&history(3, false, &[]));
+        assert_eq!(meeting(&partial, &by_a_wrong_clock).exclusion(), Some(Exclusion::FoundedInError));
         for own in [history(2, false, &[]), history(2, true, &[7])] {
             let met = meeting(&own, &older);
             assert_eq!((met.exclusion(), met.costs_a_voter()), (None, true));

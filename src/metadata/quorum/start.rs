@@ -22,7 +22,7 @@ use crate::metadata::image::features::KRAFT_VERSION;
 use crate::metadata::image::history::History;
 use crate::metadata::quorum::history_guard::{GuardParts, HistoryGuard};
 use crate::metadata::quorum::log_store::LogStore;
-use crate::metadata::quorum::network::{MemberConnections, Sender};
+use crate::metadata::quorum::network::{Founding, MemberConnections, Sender};
 use crate::metadata::quorum::pull::{LeaderHint, Puller};
 use crate::metadata::quorum::raft_node::RaftNode;
 use crate::metadata::quorum::roster::Roster;
@@ -130,6 +130,9 @@ impl RaftNode {
             self.allow_votes();
         }
         if self.is_only_voter() {
+            if History::of(&self.image()).is_some_and(|history| history.awaits_voters()) {
+                self.greet(seeds);
+            }
             if !self.raft.is_leader() {
                 // No other voter can lead: no need to wait for a timeout.
                 self.raft.trigger().elect(false).await.map_err(quorum_error)?;
@@ -137,15 +140,14 @@ impl RaftNode {
             return self.wait_until_leading().await.map_err(StartError::Quorum);
         }
         if !self.has_empty_log() {
-            let mut others = self.sender.roster.addresses();
-            others.extend(seeds.iter().cloned());
-            others.retain(|address| Some(address) != self.sender.roster.address(&self.sender.me).as_ref());
-            let quorum = self.clone();
-            self.env.spawn(async move { quorum.greet(&Vec::from_iter(others)).await });
+            self.greet(seeds);
             return Ok(());
         }
         match initial {
-            InitialVoters::OnlyThisNode => return self.begin_alone(member).await,
+            InitialVoters::OnlyThisNode => {
+                *self.sender.founding.lock() = Founding::ByAll;
+                return self.begin_alone(member).await;
+            }
             InitialVoters::Static { voters, formatted, unconfirmed } => {
                 let has_begun = is_initialized || self.sender.guard.is_joining();
                 self.begin_static(voters, formatted || has_begun, unconfirmed.filter(|_| formatted && !has_begun));

@@ -42,7 +42,7 @@ async fn next_change(quorum: &RaftNode, id: VoterId, address: &Address) -> Optio
         let endpoints = vec![MemberEndpoint { listener: quorum.listener.to_string(), address: address.clone() }];
         return voters.get(&id)?.endpoints.is_empty().then_some(VoterChange::Update(Member { endpoints }));
     }
-    if voters.contains_key(&id) || History::of(&image)?.recoveries.is_empty() {
+    if voters.contains_key(&id) || !History::of(&image)?.awaits_voters() {
         return None;
     }
     // A voter from before the recovery does not get this far.
