@@ -1,7 +1,5 @@
 //! Every panel of the dashboard, once. `docs/grafana/dashboard.json` and the table in `docs/monitoring.md` are made of
 //! these rows.
-//!
-//! Invariant: a count of faults is 0 on a healthy cluster, not absent, so that "No data" means that nothing is known.
 
 use serde_json::{Value, json};
 
@@ -27,8 +25,10 @@ const SECTIONS: &[(&str, &[PanelRow])] = &[
         ("End of the metadata log", "none", "kafka_server_raftmetrics_log_end_offset{JOB}", "{{instance}}"),
     ]),
     ("Traffic", &[
-        ("Bytes in", "Bps", r#"rate(kafka_server_brokertopicmetrics_bytesin_total{JOB,topic=""}[RATE])"#, "{{instance}}"),
-        ("Bytes out", "Bps", r#"rate(kafka_server_brokertopicmetrics_bytesout_total{JOB,topic=""}[RATE])"#, "{{instance}}"),
+        ("Bytes in", "Bps",
+            r#"sum by (instance) (rate(kafka_server_brokertopicmetrics_bytesin_total{JOB,topic!=""}[RATE]))"#, "{{instance}}"),
+        ("Bytes out", "Bps",
+            r#"sum by (instance) (rate(kafka_server_brokertopicmetrics_bytesout_total{JOB,topic!=""}[RATE]))"#, "{{instance}}"),
         ("Records in, by topic", "cps",
             r#"topk(20, sum by (topic) (rate(kafka_server_brokertopicmetrics_messagesin_total{JOB,topic!=""}[RATE])))"#, "{{topic}}"),
         ("Lag of groups", "short", "topk(20, sum by (consumergroup, topic) (kafka_consumergroup_lag{JOB}))", "{{consumergroup}} {{topic}}"),

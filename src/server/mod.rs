@@ -162,8 +162,9 @@ impl Server {
         let settings = follower.settings();
         env.spawn(follower.run(metadata.watch()));
         start_partition_tasks(&services);
+        let health = health(&services, store, &addresses).await?;
         let network = serve(&services, listeners, settings.clone());
-        let (collector, metrics_address) = observe(&services, &network, (store, &addresses), start.announce).await?;
+        let (collector, metrics_address) = observe(&services, &network, health, start.announce).await?;
         let lifecycle = is_broker.then(|| Lifecycle::of(&services, settings).start());
         match &lifecycle {
             Some(lifecycle) => {
@@ -474,19 +475,27 @@ fn coordinator_options(
     }
 }
 
+/// The health of a node that has not heard from the others yet.
+async fn health(
+    services: &Arc<Services>,
+    store: Arc<dyn MetaStore>,
+    addresses: &[(String, SocketAddr)],
+) -> Result<Health, String> {
+    let formatted = services.env.blocking(move || read_bootstrap(&*store)).await;
+    let formatted = formatted.map_err(|failure| format!("the metadata store: {failure}"))?.unwrap_or_default();
+    let seeds = quorum::settings(&services.config.load(), addresses).seeds();
+    Ok(Health::new(services.clone(), QuorumInquiry::new(services.metadata.clone(), seeds), formatted))
+}
+
 /// Serves metrics and health. The health is watched if anybody can learn of it: by that listener, or from the log of a
 /// broker that `announces` itself.
 async fn observe(
     services: &Arc<Services>,
     network: &Network,
-    (store, addresses): (Arc<dyn MetaStore>, &[(String, SocketAddr)]),
+    health: Health,
     announces: bool,
 ) -> Result<(Arc<Collector>, Option<SocketAddr>), String> {
     let (env, config) = (&services.env, services.config.load_full());
-    let formatted = env.blocking(move || read_bootstrap(&*store)).await;
-    let formatted = formatted.map_err(|failure| format!("the metadata store: {failure}"))?.unwrap_or_default();
-    let inquiry = QuorumInquiry::new(services.metadata.clone(), quorum::settings(&config, addresses).seeds());
-    let health = Health::new(services.clone(), inquiry, formatted);
     let collector = Arc::new(Collector::new(services.clone(), network.stats(), health));
     let address = serve_metrics(env, &config, &collector).await?;
     if announces || address.is_some() {

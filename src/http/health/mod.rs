@@ -61,7 +61,9 @@ struct HealthLook {
 impl Health {
     /// `formatted`: the records that this node's directory was formatted with.
     pub fn new(services: Arc<Services>, inquiry: QuorumInquiry, formatted: Vec<MetadataRecord>) -> Health {
-        let users = FormattedUsers::new(formatted, &services.metadata.image());
+        let is_first_start =
+            services.metadata.voter_directory().is_some() && services.metadata.image().cluster_id.is_none();
+        let users = FormattedUsers::new(formatted, is_first_start);
         let (survey, last, has_caught_up) = Default::default();
         Health { services, inquiry, users, survey, last, has_caught_up }
     }

@@ -15,11 +15,11 @@ pub struct FormattedUsers {
 }
 
 impl FormattedUsers {
-    /// `formatted`: the first records of the directory; `image`: what this node knows when it starts.
-    pub fn new(mut formatted: Vec<MetadataRecord>, image: &ClusterImage) -> FormattedUsers {
+    /// `formatted`: the first records of the directory; `is_first_start`: a controller that has no metadata yet.
+    pub fn new(mut formatted: Vec<MetadataRecord>, is_first_start: bool) -> FormattedUsers {
         formatted.retain(|record| matches!(record, MetadataRecord::ScramCredential { .. }));
         let were_given = !formatted.is_empty();
-        formatted.retain(|_| image.cluster_id.is_none());
+        formatted.retain(|_| is_first_start);
         FormattedUsers { were_given, awaited: Mutex::new(formatted) }
     }
 
