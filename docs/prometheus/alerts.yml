@@ -134,7 +134,7 @@ groups:
         labels:
           severity: critical
         annotations:
-          description: 'Most voters are down, or this node cannot reach them. No leader can be elected and no topic created. Start the voters that the line names. If their disks are gone, see the runbook for a lost majority.'
+          description: 'Most voters are down, or this node cannot reach them. No leader can be elected and no topic created. Start the voters that `/health/ready` names. If their disks are gone, follow "Lost majority" in docs/operations.md.'
       - alert: OttlaControllerRefuses
         expr: 'max by (job) (ottla_health_condition{job=~"ottla.*",condition="controller_refuses"}) > 0'
         for: 1m

@@ -3,10 +3,11 @@
 //! Invariants: nothing is decoded that the guard has not walked. A refusal is logged once and closes the connection. A
 //! response that its version cannot express is a bug: it is logged as an error and closes the connection too.
 
+use std::any::Any;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use kafka_protocol::messages::ApiVersionsResponse;
+use kafka_protocol::messages::{ApiVersionsResponse, ProduceResponse};
 use kafka_protocol::protocol::{Decodable, Encodable};
 
 use crate::api::Reply;
@@ -280,6 +281,16 @@ pub(super) fn finish<A: IntoResponse>(ctx: Context, reply: Reply<A>) -> Dispatch
 fn respond<A: IntoResponse>(ctx: &Context, answer: A) -> Option<Response> {
     let to = ResponseTo::from(&ctx.request);
     let ResponseTo { api_key, correlation_id, .. } = to;
+    // To walk the encoded answer would cost a small produce request two percent.
+    let produced = (&answer as &dyn Any).downcast_ref::<ProduceResponse>();
+    let is_walked = A::IS_MESSAGE && produced.is_none();
+    for topic in produced.map_or(&[][..], |produced| &produced.responses) {
+        for partition in &topic.partition_responses {
+            if partition.error_code != 0 {
+                ctx.count_error(ErrorCode::from_code(partition.error_code));
+            }
+        }
+    }
     let mut response = encode(to, answer)?;
     let wait_ms = ctx.throttle_request();
     if wait_ms > 0 {
@@ -287,7 +298,7 @@ fn respond<A: IntoResponse>(ctx: &Context, answer: A) -> Option<Response> {
     }
     let taken = ctx.services.env.now() - ctx.received;
     ctx.services.api_stats.answered(api_key, taken);
-    if A::IS_MESSAGE {
+    if is_walked {
         response.errors(to, &mut |code| ctx.count_error(ErrorCode::from_code(code)));
     }
     let (connection, bytes) = (ctx.connection.id, response.len());

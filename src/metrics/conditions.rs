@@ -25,7 +25,8 @@ impl Condition {
         sessions_unlogged: 1,
         alert: ("OttlaQuorumLost", "1m", "critical"),
         cause: "Most voters are down, or this node cannot reach them. No leader can be elected and no topic created",
-        solution: "Start the voters that the line names. If their disks are gone, see the runbook for a lost majority",
+        solution: "Start the voters that `/health/ready` names. If their disks are gone, follow \"Lost majority\" in \
+                   docs/operations.md",
     };
     pub const REFUSED: Condition = Condition {
         name: "controller_refuses",
