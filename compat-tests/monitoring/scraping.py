@@ -43,7 +43,10 @@ def prometheus(work: Path) -> None:
     """One cluster with certificates, first healthy and then without its active controller."""
     program("prometheus")
     stores = Stores(work / "stores")
-    cluster = Cluster(work, settings={**with_certificates(stores), "auto.leader.rebalance.enable": "false"})
+    stores.issue(days=25)  # it ends before its authority, which is part of its chain
+    # Leaders must stay where they are, also on a busy machine.
+    steady = {"broker.session.timeout.ms": "9000", "replica.lag.time.max.ms": "30000"}
+    cluster = Cluster(work, settings={**with_certificates(stores), **steady})
     with Prometheus(work, cluster) as server, cluster:
         ledger = use(cluster)
         await_healthy(cluster.nodes)
@@ -114,9 +117,11 @@ def errors(server: Prometheus, cluster: Cluster) -> None:
     for node in cluster.nodes:
         run(cluster.target.program, "topics", "--bootstrap-server", node.bootstrap, "--create", "--topic", "orders")
     server.await_value(counted("CreateTopics", "TOPIC_ALREADY_EXISTS"), 3)
+    failed = "sum(kafka_server_socket_server_metrics_failed_authentication_total)"
+    (before,) = server.values(failed)
     with socket.create_connection(("127.0.0.1", cluster.node(1).controller_port)) as plain:
         plain.sendall(b"no TLS")
-        server.await_value("sum(kafka_server_socket_server_metrics_failed_authentication_total)", 1)
+        server.await_value(f"{failed} > bool {before}", 1)
     server.await_value('sum(ottla_request_duration_seconds_count{request="CreateTopics"}) > bool 4', 1)
     server.await_value('count(ottla_disk_sync_duration_seconds_bucket{le="+Inf"} > 0)', 3)
 

@@ -131,9 +131,8 @@ impl Server {
         let lag_ms_max = shared_config.load().broker().replica_lag_time_max_ms.max(0) as u64;
         let replication = ReplicationContext::new(&env, node, Duration::from_millis(lag_ms_max));
         let partitions = Partitions::new(replication, disks.directories, disks.lost);
-        let store = disks.metadata.clone();
         let quorum_disk = QuorumDisk {
-            store: disks.metadata,
+            store: disks.metadata.clone(),
             id: disks.directory_id,
             cluster: disks.cluster_id,
             snapshot_log_bytes: disks.snapshot_log_bytes,
@@ -144,7 +143,7 @@ impl Server {
         let incarnation = is_broker.then(|| metadata.incarnation());
         let reconciler = start_reconciler(&env, &partitions, &shared_config, incarnation).await?;
         let coordinated = |topic| coordinator_options(&env, &metadata, &shared_config, topic);
-        let services = Services::new(ServiceParts {
+        let services = Arc::new(Services::new(ServiceParts {
             env: env.clone(),
             security,
             config: shared_config.clone(),
@@ -154,15 +153,14 @@ impl Server {
             groups: GroupCoordinator::new(coordinated(internal_topics::CONSUMER_OFFSETS)),
             transactions: TransactionCoordinator::new(coordinated(internal_topics::TRANSACTION_STATE)),
             share_coordinator: ShareCoordinator::new(coordinated(internal_topics::SHARE_GROUP_STATE)),
-        });
-        let services = Arc::new(services);
+        }));
         seen(&services);
         let mut follower = ImageFollower::new(&services, reconciler);
         follower.follow(&metadata.image());
         let settings = follower.settings();
         env.spawn(follower.run(metadata.watch()));
         start_partition_tasks(&services);
-        let health = health(&services, store, &addresses).await?;
+        let health = health(&services, disks.metadata, &addresses).await?;
         let network = serve(&services, listeners, settings.clone());
         let (collector, metrics_address) = observe(&services, &network, health, start.announce).await?;
         let lifecycle = is_broker.then(|| Lifecycle::of(&services, settings).start());
