@@ -43,10 +43,12 @@ pub async fn alter(ctx: &Context, asked: &[RequestedAlteration<'_>], validate_on
         let changes = read_changes(asked)?;
         if asked.kind == resource::BROKER_LOGGER {
             check_loggers_name(asked.name, ctx.services.node)?;
-            ctx.services.loggers.alter(asked.configs, validate_only)?;
+            // The line comes first, because the change may silence it.
+            ctx.services.loggers.alter(asked.configs, true)?;
             let level = |one: &AlterableConfig| format!("{}={}", &*one.name, one.value.as_deref().unwrap_or("unset"));
             let levels = listed(asked.configs.iter().map(level));
             ctx.admin_log().unless(validate_only).note(format_args!("log levels changed: {levels}"));
+            ctx.services.loggers.alter(asked.configs, validate_only)?;
             return Ok(None);
         }
         alteration(ctx, &image, asked, changes).map(Some)

@@ -59,8 +59,9 @@ impl QuorumWindow {
         set(&table::RAFT_LEADER, &[], f64::from(leader.map_or(-1, |id| id.0)));
         set(&table::RAFT_STATE, &[standing.state], 1.0);
         set(&table::RAFT_VOTE, &[], f64::from(standing.vote.map_or(-1, |id| id.0)));
-        set(&table::RAFT_HIGH_WATERMARK, &[], metadata.applied_end() as f64);
-        set(&table::RAFT_LOG_END, &[], standing.log_end as f64);
+        set(&table::RAFT_HIGH_WATERMARK, &[], index.next_offset as f64);
+        let unapplied = (standing.log_end - metadata.applied_end()).max(0);
+        set(&table::RAFT_LOG_END, &[], (index.next_offset + unapplied) as f64);
         if let Some(state) = metadata.quorum_state().filter(|_| is_active) {
             set(&table::RAFT_VOTERS, &[], state.voters.len() as f64);
             set(&table::RAFT_OBSERVERS, &[], state.observers.len() as f64);

@@ -210,9 +210,9 @@ metrics! {
         "First readable offset. From the leader.";
     RAFT_EPOCH Gauge "kafka_server_raftmetrics_current_epoch" [] "Epoch of the metadata quorum's controller.";
     RAFT_LEADER Gauge "kafka_server_raftmetrics_current_leader" [] "Node that leads the metadata quorum, -1 if none.";
-    RAFT_HIGH_WATERMARK Gauge "kafka_server_raftmetrics_high_watermark" []
-        "Committed end of the metadata log, in entries as kafka-metadata-quorum counts them.";
-    RAFT_LOG_END Gauge "kafka_server_raftmetrics_log_end_offset" [] "End of the metadata log on this node, in entries.";
+    RAFT_HIGH_WATERMARK Gauge "kafka_server_raftmetrics_high_watermark" [] "Committed end of the metadata log.";
+    RAFT_LOG_END Gauge "kafka_server_raftmetrics_log_end_offset" []
+        "End of the metadata log on this node; an entry that is not committed yet counts as one record.";
     RAFT_STATE Gauge "kafka_server_raftmetrics_current_state" ["current_state"]
         "1, with this node's state in the quorum: leader, follower, candidate or observer.";
     RAFT_VOTE Gauge "kafka_server_raftmetrics_current_vote" []

@@ -18,7 +18,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 
 use self::finding::{HealthFinding, counted};
-use self::quorum::{OwnIdentity, QuorumView};
+use self::quorum::{OwnIdentity, PULL_INTERVAL_MS, QuorumView};
 use self::replicas::ReplicaSurvey;
 use self::users::FormattedUsers;
 use self::warnings::{ConditionLog, CopyLog, CopyProgress};
@@ -46,6 +46,9 @@ pub struct Health {
     survey: Mutex<Arc<ReplicaSurvey>>,
     last: Mutex<Arc<HealthLook>>,
     has_caught_up: AtomicBool,
+    /// The quorum has had a voter with this node's id since its start: between its removal and the addition of this
+    /// node, nothing else tells that one is to come.
+    has_been_voter: AtomicBool,
 }
 
 /// What the task saw last.
@@ -64,15 +67,15 @@ impl Health {
         let is_first_start =
             services.metadata.voter_directory().is_some() && services.metadata.image().cluster_id.is_none();
         let users = FormattedUsers::new(formatted, is_first_start);
-        let (survey, last, has_caught_up) = Default::default();
-        Health { services, inquiry, users, survey, last, has_caught_up }
+        let (survey, last, has_caught_up, has_been_voter) = Default::default();
+        Health { services, inquiry, users, survey, last, has_caught_up, has_been_voter }
     }
 
     /// Every condition that holds.
     pub fn findings(&self) -> Vec<HealthFinding> {
         let (image, last) = (self.services.metadata.image(), self.last.lock().clone());
         let mut found = last.findings.clone();
-        if let behind @ 1.. = self.survey(&image).behind.len() {
+        if let behind @ 1.. = self.replicas_behind(&image) {
             let (replicas, records) = (counted(behind, "replica"), last.records_behind);
             let details = format!("{replicas} not in sync, at least {records} records behind");
             found.push(HealthFinding { condition: &Condition::CATCHING_UP, details });
@@ -112,10 +115,11 @@ impl Health {
         if config.has_role("broker") && own.is_none_or(|own| own.fenced) {
             return Some("the controller has not unfenced this broker yet");
         }
-        if !self.survey(&image).behind.is_empty() {
+        if self.replicas_behind(&image) > 0 {
             return Some("replicas of this node are not in the ISR yet");
         }
-        let behind = view.voter_behind(self.identity(), config.broker().controller_quorum_auto_join_enable);
+        let joins = config.broker().controller_quorum_auto_join_enable || self.has_been_voter.load(Ordering::Relaxed);
+        let behind = view.voter_behind(self.identity(), joins);
         self.has_caught_up.fetch_or(behind.is_none(), Ordering::Relaxed);
         behind
     }
@@ -124,13 +128,14 @@ impl Health {
     /// this call began: the node that was stopped a moment ago must not.
     pub async fn may_stop(&self) -> Result<Vec<String>, Vec<String>> {
         let (env, silence) = (&self.services.env, self.silence());
-        // Four heartbeats of the quorum.
-        let deadline = env.now() + silence * 2 / 5;
+        // Four heartbeats of the quorum, and one pull of a broker outside it.
+        let deadline = env.now() + silence * 2 / 5 + Duration::from_millis(PULL_INTERVAL_MS.unsigned_abs());
         let unknown = || vec![NO_CONTROLLER.to_owned()];
         let state = self.inquiry.ask_leader(silence * 2 / 5).await.ok_or_else(unknown)?;
         let first = QuorumView::new(state, silence.as_millis() as i64, 0);
         self.judge_stop(&first)?;
-        let mut view = QuorumView { heard_since_ms: first.now_ms(), committed: first.state.high_watermark, ..first };
+        let (now_ms, committed) = (first.now_ms(), first.state.high_watermark);
+        let mut view = QuorumView { heard_since_ms: now_ms, pulled_since_ms: now_ms, committed, ..first };
         loop {
             let verdict = self.judge_stop(&view);
             if verdict.is_ok() || env.now() >= deadline {
@@ -173,6 +178,8 @@ impl Health {
         let started = services.env.now();
         loop {
             let (view, findings) = self.ask_quorum().await;
+            let is_voter = view.as_ref().is_some_and(|view| view.has_voter(services.node));
+            self.has_been_voter.fetch_or(is_voter, Ordering::Relaxed);
             let survey = self.survey(&services.metadata.image());
             let records_behind = self.lag(&survey.behind);
             let is_electing = view.is_none() && findings.iter().all(|one| one.condition != &Condition::REFUSED);
@@ -228,6 +235,16 @@ impl Health {
             *survey = Arc::new(ReplicaSurvey::of(image, self.services.node, min_isr));
         }
         survey.clone()
+    }
+
+    /// Replicas outside the ISR, without those of a data directory that is offline: they cannot catch up.
+    fn replicas_behind(&self, image: &ClusterImage) -> usize {
+        let (partitions, survey) = (&self.services.partitions, self.survey(image));
+        if partitions.log_dirs().offline().0 == 0 {
+            return survey.behind.len();
+        }
+        let is_offline = |id: TopicIdPartition| partitions.hosted(id).is_ok_and(|held| held.directory().is_none());
+        survey.behind.iter().filter(|id| !is_offline(**id)).count()
     }
 
     fn lag(&self, replicas: &[TopicIdPartition]) -> i64 {

@@ -8,7 +8,7 @@ use crate::metadata::{ClusterImage, QuorumReplica, QuorumState};
 use crate::metrics::Condition;
 
 /// A broker outside the quorum asks for metadata at least this often.
-const PULL_INTERVAL_MS: i64 = 1000;
+pub const PULL_INTERVAL_MS: i64 = 1000;
 
 /// This node, as the quorum knows it.
 #[derive(Clone, Copy)]
@@ -22,27 +22,27 @@ pub struct OwnIdentity {
 #[derive(Clone)]
 pub struct QuorumView {
     pub state: QuorumState,
-    /// `controller.quorum.fetch.timeout.ms`.
-    pub silence_ms: i64,
     /// A voter answers if the leader has heard of it since then.
     pub heard_since_ms: WallMillis,
+    /// The same for a node outside the quorum.
+    pub pulled_since_ms: WallMillis,
     /// A voter lags if its log ends before this: the high watermark of an earlier description.
     pub committed: Offset,
 }
 
 impl OwnIdentity {
     fn is(self, voter: &QuorumReplica) -> bool {
-        // Voters that are a setting have no directory.
-        let is_same = |own: KafkaUuid| own == voter.directory || own.is_zero() || voter.directory.is_zero();
-        voter.id == self.node && self.directory.is_some_and(is_same)
+        // Voters that are a setting have no directory on either side.
+        voter.id == self.node && self.directory == Some(voter.directory)
     }
 }
 
 impl QuorumView {
     /// A view in which a voter may be silent for `silence_ms`.
     pub fn new(state: QuorumState, silence_ms: i64, committed: Offset) -> QuorumView {
-        let view = QuorumView { state, silence_ms, heard_since_ms: 0, committed };
-        QuorumView { heard_since_ms: view.now_ms().saturating_sub(silence_ms).max(0), ..view }
+        let view = QuorumView { state, heard_since_ms: 0, pulled_since_ms: 0, committed };
+        let heard_since_ms = view.now_ms().saturating_sub(silence_ms).max(0);
+        QuorumView { heard_since_ms, pulled_since_ms: heard_since_ms - PULL_INTERVAL_MS, ..view }
     }
 
     /// When the leader described the quorum: it has just heard of itself.
@@ -89,11 +89,15 @@ impl QuorumView {
     /// itself has nothing to wait for.
     pub fn voter_behind(&self, me: OwnIdentity, joins: bool) -> Option<&'static str> {
         me.directory?;
-        let has_earlier_disk = self.state.voters.iter().any(|voter| voter.id == me.node);
         match self.own_voter(me) {
             Some(own) => (!self.counts(own)).then_some("the voter of this node has not caught up"),
-            None => (joins || has_earlier_disk).then_some("this controller is not a voter yet"),
+            None => (joins || self.has_voter(me.node)).then_some("this controller is not a voter yet"),
         }
+    }
+
+    /// True if a voter has this node id, with whichever disk.
+    pub fn has_voter(&self, node: BrokerId) -> bool {
+        self.state.voters.iter().any(|voter| voter.id == node)
     }
 
     /// True if the cluster is this node and nothing else.
@@ -107,7 +111,10 @@ impl QuorumView {
             return Vec::new();
         }
         let mut objections = Vec::new();
-        let left = self.state.voters.iter().filter(|voter| !me.is(voter) && self.counts(voter)).count();
+        // A node that is shutting down answers until its last moment.
+        let stays = |id: BrokerId| image.brokers.by_id(id).is_none() || image.brokers.is_active(id);
+        let others = self.state.voters.iter().filter(|voter| !me.is(voter));
+        let left = others.filter(|voter| self.counts(voter) && stays(voter.id)).count();
         let (all, needed) = (self.state.voters.len(), self.majority());
         if left < needed {
             objections
@@ -121,12 +128,11 @@ impl QuorumView {
         objections
     }
 
-    /// True if the leader knows this node, as voter or observer, and no longer hears of it.
+    /// True unless the leader hears of this node, as voter or observer.
     fn is_gone(&self, node: BrokerId) -> bool {
-        let pulled_since_ms = self.now_ms().saturating_sub(self.silence_ms + PULL_INTERVAL_MS);
         let voters = self.state.voters.iter().map(|voter| (voter.id, self.answers(voter)));
-        let observers = self.state.observers.iter().map(|one| (one.id, one.fetched_ms >= pulled_since_ms));
-        voters.chain(observers).filter(|(id, _)| *id == node).map(|(_, is_heard)| is_heard).max() == Some(false)
+        let observers = self.state.observers.iter().map(|one| (one.id, one.fetched_ms >= self.pulled_since_ms));
+        !voters.chain(observers).any(|(id, is_heard)| id == node && is_heard)
     }
 
     fn own_voter(&self, me: OwnIdentity) -> Option<&QuorumReplica> {
@@ -194,6 +200,10 @@ mod tests {
         assert!(!view(&[good]).objections(ME, &with_broker(2)).is_empty(), "broker 2 needs its controller");
         let unfenced = view(&[good, good, good, good, silent]).objections(ME, &with_broker(5));
         assert_eq!(unfenced, ["broker 5 does not answer and is not fenced yet"]);
+        assert_eq!(view(&[good; 3]).objections(ME, &with_broker(4)).len(), 1, "the leader has never heard of it");
+        let leaving = Broker { shutting_down: Some(5), ..Broker::plain(3) };
+        let image = ClusterImage::default().replay(&[MetadataRecord::RegisterBroker(leaving)]);
+        assert_eq!(view(&[good; 3]).objections(ME, &image).len(), 1, "voter 3 is about to end");
     }
 
     #[test]
