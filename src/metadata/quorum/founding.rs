@@ -88,9 +88,10 @@ impl RaftNode {
             "set ottla.confirmed.directory.id (in a container: KAFKA_OTTLA_CONFIRMED_DIRECTORY_ID={directory}; without \
              a volume: any)"
         );
+        let is_unknown = async || self.is_unknown_to(others, &advice, Some(self.env.now() + ABSENT_TIMEOUT)).await;
         match self.await_founding(&Vec::from_iter(others.values().cloned())).await {
             Some(founding) => self.found(members, founding).await,
-            None if self.is_unknown_to(others, &advice).await => self.join_founded().await,
+            None if is_unknown().await => self.join_founded().await,
             None => return,
         }
         self.allow_votes();
@@ -232,13 +233,17 @@ impl RaftNode {
     }
 
     /// Waits until every other voter has said that it does not know this node; false if one does, and this node ends.
-    /// `advice` says how the operator confirms the directory.
-    pub(super) async fn is_unknown_to(&self, others: &BTreeMap<BrokerId, Address>, advice: &str) -> bool {
-        for (node, address) in others {
-            let other = VoterId::new(*node, KafkaUuid::ZERO);
-            let peer = self.sender.peer(address.clone());
-            let mut asked = false;
-            loop {
+    /// `advice` says how the operator confirms the directory. After the `deadline` the voters that answer are enough.
+    pub(super) async fn is_unknown_to(
+        &self,
+        others: &BTreeMap<BrokerId, Address>,
+        advice: &str,
+        deadline: Option<Instant>,
+    ) -> bool {
+        let (mut waiting, mut has_said) = (others.clone(), false);
+        loop {
+            for (node, address) in waiting.clone() {
+                let (other, peer) = (VoterId::new(node, KafkaUuid::ZERO), self.sender.peer(address));
                 match self.sender.call(&peer, Some(other), &PeerRequest::KnowsSender, ASK_TIMEOUT).await {
                     Ok(PeerResponse::KnowsSender(true)) => {
                         self.stop_with_error(format!(
@@ -248,18 +253,21 @@ impl RaftNode {
                         ));
                         return false;
                     }
-                    Ok(PeerResponse::KnowsSender(false)) => break,
+                    Ok(PeerResponse::KnowsSender(false)) => drop(waiting.remove(&node)),
                     Ok(_) => tracing::warn!(controller = %node, "the answer does not match the request"),
-                    Err(why) if !asked => {
+                    Err(why) if !has_said => {
                         tracing::info!(controller = %node, why, "waiting for every controller, because this one's \
                                        directory was not formatted by hand");
                     }
                     Err(_) => {}
                 }
-                asked = true;
-                self.env.sleep(4 * ASK_PAUSE).await;
             }
+            let is_late = deadline.is_some_and(|deadline| self.env.now() >= deadline);
+            if waiting.is_empty() || (is_late && waiting.len() < others.len()) {
+                return true;
+            }
+            has_said = true;
+            self.env.sleep(4 * ASK_PAUSE).await;
         }
-        true
     }
 }

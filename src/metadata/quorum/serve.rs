@@ -52,7 +52,11 @@ impl RaftNode {
             return Err(format!("this is {}, not {to}", self.sender.me));
         }
         match request {
-            PeerRequest::KnowsSender => Ok(PeerResponse::KnowsSender(self.sender.roster.knows(&from))),
+            PeerRequest::KnowsSender => {
+                // A follower gets no promise of another follower, but it has seen its broker.
+                let is_registered = self.image().brokers.by_id(BrokerId(from.node)).is_some();
+                Ok(PeerResponse::KnowsSender(is_registered || self.sender.roster.knows(&from)))
+            }
             PeerRequest::Provenance => Ok(self.provenance()),
             PeerRequest::Pull(_) if from == self.sender.me => Err("the request came from this node".into()),
             PeerRequest::Pull(pull) => Ok(PeerResponse::Pull(self.pulled(from, pull).await)),

@@ -175,7 +175,7 @@ impl RaftNode {
         self.env.spawn(async move {
             if let Some(directory) = unconfirmed {
                 quorum.found_or_join_unconfirmed(members, &voters, directory).await;
-            } else if is_vouched_for || quorum.is_unknown_to(&voters, FORMAT_ADVICE).await {
+            } else if is_vouched_for || quorum.is_unknown_to(&voters, FORMAT_ADVICE, None).await {
                 quorum.allow_votes();
                 quorum.found_or_join(members, voters.into_values().collect()).await;
             }
