@@ -244,7 +244,10 @@ def deleted_topic(work: Path, _: Report) -> None:
               says='group "busy" is not set: it has active members (it had 0=100 1=21)')
         assert topics.committed("billing") == offsets["billing"]
         member.close()
+        topics.commit("billing", "orders", {0: 101})
+        offsets["billing"] = topics.committed("billing")
         ottla("restore-topic", *backups, "--topic", "orders", *to, says="197 records, offsets of 2 groups")
+        assert topics.committed("billing") == offsets["billing"], "a group that has read on is rewound"
         assert topics.committed("busy") == offsets["busy"]
         ottla("restore-topic", *backups, "--topic", "latest", *to, "--as", "copy")
         until("the settings", lambda: topics.own_settings("copy") == before["latest"][1])

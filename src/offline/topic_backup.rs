@@ -82,7 +82,11 @@ impl TopicBackup {
         let logs = best_copies(&directories, topic, &mut notes)?;
         let mut groups = BackedUpOffsets::new();
         if let Some(journals) = image.topics.by_name(internal_topics::CONSUMER_OFFSETS).filter(|_| with_groups) {
-            let journals = best_copies(&directories, journals, &mut notes);
+            // A backup from after the deletion has the tombstones of the topic's offsets.
+            let is_later =
+                |it: &CopiedDir| it.node_image(&directories).is_some_and(|own| own.topics.was_deleted(topic.id));
+            let earlier: Vec<_> = directories.iter().filter(|directory| !is_later(directory)).cloned().collect();
+            let journals = best_copies(&earlier, journals, &mut notes);
             for journal in journals.map_err(|why| format!("{why}, or go without the offsets of groups: --no-groups"))? {
                 journal.read_offsets(topic, &mut groups)?;
             }
@@ -143,6 +147,10 @@ fn best_copies(directories: &[Arc<CopiedDir>], topic: &Topic, notes: &mut Vec<St
         let (name, copies) = (format!("{}-{index}", topic.name), copies.remove(&index).unwrap_or_default());
         let is_in_sync = |copy: &LogCopy| {
             let node = BrokerId(copy.directory.identity.node_id);
+            // What counts is the ISR at the time of this copy.
+            let own =
+                copy.directory.node_image(directories).and_then(|own| own.topics.by_id(topic.id)?.partition(index));
+            let partition = own.unwrap_or(partition);
             partition.isr.contains(&node) || partition.elr.contains(&node)
         };
         // The tail of a replica that is out of sync may be one that its leader never had.
@@ -185,6 +193,12 @@ impl CopiedDir {
         }
         let image = image.filter(|image| !image.cluster_id.is_none());
         Ok(CopiedDir { path: path.to_owned(), identity, manifest, frozen, image, _lock })
+    }
+
+    /// The metadata in the same backup as this directory, if its node is a controller.
+    fn node_image<'a>(&self, directories: &'a [Arc<CopiedDir>]) -> Option<&'a ClusterImage> {
+        let backup_of = |it: &CopiedDir| (it.identity.node_id, it.manifest.as_ref().map(|manifest| manifest.begun_ms));
+        directories.iter().filter(|other| backup_of(other) == backup_of(self)).find_map(|other| other.image.as_ref())
     }
 
     /// Visits rows until `visit` returns false; `None` from it means that the row is malformed.

@@ -13,6 +13,7 @@ mod live_topic;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::ControlFlow;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
@@ -21,7 +22,7 @@ use bytes::Bytes;
 use self::batches::RestoredBatches;
 use self::live_topic::{LiveTopic, TopicShape};
 use crate::env::Env;
-use crate::ids::{Offset, PartitionIndex};
+use crate::ids::{Offset, PartitionIndex, WallMillis};
 use crate::offline::{LogCopy, TopicBackup};
 use crate::peer::{Address, Connector};
 use crate::records::restored::{CLIENT_ID, RestoredBatch};
@@ -38,6 +39,9 @@ const PAUSE: Duration = Duration::from_millis(200);
 /// The settings of a topic while it is filled: nothing is deleted, and its start can be set.
 const WHILE_FILLED: [(&str, &str); 3] =
     [("cleanup.policy", "delete"), ("retention.ms", "-1"), ("retention.bytes", "-1")];
+
+/// Kafka's `retention.ms`, for a topic that sets none.
+const DEFAULT_RETENTION_MS: i64 = 7 * 24 * 3_600_000;
 
 /// What to do about a topic that clients have created or written to.
 const ADVICE: &str = "Clients create a deleted topic anew unless auto.create.topics.enable=false. Stop the topic's \
@@ -63,6 +67,9 @@ pub struct TopicRestore<'a> {
     /// Grows by the bytes of every batch that is compared or stored.
     done_bytes: &'a AtomicU64,
     restored: RestoredTopic,
+    /// Batches that end before this are older than the topic's retention.
+    retained_from_ms: WallMillis,
+    expired_records: u64,
 }
 
 impl<'a> TopicRestore<'a> {
@@ -75,7 +82,12 @@ impl<'a> TopicRestore<'a> {
     ) -> TopicRestore<'a> {
         let env = connector.env().clone();
         let live = LiveTopic { cluster: Cluster::new(connector, bootstrap, CLIENT_ID), name };
-        TopicRestore { env, backup, live, done_bytes, restored: RestoredTopic::default() }
+        let deletes = backup.settings.get("cleanup.policy").is_none_or(|policy| policy.contains("delete"));
+        let retention_ms = backup.settings.get("retention.ms").and_then(|text| text.trim().parse().ok());
+        let retention_ms = Some(retention_ms.unwrap_or(DEFAULT_RETENTION_MS)).filter(|ms| deletes && *ms >= 0);
+        let retained_from_ms = retention_ms.map_or(0, |ms| env.wall_ms().saturating_sub(ms));
+        let restored = RestoredTopic::default();
+        TopicRestore { env, backup, live, done_bytes, restored, retained_from_ms, expired_records: 0 }
     }
 
     /// Restores records and settings, or says why not; then the offsets of as many groups as it can.
@@ -95,6 +107,12 @@ impl<'a> TopicRestore<'a> {
             self.fill(partition, copy, offsets).await?;
         }
         self.live.configure(&backup.settings).await?;
+        if let count @ 1.. = self.expired_records {
+            self.restored.notes.push(format!(
+                "{count} records are older than retention.ms (7 days unless the topic sets it), and the next retention \
+                 check deletes them. To keep them, set retention.ms=-1 now, or restore with --set retention.ms=-1"
+            ));
+        }
         self.commit_offsets().await;
         for (copy, partition) in backup.logs.iter().zip(0..) {
             if self.live.cluster.ends(self.live.name, partition).await?.1 > copy.offsets.end {
@@ -227,6 +245,9 @@ impl<'a> TopicRestore<'a> {
             });
         }
         self.restored.records += count;
+        if (0..self.retained_from_ms).contains(&batch.header.max_timestamp) {
+            self.expired_records += count;
+        }
         self.done_bytes.fetch_add(batch.bytes.len() as u64, Ordering::Relaxed);
     }
 
@@ -239,7 +260,7 @@ impl<'a> TopicRestore<'a> {
                 Some((*partition, (end.min(*offset), metadata.clone())))
             });
             let offsets: BTreeMap<_, _> = within.collect();
-            match self.live.commit(group, &offsets).await {
+            match self.commit_unless_ahead(group, offsets.clone()).await {
                 Ok(()) => self.restored.groups += 1,
                 Err(why) => {
                     let offsets: Vec<_> =
@@ -249,6 +270,22 @@ impl<'a> TopicRestore<'a> {
                 }
             }
         }
+    }
+
+    /// A group that an earlier run has set may have read on since: it is not rewound.
+    async fn commit_unless_ahead(
+        &mut self,
+        group: &str,
+        mut offsets: BTreeMap<PartitionIndex, (Offset, Arc<str>)>,
+    ) -> Result<(), String> {
+        for (partition, (offset, _)) in offsets.clone() {
+            let (live, _) = self.live.cluster.committed(group, self.live.name, partition).await?;
+            let end = usize::try_from(partition).ok().and_then(|index| self.backup.logs.get(index));
+            if end.is_some_and(|copy| (offset..=copy.offsets.end).contains(&live)) {
+                offsets.remove(&partition);
+            }
+        }
+        if offsets.is_empty() { Ok(()) } else { self.live.commit(group, &offsets).await }
     }
 }
 
