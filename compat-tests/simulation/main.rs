@@ -183,6 +183,9 @@ fn every_sabotage_of_a_lost_majority_is_found() {
 fn find(faults: &[sabotage::Sabotage], seeds: u64, run: Run) {
     let mut missed = Vec::new();
     let only = std::env::var("OTTLA_SABOTAGE").ok();
+    let every = sabotage::OF_BROKERS.iter().chain(sabotage::OF_CLUSTERS).chain(sabotage::OF_LOST_MAJORITIES);
+    let names: Vec<String> = every.map(|fault| format!("{fault:?}")).collect();
+    assert!(only.as_ref().is_none_or(|only| names.contains(only)), "OTTLA_SABOTAGE={only:?} is none of {names:?}");
     for &fault in faults.iter().filter(|fault| only.as_ref().is_none_or(|only| *only == format!("{fault:?}"))) {
         sabotage::choose(Some(fault));
         let found = (1..=seeds).find_map(|seed| run(seed, false).err());
