@@ -129,6 +129,7 @@ impl Frozen {
         let options = quiet_options();
         let families = ["default", "state", "batches"].map(|name| ColumnFamilyDescriptor::new(name, options.clone()));
         let rows = folder.join("rows");
+        rocks_files::check_openable(&rows)?;
         let db = DB::open_cf_descriptors_read_only(&options, &rows, families, false);
         let db = db.map_err(|failure| StorageFailure(format!("{}: {failure}", rows.display())))?;
         let files = groups::files(&folder.join("values")).map_err(|e| StorageFailure(format!("value log: {e}")))?;
@@ -338,6 +339,7 @@ pub struct FrozenStore {
 
 impl FrozenStore {
     pub fn open(folder: &Path) -> Result<FrozenStore, StorageFailure> {
+        rocks_files::check_openable(folder)?;
         let rows = DB::open_for_read_only(&quiet_options(), folder, false);
         let rows = rows.map_err(|failure| StorageFailure(format!("{}: {failure}", folder.display())))?;
         Ok(FrozenStore { folder: folder.to_owned(), rows })

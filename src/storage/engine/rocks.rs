@@ -177,6 +177,7 @@ impl Store {
             ColumnFamilyDescriptor::new(STATE, state_options(&cache)),
             ColumnFamilyDescriptor::new(BATCHES, batches_options(&cache)),
         ];
+        super::rocks_files::check_openable(&directory.join("rows"))?;
         let rows = DB::open_cf_descriptors(&settings, directory.join("rows"), families).map_err(failed("open"))?;
         let flushed = rows.get_cf(family_of(&rows, Family::State)?, keys::position()).map_err(failed("read"))?;
         let from = match flushed {

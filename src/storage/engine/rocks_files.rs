@@ -8,6 +8,7 @@ use std::fs;
 use std::io;
 use std::path::Path;
 
+use super::write::StorageFailure;
 use crate::storage::findings::Finding;
 
 const BLOCK_BYTES: usize = 32 << 10;
@@ -37,13 +38,32 @@ pub(super) fn examine(folder: &Path) -> io::Result<Vec<Finding>> {
     paths.sort();
     for path in paths {
         let name = path.file_name().and_then(|name| name.to_str()).unwrap_or_default();
-        if name.ends_with(".log") || name.starts_with("MANIFEST-") {
+        if is_log(name) {
             findings.extend(log(&fs::read(&path)?).map(|flaw| flaw.finding(&path)));
         } else if name.ends_with(".sst") {
             findings.extend(footer(&path)?.map(|what| Finding::damage(&path, None, what)));
         }
     }
     Ok(findings)
+}
+
+/// Refuses a RocksDB whose opening would never end: its reader does not get past a damaged record that has the type of
+/// a recycled log. Files that cannot be read are left to RocksDB, which says so.
+pub(super) fn check_openable(folder: &Path) -> Result<(), StorageFailure> {
+    let logs = fs::read_dir(folder).into_iter().flatten().flatten();
+    for path in logs.filter(|entry| is_log(&entry.file_name().to_string_lossy())).map(|entry| entry.path()) {
+        let bytes = fs::read(&path).unwrap_or_default();
+        let is_recycled =
+            |flaw: &Flaw| bytes.get(flaw.at + HEADER_BYTES - 1).is_some_and(|kind| RECYCLED.contains(kind));
+        if let Some(Flaw { at, .. }) = log(&bytes).filter(is_recycled) {
+            return Err(StorageFailure(format!("{}: the record at byte {at} is damaged", path.display())));
+        }
+    }
+    Ok(())
+}
+
+fn is_log(name: &str) -> bool {
+    name.ends_with(".log") || name.starts_with("MANIFEST-")
 }
 
 /// What is wrong with a log, and where.
@@ -217,6 +237,17 @@ mod tests {
                 changed[at] ^= 1 << bit;
                 assert!(log(&changed).is_some_and(|flaw| !flaw.torn), "byte {at} bit {bit}: {:?}", log(&changed));
             }
+        }
+    }
+
+    #[test]
+    fn a_record_that_would_hold_rocksdb_for_ever_is_refused() {
+        let folder = tempfile::tempdir().unwrap();
+        let mut bytes = [record_of(b"first"), record_of(b"second one")].concat();
+        for (kind, is_refused) in [(1, false), (3, false), (6, true)] {
+            bytes[record_of(b"first").len() + HEADER_BYTES - 1] = kind;
+            fs::write(folder.path().join("000004.log"), &bytes).unwrap();
+            assert_eq!(check_openable(folder.path()).is_err(), is_refused, "type {kind}");
         }
     }
 

@@ -66,6 +66,7 @@ impl SmallStore {
         options.set_max_total_wal_size(16 << 20);
         let cache = Cache::new_lru_cache(1 << 20);
         options.set_block_based_table_factory(&small_tables(&cache));
+        rocks_files::check_openable(directory)?;
         let db = DB::open(&options, directory).map_err(failed("open metadata store"))?;
         Ok(SmallStore(Arc::new(db)))
     }
