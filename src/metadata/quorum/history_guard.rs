@@ -145,7 +145,11 @@ impl HistoryGuard {
         };
         let members = self.roster.members();
         let has_voted = members.keys().any(|voter| voter.node == other.node && self.roster.knows(voter));
-        let has_taken_part = has_voted || self.published.image().brokers.by_id(BrokerId(other.node)).is_some();
+        // A registration tells no history, and may overtake the first message of its node. One that was followed by
+        // nothing, not even by its unfencing, proves nothing.
+        let image = self.published.image();
+        let broker = image.brokers.by_id(BrokerId(other.node));
+        let has_taken_part = has_voted || broker.is_some_and(|broker| broker.epoch + 1 < image.index.next_offset);
         let voters = members.keys().map(|voter| voter.node).collect();
         let meeting = Meeting { own, other, has_answered, voters, has_taken_part };
         self.report(&meeting);
