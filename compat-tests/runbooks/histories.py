@@ -26,6 +26,14 @@ def written(site: Site, dynamic: bool = False) -> Traffic:
     return traffic
 
 
+def add_broker(site: Site) -> Machine:
+    """Starts node 4, a broker without a controller."""
+    broker = site.add(4, {**site.settings(dynamic=False), "process.roles": "broker"})
+    broker.format()
+    site.start(broker)
+    return broker
+
+
 def replace_disks(nodes: list[Machine]) -> None:
     """These nodes are lost together, and get formatted disks."""
     for node in nodes:
@@ -71,9 +79,7 @@ def two_histories_meet(site: Site) -> int:
     """The empty voters begin anew while the survivor is down. When it is back, all end until an operator acts."""
     traffic = written(site)
     survivor, *lost = site.nodes
-    broker = site.add(4, {**site.settings(dynamic=False), "process.roles": "broker"})
-    broker.format()
-    site.start(broker)
+    broker = add_broker(site)
     broker.kill()
     survivor.kill()
     replace_disks(lost)
@@ -163,9 +169,7 @@ def old_voters_are_refused(site: Site) -> int:
     """Node 1 is recovered although the others went on without it. They come back together, as a majority."""
     traffic = written(site)
     survivor, *old = site.nodes
-    broker = site.add(4, {**site.settings(dynamic=False), "process.roles": "broker"})
-    broker.format()
-    site.start(broker)
+    broker = add_broker(site)
     running = survivor.ottla("recover", "--yes")
     expect(running.returncode == 1 and "running broker" in running.stdout, running.stdout)
     survivor.kill()
