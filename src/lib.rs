@@ -1,46 +1,32 @@
 //! Ottla: a durable, drop-in Apache Kafka broker.
 //!
-//! Read in this order: [`records`] (what a batch is), [`storage`] (where it goes), [`partitions`] (who may read it),
-//! [`metadata`] (who decides), [`coordinator`] (groups), [`api`] (how a client asks), `network` (where it comes
-//! from), [`server`] (how all of it is put together). Imports point downwards only; `testing::tidy` enforces it.
-
-#[global_allocator]
-static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
-
-pub mod env;
-pub mod error;
-pub mod ids;
-mod metrics;
-pub mod sabotage;
-
-pub mod config;
-pub mod records;
-pub mod wire;
-
-pub mod security;
-pub mod storage;
-
-mod peer;
-
-pub mod metadata;
-
-pub mod partitions;
-
-pub mod coordinator;
-
-pub mod api;
-
-mod http;
-mod network;
-
-mod doctor;
-pub mod offline;
-mod redrive;
-mod tools;
-mod topic_restore;
+//! This crate holds the command line, and gives the crates beside it their public names. Read in this order:
+//! [`records`] (what a batch is), [`storage`] (where it goes), [`partitions`] (who may read it), [`metadata`] (who
+//! decides), [`coordinator`] (groups), [`api`] (how a client asks), [`server`] (how all of it is put together).
 
 pub mod cli;
-pub mod server;
-
 #[cfg(test)]
 mod testing;
+
+pub use ottla_base::{env, error, ids, sabotage};
+pub use {
+    ottla_config as config, ottla_offline as offline, ottla_partitions as partitions, ottla_records as records,
+    ottla_security as security, ottla_server as server, ottla_storage as storage, ottla_wire as wire,
+};
+
+/// The APIs of the broker.
+pub mod api {
+    pub use ottla_api::*;
+}
+
+/// The state machines of groups, transactions and share groups.
+pub mod coordinator {
+    pub use ottla_broker::journal::{self, PartitionJournal};
+    pub use ottla_coordinator::*;
+}
+
+/// What the cluster has agreed on, and the one way to change it.
+pub mod metadata {
+    pub use ottla_metadata::*;
+    pub use ottla_storage::meta_store::RocksMetaStore;
+}

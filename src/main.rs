@@ -1,4 +1,7 @@
-//! The `ottla` program: everything is in the library.
+//! The `ottla` program: the allocator, and the library's command line.
+
+#[global_allocator]
+static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 
 fn main() -> std::process::ExitCode {
     ottla::cli::main()

@@ -9,17 +9,17 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
-use crate::api::audit_limit::AuditLimit;
-use crate::api::authorizer::{Authorizer, Question, Requester};
-use crate::api::principal::Principal;
-use crate::env::Env;
-use crate::metadata::ClusterImage;
-use crate::metadata::{Acls, Metadata};
-use crate::security::acl::{
+use crate::audit_limit::AuditLimit;
+use crate::authorizer::{Authorizer, Question, Requester};
+use crate::principal::Principal;
+use ottla_base::env::Env;
+use ottla_metadata::ClusterImage;
+use ottla_metadata::{Acls, Metadata};
+use ottla_security::acl::{
     Acl, AclRule, EVERYBODY, Operation, PatternType, Permission, ResourcePattern, ResourceType, WILDCARD, covers,
     java_address,
 };
-use crate::security::listeners::AuthorizerSettings;
+use ottla_security::listeners::AuthorizerSettings;
 
 /// A name that no ACL is about: what is allowed on it is allowed everywhere (`Authorizer.authorizeByResourceType`).
 const ANY_NAME: &str = "hardcode";
@@ -202,7 +202,7 @@ mod tests {
     use std::sync::Arc;
 
     use super::*;
-    use crate::metadata::MetadataRecord;
+    use ottla_metadata::MetadataRecord;
 
     /// `ALLOW alice READ foo`, `DENY * ALL f*` for a prefix, or `ALLOW alice READ *` for all.
     fn acl(text: &str) -> Acl {
@@ -232,7 +232,7 @@ mod tests {
     #[test]
     fn a_node_without_metadata_does_not_take_the_lack_of_acls_for_a_permission() {
         let settings = AuthorizerSettings { super_users: ["User:node".to_owned()].into(), ..Default::default() };
-        let id = crate::ids::KafkaUuid(7).into();
+        let id = ottla_base::ids::KafkaUuid(7).into();
         let (empty, loaded) = (image(&[]), image(&[]).replay(&[MetadataRecord::ClusterId { id }]));
         let is_open = |image, user| is_open_by_default(&settings, image, &requester(user));
         assert!(!is_open(&empty, "alice") && is_open(&loaded, "alice") && is_open(&empty, "ANONYMOUS"));

@@ -4,8 +4,8 @@
 
 use kafka_protocol::protocol::StrBytes;
 
-use crate::error::{ApiError, ErrorCode};
-use crate::security::acl::{
+use ottla_base::error::{ApiError, ErrorCode};
+use ottla_security::acl::{
     Acl, AclFilter, AclRule, NameMatch, Operation, PatternType, Permission, ResourcePattern, ResourceType,
 };
 

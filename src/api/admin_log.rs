@@ -9,12 +9,12 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context as TaskContext, Poll};
 
-use crate::api::context::{Context, Services};
-use crate::api::principal::Principal;
-use crate::config::{SettingType, broker_row};
-use crate::env::BoxFuture;
-use crate::error::ApiError;
-use crate::metadata::{Alteration, CreatedTopic, ResourceKind, SettingAlteration, SettingChange};
+use crate::context::{Context, Services};
+use crate::principal::Principal;
+use ottla_base::env::BoxFuture;
+use ottla_base::error::ApiError;
+use ottla_config::{SettingType, broker_row};
+use ottla_metadata::{Alteration, CreatedTopic, ResourceKind, SettingAlteration, SettingChange};
 
 /// The longest description of a change, and the longest principal.
 const CHARACTERS_MAX: usize = 2000;

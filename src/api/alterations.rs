@@ -9,16 +9,16 @@ use std::collections::BTreeSet;
 
 use kafka_protocol::messages::incremental_alter_configs_request::AlterableConfig;
 
-use crate::api::Context;
-use crate::api::admin_log::{listed, made};
-use crate::api::config_changes::{broker_changes, changes, check_form};
-use crate::api::config_views::resource;
-use crate::api::forward;
-use crate::api::forwarded_alterations::forward_alterations;
-use crate::config::{Config, DynamicScope, group_row, subscription_row, topic_row};
-use crate::error::{ApiError, ErrorCode};
-use crate::ids::{BrokerId, check_topic_name};
-use crate::metadata::{
+use crate::Context;
+use crate::admin_log::{listed, made};
+use crate::config_changes::{broker_changes, changes, check_form};
+use crate::config_views::resource;
+use crate::forward;
+use crate::forwarded_alterations::forward_alterations;
+use ottla_base::error::{ApiError, ErrorCode};
+use ottla_base::ids::{BrokerId, check_topic_name};
+use ottla_config::{Config, DynamicScope, group_row, subscription_row, topic_row};
+use ottla_metadata::{
     Alteration, CORDONED_DIRS, ClusterImage, ResourceKind, SettingAlteration, SettingChange, SettingMap,
 };
 

@@ -53,7 +53,7 @@ impl AuditLimit {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::env::Env;
+    use ottla_base::env::Env;
 
     #[test]
     fn lines_above_the_rate_are_counted() {

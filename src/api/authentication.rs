@@ -23,21 +23,21 @@ use kafka_protocol::messages::{
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-use crate::api::context::{Connection, Context, Services};
-use crate::api::dispatch::{Admitted, DispatchOutcome, admit, decode, decode_in, encode, finish, unknown_api_versions};
-use crate::api::handlers::api_versions;
-use crate::api::principal::Principal;
-use crate::api::table;
-use crate::api::translate::text;
-use crate::api::{Body, Reply};
-use crate::env::Env;
-use crate::error::ErrorCode;
-use crate::security::Secret;
-use crate::security::listeners::EnabledMechanism;
-use crate::security::sasl::{SaslExchange, SaslInput, SaslMechanism, SaslStep};
-use crate::security::scram::ScramUser;
-use crate::wire::reply::{Response, ResponseTo};
-use crate::wire::{header, refusal};
+use crate::context::{Connection, Context, Services};
+use crate::dispatch::{Admitted, DispatchOutcome, admit, decode, decode_in, encode, finish, unknown_api_versions};
+use crate::handlers::api_versions;
+use crate::principal::Principal;
+use crate::table;
+use crate::translate::text;
+use crate::{Body, Reply};
+use ottla_base::env::Env;
+use ottla_base::error::ErrorCode;
+use ottla_security::Secret;
+use ottla_security::listeners::EnabledMechanism;
+use ottla_security::sasl::{SaslExchange, SaslInput, SaslMechanism, SaslStep};
+use ottla_security::scram::ScramUser;
+use ottla_wire::reply::{Response, ResponseTo};
+use ottla_wire::{header, refusal};
 
 const METADATA: i16 = 3;
 const SASL_HANDSHAKE: i16 = 17;

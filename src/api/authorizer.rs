@@ -1,6 +1,6 @@
 //! Authorization: the operations that each API requires, and the authorizer that allows or denies them.
 //!
-//! The rows of [`crate::api::table`] say which operation an API requires on which resources. [`Access::check`] is the
+//! The rows of [`crate::table`] say which operation an API requires on which resources. [`Access::check`] is the
 //! one place that reads this and asks the [`Authorizer`]. It is asked before a handler runs, for everything that a
 //! request names (`api::denials`); for what only a handler finds, such as all topics or the partitions of a fetch
 //! session, the handler asks with [`Context::rights`].
@@ -10,13 +10,13 @@
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use crate::api::context::{Connection, Context, Services};
-use crate::api::principal::Principal;
-use crate::api::table;
-use crate::error::ErrorCode;
-use crate::ids::TopicId;
-use crate::metadata::ClusterImage;
-pub use crate::security::acl::{CLUSTER_NAME, Operation, ResourceType};
+use crate::context::{Connection, Context, Services};
+use crate::principal::Principal;
+use crate::table;
+use ottla_base::error::ErrorCode;
+use ottla_base::ids::TopicId;
+use ottla_metadata::ClusterImage;
+pub use ottla_security::acl::{CLUSTER_NAME, Operation, ResourceType};
 
 impl ResourceType {
     /// The error of a request that is not allowed to use such a resource.

@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 
 use parking_lot::Mutex;
 
-use crate::api::endpoints::endpoint;
-use crate::ids::BrokerId;
-use crate::metadata::ClusterImage;
-use crate::peer::{Address, Connector, Peer};
+use crate::endpoints::endpoint;
+use ottla_base::ids::BrokerId;
+use ottla_metadata::ClusterImage;
+use ottla_peer::{Address, Connector, Peer};
 
 /// Connections that are opened when they are needed first.
 pub struct BrokerPeers {

@@ -7,9 +7,9 @@ use std::collections::BTreeSet;
 use kafka_protocol::messages::incremental_alter_configs_request::AlterableConfig;
 use kafka_protocol::protocol::StrBytes;
 
-use crate::config::{SettingRow, SettingType, broker_row};
-use crate::error::{ApiError, ErrorCode};
-use crate::metadata::SettingChange;
+use ottla_base::error::{ApiError, ErrorCode};
+use ottla_config::{SettingRow, SettingType, broker_row};
+use ottla_metadata::SettingChange;
 
 /// The numbers of the operations (`AlterConfigOp.OpType`).
 pub mod operation {
@@ -99,7 +99,7 @@ fn base(name: &str, verb: &str, row_of: RowOf) -> Result<String, ApiError> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::config::topic_row;
+    use ottla_config::topic_row;
 
     fn config(name: &'static str, operation: i8, value: Option<&'static str>) -> AlterableConfig {
         AlterableConfig::default()

@@ -6,10 +6,10 @@ use kafka_protocol::messages::create_topics_response::CreatableTopicConfigs;
 use kafka_protocol::messages::describe_configs_response::{DescribeConfigsResourceResult, DescribeConfigsSynonym};
 use kafka_protocol::protocol::StrBytes;
 
-use crate::api::Services;
-use crate::api::translate::text;
-use crate::config::{Config, Described, Synonym};
-use crate::metadata::{ClusterImage, ResourceKind};
+use crate::Services;
+use crate::translate::text;
+use ottla_config::{Config, Described, Synonym};
+use ottla_metadata::{ClusterImage, ResourceKind};
 
 /// What settings belong to (`ConfigResource.Type`).
 pub mod resource {

@@ -5,8 +5,8 @@
 use std::future::Future;
 use std::time::Duration;
 
-use crate::api::Services;
-use crate::error::{ApiError, ErrorCode};
+use crate::Services;
+use ottla_base::error::{ApiError, ErrorCode};
 
 /// What the leader's own disk gets of any timeout.
 const LOCAL_WRITE: Duration = Duration::from_secs(1);

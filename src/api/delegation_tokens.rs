@@ -3,10 +3,10 @@
 //! Kafka also looks at the security protocol. The principal says as much: without a login or a certificate it is
 //! anonymous; and it is what a broker forwards.
 
-use crate::api::context::Context;
-use crate::api::principal::Principal;
-use crate::error::{ApiError, ErrorCode};
-use crate::metadata::TokenChange;
+use crate::context::Context;
+use crate::principal::Principal;
+use ottla_base::error::{ApiError, ErrorCode};
+use ottla_metadata::TokenChange;
 
 impl Context {
     /// Refuses a client that is unknown, or that has logged in with such a token itself.

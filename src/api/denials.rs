@@ -53,13 +53,13 @@ use kafka_protocol::messages::{describe_transactions_response, incremental_alter
 use kafka_protocol::protocol::{Request, StrBytes};
 use uuid::Uuid;
 
-use crate::api::authorizer::{Access, Operation, ResourceType};
-use crate::api::config_views::resource;
-use crate::api::{Body, Reply};
-use crate::error::ErrorCode;
-use crate::ids::TopicId;
-use crate::records::BatchHeader;
-use crate::wire::bridge;
+use crate::authorizer::{Access, Operation, ResourceType};
+use crate::config_views::resource;
+use crate::{Body, Reply};
+use ottla_base::error::ErrorCode;
+use ottla_base::ids::TopicId;
+use ottla_records::BatchHeader;
+use ottla_wire::bridge;
 
 /// The decision about a request.
 pub enum Verdict<A> {

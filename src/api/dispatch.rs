@@ -10,19 +10,19 @@ use bytes::Bytes;
 use kafka_protocol::messages::{ApiVersionsResponse, ProduceResponse};
 use kafka_protocol::protocol::{Decodable, Encodable};
 
-use crate::api::Reply;
-use crate::api::authentication::{self, Admission};
-use crate::api::context::{Connection, Context, Services};
-use crate::api::forward::{self, Forwarded};
-use crate::api::handlers::api_versions;
-use crate::api::quotas::Resource;
-use crate::api::table::{self, Api, Route, Scope};
-use crate::api::throttling::{RequestTime, timed};
-use crate::env::BoxFuture;
-use crate::error::ErrorCode;
-use crate::wire::header::{self, RequestHead};
-use crate::wire::reply::{Body, NotEncodable, Response, ResponseTo};
-use crate::wire::{PRIVATE_API, bridge, guard, schema, text};
+use crate::Reply;
+use crate::authentication::{self, Admission};
+use crate::context::{Connection, Context, Services};
+use crate::forward::{self, Forwarded};
+use crate::handlers::api_versions;
+use crate::quotas::Resource;
+use crate::table::{self, Api, Route, Scope};
+use crate::throttling::{RequestTime, timed};
+use ottla_base::env::BoxFuture;
+use ottla_base::error::ErrorCode;
+use ottla_wire::header::{self, RequestHead};
+use ottla_wire::reply::{Body, NotEncodable, Response, ResponseTo};
+use ottla_wire::{PRIVATE_API, bridge, guard, schema, text};
 
 /// The result of dispatching a request, once everything that must keep the order of the connection is done.
 pub enum DispatchOutcome {
@@ -322,7 +322,7 @@ mod tests {
     use bytes::BytesMut;
 
     use super::*;
-    use crate::wire::generate::Generator;
+    use ottla_wire::generate::Generator;
 
     fn frame(api_key: i16, version: i16, body: &[u8]) -> Bytes {
         let mut frame = BytesMut::new();
@@ -382,7 +382,7 @@ mod tests {
     fn the_answer_to_an_unknown_version_is_readable_by_the_oldest_client() {
         let to = ResponseTo { api_key: table::API_VERSIONS, version: 0, correlation_id: 9 };
         let response = encode(to, api_versions::unknown_version()).unwrap();
-        let mut outgoing = crate::wire::reply::Outgoing::default();
+        let mut outgoing = ottla_wire::reply::Outgoing::default();
         outgoing.push(response);
         let bytes = bytes::Buf::copy_to_bytes(&mut outgoing, 20);
         // Size, correlation id, error 35, one key: ApiVersions from 0 to 5.

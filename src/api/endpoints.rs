@@ -5,10 +5,10 @@
 
 use std::sync::Arc;
 
-use crate::env::Env;
-use crate::error::ErrorCode;
-use crate::ids::BrokerId;
-use crate::metadata::{Broker, ClusterImage, Endpoint, PartitionRegistration};
+use ottla_base::env::Env;
+use ottla_base::error::ErrorCode;
+use ottla_base::ids::BrokerId;
+use ottla_metadata::{Broker, ClusterImage, Endpoint, PartitionRegistration};
 
 /// The address of `broker` on `listener`, if it has one.
 pub fn endpoint<'a>(broker: &'a Broker, listener: &str) -> Option<&'a Endpoint> {

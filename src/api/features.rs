@@ -2,7 +2,7 @@
 //!
 //! Only what is built is listed. Levels are Kafka's numbers, because tools print them by Kafka's names.
 
-use crate::api::Services;
+use crate::Services;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct SupportedFeature {

@@ -7,9 +7,9 @@ use bytes::{BufMut, Bytes, BytesMut};
 
 use super::fetch_session::FetchKey;
 use super::redirects::Node;
-use crate::error::ErrorCode;
-use crate::ids::{BrokerId, LeaderEpoch, Offset};
-use crate::partitions::Divergence;
+use ottla_base::error::ErrorCode;
+use ottla_base::ids::{BrokerId, LeaderEpoch, Offset};
+use ottla_partitions::Divergence;
 
 /// From this version on an answer names the leaders of partitions that are led elsewhere (KIP-951).
 pub const NAMES_LEADERS_SINCE: i16 = 16;

@@ -12,10 +12,10 @@ use kafka_protocol::messages::FetchRequest;
 use parking_lot::Mutex;
 use uuid::Uuid;
 
-use crate::error::ErrorCode;
-use crate::ids::Offset;
-use crate::partitions::{PartitionFetch, Read, Reads};
-use crate::sabotage;
+use ottla_base::error::ErrorCode;
+use ottla_base::ids::Offset;
+use ottla_base::sabotage;
+use ottla_partitions::{PartitionFetch, Read, Reads};
 
 /// Epoch of a request that ends its session and wants none.
 const EPOCH_FINAL: i32 = -1;
@@ -302,7 +302,7 @@ mod tests {
     use bytes::Bytes;
 
     use super::*;
-    use crate::partitions::LogOffsets;
+    use ottla_partitions::LogOffsets;
 
     fn key(partition: i32) -> FetchKey {
         FetchKey { topic: "t".into(), topic_id: Uuid::nil(), partition }

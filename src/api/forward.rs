@@ -20,12 +20,12 @@ use kafka_protocol::protocol::Request;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-use crate::api::context::{Connection, Context};
-use crate::api::principal::Principal;
-use crate::error::{ApiError, ErrorCode};
-use crate::peer::{self, Address, Connector, Peer, PeerFailed};
-use crate::wire::header::{self, RequestHead};
-use crate::wire::reply::{Response, ResponseTo};
+use crate::context::{Connection, Context};
+use crate::principal::Principal;
+use ottla_base::error::{ApiError, ErrorCode};
+use ottla_peer::{Address, Connector, Peer, PeerFailed};
+use ottla_wire::header::{self, RequestHead};
+use ottla_wire::reply::{Response, ResponseTo};
 
 /// Timeout for finding a controller that takes a request, and for its response (`request.timeout.ms`).
 const TIMEOUT: Duration = Duration::from_secs(30);
@@ -121,14 +121,14 @@ pub async fn forward_part<Q: Request>(
     let head = RequestHead { api_key: Q::KEY, version, ..ctx.request.clone() };
     let mut frame = BytesMut::new();
     header::put_request(&mut frame, &head);
-    frame.extend_from_slice(&peer::encode(version, request).map_err(failed)?);
+    frame.extend_from_slice(&ottla_peer::encode(version, request).map_err(failed)?);
     let part = Context { request: head, ..ctx.clone() };
     match forward(&part, frame.freeze()).await {
         Forwarded::Answered(response) => {
             let answer = response.without_size();
             let parsed = header::parse_response(&answer, Q::KEY, version);
             let (_, body) = parsed.map_err(|malformed| failed(malformed.to_string()))?;
-            peer::decode::<Q>(version, body).map(Some).map_err(failed)
+            ottla_peer::decode::<Q>(version, body).map(Some).map_err(failed)
         }
         Forwarded::NotTaken => Ok(None),
         Forwarded::Lost => Err(ErrorCode::RequestTimedOut.into()),

@@ -9,10 +9,10 @@ use kafka_protocol::messages::incremental_alter_configs_request::{AlterConfigsRe
 use kafka_protocol::messages::{AlterConfigsRequest, IncrementalAlterConfigsRequest, alter_configs_request};
 use kafka_protocol::protocol::StrBytes;
 
-use crate::api::alterations::RequestedAlteration;
-use crate::api::translate::text;
-use crate::api::{Context, forward};
-use crate::error::{ApiError, ErrorCode};
+use crate::alterations::RequestedAlteration;
+use crate::translate::text;
+use crate::{Context, forward};
+use ottla_base::error::{ApiError, ErrorCode};
 
 /// The versions that brokers send to controllers.
 const ALTER_CONFIGS_VERSION: i16 = 2;

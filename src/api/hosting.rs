@@ -5,11 +5,11 @@
 
 use std::sync::Arc;
 
-use crate::api::Services;
-use crate::error::ErrorCode;
-use crate::ids::{PartitionIndex, TopicIdPartition};
-use crate::metadata::ClusterImage;
-use crate::partitions::Partition;
+use crate::Services;
+use ottla_base::error::ErrorCode;
+use ottla_base::ids::{PartitionIndex, TopicIdPartition};
+use ottla_metadata::ClusterImage;
+use ottla_partitions::Partition;
 
 impl Services {
     /// The partition called `topic`-`index` in `image`, hosted here. `UnknownTopicOrPartition` if the image has none,

@@ -1,19 +1,19 @@
 //! The topics a broker creates by itself: internal topics, and those whose metadata a client requested.
 //!
-//! Invariants: one creation of a topic runs at a time ([`crate::api::topics_in_creation`]). A failed creation is logged
+//! Invariants: one creation of a topic runs at a time ([`crate::topics_in_creation`]). A failed creation is logged
 //! and forgotten: the client that missed the topic repeats its request, and that starts the next attempt
 //! (`DefaultAutoTopicCreationManager`).
 
 use std::sync::Arc;
 
-use crate::api::Services;
-use crate::api::admin_log::AdminLog;
-use crate::api::endpoints::live_brokers;
-use crate::api::topics_in_creation::CreationGuard;
-use crate::config::Config;
-use crate::error::{ApiError, ErrorCode};
-use crate::ids::internal_topics::{CONSUMER_OFFSETS, SHARE_GROUP_STATE, TRANSACTION_STATE};
-use crate::metadata::{CreatedTopic, MutationQuota, NewTopic};
+use crate::Services;
+use crate::admin_log::AdminLog;
+use crate::endpoints::live_brokers;
+use crate::topics_in_creation::CreationGuard;
+use ottla_base::error::{ApiError, ErrorCode};
+use ottla_base::ids::internal_topics::{CONSUMER_OFFSETS, SHARE_GROUP_STATE, TRANSACTION_STATE};
+use ottla_config::Config;
+use ottla_metadata::{CreatedTopic, MutationQuota, NewTopic};
 
 impl Services {
     /// Makes sure the internal topic `name` exists, creating it if need be, and returns once its partitions are hosted.
@@ -153,7 +153,7 @@ fn new_topic(name: &str, partitions: i32, replication_factor: i16, configs: &[(&
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::config::Sources;
+    use ottla_config::Sources;
 
     #[test]
     fn a_default_shrinks_to_the_cluster_and_a_setting_does_not() {

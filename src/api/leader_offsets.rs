@@ -15,12 +15,12 @@ use kafka_protocol::messages::{BrokerId as WireBrokerId, ListOffsetsRequest, Lis
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-use crate::api::endpoints::endpoint;
-use crate::api::offset_lookups::special;
-use crate::api::translate::topic_name;
-use crate::ids::{Offset, PartitionIndex, TopicIdPartition, TopicName};
-use crate::metadata::ClusterImage;
-use crate::peer::{Address, Connector, Peer};
+use crate::endpoints::endpoint;
+use crate::offset_lookups::special;
+use crate::translate::topic_name;
+use ottla_base::ids::{Offset, PartitionIndex, TopicIdPartition, TopicName};
+use ottla_metadata::ClusterImage;
+use ottla_peer::{Address, Connector, Peer};
 
 /// The first flexible version; every broker that can be in a cluster serves it.
 const VERSION: i16 = 6;
@@ -175,12 +175,12 @@ mod tests {
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
     use super::*;
-    use crate::env::memory::MemoryNetwork;
-    use crate::env::{Duplex, Env};
-    use crate::ids::{BrokerId, KafkaUuid};
-    use crate::metadata::{Broker, Endpoint, MetadataRecord, PartitionRegistration};
-    use crate::wire::frame::FrameBuffer;
-    use crate::wire::header;
+    use ottla_base::env::memory::MemoryNetwork;
+    use ottla_base::env::{Duplex, Env};
+    use ottla_base::ids::{BrokerId, KafkaUuid};
+    use ottla_metadata::{Broker, Endpoint, MetadataRecord, PartitionRegistration};
+    use ottla_wire::frame::FrameBuffer;
+    use ottla_wire::header;
 
     const LISTENER: &str = "BROKERS";
     const TOPIC: KafkaUuid = KafkaUuid(7);

@@ -12,8 +12,8 @@ use std::fmt::Write;
 use kafka_protocol::messages::incremental_alter_configs_request::AlterableConfig;
 use parking_lot::Mutex;
 
-use crate::api::config_changes::operation;
-use crate::error::{ApiError, ErrorCode};
+use crate::config_changes::operation;
+use ottla_base::error::{ApiError, ErrorCode};
 
 const ROOT: &str = "root";
 
@@ -197,7 +197,7 @@ mod tests {
     use std::sync::Arc;
 
     use super::*;
-    use crate::api::translate::text;
+    use crate::translate::text;
 
     fn change(name: &str, operation: i8, value: Option<&str>) -> AlterableConfig {
         AlterableConfig::default().with_name(text(name)).with_config_operation(operation).with_value(value.map(text))

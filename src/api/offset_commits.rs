@@ -3,10 +3,10 @@
 //! Invariants: a partition that does not exist keeps no other from being committed. There is one code for each
 //! partition of the request, in its order.
 
-use crate::coordinator::group::{CommitPartition, CommitTopic, TopicOutcome};
-use crate::error::ErrorCode;
-use crate::ids::TopicId;
-use crate::metadata::ClusterImage;
+use ottla_base::error::ErrorCode;
+use ottla_base::ids::TopicId;
+use ottla_coordinator::group::{CommitPartition, CommitTopic, TopicOutcome};
+use ottla_metadata::ClusterImage;
 
 /// The offsets that a request has for one topic.
 pub struct RequestedOffsets<'a> {

@@ -3,9 +3,9 @@
 //! Invariant: no answer lies at or beyond what the caller may fetch, and none is given while a new leader does not know
 //! yet what the old one committed: its high watermark may still be below offsets that consumers have seen (KIP-207).
 
-use crate::error::ErrorCode;
-use crate::ids::{LeaderEpoch, Offset, WallMillis};
-use crate::partitions::{Isolation, OffsetReader, Partition};
+use ottla_base::error::ErrorCode;
+use ottla_base::ids::{LeaderEpoch, Offset, WallMillis};
+use ottla_partitions::{Isolation, OffsetReader, Partition};
 
 /// Timestamps with a meaning of their own (`ListOffsetsRequest`).
 pub mod special {

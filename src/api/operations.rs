@@ -3,8 +3,8 @@
 //!
 //! Invariant: bit = 1 << operation code. Without an authorizer, a set holds everything that the resource supports.
 
-use crate::api::authorizer::{Access, Rights};
-use crate::security::acl::{CLUSTER_NAME, Operation, ResourceType};
+use crate::authorizer::{Access, Rights};
+use ottla_security::acl::{CLUSTER_NAME, Operation, ResourceType};
 
 /// The value of the field when the caller did not ask.
 pub const NOT_ASKED: i32 = i32::MIN;

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use bytes::{BufMut, Bytes, BytesMut};
 
-use crate::wire::primitives::{Cursor, put_string_length, put_unsigned_varint};
+use ottla_wire::primitives::{Cursor, put_string_length, put_unsigned_varint};
 
 /// The version of the bytes (`DefaultPrincipalData`).
 const VERSION: i16 = 0;

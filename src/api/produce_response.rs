@@ -8,13 +8,13 @@ use kafka_protocol::messages::produce_response::{
 };
 use kafka_protocol::protocol::StrBytes;
 
-use crate::api::context::Services;
-use crate::api::deadlines::millis;
-use crate::api::redirects::Redirects;
-use crate::api::translate::text;
-use crate::error::ErrorCode;
-use crate::ids::{PartitionIndex, TopicId};
-use crate::partitions::{AppendRefused, Produced};
+use crate::context::Services;
+use crate::deadlines::millis;
+use crate::redirects::Redirects;
+use crate::translate::text;
+use ottla_base::error::ErrorCode;
+use ottla_base::ids::{PartitionIndex, TopicId};
+use ottla_partitions::{AppendRefused, Produced};
 
 /// One partition's part of the request: an appended batch that waits to be acknowledged, or why there is none.
 pub(super) type Appending = Result<Produced, AppendRefused>;

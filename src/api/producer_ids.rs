@@ -10,9 +10,9 @@ use std::sync::atomic::{AtomicI64, Ordering};
 
 use arc_swap::ArcSwap;
 
-use crate::error::ErrorCode;
-use crate::ids::ProducerId;
-use crate::metadata::Metadata;
+use ottla_base::error::ErrorCode;
+use ottla_base::ids::ProducerId;
+use ottla_metadata::Metadata;
 
 /// A reserved range with the next id in it.
 struct Block {

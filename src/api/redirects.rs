@@ -6,9 +6,9 @@
 
 use std::collections::BTreeSet;
 
-use crate::api::endpoints;
-use crate::ids::{BrokerId, LeaderEpoch, PartitionIndex, TopicId};
-use crate::metadata::ClusterImage;
+use crate::endpoints;
+use ottla_base::ids::{BrokerId, LeaderEpoch, PartitionIndex, TopicId};
+use ottla_metadata::ClusterImage;
 
 /// The leaders that one answer names.
 pub struct Redirects<'a> {
@@ -55,8 +55,8 @@ impl<'a> Redirects<'a> {
 mod tests {
 
     use super::*;
-    use crate::ids::KafkaUuid;
-    use crate::metadata::{Broker, Endpoint, MetadataRecord, PartitionRegistration};
+    use ottla_base::ids::KafkaUuid;
+    use ottla_metadata::{Broker, Endpoint, MetadataRecord, PartitionRegistration};
 
     fn broker(id: i32, listener: &str, fenced: bool) -> MetadataRecord {
         let (host, protocol) = (format!("h{id}"), "PLAINTEXT".to_owned());

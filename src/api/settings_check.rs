@@ -1,8 +1,8 @@
 //! Validates the settings of a resource before the controller accepts a change.
 
-use crate::config::Config;
-use crate::error::{ApiError, ErrorCode};
-use crate::metadata::{ResourceKind, SettingMap};
+use ottla_base::error::{ApiError, ErrorCode};
+use ottla_config::Config;
+use ottla_metadata::{ResourceKind, SettingMap};
 
 /// Checks all settings of one resource together; the error is Kafka's (`ControllerConfigurationValidator`). The
 /// settings of a broker were checked by that broker, which alone knows what is in force.

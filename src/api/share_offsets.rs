@@ -6,13 +6,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::api::Services;
-use crate::coordinator::group::{
+use crate::Services;
+use ottla_base::error::{ApiError, ErrorCode};
+use ottla_base::ids::{LeaderEpoch, Offset, TopicId, TopicIdPartition};
+use ottla_coordinator::group::{
     BeginShareDeletion, GroupId, PartitionSet, SetShareOffsets, ShareDeletion, SharedPartitionsChanged,
 };
-use crate::coordinator::share::{DeleteShareState, SharePartitionKey, ShareStateSummary, SummarizeShareState};
-use crate::error::{ApiError, ErrorCode};
-use crate::ids::{LeaderEpoch, Offset, TopicId, TopicIdPartition};
+use ottla_coordinator::share::{DeleteShareState, SharePartitionKey, ShareStateSummary, SummarizeShareState};
 
 /// How far a share group has come in one partition.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

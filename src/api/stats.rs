@@ -8,8 +8,8 @@ use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use crate::error::ErrorCode;
-use crate::metrics::{HistogramReading, TimeHistogram};
+use ottla_base::error::ErrorCode;
+use ottla_metrics::{HistogramReading, TimeHistogram};
 
 /// Above the highest API key of Kafka 4.4 (94).
 const API_KEYS: usize = 128;

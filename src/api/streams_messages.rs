@@ -9,13 +9,13 @@ use std::sync::Arc;
 use kafka_protocol::protocol::buf::{ByteBuf, ByteBufMut};
 use kafka_protocol::protocol::{Decodable, Encodable, HeaderVersion, Message, Request, VersionRange};
 
-use crate::coordinator::group::streams_records::{
+use ottla_base::error::ErrorCode;
+use ottla_base::ids::{Offset, PartitionIndex, TopicName};
+use ottla_coordinator::group::streams_records::{
     EndpointValue, InternalTopicValue, KeyValue, SubtopologyTasks, TopologyValue,
 };
-pub use crate::coordinator::message::NullableStruct;
-use crate::coordinator::message::{decode_message, encode_message, structure};
-use crate::error::ErrorCode;
-use crate::ids::{Offset, PartitionIndex, TopicName};
+pub use ottla_coordinator::message::NullableStruct;
+use ottla_coordinator::message::{decode_message, encode_message, structure};
 
 structure! {
     /// How far a member has restored a task.
@@ -395,11 +395,11 @@ impl Request for StreamsGroupTopologyDescriptionUpdateRequest {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::wire::generate::Generator;
-    use crate::wire::schema;
+    use ottla_wire::generate::Generator;
+    use ottla_wire::schema;
 
     /// What fits the shape is read whole, and written back as it was.
-    fn check<T: crate::coordinator::message::MessageField>(shape: &schema::Message, version: i16, name: &str) {
+    fn check<T: ottla_coordinator::message::MessageField>(shape: &schema::Message, version: i16, name: &str) {
         let mut generator = Generator::new(version as u64);
         for _ in 0..100 {
             let body = generator.body(shape);

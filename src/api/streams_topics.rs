@@ -2,9 +2,9 @@
 //!
 //! Invariant: one creation of a topic runs at a time, however many members miss it.
 
-use crate::api::Context;
-use crate::coordinator::group::streams_records::InternalTopicValue;
-use crate::metadata::{MutationQuota, NewTopic};
+use crate::Context;
+use ottla_coordinator::group::streams_records::InternalTopicValue;
+use ottla_metadata::{MutationQuota, NewTopic};
 
 /// How many failures an answer names.
 const NAMED_MAX: usize = 3;

@@ -3,7 +3,7 @@
 //! Dispatch, the answer to ApiVersions and `docs/apis.md` all read this table; nothing else registers an API. A row
 //! `api!(key, name, versions, route, handler(Request))` decodes with the protocol crate, awaits
 //! `handlers::<handler>::handle(&Context, Request)` and encodes what that returns: a message of the crate, or a
-//! [`crate::wire::reply::Body`] that the handler encoded itself.
+//! [`ottla_wire::reply::Body`] that the handler encoded itself.
 //!
 //! Invariants: keys ascend; every version in a row has a shape in `wire::schema` and is known to the protocol crate, or
 //! has a row in `wire::bridge`; the advertised range covers the served one.
@@ -15,22 +15,22 @@ use bytes::Bytes;
 use kafka_protocol::messages::*;
 use kafka_protocol::protocol::Request;
 
-use crate::api::Reply;
-use crate::api::authorizer::Operation::{
+use crate::Reply;
+use crate::authorizer::Operation::{
     Alter, AlterConfigs, ClusterAction, Create, CreateTokens, Delete, Describe, DescribeConfigs, DescribeTokens,
     IdempotentWrite, Read, Write,
 };
-use crate::api::authorizer::Requirement;
-use crate::api::authorizer::ResourceType::{Cluster, DelegationToken, Group, Topic, TransactionalId, User};
-use crate::api::context::Context;
-use crate::api::denials::{Authorized, Verdict};
-use crate::api::dispatch::{DispatchOutcome, decode, decode_in, finish};
-use crate::api::handlers;
-use crate::api::streams_messages::{
+use crate::authorizer::Requirement;
+use crate::authorizer::ResourceType::{Cluster, DelegationToken, Group, Topic, TransactionalId, User};
+use crate::context::Context;
+use crate::denials::{Authorized, Verdict};
+use crate::dispatch::{DispatchOutcome, decode, decode_in, finish};
+use crate::handlers;
+use crate::streams_messages::{
     StreamsGroupDescribeRequest, StreamsGroupHeartbeatRequest, StreamsGroupTopologyDescriptionUpdateRequest,
 };
-use crate::env::BoxFuture;
-use crate::wire::schema::{self, Direction};
+use ottla_base::env::BoxFuture;
+use ottla_wire::schema::{self, Direction};
 
 pub struct Api {
     pub key: i16,
@@ -100,7 +100,7 @@ impl Api {
         self
     }
 
-    /// Decodes a body that [`crate::wire::guard`] let pass, as a request of `version`: the number of bytes behind it,
+    /// Decodes a body that [`ottla_wire::guard`] let pass, as a request of `version`: the number of bytes behind it,
     /// or the error. For tests; nothing is done about the request.
     pub fn decodes(&self, version: i16, body: Bytes) -> Result<usize, String> {
         (self.decodes)(version, body)
@@ -497,8 +497,8 @@ fn missing_apis() -> impl Iterator<Item = (i16, &'static str)> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::wire::generate::Generator;
-    use crate::wire::guard;
+    use ottla_wire::generate::Generator;
+    use ottla_wire::guard;
 
     #[test]
     fn rows_ascend_and_agree_with_the_shapes() {

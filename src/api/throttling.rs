@@ -13,10 +13,10 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-use crate::api::context::Context;
-use crate::api::quotas::{Measured, Quotas, Resource};
-use crate::env::Env;
-use crate::metadata::MutationQuota;
+use crate::context::Context;
+use crate::quotas::{Measured, Quotas, Resource};
+use ottla_base::env::Env;
+use ottla_metadata::MutationQuota;
 
 /// The time until which a connection is not read.
 #[derive(Default)]

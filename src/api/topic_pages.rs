@@ -10,12 +10,12 @@ use kafka_protocol::messages::describe_topic_partitions_response::{
 };
 use kafka_protocol::messages::{BrokerId as WireBrokerId, DescribeTopicPartitionsResponse};
 
-use crate::api::endpoints;
-use crate::api::translate::{broker_ids, topic_name};
-use crate::error::ErrorCode;
-use crate::ids::check_topic_name;
-use crate::ids::internal_topics::is_internal;
-use crate::metadata::{ClusterImage, PartitionRegistration, Topic};
+use crate::endpoints;
+use crate::translate::{broker_ids, topic_name};
+use ottla_base::error::ErrorCode;
+use ottla_base::ids::check_topic_name;
+use ottla_base::ids::internal_topics::is_internal;
+use ottla_metadata::{ClusterImage, PartitionRegistration, Topic};
 
 /// Where a page starts: topics before this one are left out, and of it the partitions before this one.
 #[derive(Clone, Copy)]
@@ -116,8 +116,8 @@ fn page(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::ids::KafkaUuid;
-    use crate::metadata::MetadataRecord;
+    use ottla_base::ids::KafkaUuid;
+    use ottla_metadata::MetadataRecord;
 
     /// A cluster with topics of these numbers of partitions.
     fn image(topics: &[(&str, i32)]) -> ClusterImage {

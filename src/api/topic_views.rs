@@ -6,12 +6,12 @@
 use kafka_protocol::messages::BrokerId as WireBrokerId;
 use kafka_protocol::messages::metadata_response::{MetadataResponsePartition, MetadataResponseTopic};
 
-use crate::api::endpoints;
-use crate::api::translate::{broker_ids, topic_name};
-use crate::error::ErrorCode;
-use crate::ids::check_topic_name;
-use crate::ids::internal_topics::is_internal;
-use crate::metadata::{ClusterImage, PartitionRegistration, Topic};
+use crate::endpoints;
+use crate::translate::{broker_ids, topic_name};
+use ottla_base::error::ErrorCode;
+use ottla_base::ids::check_topic_name;
+use ottla_base::ids::internal_topics::is_internal;
+use ottla_metadata::{ClusterImage, PartitionRegistration, Topic};
 
 /// The image as a caller on one listener sees it through one version.
 pub struct TopicView<'a> {
@@ -77,8 +77,8 @@ impl TopicView<'_> {
 mod tests {
 
     use super::*;
-    use crate::ids::{BrokerId, KafkaUuid};
-    use crate::metadata::{Broker, Endpoint, MetadataRecord};
+    use ottla_base::ids::{BrokerId, KafkaUuid};
+    use ottla_metadata::{Broker, Endpoint, MetadataRecord};
 
     fn broker(id: i32, listener: &str, fenced: bool) -> MetadataRecord {
         let endpoint =

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
-use crate::ids::TopicName;
+use ottla_base::ids::TopicName;
 
 /// The names being created. Cheap to clone: clones are one set.
 #[derive(Clone, Default)]

@@ -5,9 +5,9 @@
 use kafka_protocol::messages::{BrokerId as WireBrokerId, TopicName as WireTopicName};
 use kafka_protocol::protocol::StrBytes;
 
-use crate::error::ApiError;
-use crate::ids::BrokerId;
-pub use crate::security::acl::java_address as address;
+use ottla_base::error::ApiError;
+use ottla_base::ids::BrokerId;
+pub use ottla_security::acl::java_address as address;
 
 /// A string as the protocol crate holds it.
 pub fn text(value: &str) -> StrBytes {
@@ -44,7 +44,7 @@ pub fn message(error: &ApiError) -> Option<StrBytes> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::error::ErrorCode;
+    use ottla_base::error::ErrorCode;
 
     #[test]
     fn names_have_the_order_of_a_real_kafka() {

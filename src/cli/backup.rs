@@ -8,10 +8,9 @@ use clap::Args;
 
 use super::progress::with_progress;
 use super::{print_line, refuse};
-use crate::config::Loaded;
-use crate::env::Env;
-use crate::offline;
-use crate::server::{AdminCommand, AdminResponse, SOCKET};
+use ottla_base::env::Env;
+use ottla_config::Loaded;
+use ottla_server::{AdminCommand, AdminResponse, SOCKET};
 
 /// What is said of a backup that the broker has made and this command cannot find.
 const ELSEWHERE: &str = "the backup is not here: the broker sees another folder under this path, and has written it \
@@ -45,14 +44,24 @@ impl Backup {
             Ok(destination) => destination,
             Err(failure) => return refuse(&format!("{}: {failure}", self.destination.display()), 2),
         };
-        let was_backup = offline::is_backup(&destination);
+        let was_backup = ottla_offline::is_backup(&destination);
         let order = AdminCommand::Backup { destination: destination.clone(), own_copies: self.copy };
-        let made = || if self.copy { offline::own_bytes(&destination) } else { offline::stored_bytes(&[&destination]) };
-        match with_progress("backup", || (made(), offline::stored_bytes(directories)), || ask(directories, &order)) {
+        let made = || {
+            if self.copy {
+                ottla_offline::own_bytes(&destination)
+            } else {
+                ottla_offline::stored_bytes(&[&destination])
+            }
+        };
+        match with_progress(
+            "backup",
+            || (made(), ottla_offline::stored_bytes(directories)),
+            || ask(directories, &order),
+        ) {
             Err(why) => refuse(&why, 2),
             Ok(AdminResponse::Failed(why)) => refuse(&why, 1),
             // The broker refuses a folder with a backup in it, so one that was here before is not the new one.
-            Ok(AdminResponse::Done { .. }) if was_backup || !offline::is_backup(&destination) => {
+            Ok(AdminResponse::Done { .. }) if was_backup || !ottla_offline::is_backup(&destination) => {
                 refuse(&format!("{}: {ELSEWHERE}", destination.display()), 1)
             }
             Ok(AdminResponse::Done { files, bytes }) => {
@@ -100,8 +109,8 @@ pub(super) struct Restore {
 
 impl Restore {
     pub(super) fn run(&self) -> ExitCode {
-        let measure = || (offline::stored_bytes(&self.directories), offline::stored_bytes(&[&self.backup]));
-        match with_progress("restore", measure, || offline::restore(&self.backup, &self.directories)) {
+        let measure = || (ottla_offline::stored_bytes(&self.directories), ottla_offline::stored_bytes(&[&self.backup]));
+        match with_progress("restore", measure, || ottla_offline::restore(&self.backup, &self.directories)) {
             Err(why) => refuse(&why, 1),
             Ok(manifest) => {
                 let (node, cluster) = (manifest.node_id, manifest.cluster_id);

@@ -6,10 +6,10 @@ use std::process::ExitCode;
 use clap::Args;
 
 use super::{MACHINE, environment, read_text, refuse};
-use crate::config::ClientSettings;
-use crate::env::Env;
-use crate::peer::{Address, Connector};
-use crate::redrive;
+use ottla_base::env::Env;
+use ottla_config::ClientSettings;
+use ottla_peer::{Address, Connector};
+use ottla_tools::redrive;
 
 /// The arguments that Kafka's tools share.
 #[derive(Args)]

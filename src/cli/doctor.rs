@@ -5,8 +5,8 @@ use std::process::ExitCode;
 use clap::Args;
 
 use super::{print_line, refuse};
-use crate::doctor::{self, Target};
-use crate::env::Env;
+use ottla_base::env::Env;
+use ottla_tools::doctor::{self, Target};
 
 /// Probe any Kafka broker, Ottla or not: which APIs and versions it serves, and how it behaves, beside Kafka 4.4.
 ///

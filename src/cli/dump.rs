@@ -8,7 +8,7 @@ use std::process::ExitCode;
 use clap::Args;
 
 use super::refuse;
-use crate::offline::{self, DumpRequest};
+use ottla_offline::DumpRequest;
 
 /// Print what data directories hold that no broker is running on: partitions and their batches, records if asked for.
 ///
@@ -68,7 +68,7 @@ impl DumpArgs {
         };
         let mut out = std::io::BufWriter::new(std::io::stdout().lock());
         // A reader that has seen enough (`| head`) closes the pipe: that is an end, not a failure.
-        let dumped = offline::dump(&request, &mut |line| writeln!(out, "{line}").is_ok());
+        let dumped = ottla_offline::dump(&request, &mut |line| writeln!(out, "{line}").is_ok());
         let _ = out.flush();
         match dumped {
             Ok(()) => ExitCode::SUCCESS,

@@ -28,11 +28,11 @@ mod storage;
 mod topics;
 mod verify;
 
-use crate::api::loggers::ApplyFilter;
-use crate::config::{self, Config, Loaded, Machine, Sources};
-use crate::env::{self, Env};
-use crate::peer::kubernetes;
-use crate::server::{Server, Start, check_security};
+use ottla_api::loggers::ApplyFilter;
+use ottla_base::env::{self, Env};
+use ottla_config::{Config, Loaded, Machine, Sources};
+use ottla_peer::kubernetes;
+use ottla_server::{Server, Start, check_security};
 use signals::Signals;
 
 /// How long the process waits at its end for tasks and blocking work that use the disks.
@@ -121,7 +121,7 @@ pub fn main() -> ExitCode {
         | None => {}
     }
     let environment = environment();
-    let cluster_id = config::cluster_id(&environment);
+    let cluster_id = ottla_config::cluster_id(&environment);
     let sources = sources(&cli, environment);
     let loaded = match sources.and_then(|sources| Config::load_on(sources, MACHINE).map_err(|e| e.to_string())) {
         Ok(loaded) => loaded,
@@ -172,12 +172,12 @@ fn sources(cli: &Cli, env: Vec<(String, String)>) -> Result<Sources, String> {
 /// The text of a file that a user wrote, in whichever encoding.
 fn read_text(path: &Path) -> Result<String, String> {
     let bytes = std::fs::read(path).map_err(|e| format!("{}: {e}", path.display()))?;
-    config::decode(&bytes).map_err(|why| format!("{}: {why}", path.display()))
+    ottla_config::decode(&bytes).map_err(|why| format!("{}: {why}", path.display()))
 }
 
 /// The environment as text. Values are read as files are: one of them may come from a script in Latin-1.
 fn environment() -> Vec<(String, String)> {
-    let text = |value: std::ffi::OsString| config::decode(&value.into_vec()).ok();
+    let text = |value: std::ffi::OsString| ottla_config::decode(&value.into_vec()).ok();
     std::env::vars_os().filter_map(|(name, value)| Some((name.into_string().ok()?, text(value)?))).collect()
 }
 
@@ -216,9 +216,9 @@ fn print_line(line: impl Display) {
 
 fn print_document(document: &str) -> ExitCode {
     let text = match document {
-        "apis" => crate::api::apis_markdown(),
-        "configuration" => crate::config::configuration_markdown(),
-        "metrics" => crate::metrics::metrics_markdown(),
+        "apis" => ottla_api::apis_markdown(),
+        "configuration" => ottla_config::configuration_markdown(),
+        "metrics" => ottla_metrics::metrics_markdown(),
         other => return refuse(&format!("docs {other}: expected apis, configuration or metrics"), 2),
     };
     text.lines().for_each(print_line);

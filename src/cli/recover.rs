@@ -8,10 +8,10 @@ use clap::Args;
 use super::client::run_client;
 use super::storage::controller_endpoints;
 use super::{CLOSE_TIMEOUT, print_error, print_line, refuse};
-use crate::config::Config;
-use crate::env::Env;
-use crate::ids::BrokerId;
-use crate::offline::{RecoverRequest, Rescue, RescueKind};
+use ottla_base::env::Env;
+use ottla_base::ids::BrokerId;
+use ottla_config::Config;
+use ottla_offline::{RecoverRequest, Rescue, RescueKind};
 
 /// Make this stopped node the only voter of its cluster, after most controllers are lost or all have new addresses.
 ///

@@ -6,8 +6,8 @@ use clap::Args;
 
 use super::client::{ClientArgs, run_client};
 use super::{print_error, print_line, refuse};
-use crate::peer::Address;
-use crate::redrive::{self, Filter, RedrivePlan};
+use ottla_peer::Address;
+use ottla_tools::redrive::{self, Filter, RedrivePlan};
 
 /// Send records of a dead-letter topic back to the topics that they come from, in any Kafka cluster.
 ///

@@ -9,8 +9,8 @@ use clap::Args;
 use super::client::{ClientArgs, run_client};
 use super::progress::with_progress;
 use super::{print_error, print_line, refuse};
-use crate::offline::TopicBackup;
-use crate::topic_restore::{RestoredTopic, TopicRestore};
+use ottla_offline::TopicBackup;
+use ottla_tools::topic_restore::{RestoredTopic, TopicRestore};
 
 /// Bring one topic from backups into a running cluster, with its offsets and those of its groups.
 ///

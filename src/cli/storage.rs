@@ -6,10 +6,10 @@ use std::process::ExitCode;
 use clap::{Args, Subcommand};
 
 use super::{print_error, print_line, refuse};
-use crate::api::supported_features;
-use crate::config::{Config, Loaded};
-use crate::env::Env;
-use crate::offline::{self, FormatRequest, Quorum, features};
+use ottla_api::supported_features;
+use ottla_base::env::Env;
+use ottla_config::{Config, Loaded};
+use ottla_offline::{FormatRequest, Quorum, features};
 
 /// What kafka-storage.sh does: prepare data directories, look at them, draw ids.
 ///
@@ -109,7 +109,7 @@ impl Storage {
         let log_dirs: Vec<PathBuf> = loaded.config.broker().log_dirs.iter().map(PathBuf::from).collect();
         match &self.command {
             StorageCommand::Info => {
-                let (text, problems) = offline::info(&log_dirs);
+                let (text, problems) = ottla_offline::info(&log_dirs);
                 print(Ok(text));
                 ExitCode::from(u8::from(problems))
             }
@@ -143,7 +143,7 @@ impl Format {
             supported,
             endpoints: controller_endpoints(&loaded.config),
         };
-        offline::format(&Env::real(), &request)
+        ottla_offline::format(&Env::real(), &request)
     }
 }
 

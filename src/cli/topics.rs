@@ -7,9 +7,9 @@ use clap::{Args, Parser};
 
 use super::client::{ClientArgs, run_client};
 use super::{explain, print_error, print_line};
-use crate::env::Env;
-use crate::peer::Connector;
-use crate::tools::{DescribeFilter, Entry, TopicPlan, api_versions};
+use ottla_base::env::Env;
+use ottla_peer::Connector;
+use ottla_tools::{DescribeFilter, Entry, TopicPlan, api_versions};
 
 /// How long a broker that does not answer yet is waited for, as by Kafka's tools (`default.api.timeout.ms`).
 const PATIENCE: Duration = Duration::from_secs(60);

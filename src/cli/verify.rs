@@ -9,7 +9,7 @@ use serde_json::json;
 
 use super::progress::with_progress;
 use super::{print_line, refuse};
-use crate::offline::{self, Report};
+use ottla_offline::Report;
 
 /// Check every byte of data directories that no broker is running on.
 ///
@@ -33,8 +33,8 @@ impl Verify {
     pub(super) fn run(&self) -> ExitCode {
         let read_bytes = AtomicU64::default();
         // Records are read twice.
-        let measure = || (read_bytes.load(Ordering::Relaxed) / 2, offline::stored_bytes(&self.directories));
-        match with_progress("verify", measure, || offline::verify_counting(&self.directories, &read_bytes)) {
+        let measure = || (read_bytes.load(Ordering::Relaxed) / 2, ottla_offline::stored_bytes(&self.directories));
+        match with_progress("verify", measure, || ottla_offline::verify_counting(&self.directories, &read_bytes)) {
             Err(why) => refuse(&why, 2),
             Ok(report) => {
                 self.print(&report);

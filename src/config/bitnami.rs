@@ -292,7 +292,7 @@ fn option(name: &str, value: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::config::{Config, Sources};
+    use crate::{Config, Sources};
 
     fn load(variables: &[(&str, &str)]) -> Result<Config, String> {
         let base = [

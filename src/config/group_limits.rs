@@ -63,7 +63,7 @@ fn sentence((lower, lower_value): Named, relation: &str, (upper, upper_value): N
 
 #[cfg(test)]
 mod tests {
-    use crate::config::{Config, Sources};
+    use crate::{Config, Sources};
 
     /// Each line says whether Kafka starts with some settings (compat-tests/coordinators).
     #[test]

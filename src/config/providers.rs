@@ -227,7 +227,7 @@ fn kubernetes_object(is_secret: bool, path: &str) -> Result<KubernetesObject, St
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::config::{Config, Sources};
+    use crate::{Config, Sources};
 
     fn files(path: &Path) -> Result<String, String> {
         match path.to_str() {

@@ -4,7 +4,7 @@
 //! refused before.
 
 use super::value::{SettingValue, invalid};
-use crate::ids::KafkaUuid;
+use ottla_base::ids::KafkaUuid;
 
 /// Splits `host:port`; the host may be empty and loses the brackets of an IPv6 address. `None` if it is not one.
 pub fn host_port(text: &str) -> Option<(&str, u16)> {

@@ -10,7 +10,7 @@ use regex::{Regex, RegexBuilder};
 use super::describe::Described;
 use super::layers::{Config, SettingSource};
 use super::table::{SUBSCRIPTION_ROWS, SettingRow, SubscriptionSettings, subscription_row};
-use crate::error::{ApiError, ErrorCode};
+use ottla_base::error::{ApiError, ErrorCode};
 
 /// Memory that one compiled pattern may take.
 const PATTERN_BYTES_MAX: usize = 256 * 1024;

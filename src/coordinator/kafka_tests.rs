@@ -15,9 +15,9 @@ use super::shard::{DecisionContext, Shard, TypedRequest};
 use super::share::{SharePartitionKey, ShareStateRecord, ShareStateShard, SummarizeShareState};
 use super::toy::{MemoryJournal, START_MS};
 use super::transaction::{DescribeTransaction, TransactionRecord, TransactionShard};
-use crate::config::{Config, Sources};
-use crate::ids::internal_topics::{CONSUMER_OFFSETS, SHARE_GROUP_STATE, TRANSACTION_STATE};
-use crate::metadata::{ClusterImage, MetadataRecord, PartitionRegistration};
+use ottla_base::ids::internal_topics::{CONSUMER_OFFSETS, SHARE_GROUP_STATE, TRANSACTION_STATE};
+use ottla_config::{Config, Sources};
+use ottla_image::{ClusterImage, MetadataRecord, PartitionRegistration};
 
 fn bytes(hex: &str) -> Bytes {
     (0..hex.len()).step_by(2).map(|at| u8::from_str_radix(&hex[at..at + 2], 16).unwrap()).collect()

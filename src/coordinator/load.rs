@@ -9,9 +9,9 @@ use std::ops::ControlFlow;
 use bytes::Bytes;
 
 use super::shard::{Journal, Shard};
-use crate::error::ErrorCode;
-use crate::ids::Offset;
-use crate::records::{self, BatchHeader, EndMarker, Record, RecordChoice};
+use ottla_base::error::ErrorCode;
+use ottla_base::ids::Offset;
+use ottla_records::{BatchHeader, EndMarker, Record, RecordChoice};
 
 /// How much of the journal is read at once.
 const READ_BYTES: usize = 1 << 20;
@@ -55,7 +55,7 @@ pub(super) async fn load<S: Shard>(journal: &dyn Journal, mut shard: S) -> Resul
 /// Replays whole batches, leaving out records before `from`, and returns the offset after them.
 fn replay_batches<S: Shard>(shard: &mut S, from: Offset, batches: Bytes) -> Result<Offset, String> {
     let mut next = from;
-    for batch in records::batches(batches) {
+    for batch in ottla_records::batches(batches) {
         let (header, batch) = batch.map_err(|error| format!("batch after offset {next}: {error}"))?;
         replay_batch(shard, from, &header, &batch)
             .map_err(|reason| format!("batch at offset {}: {reason}", header.base_offset))?;
@@ -80,7 +80,7 @@ fn replay_batch<S: Shard>(shard: &mut S, from: Offset, header: &BatchHeader, bat
         }
         Ok(())
     };
-    let failure = records::visit_records(batch, &RecordChoice::since(from), |record| {
+    let failure = ottla_records::visit_records(batch, &RecordChoice::since(from), |record| {
         replay(record.offset(header), record).map_or_else(ControlFlow::Break, ControlFlow::Continue)
     });
     failure.map_err(|error| error.to_string())?.map_or(Ok(()), Err)
@@ -89,8 +89,8 @@ fn replay_batch<S: Shard>(shard: &mut S, from: Offset, header: &BatchHeader, bat
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::coordinator::toy::{MemoryJournal, START_MS, Toy, batch};
-    use crate::ids::ProducerId;
+    use crate::toy::{MemoryJournal, START_MS, Toy, batch};
+    use ottla_base::ids::ProducerId;
 
     async fn loaded(batches: impl IntoIterator<Item = Bytes>) -> Result<String, String> {
         let journal = MemoryJournal::committing();

@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use bytes::{BufMut, Bytes, BytesMut};
 
-use crate::ids::KafkaUuid;
+use ottla_base::ids::KafkaUuid;
 
 /// The longest string of a version that is not flexible, in bytes of UTF-8. Kafka refuses longer ones while it parses a
 /// request; whatever takes names from a request keeps to it, and writing asserts it.
@@ -410,6 +410,7 @@ impl<T: MessageField> MessageField for Vec<T> {
 ///     }
 /// }
 /// ```
+#[macro_export]
 macro_rules! structure {
     (
         $(#[$attribute:meta])*
@@ -424,10 +425,10 @@ macro_rules! structure {
             pub $field: $type,
         )*}
 
-        impl $crate::coordinator::message::MessageField for $name {
-            fn write(&self, out: &mut $crate::coordinator::message::MessageWriter) {
+        impl $crate::message::MessageField for $name {
+            fn write(&self, out: &mut $crate::message::MessageWriter) {
                 #[allow(unused_mut)]
-                let mut tagged: Vec<(u32, &dyn Fn(&mut $crate::coordinator::message::MessageWriter))> = Vec::new();
+                let mut tagged: Vec<(u32, &dyn Fn(&mut $crate::message::MessageWriter))> = Vec::new();
                 $(
                     let write = structure!(@writer self.$field $($(, $tag)?)?);
                     structure!(@write self.$field, $type, write, out, tagged $(, $default, $versions $(, $tag)?)?);
@@ -435,7 +436,7 @@ macro_rules! structure {
                 out.tagged_fields(&tagged);
             }
 
-            fn read(message: &mut $crate::coordinator::message::MessageReader<'_>, _: &str) -> Result<$name, String> {
+            fn read(message: &mut $crate::message::MessageReader<'_>, _: &str) -> Result<$name, String> {
                 $(
                     #[allow(unused_mut)]
                     let mut $field: $type =
@@ -443,7 +444,7 @@ macro_rules! structure {
                 )*
                 message.tagged_fields(|_tag, _field| {
                     $($($(if _tag == $tag {
-                        $field = $crate::coordinator::message::MessageField::read_tagged(_field, stringify!($field))?;
+                        $field = $crate::message::MessageField::read_tagged(_field, stringify!($field))?;
                         return Ok(true);
                     })?)?)*
                     Ok(false)
@@ -453,10 +454,10 @@ macro_rules! structure {
         }
     };
     (@writer $value:expr) => {
-        |out: &mut $crate::coordinator::message::MessageWriter| $value.write(out)
+        |out: &mut $crate::message::MessageWriter| $value.write(out)
     };
     (@writer $value:expr, $tag:literal) => {
-        |out: &mut $crate::coordinator::message::MessageWriter| $value.write_tagged(out)
+        |out: &mut $crate::message::MessageWriter| $value.write_tagged(out)
     };
     (@write $value:expr, $type:ty, $write:ident, $out:ident, $tagged:ident) => {
         $write($out)
@@ -470,17 +471,17 @@ macro_rules! structure {
         @write $value:expr, $type:ty, $write:ident, $out:ident, $tagged:ident,
         $default:expr, $versions:expr, $tag:literal
     ) => {
-        let is_always_tagged = <$type as $crate::coordinator::message::MessageField>::IS_ALWAYS_TAGGED;
+        let is_always_tagged = <$type as $crate::message::MessageField>::IS_ALWAYS_TAGGED;
         if ($versions).contains(&$out.version) && (is_always_tagged || $value != $default) {
             $tagged.push(($tag, &$write));
         }
     };
     (@read $message:ident, $name:expr) => {
-        $crate::coordinator::message::MessageField::read($message, $name)?
+        $crate::message::MessageField::read($message, $name)?
     };
     (@read $message:ident, $name:expr, $default:expr, $versions:expr) => {
         if ($versions).contains(&$message.version) {
-            $crate::coordinator::message::MessageField::read($message, $name)?
+            $crate::message::MessageField::read($message, $name)?
         } else {
             $default
         }
@@ -493,7 +494,7 @@ macro_rules! structure {
 /// For values that have only ever had one version, which is flexible.
 macro_rules! of_one_version {
     ($($value:ty)*) => {$(
-        impl $crate::coordinator::message::RecordValue for $value {
+        impl $crate::message::RecordValue for $value {
             const VERSION_MAX: i16 = 0;
             const VERSION_FLEXIBLE: i16 = 0;
 
@@ -547,4 +548,4 @@ macro_rules! record_types {
 
 pub(super) use of_one_version;
 pub(super) use record_types;
-pub(crate) use structure;
+pub use structure;

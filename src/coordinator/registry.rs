@@ -15,9 +15,9 @@ use super::runtime::{CoordinatorOptions, HostedShard};
 use super::shard::{Journal, Shard, TransactionMarker, TypedRequest};
 use super::share::ShareStateShard;
 use super::transaction::TransactionShard;
-use crate::env::BoxFuture;
-use crate::error::ErrorCode;
-use crate::ids::{PartitionIndex, TopicPartition, coordinator_partition};
+use ottla_base::env::BoxFuture;
+use ottla_base::error::ErrorCode;
+use ottla_base::ids::{PartitionIndex, TopicPartition, coordinator_partition};
 
 /// The group coordinator of this broker: the shards of `__consumer_offsets` that it leads.
 pub type GroupCoordinator = Shards<GroupShard>;
@@ -155,9 +155,7 @@ impl Coordinators {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::coordinator::toy::{
-        MemoryJournal, Toy, ToyAnswer, ToyRequest, batch, env, marker, options, put, put_in,
-    };
+    use crate::toy::{MemoryJournal, Toy, ToyAnswer, ToyRequest, batch, env, marker, options, put, put_in};
 
     fn shards() -> Shards<Toy> {
         shards_of("__toys")

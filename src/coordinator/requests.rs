@@ -20,7 +20,7 @@ macro_rules! typed_requests {
             $($request($answer),)*
         }
 
-        $(impl $crate::coordinator::shard::TypedRequest<$shard> for $request {
+        $(impl $crate::shard::TypedRequest<$shard> for $request {
             type Answer = $answer;
 
             fn into_request(self) -> $requests {

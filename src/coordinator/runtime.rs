@@ -25,14 +25,14 @@ use super::shard::{
     Decision, DecisionContext, Journal, OpenTransaction, RequestId, Shard, TimerChange, TransactionMarker,
 };
 use super::timers::Timers;
-use crate::config::Config;
-use crate::env::{BoxFuture, Env};
-use crate::error::ErrorCode;
-use crate::ids::{Offset, TopicPartition, WallMillis};
-use crate::metadata::ClusterImage;
-use crate::partitions::Verified;
-use crate::records::BatchBuilder;
-use crate::sabotage;
+use ottla_base::env::{BoxFuture, Env};
+use ottla_base::error::ErrorCode;
+use ottla_base::ids::{Offset, TopicPartition, WallMillis};
+use ottla_base::sabotage;
+use ottla_base::verified::Verified;
+use ottla_config::Config;
+use ottla_image::ClusterImage;
+use ottla_records::BatchBuilder;
 
 /// Requests that may wait for one shard. More are refused with `CoordinatorNotAvailable`, which clients retry.
 pub const MAILBOX_REQUESTS_MAX: usize = 1024;
@@ -461,11 +461,11 @@ fn loses_journal(code: ErrorCode) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::coordinator::toy::{
+    use crate::toy::{
         BATCH_BYTES_MAX, COMMIT_TIMEOUT, MemoryJournal, START_MS, Toy, ToyAnswer, ToyRequest, batch, env, marker,
         options, put, put_in,
     };
-    use crate::records::BatchHeader;
+    use ottla_records::BatchHeader;
 
     fn start(env: &Env, journal: &Arc<MemoryJournal>) -> HostedShard<Toy> {
         let name = TopicPartition::new("__toys", 0);

@@ -9,14 +9,14 @@ use std::fmt::Debug;
 
 use bytes::Bytes;
 
-use crate::config::Config;
-use crate::env::BoxFuture;
-use crate::error::ErrorCode;
-use crate::ids::{Offset, ProducerId, ProducerIdentity, WallMillis};
-use crate::metadata::ClusterImage;
-use crate::partitions::Verified;
-use crate::records::Codec;
-pub use crate::records::TransactionMarker;
+use ottla_base::env::BoxFuture;
+use ottla_base::error::ErrorCode;
+use ottla_base::ids::{Offset, ProducerId, ProducerIdentity, WallMillis};
+use ottla_base::verified::Verified;
+use ottla_config::Config;
+use ottla_image::ClusterImage;
+use ottla_records::Codec;
+pub use ottla_records::TransactionMarker;
 
 /// Names a request within one shard until it is answered. A state machine may keep the id (of a parked JoinGroup) and
 /// answer in a later decision. Ids are not used again before the next load.

@@ -9,10 +9,10 @@ use std::fmt::Write as _;
 
 use super::script_lines::{ScriptLine, duration};
 use super::shard::{Decision, DecisionContext, RequestId, Shard, TimerChange};
-use crate::config::{Config, Sources};
-use crate::error::ErrorCode;
-use crate::ids::{Offset, ProducerId, WallMillis};
-use crate::metadata::ClusterImage;
+use ottla_base::error::ErrorCode;
+use ottla_base::ids::{Offset, ProducerId, WallMillis};
+use ottla_config::{Config, Sources};
+use ottla_image::ClusterImage;
 
 /// A state machine with scripts.
 pub trait Scripted: Shard<Record: PartialEq> {
@@ -188,7 +188,7 @@ fn replay<S: Shard>(shard: &mut S, offset: Offset, entered: &Entered<S::Record>)
 
 /// Plays a script, and compares what follows from each line with what stands beneath it.
 pub fn check_script<S: Scripted>(name: &str) {
-    let path = format!("{}/src/coordinator/{}/scripts/{name}.txt", env!("CARGO_MANIFEST_DIR"), S::FOLDER);
+    let path = format!("{}/{}/scripts/{name}.txt", env!("CARGO_MANIFEST_DIR"), S::FOLDER);
     let script = std::fs::read_to_string(&path).expect("a script");
     let (mut stage, mut actual) = (Stage::<S>::new(), String::new());
     for line in script.lines().filter(|line| !line.starts_with("  ")) {
@@ -217,7 +217,7 @@ macro_rules! scripts {
         mod scripts {
             $(#[test]
             fn $name() {
-                $crate::coordinator::stage::check_script::<super::$shard>(stringify!($name));
+                $crate::stage::check_script::<super::$shard>(stringify!($name));
             })*
         }
     };

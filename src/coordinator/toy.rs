@@ -14,13 +14,13 @@ use super::runtime::CoordinatorOptions;
 use super::shard::{
     Decision, DecisionContext, Journal, OpenTransaction, RequestId, Shard, TimerChange, TransactionMarker, TypedRequest,
 };
-use crate::config::{Config, Sources};
-use crate::env::{BoxFuture, Duplex, Env, Listener, Net};
-use crate::error::ErrorCode;
-use crate::ids::{Offset, ProducerId, ProducerIdentity, WallMillis};
-use crate::metadata::ClusterImage;
-use crate::partitions::Verified;
-use crate::records::{BatchBuilder, BatchHeader, EndMarker, Timestamps, stamp};
+use ottla_base::env::{BoxFuture, Duplex, Env, Listener, Net};
+use ottla_base::error::ErrorCode;
+use ottla_base::ids::{Offset, ProducerId, ProducerIdentity, WallMillis};
+use ottla_base::verified::Verified;
+use ottla_config::{Config, Sources};
+use ottla_image::ClusterImage;
+use ottla_records::{BatchBuilder, BatchHeader, EndMarker, Timestamps, stamp};
 
 /// When every test begins.
 pub const START_MS: WallMillis = 1_700_000_000_000;

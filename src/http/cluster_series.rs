@@ -4,8 +4,8 @@
 
 use super::health::cluster::{self, OfflinePartition};
 use super::series::{flag, set};
-use crate::metadata::{ClusterImage, Topic};
-use crate::metrics as table;
+use ottla_metadata::{ClusterImage, Topic};
+use ottla_metrics as table;
 
 /// Partitions without a leader that have a series each; all of them are counted.
 const OFFLINE_PARTITIONS_MAX: i32 = 100;

@@ -1,4 +1,4 @@
-//! Collects the values of all metrics in `crate::metrics` for a scrape.
+//! Collects the values of all metrics in `ottla_metrics` for a scrape.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -7,21 +7,21 @@ use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU64, Ordering};
 use metrics::with_local_recorder;
 use metrics_exporter_prometheus::PrometheusBuilder;
 
-use crate::api::Services;
-use crate::api::quotas::Resource;
-use crate::api::table::APIS;
-use crate::coordinator::group::{GroupSummary, SummarizeGroups};
-use crate::coordinator::transaction::{CountTransactions, TransactionCounts, TransactionState};
-use crate::http::group_series::{GROUPS_TIMEOUT, GroupProgress};
-use crate::http::health::{Health, cluster};
-use crate::http::quorum_series::QuorumWindow;
-use crate::http::series::{describe, flag, histogram, set};
-use crate::http::{cluster_series, group_series, share_groups};
-use crate::ids::{BrokerId, Offset, PartitionIndex, TopicIdPartition};
-use crate::metadata::{ClusterImage, PartitionRegistration, Topic};
-use crate::metrics::{self as table, Condition};
-use crate::network::Stats;
-use crate::partitions::{LogOffsets, Partition};
+use crate::group_series::{GROUPS_TIMEOUT, GroupProgress};
+use crate::health::{Health, cluster};
+use crate::quorum_series::QuorumWindow;
+use crate::series::{describe, flag, histogram, set};
+use crate::{cluster_series, group_series, share_groups};
+use ottla_api::Services;
+use ottla_api::quotas::Resource;
+use ottla_api::table::APIS;
+use ottla_base::ids::{BrokerId, Offset, PartitionIndex, TopicIdPartition};
+use ottla_coordinator::group::{GroupSummary, SummarizeGroups};
+use ottla_coordinator::transaction::{CountTransactions, TransactionCounts, TransactionState};
+use ottla_metadata::{ClusterImage, PartitionRegistration, Topic};
+use ottla_metrics::{self as table, Condition};
+use ottla_network::Stats;
+use ottla_partitions::{LogOffsets, Partition};
 
 /// Kafka's broker states (`BrokerState`).
 pub mod broker_state {

@@ -17,7 +17,7 @@ use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
-use crate::env::{BoxFuture, Duplex, Env, Listener};
+use ottla_base::env::{BoxFuture, Duplex, Env, Listener};
 
 const CONNECTIONS_MAX: usize = 128;
 
@@ -104,7 +104,7 @@ mod tests {
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
     use super::*;
-    use crate::env::memory::MemoryNetwork;
+    use ottla_base::env::memory::MemoryNetwork;
 
     const PORT: u16 = 9404;
 

@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use super::series::set;
-use crate::coordinator::group::GroupId;
-use crate::ids::{Offset, PartitionIndex, TopicName};
-use crate::metrics as table;
+use ottla_base::ids::{Offset, PartitionIndex, TopicName};
+use ottla_coordinator::group::GroupId;
+use ottla_metrics as table;
 
 /// How long a scrape waits for the groups.
 pub const GROUPS_TIMEOUT: Duration = Duration::from_secs(1);

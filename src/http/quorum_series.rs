@@ -8,8 +8,8 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use super::series::{flag, set};
-use crate::api::Services;
-use crate::metrics as table;
+use ottla_api::Services;
+use ottla_metrics as table;
 
 /// Rates and averages are those of this time (`metrics.sample.window.ms`).
 const WINDOW: Duration = Duration::from_secs(30);

@@ -7,7 +7,7 @@ use std::fmt::Write;
 
 use metrics::Label;
 
-use crate::metrics::{self as table, HistogramReading, Metric, MetricKind};
+use ottla_metrics::{self as table, HistogramReading, Metric, MetricKind};
 
 /// Sets one series. Counters are set to their total: they live in the broker, not in the recorder.
 pub(super) fn set(metric: &Metric, labels: &[&str], value: f64) {

@@ -7,12 +7,12 @@ use futures_util::future::join_all;
 
 use super::group_series::{GROUPS_TIMEOUT, GroupProgress};
 use super::series::set;
-use crate::api::Services;
-use crate::api::share::HostedSharePartition;
-use crate::coordinator::group::GroupSummary;
-use crate::ids::TopicIdPartition;
-use crate::metrics as table;
-use crate::partitions::share::AcknowledgeType;
+use ottla_api::Services;
+use ottla_api::share::HostedSharePartition;
+use ottla_base::ids::TopicIdPartition;
+use ottla_coordinator::group::GroupSummary;
+use ottla_metrics as table;
+use ottla_partitions::share::AcknowledgeType;
 
 /// Asks the share coordinators how far the share groups have come; nothing is known if they take too long.
 pub async fn progress(services: &Services, groups: &[GroupSummary]) -> Vec<GroupProgress> {

@@ -11,15 +11,15 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use super::tests::{create, options};
 use super::*;
-use crate::env::memory::MemoryNetwork;
-use crate::env::{Duplex, Env};
-use crate::error::{ApiError, ErrorCode};
-use crate::ids::{BrokerId, KafkaUuid};
-use crate::metadata::controller::registrations::JoinCluster;
-use crate::peer::Address;
-use crate::wire::PRIVATE_API;
-use crate::wire::frame::FrameBuffer;
-use crate::wire::header;
+use crate::controller::registrations::JoinCluster;
+use ottla_base::env::memory::MemoryNetwork;
+use ottla_base::env::{Duplex, Env};
+use ottla_base::error::{ApiError, ErrorCode};
+use ottla_base::ids::{BrokerId, KafkaUuid};
+use ottla_peer::Address;
+use ottla_wire::PRIVATE_API;
+use ottla_wire::frame::FrameBuffer;
+use ottla_wire::header;
 
 const PORT: u16 = 9093;
 const TIMING: Timing = Timing { heartbeat_ms: 100, election_ms: (500, 1000) };

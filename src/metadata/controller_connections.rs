@@ -2,7 +2,7 @@
 
 use parking_lot::Mutex;
 
-use crate::peer::{Address, Connector, Peer};
+use ottla_peer::{Address, Connector, Peer};
 
 /// A connection to the active controller, kept as long as the controller is the same.
 #[derive(Default)]
@@ -29,7 +29,7 @@ pub struct ControllerConnections {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::env::Env;
+    use ottla_base::env::Env;
 
     #[tokio::test]
     async fn a_connection_is_kept_until_the_controller_is_another() {

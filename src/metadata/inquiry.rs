@@ -12,13 +12,13 @@ use kafka_protocol::messages::{DescribeQuorumRequest, DescribeQuorumResponse, To
 use kafka_protocol::protocol::StrBytes;
 use parking_lot::Mutex;
 
-use crate::error::ErrorCode;
-use crate::ids::{BrokerId, KafkaUuid, Offset};
-use crate::metadata::node::{Metadata, NodeRole};
-use crate::metadata::quorum::describe::{QuorumReplica, QuorumState};
-use crate::metadata::quorum::figures::QuorumFigures;
-use crate::metadata::quorum::standing::RaftStanding;
-use crate::peer::{Address, Peer};
+use crate::node::{Metadata, NodeRole};
+use crate::quorum::describe::{QuorumReplica, QuorumState};
+use crate::quorum::figures::QuorumFigures;
+use crate::quorum::standing::RaftStanding;
+use ottla_base::error::ErrorCode;
+use ottla_base::ids::{BrokerId, KafkaUuid, Offset};
+use ottla_peer::{Address, Peer};
 
 /// The first version with the ids of directories.
 const VERSION: i16 = 2;

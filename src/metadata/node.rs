@@ -11,31 +11,31 @@ use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-use crate::env::Env;
-use crate::error::ApiError;
-use crate::ids::{BrokerId, ClusterId, KafkaUuid};
-use crate::metadata::controller::queue::not_controller;
-use crate::metadata::controller::registrations::Registration;
-use crate::metadata::controller::round_loop::Controller;
-use crate::metadata::controller::rules::Rules;
-use crate::metadata::controller::sessions::Sessions;
-use crate::metadata::controller::tasks::ControllerTasks;
-use crate::metadata::controller_connections::ControllerConnections;
-use crate::metadata::image::brokers::Endpoint;
-use crate::metadata::image::features::KRAFT_VERSION;
-use crate::metadata::image::record::MetadataRecord;
-use crate::metadata::image::settings::{ResourceKind, SettingMap};
-use crate::metadata::image::{ActiveController, ClusterImage};
-use crate::metadata::quorum::observer::Observer;
-use crate::metadata::quorum::published::Published;
-use crate::metadata::quorum::raft_node::RaftNode;
-use crate::metadata::quorum::settings::{QuorumSettings, StartError};
-use crate::metadata::quorum::start::QuorumOptions;
-use crate::metadata::quorum::store::MetaStore;
-use crate::metadata::quorum::stored::{read_bootstrap, read_first_voters};
-use crate::metadata::quorum::types::VoterId;
-use crate::peer::{Address, Connector};
-use crate::security::listeners::OutgoingSecurity;
+use crate::controller::queue::not_controller;
+use crate::controller::registrations::Registration;
+use crate::controller::round_loop::Controller;
+use crate::controller::rules::Rules;
+use crate::controller::sessions::Sessions;
+use crate::controller::tasks::ControllerTasks;
+use crate::controller_connections::ControllerConnections;
+use crate::quorum::observer::Observer;
+use crate::quorum::published::Published;
+use crate::quorum::raft_node::RaftNode;
+use crate::quorum::settings::{QuorumSettings, StartError};
+use crate::quorum::start::QuorumOptions;
+use crate::quorum::stored::{read_bootstrap, read_first_voters};
+use crate::quorum::types::VoterId;
+use ottla_base::env::Env;
+use ottla_base::error::ApiError;
+use ottla_base::ids::{BrokerId, ClusterId, KafkaUuid};
+use ottla_base::meta_store::MetaStore;
+use ottla_image::brokers::Endpoint;
+use ottla_image::features::KRAFT_VERSION;
+use ottla_image::record::MetadataRecord;
+use ottla_image::settings::{ResourceKind, SettingMap};
+use ottla_image::{ActiveController, ClusterImage};
+use ottla_peer::{Address, Connector};
+use ottla_security::listeners::OutgoingSecurity;
 
 /// What a broker says of itself when it registers, without its id.
 #[derive(Clone, Debug, Default)]
@@ -256,7 +256,7 @@ impl Metadata {
         Some((id, address?))
     }
 
-    /// Answers a message of the private API ([`crate::wire::PRIVATE_API`]). `NOT_CONTROLLER` if this node is no
+    /// Answers a message of the private API ([`ottla_wire::PRIVATE_API`]). `NOT_CONTROLLER` if this node is no
     /// controller.
     pub async fn peer_message(&self, body: Bytes) -> Result<Bytes, ApiError> {
         match &self.role {

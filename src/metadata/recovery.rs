@@ -4,13 +4,13 @@
 //! id continues above whatever they can have used; every broker is fenced; no replica is elected that was not in sync,
 //! unless the survivor leaves the cluster. Pure.
 
-use crate::ids::{BrokerId, KafkaUuid, PartitionIndex, TopicId, WallMillis};
-use crate::metadata::image::brokers::Broker;
-use crate::metadata::image::features::KRAFT_VERSION;
-use crate::metadata::image::history::History;
-use crate::metadata::image::partitions::{PartitionRegistration, directory};
-use crate::metadata::image::record::MetadataRecord;
-use crate::metadata::image::{ClusterImage, ImageIndex};
+use ottla_base::ids::{BrokerId, KafkaUuid, PartitionIndex, TopicId, WallMillis};
+use ottla_image::brokers::Broker;
+use ottla_image::features::KRAFT_VERSION;
+use ottla_image::history::History;
+use ottla_image::partitions::{PartitionRegistration, directory};
+use ottla_image::record::MetadataRecord;
+use ottla_image::{ClusterImage, ImageIndex};
 
 /// How far epochs, and how far offsets and producer ids, rise at least.
 const EPOCH_STRIDE: i32 = 1_000_000;
@@ -149,7 +149,7 @@ impl Recovery {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::metadata::image::features::ELR_VERSION;
+    use ottla_image::features::ELR_VERSION;
 
     const TOPIC: TopicId = KafkaUuid(500);
     const NOW_MS: WallMillis = CLOCK_START_MS + 400 * 24 * 3_600_000;

@@ -17,21 +17,21 @@ use kafka_protocol::messages::{
 };
 use kafka_protocol::protocol::{Request, StrBytes};
 
-use crate::error::{ApiError, ErrorCode};
-use crate::ids::{BrokerId, KafkaUuid, PartitionIndex, ProducerId, TopicId};
-use crate::metadata::controller::directories::DirectoryAssignment;
-use crate::metadata::controller::heartbeats::HeartbeatAnswer;
-use crate::metadata::controller::isr::{AlterPartition, Altered, AlteredPartition};
-use crate::metadata::controller::partitions::MutationQuota;
-use crate::metadata::controller::queue::not_controller;
-use crate::metadata::controller::registrations::Registration;
-use crate::metadata::controller::sessions::Heartbeat;
-use crate::metadata::controller::topics::{CreatedTopic, NewTopic};
-use crate::metadata::controller_connections::ControllerConnection;
-use crate::metadata::image::brokers::Endpoint;
-use crate::metadata::node::Metadata;
-use crate::peer::PeerFailed;
-use crate::wire::bridge;
+use crate::controller::directories::DirectoryAssignment;
+use crate::controller::heartbeats::HeartbeatAnswer;
+use crate::controller::isr::{AlterPartition, Altered, AlteredPartition};
+use crate::controller::partitions::MutationQuota;
+use crate::controller::queue::not_controller;
+use crate::controller::registrations::Registration;
+use crate::controller::sessions::Heartbeat;
+use crate::controller::topics::{CreatedTopic, NewTopic};
+use crate::controller_connections::ControllerConnection;
+use crate::node::Metadata;
+use ottla_base::error::{ApiError, ErrorCode};
+use ottla_base::ids::{BrokerId, KafkaUuid, PartitionIndex, ProducerId, TopicId};
+use ottla_image::brokers::Endpoint;
+use ottla_peer::PeerFailed;
+use ottla_wire::bridge;
 
 /// The longest that a controller may take to answer.
 const TIMEOUT: Duration = Duration::from_secs(5);

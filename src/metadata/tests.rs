@@ -14,17 +14,17 @@ use std::time::Duration;
 use futures_util::future::join_all;
 
 use super::*;
-use crate::env::Env;
-use crate::env::memory::MemoryNetwork;
-use crate::error::{ApiError, ErrorCode};
-use crate::ids::{BrokerId, KafkaUuid, TopicId};
-use crate::metadata::controller::registrations::JoinCluster;
-use crate::metadata::node::NodeRole;
-use crate::metadata::quorum::raft_node::{Proposed, RaftNode};
-use crate::metadata::quorum::start::QuorumOptions;
-use crate::metadata::tests::fixtures::simulated;
-use crate::peer::Connector;
-use crate::security::listeners::OutgoingSecurity;
+use crate::controller::registrations::JoinCluster;
+use crate::node::NodeRole;
+use crate::quorum::raft_node::{Proposed, RaftNode};
+use crate::quorum::start::QuorumOptions;
+use crate::tests::fixtures::simulated;
+use ottla_base::env::Env;
+use ottla_base::env::memory::MemoryNetwork;
+use ottla_base::error::{ApiError, ErrorCode};
+use ottla_base::ids::{BrokerId, KafkaUuid, TopicId};
+use ottla_peer::Connector;
+use ottla_security::listeners::OutgoingSecurity;
 
 pub(super) fn profile() -> BrokerProfile {
     let endpoint =

@@ -5,14 +5,14 @@ use std::time::Duration;
 use kafka_protocol::messages::{ApiVersionsRequest, ApiVersionsResponse};
 use kafka_protocol::protocol::StrBytes;
 
-use crate::error::{ApiError, ErrorCode};
-use crate::ids::{BrokerId, KafkaUuid};
-use crate::metadata::image::features::KRAFT_VERSION;
-use crate::metadata::node::{Metadata, NodeRole};
-use crate::metadata::quorum::describe::QuorumState;
-use crate::metadata::quorum::raft_node::RaftNode;
-use crate::metadata::quorum::types::{Member, MemberEndpoint, VoterChange, VoterId};
-use crate::peer::Peer;
+use crate::node::{Metadata, NodeRole};
+use crate::quorum::describe::QuorumState;
+use crate::quorum::raft_node::RaftNode;
+use crate::quorum::types::{Member, MemberEndpoint, VoterChange, VoterId};
+use ottla_base::error::{ApiError, ErrorCode};
+use ottla_base::ids::{BrokerId, KafkaUuid};
+use ottla_image::features::KRAFT_VERSION;
+use ottla_peer::Peer;
 
 /// How long a new voter may take to say what it supports.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(5);

@@ -104,7 +104,6 @@ impl Condition {
 }
 
 /// The table of `docs/troubleshooting.md`.
-#[cfg(test)]
 pub fn conditions_markdown() -> String {
     let mut page = String::from("| Line | `condition` | Warning after | Cause | Solution |\n|---|---|---|---|---|\n");
     for Condition { name, text, sessions_unlogged, cause, solution, .. } in Condition::ALL {

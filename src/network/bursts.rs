@@ -34,7 +34,7 @@ impl Burst {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::env::Env;
+    use ottla_base::env::Env;
 
     #[test]
     fn only_work_without_a_break_makes_way() {

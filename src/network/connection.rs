@@ -28,11 +28,11 @@ use super::slots::LastUse;
 use super::stats::ListenerStats;
 use super::stream::SharedStream;
 use super::{NetworkLimits, NetworkPhase, NetworkState};
-use crate::api::context::Connection;
-use crate::api::dispatch::DispatchOutcome;
-use crate::env::{Duplex, ReusedTimer, deferring};
-use crate::wire::frame::FrameBuffer;
-use crate::wire::reply::Outgoing;
+use ottla_api::context::Connection;
+use ottla_api::dispatch::DispatchOutcome;
+use ottla_base::env::{Duplex, ReusedTimer, deferring};
+use ottla_wire::frame::FrameBuffer;
+use ottla_wire::reply::Outgoing;
 
 /// Bytes, and pieces, at which responses are written without looking for more.
 const WRITE_BYTES: usize = 256 * 1024;

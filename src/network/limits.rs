@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::time::Duration;
 
-use crate::config::Config;
+use ottla_config::Config;
 
 /// Bytes of requests in flight when `queued.max.request.bytes` is not set; Kafka then has no limit.
 const IN_FLIGHT_BYTES_DEFAULT: usize = 512 << 20;

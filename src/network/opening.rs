@@ -17,10 +17,10 @@ use tokio::sync::Semaphore;
 use super::NetworkState;
 use super::bursts::Burst;
 use super::stats::ListenerStats;
-use crate::api::context::Connection;
-use crate::api::principal::Principal;
-use crate::env::{Duplex, Env};
-use crate::security::listeners::ListenerSecurity;
+use ottla_api::context::Connection;
+use ottla_api::principal::Principal;
+use ottla_base::env::{Duplex, Env};
+use ottla_security::listeners::ListenerSecurity;
 
 /// How long a client may take to be known: the handshake of TLS, and then its login. Kafka gives it
 /// `connections.max.idle.ms`.

@@ -46,7 +46,7 @@ mod tests {
     #[tokio::test]
     async fn the_event_is_polled_once_before_it_happens_and_once_after() {
         let (sender, mut receiver) = tokio::sync::oneshot::channel();
-        let task = crate::env::Env::real().spawn(async move {
+        let task = ottla_base::env::Env::real().spawn(async move {
             let mut polls = 0;
             let event = poll_fn(|context| {
                 polls += 1;

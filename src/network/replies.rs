@@ -17,8 +17,8 @@ use futures_util::FutureExt;
 use parking_lot::Mutex;
 
 use super::budget::Charge;
-use crate::env::BoxFuture;
-use crate::wire::reply::Response;
+use ottla_base::env::BoxFuture;
+use ottla_wire::reply::Response;
 
 /// Most replies that are queued on one connection; Kafka has one request in flight per connection.
 const REPLIES_MAX: usize = 32;

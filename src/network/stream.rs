@@ -15,8 +15,8 @@ use bytes::{Buf, BufMut};
 use parking_lot::Mutex;
 use tokio::io::{AsyncReadExt, AsyncWrite};
 
-use crate::env::Duplex;
-use crate::wire::reply::Outgoing;
+use ottla_base::env::Duplex;
+use ottla_wire::reply::Outgoing;
 
 /// Fewer missing bytes than this mostly come in one piece: not worth two system calls.
 const MARK_BYTES_MIN: usize = 8 * 1024;

@@ -22,9 +22,9 @@ use tokio::sync::{Semaphore, mpsc};
 use super::limits::ListenerLimits;
 use super::stats::Counter;
 use super::*;
-use crate::config::{Config, Sources};
-use crate::env::Net;
-use crate::wire::reply::{Body, Response, ResponseTo};
+use ottla_base::env::Net;
+use ottla_config::{Config, Sources};
+use ottla_wire::reply::{Body, Response, ResponseTo};
 
 /// Bytes that a pipe holds before its writer has to wait.
 const PIPE_BYTES: usize = 64 * 1024;

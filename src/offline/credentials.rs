@@ -5,10 +5,10 @@
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
 
-use crate::env::Env;
-use crate::metadata::MetadataRecord;
-use crate::security::Secret;
-use crate::security::scram::{ITERATIONS_MAX, ITERATIONS_MIN, ScramCredential, ScramMechanism};
+use ottla_base::env::Env;
+use ottla_metadata::MetadataRecord;
+use ottla_security::Secret;
+use ottla_security::scram::{ITERATIONS_MAX, ITERATIONS_MIN, ScramCredential, ScramMechanism};
 
 const FORM: &str = "expected SCRAM-SHA-256=[name=USER,password=PASSWORD], with iterations and salt if you like";
 

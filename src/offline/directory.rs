@@ -3,12 +3,12 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use crate::ids::{TopicIdPartition, internal_topics};
-use crate::metadata::{ClusterImage, ResourceKind, StoredMetadata};
-use crate::storage::backups::Manifest;
-use crate::storage::dirs::{LockedDir, NotTaken};
-use crate::storage::engine::FrozenStore;
-use crate::storage::findings::Finding;
+use ottla_base::ids::{TopicIdPartition, internal_topics};
+use ottla_metadata::{ClusterImage, ResourceKind, StoredMetadata};
+use ottla_storage::backups::Manifest;
+use ottla_storage::dirs::{LockedDir, NotTaken};
+use ottla_storage::engine::FrozenStore;
+use ottla_storage::findings::Finding;
 
 /// The data directories that `paths` name: themselves, or those in a backup.
 pub(super) fn directories(paths: &[PathBuf]) -> Result<Vec<PathBuf>, String> {

@@ -10,15 +10,15 @@ use bytes::Bytes;
 use serde_json::{Value, json};
 
 use super::directory::{self, Names};
-use crate::config::{SettingRow, broker_row};
-use crate::coordinator::GroupRecord;
-use crate::coordinator::transaction::TransactionRecord;
-use crate::ids::{Offset, internal_topics};
-use crate::metadata::{MetadataRecord, ResourceKind, StoredEntry, StoredMetadata, StoredPayload};
-use crate::records::{self, BatchHeader, Record, RecordChoice};
-use crate::storage::engine::{Batch, Frozen, StorageFailure};
-use crate::storage::keys::{self, Family, LogNumber, RowKind};
-use crate::storage::state::LogState;
+use ottla_base::ids::{Offset, internal_topics};
+use ottla_config::{SettingRow, broker_row};
+use ottla_coordinator::GroupRecord;
+use ottla_coordinator::transaction::TransactionRecord;
+use ottla_metadata::{MetadataRecord, ResourceKind, StoredEntry, StoredMetadata, StoredPayload};
+use ottla_records::{BatchHeader, Record, RecordChoice};
+use ottla_storage::engine::{Batch, Frozen, StorageFailure};
+use ottla_storage::keys::{self, Family, LogNumber, RowKind};
+use ottla_storage::state::LogState;
 
 /// What to print.
 pub struct DumpRequest {
@@ -203,7 +203,7 @@ impl Dump<'_> {
     fn records(&mut self, log: &NamedLog, header: &BatchHeader, bytes: &Bytes) {
         let offsets = self.request.offsets.start..=self.request.offsets.end.saturating_sub(1);
         // The line of the batch has said what is wrong with it.
-        _ = records::visit_records(bytes, &RecordChoice { offsets, record_bytes_max: usize::MAX }, |record| {
+        _ = ottla_records::visit_records(bytes, &RecordChoice { offsets, record_bytes_max: usize::MAX }, |record| {
             self.record(log, header, &record);
             if self.ended { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
         });

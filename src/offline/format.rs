@@ -9,12 +9,13 @@ use std::path::{Path, PathBuf};
 
 use super::credentials::scram_record;
 use super::features::{self, Feature, METADATA_VERSION, version_name};
-use crate::env::Env;
-use crate::ids::{BrokerId, KafkaUuid};
-use crate::metadata::{self, Member, MemberEndpoint, MetadataRecord, RocksMetaStore, VoterId};
-use crate::peer::Address;
-use crate::storage::dirs::{Identity, LockedDir, NotTaken};
-use crate::storage::survey::Survey;
+use ottla_base::env::Env;
+use ottla_base::ids::{BrokerId, KafkaUuid};
+use ottla_metadata::{Member, MemberEndpoint, MetadataRecord, VoterId};
+use ottla_peer::Address;
+use ottla_storage::dirs::{Identity, LockedDir, NotTaken};
+use ottla_storage::meta_store::RocksMetaStore;
+use ottla_storage::survey::Survey;
 
 const KRAFT_VERSION: &str = "kraft.version";
 
@@ -129,9 +130,9 @@ fn write(path: &Path, identity: Identity, beginning: Option<&Beginning>) -> Resu
         let records: Vec<MetadataRecord> = levels.iter().map(record).chain(credentials.iter().cloned()).collect();
         let failed = |e: std::io::Error| format!("{}: {e}", path.join("metadata").display());
         let store = RocksMetaStore::open(&path.join("metadata")).map_err(failed)?;
-        metadata::write_bootstrap(&store, &records).map_err(failed)?;
+        ottla_metadata::write_bootstrap(&store, &records).map_err(failed)?;
         if !voters.is_empty() {
-            metadata::write_first_voters(&store, voters).map_err(failed)?;
+            ottla_metadata::write_first_voters(&store, voters).map_err(failed)?;
         }
     }
     locked.identify(identity).map_err(NotTaken::why)

@@ -12,17 +12,17 @@ use bytes::Bytes;
 
 use super::directory::Names;
 use super::verify::Counts;
-use crate::ids::Offset;
-use crate::records::{self, BatchHeader, EndMarker};
-use crate::storage::aborted::AbortedTransaction;
-use crate::storage::dirs::FORMAT_VERSION;
-use crate::storage::engine::{Batch, Frozen, StorageFailure};
-use crate::storage::epochs::Epochs;
-use crate::storage::findings::Finding;
-use crate::storage::keys::{self, Family, LogNumber, RowKind};
-use crate::storage::producers::Producers;
-use crate::storage::retention::Chunk;
-use crate::storage::state::{self, LogRole, LogState};
+use ottla_base::ids::Offset;
+use ottla_records::{BatchHeader, EndMarker};
+use ottla_storage::aborted::AbortedTransaction;
+use ottla_storage::dirs::FORMAT_VERSION;
+use ottla_storage::engine::{Batch, Frozen, StorageFailure};
+use ottla_storage::epochs::Epochs;
+use ottla_storage::findings::Finding;
+use ottla_storage::keys::{self, Family, LogNumber, RowKind};
+use ottla_storage::producers::Producers;
+use ottla_storage::retention::Chunk;
+use ottla_storage::state::{self, LogRole, LogState};
 
 /// A log as its small rows describe it.
 struct DescribedLog {
@@ -288,13 +288,13 @@ pub(super) fn check_batch(bytes: &Bytes, base: Offset) -> Result<BatchHeader, St
         let (offset, size) = (header.base_offset, header.size_bytes());
         return Err(format!("a batch of {size} bytes at offset {offset} lies where its row names one at {base}"));
     }
-    if !records::crc_matches(bytes) {
+    if !ottla_records::crc_matches(bytes) {
         return Err("the checksum of the batch is wrong".into());
     }
-    if header.magic != records::MAGIC {
+    if header.magic != ottla_records::MAGIC {
         return Err(format!("the batch has format {}", header.magic));
     }
-    match records::find_disorder(bytes).map_err(|error| error.to_string())? {
+    match ottla_records::find_disorder(bytes).map_err(|error| error.to_string())? {
         Some(offset_delta) => Err(format!("record {offset_delta} of the batch is out of order")),
         None => Ok(header),
     }

@@ -9,17 +9,17 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use super::directory;
-use crate::env::Env;
-use crate::ids::{BrokerId, KafkaUuid, PartitionIndex, TopicId};
-use crate::metadata::{
+use ottla_base::env::Env;
+use ottla_base::ids::{BrokerId, KafkaUuid, PartitionIndex, TopicId};
+use ottla_metadata::{
     self, ClusterImage, Member, MemberEndpoint, MetaStore, Recovery, RocksMetaStore, StoredMetadata, StoredPayload,
     SurvivingCopy, VoterId,
 };
-use crate::peer::Address;
-use crate::storage::dirs::{DataDir, DirOptions, Identity, LockedDir};
-use crate::storage::engine::{EngineOptions, VALUE_FILE_BYTES_MAX};
-use crate::storage::findings::Severity;
-use crate::storage::survey::Survey;
+use ottla_peer::Address;
+use ottla_storage::dirs::{DataDir, DirOptions, Identity, LockedDir};
+use ottla_storage::engine::{EngineOptions, VALUE_FILE_BYTES_MAX};
+use ottla_storage::findings::Severity;
+use ottla_storage::survey::Survey;
 
 /// Most topics that one line of the plan names.
 const NAMED_MAX: usize = 10;

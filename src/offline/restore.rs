@@ -8,8 +8,8 @@ use std::io;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
-use crate::storage::backups::{self, Manifest};
-use crate::storage::dirs::RESTORED;
+use ottla_storage::backups::{self, Manifest};
+use ottla_storage::dirs::RESTORED;
 
 /// Puts the directories of the backup in `folder` into `targets`, which must be empty or not exist: as many as it has.
 pub fn restore(folder: &Path, targets: &[PathBuf]) -> Result<Manifest, String> {

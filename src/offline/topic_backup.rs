@@ -13,19 +13,19 @@ use bytes::Bytes;
 
 use super::directory;
 use super::logs::check_batch;
-use crate::coordinator::GroupRecord;
-use crate::ids::{BrokerId, Offset, PartitionIndex, ProducerId, TopicId, internal_topics};
-use crate::metadata::{ClusterImage, ResourceKind, SettingMap, Topic};
-use crate::records::clean::AbortedRanges;
-use crate::records::{self, BatchHeader, Record, RecordChoice};
-use crate::storage::aborted::{AbortedSearch, AbortedTransaction};
-use crate::storage::backups::Manifest;
-use crate::storage::dirs::{Identity, LockedDir};
-use crate::storage::engine::{Frozen, Row};
-use crate::storage::findings::Severity;
-use crate::storage::keys::{self, Family, Key, LogNumber, RowKind};
-use crate::storage::producers::Producers;
-use crate::storage::state::{LogRole, LogState};
+use ottla_base::ids::{BrokerId, Offset, PartitionIndex, ProducerId, TopicId, internal_topics};
+use ottla_coordinator::GroupRecord;
+use ottla_metadata::{ClusterImage, ResourceKind, SettingMap, Topic};
+use ottla_records::clean::AbortedRanges;
+use ottla_records::{BatchHeader, Record, RecordChoice};
+use ottla_storage::aborted::{AbortedSearch, AbortedTransaction};
+use ottla_storage::backups::Manifest;
+use ottla_storage::dirs::{Identity, LockedDir};
+use ottla_storage::engine::{Frozen, Row};
+use ottla_storage::findings::Severity;
+use ottla_storage::keys::{self, Family, Key, LogNumber, RowKind};
+use ottla_storage::producers::Producers;
+use ottla_storage::state::{LogRole, LogState};
 
 const WINDOW_BYTES: usize = 1 << 20;
 
@@ -321,7 +321,7 @@ impl LogCopy {
         let (mut from, choice) = (0, RecordChoice::since(self.offsets.start));
         while from < self.offsets.end {
             for (_, batch) in self.read(&mut from)? {
-                let malformed = records::visit_records(&batch, &choice, &mut replay);
+                let malformed = ottla_records::visit_records(&batch, &choice, &mut replay);
                 if let Some(why) = malformed.unwrap_or_else(|error| Some(error.to_string())) {
                     return Err(self.directory.damaged(&format!("a record of a group: {why}")));
                 }

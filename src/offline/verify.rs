@@ -11,11 +11,11 @@ use std::sync::atomic::AtomicU64;
 
 use super::directory::{self, Names};
 use super::logs::{LogCheck, rows_folder};
-use crate::ids::KafkaUuid;
-use crate::metadata::StoredMetadata;
-use crate::storage::dirs::Identity;
-use crate::storage::engine::Frozen;
-use crate::storage::findings::{Finding, Severity};
+use ottla_base::ids::KafkaUuid;
+use ottla_metadata::StoredMetadata;
+use ottla_storage::dirs::Identity;
+use ottla_storage::engine::Frozen;
+use ottla_storage::findings::{Finding, Severity};
 
 /// How much was looked at.
 #[derive(Clone, Copy, Default, PartialEq, Eq, Debug)]

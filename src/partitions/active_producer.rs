@@ -1,7 +1,7 @@
 //! The producers of a partition, for DescribeProducers (KIP-664).
 
-use crate::ids::{Offset, ProducerId};
-use crate::storage::producers::Producer;
+use ottla_base::ids::{Offset, ProducerId};
+use ottla_storage::producers::Producer;
 
 /// What a log knows of one of its producers.
 #[derive(Clone, PartialEq, Eq, Debug)]

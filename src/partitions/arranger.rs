@@ -9,9 +9,9 @@ use std::time::Duration;
 use arc_swap::ArcSwap;
 
 use super::registry::Partitions;
-use crate::config::Config;
-use crate::env::Env;
-use crate::storage::dirs::DataDir;
+use ottla_base::env::Env;
+use ottla_config::Config;
+use ottla_storage::dirs::DataDir;
 
 /// The time between two looks.
 const PAUSE: Duration = Duration::from_secs(10);

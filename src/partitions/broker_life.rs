@@ -10,10 +10,10 @@ use std::sync::atomic::Ordering;
 use futures_util::future::join_all;
 
 use super::log_dirs::{LogDirs, LostDir, absolute};
-use crate::env::Env;
-use crate::ids::KafkaUuid;
-use crate::storage::dirs::{BrokerLife, DataDir, Siblings};
-use crate::storage::engine::StorageFailure;
+use ottla_base::env::Env;
+use ottla_base::ids::KafkaUuid;
+use ottla_storage::dirs::{BrokerLife, DataDir, Siblings};
+use ottla_storage::engine::StorageFailure;
 
 /// What one data directory remembers of the broker's last life.
 pub struct DirLife {

@@ -13,10 +13,10 @@ use arc_swap::ArcSwap;
 use super::partition::Partition;
 use super::partition::cleaning::{CleanerThrottle, CleaningError, Dirty};
 use super::registry::Partitions;
-use crate::config::{BrokerSettings, Config};
-use crate::env::Env;
-use crate::ids::TopicIdPartition;
-use crate::storage::key_offsets::KeyOffsets;
+use ottla_base::env::Env;
+use ottla_base::ids::TopicIdPartition;
+use ottla_config::{BrokerSettings, Config};
+use ottla_storage::key_offsets::KeyOffsets;
 
 /// Superseded bytes after which disk space is reclaimed at once, instead of after the next retention check.
 const GARBAGE_BYTES_MAX: u64 = 512 << 20;

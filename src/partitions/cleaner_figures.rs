@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicI64, AtomicU64};
 
 use parking_lot::Mutex;
 
-use crate::ids::TopicIdPartition;
+use ottla_base::ids::TopicIdPartition;
 
 /// What the cleaner did lately; each as the metric of its name.
 #[derive(Default)]

@@ -7,9 +7,9 @@
 use std::time::Duration;
 
 use super::registry::Partitions;
-use crate::env::Env;
-use crate::ids::TopicIdPartition;
-use crate::metadata::{DirectoryAssignment, Metadata};
+use ottla_base::env::Env;
+use ottla_base::ids::TopicIdPartition;
+use ottla_metadata::{DirectoryAssignment, Metadata};
 
 /// Most replicas in one request (`AssignReplicasToDirsRequest.MAX_ASSIGNMENTS_PER_REQUEST`).
 const ASSIGNMENTS_MAX: usize = 2250;

@@ -10,9 +10,9 @@ use futures_util::future::join_all;
 use tokio::time::Instant;
 
 use super::registry::Partitions;
-use crate::env::Env;
-use crate::ids::KafkaUuid;
-use crate::storage::dirs::DataDir;
+use ottla_base::env::Env;
+use ottla_base::ids::KafkaUuid;
+use ottla_storage::dirs::DataDir;
 
 /// The longest time between two looks. The directory itself counts what is written in between.
 const PAUSE: Duration = Duration::from_secs(1);

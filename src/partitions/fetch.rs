@@ -18,11 +18,11 @@ use super::partition::leading::FollowerThrottle;
 use super::partition::reading::{Isolation, Read, ReadRequest};
 use super::replicas::FollowerFetch;
 use super::waiters::FetchWait;
-use crate::config::Config;
-use crate::env::Env;
-use crate::error::ErrorCode;
-use crate::ids::{BrokerId, LeaderEpoch, Offset};
-use crate::metadata::ClusterImage;
+use ottla_base::env::Env;
+use ottla_base::error::ErrorCode;
+use ottla_base::ids::{BrokerId, LeaderEpoch, Offset};
+use ottla_config::Config;
+use ottla_metadata::ClusterImage;
 
 /// The name of the replica selector that looks at racks, without its package.
 const RACK_AWARE: &str = "RackAwareReplicaSelector";

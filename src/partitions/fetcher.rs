@@ -26,12 +26,12 @@ use self::session::FetchSessionHandler;
 use super::partition::Partition;
 use super::partition::following::{FetchPosition, FollowerError};
 use super::registry::Partitions;
-use crate::config::Config;
-use crate::env::Env;
-use crate::error::ErrorCode;
-use crate::ids::{BrokerId, LeaderEpoch, TopicIdPartition};
-use crate::metadata::ClusterImage;
-use crate::peer::{Address, Connector, Peer, PeerFailed};
+use ottla_base::env::Env;
+use ottla_base::error::ErrorCode;
+use ottla_base::ids::{BrokerId, LeaderEpoch, TopicIdPartition};
+use ottla_config::Config;
+use ottla_metadata::ClusterImage;
+use ottla_peer::{Address, Connector, Peer, PeerFailed};
 
 /// When partitions are added, the request under way is abandoned if it takes longer than this.
 const ABANDON_AFTER: Duration = Duration::from_millis(20);

@@ -9,9 +9,9 @@ use std::time::Duration;
 use super::partition::Partition;
 use super::registry::Partitions;
 use super::replicas::IsrProposal;
-use crate::env::Env;
-use crate::ids::TopicIdPartition;
-use crate::metadata::{AlterPartition, Metadata};
+use ottla_base::env::Env;
+use ottla_base::ids::TopicIdPartition;
+use ottla_metadata::{AlterPartition, Metadata};
 
 /// Most changes in one request: the controller accepts as many records at once.
 const PROPOSALS_MAX: usize = 1000;

@@ -9,9 +9,9 @@ use super::log_dirs::absolute;
 use super::partition::Partition;
 use super::partition::moving::FutureLog;
 use super::registry::Partitions;
-use crate::env::Env;
-use crate::storage::dirs::DataDir;
-use crate::storage::reserve::Space;
+use ottla_base::env::Env;
+use ottla_storage::dirs::DataDir;
+use ottla_storage::reserve::Space;
 
 /// One data directory.
 #[derive(Clone, Debug)]

@@ -11,12 +11,12 @@ use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
 
 use super::cleaner_figures::CleanerFigures;
-use crate::config::Config;
-use crate::env::Env;
-use crate::error::ErrorCode;
-use crate::ids::{KafkaUuid, PartitionIndex, TopicName};
-use crate::metrics::HistogramReading;
-use crate::storage::dirs::{DataDir, LockedDir};
+use ottla_base::env::Env;
+use ottla_base::error::ErrorCode;
+use ottla_base::ids::{KafkaUuid, PartitionIndex, TopicName};
+use ottla_config::Config;
+use ottla_metrics::HistogramReading;
+use ottla_storage::dirs::{DataDir, LockedDir};
 
 /// Most preferred directories that are remembered; a new one then replaces the oldest.
 const PREFERRED_MAX: usize = 10_000;

@@ -14,10 +14,10 @@ use super::log_dirs::{LogDirs, is_cordoned};
 use super::partition::Partition;
 use super::partition::moving::MoveProgress;
 use super::registry::Partitions;
-use crate::config::Config;
-use crate::env::Env;
-use crate::error::ErrorCode;
-use crate::ids::{PartitionIndex, TopicIdPartition, TopicName};
+use ottla_base::env::Env;
+use ottla_base::error::ErrorCode;
+use ottla_base::ids::{PartitionIndex, TopicIdPartition, TopicName};
+use ottla_config::Config;
 
 /// How long a move waits for something that is about to happen, and for the rate.
 const PAUSE: Duration = Duration::from_millis(50);

@@ -32,16 +32,16 @@ use super::replicas::Replicas;
 use super::replication::ReplicationContext;
 use super::verifications::{Verifications, Verified};
 use super::waiters::Waiters;
-use crate::config::TopicSettings;
-use crate::env::Env;
-use crate::error::ErrorCode;
-use crate::ids::{
+use ottla_base::env::Env;
+use ottla_base::error::ErrorCode;
+use ottla_base::ids::{
     BrokerId, KafkaUuid, LeaderEpoch, Offset, PartitionIndex, ProducerIdentity, TopicId, TopicIdPartition, TopicName,
 };
-use crate::sabotage;
-use crate::storage::engine::StorageFailure;
-use crate::storage::log::PartitionLog;
-use crate::storage::producers::Producer;
+use ottla_base::sabotage;
+use ottla_config::TopicSettings;
+use ottla_storage::engine::StorageFailure;
+use ottla_storage::log::PartitionLog;
+use ottla_storage::producers::Producer;
 
 /// Counters of one partition since the start, for metrics.
 #[derive(Default)]

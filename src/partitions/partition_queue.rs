@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
-use crate::ids::TopicIdPartition;
+use ottla_base::ids::TopicIdPartition;
 
 /// A queue of partitions.
 #[derive(Default)]

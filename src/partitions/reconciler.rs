@@ -27,12 +27,12 @@ use super::registry::Partitions;
 use super::replicas::ActiveBrokers;
 use super::stored_logs::{KnownDirs, StoredLogs};
 use super::unclaimed;
-use crate::config::{Config, TopicSettings};
-use crate::env::Env;
-use crate::ids::{KafkaUuid, LeaderEpoch, PartitionIndex, TopicId, TopicIdPartition, TopicName};
-use crate::metadata::{ClusterImage, PartitionRegistration, ResourceKind, Settings, TopicChanges, Topics, directory};
-use crate::storage::dirs::DataDir;
-use crate::storage::log::PartitionLog;
+use ottla_base::env::Env;
+use ottla_base::ids::{KafkaUuid, LeaderEpoch, PartitionIndex, TopicId, TopicIdPartition, TopicName};
+use ottla_config::{Config, TopicSettings};
+use ottla_metadata::{ClusterImage, PartitionRegistration, ResourceKind, Settings, TopicChanges, Topics, directory};
+use ottla_storage::dirs::DataDir;
+use ottla_storage::log::PartitionLog;
 
 /// What changed about a hosted partition.
 pub enum PartitionEvent {
@@ -394,12 +394,12 @@ mod tests {
     use std::time::Duration;
 
     use super::*;
-    use crate::config::Sources;
-    use crate::ids::BrokerId;
-    use crate::metadata::{Broker, MetadataRecord, PartitionChange};
-    use crate::partitions::replication::ReplicationContext;
-    use crate::storage::dirs::DirOptions;
-    use crate::storage::engine::{EngineOptions, MemoryDisk};
+    use crate::replication::ReplicationContext;
+    use ottla_base::ids::BrokerId;
+    use ottla_config::Sources;
+    use ottla_metadata::{Broker, MetadataRecord, PartitionChange};
+    use ottla_storage::dirs::DirOptions;
+    use ottla_storage::engine::{EngineOptions, MemoryDisk};
 
     const LIFE: KafkaUuid = KafkaUuid(7);
 

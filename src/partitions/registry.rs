@@ -11,10 +11,10 @@ use tokio::sync::watch;
 use super::log_dirs::{LogDirs, LostDir};
 use super::partition::Partition;
 use super::replication::ReplicationContext;
-use crate::error::ErrorCode;
-use crate::ids::{BrokerId, Offset, PartitionIndex, TopicId, TopicIdPartition};
-use crate::metadata::Topic;
-use crate::storage::dirs::DataDir;
+use ottla_base::error::ErrorCode;
+use ottla_base::ids::{BrokerId, Offset, PartitionIndex, TopicId, TopicIdPartition};
+use ottla_metadata::Topic;
+use ottla_storage::dirs::DataDir;
 
 struct Registry {
     replication: Arc<ReplicationContext>,

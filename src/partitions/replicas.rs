@@ -8,10 +8,10 @@
 
 use std::collections::BTreeMap;
 
-use crate::error::ErrorCode;
-use crate::ids::{BrokerId, LeaderEpoch, Offset};
-use crate::metadata::{Altered, PartitionRegistration};
-use crate::sabotage;
+use ottla_base::error::ErrorCode;
+use ottla_base::ids::{BrokerId, LeaderEpoch, Offset};
+use ottla_base::sabotage;
+use ottla_metadata::{Altered, PartitionRegistration};
 
 /// Brokers that may be in an ISR (registered, not fenced, not shutting down), each with its epoch.
 #[derive(Clone, PartialEq, Eq, Default, Debug)]

@@ -12,8 +12,8 @@ use tokio::time::Instant;
 use super::partition_queue::PartitionQueue;
 use super::replicas::ActiveBrokers;
 use super::replication_quota::ReplicationQuota;
-use crate::env::Env;
-use crate::ids::BrokerId;
+use ottla_base::env::Env;
+use ottla_base::ids::BrokerId;
 
 /// Counters of replication since the start; each as the metric of its name.
 #[derive(Default)]

@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use parking_lot::Mutex;
 
-use crate::ids::{BrokerId, PartitionIndex};
+use ottla_base::ids::{BrokerId, PartitionIndex};
 
 /// Seconds over which bytes are counted (`replication.quota.window.num` and `.size.seconds` as they are by default).
 const WINDOWS: usize = 11;

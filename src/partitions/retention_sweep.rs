@@ -10,8 +10,8 @@ use arc_swap::ArcSwap;
 use futures_util::future::join_all;
 
 use super::registry::Partitions;
-use crate::config::Config;
-use crate::env::Env;
+use ottla_base::env::Env;
+use ottla_config::Config;
 
 /// Kafka's `LogManager.InitialTaskDelayMs`.
 const FIRST_SWEEP: Duration = Duration::from_secs(30);

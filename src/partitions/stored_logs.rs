@@ -8,10 +8,10 @@
 
 use std::collections::BTreeSet;
 
-use crate::ids::{KafkaUuid, LeaderEpoch, Offset};
-use crate::metadata::directory::is_reserved;
-use crate::storage::log::PartitionLog;
-use crate::storage::state::LogRole;
+use ottla_base::ids::{KafkaUuid, LeaderEpoch, Offset};
+use ottla_metadata::directory::is_reserved;
+use ottla_storage::log::PartitionLog;
+use ottla_storage::state::LogRole;
 
 /// The facts about a log that the choice depends on.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

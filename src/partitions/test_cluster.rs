@@ -12,14 +12,14 @@ use super::partition::following::FetchedRecords;
 use super::partition::reading::{Isolation, Read, ReadRequest};
 use super::replicas::ActiveBrokers;
 use super::replication::ReplicationContext;
-use crate::config::TopicSettings;
-use crate::env::Env;
-use crate::error::ErrorCode;
-use crate::ids::{BrokerId, KafkaUuid, Offset, TopicIdPartition};
-use crate::metadata::{AlteredPartition, PartitionRegistration};
-use crate::records::BatchBuilder;
-use crate::storage::dirs::{DataDir, DirOptions};
-use crate::storage::engine::{EngineOptions, MemoryDisk, VALUE_FILE_BYTES_MAX};
+use ottla_base::env::Env;
+use ottla_base::error::ErrorCode;
+use ottla_base::ids::{BrokerId, KafkaUuid, Offset, TopicIdPartition};
+use ottla_config::TopicSettings;
+use ottla_metadata::{AlteredPartition, PartitionRegistration};
+use ottla_records::BatchBuilder;
+use ottla_storage::dirs::{DataDir, DirOptions};
+use ottla_storage::engine::{EngineOptions, MemoryDisk, VALUE_FILE_BYTES_MAX};
 
 pub(super) const ID: TopicIdPartition = TopicIdPartition { topic: KafkaUuid(5), partition: 0 };
 

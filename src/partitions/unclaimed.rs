@@ -8,9 +8,9 @@ use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
 
 use super::log_dirs::LogDirs;
-use crate::ids::TopicIdPartition;
-use crate::metadata::ClusterImage;
-use crate::storage::log::PartitionLog;
+use ottla_base::ids::TopicIdPartition;
+use ottla_metadata::ClusterImage;
+use ottla_storage::log::PartitionLog;
 
 /// Logs by partition; several if a partition was moving between directories.
 pub(super) type Logs = BTreeMap<TopicIdPartition, Vec<PartitionLog>>;

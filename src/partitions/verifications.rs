@@ -9,26 +9,12 @@
 
 use std::collections::BTreeMap;
 
-use crate::error::ErrorCode;
-use crate::ids::{ProducerId, ProducerIdentity, WallMillis};
-use crate::records::{BatchHeader, TransactionMarker};
-use crate::storage::append_origin::AppendOrigin;
-use crate::storage::producers::{Producers, Sequence};
-
-/// A question to the coordinator of a transaction.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct VerificationId(u64);
-
-/// What is known of the transaction that a batch is part of.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Verified {
-    /// The coordinator was not asked, and the append does not need its answer.
-    Unchecked,
-    /// It was open in this partition.
-    Open,
-    /// Its coordinator has confirmed the partition.
-    By(VerificationId),
-}
+use ottla_base::error::ErrorCode;
+use ottla_base::ids::{ProducerId, ProducerIdentity, WallMillis};
+use ottla_base::verified::{VerificationId, Verified};
+use ottla_records::{BatchHeader, TransactionMarker};
+use ottla_storage::append_origin::AppendOrigin;
+use ottla_storage::producers::{Producers, Sequence};
 
 #[derive(Clone, Copy, Debug)]
 struct Verification {
@@ -126,7 +112,7 @@ impl Verifications {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::records::{BatchBuilder, EndMarker};
+    use ottla_records::{BatchBuilder, EndMarker};
 
     const PRODUCER: ProducerIdentity = ProducerIdentity { id: 7, epoch: 3 };
 

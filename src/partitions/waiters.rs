@@ -13,8 +13,8 @@ use std::task::{Context, Poll};
 use tokio::sync::oneshot::error::TryRecvError;
 use tokio::sync::{Notify, oneshot};
 
-use crate::error::ErrorCode;
-use crate::ids::Offset;
+use ottla_base::error::ErrorCode;
+use ottla_base::ids::Offset;
 
 /// The outcome of a wait for an offset.
 pub type Commit = Result<(), ErrorCode>;

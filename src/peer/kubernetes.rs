@@ -9,10 +9,10 @@ use base64::engine::general_purpose::STANDARD as BASE64;
 use serde_json::Value;
 
 use super::web::{self, WebRequest};
-use crate::config::{JavaOptions, KubernetesObject};
-use crate::env::Env;
-use crate::security::Secret;
-use crate::security::web_access::WebAccess;
+use ottla_base::env::Env;
+use ottla_config::{JavaOptions, KubernetesObject};
+use ottla_security::Secret;
+use ottla_security::web_access::WebAccess;
 
 const SERVICE_ACCOUNT: &str = "/var/run/secrets/kubernetes.io/serviceaccount";
 

@@ -10,13 +10,13 @@ use kafka_protocol::protocol::{Request, StrBytes};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use super::{decode, encode, tokens};
-use crate::env::{Duplex, Env};
-use crate::security::bearer;
-use crate::security::listeners::{Credentials, Login};
-use crate::security::sasl::SaslMechanism;
-use crate::security::scram::ScramClient;
-use crate::wire::frame::FrameBuffer;
-use crate::wire::header::{self, RequestHead};
+use ottla_base::env::{Duplex, Env};
+use ottla_security::bearer;
+use ottla_security::listeners::{Credentials, Login};
+use ottla_security::sasl::SaslMechanism;
+use ottla_security::scram::ScramClient;
+use ottla_wire::frame::FrameBuffer;
+use ottla_wire::header::{self, RequestHead};
 
 const HANDSHAKE_VERSION: i16 = 1;
 const AUTHENTICATE_VERSION: i16 = 2;

@@ -7,11 +7,11 @@ use std::sync::Arc;
 use serde_json::Value;
 
 use super::web::{self, WebRequest};
-use crate::env::Env;
-use crate::security::identity_provider::{
+use ottla_base::env::Env;
+use ottla_security::identity_provider::{
     ClientProof, HeldToken, TOKEN_URL, TokenEndpoint, TokenOrigin, TokenSource, form_encoded,
 };
-use crate::security::{Secret, bearer};
+use ottla_security::{Secret, bearer};
 
 /// The shortest time for which a token is kept, whatever it says and whatever becomes of the login.
 const KEPT_MS_MIN: i64 = 1000;

@@ -17,11 +17,11 @@ use hyper::http::uri::Authority;
 use hyper::{Method, Request, Response, StatusCode, Uri, header};
 use hyper_util::rt::TokioIo;
 
-use crate::config::Proxy;
-use crate::env::{Duplex, Env};
-use crate::security::Secret;
-use crate::security::tls::TlsClient;
-use crate::security::web_access::WebAccess;
+use ottla_base::env::{Duplex, Env};
+use ottla_config::Proxy;
+use ottla_security::Secret;
+use ottla_security::tls::TlsClient;
+use ottla_security::web_access::WebAccess;
 
 /// The largest document that is taken. A Secret of Kubernetes has up to 1 MiB, and comes in base64.
 const BYTES_MAX: usize = 4 << 20;

@@ -14,8 +14,8 @@ use super::compression::{Codec, Encoder};
 use super::record::{self, Fields, Header};
 use super::stream::{self, RecordDeltas};
 use super::{HEADER_BYTES, MAGIC, NO_SEQUENCE, NO_TIMESTAMP, attributes, layout};
-use crate::error::ErrorCode;
-use crate::ids::{LeaderEpoch, Offset, ProducerId, WallMillis};
+use ottla_base::error::ErrorCode;
+use ottla_base::ids::{LeaderEpoch, Offset, ProducerId, WallMillis};
 
 /// Bytes up to and including the length field, which that field does not count.
 pub(super) const LENGTH_OVERHEAD: usize = 12;

@@ -90,7 +90,7 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
-    use crate::records::BatchBuilder;
+    use crate::BatchBuilder;
 
     proptest! {
         #[test]

@@ -13,7 +13,7 @@ use super::batch::{BatchError, BatchHeader, EndMarker};
 use super::compression::{DECODED_BYTES_MAX, Encoder};
 use super::stream::{self, RecordDeltas, RecordKey};
 use super::{NO_TIMESTAMP, attributes};
-use crate::ids::{Offset, ProducerId, WallMillis};
+use ottla_base::ids::{Offset, ProducerId, WallMillis};
 
 /// The clock of one pass.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use bytes::Bytes;
 
 use super::batch::{BatchError, BatchHeader, EndMarker};
-use crate::ids::{Offset, ProducerId};
+use ottla_base::ids::{Offset, ProducerId};
 
 /// Finds them among batches that are looked at in the order of the log.
 pub struct CommittedBatches {

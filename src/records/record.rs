@@ -13,7 +13,7 @@ use bytes::{BufMut, Bytes, BytesMut};
 use super::batch::{BatchError, BatchHeader};
 use super::compression::{self, Codec, DECODED_BYTES_MAX};
 use super::{HEADER_BYTES, MAGIC};
-use crate::ids::Offset;
+use ottla_base::ids::Offset;
 
 /// A record header (KIP-82).
 #[derive(Clone, PartialEq, Eq, Debug)]

@@ -12,7 +12,7 @@ use bytes::Bytes;
 
 use super::batch::{BatchError, BatchHeader, batches, crc_matches};
 use super::{HEADER_BYTES, MAGIC, NO_SEQUENCE, NO_TIMESTAMP, attributes, record};
-use crate::ids::Offset;
+use ottla_base::ids::Offset;
 
 /// The client id under which Produce takes restored batches.
 pub const CLIENT_ID: &str = "__ottla_restore";

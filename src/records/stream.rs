@@ -11,7 +11,7 @@ use bytes::{Bytes, BytesMut};
 use super::batch::{BatchError, BatchHeader};
 use super::compression::{DECODED_BYTES_MAX, Encoder};
 use super::record::{self, Record, Source, Stream};
-use crate::ids::Offset;
+use ottla_base::ids::Offset;
 
 /// Which records of a batch are read.
 #[derive(Clone, Debug)]
@@ -142,8 +142,8 @@ fn hold(source: &mut Stream<'_>, count: usize, held: &mut Vec<u8>) -> Result<(),
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::records::batch::rebuild;
-    use crate::records::{BatchBuilder, Codec, records};
+    use crate::batch::rebuild;
+    use crate::{BatchBuilder, Codec, records};
 
     #[test]
     fn only_the_chosen_records_are_read() {

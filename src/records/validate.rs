@@ -13,8 +13,8 @@ use super::batch::{self, BatchError, BatchHeader, LENGTH_OVERHEAD, Timestamps, c
 use super::compression::{Codec, Encoder};
 use super::record::{self, Glance};
 use super::{MAGIC, NO_TIMESTAMP, layout};
-use crate::error::ErrorCode;
-use crate::ids::{PartitionIndex, WallMillis};
+use ottla_base::error::ErrorCode;
+use ottla_base::ids::{PartitionIndex, WallMillis};
 
 /// The fewest bytes of a message of magic 0 behind its size (`LegacyRecord.RECORD_OVERHEAD_V0`).
 const OLD_MESSAGE_BYTES_MIN: usize = 14;
@@ -364,7 +364,7 @@ impl RecordWalk {
 mod tests {
     use super::super::batch::{BatchBuilder, EndMarker, rebuild, stamp};
     use super::super::record::records;
-    use crate::records::HEADER_BYTES;
+    use crate::HEADER_BYTES;
 
     use super::*;
     use proptest::prelude::*;

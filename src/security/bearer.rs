@@ -13,7 +13,7 @@ use base64::engine::general_purpose::URL_SAFE_NO_PAD as BASE64_URL;
 use serde_json::{Map, Value, json};
 
 use super::token_keys::{TokenKeys, decoded};
-use crate::config::trim;
+use ottla_config::trim;
 
 /// What ends a field of a message.
 const END: char = '\u{1}';
@@ -218,7 +218,7 @@ mod tests {
     };
 
     use super::*;
-    use crate::security::sample;
+    use crate::sample;
 
     const NOW_MS: i64 = 1_700_000_000_000;
 

@@ -70,7 +70,7 @@ impl TokenPasswords {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::security::scram::ITERATIONS_MIN;
+    use crate::scram::ITERATIONS_MIN;
 
     #[test]
     fn passwords_are_those_of_kafka() {

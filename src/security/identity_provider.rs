@@ -17,7 +17,7 @@ use super::jaas::LoginEntry;
 use super::material::Surroundings;
 use super::token_keys::TokenKeys;
 use super::web_access::WebAccess;
-use crate::config::{BrokerSettings, ClassName, file_of_url};
+use ottla_config::{BrokerSettings, ClassName, file_of_url};
 
 const KEYS_URL: &str = "sasl.oauthbearer.jwks.endpoint.url";
 /// The setting that says where tokens come from.

@@ -10,7 +10,7 @@ use std::iter::Peekable;
 use std::str::Chars;
 
 use super::Secret;
-use crate::config::JavaOptions;
+use ottla_config::JavaOptions;
 
 /// A login module of Kafka.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

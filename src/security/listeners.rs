@@ -15,7 +15,7 @@ pub use super::logins::{Credentials, EnabledMechanism, Login};
 use super::material::{self, End, ReadFile, Surroundings};
 use super::tls::{AllowedChanges, ClientCertificates, TlsClient, TlsMaterial, TlsServer};
 use super::token_keys::TokenKeys;
-use crate::config::{ClientSettings, Config, SecurityProtocol, trim};
+use ottla_config::{ClientSettings, Config, SecurityProtocol, trim};
 
 /// What clients of one listener do to log in.
 #[derive(Clone, Default, Debug)]

@@ -13,7 +13,7 @@ use super::identity_provider::{self, TokenSource};
 use super::jaas::{self, LoginEntry, LoginFile, LoginModule};
 use super::material::Surroundings;
 use super::sasl::SaslMechanism;
-use crate::config::{self, BrokerSettings, Config};
+use ottla_config::{BrokerSettings, Config};
 
 const ENABLED_MECHANISMS: &str = "sasl.enabled.mechanisms";
 const JAAS_CONFIG: &str = "sasl.jaas.config";
@@ -192,7 +192,7 @@ impl<'a> LoginReader<'a> {
         let refused = |why: &str| format!("{path}, which java.security.auth.login.config names: {why}");
         let file = self.file.get_or_init(|| {
             let bytes = (self.around.read_file)(path).map_err(|why| why.to_string())?;
-            LoginFile::parse(&config::decode(&bytes)?).map_err(|why| why.0)
+            LoginFile::parse(&ottla_config::decode(&bytes)?).map_err(|why| why.0)
         });
         let file = file.as_ref().map_err(|why| refused(why))?;
         names.iter().find_map(|name| file.section(name, self.around.java)).transpose().map_err(|why| refused(&why.0))

@@ -2,7 +2,7 @@
 //!
 //! Invariant: a rule gives the name that it gives in Kafka, or it is refused when it is read.
 
-use crate::config::{JavaPattern, Replacement};
+use ottla_config::{JavaPattern, Replacement};
 
 /// One rule: the first whose pattern is the whole name makes the principal.
 #[derive(Clone, Debug)]

@@ -11,7 +11,7 @@ use super::Secret;
 use super::mapping::PrincipalMapping;
 use super::stores::{self, StorePasswords, TlsIdentity};
 use super::tls::{ClientCertificates, TlsMaterial, fingerprint};
-use crate::config::{BrokerSettings, JavaOptions, Password, file_of_url, parse_properties};
+use ottla_config::{BrokerSettings, JavaOptions, Password, file_of_url, parse_properties};
 
 /// Reads a file by its path.
 pub type ReadFile<'a> = &'a dyn Fn(&str) -> io::Result<Vec<u8>>;

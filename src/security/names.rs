@@ -133,7 +133,7 @@ fn escaped(value: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::security::sample;
+    use crate::sample;
 
     #[test]
     fn a_common_name_counts_only_without_dns_names() {

@@ -5,8 +5,6 @@
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
 
-use crate::config;
-
 const BEGIN: &str = "-BEGIN ";
 const END: &str = "-END ";
 
@@ -19,7 +17,7 @@ pub struct PemBlock {
 
 /// The text of a file, if it is in PEM.
 pub fn text(bytes: &[u8]) -> Option<String> {
-    config::decode(bytes).ok().filter(|text| text.contains(BEGIN))
+    ottla_config::decode(bytes).ok().filter(|text| text.contains(BEGIN))
 }
 
 /// The blocks whose label ends with `kind`. Whatever stands between blocks is a comment, and so is a block behind `#`.

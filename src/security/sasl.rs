@@ -138,7 +138,7 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
-    use crate::security::token_keys::TokenKeys;
+    use crate::token_keys::TokenKeys;
 
     const NOW_MS: i64 = 1_700_000_000_000;
 

@@ -114,7 +114,7 @@ fn for_openssl(password: &Secret) -> Result<&str, String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::security::sample;
+    use crate::sample;
 
     fn passwords(store: &str, key: &str) -> StorePasswords {
         StorePasswords { store: Secret(store.into()), key: Secret(key.into()) }
@@ -135,7 +135,7 @@ mod tests {
     #[test]
     fn a_key_that_keytool_made_is_used_without_its_public_half() {
         let made = identity(&sample("keytool.p12"), &passwords("secret", "")).unwrap();
-        let provider = crate::security::tls::built_in();
+        let provider = crate::tls::built_in();
         let key = provider.key_provider.load_private_key(made.key).unwrap();
         assert_eq!(rustls::sign::CertifiedKey::new(made.chain, key).keys_match(), Ok(()));
     }

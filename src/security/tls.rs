@@ -25,8 +25,8 @@ use super::mapping::PrincipalMapping;
 use super::names::{alternative_names, distinguished_name, parsed};
 use super::stores::TlsIdentity;
 use super::trust::{OtherSide, Trust, first_warning};
-pub use crate::config::ClientCertificates;
-use crate::env::Duplex;
+use ottla_base::env::Duplex;
+pub use ottla_config::ClientCertificates;
 use record_stream::RecordStream;
 use verifier::{ClientVerifier, ServerVerifier};
 

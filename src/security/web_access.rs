@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use super::material::{self, End, Surroundings};
 use super::tls::TlsClient;
-use crate::config::{JavaOptions, security_settings};
+use ottla_config::{JavaOptions, security_settings};
 
 /// What the requests to one web server have in common.
 #[derive(Clone, Debug)]

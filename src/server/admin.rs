@@ -10,8 +10,8 @@ use std::time::Duration;
 
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 
-use crate::env::{Duplex, Env};
-use crate::partitions::Partitions;
+use ottla_base::env::{Duplex, Env};
+use ottla_partitions::Partitions;
 
 use super::backup::BackupSource;
 

@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use super::{Server, absolute};
-use crate::config::{Config, ListenerSetting};
+use ottla_config::{Config, ListenerSetting};
 
 /// Says which listeners protect less than a network needs.
 fn warn_of_open_listeners(config: &Config) {

@@ -18,19 +18,18 @@ use kafka_protocol::messages::{
 use kafka_protocol::protocol::{Request, StrBytes};
 
 use super::{Server, SimulatedDisks, Start};
-use crate::api::authorizer::{Authorizer, Operation, Question, Requester, ResourceType};
-use crate::api::dispatch::{DispatchOutcome, dispatch};
-use crate::api::principal::Principal;
-use crate::api::{Connection, table};
-use crate::config::{Config, Sources};
-use crate::env::Env;
-use crate::env::memory::MemoryNetwork;
-use crate::ids::KafkaUuid;
-use crate::peer;
-use crate::wire::generate::Generator;
-use crate::wire::header::{self, RequestHead};
-use crate::wire::primitives::Cursor;
-use crate::wire::schema::{self, Field, Kind, Struct};
+use ottla_api::authorizer::{Authorizer, Operation, Question, Requester, ResourceType};
+use ottla_api::dispatch::{DispatchOutcome, dispatch};
+use ottla_api::principal::Principal;
+use ottla_api::{Connection, table};
+use ottla_base::env::Env;
+use ottla_base::env::memory::MemoryNetwork;
+use ottla_base::ids::KafkaUuid;
+use ottla_config::{Config, Sources};
+use ottla_wire::generate::Generator;
+use ottla_wire::header::{self, RequestHead};
+use ottla_wire::primitives::Cursor;
+use ottla_wire::schema::{self, Field, Kind, Struct};
 
 /// Allows what a function allows.
 struct Rule(fn(&Requester, Operation, ResourceType, &str) -> bool);
@@ -90,9 +89,9 @@ impl Client {
     }
 
     async fn call<Q: Request>(&self, version: i16, request: &Q) -> Q::Response {
-        let body = peer::encode(version, request).unwrap();
+        let body = ottla_peer::encode(version, request).unwrap();
         let answer = self.send(Q::KEY, version, &body).await.expect("an answer");
-        peer::decode::<Q>(version, answer).unwrap()
+        ottla_peer::decode::<Q>(version, answer).unwrap()
     }
 }
 
@@ -236,7 +235,7 @@ async fn one_topic_is_denied_and_the_others_are_served() {
     let data = data.with_partition_data(vec![PartitionProduceData::default()]);
     let request = ProduceRequest::default().with_acks(1).with_topic_data(vec![data]);
     assert_eq!(client.call(13, &request).await.responses[0].partition_responses[0].error_code, 29);
-    let unacknowledged = peer::encode(13, &request.with_acks(0)).unwrap();
+    let unacknowledged = ottla_peer::encode(13, &request.with_acks(0)).unwrap();
     assert_eq!(client.send(0, 13, &unacknowledged).await, None, "the connection is closed");
 }
 

@@ -8,13 +8,13 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::config::Config;
-use crate::env::Env;
-use crate::ids::{Offset, PartitionIndex};
-use crate::metadata::MetaStore;
-use crate::partitions::{Partition, Partitions};
-use crate::storage::backups::{self, Manifest};
-use crate::storage::dirs::DataDir;
+use ottla_base::env::Env;
+use ottla_base::ids::{Offset, PartitionIndex};
+use ottla_config::Config;
+use ottla_metadata::MetaStore;
+use ottla_partitions::{Partition, Partitions};
+use ottla_storage::backups::{self, Manifest};
+use ottla_storage::dirs::DataDir;
 
 use super::disks::Disks;
 

@@ -7,15 +7,16 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use crate::api::supported_features;
-use crate::config::BrokerSettings;
-use crate::env::Env;
-use crate::ids::{ClusterId, KafkaUuid};
-use crate::metadata::{MemoryStore, MetaStore, MetadataRecord, RocksMetaStore, write_bootstrap};
-use crate::partitions::LostDir;
-use crate::storage::dirs::{DataDir, DirOptions, Identity, LockedDir, NotTaken};
-use crate::storage::engine::{EngineOptions, MemoryDisk, VALUE_FILE_BYTES_MAX};
-use crate::storage::survey::Survey;
+use ottla_api::supported_features;
+use ottla_base::env::Env;
+use ottla_base::ids::{ClusterId, KafkaUuid};
+use ottla_config::BrokerSettings;
+use ottla_metadata::{MemoryStore, MetaStore, MetadataRecord, write_bootstrap};
+use ottla_partitions::LostDir;
+use ottla_storage::dirs::{DataDir, DirOptions, Identity, LockedDir, NotTaken};
+use ottla_storage::engine::{EngineOptions, MemoryDisk, VALUE_FILE_BYTES_MAX};
+use ottla_storage::meta_store::RocksMetaStore;
+use ottla_storage::survey::Survey;
 
 /// Opened disks.
 pub(super) struct Disks {
@@ -26,7 +27,7 @@ pub(super) struct Disks {
     pub cluster_id: ClusterId,
     /// The id of the directory that holds the metadata store.
     pub directory_id: KafkaUuid,
-    /// See [`crate::metadata::MetadataOptions::snapshot_log_bytes`].
+    /// See [`ottla_metadata::MetadataOptions::snapshot_log_bytes`].
     pub snapshot_log_bytes: u64,
 }
 
@@ -126,7 +127,7 @@ impl Disks {
         }
         lost.sort_by_key(|lost| lost.index);
         let metadata = early.map_or_else(opened, Ok).inspect_err(|_| close(&directories))?;
-        let snapshot_log_bytes = crate::metadata::SNAPSHOT_LOG_BYTES;
+        let snapshot_log_bytes = ottla_metadata::SNAPSHOT_LOG_BYTES;
         Ok(Disks { directories, lost, metadata, cluster_id, directory_id, snapshot_log_bytes })
     }
 
@@ -292,7 +293,7 @@ impl SimulatedDisks {
     /// Empty disks of a new cluster; ids are drawn from `env`.
     pub fn new(cluster_id: KafkaUuid, directory_id: KafkaUuid) -> SimulatedDisks {
         let metadata = parking_lot::Mutex::new(MemoryStore::new());
-        let snapshot_log_bytes = crate::metadata::SNAPSHOT_LOG_BYTES;
+        let snapshot_log_bytes = ottla_metadata::SNAPSHOT_LOG_BYTES;
         let records = MemoryDisk::new();
         SimulatedDisks { records, more: Vec::new(), snapshot_log_bytes, metadata, cluster_id, directory_id }
     }

@@ -5,11 +5,11 @@
 use std::io;
 use std::sync::Arc;
 
-use crate::config::{Config, FirstUser};
-use crate::env::Env;
-use crate::metadata::{self, MetaStore, MetadataRecord};
-use crate::security::sasl::SaslMechanism;
-use crate::security::scram::{ITERATIONS_MIN, ScramCredential};
+use ottla_base::env::Env;
+use ottla_config::{Config, FirstUser};
+use ottla_metadata::{MetaStore, MetadataRecord};
+use ottla_security::sasl::SaslMechanism;
+use ottla_security::scram::{ITERATIONS_MIN, ScramCredential};
 
 /// Adds the users to the first records in `store`, or to the levels of `features` if it has none.
 pub(super) async fn add(
@@ -29,7 +29,7 @@ pub(super) async fn add(
 
 fn write(env: &Env, store: &dyn MetaStore, users: &[FirstUser], features: &[(String, i16)]) -> io::Result<()> {
     let level = |(name, level): &(String, i16)| MetadataRecord::FeatureLevel { name: name.clone(), level: *level };
-    let mut records = metadata::read_bootstrap(store)?.unwrap_or_else(|| features.iter().map(level).collect());
+    let mut records = ottla_metadata::read_bootstrap(store)?.unwrap_or_else(|| features.iter().map(level).collect());
     let count = records.len();
     for FirstUser { name, password, mechanism } in users {
         let Some(SaslMechanism::Scram(mechanism)) = SaslMechanism::named(mechanism) else { continue };
@@ -44,5 +44,5 @@ fn write(env: &Env, store: &dyn MetaStore, users: &[FirstUser], features: &[(Str
             records.push(MetadataRecord::ScramCredential { user: name.clone(), mechanism, credential });
         }
     }
-    if records.len() == count { Ok(()) } else { metadata::write_bootstrap(store, &records) }
+    if records.len() == count { Ok(()) } else { ottla_metadata::write_bootstrap(store, &records) }
 }

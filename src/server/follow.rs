@@ -9,17 +9,18 @@ use std::sync::Arc;
 use arc_swap::ArcSwap;
 use tokio::sync::watch;
 
-use crate::api::Services;
-use crate::api::quotas::Quotas;
-use crate::api::transactions::TransactionManager;
-use crate::config::Config;
-use crate::coordinator::group::DeleteTopicOffsets;
-use crate::coordinator::share::DeleteTopicShareState;
-use crate::coordinator::{Coordinators, GroupCoordinator, Journal, PartitionJournal, ShareCoordinator};
-use crate::env::Env;
-use crate::ids::{BrokerId, TopicId, TopicName, internal_topics};
-use crate::metadata::{ClusterImage, ResourceKind, Topics};
-use crate::partitions::{Fetchers, PartitionEvent, Reconciler};
+use ottla_api::Services;
+use ottla_api::quotas::Quotas;
+use ottla_api::transactions::TransactionManager;
+use ottla_base::env::Env;
+use ottla_base::ids::{BrokerId, TopicId, TopicName, internal_topics};
+use ottla_broker::journal::PartitionJournal;
+use ottla_config::Config;
+use ottla_coordinator::group::DeleteTopicOffsets;
+use ottla_coordinator::share::DeleteTopicShareState;
+use ottla_coordinator::{Coordinators, GroupCoordinator, Journal, ShareCoordinator};
+use ottla_metadata::{ClusterImage, ResourceKind, Topics};
+use ottla_partitions::{Fetchers, PartitionEvent, Reconciler};
 
 /// Times that shards are told to delete the offsets of deleted topics; each time they write a batch of tombstones.
 const DELETE_ROUNDS_MAX: usize = 1000;

@@ -9,8 +9,8 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use crate::ids::BrokerId;
-use crate::metadata::{ClusterImage, PartitionRegistration};
+use ottla_base::ids::BrokerId;
+use ottla_metadata::{ClusterImage, PartitionRegistration};
 
 /// How long a disk has to be full, or to have room, before the broker asks to be fenced or unfenced. Retention often
 /// makes room in less.
@@ -62,9 +62,9 @@ fn has_other_leaders(image: &ClusterImage, me: BrokerId) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::env::Env;
-    use crate::ids::KafkaUuid;
-    use crate::metadata::{Broker, MetadataRecord};
+    use ottla_base::env::Env;
+    use ottla_base::ids::KafkaUuid;
+    use ottla_metadata::{Broker, MetadataRecord};
 
     const ME: BrokerId = BrokerId(1);
 

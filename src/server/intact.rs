@@ -7,9 +7,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 use super::disks::UNCLEAN_START;
-use crate::ids::KafkaUuid;
-use crate::metadata::{ClusterImage, directory};
-use crate::partitions::{DirLife, Partitions};
+use ottla_base::ids::KafkaUuid;
+use ottla_metadata::{ClusterImage, directory};
+use ottla_partitions::{DirLife, Partitions};
 
 /// Most partitions that an error names.
 const NAMED_MAX: usize = 5;

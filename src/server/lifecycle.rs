@@ -14,15 +14,15 @@ use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-use crate::api::Services;
-use crate::config::Config;
-use crate::env::Env;
-use crate::error::ErrorCode;
-use crate::ids::KafkaUuid;
-use crate::metadata::{Heartbeat, Metadata, Registration, incarnation_under, lock_of};
-use crate::partitions::Partitions;
-use crate::server::full_disk::FullDiskFencing;
-use crate::storage::dirs::BrokerLife;
+use crate::full_disk::FullDiskFencing;
+use ottla_api::Services;
+use ottla_base::env::Env;
+use ottla_base::error::ErrorCode;
+use ottla_base::ids::KafkaUuid;
+use ottla_config::Config;
+use ottla_metadata::{Heartbeat, Metadata, Registration, incarnation_under, lock_of};
+use ottla_partitions::Partitions;
+use ottla_storage::dirs::BrokerLife;
 
 /// Pause before a failed request is retried; it doubles up to the interval of heartbeats.
 const RETRY: Duration = Duration::from_millis(20);

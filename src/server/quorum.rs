@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
-use crate::config::Config;
-use crate::ids::{BrokerId, KafkaUuid};
-use crate::metadata::{MemberEndpoint, QuorumSettings, Timing};
-use crate::peer::Address;
+use ottla_base::ids::{BrokerId, KafkaUuid};
+use ottla_config::Config;
+use ottla_metadata::{MemberEndpoint, QuorumSettings, Timing};
+use ottla_peer::Address;
 
 /// As [`settings`], with what the operator has confirmed of the metadata's `directory`.
 pub(super) fn settings_on(config: &Config, addresses: &[(String, SocketAddr)], directory: KafkaUuid) -> QuorumSettings {

@@ -2,9 +2,9 @@
 //!
 //! Invariant: a copy of a dynamic voter does not start at another address, where it would take the voter's place.
 
-use crate::metadata::{Metadata, QuorumSettings};
-use crate::partitions::Partitions;
-use crate::storage::dirs::is_unrecovered_copy;
+use ottla_metadata::{Metadata, QuorumSettings};
+use ottla_partitions::Partitions;
+use ottla_storage::dirs::is_unrecovered_copy;
 
 const ADVICE: &str = "To serve the copy without its cluster, run `ottla recover --alone` first. To restore a whole \
                       cluster, run `ottla recover` on one node and `ottla recover --rejoin` on the others";

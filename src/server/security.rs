@@ -9,11 +9,11 @@ use std::time::Duration;
 use tokio::sync::watch;
 
 use super::token_keys;
-use crate::api::Services;
-use crate::config::Config;
-use crate::env::Env;
-use crate::peer::tokens;
-use crate::security::listeners::{Credentials, SecuritySettings};
+use ottla_api::Services;
+use ottla_base::env::Env;
+use ottla_config::Config;
+use ottla_peer::tokens;
+use ottla_security::listeners::{Credentials, SecuritySettings};
 
 /// How often the files are looked at.
 const PAUSE: Duration = Duration::from_secs(10);

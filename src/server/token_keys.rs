@@ -3,10 +3,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::config::file_of_url;
-use crate::env::Env;
-use crate::peer::web::{self, WebRequest};
-use crate::security::token_keys::TokenKeys;
+use ottla_base::env::Env;
+use ottla_config::file_of_url;
+use ottla_peer::web::{self, WebRequest};
+use ottla_security::token_keys::TokenKeys;
 
 /// How often a file is read again, and a provider is asked again that did not answer.
 const RETRY_PAUSE: Duration = Duration::from_secs(10);

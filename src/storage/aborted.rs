@@ -10,7 +10,7 @@ use std::collections::VecDeque;
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 
-use crate::ids::{Offset, ProducerId};
+use ottla_base::ids::{Offset, ProducerId};
 
 const ROW_VERSION: u8 = 0;
 const ROW_BYTES: usize = 25;

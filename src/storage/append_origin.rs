@@ -1,6 +1,6 @@
 //! Where appended batches come from: it decides which checks hold, and how much of the disk they may fill.
 
-use crate::error::ErrorCode;
+use ottla_base::error::ErrorCode;
 
 /// Where a batch comes from (Kafka's `AppendOrigin`).
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

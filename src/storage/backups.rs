@@ -9,7 +9,7 @@ use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 
 use super::dirs::create_durably;
-use crate::ids::{Offset, PartitionIndex, TopicIdPartition, WallMillis};
+use ottla_base::ids::{Offset, PartitionIndex, TopicIdPartition, WallMillis};
 
 /// Name of the manifest's file.
 pub const MANIFEST: &str = "backup.json";

@@ -16,9 +16,9 @@ use super::key_offsets::KeyOffsets;
 use super::keys::{self, Family, LogNumber};
 use super::log::{sound_batch, visit_aborted};
 use super::retention::Chunk;
-use crate::ids::{Offset, ProducerId, WallMillis};
-use crate::records::clean::{self, AbortedRanges, Cleaned, Horizon, Transactions};
-use crate::records::{BatchError, BatchHeader};
+use ottla_base::ids::{Offset, ProducerId, WallMillis};
+use ottla_records::clean::{self, AbortedRanges, Cleaned, Horizon, Transactions};
+use ottla_records::{BatchError, BatchHeader};
 
 /// The settings of a topic that decide what is dirty.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

@@ -21,8 +21,8 @@ use super::keys::{self, Family, LogNumber};
 use super::log::{LogHome, PartitionLog};
 use super::reserve::{Reserve, ReserveChange, Space};
 use super::tail::TailCache;
-use crate::env::Env;
-use crate::ids::{KafkaUuid, TopicIdPartition};
+use ottla_base::env::Env;
+use ottla_base::ids::{KafkaUuid, TopicIdPartition};
 
 /// Version of everything below a data directory. A newer one is refused.
 pub const FORMAT_VERSION: u16 = 2;

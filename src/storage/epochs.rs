@@ -4,7 +4,7 @@
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 
-use crate::ids::{LeaderEpoch, Offset};
+use ottla_base::ids::{LeaderEpoch, Offset};
 
 /// Answer for an epoch that is not known: epoch and offset -1 (`UNDEFINED_EPOCH`, `UNDEFINED_EPOCH_OFFSET`).
 pub const UNDEFINED: (LeaderEpoch, Offset) = (-1, -1);

@@ -7,7 +7,7 @@
 
 use std::hash::{DefaultHasher, Hasher};
 
-use crate::ids::Offset;
+use ottla_base::ids::Offset;
 
 /// Hash and offset, as Kafka counts `log.cleaner.dedupe.buffer.size`.
 const SLOT_BYTES: usize = 24;

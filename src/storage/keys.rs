@@ -21,7 +21,7 @@
 use std::cmp::Ordering;
 use std::hash::{Hash, Hasher};
 
-use crate::ids::{Offset, ProducerId};
+use ottla_base::ids::{Offset, ProducerId};
 
 /// The number of a log within its data directory, given at creation, never reused.
 pub type LogNumber = u32;

@@ -31,10 +31,10 @@ use super::reserve::Reserve;
 use super::retention::{self, Chunk};
 use super::state::{self, LogRole, LogState};
 use super::tail::{Tail, TailCache};
-use crate::error::ErrorCode;
-use crate::ids::{KafkaUuid, LeaderEpoch, Offset, ProducerId, TopicIdPartition, WallMillis};
-use crate::records::{self, BatchHeader, Checked, EndMarker, Timestamps};
-use crate::sabotage;
+use ottla_base::error::ErrorCode;
+use ottla_base::ids::{KafkaUuid, LeaderEpoch, Offset, ProducerId, TopicIdPartition, WallMillis};
+use ottla_base::sabotage;
+use ottla_records::{BatchHeader, Checked, EndMarker, Timestamps};
 
 /// Bytes after which a chunk of the time index is closed: what a lookup by timestamp may have to scan.
 const CHUNK_BYTES: u64 = 1 << 20;
@@ -233,7 +233,7 @@ impl PartitionLog {
         }
         if !self.producers.check_marker(marker)? {
             // Where it is does not matter: it is committed when everything is that is here now.
-            let (end_offset, append_time_ms) = (self.state.log_end, records::NO_TIMESTAMP);
+            let (end_offset, append_time_ms) = (self.state.log_end, ottla_records::NO_TIMESTAMP);
             return Ok(Appended { base_offset: end_offset, end_offset, append_time_ms, duplicate: true, epoch });
         }
         let origin = AppendOrigin::Coordinator;
@@ -257,7 +257,7 @@ impl PartitionLog {
             end if sabotage::on(sabotage::OffsetReused) && end % 7 == 3 => end - 1,
             end => end,
         };
-        let stamped = records::stamp(self.home.tail.unshared(batch), base_offset, epoch, checked.timestamps);
+        let stamped = ottla_records::stamp(self.home.tail.unshared(batch), base_offset, epoch, checked.timestamps);
         let header = BatchHeader::parse(&stamped).expect("a checked batch has a header");
         let mut write = Write::new();
         if self.epochs.assign(epoch, base_offset) {
@@ -271,7 +271,7 @@ impl PartitionLog {
         self.home.engine.submit(write.when_done(done)).map_err(|_| ErrorCode::KafkaStorageError)?;
         let append_time_ms = match checked.timestamps {
             Timestamps::Appended(now_ms) => now_ms,
-            Timestamps::Keep | Timestamps::Created { .. } => records::NO_TIMESTAMP,
+            Timestamps::Keep | Timestamps::Created { .. } => ottla_records::NO_TIMESTAMP,
         };
         Ok(Appended { base_offset, end_offset: header.next_offset(), append_time_ms, duplicate: false, epoch })
     }

@@ -13,10 +13,10 @@ use bytes::{Buf, BufMut, Bytes, TryGetError};
 
 use super::aborted::AbortedTransaction;
 use super::append_origin::AppendOrigin;
-use crate::error::ErrorCode;
-use crate::ids::{Offset, ProducerId, WallMillis};
-pub use crate::records::TransactionMarker;
-use crate::records::{BatchHeader, EndMarker, NO_SEQUENCE, NO_TIMESTAMP};
+use ottla_base::error::ErrorCode;
+use ottla_base::ids::{Offset, ProducerId, WallMillis};
+pub use ottla_records::TransactionMarker;
+use ottla_records::{BatchHeader, EndMarker, NO_SEQUENCE, NO_TIMESTAMP};
 
 /// Batches remembered per producer (`ProducerStateEntry.NUM_BATCHES_TO_RETAIN`): a client has at most as many in
 /// flight.
@@ -438,7 +438,7 @@ fn decode(mut row: &[u8]) -> Result<(ProducerId, Producer), String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::records::BatchBuilder;
+    use ottla_records::BatchBuilder;
     use proptest::prelude::*;
 
     const ID: ProducerId = 4000;
@@ -458,7 +458,7 @@ mod tests {
     }
 
     fn transactional(header: BatchHeader) -> BatchHeader {
-        BatchHeader { attributes: header.attributes | crate::records::attributes::TRANSACTIONAL, ..header }
+        BatchHeader { attributes: header.attributes | ottla_records::attributes::TRANSACTIONAL, ..header }
     }
 
     fn marker(id: ProducerId, epoch: i16) -> BatchHeader {

@@ -3,7 +3,7 @@
 //! Invariants: the plan never reaches past the high watermark, never moves the log start backwards, and goes from the
 //! oldest chunk to the first that must stay, so a chunk with a future timestamp keeps everything behind it.
 
-use crate::ids::{Offset, WallMillis};
+use ottla_base::ids::{Offset, WallMillis};
 
 /// A run of consecutive batches: the unit of deletion, in the part of Kafka's segment.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

@@ -6,7 +6,7 @@
 use bytes::{Buf, BufMut, Bytes};
 
 use super::retention::Chunk;
-use crate::ids::{KafkaUuid, Offset, TopicIdPartition};
+use ottla_base::ids::{KafkaUuid, Offset, TopicIdPartition};
 
 const VERSION: u8 = 1;
 const CLEANED_VERSION: u8 = 0;

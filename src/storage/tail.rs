@@ -19,7 +19,7 @@ use foldhash::fast::RandomState;
 use parking_lot::Mutex;
 
 use super::keys::LogNumber;
-use crate::ids::Offset;
+use ottla_base::ids::Offset;
 use reach::Reach;
 use slabs::{SHARED_BYTES, Slabs};
 

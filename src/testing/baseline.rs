@@ -5,11 +5,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::api::supported_features;
-use crate::api::table::{self, Scope};
-use crate::config::{BROKER_ROWS, GROUP_ROWS, SUBSCRIPTION_ROWS, SettingRow, TOPIC_ROWS, Update};
-use crate::error::ErrorCode;
-use crate::offline::features::{FEATURES, LATEST_PRODUCTION, version_name};
+use ottla_api::supported_features;
+use ottla_api::table::{self, Scope};
+use ottla_base::error::ErrorCode;
+use ottla_config::{BROKER_ROWS, GROUP_ROWS, SUBSCRIPTION_ROWS, SettingRow, TOPIC_ROWS, Update};
+use ottla_offline::features::{FEATURES, LATEST_PRODUCTION, version_name};
 
 const FACTS: &str = include_str!("kafka.txt");
 

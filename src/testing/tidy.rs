@@ -251,7 +251,7 @@ fn files_open_with_their_purpose_and_stay_readable() {
 
 #[test]
 fn every_api_row_has_a_handler_file_and_every_handler_a_row() {
-    let markdown = crate::api::apis_markdown();
+    let markdown = ottla_api::apis_markdown();
     let folder = root().join("src/api/handlers");
     for entry in fs::read_dir(folder).unwrap() {
         let name = entry.unwrap().file_name().to_string_lossy().replace(".rs", "");
@@ -280,14 +280,14 @@ fn has_current_table(name: &str, table: &str) {
 
 #[test]
 fn generated_documents_are_current() {
-    is_current("apis.md", &crate::api::apis_markdown());
-    is_current("configuration.md", &crate::config::configuration_markdown());
-    is_current("metrics.md", &crate::metrics::metrics_markdown());
-    is_current("prometheus/alerts.yml", &crate::metrics::alert_rules());
-    is_current("grafana/dashboard.json", &crate::metrics::dashboard_json());
-    has_current_table("monitoring.md", &crate::metrics::alerts_markdown());
-    has_current_table("monitoring.md", &crate::metrics::panels_markdown());
-    has_current_table("troubleshooting.md", &crate::metrics::conditions_markdown());
+    is_current("apis.md", &ottla_api::apis_markdown());
+    is_current("configuration.md", &ottla_config::configuration_markdown());
+    is_current("metrics.md", &ottla_metrics::metrics_markdown());
+    is_current("prometheus/alerts.yml", &ottla_metrics::alert_rules());
+    is_current("grafana/dashboard.json", &ottla_metrics::dashboard_json());
+    has_current_table("monitoring.md", &ottla_metrics::alerts_markdown());
+    has_current_table("monitoring.md", &ottla_metrics::panels_markdown());
+    has_current_table("troubleshooting.md", &ottla_metrics::conditions_markdown());
 }
 
 #[test]
@@ -355,7 +355,7 @@ fn pages_name_metrics_and_log_lines_that_exist() {
             // What clients push is named by them.
             let known = |word: &str| {
                 word.starts_with("kafka_client_")
-                    || crate::metrics::METRICS.iter().any(|metric| metric.name.starts_with(word))
+                    || ottla_metrics::METRICS.iter().any(|metric| metric.name.starts_with(word))
             };
             wrong.extend(metrics.filter(|word| !known(word)).map(|word| format!("{name}: no metric {word}")));
         }

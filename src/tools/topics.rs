@@ -20,8 +20,8 @@ use kafka_protocol::messages::{
 use regex::Regex;
 
 use super::{Entry, check, text};
-use crate::error::ErrorCode;
-use crate::ids::KafkaUuid;
+use ottla_base::error::ErrorCode;
+use ottla_base::ids::KafkaUuid;
 
 const TIMEOUT_MS: i32 = 30_000;
 const PARTITIONS_A_PAGE: i32 = 2000;

@@ -6,7 +6,7 @@ use std::time::Duration;
 use kafka_protocol::messages::{ApiKey, ApiVersionsRequest};
 
 use super::{CLIENT_ID, Entry, check, text};
-use crate::peer::{Address, Connector};
+use ottla_peer::{Address, Connector};
 
 /// A broker that cannot be asked has a line that says why.
 const TIMEOUT: Duration = Duration::from_secs(5);

@@ -20,7 +20,7 @@ use super::Malformed;
 use super::guard;
 use super::primitives::{Cursor, put_length, put_string_length, put_unsigned_varint};
 use super::schema::{self, Field, Kind, Message, Struct};
-use crate::ids::KafkaUuid;
+use ottla_base::ids::KafkaUuid;
 
 /// Key and version that the crate lacks, and the version that it reads and writes instead.
 const ROWS: &[(i16, i16, i16)] = &[

@@ -48,8 +48,8 @@ fn put_no_tags(out: &mut BytesMut, shape: &Struct) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::wire::guard;
-    use crate::wire::schema::Direction;
+    use crate::guard;
+    use crate::schema::Direction;
 
     #[test]
     fn every_response_can_be_read() {

@@ -236,7 +236,7 @@ mod tests {
     use kafka_protocol::messages::{HeartbeatResponse, ProduceResponse};
 
     use super::*;
-    use crate::wire::generate::Generator;
+    use crate::generate::Generator;
 
     const TO: ResponseTo = ResponseTo { api_key: 1, version: 12, correlation_id: 5 };
 

@@ -16,13 +16,13 @@ use kafka_protocol::messages::{
 use kafka_protocol::protocol::StrBytes;
 
 use super::{Authorized, Verdict, take, take_denied};
-use crate::api::authorizer::{Access, ResourceType};
-use crate::api::streams_messages::{
+use crate::authorizer::{Access, ResourceType};
+use crate::streams_messages::{
     DescribedStreamsGroup, StreamsGroupDescribeRequest, StreamsGroupDescribeResponse, StreamsGroupHeartbeatRequest,
     StreamsGroupHeartbeatResponse, StreamsGroupTopologyDescriptionUpdateRequest,
     StreamsGroupTopologyDescriptionUpdateResponse,
 };
-use crate::error::ErrorCode;
+use ottla_base::error::ErrorCode;
 
 /// What is said of a group instead of its members.
 const HIDDEN_TOPICS: &str = "The group has described topic(s) that the client is not authorized to describe.";

@@ -5,10 +5,10 @@
 
 use kafka_protocol::messages::{AddOffsetsToTxnRequest, AddOffsetsToTxnResponse};
 
-use crate::api::{Context, Reply};
-use crate::coordinator::transaction::{AddPartitions, TransactionTopic};
-use crate::error::ErrorCode;
-use crate::ids::{ProducerIdentity, internal_topics};
+use crate::{Context, Reply};
+use ottla_base::error::ErrorCode;
+use ottla_base::ids::{ProducerIdentity, internal_topics};
+use ottla_coordinator::transaction::{AddPartitions, TransactionTopic};
 
 const KNOWS_FENCED: i16 = 2;
 /// A client that asks keeps its epoch from one transaction to the next.

@@ -12,12 +12,12 @@ use kafka_protocol::messages::add_partitions_to_txn_response::{
 };
 use kafka_protocol::messages::{AddPartitionsToTxnRequest, AddPartitionsToTxnResponse};
 
-use crate::api::transactions::MembershipQuestion;
-use crate::api::{Context, Reply, Services};
-use crate::coordinator::transaction::{AddPartitions, TransactionTopic};
-use crate::error::ErrorCode;
-use crate::ids::ProducerIdentity;
-use crate::metadata::ClusterImage;
+use crate::transactions::MembershipQuestion;
+use crate::{Context, Reply, Services};
+use ottla_base::error::ErrorCode;
+use ottla_base::ids::ProducerIdentity;
+use ottla_coordinator::transaction::{AddPartitions, TransactionTopic};
+use ottla_metadata::ClusterImage;
 
 const KNOWS_FENCED: i16 = 2;
 const OF_BROKERS: i16 = 4;

@@ -6,13 +6,13 @@ use std::time::Duration;
 
 use kafka_protocol::messages::{AddRaftVoterRequest, AddRaftVoterResponse};
 
-use crate::api::translate::message;
-use crate::api::{Context, Reply};
-use crate::error::ApiError;
-use crate::ids::{BrokerId, KafkaUuid};
-use crate::metadata::{Member, MemberEndpoint, Metadata};
-use crate::peer::Address;
-use crate::wire::bridge;
+use crate::translate::message;
+use crate::{Context, Reply};
+use ottla_base::error::ApiError;
+use ottla_base::ids::{BrokerId, KafkaUuid};
+use ottla_metadata::{Member, MemberEndpoint, Metadata};
+use ottla_peer::Address;
+use ottla_wire::bridge;
 
 /// Adds the voter, on the leader of the quorum.
 pub async fn handle(ctx: &Context, request: AddRaftVoterRequest) -> Reply<AddRaftVoterResponse> {

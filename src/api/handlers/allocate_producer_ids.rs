@@ -4,8 +4,8 @@
 
 use kafka_protocol::messages::{AllocateProducerIdsRequest, AllocateProducerIdsResponse, ProducerId as WireProducerId};
 
-use crate::api::{Context, Reply};
-use crate::ids::BrokerId;
+use crate::{Context, Reply};
+use ottla_base::ids::BrokerId;
 
 /// Asks the quorum, and answers once the block is taken in the image.
 pub async fn handle(ctx: &Context, request: AllocateProducerIdsRequest) -> Reply<AllocateProducerIdsResponse> {

@@ -9,11 +9,11 @@ use kafka_protocol::messages::alter_client_quotas_request::{EntryData, OpData};
 use kafka_protocol::messages::alter_client_quotas_response::{EntityData, EntryData as EntryResult};
 use kafka_protocol::messages::{AlterClientQuotasRequest, AlterClientQuotasResponse};
 
-use crate::api::admin_log::{listed, made};
-use crate::api::translate::{message, text};
-use crate::api::{Context, Reply};
-use crate::error::{ApiError, ErrorCode};
-use crate::metadata::{QuotaAlteration, QuotaEntity, QuotaName, duplicate_quota_entity};
+use crate::admin_log::{listed, made};
+use crate::translate::{message, text};
+use crate::{Context, Reply};
+use ottla_base::error::{ApiError, ErrorCode};
+use ottla_metadata::{QuotaAlteration, QuotaEntity, QuotaName, duplicate_quota_entity};
 
 /// The parts of an entity as the client named them; of a part that is named twice the last counts.
 type EntityParts = BTreeMap<String, QuotaName>;

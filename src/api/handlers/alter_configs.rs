@@ -8,11 +8,11 @@ use kafka_protocol::messages::alter_configs_response::AlterConfigsResourceRespon
 use kafka_protocol::messages::incremental_alter_configs_request::AlterableConfig;
 use kafka_protocol::messages::{AlterConfigsRequest, AlterConfigsResponse};
 
-use crate::api::alterations::{RequestedAlteration, alter, invalid};
-use crate::api::config_views::resource;
-use crate::api::translate::message;
-use crate::api::{Context, Reply};
-use crate::error::ApiError;
+use crate::alterations::{RequestedAlteration, alter, invalid};
+use crate::config_views::resource;
+use crate::translate::message;
+use crate::{Context, Reply};
+use ottla_base::error::ApiError;
 
 /// Asks the quorum to replace what is well formed, and answers once the changes are in the image.
 pub async fn handle(ctx: &Context, request: AlterConfigsRequest) -> Reply<AlterConfigsResponse> {

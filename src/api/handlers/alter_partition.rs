@@ -6,10 +6,10 @@ use kafka_protocol::messages::alter_partition_request::{PartitionData as Proposa
 use kafka_protocol::messages::alter_partition_response::{PartitionData, TopicData};
 use kafka_protocol::messages::{AlterPartitionRequest, AlterPartitionResponse, BrokerId as WireBrokerId};
 
-use crate::api::translate::broker_ids;
-use crate::api::{Context, Reply};
-use crate::ids::{BrokerId, TopicId};
-use crate::metadata::{AlterPartition, Altered};
+use crate::translate::broker_ids;
+use crate::{Context, Reply};
+use ottla_base::ids::{BrokerId, TopicId};
+use ottla_metadata::{AlterPartition, Altered};
 
 /// The epoch of a request that names none.
 const UNCHECKED: i64 = -1;

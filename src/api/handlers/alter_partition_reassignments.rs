@@ -9,11 +9,11 @@ use kafka_protocol::messages::alter_partition_reassignments_response::{
 };
 use kafka_protocol::messages::{AlterPartitionReassignmentsRequest, AlterPartitionReassignmentsResponse};
 
-use crate::api::admin_log::{listed, made};
-use crate::api::translate::{message, our_broker_ids};
-use crate::api::{Context, Reply};
-use crate::error::{ApiError, ErrorCode};
-use crate::metadata::Reassignment;
+use crate::admin_log::{listed, made};
+use crate::translate::{message, our_broker_ids};
+use crate::{Context, Reply};
+use ottla_base::error::{ApiError, ErrorCode};
+use ottla_metadata::Reassignment;
 
 /// Asks the quorum, and answers once the reassignments are in the image.
 pub async fn handle(

@@ -12,9 +12,9 @@ use kafka_protocol::messages::alter_replica_log_dirs_response::{
 };
 use kafka_protocol::messages::{AlterReplicaLogDirsRequest, AlterReplicaLogDirsResponse, TopicName as WireTopicName};
 
-use crate::api::{Context, Reply};
-use crate::error::ErrorCode;
-use crate::ids::{PartitionIndex, TopicName};
+use crate::{Context, Reply};
+use ottla_base::error::ErrorCode;
+use ottla_base::ids::{PartitionIndex, TopicName};
 
 /// Answers for each partition by itself.
 pub async fn handle(ctx: &Context, request: AlterReplicaLogDirsRequest) -> Reply<AlterReplicaLogDirsResponse> {

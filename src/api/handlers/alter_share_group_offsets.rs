@@ -7,13 +7,13 @@ use kafka_protocol::messages::alter_share_group_offsets_response::{
 };
 use kafka_protocol::messages::{AlterShareGroupOffsetsRequest, AlterShareGroupOffsetsResponse};
 
-use crate::api::admin_log::listed;
-use crate::api::translate::message;
-use crate::api::{Context, Reply};
-use crate::coordinator::group::GroupId;
-use crate::error::ErrorCode;
-use crate::ids::{Offset, TopicId, TopicIdPartition};
-use crate::metadata::ClusterImage;
+use crate::admin_log::listed;
+use crate::translate::message;
+use crate::{Context, Reply};
+use ottla_base::error::ErrorCode;
+use ottla_base::ids::{Offset, TopicId, TopicIdPartition};
+use ottla_coordinator::group::GroupId;
+use ottla_metadata::ClusterImage;
 
 /// Sets the offsets of partitions that exist; the others get an error.
 pub async fn handle(ctx: &Context, request: AlterShareGroupOffsetsRequest) -> Reply<AlterShareGroupOffsetsResponse> {

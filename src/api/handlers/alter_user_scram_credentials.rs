@@ -7,12 +7,12 @@ use kafka_protocol::messages::alter_user_scram_credentials_request::ScramCredent
 use kafka_protocol::messages::alter_user_scram_credentials_response::AlterUserScramCredentialsResult;
 use kafka_protocol::messages::{AlterUserScramCredentialsRequest, AlterUserScramCredentialsResponse};
 
-use crate::api::translate::{message, text};
-use crate::api::{Context, Reply};
-use crate::error::ApiError;
-use crate::metadata::{ScramAlterations, ScramUpsertion};
-use crate::security::Secret;
-use crate::security::scram::ScramMechanism;
+use crate::translate::{message, text};
+use crate::{Context, Reply};
+use ottla_base::error::ApiError;
+use ottla_metadata::{ScramAlterations, ScramUpsertion};
+use ottla_security::Secret;
+use ottla_security::scram::ScramMechanism;
 
 /// Answers once the credentials are in the image.
 pub async fn handle(

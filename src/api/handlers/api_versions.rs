@@ -16,13 +16,13 @@ use kafka_protocol::messages::api_versions_response::{ApiVersion, FinalizedFeatu
 use kafka_protocol::messages::{ApiVersionsRequest, ApiVersionsResponse};
 use kafka_protocol::protocol::StrBytes;
 
-use crate::api::Reply;
-use crate::api::context::{ClientSoftware, Context};
-use crate::api::features::{SupportedFeature, supported_features};
-use crate::api::table::{self, APIS, Api};
-use crate::error::ErrorCode;
-use crate::metadata::{ClusterImage, ResourceKind};
-use crate::wire::bridge;
+use crate::Reply;
+use crate::context::{ClientSoftware, Context};
+use crate::features::{SupportedFeature, supported_features};
+use crate::table::{self, APIS, Api};
+use ottla_base::error::ErrorCode;
+use ottla_metadata::{ClusterImage, ResourceKind};
+use ottla_wire::bridge;
 
 pub async fn handle(ctx: &Context, request: ApiVersionsRequest) -> Reply<ApiVersionsResponse> {
     let version = ctx.request.version;

@@ -6,10 +6,10 @@ use kafka_protocol::messages::assign_replicas_to_dirs_request::DirectoryData as 
 use kafka_protocol::messages::assign_replicas_to_dirs_response::{DirectoryData, PartitionData, TopicData};
 use kafka_protocol::messages::{AssignReplicasToDirsRequest, AssignReplicasToDirsResponse};
 
-use crate::api::{Context, Reply};
-use crate::error::ErrorCode;
-use crate::ids::BrokerId;
-use crate::metadata::DirectoryAssignment;
+use crate::{Context, Reply};
+use ottla_base::error::ErrorCode;
+use ottla_base::ids::BrokerId;
+use ottla_metadata::DirectoryAssignment;
 
 /// Asks the quorum, and answers once the directories are in the image.
 pub async fn handle(ctx: &Context, request: AssignReplicasToDirsRequest) -> Reply<AssignReplicasToDirsResponse> {

@@ -5,10 +5,10 @@
 
 use kafka_protocol::messages::{BrokerHeartbeatRequest, BrokerHeartbeatResponse};
 
-use crate::api::{Context, Reply};
-use crate::ids::BrokerId;
-use crate::metadata::Heartbeat;
-use crate::wire::bridge::cordoned_dirs;
+use crate::{Context, Reply};
+use ottla_base::ids::BrokerId;
+use ottla_metadata::Heartbeat;
+use ottla_wire::bridge::cordoned_dirs;
 
 /// Asks the quorum, and answers once what the heartbeat means is in the image.
 pub async fn handle(ctx: &Context, request: BrokerHeartbeatRequest) -> Reply<BrokerHeartbeatResponse> {

@@ -8,10 +8,10 @@ use std::collections::BTreeMap;
 use kafka_protocol::messages::broker_registration_request::Listener;
 use kafka_protocol::messages::{BrokerRegistrationRequest, BrokerRegistrationResponse};
 
-use crate::api::{Context, Reply};
-use crate::error::{ApiError, ErrorCode};
-use crate::ids::BrokerId;
-use crate::metadata::{Endpoint, Registration, protocol_name};
+use crate::{Context, Reply};
+use ottla_base::error::{ApiError, ErrorCode};
+use ottla_base::ids::BrokerId;
+use ottla_metadata::{Endpoint, Registration, protocol_name};
 
 /// Asks the quorum, and answers once the registration is in the image.
 pub async fn handle(ctx: &Context, request: BrokerRegistrationRequest) -> Reply<BrokerRegistrationResponse> {

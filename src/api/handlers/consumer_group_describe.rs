@@ -8,13 +8,13 @@ use futures_util::future::join_all;
 use kafka_protocol::messages::consumer_group_describe_response::{Assignment, DescribedGroup, Member, TopicPartitions};
 use kafka_protocol::messages::{ConsumerGroupDescribeRequest, ConsumerGroupDescribeResponse, GroupId as WireGroupId};
 
-use crate::api::translate::{message, sort_as_kafka, text, topic_name};
-use crate::api::{Context, Reply};
-use crate::coordinator::group::{
+use crate::translate::{message, sort_as_kafka, text, topic_name};
+use crate::{Context, Reply};
+use ottla_base::error::{ApiError, ErrorCode};
+use ottla_coordinator::group::{
     ConsumerGroupDescription, ConsumerMemberDescription, DescribeConsumerGroup, GroupId, PartitionsByTopic,
 };
-use crate::error::{ApiError, ErrorCode};
-use crate::metadata::ClusterImage;
+use ottla_metadata::ClusterImage;
 
 /// The number of a member that speaks the classic protocol, and of one that speaks the new one.
 const MEMBER_TYPES: [i8; 2] = [0, 1];

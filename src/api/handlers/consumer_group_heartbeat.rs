@@ -10,12 +10,12 @@ use kafka_protocol::messages::consumer_group_heartbeat_response::{Assignment, To
 use kafka_protocol::messages::{ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse};
 use kafka_protocol::protocol::StrBytes;
 
-use crate::api::authorizer::ResourceType;
-use crate::api::translate::{message, text};
-use crate::api::{Context, Reply};
-use crate::coordinator::group::{ConsumerGroupHeartbeat, MemberAlive, PartitionSet, PartitionsByTopic, TopicAccess};
-use crate::error::{ApiError, ErrorCode};
-use crate::ids::{TopicIdPartition, TopicName};
+use crate::authorizer::ResourceType;
+use crate::translate::{message, text};
+use crate::{Context, Reply};
+use ottla_base::error::{ApiError, ErrorCode};
+use ottla_base::ids::{TopicIdPartition, TopicName};
+use ottla_coordinator::group::{ConsumerGroupHeartbeat, MemberAlive, PartitionSet, PartitionsByTopic, TopicAccess};
 
 /// From this version on a member needs an id to join.
 const CLIENTS_CHOOSE_IDS: i16 = 1;
@@ -87,7 +87,7 @@ fn answered(alive: MemberAlive) -> ConsumerGroupHeartbeatResponse {
 }
 
 fn assignment(partitions: PartitionsByTopic) -> Assignment {
-    let topic = |(topic, partitions): (crate::ids::TopicId, Vec<i32>)| {
+    let topic = |(topic, partitions): (ottla_base::ids::TopicId, Vec<i32>)| {
         TopicPartitions::default().with_topic_id(topic.into()).with_partitions(partitions)
     };
     Assignment::default().with_topic_partitions(partitions.into_iter().map(topic).collect())

@@ -7,12 +7,12 @@ use kafka_protocol::messages::create_acls_request::AclCreation;
 use kafka_protocol::messages::create_acls_response::AclCreationResult;
 use kafka_protocol::messages::{CreateAclsRequest, CreateAclsResponse};
 
-use crate::api::acl_views::{self, AclNumbers, NO_AUTHORIZER};
-use crate::api::admin_log::{AdminChange, made};
-use crate::api::translate::message;
-use crate::api::{Context, Reply};
-use crate::error::{ApiError, ErrorCode};
-use crate::security::acl::Acl;
+use crate::acl_views::{self, AclNumbers, NO_AUTHORIZER};
+use crate::admin_log::{AdminChange, made};
+use crate::translate::message;
+use crate::{Context, Reply};
+use ottla_base::error::{ApiError, ErrorCode};
+use ottla_security::acl::Acl;
 
 /// Answers once what is well formed is in the image.
 pub async fn handle(ctx: &Context, request: CreateAclsRequest) -> Reply<CreateAclsResponse> {

@@ -5,12 +5,12 @@
 
 use kafka_protocol::messages::{CreateDelegationTokenRequest, CreateDelegationTokenResponse};
 
-use crate::api::authorizer::{Operation, ResourceType};
-use crate::api::principal::Principal;
-use crate::api::translate::text;
-use crate::api::{Context, Reply};
-use crate::error::{ApiError, ErrorCode};
-use crate::metadata::DelegationToken;
+use crate::authorizer::{Operation, ResourceType};
+use crate::principal::Principal;
+use crate::translate::text;
+use crate::{Context, Reply};
+use ottla_base::error::{ApiError, ErrorCode};
+use ottla_metadata::DelegationToken;
 
 /// The first version that names the principal that asked.
 const NAMES_REQUESTER_SINCE: i16 = 3;

@@ -9,11 +9,11 @@ use kafka_protocol::messages::create_partitions_request::CreatePartitionsTopic;
 use kafka_protocol::messages::create_partitions_response::CreatePartitionsTopicResult;
 use kafka_protocol::messages::{CreatePartitionsRequest, CreatePartitionsResponse};
 
-use crate::api::admin_log::made;
-use crate::api::translate::{message, our_broker_ids, topic_name};
-use crate::api::{Context, Reply};
-use crate::error::{ApiError, ErrorCode};
-use crate::metadata::Growth;
+use crate::admin_log::made;
+use crate::translate::{message, our_broker_ids, topic_name};
+use crate::{Context, Reply};
+use ottla_base::error::{ApiError, ErrorCode};
+use ottla_metadata::Growth;
 
 /// From this version on a topic above the quota is refused (KIP-599).
 const STRICT_SINCE: i16 = 3;
@@ -75,7 +75,7 @@ mod tests {
     use kafka_protocol::messages::create_partitions_request::CreatePartitionsAssignment;
 
     use super::*;
-    use crate::ids::BrokerId;
+    use ottla_base::ids::BrokerId;
 
     #[test]
     fn null_assignments_differ_from_none() {

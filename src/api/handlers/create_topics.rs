@@ -9,12 +9,12 @@ use kafka_protocol::messages::create_topics_request::{CreatableReplicaAssignment
 use kafka_protocol::messages::create_topics_response::CreatableTopicResult;
 use kafka_protocol::messages::{CreateTopicsRequest, CreateTopicsResponse};
 
-use crate::api::config_views::created;
-use crate::api::translate::{message, our_broker_ids, topic_name};
-use crate::api::{Context, Reply};
-use crate::config::Config;
-use crate::error::{ApiError, ErrorCode};
-use crate::metadata::{CreatedTopic, MutationQuota, NewTopic};
+use crate::config_views::created;
+use crate::translate::{message, our_broker_ids, topic_name};
+use crate::{Context, Reply};
+use ottla_base::error::{ApiError, ErrorCode};
+use ottla_config::Config;
+use ottla_metadata::{CreatedTopic, MutationQuota, NewTopic};
 
 /// Kafka's topic for the cluster metadata, which clients cannot create (`Topic.CLUSTER_METADATA_TOPIC_NAME`).
 const CLUSTER_METADATA: &str = "__cluster_metadata";
@@ -132,7 +132,7 @@ mod tests {
     use kafka_protocol::protocol::StrBytes;
 
     use super::*;
-    use crate::ids::BrokerId;
+    use ottla_base::ids::BrokerId;
 
     fn named(name: &str) -> CreatableTopic {
         CreatableTopic::default().with_name(topic_name(name))

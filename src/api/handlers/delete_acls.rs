@@ -9,12 +9,12 @@ use kafka_protocol::messages::delete_acls_request::DeleteAclsFilter;
 use kafka_protocol::messages::delete_acls_response::{DeleteAclsFilterResult, DeleteAclsMatchingAcl};
 use kafka_protocol::messages::{DeleteAclsRequest, DeleteAclsResponse};
 
-use crate::api::acl_views::{self, AclNumbers, NO_AUTHORIZER};
-use crate::api::admin_log::AdminChange;
-use crate::api::translate::{message, text};
-use crate::api::{Context, Reply};
-use crate::error::{ApiError, ErrorCode};
-use crate::security::acl::{Acl, AclFilter};
+use crate::acl_views::{self, AclNumbers, NO_AUTHORIZER};
+use crate::admin_log::AdminChange;
+use crate::translate::{message, text};
+use crate::{Context, Reply};
+use ottla_base::error::{ApiError, ErrorCode};
+use ottla_security::acl::{Acl, AclFilter};
 
 /// Answers once the ACLs are gone from the image.
 pub async fn handle(ctx: &Context, request: DeleteAclsRequest) -> Reply<DeleteAclsResponse> {

@@ -10,10 +10,10 @@ use futures_util::future::join_all;
 use kafka_protocol::messages::delete_groups_response::DeletableGroupResult;
 use kafka_protocol::messages::{DeleteGroupsRequest, DeleteGroupsResponse, GroupId as WireGroupId};
 
-use crate::api::admin_log::AdminLog;
-use crate::api::{Context, Reply, Services};
-use crate::coordinator::group::{DeleteGroup, GroupId};
-use crate::error::ErrorCode;
+use crate::admin_log::AdminLog;
+use crate::{Context, Reply, Services};
+use ottla_base::error::ErrorCode;
+use ottla_coordinator::group::{DeleteGroup, GroupId};
 
 /// Deletes each group by itself.
 pub async fn handle(ctx: &Context, request: DeleteGroupsRequest) -> Reply<DeleteGroupsResponse> {
@@ -56,7 +56,7 @@ fn distinct(groups: Vec<WireGroupId>) -> Vec<WireGroupId> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::api::translate::text;
+    use crate::translate::text;
 
     #[test]
     fn groups_named_twice_count_once() {

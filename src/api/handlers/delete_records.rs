@@ -10,12 +10,12 @@ use kafka_protocol::messages::delete_records_request::{DeleteRecordsPartition, D
 use kafka_protocol::messages::delete_records_response::{DeleteRecordsPartitionResult, DeleteRecordsTopicResult};
 use kafka_protocol::messages::{DeleteRecordsRequest, DeleteRecordsResponse};
 
-use crate::api::deadlines::write_patience;
-use crate::api::{Context, Reply};
-use crate::error::ErrorCode;
-use crate::ids::Offset;
-use crate::ids::internal_topics::is_internal;
-use crate::metadata::ClusterImage;
+use crate::deadlines::write_patience;
+use crate::{Context, Reply};
+use ottla_base::error::ErrorCode;
+use ottla_base::ids::Offset;
+use ottla_base::ids::internal_topics::is_internal;
+use ottla_metadata::ClusterImage;
 
 const NO_LOW_WATERMARK: Offset = -1;
 

@@ -5,12 +5,12 @@ use std::collections::BTreeSet;
 use kafka_protocol::messages::delete_share_group_offsets_response::DeleteShareGroupOffsetsResponseTopic;
 use kafka_protocol::messages::{DeleteShareGroupOffsetsRequest, DeleteShareGroupOffsetsResponse};
 
-use crate::api::admin_log::listed;
-use crate::api::translate::{message, text};
-use crate::api::{Context, Reply};
-use crate::coordinator::group::GroupId;
-use crate::error::ErrorCode;
-use crate::ids::TopicId;
+use crate::admin_log::listed;
+use crate::translate::{message, text};
+use crate::{Context, Reply};
+use ottla_base::error::ErrorCode;
+use ottla_base::ids::TopicId;
+use ottla_coordinator::group::GroupId;
 
 /// What Kafka says of a topic that the group has not read.
 const NOTHING_TO_DELETE: &str = "There is no offset information to delete.";

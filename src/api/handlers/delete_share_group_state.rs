@@ -5,9 +5,9 @@ use std::sync::Arc;
 use kafka_protocol::messages::delete_share_group_state_response::{DeleteStateResult, PartitionResult};
 use kafka_protocol::messages::{DeleteShareGroupStateRequest, DeleteShareGroupStateResponse};
 
-use crate::api::{Context, Reply};
-use crate::coordinator::share::{DeleteShareState, SharePartitionKey};
-use crate::ids::TopicIdPartition;
+use crate::{Context, Reply};
+use ottla_base::ids::TopicIdPartition;
+use ottla_coordinator::share::{DeleteShareState, SharePartitionKey};
 
 pub async fn handle(ctx: &Context, request: DeleteShareGroupStateRequest) -> Reply<DeleteShareGroupStateResponse> {
     let group: Arc<str> = Arc::from(request.group_id.as_str());

@@ -8,12 +8,12 @@ use std::collections::BTreeMap;
 use kafka_protocol::messages::delete_topics_response::DeletableTopicResult;
 use kafka_protocol::messages::{DeleteTopicsRequest, DeleteTopicsResponse};
 
-use crate::api::admin_log::made;
-use crate::api::translate::{message, topic_name};
-use crate::api::{Context, Reply};
-use crate::error::{ApiError, ErrorCode};
-use crate::ids::TopicId;
-use crate::metadata::ClusterImage;
+use crate::admin_log::made;
+use crate::translate::{message, topic_name};
+use crate::{Context, Reply};
+use ottla_base::error::{ApiError, ErrorCode};
+use ottla_base::ids::TopicId;
+use ottla_metadata::ClusterImage;
 
 /// From this version on a topic above the quota is refused (KIP-599).
 const STRICT_SINCE: i16 = 5;

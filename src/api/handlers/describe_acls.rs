@@ -6,12 +6,12 @@
 use kafka_protocol::messages::describe_acls_response::{AclDescription, DescribeAclsResource};
 use kafka_protocol::messages::{DescribeAclsRequest, DescribeAclsResponse};
 
-use crate::api::acl_views::{self, AclNumbers};
-use crate::api::translate::{message, text};
-use crate::api::{Context, Reply};
-use crate::error::{ApiError, ErrorCode};
-use crate::metadata::Acls;
-use crate::security::acl::AclFilter;
+use crate::acl_views::{self, AclNumbers};
+use crate::translate::{message, text};
+use crate::{Context, Reply};
+use ottla_base::error::{ApiError, ErrorCode};
+use ottla_metadata::Acls;
+use ottla_security::acl::AclFilter;
 
 /// Answers from the image.
 pub async fn handle(ctx: &Context, request: DescribeAclsRequest) -> Reply<DescribeAclsResponse> {

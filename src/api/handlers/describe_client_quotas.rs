@@ -7,10 +7,10 @@ use kafka_protocol::messages::describe_client_quotas_request::ComponentData;
 use kafka_protocol::messages::describe_client_quotas_response::{EntityData, EntryData, ValueData};
 use kafka_protocol::messages::{DescribeClientQuotasRequest, DescribeClientQuotasResponse};
 
-use crate::api::translate::{message, text};
-use crate::api::{Context, Reply};
-use crate::error::{ApiError, ErrorCode};
-use crate::metadata::{QuotaEntity, QuotaFilter, QuotaMap, QuotaMatch, QuotaValue, quota_part};
+use crate::translate::{message, text};
+use crate::{Context, Reply};
+use ottla_base::error::{ApiError, ErrorCode};
+use ottla_metadata::{QuotaEntity, QuotaFilter, QuotaMap, QuotaMatch, QuotaValue, quota_part};
 
 /// How a component matches (`DescribeClientQuotasRequest.MATCH_TYPE_*`).
 mod match_type {

@@ -6,11 +6,11 @@
 use kafka_protocol::messages::describe_cluster_response::DescribeClusterBroker;
 use kafka_protocol::messages::{BrokerId as WireBrokerId, DescribeClusterRequest, DescribeClusterResponse};
 
-use crate::api::translate::text;
-use crate::api::{Context, Reply, endpoints};
-use crate::error::ErrorCode;
-use crate::ids::BrokerId;
-use crate::metadata::MemberEndpoint;
+use crate::translate::text;
+use crate::{Context, Reply, endpoints};
+use ottla_base::error::ErrorCode;
+use ottla_base::ids::BrokerId;
+use ottla_metadata::MemberEndpoint;
 
 const BROKERS: i8 = 1;
 const CONTROLLERS: i8 = 2;

@@ -8,13 +8,13 @@ use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use kafka_protocol::messages::describe_configs_response::{DescribeConfigsResourceResult, DescribeConfigsResult};
 use kafka_protocol::messages::{DescribeConfigsRequest, DescribeConfigsResponse};
 
-use crate::api::config_views::{Detail, described, logger, resource};
-use crate::api::translate::message;
-use crate::api::{Context, Reply};
-use crate::config::{BROKER_ROWS, GROUP_ROWS, SUBSCRIPTION_ROWS, TOPIC_ROWS};
-use crate::error::{ApiError, ErrorCode};
-use crate::ids::{BrokerId, check_topic_name};
-use crate::metadata::{ClusterImage, ResourceKind};
+use crate::config_views::{Detail, described, logger, resource};
+use crate::translate::message;
+use crate::{Context, Reply};
+use ottla_base::error::{ApiError, ErrorCode};
+use ottla_base::ids::{BrokerId, check_topic_name};
+use ottla_config::{BROKER_ROWS, GROUP_ROWS, SUBSCRIPTION_ROWS, TOPIC_ROWS};
+use ottla_metadata::{ClusterImage, ResourceKind};
 
 /// Most settings in one answer. Each takes half a kilobyte with all that may be told of it, groups and subscriptions
 /// need not exist to have some, and this is those of more than ten thousand topics.

@@ -9,10 +9,10 @@ use kafka_protocol::messages::describe_delegation_token_response::{
 };
 use kafka_protocol::messages::{DescribeDelegationTokenRequest, DescribeDelegationTokenResponse};
 
-use crate::api::authorizer::{Operation, ResourceType};
-use crate::api::translate::text;
-use crate::api::{Context, Reply};
-use crate::metadata::DelegationToken;
+use crate::authorizer::{Operation, ResourceType};
+use crate::translate::text;
+use crate::{Context, Reply};
+use ottla_metadata::DelegationToken;
 
 /// The first version that names the principal that asked.
 const NAMES_REQUESTER_SINCE: i16 = 3;

@@ -10,10 +10,10 @@ use futures_util::future::join_all;
 use kafka_protocol::messages::describe_groups_response::{DescribedGroup, DescribedGroupMember};
 use kafka_protocol::messages::{DescribeGroupsRequest, DescribeGroupsResponse, GroupId as WireGroupId};
 
-use crate::api::translate::text;
-use crate::api::{Context, Reply};
-use crate::coordinator::group::{DescribeGroup, DescribedMember, GroupDescription, GroupId, GroupState};
-use crate::error::{ApiError, ErrorCode};
+use crate::translate::text;
+use crate::{Context, Reply};
+use ottla_base::error::{ApiError, ErrorCode};
+use ottla_coordinator::group::{DescribeGroup, DescribedMember, GroupDescription, GroupId, GroupState};
 
 /// From this version on a missing group is an error.
 const MISSING_IS_ERROR: i16 = 6;

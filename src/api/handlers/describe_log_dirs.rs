@@ -13,12 +13,12 @@ use kafka_protocol::messages::describe_log_dirs_response::{
 };
 use kafka_protocol::messages::{DescribeLogDirsRequest, DescribeLogDirsResponse};
 
-use crate::api::translate::{text, topic_name};
-use crate::api::{Context, Reply};
-use crate::error::ErrorCode;
-use crate::ids::{PartitionIndex, TopicName};
-use crate::partitions::{HostedLog, LogDir, is_cordoned};
-use crate::wire::bridge;
+use crate::translate::{text, topic_name};
+use crate::{Context, Reply};
+use ottla_base::error::ErrorCode;
+use ottla_base::ids::{PartitionIndex, TopicName};
+use ottla_partitions::{HostedLog, LogDir, is_cordoned};
+use ottla_wire::bridge;
 
 /// A volume of unknown size (`DescribeLogDirsResponse.UNKNOWN_VOLUME_BYTES`).
 const UNKNOWN_BYTES: i64 = -1;

@@ -7,12 +7,12 @@ use std::collections::BTreeSet;
 use kafka_protocol::messages::describe_producers_response::{PartitionResponse, ProducerState, TopicResponse};
 use kafka_protocol::messages::{DescribeProducersRequest, DescribeProducersResponse, ProducerId as WireProducerId};
 
-use crate::api::translate::message;
-use crate::api::{Context, Reply};
-use crate::error::{ApiError, ErrorCode};
-use crate::ids::{PartitionIndex, check_topic_name};
-use crate::metadata::ClusterImage;
-use crate::partitions::ActiveProducer;
+use crate::translate::message;
+use crate::{Context, Reply};
+use ottla_base::error::{ApiError, ErrorCode};
+use ottla_base::ids::{PartitionIndex, check_topic_name};
+use ottla_metadata::ClusterImage;
+use ottla_partitions::ActiveProducer;
 
 const NO_TRANSACTION: i64 = -1;
 

@@ -9,11 +9,11 @@ use kafka_protocol::messages::describe_quorum_request::TopicData as AskedTopic;
 use kafka_protocol::messages::describe_quorum_response::{Listener, Node, PartitionData, ReplicaState, TopicData};
 use kafka_protocol::messages::{BrokerId as WireBrokerId, DescribeQuorumRequest, DescribeQuorumResponse};
 
-use crate::api::translate::{text, topic_name};
-use crate::api::{Context, Reply};
-use crate::error::ErrorCode;
-use crate::ids::BrokerId;
-use crate::metadata::{ClusterImage, MemberEndpoint, QuorumReplica};
+use crate::translate::{text, topic_name};
+use crate::{Context, Reply};
+use ottla_base::error::ErrorCode;
+use ottla_base::ids::BrokerId;
+use ottla_metadata::{ClusterImage, MemberEndpoint, QuorumReplica};
 
 const METADATA_TOPIC: &str = "__cluster_metadata";
 const METADATA_PARTITION: i32 = 0;
@@ -112,7 +112,7 @@ fn listener(name: &str, host: &str, port: u16) -> Listener {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::ids::KafkaUuid;
+    use ottla_base::ids::KafkaUuid;
 
     #[test]
     fn directory_ids_are_those_that_kafka_shows() {

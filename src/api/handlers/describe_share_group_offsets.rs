@@ -14,13 +14,13 @@ use kafka_protocol::messages::describe_share_group_offsets_response::{
 };
 use kafka_protocol::messages::{DescribeShareGroupOffsetsRequest, DescribeShareGroupOffsetsResponse};
 
-use crate::api::share_offsets::ShareProgress;
-use crate::api::translate::topic_name;
-use crate::api::{Context, Reply, Services};
-use crate::coordinator::group::{GroupId, ListSharedPartitions};
-use crate::error::ErrorCode;
-use crate::ids::{PartitionIndex, TopicId, TopicIdPartition, TopicName};
-use crate::wire::bridge;
+use crate::share_offsets::ShareProgress;
+use crate::translate::topic_name;
+use crate::{Context, Reply, Services};
+use ottla_base::error::ErrorCode;
+use ottla_base::ids::{PartitionIndex, TopicId, TopicIdPartition, TopicName};
+use ottla_coordinator::group::{GroupId, ListSharedPartitions};
+use ottla_wire::bridge;
 
 /// A topic that the answer shows, with the partitions asked for; its id is zero if it does not exist.
 type ShownTopic = (TopicName, TopicId, Vec<PartitionIndex>);

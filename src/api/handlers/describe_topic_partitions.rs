@@ -8,11 +8,11 @@ use std::collections::BTreeSet;
 use kafka_protocol::messages::describe_topic_partitions_response::DescribeTopicPartitionsResponseTopic;
 use kafka_protocol::messages::{DescribeTopicPartitionsRequest, DescribeTopicPartitionsResponse};
 
-use crate::api::authorizer::ResourceType;
-use crate::api::topic_pages::{Page, PageStart};
-use crate::api::translate::topic_name;
-use crate::api::{Context, Reply};
-use crate::error::ErrorCode;
+use crate::authorizer::ResourceType;
+use crate::topic_pages::{Page, PageStart};
+use crate::translate::topic_name;
+use crate::{Context, Reply};
+use ottla_base::error::ErrorCode;
 
 /// Answers one page from the image.
 pub async fn handle(ctx: &Context, request: DescribeTopicPartitionsRequest) -> Reply<DescribeTopicPartitionsResponse> {

@@ -7,10 +7,10 @@ use kafka_protocol::messages::{
     TransactionalId as WireTransactionalId,
 };
 
-use crate::api::translate::{text, topic_name};
-use crate::api::{Context, Reply};
-use crate::coordinator::transaction::{DescribeTransaction, TransactionDescription};
-use crate::error::ErrorCode;
+use crate::translate::{text, topic_name};
+use crate::{Context, Reply};
+use ottla_base::error::ErrorCode;
+use ottla_coordinator::transaction::{DescribeTransaction, TransactionDescription};
 
 pub async fn handle(ctx: &Context, request: DescribeTransactionsRequest) -> Reply<DescribeTransactionsResponse> {
     let coordinator = ctx.services.transactions.coordinator.clone();

@@ -7,12 +7,12 @@ use kafka_protocol::messages::elect_leaders_request::TopicPartitions;
 use kafka_protocol::messages::elect_leaders_response::{PartitionResult, ReplicaElectionResult};
 use kafka_protocol::messages::{ElectLeadersRequest, ElectLeadersResponse};
 
-use crate::api::admin_log::listed;
-use crate::api::translate::{message, topic_name};
-use crate::api::{Context, Reply};
-use crate::error::{ApiError, ErrorCode};
-use crate::ids::PartitionIndex;
-use crate::metadata::{Elected, Election};
+use crate::admin_log::listed;
+use crate::translate::{message, topic_name};
+use crate::{Context, Reply};
+use ottla_base::error::{ApiError, ErrorCode};
+use ottla_base::ids::PartitionIndex;
+use ottla_metadata::{Elected, Election};
 
 /// Asks the quorum, and answers once the leaders are in the image.
 pub async fn handle(ctx: &Context, request: ElectLeadersRequest) -> Reply<ElectLeadersResponse> {

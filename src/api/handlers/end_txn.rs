@@ -7,10 +7,10 @@
 
 use kafka_protocol::messages::{EndTxnRequest, EndTxnResponse, ProducerId as WireProducerId};
 
-use crate::api::{Context, Reply};
-use crate::coordinator::transaction::{EPOCH_PER_TRANSACTION, EndTransaction};
-use crate::error::ErrorCode;
-use crate::ids::ProducerIdentity;
+use crate::{Context, Reply};
+use ottla_base::error::ErrorCode;
+use ottla_base::ids::ProducerIdentity;
+use ottla_coordinator::transaction::{EPOCH_PER_TRANSACTION, EndTransaction};
 
 const KNOWS_FENCED: i16 = 2;
 const RAISES_EPOCH: i16 = 5;

@@ -6,9 +6,9 @@
 
 use kafka_protocol::messages::{EnvelopeRequest, EnvelopeResponse};
 
-use crate::api::dispatch;
-use crate::api::{Context, Reply, forward};
-use crate::error::ErrorCode;
+use crate::dispatch;
+use crate::{Context, Reply, forward};
+use ottla_base::error::ErrorCode;
 
 /// Runs the inner request.
 pub async fn handle(ctx: &Context, request: EnvelopeRequest) -> Reply<EnvelopeResponse> {

@@ -13,14 +13,14 @@ use std::time::Duration;
 
 use kafka_protocol::messages::FetchRequest;
 
-use crate::api::fetch_body::{Fetched, FetchedPartition, NAMES_LEADERS_SINCE};
-use crate::api::fetch_session::{FetchKey, SessionRequest};
-use crate::api::redirects::Redirects;
-use crate::api::{Body, Context, Reply};
-use crate::error::ErrorCode;
-use crate::ids::BrokerId;
-use crate::metadata::ClusterImage;
-use crate::partitions::{Fetch, FetchParams, Isolation, Partition, Read, brokers_in_rack};
+use crate::fetch_body::{Fetched, FetchedPartition, NAMES_LEADERS_SINCE};
+use crate::fetch_session::{FetchKey, SessionRequest};
+use crate::redirects::Redirects;
+use crate::{Body, Context, Reply};
+use ottla_base::error::ErrorCode;
+use ottla_base::ids::BrokerId;
+use ottla_metadata::ClusterImage;
+use ottla_partitions::{Fetch, FetchParams, Isolation, Partition, Read, brokers_in_rack};
 
 /// The replica id of Kafka's debugging consumer, which reads up to the log end.
 const DEBUGGING_CONSUMER: i32 = -2;

@@ -13,13 +13,13 @@ use kafka_protocol::messages::find_coordinator_response::Coordinator;
 use kafka_protocol::messages::{BrokerId as WireBrokerId, FindCoordinatorRequest, FindCoordinatorResponse};
 use kafka_protocol::protocol::StrBytes;
 
-use crate::api::translate::{message, text};
-use crate::api::{Context, Reply, endpoints};
-use crate::coordinator::share::SharePartitionKey;
-use crate::error::{ApiError, ErrorCode};
-use crate::ids::internal_topics::{CONSUMER_OFFSETS, SHARE_GROUP_STATE, TRANSACTION_STATE};
-use crate::ids::{BrokerId, coordinator_partition};
-use crate::metadata::{ClusterImage, Endpoint};
+use crate::translate::{message, text};
+use crate::{Context, Reply, endpoints};
+use ottla_base::error::{ApiError, ErrorCode};
+use ottla_base::ids::internal_topics::{CONSUMER_OFFSETS, SHARE_GROUP_STATE, TRANSACTION_STATE};
+use ottla_base::ids::{BrokerId, coordinator_partition};
+use ottla_coordinator::share::SharePartitionKey;
+use ottla_metadata::{ClusterImage, Endpoint};
 
 /// From this version on a request names many keys.
 const MANY_KEYS: i16 = 4;

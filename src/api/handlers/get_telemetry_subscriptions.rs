@@ -5,10 +5,10 @@
 
 use kafka_protocol::messages::{GetTelemetrySubscriptionsRequest, GetTelemetrySubscriptionsResponse};
 
-use crate::api::translate::text;
-use crate::api::{Context, Reply};
-use crate::ids::KafkaUuid;
-use crate::records::Codec;
+use crate::translate::text;
+use crate::{Context, Reply};
+use ottla_base::ids::KafkaUuid;
+use ottla_records::Codec;
 
 /// In the order of our preference, which is Kafka's.
 const ACCEPTED: [Codec; 4] = [Codec::Zstd, Codec::Lz4, Codec::Gzip, Codec::Snappy];

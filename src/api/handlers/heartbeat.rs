@@ -7,9 +7,9 @@ use std::sync::Arc;
 
 use kafka_protocol::messages::{HeartbeatRequest, HeartbeatResponse};
 
-use crate::api::{Context, Reply};
-use crate::coordinator::group::GroupHeartbeat;
-use crate::error::ErrorCode;
+use crate::{Context, Reply};
+use ottla_base::error::ErrorCode;
+use ottla_coordinator::group::GroupHeartbeat;
 
 /// Passes the heartbeat on.
 pub async fn handle(ctx: &Context, request: HeartbeatRequest) -> Reply<HeartbeatResponse> {

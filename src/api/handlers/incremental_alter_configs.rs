@@ -8,10 +8,10 @@ use kafka_protocol::messages::incremental_alter_configs_request::AlterConfigsRes
 use kafka_protocol::messages::incremental_alter_configs_response::AlterConfigsResourceResponse;
 use kafka_protocol::messages::{IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse};
 
-use crate::api::alterations::{RequestedAlteration, alter};
-use crate::api::translate::message;
-use crate::api::{Context, Reply};
-use crate::error::ApiError;
+use crate::alterations::{RequestedAlteration, alter};
+use crate::translate::message;
+use crate::{Context, Reply};
+use ottla_base::error::ApiError;
 
 /// Asks the quorum to alter what is well formed, and answers once the changes are in the image.
 pub async fn handle(ctx: &Context, request: IncrementalAlterConfigsRequest) -> Reply<IncrementalAlterConfigsResponse> {

@@ -11,12 +11,12 @@ use std::time::Duration;
 
 use kafka_protocol::messages::{InitProducerIdRequest, InitProducerIdResponse, ProducerId as WireProducerId};
 
-use crate::api::deadlines::millis;
-use crate::api::{Context, Reply, Services};
-use crate::coordinator::transaction::InitTransactionalId;
-use crate::error::ErrorCode;
-use crate::ids::ProducerIdentity;
-use crate::wire::bridge;
+use crate::deadlines::millis;
+use crate::{Context, Reply, Services};
+use ottla_base::error::ErrorCode;
+use ottla_base::ids::ProducerIdentity;
+use ottla_coordinator::transaction::InitTransactionalId;
+use ottla_wire::bridge;
 
 const KNOWS_FENCED: i16 = 4;
 const KNOWS_TWO_PHASE: i16 = 6;

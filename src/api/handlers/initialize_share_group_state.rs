@@ -5,9 +5,9 @@ use std::sync::Arc;
 use kafka_protocol::messages::initialize_share_group_state_response::{InitializeStateResult, PartitionResult};
 use kafka_protocol::messages::{InitializeShareGroupStateRequest, InitializeShareGroupStateResponse};
 
-use crate::api::{Context, Reply};
-use crate::coordinator::share::{InitializeShareState, SharePartitionKey};
-use crate::ids::TopicIdPartition;
+use crate::{Context, Reply};
+use ottla_base::ids::TopicIdPartition;
+use ottla_coordinator::share::{InitializeShareState, SharePartitionKey};
 
 pub async fn handle(
     ctx: &Context,

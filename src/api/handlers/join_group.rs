@@ -14,10 +14,10 @@ use kafka_protocol::messages::join_group_request::JoinGroupRequestProtocol;
 use kafka_protocol::messages::join_group_response::JoinGroupResponseMember;
 use kafka_protocol::messages::{JoinGroupRequest, JoinGroupResponse};
 
-use crate::api::translate::text;
-use crate::api::{Context, Reply};
-use crate::coordinator::group::{JoinGroup, JoinRefused, Joined, JoinedMember, Protocol};
-use crate::error::ErrorCode;
+use crate::translate::text;
+use crate::{Context, Reply};
+use ottla_base::error::ErrorCode;
+use ottla_coordinator::group::{JoinGroup, JoinRefused, Joined, JoinedMember, Protocol};
 
 /// From this version on a member without an id is first given one.
 const MEMBER_ID_FIRST: i16 = 4;

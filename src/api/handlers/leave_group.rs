@@ -9,10 +9,10 @@ use kafka_protocol::messages::leave_group_request::MemberIdentity;
 use kafka_protocol::messages::leave_group_response::MemberResponse;
 use kafka_protocol::messages::{LeaveGroupRequest, LeaveGroupResponse};
 
-use crate::api::translate::text;
-use crate::api::{Context, Reply};
-use crate::coordinator::group::{LeaveGroup, Leaving, Left};
-use crate::error::ErrorCode;
+use crate::translate::text;
+use crate::{Context, Reply};
+use ottla_base::error::ErrorCode;
+use ottla_coordinator::group::{LeaveGroup, Leaving, Left};
 
 /// From this version on several members can leave at once.
 const BATCH: i16 = 3;

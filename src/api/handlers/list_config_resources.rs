@@ -7,11 +7,11 @@
 use kafka_protocol::messages::list_config_resources_response::ConfigResource;
 use kafka_protocol::messages::{ListConfigResourcesRequest, ListConfigResourcesResponse};
 
-use crate::api::config_views::resource;
-use crate::api::translate::text;
-use crate::api::{Context, Reply, endpoints};
-use crate::error::ErrorCode;
-use crate::metadata::{ClusterImage, ResourceKind};
+use crate::config_views::resource;
+use crate::translate::text;
+use crate::{Context, Reply, endpoints};
+use ottla_base::error::ErrorCode;
+use ottla_metadata::{ClusterImage, ResourceKind};
 
 const KINDS_V0: &[i8] = &[resource::CLIENT_METRICS];
 const KINDS: &[i8] =

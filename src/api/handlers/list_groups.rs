@@ -9,10 +9,10 @@ use kafka_protocol::messages::list_groups_response::ListedGroup as WireListedGro
 use kafka_protocol::messages::{GroupId as WireGroupId, ListGroupsRequest, ListGroupsResponse};
 use kafka_protocol::protocol::StrBytes;
 
-use crate::api::translate::{sort_as_kafka, text};
-use crate::api::{Context, Reply};
-use crate::coordinator::group::{ListGroups, ListedGroup};
-use crate::error::ErrorCode;
+use crate::translate::{sort_as_kafka, text};
+use crate::{Context, Reply};
+use ottla_base::error::ErrorCode;
+use ottla_coordinator::group::{ListGroups, ListedGroup};
 
 /// Lists the groups of every shard on this broker.
 pub async fn handle(ctx: &Context, request: ListGroupsRequest) -> Reply<ListGroupsResponse> {
@@ -48,7 +48,7 @@ fn wire(listed: &ListedGroup) -> WireListedGroup {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::coordinator::group::{GroupState, GroupType};
+    use ottla_coordinator::group::{GroupState, GroupType};
 
     #[test]
     fn a_shard_that_is_loading_makes_the_whole_answer_wait() {

@@ -11,12 +11,12 @@ use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListO
 use kafka_protocol::messages::list_offsets_response::{ListOffsetsPartitionResponse, ListOffsetsTopicResponse};
 use kafka_protocol::messages::{ListOffsetsRequest, ListOffsetsResponse};
 
-use crate::api::offset_lookups::{Located, Lookup, is_known, locate};
-use crate::api::{Context, Reply};
-use crate::error::ErrorCode;
-use crate::ids::PartitionIndex;
-use crate::metadata::ClusterImage;
-use crate::partitions::{Isolation, OffsetReader};
+use crate::offset_lookups::{Located, Lookup, is_known, locate};
+use crate::{Context, Reply};
+use ottla_base::error::ErrorCode;
+use ottla_base::ids::PartitionIndex;
+use ottla_metadata::ClusterImage;
+use ottla_partitions::{Isolation, OffsetReader};
 
 const CONSUMER: i32 = -1;
 /// A tool that compares replicas (`ListOffsetsRequest.DEBUGGING_REPLICA_ID`): followers answer it, too.
@@ -102,7 +102,7 @@ impl OffsetLookups<'_> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::api::translate::topic_name;
+    use crate::translate::topic_name;
 
     fn topic(name: &str, partitions: &[i32]) -> ListOffsetsTopic {
         let partition = |index: &i32| ListOffsetsPartition::default().with_partition_index(*index);

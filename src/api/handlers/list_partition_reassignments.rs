@@ -7,10 +7,10 @@ use kafka_protocol::messages::list_partition_reassignments_response::{
 };
 use kafka_protocol::messages::{ListPartitionReassignmentsRequest, ListPartitionReassignmentsResponse};
 
-use crate::api::translate::{broker_ids, topic_name};
-use crate::api::{Context, Reply};
-use crate::ids::PartitionIndex;
-use crate::metadata::{Topic, is_under_way};
+use crate::translate::{broker_ids, topic_name};
+use crate::{Context, Reply};
+use ottla_base::ids::PartitionIndex;
+use ottla_metadata::{Topic, is_under_way};
 
 /// Answers from the image.
 pub async fn handle(

@@ -11,11 +11,11 @@ use kafka_protocol::messages::{
 };
 use kafka_protocol::protocol::StrBytes;
 
-use crate::api::translate::text;
-use crate::api::{Context, Reply};
-use crate::coordinator::pattern::{Alphabet, NamePattern};
-use crate::coordinator::transaction::{ListTransactions, ListedTransaction, TransactionState};
-use crate::error::ErrorCode;
+use crate::translate::text;
+use crate::{Context, Reply};
+use ottla_base::error::ErrorCode;
+use ottla_coordinator::pattern::{Alphabet, NamePattern};
+use ottla_coordinator::transaction::{ListTransactions, ListedTransaction, TransactionState};
 
 /// States that Kafka has in memory only.
 const NEVER_LISTED: [&str; 2] = ["Dead", "PrepareEpochFence"];

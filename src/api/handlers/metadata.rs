@@ -12,13 +12,13 @@ use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
 use kafka_protocol::messages::metadata_response::{MetadataResponseBroker, MetadataResponseTopic};
 use kafka_protocol::messages::{BrokerId as WireBrokerId, MetadataRequest, MetadataResponse};
 
-use crate::api::authorizer::ResourceType;
-use crate::api::topic_views::TopicView;
-use crate::api::translate::{text, topic_name};
-use crate::api::{Context, Reply, endpoints};
-use crate::error::ErrorCode;
-use crate::ids::{TopicId, check_topic_name};
-use crate::metadata::ClusterImage;
+use crate::authorizer::ResourceType;
+use crate::topic_views::TopicView;
+use crate::translate::{text, topic_name};
+use crate::{Context, Reply, endpoints};
+use ottla_base::error::ErrorCode;
+use ottla_base::ids::{TopicId, check_topic_name};
+use ottla_metadata::ClusterImage;
 
 /// The topics a request is about, each once, in the order they were named.
 #[derive(PartialEq, Eq, Debug)]
@@ -161,7 +161,7 @@ mod tests {
     use uuid::Uuid;
 
     use super::*;
-    use crate::ids::KafkaUuid;
+    use ottla_base::ids::KafkaUuid;
 
     fn named(names: &[&str]) -> MetadataRequest {
         let topic = |name: &&str| MetadataRequestTopic::default().with_name(Some(topic_name(name)));

@@ -13,14 +13,14 @@ use kafka_protocol::messages::offset_commit_request::OffsetCommitRequestTopic;
 use kafka_protocol::messages::offset_commit_response::{OffsetCommitResponsePartition, OffsetCommitResponseTopic};
 use kafka_protocol::messages::{OffsetCommitRequest, OffsetCommitResponse};
 
-use crate::api::admin_log::listed;
-use crate::api::offset_commits::{CheckedOffsets, RequestedOffsets, offset_messages};
-use crate::api::{Context, Reply};
-use crate::coordinator::group::TopicOutcome;
-use crate::coordinator::group::{CommitOffsets, CommitPartition};
-use crate::env::BoxFuture;
-use crate::error::ErrorCode;
-use crate::wire::bridge;
+use crate::admin_log::listed;
+use crate::offset_commits::{CheckedOffsets, RequestedOffsets, offset_messages};
+use crate::{Context, Reply};
+use ottla_base::env::BoxFuture;
+use ottla_base::error::ErrorCode;
+use ottla_coordinator::group::TopicOutcome;
+use ottla_coordinator::group::{CommitOffsets, CommitPartition};
+use ottla_wire::bridge;
 
 /// From this version on clients know `GroupIdNotFound`.
 const KNOWS_GROUP_ID_NOT_FOUND: i16 = 9;

@@ -8,12 +8,12 @@ use kafka_protocol::messages::offset_delete_request::OffsetDeleteRequestTopic;
 use kafka_protocol::messages::offset_delete_response::{OffsetDeleteResponsePartition, OffsetDeleteResponseTopic};
 use kafka_protocol::messages::{OffsetDeleteRequest, OffsetDeleteResponse};
 
-use crate::api::admin_log::listed;
-use crate::api::{Context, Reply};
-use crate::coordinator::group::{DeleteOffsets, GroupId, TopicOutcome};
-use crate::error::ErrorCode;
-use crate::ids::{PartitionIndex, TopicName};
-use crate::metadata::ClusterImage;
+use crate::admin_log::listed;
+use crate::{Context, Reply};
+use ottla_base::error::ErrorCode;
+use ottla_base::ids::{PartitionIndex, TopicName};
+use ottla_coordinator::group::{DeleteOffsets, GroupId, TopicOutcome};
+use ottla_metadata::ClusterImage;
 
 /// Deletes what exists.
 pub async fn handle(ctx: &Context, request: OffsetDeleteRequest) -> Reply<OffsetDeleteResponse> {

@@ -18,13 +18,13 @@ use kafka_protocol::messages::offset_fetch_response::{
 };
 use kafka_protocol::messages::{GroupId as WireGroupId, OffsetFetchRequest, OffsetFetchResponse};
 
-use crate::api::translate::{text, topic_name};
-use crate::api::{Context, Reply};
-use crate::coordinator::group::{FetchOffsets, FetchedOffset, FetchedTopic, MemberId};
-use crate::error::ErrorCode;
-use crate::ids::{PartitionIndex, TopicId, TopicName};
-use crate::metadata::ClusterImage;
-use crate::wire::bridge;
+use crate::translate::{text, topic_name};
+use crate::{Context, Reply};
+use ottla_base::error::ErrorCode;
+use ottla_base::ids::{PartitionIndex, TopicId, TopicName};
+use ottla_coordinator::group::{FetchOffsets, FetchedOffset, FetchedTopic, MemberId};
+use ottla_metadata::ClusterImage;
+use ottla_wire::bridge;
 
 /// From this version on an error stands at the top.
 const TOP_ERROR: i16 = 2;

@@ -21,16 +21,16 @@ use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProdu
 use kafka_protocol::messages::produce_response::TopicProduceResponse;
 use kafka_protocol::messages::{ProduceRequest, ProduceResponse};
 
-use crate::api::authorizer::{Operation, ResourceType};
-use crate::api::deadlines::write_patience;
-use crate::api::produce_response::{Appending, TopicAppends, respond, wait_for_acks};
-use crate::api::transactions::verify_produced;
-use crate::api::{Context, Reply};
-use crate::error::ErrorCode;
-use crate::ids::internal_topics;
-use crate::metadata::{ClusterImage, Topic};
-use crate::partitions::{Acks, Verified};
-use crate::records::{BatchHeader, Codec, restored};
+use crate::authorizer::{Operation, ResourceType};
+use crate::deadlines::write_patience;
+use crate::produce_response::{Appending, TopicAppends, respond, wait_for_acks};
+use crate::transactions::verify_produced;
+use crate::{Context, Reply};
+use ottla_base::error::ErrorCode;
+use ottla_base::ids::internal_topics;
+use ottla_metadata::{ClusterImage, Topic};
+use ottla_partitions::{Acks, Verified};
+use ottla_records::{BatchHeader, Codec, restored};
 
 /// The client id that may write to internal topics (Kafka's `AdminUtils.ADMIN_CLIENT_ID`).
 const ADMIN_CLIENT_ID: &str = "__admin_client";

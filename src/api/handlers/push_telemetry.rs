@@ -4,10 +4,10 @@
 
 use kafka_protocol::messages::{PushTelemetryRequest, PushTelemetryResponse};
 
-use crate::api::telemetry::Push;
-use crate::api::{Context, Reply};
-use crate::error::ErrorCode;
-use crate::ids::KafkaUuid;
+use crate::telemetry::Push;
+use crate::{Context, Reply};
+use ottla_base::error::ErrorCode;
+use ottla_base::ids::KafkaUuid;
 
 /// Pushes up to this size are decoded at once.
 const SMALL_BYTES: usize = 16 * 1024;

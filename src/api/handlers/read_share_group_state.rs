@@ -5,10 +5,10 @@ use std::sync::Arc;
 use kafka_protocol::messages::read_share_group_state_response::{PartitionResult, ReadStateResult, StateBatch};
 use kafka_protocol::messages::{ReadShareGroupStateRequest, ReadShareGroupStateResponse};
 
-use crate::api::{Context, Reply};
-use crate::coordinator::share::{ReadShareState, SharePartitionKey, StoredShareState};
-use crate::error::ErrorCode;
-use crate::ids::TopicIdPartition;
+use crate::{Context, Reply};
+use ottla_base::error::ErrorCode;
+use ottla_base::ids::TopicIdPartition;
+use ottla_coordinator::share::{ReadShareState, SharePartitionKey, StoredShareState};
 
 pub async fn handle(ctx: &Context, request: ReadShareGroupStateRequest) -> Reply<ReadShareGroupStateResponse> {
     let group: Arc<str> = Arc::from(request.group_id.as_str());

@@ -7,11 +7,11 @@ use std::sync::Arc;
 use kafka_protocol::messages::read_share_group_state_summary_response::{PartitionResult, ReadStateSummaryResult};
 use kafka_protocol::messages::{ReadShareGroupStateSummaryRequest, ReadShareGroupStateSummaryResponse};
 
-use crate::api::{Context, Reply};
-use crate::coordinator::share::{SharePartitionKey, ShareStateSummary, SummarizeShareState};
-use crate::error::ErrorCode;
-use crate::ids::TopicIdPartition;
-use crate::wire::bridge;
+use crate::{Context, Reply};
+use ottla_base::error::ErrorCode;
+use ottla_base::ids::TopicIdPartition;
+use ottla_coordinator::share::{SharePartitionKey, ShareStateSummary, SummarizeShareState};
+use ottla_wire::bridge;
 
 pub async fn handle(
     ctx: &Context,

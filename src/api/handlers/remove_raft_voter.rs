@@ -4,11 +4,11 @@ use std::time::Duration;
 
 use kafka_protocol::messages::{RemoveRaftVoterRequest, RemoveRaftVoterResponse};
 
-use crate::api::translate::message;
-use crate::api::{Context, Reply};
-use crate::error::ApiError;
-use crate::ids::{BrokerId, KafkaUuid};
-use crate::metadata::Metadata;
+use crate::translate::message;
+use crate::{Context, Reply};
+use ottla_base::error::ApiError;
+use ottla_base::ids::{BrokerId, KafkaUuid};
+use ottla_metadata::Metadata;
 
 /// How long the change may take to be committed (`request.timeout.ms`).
 const PATIENCE: Duration = Duration::from_secs(30);

@@ -4,9 +4,9 @@
 
 use kafka_protocol::messages::{RenewDelegationTokenRequest, RenewDelegationTokenResponse};
 
-use crate::api::{Context, Reply};
-use crate::error::{ApiError, ErrorCode};
-use crate::metadata::TokenChange;
+use crate::{Context, Reply};
+use ottla_base::error::{ApiError, ErrorCode};
+use ottla_metadata::TokenChange;
 
 /// Answers once the change is in the image.
 pub async fn handle(ctx: &Context, request: RenewDelegationTokenRequest) -> Reply<RenewDelegationTokenResponse> {

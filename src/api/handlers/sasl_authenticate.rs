@@ -5,9 +5,9 @@
 
 use kafka_protocol::messages::{SaslAuthenticateRequest, SaslAuthenticateResponse};
 
-use crate::api::translate::text;
-use crate::api::{Context, Reply};
-use crate::error::ErrorCode;
+use crate::translate::text;
+use crate::{Context, Reply};
+use ottla_base::error::ErrorCode;
 
 /// Refuses: no login has begun.
 pub async fn handle(_: &Context, _: SaslAuthenticateRequest) -> Reply<SaslAuthenticateResponse> {

@@ -5,8 +5,8 @@
 
 use kafka_protocol::messages::{SaslHandshakeRequest, SaslHandshakeResponse};
 
-use crate::api::{Context, Reply};
-use crate::error::ErrorCode;
+use crate::{Context, Reply};
+use ottla_base::error::ErrorCode;
 
 /// Refuses: there is nothing to log in to, or the client has logged in.
 pub async fn handle(_: &Context, _: SaslHandshakeRequest) -> Reply<SaslHandshakeResponse> {

@@ -8,13 +8,13 @@ use kafka_protocol::messages::share_acknowledge_response::{
 };
 use kafka_protocol::messages::{BrokerId as WireBrokerId, ShareAcknowledgeRequest, ShareAcknowledgeResponse};
 
-use crate::api::redirects::Redirects;
-use crate::api::share::{AcknowledgedPartitions, EPOCH_FINAL, EPOCH_INITIAL, SaidBatch};
-use crate::api::translate::{message, text};
-use crate::api::{Context, Reply};
-use crate::error::{ApiError, ErrorCode};
-use crate::ids::TopicIdPartition;
-use crate::wire::bridge;
+use crate::redirects::Redirects;
+use crate::share::{AcknowledgedPartitions, EPOCH_FINAL, EPOCH_INITIAL, SaidBatch};
+use crate::translate::{message, text};
+use crate::{Context, Reply};
+use ottla_base::error::{ApiError, ErrorCode};
+use ottla_base::ids::TopicIdPartition;
+use ottla_wire::bridge;
 
 pub async fn handle(ctx: &Context, request: ShareAcknowledgeRequest) -> Reply<ShareAcknowledgeResponse> {
     let is_renewal = bridge::carried_bool(&request.unknown_tagged_fields, bridge::IS_RENEW_ACK).unwrap_or(false);

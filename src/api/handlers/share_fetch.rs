@@ -8,15 +8,15 @@
 
 use kafka_protocol::messages::ShareFetchRequest;
 
-use crate::api::deadlines::millis;
-use crate::api::share::{
+use crate::deadlines::millis;
+use crate::share::{
     EPOCH_FINAL, EPOCH_INITIAL, SaidBatch, ShareFetch, ShareFetchAnswer, ShareMemberId, ShareSessionRequest,
     ShareTarget, SharedReads, check_partition,
 };
-use crate::api::{Body, Context, Reply};
-use crate::error::{ApiError, ErrorCode};
-use crate::ids::TopicIdPartition;
-use crate::wire::bridge;
+use crate::{Body, Context, Reply};
+use ottla_base::error::{ApiError, ErrorCode};
+use ottla_base::ids::TopicIdPartition;
+use ottla_wire::bridge;
 
 /// The acquire mode in which `max_records` is a strict limit.
 const RECORD_LIMIT: i8 = 1;

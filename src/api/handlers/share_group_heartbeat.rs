@@ -8,11 +8,11 @@ use std::sync::Arc;
 use kafka_protocol::messages::share_group_heartbeat_response::{Assignment, TopicPartitions};
 use kafka_protocol::messages::{ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse};
 
-use crate::api::translate::{message, text};
-use crate::api::{Context, Reply};
-use crate::coordinator::group::{PartitionsByTopic, ShareGroupHeartbeat, ShareMemberAlive};
-use crate::error::{ApiError, ErrorCode};
-use crate::ids::{PartitionIndex, TopicId, TopicName};
+use crate::translate::{message, text};
+use crate::{Context, Reply};
+use ottla_base::error::{ApiError, ErrorCode};
+use ottla_base::ids::{PartitionIndex, TopicId, TopicName};
+use ottla_coordinator::group::{PartitionsByTopic, ShareGroupHeartbeat, ShareMemberAlive};
 
 /// Sends the heartbeat to the group's coordinator.
 pub async fn handle(ctx: &Context, request: ShareGroupHeartbeatRequest) -> Reply<ShareGroupHeartbeatResponse> {

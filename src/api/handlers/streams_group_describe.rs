@@ -6,18 +6,18 @@ use std::sync::Arc;
 
 use futures_util::future::join_all;
 
-use crate::api::streams_messages::{
+use crate::streams_messages::{
     DescribedStreamsGroup, DescribedStreamsMember, DescribedSubtopology, DescribedTasks, DescribedTopology,
     StreamsGroupDescribeRequest, StreamsGroupDescribeResponse,
 };
-use crate::api::translate::sort_as_kafka;
-use crate::api::{Context, Reply};
-use crate::coordinator::group::streams_records::{InternalTopicValue, SubtopologyValue};
-use crate::coordinator::group::{
+use crate::translate::sort_as_kafka;
+use crate::{Context, Reply};
+use ottla_base::error::{ApiError, ErrorCode};
+use ottla_coordinator::group::streams_records::{InternalTopicValue, SubtopologyValue};
+use ottla_coordinator::group::{
     DescribeStreamsGroup, StreamsGroupDescription, StreamsMemberDescription, Tasks, task_lists,
 };
-use crate::coordinator::message::NullableStruct;
-use crate::error::{ApiError, ErrorCode};
+use ottla_coordinator::message::NullableStruct;
 
 /// No plugin keeps descriptions of topologies.
 const NOT_STORED: i8 = 1;

@@ -7,16 +7,16 @@
 
 use std::sync::Arc;
 
-use crate::api::streams_messages::{
+use crate::streams_messages::{
     EndpointPartitionsValue, QueryablePartitions, StatusValue, StreamsGroupHeartbeatRequest,
     StreamsGroupHeartbeatResponse, TaskOffsetValue,
 };
-use crate::api::{Context, Reply};
-use crate::coordinator::group::{
+use crate::{Context, Reply};
+use ottla_base::error::{ApiError, ErrorCode};
+use ottla_base::ids::{PartitionIndex, TopicName};
+use ottla_coordinator::group::{
     EndpointPartitions, StreamsGroupHeartbeat, StreamsMemberAlive, StreamsStatus, TaskId, Tasks, task_lists, tasks_of,
 };
-use crate::error::{ApiError, ErrorCode};
-use crate::ids::{PartitionIndex, TopicName};
 
 /// The timeout of a request that does not name one.
 const NO_TIMEOUT: i32 = -1;

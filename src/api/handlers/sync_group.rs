@@ -11,10 +11,10 @@ use bytes::Bytes;
 use kafka_protocol::messages::sync_group_request::SyncGroupRequestAssignment;
 use kafka_protocol::messages::{SyncGroupRequest, SyncGroupResponse};
 
-use crate::api::translate::text;
-use crate::api::{Context, Reply};
-use crate::coordinator::group::{MemberId, SyncGroup, Synced};
-use crate::error::ErrorCode;
+use crate::translate::text;
+use crate::{Context, Reply};
+use ottla_base::error::ErrorCode;
+use ottla_coordinator::group::{MemberId, SyncGroup, Synced};
 
 /// From this version on the protocol must be named.
 const NAMES_PROTOCOL: i16 = 5;

@@ -13,14 +13,14 @@ use kafka_protocol::messages::txn_offset_commit_response::{
 };
 use kafka_protocol::messages::{TxnOffsetCommitRequest, TxnOffsetCommitResponse};
 
-use crate::api::offset_commits::{CheckedOffsets, RequestedOffsets, offset_messages};
-use crate::api::transactions::TransactionClient;
-use crate::api::{Context, Reply};
-use crate::coordinator::OpenTransaction;
-use crate::coordinator::group::{CommitOffsets, CommitPartition, TopicOutcome};
-use crate::error::ErrorCode;
-use crate::ids::{ProducerIdentity, internal_topics};
-use crate::wire::bridge;
+use crate::offset_commits::{CheckedOffsets, RequestedOffsets, offset_messages};
+use crate::transactions::TransactionClient;
+use crate::{Context, Reply};
+use ottla_base::error::ErrorCode;
+use ottla_base::ids::{ProducerIdentity, internal_topics};
+use ottla_coordinator::OpenTransaction;
+use ottla_coordinator::group::{CommitOffsets, CommitPartition, TopicOutcome};
+use ottla_wire::bridge;
 
 const KNOWS_LOADING: i16 = 2;
 const KNOWS_ABORTABLE: i16 = 4;

@@ -4,9 +4,9 @@
 
 use kafka_protocol::messages::{UnregisterBrokerRequest, UnregisterBrokerResponse};
 
-use crate::api::translate::message;
-use crate::api::{Context, Reply};
-use crate::ids::BrokerId;
+use crate::translate::message;
+use crate::{Context, Reply};
+use ottla_base::ids::BrokerId;
 
 /// Asks the quorum, and answers once the broker is out of the image.
 pub async fn handle(ctx: &Context, request: UnregisterBrokerRequest) -> Reply<UnregisterBrokerResponse> {

@@ -6,9 +6,9 @@
 
 use kafka_protocol::messages::{UnregisterBrokerRequest, UnregisterBrokerResponse};
 
-use crate::api::translate::message;
-use crate::api::{Context, Reply};
-use crate::error::{ApiError, ErrorCode};
+use crate::translate::message;
+use crate::{Context, Reply};
+use ottla_base::error::{ApiError, ErrorCode};
 
 /// The request is an UnregisterBroker by its bytes: its broker is the controller.
 pub async fn handle(ctx: &Context, request: UnregisterBrokerRequest) -> Reply<UnregisterBrokerResponse> {

@@ -8,10 +8,10 @@ use kafka_protocol::messages::update_features_request::FeatureUpdateKey;
 use kafka_protocol::messages::update_features_response::UpdatableFeatureResult;
 use kafka_protocol::messages::{UpdateFeaturesRequest, UpdateFeaturesResponse};
 
-use crate::api::admin_log::listed;
-use crate::api::translate::message;
-use crate::api::{Context, Reply};
-use crate::metadata::{FeatureUpdate, UpgradeType};
+use crate::admin_log::listed;
+use crate::translate::message;
+use crate::{Context, Reply};
+use ottla_metadata::{FeatureUpdate, UpgradeType};
 
 /// The last version with results per feature.
 const RESULTS_MAX: i16 = 1;

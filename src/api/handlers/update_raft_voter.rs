@@ -3,12 +3,12 @@
 use kafka_protocol::messages::update_raft_voter_response::CurrentLeader;
 use kafka_protocol::messages::{BrokerId as WireBrokerId, UpdateRaftVoterRequest, UpdateRaftVoterResponse};
 
-use crate::api::translate::text;
-use crate::api::{Context, Reply};
-use crate::error::{ApiError, ErrorCode};
-use crate::ids::BrokerId;
-use crate::metadata::{Member, MemberEndpoint};
-use crate::peer::Address;
+use crate::translate::text;
+use crate::{Context, Reply};
+use ottla_base::error::{ApiError, ErrorCode};
+use ottla_base::ids::BrokerId;
+use ottla_metadata::{Member, MemberEndpoint};
+use ottla_peer::Address;
 
 /// Updates the voter on the leader. The answer names the leader, for voters that sent the request to another node.
 pub async fn handle(ctx: &Context, request: UpdateRaftVoterRequest) -> Reply<UpdateRaftVoterResponse> {

@@ -8,12 +8,12 @@ use kafka_protocol::messages::write_share_group_state_request::PartitionData;
 use kafka_protocol::messages::write_share_group_state_response::{PartitionResult, WriteStateResult};
 use kafka_protocol::messages::{WriteShareGroupStateRequest, WriteShareGroupStateResponse};
 
-use crate::api::{Context, Reply};
-use crate::coordinator::share::{SharePartitionKey, WriteShareState};
-use crate::error::ErrorCode;
-use crate::ids::TopicIdPartition;
-use crate::partitions::share::DeliveryBatch;
-use crate::wire::bridge;
+use crate::{Context, Reply};
+use ottla_base::error::ErrorCode;
+use ottla_base::ids::TopicIdPartition;
+use ottla_coordinator::share::{SharePartitionKey, WriteShareState};
+use ottla_partitions::share::DeliveryBatch;
+use ottla_wire::bridge;
 
 pub async fn handle(ctx: &Context, request: WriteShareGroupStateRequest) -> Reply<WriteShareGroupStateResponse> {
     let group: Arc<str> = Arc::from(request.group_id.as_str());

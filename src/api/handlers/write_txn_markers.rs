@@ -10,14 +10,14 @@ use kafka_protocol::messages::write_txn_markers_response::{
 };
 use kafka_protocol::messages::{WriteTxnMarkersRequest, WriteTxnMarkersResponse};
 
-use crate::api::deadlines::millis;
-use crate::api::transactions::TransactionManager;
-use crate::api::{Context, Reply};
-use crate::coordinator::TransactionMarker;
-use crate::coordinator::transaction::TransactionTopic;
-use crate::error::ErrorCode;
-use crate::records::EndMarker;
-use crate::wire::bridge;
+use crate::deadlines::millis;
+use crate::transactions::TransactionManager;
+use crate::{Context, Reply};
+use ottla_base::error::ErrorCode;
+use ottla_coordinator::TransactionMarker;
+use ottla_coordinator::transaction::TransactionTopic;
+use ottla_records::EndMarker;
+use ottla_wire::bridge;
 
 /// Writes every marker, and answers when all are committed.
 pub async fn handle(ctx: &Context, request: WriteTxnMarkersRequest) -> Reply<WriteTxnMarkersResponse> {

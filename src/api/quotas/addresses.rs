@@ -9,7 +9,7 @@ use std::net::IpAddr;
 use parking_lot::Mutex;
 
 use super::window::{Samples, Windows};
-use crate::metadata::{CONNECTION_CREATION_RATE, ClientQuotas, QuotaEntity};
+use ottla_metadata::{CONNECTION_CREATION_RATE, ClientQuotas, QuotaEntity};
 
 /// Most addresses that are measured at a time.
 const ADDRESSES_MAX: usize = 10_000;

@@ -8,7 +8,7 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use crate::metadata::{ClientQuotas, QuotaEntity, QuotaName};
+use ottla_metadata::{ClientQuotas, QuotaEntity, QuotaName};
 
 /// Values by name, and one for every other name.
 #[derive(Debug)]
@@ -118,7 +118,7 @@ impl QuotaLimits {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::metadata::{ClusterImage, MetadataRecord, QuotaValue};
+    use ottla_metadata::{ClusterImage, MetadataRecord, QuotaValue};
 
     /// Entities in the order of precedence; `_` is the default, a missing part stands for all.
     const ORDER: [&str; 8] = ["u c", "u _", "u", "_ c", "_ _", "_", "/c", "/_"];

@@ -20,14 +20,14 @@ use std::time::Duration;
 use arc_swap::ArcSwap;
 use tokio::time::Instant;
 
-use crate::config::BrokerSettings;
-use crate::env::Env;
-use crate::metadata::{
-    CONSUMER_BYTE_RATE, CONTROLLER_MUTATION_RATE, ClientQuotas, PRODUCER_BYTE_RATE, REQUEST_PERCENTAGE,
-};
 use addresses::{AddressLimits, AddressMeters};
 use limits::QuotaLimits;
 use meters::{AccountMeters, Meter};
+use ottla_base::env::Env;
+use ottla_config::BrokerSettings;
+use ottla_metadata::{
+    CONSUMER_BYTE_RATE, CONTROLLER_MUTATION_RATE, ClientQuotas, PRODUCER_BYTE_RATE, REQUEST_PERCENTAGE,
+};
 
 pub use limits::Account;
 pub use meters::Reading;
@@ -222,9 +222,9 @@ impl Quotas {
     }
 
     /// Applies a quota without an image, for tests: connections per second from an address.
-    #[cfg(test)]
+    #[doc(hidden)]
     pub fn limit_address(self: &Arc<Self>, address: &str, rate: f64) {
-        use crate::metadata::{CONNECTION_CREATION_RATE, ClusterImage, MetadataRecord, QuotaEntity, QuotaValue};
+        use ottla_metadata::{CONNECTION_CREATION_RATE, ClusterImage, MetadataRecord, QuotaEntity, QuotaValue};
         let entity = QuotaEntity::Ip(Some(address.to_owned()));
         let (key, value) = (CONNECTION_CREATION_RATE.to_owned(), Some(QuotaValue(rate)));
         let image = ClusterImage::default().replay(&[MetadataRecord::ClientQuota { entity, key, value }]);

@@ -5,14 +5,14 @@ use std::sync::Arc;
 use futures_util::future::join_all;
 
 use super::sessions::ShareMemberId;
-use crate::api::authorizer::Rights;
-use crate::api::{Context, Services};
-use crate::coordinator::share::SharePartitionKey;
-use crate::env::BoxFuture;
-use crate::error::{ApiError, ErrorCode};
-use crate::ids::{Offset, TopicIdPartition};
-use crate::metadata::ClusterImage;
-use crate::partitions::share::{AcknowledgeType, Acknowledgement};
+use crate::authorizer::Rights;
+use crate::{Context, Services};
+use ottla_base::env::BoxFuture;
+use ottla_base::error::{ApiError, ErrorCode};
+use ottla_base::ids::{Offset, TopicIdPartition};
+use ottla_coordinator::share::SharePartitionKey;
+use ottla_metadata::ClusterImage;
+use ottla_partitions::share::{AcknowledgeType, Acknowledgement};
 
 /// The outcome for each partition.
 pub type AcknowledgedPartitions = Vec<(TopicIdPartition, Result<(), ErrorCode>)>;

@@ -8,12 +8,12 @@ use bytes::{BufMut, Bytes};
 
 use super::acknowledgements::AcknowledgedPartitions;
 use super::fetch::SharedReads;
-use crate::api::fetch_body::BodyWriter;
-use crate::api::redirects::{Node, Redirects};
-use crate::api::{Body, Context};
-use crate::error::{ApiError, ErrorCode};
-use crate::ids::{BrokerId, LeaderEpoch, TopicIdPartition};
-use crate::partitions::share::AcquiredRange;
+use crate::fetch_body::BodyWriter;
+use crate::redirects::{Node, Redirects};
+use crate::{Body, Context};
+use ottla_base::error::{ApiError, ErrorCode};
+use ottla_base::ids::{BrokerId, LeaderEpoch, TopicIdPartition};
+use ottla_partitions::share::AcquiredRange;
 
 /// A version of Fetch with the same lengths and tags.
 const LIKE_FETCH: i16 = 17;
@@ -142,8 +142,8 @@ mod tests {
     use uuid::Uuid;
 
     use super::*;
-    use crate::api::translate::text;
-    use crate::ids::KafkaUuid;
+    use crate::translate::text;
+    use ottla_base::ids::KafkaUuid;
 
     #[test]
     fn an_answer_equals_the_crates_encoding() {

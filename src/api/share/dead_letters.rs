@@ -17,14 +17,14 @@ use kafka_protocol::messages::ProduceRequest;
 use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
 
 use super::hosted::{DeadLetterCounts, HostedSharePartition};
-use crate::api::Services;
-use crate::api::translate::topic_name;
-use crate::error::ErrorCode;
-use crate::ids::{Offset, PartitionIndex};
-use crate::metadata::{MutationQuota, NewTopic, ResourceKind};
-use crate::partitions::share::{DeadLetters, GiveUpReason};
-use crate::partitions::{Isolation, ReadRequest};
-use crate::records::{self, BatchBuilder, BatchHeader, Header, RecordChoice};
+use crate::Services;
+use crate::translate::topic_name;
+use ottla_base::error::ErrorCode;
+use ottla_base::ids::{Offset, PartitionIndex};
+use ottla_metadata::{MutationQuota, NewTopic, ResourceKind};
+use ottla_partitions::share::{DeadLetters, GiveUpReason};
+use ottla_partitions::{Isolation, ReadRequest};
+use ottla_records::{BatchBuilder, BatchHeader, Header, RecordChoice};
 
 /// The last version that names topics.
 const PRODUCE_VERSION: i16 = 12;
@@ -260,7 +260,7 @@ impl Originals<'_> {
             let mut held_bytes = 0;
             for batch in &read.batches {
                 let header = BatchHeader::parse(batch).ok()?;
-                let full_at = records::visit_records(batch, &choice, |record| {
+                let full_at = ottla_records::visit_records(batch, &choice, |record| {
                     let at = record.offset(&header);
                     held_bytes += record.held_bytes();
                     self.known.insert(at, (record.key, record.value));

@@ -14,12 +14,12 @@ use bytes::Bytes;
 
 use super::groups::ShareSettings;
 use super::hosted::HostedSharePartition;
-use crate::api::Services;
-use crate::error::ErrorCode;
-use crate::ids::{Offset, TopicIdPartition};
-use crate::partitions::share::{AcquireRequest, AcquiredRange, LogBatch, NextRead};
-use crate::partitions::{FetchWait, Read, ReadRequest};
-use crate::records::{BatchHeader, CommittedBatches};
+use crate::Services;
+use ottla_base::error::ErrorCode;
+use ottla_base::ids::{Offset, TopicIdPartition};
+use ottla_partitions::share::{AcquireRequest, AcquiredRange, LogBatch, NextRead};
+use ottla_partitions::{FetchWait, Read, ReadRequest};
+use ottla_records::{BatchHeader, CommittedBatches};
 
 /// Bytes that are read from a log at a time. How many records they have is known only then.
 const READ_BYTES: usize = 1 << 20;
@@ -217,9 +217,9 @@ fn log_batches(read: &Read) -> Vec<LogBatch> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::ids::ProducerId;
-    use crate::partitions::LogOffsets;
-    use crate::records::{BatchBuilder, EndMarker, Timestamps, stamp};
+    use ottla_base::ids::ProducerId;
+    use ottla_partitions::LogOffsets;
+    use ottla_records::{BatchBuilder, EndMarker, Timestamps, stamp};
 
     #[test]
     fn ranges_are_split_where_batches_begin() {

@@ -15,16 +15,16 @@ use tokio::time::Instant;
 
 use super::hosted::HostedSharePartition;
 use super::sessions::{ShareMemberId, ShareSessions};
-use crate::api::Services;
-use crate::api::offset_lookups::{Lookup, locate, special};
-use crate::config::{GroupSettings, OffsetReset};
-use crate::coordinator::share::{ReadShareState, SharePartitionKey};
-use crate::env::Env;
-use crate::error::ErrorCode;
-use crate::ids::{KafkaUuid, Offset, PartitionIndex, TopicIdPartition};
-use crate::metadata::ResourceKind;
-use crate::partitions::share::{AcknowledgeType, Acknowledgement, DeliveryLimits, SharePartition};
-use crate::partitions::{Isolation, OffsetReader, Partition};
+use crate::Services;
+use crate::offset_lookups::{Lookup, locate, special};
+use ottla_base::env::Env;
+use ottla_base::error::ErrorCode;
+use ottla_base::ids::{KafkaUuid, Offset, PartitionIndex, TopicIdPartition};
+use ottla_config::{GroupSettings, OffsetReset};
+use ottla_coordinator::share::{ReadShareState, SharePartitionKey};
+use ottla_metadata::ResourceKind;
+use ottla_partitions::share::{AcknowledgeType, Acknowledgement, DeliveryLimits, SharePartition};
+use ottla_partitions::{Isolation, OffsetReader, Partition};
 
 /// The share groups of a broker.
 pub struct ShareGroups {

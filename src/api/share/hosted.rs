@@ -10,16 +10,16 @@ use std::sync::atomic::AtomicU64;
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
-use crate::api::Services;
-use crate::coordinator::share::{SharePartitionKey, WriteShareState};
-use crate::error::ErrorCode;
-use crate::ids::LeaderEpoch;
-use crate::partitions::share::{
+use crate::Services;
+use ottla_base::error::ErrorCode;
+use ottla_base::ids::LeaderEpoch;
+use ottla_base::sabotage;
+use ottla_coordinator::share::{SharePartitionKey, WriteShareState};
+use ottla_partitions::share::{
     Acknowledgement, AcquireRequest, Acquired, ChangeId, DeadLetters, DeliveryFigures, DeliveryLimits, NextRead,
     SharePartition,
 };
-use crate::partitions::{FetchWait, FetchWaits, Partition};
-use crate::sabotage;
+use ottla_partitions::{FetchWait, FetchWaits, Partition};
 
 /// What became of an acknowledgement.
 type Written = Result<(), ErrorCode>;

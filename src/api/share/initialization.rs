@@ -3,11 +3,11 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use crate::api::Services;
-use crate::coordinator::group::{ShareInitialization, SharedPartitionsChanged};
-use crate::coordinator::share::{InitializeShareState, SharePartitionKey};
-use crate::error::ErrorCode;
-use crate::ids::TopicIdPartition;
+use crate::Services;
+use ottla_base::error::ErrorCode;
+use ottla_base::ids::TopicIdPartition;
+use ottla_coordinator::group::{ShareInitialization, SharedPartitionsChanged};
+use ottla_coordinator::share::{InitializeShareState, SharePartitionKey};
 
 impl Services {
     /// Asks the share coordinators, and tells the coordinator of the group what they have answered, partition by

@@ -9,14 +9,14 @@ use kafka_protocol::messages::{
 };
 
 use super::persister::{ByTopic, ShareStateCall};
-use crate::api::translate::text;
-use crate::coordinator::share::{
+use crate::translate::text;
+use ottla_base::error::ErrorCode;
+use ottla_coordinator::share::{
     DeleteShareState, InitializeShareState, ReadShareState, SharePartitionKey, ShareStateSummary, StoredShareState,
     SummarizeShareState, WriteShareState,
 };
-use crate::error::ErrorCode;
-use crate::partitions::share::DeliveryBatch;
-use crate::wire::bridge;
+use ottla_partitions::share::DeliveryBatch;
+use ottla_wire::bridge;
 
 /// Translates each partition.
 fn map<T, U>(topics: ByTopic<T>, translate: impl Fn((i32, T)) -> U) -> impl Iterator<Item = (uuid::Uuid, Vec<U>)> {

@@ -12,15 +12,15 @@ use futures_util::future::join_all;
 use kafka_protocol::protocol::Request;
 use uuid::Uuid;
 
-use crate::api::Services;
-use crate::api::deadlines::millis;
-use crate::coordinator::TypedRequest;
-use crate::coordinator::share::{SharePartitionKey, ShareStateShard};
-use crate::env::BoxFuture;
-use crate::error::ErrorCode;
-use crate::ids::internal_topics::SHARE_GROUP_STATE;
-use crate::ids::{BrokerId, PartitionIndex, TopicIdPartition, coordinator_partition};
-use crate::metadata::ClusterImage;
+use crate::Services;
+use crate::deadlines::millis;
+use ottla_base::env::BoxFuture;
+use ottla_base::error::ErrorCode;
+use ottla_base::ids::internal_topics::SHARE_GROUP_STATE;
+use ottla_base::ids::{BrokerId, PartitionIndex, TopicIdPartition, coordinator_partition};
+use ottla_coordinator::TypedRequest;
+use ottla_coordinator::share::{SharePartitionKey, ShareStateShard};
+use ottla_metadata::ClusterImage;
 
 /// How long a request is tried again. Kafka makes five attempts in about that time.
 const PATIENCE: Duration = Duration::from_secs(15);

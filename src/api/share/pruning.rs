@@ -5,9 +5,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::api::Services;
-use crate::coordinator::share::FirstNeededOffset;
-use crate::ids::internal_topics::SHARE_GROUP_STATE;
+use crate::Services;
+use ottla_base::ids::internal_topics::SHARE_GROUP_STATE;
+use ottla_coordinator::share::FirstNeededOffset;
 
 /// Prunes every partition that this broker leads, every `share.coordinator.state.topic.prune.interval.ms`, for ever.
 pub async fn prune_share_state(services: Arc<Services>) {

@@ -6,8 +6,8 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use crate::error::ErrorCode;
-use crate::ids::TopicIdPartition;
+use ottla_base::error::ErrorCode;
+use ottla_base::ids::TopicIdPartition;
 
 /// Epoch of a request that begins a session.
 pub const EPOCH_INITIAL: i32 = 0;
@@ -110,7 +110,7 @@ impl ShareSessions {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::ids::KafkaUuid;
+    use ottla_base::ids::KafkaUuid;
 
     fn member(group: &str, id: &str) -> ShareMemberId {
         ShareMemberId { group: group.into(), id: id.into() }

@@ -7,11 +7,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::{Attributes, Client, Push};
-use crate::config::ClientSubscription;
-use crate::error::ErrorCode;
-use crate::ids::{KafkaUuid, WallMillis};
-use crate::metadata::{ResourceKind, SettingMap, Settings};
-use crate::records::Codec;
+use ottla_base::error::ErrorCode;
+use ottla_base::ids::{KafkaUuid, WallMillis};
+use ottla_config::ClientSubscription;
+use ottla_metadata::{ResourceKind, SettingMap, Settings};
+use ottla_records::Codec;
 
 /// Instances known at a time (`ClientMetricsManager.CACHE_MAX_SIZE`).
 const INSTANCES_MAX: usize = 16_384;
@@ -261,7 +261,7 @@ fn in_java_order(mut words: Vec<String>) -> Vec<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::metadata::{ClusterImage, MetadataRecord};
+    use ottla_metadata::{ClusterImage, MetadataRecord};
 
     const NOW: WallMillis = 1_700_000_000_000;
 

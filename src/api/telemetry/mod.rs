@@ -18,12 +18,12 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use bytes::Bytes;
 use parking_lot::Mutex;
 
-use crate::api::translate::address;
-use crate::config::ClientAttribute;
-use crate::error::ErrorCode;
-use crate::ids::{KafkaUuid, WallMillis};
-use crate::metadata::Settings;
-use crate::records::{Codec, decompress};
+use crate::translate::address;
+use ottla_base::error::ErrorCode;
+use ottla_base::ids::{KafkaUuid, WallMillis};
+use ottla_config::ClientAttribute;
+use ottla_metadata::Settings;
+use ottla_records::{Codec, decompress};
 
 pub use instances::Granted;
 use instances::Instances;

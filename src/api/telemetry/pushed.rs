@@ -16,8 +16,8 @@ use std::fmt::Write;
 
 use super::Client;
 use super::otlp::{Nature, Point};
-use crate::ids::{KafkaUuid, WallMillis};
-use crate::metrics::MetricKind;
+use ottla_base::ids::{KafkaUuid, WallMillis};
+use ottla_metrics::MetricKind;
 
 const SERIES_MAX: usize = 50_000;
 const SERIES_PER_CLIENT_MAX: usize = 1_000;

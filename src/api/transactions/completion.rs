@@ -11,15 +11,15 @@ use futures_util::future::join_all;
 use futures_util::stream::{FuturesUnordered, StreamExt};
 
 use super::{TransactionManager, partitions_of, push_partition};
-use crate::coordinator::TransactionMarker;
-use crate::coordinator::transaction::{
+use ottla_base::env::BoxFuture;
+use ottla_base::error::ErrorCode;
+use ottla_base::ids::{BrokerId, LeaderEpoch, PartitionIndex};
+use ottla_base::sabotage;
+use ottla_coordinator::TransactionMarker;
+use ottla_coordinator::transaction::{
     CompleteTransaction, NextPrepared, PreparedTransaction, TransactionTopic, TransactionalId,
 };
-use crate::env::BoxFuture;
-use crate::error::ErrorCode;
-use crate::ids::{BrokerId, LeaderEpoch, PartitionIndex};
-use crate::records::EndMarker;
-use crate::sabotage;
+use ottla_records::EndMarker;
 
 /// Pauses before something is tried again.
 const PAUSE_MIN: Duration = Duration::from_millis(5);

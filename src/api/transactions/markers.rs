@@ -8,14 +8,14 @@ use kafka_protocol::messages::write_txn_markers_request::{WritableTxnMarker, Wri
 use kafka_protocol::messages::{ProducerId as WireProducerId, WriteTxnMarkersRequest};
 
 use super::{TransactionManager, partitions_of};
-use crate::api::translate::topic_name;
-use crate::coordinator::TransactionMarker;
-use crate::coordinator::transaction::TransactionTopic;
-use crate::env::BoxFuture;
-use crate::error::ErrorCode;
-use crate::ids::{BrokerId, PartitionIndex, internal_topics};
-use crate::partitions::Origin;
-use crate::wire::bridge;
+use crate::translate::topic_name;
+use ottla_base::env::BoxFuture;
+use ottla_base::error::ErrorCode;
+use ottla_base::ids::{BrokerId, PartitionIndex, internal_topics};
+use ottla_coordinator::TransactionMarker;
+use ottla_coordinator::transaction::TransactionTopic;
+use ottla_partitions::Origin;
+use ottla_wire::bridge;
 
 /// The first version that names `transaction.version`.
 const VERSION: i16 = 2;

@@ -15,14 +15,14 @@ use kafka_protocol::messages::{
 };
 
 use super::{TransactionManager, partitions_of, push_partition};
-use crate::api::deadlines::millis;
-use crate::api::translate::{text, topic_name};
-use crate::coordinator::transaction::{
+use crate::deadlines::millis;
+use crate::translate::{text, topic_name};
+use ottla_base::error::ErrorCode;
+use ottla_base::ids::{BrokerId, ProducerIdentity, coordinator_partition, internal_topics};
+use ottla_coordinator::transaction::{
     AddPartitions, EPOCH_PER_TRANSACTION, TransactionTopic, TransactionalId, VerifyPartitions,
 };
-use crate::error::ErrorCode;
-use crate::ids::{BrokerId, ProducerIdentity, coordinator_partition, internal_topics};
-use crate::partitions::{Partition, Verified};
+use ottla_partitions::{Partition, Verified};
 
 /// The version between brokers: errors may say that the transaction can be aborted.
 const VERSION: i16 = 5;

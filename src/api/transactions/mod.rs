@@ -26,18 +26,18 @@ use tokio::task::AbortHandle;
 
 pub use self::membership::{MembershipQuestion, TransactionClient};
 pub use self::produced::verify_produced;
-use crate::api::deadlines::millis;
-use crate::api::endpoints::endpoint;
-use crate::api::producer_ids::ProducerIds;
-use crate::config::Config;
-use crate::coordinator::transaction::{TransactionShard, TransactionTopic};
-use crate::coordinator::{GroupCoordinator, TransactionCoordinator, TypedRequest};
-use crate::env::Env;
-use crate::error::ErrorCode;
-use crate::ids::{BrokerId, PartitionIndex, ProducerId, ProducerIdentity, TopicName};
-use crate::metadata::Metadata;
-use crate::partitions::Partitions;
-use crate::peer::{Address, Connector, Peer};
+use crate::deadlines::millis;
+use crate::endpoints::endpoint;
+use crate::producer_ids::ProducerIds;
+use ottla_base::env::Env;
+use ottla_base::error::ErrorCode;
+use ottla_base::ids::{BrokerId, PartitionIndex, ProducerId, ProducerIdentity, TopicName};
+use ottla_config::Config;
+use ottla_coordinator::transaction::{TransactionShard, TransactionTopic};
+use ottla_coordinator::{GroupCoordinator, TransactionCoordinator, TypedRequest};
+use ottla_metadata::Metadata;
+use ottla_partitions::Partitions;
+use ottla_peer::{Address, Connector, Peer};
 
 /// What this broker does for transactions.
 pub struct TransactionManager {

@@ -6,12 +6,12 @@ use std::collections::BTreeMap;
 use kafka_protocol::messages::ProduceRequest;
 
 use super::TransactionClient;
-use crate::api::Context;
-use crate::error::ErrorCode;
-use crate::ids::{PartitionIndex, ProducerIdentity, TopicId};
-use crate::metadata::Topic;
-use crate::partitions::Verified;
-use crate::records::BatchHeader;
+use crate::Context;
+use ottla_base::error::ErrorCode;
+use ottla_base::ids::{PartitionIndex, ProducerIdentity, TopicId};
+use ottla_metadata::Topic;
+use ottla_partitions::Verified;
+use ottla_records::BatchHeader;
 
 const KNOWS_ABORTABLE_SINCE: i16 = 11;
 /// From this version on the broker adds partitions to the transaction.

@@ -19,9 +19,9 @@ use super::record::ClassicGroupValue;
 use super::requests::{
     GroupDescription, GroupId, GroupState, GroupTimer, InstanceId, JoinedMember, MemberId, Protocol,
 };
-use crate::coordinator::shard::TimerChange;
-use crate::error::ErrorCode;
-use crate::ids::{TopicName, WallMillis};
+use crate::shard::TimerChange;
+use ottla_base::error::ErrorCode;
+use ottla_base::ids::{TopicName, WallMillis};
 
 /// Where a group is in its life.
 #[derive(Clone, PartialEq, Eq, Debug)]

@@ -14,10 +14,10 @@ use super::requests::{
     CommitOffsets, CommitPartition, CommitTopic, DeleteOffsets, FetchOffsets, FetchedOffset, FetchedTopic, GroupAnswer,
     GroupTimer, TopicOffsetsDeleted, TopicOutcome,
 };
-use crate::coordinator::message::STRING_BYTES_MAX;
-use crate::coordinator::shard::{Decision, DecisionContext, RequestId, TimerChange};
-use crate::error::ErrorCode;
-use crate::ids::{KafkaUuid, PartitionIndex, TopicId, TopicName, WallMillis};
+use crate::message::STRING_BYTES_MAX;
+use crate::shard::{Decision, DecisionContext, RequestId, TimerChange};
+use ottla_base::error::ErrorCode;
+use ottla_base::ids::{KafkaUuid, PartitionIndex, TopicId, TopicName, WallMillis};
 
 /// Bytes of tombstones in one decision: well below the largest batch of `__consumer_offsets` (1 MiB).
 const TOMBSTONE_BYTES_MAX: usize = 512 * 1024;

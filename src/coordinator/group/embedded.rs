@@ -8,9 +8,9 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::partitions::{AssignedPartitions, PartitionSet, by_topic};
-use crate::coordinator::message::{RecordValue, structure};
-use crate::ids::{PartitionIndex, TopicIdPartition, TopicName};
-use crate::metadata::ClusterImage;
+use crate::message::{RecordValue, structure};
+use ottla_base::ids::{PartitionIndex, TopicIdPartition, TopicName};
+use ottla_image::ClusterImage;
 
 /// The protocol type of Kafka's consumers; the coordinator understands the metadata of these only.
 pub const CONSUMER_PROTOCOL: &str = "consumer";

@@ -9,9 +9,9 @@ use super::limits::after;
 use super::members::ClassicMember;
 use super::requests::{GroupAnswer, GroupTimer, JoinGroup, MemberId};
 use super::update::ClassicUpdate;
-use crate::coordinator::message::STRING_BYTES_MAX;
-use crate::coordinator::shard::{RequestId, TimerChange};
-use crate::error::ErrorCode;
+use crate::message::STRING_BYTES_MAX;
+use crate::shard::{RequestId, TimerChange};
+use ottla_base::error::ErrorCode;
 
 /// How long the first join of a member may be parked. Its client does not know its id yet, and may have given up and
 /// joined under another id (`GroupCoordinatorConfig.CLASSIC_GROUP_NEW_MEMBER_JOIN_TIMEOUT_MS`).

@@ -5,8 +5,8 @@
 
 use super::requests::{GroupAnswer, LeaveGroup, Leaving, Left};
 use super::update::ClassicUpdate;
-use crate::coordinator::shard::RequestId;
-use crate::error::ErrorCode;
+use crate::shard::RequestId;
+use ottla_base::error::ErrorCode;
 
 impl ClassicUpdate {
     /// Decides a leave.

@@ -2,10 +2,10 @@
 
 use std::ops::RangeInclusive;
 
-use crate::config::GroupSettings;
-use crate::coordinator::shard::DecisionContext;
-use crate::ids::WallMillis;
-use crate::metadata::ResourceKind;
+use crate::shard::DecisionContext;
+use ottla_base::ids::WallMillis;
+use ottla_config::GroupSettings;
+use ottla_image::ResourceKind;
 
 /// The broker's settings for groups.
 pub struct GroupLimits {

@@ -10,8 +10,8 @@ use bytes::Bytes;
 
 use super::record::ClassicMemberValue;
 use super::requests::{DescribedMember, InstanceId, JoinGroup, JoinedMember, MemberId, Protocol};
-use crate::coordinator::shard::RequestId;
-use crate::ids::TopicName;
+use crate::shard::RequestId;
+use ottla_base::ids::TopicName;
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct ClassicMember {

@@ -57,10 +57,10 @@ use self::streams::StreamsGroup;
 use self::types::Group;
 use self::update::ClassicUpdate;
 use super::shard::{Decision, DecisionContext, RequestId, Shard, TimerChange, codec_of};
-use crate::config::Config;
-use crate::error::{ApiError, ErrorCode};
-use crate::ids::{Offset, PartitionIndex, ProducerId, TopicName};
-use crate::records::Codec;
+use ottla_base::error::{ApiError, ErrorCode};
+use ottla_base::ids::{Offset, PartitionIndex, ProducerId, TopicName};
+use ottla_config::Config;
+use ottla_records::Codec;
 
 /// The groups whose ids belong to one partition of `__consumer_offsets`.
 #[derive(Default)]

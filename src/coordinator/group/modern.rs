@@ -9,10 +9,10 @@ use super::requests::{GroupAnswer, GroupId, GroupState, GroupTimer, InstanceId, 
 use super::types::Group;
 use super::update::ClassicUpdate;
 use super::{GroupShard, SoftGroup};
-use crate::config::GroupSettings;
-use crate::coordinator::shard::{Decision, DecisionContext, RequestId, TimerChange};
-use crate::error::{ApiError, ErrorCode};
-use crate::ids::WallMillis;
+use crate::shard::{Decision, DecisionContext, RequestId, TimerChange};
+use ottla_base::error::{ApiError, ErrorCode};
+use ottla_base::ids::WallMillis;
+use ottla_config::GroupSettings;
 
 /// True for a name of nothing but spaces, which stands for none; as Java's `trim` sees it.
 pub(super) fn is_blank(name: &str) -> bool {

@@ -7,8 +7,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use crate::coordinator::group::record::{GroupRecord, OffsetKey, OffsetValue};
-use crate::ids::{LeaderEpoch, Offset, PartitionIndex, ProducerId, TopicId, TopicName, WallMillis};
+use crate::group::record::{GroupRecord, OffsetKey, OffsetValue};
+use ottla_base::ids::{LeaderEpoch, Offset, PartitionIndex, ProducerId, TopicId, TopicName, WallMillis};
 
 /// An offset that a group committed, maybe in a transaction that is still open.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -242,7 +242,7 @@ fn is_expired(topic: &TopicName, committed: &Committed, rule: Expiry<'_>, now: W
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::ids::KafkaUuid;
+    use ottla_base::ids::KafkaUuid;
 
     fn key(group: &str, topic: &str, partition: PartitionIndex) -> OffsetKey {
         OffsetKey { group: group.into(), topic: topic.into(), partition }

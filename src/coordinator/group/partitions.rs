@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::consumer::record::TopicPartitionsValue;
-use crate::ids::{PartitionIndex, TopicId, TopicIdPartition};
+use ottla_base::ids::{PartitionIndex, TopicId, TopicIdPartition};
 
 /// Partitions that a member is to have.
 pub type PartitionSet = BTreeSet<TopicIdPartition>;
@@ -68,7 +68,7 @@ pub fn assigned_partitions(topics: &[TopicPartitionsValue], member_epoch: i32) -
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::ids::KafkaUuid;
+    use ottla_base::ids::KafkaUuid;
 
     #[test]
     fn partitions_survive_the_way_into_a_record_and_back() {

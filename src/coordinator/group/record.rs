@@ -18,8 +18,8 @@ use super::share::record::{ShareAssignmentValue, ShareGroupValue, ShareMemberVal
 use super::streams::record::{
     StreamsAssignmentValue, StreamsGroupValue, StreamsMemberValue, StreamsTargetValue, TopologyValue,
 };
-use crate::coordinator::message::{MessageField, RecordValue, decode_key, encode_key, record_types, structure};
-use crate::ids::{KafkaUuid, LeaderEpoch, Offset, PartitionIndex, TopicId, TopicName, WallMillis};
+use crate::message::{MessageField, RecordValue, decode_key, encode_key, record_types, structure};
+use ottla_base::ids::{KafkaUuid, LeaderEpoch, Offset, PartitionIndex, TopicId, TopicName, WallMillis};
 
 record_types! {
     /// One fact about a group. No value is a tombstone.

@@ -18,10 +18,10 @@ pub use super::share::{
     ShareGroupDescription, ShareGroupHeartbeat, ShareInitialization, ShareMemberAlive, ShareMemberDescription,
     SharedPartition, SharedPartitionsChanged,
 };
-use crate::coordinator::requests::typed_requests;
-use crate::coordinator::shard::OpenTransaction;
-use crate::error::{ApiError, ErrorCode};
-use crate::ids::{LeaderEpoch, Offset, PartitionIndex, TopicId, TopicName};
+use crate::requests::typed_requests;
+use crate::shard::OpenTransaction;
+use ottla_base::error::{ApiError, ErrorCode};
+use ottla_base::ids::{LeaderEpoch, Offset, PartitionIndex, TopicId, TopicName};
 
 /// `group.id`.
 pub type GroupId = Arc<str>;

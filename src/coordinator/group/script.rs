@@ -19,11 +19,11 @@ use std::fmt::Write as _;
 use bytes::{BufMut, Bytes, BytesMut};
 
 use super::*;
-use crate::coordinator::script_lines::{ScriptLine, duration};
-use crate::coordinator::shard::OpenTransaction;
-use crate::coordinator::stage::{Scripted, Stage, scripts};
-use crate::ids::{KafkaUuid, ProducerIdentity};
-use crate::partitions::Verified;
+use crate::script_lines::{ScriptLine, duration};
+use crate::shard::OpenTransaction;
+use crate::stage::{Scripted, Stage, scripts};
+use ottla_base::ids::{KafkaUuid, ProducerIdentity};
+use ottla_base::verified::Verified;
 
 scripts! { GroupShard:
     first_generation initial_delay rejoining missing_members member_ids static_members static_restart protocols

@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use imbl::OrdMap;
 
-use crate::ids::TopicName;
-use crate::metadata::ClusterImage;
+use ottla_base::ids::TopicName;
+use ottla_image::ClusterImage;
 
 /// A hash of the topics that a group subscribes to: their ids and sizes. Topics that do not exist do not count; 0 if
 /// none does, as for a group without members.

@@ -11,8 +11,8 @@ use super::classic::{ClassicGroup, ClassicPhase};
 use super::members::ClassicMember;
 use super::requests::{GroupAnswer, GroupHeartbeat, GroupTimer, MemberId, SyncGroup, Synced};
 use super::update::ClassicUpdate;
-use crate::coordinator::shard::{RequestId, TimerChange};
-use crate::error::ErrorCode;
+use crate::shard::{RequestId, TimerChange};
+use ottla_base::error::ErrorCode;
 
 impl ClassicGroup {
     /// Refuses a sync that does not belong to this generation, or comes while the next one is being made.

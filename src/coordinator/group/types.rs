@@ -13,9 +13,9 @@ use super::record::GroupRecord;
 use super::requests::{CommitOffsets, GroupId, GroupState, GroupTimer, GroupType, MemberId};
 use super::share::ShareGroup;
 use super::streams::StreamsGroup;
-use crate::coordinator::shard::{DecisionContext, TimerChange};
-use crate::error::ErrorCode;
-use crate::ids::TopicName;
+use crate::shard::{DecisionContext, TimerChange};
+use ottla_base::error::ErrorCode;
+use ottla_base::ids::TopicName;
 
 /// A group of any type.
 #[derive(Clone, PartialEq, Eq, Debug)]

@@ -18,9 +18,9 @@ use super::record::GroupRecord;
 use super::requests::{GroupAnswer, GroupId, GroupState, GroupTimer, JoinRefused, Joined, MemberId};
 use super::types::Group;
 use super::{GroupShard, SoftGroup};
-use crate::coordinator::shard::{Decision, RequestId, TimerChange};
-use crate::error::ErrorCode;
-use crate::ids::WallMillis;
+use crate::shard::{Decision, RequestId, TimerChange};
+use ottla_base::error::ErrorCode;
+use ottla_base::ids::WallMillis;
 
 /// Collects the changes of one decision about a classic group.
 pub(super) struct ClassicUpdate {

@@ -29,10 +29,10 @@ use self::record::{ShareSnapshot, ShareUpdate};
 pub use self::requests::*;
 use self::state::ShareState;
 use super::shard::{Decision, DecisionContext, RequestId, Shard, TimerChange, codec_of};
-use crate::config::Config;
-use crate::error::ErrorCode;
-use crate::ids::{Offset, ProducerId};
-use crate::records::Codec;
+use ottla_base::error::ErrorCode;
+use ottla_base::ids::{Offset, ProducerId};
+use ottla_config::Config;
+use ottla_records::Codec;
 
 /// Tombstones in one batch.
 const DELETED_MAX: usize = 1000;

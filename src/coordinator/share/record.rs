@@ -5,12 +5,12 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use crate::coordinator::message::{
+use crate::message::{
     MessageField, MessageReader, MessageWriter, RecordValue, decode_key, encode_key, of_one_version, record_types,
     structure,
 };
-use crate::ids::{KafkaUuid, LeaderEpoch, Offset, PartitionIndex, TopicIdPartition, WallMillis};
-use crate::partitions::share::DeliveryBatch;
+use ottla_base::delivery::DeliveryBatch;
+use ottla_base::ids::{KafkaUuid, LeaderEpoch, Offset, PartitionIndex, TopicIdPartition, WallMillis};
 
 record_types! {
     /// One fact about a share partition. A snapshot without a value is a tombstone.
@@ -116,7 +116,7 @@ impl fmt::Display for SharePartitionKey {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::partitions::share::DeliveryState;
+    use ottla_base::delivery::DeliveryState;
 
     fn key() -> SharePartitionKey {
         SharePartitionKey { group: "g".into(), topic: KafkaUuid(1), partition: 2 }

@@ -2,9 +2,9 @@
 
 use super::ShareStateShard;
 use super::record::SharePartitionKey;
-use crate::coordinator::requests::typed_requests;
-use crate::ids::{LeaderEpoch, Offset, TopicId};
-use crate::partitions::share::DeliveryBatch;
+use crate::requests::typed_requests;
+use ottla_base::delivery::DeliveryBatch;
+use ottla_base::ids::{LeaderEpoch, Offset, TopicId};
 
 typed_requests! {
     ShareStateShard, ShareStateRequest, ShareStateAnswer;

@@ -11,11 +11,11 @@
 //! | `tick 5m` | time passes, timers fire |
 
 use super::*;
-use crate::coordinator::script_lines::ScriptLine;
-use crate::coordinator::stage::{Scripted, Stage, scripts};
-use crate::ids::KafkaUuid;
-use crate::metadata::{MetadataRecord, PartitionRegistration};
-use crate::partitions::share::{DeliveryBatch, DeliveryState};
+use crate::script_lines::ScriptLine;
+use crate::stage::{Scripted, Stage, scripts};
+use ottla_base::delivery::{DeliveryBatch, DeliveryState};
+use ottla_base::ids::KafkaUuid;
+use ottla_image::{MetadataRecord, PartitionRegistration};
 
 const TOPIC: KafkaUuid = KafkaUuid(7);
 const STATES: [&str; 5] = ["available", "acquired", "acknowledged", "archiving", "archived"];

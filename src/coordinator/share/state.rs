@@ -4,8 +4,9 @@
 //! only grows, and of two states of a record the one after more deliveries holds, then the later one.
 
 use super::record::{ShareSnapshot, ShareUpdate};
-use crate::ids::{LeaderEpoch, Offset, WallMillis};
-use crate::partitions::share::{DeliveryBatch, DeliveryState, Spans};
+use ottla_base::delivery::{DeliveryBatch, DeliveryState};
+use ottla_base::ids::{LeaderEpoch, Offset, WallMillis};
+use ottla_base::spans::Spans;
 
 /// What is known of a share partition.
 #[derive(Clone, PartialEq, Eq, Debug)]

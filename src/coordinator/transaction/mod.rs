@@ -35,8 +35,8 @@ pub use self::transitions::EPOCH_PER_TRANSACTION;
 use self::transitions::{EPOCH_MAX, contains_each};
 use super::message::STRING_BYTES_MAX;
 use super::shard::{Decision, DecisionContext, RequestId, Shard, TimerChange};
-use crate::error::ErrorCode;
-use crate::ids::{Offset, ProducerId, ProducerIdentity};
+use ottla_base::error::ErrorCode;
+use ottla_base::ids::{Offset, ProducerId, ProducerIdentity};
 
 /// Requests that wait for one transaction to be complete; more are sent away at once.
 const WAITING_MAX: usize = 100;

@@ -7,10 +7,10 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use crate::coordinator::message::{
+use crate::message::{
     MessageField, MessageReader, MessageWriter, RecordValue, decode_key, encode_key, record_types, structure,
 };
-use crate::ids::{PartitionIndex, ProducerId, TopicName, WallMillis};
+use ottla_base::ids::{PartitionIndex, ProducerId, TopicName, WallMillis};
 
 /// `transactional.id`.
 pub type TransactionalId = Arc<str>;

@@ -5,8 +5,8 @@
 
 use super::TransactionShard;
 use super::record::{TransactionState, TransactionTopic, TransactionalId};
-use crate::coordinator::requests::typed_requests;
-use crate::ids::{ProducerId, ProducerIdentity, WallMillis};
+use crate::requests::typed_requests;
+use ottla_base::ids::{ProducerId, ProducerIdentity, WallMillis};
 
 typed_requests! {
     TransactionShard, TransactionRequest, TransactionAnswer;

@@ -13,9 +13,9 @@
 //! | `tick 3s` · `reload` | time passes, timers fire · the shard is loaded anew |
 
 use super::*;
-use crate::coordinator::script_lines::{ScriptLine, duration};
-use crate::coordinator::stage::{Scripted, Stage, scripts};
-use crate::metadata::MetadataRecord;
+use crate::script_lines::{ScriptLine, duration};
+use crate::stage::{Scripted, Stage, scripts};
+use ottla_image::MetadataRecord;
 
 scripts! { TransactionShard: epochs old_clients fencing recovery retries used_up_epochs waiting markers sweeps }
 

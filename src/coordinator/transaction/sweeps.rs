@@ -5,7 +5,7 @@
 
 use super::record::{TransactionRecord, TransactionTopic, TransactionValue};
 use super::{PreparedTransaction, TransactionShard, TransactionTimer, raised_by_abort};
-use crate::coordinator::shard::{Decision, DecisionContext, TimerChange};
+use crate::shard::{Decision, DecisionContext, TimerChange};
 
 /// Well below the largest batch of `__transaction_state` (1 MiB).
 const SWEEP_BYTES: usize = 256 * 1024;

@@ -6,9 +6,9 @@
 
 use super::record::{NO_PRODUCER_ID, TransactionState, TransactionTopic, TransactionValue};
 use super::requests::{AddPartitions, EndTransaction};
-use crate::error::ErrorCode;
-use crate::ids::{ProducerId, ProducerIdentity, WallMillis};
-use crate::sabotage;
+use ottla_base::error::ErrorCode;
+use ottla_base::ids::{ProducerId, ProducerIdentity, WallMillis};
+use ottla_base::sabotage;
 
 /// The last epoch in which a producer may work: the one above is for the marker that ends its transaction.
 pub const EPOCH_MAX: i16 = i16::MAX - 1;

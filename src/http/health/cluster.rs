@@ -3,9 +3,9 @@
 
 use std::collections::BTreeMap;
 
-use crate::http::health::finding::counted;
-use crate::ids::BrokerId;
-use crate::metadata::{ClusterImage, PartitionRegistration};
+use crate::health::finding::counted;
+use ottla_base::ids::BrokerId;
+use ottla_metadata::{ClusterImage, PartitionRegistration};
 
 /// Partitions without a leader that `/health/ready` names; the others are counted.
 const NAMED_MAX: usize = 10;
@@ -85,8 +85,8 @@ fn state(image: &ClusterImage, partition: &PartitionRegistration, id: BrokerId) 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::ids::KafkaUuid;
-    use crate::metadata::{Broker, MetadataRecord};
+    use ottla_base::ids::KafkaUuid;
+    use ottla_metadata::{Broker, MetadataRecord};
 
     fn broker(id: i32, fenced: bool) -> MetadataRecord {
         MetadataRecord::RegisterBroker(Broker { fenced, ..Broker::plain(id) })

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use crate::metrics::Condition;
+use ottla_metrics::Condition;
 
 /// One line of `/health/ready`.
 #[derive(Clone, PartialEq, Eq, Debug)]

@@ -22,11 +22,11 @@ use self::quorum::{OwnIdentity, PULL_INTERVAL_MS, QuorumView};
 use self::replicas::ReplicaSurvey;
 use self::users::FormattedUsers;
 use self::warnings::{ConditionLog, CopyLog, CopyProgress};
-use crate::api::Services;
-use crate::api::deadlines::millis;
-use crate::ids::TopicIdPartition;
-use crate::metadata::{ClusterImage, MetadataRecord, QuorumInquiry, QuorumState, Unreached};
-use crate::metrics::Condition;
+use ottla_api::Services;
+use ottla_api::deadlines::millis;
+use ottla_base::ids::TopicIdPartition;
+use ottla_metadata::{ClusterImage, MetadataRecord, QuorumInquiry, QuorumState, Unreached};
+use ottla_metrics::Condition;
 
 /// The pause between two looks; the shorter one during an election, and while a node that has just started catches up.
 const PAUSE: Duration = Duration::from_secs(1);

@@ -2,10 +2,10 @@
 //!
 //! Invariant: times are compared on the leader's clock only.
 
-use crate::http::health::finding::HealthFinding;
-use crate::ids::{BrokerId, KafkaUuid, Offset, WallMillis};
-use crate::metadata::{ClusterImage, QuorumReplica, QuorumState};
-use crate::metrics::Condition;
+use crate::health::finding::HealthFinding;
+use ottla_base::ids::{BrokerId, KafkaUuid, Offset, WallMillis};
+use ottla_metadata::{ClusterImage, QuorumReplica, QuorumState};
+use ottla_metrics::Condition;
 
 /// A broker outside the quorum asks for metadata at least this often.
 pub const PULL_INTERVAL_MS: i64 = 1000;
@@ -167,7 +167,7 @@ fn named(voter: &QuorumReplica) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::metadata::{Broker, MetadataRecord};
+    use ottla_metadata::{Broker, MetadataRecord};
 
     const NOW_MS: i64 = 100_000;
     const ME: OwnIdentity = OwnIdentity { node: BrokerId(1), directory: Some(KafkaUuid(101)) };

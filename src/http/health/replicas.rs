@@ -1,10 +1,10 @@
 //! What an image says of the replicas of this node. It takes one walk over all partitions, so it is made once for each
 //! image that is asked about, not for each probe. Pure.
 
-use crate::http::health::cluster;
-use crate::http::health::finding::counted;
-use crate::ids::{BrokerId, TopicIdPartition};
-use crate::metadata::{ClusterImage, ImageIndex, ResourceKind};
+use crate::health::cluster;
+use crate::health::finding::counted;
+use ottla_base::ids::{BrokerId, TopicIdPartition};
+use ottla_metadata::{ClusterImage, ImageIndex, ResourceKind};
 
 /// Partitions that `/health/may-stop` names; the others are counted.
 const NAMED_MAX: usize = 10;
@@ -68,8 +68,8 @@ impl ReplicaSurvey {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::ids::KafkaUuid;
-    use crate::metadata::{MetadataRecord, PartitionRegistration};
+    use ottla_base::ids::KafkaUuid;
+    use ottla_metadata::{MetadataRecord, PartitionRegistration};
 
     /// Of node 1, with `min.insync.replicas=2`: behind, arriving, objections, too few replicas.
     fn survey(replicas: &[i32], isr: &[i32], adding: &[i32]) -> [usize; 4] {

@@ -2,10 +2,10 @@
 
 use parking_lot::Mutex;
 
-use crate::api::Services;
-use crate::http::health::finding::HealthFinding;
-use crate::metadata::{ClusterImage, MetadataRecord};
-use crate::metrics::Condition;
+use crate::health::finding::HealthFinding;
+use ottla_api::Services;
+use ottla_metadata::{ClusterImage, MetadataRecord};
+use ottla_metrics::Condition;
 
 /// The users that the directory of this node was formatted with.
 pub struct FormattedUsers {

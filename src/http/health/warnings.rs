@@ -8,8 +8,8 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use crate::http::health::finding::{HealthFinding, counted};
-use crate::metrics::Condition;
+use crate::health::finding::{HealthFinding, counted};
+use ottla_metrics::Condition;
 
 const REPEAT_AFTER: Duration = Duration::from_secs(300);
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(5);

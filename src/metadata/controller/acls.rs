@@ -2,10 +2,10 @@
 
 use std::collections::BTreeSet;
 
-use crate::error::{ApiError, ErrorCode};
-use crate::metadata::controller::round::{ControllerRequest, REQUEST_RECORDS_MAX, Round};
-use crate::metadata::image::record::MetadataRecord;
-use crate::security::acl::{Acl, AclFilter, CLUSTER_NAME, ResourceType, is_host};
+use crate::controller::round::{ControllerRequest, REQUEST_RECORDS_MAX, Round};
+use ottla_base::error::{ApiError, ErrorCode};
+use ottla_image::record::MetadataRecord;
+use ottla_security::acl::{Acl, AclFilter, CLUSTER_NAME, ResourceType, is_host};
 
 fn invalid(message: impl Into<String>) -> ApiError {
     ApiError::new(ErrorCode::InvalidRequest, message)

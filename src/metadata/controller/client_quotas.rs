@@ -3,13 +3,13 @@
 
 use std::collections::BTreeMap;
 
-use crate::error::ApiError;
-use crate::metadata::controller::round::{ControllerRequest, Round};
-use crate::metadata::image::client_quotas::{
+use crate::controller::round::{ControllerRequest, Round};
+use ottla_base::error::ApiError;
+use ottla_image::client_quotas::{
     CONNECTION_CREATION_RATE, CONSUMER_BYTE_RATE, CONTROLLER_MUTATION_RATE, PRODUCER_BYTE_RATE, QuotaEntity,
     QuotaValue, REQUEST_PERCENTAGE, invalid_quota,
 };
-use crate::metadata::image::record::MetadataRecord;
+use ottla_image::record::MetadataRecord;
 
 /// What shall happen to the quotas of one entity; a key without a value loses its quota.
 #[derive(Clone, PartialEq, Debug)]

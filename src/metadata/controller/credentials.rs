@@ -3,11 +3,11 @@
 
 use std::collections::BTreeMap;
 
-use crate::error::{ApiError, ErrorCode};
-use crate::metadata::controller::round::{ControllerRequest, Round};
-use crate::metadata::image::record::MetadataRecord;
-use crate::security::Secret;
-use crate::security::scram::{ITERATIONS_MAX, ITERATIONS_MIN, ScramCredential, ScramMechanism};
+use crate::controller::round::{ControllerRequest, Round};
+use ottla_base::error::{ApiError, ErrorCode};
+use ottla_image::record::MetadataRecord;
+use ottla_security::Secret;
+use ottla_security::scram::{ITERATIONS_MAX, ITERATIONS_MIN, ScramCredential, ScramMechanism};
 
 /// A credential that a user is to have.
 #[derive(Clone, Debug)]

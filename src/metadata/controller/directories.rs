@@ -3,11 +3,11 @@
 //! Invariants: a replica that is put into a directory that is not online leaves the ISR. One that was in a directory
 //! that is gone began with an empty log: it is neither in sync nor eligible, whatever it was.
 
-use crate::error::{ApiError, ErrorCode};
-use crate::ids::{BrokerId, KafkaUuid, PartitionIndex, TopicId};
-use crate::metadata::controller::partition_change::Election;
-use crate::metadata::controller::round::{ControllerRequest, Round};
-use crate::metadata::image::brokers::Broker;
+use crate::controller::partition_change::Election;
+use crate::controller::round::{ControllerRequest, Round};
+use ottla_base::error::{ApiError, ErrorCode};
+use ottla_base::ids::{BrokerId, KafkaUuid, PartitionIndex, TopicId};
+use ottla_image::brokers::Broker;
 
 /// The reporting broker has put its replica into `directory`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -61,10 +61,10 @@ fn assign(round: &mut Round, broker: &Broker, request: &DirectoryAssignment) -> 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::metadata::controller::rules::Rules;
-    use crate::metadata::image::ClusterImage;
-    use crate::metadata::image::partitions::{PartitionChange, PartitionRegistration};
-    use crate::metadata::image::record::MetadataRecord;
+    use crate::controller::rules::Rules;
+    use ottla_image::ClusterImage;
+    use ottla_image::partitions::{PartitionChange, PartitionRegistration};
+    use ottla_image::record::MetadataRecord;
 
     const TOPIC: TopicId = KafkaUuid(5);
     const GONE: KafkaUuid = KafkaUuid(110);

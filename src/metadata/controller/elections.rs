@@ -3,12 +3,12 @@
 //! Invariant: nothing here chooses a leader by itself; every partition is changed by a [`Plan`]. A broker that restarts
 //! leads under a new leader epoch, so that what it acknowledged before cannot be confused with what it has now. Pure.
 
-use crate::error::{ApiError, ErrorCode};
-use crate::ids::{BrokerId, KafkaUuid, PartitionIndex};
-use crate::metadata::controller::partition_change::{Election, Plan};
-use crate::metadata::controller::round::{ControllerRequest, Round};
-use crate::metadata::image::brokers::Brokers;
-use crate::metadata::image::partitions::PartitionRegistration;
+use crate::controller::partition_change::{Election, Plan};
+use crate::controller::round::{ControllerRequest, Round};
+use ottla_base::error::{ApiError, ErrorCode};
+use ottla_base::ids::{BrokerId, KafkaUuid, PartitionIndex};
+use ottla_image::brokers::Brokers;
+use ottla_image::partitions::PartitionRegistration;
 
 /// Most elections that one pass over all partitions decides (`MAX_ELECTIONS_PER_IMBALANCE`).
 pub const ELECTIONS_PER_PASS_MAX: usize = 1000;

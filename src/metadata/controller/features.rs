@@ -3,13 +3,13 @@
 //! The bytes of our records do not depend on `metadata.version`, but tools are told what Kafka tells them: it is only
 //! lowered past levels that added no record there. Sentences are Kafka's (`FeatureControlManager`).
 
-use crate::error::{ApiError, ErrorCode};
-use crate::metadata::controller::round::{ControllerRequest, Round};
-use crate::metadata::controller::rules::{FeatureRanges, MIN_ISR};
-use crate::metadata::image::ClusterImage;
-use crate::metadata::image::features::{ELR_VERSION, KRAFT_VERSION, METADATA_VERSION};
-use crate::metadata::image::record::MetadataRecord;
-use crate::metadata::image::settings::ResourceKind;
+use crate::controller::round::{ControllerRequest, Round};
+use crate::controller::rules::{FeatureRanges, MIN_ISR};
+use ottla_base::error::{ApiError, ErrorCode};
+use ottla_image::ClusterImage;
+use ottla_image::features::{ELR_VERSION, KRAFT_VERSION, METADATA_VERSION};
+use ottla_image::record::MetadataRecord;
+use ottla_image::settings::ResourceKind;
 
 /// The levels of `metadata.version` that brought new records: a downgrade from one of them may lose something
 /// (`MetadataVersion.didMetadataChange`).
@@ -175,8 +175,8 @@ fn check_supported(image: &ClusterImage, own: &FeatureRanges, update: &FeatureUp
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::ids::{BrokerId, KafkaUuid};
-    use crate::metadata::image::ActiveController;
+    use ottla_base::ids::{BrokerId, KafkaUuid};
+    use ottla_image::ActiveController;
 
     #[test]
     fn a_controller_that_is_no_broker_speaks_for_itself() {

@@ -11,14 +11,14 @@
 
 use tokio::time::Instant;
 
-use crate::error::ApiError;
-use crate::ids::{BrokerId, KafkaUuid, Offset};
-use crate::metadata::controller::elections;
-use crate::metadata::controller::round::{ControllerRequest, Round};
-use crate::metadata::controller::sessions::{Heartbeat, Sessions};
-use crate::metadata::image::ClusterImage;
-use crate::metadata::image::brokers::{Broker, BrokerChange};
-use crate::metadata::image::record::MetadataRecord;
+use crate::controller::elections;
+use crate::controller::round::{ControllerRequest, Round};
+use crate::controller::sessions::{Heartbeat, Sessions};
+use ottla_base::error::ApiError;
+use ottla_base::ids::{BrokerId, KafkaUuid, Offset};
+use ottla_image::ClusterImage;
+use ottla_image::brokers::{Broker, BrokerChange};
+use ottla_image::record::MetadataRecord;
 
 /// What the controller answers to a heartbeat.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

@@ -6,12 +6,12 @@
 
 use std::collections::BTreeSet;
 
-use crate::error::{ApiError, ErrorCode};
-use crate::ids::{BrokerId, LeaderEpoch, PartitionIndex, TopicId};
-use crate::metadata::controller::round::{ControllerRequest, Round};
-use crate::metadata::image::ClusterImage;
-use crate::metadata::image::partitions::PartitionRegistration;
-use crate::sabotage;
+use crate::controller::round::{ControllerRequest, Round};
+use ottla_base::error::{ApiError, ErrorCode};
+use ottla_base::ids::{BrokerId, LeaderEpoch, PartitionIndex, TopicId};
+use ottla_base::sabotage;
+use ottla_image::ClusterImage;
+use ottla_image::partitions::PartitionRegistration;
 
 /// The ISR that a leader proposes.
 #[derive(Clone, PartialEq, Eq, Debug)]

@@ -10,12 +10,12 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use crate::ids::{BrokerId, KafkaUuid, PartitionIndex};
-use crate::metadata::image::brokers::{Broker, Brokers};
-use crate::metadata::image::partitions::{PartitionChange, PartitionRegistration, directory};
-use crate::metadata::image::record::MetadataRecord;
-use crate::metadata::image::topics::Topic;
-use crate::sabotage;
+use ottla_base::ids::{BrokerId, KafkaUuid, PartitionIndex};
+use ottla_base::sabotage;
+use ottla_image::brokers::{Broker, Brokers};
+use ottla_image::partitions::{PartitionChange, PartitionRegistration, directory};
+use ottla_image::record::MetadataRecord;
+use ottla_image::topics::Topic;
 
 /// Which replicas an election may choose (`ElectionType`, KIP-460).
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

@@ -6,14 +6,14 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use crate::error::{ApiError, ErrorCode};
-use crate::ids::{BrokerId, PartitionIndex, TopicId};
-use crate::metadata::controller::placement;
-use crate::metadata::controller::round::{ControllerRequest, Round};
-use crate::metadata::image::ClusterImage;
-use crate::metadata::image::partitions::PartitionRegistration;
-use crate::metadata::image::partitions::directory::UNASSIGNED;
-use crate::metadata::image::record::MetadataRecord;
+use crate::controller::placement;
+use crate::controller::round::{ControllerRequest, Round};
+use ottla_base::error::{ApiError, ErrorCode};
+use ottla_base::ids::{BrokerId, PartitionIndex, TopicId};
+use ottla_image::ClusterImage;
+use ottla_image::partitions::PartitionRegistration;
+use ottla_image::partitions::directory::UNASSIGNED;
+use ottla_image::record::MetadataRecord;
 
 /// Most partitions that one request may create (`ReplicationControlManager.MAX_PARTITIONS_PER_BATCH`).
 const PARTITIONS_PER_REQUEST_MAX: i64 = 10_000;

@@ -10,8 +10,8 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-use crate::ids::{BrokerId, PartitionIndex};
-use crate::metadata::image::brokers::{Broker, Brokers};
+use ottla_base::ids::{BrokerId, PartitionIndex};
+use ottla_image::brokers::{Broker, Brokers};
 
 /// Chooses `factor` replicas for each of `partitions`, preferred leader first. The error is Kafka's sentence
 /// (`StripedReplicaPlacer`).
@@ -88,8 +88,8 @@ mod tests {
     use std::collections::BTreeSet;
 
     use super::*;
-    use crate::metadata::image::ClusterImage;
-    use crate::metadata::image::record::MetadataRecord;
+    use ottla_image::ClusterImage;
+    use ottla_image::record::MetadataRecord;
 
     fn registered(brokers: impl IntoIterator<Item = Broker>) -> Brokers {
         let records: Vec<_> = brokers.into_iter().map(MetadataRecord::RegisterBroker).collect();
@@ -169,7 +169,7 @@ mod tests {
 
     #[test]
     fn brokers_that_shut_down_or_are_cordoned_are_passed_over() {
-        let dir = || vec![crate::ids::KafkaUuid(1000)];
+        let dir = || vec![ottla_base::ids::KafkaUuid(1000)];
         let brokers = registered([
             Broker::plain(1),
             Broker { shutting_down: Some(7), ..Broker::plain(2) },

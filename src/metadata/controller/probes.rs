@@ -10,8 +10,8 @@
 use std::io::ErrorKind;
 use std::time::Duration;
 
-use crate::ids::BrokerId;
-use crate::metadata::controller::tasks::ControllerTasks;
+use crate::controller::tasks::ControllerTasks;
+use ottla_base::ids::BrokerId;
 
 /// Pause between two searches for late heartbeats.
 const PAUSE: Duration = Duration::from_millis(500);

@@ -2,10 +2,10 @@
 
 use std::ops::Range;
 
-use crate::error::{ApiError, ErrorCode};
-use crate::ids::{BrokerId, ProducerId};
-use crate::metadata::controller::round::{ControllerRequest, Round};
-use crate::metadata::image::record::MetadataRecord;
+use crate::controller::round::{ControllerRequest, Round};
+use ottla_base::error::{ApiError, ErrorCode};
+use ottla_base::ids::{BrokerId, ProducerId};
+use ottla_image::record::MetadataRecord;
 
 /// Producer ids in one block (`ProducerIdsBlock.PRODUCER_ID_BLOCK_SIZE`).
 const PRODUCER_IDS_PER_BLOCK: i64 = 1000;

@@ -5,8 +5,8 @@
 
 use tokio::sync::{mpsc, oneshot, watch};
 
-use crate::error::{ApiError, ErrorCode};
-use crate::metadata::controller::round::{ControllerRequest, Round};
+use crate::controller::round::{ControllerRequest, Round};
+use ottla_base::error::{ApiError, ErrorCode};
 
 /// Requests that may wait; a further one waits for a place.
 pub const REQUESTS_MAX: usize = 1024;

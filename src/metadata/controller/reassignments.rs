@@ -4,12 +4,12 @@
 //! apart. It is complete once every replica that it adds is in sync. Invariants: no reassignment empties an ISR; a
 //! partition whose target is what it has does not change. Sentences are Kafka's (`ReplicationControlManager`).
 
-use crate::error::{ApiError, ErrorCode};
-use crate::ids::{BrokerId, PartitionIndex};
-use crate::metadata::controller::partition_change::{Election, Plan, without};
-use crate::metadata::controller::partitions::check_assignment;
-use crate::metadata::controller::round::{ControllerRequest, Round};
-use crate::metadata::image::partitions::PartitionRegistration;
+use crate::controller::partition_change::{Election, Plan, without};
+use crate::controller::partitions::check_assignment;
+use crate::controller::round::{ControllerRequest, Round};
+use ottla_base::error::{ApiError, ErrorCode};
+use ottla_base::ids::{BrokerId, PartitionIndex};
+use ottla_image::partitions::PartitionRegistration;
 
 /// The replicas that a partition shall have.
 #[derive(Clone, PartialEq, Eq, Debug)]

@@ -8,17 +8,17 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use tokio::time::Instant;
 
-use crate::error::{ApiError, ErrorCode};
-use crate::ids::{BrokerId, KafkaUuid};
-use crate::metadata::controller::elections;
-use crate::metadata::controller::heartbeats::decide_heartbeat;
-use crate::metadata::controller::round::{ControllerRequest, Round};
-use crate::metadata::controller::sessions::{Heartbeat, Sessions};
-use crate::metadata::image::ClusterImage;
-use crate::metadata::image::brokers::{Broker, Endpoint};
-use crate::metadata::image::features::METADATA_VERSION;
-use crate::metadata::image::partitions::directory;
-use crate::metadata::image::record::MetadataRecord;
+use crate::controller::elections;
+use crate::controller::heartbeats::decide_heartbeat;
+use crate::controller::round::{ControllerRequest, Round};
+use crate::controller::sessions::{Heartbeat, Sessions};
+use ottla_base::error::{ApiError, ErrorCode};
+use ottla_base::ids::{BrokerId, KafkaUuid};
+use ottla_image::ClusterImage;
+use ottla_image::brokers::{Broker, Endpoint};
+use ottla_image::features::METADATA_VERSION;
+use ottla_image::partitions::directory;
+use ottla_image::record::MetadataRecord;
 
 /// What a broker says of itself when it registers.
 #[derive(Clone, PartialEq, Eq, Debug)]

@@ -6,13 +6,13 @@
 
 use std::sync::Arc;
 
-use crate::error::{ApiError, ErrorCode};
-use crate::ids::{BrokerId, PartitionIndex, TopicId};
-use crate::metadata::controller::partition_change::Plan;
-use crate::metadata::controller::rules::Rules;
-use crate::metadata::image::ClusterImage;
-use crate::metadata::image::brokers::Broker;
-use crate::metadata::image::record::MetadataRecord;
+use crate::controller::partition_change::Plan;
+use crate::controller::rules::Rules;
+use ottla_base::error::{ApiError, ErrorCode};
+use ottla_base::ids::{BrokerId, PartitionIndex, TopicId};
+use ottla_image::ClusterImage;
+use ottla_image::brokers::Broker;
+use ottla_image::record::MetadataRecord;
 
 /// Most records that one request of a client may come to (`QuorumController.MAX_RECORDS_PER_USER_OP`).
 pub const REQUEST_RECORDS_MAX: usize = 10_000;

@@ -16,15 +16,15 @@ use std::time::Duration;
 
 use tokio::sync::{mpsc, watch};
 
-use crate::env::Env;
-use crate::error::{ApiError, ErrorCode};
-use crate::metadata::controller::queue::{Queued, REQUESTS_MAX, RequestQueue, not_controller};
-use crate::metadata::controller::round::Round;
-use crate::metadata::controller::rules::Rules;
-use crate::metadata::image::record::MetadataRecord;
-use crate::metadata::image::{ActiveController, ImageIndex};
-use crate::metadata::quorum::raft_node::{Proposed, RaftNode};
-use crate::sabotage;
+use crate::controller::queue::{Queued, REQUESTS_MAX, RequestQueue, not_controller};
+use crate::controller::round::Round;
+use crate::controller::rules::Rules;
+use crate::quorum::raft_node::{Proposed, RaftNode};
+use ottla_base::env::Env;
+use ottla_base::error::{ApiError, ErrorCode};
+use ottla_base::sabotage;
+use ottla_image::record::MetadataRecord;
+use ottla_image::{ActiveController, ImageIndex};
 
 /// A round that has this many records takes no further request. One request may exceed it by itself.
 const ROUND_RECORDS_MAX: usize = 10_000;

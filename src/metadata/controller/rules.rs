@@ -8,11 +8,11 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::error::ApiError;
-use crate::metadata::controller::partition_change::ElectionRules;
-use crate::metadata::image::ClusterImage;
-use crate::metadata::image::settings::{ResourceKind, SettingMap};
-use crate::metadata::image::topics::Topic;
+use crate::controller::partition_change::ElectionRules;
+use ottla_base::error::ApiError;
+use ottla_image::ClusterImage;
+use ottla_image::settings::{ResourceKind, SettingMap};
+use ottla_image::topics::Topic;
 
 pub const MIN_ISR: &str = "min.insync.replicas";
 const UNCLEAN_ELECTION: &str = "unclean.leader.election.enable";
@@ -133,7 +133,7 @@ impl Rules {
         let check: SettingsCheck = Arc::new(|_, _, settings| match settings.get("illegal") {
             Some(value) => {
                 let why = format!("Unknown topic config name: illegal={value}");
-                Err(ApiError::new(crate::error::ErrorCode::InvalidConfig, why))
+                Err(ApiError::new(ottla_base::error::ErrorCode::InvalidConfig, why))
             }
             None => Ok(()),
         });

@@ -18,9 +18,9 @@ use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
-use crate::ids::{BrokerId, KafkaUuid, Offset};
-use crate::metadata::image::ClusterImage;
-use crate::metadata::image::brokers::Broker;
+use ottla_base::ids::{BrokerId, KafkaUuid, Offset};
+use ottla_image::ClusterImage;
+use ottla_image::brokers::Broker;
 
 /// What a broker sends every `broker.heartbeat.interval.ms`.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -210,10 +210,10 @@ impl SessionTable {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::env::Env;
-    use crate::ids::KafkaUuid;
-    use crate::metadata::image::brokers::BrokerChange;
-    use crate::metadata::image::record::MetadataRecord;
+    use ottla_base::env::Env;
+    use ottla_base::ids::KafkaUuid;
+    use ottla_image::brokers::BrokerChange;
+    use ottla_image::record::MetadataRecord;
 
     const TIMEOUT: Duration = Duration::from_secs(9);
 

@@ -3,13 +3,13 @@
 //! Invariant: what a key means and whether a value is legal is decided by the rules given at start, because this module
 //! does not know the table of settings.
 
-use crate::error::{ApiError, ErrorCode};
-use crate::ids::BrokerId;
-use crate::metadata::controller::round::{ControllerRequest, Round};
-use crate::metadata::controller::rules::MIN_ISR;
-use crate::metadata::image::ClusterImage;
-use crate::metadata::image::record::MetadataRecord;
-use crate::metadata::image::settings::{ResourceKind, SettingMap};
+use crate::controller::round::{ControllerRequest, Round};
+use crate::controller::rules::MIN_ISR;
+use ottla_base::error::{ApiError, ErrorCode};
+use ottla_base::ids::BrokerId;
+use ottla_image::ClusterImage;
+use ottla_image::record::MetadataRecord;
+use ottla_image::settings::{ResourceKind, SettingMap};
 
 /// A change of one key (IncrementalAlterConfigs, KIP-339).
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -240,9 +240,9 @@ fn check_exists(image: &ClusterImage, kind: ResourceKind, name: &str) -> Result<
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::ids::KafkaUuid;
-    use crate::metadata::controller::rules::Rules;
-    use crate::metadata::image::ActiveController;
+    use crate::controller::rules::Rules;
+    use ottla_base::ids::KafkaUuid;
+    use ottla_image::ActiveController;
 
     #[test]
     fn the_controller_too_is_a_node_that_may_have_settings() {

@@ -5,18 +5,18 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::env::Env;
-use crate::error::{ApiError, ErrorCode};
-use crate::metadata::controller::elections::{BalanceLeaders, ELECTIONS_PER_PASS_MAX, ElectUncleanly};
-use crate::metadata::controller::heartbeats::{BrokerHeartbeat, FenceExpired, HeartbeatAnswer};
-use crate::metadata::controller::queue::RequestQueue;
-use crate::metadata::controller::registrations::{RegisterBroker, Registration};
-use crate::metadata::controller::round::ControllerRequest;
-use crate::metadata::controller::rules::ControllerSettings;
-use crate::metadata::controller::sessions::{Heartbeat, Sessions};
-use crate::metadata::controller::tokens::{SWEPT_MAX, SweepDelegationTokens};
-use crate::metadata::quorum::published::Published;
-use crate::peer::Connector;
+use crate::controller::elections::{BalanceLeaders, ELECTIONS_PER_PASS_MAX, ElectUncleanly};
+use crate::controller::heartbeats::{BrokerHeartbeat, FenceExpired, HeartbeatAnswer};
+use crate::controller::queue::RequestQueue;
+use crate::controller::registrations::{RegisterBroker, Registration};
+use crate::controller::round::ControllerRequest;
+use crate::controller::rules::ControllerSettings;
+use crate::controller::sessions::{Heartbeat, Sessions};
+use crate::controller::tokens::{SWEPT_MAX, SweepDelegationTokens};
+use crate::quorum::published::Published;
+use ottla_base::env::Env;
+use ottla_base::error::{ApiError, ErrorCode};
+use ottla_peer::Connector;
 
 /// How often expired sessions are looked for within one session (`QuorumController`, `maybeFenceStaleBroker`).
 const CHECKS_PER_SESSION: u32 = 8;

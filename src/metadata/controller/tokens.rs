@@ -2,10 +2,10 @@
 //!
 //! Invariants: a token expires no later than its greatest age allows; the requests bring the time.
 
-use crate::error::{ApiError, ErrorCode};
-use crate::metadata::controller::round::{ControllerRequest, Round};
-use crate::metadata::image::record::MetadataRecord;
-use crate::metadata::image::tokens::DelegationToken;
+use crate::controller::round::{ControllerRequest, Round};
+use ottla_base::error::{ApiError, ErrorCode};
+use ottla_image::record::MetadataRecord;
+use ottla_image::tokens::DelegationToken;
 
 /// Most tokens that one sweep removes.
 pub const SWEPT_MAX: usize = 1000;

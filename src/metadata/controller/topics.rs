@@ -2,17 +2,15 @@
 
 use std::collections::BTreeMap;
 
-use crate::error::{ApiError, ErrorCode};
-use crate::ids::{BrokerId, PartitionIndex, TopicId, TopicName, check_topic_name};
-use crate::metadata::controller::partitions::{
-    MutationQuota, bad_assignment, check_assignment, check_count, new_partition,
-};
-use crate::metadata::controller::placement;
-use crate::metadata::controller::round::{ControllerRequest, Round};
-use crate::metadata::controller::rules::{Rules, TopicDefaults};
-use crate::metadata::image::ClusterImage;
-use crate::metadata::image::record::MetadataRecord;
-use crate::metadata::image::settings::ResourceKind;
+use crate::controller::partitions::{MutationQuota, bad_assignment, check_assignment, check_count, new_partition};
+use crate::controller::placement;
+use crate::controller::round::{ControllerRequest, Round};
+use crate::controller::rules::{Rules, TopicDefaults};
+use ottla_base::error::{ApiError, ErrorCode};
+use ottla_base::ids::{BrokerId, PartitionIndex, TopicId, TopicName, check_topic_name};
+use ottla_image::ClusterImage;
+use ottla_image::record::MetadataRecord;
+use ottla_image::settings::ResourceKind;
 
 /// A topic to create, as CreateTopics asks for it.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]

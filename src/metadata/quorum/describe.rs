@@ -6,9 +6,9 @@ use openraft::Instant as _;
 use openraft::ServerState;
 use openraft::async_runtime::WatchReceiver;
 
-use crate::ids::{BrokerId, KafkaUuid, Offset, WallMillis};
-use crate::metadata::quorum::raft_node::RaftNode;
-use crate::metadata::quorum::types::{Member, MemberEndpoint, VoterId};
+use crate::quorum::raft_node::RaftNode;
+use crate::quorum::types::{Member, MemberEndpoint, VoterId};
+use ottla_base::ids::{BrokerId, KafkaUuid, Offset, WallMillis};
 
 /// The quorum as its leader sees it.
 #[derive(Clone, PartialEq, Eq, Debug)]

@@ -3,7 +3,7 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use crate::metadata::image::record::MetadataRecord;
+use ottla_image::record::MetadataRecord;
 
 /// Counters since the start.
 #[derive(Default)]
@@ -51,8 +51,8 @@ pub(super) fn unclean_elections(records: &[MetadataRecord]) -> u64 {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::ids::KafkaUuid;
-    use crate::metadata::image::partitions::PartitionChange;
+    use ottla_base::ids::KafkaUuid;
+    use ottla_image::partitions::PartitionChange;
 
     #[test]
     fn unclean_elections_are_counted_and_nothing_else() {

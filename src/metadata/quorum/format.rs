@@ -19,15 +19,15 @@ use std::collections::{BTreeMap, BTreeSet};
 use openraft::EntryPayload;
 use openraft::impls::leader_id_adv::LeaderId;
 
-use crate::ids::{KafkaUuid, WallMillis};
-use crate::metadata::fields::{FieldReader, FieldWriter, MalformedMetadata};
-use crate::metadata::image::ImageIndex;
-use crate::metadata::image::history::History;
-use crate::metadata::image::record::{MetadataRecord, RECORD_BYTES_MIN};
-use crate::metadata::quorum::types::{
+use crate::quorum::types::{
     EncodedRound, LogEntry, LogId, Member, MemberEndpoint, Membership, SnapshotMeta, StoredMembership, Vote, VoterId,
 };
-use crate::peer::Address;
+use ottla_base::ids::{KafkaUuid, WallMillis};
+use ottla_image::ImageIndex;
+use ottla_image::fields::{FieldReader, FieldWriter, MalformedMetadata};
+use ottla_image::history::History;
+use ottla_image::record::{MetadataRecord, RECORD_BYTES_MIN};
+use ottla_peer::Address;
 
 pub const BOOTSTRAP_KEY: &[u8] = b"b";
 pub const COMMITTED_KEY: &[u8] = b"c";

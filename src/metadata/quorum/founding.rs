@@ -11,15 +11,15 @@ use openraft::async_runtime::WatchReceiver;
 use openraft::errors::{InitializeError, RaftError};
 use tokio::time::Instant;
 
-use crate::ids::{BrokerId, KafkaUuid};
-use crate::metadata::image::ImageIndex;
-use crate::metadata::image::history::History;
-use crate::metadata::quorum::messages::{PeerRequest, PeerResponse, PullPayload, PullRequest};
-use crate::metadata::quorum::network::{CallFailed, Founding};
-use crate::metadata::quorum::raft_node::RaftNode;
-use crate::metadata::quorum::types::{Member, MemberEndpoint, VoterId};
-use crate::peer::Address;
-use crate::sabotage;
+use crate::quorum::messages::{PeerRequest, PeerResponse, PullPayload, PullRequest};
+use crate::quorum::network::{CallFailed, Founding};
+use crate::quorum::raft_node::RaftNode;
+use crate::quorum::types::{Member, MemberEndpoint, VoterId};
+use ottla_base::ids::{BrokerId, KafkaUuid};
+use ottla_base::sabotage;
+use ottla_image::ImageIndex;
+use ottla_image::history::History;
+use ottla_peer::Address;
 
 /// How long a voter may take to answer, and the pause before it is asked again.
 const ASK_TIMEOUT: Duration = Duration::from_secs(2);

@@ -12,15 +12,15 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
-use crate::env::Env;
-use crate::ids::BrokerId;
-use crate::metadata::image::history::History;
-use crate::metadata::quorum::format::{self, HistoryRow};
-use crate::metadata::quorum::provenance::{Exclusion, Meeting, Provenance};
-use crate::metadata::quorum::published::Published;
-use crate::metadata::quorum::roster::Roster;
-use crate::metadata::quorum::settings::StartError;
-use crate::metadata::quorum::store::MetaStore;
+use crate::quorum::format::{self, HistoryRow};
+use crate::quorum::provenance::{Exclusion, Meeting, Provenance};
+use crate::quorum::published::Published;
+use crate::quorum::roster::Roster;
+use crate::quorum::settings::StartError;
+use ottla_base::env::Env;
+use ottla_base::ids::BrokerId;
+use ottla_base::meta_store::MetaStore;
+use ottla_image::history::History;
 
 /// Most nodes of other histories that are remembered.
 const STRANGERS_MAX: usize = 64;

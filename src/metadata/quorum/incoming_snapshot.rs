@@ -3,8 +3,8 @@
 use bytes::BytesMut;
 use parking_lot::Mutex;
 
-use crate::metadata::quorum::messages::SnapshotPart;
-use crate::metadata::quorum::types::{RaftSnapshot, SnapshotMeta, Vote, VoterId};
+use crate::quorum::messages::SnapshotPart;
+use crate::quorum::types::{RaftSnapshot, SnapshotMeta, Vote, VoterId};
 
 /// The largest snapshot that is taken.
 const SNAPSHOT_BYTES_MAX: u64 = 1 << 30;

@@ -14,11 +14,11 @@ use openraft::storage::{IOFlushed, LogState, RaftLogStorage};
 use openraft::{EntryPayload, OptionalSend, RaftLogReader};
 use parking_lot::Mutex;
 
-use crate::metadata::quorum::format;
-use crate::metadata::quorum::store::{MetaStore, StoreWrite};
-use crate::metadata::quorum::types::{LogEntry, LogId, QuorumTypes, Vote};
-use crate::metadata::quorum::writer::StoreWriter;
-use crate::sabotage;
+use crate::quorum::format;
+use crate::quorum::types::{LogEntry, LogId, QuorumTypes, Vote};
+use crate::quorum::writer::StoreWriter;
+use ottla_base::meta_store::{MetaStore, StoreWrite};
+use ottla_base::sabotage;
 
 /// Bytes of entries that are sent to another member at once, but for one that is larger.
 const MESSAGE_BYTES: usize = 1 << 20;
@@ -167,11 +167,11 @@ mod tests {
     use openraft_rt_tokio::TokioRuntime;
 
     use super::*;
-    use crate::metadata::quorum::roster::Roster;
-    use crate::metadata::quorum::state_machine::StateMachine;
-    use crate::metadata::quorum::store::MemoryStore;
-    use crate::metadata::quorum::types::VoterId;
-    use crate::metadata::tests::fixtures::simulated;
+    use crate::quorum::roster::Roster;
+    use crate::quorum::state_machine::StateMachine;
+    use crate::quorum::types::VoterId;
+    use crate::tests::fixtures::simulated;
+    use ottla_base::meta_store::MemoryStore;
 
     struct Fresh;
 

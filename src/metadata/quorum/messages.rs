@@ -13,15 +13,13 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, TransferLeaderRequest, VoteRequest, VoteResponse};
 
-use crate::ids::{BrokerId, KafkaUuid};
-use crate::metadata::fields::{FieldReader, FieldWriter, MalformedMetadata};
-use crate::metadata::image::ImageIndex;
-use crate::metadata::quorum::format;
-use crate::metadata::quorum::provenance::Provenance;
-use crate::metadata::quorum::types::{
-    EncodedRound, LogId, Member, QuorumTypes, SnapshotMeta, Vote, VoterChange, VoterId,
-};
-use crate::peer::Address;
+use crate::quorum::format;
+use crate::quorum::provenance::Provenance;
+use crate::quorum::types::{EncodedRound, LogId, Member, QuorumTypes, SnapshotMeta, Vote, VoterChange, VoterId};
+use ottla_base::ids::{BrokerId, KafkaUuid};
+use ottla_image::ImageIndex;
+use ottla_image::fields::{FieldReader, FieldWriter, MalformedMetadata};
+use ottla_peer::Address;
 
 const VERSION: u8 = 0;
 
@@ -427,10 +425,10 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
-    use crate::metadata::image::history::History;
-    use crate::metadata::image::record::MetadataRecord;
-    use crate::metadata::quorum::format::Proposal;
-    use crate::metadata::quorum::types::{LogEntry, MemberEndpoint};
+    use crate::quorum::format::Proposal;
+    use crate::quorum::types::{LogEntry, MemberEndpoint};
+    use ottla_image::history::History;
+    use ottla_image::record::MetadataRecord;
 
     fn voter(node: i32) -> VoterId {
         VoterId { node, directory: 7 }

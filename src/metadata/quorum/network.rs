@@ -18,16 +18,16 @@ use openraft::raft::{
 };
 use parking_lot::Mutex;
 
-use crate::env::Env;
-use crate::ids::KafkaUuid;
-use crate::metadata::quorum::history_guard::HistoryGuard;
-use crate::metadata::quorum::messages::{self, Envelope, PeerRequest, PeerResponse, SnapshotPart};
-use crate::metadata::quorum::published::Published;
-use crate::metadata::quorum::roster::Roster;
-use crate::metadata::quorum::types::{Member, QuorumTypes, RaftSnapshot, Vote, VoterId};
-use crate::peer::{Address, Connector, Peer, PeerFailed};
-use crate::sabotage;
-use crate::wire::PRIVATE_API;
+use crate::quorum::history_guard::HistoryGuard;
+use crate::quorum::messages::{self, Envelope, PeerRequest, PeerResponse, SnapshotPart};
+use crate::quorum::published::Published;
+use crate::quorum::roster::Roster;
+use crate::quorum::types::{Member, QuorumTypes, RaftSnapshot, Vote, VoterId};
+use ottla_base::env::Env;
+use ottla_base::ids::KafkaUuid;
+use ottla_base::sabotage;
+use ottla_peer::{Address, Connector, Peer, PeerFailed};
+use ottla_wire::PRIVATE_API;
 
 /// How long an append with entries may take: the other side syncs its disk.
 const APPEND_TIMEOUT: Duration = Duration::from_secs(2);

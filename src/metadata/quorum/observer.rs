@@ -2,17 +2,17 @@
 
 use std::sync::Arc;
 
-use crate::ids::{BrokerId, KafkaUuid};
-use crate::metadata::image::ClusterImage;
-use crate::metadata::quorum::history_guard::{GuardParts, HistoryGuard};
-use crate::metadata::quorum::network::Sender;
-use crate::metadata::quorum::published::Published;
-use crate::metadata::quorum::pull::{LeaderHint, Puller};
-use crate::metadata::quorum::roster::Roster;
-use crate::metadata::quorum::settings::{QuorumSettings, StartError};
-use crate::metadata::quorum::store::MetaStore;
-use crate::metadata::quorum::types::VoterId;
-use crate::peer::{Address, Connector};
+use crate::quorum::history_guard::{GuardParts, HistoryGuard};
+use crate::quorum::network::Sender;
+use crate::quorum::published::Published;
+use crate::quorum::pull::{LeaderHint, Puller};
+use crate::quorum::roster::Roster;
+use crate::quorum::settings::{QuorumSettings, StartError};
+use crate::quorum::types::VoterId;
+use ottla_base::ids::{BrokerId, KafkaUuid};
+use ottla_base::meta_store::MetaStore;
+use ottla_image::ClusterImage;
+use ottla_peer::{Address, Connector};
 
 /// The metadata of a node outside the quorum. Cheap to clone.
 #[derive(Clone)]

@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 
-use crate::ids::WallMillis;
-use crate::metadata::quorum::types::VoterId;
+use crate::quorum::types::VoterId;
+use ottla_base::ids::WallMillis;
 
 /// An observer is forgotten when it has not pulled for this long (`QuorumController`'s observers).
 const OBSERVER_MEMORY: Duration = Duration::from_secs(300);

@@ -6,7 +6,7 @@
 
 use std::collections::BTreeSet;
 
-use crate::metadata::image::history::History;
+use ottla_image::history::History;
 
 /// The state of one node's metadata log.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -78,7 +78,7 @@ impl Meeting<'_> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::ids::KafkaUuid;
+    use ottla_base::ids::KafkaUuid;
 
     fn history(founded_ms: i64, is_partial: bool, recoveries: &[u128]) -> History {
         let recoveries = recoveries.iter().copied().map(KafkaUuid).collect();

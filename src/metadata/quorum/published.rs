@@ -11,9 +11,9 @@ use arc_swap::ArcSwap;
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
-use crate::metadata::image::{ClusterImage, ImageIndex};
-use crate::metadata::quorum::figures::QuorumFigures;
-use crate::metadata::quorum::types::EncodedRound;
+use crate::quorum::figures::QuorumFigures;
+use crate::quorum::types::EncodedRound;
+use ottla_image::{ClusterImage, ImageIndex};
 
 /// Bytes of rounds that are kept; an observer that is further behind gets the whole image.
 const KEPT_BYTES: usize = 4 << 20;

@@ -11,13 +11,13 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-use crate::ids::BrokerId;
-use crate::metadata::image::ClusterImage;
-use crate::metadata::image::history::History;
-use crate::metadata::quorum::format::Proposal;
-use crate::metadata::quorum::messages::{PeerRequest, PeerResponse, PullPayload, PullRequest, PullResponse};
-use crate::metadata::quorum::network::Sender;
-use crate::peer::{Address, Peer};
+use crate::quorum::format::Proposal;
+use crate::quorum::messages::{PeerRequest, PeerResponse, PullPayload, PullRequest, PullResponse};
+use crate::quorum::network::Sender;
+use ottla_base::ids::BrokerId;
+use ottla_image::ClusterImage;
+use ottla_image::history::History;
+use ottla_peer::{Address, Peer};
 
 /// How long a controller holds a pull until there is something newer.
 const WAIT_MS: u32 = 1000;

@@ -14,19 +14,19 @@ use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-use crate::env::Env;
-use crate::metadata::image::record::MetadataRecord;
-use crate::metadata::image::{ClusterImage, ImageIndex};
-use crate::metadata::quorum::figures::unclean_elections;
-use crate::metadata::quorum::format::Proposal;
-use crate::metadata::quorum::incoming_snapshot::IncomingSnapshot;
-use crate::metadata::quorum::network::Sender;
-use crate::metadata::quorum::observers::{CaughtUpTimes, Observers};
-use crate::metadata::quorum::published::Published;
-use crate::metadata::quorum::pull::LeaderHint;
-use crate::metadata::quorum::settings::Timing;
-use crate::metadata::quorum::state_machine::StateMachine;
-use crate::metadata::quorum::types::{QuorumTypes, RoundOutcome};
+use crate::quorum::figures::unclean_elections;
+use crate::quorum::format::Proposal;
+use crate::quorum::incoming_snapshot::IncomingSnapshot;
+use crate::quorum::network::Sender;
+use crate::quorum::observers::{CaughtUpTimes, Observers};
+use crate::quorum::published::Published;
+use crate::quorum::pull::LeaderHint;
+use crate::quorum::settings::Timing;
+use crate::quorum::state_machine::StateMachine;
+use crate::quorum::types::{QuorumTypes, RoundOutcome};
+use ottla_base::env::Env;
+use ottla_image::record::MetadataRecord;
+use ottla_image::{ClusterImage, ImageIndex};
 
 /// How long a proposal may take before its outcome counts as unknown.
 const PROPOSAL_TIMEOUT: Duration = Duration::from_secs(30);

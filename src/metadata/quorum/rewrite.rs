@@ -7,10 +7,10 @@ use std::io;
 
 use openraft::impls::leader_id_adv::LeaderId;
 
-use crate::metadata::image::ClusterImage;
-use crate::metadata::quorum::format::{self, HistoryRow};
-use crate::metadata::quorum::store::MetaStore;
-use crate::metadata::quorum::types::{LogId, Member, Membership, SnapshotMeta, StoredMembership, Vote, VoterId};
+use crate::quorum::format::{self, HistoryRow};
+use crate::quorum::types::{LogId, Member, Membership, SnapshotMeta, StoredMembership, Vote, VoterId};
+use ottla_base::meta_store::MetaStore;
+use ottla_image::ClusterImage;
 
 /// All keys of a store lie between these.
 const ALL_KEYS: (&[u8], &[u8]) = (b"", b"\xff");

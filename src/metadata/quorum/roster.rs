@@ -8,12 +8,12 @@ use std::io;
 
 use parking_lot::Mutex;
 
-use crate::ids::BrokerId;
-use crate::metadata::quorum::format;
-use crate::metadata::quorum::store::MetaStore;
-use crate::metadata::quorum::types::{Member, VoterId};
-use crate::metadata::quorum::writer::StoreWriter;
-use crate::peer::Address;
+use crate::quorum::format;
+use crate::quorum::types::{Member, VoterId};
+use crate::quorum::writer::StoreWriter;
+use ottla_base::ids::BrokerId;
+use ottla_base::meta_store::MetaStore;
+use ottla_peer::Address;
 
 /// The members of the quorum as this node knows them.
 pub struct Roster {

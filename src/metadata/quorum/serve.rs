@@ -10,13 +10,13 @@ use bytes::Bytes;
 use openraft::async_runtime::WatchReceiver;
 use openraft::raft::AppendEntriesResponse;
 
-use crate::ids::BrokerId;
-use crate::metadata::quorum::messages::{
+use crate::quorum::messages::{
     self, Envelope, PeerRequest, PeerResponse, PullPayload, PullRequest, PullResponse, SnapshotPart,
 };
-use crate::metadata::quorum::raft_node::RaftNode;
-use crate::metadata::quorum::types::{Vote, VoterId};
-use crate::peer::Address;
+use crate::quorum::raft_node::RaftNode;
+use crate::quorum::types::{Vote, VoterId};
+use ottla_base::ids::BrokerId;
+use ottla_peer::Address;
 
 /// The longest that a pull waits for something newer.
 const PULL_WAIT_MAX: Duration = Duration::from_secs(5);

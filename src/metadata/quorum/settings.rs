@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 use std::fmt::Display;
 use std::io;
 
-use crate::ids::{BrokerId, KafkaUuid};
-use crate::metadata::quorum::types::{Member, MemberEndpoint, VoterId};
-use crate::peer::Address;
+use crate::quorum::types::{Member, MemberEndpoint, VoterId};
+use ottla_base::ids::{BrokerId, KafkaUuid};
+use ottla_peer::Address;
 
 /// How fast voters notice that one of them is gone.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

@@ -5,10 +5,10 @@
 use openraft::ServerState;
 use openraft::async_runtime::WatchReceiver;
 
-use crate::ids::{BrokerId, Offset};
-use crate::metadata::quorum::raft_node::RaftNode;
-use crate::metadata::quorum::types::VoterId;
-use crate::peer::Address;
+use crate::quorum::raft_node::RaftNode;
+use crate::quorum::types::VoterId;
+use ottla_base::ids::{BrokerId, Offset};
+use ottla_peer::Address;
 
 /// Where a node stands in the quorum.
 pub struct RaftStanding {

@@ -15,17 +15,17 @@ use futures_util::{Stream, TryStreamExt};
 use openraft::storage::{EntryResponder, RaftStateMachine};
 use openraft::{EntryPayload, OptionalSend, RaftSnapshotBuilder};
 
-use crate::env::Env;
-use crate::metadata::image::ClusterImage;
-use crate::metadata::quorum::format::{self, Proposal};
-use crate::metadata::quorum::published::Published;
-use crate::metadata::quorum::roster::Roster;
-use crate::metadata::quorum::store::MetaStore;
-use crate::metadata::quorum::types::{
+use crate::quorum::format::{self, Proposal};
+use crate::quorum::published::Published;
+use crate::quorum::roster::Roster;
+use crate::quorum::types::{
     EncodedRound, LogId, Member, QuorumTypes, RaftSnapshot, RoundOutcome, SnapshotMeta, StoredMembership, VoterId,
 };
-use crate::metadata::quorum::writer::StoreWriter;
-use crate::sabotage;
+use crate::quorum::writer::StoreWriter;
+use ottla_base::env::Env;
+use ottla_base::meta_store::MetaStore;
+use ottla_base::sabotage;
+use ottla_image::ClusterImage;
 
 /// What an entry weighs beside its bytes: replaying many small rounds takes time, too.
 const ENTRY_WEIGHT: u64 = 1024;

@@ -6,13 +6,13 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use crate::ids::{BrokerId, KafkaUuid};
-use crate::metadata::image::features::KRAFT_VERSION;
-use crate::metadata::image::history::History;
-use crate::metadata::quorum::messages::{PeerRequest, PeerResponse};
-use crate::metadata::quorum::raft_node::RaftNode;
-use crate::metadata::quorum::types::{Member, MemberEndpoint, VoterChange, VoterId};
-use crate::peer::Address;
+use crate::quorum::messages::{PeerRequest, PeerResponse};
+use crate::quorum::raft_node::RaftNode;
+use crate::quorum::types::{Member, MemberEndpoint, VoterChange, VoterId};
+use ottla_base::ids::{BrokerId, KafkaUuid};
+use ottla_image::features::KRAFT_VERSION;
+use ottla_image::history::History;
+use ottla_peer::Address;
 
 const PAUSE: Duration = Duration::from_millis(500);
 const ASK_TIMEOUT: Duration = Duration::from_secs(2);

@@ -5,12 +5,12 @@ use std::io;
 
 use openraft::EntryPayload;
 
-use crate::ids::{KafkaUuid, WallMillis};
-use crate::metadata::image::record::MetadataRecord;
-use crate::metadata::image::{ClusterImage, ImageIndex};
-use crate::metadata::quorum::format::{self, Proposal};
-use crate::metadata::quorum::store::MetaStore;
-use crate::metadata::quorum::types::{LogEntry, LogId, Member, StoredMembership, VoterId};
+use crate::quorum::format::{self, Proposal};
+use crate::quorum::types::{LogEntry, LogId, Member, StoredMembership, VoterId};
+use ottla_base::ids::{KafkaUuid, WallMillis};
+use ottla_base::meta_store::MetaStore;
+use ottla_image::record::MetadataRecord;
+use ottla_image::{ClusterImage, ImageIndex};
 
 /// What one entry of the raft log carries.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -194,7 +194,7 @@ mod tests {
     use openraft::impls::leader_id_adv::LeaderId;
 
     use super::*;
-    use crate::metadata::quorum::types::VoterId;
+    use crate::quorum::types::VoterId;
 
     /// Found by fuzzing: the sum of the last index there is and one.
     #[test]

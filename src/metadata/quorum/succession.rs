@@ -11,10 +11,10 @@ use std::time::Duration;
 use openraft::async_runtime::WatchReceiver;
 use openraft::raft::TransferLeaderRequest;
 
-use crate::metadata::image::ImageIndex;
-use crate::metadata::quorum::messages::{PeerRequest, PeerResponse, PullRequest};
-use crate::metadata::quorum::raft_node::RaftNode;
-use crate::metadata::quorum::types::VoterId;
+use crate::quorum::messages::{PeerRequest, PeerResponse, PullRequest};
+use crate::quorum::raft_node::RaftNode;
+use crate::quorum::types::VoterId;
+use ottla_image::ImageIndex;
 
 /// Watches the leader for ever.
 pub(super) async fn watch(quorum: RaftNode) {

@@ -7,8 +7,8 @@ use openraft::alias::{EntryOf, LogIdOf, SnapshotMetaOf, SnapshotOf, StoredMember
 use openraft_rt::deterministic_rng::DeterministicRng;
 use openraft_rt_tokio::TokioRuntime;
 
-use crate::ids::{BrokerId, KafkaUuid};
-use crate::peer::Address;
+use ottla_base::ids::{BrokerId, KafkaUuid};
+use ottla_peer::Address;
 
 /// A voter: a node *and* its metadata directory. A node that lost its disk comes back as a stranger, so that it cannot
 /// vote again in a term in which it has voted.

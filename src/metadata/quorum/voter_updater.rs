@@ -7,11 +7,11 @@
 
 use std::time::Duration;
 
-use crate::error::ErrorCode;
-use crate::metadata::image::features::KRAFT_VERSION;
-use crate::metadata::quorum::messages::{PeerRequest, PeerResponse};
-use crate::metadata::quorum::raft_node::RaftNode;
-use crate::metadata::quorum::types::{Member, VoterChange, VoterId};
+use crate::quorum::messages::{PeerRequest, PeerResponse};
+use crate::quorum::raft_node::RaftNode;
+use crate::quorum::types::{Member, VoterChange, VoterId};
+use ottla_base::error::ErrorCode;
+use ottla_image::features::KRAFT_VERSION;
 
 const PAUSE: Duration = Duration::from_secs(2);
 const TIMEOUT: Duration = Duration::from_secs(40);

@@ -14,11 +14,11 @@ use openraft::errors::{ClientWriteError, RaftError};
 use openraft::{ChangeMembers, RaftMetrics};
 use tokio::sync::OwnedMutexGuard;
 
-use crate::error::{ApiError, ErrorCode};
-use crate::ids::KafkaUuid;
-use crate::metadata::image::features::KRAFT_VERSION;
-use crate::metadata::quorum::raft_node::RaftNode;
-use crate::metadata::quorum::types::{Member, QuorumTypes, VoterChange, VoterId};
+use crate::quorum::raft_node::RaftNode;
+use crate::quorum::types::{Member, QuorumTypes, VoterChange, VoterId};
+use ottla_base::error::{ApiError, ErrorCode};
+use ottla_base::ids::KafkaUuid;
+use ottla_image::features::KRAFT_VERSION;
 
 /// The longest that a new voter may take to have everything.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(30);
@@ -241,8 +241,8 @@ fn refusal(error: &RaftError<QuorumTypes, ClientWriteError<QuorumTypes>>) -> Api
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::metadata::quorum::types::MemberEndpoint;
-    use crate::peer::Address;
+    use crate::quorum::types::MemberEndpoint;
+    use ottla_peer::Address;
 
     fn voter(node: i32, directory: u128) -> VoterId {
         VoterId { node, directory }

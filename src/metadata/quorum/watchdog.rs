@@ -8,9 +8,9 @@ use std::time::Duration;
 
 use openraft::async_runtime::WatchReceiver;
 
-use crate::metadata::quorum::raft_node::RaftNode;
-use crate::metadata::quorum::types::VoterId;
-use crate::metadata::quorum::writer::StoreWriter;
+use crate::quorum::raft_node::RaftNode;
+use crate::quorum::types::VoterId;
+use crate::quorum::writer::StoreWriter;
 
 /// A leader whose write takes this long hands over.
 const HAND_OVER_AFTER: Duration = Duration::from_secs(5);

@@ -12,9 +12,9 @@ use parking_lot::Mutex;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::Instant;
 
-use crate::env::Env;
-use crate::metadata::quorum::store::{MetaStore, StoreWrite};
-use crate::sabotage;
+use ottla_base::env::Env;
+use ottla_base::meta_store::{MetaStore, StoreWrite};
+use ottla_base::sabotage;
 
 /// Jobs that may wait; a further one waits for a place.
 const JOBS_MAX: usize = 1024;
@@ -133,8 +133,8 @@ async fn run(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::metadata::quorum::store::MemoryStore;
-    use crate::metadata::tests::fixtures::simulated;
+    use crate::tests::fixtures::simulated;
+    use ottla_base::meta_store::MemoryStore;
 
     #[tokio::test(start_paused = true)]
     async fn an_older_snapshot_replaces_no_newer_one() {

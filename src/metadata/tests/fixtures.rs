@@ -4,7 +4,7 @@ use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use crate::env::{BoxFuture, Duplex, Env, Listener, Net};
+use ottla_base::env::{BoxFuture, Duplex, Env, Listener, Net};
 
 struct NoSockets;
 
@@ -24,7 +24,7 @@ pub fn simulated(seed: u64) -> Env {
 }
 
 fn path(name: &str) -> PathBuf {
-    [env!("CARGO_MANIFEST_DIR"), "src", "metadata", "scripts", name].iter().collect()
+    [env!("CARGO_MANIFEST_DIR"), "scripts", name].iter().collect()
 }
 
 /// The text of a file in `scripts/`.

@@ -3,13 +3,13 @@
 
 use proptest::prelude::*;
 
-use crate::ids::BrokerId;
-use crate::metadata::controller::partition_change::ElectionRules;
-use crate::metadata::controller::rules::Rules;
-use crate::metadata::image::ClusterImage;
-use crate::metadata::image::partitions::PartitionRegistration;
-use crate::metadata::image::record::MetadataRecord;
-use crate::metadata::tests::script::Runner;
+use crate::controller::partition_change::ElectionRules;
+use crate::controller::rules::Rules;
+use crate::tests::script::Runner;
+use ottla_base::ids::BrokerId;
+use ottla_image::ClusterImage;
+use ottla_image::partitions::PartitionRegistration;
+use ottla_image::record::MetadataRecord;
 
 fn is_subset(some: &[BrokerId], all: &[BrokerId]) -> bool {
     some.iter().all(|id| all.contains(id))

@@ -4,8 +4,7 @@ use rand::{Rng, SeedableRng};
 use rand_chacha::ChaCha12Rng;
 
 use super::*;
-use crate::security::listeners::SecuritySettings;
-use crate::security::sample;
+use ottla_security::listeners::SecuritySettings;
 
 fn security(protocol: &str) -> SecuritySettings {
     let settings = [
@@ -17,7 +16,8 @@ fn security(protocol: &str) -> SecuritySettings {
     ];
     let overrides = settings.map(|(key, value)| (key.to_owned(), value.to_owned())).to_vec();
     let config = Config::load(Sources { overrides, ..Sources::default() }).unwrap().config;
-    SecuritySettings::of(&config, &|name| Ok(sample(name))).unwrap()
+    let samples = concat!(env!("CARGO_MANIFEST_DIR"), "/../security/samples");
+    SecuritySettings::of(&config, &|name| std::fs::read(format!("{samples}/{name}"))).unwrap()
 }
 
 async fn world_with(security: &SecuritySettings) -> World {

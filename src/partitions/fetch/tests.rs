@@ -3,7 +3,7 @@
 use futures_util::FutureExt;
 
 use super::*;
-use crate::partitions::test_cluster::TestCluster;
+use crate::test_cluster::TestCluster;
 
 fn consumer(bytes_min: usize, bytes_max: usize) -> FetchParams {
     FetchParams {

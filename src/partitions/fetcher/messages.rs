@@ -12,12 +12,12 @@ use kafka_protocol::messages::{
 use kafka_protocol::protocol::StrBytes;
 
 use super::session::FetchSessionHandler;
-use crate::config::BrokerSettings;
-use crate::error::ErrorCode;
-use crate::ids::{BrokerId, LeaderEpoch, Offset, TopicIdPartition};
-use crate::partitions::partition::Partition;
-use crate::partitions::partition::following::{FetchPosition, FetchedRecords};
-use crate::partitions::partition::reading::Divergence;
+use crate::partition::Partition;
+use crate::partition::following::{FetchPosition, FetchedRecords};
+use crate::partition::reading::Divergence;
+use ottla_base::error::ErrorCode;
+use ottla_base::ids::{BrokerId, LeaderEpoch, Offset, TopicIdPartition};
+use ottla_config::BrokerSettings;
 
 /// A version with topic ids, the broker epoch and directory ids. It also has the follower's high watermark, so that the
 /// leader can send a newer one without waiting for records (KIP-1166).

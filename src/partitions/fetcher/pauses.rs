@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use crate::ids::{LeaderEpoch, TopicIdPartition};
+use ottla_base::ids::{LeaderEpoch, TopicIdPartition};
 
 /// The pause after the first failure; each further one is twice as long. It is short because a new leader often learns
 /// of its leadership a moment after its followers.
@@ -75,8 +75,8 @@ impl Pauses {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::env::Env;
-    use crate::ids::KafkaUuid;
+    use ottla_base::env::Env;
+    use ottla_base::ids::KafkaUuid;
 
     #[tokio::test(start_paused = true)]
     async fn pauses_grow_and_end_with_the_epoch() {

@@ -5,9 +5,9 @@
 
 use std::collections::BTreeMap;
 
-use crate::error::ErrorCode;
-use crate::ids::TopicIdPartition;
-use crate::partitions::partition::following::FetchPosition;
+use crate::partition::following::FetchPosition;
+use ottla_base::error::ErrorCode;
+use ottla_base::ids::TopicIdPartition;
 
 /// Epoch of a request that asks for a session, with everything in it.
 const FIRST_EPOCH: i32 = 0;
@@ -68,7 +68,7 @@ impl FetchSessionHandler {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::ids::{BrokerId, KafkaUuid, Offset};
+    use ottla_base::ids::{BrokerId, KafkaUuid, Offset};
 
     fn at(partition: i32, from: Offset) -> (TopicIdPartition, FetchPosition) {
         let id = TopicIdPartition { topic: KafkaUuid(1), partition };

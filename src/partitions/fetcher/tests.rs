@@ -8,14 +8,14 @@ use kafka_protocol::protocol::{Decodable, Encodable};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use super::*;
-use crate::env::Duplex;
-use crate::env::memory::MemoryNetwork;
-use crate::partitions::fetch::PartitionFetch;
-use crate::partitions::partition::appending::Acks;
-use crate::partitions::replicas::ActiveBrokers;
-use crate::partitions::test_cluster::{ID, TestCluster, fetch_as_follower};
-use crate::wire::frame::FrameBuffer;
-use crate::wire::header;
+use crate::fetch::PartitionFetch;
+use crate::partition::appending::Acks;
+use crate::replicas::ActiveBrokers;
+use crate::test_cluster::{ID, TestCluster, fetch_as_follower};
+use ottla_base::env::Duplex;
+use ottla_base::env::memory::MemoryNetwork;
+use ottla_wire::frame::FrameBuffer;
+use ottla_wire::header;
 
 async fn answer(leader: Arc<Partition>, env: Env, request: FetchRequest) -> FetchResponse {
     let asked = &request.topics[0].partitions[0];
@@ -108,7 +108,7 @@ impl FetcherTest {
     /// Starts the fetcher of broker 2 for what `leader` leads.
     fn fetch_from(&mut self, leader: i32) {
         let (env, replication) = (self.cluster.env.clone(), self.cluster.replicas[1].replication.clone());
-        let config = crate::config::Config::load(crate::config::Sources::default()).unwrap().config;
+        let config = ottla_config::Config::load(ottla_config::Sources::default()).unwrap().config;
         let (assigned, assignments) = watch::channel(Arc::new(Assignment::default()));
         let fetcher = Fetcher {
             env: env.clone(),

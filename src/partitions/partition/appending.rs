@@ -12,19 +12,19 @@ use bytes::Bytes;
 
 use super::topic_settings::{chunk_span, produce_rules};
 use super::{Core, Partition, Role};
-use crate::config::CompressionType;
-use crate::error::ErrorCode;
-use crate::ids::{LeaderEpoch, Offset, WallMillis};
-use crate::partitions::verifications::Verified;
-use crate::partitions::waiters::OffsetWait;
-use crate::records::compression::DECODED_BYTES_MAX;
-use crate::records::restored::RestoredBatch;
-use crate::records::{self, BatchHeader, Checked, ProduceRefused};
-use crate::sabotage;
-use crate::storage::append_origin::AppendOrigin;
-use crate::storage::engine::StorageFailure;
-use crate::storage::log::{Appended, Incoming, PartitionLog};
-use crate::storage::producers::TransactionMarker;
+use crate::verifications::Verified;
+use crate::waiters::OffsetWait;
+use ottla_base::error::ErrorCode;
+use ottla_base::ids::{LeaderEpoch, Offset, WallMillis};
+use ottla_base::sabotage;
+use ottla_config::CompressionType;
+use ottla_records::compression::DECODED_BYTES_MAX;
+use ottla_records::restored::RestoredBatch;
+use ottla_records::{BatchHeader, Checked, ProduceRefused};
+use ottla_storage::append_origin::AppendOrigin;
+use ottla_storage::engine::StorageFailure;
+use ottla_storage::log::{Appended, Incoming, PartitionLog};
+use ottla_storage::producers::TransactionMarker;
 
 /// Largest batch that an async worker recompresses itself.
 const COMPRESSED_AT_ONCE_BYTES: usize = 64 * 1024;
@@ -254,8 +254,8 @@ impl Partition {
             Origin::Client => {
                 let mut rules = produce_rules((self.topic(), self.index()), &settings, now_ms);
                 rules.max_decoded_bytes = rules.max_decoded_bytes.min(decoded_bytes_max);
-                let checked = records::check_produced(batch, &rules)?;
-                records::conform(mem::take(batch), checked, &rules)?
+                let checked = ottla_records::check_produced(batch, &rules)?;
+                ottla_records::conform(mem::take(batch), checked, &rules)?
             }
             Origin::Coordinator(_) => {
                 let header = BatchHeader::parse(batch).map_err(|_| ErrorCode::CorruptMessage)?;
@@ -380,7 +380,7 @@ impl Partition {
         end: (LeaderEpoch, Offset),
         acks: Acks,
         timeout: std::time::Duration,
-    ) -> crate::env::BoxFuture<'static, Result<(), ErrorCode>> {
+    ) -> ottla_base::env::BoxFuture<'static, Result<(), ErrorCode>> {
         let (partition, mut wait) = (self.clone(), self.begin_ack_wait(end, acks));
         Box::pin(async move {
             partition.env.timeout(timeout, wait.wait(&partition)).await;

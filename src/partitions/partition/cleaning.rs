@@ -14,12 +14,12 @@ use super::disk_write::DiskWrite;
 use super::reading::Isolation;
 use super::topic_settings::{chunk_span, segment_span};
 use super::{Core, Partition};
-use crate::env::Env;
-use crate::ids::{Offset, WallMillis};
-use crate::records::{self, clean::Horizon};
-use crate::storage::compaction::{Dirt, DirtRules, Pass, Rewrite};
-use crate::storage::key_offsets::KeyOffsets;
-use crate::storage::log::{ColdRead, PartitionLog};
+use ottla_base::env::Env;
+use ottla_base::ids::{Offset, WallMillis};
+use ottla_records::clean::Horizon;
+use ottla_storage::compaction::{Dirt, DirtRules, Pass, Rewrite};
+use ottla_storage::key_offsets::KeyOffsets;
+use ottla_storage::log::{ColdRead, PartitionLog};
 
 /// Why a compaction ended early.
 #[derive(Debug)]
@@ -215,7 +215,7 @@ impl Partition {
 }
 
 fn oldest_ms(batches: &[bytes::Bytes]) -> Option<WallMillis> {
-    let header = records::BatchHeader::parse(batches.first()?).ok()?;
+    let header = ottla_records::BatchHeader::parse(batches.first()?).ok()?;
     Some(header.max_timestamp).filter(|&timestamp| timestamp >= 0)
 }
 

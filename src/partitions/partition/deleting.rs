@@ -9,11 +9,11 @@ use parking_lot::MutexGuard;
 
 use super::disk_write::DiskWrite;
 use super::{Core, Partition};
-use crate::env::BoxFuture;
-use crate::error::ErrorCode;
-use crate::ids::Offset;
-use crate::storage::log::PartitionLog;
-use crate::storage::retention::RetentionSettings;
+use ottla_base::env::BoxFuture;
+use ottla_base::error::ErrorCode;
+use ottla_base::ids::Offset;
+use ottla_storage::log::PartitionLog;
+use ottla_storage::retention::RetentionSettings;
 
 impl Partition {
     /// Raises the log start (DeleteRecords); -1 means the high watermark. Returns the low watermark once every active

@@ -2,7 +2,7 @@
 
 use tokio::sync::oneshot;
 
-use crate::storage::engine::StorageFailure;
+use ottla_storage::engine::StorageFailure;
 
 /// A queued write. It goes on if this is dropped.
 pub(super) struct DiskWrite(oneshot::Receiver<bool>);

@@ -14,13 +14,13 @@ use super::leading::NewRole;
 use super::reading::Divergence;
 use super::topic_settings::chunk_span;
 use super::{Core, Partition, Role};
-use crate::error::ErrorCode;
-use crate::ids::{BrokerId, LeaderEpoch, Offset};
-use crate::metadata::PartitionRegistration;
-use crate::partitions::replication_quota::is_throttled;
-use crate::sabotage;
-use crate::storage::engine::StorageFailure;
-use crate::storage::log::{FollowerBatches, FollowerRefused, PartitionLog, TruncationPlan};
+use crate::replication_quota::is_throttled;
+use ottla_base::error::ErrorCode;
+use ottla_base::ids::{BrokerId, LeaderEpoch, Offset};
+use ottla_base::sabotage;
+use ottla_metadata::PartitionRegistration;
+use ottla_storage::engine::StorageFailure;
+use ottla_storage::log::{FollowerBatches, FollowerRefused, PartitionLog, TruncationPlan};
 
 /// What a follower fetches next, and what its fetch says of its log.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

@@ -9,13 +9,13 @@ use std::sync::atomic::Ordering;
 
 use super::reading::{Planned, Read, ReadRequest};
 use super::{Core, Partition, Role};
-use crate::error::ErrorCode;
-use crate::ids::{BrokerId, LeaderEpoch, Offset};
-use crate::metadata::{Altered, PartitionRegistration};
-use crate::partitions::replicas::{FollowerFetch, IsrProposal, IsrRules, ProposalOutcome, Replicas};
-use crate::partitions::replication_quota::is_throttled;
-use crate::partitions::verifications::Verifications;
-use crate::sabotage;
+use crate::replicas::{FollowerFetch, IsrProposal, IsrRules, ProposalOutcome, Replicas};
+use crate::replication_quota::is_throttled;
+use crate::verifications::Verifications;
+use ottla_base::error::ErrorCode;
+use ottla_base::ids::{BrokerId, LeaderEpoch, Offset};
+use ottla_base::sabotage;
+use ottla_metadata::{Altered, PartitionRegistration};
 
 /// How the quota of a throttled replica applies to a fetch (`leader.replication.throttled.replicas`).
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

@@ -1,8 +1,8 @@
 //! What a partition remembers while its log moves to another data directory. Few do, so the logs of a move are on the
 //! heap.
 
-use crate::ids::KafkaUuid;
-use crate::storage::log::PartitionLog;
+use ottla_base::ids::KafkaUuid;
+use ottla_storage::log::PartitionLog;
 
 /// The state of a move between directories.
 #[derive(Default)]

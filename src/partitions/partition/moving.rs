@@ -20,15 +20,15 @@ use super::disk_write::DiskWrite;
 use super::log_move::LogMove;
 use super::topic_settings::chunk_span;
 use super::{Core, Partition};
-use crate::config::TopicSettings;
-use crate::env::Env;
-use crate::error::ErrorCode;
-use crate::ids::{KafkaUuid, Offset, TopicName};
-use crate::partitions::replication::ReplicationContext;
-use crate::storage::dirs::DataDir;
-use crate::storage::engine::StorageFailure;
-use crate::storage::log::{Copied, CopyRead, CopyStep, PartitionLog, TruncationPlan, next_step};
-use crate::storage::state::LogRole;
+use crate::replication::ReplicationContext;
+use ottla_base::env::Env;
+use ottla_base::error::ErrorCode;
+use ottla_base::ids::{KafkaUuid, Offset, TopicName};
+use ottla_config::TopicSettings;
+use ottla_storage::dirs::DataDir;
+use ottla_storage::engine::StorageFailure;
+use ottla_storage::log::{Copied, CopyRead, CopyStep, PartitionLog, TruncationPlan, next_step};
+use ottla_storage::state::LogRole;
 
 /// The copy of a log that moves to another directory, for DescribeLogDirs.
 #[derive(Clone, Copy, Debug)]

@@ -9,13 +9,13 @@ use std::sync::atomic::Ordering;
 use bytes::Bytes;
 
 use super::{Core, Partition};
-use crate::error::ErrorCode;
-use crate::ids::{BrokerId, LeaderEpoch, Offset, ProducerId, WallMillis};
-use crate::partitions::waiters::FetchWait;
-use crate::records::BatchHeader;
-use crate::sabotage;
-use crate::storage::aborted::AbortedTransaction;
-use crate::storage::log::{Batches, ColdRead, FoundRecord, ReadFailure, TimestampLookup};
+use crate::waiters::FetchWait;
+use ottla_base::error::ErrorCode;
+use ottla_base::ids::{BrokerId, LeaderEpoch, Offset, ProducerId, WallMillis};
+use ottla_base::sabotage;
+use ottla_records::BatchHeader;
+use ottla_storage::aborted::AbortedTransaction;
+use ottla_storage::log::{Batches, ColdRead, FoundRecord, ReadFailure, TimestampLookup};
 
 /// Which records a reader may see (KIP-98 and Fetch's replica id).
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

@@ -10,10 +10,10 @@ use super::appending::{Acks, Origin};
 use super::following::{FetchedRecords, FollowerError};
 use super::reading::{Isolation, OffsetReader, ReadRequest};
 use super::*;
-use crate::metadata::PartitionRegistration;
-use crate::partitions::test_cluster::{TestCluster, batch, read_request};
-use crate::records::{BatchBuilder, EndMarker};
-use crate::storage::producers::TransactionMarker;
+use crate::test_cluster::{TestCluster, batch, read_request};
+use ottla_metadata::PartitionRegistration;
+use ottla_records::{BatchBuilder, EndMarker};
+use ottla_storage::producers::TransactionMarker;
 
 #[tokio::test]
 async fn records_are_committed_when_every_in_sync_replica_has_them() {

@@ -1,9 +1,9 @@
 //! A topic's settings, as the log and the validation of batches want them. Pure.
 
-use crate::config::{CompressionType, TimestampType, TopicSettings};
-use crate::ids::{PartitionIndex, WallMillis};
-use crate::records::compression::DECODED_BYTES_MAX;
-use crate::records::{Codec, Compression, ProduceRules};
+use ottla_base::ids::{PartitionIndex, WallMillis};
+use ottla_config::{CompressionType, TimestampType, TopicSettings};
+use ottla_records::compression::DECODED_BYTES_MAX;
+use ottla_records::{Codec, Compression, ProduceRules};
 
 /// The rules of Produce for the topic of the partition at `place`.
 pub(super) fn produce_rules<'a>(

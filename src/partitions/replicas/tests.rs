@@ -1,7 +1,7 @@
 //! What a leader decides about its replicas: broker 1 leads, 2 and 3 follow.
 
 use super::*;
-use crate::metadata::AlteredPartition;
+use ottla_metadata::AlteredPartition;
 
 const LAG: u64 = 100;
 

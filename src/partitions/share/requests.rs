@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use crate::ids::Offset;
+use ottla_base::ids::Offset;
 
 /// The limits of a share group, from its settings.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

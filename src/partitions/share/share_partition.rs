@@ -18,15 +18,15 @@
 
 use std::sync::Arc;
 
-use super::delivery::{DeliveryBatch, DeliveryState};
 use super::requests::{
     AcknowledgeType, Acknowledgement, AcquireRequest, Acquired, AcquiredRange, DeadLetters, DeliveryLimits,
     GiveUpReason, NextRead,
 };
-use super::spans::Spans;
-use crate::error::ErrorCode;
-use crate::ids::Offset;
-use crate::sabotage;
+use ottla_base::delivery::{DeliveryBatch, DeliveryState};
+use ottla_base::error::ErrorCode;
+use ottla_base::ids::Offset;
+use ottla_base::sabotage;
+use ottla_base::spans::Spans;
 
 /// Names the change that an acknowledgement makes, in order.
 pub type ChangeId = u64;

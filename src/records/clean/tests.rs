@@ -5,9 +5,9 @@ use std::collections::BTreeMap;
 use proptest::prelude::*;
 
 use super::*;
-use crate::records::Codec;
-use crate::records::batch::{rebuild, stamp};
-use crate::records::{BatchBuilder, Header, Record, Timestamps, crc_matches, records};
+use crate::Codec;
+use crate::batch::{rebuild, stamp};
+use crate::{BatchBuilder, Header, Record, Timestamps, crc_matches, records};
 
 const NOW: WallMillis = 1_000_000;
 const HORIZON: Horizon = Horizon { now_ms: NOW, delete_retention_ms: 500 };

@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use super::*;
-use crate::config::{BROKER_ROWS, Honoured, Sources};
-use crate::security::identity_provider::TokenOrigin;
-use crate::security::sasl::SaslMechanism;
+use crate::identity_provider::TokenOrigin;
+use crate::sasl::SaslMechanism;
+use ottla_config::{BROKER_ROWS, Honoured, Sources};
 
 const PLAIN: &str = "org.apache.kafka.common.security.plain.PlainLoginModule required";
 
@@ -18,7 +18,7 @@ fn load(settings: &[(&str, &str)], options: &str) -> Result<Config, String> {
 }
 
 fn sample(path: &str) -> std::io::Result<Vec<u8>> {
-    std::fs::read(format!("{}/src/security/samples/{path}", env!("CARGO_MANIFEST_DIR")))
+    std::fs::read(format!("{}/samples/{path}", env!("CARGO_MANIFEST_DIR")))
 }
 
 fn read(settings: &[(&str, &str)], file: Option<&str>) -> Result<SecuritySettings, String> {

@@ -5,7 +5,7 @@ use openssl::hash::{MessageDigest, hash};
 use openssl::symm::{Cipher, decrypt};
 use rustls::pki_types::CertificateDer;
 
-use crate::security::{Secret, der};
+use crate::{Secret, der};
 
 const MAGIC_BYTES: usize = 4;
 const WRONG_PASSWORD: &str = "its key cannot be decrypted: wrong password?";

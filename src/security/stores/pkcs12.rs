@@ -11,8 +11,8 @@ use p12_keystore::error::Error;
 use rustls::pki_types::CertificateDer;
 
 use super::for_openssl;
-use crate::security::Secret;
-use crate::security::trust::has_signed;
+use crate::Secret;
+use crate::trust::has_signed;
 
 /// What a store holds.
 pub struct Pkcs12Entries {

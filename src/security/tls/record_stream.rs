@@ -12,7 +12,7 @@ use bytes::{Buf, BytesMut};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, ReadBuf};
 use tokio_rustls::{client, server};
 
-use crate::env::Duplex;
+use ottla_base::env::Duplex;
 
 /// Type, version and length in front of a record.
 const HEADER_BYTES: usize = 5;

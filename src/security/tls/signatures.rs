@@ -16,7 +16,7 @@ use rustls::crypto::CryptoProvider;
 use rustls::sign::{CertifiedKey, Signer, SigningKey};
 use rustls::{CertificateError, DigitallySignedStruct, Error, ProtocolVersion, SignatureAlgorithm, SignatureScheme};
 
-use crate::security::stores::TlsIdentity;
+use crate::stores::TlsIdentity;
 
 /// A way to sign.
 struct Scheme {

@@ -6,8 +6,8 @@ use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
 use rustls::{CertificateError, DigitallySignedStruct, DistinguishedName, Error, ProtocolVersion, SignatureScheme};
 
 use super::signatures;
-use crate::security::names::{alternative_names, is_of_host};
-use crate::security::trust::{OtherSide, Trust};
+use crate::names::{alternative_names, is_of_host};
+use crate::trust::{OtherSide, Trust};
 
 /// Java takes no message of a handshake above 32 KiB, and TLS no list of names above 64.
 const ISSUERS_BYTES_MAX: usize = 30_000;

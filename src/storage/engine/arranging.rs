@@ -19,8 +19,8 @@ use super::lane::Lane;
 use super::rocks::Store;
 use super::value_format::FileNumber;
 use super::write::{Op, StorageFailure};
-use crate::env::Env;
-use crate::storage::keys;
+use crate::keys;
+use ottla_base::env::Env;
 
 /// Bytes of a file that are looked at to find out whether it pays.
 const SAMPLE_BYTES: u64 = 8 << 20;

@@ -23,7 +23,7 @@ use parking_lot::{Condvar, Mutex};
 use super::checked::{CheckedValues, HeldBuffer};
 use super::direct::{self, Pool};
 use super::value_format::FileNumber;
-use crate::env::Env;
+use ottla_base::env::Env;
 
 /// Bytes of a chunk.
 pub(super) const CHUNK: usize = 2 << 20;

@@ -8,7 +8,7 @@ use super::pending::place_of;
 use super::row_changes::{self, RowChange};
 use super::value_format::{FileNumber, ValuePlace};
 use super::write::StorageFailure;
-use crate::storage::keys::{Family, Key};
+use crate::keys::{Family, Key};
 
 /// The row of a batch, and where the batch lies or lay.
 pub(super) type PlacedBatch = (Key, ValuePlace);

@@ -21,8 +21,8 @@ use super::row_changes::{self, RowChange};
 use super::small_store::KeyAndValue;
 use super::value_format::{FileNumber, Position};
 use super::write::StorageFailure;
-use crate::storage::findings::Finding;
-use crate::storage::keys::{self, Family, Key};
+use crate::findings::Finding;
+use crate::keys::{self, Family, Key};
 
 /// Rows of one family that a start would change: what they become, `None` for those that go.
 type Changes = BTreeMap<Vec<u8>, Option<Vec<u8>>>;

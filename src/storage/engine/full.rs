@@ -1,7 +1,7 @@
 //! A full disk: a write that finds no room changes nothing, and waits until there is some.
 //!
 //! Nothing is refused here, because nothing can be undone: offsets are given by then, and writes behind this one rely
-//! on it. That producers are refused meanwhile is the business of [`crate::storage::reserve`].
+//! on it. That producers are refused meanwhile is the business of [`crate::reserve`].
 
 use std::io;
 use std::sync::atomic::{AtomicBool, Ordering};

@@ -19,7 +19,7 @@ use super::value_format::{
     SYNCED,
 };
 use super::volume::{self, BLOCK};
-use crate::storage::findings::Finding;
+use crate::findings::Finding;
 
 /// The smallest unit that a disk writes whole or not at all.
 const SECTOR: usize = 512;

@@ -16,9 +16,9 @@ use tokio::sync::Notify;
 use super::commit_delay::CommitDelay;
 use super::full::Fullness;
 use super::write::{Op, StorageFailure, Write};
-use crate::env::notify_soon;
-use crate::metrics::TimeHistogram;
-use crate::storage::keys::{Family, Key};
+use crate::keys::{Family, Key};
+use ottla_base::env::notify_soon;
+use ottla_metrics::TimeHistogram;
 
 /// Queued bytes above which [`Lane::room`] makes producers wait.
 const QUEUE_BYTES_MAX: usize = 128 << 20;

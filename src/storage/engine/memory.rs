@@ -15,10 +15,10 @@ use parking_lot::Mutex;
 
 use super::full::Failure;
 use super::write::{Op, StorageFailure};
-use crate::env::Env;
-use crate::sabotage;
-use crate::storage::keys::{Family, Key};
-use crate::storage::reserve::Space;
+use crate::keys::{Family, Key};
+use crate::reserve::Space;
+use ottla_base::env::Env;
+use ottla_base::sabotage;
 
 type Rows = BTreeMap<(Family, Vec<u8>), Bytes>;
 

@@ -45,12 +45,12 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 
 use super::keys::{Family, Key};
-use crate::env::Env;
-use crate::metrics::HistogramReading;
 use arranging::{Arranging, bytes_of};
 use commit_delay::CommitDelay;
 use full::{Failure, ROOM_PAUSE};
 use lane::Lane;
+use ottla_base::env::Env;
+use ottla_metrics::HistogramReading;
 use value_format::FileNumber;
 
 pub use arranging::Arrangement;

@@ -18,7 +18,7 @@ use super::row_changes::{RowChange, RowChanges};
 use super::value_format::{Position, ValuePlace};
 use super::values::NewValue;
 use super::write::{Op, StorageFailure, Write};
-use crate::storage::keys::{self, Family, Key};
+use crate::keys::{self, Family, Key};
 
 /// Batches shorter than this stay in their row.
 const VALUE_BYTES_MIN: usize = 512;

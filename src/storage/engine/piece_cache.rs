@@ -22,7 +22,7 @@ use super::direct::Pool;
 use super::scattered::Piece;
 use super::value_format::{FileNumber, ValuePlace};
 use super::volume::BLOCK;
-use crate::env::Env;
+use ottla_base::env::Env;
 
 /// Most bytes of a piece. Its buffer begins and ends with whole blocks.
 pub(super) const PIECE_BYTES_MAX: u64 = (BUFFER_BYTES - 2 * BLOCK) as u64;
@@ -255,7 +255,7 @@ mod tests {
     use std::os::unix::fs::FileExt;
 
     use super::*;
-    use crate::storage::engine::chunk_cache::ValueFile;
+    use crate::engine::chunk_cache::ValueFile;
 
     /// A file of so many kilobytes, each filled with its number.
     fn file(kilobytes: usize) -> Arc<ValueFile> {

@@ -11,7 +11,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use parking_lot::Mutex;
 
 use super::value_format::ValuePlace;
-use crate::storage::keys::Key;
+use crate::keys::Key;
 
 /// Readers whose next rows are kept; the oldest go first.
 const RUNS_MAX: usize = 128;
@@ -73,7 +73,7 @@ impl ReadAhead {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::storage::keys;
+    use crate::keys;
 
     fn run(log: u32, from: i64) -> RowRun {
         let place = |offset: i64| ValuePlace { file: 1, at: offset as u64, length: 1 };

@@ -18,7 +18,7 @@ use super::chunk_cache::{CHUNK, ChunkCache, ChunkKey, ValueFile};
 use super::piece_cache::{PIECE_BYTES_MAX, PieceCache};
 use super::scattered::{Piece, ReadHelpers};
 use super::value_format::{FileNumber, ValuePlace};
-use crate::env::Env;
+use ottla_base::env::Env;
 
 /// Values with at most so many bytes between them are read together.
 const GAP_MAX: u64 = 32 << 10;

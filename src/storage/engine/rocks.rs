@@ -32,8 +32,8 @@ use super::value_format::{Position, ValuePlace};
 use super::values::ValueLog;
 use super::volume;
 use super::write::{StorageFailure, Write};
-use crate::env::Env;
-use crate::storage::keys::{self, Family, Key};
+use crate::keys::{self, Family, Key};
+use ottla_base::env::Env;
 
 const STATE: &str = "state";
 const BATCHES: &str = "batches";

@@ -9,7 +9,7 @@ use std::io;
 use std::path::Path;
 
 use super::write::StorageFailure;
-use crate::storage::findings::Finding;
+use crate::findings::Finding;
 
 const BLOCK_BYTES: usize = 32 << 10;
 /// Checksum u32, length u16, type u8.

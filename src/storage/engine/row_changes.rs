@@ -3,7 +3,7 @@
 //! The encoding is the engine's own: RocksDB never sees these bytes, so no release of it can make them unreadable.
 //! Invariants: pure; reading never panics.
 
-use crate::storage::keys::Family;
+use crate::keys::Family;
 
 const DELETION: u8 = 0x04;
 const VALUE: u8 = 0x05;

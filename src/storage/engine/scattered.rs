@@ -16,7 +16,7 @@ use parking_lot::{Condvar, Mutex};
 use super::chunk_cache::ValueFile;
 use super::direct::{self, LARGE_PAGE, Pool};
 use super::volume::BLOCK;
-use crate::env::Env;
+use ottla_base::env::Env;
 
 /// Threads that help, for each data directory.
 const HELPERS: usize = 3;

@@ -14,7 +14,7 @@ use super::full::{Fullness, retry_while_full};
 use super::rocks::{checkpoint, failed, failure, shared_options, small_tables};
 use super::rocks_files;
 use super::write::StorageFailure;
-use crate::storage::findings::Severity;
+use crate::findings::Severity;
 
 /// Refuses a folder whose files are not as they were written.
 fn check_files(folder: &Path) -> Result<(), StorageFailure> {

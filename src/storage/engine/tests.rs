@@ -8,8 +8,8 @@ use proptest::prelude::*;
 
 use super::arranging::tests::ALWAYS;
 use super::*;
-use crate::storage::keys;
-use crate::storage::reserve::Space;
+use crate::keys;
+use crate::reserve::Space;
 
 const OPTIONS: EngineOptions =
     EngineOptions { sync: true, value_file_bytes_max: 1 << 14, direct: true, read_cache_bytes: 8 << 20 };
@@ -95,7 +95,7 @@ fn copy(from: &Path, to: &Path) -> std::io::Result<()> {
 
 /// What a process killed now would leave. A copy takes a moment, in which RocksDB may delete a file that it no longer
 /// needs: then it is taken again.
-pub(in crate::storage) fn killed(from: &Path) -> tempfile::TempDir {
+pub(crate) fn killed(from: &Path) -> tempfile::TempDir {
     loop {
         let to = tempfile::tempdir().unwrap();
         match copy(from, to.path()) {
@@ -196,7 +196,7 @@ fn read_on(engine: &Engine, from: i64, end: i64, bytes_max: usize) -> Vec<(i64, 
 
 #[tokio::test]
 async fn a_reader_that_goes_on_finds_every_row() {
-    let env = Env::simulated(1, 0, crate::env::memory::MemoryNetwork::new().host("reader"));
+    let env = Env::simulated(1, 0, ottla_base::env::memory::MemoryNetwork::new().host("reader"));
     let root = tempfile::tempdir().unwrap();
     let engine = Engine::open(&Env::real(), root.path(), &OPTIONS).unwrap();
     let (mut model, mut end, mut at, mut passed, mut arranged) = (BTreeMap::new(), 0, 0, 0, 0);

@@ -41,9 +41,9 @@ use super::value_format::{
 };
 use super::volume::{self, BLOCK};
 use super::write::StorageFailure;
-use crate::env::Env;
-use crate::records::checksum::continued_over_batch;
-use crate::storage::backups;
+use crate::backups;
+use ottla_base::env::Env;
+use ottla_records::checksum::continued_over_batch;
 
 /// Bytes that are written with one call, until a group is larger: a broker without much to write needs no large page.
 const WRITE_BYTES: usize = 16 << 10;

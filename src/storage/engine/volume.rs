@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use rustix::fs::{Advice, AtFlags, FallocateFlags, StatxFlags, fadvise, fallocate, statx};
 
-use crate::env::Env;
+use ottla_base::env::Env;
 
 /// What every disk and file system in use accepts as a unit, in bytes.
 pub(super) const BLOCK: usize = 4096;

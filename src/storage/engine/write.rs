@@ -3,7 +3,7 @@
 use bytes::Bytes;
 
 use super::value_format::ValuePlace;
-use crate::storage::keys::{Family, Key};
+use crate::keys::{Family, Key};
 
 /// The directory's engine failed and takes no more writes.
 #[derive(Clone, PartialEq, Eq, Debug)]

@@ -1,4 +1,4 @@
-//! What compaction does to a log: the writes; see [`crate::storage::compaction`] for the reading.
+//! What compaction does to a log: the writes; see [`crate::compaction`] for the reading.
 //!
 //! Invariants: only closed chunks are rewritten, so an append never meets a rewrite; batches, chunk rows and log state
 //! change in one atomic write, in the order of the lane. A rewrite of a chunk that was deleted meanwhile is dropped.
@@ -6,13 +6,13 @@
 use std::collections::BTreeMap;
 
 use super::{CHUNK_BYTES, PartitionLog};
-use crate::ids::{Offset, WallMillis};
-use crate::records::clean::Horizon;
-use crate::storage::compaction::{self, Dirt, DirtRules, LastOfProducer, Pass, PassStart, Rewrite};
-use crate::storage::engine::{StorageFailure, Write};
-use crate::storage::key_offsets::KeyOffsets;
-use crate::storage::keys::{self, Family, RowKind};
-use crate::storage::{retention::Chunk, state};
+use crate::compaction::{self, Dirt, DirtRules, LastOfProducer, Pass, PassStart, Rewrite};
+use crate::engine::{StorageFailure, Write};
+use crate::key_offsets::KeyOffsets;
+use crate::keys::{self, Family, RowKind};
+use crate::{retention::Chunk, state};
+use ottla_base::ids::{Offset, WallMillis};
+use ottla_records::clean::Horizon;
 
 impl PartitionLog {
     /// What could be cleaned now; `stable` is the last stable offset.

@@ -11,16 +11,16 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::{LogHome, PartitionLog};
-use crate::error::ErrorCode;
-use crate::ids::{KafkaUuid, LeaderEpoch, Offset, ProducerId, WallMillis};
-use crate::records::{self, BatchError, BatchHeader, EndMarker, MAGIC};
-use crate::sabotage;
-use crate::storage::aborted::AbortedTransactions;
-use crate::storage::append_origin::AppendOrigin;
-use crate::storage::engine::{StorageFailure, Write};
-use crate::storage::keys::{self, Family, LogNumber, RowKind};
-use crate::storage::producers::Producers;
-use crate::storage::{retention::Chunk, state};
+use crate::aborted::AbortedTransactions;
+use crate::append_origin::AppendOrigin;
+use crate::engine::{StorageFailure, Write};
+use crate::keys::{self, Family, LogNumber, RowKind};
+use crate::producers::Producers;
+use crate::{retention::Chunk, state};
+use ottla_base::error::ErrorCode;
+use ottla_base::ids::{KafkaUuid, LeaderEpoch, Offset, ProducerId, WallMillis};
+use ottla_base::sabotage;
+use ottla_records::{BatchError, BatchHeader, EndMarker, MAGIC};
 
 /// How far back batches are read again for the producers that wrote behind a truncation. A producer that wrote nothing
 /// so far back is known by what is left of its last batches, or taken for a new one.
@@ -46,7 +46,7 @@ impl FollowerBatches {
     pub fn check(fetched: Bytes, epoch: LeaderEpoch) -> Result<FollowerBatches, FollowerRefused> {
         let mut sound: Vec<(BatchHeader, Bytes, Option<EndMarker>)> = Vec::new();
         let (mut end, mut newest) = (0, 0);
-        for batch in records::batches(fetched) {
+        for batch in ottla_records::batches(fetched) {
             let (header, batch) = match batch {
                 Ok(whole) => whole,
                 Err(BatchError::Truncated) if !sound.is_empty() => break,
@@ -62,7 +62,7 @@ impl FollowerBatches {
             if header.leader_epoch < newest {
                 return Err(wrong("its epoch is older than the one before it"));
             }
-            if !records::crc_matches(&batch) {
+            if !ottla_records::crc_matches(&batch) {
                 return Err(wrong("its CRC is wrong"));
             }
             let marker = EndMarker::read(&batch).map_err(|error| wrong(&error.to_string()))?;

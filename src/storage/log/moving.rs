@@ -14,15 +14,15 @@ use bytes::Bytes;
 
 use super::reading::{ReadFailure, visit_aborted};
 use super::{Batches, CHUNK_BYTES, ColdRead, LogHome, PartitionLog};
-use crate::error::ErrorCode;
-use crate::ids::{KafkaUuid, Offset, ProducerId, TopicIdPartition, WallMillis};
-use crate::records::{BatchHeader, NO_TIMESTAMP};
-use crate::storage::aborted::AbortedTransaction;
-use crate::storage::append_origin::AppendOrigin;
-use crate::storage::engine::{StorageFailure, Write};
-use crate::storage::epochs::Epochs;
-use crate::storage::keys::{self, Family, LogNumber, RowKind};
-use crate::storage::state::LogRole;
+use crate::aborted::AbortedTransaction;
+use crate::append_origin::AppendOrigin;
+use crate::engine::{StorageFailure, Write};
+use crate::epochs::Epochs;
+use crate::keys::{self, Family, LogNumber, RowKind};
+use crate::state::LogRole;
+use ottla_base::error::ErrorCode;
+use ottla_base::ids::{KafkaUuid, Offset, ProducerId, TopicIdPartition, WallMillis};
+use ottla_records::{BatchHeader, NO_TIMESTAMP};
 
 /// Bytes that are copied in one step.
 const STEP_BYTES: usize = 1 << 20;

@@ -9,15 +9,15 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::{Batches, LogHome};
-use crate::error::ErrorCode;
-use crate::ids::{LeaderEpoch, Offset, WallMillis};
-use crate::records::{self, BatchHeader};
-use crate::storage::aborted::{AbortedSearch, AbortedTransaction};
-use crate::storage::engine::{Engine, StorageFailure};
-use crate::storage::epochs::Epochs;
-use crate::storage::keys::{self, Family, LogNumber, RowKind};
-use crate::storage::retention::Chunk;
-use crate::storage::state::LogState;
+use crate::aborted::{AbortedSearch, AbortedTransaction};
+use crate::engine::{Engine, StorageFailure};
+use crate::epochs::Epochs;
+use crate::keys::{self, Family, LogNumber, RowKind};
+use crate::retention::Chunk;
+use crate::state::LogState;
+use ottla_base::error::ErrorCode;
+use ottla_base::ids::{LeaderEpoch, Offset, WallMillis};
+use ottla_records::BatchHeader;
 
 /// Why a read gave nothing.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -135,7 +135,7 @@ impl ColdRead {
     }
 
     fn check(&self, key: &[u8], value: &[u8]) -> Result<BatchHeader, String> {
-        let whole = |value: &[u8]| self.home.engine.check_read(value, records::crc_matches);
+        let whole = |value: &[u8]| self.home.engine.check_read(value, ottla_records::crc_matches);
         let header = sound_batch_by(self.number, key, value, whole)?;
         // The history begins with the log, perhaps in the middle of its first batch.
         match self.epochs.epoch_of(header.last_offset()) {
@@ -149,7 +149,7 @@ impl ColdRead {
 }
 
 /// Visits the aborted transactions of a log whose markers lie in `from..to`, in order, until `visit` returns false.
-pub(in crate::storage) fn visit_aborted(
+pub(crate) fn visit_aborted(
     engine: &Engine,
     number: LogNumber,
     (from, to): (Offset, Offset),
@@ -170,8 +170,8 @@ pub(in crate::storage) fn visit_aborted(
 
 /// Checks that a stored value is the batch its key says, with every byte that its producer wrote. The leader epoch is
 /// not covered: see [`Epochs`].
-pub(in crate::storage) fn sound_batch(number: LogNumber, key: &[u8], value: &[u8]) -> Result<BatchHeader, String> {
-    sound_batch_by(number, key, value, records::crc_matches)
+pub(crate) fn sound_batch(number: LogNumber, key: &[u8], value: &[u8]) -> Result<BatchHeader, String> {
+    sound_batch_by(number, key, value, ottla_records::crc_matches)
 }
 
 fn sound_batch_by(
@@ -182,7 +182,7 @@ fn sound_batch_by(
 ) -> Result<BatchHeader, String> {
     let base = keys::base_of_batch(number, key).ok_or_else(|| format!("log {number}: malformed batch key"))?;
     let header = BatchHeader::parse(value).map_err(|_| format!("log {number}: malformed batch at {base}"))?;
-    if header.base_offset != base || header.size_bytes() != value.len() || header.magic != records::MAGIC {
+    if header.base_offset != base || header.size_bytes() != value.len() || header.magic != ottla_records::MAGIC {
         return Err(format!("log {number}: batch at {base} is not the one its key names"));
     }
     if !crc_matches(value) {
@@ -198,7 +198,7 @@ impl TimestampLookup {
             let mut found = None;
             self.scan_chunk(chunk, &mut |header, batch| {
                 if header.max_timestamp >= target
-                    && let Ok(Some((offset, timestamp))) = records::find_timestamp(batch, target, self.log_start)
+                    && let Ok(Some((offset, timestamp))) = ottla_records::find_timestamp(batch, target, self.log_start)
                 {
                     found = Some(FoundRecord { offset, timestamp, epoch: header.leader_epoch });
                 }
@@ -228,7 +228,7 @@ impl TimestampLookup {
                 if header.max_timestamp < largest.map_or(0, |held| held.timestamp) {
                     return true;
                 }
-                if let Ok(Some((offset, timestamp))) = records::max_timestamp_record(batch, self.log_start) {
+                if let Ok(Some((offset, timestamp))) = ottla_records::max_timestamp_record(batch, self.log_start) {
                     let beats = |held: FoundRecord| (timestamp, held.offset) > (held.timestamp, offset);
                     if offset < self.up_to && largest.is_none_or(beats) {
                         largest = Some(FoundRecord { offset, timestamp, epoch: header.leader_epoch });

@@ -7,13 +7,13 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use super::{Chunk, LogHome, PartitionLog};
-use crate::ids::Offset;
-use crate::storage::aborted::AbortedTransactions;
-use crate::storage::engine::StorageFailure;
-use crate::storage::epochs::Epochs;
-use crate::storage::keys::{self, Family, LogNumber, RowKind};
-use crate::storage::producers::Producers;
-use crate::storage::state::{self, LogRole, LogState};
+use crate::aborted::AbortedTransactions;
+use crate::engine::StorageFailure;
+use crate::epochs::Epochs;
+use crate::keys::{self, Family, LogNumber, RowKind};
+use crate::producers::Producers;
+use crate::state::{self, LogRole, LogState};
+use ottla_base::ids::Offset;
 
 /// What is stored of logs besides their state, by the number of the log.
 #[derive(Default)]

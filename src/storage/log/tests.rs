@@ -3,9 +3,9 @@
 use std::sync::Arc;
 
 use super::*;
-use crate::env::Env;
-use crate::records::BatchBuilder;
-use crate::storage::engine::{EngineOptions, MemoryDisk};
+use crate::engine::{EngineOptions, MemoryDisk};
+use ottla_base::env::Env;
+use ottla_records::BatchBuilder;
 
 const OPTIONS: EngineOptions =
     EngineOptions { sync: true, value_file_bytes_max: 1 << 20, direct: false, read_cache_bytes: 0 };

@@ -6,8 +6,8 @@
 use std::collections::BTreeSet;
 
 use super::{Producer, Producers};
-use crate::ids::{Offset, ProducerId};
-use crate::records::NO_TIMESTAMP;
+use ottla_base::ids::{Offset, ProducerId};
+use ottla_records::NO_TIMESTAMP;
 
 impl Producers {
     /// The log now ends at `to`. `touched` wrote behind it; `replayed` has noted the batches before it again, not
@@ -57,7 +57,7 @@ fn merged(held: Option<Producer>, replayed: Option<Producer>) -> Option<Producer
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::records::{BatchBuilder, BatchHeader, EndMarker, attributes};
+    use ottla_records::{BatchBuilder, BatchHeader, EndMarker, attributes};
 
     fn batch(id: ProducerId, epoch: i16, sequence: i32, transactional: bool) -> BatchHeader {
         let mut builder = BatchBuilder::new(0).producer(id, epoch, sequence);

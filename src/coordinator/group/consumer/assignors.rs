@@ -10,9 +10,9 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, BinaryHeap};
 use std::sync::Arc;
 
-use crate::coordinator::group::partitions::PartitionSet;
-use crate::coordinator::group::requests::{InstanceId, MemberId};
-use crate::ids::{PartitionIndex, TopicId, TopicIdPartition};
+use crate::group::partitions::PartitionSet;
+use crate::group::requests::{InstanceId, MemberId};
+use ottla_base::ids::{PartitionIndex, TopicId, TopicIdPartition};
 
 /// Rounds in which members with different subscriptions are balanced.
 const BALANCE_ROUNDS: usize = 16;
@@ -194,7 +194,7 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
-    use crate::ids::KafkaUuid;
+    use ottla_base::ids::KafkaUuid;
 
     fn members(subscriptions: &[&[u128]], before: &[PartitionSet]) -> Vec<AssignorMember> {
         let member = |(index, topics): (usize, &&[u128])| AssignorMember {

@@ -11,19 +11,19 @@ use super::ConsumerMember;
 use super::member::MemberState;
 use super::record::{ClassicMemberMetadata, ClassicProtocolValue, ConsumerMemberValue};
 use super::update::ConsumerUpdate;
-use crate::coordinator::group::embedded::{self, CONSUMER_PROTOCOL, ConsumerSubscription};
-use crate::coordinator::group::limits::after;
-use crate::coordinator::group::requests::{
+use crate::group::embedded::{self, CONSUMER_PROTOCOL, ConsumerSubscription};
+use crate::group::limits::after;
+use crate::group::requests::{
     GroupHeartbeat, GroupTimer, InstanceId, JoinGroup, JoinRefused, Joined, LeaveGroup, Leaving, Left, MemberId,
     Protocol, SyncGroup, Synced,
 };
-use crate::coordinator::message::{NullableStruct, RecordValue};
-use crate::coordinator::shard::TimerChange;
-use crate::error::{ApiError, ErrorCode};
+use crate::message::{NullableStruct, RecordValue};
+use crate::shard::TimerChange;
+use ottla_base::error::{ApiError, ErrorCode};
 
 impl ConsumerUpdate<'_> {
     /// Decides a JoinGroup. The answer is there at once.
-    pub(in crate::coordinator::group) fn join(&mut self, request: &JoinGroup) -> Result<Joined, JoinRefused> {
+    pub(in crate::group) fn join(&mut self, request: &JoinGroup) -> Result<Joined, JoinRefused> {
         // Unlike a classic group, this one does not repeat the id of a member that it refuses.
         let refuse = |code| JoinRefused { code, member_id: "".into() };
         let is_new = request.member_id.is_empty();
@@ -107,7 +107,7 @@ impl ConsumerUpdate<'_> {
     }
 
     /// Decides a SyncGroup.
-    pub(in crate::coordinator::group) fn sync(&mut self, request: &SyncGroup) -> Result<Synced, ErrorCode> {
+    pub(in crate::group) fn sync(&mut self, request: &SyncGroup) -> Result<Synced, ErrorCode> {
         let (member, classic) = self.classic_member(&request.member_id, request.instance_id.as_ref())?;
         let progress = &member.progress;
         if request.generation != progress.epoch {
@@ -131,10 +131,7 @@ impl ConsumerUpdate<'_> {
     }
 
     /// Decides a Heartbeat.
-    pub(in crate::coordinator::group) fn classic_heartbeat(
-        &mut self,
-        request: &GroupHeartbeat,
-    ) -> Result<(), ErrorCode> {
+    pub(in crate::group) fn classic_heartbeat(&mut self, request: &GroupHeartbeat) -> Result<(), ErrorCode> {
         let (member, _) = self.classic_member(&request.member_id, request.instance_id.as_ref())?;
         let progress = &member.progress;
         if request.generation != progress.epoch {
@@ -169,7 +166,7 @@ impl ConsumerUpdate<'_> {
     }
 
     /// Decides a LeaveGroup, which an administrator may send for members of either protocol.
-    pub(in crate::coordinator::group) fn leave_group(&mut self, request: LeaveGroup) -> Vec<Left> {
+    pub(in crate::group) fn leave_group(&mut self, request: LeaveGroup) -> Vec<Left> {
         let mut gone = Vec::new();
         let left = request.members.into_iter().map(|leaving| {
             let code = match self.leaving_member(&leaving) {

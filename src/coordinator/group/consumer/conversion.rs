@@ -14,20 +14,18 @@ use super::record::{
     ClassicMemberMetadata, ClassicProtocolValue, ConsumerGroupValue, ConsumerMemberValue, TargetEpochValue, TargetValue,
 };
 use super::update::ConsumerUpdate;
-use crate::coordinator::group::classic::{ClassicGroup, ClassicPhase};
-use crate::coordinator::group::embedded::{
-    self, CONSUMER_PROTOCOL, ConsumerAssignment, ConsumerSubscription, with_ids,
-};
-use crate::coordinator::group::limits::GroupLimits;
-use crate::coordinator::group::members::ClassicMember;
-use crate::coordinator::group::partitions::{AssignedPartitions, PartitionSet, target_value};
-use crate::coordinator::group::record::GroupRecord;
-use crate::coordinator::group::requests::{GroupId, GroupTimer, MemberId, Protocol};
-use crate::coordinator::group::subscriptions::hash_topics;
-use crate::coordinator::group::update::ClassicUpdate;
-use crate::coordinator::message::{NullableStruct, RecordValue};
-use crate::coordinator::shard::{DecisionContext, TimerChange};
-use crate::error::{ApiError, ErrorCode};
+use crate::group::classic::{ClassicGroup, ClassicPhase};
+use crate::group::embedded::{self, CONSUMER_PROTOCOL, ConsumerAssignment, ConsumerSubscription, with_ids};
+use crate::group::limits::GroupLimits;
+use crate::group::members::ClassicMember;
+use crate::group::partitions::{AssignedPartitions, PartitionSet, target_value};
+use crate::group::record::GroupRecord;
+use crate::group::requests::{GroupId, GroupTimer, MemberId, Protocol};
+use crate::group::subscriptions::hash_topics;
+use crate::group::update::ClassicUpdate;
+use crate::message::{NullableStruct, RecordValue};
+use crate::shard::{DecisionContext, TimerChange};
+use ottla_base::error::{ApiError, ErrorCode};
 
 /// True if `group.consumer.migration.policy` allows one direction, `upgrade` or `downgrade`.
 fn is_allowed(context: &DecisionContext<'_>, direction: &str) -> bool {
@@ -37,7 +35,7 @@ fn is_allowed(context: &DecisionContext<'_>, direction: &str) -> bool {
 
 impl<'a> ConsumerUpdate<'a> {
     /// Begins an update of a group that was a classic one. The error says why it cannot be a consumer group.
-    pub(in crate::coordinator::group) fn upgrade(
+    pub(in crate::group) fn upgrade(
         context: &DecisionContext<'a>,
         id: &GroupId,
         classic: &ClassicGroup,

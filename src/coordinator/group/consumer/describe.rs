@@ -4,9 +4,9 @@ use std::sync::Arc;
 
 use super::ConsumerGroup;
 use super::record::ConsumerMemberValue;
-use crate::coordinator::group::modern::ModernGroup;
-use crate::coordinator::group::partitions::{PartitionSet, PartitionsByTopic, by_topic};
-use crate::coordinator::group::requests::{GroupId, GroupState, MemberId};
+use crate::group::modern::ModernGroup;
+use crate::group::partitions::{PartitionSet, PartitionsByTopic, by_topic};
+use crate::group::requests::{GroupId, GroupState, MemberId};
 
 /// ConsumerGroupDescribe, for one group.
 #[derive(Clone, Debug)]
@@ -35,7 +35,7 @@ pub struct ConsumerMemberDescription {
 
 impl ConsumerGroup {
     /// The group as tools see it; `assignor` is the one that its next targets come from.
-    pub(in crate::coordinator::group) fn describe(&self, assignor: Arc<str>) -> ConsumerGroupDescription {
+    pub(in crate::group) fn describe(&self, assignor: Arc<str>) -> ConsumerGroupDescription {
         let member = |(member_id, member): (&MemberId, &super::ConsumerMember)| {
             let held: PartitionSet = member.progress.held().copied().collect();
             ConsumerMemberDescription {

@@ -10,13 +10,13 @@ use super::member::{LEAVING_STATIC, MemberProgress, MemberState};
 use super::record::{ConsumerMemberValue, TargetValue};
 use super::update::ConsumerUpdate;
 use super::{ConsumerMember, GroupRecord, TopicAccess};
-use crate::coordinator::group::consumer::assignors::assignor;
-use crate::coordinator::group::modern::{is_blank, unknown_instance};
-use crate::coordinator::group::partitions::{PartitionSet, PartitionsByTopic, by_topic, target_value};
-use crate::coordinator::group::requests::{GroupId, InstanceId, MemberId};
-use crate::coordinator::message::{NullableStruct, STRING_BYTES_MAX};
-use crate::error::{ApiError, ErrorCode};
-use crate::ids::TopicName;
+use crate::group::consumer::assignors::assignor;
+use crate::group::modern::{is_blank, unknown_instance};
+use crate::group::partitions::{PartitionSet, PartitionsByTopic, by_topic, target_value};
+use crate::group::requests::{GroupId, InstanceId, MemberId};
+use crate::message::{NullableStruct, STRING_BYTES_MAX};
+use ottla_base::error::{ApiError, ErrorCode};
+use ottla_base::ids::TopicName;
 
 /// The epoch of a member that leaves for good.
 const LEAVING: i32 = -1;
@@ -70,7 +70,7 @@ impl ConsumerGroupHeartbeat {
     }
 
     /// Refuses what no member may say.
-    pub(in crate::coordinator::group) fn check(&self, assignors: &[String]) -> Result<(), ApiError> {
+    pub(in crate::group) fn check(&self, assignors: &[String]) -> Result<(), ApiError> {
         let is_empty = |text: &Option<Arc<str>>| text.as_deref().is_some_and(is_blank);
         let refused = if is_blank(&self.member_id) {
             "MemberId can't be empty."
@@ -144,10 +144,7 @@ impl ConsumerGroupHeartbeat {
 
 impl ConsumerUpdate<'_> {
     /// Decides a heartbeat.
-    pub(in crate::coordinator::group) fn heartbeat(
-        &mut self,
-        request: &ConsumerGroupHeartbeat,
-    ) -> Result<MemberAlive, ApiError> {
+    pub(in crate::group) fn heartbeat(&mut self, request: &ConsumerGroupHeartbeat) -> Result<MemberAlive, ApiError> {
         if request.epoch < 0 {
             return self.leave(request);
         }

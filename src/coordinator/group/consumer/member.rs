@@ -11,9 +11,9 @@
 use std::sync::Arc;
 
 use super::record::{AssignmentValue, ClassicMemberMetadata, ConsumerMemberValue};
-use crate::coordinator::group::partitions::{AssignedPartitions, PartitionSet, assigned_partitions, assigned_value};
-use crate::ids::TopicIdPartition;
-use crate::sabotage;
+use crate::group::partitions::{AssignedPartitions, PartitionSet, assigned_partitions, assigned_value};
+use ottla_base::ids::TopicIdPartition;
+use ottla_base::sabotage;
 
 /// The epoch of a static member that left and will come back (KIP-848).
 pub const LEAVING_STATIC: i32 = -2;
@@ -194,7 +194,7 @@ impl NextStep<'_> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::ids::KafkaUuid;
+    use ottla_base::ids::KafkaUuid;
 
     fn at(topic: u128, partition: i32) -> TopicIdPartition {
         TopicIdPartition { topic: KafkaUuid(topic), partition }

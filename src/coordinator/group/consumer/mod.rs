@@ -43,9 +43,9 @@ use super::record::GroupRecord;
 use super::requests::{CommitOffsets, GroupId, GroupState, GroupTimer, InstanceId, MemberId};
 use super::subscriptions::count;
 use super::types::Group;
-use crate::coordinator::shard::TimerChange;
-use crate::error::ErrorCode;
-use crate::ids::{Offset, TopicIdPartition, TopicName, WallMillis};
+use crate::shard::TimerChange;
+use ottla_base::error::ErrorCode;
+use ottla_base::ids::{Offset, TopicIdPartition, TopicName, WallMillis};
 
 /// What the leader of the shard knows, and the next one finds out again.
 #[derive(Clone, PartialEq, Eq, Default, Debug)]
@@ -312,7 +312,7 @@ impl ConsumerMemberValue {
             regex: None,
             rebalance_timeout_ms: -1,
             assignor: None,
-            classic: crate::coordinator::message::NullableStruct(None),
+            classic: crate::message::NullableStruct(None),
         }
     }
 }

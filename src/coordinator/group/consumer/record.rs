@@ -6,8 +6,8 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use crate::coordinator::message::{NullableStruct, of_one_version, structure};
-use crate::ids::{PartitionIndex, TopicId, TopicName, WallMillis};
+use crate::message::{NullableStruct, of_one_version, structure};
+use ottla_base::ids::{PartitionIndex, TopicId, TopicName, WallMillis};
 
 structure! {
     /// A member of a group.
@@ -136,8 +136,8 @@ of_one_version! {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::coordinator::group::record::GroupRecord;
-    use crate::ids::KafkaUuid;
+    use crate::group::record::GroupRecord;
+    use ottla_base::ids::KafkaUuid;
 
     fn key() -> MemberKey {
         MemberKey { group: "g".into(), member_id: "m".into() }

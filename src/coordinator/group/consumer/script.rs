@@ -10,12 +10,12 @@ use std::fmt::Write as _;
 
 use super::record::{AssignmentValue, TopicPartitionsValue};
 use super::{ConsumerGroupDescription, ConsumerGroupHeartbeat, MemberAlive, TopicAccess};
-use crate::coordinator::group::partitions::{PartitionSet, PartitionsByTopic, by_topic, partition_set};
-use crate::coordinator::group::record::GroupRecord;
-use crate::coordinator::group::requests::GroupType;
-use crate::coordinator::script_lines::{ScriptLine, duration};
-use crate::ids::{BrokerId, KafkaUuid, TopicIdPartition};
-use crate::metadata::{ClusterImage, MetadataRecord, PartitionRegistration};
+use crate::group::partitions::{PartitionSet, PartitionsByTopic, by_topic, partition_set};
+use crate::group::record::GroupRecord;
+use crate::group::requests::GroupType;
+use crate::script_lines::{ScriptLine, duration};
+use ottla_base::ids::{BrokerId, KafkaUuid, TopicIdPartition};
+use ottla_image::{ClusterImage, MetadataRecord, PartitionRegistration};
 
 /// The image with a topic of this size.
 pub fn with_topic(image: &ClusterImage, name: &str, partitions: i32) -> ClusterImage {

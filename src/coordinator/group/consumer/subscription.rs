@@ -9,9 +9,9 @@ use std::sync::Arc;
 use super::GroupRecord;
 use super::record::{RegexKey, RegexValue};
 use super::update::ConsumerUpdate;
-use crate::coordinator::pattern::{Alphabet, NamePattern};
-use crate::error::{ApiError, ErrorCode};
-use crate::ids::TopicName;
+use crate::pattern::{Alphabet, NamePattern};
+use ottla_base::error::{ApiError, ErrorCode};
+use ottla_base::ids::TopicName;
 
 /// Shortest time between two looks at all topics for a group.
 const SCAN_INTERVAL_MS: i64 = 10_000;

@@ -10,21 +10,21 @@ use super::assignors::{self, AssignorMember, ConsumerAssignor, TopicSizes, assig
 use super::member::{MemberProgress, MemberState, NextStep};
 use super::record::{ConsumerGroupValue, ConsumerMemberValue, TargetEpochValue, TargetValue};
 use super::{ConsumerGroup, GroupRecord};
-use crate::config::Config;
-use crate::coordinator::group::limits::after;
-use crate::coordinator::group::modern::ModernUpdate;
-use crate::coordinator::group::partitions::{PartitionSet, target_value};
-use crate::coordinator::group::requests::{GroupId, GroupTimer, MemberId};
-use crate::coordinator::group::subscriptions::hash_topics;
-use crate::coordinator::shard::TimerChange;
-use crate::ids::{TopicId, TopicIdPartition, TopicName};
+use crate::group::limits::after;
+use crate::group::modern::ModernUpdate;
+use crate::group::partitions::{PartitionSet, target_value};
+use crate::group::requests::{GroupId, GroupTimer, MemberId};
+use crate::group::subscriptions::hash_topics;
+use crate::shard::TimerChange;
+use ottla_base::ids::{TopicId, TopicIdPartition, TopicName};
+use ottla_config::Config;
 
 /// Collects the changes of one decision about a consumer group.
-pub(in crate::coordinator::group) type ConsumerUpdate<'a> = ModernUpdate<'a, ConsumerGroup>;
+pub(in crate::group) type ConsumerUpdate<'a> = ModernUpdate<'a, ConsumerGroup>;
 
 impl ConsumerUpdate<'_> {
     /// The records that end a group without members.
-    pub(in crate::coordinator::group) fn tombstones_if_empty(&self) -> Option<Vec<GroupRecord>> {
+    pub(in crate::group) fn tombstones_if_empty(&self) -> Option<Vec<GroupRecord>> {
         self.group.members.is_empty().then(|| self.group.tombstones(&self.id))
     }
 
@@ -160,7 +160,7 @@ impl ConsumerUpdate<'_> {
     }
 
     /// Takes members out for good: the others get their partitions.
-    pub(in crate::coordinator::group) fn fence_members(&mut self, member_ids: &[MemberId]) {
+    pub(in crate::group) fn fence_members(&mut self, member_ids: &[MemberId]) {
         if member_ids.is_empty() {
             return;
         }
@@ -186,7 +186,7 @@ impl ConsumerUpdate<'_> {
     }
 
     /// A session, or the time to give partitions back, to join again or to sync has ended.
-    pub(in crate::coordinator::group) fn expire(&mut self, timer: &GroupTimer) {
+    pub(in crate::group) fn expire(&mut self, timer: &GroupTimer) {
         let (GroupTimer::Session(_, member_id)
         | GroupTimer::Revocation(_, member_id)
         | GroupTimer::Rejoin(_, member_id)
@@ -213,7 +213,7 @@ impl ConsumerGroup {
     }
 
     /// The assignor of the next targets.
-    pub(in crate::coordinator::group) fn assignor(&self, config: &Config) -> Arc<str> {
+    pub(in crate::group) fn assignor(&self, config: &Config) -> Arc<str> {
         let default = || config.broker().group_consumer_assignors.first().map_or("uniform", String::as_str).into();
         self.preferred_assignor().unwrap_or_else(default)
     }

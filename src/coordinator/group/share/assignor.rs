@@ -6,8 +6,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use crate::coordinator::group::partitions::PartitionSet;
-use crate::ids::{TopicId, TopicIdPartition};
+use crate::group::partitions::PartitionSet;
+use ottla_base::ids::{TopicId, TopicIdPartition};
 
 /// A member as the assignor sees it.
 pub struct ShareAssignorMember {
@@ -79,7 +79,7 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
-    use crate::ids::KafkaUuid;
+    use ottla_base::ids::KafkaUuid;
 
     fn partitions(topics: &[(u128, i32)]) -> PartitionSet {
         let of_topic = |(topic, size): &(u128, i32)| {

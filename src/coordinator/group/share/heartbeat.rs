@@ -10,15 +10,15 @@ use super::assignor::{ShareAssignorMember, simple};
 use super::offsets::ShareInitialization;
 use super::record::{ShareAssignmentValue, ShareGroupValue, ShareMemberValue};
 use super::{GroupRecord, ShareMember, ShareUpdate, SharedPartitions};
-use crate::coordinator::group::consumer::record::{TargetEpochValue, TargetValue};
-use crate::coordinator::group::modern::is_blank;
-use crate::coordinator::group::partitions::{PartitionSet, PartitionsByTopic, by_topic, target_value};
-use crate::coordinator::group::requests::{GroupId, GroupTimer, MemberId};
-use crate::coordinator::group::subscriptions::hash_topics;
-use crate::coordinator::message::STRING_BYTES_MAX;
-use crate::coordinator::shard::TimerChange;
-use crate::error::{ApiError, ErrorCode};
-use crate::ids::{Offset, TopicId, TopicIdPartition, TopicName};
+use crate::group::consumer::record::{TargetEpochValue, TargetValue};
+use crate::group::modern::is_blank;
+use crate::group::partitions::{PartitionSet, PartitionsByTopic, by_topic, target_value};
+use crate::group::requests::{GroupId, GroupTimer, MemberId};
+use crate::group::subscriptions::hash_topics;
+use crate::message::STRING_BYTES_MAX;
+use crate::shard::TimerChange;
+use ottla_base::error::{ApiError, ErrorCode};
+use ottla_base::ids::{Offset, TopicId, TopicIdPartition, TopicName};
 
 /// The longest member id that Kafka takes.
 const MEMBER_ID_LENGTH_MAX: usize = 36;
@@ -53,7 +53,7 @@ pub struct ShareMemberAlive {
 
 impl ShareGroupHeartbeat {
     /// Refuses what no member may say.
-    pub(in crate::coordinator::group) fn check(&self) -> Result<(), ApiError> {
+    pub(in crate::group) fn check(&self) -> Result<(), ApiError> {
         let refused = if is_blank(&self.member_id) {
             "MemberId can't be empty."
         } else if self.member_id.len() > MEMBER_ID_LENGTH_MAX {
@@ -91,10 +91,7 @@ impl ShareGroupHeartbeat {
 
 impl ShareUpdate<'_> {
     /// Decides a heartbeat.
-    pub(in crate::coordinator::group) fn heartbeat(
-        &mut self,
-        request: &ShareGroupHeartbeat,
-    ) -> Result<ShareMemberAlive, ApiError> {
+    pub(in crate::group) fn heartbeat(&mut self, request: &ShareGroupHeartbeat) -> Result<ShareMemberAlive, ApiError> {
         let member_id = &request.member_id;
         let before = self.group.members.get(member_id).cloned();
         if request.epoch < 0 {
@@ -292,7 +289,7 @@ impl ShareUpdate<'_> {
     }
 
     /// Members leave, or their sessions have ended.
-    pub(in crate::coordinator::group) fn remove_members(&mut self, member_ids: &[MemberId]) {
+    pub(in crate::group) fn remove_members(&mut self, member_ids: &[MemberId]) {
         for member_id in member_ids
             .iter()
             .filter(|member_id| self.group.members.contains_key(*member_id))

@@ -35,8 +35,8 @@ use super::partitions::{PartitionSet, by_topic, partition_set};
 use super::record::GroupRecord;
 use super::requests::{GroupId, GroupState, GroupTimer, MemberId};
 use super::types::Group;
-use crate::coordinator::shard::TimerChange;
-use crate::ids::{Offset, TopicId, TopicIdPartition, TopicName, WallMillis};
+use crate::shard::TimerChange;
+use ottla_base::ids::{Offset, TopicId, TopicIdPartition, TopicName, WallMillis};
 
 /// Collects the changes of one decision about a share group.
 pub(super) type ShareUpdate<'a> = ModernUpdate<'a, ShareGroup>;

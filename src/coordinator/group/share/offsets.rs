@@ -12,11 +12,11 @@ use std::sync::Arc;
 
 use super::record::ShareMemberValue;
 use super::{ShareGroup, ShareMember, ShareUpdate};
-use crate::coordinator::group::partitions::{PartitionSet, PartitionsByTopic, by_topic};
-use crate::coordinator::group::record::GroupRecord;
-use crate::coordinator::group::requests::{GroupId, GroupState, MemberId};
-use crate::error::{ApiError, ErrorCode};
-use crate::ids::{Offset, TopicId, TopicIdPartition, TopicName};
+use crate::group::partitions::{PartitionSet, PartitionsByTopic, by_topic};
+use crate::group::record::GroupRecord;
+use crate::group::requests::{GroupId, GroupState, MemberId};
+use ottla_base::error::{ApiError, ErrorCode};
+use ottla_base::ids::{Offset, TopicId, TopicIdPartition, TopicName};
 
 /// Partitions that the share coordinator is to keep state of.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -93,7 +93,7 @@ pub struct ShareMemberDescription {
 }
 
 impl ShareGroup {
-    pub(in crate::coordinator::group) fn describe(&self) -> ShareGroupDescription {
+    pub(in crate::group) fn describe(&self) -> ShareGroupDescription {
         let member = |(member_id, member): (&MemberId, &ShareMember)| ShareMemberDescription {
             member_id: member_id.clone(),
             facts: member.facts.clone(),
@@ -109,7 +109,7 @@ impl ShareGroup {
     }
 
     /// The partitions whose state is kept.
-    pub(in crate::coordinator::group) fn shared_partitions(&self) -> Vec<SharedPartition> {
+    pub(in crate::group) fn shared_partitions(&self) -> Vec<SharedPartition> {
         let partition = |id: &TopicIdPartition| {
             let topic = self.shared.names.get(&id.topic).cloned().unwrap_or_else(|| "".into());
             SharedPartition { topic, id: *id }
@@ -121,11 +121,7 @@ impl ShareGroup {
 impl ShareGroup {
     /// The record after the deletion of topics, of which the share coordinator drops its state by itself; `None` if
     /// nothing changes.
-    pub(in crate::coordinator::group) fn without_topics(
-        &self,
-        id: &GroupId,
-        topics: &BTreeSet<TopicId>,
-    ) -> Option<GroupRecord> {
+    pub(in crate::group) fn without_topics(&self, id: &GroupId, topics: &BTreeSet<TopicId>) -> Option<GroupRecord> {
         let mut shared = (*self.shared).clone();
         shared.initialized.retain(|partition| !topics.contains(&partition.topic));
         shared.initializing.retain(|partition| !topics.contains(&partition.topic));
@@ -144,7 +140,7 @@ impl ShareUpdate<'_> {
     }
 
     /// The share coordinator has answered.
-    pub(in crate::coordinator::group) fn partitions_changed(&mut self, change: &SharedPartitionsChanged) {
+    pub(in crate::group) fn partitions_changed(&mut self, change: &SharedPartitionsChanged) {
         let mut shared = (*self.group.shared).clone();
         for partition in &change.initialized {
             // A deletion may have overtaken it.
@@ -165,10 +161,7 @@ impl ShareUpdate<'_> {
     }
 
     /// Prepares new start offsets.
-    pub(in crate::coordinator::group) fn set_offsets(
-        &mut self,
-        request: &SetShareOffsets,
-    ) -> Result<ShareInitialization, ApiError> {
+    pub(in crate::group) fn set_offsets(&mut self, request: &SetShareOffsets) -> Result<ShareInitialization, ApiError> {
         self.check_empty()?;
         let name = |topic: TopicId| Some((topic, self.context.image.topics.by_id(topic)?.name.clone()));
         let names = request.offsets.keys().filter_map(|partition| name(partition.topic)).collect();
@@ -180,7 +173,7 @@ impl ShareUpdate<'_> {
     }
 
     /// Prepares the deletion of state.
-    pub(in crate::coordinator::group) fn begin_deletion(
+    pub(in crate::group) fn begin_deletion(
         &mut self,
         topics: Option<&BTreeSet<TopicId>>,
     ) -> Result<ShareDeletion, ApiError> {

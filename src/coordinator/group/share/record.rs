@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
-use crate::coordinator::group::consumer::record::TopicPartitionsValue;
-use crate::coordinator::message::{of_one_version, structure};
-use crate::ids::{PartitionIndex, TopicId, TopicName};
+use crate::group::consumer::record::TopicPartitionsValue;
+use crate::message::{of_one_version, structure};
+use ottla_base::ids::{PartitionIndex, TopicId, TopicName};
 
 structure! {
     /// A member as it describes itself (`ShareGroupMemberMetadataValue`).

@@ -3,16 +3,16 @@
 use super::{
     BeginShareDeletion, SetShareOffsets, ShareGroup, ShareGroupHeartbeat, ShareUpdate, SharedPartitionsChanged,
 };
-use crate::coordinator::group::modern::{change, not_found};
-use crate::coordinator::group::requests::{GroupAnswer, GroupId};
-use crate::coordinator::group::types::Group;
-use crate::coordinator::group::{GroupEntry, GroupShard};
-use crate::coordinator::shard::{Decision, DecisionContext, RequestId};
-use crate::error::ApiError;
+use crate::group::modern::{change, not_found};
+use crate::group::requests::{GroupAnswer, GroupId};
+use crate::group::types::Group;
+use crate::group::{GroupEntry, GroupShard};
+use crate::shard::{Decision, DecisionContext, RequestId};
+use ottla_base::error::ApiError;
 
 impl GroupShard {
     /// The share group of this name.
-    pub(in crate::coordinator::group) fn share(&self, id: &GroupId) -> Option<&ShareGroup> {
+    pub(in crate::group) fn share(&self, id: &GroupId) -> Option<&ShareGroup> {
         match &self.groups.get(id)?.group {
             Group::Share(group) => Some(group),
             _ => None,
@@ -35,7 +35,7 @@ impl GroupShard {
         Ok(ShareUpdate::new(context, id.clone(), group))
     }
 
-    pub(in crate::coordinator::group) fn share_heartbeat(
+    pub(in crate::group) fn share_heartbeat(
         &self,
         context: &DecisionContext<'_>,
         request: &ShareGroupHeartbeat,
@@ -45,7 +45,7 @@ impl GroupShard {
         change(update, id, |update| update.heartbeat(request), GroupAnswer::ShareGroupHeartbeat)
     }
 
-    pub(in crate::coordinator::group) fn shared_partitions_changed(
+    pub(in crate::group) fn shared_partitions_changed(
         &self,
         context: &DecisionContext<'_>,
         changed: &SharedPartitionsChanged,
@@ -59,7 +59,7 @@ impl GroupShard {
         update.answer(id, Ok(GroupAnswer::SharedPartitionsChanged(())))
     }
 
-    pub(in crate::coordinator::group) fn set_share_offsets(
+    pub(in crate::group) fn set_share_offsets(
         &self,
         context: &DecisionContext<'_>,
         request: &SetShareOffsets,
@@ -69,7 +69,7 @@ impl GroupShard {
         change(update, id, |update| update.set_offsets(request), GroupAnswer::SetShareOffsets)
     }
 
-    pub(in crate::coordinator::group) fn begin_share_deletion(
+    pub(in crate::group) fn begin_share_deletion(
         &self,
         context: &DecisionContext<'_>,
         request: &BeginShareDeletion,

@@ -14,11 +14,11 @@ use super::{
     BeginShareDeletion, DescribeShareGroup, ListSharedPartitions, SetShareOffsets, ShareGroupHeartbeat,
     SharedPartitionsChanged,
 };
-use crate::coordinator::group::consumer::script::{partition_ids, show_partitions, show_values, topic_id};
-use crate::coordinator::group::partitions::{PartitionSet, by_topic};
-use crate::coordinator::group::record::GroupRecord;
-use crate::coordinator::group::requests::{GroupAnswer, GroupRequest};
-use crate::coordinator::script_lines::ScriptLine;
+use crate::group::consumer::script::{partition_ids, show_partitions, show_values, topic_id};
+use crate::group::partitions::{PartitionSet, by_topic};
+use crate::group::record::GroupRecord;
+use crate::group::requests::{GroupAnswer, GroupRequest};
+use crate::script_lines::ScriptLine;
 
 /// The request that a line stands for; `None` for other lines.
 pub fn request(words: &ScriptLine<'_>) -> Option<GroupRequest> {
@@ -129,8 +129,8 @@ pub fn show_answer(answer: &GroupAnswer) -> Option<String> {
     })
 }
 
-fn show_offsets(partitions: &std::collections::BTreeMap<crate::ids::TopicIdPartition, i64>) -> String {
-    let one = |(id, offset): (&crate::ids::TopicIdPartition, &i64)| {
+fn show_offsets(partitions: &std::collections::BTreeMap<ottla_base::ids::TopicIdPartition, i64>) -> String {
+    let one = |(id, offset): (&ottla_base::ids::TopicIdPartition, &i64)| {
         format!(" {}-{}@{offset}", id.topic.0 as u8 as char, id.partition)
     };
     partitions.iter().map(one).collect()

@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use super::tasks::{TaskId, TaskSet, Tasks};
 use super::topology::FittedTopology;
-use crate::ids::Offset;
+use ottla_base::ids::Offset;
 
 /// A member as the assignor sees it.
 #[derive(Clone, Debug)]

@@ -6,9 +6,9 @@ use std::sync::Arc;
 use super::record::{StreamsMemberValue, TopologyValue};
 use super::tasks::Tasks;
 use super::{StreamsGroup, StreamsMember};
-use crate::coordinator::group::modern::ModernGroup;
-use crate::coordinator::group::requests::{GroupId, GroupState, MemberId};
-use crate::ids::{PartitionIndex, TopicName};
+use crate::group::modern::ModernGroup;
+use crate::group::requests::{GroupId, GroupState, MemberId};
+use ottla_base::ids::{PartitionIndex, TopicName};
 
 /// StreamsGroupDescribe, for one group.
 #[derive(Clone, Debug)]
@@ -38,7 +38,7 @@ pub struct StreamsMemberDescription {
 }
 
 impl StreamsGroup {
-    pub(in crate::coordinator::group) fn describe(&self) -> StreamsGroupDescription {
+    pub(in crate::group) fn describe(&self) -> StreamsGroupDescription {
         let member = |(member_id, member): (&MemberId, &StreamsMember)| StreamsMemberDescription {
             member_id: member_id.clone(),
             facts: member.facts.clone(),

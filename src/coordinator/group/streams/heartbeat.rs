@@ -14,14 +14,14 @@ use super::record::{
 use super::tasks::{TaskId, Tasks};
 use super::topology::{FittedTopology, StatusDetail, StreamsStatus, fit, topics};
 use super::{GroupRecord, StreamsMember, StreamsUpdate};
-use crate::coordinator::group::consumer::record::TargetEpochValue;
-use crate::coordinator::group::limits::after;
-use crate::coordinator::group::requests::{GroupId, GroupTimer, InstanceId, MemberId};
-use crate::coordinator::group::subscriptions::hash_topics;
-use crate::coordinator::message::NullableStruct;
-use crate::coordinator::shard::TimerChange;
-use crate::error::{ApiError, ErrorCode};
-use crate::ids::{Offset, PartitionIndex, TopicName};
+use crate::group::consumer::record::TargetEpochValue;
+use crate::group::limits::after;
+use crate::group::requests::{GroupId, GroupTimer, InstanceId, MemberId};
+use crate::group::subscriptions::hash_topics;
+use crate::message::NullableStruct;
+use crate::shard::TimerChange;
+use ottla_base::error::{ApiError, ErrorCode};
+use ottla_base::ids::{Offset, PartitionIndex, TopicName};
 
 /// StreamsGroupHeartbeat. What is `None` has not changed since the last one.
 #[derive(Clone, Debug)]

@@ -5,13 +5,13 @@ use std::sync::Arc;
 use super::member::{StreamsProgress, TaskProgress};
 use super::topology::FittedTopology;
 use super::{GroupRecord, StreamsGroupHeartbeat, StreamsMemberAlive, StreamsUpdate, Tasks};
-use crate::coordinator::group::consumer::record::TargetEpochValue;
-use crate::coordinator::group::modern::{is_blank, unknown_instance};
-use crate::coordinator::group::requests::{GroupId, GroupTimer, InstanceId, MemberId};
-use crate::coordinator::message::STRING_BYTES_MAX;
-use crate::coordinator::shard::TimerChange;
-use crate::error::{ApiError, ErrorCode};
-use crate::ids::{check_topic_name, internal_topics};
+use crate::group::consumer::record::TargetEpochValue;
+use crate::group::modern::{is_blank, unknown_instance};
+use crate::group::requests::{GroupId, GroupTimer, InstanceId, MemberId};
+use crate::message::STRING_BYTES_MAX;
+use crate::shard::TimerChange;
+use ottla_base::error::{ApiError, ErrorCode};
+use ottla_base::ids::{check_topic_name, internal_topics};
 
 /// The epoch of a member that leaves for good.
 const LEAVING: i32 = -1;

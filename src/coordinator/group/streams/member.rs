@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use super::record::StreamsAssignmentValue;
 use super::tasks::{TaskId, TaskSet, Tasks, epochs, lists, lists_with_epochs, tasks};
-use crate::sabotage;
+use ottla_base::sabotage;
 
 /// How far a member is with its tasks; the numbers are Kafka's (`streams.MemberState`).
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

@@ -38,10 +38,10 @@ use super::modern::{ModernGroup, ModernUpdate};
 use super::record::GroupRecord;
 use super::requests::{CommitOffsets, GroupId, GroupState, GroupTimer, InstanceId, MemberId};
 use super::types::Group;
-use crate::coordinator::message::NullableStruct;
-use crate::coordinator::shard::TimerChange;
-use crate::error::ErrorCode;
-use crate::ids::{Offset, TopicName, WallMillis};
+use crate::message::NullableStruct;
+use crate::shard::TimerChange;
+use ottla_base::error::ErrorCode;
+use ottla_base::ids::{Offset, TopicName, WallMillis};
 
 /// Collects the changes of one decision about a streams group.
 pub(super) type StreamsUpdate<'a> = ModernUpdate<'a, StreamsGroup>;

@@ -3,8 +3,8 @@
 
 use std::sync::Arc;
 
-use crate::coordinator::message::{NullableStruct, of_one_version, structure};
-use crate::ids::{PartitionIndex, TopicName};
+use crate::message::{NullableStruct, of_one_version, structure};
+use ottla_base::ids::{PartitionIndex, TopicName};
 
 structure! {
     /// A name with a value: a client tag, or a setting.
@@ -144,7 +144,7 @@ of_one_version! {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::coordinator::message::RecordValue;
+    use crate::message::RecordValue;
 
     #[test]
     fn members_have_the_bytes_of_kafka() {

@@ -1,17 +1,17 @@
 //! The requests to streams groups, as the shard decides them (pure).
 
 use super::{StreamsGroup, StreamsGroupHeartbeat, StreamsUpdate};
-use crate::coordinator::group::modern::{change, not_found};
-use crate::coordinator::group::record::GroupRecord;
-use crate::coordinator::group::requests::{GroupAnswer, GroupId, GroupTimer};
-use crate::coordinator::group::types::Group;
-use crate::coordinator::group::{GroupEntry, GroupShard};
-use crate::coordinator::shard::{Decision, DecisionContext, RequestId};
-use crate::error::ApiError;
+use crate::group::modern::{change, not_found};
+use crate::group::record::GroupRecord;
+use crate::group::requests::{GroupAnswer, GroupId, GroupTimer};
+use crate::group::types::Group;
+use crate::group::{GroupEntry, GroupShard};
+use crate::shard::{Decision, DecisionContext, RequestId};
+use ottla_base::error::ApiError;
 
 impl GroupShard {
     /// The streams group of this name.
-    pub(in crate::coordinator::group) fn streams(&self, id: &GroupId) -> Option<&StreamsGroup> {
+    pub(in crate::group) fn streams(&self, id: &GroupId) -> Option<&StreamsGroup> {
         match &self.groups.get(id)?.group {
             Group::Streams(group) => Some(group),
             _ => None,
@@ -45,7 +45,7 @@ impl GroupShard {
         }
     }
 
-    pub(in crate::coordinator::group) fn streams_heartbeat(
+    pub(in crate::group) fn streams_heartbeat(
         &self,
         context: &DecisionContext<'_>,
         request: &StreamsGroupHeartbeat,
@@ -56,7 +56,7 @@ impl GroupShard {
     }
 
     /// A timer of a streams group fired.
-    pub(in crate::coordinator::group) fn expire_streams(
+    pub(in crate::group) fn expire_streams(
         &self,
         context: &DecisionContext<'_>,
         id: &GroupId,

@@ -11,9 +11,9 @@ use std::fmt::Write as _;
 
 use super::record::{InternalTopicValue, SubtopologyValue, TopologyValue};
 use super::{DescribeStreamsGroup, StreamsGroupHeartbeat, TaskId, Tasks};
-use crate::coordinator::group::record::GroupRecord;
-use crate::coordinator::group::requests::{GroupAnswer, GroupRequest};
-use crate::coordinator::script_lines::{ScriptLine, duration};
+use crate::group::record::GroupRecord;
+use crate::group::requests::{GroupAnswer, GroupRequest};
+use crate::script_lines::{ScriptLine, duration};
 
 fn internal(name: &str) -> Vec<InternalTopicValue> {
     vec![InternalTopicValue { name: name.into(), partitions: 0, replication_factor: 0, configs: Vec::new() }]

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::record::{StreamsTargetValue, SubtopologyTasks};
-use crate::ids::PartitionIndex;
+use ottla_base::ids::PartitionIndex;
 
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct TaskId {

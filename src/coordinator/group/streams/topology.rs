@@ -9,9 +9,9 @@ use std::sync::Arc;
 
 use super::record::{CopartitionValue, InternalTopicValue, SubtopologyValue, TopologyValue};
 use super::tasks::{TaskId, TaskSet};
-use crate::error::{ApiError, ErrorCode};
-use crate::ids::{PartitionIndex, TopicName};
-use crate::metadata::ClusterImage;
+use ottla_base::error::{ApiError, ErrorCode};
+use ottla_base::ids::{PartitionIndex, TopicName};
+use ottla_image::ClusterImage;
 
 /// How many missing topics an answer names.
 const NAMED_MAX: usize = 3;

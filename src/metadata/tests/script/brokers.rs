@@ -1,14 +1,14 @@
 //! The requests of brokers in scripts: registrations, heartbeats, ISRs, directories.
 
 use super::{Runner, Words, broker_lists, list};
-use crate::ids::{BrokerId, KafkaUuid, PartitionIndex, TopicId};
-use crate::metadata::controller::directories::AssignDirectories;
-use crate::metadata::controller::heartbeats::BrokerHeartbeat;
-use crate::metadata::controller::isr::AlterPartitions;
-use crate::metadata::{
+use crate::controller::directories::AssignDirectories;
+use crate::controller::heartbeats::BrokerHeartbeat;
+use crate::controller::isr::AlterPartitions;
+use crate::{
     AlterPartition, AlteredPartition, DirectoryAssignment, Heartbeat, HeartbeatAnswer, PartitionRegistration,
     Registration, incarnation_under,
 };
+use ottla_base::ids::{BrokerId, KafkaUuid, PartitionIndex, TopicId};
 
 impl Runner {
     /// `metadata-max=n`, `life=n`, `rack=r`, `dirs=1,2` (by default one that has the number of the broker),

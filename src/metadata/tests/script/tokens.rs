@@ -3,9 +3,9 @@
 use std::fmt::Debug;
 
 use super::{Runner, Words};
-use crate::error::ApiError;
-use crate::metadata::TokenChange;
-use crate::metadata::controller::tokens::{ChangeDelegationToken, CreateDelegationToken, SweepDelegationTokens};
+use crate::TokenChange;
+use crate::controller::tokens::{ChangeDelegationToken, CreateDelegationToken, SweepDelegationTokens};
+use ottla_base::error::ApiError;
 
 /// These errors have no message.
 fn told<T: Debug>(answer: Result<T, ApiError>) -> String {

@@ -8,17 +8,17 @@ use bytes::Bytes;
 use proptest::prelude::*;
 
 use super::*;
-use crate::env::memory::MemoryNetwork;
-use crate::ids::{BrokerId, LeaderEpoch, Offset, ProducerId, TopicIdPartition};
-use crate::metadata::PartitionRegistration;
-use crate::partitions::partition::appending::{Acks, Origin};
-use crate::partitions::partition::following::{FetchPosition, FetchedRecords, FollowerError};
-use crate::partitions::partition::reading::Isolation;
-use crate::partitions::stored_logs::{KnownDirs, StoredLogs};
-use crate::partitions::test_cluster::read_request;
-use crate::records::{self, BatchBuilder, BatchHeader};
-use crate::storage::dirs::DirOptions;
-use crate::storage::engine::{EngineOptions, MemoryDisk, VALUE_FILE_BYTES_MAX};
+use crate::partition::appending::{Acks, Origin};
+use crate::partition::following::{FetchPosition, FetchedRecords, FollowerError};
+use crate::partition::reading::Isolation;
+use crate::stored_logs::{KnownDirs, StoredLogs};
+use crate::test_cluster::read_request;
+use ottla_base::env::memory::MemoryNetwork;
+use ottla_base::ids::{BrokerId, LeaderEpoch, Offset, ProducerId, TopicIdPartition};
+use ottla_metadata::PartitionRegistration;
+use ottla_records::{BatchBuilder, BatchHeader};
+use ottla_storage::dirs::DirOptions;
+use ottla_storage::engine::{EngineOptions, MemoryDisk, VALUE_FILE_BYTES_MAX};
 
 const ID: TopicIdPartition = TopicIdPartition { topic: KafkaUuid(5), partition: 0 };
 const ME: BrokerId = BrokerId(1);
@@ -142,7 +142,7 @@ struct Model {
 impl Model {
     /// Appends a batch.
     fn note(&mut self, batch: Bytes) {
-        let batch = records::stamp(batch, self.end, self.epoch, records::Timestamps::Keep);
+        let batch = ottla_records::stamp(batch, self.end, self.epoch, ottla_records::Timestamps::Keep);
         let header = BatchHeader::parse(&batch).unwrap();
         self.end = header.next_offset();
         self.batches.push((header, batch));

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use proptest::prelude::*;
 
 use super::*;
-use crate::partitions::share::requests::LogBatch;
+use crate::share::requests::LogBatch;
 
 const LIMITS: DeliveryLimits =
     DeliveryLimits { deliveries_max: 5, locks_max: 20, lock_ms: 1000, renews: true, has_dead_letters: false };

@@ -6,10 +6,10 @@ use std::path::Path;
 use bytes::Bytes;
 
 use super::*;
-use crate::storage::engine::tests::killed;
-use crate::storage::engine::value_format::ValuePlace;
-use crate::storage::engine::{Engine, EngineOptions, Op, examine_values};
-use crate::storage::keys::{self, Family};
+use crate::engine::tests::killed;
+use crate::engine::value_format::ValuePlace;
+use crate::engine::{Engine, EngineOptions, Op, examine_values};
+use crate::keys::{self, Family};
 
 const OPTIONS: EngineOptions =
     EngineOptions { sync: true, value_file_bytes_max: 1 << 16, direct: true, read_cache_bytes: 8 << 20 };
@@ -17,7 +17,7 @@ const PARTITIONS: u32 = 20;
 const BATCH_BYTES: usize = 1000;
 
 /// Whatever lies in closed files is arranged.
-pub(in crate::storage::engine) const ALWAYS: Arrangement =
+pub(in crate::engine) const ALWAYS: Arrangement =
     Arrangement { files: 1, files_min: 1, partitions_min: 0, run_bytes: u64::MAX, gain_min: 0 };
 
 fn batch_of(partition: u32, base: i64, fill: u8) -> Bytes {

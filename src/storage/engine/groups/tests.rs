@@ -5,10 +5,10 @@ use std::fs;
 use bytes::Bytes;
 
 use super::*;
-use crate::env::Env;
-use crate::storage::engine::options::EngineOptions;
-use crate::storage::engine::values::{NewValue, ValueLog};
-use crate::storage::findings::Severity;
+use crate::engine::options::EngineOptions;
+use crate::engine::values::{NewValue, ValueLog};
+use crate::findings::Severity;
+use ottla_base::env::Env;
 
 fn open(root: &Path) -> ValueLog {
     let options = EngineOptions { sync: true, value_file_bytes_max: 1 << 20, direct: false, read_cache_bytes: 1 << 20 };

@@ -3,12 +3,12 @@
 use bytes::Bytes;
 
 use super::{Store, io_failed};
-use crate::storage::engine::chunk_cache::WANTED_SHARE;
-use crate::storage::engine::pending::StoredBatch;
-use crate::storage::engine::read_ahead::{RUN_ROWS_MAX, RowRun};
-use crate::storage::engine::value_format::ValuePlace;
-use crate::storage::engine::write::StorageFailure;
-use crate::storage::keys::{Family, Key};
+use crate::engine::chunk_cache::WANTED_SHARE;
+use crate::engine::pending::StoredBatch;
+use crate::engine::read_ahead::{RUN_ROWS_MAX, RowRun};
+use crate::engine::value_format::ValuePlace;
+use crate::engine::write::StorageFailure;
+use crate::keys::{Family, Key};
 
 /// Bytes of batches that a scan reads at first in one go, and at most.
 const SCAN_BYTES_MIN: usize = 64 << 10;
@@ -23,7 +23,7 @@ const SPAN_BYTES_MIN: usize = 64 << 10;
 const LOOK_AHEAD: usize = 4;
 
 impl Store {
-    pub(in crate::storage::engine) fn scan(
+    pub(in crate::engine) fn scan(
         &self,
         family: Family,
         range: (Key, Key),
@@ -37,7 +37,7 @@ impl Store {
         }
     }
 
-    pub(in crate::storage::engine) fn batches_from_floor(
+    pub(in crate::engine) fn batches_from_floor(
         &self,
         range: (Key, Key),
         at: Key,

@@ -3,27 +3,23 @@
 use std::io;
 
 use super::{Store, io_failed};
-use crate::storage::engine::copy_sources::{CopiedBatch, CopySources, GiveWay, PlacedBatch};
-use crate::storage::engine::pending::LivingBatches;
-use crate::storage::engine::value_format::{FileNumber, ValuePlace};
-use crate::storage::engine::values::NewValue;
-use crate::storage::engine::write::StorageFailure;
+use crate::engine::copy_sources::{CopiedBatch, CopySources, GiveWay, PlacedBatch};
+use crate::engine::pending::LivingBatches;
+use crate::engine::value_format::{FileNumber, ValuePlace};
+use crate::engine::values::NewValue;
+use crate::engine::write::StorageFailure;
 
 /// Bytes of copies that are in memory at a time.
 const GROUP_BYTES: usize = 4 << 20;
 
 impl Store {
     /// See [`super::super::values::ValueLog::unarranged`].
-    pub(in crate::storage::engine) fn unarranged(
-        &self,
-        after: FileNumber,
-        counts: (u64, u64),
-    ) -> Vec<(FileNumber, u64)> {
+    pub(in crate::engine) fn unarranged(&self, after: FileNumber, counts: (u64, u64)) -> Vec<(FileNumber, u64)> {
         self.0.values.unarranged(after, counts)
     }
 
     /// Opens closed files to copy from.
-    pub(in crate::storage::engine) fn sources(&self, numbers: &[FileNumber]) -> Result<CopySources, StorageFailure> {
+    pub(in crate::engine) fn sources(&self, numbers: &[FileNumber]) -> Result<CopySources, StorageFailure> {
         let open = |number: &FileNumber| Ok((*number, self.0.values.stored(*number)?));
         numbers
             .iter()
@@ -34,23 +30,23 @@ impl Store {
     }
 
     /// See [`super::super::values::ValueLog::want_numbers`].
-    pub(in crate::storage::engine) fn want_numbers(&self, count: u32) {
+    pub(in crate::engine) fn want_numbers(&self, count: u32) {
         self.0.values.want_numbers(count);
     }
 
     /// Files that hold so many bytes of copies.
-    pub(in crate::storage::engine) fn files_for(&self, bytes: u64) -> u32 {
+    pub(in crate::engine) fn files_for(&self, bytes: u64) -> u32 {
         self.0.values.files_for(bytes)
     }
 
     /// The first of these numbers, once the lane has left them out.
-    pub(in crate::storage::engine) fn spare_numbers(&self) -> Option<FileNumber> {
+    pub(in crate::engine) fn spare_numbers(&self) -> Option<FileNumber> {
         self.0.values.spare_numbers()
     }
 
     /// Copies batches that live, one behind the other, to the new file `number` until it is full. Returns how many of
     /// `batches` are done, and those that were copied.
-    pub(in crate::storage::engine) fn copy(
+    pub(in crate::engine) fn copy(
         &self,
         batches: &[PlacedBatch],
         number: FileNumber,
@@ -91,7 +87,7 @@ impl Store {
     }
 
     /// Deletes files whose batches, all of `batches`, were copied or are dead.
-    pub(in crate::storage::engine) fn drop_copied(
+    pub(in crate::engine) fn drop_copied(
         &self,
         numbers: &[FileNumber],
         batches: &[PlacedBatch],

@@ -4,11 +4,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::{Store, io_failed};
-use crate::storage::engine::copy_sources::PlacedBatch;
-use crate::storage::engine::pending::place_of;
-use crate::storage::engine::value_format::FileNumber;
-use crate::storage::engine::write::{Op, StorageFailure};
-use crate::storage::keys::{self, Family, Key};
+use crate::engine::copy_sources::PlacedBatch;
+use crate::engine::pending::place_of;
+use crate::engine::value_format::FileNumber;
+use crate::engine::write::{Op, StorageFailure};
+use crate::keys::{self, Family, Key};
 
 /// Share of dead bytes, in percent of all, above which living batches are written anew so that files can go.
 const GARBAGE_PERCENT_MAX: u64 = 10;
@@ -20,10 +20,7 @@ const TABLE_BYTES: u64 = 64 << 20;
 impl Store {
     /// Deletes value files in which nothing lives, and says which batches to move so that more files can go: those that
     /// share a file with the dead, if the dead are too many. They fit into `room` bytes; true if there are more.
-    pub(in crate::storage::engine) fn reclaim(
-        &self,
-        room: u64,
-    ) -> Result<(Vec<Vec<PlacedBatch>>, bool), StorageFailure> {
+    pub(in crate::engine) fn reclaim(&self, room: u64) -> Result<(Vec<Vec<PlacedBatch>>, bool), StorageFailure> {
         let closed = self.flushed_files()?;
         let living = self.living()?;
         let (mut all, mut dead, mut mixed) = (0, 0, Vec::new());
@@ -55,7 +52,7 @@ impl Store {
     }
 
     /// Reads batches that are to be moved. The lane only writes them: producers would wait for each of its reads.
-    pub(in crate::storage::engine) fn read_to_move(&self, batches: &[PlacedBatch]) -> Result<Vec<Op>, StorageFailure> {
+    pub(in crate::engine) fn read_to_move(&self, batches: &[PlacedBatch]) -> Result<Vec<Op>, StorageFailure> {
         let places: Vec<_> = batches.iter().map(|(_, place)| *place).collect();
         let read = self.0.values.read_uncached(&places).map_err(io_failed("read a batch"))?;
         let moves = batches.iter().zip(read).map(|(&(key, place), batch)| Some(Op::Move(key, place, batch?)));
@@ -71,7 +68,7 @@ impl Store {
     }
 
     /// Deletes every such file in which nothing lives.
-    pub(in crate::storage::engine) fn drop_dead_files(&self) -> Result<(), StorageFailure> {
+    pub(in crate::engine) fn drop_dead_files(&self) -> Result<(), StorageFailure> {
         let closed = self.flushed_files()?;
         let living = self.living()?;
         for (number, _) in closed.into_iter().filter(|(number, _)| !living.contains_key(number)) {

@@ -10,28 +10,28 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use super::{Active, NewValue, SpareNumbers, ValueLog, WRITE_BYTES};
-use crate::storage::engine::chunk_cache::ValueFile;
-use crate::storage::engine::direct::{self, Aligned};
-use crate::storage::engine::groups::StoredFile;
-use crate::storage::engine::row_changes::RowChanges;
-use crate::storage::engine::value_format::{ARRANGED, DRAFT, FileNumber, Position, SYNCED, draft_name_of, name_of};
+use crate::engine::chunk_cache::ValueFile;
+use crate::engine::direct::{self, Aligned};
+use crate::engine::groups::StoredFile;
+use crate::engine::row_changes::RowChanges;
+use crate::engine::value_format::{ARRANGED, DRAFT, FileNumber, Position, SYNCED, draft_name_of, name_of};
 
 /// A file of copies in the making.
-pub(in crate::storage::engine) struct CopyFile {
+pub(in crate::engine) struct CopyFile {
     active: Active,
     draft: PathBuf,
 }
 
 impl CopyFile {
     /// Appends a group. Returns where its first value lies; the others follow without a gap.
-    pub(in crate::storage::engine) fn append(&mut self, values: &[NewValue<'_>]) -> io::Result<u64> {
+    pub(in crate::engine) fn append(&mut self, values: &[NewValue<'_>]) -> io::Result<u64> {
         let position = Position { file: self.active.target.number, at: self.active.end() };
         self.active.put_group(SYNCED | ARRANGED, values, &RowChanges::with_capacity(0).finish())?;
         Ok(position.first_value())
     }
 
     /// Bytes so far.
-    pub(in crate::storage::engine) fn bytes(&self) -> u64 {
+    pub(in crate::engine) fn bytes(&self) -> u64 {
         self.active.end()
     }
 }
@@ -45,22 +45,18 @@ impl Drop for CopyFile {
 
 impl ValueLog {
     /// Has the lane leave out `count` numbers with one of its next groups.
-    pub(in crate::storage::engine) fn want_numbers(&self, count: u32) {
+    pub(in crate::engine) fn want_numbers(&self, count: u32) {
         *self.spare.lock() = SpareNumbers { wanted: count, first: None };
     }
 
     /// The first of the numbers that the lane has left out, once it has.
-    pub(in crate::storage::engine) fn spare_numbers(&self) -> Option<FileNumber> {
+    pub(in crate::engine) fn spare_numbers(&self) -> Option<FileNumber> {
         self.spare.lock().first
     }
 
     /// Numbers and bytes of the first closed files behind `after` that the lane has written, as much as `most` full
     /// ones; none if there are not even `least`.
-    pub(in crate::storage::engine) fn unarranged(
-        &self,
-        after: FileNumber,
-        (least, most): (u64, u64),
-    ) -> Vec<(FileNumber, u64)> {
+    pub(in crate::engine) fn unarranged(&self, after: FileNumber, (least, most): (u64, u64)) -> Vec<(FileNumber, u64)> {
         // The last one need not be full.
         let is_enough = |bytes: u64, count: u64| bytes > (count - 1) * self.options.value_file_bytes_max;
         let active = self.active();
@@ -78,22 +74,22 @@ impl ValueLog {
     }
 
     /// A closed file, to be read through the page cache.
-    pub(in crate::storage::engine) fn stored(&self, number: FileNumber) -> io::Result<StoredFile> {
+    pub(in crate::engine) fn stored(&self, number: FileNumber) -> io::Result<StoredFile> {
         StoredFile::open(&self.folder, number)
     }
 
     /// Files that hold so many bytes of copies.
-    pub(in crate::storage::engine) fn files_for(&self, bytes: u64) -> u32 {
+    pub(in crate::engine) fn files_for(&self, bytes: u64) -> u32 {
         (bytes / self.options.value_file_bytes_max + 1) as u32
     }
 
     /// True if a file of so many bytes takes no further group.
-    pub(in crate::storage::engine) fn is_full(&self, bytes: u64) -> bool {
+    pub(in crate::engine) fn is_full(&self, bytes: u64) -> bool {
         bytes >= self.options.value_file_bytes_max
     }
 
     /// Begins a file with a number that the lane has left out.
-    pub(in crate::storage::engine) fn begin_copies(&self, number: FileNumber) -> io::Result<CopyFile> {
+    pub(in crate::engine) fn begin_copies(&self, number: FileNumber) -> io::Result<CopyFile> {
         let draft = self.folder.join(draft_name_of(number));
         let file = direct::open(&draft, self.options.direct)?;
         let target = Arc::new(ValueFile::new(number, file, 0).behind(None));
@@ -102,7 +98,7 @@ impl ValueLog {
     }
 
     /// Makes a file part of the log. It has at least one group.
-    pub(in crate::storage::engine) fn add_copies(&self, copies: &CopyFile) -> io::Result<()> {
+    pub(in crate::engine) fn add_copies(&self, copies: &CopyFile) -> io::Result<()> {
         let target = &copies.active.target;
         target.file.sync_all()?;
         fs::rename(&copies.draft, self.folder.join(name_of(target.number)))?;

@@ -12,9 +12,9 @@ use std::ops::Range;
 use std::os::unix::fs::FileExt;
 use std::sync::LazyLock;
 
-use crate::storage::engine::direct::{Aligned, LARGE_PAGE};
-use crate::storage::engine::full::{is_full, unless_full};
-use crate::storage::engine::volume::BLOCK;
+use crate::engine::direct::{Aligned, LARGE_PAGE};
+use crate::engine::full::{is_full, unless_full};
+use crate::engine::volume::BLOCK;
 
 /// The largest usual size of groups that overwrite zeros. A shorter file gets none.
 const SMALL_GROUP_BYTES: u64 = 64 << 10;

@@ -9,17 +9,17 @@ use proptest::prelude::*;
 use tempfile::TempDir;
 
 use super::*;
-use crate::env::Env;
-use crate::ids::{KafkaUuid, TopicIdPartition};
-use crate::records::batch::rebuild;
-use crate::records::{self, BatchBuilder, BatchHeader, Checked, Codec, EndMarker};
-use crate::storage::append_origin::AppendOrigin;
-use crate::storage::engine::tests::killed;
-use crate::storage::engine::{Engine, EngineOptions};
-use crate::storage::log::{Incoming, LogHome};
-use crate::storage::producers::TransactionMarker;
-use crate::storage::reserve::Reserve;
-use crate::storage::tail::TailCache;
+use crate::append_origin::AppendOrigin;
+use crate::engine::tests::killed;
+use crate::engine::{Engine, EngineOptions};
+use crate::log::{Incoming, LogHome};
+use crate::producers::TransactionMarker;
+use crate::reserve::Reserve;
+use crate::tail::TailCache;
+use ottla_base::env::Env;
+use ottla_base::ids::{KafkaUuid, TopicIdPartition};
+use ottla_records::batch::rebuild;
+use ottla_records::{BatchBuilder, BatchHeader, Checked, Codec, EndMarker};
 
 const OPTIONS: EngineOptions =
     EngineOptions { sync: true, value_file_bytes_max: 1 << 14, direct: true, read_cache_bytes: 2 << 20 };
@@ -142,8 +142,8 @@ impl Rig {
         let mut found = Vec::new();
         for batch in self.batches(from) {
             let header = BatchHeader::parse(&batch).unwrap();
-            assert!(records::crc_matches(&batch));
-            for record in records::records(&batch).unwrap() {
+            assert!(ottla_records::crc_matches(&batch));
+            for record in ottla_records::records(&batch).unwrap() {
                 if record.offset(&header) >= from && !header.is_control() {
                     let key = record.key.as_deref().unwrap_or_default().to_vec();
                     found.push((record.offset(&header), key, record.value.map(|value| value.to_vec())));

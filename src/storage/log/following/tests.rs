@@ -7,17 +7,17 @@ use proptest::prelude::*;
 use tempfile::TempDir;
 
 use super::*;
-use crate::env::Env;
-use crate::ids::{KafkaUuid, TopicIdPartition};
-use crate::records::{BatchBuilder, Checked, Timestamps};
-use crate::storage::aborted::AbortedTransaction;
-use crate::storage::engine::tests::killed;
-use crate::storage::engine::{Engine, EngineOptions, MemoryDisk};
-use crate::storage::epochs::Epochs;
-use crate::storage::log::{Incoming, visit_aborted};
-use crate::storage::producers::TransactionMarker;
-use crate::storage::reserve::Reserve;
-use crate::storage::tail::TailCache;
+use crate::aborted::AbortedTransaction;
+use crate::engine::tests::killed;
+use crate::engine::{Engine, EngineOptions, MemoryDisk};
+use crate::epochs::Epochs;
+use crate::log::{Incoming, visit_aborted};
+use crate::producers::TransactionMarker;
+use crate::reserve::Reserve;
+use crate::tail::TailCache;
+use ottla_base::env::Env;
+use ottla_base::ids::{KafkaUuid, TopicIdPartition};
+use ottla_records::{BatchBuilder, Checked, Timestamps};
 
 const OPTIONS: EngineOptions =
     EngineOptions { sync: true, value_file_bytes_max: 1 << 14, direct: true, read_cache_bytes: 2 << 20 };

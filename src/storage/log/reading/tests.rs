@@ -4,14 +4,14 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, mpsc};
 
 use super::*;
-use crate::env::Env;
-use crate::ids::{KafkaUuid, TopicIdPartition};
-use crate::records::{BatchBuilder, Checked};
-use crate::storage::append_origin::AppendOrigin;
-use crate::storage::engine::{EngineOptions, Write};
-use crate::storage::log::{Incoming, LogHome, PartitionLog};
-use crate::storage::reserve::Reserve;
-use crate::storage::tail::TailCache;
+use crate::append_origin::AppendOrigin;
+use crate::engine::{EngineOptions, Write};
+use crate::log::{Incoming, LogHome, PartitionLog};
+use crate::reserve::Reserve;
+use crate::tail::TailCache;
+use ottla_base::env::Env;
+use ottla_base::ids::{KafkaUuid, TopicIdPartition};
+use ottla_records::{BatchBuilder, Checked};
 
 /// No chunk is kept in memory, so that every read sees the disk.
 const OPTIONS: EngineOptions =

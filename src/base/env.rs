@@ -1,0 +1,576 @@
+//! The one door to time, randomness, tasks, threads and sockets, so that a whole broker runs from a seed.
+//!
+//! Invariants: nothing else in the crate reads a clock, draws a random number, spawns or opens a socket (clippy's
+//! `disallowed-methods` forbids it). Timers are tokio's, so a paused runtime drives them. Every task belongs to one
+//! `Env` and dies with [`Env::abort_all`].
+
+#![allow(clippy::disallowed_methods, clippy::disallowed_types, reason = "this is the door")]
+
+mod cpu_load;
+mod deferred;
+mod duplex;
+#[doc(hidden)]
+pub mod memory;
+mod names;
+mod relay;
+mod timer;
+
+use std::future::Future;
+use std::io;
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::os::fd::AsRawFd;
+use std::os::unix::fs::MetadataExt;
+use std::path::Path;
+use std::pin::Pin;
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::{Arc, mpsc};
+use std::task::{Poll, Waker};
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use rand::{Rng, RngCore, SeedableRng};
+use rand_chacha::ChaCha12Rng;
+use socket2::{Domain, Protocol, SockRef, Socket, Type};
+use tokio::sync::Semaphore;
+use tokio::task::{AbortHandle, JoinHandle};
+use tokio::time::Instant;
+
+use self::cpu_load::CpuLoad;
+use crate::ids::{KafkaUuid, WallMillis};
+
+pub use deferred::{deferring, notify_soon};
+pub use duplex::Duplex;
+pub use names::canonical_host_name;
+pub use relay::WakeRelay;
+pub use timer::ReusedTimer;
+
+/// A future on the heap.
+pub type BoxFuture<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
+
+/// A bound listener.
+pub trait Listener: Send + Sync {
+    /// Waits for the next connection.
+    fn accept(&self) -> BoxFuture<'_, io::Result<(Box<dyn Duplex>, SocketAddr)>>;
+    /// The address that was bound, with the port the system chose if port 0 was asked for.
+    fn local_addr(&self) -> io::Result<SocketAddr>;
+}
+
+/// The network: the kernel's in production, turmoil's in simulation.
+pub trait Net: Send + Sync {
+    /// Binds `host:port`; an empty host, `0.0.0.0` or `::` means every interface, IPv4 and IPv6; a name means all of
+    /// its addresses.
+    fn bind<'a>(&'a self, host: &'a str, port: u16) -> BoxFuture<'a, io::Result<Box<dyn Listener>>>;
+    /// Connects to `host:port`.
+    fn connect<'a>(&'a self, host: &'a str, port: u16) -> BoxFuture<'a, io::Result<Box<dyn Duplex>>>;
+    /// The addresses of a host name; a network without names knows addresses only.
+    fn resolve<'a>(&'a self, host: &'a str) -> BoxFuture<'a, io::Result<Vec<IpAddr>>> {
+        Box::pin(async move { host.parse().map(|address| vec![address]).map_err(io::Error::other) })
+    }
+}
+
+/// Threads that [`Env::blocking`] may use at a time. The runtime has 512; the others are for [`Env::priority_blocking`]
+/// and for what the runtime itself looks up, such as the addresses of host names.
+const BLOCKING_THREADS_MAX: usize = 384;
+
+/// What the wall clock says.
+enum Wall {
+    System,
+    /// Milliseconds at a monotonic moment; moves with tokio's (possibly paused) clock.
+    From(WallMillis, Instant),
+}
+
+struct Inner {
+    wall: Wall,
+    rng: Mutex<ChaCha12Rng>,
+    net: Arc<dyn Net>,
+    tasks: Mutex<Vec<AbortHandle>>,
+    threads: Mutex<Vec<RunningThread>>,
+    simulated: bool,
+    is_aborted: AtomicBool,
+    gate: Arc<Mutex<Gate>>,
+    blocking: Arc<Semaphore>,
+    cpu_load: Mutex<CpuLoad>,
+}
+
+/// A thread, and a channel that is closed when it has done its work.
+struct RunningThread {
+    handle: std::thread::JoinHandle<()>,
+    worked: mpsc::Receiver<()>,
+}
+
+/// Holds the tasks of a simulated process back while it is closed.
+#[derive(Default)]
+struct Gate {
+    is_closed: bool,
+    waiting: Vec<Waker>,
+}
+
+impl Gate {
+    fn holds(&mut self, task: &Waker) -> bool {
+        if self.is_closed {
+            self.waiting.push(task.clone());
+        }
+        self.is_closed
+    }
+}
+
+/// Time, randomness, tasks and sockets of one broker process. Cheap to clone.
+#[derive(Clone)]
+pub struct Env(Arc<Inner>);
+
+impl Env {
+    /// The real world: system clock, operating-system randomness, kernel sockets.
+    pub fn real() -> Env {
+        Env::build(Wall::System, ChaCha12Rng::from_os_rng(), Arc::new(KernelNet), false)
+    }
+
+    /// A simulated world: every number drawn comes from `seed`, the wall clock starts at `wall_start_ms`.
+    pub fn simulated(seed: u64, wall_start_ms: WallMillis, net: Arc<dyn Net>) -> Env {
+        Env::build(Wall::From(wall_start_ms, Instant::now()), ChaCha12Rng::seed_from_u64(seed), net, true)
+    }
+
+    fn build(wall: Wall, rng: ChaCha12Rng, net: Arc<dyn Net>, simulated: bool) -> Env {
+        let tasks = Mutex::new(Vec::new());
+        let blocking = Arc::new(Semaphore::new(BLOCKING_THREADS_MAX));
+        let (rng, threads, gate) = (Mutex::new(rng), Mutex::default(), Arc::default());
+        let cpu_load = Mutex::new(CpuLoad::new(simulated));
+        Env(Arc::new(Inner {
+            wall,
+            rng,
+            net,
+            tasks,
+            threads,
+            simulated,
+            is_aborted: AtomicBool::new(false),
+            gate,
+            blocking,
+            cpu_load,
+        }))
+    }
+
+    /// Monotonic now.
+    pub fn now(&self) -> Instant {
+        Instant::now()
+    }
+
+    /// Wall-clock now, in milliseconds since the epoch.
+    pub fn wall_ms(&self) -> WallMillis {
+        match self.0.wall {
+            Wall::System => {
+                let since_epoch = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH);
+                since_epoch.map_or(0, |elapsed| elapsed.as_millis() as i64)
+            }
+            Wall::From(start_ms, start) => start_ms + start.elapsed().as_millis() as i64,
+        }
+    }
+
+    /// True if the processors of the machine have hardly been idle of late. Simulated ones have time to spare.
+    pub fn is_cpu_saturated(&self) -> bool {
+        // Another thread may be reading the load, which no worker waits for.
+        self.0.cpu_load.try_lock().is_some_and(|mut load| load.is_saturated(self.now()))
+    }
+
+    /// Has the processors count as saturated from now on.
+    #[doc(hidden)]
+    pub fn saturate_cpu(&self) {
+        *self.0.cpu_load.lock() = CpuLoad::Simulated { is_saturated: true };
+    }
+
+    /// Lets other threads of the machine go first, then other tasks, also those of sockets that have become ready.
+    pub async fn make_way(&self) {
+        if !self.0.simulated {
+            std::thread::yield_now();
+            tokio::task::yield_now().await;
+        }
+    }
+
+    /// Sleeps for `duration`.
+    pub async fn sleep(&self, duration: Duration) {
+        tokio::time::sleep(duration).await;
+    }
+
+    /// Blocks this thread for `duration`: for background work that leaves the disk to others. Never used in simulation.
+    pub fn sleep_blocking(&self, duration: Duration) {
+        std::thread::sleep(duration);
+    }
+
+    /// Sleeps until `deadline`.
+    pub async fn sleep_until(&self, deadline: Instant) {
+        tokio::time::sleep_until(deadline).await;
+    }
+
+    /// The output of `future`, or `None` after `duration`.
+    pub async fn timeout<F: Future>(&self, duration: Duration, future: F) -> Option<F::Output> {
+        tokio::time::timeout(duration, future).await.ok()
+    }
+
+    /// Spawns a task that ends with this `Env`. A panic ends the task only; the caller that awaits the handle sees it.
+    pub fn spawn<F>(&self, future: F) -> JoinHandle<F::Output>
+    where
+        F: Future + Send + 'static,
+        F::Output: Send + 'static,
+    {
+        self.spawn_boxed(Box::pin(future))
+    }
+
+    /// The runtime's code for a task is compiled once per type of its result, not once per task.
+    fn spawn_boxed<T: Send + 'static>(&self, mut future: BoxFuture<'static, T>) -> JoinHandle<T> {
+        let handle = if self.0.simulated {
+            let gate = self.0.gate.clone();
+            tokio::spawn(std::future::poll_fn(move |context| {
+                let is_held = gate.lock().holds(context.waker());
+                if is_held { Poll::Pending } else { future.as_mut().poll(context) }
+            }))
+        } else {
+            tokio::spawn(future)
+        };
+        let mut tasks = self.0.tasks.lock();
+        if tasks.len() >= 1024 && tasks.len().is_power_of_two() {
+            tasks.retain(|task| !task.is_finished());
+        }
+        tasks.push(handle.abort_handle());
+        handle
+    }
+
+    /// Stops every task of a simulated process where it is, as SIGSTOP does: time goes on, and nothing is done.
+    pub fn pause(&self) {
+        self.0.gate.lock().is_closed = true;
+    }
+
+    /// Has them go on.
+    pub fn resume(&self) {
+        let waiting = {
+            let mut gate = self.0.gate.lock();
+            gate.is_closed = false;
+            std::mem::take(&mut gate.waiting)
+        };
+        waiting.into_iter().for_each(Waker::wake);
+    }
+
+    /// Aborts every task spawned through this `Env`: the end of a process, for tests that crash a broker.
+    pub fn abort_all(&self) {
+        self.0.is_aborted.store(true, Ordering::Release);
+        for task in self.0.tasks.lock().drain(..) {
+            task.abort();
+        }
+    }
+
+    /// True after [`Env::abort_all`], or without a runtime: what is dropped with the tasks must not start others.
+    pub fn has_ended(&self) -> bool {
+        self.0.is_aborted.load(Ordering::Acquire) || tokio::runtime::Handle::try_current().is_err()
+    }
+
+    /// Runs blocking disk work off the async workers; inline in simulation, where no disk blocks. Clients can ask for
+    /// any amount of it, so it waits while `BLOCKING_THREADS_MAX` threads are busy with such work.
+    pub async fn blocking<T: Send + 'static>(&self, work: impl FnOnce() -> T + Send + 'static) -> T {
+        if self.0.simulated {
+            return work();
+        }
+        // The semaphore is never closed. The work keeps its permit, also when the caller has stopped waiting for it.
+        let permit = Arc::clone(&self.0.blocking).acquire_owned().await;
+        let work = move || {
+            let _permit = permit;
+            work()
+        };
+        self.priority_blocking(work).await
+    }
+
+    /// As [`Env::blocking`] for the few things that must not wait until clients have read what they want, such as
+    /// writes of the metadata quorum.
+    pub async fn priority_blocking<T: Send + 'static>(&self, work: impl FnOnce() -> T + Send + 'static) -> T {
+        if self.0.simulated {
+            return work();
+        }
+        // As in `spawn_boxed`: compiled once per type of the result.
+        let work: Box<dyn FnOnce() -> T + Send> = Box::new(work);
+        match tokio::task::spawn_blocking(work).await {
+            Ok(value) => value,
+            Err(failure) => match failure.try_into_panic() {
+                Ok(panic) => std::panic::resume_unwind(panic),
+                // The runtime ends and did not begin the work: whoever waits for it ends, too.
+                Err(_cancelled) => std::future::pending().await,
+            },
+        }
+    }
+
+    /// Starts a named operating-system thread. Never used in simulation.
+    pub fn thread(&self, name: &str, body: impl FnOnce() + Send + 'static) -> io::Result<()> {
+        assert!(!self.0.simulated, "a simulated broker has no threads");
+        let (working, worked) = mpsc::channel();
+        let work = move || {
+            let _working: mpsc::Sender<()> = working;
+            relay::IS_OUTSIDE.set(true);
+            body();
+        };
+        let handle = std::thread::Builder::new().name(name.to_owned()).spawn(work)?;
+        let mut threads = self.0.threads.lock();
+        threads.retain(|thread| !thread.handle.is_finished());
+        threads.push(RunningThread { handle, worked });
+        Ok(())
+    }
+
+    /// Starts a relay for tasks that such threads wake often. In simulation, or without file descriptors, they are
+    /// woken directly.
+    pub fn wake_relay(&self) -> WakeRelay {
+        let Some(Ok((relay, work))) = (!self.0.simulated).then(WakeRelay::new) else { return WakeRelay::default() };
+        self.spawn(work);
+        relay
+    }
+
+    /// Waits until every thread has ended, but no longer than `timeout`.
+    pub fn join_threads(&self, timeout: Duration) {
+        let deadline = self.now() + timeout;
+        let threads = std::mem::take(&mut *self.0.threads.lock());
+        for RunningThread { handle, worked } in threads {
+            let left = deadline.saturating_duration_since(self.now());
+            // What follows the work is short: the thread gives back what it alone has.
+            if worked.recv_timeout(left) == Err(mpsc::RecvTimeoutError::Disconnected) && handle.join().is_err() {
+                tracing::warn!("a thread ended with a panic");
+            }
+        }
+    }
+
+    /// True in simulation.
+    pub fn is_simulated(&self) -> bool {
+        self.0.simulated
+    }
+
+    /// A random number.
+    pub fn random_u64(&self) -> u64 {
+        self.0.rng.lock().next_u64()
+    }
+
+    /// A random text of 32 digits and letters, for one login.
+    pub fn random_text(&self) -> String {
+        format!("{:016x}{:016x}", self.random_u64(), self.random_u64())
+    }
+
+    /// A random number in `0..bound`; 0 if the bound is 0.
+    pub fn random_below(&self, bound: u64) -> u64 {
+        if bound == 0 { 0 } else { self.0.rng.lock().random_range(0..bound) }
+    }
+
+    /// A random version-4 id that does not start with `-` in its textual form, as `Uuid.randomUuid` promises.
+    pub fn random_uuid(&self) -> KafkaUuid {
+        loop {
+            let mut bytes = [0u8; 16];
+            self.0.rng.lock().fill_bytes(&mut bytes);
+            let id = KafkaUuid::from(uuid::Builder::from_random_bytes(bytes).into_uuid());
+            if !id.to_string().starts_with('-') {
+                return id;
+            }
+        }
+    }
+
+    /// Listens on a socket file, which replaces whatever has that name. Never used in simulation.
+    pub fn bind_local(&self, path: &Path) -> io::Result<LocalListener> {
+        match std::fs::remove_file(path) {
+            Err(failure) if failure.kind() != io::ErrorKind::NotFound => return Err(failure),
+            _ => {}
+        }
+        let listener = with_short_path(path, |path| tokio::net::UnixListener::bind(path))?;
+        Ok(LocalListener { listener, owner: std::fs::metadata(path)?.uid() })
+    }
+
+    /// Connects to a socket file.
+    pub fn connect_local(&self, path: &Path) -> io::Result<std::os::unix::net::UnixStream> {
+        with_short_path(path, |path| std::os::unix::net::UnixStream::connect(path))
+    }
+
+    /// The network.
+    pub fn net(&self) -> &dyn Net {
+        &*self.0.net
+    }
+}
+
+/// A listener on a socket file, for processes of the same user and of root.
+pub struct LocalListener {
+    listener: tokio::net::UnixListener,
+    owner: u32,
+}
+
+impl LocalListener {
+    /// Waits for the next connection of somebody who may connect.
+    pub async fn accept(&self) -> io::Result<Box<dyn Duplex>> {
+        loop {
+            let (stream, _) = self.listener.accept().await?;
+            let user = stream.peer_cred()?.uid();
+            if user == self.owner || user == 0 {
+                return Ok(Box::new(stream));
+            }
+        }
+    }
+}
+
+/// The kernel takes socket paths of 107 bytes; a longer one is reached through its folder.
+fn with_short_path<T>(path: &Path, open: impl FnOnce(&Path) -> io::Result<T>) -> io::Result<T> {
+    const SOCKET_PATH_BYTES_MAX: usize = 107;
+    match (path.parent(), path.file_name()) {
+        (Some(folder), Some(name)) if path.as_os_str().len() > SOCKET_PATH_BYTES_MAX => {
+            let folder = std::fs::File::open(folder)?;
+            open(&Path::new("/proc/self/fd").join(folder.as_raw_fd().to_string()).join(name))
+        }
+        _ => open(path),
+    }
+}
+
+/// Connections that may wait to be accepted; the kernel has a limit of its own (`net.core.somaxconn`).
+const BACKLOG: u32 = 1024;
+
+/// Bytes that a socket takes beyond those that TCP may send at once. Megabytes of them would leave the processor's
+/// caches before they are sent. Unlike a small send buffer, this does not limit a connection with a long round trip.
+const UNSENT_BYTES_MAX: u32 = 128 << 10;
+
+/// The kernel's TCP.
+struct KernelNet;
+
+/// One listener, or several on the same port of different addresses.
+struct KernelListener {
+    sockets: Vec<tokio::net::TcpListener>,
+    /// Which of them is asked first: the next one each time.
+    turn: AtomicUsize,
+}
+
+impl Net for KernelNet {
+    fn bind<'a>(&'a self, host: &'a str, port: u16) -> BoxFuture<'a, io::Result<Box<dyn Listener>>> {
+        Box::pin(async move {
+            let sockets = match host {
+                "" | "0.0.0.0" | "::" => vec![bind_everywhere(port).await?],
+                _ => names::bind_name(host, port).await?,
+            };
+            Ok(Box::new(KernelListener { sockets, turn: AtomicUsize::new(0) }) as Box<dyn Listener>)
+        })
+    }
+
+    fn connect<'a>(&'a self, host: &'a str, port: u16) -> BoxFuture<'a, io::Result<Box<dyn Duplex>>> {
+        Box::pin(async move {
+            let stream = tokio::net::TcpStream::connect(names::resolve(host, port).await?.as_slice()).await?;
+            stream.set_nodelay(true)?;
+            Ok(Box::new(stream) as Box<dyn Duplex>)
+        })
+    }
+
+    fn resolve<'a>(&'a self, host: &'a str) -> BoxFuture<'a, io::Result<Vec<IpAddr>>> {
+        Box::pin(async move { Ok(names::resolve(host, 0).await?.iter().map(SocketAddr::ip).collect()) })
+    }
+}
+
+/// Binds every interface, for both versions of IP as Java does: clients that resolve `localhost` may try `::1` only.
+async fn bind_everywhere(port: u16) -> io::Result<tokio::net::TcpListener> {
+    match bind_both(port) {
+        // A kernel without IPv6, or with it switched off.
+        Err(error) if matches!(error.raw_os_error(), Some(libc::EAFNOSUPPORT | libc::EADDRNOTAVAIL)) => {
+            names::listen(SocketAddr::from((Ipv4Addr::UNSPECIFIED, port)))
+        }
+        bound => bound,
+    }
+}
+
+fn bind_both(port: u16) -> io::Result<tokio::net::TcpListener> {
+    let socket = Socket::new(Domain::IPV6, Type::STREAM, Some(Protocol::TCP))?;
+    socket.set_only_v6(false)?;
+    socket.set_reuse_address(true)?;
+    socket.set_nonblocking(true)?;
+    socket.bind(&SocketAddr::from((Ipv6Addr::UNSPECIFIED, port)).into())?;
+    socket.listen(BACKLOG.cast_signed())?;
+    tokio::net::TcpListener::from_std(socket.into())
+}
+
+impl Listener for KernelListener {
+    fn accept(&self) -> BoxFuture<'_, io::Result<(Box<dyn Duplex>, SocketAddr)>> {
+        Box::pin(async move {
+            let first = self.turn.fetch_add(1, Ordering::Relaxed) % self.sockets.len();
+            let accepted = std::future::poll_fn(|context| {
+                let (later, sooner) = self.sockets.split_at(first);
+                let ready = sooner.iter().chain(later).find_map(|socket| match socket.poll_accept(context) {
+                    Poll::Ready(accepted) => Some(accepted),
+                    Poll::Pending => None,
+                });
+                ready.map_or(Poll::Pending, Poll::Ready)
+            });
+            let (stream, peer) = accepted.await?;
+            stream.set_nodelay(true)?;
+            // A kernel without this option only buffers more.
+            let _ = SockRef::from(&stream).set_tcp_notsent_lowat(UNSENT_BYTES_MAX);
+            Ok((Box::new(stream) as Box<dyn Duplex>, peer))
+        })
+    }
+
+    fn local_addr(&self) -> io::Result<SocketAddr> {
+        self.sockets.first().ok_or(io::ErrorKind::AddrNotAvailable)?.local_addr()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::atomic::AtomicBool;
+
+    use super::*;
+
+    #[test]
+    fn threads_are_waited_for_until_they_have_ended() {
+        let (env, has_worked) = (Env::real(), Arc::new(AtomicBool::new(false)));
+        let note = has_worked.clone();
+        let work = move || {
+            (0..1000).for_each(|_| std::thread::yield_now());
+            note.store(true, Ordering::Relaxed);
+        };
+        env.thread("worker", work).unwrap();
+        env.join_threads(Duration::from_secs(60));
+        assert!(has_worked.load(Ordering::Relaxed));
+    }
+
+    #[tokio::test]
+    async fn priority_work_does_not_wait_for_the_reads_of_clients() {
+        const THREADS_OF_THE_RUNTIME: usize = 512;
+        let env = Env::real();
+        let (end, ended) = mpsc::channel::<()>();
+        let ended = Arc::new(Mutex::new(ended));
+        let reads = (0..2 * THREADS_OF_THE_RUNTIME).map(|_| {
+            let (env, ended) = (env.clone(), ended.clone());
+            // The first waits for the channel to close, the others for the lock that the first holds.
+            env.clone().spawn(async move { env.blocking(move || ended.lock().recv().is_err()).await })
+        });
+        let reads: Vec<_> = reads.collect();
+        while env.0.blocking.available_permits() > 0 {
+            tokio::task::yield_now().await;
+        }
+        assert_eq!(env.priority_blocking(|| 7).await, 7);
+        drop(end);
+        for read in reads {
+            assert!(read.await.unwrap());
+        }
+    }
+
+    #[tokio::test]
+    async fn every_interface_is_bound_for_both_versions_of_ip() {
+        for host in ["", "0.0.0.0"] {
+            let listener = KernelNet.bind(host, 0).await.unwrap();
+            let port = listener.local_addr().unwrap().port();
+            let has_ipv6 = listener.local_addr().unwrap().is_ipv6();
+            for (name, works) in [("127.0.0.1", true), ("::1", has_ipv6)] {
+                let (connected, accepted) = tokio::join!(KernelNet.connect(name, port), async {
+                    if works { Some(listener.accept().await.unwrap().1) } else { None }
+                });
+                assert_eq!(connected.is_ok(), works, "{host:?} {name}");
+                let peer = accepted.map(|peer| peer.ip().to_canonical().to_string());
+                assert_eq!(peer, works.then(|| name.to_owned()), "{host:?}");
+            }
+        }
+    }
+
+    #[tokio::test]
+    async fn clients_reach_every_address_of_a_name() {
+        let listener = KernelNet.bind("localhost", 0).await.unwrap();
+        let port = listener.local_addr().unwrap().port();
+        for address in KernelNet.resolve("localhost").await.unwrap() {
+            let name = address.to_string();
+            if KernelNet.bind(&name, 0).await.is_err() {
+                continue; // The name has an address of IPv6, and the machine has not.
+            }
+            let (connected, accepted) = tokio::join!(KernelNet.connect(&name, port), listener.accept());
+            assert!(connected.is_ok(), "{address}");
+            assert_eq!(accepted.unwrap().1.ip(), address);
+        }
+    }
+}

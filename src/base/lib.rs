@@ -1,0 +1,13 @@
+//! What every other crate needs: ids, Kafka's error codes, `Env`, and types that two crates exchange without importing
+//! each other.
+//!
+//! An edit here rebuilds everything, so a type comes here only if no higher crate can hold it.
+
+pub mod delivery;
+pub mod env;
+pub mod error;
+pub mod ids;
+pub mod meta_store;
+pub mod sabotage;
+pub mod spans;
+pub mod verified;

@@ -1,0 +1,3 @@
+//! The engines of a broker: the parts that keep state or run tasks between requests.
+
+pub mod journal;

@@ -1,0 +1,175 @@
+//! The ACLs of the cluster, and those that apply to one resource.
+//!
+//! Invariant: an ACL is there once; a pattern without ACLs is absent. Pure.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use imbl::OrdMap;
+
+use crate::fields::{FieldReader, FieldWriter, MalformedMetadata};
+use ottla_security::acl::{Acl, AclRule, Operation, PatternType, Permission, ResourcePattern, ResourceType, WILDCARD};
+
+/// Every ACL, by what it is about.
+#[derive(Clone, PartialEq, Default, Debug)]
+pub struct Acls {
+    by_pattern: OrdMap<ResourcePattern, Arc<BTreeSet<AclRule>>>,
+}
+
+impl Acls {
+    /// Every ACL, in order.
+    pub fn iter(&self) -> impl Iterator<Item = (&ResourcePattern, &AclRule)> {
+        self.by_pattern.iter().flat_map(|(pattern, rules)| rules.iter().map(move |rule| (pattern, rule)))
+    }
+
+    pub fn contains(&self, acl: &Acl) -> bool {
+        self.by_pattern.get(&acl.pattern).is_some_and(|rules| rules.contains(&acl.rule))
+    }
+
+    /// The ACLs of one pattern.
+    fn of(&self, pattern: &ResourcePattern) -> Option<(&ResourcePattern, &BTreeSet<AclRule>)> {
+        self.by_pattern.get_key_value(pattern).map(|(pattern, rules)| (pattern, &**rules))
+    }
+
+    /// The ACLs that apply to the resource called `name`: its own, those of prefixes of its name, and those of every
+    /// resource of the type.
+    pub fn applying_to(
+        &self,
+        resource_type: ResourceType,
+        name: &str,
+    ) -> impl Iterator<Item = (&ResourcePattern, &AclRule)> {
+        let pattern = |pattern_type, name: &str| ResourcePattern { resource_type, pattern_type, name: name.to_owned() };
+        let mut found: Vec<(&ResourcePattern, &BTreeSet<AclRule>)> = Vec::new();
+        found.extend(self.of(&pattern(PatternType::Literal, name)));
+        // The last pattern up to a prefix is that prefix, or shows how much of the name a shorter one can have.
+        let mut prefix = name;
+        while !prefix.is_empty() {
+            let Some((last, rules)) = self.by_pattern.range(..=pattern(PatternType::Prefixed, prefix)).next_back()
+            else {
+                break;
+            };
+            if (last.resource_type, last.pattern_type) != (resource_type, PatternType::Prefixed) {
+                break;
+            }
+            let shared = shared_prefix(prefix, &last.name);
+            prefix = if shared.len() == last.name.len() {
+                found.push((last, &**rules));
+                shared.char_indices().next_back().map_or("", |(at, _)| &shared[..at])
+            } else {
+                shared
+            };
+        }
+        if name != WILDCARD {
+            found.extend(self.of(&pattern(PatternType::Literal, WILDCARD)));
+        }
+        found.into_iter().flat_map(|(pattern, rules)| rules.iter().map(move |rule| (pattern, rule)))
+    }
+
+    pub(super) fn set(&mut self, acl: &Acl, exists: bool) {
+        let mut rules = self.by_pattern.get(&acl.pattern).cloned().unwrap_or_default();
+        let set = Arc::make_mut(&mut rules);
+        match exists {
+            true => set.insert(acl.rule.clone()),
+            false => set.remove(&acl.rule),
+        };
+        if rules.is_empty() {
+            self.by_pattern.remove(&acl.pattern);
+        } else {
+            self.by_pattern.insert(acl.pattern.clone(), rules);
+        }
+    }
+}
+
+/// The part of `text` with which `other` begins, too.
+fn shared_prefix<'a>(text: &'a str, other: &str) -> &'a str {
+    let differs = text.char_indices().zip(other.chars()).find(|((_, one), other)| one != other);
+    let end = differs.map_or(text.len().min(other.len()), |((at, _), _)| at);
+    &text[..end]
+}
+
+pub(super) fn encode(acl: &Acl, out: &mut FieldWriter) {
+    let Acl { pattern, rule } = acl;
+    out.u8(pattern.resource_type.code() as u8);
+    out.u8(pattern.pattern_type.code() as u8);
+    out.str(&pattern.name);
+    out.str(&rule.principal);
+    out.str(&rule.host);
+    out.u8(rule.operation.code() as u8);
+    out.u8(rule.permission.code() as u8);
+}
+
+pub(super) fn decode(body: &mut FieldReader<'_>) -> Result<Acl, MalformedMetadata> {
+    fn coded<T>(body: &mut FieldReader<'_>, from: fn(i8) -> Option<T>) -> Result<T, MalformedMetadata> {
+        i8::try_from(body.u8()?).ok().and_then(from).ok_or(MalformedMetadata("an unknown word in an ACL"))
+    }
+    Ok(Acl {
+        pattern: ResourcePattern {
+            resource_type: coded(body, ResourceType::from_code)?,
+            pattern_type: coded(body, PatternType::from_code)?,
+            name: body.string()?,
+        },
+        rule: AclRule {
+            principal: body.string()?,
+            host: body.string()?,
+            operation: coded(body, Operation::from_code)?,
+            permission: coded(body, Permission::from_code)?,
+        },
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn acl(pattern_type: PatternType, name: &str) -> Acl {
+        let pattern = ResourcePattern { resource_type: ResourceType::Topic, pattern_type, name: name.into() };
+        let (principal, host) = (format!("User:{name}"), WILDCARD.to_owned());
+        Acl { pattern, rule: AclRule { principal, host, operation: Operation::Read, permission: Permission::Allow } }
+    }
+
+    #[test]
+    fn the_walk_over_prefixes_finds_what_a_search_of_everything_finds() {
+        let names = ["a", "ab", "abc", "abd", "ac", "b", "ba", "ż", "żó", "żółw", "żu", "*", "a*", "zz", "abcabc"];
+        let mut acls = Acls::default();
+        for other in [ResourceType::Group, ResourceType::Cluster] {
+            let mut acl = acl(PatternType::Prefixed, "a");
+            acl.pattern.resource_type = other;
+            acls.set(&acl, true);
+        }
+        // Every other name, so that there are gaps.
+        for (index, name) in names.iter().enumerate() {
+            if index % 3 != 1 {
+                acls.set(&acl(PatternType::Prefixed, name), true);
+            }
+            if index % 2 == 0 {
+                acls.set(&acl(PatternType::Literal, name), true);
+            }
+        }
+        for wanted in names.iter().copied().chain(["abcd", "abcabcd", "x", "żółwie", "", "aa", "~"]) {
+            let applies = |pattern: &ResourcePattern| match pattern.pattern_type {
+                _ if pattern.resource_type != ResourceType::Topic => false,
+                PatternType::Prefixed => wanted.starts_with(&pattern.name),
+                PatternType::Literal => pattern.name == wanted || pattern.name == WILDCARD,
+            };
+            let expected: BTreeSet<_> = acls.iter().filter(|(pattern, _)| applies(pattern)).collect();
+            let found: Vec<_> = acls.applying_to(ResourceType::Topic, wanted).collect();
+            assert_eq!(found.len(), expected.len(), "{wanted}: {found:?}");
+            assert_eq!(found.into_iter().collect::<BTreeSet<_>>(), expected, "{wanted}");
+        }
+    }
+
+    #[test]
+    fn removing_one_leaves_its_neighbours() {
+        let mut acls = Acls::default();
+        let mut other = acl(PatternType::Literal, "a");
+        other.rule.principal = "User:other".into();
+        let mine = acl(PatternType::Literal, "a");
+        for acl in [&mine, &other, &mine] {
+            acls.set(acl, true);
+        }
+        acls.set(&mine, false);
+        assert!(acls.contains(&other) && !acls.contains(&mine));
+        acls.set(&other, false);
+        assert_eq!(acls, Acls::default());
+    }
+}

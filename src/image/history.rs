@@ -1,0 +1,102 @@
+//! The history of a cluster: which founding its metadata log goes back to, and which recoveries it has passed.
+//!
+//! Two nodes with one cluster id may have logs that have nothing in common, or that parted at a recovery. Raft cannot
+//! tell, because terms and indexes repeat. The history is a setting of a broker whose name is no number: no request
+//! can name it, and every release keeps it in its snapshots. Pure.
+
+use std::fmt;
+
+use crate::ClusterImage;
+use crate::record::MetadataRecord;
+use crate::settings::ResourceKind;
+use ottla_base::ids::{KafkaUuid, WallMillis};
+
+const RESOURCE: &str = "quorum";
+const KEY: &str = "history";
+
+/// The history of a metadata log. The default is that of every cluster whose founder did not write one.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct History {
+    /// Drawn at the founding.
+    pub id: KafkaUuid,
+    pub founded_ms: WallMillis,
+    /// Some voters did not answer at the founding: one of them may have had a log.
+    pub is_partial: bool,
+    /// One id for each `ottla recover`, the oldest first.
+    pub recoveries: Vec<KafkaUuid>,
+}
+
+impl History {
+    /// The history that an image belongs to; `None` for an image without records.
+    pub fn of(image: &ClusterImage) -> Option<History> {
+        let written = || History::parse(image.settings.of(ResourceKind::Broker, RESOURCE).get(KEY)?);
+        (!image.cluster_id.is_none()).then(|| written().unwrap_or_default())
+    }
+
+    /// The record that makes this the history of an image.
+    pub fn record(&self) -> MetadataRecord {
+        let (name, key, value) = (RESOURCE.to_owned(), KEY.to_owned(), Some(self.to_string()));
+        MetadataRecord::Config { kind: ResourceKind::Broker, name, key, value }
+    }
+
+    /// True if one or more recoveries have made this history out of `other`.
+    pub fn is_recovered_from(&self, other: &History) -> bool {
+        self.id == other.id
+            && self.recoveries.len() > other.recoveries.len()
+            && self.recoveries.starts_with(&other.recoveries)
+    }
+
+    /// True after a recovery, unless the node has left its cluster with it (`--alone`): that recovery is its founding.
+    pub fn awaits_voters(&self) -> bool {
+        self.recoveries.last().is_some_and(|last| *last != self.id)
+    }
+
+    /// Reads the text that `Display` writes.
+    pub fn parse(text: &str) -> Option<History> {
+        let mut words = text.split(' ');
+        let (id, founded_ms) = (KafkaUuid::parse(words.next()?)?, words.next()?.parse().ok()?);
+        let is_partial = match words.next()? {
+            "partial" => true,
+            "whole" => false,
+            _ => return None,
+        };
+        Some(History { id, founded_ms, is_partial, recoveries: words.map(KafkaUuid::parse).collect::<Option<_>>()? })
+    }
+}
+
+impl fmt::Display for History {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} {} {}", self.id, self.founded_ms, if self.is_partial { "partial" } else { "whole" })?;
+        self.recoveries.iter().try_for_each(|recovery| write!(f, " {recovery}"))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn history(id: u128, recoveries: &[u128]) -> History {
+        let recoveries = recoveries.iter().copied().map(KafkaUuid).collect();
+        History { id: KafkaUuid(id), founded_ms: 5, is_partial: true, recoveries }
+    }
+
+    #[test]
+    fn a_snapshot_keeps_the_history() {
+        assert_eq!(History::of(&ClusterImage::default()), None);
+        let older = ClusterImage::default().replay(&[MetadataRecord::ClusterId { id: KafkaUuid(7).into() }]);
+        assert_eq!(History::of(&older), Some(History::default()));
+        for written in [History::default(), history(1, &[]), history(1, &[2, 3])] {
+            let snapshot = older.replay(&[written.record()]).encode_snapshot();
+            assert_eq!(History::of(&ClusterImage::decode_snapshot(&snapshot).unwrap()), Some(written));
+        }
+    }
+
+    #[test]
+    fn only_recoveries_of_the_same_founding_are_related() {
+        assert!(history(1, &[2, 3]).is_recovered_from(&history(1, &[])));
+        assert!(history(1, &[2, 3]).is_recovered_from(&history(1, &[2])));
+        assert!(!history(1, &[2]).is_recovered_from(&history(1, &[2])));
+        assert!(!history(1, &[2, 3]).is_recovered_from(&history(1, &[4])));
+        assert!(!history(1, &[2]).is_recovered_from(&history(9, &[])));
+    }
+}

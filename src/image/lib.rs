@@ -1,0 +1,252 @@
+//! The cluster as the metadata log describes it: immutable, structurally shared, and rebuilt by replay alone.
+//!
+//! Invariants: the same records give the same image, on every node and after every restart; an old image is never
+//! changed by a newer one; iteration is in the order of names and ids. A record that does not fit was not decided from
+//! this image: the node that finds one is no longer like the others and must stop. The image knows nothing of the rules
+//! by which the controller decides. Pure.
+
+pub mod acls;
+pub mod brokers;
+pub mod client_quotas;
+pub mod credentials;
+pub mod features;
+pub mod fields;
+pub mod history;
+pub mod partitions;
+pub mod record;
+pub mod settings;
+pub mod tokens;
+pub mod topics;
+
+use std::fmt;
+use std::io;
+
+use crate::acls::Acls;
+use crate::brokers::Brokers;
+use crate::client_quotas::ClientQuotas;
+use crate::credentials::ScramCredentials;
+use crate::features::Features;
+use crate::fields::{FieldReader, FieldWriter, MalformedMetadata};
+pub use crate::partitions::PartitionRegistration;
+pub use crate::record::MetadataRecord;
+use crate::record::RECORD_BYTES_MIN;
+pub use crate::settings::ResourceKind;
+use crate::settings::Settings;
+use crate::tokens::DelegationTokens;
+use crate::topics::{Topic, Topics};
+use ottla_base::ids::{BrokerId, ClusterId, KafkaUuid, PartitionIndex, ProducerId};
+use ottla_security::acl::Acl;
+
+/// Where in the log an image stands. A raft entry stamped with another index has no effect.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
+pub struct ImageIndex {
+    /// The epoch of the newest claim; 0 before the first.
+    pub controller_epoch: i32,
+    /// The offset the next record gets; the first record has offset 0.
+    pub next_offset: i64,
+}
+
+/// The controller that claimed the newest controller epoch.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct ActiveController {
+    pub node: BrokerId,
+    pub directory: KafkaUuid,
+    pub incarnation: KafkaUuid,
+}
+
+/// Everything the cluster has agreed on. Cheap to clone.
+#[derive(Clone, PartialEq, Default, Debug)]
+pub struct ClusterImage {
+    pub index: ImageIndex,
+    /// None until the first record.
+    pub cluster_id: ClusterId,
+    pub controller: Option<ActiveController>,
+    pub features: Features,
+    pub brokers: Brokers,
+    pub topics: Topics,
+    pub settings: Settings,
+    pub client_quotas: ClientQuotas,
+    pub acls: Acls,
+    pub scram_credentials: ScramCredentials,
+    pub delegation_tokens: DelegationTokens,
+    /// The first producer id that no broker has been given yet.
+    pub producer_ids: ProducerId,
+}
+
+/// Why a record cannot be replayed on an image.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct ReplayError(pub String);
+
+impl fmt::Display for ReplayError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "a metadata record does not fit: {}", self.0)
+    }
+}
+
+impl std::error::Error for ReplayError {}
+
+impl From<ReplayError> for std::io::Error {
+    fn from(error: ReplayError) -> std::io::Error {
+        std::io::Error::new(std::io::ErrorKind::InvalidData, error)
+    }
+}
+
+/// The version of the snapshot's bytes.
+const SNAPSHOT_VERSION: u8 = 0;
+
+impl ClusterImage {
+    /// The image after `batch`, which was decided from this image: a record that does not fit is a broken invariant.
+    pub fn replay(&self, batch: &[MetadataRecord]) -> ClusterImage {
+        match self.try_replay(batch) {
+            Ok(next) => next,
+            Err(error) => panic!("{error}"),
+        }
+    }
+
+    /// The image after `batch`, which comes from a disk or another node.
+    pub fn try_replay(&self, batch: &[MetadataRecord]) -> Result<ClusterImage, ReplayError> {
+        let mut next = self.clone();
+        next.apply_all(batch)?;
+        Ok(next)
+    }
+
+    /// Becomes the image after `batch`, as [`ClusterImage::replay`], and copies only what another image shares.
+    pub fn absorb(&mut self, batch: &[MetadataRecord]) {
+        if let Err(error) = self.apply_all(batch) {
+            panic!("{error}");
+        }
+    }
+
+    fn apply_all(&mut self, batch: &[MetadataRecord]) -> Result<(), ReplayError> {
+        for record in batch {
+            self.apply(record).map_err(ReplayError)?;
+            self.index.next_offset += 1;
+        }
+        Ok(())
+    }
+
+    fn apply(&mut self, record: &MetadataRecord) -> Result<(), String> {
+        match record {
+            MetadataRecord::ControllerClaim { epoch, node, directory, incarnation } => {
+                if self.index.controller_epoch.checked_add(1) != Some(*epoch) {
+                    let current = self.index.controller_epoch;
+                    return Err(format!("controller epoch {epoch} does not follow {current}"));
+                }
+                self.index.controller_epoch = *epoch;
+                let (node, directory, incarnation) = (*node, *directory, *incarnation);
+                self.controller = Some(ActiveController { node, directory, incarnation });
+            }
+            MetadataRecord::NoOp => {}
+            MetadataRecord::ClusterId { id } => self.cluster_id = id.clone(),
+            MetadataRecord::FeatureLevel { name, level } => self.features.set(name, *level),
+            MetadataRecord::RegisterBroker(broker) => self.brokers.register(broker.clone()),
+            MetadataRecord::UnregisterBroker { id, epoch } => self.brokers.unregister(*id, *epoch)?,
+            MetadataRecord::BrokerChange(change) => self.brokers.change(change, self.index.next_offset)?,
+            MetadataRecord::Topic { id, name } => self.topics.add(*id, name)?,
+            MetadataRecord::RemoveTopic { id } => {
+                let name = self.topics.remove(*id)?;
+                self.settings.forget(ResourceKind::Topic, &name);
+            }
+            MetadataRecord::Partition { topic, index, registration } => {
+                self.topics.add_partition(*topic, *index, registration.clone())?;
+            }
+            MetadataRecord::PartitionChange { topic, index, change } => {
+                self.topics.change_partition(*topic, *index, change)?;
+            }
+            MetadataRecord::Config { kind, name, key, value } => {
+                self.settings.set(*kind, name, key, value.as_deref());
+            }
+            MetadataRecord::ProducerIds { next } => self.producer_ids = *next,
+            MetadataRecord::ClientQuota { entity, key, value } => self.client_quotas.set(entity, key, *value),
+            MetadataRecord::ClearElr { topic } => self.topics.clear_elr(*topic)?,
+            MetadataRecord::AccessControl { acl, exists } => self.acls.set(acl, *exists),
+            MetadataRecord::ScramCredential { user, mechanism, credential } => {
+                self.scram_credentials.set(user, *mechanism, credential.as_ref());
+            }
+            MetadataRecord::DelegationToken { id, token } => self.delegation_tokens.set(id, token.as_ref()),
+        }
+        Ok(())
+    }
+
+    /// The image as bytes: its index, then the records that build it from nothing.
+    pub fn encode_snapshot(&self) -> Vec<u8> {
+        let records: Vec<MetadataRecord> = self.records();
+        let mut out = FieldWriter::new();
+        out.u8(SNAPSHOT_VERSION);
+        out.i32(self.index.controller_epoch);
+        out.i64(self.index.next_offset);
+        out.list(records.iter(), |out, record| record.encode(out));
+        out.into_bytes()
+    }
+
+    /// The records that build the image from nothing.
+    pub fn records(&self) -> Vec<MetadataRecord> {
+        let mut records = Vec::new();
+        if let Some(ActiveController { node, directory, incarnation }) = self.controller {
+            let epoch = self.index.controller_epoch;
+            records.push(MetadataRecord::ControllerClaim { epoch, node, directory, incarnation });
+        }
+        if !self.cluster_id.is_none() {
+            records.push(MetadataRecord::ClusterId { id: self.cluster_id.clone() });
+        }
+        let level = |(name, level): (&str, i16)| MetadataRecord::FeatureLevel { name: name.to_owned(), level };
+        records.extend(self.features.iter().map(level));
+        records.extend(self.brokers.iter().map(|broker| MetadataRecord::RegisterBroker((**broker).clone())));
+        // A deletion becomes a topic that is created and deleted, which every release can replay.
+        records.extend(self.topics.deletions().flat_map(|id| {
+            [MetadataRecord::Topic { id, name: "deleted".to_owned() }, MetadataRecord::RemoveTopic { id }]
+        }));
+        records.extend(self.topics.iter().flat_map(|topic| topic_records(topic)));
+        records.extend(self.settings.iter().map(|(kind, name, key, value)| {
+            let (name, key, value) = (name.to_owned(), key.to_owned(), Some(value.to_owned()));
+            MetadataRecord::Config { kind, name, key, value }
+        }));
+        for (entity, quotas) in self.client_quotas.iter() {
+            records.extend(quotas.iter().map(|(key, value)| {
+                let (entity, key) = (entity.clone(), key.clone());
+                MetadataRecord::ClientQuota { entity, key, value: Some(*value) }
+            }));
+        }
+        records.extend(self.acls.iter().map(|(pattern, rule)| {
+            let acl = Acl { pattern: pattern.clone(), rule: rule.clone() };
+            MetadataRecord::AccessControl { acl, exists: true }
+        }));
+        records.extend(self.scram_credentials.iter().map(|(user, mechanism, credential)| {
+            MetadataRecord::ScramCredential { user: user.to_owned(), mechanism, credential: Some(credential.clone()) }
+        }));
+        records.extend(
+            self.delegation_tokens
+                .iter()
+                .map(|(id, token)| MetadataRecord::DelegationToken { id: id.to_owned(), token: Some(token.clone()) }),
+        );
+        records.push(MetadataRecord::ProducerIds { next: self.producer_ids });
+        records
+    }
+
+    /// The image a snapshot holds.
+    pub fn decode_snapshot(bytes: &[u8]) -> io::Result<ClusterImage> {
+        let mut fields = FieldReader::new(bytes);
+        if fields.u8()? != SNAPSHOT_VERSION {
+            return Err(MalformedMetadata("a snapshot of an unknown version").into());
+        }
+        let index = ImageIndex { controller_epoch: fields.i32()?, next_offset: fields.i64()? };
+        let records = fields.list(RECORD_BYTES_MIN, MetadataRecord::decode)?;
+        if !fields.is_empty() {
+            return Err(MalformedMetadata("bytes behind the last record of a snapshot").into());
+        }
+        let mut empty = ClusterImage::default();
+        // The claim in a snapshot is the newest one of many, and raises the epoch from its predecessor.
+        empty.index.controller_epoch = index.controller_epoch.saturating_sub(1);
+        Ok(ClusterImage { index, ..empty.try_replay(&records)? })
+    }
+}
+
+fn topic_records(topic: &Topic) -> impl Iterator<Item = MetadataRecord> {
+    let head = MetadataRecord::Topic { id: topic.id, name: topic.name.to_string() };
+    let partitions = topic.partitions.iter().enumerate().map(|(index, registration)| MetadataRecord::Partition {
+        topic: topic.id,
+        index: index as PartitionIndex,
+        registration: registration.clone(),
+    });
+    std::iter::once(head).chain(partitions)
+}

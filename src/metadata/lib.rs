@@ -1,0 +1,66 @@
+//! What the cluster has agreed on, and the one way to change it.
+//!
+//! A *record* is a fact in the metadata log. The *image* is the state that all records together give (`ottla_image`). The
+//! *controller* decides about requests (`controller`): those that wait form a *round*, which is one entry of the raft
+//! log (`quorum`). `node` puts them together.
+
+#[cfg(test)]
+mod cluster_tests;
+mod controller;
+mod controller_connections;
+mod inquiry;
+mod node;
+mod quorum;
+mod recovery;
+mod remote;
+mod requests;
+#[cfg(test)]
+mod tests;
+mod voters;
+
+pub use controller::acls::DeletedAcls;
+pub use controller::client_quotas::{QuotaAlteration, duplicate as duplicate_quota_entity};
+pub use controller::credentials::{ScramAlterations, ScramUpsertion};
+pub use controller::directories::DirectoryAssignment;
+pub use controller::elections::Elected;
+pub use controller::features::{FeatureUpdate, UpgradeType};
+pub use controller::heartbeats::HeartbeatAnswer;
+pub use controller::isr::{AlterPartition, Altered, AlteredPartition};
+pub use controller::partition_change::Election;
+pub use controller::partitions::{Growth, MutationQuota};
+pub use controller::reassignments::{Reassignment, is_under_way};
+pub use controller::registrations::{Registration, incarnation_under, lock_of};
+pub use controller::rules::{ControllerSettings, FeatureRanges, Rules, SettingsCheck, TokenLifetimes, TopicDefaults};
+pub use controller::sessions::{Heartbeat, HeartbeatConnection};
+pub use controller::settings::{Alteration, CORDONED_DIRS, SettingAlteration, SettingChange};
+pub use controller::tokens::TokenChange;
+pub use controller::topics::{CreatedTopic, NewTopic};
+pub use inquiry::{QuorumInquiry, Unreached};
+pub use node::{BrokerProfile, Metadata, MetadataOptions, SNAPSHOT_LOG_BYTES};
+pub use ottla_base::meta_store::{MemoryStore, MetaStore, StoreWrite};
+pub use ottla_image::acls::Acls;
+pub use ottla_image::brokers::{Broker, BrokerChange, Brokers, Endpoint};
+pub use ottla_image::client_quotas::{
+    CONNECTION_CREATION_RATE, CONSUMER_BYTE_RATE, CONTROLLER_MUTATION_RATE, ClientQuotas, PRODUCER_BYTE_RATE,
+    QuotaEntity, QuotaFilter, QuotaMap, QuotaMatch, QuotaName, QuotaValue, REQUEST_PERCENTAGE, part as quota_part,
+};
+pub use ottla_image::credentials::ScramCredentials;
+pub use ottla_image::features::Features;
+pub use ottla_image::history::History;
+pub use ottla_image::partitions::{PartitionChange, PartitionRegistration, directory};
+pub use ottla_image::record::MetadataRecord;
+pub use ottla_image::settings::{ResourceKind, SettingMap, Settings};
+pub use ottla_image::tokens::{DelegationToken, DelegationTokens};
+pub use ottla_image::topics::{Topic, TopicChanges, Topics};
+pub use ottla_image::{ActiveController, ClusterImage, ImageIndex, ReplayError};
+pub use quorum::describe::{QuorumReplica, QuorumState};
+pub use quorum::figures::QuorumFigures;
+pub use quorum::rewrite::{write_joining, write_only_voter};
+pub use quorum::settings::{QuorumSettings, StartError, Timing};
+pub use quorum::standing::RaftStanding;
+pub use quorum::stored::{
+    StoredEntry, StoredMetadata, StoredPayload, read_bootstrap, write_bootstrap, write_first_voters,
+};
+pub use quorum::types::{Member, MemberEndpoint, VoterChange, VoterId};
+pub use recovery::{Recovery, SurvivingCopy};
+pub use remote::protocol_name;

@@ -1,0 +1,60 @@
+//! What this broker hosts: partitions by id, kept in step with the cluster image.
+//!
+//! [`Partitions`] finds a partition, and [`Partition`] appends, reads and replicates. [`Fetch`] reads several
+//! partitions for a client. Tasks do the rest: the [`Reconciler`] alone creates and deletes partitions and gives them
+//! their roles; [`Fetchers`] fetch from leaders; [`RetentionSweep`] and [`Cleaner`] delete what a topic's policy says;
+//! [`Moves`] takes logs to other directories. News travels upwards as [`PartitionEvent`]s, in order per partition.
+//!
+//! The files import each other without a circle. So each imports a type from the file that defines it, never from here.
+
+mod active_producer;
+mod arranger;
+mod broker_life;
+mod cleaner;
+mod cleaner_figures;
+mod directory_reports;
+mod disk_watch;
+mod fetch;
+mod fetcher;
+mod isr_changes;
+mod log_dir_contents;
+mod log_dirs;
+mod moves;
+mod partition;
+mod partition_queue;
+mod reconciler;
+mod registry;
+mod replicas;
+mod replication;
+mod replication_quota;
+mod retention_sweep;
+pub mod share;
+mod stored_logs;
+#[cfg(test)]
+mod test_cluster;
+mod unclaimed;
+mod verifications;
+mod waiters;
+
+pub use active_producer::ActiveProducer;
+pub use arranger::Arranger;
+pub use broker_life::DirLife;
+pub use cleaner::Cleaner;
+pub use directory_reports::DirectoryReports;
+pub use disk_watch::DiskWatch;
+pub use fetch::{Fetch, FetchParams, PartitionFetch, Reads, brokers_in_rack};
+pub use fetcher::Fetchers;
+pub use isr_changes::{IsrChanges, shrink_isrs};
+pub use log_dir_contents::{HostedLog, LogDir};
+pub use log_dirs::{LogDirs, LostDir, is_cordoned};
+pub use moves::Moves;
+pub use ottla_base::verified::Verified;
+pub use partition::Partition;
+pub use partition::appending::{Acks, AppendRefused, Origin, Produced};
+pub use partition::reading::{Divergence, Isolation, LogOffsets, OffsetReader, Read, ReadRequest};
+pub use reconciler::{PartitionEvent, Reconciler};
+pub use registry::Partitions;
+pub use replicas::IsrProposal;
+pub use replication::ReplicationContext;
+pub use retention_sweep::RetentionSweep;
+pub use waiters::{FetchWait, FetchWaits};

@@ -1,0 +1,549 @@
+//! Connections to other nodes of the cluster: opened when they are needed, pipelined, opened again after a failure.
+//!
+//! One task owns a connection. Requests reach it through a bounded queue and are answered in the order in which they
+//! were sent, as every Kafka broker answers. A request that times out closes the connection, as in Kafka's clients: the
+//! next one must not wait behind it. So requests that may take long (a fetch) and those that may not (a heartbeat) need
+//! a [`Peer`] each.
+//!
+//! Invariants: a call ends at its deadline at the latest; at most `IN_FLIGHT_MAX` requests are in flight and as many
+//! wait; a response is walked by the guard before it is decoded; memory for a response grows with the bytes that
+//! arrived.
+
+pub mod kubernetes;
+mod login;
+pub mod tokens;
+pub mod web;
+
+use std::collections::VecDeque;
+use std::fmt;
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::{Buf, BufMut, Bytes, BytesMut};
+use kafka_protocol::protocol::{Decodable, Request};
+use tokio::io::{AsyncReadExt, AsyncWriteExt, WriteHalf};
+use tokio::sync::{mpsc, oneshot};
+use tokio::time::Instant;
+
+use ottla_base::env::{Duplex, Env};
+use ottla_security::listeners::OutgoingSecurity;
+use ottla_wire::frame::{FrameBuffer, SIZE_BYTES};
+use ottla_wire::header::{self, RequestHead};
+use ottla_wire::{bridge, guard, schema};
+
+/// Most requests in flight on one connection; as many wait in the queue, and further callers wait for a place in it.
+const IN_FLIGHT_MAX: usize = 64;
+
+/// The largest response: a snapshot or a fetch of the largest batches.
+const RESPONSE_BYTES_MAX: usize = 256 << 20;
+
+/// Requests are collected up to this size while the socket takes no more.
+const OUTGOING_BYTES: usize = 1 << 20;
+
+/// Where a node listens.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, serde::Serialize, serde::Deserialize)]
+pub struct Address {
+    pub host: String,
+    pub port: u16,
+}
+
+impl fmt::Display for Address {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if self.host.contains(':') {
+            write!(f, "[{}]:{}", self.host, self.port)
+        } else {
+            write!(f, "{}:{}", self.host, self.port)
+        }
+    }
+}
+
+/// Why a request has no response, in a sentence for the log.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum PeerFailed {
+    /// The request was not sent: it has no effect.
+    NotSent(String),
+    /// The request was sent and may take effect.
+    Unanswered(String),
+}
+
+impl fmt::Display for PeerFailed {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (PeerFailed::NotSent(why) | PeerFailed::Unanswered(why)) = self;
+        f.write_str(why)
+    }
+}
+
+impl std::error::Error for PeerFailed {}
+
+/// Opens every connection to other nodes of the cluster, and logs in on it. Cheap to clone.
+#[derive(Clone)]
+pub struct Connector {
+    env: Env,
+    security: Arc<OutgoingSecurity>,
+}
+
+impl Connector {
+    /// Connects to listeners that have this security.
+    pub fn new(env: &Env, security: &OutgoingSecurity) -> Connector {
+        Connector { env: env.clone(), security: Arc::new(security.clone()) }
+    }
+
+    /// Connects without encryption and authentication, as to listeners of the protocol PLAINTEXT.
+    pub fn plaintext(env: &Env) -> Connector {
+        Connector::new(env, &OutgoingSecurity::default())
+    }
+
+    /// A handle on a connection to `address`, which is opened by the first call.
+    pub fn peer(&self, address: Address, client_id: &str) -> Peer {
+        let (calls, queue) = mpsc::channel(IN_FLIGHT_MAX);
+        let address = Arc::new(address);
+        let link = PeerConnection {
+            connector: self.clone(),
+            address: address.clone(),
+            client_id: client_id.into(),
+            queue,
+            next_id: 0,
+        };
+        self.env.spawn(link.run());
+        Peer { env: self.env.clone(), address, calls }
+    }
+
+    /// Time, randomness and tasks of the process that connects.
+    pub fn env(&self) -> &Env {
+        &self.env
+    }
+
+    /// Opens a connection on which requests can be sent.
+    pub async fn open(&self, address: &Address) -> io::Result<Box<dyn Duplex>> {
+        Ok(self.open_for(address).await?.0)
+    }
+
+    /// A new connection, and how long its login counts.
+    async fn open_for(&self, address: &Address) -> io::Result<(Box<dyn Duplex>, Option<Duration>)> {
+        let mut stream = self.env.net().connect(&address.host, address.port).await?;
+        if let Some(tls) = &self.security.tls {
+            stream = tls.connect(&address.host, stream).await?;
+        }
+        let session = match self.security.credentials() {
+            Some(credentials) => login::log_in(&self.env, &mut *stream, &credentials).await?,
+            None => None,
+        };
+        Ok((stream, session))
+    }
+}
+
+/// A connection to one address. Cheap to clone; dropping the last handle closes the connection.
+#[derive(Clone)]
+pub struct Peer {
+    env: Env,
+    address: Arc<Address>,
+    calls: mpsc::Sender<QueuedRequest>,
+}
+
+/// A request in the queue of a connection.
+struct QueuedRequest {
+    api_key: i16,
+    version: i16,
+    body: Bytes,
+    deadline: Instant,
+    answer: oneshot::Sender<Result<Bytes, PeerFailed>>,
+}
+
+impl Peer {
+    /// The address that it connects to.
+    pub fn address(&self) -> &Address {
+        &self.address
+    }
+
+    /// Sends a request and waits for its answer, for as long as `deadline` at most.
+    pub async fn call<Q: Request>(
+        &self,
+        version: i16,
+        request: &Q,
+        deadline: Duration,
+    ) -> Result<Q::Response, PeerFailed> {
+        let body = encode(version, request).map_err(PeerFailed::NotSent)?;
+        let answer = self.call_raw(Q::KEY, version, body, deadline).await?;
+        decode::<Q>(version, answer).map_err(|why| {
+            PeerFailed::Unanswered(format!("{}: the answer to API {} cannot be read: {why}", self.address, Q::KEY))
+        })
+    }
+
+    /// Sends a body that is already encoded, and gives the body of the answer. The answer was not walked.
+    pub async fn call_raw(
+        &self,
+        api_key: i16,
+        version: i16,
+        body: Bytes,
+        deadline: Duration,
+    ) -> Result<Bytes, PeerFailed> {
+        let ended = || PeerFailed::NotSent(format!("{}: this node is ending", self.address));
+        let (answer, answered) = oneshot::channel();
+        let deadline = self.env.now() + deadline;
+        let call = QueuedRequest { api_key, version, body, deadline, answer };
+        let sent = tokio::select! {
+            biased;
+            sent = self.calls.send(call) => sent,
+            () = self.env.sleep_until(deadline) => return Err(timed_out(&self.address, PeerFailed::NotSent)),
+        };
+        sent.map_err(|_| ended())?;
+        tokio::select! {
+            biased;
+            answer = answered => answer.map_err(|_| ended())?,
+            () = self.env.sleep_until(deadline) => Err(timed_out(&self.address, PeerFailed::Unanswered)),
+        }
+    }
+}
+
+fn timed_out(address: &Address, failed: fn(String) -> PeerFailed) -> PeerFailed {
+    failed(format!("{address}: request timed out"))
+}
+
+/// The body of a request of `version`. The error is a sentence for the log.
+pub fn encode<Q: Request>(version: i16, request: &Q) -> Result<Bytes, String> {
+    let known = bridge::via(Q::KEY, version);
+    let mut body = BytesMut::new();
+    request.encode(&mut body, known).map_err(|error| format!("API {} version {known}: {error}", Q::KEY))?;
+    match (schema::request(Q::KEY, known), schema::request(Q::KEY, version)) {
+        (Some(from), Some(to)) if known != version => {
+            bridge::reshape(from, to, &body).map_err(|malformed| malformed.to_string())
+        }
+        _ => Ok(body.freeze()),
+    }
+}
+
+/// The answer to a `Q` of `version` from its body, which is walked first. The error is a sentence for the log.
+pub fn decode<Q: Request>(version: i16, body: Bytes) -> Result<Q::Response, String> {
+    let shape = schema::response(Q::KEY, version).ok_or("an unknown version")?;
+    guard::walk(shape, &body).map_err(|malformed| malformed.to_string())?;
+    let known = bridge::via(Q::KEY, version);
+    let mut body = match schema::response(Q::KEY, known) {
+        Some(older) if known != version => {
+            bridge::reshape(shape, older, &body).map_err(|malformed| malformed.to_string())?
+        }
+        _ => body,
+    };
+    Q::Response::decode(&mut body, known).map_err(|error| error.to_string())
+}
+
+/// The share of a login's life after which its connection makes way for a new one.
+const SESSION_SHARE: f64 = 0.85;
+
+/// The task that owns a connection.
+struct PeerConnection {
+    connector: Connector,
+    address: Arc<Address>,
+    client_id: Arc<str>,
+    queue: mpsc::Receiver<QueuedRequest>,
+    next_id: i32,
+}
+
+/// A request that was sent and has no response yet.
+struct InFlight {
+    correlation_id: i32,
+    api_key: i16,
+    version: i16,
+    deadline: Instant,
+    answer: oneshot::Sender<Result<Bytes, PeerFailed>>,
+}
+
+impl PeerConnection {
+    /// Runs until the last handle is dropped.
+    async fn run(mut self) {
+        while let Some(first) = self.queue.recv().await {
+            match self.connect(first.deadline).await {
+                Ok((stream, session)) => {
+                    let mut in_flight = VecDeque::new();
+                    let retires = session
+                        .and_then(|session| self.connector.env.now().checked_add(session.mul_f64(SESSION_SHARE)));
+                    let ended = self.serve(stream, retires, first, &mut in_flight).await;
+                    let Some(why) = ended else { return };
+                    tracing::debug!(peer = %self.address, why, "node disconnected");
+                    for call in in_flight {
+                        // The caller may have given up.
+                        let why = format!("{}: {why}", self.address);
+                        let _ = call.answer.send(Err(PeerFailed::Unanswered(why)));
+                    }
+                }
+                Err(why) => self.fail_all(first, &why),
+            }
+        }
+    }
+
+    async fn connect(&self, deadline: Instant) -> Result<(Box<dyn Duplex>, Option<Duration>), String> {
+        let timeout = deadline.saturating_duration_since(self.connector.env.now());
+        match self.connector.env.timeout(timeout, self.connector.open_for(&self.address)).await {
+            None => Err("connection setup timed out".into()),
+            Some(connected) => connected.map_err(|failure| failure.to_string()),
+        }
+    }
+
+    /// Fails `first` and all requests that wait for the same connection.
+    fn fail_all(&mut self, first: QueuedRequest, why: &str) {
+        tracing::debug!(peer = %self.address, why, "connection to node could not be established");
+        let mut next = Some(first);
+        while let Some(call) = next {
+            let why = format!("{}: {why}", self.address);
+            // The caller may have given up.
+            let _ = call.answer.send(Err(PeerFailed::NotSent(why)));
+            next = self.queue.try_recv().ok();
+        }
+    }
+
+    /// Sends requests and receives responses until the connection fails, and says why; `None` after the last handle was
+    /// dropped. From `retires` on nothing more is sent, because the other side would close the connection over it.
+    async fn serve(
+        &mut self,
+        stream: Box<dyn Duplex>,
+        retires: Option<Instant>,
+        first: QueuedRequest,
+        in_flight: &mut VecDeque<InFlight>,
+    ) -> Option<String> {
+        let (mut reader, mut writer) = tokio::io::split(stream);
+        let (mut incoming, mut outgoing) = (FrameBuffer::new(), BytesMut::new());
+        let env = self.connector.env.clone();
+        self.send(first, &mut outgoing, in_flight);
+        let mut flushed = true;
+        loop {
+            let growth = incoming.growth();
+            let deadline = in_flight.iter().map(|call| call.deadline).min();
+            let is_retired = retires.is_some_and(|retires| env.now() >= retires);
+            if is_retired && in_flight.is_empty() {
+                return Some("its login is about to expire".into());
+            }
+            let has_room = !is_retired && in_flight.len() < IN_FLIGHT_MAX && outgoing.len() < OUTGOING_BYTES;
+            let mut room = incoming.room(growth);
+            tokio::select! {
+                biased;
+                read = reader.read_buf(&mut room) => match read {
+                    Ok(0) => return Some("connection closed by the other side".into()),
+                    Ok(count) => {
+                        incoming.arrived(count, growth);
+                        if let Err(why) = receive(&mut incoming, in_flight) {
+                            return Some(why);
+                        }
+                    }
+                    Err(failure) => return Some(failure.to_string()),
+                },
+                written = write(&mut writer, &mut outgoing), if !flushed || outgoing.has_remaining() => match written {
+                    Ok(done) => flushed = done,
+                    Err(failure) => return Some(failure.to_string()),
+                },
+                () = env.sleep_until(deadline.unwrap_or_else(|| env.now())), if deadline.is_some() => {
+                    return Some("request timed out".into());
+                }
+                () = env.sleep_until(retires.unwrap_or_else(|| env.now())), if retires.is_some() && !is_retired => {}
+                call = self.queue.recv(), if has_room => self.send(call?, &mut outgoing, in_flight),
+            }
+        }
+    }
+
+    fn send(&mut self, call: QueuedRequest, outgoing: &mut BytesMut, in_flight: &mut VecDeque<InFlight>) {
+        let QueuedRequest { api_key, version, body, deadline, answer } = call;
+        if deadline <= self.connector.env.now() || answer.is_closed() {
+            let _ = answer.send(Err(timed_out(&self.address, PeerFailed::NotSent)));
+            return;
+        }
+        self.next_id = self.next_id.wrapping_add(1);
+        let correlation_id = self.next_id;
+        let head = RequestHead { api_key, version, correlation_id, client_id: self.client_id.clone() };
+        let start = outgoing.len();
+        outgoing.put_i32(0);
+        header::put_request(outgoing, &head);
+        outgoing.extend_from_slice(&body);
+        let Ok(size) = i32::try_from(outgoing.len() - start - SIZE_BYTES) else {
+            outgoing.truncate(start);
+            let why = format!("{}: a request of {} bytes is too large", self.address, body.len());
+            let _ = answer.send(Err(PeerFailed::NotSent(why)));
+            return;
+        };
+        outgoing[start..start + SIZE_BYTES].copy_from_slice(&size.to_be_bytes());
+        in_flight.push_back(InFlight { correlation_id, api_key, version, deadline, answer });
+    }
+}
+
+/// Writes what there is, or flushes once there is nothing; true if it has flushed.
+async fn write(writer: &mut WriteHalf<Box<dyn Duplex>>, outgoing: &mut BytesMut) -> io::Result<bool> {
+    if !outgoing.has_remaining() {
+        return writer.flush().await.map(|()| true);
+    }
+    writer.write_buf(outgoing).await.map(|_| false)
+}
+
+/// Completes the requests whose responses have arrived.
+fn receive(incoming: &mut FrameBuffer, in_flight: &mut VecDeque<InFlight>) -> Result<(), String> {
+    while let Some(frame) = incoming.take(RESPONSE_BYTES_MAX).map_err(|refused| refused.to_string())? {
+        let call = in_flight.front().ok_or("a response without a request")?;
+        let parsed = header::parse_response(&frame, call.api_key, call.version);
+        let (correlation_id, body) = parsed.map_err(|malformed| format!("malformed response header: {malformed}"))?;
+        if correlation_id != call.correlation_id {
+            return Err(format!(
+                "correlation id of the response ({correlation_id}) does not match the request ({})",
+                call.correlation_id
+            ));
+        }
+        if let Some(call) = in_flight.pop_front() {
+            // The caller may have given up.
+            let _ = call.answer.send(Ok(body));
+        }
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::atomic::{AtomicUsize, Ordering};
+
+    use kafka_protocol::messages::{ApiVersionsRequest, ApiVersionsResponse, BrokerHeartbeatRequest};
+    use kafka_protocol::protocol::Encodable;
+
+    use super::*;
+    use ottla_base::env::memory::MemoryNetwork;
+    use ottla_wire::PRIVATE_API;
+
+    const DEADLINE: Duration = Duration::from_secs(1);
+
+    /// A node that answers each request with what `answer` makes of it; `None` keeps silent.
+    struct Node {
+        network: MemoryNetwork,
+        env: Env,
+        connections: Arc<AtomicUsize>,
+    }
+
+    impl Node {
+        async fn start(answer: fn(&RequestHead, &Bytes) -> Option<Bytes>) -> Node {
+            let network = MemoryNetwork::new();
+            let env = Env::simulated(1, 0, network.host("server"));
+            let listener = env.net().bind("", 1).await.unwrap();
+            let connections = Arc::new(AtomicUsize::new(0));
+            let (spawner, count) = (env.clone(), connections.clone());
+            env.spawn(async move {
+                loop {
+                    let (stream, _) = listener.accept().await.unwrap();
+                    count.fetch_add(1, Ordering::Relaxed);
+                    spawner.spawn(serve(stream, answer));
+                }
+            });
+            Node { network, env, connections }
+        }
+
+        fn peer(&self) -> Peer {
+            let env = Env::simulated(2, 0, self.network.host("client"));
+            Connector::plaintext(&env).peer(Address { host: "server".into(), port: 1 }, "me")
+        }
+
+        fn connections(&self) -> usize {
+            self.connections.load(Ordering::Relaxed)
+        }
+    }
+
+    async fn serve(mut stream: Box<dyn Duplex>, answer: fn(&RequestHead, &Bytes) -> Option<Bytes>) {
+        let mut incoming = FrameBuffer::new();
+        while stream.read_buf(&mut incoming.room(1000)).await.is_ok_and(|count| count > 0) {
+            while let Some(frame) = incoming.take(1 << 20).unwrap() {
+                let (head, body) = header::parse(&frame).unwrap();
+                let Some(body) = answer(&head, &body) else { continue };
+                let mut out = BytesMut::new();
+                header::put_response(&mut out, head.api_key, head.version, head.correlation_id);
+                let size = (out.len() + body.len()) as i32;
+                let frame = [&size.to_be_bytes()[..], &out, &body].concat();
+                stream.write_all(&frame).await.unwrap();
+            }
+        }
+    }
+
+    fn may_take_effect(failed: &PeerFailed) -> bool {
+        matches!(failed, PeerFailed::Unanswered(_))
+    }
+
+    async fn raw(peer: &Peer, body: &'static [u8]) -> Result<Bytes, PeerFailed> {
+        peer.call_raw(PRIVATE_API, 0, Bytes::from_static(body), DEADLINE).await
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn requests_share_one_connection_and_get_their_own_responses() {
+        let node = Node::start(|_, body| Some(body.clone())).await;
+        let peer = node.peer();
+        assert_eq!(node.connections(), 0, "nothing was called");
+        let calls = (0..200u8).map(|n| peer.call_raw(PRIVATE_API, 0, Bytes::from(vec![n; 1 + n as usize]), DEADLINE));
+        for (n, answer) in futures_util::future::join_all(calls).await.into_iter().enumerate() {
+            assert_eq!(answer.unwrap(), vec![n as u8; 1 + n]);
+        }
+        assert_eq!(node.connections(), 1);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_malformed_response_is_refused() {
+        let node = Node::start(|head, body| {
+            assert_eq!((head.api_key, &*head.client_id), (18, "me"));
+            if head.version == 3 {
+                assert!(guard::walk(schema::request(18, 3).unwrap(), body).is_ok());
+                let mut out = BytesMut::new();
+                ApiVersionsResponse::default().with_throttle_time_ms(7).encode(&mut out, 3).unwrap();
+                return Some(out.freeze());
+            }
+            // An array of two thousand million elements in eight bytes.
+            Some(Bytes::from_static(&[0, 0, 0x7f, 0xff, 0xff, 0xff, 0, 0]))
+        })
+        .await;
+        let peer = node.peer();
+        let answer = peer.call(3, &ApiVersionsRequest::default(), DEADLINE).await.unwrap();
+        assert_eq!(answer.throttle_time_ms, 7);
+        let failed = peer.call(0, &ApiVersionsRequest::default(), DEADLINE).await.unwrap_err();
+        assert!(may_take_effect(&failed) && failed.to_string().contains("array longer"), "{failed}");
+        let failed = peer.call(-1, &BrokerHeartbeatRequest::default(), DEADLINE).await.unwrap_err();
+        assert!(!may_take_effect(&failed), "{failed}");
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_timeout_closes_the_connection() {
+        let node = Node::start(|_, body| (body[0] != b's').then(|| body.clone())).await;
+        let peer = node.peer();
+        let began = node.env.now();
+        let (silent, behind) = tokio::join!(raw(&peer, b"s"), raw(&peer, b"s"));
+        assert_eq!(node.env.now() - began, DEADLINE);
+        assert!(may_take_effect(&silent.unwrap_err()) && may_take_effect(&behind.unwrap_err()));
+        assert_eq!(raw(&peer, b"x").await.unwrap(), &b"x"[..]);
+        assert_eq!(node.connections(), 2);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_refused_connection_fails_at_once_and_a_cut_network_at_the_deadline() {
+        let node = Node::start(|_, body| Some(body.clone())).await;
+        let env = Env::simulated(2, 0, node.network.host("client"));
+        let refused = Connector::plaintext(&env).peer(Address { host: "server".into(), port: 2 }, "me");
+        let began = env.now();
+        assert!(!may_take_effect(&raw(&refused, b"x").await.unwrap_err()));
+        assert_eq!(env.now(), began);
+
+        let peer = node.peer();
+        assert!(raw(&peer, b"x").await.is_ok());
+        node.network.cut("client", "server");
+        assert!(may_take_effect(&raw(&peer, b"x").await.unwrap_err()));
+        assert!(raw(&node.peer(), b"x").await.is_err());
+        assert_eq!(env.now() - began, 2 * DEADLINE);
+        node.network.heal();
+        assert!(raw(&peer, b"x").await.is_ok());
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn dropping_the_last_handle_closes_the_connection() {
+        let node = Node::start(|_, body| Some(body.clone())).await;
+        let peer = node.peer();
+        let other = peer.clone();
+        drop(peer);
+        assert!(raw(&other, b"x").await.is_ok());
+        let calls = other.calls.downgrade();
+        drop(other);
+        Env::real().sleep(DEADLINE).await;
+        assert!(calls.upgrade().is_none());
+    }
+
+    #[test]
+    fn ipv6_addresses_are_shown_in_brackets() {
+        let display = |host: &str| Address { host: host.into(), port: 9093 }.to_string();
+        assert_eq!(display("kafka-1"), "kafka-1:9093");
+        assert_eq!(display("::1"), "[::1]:9093");
+    }
+}

@@ -1,0 +1,532 @@
+//! Puts a broker together, in order, and takes it apart in reverse.
+//!
+//! Order: disks locked and opened, listeners bound (clients wait in the kernel's queue), quorum, partitions,
+//! coordinators, then requests are served. Invariant: when [`Server::start`] returns, everything acknowledged before is
+//! readable and every listener answers.
+
+mod admin;
+mod announce;
+#[cfg(test)]
+mod authorizer_tests;
+mod backup;
+mod descriptors;
+mod disks;
+mod first_users;
+mod follow;
+mod full_disk;
+mod intact;
+mod lifecycle;
+mod quorum;
+mod restored;
+mod security;
+mod token_keys;
+
+use std::collections::BTreeMap;
+use std::future::pending;
+use std::net::SocketAddr;
+use std::path::Path;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use arc_swap::ArcSwap;
+use tokio::sync::watch;
+
+pub use admin::{AdminCommand, AdminResponse, SOCKET};
+pub use disks::SimulatedDisks;
+
+use ottla_api::share::{follow_share_connections, prune_share_state};
+use ottla_api::{ServiceParts, Services, supported_features};
+use ottla_base::env::Env;
+use ottla_base::ids::{BrokerId, ClusterId, KafkaUuid, internal_topics};
+use ottla_config::{BrokerSettings, Config, Loaded};
+use ottla_coordinator::{CoordinatorOptions, GroupCoordinator, ShareCoordinator, TransactionCoordinator};
+use ottla_http::{Collector, Health, broker_state};
+use ottla_metadata::{
+    BrokerProfile, ControllerSettings, Endpoint, FeatureRanges, MetaStore, Metadata, MetadataOptions, QuorumInquiry,
+    ResourceKind, Rules, SettingMap, TokenLifetimes, TopicDefaults, read_bootstrap,
+};
+use ottla_network::{Listeners, Network, NetworkLimits, dispatch_to};
+use ottla_partitions::{
+    Arranger, Cleaner, DirectoryReports, DiskWatch, IsrChanges, Moves, Partitions, Reconciler, ReplicationContext,
+    RetentionSweep, shrink_isrs,
+};
+use ottla_security::listeners::OutgoingSecurity;
+use ottla_storage::dirs::{BrokerLife, NotTaken};
+pub use security::check_security;
+
+use disks::{Disks, NewNode};
+use follow::ImageFollower;
+use lifecycle::{Lifecycle, LifecycleHandle, LifecycleState};
+
+/// How long a shutdown waits for requests in flight.
+const GRACE: Duration = Duration::from_secs(2);
+
+/// How long a start waits for the locks of its data directories, and how often it looks.
+const LOCK_TIMEOUT: Duration = Duration::from_secs(2);
+const LOCK_PAUSE: Duration = Duration::from_millis(20);
+
+/// The setting that a new cluster takes over from the file of its first node.
+const MIN_ISR: &str = "min.insync.replicas";
+
+/// What a broker is started with.
+pub struct Start {
+    pub loaded: Loaded,
+    /// `CLUSTER_ID` of the official image: the id of a new cluster.
+    pub cluster_id: Option<String>,
+    /// Print where it listens and what an acknowledgement means.
+    pub announce: bool,
+}
+
+/// A running broker.
+pub struct Server {
+    env: Env,
+    network: Network,
+    /// `None` on a node that is no broker.
+    lifecycle: Option<LifecycleHandle>,
+    services: Arc<Services>,
+    collector: Arc<Collector>,
+    addresses: Vec<(String, SocketAddr)>,
+    metrics_address: Option<SocketAddr>,
+}
+
+impl Server {
+    /// Starts a broker on the disks its settings name. The error is a sentence for the operator.
+    pub async fn start(env: Env, start: Start) -> Result<Server, String> {
+        descriptors::raise_limit();
+        let config = &start.loaded.config;
+        let new = NewNode { cluster_id: start.cluster_id.clone(), has_peers: quorum::is_one_of_several(config) };
+        let disks = open_disks(&env, config.broker().clone(), new).await?;
+        let directories = disks.directories.clone();
+        Server::start_on((env, start), disks, |_| {}).await.inspect_err(|_| disks::close(&directories))
+    }
+
+    /// Starts a broker on simulated disks. `seen` gets to see what is inside as soon as there is anything: long before
+    /// the broker is ready it may be in an ISR, or the active controller.
+    pub async fn start_simulated(
+        env: Env,
+        start: Start,
+        disks: &SimulatedDisks,
+        seen: impl FnOnce(&Arc<Services>),
+    ) -> Result<Server, String> {
+        let disks = disks.open(&env, start.loaded.config.broker())?;
+        Server::start_on((env, start), disks, seen).await
+    }
+
+    async fn start_on(
+        (env, start): (Env, Start),
+        disks: Disks,
+        seen: impl FnOnce(&Arc<Services>),
+    ) -> Result<Server, String> {
+        let began = env.now();
+        let config = start.loaded.config.clone();
+        let security = Box::pin(security::open(&env, &config)).await?;
+        let listeners =
+            Listeners::bind(&env, config.listeners()).await.map_err(|failure| format!("listeners: {failure}"))?;
+        let addresses: Vec<_> = listeners.addresses().map(|(name, address)| (name.to_owned(), address)).collect();
+        let (data_paths, cluster_id) = (disks.paths(), disks.cluster_id.to_string());
+        let source = backup::BackupSource::of(&disks, &config);
+        let node = BrokerId(config.broker().node_id);
+        let shared_config = Arc::new(ArcSwap::from_pointee(config));
+        let lag_ms_max = shared_config.load().broker().replica_lag_time_max_ms.max(0) as u64;
+        let replication = ReplicationContext::new(&env, node, Duration::from_millis(lag_ms_max));
+        let partitions = Partitions::new(replication, disks.directories, disks.lost);
+        let quorum_disk = QuorumDisk {
+            store: disks.metadata.clone(),
+            id: disks.directory_id,
+            cluster: disks.cluster_id,
+            snapshot_log_bytes: disks.snapshot_log_bytes,
+        };
+        let parts = (&partitions, quorum_disk, &security.to_controllers);
+        let metadata = start_metadata(&env, &shared_config.load(), parts, &addresses).await?;
+        let is_broker = shared_config.load().has_role("broker");
+        let incarnation = is_broker.then(|| metadata.incarnation());
+        let reconciler = start_reconciler(&env, &partitions, &shared_config, incarnation).await?;
+        let coordinated = |topic| coordinator_options(&env, &metadata, &shared_config, topic);
+        let services = Arc::new(Services::new(ServiceParts {
+            env: env.clone(),
+            security,
+            config: shared_config.clone(),
+            node,
+            metadata: metadata.clone(),
+            partitions,
+            groups: GroupCoordinator::new(coordinated(internal_topics::CONSUMER_OFFSETS)),
+            transactions: TransactionCoordinator::new(coordinated(internal_topics::TRANSACTION_STATE)),
+            share_coordinator: ShareCoordinator::new(coordinated(internal_topics::SHARE_GROUP_STATE)),
+        }));
+        seen(&services);
+        let mut follower = ImageFollower::new(&services, reconciler);
+        follower.follow(&metadata.image());
+        let settings = follower.settings();
+        env.spawn(follower.run(metadata.watch()));
+        start_partition_tasks(&services);
+        let health = health(&services, disks.metadata, &addresses).await?;
+        let network = serve(&services, listeners, settings.clone());
+        let (collector, metrics_address) = observe(&services, &network, health, start.announce).await?;
+        let lifecycle = is_broker.then(|| Lifecycle::of(&services, settings).start());
+        match &lifecycle {
+            Some(lifecycle) => {
+                env.spawn(show_state(lifecycle.states(), collector.clone()));
+                until_leading(lifecycle, &services).await?;
+            }
+            None => collector.state.store(broker_state::RUNNING, Ordering::Relaxed),
+        }
+        // No client may get in by a static setting that a dynamic one replaces.
+        security::renew(&services).await;
+        network.open();
+        collector.has_started.store(true, Ordering::Relaxed);
+        admin::serve(&env, source, &services.partitions);
+        let server = Server { env, network, lifecycle, services, collector, addresses, metrics_address };
+        if start.announce {
+            let took = server.env.now().duration_since(began);
+            announce::announce(&server, &start.loaded.warnings, &data_paths, &cluster_id, took);
+        }
+        Ok(server)
+    }
+
+    /// Name and address of every listener, with the ports that were bound.
+    pub fn addresses(&self) -> &[(String, SocketAddr)] {
+        &self.addresses
+    }
+
+    /// Where metrics are served.
+    pub fn metrics_address(&self) -> Option<SocketAddr> {
+        self.metrics_address
+    }
+
+    /// What handlers see; for tests that look inside.
+    pub fn services(&self) -> &Arc<Services> {
+        &self.services
+    }
+
+    /// Waits until the broker has failed; returns the reason.
+    pub async fn failed(&self) -> String {
+        tokio::select! {
+            biased;
+            why = self.services.metadata.ended() => why,
+            why = self.services.partitions.log_dirs().all_failed() => why,
+            why = async {
+                match &self.lifecycle {
+                    Some(lifecycle) => lifecycle.failed().await,
+                    None => pending().await,
+                }
+            } => why,
+        }
+    }
+
+    /// True if a shutdown first moves the leaderships to other brokers.
+    fn is_shutdown_controlled(&self) -> bool {
+        let enabled = self.services.config.load().broker().controlled_shutdown_enable;
+        enabled && self.services.metadata.image().brokers.len() > 1
+    }
+
+    /// Moves leaderships to other brokers, answers requests in flight, writes what is queued, closes the disks.
+    pub async fn stop(self) {
+        self.collector.state.store(broker_state::SHUTTING_DOWN, Ordering::Relaxed);
+        if let Some(lifecycle) = self.lifecycle.as_ref().filter(|_| self.is_shutdown_controlled()) {
+            lifecycle.shut_down().await;
+        }
+        self.network.stop(GRACE).await;
+        self.services.metadata.shutdown().await;
+        let log_dirs = self.services.partitions.log_dirs().clone();
+        self.env.blocking(move || log_dirs.close(true)).await;
+        self.env.abort_all();
+    }
+}
+
+/// Waits until the broker is unfenced and its partitions have their roles. Before that, a consumer would see the high
+/// watermarks that were last stored, and miss the last records from before a crash.
+async fn until_leading(lifecycle: &LifecycleHandle, services: &Services) -> Result<(), String> {
+    lifecycle.running().await?;
+    services.reconciled().await;
+    Ok(())
+}
+
+async fn start_reconciler(
+    env: &Env,
+    partitions: &Partitions,
+    config: &Arc<ArcSwap<Config>>,
+    incarnation: Option<KafkaUuid>,
+) -> Result<Reconciler, String> {
+    let (of_task, partitions, config) = (env.clone(), partitions.clone(), config.clone());
+    env.blocking(move || Reconciler::new(&of_task, &partitions, config, incarnation)).await
+}
+
+/// Serves requests, and keeps to the settings about connections as they change.
+fn serve(services: &Arc<Services>, listeners: Listeners, settings: watch::Receiver<Arc<Config>>) -> Network {
+    let (limits, quotas) = (limits_of(&services.config.load()), services.quotas.clone());
+    let listeners = listeners.secured(&services.security.listeners);
+    let network = listeners.serve(limits, quotas, dispatch_to(services.clone()));
+    security::follow(services, settings.clone());
+    services.env.spawn(limit(network.clone(), settings));
+    network
+}
+
+/// Starts the tasks that maintain the partitions of this broker.
+fn start_partition_tasks(services: &Arc<Services>) {
+    let (env, partitions, config) = (&services.env, &services.partitions, &services.config);
+    let sweep = RetentionSweep { env: env.clone(), partitions: partitions.clone(), config: config.clone() };
+    env.spawn(sweep.clone().forget_producers());
+    env.spawn(sweep.run());
+    env.spawn(DiskWatch { env: env.clone(), partitions: partitions.clone() }.run());
+    env.spawn(Arranger { env: env.clone(), partitions: partitions.clone(), config: config.clone() }.run());
+    env.spawn(Moves { env: env.clone(), partitions: partitions.clone(), config: config.clone() }.run());
+    env.spawn(shrink_isrs(env.clone(), partitions.clone()));
+    env.spawn(prune_share_state(services.clone()));
+    env.spawn(follow_share_connections(services.clone()));
+    env.spawn(report_to_controller(env.clone(), partitions.clone(), services.metadata.clone()));
+    if config.load().broker().log_cleaner_enable {
+        env.spawn(Cleaner { env: env.clone(), partitions: partitions.clone(), config: config.clone() }.run());
+    }
+}
+
+/// Shows the state of the broker in its metrics; never returns while the broker runs.
+async fn show_state(mut states: watch::Receiver<LifecycleState>, collector: Arc<Collector>) {
+    loop {
+        let state = match &*states.borrow_and_update() {
+            LifecycleState::Registering => broker_state::STARTING,
+            LifecycleState::Recovering => broker_state::RECOVERY,
+            // Kafka has no state for a fenced broker; `/health/ready` shows it.
+            LifecycleState::Running | LifecycleState::Fenced => broker_state::RUNNING,
+            LifecycleState::ShuttingDown => broker_state::PENDING_CONTROLLED_SHUTDOWN,
+            LifecycleState::ShutDown | LifecycleState::Failed(_) => broker_state::SHUTTING_DOWN,
+        };
+        collector.state.store(state, Ordering::Relaxed);
+        if states.changed().await.is_err() {
+            return;
+        }
+    }
+}
+
+/// Reports changed ISRs and directories of replicas to the controller; never returns.
+async fn report_to_controller(env: Env, partitions: Partitions, metadata: Metadata) {
+    let isrs = IsrChanges { env: env.clone(), partitions: partitions.clone(), metadata: metadata.clone() };
+    let reports_of_directories = DirectoryReports { env, partitions, metadata };
+    tokio::join!(isrs.run(), reports_of_directories.run());
+}
+
+/// The limits in the settings, and no more connections than leave file descriptors to the data files.
+fn limits_of(config: &Config) -> NetworkLimits {
+    let limits = NetworkLimits::of(config);
+    NetworkLimits { connections_max: limits.connections_max.min(descriptors::connections_max()), ..limits }
+}
+
+/// Applies changed limits to the network; never returns while the broker runs.
+async fn limit(network: Network, mut settings: watch::Receiver<Arc<Config>>) {
+    loop {
+        let config = settings.borrow_and_update().clone();
+        network.limit(limits_of(&config));
+        if settings.changed().await.is_err() {
+            return;
+        }
+    }
+}
+
+/// Opens the disks. A process that was just killed may still hold its locks for a moment: they are waited for.
+async fn open_disks(env: &Env, settings: BrokerSettings, new: NewNode) -> Result<Disks, String> {
+    let deadline = env.now() + LOCK_TIMEOUT;
+    loop {
+        let (of_disks, settings, new) = (env.clone(), settings.clone(), new.clone());
+        match env.blocking(move || Disks::open(&of_disks, &settings, &new)).await {
+            Err(NotTaken::InUse(_)) if env.now() < deadline => env.sleep(LOCK_PAUSE).await,
+            Err(not_taken) => return Err(not_taken.why()),
+            Ok(disks) => return Ok(disks),
+        }
+    }
+}
+
+/// What the quorum needs of the disks.
+struct QuorumDisk {
+    store: Arc<dyn MetaStore>,
+    /// The id of the directory that the store is in.
+    id: KafkaUuid,
+    cluster: ClusterId,
+    snapshot_log_bytes: u64,
+}
+
+async fn start_metadata(
+    env: &Env,
+    config: &Config,
+    (partitions, disk, security): (&Partitions, QuorumDisk, &OutgoingSecurity),
+    addresses: &[(String, SocketAddr)],
+) -> Result<Metadata, String> {
+    let broker = config.broker();
+    let ports: BTreeMap<&str, u16> = addresses.iter().map(|(name, address)| (name.as_str(), address.port())).collect();
+    let mut endpoints = Vec::new();
+    for listener in config.listeners().iter().filter(|listener| !listener.controller) {
+        let Some((host, port)) = listener.advertised.clone() else { continue };
+        let bound = ports.get(listener.name.as_str()).copied().unwrap_or(port);
+        let port = if port == 0 { bound } else { port };
+        let protocol = listener.protocol.name().to_owned();
+        endpoints.push(Endpoint { listener: listener.name.clone(), host, port, protocol });
+    }
+    let supported = supported_features();
+    let features = feature_ranges();
+    let bootstrap_features = supported.iter().filter(|feature| feature.initial > 0);
+    let bootstrap_features: Vec<_> =
+        bootstrap_features.map(|feature| (feature.name.to_owned(), feature.initial)).collect();
+    first_users::add(env, config, &disk.store, &bootstrap_features).await?;
+    let topic_defaults = TopicDefaults {
+        partitions: broker.num_partitions,
+        replication_factor: i16::try_from(broker.default_replication_factor).unwrap_or(i16::MAX),
+    };
+    let checked = config.clone();
+    let settings_check = Arc::new(move |kind: ResourceKind, name: &str, settings: &SettingMap| {
+        ottla_api::check_settings(&checked, kind, name, settings)
+    });
+    // Without syncs a crash may have taken what was acknowledged, whatever the directories remember.
+    let remembering = broker.ottla_sync_before_ack.then(|| partitions.log_dirs().clone());
+    let remembered = env.blocking(move || remembering?.remembered_life()).await;
+    let previous_epoch = remembered.map_or(-1, |life| life.epoch);
+    let begun = remembered.and_then(|life| life.begun);
+    let incarnation = lifecycle::incarnation(env, remembered, partitions.log_dirs().lock_id());
+    let options = MetadataOptions {
+        store: disk.store,
+        node: BrokerId(broker.node_id),
+        directory: disk.id,
+        cluster_id: Some(disk.cluster),
+        broker: BrokerProfile {
+            rack: broker.broker_rack.clone(),
+            endpoints,
+            features,
+            log_dirs: partitions.log_dirs().paths().map(|(id, _)| id).collect(),
+            previous_epoch,
+            incarnation: Some(incarnation),
+        },
+        quorum: quorum::settings_on(config, addresses, disk.id),
+        bootstrap_features,
+        // What counts as in sync is the cluster's to say, not each broker's (KIP-966): Kafka writes it down as well.
+        bootstrap_settings: SettingMap::from([(MIN_ISR.to_owned(), broker.min_insync_replicas.to_string())]),
+        rules: Rules { topic_defaults, settings_check, controller: controller_settings(config) },
+        security: security.clone(),
+        snapshot_log_bytes: disk.snapshot_log_bytes,
+    };
+    let metadata = Metadata::start(env, options).await.map_err(|failure| failure.to_string())?;
+    if let Err(why) = check_data(env, config, (partitions, &metadata), addresses).await {
+        metadata.shutdown().await;
+        return Err(why);
+    }
+    if begun != Some(incarnation) && broker.ottla_sync_before_ack {
+        partitions.log_dirs().begin_life(BrokerLife { epoch: previous_epoch, begun: Some(incarnation) }).await;
+    }
+    Ok(metadata)
+}
+
+/// Refuses a start on directories that are incomplete, or a copy of another node's.
+async fn check_data(
+    env: &Env,
+    config: &Config,
+    (partitions, metadata): (&Partitions, &Metadata),
+    addresses: &[(String, SocketAddr)],
+) -> Result<(), String> {
+    if config.has_role("broker") {
+        restored::check(partitions, metadata, &quorum::settings(config, addresses))?;
+    }
+    let (partitions, image) = (partitions.clone(), metadata.image());
+    if config.broker().ottla_unclean_start_enable || quorum::is_one_of_several(config) || image.brokers.len() > 1 {
+        return Ok(());
+    }
+    env.blocking(move || intact::check(&partitions, &image)).await
+}
+
+fn feature_ranges() -> FeatureRanges {
+    supported_features().iter().map(|feature| (feature.name.to_owned(), (feature.min, feature.max))).collect()
+}
+
+fn controller_settings(config: &Config) -> ControllerSettings {
+    let broker = config.broker();
+    let millis = |value: i32| Duration::from_millis(u64::try_from(value).unwrap_or(0).max(1));
+    let interval = u64::try_from(broker.leader_imbalance_check_interval_seconds).unwrap_or(0).max(1);
+    ControllerSettings {
+        session_timeout: millis(broker.broker_session_timeout_ms),
+        heartbeat_interval: millis(broker.broker_heartbeat_interval_ms),
+        broker_listener: config.inter_broker_listener(),
+        min_insync_replicas: broker.min_insync_replicas,
+        unclean_leader_election: broker.unclean_leader_election_enable,
+        rebalance_interval: broker.auto_leader_rebalance_enable.then(|| Duration::from_secs(interval)),
+        tokens: TokenLifetimes {
+            max_ms: broker.delegation_token_max_lifetime_ms,
+            expiry_ms: broker.delegation_token_expiry_time_ms,
+            sweep_interval: Duration::from_millis(broker.delegation_token_expiry_check_interval_ms.max(1) as u64),
+        },
+        features: feature_ranges(),
+    }
+}
+
+fn coordinator_options(
+    env: &Env,
+    metadata: &Metadata,
+    config: &Arc<ArcSwap<Config>>,
+    topic: &'static str,
+) -> CoordinatorOptions {
+    let images = metadata.clone();
+    let commit_timeout_ms = match topic {
+        internal_topics::SHARE_GROUP_STATE => config.load().broker().share_coordinator_write_timeout_ms,
+        _ => config.load().broker().offsets_commit_timeout_ms,
+    };
+    CoordinatorOptions {
+        env: env.clone(),
+        topic,
+        images: Arc::new(move || images.image()),
+        config: config.clone(),
+        commit_timeout: Duration::from_millis(u64::try_from(commit_timeout_ms).unwrap_or(0).max(1)),
+    }
+}
+
+/// The health of a node that has not heard from the others yet.
+async fn health(
+    services: &Arc<Services>,
+    store: Arc<dyn MetaStore>,
+    addresses: &[(String, SocketAddr)],
+) -> Result<Health, String> {
+    let formatted = services.env.blocking(move || read_bootstrap(&*store)).await;
+    let formatted = formatted.map_err(|failure| format!("the metadata store: {failure}"))?.unwrap_or_default();
+    let seeds = quorum::settings(&services.config.load(), addresses).seeds();
+    Ok(Health::new(services.clone(), QuorumInquiry::new(services.metadata.clone(), seeds), formatted))
+}
+
+/// Serves metrics and health. The health is watched if anybody can learn of it: by that listener, or from the log of a
+/// broker that `announces` itself.
+async fn observe(
+    services: &Arc<Services>,
+    network: &Network,
+    health: Health,
+    announces: bool,
+) -> Result<(Arc<Collector>, Option<SocketAddr>), String> {
+    let (env, config) = (&services.env, services.config.load_full());
+    let collector = Arc::new(Collector::new(services.clone(), network.stats(), health));
+    let address = serve_metrics(env, &config, &collector).await?;
+    if announces || address.is_some() {
+        env.spawn(collector.clone().watch());
+    }
+    Ok((collector, address))
+}
+
+async fn serve_metrics(env: &Env, config: &Config, collector: &Arc<Collector>) -> Result<Option<SocketAddr>, String> {
+    const KEY: &str = "ottla.metrics.listener";
+    let wanted = config.broker().ottla_metrics_listener.trim().to_owned();
+    if wanted.is_empty() {
+        return Ok(None);
+    }
+    let parsed = wanted.rsplit_once(':').and_then(|(host, port)| Some((host, port.parse::<u16>().ok()?)));
+    let (host, port) =
+        parsed.ok_or_else(|| format!("{KEY}={wanted}: expected host:port, or nothing to switch it off"))?;
+    match env.net().bind(host.trim_matches(['[', ']']), port).await {
+        Ok(listener) => {
+            let address = listener.local_addr().map_err(|failure| format!("{KEY}={wanted}: {failure}"))?;
+            env.spawn(ottla_http::serve(env.clone(), listener, collector.clone()));
+            Ok(Some(address))
+        }
+        // A second broker on one machine must not fail because of the default port.
+        Err(failure) if !config.is_set(KEY) => {
+            tracing::warn!(%failure, "{KEY}: cannot bind {wanted}, metrics are disabled");
+            Ok(None)
+        }
+        Err(failure) => Err(format!("{KEY}={wanted}: cannot bind: {failure}")),
+    }
+}
+
+/// The absolute path, as text.
+fn absolute(path: &Path) -> String {
+    std::path::absolute(path).unwrap_or_else(|_| path.to_owned()).display().to_string()
+}

@@ -1,0 +1,44 @@
+//! The quorum's store on a real disk: a small engine of its own, with its own synced log.
+
+use std::io;
+use std::path::Path;
+
+use crate::engine::{SmallStore, StorageFailure};
+use ottla_base::meta_store::{MetaStore, StoreWrite};
+
+/// The store in a directory.
+pub struct RocksMetaStore(SmallStore);
+
+impl RocksMetaStore {
+    /// Opens or creates it; refuses one that has lost something. Blocking.
+    pub fn open(directory: &Path) -> io::Result<RocksMetaStore> {
+        SmallStore::open(directory).map(RocksMetaStore).map_err(failed)
+    }
+
+    /// Opens it with whatever can be read. Blocking.
+    pub fn open_unchecked(directory: &Path) -> io::Result<RocksMetaStore> {
+        SmallStore::open_unchecked(directory).map(RocksMetaStore).map_err(failed)
+    }
+}
+
+fn failed(failure: StorageFailure) -> io::Error {
+    io::Error::other(failure)
+}
+
+impl MetaStore for RocksMetaStore {
+    fn put_many(&self, writes: Vec<StoreWrite>, sync: bool) -> io::Result<()> {
+        self.0.put_many(writes, sync).map_err(failed)
+    }
+
+    fn get(&self, key: &[u8]) -> io::Result<Option<Vec<u8>>> {
+        self.0.value(key).map_err(failed)
+    }
+
+    fn scan(&self, from: &[u8], to: &[u8]) -> io::Result<Vec<(Vec<u8>, Vec<u8>)>> {
+        self.0.rows(from, to).map_err(failed)
+    }
+
+    fn back_up(&self, to: &Path) -> io::Result<()> {
+        self.0.back_up(to).map_err(failed)
+    }
+}

@@ -1,0 +1,93 @@
+//! The records of a dead-letter topic, from the bytes that a fetch returns. Pure.
+//!
+//! Invariant: records of transactions that were aborted are left out, as for a consumer that reads what is committed.
+
+use std::ops::{ControlFlow, Range};
+
+use bytes::Bytes;
+
+use ottla_base::ids::{Offset, ProducerId, WallMillis};
+use ottla_records::compression::Codec;
+use ottla_records::{BatchError, CommittedBatches, Header, Record, RecordChoice, batches, visit_records};
+
+/// Records are decoded up to about this size at a time.
+const HELD_BYTES_MAX: usize = 64 << 20;
+
+/// A record of a dead-letter topic, or the one that it stands for.
+#[derive(Clone, Debug)]
+pub struct Letter {
+    pub offset: Offset,
+    pub timestamp_ms: WallMillis,
+    pub key: Option<Bytes>,
+    pub value: Option<Bytes>,
+    pub headers: Vec<Header>,
+    /// How its batch was compressed.
+    pub codec: Codec,
+    pub is_transactional: bool,
+}
+
+/// What a fetch returned.
+#[derive(Default, Debug)]
+pub struct FetchedLetters {
+    pub records: Bytes,
+    /// Producer and first offset of the transactions that were aborted.
+    pub aborted: Vec<(ProducerId, Offset)>,
+    /// The offsets from the first open transaction to the end of the partition.
+    pub unstable: Range<Offset>,
+}
+
+impl FetchedLetters {
+    /// The records from `from` on, and where the next fetch begins.
+    pub fn letters(self, from: Offset) -> Result<(Vec<Letter>, Offset), String> {
+        let mut aborted = CommittedBatches::new(self.aborted);
+        let (mut letters, mut next, mut held_bytes) = (Vec::new(), from, 0);
+        for item in batches(self.records) {
+            let (header, batch) = match item {
+                Ok(found) => found,
+                // The last batch may be cut off.
+                Err(BatchError::Truncated) => break,
+                Err(error) => return Err(format!("offset {next}: {error}")),
+            };
+            let failed = |error: BatchError| format!("offset {}: {error}", header.base_offset);
+            if aborted.is_data(&header, &batch).map_err(failed)? {
+                let codec = header.codec().map_err(failed)?;
+                let full_at = visit_records(&batch, &RecordChoice::since(from), |record| {
+                    held_bytes += record.held_bytes();
+                    let (offset, timestamp_ms) = (record.offset(&header), record.timestamp(&header));
+                    let (Record { key, value, headers, .. }, is_transactional) = (record, header.is_transactional());
+                    letters.push(Letter { offset, timestamp_ms, key, value, headers, codec, is_transactional });
+                    if held_bytes < HELD_BYTES_MAX { ControlFlow::Continue(()) } else { ControlFlow::Break(offset + 1) }
+                });
+                if let Some(next) = full_at.map_err(failed)? {
+                    return Ok((letters, next));
+                }
+            }
+            next = next.max(header.next_offset());
+        }
+        Ok((letters, next))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use ottla_records::{BatchBuilder, EndMarker, Timestamps, stamp};
+
+    #[test]
+    fn aborted_records_are_left_out() {
+        let batch = |producer: i64, value: &str| {
+            let mut batch = BatchBuilder::new(0).producer(producer, 0, 0).transactional();
+            batch.push(0, None, Some(value.as_bytes()), &[]);
+            batch.build()
+        };
+        let marker = |producer, committed| EndMarker { committed, coordinator_epoch: 0 }.batch(producer, 0, 0);
+        let parts = [batch(1, "a"), batch(2, "b"), marker(1, false), marker(2, true), batch(1, "c"), marker(1, true)];
+        let stamped = parts.into_iter().zip(0..).map(|(batch, at)| stamp(batch, at, 0, Timestamps::Keep));
+        let mut records: Vec<u8> = stamped.flat_map(|batch| batch.to_vec()).collect();
+        records.extend_from_slice(&[0; 30]);
+        let fetched = FetchedLetters { records: records.into(), aborted: vec![(1, 0)], unstable: 6..6 };
+        let (letters, next) = fetched.letters(0).unwrap();
+        let found: Vec<_> = letters.iter().map(|letter| (letter.offset, letter.value.as_deref())).collect();
+        assert_eq!((found, next), (vec![(1, Some(&b"b"[..])), (4, Some(&b"c"[..]))], 6));
+    }
+}

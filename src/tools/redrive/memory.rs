@@ -1,0 +1,156 @@
+//! Which dead letters of a partition were sent back: what the next run need not send again. Pure.
+//!
+//! It is kept as a commit of a consumer group: everything before the offset was sent, and the metadata names what was
+//! sent after it. Any Kafka broker can store that, and `kafka-consumer-groups` shows and resets it.
+//!
+//! Invariants: spans do not touch each other, and begin after `start`. The text has no more than [`TEXT_MAX`] bytes.
+
+use std::collections::BTreeMap;
+
+use ottla_base::ids::Offset;
+
+/// What a broker takes as metadata of a commit, unless `offset.metadata.max.bytes` says otherwise.
+pub const TEXT_MAX: usize = 4096;
+
+/// What the text begins with; another one is not ours.
+const PREFIX: &str = "redrive:";
+
+/// Five bits of a number each; the second half says that more follow.
+const DIGITS: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
+
+/// The offsets that are done with.
+#[derive(Clone, PartialEq, Eq, Default, Debug)]
+pub struct SentMemory {
+    /// Everything before it is.
+    start: Offset,
+    /// First offset and end of each span after the start.
+    spans: BTreeMap<Offset, Offset>,
+}
+
+impl SentMemory {
+    /// What a commit says. The error says what is wrong with its metadata.
+    pub fn read(start: Offset, text: &str) -> Result<SentMemory, String> {
+        let mut memory = SentMemory { start: start.max(0), spans: BTreeMap::new() };
+        if text.is_empty() {
+            return Ok(memory);
+        }
+        let wrong = || format!("its metadata is not that of a redrive: {text:.40}");
+        let mut digits = text.strip_prefix(PREFIX).ok_or_else(wrong)?.bytes();
+        let mut at = memory.start;
+        while digits.len() > 0 {
+            let (gap, length) = (length(&mut digits).ok_or_else(wrong)?, length(&mut digits).ok_or_else(wrong)?);
+            let first = at.checked_add(gap).ok_or_else(wrong)?;
+            at = first.checked_add(length).ok_or_else(wrong)?;
+            memory.add(first, at);
+        }
+        Ok(memory)
+    }
+
+    pub fn start(&self) -> Offset {
+        self.start
+    }
+
+    /// The text that says which spans there are; `None` if there are too many for a commit.
+    pub fn text(&self) -> Option<String> {
+        let (mut text, mut at) = (String::new(), self.start);
+        for (first, end) in &self.spans {
+            for mut length in [first - at, end - first] {
+                while length > 31 {
+                    text.push(char::from(DIGITS[32 + (length & 31) as usize]));
+                    length >>= 5;
+                }
+                text.push(char::from(DIGITS[length as usize]));
+            }
+            at = *end;
+            if text.len() + PREFIX.len() > TEXT_MAX {
+                return None;
+            }
+        }
+        Some(if text.is_empty() { text } else { format!("{PREFIX}{text}") })
+    }
+
+    /// True if the record was sent back.
+    pub fn has(&self, offset: Offset) -> bool {
+        offset < self.start || self.spans.range(..=offset).next_back().is_some_and(|(_, end)| offset < *end)
+    }
+
+    /// Remembers the offsets from `first` to before `end`.
+    pub fn add(&mut self, first: Offset, end: Offset) {
+        let (mut first, mut end) = (first, end);
+        if first >= end || end <= self.start {
+            return;
+        }
+        while let Some((&from, &until)) = self.spans.range(..=end).next_back() {
+            if until < first {
+                break;
+            }
+            self.spans.remove(&from);
+            (first, end) = (first.min(from), end.max(until));
+        }
+        if first <= self.start {
+            self.start = end;
+        } else {
+            self.spans.insert(first, end);
+        }
+    }
+}
+
+/// The next number of a text.
+fn length(digits: &mut impl Iterator<Item = u8>) -> Option<i64> {
+    let (mut length, mut shift) = (0i64, 0);
+    loop {
+        let digit = digits.next()?;
+        let value = DIGITS.iter().position(|known| *known == digit)? as i64;
+        length |= (value & 31).checked_shl(shift).filter(|_| shift < 60)?;
+        shift += 5;
+        if value < 32 {
+            return Some(length);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    #[test]
+    fn a_text_says_what_was_sent() {
+        let mut memory = SentMemory::default();
+        for (first, end) in [(0, 2), (5, 6), (100, 1200), (6, 7)] {
+            memory.add(first, end);
+        }
+        assert_eq!((memory.start(), memory.text().as_deref()), (2, Some("redrive:DC9CsiB")));
+        assert_eq!(SentMemory::read(0, "written by something else").unwrap_err().len(), 64);
+        assert!(
+            SentMemory::read(0, "redrive:D").is_err() && SentMemory::read(0, "redrive://////////////////").is_err()
+        );
+    }
+
+    #[test]
+    fn a_commit_has_room_for_thousands_of_scattered_records() {
+        let mut memory = SentMemory::default();
+        let sent = (1..).find(|nth| {
+            memory.add(nth * 9, nth * 9 + 1);
+            memory.text().is_none()
+        });
+        assert_eq!(sent, Some(2045));
+    }
+
+    proptest! {
+        #[test]
+        fn what_was_added_is_known(spans in prop::collection::vec((0i64..200, 0i64..40), 0..30), start in 0i64..20) {
+            let mut memory = SentMemory::read(start, "").unwrap();
+            let mut expected: Vec<bool> = (0..260).map(|offset| offset < start).collect();
+            for (first, length) in spans {
+                memory.add(first, first + length);
+                expected[first as usize..(first + length) as usize].fill(true);
+            }
+            let again = SentMemory::read(memory.start(), &memory.text().unwrap()).unwrap();
+            prop_assert_eq!(&again, &memory);
+            let found: Vec<bool> = (0..260).map(|offset| memory.has(offset)).collect();
+            prop_assert_eq!(found, expected);
+        }
+    }
+}

@@ -1,0 +1,359 @@
+//! `ottla redrive`: records of a dead-letter topic go back to the topics that they come from, in any Kafka cluster.
+//!
+//! ```text
+//!  dead letter ─► picked? ─► with its own headers and a count ─► the original partition ─► remembered as sent
+//! ```
+//!
+//! Invariants: a record is remembered only once all replicas in sync have it. Records that one partition has for
+//! another keep their order. A run ends where the topic ended when it began: what fails again waits for the next run.
+
+pub mod cluster;
+mod letters;
+mod login;
+mod memory;
+mod origin;
+mod originals;
+mod placement;
+mod report;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use tokio::time::Instant;
+
+use self::cluster::{Cluster, Visible};
+use self::letters::Letter;
+pub use self::login::connector;
+use self::memory::SentMemory;
+use self::origin::LetterOrigin;
+use self::originals::OriginalRecords;
+pub use self::report::RedriveReport;
+use ottla_base::env::Env;
+use ottla_base::error::ErrorCode;
+use ottla_base::ids::{Offset, PartitionIndex};
+use ottla_peer::{Address, Connector};
+use ottla_records::compression::Codec;
+use ottla_records::{BatchBuilder, batch};
+
+/// Most records that are sent before they are remembered.
+const SLICE_MAX: usize = 500;
+/// Records are sent together up to about this size.
+const BATCH_BYTES: usize = 512 << 10;
+const NOTE_EVERY: Duration = Duration::from_secs(1);
+
+/// What is to be sent back.
+#[derive(Clone, Default, Debug)]
+pub struct RedrivePlan {
+    pub bootstrap: Vec<Address>,
+    /// The topic with the dead letters.
+    pub topic: String,
+    /// Where everything goes, instead of the original topics.
+    pub to: Option<String>,
+    /// The consumer group that remembers what was sent.
+    pub memory: String,
+    /// Also send what an earlier run has sent.
+    pub again: bool,
+    pub is_dry_run: bool,
+    /// Records each second.
+    pub rate: Option<u32>,
+    pub records_max: Option<u64>,
+    pub filter: Filter,
+}
+
+/// Which dead letters are picked; what is empty asks for nothing.
+#[derive(Clone, Default, Debug)]
+pub struct Filter {
+    pub origins: Vec<String>,
+    pub readers: Vec<String>,
+    pub error: String,
+    /// Leave records that were sent back this often.
+    pub attempts_max: Option<u32>,
+}
+
+impl Filter {
+    /// The error says why that cannot be known.
+    fn picks(&self, origin: &LetterOrigin) -> Result<bool, String> {
+        let names = |wanted: &[String], name: &str| wanted.is_empty() || wanted.iter().any(|one| one == name);
+        let may_pick = names(&self.origins, &origin.topic) && origin.error.contains(&self.error);
+        if may_pick && !self.readers.is_empty() && origin.reader.is_empty() {
+            return Err("no header names their group, so --group cannot pick them: --from can".into());
+        }
+        Ok(may_pick && names(&self.readers, &origin.reader))
+    }
+}
+
+/// A record on its way back.
+struct Parcel {
+    /// Of the dead letter.
+    offset: Offset,
+    /// The topic that it comes from.
+    from: String,
+    record: Letter,
+}
+
+/// Where a record goes.
+type RedriveTarget = (String, PartitionIndex);
+
+/// A run, from its first to its last record.
+struct Run<'a> {
+    plan: &'a RedrivePlan,
+    env: Env,
+    cluster: Cluster,
+    report: RedriveReport,
+    note: &'a mut (dyn FnMut(&str) + Send),
+    began: Instant,
+    noted: Instant,
+    looked_at: i64,
+    total: i64,
+    originals: OriginalRecords,
+}
+
+/// Sends back what the plan picks. `note` is told every second how far it is. The error says why the run has ended
+/// early; what the report counts as sent is sent nevertheless.
+pub async fn run(
+    connector: Connector,
+    plan: &RedrivePlan,
+    note: &mut (dyn FnMut(&str) + Send),
+) -> (RedriveReport, Result<(), String>) {
+    let env = connector.env().clone();
+    let now = env.now();
+    let mut run = Run {
+        plan,
+        env,
+        cluster: Cluster::new(connector, plan.bootstrap.clone(), "ottla-redrive"),
+        report: RedriveReport::new(plan.is_dry_run),
+        note,
+        began: now,
+        noted: now,
+        looked_at: 0,
+        total: 0,
+        originals: OriginalRecords::default(),
+    };
+    let ended = run.topic().await;
+    (run.report, ended)
+}
+
+impl Run<'_> {
+    async fn topic(&mut self) -> Result<(), String> {
+        let (plan, topic) = (self.plan, &*self.plan.topic);
+        let count = self.cluster.partitions(topic).await?.ok_or_else(|| format!("topic {topic} does not exist"))?;
+        let (mut parts, mut remembers) = (Vec::new(), false);
+        for partition in (0..).take(count) {
+            let (first, end) = self.cluster.ends(topic, partition).await?;
+            let (offset, text) = self.cluster.committed(&plan.memory, topic, partition).await?;
+            let memory = SentMemory::read(offset, &text).map_err(|why| format!("group {}: {why}", plan.memory))?;
+            remembers |= offset >= 0;
+            if offset >= 0 && !plan.is_dry_run {
+                // What another tool or an earlier version has committed would expire.
+                self.cluster.commit(&plan.memory, (topic, partition), (offset, &text)).await?;
+            }
+            let from = if plan.again { first } else { first.max(memory.start()) };
+            self.total += (end - from).max(0);
+            parts.push((partition, memory, from..end));
+        }
+        if !remembers && !plan.again && self.total > 0 {
+            (self.note)(&format!("group {} remembers no earlier run: beginning with the first record", plan.memory));
+        }
+        for (partition, memory, offsets) in parts {
+            self.partition(partition, memory, offsets).await?;
+        }
+        Ok(())
+    }
+
+    async fn partition(
+        &mut self,
+        partition: PartitionIndex,
+        mut memory: SentMemory,
+        offsets: std::ops::Range<Offset>,
+    ) -> Result<(), String> {
+        let (topic, mut at) = (&*self.plan.topic, offsets.start);
+        while at < offsets.end && !self.is_full() {
+            let Some(fetched) = self.cluster.fetch(topic, partition, at, Visible::Committed).await? else {
+                // Retention was faster.
+                at = self.cluster.ends(topic, partition).await?.0.max(at + 1);
+                continue;
+            };
+            let found = fetched.letters(at).map_err(|why| format!("{topic}-{partition}: {why}"))?;
+            let (mut letters, next) = (found.0, found.1.min(offsets.end));
+            letters.retain(|letter| letter.offset < next);
+            if next == at {
+                break;
+            }
+            let mut rest = &letters[..];
+            while at < next && !self.is_full() {
+                let (slice, later) = rest.split_at(rest.len().min(self.slice_max()));
+                let end = later.first().map_or(next, |letter| letter.offset);
+                self.slice(partition, &mut memory, (slice, at..end)).await?;
+                self.looked_at += end - at;
+                (rest, at) = (later, end);
+                self.pace().await;
+            }
+        }
+        Ok(())
+    }
+
+    /// True once as many records were sent as the plan allows.
+    fn is_full(&self) -> bool {
+        self.plan.records_max.is_some_and(|most| self.report.sent() >= most)
+    }
+
+    fn slice_max(&self) -> usize {
+        let left = self.plan.records_max.map_or(u64::MAX, |most| most.saturating_sub(self.report.sent()));
+        let rate = self.plan.rate.map_or(SLICE_MAX, |rate| rate as usize);
+        usize::try_from(left).unwrap_or(SLICE_MAX).min(rate).clamp(1, SLICE_MAX)
+    }
+
+    /// Keeps to the rate, and says how far the run is.
+    async fn pace(&mut self) {
+        if let Some(rate) = self.plan.rate.filter(|_| !self.plan.is_dry_run) {
+            let due = Duration::from_secs_f64(self.report.sent() as f64 / f64::from(rate.max(1)));
+            self.env.sleep_until(self.began + due).await;
+        }
+        let now = self.env.now();
+        if now.duration_since(self.noted) >= NOTE_EVERY {
+            self.noted = now;
+            let (looked_at, total, sent) = (self.looked_at, self.total, self.report.sent());
+            (self.note)(&format!("{looked_at} of {total} records looked at, {sent} sent"));
+        }
+    }
+
+    /// Sends what is picked of some letters, which are all that there is between two offsets.
+    async fn slice(
+        &mut self,
+        partition: PartitionIndex,
+        memory: &mut SentMemory,
+        (letters, offsets): (&[Letter], std::ops::Range<Offset>),
+    ) -> Result<(), String> {
+        let (plan, mut left) = (self.plan, BTreeSet::new());
+        let mut parcels: BTreeMap<RedriveTarget, Vec<Parcel>> = BTreeMap::new();
+        for letter in letters.iter().filter(|letter| plan.again || !memory.has(letter.offset)) {
+            let origin = LetterOrigin::read(&letter.headers);
+            let picked = match plan.filter.picks(&origin) {
+                Ok(true) => self.pack((partition, letter), &origin).await?,
+                Ok(false) => None,
+                Err(why) => Some(Err(why)),
+            };
+            match picked {
+                Some(Ok((target, parcel))) => parcels.entry(target).or_default().push(parcel),
+                Some(Err(why)) => {
+                    self.report.refuse(&origin.topic, why);
+                    left.insert(letter.offset);
+                }
+                None => {
+                    self.report.leave_out(&origin.topic);
+                    left.insert(letter.offset);
+                }
+            }
+        }
+        let is_full = || {
+            format!(
+                "{}-{partition}: what was left out up to offset {} is too scattered to remember more in group {}: \
+                 send it, or let --memory name another group",
+                plan.topic, offsets.start, plan.memory
+            )
+        };
+        if !plan.is_dry_run && !parcels.is_empty() {
+            remembered(memory, &offsets, &left).text().ok_or_else(is_full)?;
+        }
+        let has_parcels = !parcels.is_empty();
+        for (target, parcels) in parcels {
+            let refused = if plan.is_dry_run { BTreeMap::new() } else { self.send(&target, &parcels).await? };
+            for parcel in &parcels {
+                match refused.get(&parcel.offset) {
+                    None => self.report.send(&parcel.from),
+                    Some(code) => {
+                        self.report.refuse(&parcel.from, format!("{}: {code}", target.0));
+                        left.insert(parcel.offset);
+                    }
+                }
+            }
+        }
+        if has_parcels && !plan.is_dry_run {
+            *memory = remembered(memory, &offsets, &left);
+            let text = memory.text().ok_or_else(is_full)?;
+            self.cluster.commit(&plan.memory, (&plan.topic, partition), (memory.start(), &text)).await?;
+        }
+        Ok(())
+    }
+
+    /// Makes a record ready to go. `None`: it was sent back too often. The inner error says why it cannot go.
+    async fn pack(
+        &mut self,
+        (lies_in, letter): (PartitionIndex, &Letter),
+        origin: &LetterOrigin,
+    ) -> Result<Option<Result<(RedriveTarget, Parcel), String>>, String> {
+        let plan = self.plan;
+        let to = plan.to.as_ref().unwrap_or(&origin.topic);
+        if to.is_empty() {
+            return Ok(Some(Err("no header says where they come from: --to can name a topic".into())));
+        }
+        let Some(count) = self.cluster.partitions(to).await?.filter(|count| *count > 0) else {
+            return Ok(Some(Err(format!("topic {to} does not exist"))));
+        };
+        let mut record = match self.originals.record_of(&mut self.cluster, letter, origin).await? {
+            Ok(record) => record,
+            Err(why) => return Ok(Some(Err(why))),
+        };
+        let attempts = origin.attempts.max(LetterOrigin::read(&record.headers).attempts);
+        if plan.filter.attempts_max.is_some_and(|most| attempts >= most) {
+            return Ok(None);
+        }
+        record.headers = LetterOrigin { attempts, ..origin.clone() }.headers(&record.headers);
+        let count = PartitionIndex::try_from(count).unwrap_or(PartitionIndex::MAX);
+        let own = origin.partition.filter(|own| *to == origin.topic && (0..count).contains(own));
+        let by_key = || record.key.as_deref().map(|key| placement::partition_of(key, count));
+        let partition = own.or_else(by_key).unwrap_or(origin.partition.unwrap_or(lies_in).rem_euclid(count));
+        let parcel = Parcel { offset: letter.offset, from: origin.topic.clone(), record };
+        Ok(Some(Ok(((to.clone(), partition), parcel))))
+    }
+
+    /// Sends records to one partition, in their order. A batch that is refused goes in halves, until the records at
+    /// fault are alone: these are returned.
+    async fn send(
+        &mut self,
+        target: &RedriveTarget,
+        parcels: &[Parcel],
+    ) -> Result<BTreeMap<Offset, ErrorCode>, String> {
+        let (topic, partition) = (&*target.0, target.1);
+        let (mut refused, mut parts) = (BTreeMap::new(), vec![parcels]);
+        while let Some(part) = parts.pop() {
+            let batch = self.batch(target, part).await?;
+            let outcome = match part.len() > 1 && batch.len() > BATCH_BYTES {
+                true => Err(ErrorCode::MessageTooLarge),
+                false => self.cluster.produce((topic, partition), &batch, part.len() as i32).await?,
+            };
+            match outcome {
+                Ok(()) => {}
+                Err(_) if part.len() > 1 => {
+                    let (first, second) = part.split_at(part.len() / 2);
+                    parts.extend([second, first]);
+                }
+                Err(code) => refused.extend(part.iter().map(|parcel| (parcel.offset, code))),
+            }
+        }
+        Ok(refused)
+    }
+
+    /// A batch with the time of now, so that the topic does not drop it for its age, compressed as it was.
+    async fn batch(&mut self, target: &RedriveTarget, parcels: &[Parcel]) -> Result<bytes::Bytes, String> {
+        let (producer, sequence) = self.cluster.producer(&target.0, target.1).await?;
+        let now_ms = self.env.wall_ms();
+        let mut builder = BatchBuilder::new(now_ms).producer(producer, 0, sequence);
+        for Parcel { record, .. } in parcels {
+            builder.push(now_ms, record.key.as_deref(), record.value.as_deref(), &record.headers);
+        }
+        let codec = parcels.first().map_or(Codec::None, |parcel| parcel.record.codec);
+        batch::rebuild(&builder.build(), codec, None).map_err(|why| why.to_string())
+    }
+}
+
+/// What is remembered once everything between two offsets was sent, but for what is `left`.
+fn remembered(memory: &SentMemory, offsets: &std::ops::Range<Offset>, left: &BTreeSet<Offset>) -> SentMemory {
+    let (mut memory, mut from) = (memory.clone(), offsets.start);
+    for offset in left {
+        memory.add(from, *offset);
+        from = offset + 1;
+    }
+    memory.add(from, offsets.end);
+    memory
+}

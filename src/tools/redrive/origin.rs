@@ -1,0 +1,156 @@
+//! Where a dead letter comes from, as its headers say. Pure.
+//!
+//! | Written by | Headers begin with |
+//! |---|---|
+//! | share groups (KIP-1191) | `__dlq.errors.` |
+//! | Kafka Connect (KIP-298) | `__connect.errors.` |
+//! | Kafka Streams (KIP-1034) | `__streams.errors.` |
+//! | Spring for Apache Kafka | `kafka_dlt-` |
+//! | its retry topics (`@RetryableTopic`) | `kafka_original-`, `kafka_exception-`, `retry_topic-` |
+//!
+//! Invariant: what is sent back has the headers that the record had before it failed, and [`ATTEMPTS`].
+
+use bytes::Bytes;
+
+use ottla_base::ids::{Offset, PartitionIndex};
+use ottla_records::record::Header;
+
+/// The header that counts how often a record was sent back, as decimal text.
+pub const ATTEMPTS: &str = "ottla.redrive.attempts";
+
+/// The names that one kind of writer gives its headers.
+struct Writer {
+    /// What stands before `topic`, `partition` and `offset`.
+    place: &'static str,
+    /// None if it does not say who gave up.
+    reader: Option<&'static str>,
+    error: &'static str,
+}
+
+const SHARE_GROUPS: &str = "__dlq.errors.";
+const RETRY_TOPICS: &str = "kafka_original-";
+const SPRING_GROUP: Option<&str> = Some("kafka_dlt-original-consumer-group");
+
+const WRITERS: [Writer; 5] = [
+    Writer { place: SHARE_GROUPS, reader: Some("__dlq.errors.group"), error: "__dlq.errors.message" },
+    Writer {
+        place: "__connect.errors.",
+        reader: Some("__connect.errors.connector.name"),
+        error: "__connect.errors.exception.message",
+    },
+    Writer { place: "__streams.errors.", reader: None, error: "__streams.errors.message" },
+    Writer { place: "kafka_dlt-original-", reader: SPRING_GROUP, error: "kafka_dlt-exception-message" },
+    Writer { place: RETRY_TOPICS, reader: SPRING_GROUP, error: "kafka_exception-message" },
+];
+
+/// What the headers begin with that these writers add. Those of retry topics count attempts: a record that kept them
+/// would get no further one.
+const ADDED: [&str; 8] = [
+    SHARE_GROUPS,
+    "__connect.errors.",
+    "__streams.errors.",
+    "kafka_dlt-",
+    RETRY_TOPICS,
+    "kafka_exception-",
+    "kafka_key-exception-",
+    "retry_topic-",
+];
+
+/// Where a dead letter comes from, and why it is one.
+#[derive(Clone, PartialEq, Eq, Default, Debug)]
+pub struct LetterOrigin {
+    pub topic: String,
+    pub partition: Option<PartitionIndex>,
+    pub offset: Option<Offset>,
+    /// The group, or the connector, that gave the record up; empty if no header says.
+    pub reader: String,
+    pub error: String,
+    /// How often the record was sent back before.
+    pub attempts: u32,
+    /// The letter has no header of the record itself: share groups copy none.
+    pub lacks_headers: bool,
+}
+
+impl LetterOrigin {
+    /// What the headers of a dead letter say; without a topic, if they say nothing.
+    pub fn read(headers: &[Header]) -> LetterOrigin {
+        let value = |name: &str| {
+            let mut named = headers.iter().filter(|header| header.key == name.as_bytes());
+            // Each retry topic on the way may add its own name; the first is the topic of the application.
+            let found = if name.starts_with(RETRY_TOPICS) { named.next() } else { named.next_back() };
+            found.and_then(|header| header.value.clone())
+        };
+        let text = |name: &str| value(name).map(|value| String::from_utf8_lossy(&value).into_owned());
+        let attempts = text(ATTEMPTS).and_then(|text| text.parse().ok()).unwrap_or(0);
+        for writer in &WRITERS {
+            let named = |rest: &str| format!("{}{rest}", writer.place);
+            let Some(topic) = text(&named("topic")) else { continue };
+            return LetterOrigin {
+                topic,
+                partition: value(&named("partition")).and_then(|value| number(&value)?.try_into().ok()),
+                offset: value(&named("offset")).and_then(|value| number(&value)),
+                reader: writer.reader.and_then(text).unwrap_or_default(),
+                error: text(writer.error).unwrap_or_default(),
+                attempts,
+                lacks_headers: writer.place == SHARE_GROUPS,
+            };
+        }
+        LetterOrigin { attempts, ..LetterOrigin::default() }
+    }
+
+    /// The headers with which the record is sent back.
+    pub fn headers(&self, headers: &[Header]) -> Vec<Header> {
+        let own = |header: &&Header| {
+            header.key != ATTEMPTS && !ADDED.iter().any(|prefix| header.key.starts_with(prefix.as_bytes()))
+        };
+        let attempts = self.attempts.saturating_add(1).to_string();
+        let counter = Header { key: Bytes::from_static(ATTEMPTS.as_bytes()), value: Some(attempts.into()) };
+        headers.iter().filter(own).cloned().chain([counter]).collect()
+    }
+}
+
+/// A number as decimal text, or big endian in four or eight bytes, as Spring writes it.
+fn number(value: &[u8]) -> Option<i64> {
+    let text = std::str::from_utf8(value).ok().and_then(|text| text.parse().ok());
+    text.or_else(|| match value.len() {
+        4 => Some(i64::from(i32::from_be_bytes(value.try_into().ok()?))),
+        8 => Some(i64::from_be_bytes(value.try_into().ok()?)),
+        _ => None,
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn header(key: &'static str, value: &'static [u8]) -> Header {
+        Header { key: Bytes::from_static(key.as_bytes()), value: Some(Bytes::from_static(value)) }
+    }
+
+    #[test]
+    fn every_writer_is_understood() {
+        let share = [
+            header("trace", b"1"),
+            header("__dlq.errors.topic", b"orders"),
+            header("__dlq.errors.partition", b"3"),
+            header("__dlq.errors.offset", b"17"),
+            header("__dlq.errors.group", b"billing"),
+            header("__dlq.errors.message", b"Record was rejected"),
+            header(ATTEMPTS, b"2"),
+        ];
+        let origin = LetterOrigin::read(&share);
+        assert_eq!((&*origin.topic, origin.partition, origin.offset), ("orders", Some(3), Some(17)));
+        assert_eq!((&*origin.reader, &*origin.error, origin.attempts), ("billing", "Record was rejected", 2));
+        assert_eq!(origin.headers(&share), [header("trace", b"1"), header(ATTEMPTS, b"3")]);
+
+        let spring = [
+            header("kafka_dlt-original-topic", b"orders"),
+            header("kafka_dlt-original-partition", &[0, 0, 0, 3]),
+            header("kafka_dlt-original-offset", &[0, 0, 0, 0, 0, 0, 1, 0]),
+        ];
+        let origin = LetterOrigin::read(&spring);
+        assert_eq!((&*origin.topic, origin.partition, origin.offset), ("orders", Some(3), Some(256)));
+        assert_eq!(origin.headers(&spring), [header(ATTEMPTS, b"1")]);
+        assert_eq!(LetterOrigin::read(&[header("trace", b"1")]), LetterOrigin::default());
+    }
+}

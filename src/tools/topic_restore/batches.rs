@@ -1,0 +1,55 @@
+//! The batches that a partition is restored with.
+//!
+//! Invariants: they cover every offset from 0 to the end of the copy, without a gap; the same copy always gives the
+//! same batches, so a later run knows those of an earlier one.
+
+use std::collections::VecDeque;
+
+use bytes::Bytes;
+
+use ottla_base::ids::Offset;
+use ottla_offline::LogCopy;
+use ottla_records::BatchHeader;
+use ottla_records::restored::RestoredBatch;
+
+/// Reads a copy from its start.
+pub(super) struct RestoredBatches<'a> {
+    copy: &'a LogCopy,
+    /// Where the copy is read next.
+    from: Offset,
+    ahead: VecDeque<(BatchHeader, Bytes)>,
+    /// The base offset of the next batch.
+    pub position: Offset,
+}
+
+impl RestoredBatches<'_> {
+    pub(super) fn of(copy: &LogCopy) -> RestoredBatches<'_> {
+        RestoredBatches { copy, from: 0, ahead: VecDeque::new(), position: 0 }
+    }
+
+    /// The next batch; `None` at the end.
+    pub(super) fn next(&mut self) -> Result<Option<RestoredBatch>, String> {
+        let position = self.position;
+        if position >= self.copy.offsets.end {
+            return Ok(None);
+        }
+        let records_at = self.next_stored()?;
+        if records_at < position {
+            return Err(format!("the backup is damaged (see ottla verify): two batches hold offset {records_at}"));
+        }
+        let batch = match self.ahead.pop_front_if(|_| records_at == position) {
+            Some((header, bytes)) => RestoredBatch::of(&header, &bytes, self.next_stored()?),
+            None => RestoredBatch::empty(position, records_at),
+        };
+        self.position = batch.header.next_offset();
+        Ok(Some(batch))
+    }
+
+    /// The base offset of the next batch with records, or the end.
+    fn next_stored(&mut self) -> Result<Offset, String> {
+        while self.ahead.is_empty() && self.from < self.copy.offsets.end {
+            self.ahead = self.copy.read(&mut self.from)?.into();
+        }
+        Ok(self.ahead.front().map_or(self.copy.offsets.end, |(header, _)| header.base_offset))
+    }
+}

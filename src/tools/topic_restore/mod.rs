@@ -1,0 +1,306 @@
+//! `ottla restore-topic`: one topic goes from backups into a live cluster, every record to the offset that it had.
+//!
+//! ```text
+//!  create ─► compare what is there ─► retention and compaction off ─► append the rest ─► settings ─► groups
+//! ```
+//!
+//! Invariants: a leader appends a restored batch only where its log ends (`ottla_records::restored`), so nothing is stored
+//! twice or at another offset, whoever else writes. A topic that exists is changed only after all its records were
+//! found to be those of the backup.
+
+mod batches;
+mod live_topic;
+
+use std::collections::{BTreeMap, VecDeque};
+use std::ops::ControlFlow;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use bytes::Bytes;
+
+use self::batches::RestoredBatches;
+use self::live_topic::{LiveTopic, TopicShape};
+use crate::redrive::cluster::Cluster;
+use ottla_base::env::Env;
+use ottla_base::ids::{Offset, PartitionIndex, WallMillis};
+use ottla_offline::{LogCopy, TopicBackup};
+use ottla_peer::{Address, Connector};
+use ottla_records::restored::{CLIENT_ID, RestoredBatch};
+use ottla_records::{BatchHeader, RecordChoice};
+
+/// About the bytes of one request.
+const REQUEST_BYTES: usize = 1 << 20;
+
+/// How long a log may end elsewhere than its readers see, and how often they look.
+const PATIENCE: Duration = Duration::from_secs(60);
+const PAUSE: Duration = Duration::from_millis(200);
+
+/// The settings of a topic while it is filled: nothing is deleted, and its start can be set.
+const WHILE_FILLED: [(&str, &str); 3] =
+    [("cleanup.policy", "delete"), ("retention.ms", "-1"), ("retention.bytes", "-1")];
+
+/// Kafka's `retention.ms`, for a topic that sets none.
+const DEFAULT_RETENTION_MS: i64 = 7 * 24 * 3_600_000;
+
+/// What to do about a topic that clients have created or written to.
+const ADVICE: &str = "Clients create a deleted topic anew unless auto.create.topics.enable=false. Stop the topic's \
+    clients, delete it and run this again; or keep it, and restore under another name with --as";
+
+/// What was restored.
+#[derive(Default)]
+pub struct RestoredTopic {
+    /// Records of the backup that the topic has been given, by this run or an earlier one.
+    pub records: u64,
+    pub groups: usize,
+    /// For each group whose offsets could not be set, a sentence.
+    pub refused_groups: Vec<String>,
+    /// What the operator should know, as sentences.
+    pub notes: Vec<String>,
+}
+
+/// One run.
+pub struct TopicRestore<'a> {
+    env: Env,
+    backup: &'a TopicBackup,
+    live: LiveTopic<'a>,
+    /// Grows by the bytes of every batch that is compared or stored.
+    done_bytes: &'a AtomicU64,
+    restored: RestoredTopic,
+    /// Batches that end before this are older than the topic's retention.
+    retained_from_ms: WallMillis,
+    expired_records: u64,
+}
+
+impl<'a> TopicRestore<'a> {
+    /// A run that restores `backup` as the topic `name`.
+    pub fn new(
+        (connector, bootstrap): (Connector, Vec<Address>),
+        backup: &'a TopicBackup,
+        name: &'a str,
+        done_bytes: &'a AtomicU64,
+    ) -> TopicRestore<'a> {
+        let env = connector.env().clone();
+        let live = LiveTopic { cluster: Cluster::new(connector, bootstrap, CLIENT_ID), name };
+        let deletes = backup.settings.get("cleanup.policy").is_none_or(|policy| policy.contains("delete"));
+        let retention_ms = backup.settings.get("retention.ms").and_then(|text| text.trim().parse().ok());
+        let retention_ms = Some(retention_ms.unwrap_or(DEFAULT_RETENTION_MS)).filter(|ms| deletes && *ms >= 0);
+        let retained_from_ms = retention_ms.map_or(0, |ms| env.wall_ms().saturating_sub(ms));
+        let restored = RestoredTopic::default();
+        TopicRestore { env, backup, live, done_bytes, restored, retained_from_ms, expired_records: 0 }
+    }
+
+    /// Restores records and settings, or says why not; then the offsets of as many groups as it can.
+    pub async fn run(mut self) -> Result<RestoredTopic, String> {
+        let backup = self.backup;
+        self.create().await?;
+        let mut positions = Vec::new();
+        for (copy, partition) in backup.logs.iter().zip(0..) {
+            positions.push(self.compare(partition, copy).await?);
+        }
+        if positions.iter().zip(&backup.logs).any(|(at, copy)| at.1 < copy.offsets.end || at.0 < copy.offsets.start) {
+            let mut settings = backup.settings.clone();
+            settings.extend(WHILE_FILLED.map(|(key, value)| (key.to_owned(), value.to_owned())));
+            self.live.configure(&settings).await?;
+        }
+        for ((copy, partition), offsets) in backup.logs.iter().zip(0..).zip(positions) {
+            self.fill(partition, copy, offsets).await?;
+        }
+        self.live.configure(&backup.settings).await?;
+        if let count @ 1.. = self.expired_records {
+            self.restored.notes.push(format!(
+                "{count} records are older than retention.ms (7 days unless the topic sets it), and the next retention \
+                 check deletes them. To keep them, set retention.ms=-1 now, or restore with --set retention.ms=-1"
+            ));
+        }
+        self.commit_offsets().await;
+        for (copy, partition) in backup.logs.iter().zip(0..) {
+            if self.live.cluster.ends(self.live.name, partition).await?.1 > copy.offsets.end {
+                let name = self.live.name;
+                self.restored
+                    .notes
+                    .push(format!("{name}-{partition}: a producer has written behind what was restored"));
+            }
+        }
+        Ok(self.restored)
+    }
+
+    /// Creates the topic, or refuses one that cannot be filled.
+    async fn create(&mut self) -> Result<(), String> {
+        let (backup, name) = (self.backup, self.live.name);
+        let (wanted, replicas) = (backup.logs.len(), backup.replication_factor);
+        let TopicShape { id, partitions, replication_factor } = match self.live.describe().await? {
+            (_, Some(shape)) => shape,
+            (brokers, None) => self.live.create((wanted, replicas.min(brokers).max(1)), &backup.settings).await?,
+        };
+        if id == backup.id {
+            return Err(format!(
+                "{name} was not deleted: it is the topic that was backed up. Choose another name with --as"
+            ));
+        }
+        if partitions != wanted {
+            return Err(format!("{name} exists with {partitions} partitions, the backup has {wanted}. {ADVICE}"));
+        }
+        if replication_factor != replicas {
+            let note = format!("{name} has replication factor {replication_factor}, in the backup it has {replicas}");
+            self.restored.notes.push(note);
+        }
+        Ok(())
+    }
+
+    /// Refuses a partition unless it holds the first batches of the copy. Returns where it starts and ends.
+    async fn compare(&mut self, partition: PartitionIndex, copy: &LogCopy) -> Result<(Offset, Offset), String> {
+        let name = self.live.name;
+        let (start, end) = self.live.cluster.ends(name, partition).await?;
+        let differs =
+            |at: Offset| format!("{name}-{partition} exists, and differs from the backup at offset {at}. {ADVICE}");
+        // Once a partition is whole, compaction may have been at work.
+        let compacts = self.backup.settings.get("cleanup.policy").is_some_and(|policy| policy.contains("compact"));
+        let may_lack = compacts && end == copy.offsets.end;
+        let (mut batches, mut fetched) = (RestoredBatches::of(copy), VecDeque::new());
+        while batches.position < end {
+            let Some(ours) = batches.next()? else { break };
+            let (base, next) = (ours.header.base_offset, ours.header.next_offset());
+            if fetched.is_empty() && next > start {
+                fetched = self.live.fetch(partition, base.max(start)).await?.into();
+            }
+            let is_same = match fetched.pop_front_if(|(theirs, _)| theirs.base_offset < next) {
+                Some((theirs, _)) if is_same(&theirs, &ours.header) => true,
+                Some((theirs, bytes)) => may_lack && is_compacted(&theirs, &bytes, &ours),
+                None => may_lack || ours.header.records_count == 0,
+            };
+            if !is_same {
+                return Err(differs(base));
+            }
+            self.count(&ours, copy);
+        }
+        if batches.position == end { Ok((start, end)) } else { Err(differs(batches.position.min(end))) }
+    }
+
+    /// Appends what a partition lacks, and sets its start.
+    async fn fill(
+        &mut self,
+        partition: PartitionIndex,
+        copy: &LogCopy,
+        (mut start, mut end): (Offset, Offset),
+    ) -> Result<(), String> {
+        let mut batches = RestoredBatches::of(copy);
+        loop {
+            // As early as can be: the first batch may hold records that were deleted.
+            if start < copy.offsets.start && end >= copy.offsets.start {
+                start = copy.offsets.start;
+                self.live.start_at(partition, start).await?;
+            }
+            if end >= copy.offsets.end {
+                return Ok(());
+            }
+            let (mut request, mut bytes) = (VecDeque::new(), 0);
+            while bytes < REQUEST_BYTES {
+                let Some(batch) = batches.next()? else { break };
+                if batch.header.base_offset >= end {
+                    self.count(&batch, copy);
+                    bytes += batch.bytes.len();
+                    request.push_back(batch);
+                }
+            }
+            self.append(partition, request).await?;
+            end = batches.position;
+        }
+    }
+
+    /// Stores batches. If the log ends elsewhere, it has some of them from a request without an answer, or records of
+    /// another producer.
+    async fn append(&mut self, partition: PartitionIndex, mut batches: VecDeque<RestoredBatch>) -> Result<(), String> {
+        let (name, deadline) = (self.live.name, self.env.now() + PATIENCE);
+        while let Some(from) = batches.front().map(|first| first.header.base_offset) {
+            let request: Vec<&[u8]> = batches.iter().map(|batch| &batch.bytes[..]).collect();
+            if self.live.append(partition, request.concat().into()).await? {
+                break;
+            }
+            let fetched = self.live.fetch(partition, from).await?;
+            if fetched.is_empty() {
+                if self.env.now() > deadline {
+                    return Err(format!("{name}-{partition} does not end at offset {from}, as it should. {ADVICE}"));
+                }
+                self.env.sleep(PAUSE).await;
+            }
+            for (theirs, _) in fetched {
+                if batches.pop_front().is_some_and(|ours| !is_same(&theirs, &ours.header)) {
+                    let at = theirs.base_offset;
+                    return Err(format!("a producer has written to {name}-{partition} at offset {at}. {ADVICE}"));
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn count(&mut self, batch: &RestoredBatch, copy: &LogCopy) {
+        let mut count = u64::try_from(batch.header.records_count).unwrap_or(0);
+        if batch.header.base_offset < copy.offsets.start {
+            count = 0;
+            // The batch was checked when it was read. Its bytes have another base offset than its header.
+            let _ = ottla_records::visit_records(&batch.bytes, &RecordChoice::since(Offset::MIN), |record| {
+                count += u64::from(record.offset(&batch.header) >= copy.offsets.start);
+                ControlFlow::<()>::Continue(())
+            });
+        }
+        self.restored.records += count;
+        if (0..self.retained_from_ms).contains(&batch.header.max_timestamp) {
+            self.expired_records += count;
+        }
+        self.done_bytes.fetch_add(batch.bytes.len() as u64, Ordering::Relaxed);
+    }
+
+    async fn commit_offsets(&mut self) {
+        let backup = self.backup;
+        for (group, offsets) in &backup.groups {
+            // The backup with the group may be newer than the one with the partition.
+            let within = offsets.iter().filter_map(|(partition, (offset, metadata))| {
+                let end = backup.logs.get(usize::try_from(*partition).ok()?)?.offsets.end;
+                Some((*partition, (end.min(*offset), metadata.clone())))
+            });
+            let offsets: BTreeMap<_, _> = within.collect();
+            match self.commit_unless_ahead(group, offsets.clone()).await {
+                Ok(()) => self.restored.groups += 1,
+                Err(why) => {
+                    let offsets: Vec<_> =
+                        offsets.iter().map(|(index, (offset, _))| format!("{index}={offset}")).collect();
+                    let (why, offsets) = (why.escape_debug(), offsets.join(" "));
+                    self.restored.refused_groups.push(format!("group {group:?} is not set: {why} (it had {offsets})"));
+                }
+            }
+        }
+    }
+
+    /// A group that an earlier run has set may have read on since: it is not rewound.
+    async fn commit_unless_ahead(
+        &mut self,
+        group: &str,
+        mut offsets: BTreeMap<PartitionIndex, (Offset, Arc<str>)>,
+    ) -> Result<(), String> {
+        for (partition, (offset, _)) in offsets.clone() {
+            let (live, _) = self.live.cluster.committed(group, self.live.name, partition).await?;
+            let end = usize::try_from(partition).ok().and_then(|index| self.backup.logs.get(index));
+            if end.is_some_and(|copy| (offset..=copy.offsets.end).contains(&live)) {
+                offsets.remove(&partition);
+            }
+        }
+        if offsets.is_empty() { Ok(()) } else { self.live.commit(group, &offsets).await }
+    }
+}
+
+/// The checksum covers all of a batch but its base offset and its leader epoch.
+fn is_same(theirs: &BatchHeader, ours: &BatchHeader) -> bool {
+    (theirs.base_offset, theirs.batch_length, theirs.crc) == (ours.base_offset, ours.batch_length, ours.crc)
+}
+
+/// True if a stored batch is what compaction has left of ours.
+fn is_compacted(theirs: &BatchHeader, bytes: &Bytes, ours: &RestoredBatch) -> bool {
+    let (Ok(left), Ok(all)) = (ottla_records::records(bytes), ottla_records::records(&ours.bytes)) else {
+        return false;
+    };
+    let mut all = all.into_iter().map(|it| (it.offset_delta, it.timestamp(&ours.header), it.key, it.value, it.headers));
+    let mut left = left.into_iter().map(|it| (it.offset_delta, it.timestamp(theirs), it.key, it.value, it.headers));
+    (theirs.base_offset, theirs.next_offset()) == (ours.header.base_offset, ours.header.next_offset())
+        && left.all(|record| all.any(|other| other == record))
+}
