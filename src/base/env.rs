@@ -1,18 +1,16 @@
 //! The one door to time, randomness, tasks, threads and sockets, so that a whole broker runs from a seed.
 //!
-//! Invariants: nothing else in the crate reads a clock, draws a random number, spawns or opens a socket (clippy's
+//! Invariants: no other code reads a clock, draws a random number, spawns or opens a socket (clippy's
 //! `disallowed-methods` forbids it). Timers are tokio's, so a paused runtime drives them. Every task belongs to one
 //! `Env` and dies with [`Env::abort_all`].
 
 #![allow(clippy::disallowed_methods, clippy::disallowed_types, reason = "this is the door")]
 
-mod cpu_load;
 mod deferred;
 mod duplex;
 #[doc(hidden)]
 pub mod memory;
 mod names;
-mod relay;
 mod timer;
 
 use std::future::Future;
@@ -35,13 +33,11 @@ use tokio::sync::Semaphore;
 use tokio::task::{AbortHandle, JoinHandle};
 use tokio::time::Instant;
 
-use self::cpu_load::CpuLoad;
 use crate::ids::{KafkaUuid, WallMillis};
 
 pub use deferred::{deferring, notify_soon};
 pub use duplex::Duplex;
 pub use names::canonical_host_name;
-pub use relay::WakeRelay;
 pub use timer::ReusedTimer;
 
 /// A future on the heap.
@@ -89,7 +85,6 @@ struct Inner {
     is_aborted: AtomicBool,
     gate: Arc<Mutex<Gate>>,
     blocking: Arc<Semaphore>,
-    cpu_load: Mutex<CpuLoad>,
 }
 
 /// A thread, and a channel that is closed when it has done its work.
@@ -133,7 +128,6 @@ impl Env {
         let tasks = Mutex::new(Vec::new());
         let blocking = Arc::new(Semaphore::new(BLOCKING_THREADS_MAX));
         let (rng, threads, gate) = (Mutex::new(rng), Mutex::default(), Arc::default());
-        let cpu_load = Mutex::new(CpuLoad::new(simulated));
         Env(Arc::new(Inner {
             wall,
             rng,
@@ -144,7 +138,6 @@ impl Env {
             is_aborted: AtomicBool::new(false),
             gate,
             blocking,
-            cpu_load,
         }))
     }
 
@@ -162,18 +155,6 @@ impl Env {
             }
             Wall::From(start_ms, start) => start_ms + start.elapsed().as_millis() as i64,
         }
-    }
-
-    /// True if the processors of the machine have hardly been idle of late. Simulated ones have time to spare.
-    pub fn is_cpu_saturated(&self) -> bool {
-        // Another thread may be reading the load, which no worker waits for.
-        self.0.cpu_load.try_lock().is_some_and(|mut load| load.is_saturated(self.now()))
-    }
-
-    /// Has the processors count as saturated from now on.
-    #[doc(hidden)]
-    pub fn saturate_cpu(&self) {
-        *self.0.cpu_load.lock() = CpuLoad::Simulated { is_saturated: true };
     }
 
     /// Lets other threads of the machine go first, then other tasks, also those of sockets that have become ready.
@@ -299,7 +280,6 @@ impl Env {
         let (working, worked) = mpsc::channel();
         let work = move || {
             let _working: mpsc::Sender<()> = working;
-            relay::IS_OUTSIDE.set(true);
             body();
         };
         let handle = std::thread::Builder::new().name(name.to_owned()).spawn(work)?;
@@ -307,14 +287,6 @@ impl Env {
         threads.retain(|thread| !thread.handle.is_finished());
         threads.push(RunningThread { handle, worked });
         Ok(())
-    }
-
-    /// Starts a relay for tasks that such threads wake often. In simulation, or without file descriptors, they are
-    /// woken directly.
-    pub fn wake_relay(&self) -> WakeRelay {
-        let Some(Ok((relay, work))) = (!self.0.simulated).then(WakeRelay::new) else { return WakeRelay::default() };
-        self.spawn(work);
-        relay
     }
 
     /// Waits until every thread has ended, but no longer than `timeout`.

@@ -1320,9 +1320,9 @@ settings! {
         "ottla.read.cache.bytes" ottla_read_cache_bytes: i64 = "67108864", AtLeast(0), ReadOnly, Yes,
             "Memory for batches read from disk, shared by the consumers that are behind; more if they need it and memory \
              is idle.";
-        "ottla.socket.coalesce.ms" ottla_socket_coalesce_ms: i32 = "3", Between(0, 100), ReadOnly, Yes,
-            "How long the large requests of a producer that streams them may gather in its socket while the \
-             machine's processors are saturated, so that they share wake-ups and a sync; 0 reads each at once.";
+        "ottla.socket.coalesce.ms" ottla_socket_coalesce_ms: i32 = "3", Between(0, 100), ReadOnly,
+            Ignored("every request is read as soon as it has arrived"),
+            "How long the requests of a producer may gather in its socket.";
         "ottla.sync.before.ack" ottla_sync_before_ack: bool = "true", Any, ReadOnly, Yes,
             "Whether a record is on disk before it is acknowledged; false trades safety for speed.";
         "ottla.tail.cache.bytes" ottla_tail_cache_bytes: i64 = "67108864", AtLeast(0), ReadOnly, Yes,

@@ -20,7 +20,6 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 
 use super::budget::Charge;
-use super::coalescing::Coalescing;
 use super::opening::LOGIN_TIMEOUT;
 use super::rare_event::rare;
 use super::replies::{PendingReply, PendingResponse, ReplyQueue};
@@ -72,7 +71,6 @@ pub(super) async fn serve(
         is_open: false,
         stream: &stream,
         buffer: FrameBuffer::new(),
-        coalescing: Coalescing::new(),
         timer: ReusedTimer::default(),
     };
     let timer = ReusedTimer::default();
@@ -86,7 +84,6 @@ pub(super) async fn serve(
             Some(ReadEnd::Broken) | None => {}
         }
     });
-    let serving = pin!(deferring(serving));
     tokio::select! {
         biased;
         () = rare(reached(&mut phase, NetworkPhase::Closed)) => {}
@@ -94,7 +91,7 @@ pub(super) async fn serve(
             let Connection { id, peer, .. } = &*connection;
             tracing::info!(connection = id, %peer, "connection closed: max.connections is exceeded");
         }
-        () = shared.relay.run(serving) => {}
+        () = deferring(serving) => {}
     }
 }
 
@@ -115,7 +112,6 @@ struct RequestReader<'a> {
     is_open: bool,
     stream: &'a SharedStream,
     buffer: FrameBuffer,
-    coalescing: Coalescing,
     timer: ReusedTimer,
 }
 
@@ -145,7 +141,6 @@ impl RequestReader<'_> {
                 return ReadEnd::Done;
             }
             self.stats.requests.add(1);
-            self.coalescing.note_request(frame.len(), self.backlog.is_busy());
             self.used.touch((self.shared.env.now() - self.shared.began).as_millis() as u64);
             let answer = match (self.shared.dispatch)(Arc::clone(self.connection), frame).await {
                 DispatchOutcome::Now(response) => PendingResponse::Now(response),
@@ -179,8 +174,7 @@ impl RequestReader<'_> {
 
     /// Reads until a frame is whole.
     async fn next_frame(&mut self) -> Result<(Bytes, Charge), ReadEnd> {
-        let NetworkLimits { frame_bytes_max, login_bytes_max, idle_max, coalesce_max, .. } =
-            **self.shared.limits.load();
+        let NetworkLimits { frame_bytes_max, login_bytes_max, idle_max, .. } = **self.shared.limits.load();
         let mut charge = self.shared.budget.charge();
         self.is_open = self.is_open || self.connection.is_open();
         let mut deadline = (!self.is_open).then(|| self.accepted + LOGIN_TIMEOUT);
@@ -205,11 +199,7 @@ impl RequestReader<'_> {
                     let _ = deadline.get_or_insert_with(|| self.shared.env.now() + OVERDRAWN_FRAME_TIMEOUT);
                 }
             }
-            let read = match self.read_coalesced(growth, coalesce_max).await {
-                Some(read) => read,
-                None => self.read(growth, idle_max, deadline).await.ok_or(ReadEnd::Idle)?,
-            };
-            match read {
+            match self.read(growth, idle_max, deadline).await.ok_or(ReadEnd::Idle)? {
                 Ok(0) => return Err(ReadEnd::Done),
                 Ok(count) => {
                     self.buffer.arrived(count, growth);
@@ -218,30 +208,6 @@ impl RequestReader<'_> {
                 Err(_) => return Err(ReadEnd::Broken),
             }
         }
-    }
-
-    /// Reads what there is, or waits a moment for several requests. `None` if they are not expected, or do not come.
-    async fn read_coalesced(&mut self, growth: usize, wait_max: Duration) -> Option<io::Result<usize>> {
-        let awaited = self.coalescing.wanted_bytes()?.checked_sub(self.buffer.len())?;
-        if wait_max.is_zero() || !self.is_open || !self.shared.env.is_cpu_saturated() {
-            return None;
-        }
-        let (mut room, mut has_waited) = (self.buffer.room(growth), false);
-        let read = poll_fn(|context| {
-            let read = self.stream.poll_read(context, &mut room);
-            let begins_to_wait = read.is_pending() && !std::mem::replace(&mut has_waited, true);
-            if begins_to_wait && self.stream.wake_for(awaited).is_err() {
-                return Poll::Ready(None);
-            }
-            read.map(Some)
-        });
-        let read = self.timer.timeout(Some(wait_max), read).await;
-        match read {
-            None => self.coalescing.note_timed_out(),
-            Some(Some(_)) if has_waited => self.coalescing.note_arrived(),
-            Some(_) => {}
-        }
-        read.flatten()
     }
 
     /// Reads what there is, up to `growth` bytes. `None` if the client is idle.

@@ -13,7 +13,6 @@
 
 mod budget;
 mod bursts;
-mod coalescing;
 mod connection;
 mod limits;
 mod opening;
@@ -46,7 +45,7 @@ use ottla_api::authentication::SaslSession;
 use ottla_api::context::{Connection, Services};
 use ottla_api::dispatch::{self, DispatchOutcome};
 use ottla_api::quotas::Quotas;
-use ottla_base::env::{BoxFuture, Duplex, Env, Listener, WakeRelay};
+use ottla_base::env::{BoxFuture, Duplex, Env, Listener};
 use ottla_config::{ListenerSetting, SecurityProtocol};
 use ottla_security::listeners::ListenerSecurity;
 use slots::{ConnectionSlot, Slots};
@@ -128,7 +127,6 @@ impl Listeners {
         };
         let stats = Arc::new(Stats { listeners: self.bound.iter().map(by_listener).collect() });
         let shared = Arc::new(NetworkState {
-            relay: self.env.wake_relay(),
             budget: Budget::new(limits.in_flight_bytes_max),
             limits: ArcSwap::from_pointee(limits),
             dispatch,
@@ -167,7 +165,6 @@ enum NetworkPhase {
 
 /// What all listeners and connections share.
 struct NetworkState {
-    relay: WakeRelay,
     env: Env,
     limits: ArcSwap<NetworkLimits>,
     dispatch: Dispatch,

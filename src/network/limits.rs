@@ -36,8 +36,6 @@ pub struct NetworkLimits {
     pub login_bytes_max: usize,
     /// `queued.max.request.bytes`: larger frames wait when requests in flight hold as much. Read once, at the start.
     pub in_flight_bytes_max: usize,
-    /// `ottla.socket.coalesce.ms`: how long large requests of a fast producer may gather in its socket.
-    pub coalesce_max: Duration,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -74,7 +72,6 @@ impl NetworkLimits {
             connections_per_second_max: settings.max_connection_creation_rate.max(0) as u32,
             by_listener: by_listener.collect(),
             idle_max: u64::try_from(settings.connections_max_idle_ms).ok().map(Duration::from_millis),
-            coalesce_max: Duration::from_millis(count(settings.ottla_socket_coalesce_ms) as u64),
             frame_bytes_max: count(settings.socket_request_max_bytes),
             login_bytes_max: count(settings.sasl_server_max_receive_size),
             in_flight_bytes_max: match settings.queued_max_request_bytes {

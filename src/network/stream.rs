@@ -9,7 +9,6 @@
 use std::future::poll_fn;
 use std::io;
 use std::pin::{Pin, pin};
-use std::task::{Context, Poll};
 
 use bytes::{Buf, BufMut};
 use parking_lot::Mutex;
@@ -39,7 +38,7 @@ impl SharedStream {
     /// Reads what there is. If there is nothing, may sleep until the `missing` bytes of a frame have arrived.
     pub(super) async fn read(&self, room: &mut impl BufMut, missing: usize) -> io::Result<usize> {
         let read = poll_fn(|context| {
-            let read = self.poll_read(context, room);
+            let read = pin!(self.0.lock().stream.read_buf(room)).poll(context);
             if read.is_pending() {
                 self.wake_for(missing.min(MARK_BYTES_MAX))?;
             }
@@ -48,13 +47,8 @@ impl SharedStream {
         read.await
     }
 
-    /// Reads what there is. If there is nothing, [`SharedStream::wake_for`] has to follow.
-    pub(super) fn poll_read(&self, context: &mut Context<'_>, room: &mut impl BufMut) -> Poll<io::Result<usize>> {
-        pin!(self.0.lock().stream.read_buf(room)).poll(context)
-    }
-
     /// Lets the reader sleep until `awaited` bytes have arrived. Fails only if the mark stays too high.
-    pub(super) fn wake_for(&self, awaited: usize) -> io::Result<()> {
+    fn wake_for(&self, awaited: usize) -> io::Result<()> {
         let MarkedStream { stream, low_water_mark } = &mut *self.0.lock();
         let mark = match awaited.saturating_sub(stream.withheld_bytes()) {
             ..MARK_BYTES_MIN => 1,

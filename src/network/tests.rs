@@ -162,7 +162,6 @@ fn limits() -> NetworkLimits {
         login_bytes_max: 1000,
         frame_bytes_max: 10 << 20,
         in_flight_bytes_max: 512 << 20,
-        coalesce_max: Duration::from_millis(3),
     }
 }
 

@@ -102,36 +102,3 @@ async fn a_client_that_does_not_read_the_last_records_of_a_response_is_closed() 
     world.env.sleep(Duration::from_secs(700)).await;
     assert_eq!((world.listener().open.value(), world.listener().idle_closed.value()), (0, 1));
 }
-
-/// Sends a request of 40,000 bytes whose response is parked. Returns how many requests the broker has read by now.
-async fn send_parked(world: &World, client: &mut Client) -> usize {
-    client.send(format!("{:40000}", "park").as_bytes()).await;
-    client.stream.flush().await.unwrap();
-    world.settle().await;
-    world.handled()
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_stream_of_large_requests_is_read_four_at_a_time_only_on_saturated_processors() {
-    for security in [SecuritySettings::default(), security("TLSv1.3")] {
-        for (is_saturated, wait_ms, expected) in [(true, 50, 4), (false, 50, 1), (true, 0, 1)] {
-            let world = world_with(&security).await;
-            world.network.limit(NetworkLimits { coalesce_max: Duration::from_millis(wait_ms), ..limits() });
-            if is_saturated {
-                world.env.saturate_cpu();
-            }
-            let mut client = encrypted(world.client().await, &security).await;
-            let mut read = Vec::new();
-            for sent in 0..60 {
-                world.parked.add_permits(usize::from(sent >= 5));
-                read.push(send_parked(&world, &mut client).await);
-            }
-            read.dedup();
-            assert!(read.windows(2).rev().take(5).all(|pair| pair[1] - pair[0] == expected), "{read:?}");
-            // The last requests never reach the mark.
-            client.send(b"now").await;
-            world.env.sleep(Duration::from_millis(wait_ms + 2)).await;
-            assert_eq!(world.handled(), 61);
-        }
-    }
-}
