@@ -1310,6 +1310,10 @@ settings! {
         "ottla.idle.memory.percent" ottla_idle_memory_percent: i32 = "25", Between(0, 90), ReadOnly, Yes,
             "Share of idle memory, in percent, that each cache may take besides its own for consumers that lag, as long \
              as it is idle; a container's limit counts.";
+        "ottla.log.preallocate" ottla_log_preallocate: bool = "true", Any, ReadOnly, Yes,
+            "Whether up to 1 MiB of zeros is written ahead of small writes, so that their fsync need not enlarge the \
+             file. It lowers their median latency and raises the 99th percentile. Turn it off on ZFS and Btrfs, \
+             which never overwrite in place.";
         "ottla.max.decompressed.batch.bytes" ottla_max_decompressed_batch_bytes: i64 = "-1", AtLeast(-1), ClusterWide,
             Yes,
             "Most bytes that a compressed batch may decode to; -1 means 100 times max.message.bytes, and at least \

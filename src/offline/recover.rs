@@ -293,8 +293,13 @@ fn named(image: &ClusterImage, partitions: &[(TopicId, PartitionIndex)]) -> Stri
 /// A follower learns the high watermark late, and it does not move below `min.insync.replicas`: without this step the
 /// last acknowledged records could not be read until another broker is back.
 fn commit_all(env: &Env, locked: &LockedDir, partitions: &BTreeSet<(TopicId, PartitionIndex)>) -> Result<(), String> {
-    let engine =
-        EngineOptions { sync: true, value_file_bytes_max: VALUE_FILE_BYTES_MAX, direct: false, read_cache_bytes: 0 };
+    let engine = EngineOptions {
+        sync: true,
+        value_file_bytes_max: VALUE_FILE_BYTES_MAX,
+        direct: false,
+        preallocate: true,
+        read_cache_bytes: 0,
+    };
     let options = DirOptions { engine, tail_bytes: 0, idle_memory_percent: 0, reserve_bytes: 0 };
     let directory = DataDir::open(env, locked, &options)?;
     let committed = directory.logs().and_then(|logs| {

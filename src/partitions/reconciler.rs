@@ -404,7 +404,13 @@ mod tests {
     const LIFE: KafkaUuid = KafkaUuid(7);
 
     fn reconciler(env: &Env) -> Reconciler {
-        let engine = EngineOptions { sync: true, value_file_bytes_max: 1 << 20, direct: false, read_cache_bytes: 0 };
+        let engine = EngineOptions {
+            sync: true,
+            value_file_bytes_max: 1 << 20,
+            direct: false,
+            preallocate: true,
+            read_cache_bytes: 0,
+        };
         let options = DirOptions { engine, tail_bytes: 1 << 20, idle_memory_percent: 0, reserve_bytes: 0 };
         let directory = DataDir::in_memory(env, &MemoryDisk::new(), KafkaUuid(1000), &options).unwrap();
         let replication = ReplicationContext::new(env, BrokerId(1), Duration::from_secs(30));

@@ -39,6 +39,7 @@ fn open(
         sync: true,
         value_file_bytes_max: VALUE_FILE_BYTES_MAX,
         direct: false,
+        preallocate: true,
         read_cache_bytes: 2 << 20,
     };
     let options = DirOptions { engine, tail_bytes: 1 << 20, idle_memory_percent: 0, reserve_bytes: 0 };

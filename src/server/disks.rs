@@ -46,6 +46,7 @@ fn dir_options(settings: &BrokerSettings) -> DirOptions {
         sync: settings.ottla_sync_before_ack,
         value_file_bytes_max: VALUE_FILE_BYTES_MAX,
         direct: settings.ottla_direct_io,
+        preallocate: settings.ottla_log_preallocate,
         read_cache_bytes: bytes(settings.ottla_read_cache_bytes),
     };
     let reserve_bytes = settings.ottla_disk_reserve_bytes;

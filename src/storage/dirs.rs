@@ -592,7 +592,13 @@ mod tests {
     #[tokio::test]
     async fn the_broker_epoch_survives_a_crash() {
         let env = Env::real();
-        let engine = EngineOptions { sync: true, value_file_bytes_max: 1 << 20, direct: false, read_cache_bytes: 0 };
+        let engine = EngineOptions {
+            sync: true,
+            value_file_bytes_max: 1 << 20,
+            direct: false,
+            preallocate: true,
+            read_cache_bytes: 0,
+        };
         let options = DirOptions { engine, tail_bytes: 1 << 20, idle_memory_percent: 0, reserve_bytes: 0 };
         let disk = MemoryDisk::new();
         let open = || DataDir::in_memory(&env, &disk, KafkaUuid(7), &options).unwrap();

@@ -3,7 +3,8 @@
 //! Invariants: nothing is written. A walk leaves nothing out: every byte of a file is in its header, under the checksum
 //! of a group, or a zero behind the last group, or it is reported. A group that ends early at the end of the last file
 //! is what a crash leaves behind and a note, unless it is whole once a byte of its header is mended: then that byte was
-//! changed afterwards. A last group that was written over zeros and lacks one of its sectors is a note, too.
+//! changed afterwards. A last group that was written over zeros and lacks one of its sectors is a note, too,
+//! unless one changed byte explains its checksum.
 
 use std::fs::File;
 use std::io;
@@ -248,7 +249,7 @@ impl StoredFile {
         if !is_last {
             return damage("a group ends early, or its checksum is wrong".into());
         }
-        if self.lacks_a_sector(at, group)? && !self.was_whole(at, salt)? {
+        if self.lacks_a_sector(at, group, salt)? && !self.was_whole(at, salt)? {
             let what = "a group was written in part: the next start cuts it off (a power cut does this)";
             return Ok(Finding::note(&self.path, Some(at), what));
         }
@@ -264,7 +265,7 @@ impl StoredFile {
     }
 
     /// True if the file ends with preallocated zeros, and a sector of its broken last group, at `at`, is still zero.
-    fn lacks_a_sector(&self, at: u64, group: Option<ValueGroup>) -> io::Result<bool> {
+    fn lacks_a_sector(&self, at: u64, group: Option<ValueGroup>, salt: u32) -> io::Result<bool> {
         let bytes = self.read(at, (self.length - at) as usize)?;
         let used = used_bytes(&bytes).max(group.map_or(0, |group| (group.end() - at) as usize));
         let is_changed_zero = bytes.iter().filter(|&&byte| byte != 0).count() == 1;
@@ -272,7 +273,17 @@ impl StoredFile {
             return Ok(false);
         }
         let (first, others) = bytes[..used].split_at(used.min(SECTOR - at as usize % SECTOR));
-        Ok(std::iter::once(first).chain(others.chunks(SECTOR)).any(|sector| used_bytes(sector) == 0))
+        let mut zero_sectors = Vec::new();
+        let mut start = 0;
+        for sector in std::iter::once(first).chain(others.chunks(SECTOR)) {
+            if used_bytes(sector) == 0 {
+                zero_sectors.push(start..start + sector.len());
+            }
+            start += sector.len();
+        }
+        // Records may contain sectors of zeros, so those alone do not prove a power cut.
+        let changed = group.and_then(|group| changed_byte(&bytes[..(group.end() - at) as usize], salt));
+        Ok(zero_sectors.iter().any(|sector| changed.is_none_or(|place| sector.contains(&place))))
     }
 
     /// True if there is a whole group at `at`, the last of the file, once one byte of its header is mended.
@@ -302,8 +313,27 @@ fn used_bytes(bytes: &[u8]) -> usize {
 
 /// True if the checksum at the end of the header is that of the rest of it and the body.
 fn is_whole(header: &[u8], body: &[u8], salt: u32) -> bool {
-    let (summed, sum) = header.split_at(SUMMED_HEADER_BYTES);
-    sum == crc32c::crc32c_append(crc32c::crc32c_append(salt, summed), body).to_be_bytes()
+    checksum_difference(header, body, salt) == 0
+}
+
+/// The stored checksum XOR the computed one.
+fn checksum_difference(header: &[u8], body: &[u8], salt: u32) -> u32 {
+    let (summed, mut stored) = header.split_at(SUMMED_HEADER_BYTES);
+    stored.get_u32() ^ crc32c::crc32c_append(crc32c::crc32c_append(salt, summed), body)
+}
+
+/// The position of a byte behind the header whose change would explain the wrong checksum of `group`.
+///
+/// A CRC is linear: one changed byte leaves a difference that, run backwards to that byte, is the change itself. Any
+/// other damage looks like this by chance, with a probability of the group's size divided by 16 MiB.
+fn changed_byte(group: &[u8], salt: u32) -> Option<usize> {
+    const POLYNOMIAL: u32 = 0x82f6_3b78;
+    let one_bit_back = |crc: u32| if crc >> 31 == 1 { (crc ^ POLYNOMIAL) << 1 | 1 } else { crc << 1 };
+    let mut difference = checksum_difference(&group[..HEADER_BYTES], &group[HEADER_BYTES..], salt);
+    (HEADER_BYTES..group.len()).rev().find(|_| {
+        difference = (0..8).fold(difference, |crc, _| one_bit_back(crc));
+        difference <= 0xff
+    })
 }
 
 #[cfg(test)]

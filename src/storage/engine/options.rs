@@ -10,6 +10,8 @@ pub struct EngineOptions {
     pub value_file_bytes_max: u64,
     /// Read and write batches past the page cache (`ottla.direct.io`).
     pub direct: bool,
+    /// Write zeros ahead of small writes (`ottla.log.preallocate`).
+    pub preallocate: bool,
     /// Memory for batches read from disk (`ottla.read.cache.bytes`).
     pub read_cache_bytes: usize,
 }

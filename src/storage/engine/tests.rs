@@ -11,8 +11,13 @@ use super::*;
 use crate::keys;
 use crate::reserve::Space;
 
-const OPTIONS: EngineOptions =
-    EngineOptions { sync: true, value_file_bytes_max: 1 << 14, direct: true, read_cache_bytes: 8 << 20 };
+const OPTIONS: EngineOptions = EngineOptions {
+    sync: true,
+    value_file_bytes_max: 1 << 14,
+    direct: true,
+    preallocate: true,
+    read_cache_bytes: 8 << 20,
+};
 
 #[derive(Clone, Debug)]
 enum Step {

@@ -357,8 +357,10 @@ impl ValueLog {
         };
         let end = active.end();
         let Active { target, prepared, .. } = &mut *active;
-        if sync {
+        if sync && self.options.preallocate {
             prepared.extend(&target.file, end - written..end, self.options.value_file_bytes_max).map_err(broken)?;
+        }
+        if sync {
             target.file.sync_data().map_err(broken)?;
         }
         target.set_written(end);

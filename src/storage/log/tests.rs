@@ -8,7 +8,7 @@ use ottla_base::env::Env;
 use ottla_records::BatchBuilder;
 
 const OPTIONS: EngineOptions =
-    EngineOptions { sync: true, value_file_bytes_max: 1 << 20, direct: false, read_cache_bytes: 0 };
+    EngineOptions { sync: true, value_file_bytes_max: 1 << 20, direct: false, preallocate: true, read_cache_bytes: 0 };
 
 /// A time span of chunks that closes one with each batch.
 const EACH_BATCH: i64 = -1;

@@ -11,8 +11,13 @@ use crate::engine::value_format::ValuePlace;
 use crate::engine::{Engine, EngineOptions, Op, examine_values};
 use crate::keys::{self, Family};
 
-const OPTIONS: EngineOptions =
-    EngineOptions { sync: true, value_file_bytes_max: 1 << 16, direct: true, read_cache_bytes: 8 << 20 };
+const OPTIONS: EngineOptions = EngineOptions {
+    sync: true,
+    value_file_bytes_max: 1 << 16,
+    direct: true,
+    preallocate: true,
+    read_cache_bytes: 8 << 20,
+};
 const PARTITIONS: u32 = 20;
 const BATCH_BYTES: usize = 1000;
 

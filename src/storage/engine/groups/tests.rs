@@ -10,9 +10,16 @@ use crate::engine::values::{NewValue, ValueLog};
 use crate::findings::Severity;
 use ottla_base::env::Env;
 
+const OPTIONS: EngineOptions = EngineOptions {
+    sync: true,
+    value_file_bytes_max: 1 << 20,
+    direct: false,
+    preallocate: true,
+    read_cache_bytes: 1 << 20,
+};
+
 fn open(root: &Path) -> ValueLog {
-    let options = EngineOptions { sync: true, value_file_bytes_max: 1 << 20, direct: false, read_cache_bytes: 1 << 20 };
-    ValueLog::open(&Env::real(), root, &options, None, &mut |_| Ok(())).unwrap()
+    ValueLog::open(&Env::real(), root, &OPTIONS, None, &mut |_| Ok(())).unwrap()
 }
 
 /// Writes three groups and gives the path of their file and where they end.
@@ -89,4 +96,37 @@ fn a_group_over_zeros_that_lacks_sectors_is_a_note_and_is_cut_off() {
         fs::write(&path, changed).unwrap();
         assert_eq!(severities(), [Severity::Damage], "byte {at} of the group at {start}");
     }
+}
+
+#[test]
+fn a_changed_byte_beside_a_record_of_zeros_is_damage() {
+    let root = tempfile::tempdir().unwrap();
+    let path = root.path().join(value_format::name_of(1));
+    let log = open(root.path());
+    let append = |value: Vec<u8>| log.append(&[NewValue::unchecked(&Bytes::from(value))], &[1, 1], true).unwrap();
+    (0..50).for_each(|_| _ = append(vec![7; 1500]));
+    let start = log.end().at as usize;
+    let end = start + append([vec![7; 100], vec![0; 3 * SECTOR], vec![7; 100]].concat()) as usize;
+    drop(log);
+    let sound = fs::read(&path).unwrap();
+    assert!(sound.len() > end + 2 * BLOCK, "zeros were written ahead");
+    for at in (start + HEADER_BYTES..end).step_by(41).chain([end - 1]) {
+        let mut changed = sound.clone();
+        changed[at] ^= 1 << (at % 8);
+        fs::write(&path, changed).unwrap();
+        let severities: Vec<_> = findings(root.path()).iter().map(|finding| finding.severity).collect();
+        assert_eq!(severities, [Severity::Damage], "byte {at} of the group at {start}");
+    }
+}
+
+#[test]
+fn without_preallocation_a_file_ends_with_the_block_of_its_last_group() {
+    let root = tempfile::tempdir().unwrap();
+    let options = EngineOptions { preallocate: false, ..OPTIONS };
+    let log = ValueLog::open(&Env::real(), root.path(), &options, None, &mut |_| Ok(())).unwrap();
+    for _ in 0..50 {
+        log.append(&[NewValue::unchecked(&Bytes::from(vec![7; 1500]))], &[1], true).unwrap();
+    }
+    let length = fs::metadata(root.path().join(value_format::name_of(1))).unwrap().len();
+    assert_eq!(length, log.end().at.next_multiple_of(BLOCK as u64));
 }

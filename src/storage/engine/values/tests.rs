@@ -10,7 +10,13 @@ const EMPTY_BLOCK_ROOM: u64 = BLOCK as u64;
 
 fn try_open(folder: &Path, from: Option<Position>, direct: bool) -> io::Result<(ValueLog, Vec<Vec<u8>>)> {
     let mut rows = Vec::new();
-    let options = EngineOptions { sync: true, value_file_bytes_max: 1 << 20, direct, read_cache_bytes: 4 << 20 };
+    let options = EngineOptions {
+        sync: true,
+        value_file_bytes_max: 1 << 20,
+        direct,
+        preallocate: true,
+        read_cache_bytes: 4 << 20,
+    };
     let log = ValueLog::open(&Env::real(), folder, &options, from, &mut |group| {
         rows.push(group.to_vec());
         Ok(())

@@ -19,8 +19,13 @@ use ottla_base::env::Env;
 use ottla_base::ids::{KafkaUuid, TopicIdPartition};
 use ottla_records::{BatchBuilder, Checked, Timestamps};
 
-const OPTIONS: EngineOptions =
-    EngineOptions { sync: true, value_file_bytes_max: 1 << 14, direct: true, read_cache_bytes: 2 << 20 };
+const OPTIONS: EngineOptions = EngineOptions {
+    sync: true,
+    value_file_bytes_max: 1 << 14,
+    direct: true,
+    preallocate: true,
+    read_cache_bytes: 2 << 20,
+};
 const NUMBER: LogNumber = 1;
 
 enum Place {

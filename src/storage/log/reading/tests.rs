@@ -15,7 +15,7 @@ use ottla_records::{BatchBuilder, Checked};
 
 /// No chunk is kept in memory, so that every read sees the disk.
 const OPTIONS: EngineOptions =
-    EngineOptions { sync: true, value_file_bytes_max: 1 << 20, direct: false, read_cache_bytes: 0 };
+    EngineOptions { sync: true, value_file_bytes_max: 1 << 20, direct: false, preallocate: true, read_cache_bytes: 0 };
 
 /// A log whose last `tail_bytes` are kept in memory.
 fn log_in(root: &Path, tail_bytes: usize) -> (Engine, PartitionLog) {
