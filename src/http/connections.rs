@@ -3,21 +3,21 @@
 //! Invariants: at most [`CONNECTIONS_MAX`] connections; a further one takes the place of the one whose last request is
 //! the oldest. A connection ends when [`IDLE_MAX`] has passed since its last request, whatever it does meanwhile.
 
-use std::convert::Infallible;
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use http_body_util::Full;
-use hyper::body::{Bytes, Incoming};
-use hyper::service::service_fn;
-use hyper::{Request, Response};
+use axum::Router;
+use hyper::Request;
+use hyper::body::Incoming;
+use hyper::service::{Service, service_fn};
 use hyper_util::rt::TokioIo;
+use hyper_util::service::TowerToHyperService;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
-use ottla_base::env::{BoxFuture, Duplex, Env, Listener};
+use ottla_base::env::{Duplex, Env, Listener};
 
 const CONNECTIONS_MAX: usize = 128;
 
@@ -27,9 +27,6 @@ const IDLE_MAX: Duration = Duration::from_secs(90);
 /// Pause after an accept that failed: the process may have no file descriptor left.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
-/// Handles a request.
-pub type HttpHandler = Arc<dyn Fn(Request<Incoming>) -> BoxFuture<'static, Response<Full<Bytes>>> + Send + Sync>;
-
 /// An open connection.
 struct HttpConnection {
     /// When its last request came; when it was accepted, before the first.
@@ -38,8 +35,8 @@ struct HttpConnection {
     replaced: Notify,
 }
 
-/// Serves `answer` on `listener`; never returns.
-pub async fn serve(env: Env, listener: Box<dyn Listener>, answer: HttpHandler) {
+/// Serves `router` on `listener`; never returns.
+pub async fn serve(env: Env, listener: Box<dyn Listener>, router: Router) {
     let open: Arc<Mutex<Vec<Arc<HttpConnection>>>> = Arc::default();
     loop {
         let stream = match listener.accept().await {
@@ -52,9 +49,9 @@ pub async fn serve(env: Env, listener: Box<dyn Listener>, answer: HttpHandler) {
         };
         let connection = Arc::new(HttpConnection { last_request: Mutex::new(env.now()), replaced: Notify::new() });
         admit(&mut open.lock(), connection.clone());
-        let (of_task, answer, open) = (env.clone(), answer.clone(), open.clone());
+        let (of_task, router, open) = (env.clone(), router.clone(), open.clone());
         env.spawn(async move {
-            connection.run(&of_task, stream, answer).await;
+            connection.run(&of_task, stream, router).await;
             open.lock().retain(|other| !Arc::ptr_eq(other, &connection));
         });
     }
@@ -70,12 +67,11 @@ fn admit(open: &mut Vec<Arc<HttpConnection>>, connection: Arc<HttpConnection>) {
 }
 
 impl HttpConnection {
-    async fn run(self: &Arc<Self>, env: &Env, stream: Box<dyn Duplex>, answer: HttpHandler) {
-        let (of_service, clock) = (self.clone(), env.clone());
-        let service = service_fn(move |request| {
+    async fn run(self: &Arc<Self>, env: &Env, stream: Box<dyn Duplex>, router: Router) {
+        let (of_service, clock, router) = (self.clone(), env.clone(), TowerToHyperService::new(router));
+        let service = service_fn(move |request: Request<Incoming>| {
             *of_service.last_request.lock() = clock.now();
-            let answered = answer(request);
-            async move { Ok::<_, Infallible>(answered.await) }
+            router.call(request)
         });
         let served = hyper::server::conn::http1::Builder::new().serve_connection(TokioIo::new(stream), service);
         let mut served = pin!(served);
@@ -88,7 +84,9 @@ impl HttpConnection {
                     }
                     return;
                 }
-                () = self.replaced.notified() => return tracing::debug!("metrics connection closed: too many connections"),
+                () = self.replaced.notified() => {
+                    return tracing::debug!("metrics connection closed: too many connections");
+                }
                 () = env.sleep_until(idle_at) => {
                     if *self.last_request.lock() + IDLE_MAX <= env.now() {
                         return tracing::debug!("metrics connection closed: idle for too long");
@@ -108,15 +106,15 @@ mod tests {
 
     const PORT: u16 = 9404;
 
-    async fn start(answer: HttpHandler) -> Env {
+    async fn start(router: Router) -> Env {
         let env = Env::simulated(1, 0, MemoryNetwork::new().host("node"));
         let listener = env.net().bind("", PORT).await.unwrap();
-        env.spawn(serve(env.clone(), listener, answer));
+        env.spawn(serve(env.clone(), listener, router));
         env
     }
 
-    fn page(text: &'static str) -> HttpHandler {
-        Arc::new(move |_| Box::pin(async move { Response::new(Full::new(Bytes::from_static(text.as_bytes()))) }))
+    fn page(text: &'static str) -> Router {
+        Router::new().fallback(move || async move { text })
     }
 
     async fn connect(env: &Env) -> Box<dyn Duplex> {
