@@ -11,14 +11,12 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use clap::{Parser, Subcommand};
-use tracing_subscriber::layer::SubscriberExt;
-use tracing_subscriber::util::SubscriberInitExt;
-use tracing_subscriber::{EnvFilter, reload};
 
 mod backup;
 mod client;
 mod doctor;
 mod dump;
+mod logging;
 mod progress;
 mod recover;
 mod redrive;
@@ -28,7 +26,6 @@ mod storage;
 mod topics;
 mod verify;
 
-use ottla_api::loggers::ApplyFilter;
 use ottla_base::env::{self, Env};
 use ottla_config::{Config, Loaded, Machine, Sources};
 use ottla_peer::kubernetes;
@@ -252,7 +249,7 @@ fn print_config(loaded: &Loaded, of_security: &[String]) -> ExitCode {
 }
 
 fn start(loaded: Loaded, cluster_id: Option<String>, signals: Signals) -> ExitCode {
-    let (filter, apply) = start_logging();
+    let (filter, apply) = logging::start();
     let runtime = match tokio::runtime::Builder::new_multi_thread().enable_all().thread_name("ottla").build() {
         Ok(runtime) => runtime,
         Err(failure) => return refuse(&format!("cannot start the runtime: {failure}"), 1),
@@ -281,19 +278,4 @@ fn start(loaded: Loaded, cluster_id: Option<String>, signals: Signals) -> ExitCo
         Ok(()) => ExitCode::SUCCESS,
         Err(reason) => refuse(&reason, 1),
     }
-}
-
-/// Starts the log with the filter in `OTTLA_LOG`; returns that filter, and how to put another one in its place.
-fn start_logging() -> (String, ApplyFilter) {
-    let filter = std::env::var_os("OTTLA_LOG").and_then(|filter| filter.into_string().ok());
-    let filter = filter.unwrap_or_else(|| "info,openraft=error".to_owned());
-    let (layer, handle) = reload::Layer::new(EnvFilter::new(&filter));
-    let lines = tracing_subscriber::fmt::layer().with_target(false).with_ansi(false);
-    tracing_subscriber::registry().with(layer).with(lines).init();
-    let apply = move |filter: &str| {
-        if let Err(failure) = handle.reload(EnvFilter::new(filter)) {
-            tracing::error!(%failure, filter, "cannot change the log level");
-        }
-    };
-    (filter, Box::new(apply))
 }
