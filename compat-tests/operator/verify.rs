@@ -159,7 +159,8 @@ fn stored(client: &mut Client, topic: &Topic, partition: i32) -> BTreeMap<i64, B
 #[test]
 fn a_broker_on_changed_bytes_never_delivers_them() {
     // What was not flushed before a kill is only in the value log, and a start refuses to lose it.
-    on_changed_bytes(Broker::kill);
+    let outcomes = on_changed_bytes(Broker::kill);
+    assert!(outcomes.contains_key("refused to start"), "no change was noticed: {outcomes:?}");
     let outcomes = on_changed_bytes(Broker::stop);
     assert!(outcomes.len() > 1, "only one outcome: {outcomes:?}");
 }
