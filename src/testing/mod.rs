@@ -1,4 +1,4 @@
-//! The workshop: tests of the house itself.
+//! Tests of the tables of APIs, settings and metrics: against Kafka's, and against the manual.
 
 mod baseline;
-mod tidy;
+mod pages;

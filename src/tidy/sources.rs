@@ -1,33 +1,46 @@
-//! The source files, as the tests of the code itself read them.
+//! The source files and the pages, as the tests of the tree read them.
 
 use std::collections::BTreeMap;
 use std::fs;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
-pub(super) fn root() -> PathBuf {
-    PathBuf::from(env!("CARGO_MANIFEST_DIR"))
+/// Texts by their paths from the top of the repository.
+pub type SourceFiles = BTreeMap<String, String>;
+
+/// The top of the repository.
+pub fn root() -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).ancestors().nth(2).expect("this crate is src/tidy").to_owned()
 }
 
-/// Every file under `src`, by its path from the top.
-pub(super) fn sources() -> BTreeMap<String, String> {
+/// Every Rust file under `src`.
+pub fn sources() -> SourceFiles {
+    let files = below("src", "rs");
+    assert!(files.len() > 50, "the source tree was not found");
+    files
+}
+
+/// Every page that people read.
+pub fn pages() -> SourceFiles {
+    let mut pages = below("docs", "md");
+    for name in ["README.md", "CONTRIBUTING.md", "compat-tests/README.md"] {
+        pages.insert(name.to_owned(), fs::read_to_string(root().join(name)).unwrap());
+    }
+    pages
+}
+
+pub(crate) fn below(folder: &str, extension: &str) -> SourceFiles {
     let mut files = BTreeMap::new();
-    let mut folders = vec![root().join("src")];
+    let mut folders = vec![root().join(folder)];
     while let Some(folder) = folders.pop() {
         for entry in fs::read_dir(folder).unwrap() {
             let path = entry.unwrap().path();
             if path.is_dir() {
                 folders.push(path);
-            } else if path.extension().is_some_and(|extension| extension == "rs") {
-                let name = path.strip_prefix(root()).unwrap().to_string_lossy().replace('\\', "/");
+            } else if path.extension().is_some_and(|found| found == extension) {
+                let name = path.strip_prefix(root()).unwrap().to_string_lossy().into_owned();
                 files.insert(name, fs::read_to_string(path).unwrap());
             }
         }
     }
-    assert!(files.len() > 50, "the source tree was not found");
     files
-}
-
-/// The lines of a file that are not comments.
-pub(super) fn code(text: &str) -> impl Iterator<Item = &str> {
-    text.lines().filter(|line| !line.trim_start().starts_with("//"))
 }
