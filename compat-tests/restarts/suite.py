@@ -29,7 +29,7 @@ NO_EXPIRY = {**DEFAULTS, "broker.session.timeout.ms": "3600000", "replica.lag.ti
 TOPIC, PARTITIONS, KILLS = "kept", 6, 30
 ACTIVE = re.compile(r"this node is the active controller epoch=(\d+)")
 FENCED = re.compile(r"^(\S+) .*is gone, and is fenced broker=(\d+)", re.MULTILINE)
-REFUSED = "another process has this node.id"
+REFUSED = "duplicate broker registration"
 
 
 def controller(cluster: Cluster) -> Node:
@@ -105,7 +105,7 @@ def twins(work: Path, _: Report) -> None:
         for live in (another(cluster), cluster.node(4)):
             refuse_twins(cluster, live, work / f"twins-{live.number}")
         await_in_sync(cluster, ledger)
-        assert not any(re.search("is fenced|registering again", node.log.read_text()) for node in cluster.nodes)
+        assert not any(re.search("fencing broker|is fenced|registering again", node.log.read_text()) for node in cluster.nodes)
 
 
 def refuse_twins(cluster: Cluster, live: Node, work: Path) -> None:

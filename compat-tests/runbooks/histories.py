@@ -58,7 +58,7 @@ def empty_voters_elect_the_survivor(site: Site) -> int:
             node.start()
         if survivor.number > 1:
             def waits(node: Machine = lost[0]) -> bool:
-                return "waits for voters" in node.said() or bool(READY.search(node.said()))
+                return "waiting for quorum voters" in node.said() or bool(READY.search(node.said()))
 
             until("the empty voters have met", waits)
             survivor.process.send_signal(signal.SIGCONT)

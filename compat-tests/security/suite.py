@@ -229,7 +229,7 @@ def check_cluster(report, client, stores, work):
         stores.issue()
         for node in cluster.nodes:
             until(f"new certificates on node {node.number}",
-                  lambda node=node: "new certificates are in use: listener CONTROLLER" in node.log.read_text("utf-8"))
+                  lambda node=node: "TLS certificates reloaded: listener CONTROLLER" in node.log.read_text("utf-8"))
         cluster.node(2).kill()
         produce("with new certificates")
 

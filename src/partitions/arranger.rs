@@ -52,7 +52,10 @@ impl Arranger {
         let work = move || match directory.arrange(&env, is_idle) {
             Err(failure) if !directory.engine().is_closed() => {
                 let directory = directory.path.display();
-                tracing::warn!(%directory, %failure, "some old batches stay in the order in which they were written");
+                tracing::warn!(
+                    %directory, %failure,
+                    "cannot arrange old batches by partition, reading them may be slower"
+                );
                 true
             }
             outcome => outcome.unwrap_or(false),

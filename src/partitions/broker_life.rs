@@ -108,6 +108,9 @@ impl LogDirs {
 /// Logs a failed note: without it the next start does not trust this life. The engine has logged the reason.
 fn report(directory: &DataDir, outcome: Result<(), StorageFailure>) {
     if let Err(failure) = outcome {
-        tracing::warn!(path = %directory.path.display(), %failure, "the life of the broker could not be noted");
+        tracing::warn!(
+            path = %directory.path.display(), %failure,
+            "cannot store the broker registration, the next start may assume an unclean shutdown"
+        );
     }
 }

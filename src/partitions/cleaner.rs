@@ -109,7 +109,7 @@ impl Cleaner {
                         fullest = fullest.max(done.utilization);
                         let recopied = done.bytes_written * 100 / done.bytes_read.max(1);
                         figures.recopy_percent.store(recopied, Ordering::Relaxed);
-                        tracing::debug!(partition = ?id, ?done, "compacted");
+                        tracing::debug!(partition = ?id, ?done, "log compaction completed");
                     }
                     Ok(Err(CleaningError::Aborted)) => {}
                     Ok(Err(CleaningError::Uncleanable(reason))) => self.set_aside(id, &reason),
@@ -126,7 +126,7 @@ impl Cleaner {
         if self.partitions.log_dirs().is_closed() {
             return;
         }
-        tracing::error!(partition = ?id, reason, "cannot be compacted and is set aside until the next start");
+        tracing::error!(partition = ?id, reason, "log compaction failed, partition marked uncleanable until restart");
         self.partitions.log_dirs().cleaner.uncleanable.lock().insert(id);
     }
 }

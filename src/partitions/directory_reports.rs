@@ -51,7 +51,7 @@ impl DirectoryReports {
         let id = |sent: &DirectoryAssignment| TopicIdPartition { topic: sent.topic, partition: sent.index };
         match self.metadata.assign_directories(assignments.clone()).await {
             Err(refused) => {
-                tracing::debug!(%refused, count = assignments.len(), "the controller does not answer reports of directories");
+                tracing::debug!(%refused, count = assignments.len(), "AssignReplicasToDirs request failed, retrying");
                 assignments.iter().map(id).collect()
             }
             Ok(answers) => {

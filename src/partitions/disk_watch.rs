@@ -69,7 +69,10 @@ impl DiskWatch {
             let hosted = self.partitions.all();
             let lost = hosted.iter().filter(|partition| partition.directory() == Some(directory.id));
             let count = lost.map(|partition| partition.take_offline()).count();
-            tracing::error!(path = %directory.path.display(), partitions = count, "partitions of a failed disk are offline");
+            tracing::error!(
+                path = %directory.path.display(), partitions = count,
+                "log directory failed, its partitions are offline"
+            );
         }
     }
 }

@@ -198,13 +198,18 @@ impl Fetcher {
                     match messages::fetched(answer) {
                         Ok(fetched) => self.apply_response(&assignment, asked, fetched).await,
                         // The next request begins another session.
-                        Err(code) => tracing::debug!(leader = %self.leader, %code, "a fetch session ended"),
+                        Err(code) => {
+                            tracing::debug!(
+                                leader = %self.leader, %code,
+                                "replica fetch session ended, starting a new one"
+                            )
+                        }
                     }
                 }
                 Some(Err(failed)) => {
                     // Logged once: a leader that has died is fenced soon, and then this fetcher ends.
                     if failures == 0 {
-                        tracing::warn!(leader = %self.leader, %failed, "cannot fetch");
+                        tracing::warn!(leader = %self.leader, %failed, "replica fetch from leader failed, retrying");
                     }
                     failures += 1;
                     self.peer = None;
@@ -356,10 +361,18 @@ impl Fetcher {
                 let leader = self.leader;
                 match outcome {
                     FetchFailure::Failed(failure) if first => {
-                        tracing::warn!(partition = ?partition, %leader, ?failure, "the records of the leader could not be appended");
+                        tracing::warn!(
+                            partition = ?partition, %leader, ?failure,
+                            "follower cannot append fetched records, retrying"
+                        );
                     }
                     // Often the leader does not know yet that it leads.
-                    outcome => tracing::debug!(partition = ?partition, %leader, ?outcome, "a fetch failed"),
+                    outcome => {
+                        tracing::debug!(
+                            partition = ?partition, %leader, ?outcome,
+                            "replica fetch failed for partition, retrying"
+                        )
+                    }
                 }
             }
         }
@@ -376,7 +389,10 @@ impl Fetcher {
     ) -> Result<(), FetchFailure> {
         let end = self.offset(assignment, partition, at, messages::LATEST).await?;
         if end < at.from {
-            tracing::warn!(partition = ?partition, at.from, end, "the leader's log ends before this one");
+            tracing::warn!(
+                partition = ?partition, at.from, end,
+                "follower is ahead of the leader, truncating to the leader's log end offset"
+            );
             return Ok(partition.truncate_to(at, end).await?);
         }
         let start = self.offset(assignment, partition, at, messages::EARLIEST).await?;
@@ -399,7 +415,7 @@ impl Fetcher {
         let timeout = Duration::from_millis(self.config.load().broker().replica_socket_timeout_ms.max(1) as u64);
         let answer = peer.call(messages::LIST_OFFSETS_VERSION, &request, timeout).await;
         let answer = answer.map_err(|failed| {
-            tracing::debug!(leader = %self.leader, %failed, "cannot ask for an offset");
+            tracing::debug!(leader = %self.leader, %failed, "ListOffsets request to leader failed");
             FetchFailure::Refused(ErrorCode::NetworkException)
         })?;
         messages::offset(answer).map_err(FetchFailure::Refused)

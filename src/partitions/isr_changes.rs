@@ -53,7 +53,7 @@ impl IsrChanges {
         }
         let changes = partitions.iter().zip(&proposals).map(|(partition, proposal)| change(partition.id(), proposal));
         let answers = self.metadata.alter_partitions(changes.collect()).await.unwrap_or_else(|refused| {
-            tracing::debug!(%refused, count = proposals.len(), "the controller does not answer ISR changes");
+            tracing::debug!(%refused, count = proposals.len(), "AlterPartition request failed");
             vec![Err(refused.code); proposals.len()]
         });
         let mut again = false;

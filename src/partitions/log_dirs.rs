@@ -149,7 +149,10 @@ impl LogDirs {
                 if let Err(failure) = directory.reclaim()
                     && !log_dirs.is_closed()
                 {
-                    tracing::warn!(directory = %directory.path.display(), %failure, "cannot give disk space back");
+                    tracing::warn!(
+                        directory = %directory.path.display(), %failure,
+                        "cannot reclaim disk space in log directory"
+                    );
                 }
             }
         })

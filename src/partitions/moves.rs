@@ -96,11 +96,7 @@ impl Moves {
                 }
                 Err(why) => {
                     if !std::mem::replace(&mut failing, true) && !self.partitions.log_dirs().is_closed() {
-                        tracing::error!(
-                            ?partition,
-                            why,
-                            "a move between directories does not go on; it is tried again"
-                        );
+                        tracing::error!(?partition, why, "replica move between log directories failed, retrying");
                     }
                     self.env.sleep(RETRY).await;
                     continue;

@@ -287,7 +287,10 @@ impl Partition {
     /// Deletes the partition with its log.
     pub fn destroy(&self) {
         for failure in self.release().into_iter().filter_map(|log| log.destroy().err()) {
-            tracing::warn!(partition = %self.name(), %failure, "the log of a deleted partition stays until the next start");
+            tracing::warn!(
+                partition = %self.name(), %failure,
+                "cannot delete the log of a deleted partition, it stays until restart"
+            );
         }
     }
 

@@ -246,7 +246,7 @@ impl Reconciler {
         settings: &Arc<TopicSettings>,
     ) -> Partition {
         let StoredLogs { log, future, replaced, obsolete, unknown } = self.stored_logs_of(id, registration);
-        destroy(obsolete, "deleting a log that was replaced, or an unfinished copy of one");
+        destroy(obsolete, "the log was replaced, or is an unfinished copy");
         let stored = log.or_else(|| {
             if unknown {
                 None
@@ -315,7 +315,7 @@ impl Reconciler {
         home.create_log(id, |_| {})
             .inspect_err(|failure| {
                 if !home.engine().is_closed() {
-                    tracing::error!(topic = %topic, partition = id.partition, %failure, "cannot create a log");
+                    tracing::error!(topic = %topic, partition = id.partition, %failure, "cannot create partition log");
                 }
             })
             .ok()
@@ -360,7 +360,7 @@ impl Reconciler {
         self.found = unclaimed;
         let deleted = !obsolete.is_empty();
         for logs in obsolete.into_values() {
-            destroy(logs, "deleting the log of a deleted topic");
+            destroy(logs, "the topic was deleted");
         }
         if !self.has_checked_unclaimed || self.found.len() != before {
             unclaimed::report(&self.found, self.partitions.log_dirs());
@@ -373,9 +373,9 @@ impl Reconciler {
 fn destroy(logs: Vec<PartitionLog>, why: &str) {
     for log in logs {
         let id = log.id();
-        tracing::info!(log = ?id, why);
+        tracing::info!(log = ?id, why, "deleting partition log");
         if let Err(failure) = log.destroy() {
-            tracing::warn!(log = ?id, %failure, "an obsolete log could not be deleted and stays until the next start");
+            tracing::warn!(log = ?id, %failure, "cannot delete an obsolete partition log, it stays until restart");
         }
     }
 }

@@ -75,7 +75,10 @@ impl StoredLogs {
                 _ if choice.obsolete.contains(&at) => found.obsolete.push(log),
                 _ => {
                     let (id, directory, role) = (log.id(), log.directory(), log.role());
-                    tracing::error!(log = ?id, %directory, ?role, "a log is set aside: another may be newer");
+                    tracing::error!(
+                        log = ?id, %directory, ?role,
+                        "partition found in several log directories, ignoring this copy"
+                    );
                 }
             }
         }

@@ -34,7 +34,7 @@ pub(super) fn report(kept: &Logs, log_dirs: &LogDirs) {
     let before = log_dirs.unclaimed.swap(kept.len(), Ordering::Relaxed);
     if kept.is_empty() {
         if before > 0 {
-            tracing::info!("no logs are left that the metadata does not know");
+            tracing::info!("no stray partition logs are left");
         }
         return;
     }

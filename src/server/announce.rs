@@ -16,10 +16,10 @@ fn warn_of_open_listeners(config: &Config) {
     for ListenerSetting { name, protocol, .. } in config.listeners().iter().filter(|listener| !is_local(listener)) {
         match (protocol.has_sasl(), protocol.has_tls()) {
             (false, false) => tracing::warn!(
-                "listener {name} neither encrypts nor asks for a login: every client that reaches it is User:ANONYMOUS"
+                "listener {name} has no TLS and no authentication: every client that reaches it is User:ANONYMOUS"
             ),
             (true, false) => {
-                tracing::warn!("listener {name} does not encrypt: passwords and tokens can be read on their way");
+                tracing::warn!("listener {name} has no TLS: SASL passwords and tokens are sent unencrypted");
             }
             (_, true) => {}
         }

@@ -145,7 +145,7 @@ pub(super) fn close(directories: &[Arc<DataDir>]) {
 }
 
 fn lose(index: usize, path: &Path, lock: Option<LockedDir>, why: &str) -> LostDir {
-    tracing::error!(path = %path.display(), reason = why, "data directory is offline, and so are its partitions");
+    tracing::error!(path = %path.display(), reason = why, "log directory is offline, and so are its partitions");
     LostDir { index, path: path.to_owned(), lock }
 }
 

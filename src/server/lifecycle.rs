@@ -158,7 +158,7 @@ impl LifecycleTask {
             };
             match end {
                 EpochEnd::StaleEpoch => {
-                    tracing::warn!("the controller does not know the epoch of this broker: registering again");
+                    tracing::warn!("stale broker epoch, registering again with the controller");
                     self.state.send_replace(LifecycleState::Registering);
                 }
                 EpochEnd::ShutDown => {
@@ -208,7 +208,7 @@ impl LifecycleTask {
             if refused.code == ErrorCode::DuplicateBrokerRegistration && !std::mem::replace(&mut warned, true) {
                 tracing::warn!(
                     why = %refused,
-                    "another process has this node.id, or had it within broker.session.timeout.ms: waiting for its end"
+                    "duplicate broker registration: this node.id was in use within broker.session.timeout.ms, retrying"
                 );
             } else if !std::mem::replace(&mut logged, true) && !warned {
                 tracing::info!(why = %refused, "unable to register with the controller yet, retrying");

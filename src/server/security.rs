@@ -29,7 +29,7 @@ pub(super) async fn open(env: &Env, config: &Config) -> Result<SecuritySettings,
     let security = env.blocking(move || SecuritySettings::of(&config, &|path: &str| std::fs::read(path))).await?;
     for keys in security.token_keys() {
         let count = token_keys::renew(env, &keys).await?;
-        tracing::info!(count, url = keys.url, "keys of the identity provider");
+        tracing::info!(count, url = keys.url, "loaded JWKS from the identity provider");
     }
     for outgoing in [&security.to_brokers, &security.to_controllers] {
         if let Some(Credentials::Token(source)) = outgoing.credentials().as_deref() {
@@ -70,10 +70,10 @@ pub(super) async fn renew(services: &Services) {
     let renew = move || security.renew(&config.load(), &|path: &str| std::fs::read(path));
     for change in services.env.blocking(renew).await {
         match change {
-            Ok(what) if what == "login settings" => tracing::info!("new login settings are in use"),
-            Ok(what) => tracing::info!("new certificates are in use: {what}"),
+            Ok(what) if what == "login settings" => tracing::info!("SASL settings reloaded"),
+            Ok(what) => tracing::info!("TLS certificates reloaded: {what}"),
             Err(why) => {
-                tracing::error!("certificates or logins cannot be renewed, the earlier ones stay in use: {why}")
+                tracing::error!("cannot reload TLS certificates or SASL settings, keeping the previous ones: {why}")
             }
         }
     }

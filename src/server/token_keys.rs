@@ -32,7 +32,7 @@ pub(super) async fn follow(env: Env, keys: Arc<TokenKeys>) {
         env.timeout(pause.saturating_sub(PAUSE_MIN), keys.missed.notified()).await;
         pause = regular;
         if let Err(why) = renew(&env, &keys).await {
-            tracing::warn!("the keys of the identity provider cannot be renewed: {why}");
+            tracing::warn!("JWKS refresh failed, keeping the previous keys: {why}");
             pause = regular.min(RETRY_PAUSE);
         }
     }

@@ -468,10 +468,13 @@ impl DataDir {
         match reserve.look(space, queued_bytes) {
             Some(ReserveChange::Reached) => {
                 let reserve_bytes = reserve.bytes();
-                tracing::error!(%path, usable_bytes, reserve_bytes, "the disk is nearly full: records are refused");
+                tracing::error!(
+                    %path, usable_bytes, reserve_bytes,
+                    "log directory is nearly full, rejecting produce requests"
+                );
             }
             Some(ReserveChange::Left) => {
-                tracing::info!(%path, usable_bytes, "the disk has room again: records are accepted")
+                tracing::info!(%path, usable_bytes, "log directory has free space again, accepting produce requests")
             }
             None => {}
         }

@@ -120,7 +120,7 @@ impl Producer {
         let expected = if is_new_epoch { 0 } else { self.next_sequence() };
         if header.base_sequence != expected {
             let (producer, sequence) = (header.producer_id, header.base_sequence);
-            tracing::debug!(producer, sequence, expected, "a batch is out of sequence");
+            tracing::debug!(producer, sequence, expected, "out of order sequence number");
             return Err(ErrorCode::OutOfOrderSequenceNumber);
         }
         Ok(Sequence::New)

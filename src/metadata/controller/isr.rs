@@ -63,7 +63,10 @@ fn alter(round: &mut Round, sender: BrokerId, request: &AlterPartition) -> Alter
     let mut plan = round.plan(request.topic, request.index)?;
     let (topic, before) = (plan.topic, plan.before);
     check(round.image(), before, sender, request).inspect_err(|refused| {
-        tracing::debug!(topic = %topic.name, partition = request.index, %sender, ?refused, "an ISR change is refused");
+        tracing::debug!(
+            topic = %topic.name, partition = request.index, %sender, ?refused,
+            "rejected AlterPartition request"
+        );
     })?;
     plan.isr = request.isr.iter().map(|(id, _)| *id).collect();
     plan.recovering = request.recovering;

@@ -102,7 +102,7 @@ impl Controller {
                 biased;
                 reason = &mut ended => return Err(reason),
                 () = &mut deposed => {
-                    tracing::info!(epoch, "this node is not the active controller any more");
+                    tracing::info!(epoch, "this node is no longer the active controller");
                     return Ok(());
                 }
                 request = self.queue.recv() => request.ok_or(NO_SENDER)?,
@@ -150,7 +150,7 @@ impl Controller {
             Proposed::Applied { .. } => Ok(()),
             Proposed::Stale | Proposed::NotLeader => Err(not_controller()),
             Proposed::Unknown(reason) => {
-                tracing::warn!(reason, "the outcome of a metadata round is unknown");
+                tracing::warn!(reason, "could not confirm a metadata commit, its requests time out");
                 Err(ApiError::new(ErrorCode::RequestTimedOut, "The request timed out."))
             }
         }
@@ -176,7 +176,7 @@ impl Claimant {
                 leading = self.quorum.wait_until_leading() => leading?,
             }
             let Err(why) = self.quorum.complete_voter_change().await else { return Ok(()) };
-            tracing::warn!(why, "an interrupted change of voters cannot be completed");
+            tracing::warn!(why, "cannot complete an interrupted quorum voter change, retrying");
             self.pause().await?;
         }
     }
@@ -198,10 +198,10 @@ impl Claimant {
                 tracing::info!(epoch, node = %self.identity.node, "this node is the active controller");
                 return Some(epoch);
             }
-            Proposed::Stale => tracing::debug!(epoch, "the claim came behind another round"),
+            Proposed::Stale => tracing::debug!(epoch, "controller claim was based on stale metadata, retrying"),
             Proposed::NotLeader => self.env.sleep(CLAIM_RETRY).await,
             Proposed::Unknown(reason) => {
-                tracing::warn!(epoch, reason, "the outcome of the claim is unknown");
+                tracing::warn!(epoch, reason, "could not confirm this node as active controller, retrying");
                 self.env.sleep(CLAIM_RETRY).await;
             }
         }

@@ -80,12 +80,13 @@ impl ControllerTasks {
             self.fence_expired_brokers().await;
             let due = |since, interval| self.env().now().duration_since(since) >= interval;
             if self.settings.rebalance_interval.is_some_and(|interval| due(balanced, interval)) {
-                self.elect(|| BalanceLeaders, |elected| tracing::info!(elected, "preferred replicas lead again")).await;
+                self.elect(|| BalanceLeaders, |elected| tracing::info!(elected, "preferred leader election completed"))
+                    .await;
                 balanced = self.env().now();
             }
             if due(elected, UNCLEAN_INTERVAL) {
                 let warn =
-                    |elected: usize| tracing::warn!(elected, "leaders were elected that may lack committed records");
+                    |elected: usize| tracing::warn!(elected, "unclean leader election: committed records may be lost");
                 self.elect(|| ElectUncleanly, warn).await;
                 elected = self.env().now();
             }
@@ -119,7 +120,7 @@ impl ControllerTasks {
             let request = FenceExpired { sessions: self.sessions.clone(), now: self.env().now() };
             match self.requests.request(request).await {
                 Ok(Some(broker)) => {
-                    tracing::warn!(%broker, "a broker was silent for too long, or is gone, and is fenced");
+                    tracing::warn!(%broker, "fencing broker: session expired or connection refused");
                 }
                 Ok(None) => return,
                 Err(refused) => return tracing::debug!(%refused, "brokers with expired sessions cannot be fenced"),

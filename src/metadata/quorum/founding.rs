@@ -119,7 +119,7 @@ impl RaftNode {
                 }
             }
             if !std::mem::replace(&mut has_said, true) {
-                tracing::info!("this controller has no metadata log, and waits for every initial controller");
+                tracing::info!("this controller has no metadata log, waiting for all initial controllers");
             }
             self.env.sleep(ASK_PAUSE).await;
         }
@@ -166,13 +166,13 @@ impl RaftNode {
         // A voter that hung and now refuses connections is being restarted.
         since.take_if(|(_, before)| *before > timeout);
         let (since, before) = since.get_or_insert_with(|| {
-            tracing::info!(missing, ?timeout, "this controller waits for voters that may have the cluster's metadata");
+            tracing::info!(missing, ?timeout, "waiting for quorum voters that may have the cluster metadata");
             (self.env.now(), timeout)
         });
         *before = timeout;
         let has_waited = self.env.now() >= *since + timeout;
         if has_waited {
-            tracing::warn!(missing, "this controller begins a new cluster, although some voters have not answered");
+            tracing::warn!(missing, "bootstrapping a new cluster although some quorum voters did not respond");
         }
         has_waited
     }
@@ -190,7 +190,7 @@ impl RaftNode {
     }
 
     async fn join_founded(&self) {
-        tracing::info!("this controller has no metadata log yet, and waits for that of its cluster");
+        tracing::info!("this controller has no metadata log yet, waiting to replicate it from the quorum leader");
         if let Err(error) = self.sender.guard.note_founded().await {
             self.stop_with_error(format!("the metadata store cannot be written: {error}"));
         }
@@ -254,7 +254,7 @@ impl RaftNode {
                         return false;
                     }
                     Ok(PeerResponse::KnowsSender(false)) => drop(waiting.remove(&node)),
-                    Ok(_) => tracing::warn!(controller = %node, "the answer does not match the request"),
+                    Ok(_) => tracing::warn!(controller = %node, "unexpected response from controller, retrying"),
                     Err(why) if !has_said => {
                         tracing::info!(controller = %node, why, "waiting for every controller, because this one's \
                                        directory was not formatted by hand");

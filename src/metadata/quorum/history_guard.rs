@@ -156,7 +156,7 @@ impl HistoryGuard {
         if let Some(exclusion) = meeting.exclusion() {
             let why = explain(exclusion, other.node);
             if let Err(error) = self.write(|row| row.exclusion = Some(why.clone())).await {
-                tracing::error!(%error, "the metadata store cannot note that this node is excluded");
+                tracing::error!(%error, "cannot persist this node's exclusion from the quorum");
             }
             self.end_reason.send_replace(Some(why));
         } else if other.node != self.node && meeting.costs_a_voter() {
@@ -173,7 +173,7 @@ impl HistoryGuard {
                 node = meeting.other.node,
                 %theirs,
                 own = %meeting.own,
-                "a node has another history of this cluster, and its messages are refused"
+                "node has another history of this cluster (its metadata log has diverged), rejecting its messages"
             );
         }
     }

@@ -282,7 +282,7 @@ impl RaftNetworkV2<QuorumTypes> for MemberConnection {
             closed = pin!(cancel) => return Err(closed.into()),
             theirs = self.send_snapshot(vote, snapshot) => theirs?,
         };
-        tracing::info!(%target, "sent a snapshot to a member that was far behind");
+        tracing::info!(%target, "sent a metadata snapshot to a lagging quorum member");
         Ok(SnapshotResponse::new(theirs))
     }
 

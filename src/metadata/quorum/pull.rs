@@ -72,9 +72,9 @@ impl Puller {
                 failures += 1;
                 // A few failures are normal while a cluster starts.
                 if failures % 64 == 8 {
-                    tracing::warn!(why, "no controller answers");
+                    tracing::warn!(why, "cannot fetch metadata from any controller, retrying");
                 }
-                tracing::debug!(controller = %address, why, "a pull of metadata failed");
+                tracing::debug!(controller = %address, why, "metadata fetch failed");
                 self.failed.insert(address, self.sender.env.now());
                 self.sender.env.sleep(PAUSE).await;
             } else {

@@ -164,7 +164,7 @@ impl RaftNode {
         if !is_joint {
             return Ok(());
         }
-        tracing::info!("completing a change of voters that was interrupted");
+        tracing::info!("completing an interrupted quorum voter change");
         let none = ChangeMembers::AddVoterIds(Default::default());
         self.raft.change_membership(none, false).await.map(drop).map_err(|error| error.to_string())
     }

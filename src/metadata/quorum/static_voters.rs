@@ -26,8 +26,8 @@ pub(super) async fn keep(quorum: RaftNode, voters: BTreeMap<BrokerId, Address>) 
             let id = VoterId::new(*node, KafkaUuid::ZERO);
             let Some(change) = next_change(&quorum, id, address).await else { continue };
             match quorum.change_static_voter(id, change.clone(), CHANGE_TIMEOUT).await {
-                Ok(()) => tracing::info!(voter = %node, ?change, "the quorum has changed a voter"),
-                Err(why) => tracing::debug!(voter = %node, ?change, %why, "the quorum has not changed a voter yet"),
+                Ok(()) => tracing::info!(voter = %node, ?change, "quorum voter updated"),
+                Err(why) => tracing::debug!(voter = %node, ?change, %why, "quorum voter update failed, retrying"),
             }
         }
     }

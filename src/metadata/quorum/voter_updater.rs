@@ -30,8 +30,8 @@ impl VoterUpdater {
             self.quorum.env.sleep(PAUSE).await;
             let Some((id, change)) = self.next_change() else { continue };
             match self.request_change(id, &change).await {
-                Ok(()) => tracing::info!(voter = %id, ?change, "the quorum has changed this voter"),
-                Err(why) => tracing::debug!(voter = %id, ?change, why, "the quorum has not changed this voter yet"),
+                Ok(()) => tracing::info!(voter = %id, ?change, "quorum voter entry of this node updated"),
+                Err(why) => tracing::debug!(voter = %id, ?change, why, "quorum voter update failed, retrying"),
             }
         }
     }

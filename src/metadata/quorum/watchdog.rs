@@ -37,11 +37,10 @@ pub(super) async fn watch(quorum: RaftNode, writer: StoreWriter) {
             continue;
         }
         if stalled >= END_AFTER {
-            return quorum
-                .stop_with_error(format!("the disk of the metadata has not finished a write for {stalled:?}"));
+            return quorum.stop_with_error(format!("metadata disk has not completed a write for {stalled:?}"));
         }
         if let Some(successor) = quorum.successor() {
-            tracing::warn!(?stalled, %successor, "the disk of the metadata hangs: another controller takes over");
+            tracing::warn!(?stalled, %successor, "metadata disk is stalled, transferring quorum leadership");
             // An error here means that raft has ended, which `ended` reports.
             let _ = quorum.raft.trigger().transfer_leader(successor).await;
         }

@@ -118,7 +118,7 @@ async fn run(
             failure = env.priority_blocking(move || store.put_many(writes, sync)).await.err();
             *busy_since.lock() = None;
             if let Some(failure) = &failure {
-                tracing::error!(%failure, "the metadata store cannot be written any more");
+                tracing::error!(%failure, "metadata store write failed, rejecting all further writes");
             }
         }
         for done in jobs.drain(..).filter_map(|job| job.done) {

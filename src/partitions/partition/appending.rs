@@ -199,7 +199,10 @@ impl Partition {
         };
         let appended = appended.inspect_err(|refused| {
             self.meters.failed_produce.fetch_add(1, Ordering::Relaxed);
-            tracing::debug!(partition = %self.name(), code = refused.code.name(), reason = refused.message, "a batch was refused");
+            tracing::debug!(
+                partition = %self.name(), code = refused.code.name(), reason = refused.message,
+                "produce batch rejected"
+            );
         })?;
         // The wait begins here, in the order of the appends, so that it cannot miss the commit.
         let wait = self.begin_ack_wait((appended.epoch, appended.end_offset), acks);

@@ -60,7 +60,7 @@ impl Partition {
             let high_watermark = core.high_watermark;
             let Some(log) = core.log.as_mut() else { return };
             let Some(start) = log.retention_plan(&rules, now_ms, high_watermark) else { return };
-            tracing::info!(partition = %self.name(), log_start = start, "retention deletes old records");
+            tracing::info!(partition = %self.name(), log_start = start, "deleting records due to retention");
             self.delete_before(&mut core, start)
         };
         if let Ok(done) = done {

@@ -214,7 +214,10 @@ impl Partition {
                 Truncation::Everything => return self.restart_at(at, to).await,
             };
             let truncation = self.env.blocking(move || plan.prepare()).await.map_err(|failure| {
-                tracing::error!(partition = %self.name(), %failure, "cannot read the batch to truncate at");
+                tracing::error!(
+                    partition = %self.name(), %failure,
+                    "log truncation failed: cannot read the batch at the truncation offset"
+                );
                 OFFLINE
             })?;
             if truncation.to() <= self.offsets_if_any().map_or(0, |offsets| offsets.log_start) {
@@ -250,7 +253,10 @@ impl Partition {
             core.check_position(at)?;
             let Some(log) = core.log.as_mut() else { return Err(FollowerError::Outdated) };
             log.restart_at(offset, done).map_err(|_| OFFLINE)?;
-            tracing::warn!(partition = %self.name(), at.from, offset, "the log restarts where the leader's log starts");
+            tracing::warn!(
+                partition = %self.name(), at.from, offset,
+                "truncating the log fully and starting at the leader's log start offset"
+            );
             core.durable_start = core.durable_start.min(offset);
             core.durable_end = offset;
             core.high_watermark = offset;
@@ -263,10 +269,13 @@ impl Partition {
     fn note_truncation(&self, core: &mut Core, end: Offset) {
         if end < core.high_watermark {
             let high_watermark = core.high_watermark;
-            tracing::warn!(partition = %self.name(), end, high_watermark, "committed records are truncated: the leader was elected uncleanly");
+            tracing::warn!(
+                partition = %self.name(), end, high_watermark,
+                "truncating below the high watermark after an unclean leader election"
+            );
             core.high_watermark = end;
         } else {
-            tracing::info!(partition = %self.name(), end, "records that the leader does not have are truncated");
+            tracing::info!(partition = %self.name(), end, "truncating the log where it diverges from the leader");
         }
         core.durable_end = core.durable_end.min(end);
         core.log_version += 1;

@@ -161,7 +161,7 @@ impl Partition {
         replicas.note_fetch(fetch, log.log_end(), self.now_ms());
         let high_watermark = core.high_watermark;
         if self.with_isr_rules(|rules| replicas.propose_joining(fetch.id, high_watermark, rules)) {
-            tracing::debug!(partition = %self.name(), follower = %fetch.id, "a follower has caught up and shall join the ISR");
+            tracing::debug!(partition = %self.name(), follower = %fetch.id, "expanding ISR: follower has caught up");
             self.replication.queues.isr_changes.add(self.id);
         }
         self.update_high_watermark(core);
@@ -172,7 +172,10 @@ impl Partition {
     fn propose_recovered(&self, core: &mut Core) {
         let Some(replicas) = &mut core.replicas else { return };
         if self.with_isr_rules(|rules| replicas.propose_recovered(rules)) {
-            tracing::info!(partition = %self.name(), "this leader was elected uncleanly and continues with the records it has");
+            tracing::info!(
+                partition = %self.name(),
+                "leader is recovering from an unclean leader election with the records it has"
+            );
             self.replication.queues.isr_changes.add(self.id);
         }
     }
@@ -184,7 +187,7 @@ impl Partition {
         let leaving = self.with_isr_rules(|rules| replicas.propose_leaving(log.log_end(), rules));
         if !leaving.is_empty() {
             let log_end = log.log_end();
-            tracing::info!(partition = %self.name(), ?leaving, log_end, "followers lag and shall leave the ISR");
+            tracing::info!(partition = %self.name(), ?leaving, log_end, "shrinking ISR: followers are out of sync");
             self.replication.queues.isr_changes.add(self.id);
         }
         self.propose_recovered(&mut core);
@@ -216,11 +219,14 @@ impl Partition {
                 if let Some(count) = count {
                     count.fetch_add(1, Ordering::Relaxed);
                 }
-                tracing::info!(partition = %self.name(), isr = ?answer.isr, epoch = answer.partition_epoch, "ISR changed");
+                tracing::info!(
+                    partition = %self.name(), isr = ?answer.isr, epoch = answer.partition_epoch,
+                    "ISR changed"
+                );
             }
             (ProposalOutcome::Dropped | ProposalOutcome::Unknown, Err(code)) => {
                 figures.failed_isr_updates.fetch_add(1, Ordering::Relaxed);
-                tracing::info!(partition = %self.name(), %code, ?proposal, "an ISR change was refused");
+                tracing::info!(partition = %self.name(), %code, ?proposal, "failed to alter ISR");
             }
             _ => {}
         }

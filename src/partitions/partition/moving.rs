@@ -82,7 +82,10 @@ impl Partition {
         may_begin?;
         self.cancel_move(core);
         let future = target.create_future(self.id, from).map_err(|_| ErrorCode::KafkaStorageError)?;
-        tracing::info!(partition = %self.name(), %from, to = %target.id, "a replica begins to move between directories");
+        tracing::info!(
+            partition = %self.name(), %from, to = %target.id,
+            "replica move between log directories started"
+        );
         core.moving.future = Some(Box::new(future));
         // Ends a compaction that is under way.
         core.log_version += 1;
@@ -92,7 +95,10 @@ impl Partition {
 
     fn cancel_move(&self, core: &mut Core) {
         let Some(future) = core.moving.future.take() else { return };
-        tracing::info!(partition = %self.name(), to = %future.directory(), "a move between directories is cancelled");
+        tracing::info!(
+            partition = %self.name(), to = %future.directory(),
+            "replica move between log directories cancelled"
+        );
         // If the disk has failed, the next start finds the copy and continues the move.
         let _ = future.destroy();
         if let Some(log) = core.log.as_mut().filter(|log| log.role() != LogRole::Settled) {
@@ -115,7 +121,10 @@ impl Partition {
         }
         let partition = Partition::host(env, replication, (log.id(), topic), Some(log), settings);
         if let Some(future) = &future {
-            tracing::info!(partition = %partition.name(), to = %future.directory(), "a move between directories continues");
+            tracing::info!(
+                partition = %partition.name(), to = %future.directory(),
+                "replica move between log directories resumed"
+            );
             replication.queues.moving.add(partition.id);
         }
         let is_replacement_durable = replaced.is_some();
@@ -157,7 +166,10 @@ impl Partition {
         };
         core.moving.is_deletion_pending = true;
         if let Err(failure) = replaced.destroy_and_tell(deleted) {
-            tracing::warn!(partition = %self.name(), %failure, "the log that a move has replaced stays until the next start");
+            tracing::warn!(
+                partition = %self.name(), %failure,
+                "cannot delete the source log of a replica move, it stays until restart"
+            );
         }
         self.replication.log_deleted.notify_one();
     }
@@ -212,7 +224,7 @@ impl Partition {
             return Ok(MoveStep::Nothing(MoveProgress::Ended));
         };
         if future.is_offline() {
-            tracing::warn!(partition = %self.name(), "a move between directories ends: the disk it goes to has failed");
+            tracing::warn!(partition = %self.name(), "replica move aborted: the destination log directory is offline");
             (moving.future, moving.has_mover) = (None, false);
             let _ = log.settle(|_| {});
             return Ok(MoveStep::Nothing(MoveProgress::Ended));
@@ -324,7 +336,7 @@ impl Partition {
             // Only what the new disk has counts from now on. What was committed stays so: the old disk has it.
             core.durable_end = durable_end;
             core.log_version += 1;
-            tracing::info!(partition = %self.name(), %to, end, "a replica has moved between directories");
+            tracing::info!(partition = %self.name(), %to, end, "replica move between log directories completed");
             (bytes, write)
         };
         write.succeeded().await;

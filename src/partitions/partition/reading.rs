@@ -191,7 +191,7 @@ impl Partition {
         if matches!(failure, ReadFailure::Corrupt(_)) {
             self.meters.corrupt_reads.fetch_add(1, Ordering::Relaxed);
         }
-        tracing::error!(partition = %self.name(), %failure, "cannot read from disk");
+        tracing::error!(partition = %self.name(), %failure, "cannot read partition log from disk");
         failure.code()
     }
 

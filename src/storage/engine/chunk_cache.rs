@@ -262,7 +262,7 @@ pub(super) fn read_on_a_thread<T: Send + 'static>(
 ) -> SyncSender<T> {
     let (queue, asked) = sync_channel(queue_max);
     if let Err(error) = env.thread("ottla-ahead", move || asked.into_iter().for_each(read)) {
-        tracing::warn!(%error, "nothing is read ahead");
+        tracing::warn!(%error, "cannot start the read-ahead thread, continuing without read-ahead");
     }
     queue
 }
@@ -330,7 +330,7 @@ impl Chunks {
             !cached.held.contains_key(&key) && cached.reading.insert(key)
         };
         if is_missing && let Err(error) = (ChunkRead { chunks: self, key }).read(&file, true) {
-            tracing::debug!(%error, file = key.0, "not read ahead");
+            tracing::debug!(%error, file = key.0, "read-ahead failed");
         }
     }
 }

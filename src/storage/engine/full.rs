@@ -66,7 +66,7 @@ impl Fullness {
     /// Says, once, that writes wait.
     pub(super) fn begin(&self, why: &str) {
         if !self.full.swap(true, Ordering::AcqRel) {
-            tracing::error!(reason = why, "the disk has no room: writes wait");
+            tracing::error!(reason = why, "disk is full, writes are blocked until space is freed");
         }
     }
 
@@ -84,7 +84,7 @@ impl Fullness {
     pub(super) fn passed(&self) {
         // The load first: this is called for every group.
         if self.is_full() && self.full.swap(false, Ordering::AcqRel) {
-            tracing::info!("the disk has room again: writes go on");
+            tracing::info!("disk has free space again, writes resumed");
         }
     }
 

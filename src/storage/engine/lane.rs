@@ -170,7 +170,7 @@ impl Lane {
     pub(super) fn fail_with(&self, failure: StorageFailure) {
         let mut slot = self.failure.lock();
         if slot.is_none() {
-            tracing::error!(reason = %failure, "data directory failed and is offline");
+            tracing::error!(reason = %failure, "log directory failed and is offline");
             *slot = Some(failure);
             self.failed.store(true, Ordering::Release);
         }

@@ -124,7 +124,7 @@ impl Engine {
             if lane.failure().is_none()
                 && let Err(failure) = worker.finish()
             {
-                tracing::warn!(%failure, "cannot flush at the end: the next start applies the value log instead");
+                tracing::warn!(%failure, "RocksDB flush failed at shutdown, the next start replays the value log");
             }
             // Once the end is known, the directory may be opened again.
             drop(worker);

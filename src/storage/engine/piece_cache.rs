@@ -228,7 +228,7 @@ impl Pieces {
     /// Reads a piece ahead.
     fn read_asked(&self, piece: &Piece) {
         if let Err(error) = self.load(piece, false) {
-            tracing::debug!(%error, file = piece.file.number, "not read ahead");
+            tracing::debug!(%error, file = piece.file.number, "read-ahead failed");
         }
     }
 

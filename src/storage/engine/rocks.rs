@@ -239,7 +239,9 @@ impl Store {
         if many || (!self.0.sync && row_bytes > UNSYNCED_ROW_BYTES_MAX) {
             match self.try_flush(false) {
                 // RocksDB flushes them itself once it can, and a start needs only what is in the value log.
-                Err(Failure::NoRoom(why)) => tracing::warn!(why, "rows stay in memory until the disk has room"),
+                Err(Failure::NoRoom(why)) => {
+                    tracing::warn!(why, "RocksDB flush postponed until the disk has free space")
+                }
                 flushed => flushed?,
             }
         }
@@ -311,7 +313,7 @@ impl Store {
         let flushed = self.flush(true);
         self.0.rows.cancel_all_background_work(true);
         if let Err(error) = self.0.values.finish() {
-            tracing::warn!(%error, "the last value file keeps its preallocated space");
+            tracing::warn!(%error, "cannot release the preallocated space of the last value file");
         }
         flushed
     }
