@@ -1,12 +1,13 @@
-//! Putting old batches in the order of their partitions.
+//! Arranging: rewriting old value files so that the batches of each partition are contiguous.
 //!
-//! The lane writes the batches of all partitions as they come. A consumer that reads one of many partitions from the
-//! disk has to pick them out one by one. So closed value files are written anew, several together, one partition after
-//! the other: once in the life of a batch, while little is written, and only if it pays.
+//! The lane writes the batches of all partitions interleaved, in arrival order. A consumer that reads one of many
+//! partitions from disk therefore needs one small read per batch. To avoid that, several closed value files are
+//! rewritten together, sorted by partition. A batch is rewritten at most once, while the write load is low, and only if
+//! the gain justifies the write amplification.
 //!
-//! Invariants: rows name a copy only once it is on stable storage, and only if they still named the original, which the
-//! lane decides. An original goes when no row names it and no start will read its group. So whatever ends this half-way
-//! loses nothing, and leaves a draft or a file of dead copies behind at most.
+//! Invariants: a row points to a copy only once the copy is on stable storage, and only if the row still pointed to the
+//! original; the lane checks that. An original file is deleted when no row points to it and recovery will not replay
+//! it. An interruption therefore loses nothing, and at worst leaves a draft or a file of dead copies behind.
 
 use std::collections::HashSet;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -22,29 +23,29 @@ use super::write::{Op, StorageFailure};
 use crate::keys;
 use ottla_base::env::Env;
 
-/// Bytes of a file that are looked at to find out whether it pays.
+/// Bytes of a file that are sampled to estimate the gain.
 const SAMPLE_BYTES: u64 = 8 << 20;
-/// Batches that are arranged together at most: what is known of them is in memory.
+/// Maximum number of batches arranged together: their keys and places are held in memory.
 const BATCHES_MAX: usize = 1 << 20;
-/// Rows that change with one write, which producers may have to wait behind.
+/// Maximum number of rows repointed by one write, since producers may queue behind it.
 const ROWS_MAX: usize = 256;
-/// Bytes of batches that are copied for each byte of rows that is merged, at least.
+/// Rows are compacted only after this many bytes of batches were copied per byte of SST files.
 const COPIED_PER_MERGED: u64 = 16;
-/// While others use the disk, it is left to them for so many times as long as it was used.
+/// While the disk is busy, each step is followed by a pause of this many times the step's duration.
 const LEFT_TO_OTHERS: u32 = 3;
 const PAUSE_MAX: Duration = Duration::from_secs(5);
 
-/// When it pays to arrange files.
+/// The thresholds that decide whether files are arranged.
 #[derive(Clone, Copy, Debug)]
 pub struct Arrangement {
-    /// Full files that are arranged together, and how many will do.
+    /// How many full files are arranged together, and the minimum number.
     pub files: u64,
     pub files_min: u64,
-    /// Partitions whose batches lie among each other. Consumers make good use of all they read if there are few.
+    /// Minimum number of interleaved partitions. With fewer, consumers use most of what they read anyway.
     pub partitions_min: usize,
-    /// Bytes of one partition side by side that are enough for a read.
+    /// Files whose contiguous runs of one partition already have this many bytes are left alone.
     pub run_bytes: u64,
-    /// How many times as many it has to be afterwards.
+    /// Minimum factor by which arranging must lengthen those runs.
     pub gain_min: u64,
 }
 
@@ -55,12 +56,12 @@ impl Default for Arrangement {
 }
 
 impl Arrangement {
-    /// For those that would have to wait for others for long.
+    /// Rules for an idle broker: arrange even a single file.
     pub fn of_few_files() -> Arrangement {
         Arrangement { files_min: 1, gain_min: 16, ..Arrangement::default() }
     }
 
-    /// True if files of `bytes` are worth arranging that hold `sample`, batches as they lie there.
+    /// True if files of `bytes` bytes in total are worth arranging. `sample` lists some of their batches in file order.
     fn pays(&self, sample: &[PlacedBatch], bytes: u64) -> bool {
         let partition_of = |(key, _): &PlacedBatch| key.as_slice().first_chunk::<4>().copied();
         let partitions = sample.iter().map(partition_of).collect::<HashSet<_>>().len();
@@ -74,18 +75,18 @@ impl Arrangement {
     }
 }
 
-/// What so many files hold, together.
+/// The total size of `files`.
 pub(super) fn bytes_of(files: &[(FileNumber, u64)]) -> u64 {
     files.iter().map(|(_, bytes)| bytes).sum()
 }
 
-/// Lets others use the disk.
+/// Throttles arranging while producers or consumers use the disk.
 struct Pace<'a> {
     env: &'a Env,
     lane: &'a Lane,
     store: &'a Store,
     since: Instant,
-    /// What others had done on the disk then.
+    /// The count of foreground commits and reads at `since`.
     seen: u64,
 }
 
@@ -105,18 +106,18 @@ impl Pace<'_> {
     }
 }
 
-/// The work on one data directory.
+/// One arranging run on one data directory.
 pub(super) struct Arranging<'a> {
     pub env: &'a Env,
     pub lane: &'a Lane,
     pub store: &'a Store,
-    /// Bytes that were copied since the start.
+    /// Bytes copied since the engine was opened.
     pub copied: &'a AtomicU64,
 }
 
 impl Arranging<'_> {
-    /// Arranges these files if it pays, or the first of them if they hold too many batches. Returns the last file
-    /// that was arranged. Blocking, for minutes if others use the disk.
+    /// Arranges `files` if that is worthwhile, or only the first few if they hold too many batches. Returns the last
+    /// file that was arranged. Blocking, for minutes if the disk is busy.
     pub(super) fn arrange(
         &self,
         rules: &Arrangement,
@@ -126,12 +127,12 @@ impl Arranging<'_> {
         let sources = self.store.sources(&numbers)?;
         let mut pace = self.pace();
         let mut batches_in = |number, end| sources.batches(number, end, &mut || pace.give_way());
-        // The small ones hold little but rows.
+        // The largest file is sampled: small files hold mostly row changes.
         let Some((largest, _)) = files.iter().max_by_key(|(_, bytes)| *bytes) else { return Ok(None) };
         if !rules.pays(&batches_in(*largest, SAMPLE_BYTES)?, bytes_of(files)) {
             return Ok(None);
         }
-        // What the groups of these files changed is in the rows then.
+        // After this flush RocksDB holds every row change of these files.
         self.store.flush(true)?;
         let (mut batches, mut copied) = (Vec::new(), Vec::new());
         for number in numbers {
@@ -147,8 +148,9 @@ impl Arranging<'_> {
         Ok(copied.pop())
     }
 
-    /// Merges the tables of rows, in which each arranged batch now has two. `merged_at` bytes had been copied the last
-    /// time; returns that number anew. All rows are written again, so the more there are, the less often it happens.
+    /// Compacts the SST files, in which each arranged batch now has two versions of its row. `merged_at` is the number
+    /// of bytes copied at the last such compaction; the new number is returned. This rewrites all rows, so it runs less
+    /// often the more rows there are.
     pub(super) fn merge_rows(&self, merged_at: u64) -> Result<u64, StorageFailure> {
         let copied = self.copied.load(Ordering::Relaxed);
         if copied - merged_at <= self.store.table_bytes()? * COPIED_PER_MERGED {
@@ -163,7 +165,7 @@ impl Arranging<'_> {
         pace
     }
 
-    /// Copies batches that live to new files, in this order, and has their rows name the copies.
+    /// Copies the live batches to new files, in the given order, and points their rows to the copies.
     fn copy(&self, batches: &[PlacedBatch], sources: &CopySources) -> Result<(), StorageFailure> {
         let bytes: u64 = batches.iter().map(|(_, place)| u64::from(place.length)).sum();
         let mut number = self.spare_numbers(self.store.files_for(bytes))?;
@@ -181,11 +183,11 @@ impl Arranging<'_> {
         Ok(())
     }
 
-    /// Has the lane leave out numbers of files; returns the first of them.
+    /// Makes the lane skip `count` file numbers, which the copies then use. Returns the first of them.
     fn spare_numbers(&self, count: u32) -> Result<FileNumber, StorageFailure> {
         self.store.want_numbers(count);
         loop {
-            // The lane leaves them out when it writes, once there is something in its file.
+            // The lane skips them during a commit, and only if its active file is not empty.
             self.lane.write_alone(Vec::new())?;
             if let Some(first) = self.store.spare_numbers() {
                 return Ok(first);

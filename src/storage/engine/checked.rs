@@ -1,34 +1,34 @@
-//! Which values in memory were found whole, so that what many consumers read from one buffer is checked once.
+//! Remembers which cached values have passed their checksum, so that a value that many consumers read is checked once.
 //!
-//! Invariant: a value is known by its place in a buffer that a cache holds, and forgotten with that buffer. What is
-//! known is true of these very bytes, never of what is read into the same memory later.
+//! Invariant: a value is identified by its address in a cached buffer, and is forgotten when that buffer is evicted. A
+//! result therefore never applies to other bytes that are later read into the same memory.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use parking_lot::Mutex;
 
-/// To check a shorter value costs no more than to look it up.
+/// Checking a shorter value is as cheap as looking it up.
 const LENGTH_MIN: usize = 4 << 10;
 
-/// The values of all buffers, by the addresses of the buffers.
+/// The verified values of all cached buffers, by buffer address.
 #[derive(Default)]
 pub(super) struct CheckedValues(Mutex<BTreeMap<usize, CheckedBuffer>>);
 
 struct CheckedBuffer {
     end: usize,
-    /// For every [`LENGTH_MIN`] bytes, the address of the whole value that begins there, or 0.
+    /// For every [`LENGTH_MIN`] bytes, the address of the verified value that begins there, or 0.
     whole: Vec<usize>,
 }
 
-/// Says that a cache holds a buffer. To be dropped before the buffer.
+/// Registers a cached buffer for as long as it exists. It must be dropped before the buffer.
 pub(super) struct HeldBuffer {
     values: Arc<CheckedValues>,
     start: usize,
 }
 
 impl CheckedValues {
-    /// To be called with a buffer that is kept for as long as the result.
+    /// Registers `buffer`, which must outlive the result.
     pub(super) fn hold(self: &Arc<Self>, buffer: &[u8]) -> HeldBuffer {
         let start = buffer.as_ptr().addr();
         let whole = vec![0; buffer.len() / LENGTH_MIN];
@@ -36,7 +36,7 @@ impl CheckedValues {
         HeldBuffer { values: self.clone(), start }
     }
 
-    /// True if `is_whole` says so of a value, or has said so of the same bytes before.
+    /// True if `is_whole` accepts `value`, or has accepted the same bytes before.
     pub(super) fn check(&self, value: &[u8], is_whole: impl FnOnce(&[u8]) -> bool) -> bool {
         if value.len() < LENGTH_MIN {
             return is_whole(value);
@@ -52,7 +52,7 @@ impl CheckedValues {
         found
     }
 
-    /// Does something with the entry of a value in its buffer; `None` if no cache holds that.
+    /// Calls `act` on the entry of `value` in its buffer; `None` if the value is in no cached buffer.
     fn slot_of<T>(&self, value: &[u8], act: impl FnOnce(&mut usize) -> T) -> Option<T> {
         let at = value.as_ptr().addr();
         let mut buffers = self.0.lock();

@@ -1,14 +1,14 @@
-//! Chunks of the value log in memory: each is read from the disk once for all readers that want it, and those behind it
-//! are read ahead while a reader's answer is on its way to the client.
+//! An LRU cache of 2 MiB blocks of the value log. Each block is read from disk once for all readers, and the following
+//! blocks are read ahead while a response is on its way to the client.
 //!
-//! Invariants: what was written is never changed, so a chunk is never stale, only short: it ends where the file ended
-//! when it was read. The cache is bounded in bytes; a chunk in use lives on outside of it. The bound rises, as far as
-//! memory is idle, with each chunk that has to be read again. What is read ahead takes at most a quarter of the cache
-//! for each reader, and a failure to read ahead is nothing: the reader that wants the chunk reads it itself and gets
-//! the error.
+//! Invariants: written bytes never change, so a cached block is never stale. It may be short: it ends where the file
+//! ended when it was read. The cache is bounded in bytes; an evicted block stays allocated while a reader holds it.
+//! Each block that must be read again after its eviction raises the bound, as far as the machine has idle memory.
+//! Read-ahead takes at most a quarter of the cache per reader. A failed read-ahead is ignored: the reader that needs
+//! the block reads it itself and gets the error.
 //!
-//! To read a chunk for a small part of it is a bet that readers of other partitions come for the rest. While such bets
-//! are lost, few are made: a consumer that reads alone would pull many times of what it gets from the disk.
+//! Reading a whole block for a small part of it assumes that consumers of other partitions will want the rest. Whole
+//! blocks are read less often while their other batches go unused, to limit read amplification for a lone consumer.
 
 use std::collections::{BTreeMap, HashMap, HashSet, VecDeque};
 use std::fs::File;
@@ -25,33 +25,33 @@ use super::direct::{self, Pool};
 use super::value_format::FileNumber;
 use ottla_base::env::Env;
 
-/// Bytes of a chunk.
+/// The size of a cache block in bytes.
 pub(super) const CHUNK: usize = 2 << 20;
-/// A chunk is never read as a whole if less than this share of it is wanted.
+/// A block is never read whole if a read wants less than one part in this many of it.
 pub(super) const WANTED_SHARE: usize = 64;
-/// It was worth it if this share was used.
+/// A block counts as useful if readers used one part in this many of it.
 const USED_SHARE: usize = 8;
-/// Chunks that were not worth it, more than others were, after which only one in so many is tried.
+/// Once wasted blocks outnumber useful ones by `WASTED_MAX`, only one speculative read in `TRIED_SHARE` is made.
 const LOST_MAX: u32 = 16;
 const TRIED_SHARE: u32 = 64;
-/// Chunks that are read ahead of a reader.
+/// Maximum number of blocks read ahead of one reader.
 const AHEAD_MAX: usize = 4;
-/// They take at most one part in so many of the cache.
+/// Read-ahead for one reader takes at most one part in this many of the cache.
 const AHEAD_SHARE: usize = 4;
-/// Chunks that wait to be read ahead, of all readers; more are not asked for.
+/// The bound of the read-ahead queue, in blocks for all readers. Further requests are dropped.
 const AHEAD_QUEUE_MAX: usize = 64;
-/// Chunks that are remembered after they were dropped: 8 GiB of the log.
+/// How many keys of evicted blocks are remembered: 8 GiB of the log.
 const DROPPED_MAX: usize = 4096;
-/// After so many calls of [`ChunkCache::fit`] without a reader the cache is emptied.
+/// The cache is emptied after this many calls of [`ChunkCache::fit`] without a read.
 const UNREAD_MAX: u32 = 60;
 
-/// A file of the log, for readers.
+/// A value file as readers see it.
 pub(super) struct ValueFile {
     pub number: FileNumber,
     pub file: File,
-    /// Bytes of the log before it; `None` if it holds copies, one partition after the other, which may be of any age.
+    /// Bytes of the log before this file; `None` for an arranged file, whose batches may be of any age.
     before: Option<u64>,
-    /// Bytes of whole groups.
+    /// Bytes of the file that belong to completed commits.
     written: AtomicU64,
 }
 
@@ -60,17 +60,17 @@ impl ValueFile {
         ValueFile { number, file, before: Some(0), written: AtomicU64::new(written) }
     }
 
-    /// The same behind so many bytes of the log; `None` if it holds copies.
+    /// Sets how many bytes of the log precede this file; `None` marks it as arranged.
     pub(super) fn behind(self, before: Option<u64>) -> ValueFile {
         ValueFile { before, ..self }
     }
 
-    /// True if it holds copies, one partition after the other.
+    /// True if the file holds copies of batches, sorted by partition.
     pub(super) fn is_arranged(&self) -> bool {
         self.before.is_none()
     }
 
-    /// Bytes of the log before byte `at` of it. Copies count as the oldest there is.
+    /// Bytes of the log before byte `at` of this file. An arranged file counts as the start of the log.
     pub(super) fn in_log(&self, at: u64) -> u64 {
         self.before.map_or(0, |before| before + at)
     }
@@ -84,21 +84,21 @@ impl ValueFile {
     }
 }
 
-/// Which chunk of which file.
+/// A file number and the index of a block in that file.
 pub(super) type ChunkKey = (FileNumber, u64);
 
-/// A chunk that is to be read ahead.
+/// A block that is queued for read-ahead.
 type Ahead = (Arc<ValueFile>, u64);
 
 struct CachedChunk {
-    /// Before the bytes, which are dropped after it.
+    /// Declared before `bytes`, so that it is dropped first.
     _checked: HeldBuffer,
-    /// When it was last used.
+    /// The LRU clock at its last use.
     age: u64,
     bytes: Bytes,
-    /// Bytes of it that were given to readers.
+    /// Bytes of the block that were returned to readers.
     used: usize,
-    /// It was read ahead, and no reader has come for it yet.
+    /// The block was read ahead and has not been used yet.
     is_ahead: bool,
 }
 
@@ -107,38 +107,38 @@ struct CachedChunks {
     held: HashMap<ChunkKey, CachedChunk>,
     ages: BTreeMap<u64, ChunkKey>,
     clock: u64,
-    /// Those that are being read from the disk now.
+    /// The blocks that are being read from disk.
     reading: HashSet<ChunkKey>,
-    /// Chunks that it may hold, and how many that may become.
+    /// The current capacity in blocks, and the limit to which it may grow.
     bound: usize,
     bound_max: usize,
-    /// The chunks that were dropped last, oldest first, and the same to be looked up.
+    /// The keys of recently evicted blocks: oldest first, and as a set.
     dropped: VecDeque<ChunkKey>,
     is_dropped: HashSet<ChunkKey>,
-    /// The clock when [`ChunkCache::fit`] was called last, and how often it has stood still since.
+    /// The LRU clock at the last call of [`ChunkCache::fit`], and the number of calls since it last advanced.
     clock_then: u64,
     unread: u32,
-    /// Chunks that were dropped and had not been worth it, less those that were; at most [`LOST_MAX`].
+    /// Blocks evicted without having been useful, minus useful blocks; at most [`LOST_MAX`].
     lost: u32,
 }
 
-/// The chunks that were read last, or ahead.
+/// The part of the cache that the read-ahead thread shares.
 struct Chunks {
     cached: Mutex<CachedChunks>,
-    /// A chunk is no longer being read.
+    /// Signalled when the read of a block ends.
     finished: Condvar,
     chunks_max: usize,
     pool: Arc<Pool>,
     checked: Arc<CheckedValues>,
 }
 
-/// The cache of one data directory, with the thread that reads ahead.
+/// The block cache of one data directory, with its read-ahead thread.
 pub(super) struct ChunkCache {
     env: Env,
     chunks: Arc<Chunks>,
-    /// The thread begins with the first reader that goes on and ends with the cache.
+    /// The thread starts with the first sequential reader and ends with the cache.
     ahead: OnceLock<SyncSender<Ahead>>,
-    /// Chunks that were not read because others had not been worth it.
+    /// Speculative reads that were considered while too many blocks were wasted.
     untried: AtomicU32,
 }
 
@@ -153,7 +153,7 @@ impl ChunkCache {
         ChunkCache { env: env.clone(), chunks: Arc::new(chunks), ahead: OnceLock::new(), untried: AtomicU32::new(0) }
     }
 
-    /// True if it keeps nothing.
+    /// True if the cache is disabled.
     pub(super) fn is_off(&self) -> bool {
         self.chunks.chunks_max == 0
     }
@@ -169,14 +169,14 @@ impl ChunkCache {
             || self.untried.fetch_add(1, Ordering::Relaxed) % TRIED_SHARE == TRIED_SHARE - 1
     }
 
-    /// Takes note of what readers were given, in bytes of each chunk that is here.
+    /// Records how many bytes of each cached block were returned to readers.
     pub(super) fn note_used(&self, chunks: impl Iterator<Item = (ChunkKey, usize)>) {
         let mut cached = self.chunks.cached.lock();
         chunks.for_each(|(key, bytes)| cached.note_used(key, bytes));
     }
 
-    /// Lets the bound follow idle memory, and gives memory back that readers do not need. To be called every second;
-    /// `allowed` says how much a cache may hold that holds so many bytes now.
+    /// Adapts the bound to idle memory and frees memory that readers do not need. Call it every second. `allowed` maps
+    /// a cache's current size in bytes to the size that it may have.
     pub(super) fn fit(&self, allowed: &dyn Fn(usize) -> usize) {
         let (held, least) = (self.chunks.cached.lock().held.len(), self.chunks.chunks_max);
         let bound_max = bound_by_memory((held, least), CHUNK, allowed);
@@ -202,8 +202,9 @@ impl ChunkCache {
         cached.ages.retain(|_, (number, _)| *number != file);
     }
 
-    /// A chunk that reaches to `needed` at least. If it is not here, it is read with `load`, else `None`. The chunks
-    /// behind it are read ahead if the reader seems to go on; `next_file` is the file behind this one.
+    /// Returns block `index` of `file`, with at least `needed` bytes. On a miss it is read if `load` is set; otherwise
+    /// the result is `None`. If access looks sequential, the following blocks are read ahead, continuing in
+    /// `next_file`.
     pub(super) fn chunk(
         &self,
         file: &Arc<ValueFile>,
@@ -227,7 +228,7 @@ impl ChunkCache {
         }
     }
 
-    /// Has the chunks behind `index` read that are not here.
+    /// Queues the blocks after `index` that are not cached for read-ahead.
     fn read_ahead(&self, file: &Arc<ValueFile>, index: u64, next_file: impl Fn() -> Option<Arc<ValueFile>>) {
         let count = AHEAD_MAX.min(self.chunks.chunks_max / AHEAD_SHARE);
         let mut wanted = chunks_behind(file, index, count, next_file);
@@ -239,13 +240,13 @@ impl ChunkCache {
             let chunks = self.chunks.clone();
             read_on_a_thread(&self.env, AHEAD_QUEUE_MAX, move |ahead| chunks.read_asked(ahead))
         });
-        // With a full queue the disk has enough to do.
+        // A full queue means that the disk is busy enough.
         wanted.into_iter().take_while(|ahead| queue.try_send(ahead.clone()).is_ok()).for_each(drop);
     }
 }
 
-/// How many buffers a cache may have that has `held` now, and `least` in any case: more only once it is full, as far as
-/// `allowed` says.
+/// The bound, in buffers, of a cache that holds `held` buffers and may always hold `least`. The bound exceeds `least`
+/// only once the cache is full, and only as far as `allowed` permits.
 pub(super) fn bound_by_memory(
     (held, least): (usize, usize),
     buffer_bytes: usize,
@@ -254,7 +255,7 @@ pub(super) fn bound_by_memory(
     if held < least { least } else { least.max(allowed(held * buffer_bytes) / buffer_bytes) }
 }
 
-/// Starts a thread that reads ahead what it is asked for; it ends when the queue to it is dropped.
+/// Starts a read-ahead thread that calls `read` for each queued item. It ends when the sender is dropped.
 pub(super) fn read_on_a_thread<T: Send + 'static>(
     env: &Env,
     queue_max: usize,
@@ -267,7 +268,7 @@ pub(super) fn read_on_a_thread<T: Send + 'static>(
     queue
 }
 
-/// The next `count` chunks that nothing is added to any more, in this file and the one behind it.
+/// Up to `count` blocks after `index` that can no longer grow, from this file and the next.
 fn chunks_behind(
     file: &Arc<ValueFile>,
     index: u64,
@@ -288,7 +289,7 @@ fn chunks_behind(
     chunks
 }
 
-/// What a reader finds.
+/// The result of a cache lookup.
 enum Wanted<'a> {
     Held(Bytes),
     Missing,
@@ -296,7 +297,7 @@ enum Wanted<'a> {
 }
 
 impl Chunks {
-    /// The chunk, once it is no longer being read; and whether its reader seems to read on.
+    /// Looks a block up, waiting if another thread is reading it. Also returns whether access looks sequential.
     fn wait_for(&self, key: ChunkKey, needed: usize, load: bool) -> (Wanted<'_>, bool) {
         let mut cached = self.cached.lock();
         loop {
@@ -322,7 +323,7 @@ impl Chunks {
         });
     }
 
-    /// Reads a chunk ahead, unless it is here by now.
+    /// Reads a block ahead, unless it is already cached or being read.
     fn read_asked(&self, (file, index): Ahead) {
         let key = (file.number, index);
         let is_missing = {
@@ -335,7 +336,7 @@ impl Chunks {
     }
 }
 
-/// A chunk on its way from the disk. When this is dropped, others may read the chunk.
+/// The exclusive right to read a block from disk. Dropping it wakes the readers that wait for the block.
 struct ChunkRead<'a> {
     chunks: &'a Chunks,
     key: ChunkKey,
@@ -344,7 +345,7 @@ struct ChunkRead<'a> {
 impl ChunkRead<'_> {
     fn read(self, file: &ValueFile, is_ahead: bool) -> io::Result<Bytes> {
         let (pool, from) = (&self.chunks.pool, self.key.1 * CHUNK as u64);
-        // What is written meanwhile may be half there: only what was there before counts.
+        // A concurrent commit may be half written, so only bytes committed before the read are kept.
         let end = file.written().saturating_sub(from).min(CHUNK as u64) as usize;
         let mut buffer = pool.take();
         let read = direct::read_blocks(&file.file, buffer.as_mut_slice(), from)?;
@@ -369,7 +370,7 @@ impl CachedChunk {
 }
 
 impl CachedChunks {
-    /// True if the reader of this chunk seems to have read the one before it.
+    /// True if access looks sequential: the previous block is cached, or this one was read ahead.
     fn goes_on(&self, (file, index): ChunkKey) -> bool {
         let has_before = index > 0 && self.held.contains_key(&(file, index - 1));
         has_before || self.held.get(&(file, index)).is_some_and(|chunk| chunk.is_ahead)
@@ -405,14 +406,14 @@ impl CachedChunks {
         }
     }
 
-    /// A reader wants a chunk that is not here. If it was, the cache is too small.
+    /// Records a miss. If the block was evicted recently, the cache is too small and its bound grows.
     fn note_missed(&mut self, key: ChunkKey) {
         if self.is_dropped.remove(&key) {
             self.bound = (self.bound + 1).min(self.bound_max);
         }
     }
 
-    /// Drops the oldest chunks until `count` are left.
+    /// Evicts the least recently used blocks until `count` are left.
     fn trim(&mut self, count: usize) {
         while self.held.len() > count
             && let Some((_, oldest)) = self.ages.pop_first()
@@ -438,7 +439,7 @@ mod tests {
 
     use super::*;
 
-    /// A file of whole and half chunks; every byte of a chunk is its number.
+    /// A file of whole and half blocks; every byte of a block is its number.
     fn file(number: FileNumber, half_chunks: u64) -> Arc<ValueFile> {
         let file = tempfile::tempfile().unwrap();
         for half in 0..half_chunks {

@@ -1,36 +1,37 @@
-//! When a group commit waits a moment for more writes.
+//! The group commit delay: when the lane waits briefly for more writes before it commits.
 //!
-//! Clients keep so many requests under way. Those that one group has answered come back while the next one, of the
-//! others, is on its way to the disk: two half groups take turns, each with a sync and its wake-ups. So a group waits
-//! for as many writes as there were of late, or for a few, no longer than a group takes anyway; if they do not come, as
-//! from clients that send at a rate of their own, it soon stops waiting, and only tries again now and then.
+//! Clients keep a fixed number of requests in flight. The clients that one commit has answered send again while the
+//! next commit, with the other clients' writes, is being synced. Two half-size commits then alternate, each with its
+//! own fsync and wake-ups. To merge them, the lane waits until as many writes are queued as were recently in flight, up
+//! to a small cap, and at most for one commit's duration. If no writes arrive, as with clients that send at a fixed
+//! rate, it backs off exponentially and waits only occasionally.
 
 use std::time::Duration;
 
-/// Longest wait: a slow disk makes no use of a longer one.
+/// The longest delay: even a slow disk gains nothing from a longer one.
 const PAUSE_MAX: Duration = Duration::from_millis(1);
-/// Queued bytes that are worth a sync of their own: to write them takes more than the sync does.
+/// This many queued bytes are committed at once: writing them takes longer than the fsync.
 const ENOUGH_BYTES: usize = 128 << 10;
-/// Queued writes that are worth one: shared by so many it costs each of them little, and a wait costs all of them.
+/// This many queued writes are committed at once: each bears little of the fsync, and a delay would hold up all.
 const ENOUGH_WRITES: usize = 24;
-/// Groups that begin at once after waits in vain, at most.
+/// Maximum number of commits that skip the delay after delays that gained nothing.
 const SKIPPED_MAX: u32 = 64;
 
-/// What the lane knows of its writers.
+/// The lane's estimate of its write load.
 #[derive(Default)]
 pub(super) struct CommitDelay {
-    /// Writes that were under way when the last group was done: its own, and those that waited behind it.
+    /// Writes in flight when the last commit completed: its own, and those queued behind it.
     under_way: usize,
-    /// What a group takes, smoothed.
+    /// The moving average of a commit's duration.
     commit: Duration,
-    /// Groups that are still to begin at once.
+    /// Commits that will still skip the delay.
     skipped: u32,
-    /// How many the next wait in vain will cost.
+    /// The current back-off, in commits. It doubles with each delay that gains nothing.
     penalty: u32,
 }
 
 impl CommitDelay {
-    /// How many writes to wait for, and how long, if `queued` writes of `bytes` wait for the next group.
+    /// How many writes to wait for, and for how long, if `queued` writes of `bytes` bytes are ready to commit.
     pub(super) fn choose(&mut self, queued: usize, bytes: usize) -> Option<(usize, Duration)> {
         let enough = self.under_way.min(ENOUGH_WRITES);
         if queued >= enough || bytes >= ENOUGH_BYTES {
@@ -43,7 +44,7 @@ impl CommitDelay {
         Some((enough, self.commit.min(PAUSE_MAX)))
     }
 
-    /// A wait with `before` writes has ended with `after`.
+    /// Records a delay that began with `before` queued writes and ended with `after`.
     pub(super) fn waited(&mut self, before: usize, after: usize) {
         if after > before {
             self.penalty = 0;
@@ -53,10 +54,10 @@ impl CommitDelay {
         }
     }
 
-    /// A group of `written` writes took `commit`; `left` wait behind it.
+    /// Records that a commit of `written` writes took `commit`, with `left` writes queued behind it.
     pub(super) fn committed(&mut self, written: usize, left: usize, commit: Duration) {
         self.under_way = written + left;
-        // One stall of the disk says nothing about the next groups, which would all wait for as long as they may.
+        // The sample is capped: otherwise one disk stall would give the next commits the maximum delay.
         let usual = if self.commit.is_zero() { commit } else { commit.min(2 * self.commit) };
         self.commit = (self.commit * 7 + usual) / 8;
     }

@@ -10,16 +10,16 @@ use super::value_format::{FileNumber, ValuePlace};
 use super::write::StorageFailure;
 use crate::keys::{Family, Key};
 
-/// The row of a batch, and where the batch lies or lay.
+/// The key of a batch, and its current or former place in the value log.
 pub(super) type PlacedBatch = (Key, ValuePlace);
 
-/// The row of a batch, where the batch lay, and where its copy lies.
+/// The key of a batch, the place of the original and the place of the copy.
 pub(super) type CopiedBatch = (Key, ValuePlace, ValuePlace);
 
-/// Called after some work on the disk: lets others work there. An error ends the work.
+/// Called after each step of background I/O, to yield the disk to foreground work. An error aborts the work.
 pub(super) type GiveWay<'a> = dyn FnMut() -> Result<(), StorageFailure> + 'a;
 
-/// Closed value files, read through the page cache: it may hold all of them while they are copied from here and there.
+/// Closed value files. They are read through the page cache, because copying reads them in random order.
 pub(super) struct CopySources(BTreeMap<FileNumber, StoredFile>);
 
 impl CopySources {
@@ -31,8 +31,8 @@ impl CopySources {
         self.0.get(&number)
     }
 
-    /// The batches that the lane has written to file `number`, up to the group that reaches `end`, as they lie there.
-    /// Some may be dead.
+    /// The batches that the lane wrote to file `number`, in file order, up to the commit that reaches byte `end`. Some
+    /// may be dead.
     pub(super) fn batches(
         &self,
         number: FileNumber,

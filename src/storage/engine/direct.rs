@@ -1,8 +1,8 @@
-//! Direct I/O: bytes go between our own buffers and the disk, past the page cache.
+//! Direct I/O: transfers between our own buffers and the disk that bypass the page cache.
 //!
-//! A page of the page cache is fresh memory: to fill it cost more than everything else in a produce
-//! (docs/decisions/0007). Direct I/O wants offsets, lengths and addresses in multiples of [`BLOCK`]; this file is about
-//! nothing else. A file system that cannot do it is used through the page cache, with the same calls.
+//! Every new page of the page cache is freshly allocated memory, and filling it was the largest cost of a produce
+//! (docs/decisions/0007). Direct I/O needs offsets, lengths and addresses that are multiples of [`BLOCK`]; this file
+//! handles that alignment. On a file system without direct I/O the same calls go through the page cache.
 
 use std::fs::{File, OpenOptions};
 use std::io;
@@ -17,13 +17,12 @@ use parking_lot::Mutex;
 
 use super::volume::{self, BLOCK};
 
-/// `at`, down to a multiple of [`BLOCK`].
+/// `at`, rounded down to a multiple of [`BLOCK`].
 pub(super) fn block_start(at: u64) -> u64 {
     at - at % BLOCK as u64
 }
 
-/// Opens `path` for reading and writing, past the page cache if `direct` is wanted and possible. Creates it if it is
-/// not there.
+/// Opens or creates `path` for reading and writing, with `O_DIRECT` if `direct` is set and the file system supports it.
 pub(super) fn open(path: &Path, direct: bool) -> io::Result<File> {
     let mut options = OpenOptions::new();
     options.read(true).write(true).create(true).truncate(false);
@@ -38,10 +37,10 @@ pub(super) fn open(path: &Path, direct: bool) -> io::Result<File> {
     options.open(path)
 }
 
-/// The size of a large page of x86-64 and, mostly, of others.
+/// The size of a huge page on x86-64 and most other platforms.
 pub(super) const LARGE_PAGE: usize = 2 << 20;
 
-/// Memory at a multiple of [`BLOCK`].
+/// A buffer whose address is a multiple of [`BLOCK`].
 pub(super) struct Aligned {
     bytes: Memory,
     start: usize,
@@ -49,9 +48,9 @@ pub(super) struct Aligned {
 }
 
 enum Memory {
-    /// Of the allocator.
+    /// From the allocator.
     Small(Vec<u8>),
-    /// Of the kernel, in large pages if it has any: it looks up every page of a buffer for each direct read.
+    /// Mapped from the kernel, in huge pages if available: each direct read has to pin every page of its buffer.
     Large(MmapMut),
 }
 
@@ -59,16 +58,16 @@ impl Aligned {
     /// `length` zeros.
     pub(super) fn zeroed(length: usize) -> Aligned {
         let bytes = vec![0; length + BLOCK];
-        // It never grows, so it never moves.
+        // The vector never grows, so its address is stable.
         let start = bytes.as_ptr().align_offset(BLOCK);
         Aligned { bytes: Memory::Small(bytes), start, length }
     }
 
-    /// `length` zeros, some multiples of [`LARGE_PAGE`], that are used again and again. All of a page is resident when
-    /// one of its bytes was touched.
+    /// A zeroed buffer for repeated use; `length` is a multiple of [`LARGE_PAGE`]. Touching one byte makes a whole huge
+    /// page resident.
     pub(super) fn large(length: usize) -> Aligned {
         let Ok(bytes) = MmapMut::map_anon(length + LARGE_PAGE) else { return Aligned::zeroed(length) };
-        // Without them it works as well.
+        // Huge pages are only an optimisation.
         let _ = bytes.advise(Advice::HugePage);
         let start = bytes.as_ptr().align_offset(LARGE_PAGE);
         Aligned { bytes: Memory::Large(bytes), start, length }
@@ -93,7 +92,7 @@ impl AsRef<[u8]> for Aligned {
     }
 }
 
-/// Fills `buffer`, which is aligned as `at` is, from `file`; returns how much there was before the file ended.
+/// Fills `buffer` from byte `at` of `file`; both must be aligned. Returns the bytes read, fewer at the end of the file.
 pub(super) fn read_blocks(file: &File, buffer: &mut [u8], at: u64) -> io::Result<usize> {
     let mut filled = 0;
     while filled < buffer.len() {
@@ -102,7 +101,7 @@ pub(super) fn read_blocks(file: &File, buffer: &mut [u8], at: u64) -> io::Result
             Ok(count) => {
                 filled += count;
                 if count % BLOCK != 0 {
-                    // Only the end of the file is not a multiple.
+                    // Only the end of the file causes an unaligned short read.
                     break;
                 }
             }
@@ -132,8 +131,7 @@ fn read_range(file: &File, buffer: &mut Aligned, at: u64, length: usize) -> io::
     Ok(before..end)
 }
 
-/// Buffers of one size that come back when the last reader of their bytes is done: memory that was touched once is
-/// used again.
+/// A pool of buffers of one size. A buffer returns to it when its last reader is done, so resident memory is reused.
 pub(super) struct Pool {
     length: usize,
     kept_max: usize,
@@ -151,30 +149,31 @@ impl Pool {
         Arc::new(Pool { length, kept_max, kept: Mutex::new(Vec::new()) })
     }
 
-    /// A buffer with whatever it last held.
+    /// A buffer, which may still hold old contents.
     pub(super) fn take(&self) -> Aligned {
         let new = || if self.length < LARGE_PAGE { Aligned::zeroed(self.length) } else { Aligned::large(self.length) };
         self.kept.lock().pop().unwrap_or_else(new)
     }
 
-    /// Gives the memory of buffers back that are not in use.
+    /// Frees the buffers that are not in use.
     pub(super) fn clear(&self) {
         self.kept.lock().clear();
     }
 
-    /// The bytes `at..at + length` of `file`; a buffer has room for them and for a block on either side.
+    /// Reads the bytes `at..at + length` of `file`. They must fit into a buffer with one [`BLOCK`] to spare on each
+    /// side.
     pub(super) fn read_exact(self: &Arc<Pool>, file: &File, at: u64, length: usize) -> io::Result<Bytes> {
         let mut pooled = Pooled { buffer: None, pool: self.clone() };
         let range = read_range(file, pooled.buffer.insert(self.take()), at, length)?;
         Ok(Bytes::from_owner(pooled).slice(range))
     }
 
-    /// Buffers that are being read into or shared. Each refers to the pool, as does its one owner.
+    /// The number of buffers in use. Each holds one reference to the pool, as does the pool's single owner.
     pub(super) fn shared(self: &Arc<Pool>) -> usize {
         Arc::strong_count(self) - 1
     }
 
-    /// The buffer as bytes; it comes back when they are dropped.
+    /// Wraps `buffer` in `Bytes`. It returns to the pool when they are dropped.
     pub(super) fn share(self: &Arc<Pool>, buffer: Aligned) -> Bytes {
         Bytes::from_owner(Pooled { buffer: Some(buffer), pool: self.clone() })
     }

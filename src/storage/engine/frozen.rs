@@ -1,7 +1,8 @@
-//! A data directory that no broker has open, as the next start would find it. Nothing is written.
+//! Read-only access to a data directory that no broker has open, showing the state that recovery would produce.
 //!
-//! What a start would apply again from the value log lies over the rows in memory. Invariants: RocksDB is opened for
-//! reading only and writes no log of its own; the caller holds the directory's lock.
+//! The row changes that recovery would replay from the value log are kept in memory, as an overlay on RocksDB's rows.
+//! Invariants: nothing is written; RocksDB is opened read-only and writes no info log; the caller holds the directory's
+//! lock.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -24,7 +25,7 @@ use super::write::StorageFailure;
 use crate::findings::Finding;
 use crate::keys::{self, Family, Key};
 
-/// Rows of one family that a start would change: what they become, `None` for those that go.
+/// The rows of one family that recovery would change: the new value, or `None` for a deletion.
 type Changes = BTreeMap<Vec<u8>, Option<Vec<u8>>>;
 
 /// Changes over the rows of one family.
@@ -104,7 +105,7 @@ fn quiet_options() -> Options {
     options.set_max_open_files(256);
     options.set_skip_stats_update_on_db_open(true);
     options.set_paranoid_checks(true);
-    // Every version of a row is read, also those behind a newer one.
+    // Iterators step through every version of a row, including superseded ones.
     options.set_max_sequential_skip_in_iterations(u64::MAX);
     let mut tables = BlockBasedOptions::default();
     tables.set_block_cache(&Cache::new_lru_cache(8 << 20));
@@ -113,8 +114,8 @@ fn quiet_options() -> Options {
 }
 
 impl Frozen {
-    /// Opens the `records` folder and reads what a start would apply again. With `thorough`, every group of the value
-    /// log is checked, not only those.
+    /// Opens the `records` folder and reads the commits that recovery would replay. With `thorough`, every commit of
+    /// the value log is checked.
     pub fn open(folder: &Path, thorough: bool, findings: &mut Vec<Finding>) -> Result<Frozen, StorageFailure> {
         Frozen::open_counting(folder, thorough, findings, &AtomicU64::default())
     }
@@ -221,7 +222,7 @@ impl Frozen {
         Ok(())
     }
 
-    /// Visits rows `from ≤ key < to` in order, as a start would find them, until `visit` returns false.
+    /// Visits rows `from ≤ key < to` in order, as they would be after recovery, until `visit` returns false.
     pub fn scan(
         &self,
         family: Family,
@@ -278,7 +279,7 @@ impl Frozen {
         }
     }
 
-    /// True if the place lies within the values of a whole group. Only after a thorough opening.
+    /// True if the batch is within the values of an intact commit. Valid only if opened with `thorough`.
     pub fn is_within_a_group(&self, batch: Batch<'_>) -> bool {
         let Batch::Placed(file, at, length) = batch else { return true };
         let Some(groups) = self.groups.get(&file) else { return false };
@@ -287,7 +288,7 @@ impl Frozen {
         group.is_some_and(|group| group.values().start <= at && at + u64::from(length) <= group.values().end)
     }
 
-    /// The file and byte where a batch lies.
+    /// The file and byte position of a batch.
     pub fn place(&self, batch: Batch<'_>) -> (PathBuf, Option<u64>) {
         match batch {
             Batch::Inline(_) => (self.folder.join("rows"), None),
@@ -317,7 +318,7 @@ fn apply(state: &mut Overlay, batches: &mut Overlay, changes: &[RowChange<'_>]) 
     }
 }
 
-/// Reads with checksums, past deletions, without filling the cache.
+/// Read options that verify checksums, ignore range deletions and do not fill the cache.
 #[allow(deprecated, reason = "there is no other way to read blocks whose rows are all deleted")]
 fn everything() -> ReadOptions {
     let mut options = ReadOptions::default();
@@ -358,7 +359,7 @@ impl FrozenStore {
         Ok(found)
     }
 
-    /// Looks at the files that RocksDB takes on trust.
+    /// Checks the parts of the files that RocksDB does not verify.
     pub fn check_files(&self, findings: &mut Vec<Finding>) -> Result<(), StorageFailure> {
         findings.extend(examine(&self.folder)?);
         Ok(())

@@ -1,7 +1,7 @@
-//! A full disk: a write that finds no room changes nothing, and waits until there is some.
+//! Handling of a full disk: a write that finds no space changes nothing, and is retried until there is space.
 //!
-//! Nothing is refused here, because nothing can be undone: offsets are given by then, and writes behind this one rely
-//! on it. That producers are refused meanwhile is the business of [`crate::reserve`].
+//! Writes are never refused here, because they cannot be undone: their offsets are already assigned, and later writes
+//! depend on them. Meanwhile [`crate::reserve`] rejects new produce requests.
 
 use std::io;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -11,15 +11,15 @@ use parking_lot::{Condvar, Mutex};
 
 use super::write::StorageFailure;
 
-/// How long a write without room waits before it tries again.
+/// The pause between retries of a write on a full disk.
 pub(super) const ROOM_PAUSE: Duration = Duration::from_millis(500);
 
-/// Why a group is not on the disk.
+/// Why a commit failed.
 #[derive(Debug)]
 pub(super) enum Failure {
-    /// The disk is full. Everything is as before.
+    /// The disk is full. Nothing was changed.
     NoRoom(String),
-    /// The directory is lost.
+    /// The directory has failed for good.
     Final(StorageFailure),
 }
 
@@ -38,18 +38,18 @@ impl From<Failure> for StorageFailure {
     }
 }
 
-/// True if nothing is wrong with the disk: it is full, or a quota or the file descriptors are used up.
+/// True for errors that do not mean a broken disk: it is full, or a quota or the file descriptors are used up.
 pub(super) fn is_full(error: &io::Error) -> bool {
     let lacks_descriptors = matches!(error.raw_os_error(), Some(libc::EMFILE | libc::ENFILE));
     lacks_descriptors || matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded)
 }
 
-/// For steps that may be left undone: a copy-on-write file system needs room even to shorten a file.
+/// Ignores a full disk, for optional steps: a copy-on-write file system needs space even to truncate a file.
 pub(super) fn unless_full(outcome: io::Result<()>) -> io::Result<()> {
     outcome.or_else(|error| if is_full(&error) { Ok(()) } else { Err(error) })
 }
 
-/// Whether a writer waits for room.
+/// Tracks whether a writer is blocked on a full disk.
 #[derive(Default)]
 pub(super) struct Fullness {
     full: AtomicBool,
@@ -58,19 +58,19 @@ pub(super) struct Fullness {
 }
 
 impl Fullness {
-    /// True while a write waits.
+    /// True while a write is blocked.
     pub(super) fn is_full(&self) -> bool {
         self.full.load(Ordering::Acquire)
     }
 
-    /// Says, once, that writes wait.
+    /// Marks the disk as full, and logs that once.
     pub(super) fn begin(&self, why: &str) {
         if !self.full.swap(true, Ordering::AcqRel) {
             tracing::error!(reason = why, "disk is full, writes are blocked until space is freed");
         }
     }
 
-    /// Waits a moment. False if nothing is waited for any more. Blocking.
+    /// Pauses before a retry. Returns false if the writer should give up. Blocking.
     pub(super) fn wait(&self, why: &str) -> bool {
         self.begin(why);
         let mut ended = self.ended.lock();
@@ -80,15 +80,15 @@ impl Fullness {
         !*ended
     }
 
-    /// A write succeeded.
+    /// Records that a write succeeded.
     pub(super) fn passed(&self) {
-        // The load first: this is called for every group.
+        // The load avoids an atomic write on every commit.
         if self.is_full() && self.full.swap(false, Ordering::AcqRel) {
             tracing::info!("disk has free space again, writes resumed");
         }
     }
 
-    /// Writes that find no room from now on fail.
+    /// From now on, writes to a full disk fail instead of waiting.
     pub(super) fn end(&self) {
         *self.ended.lock() = true;
         self.end_signal.notify_all();
@@ -99,7 +99,8 @@ impl Fullness {
     }
 }
 
-/// Tries until it succeeds, fails for good, or `wait`, which is called while there is no room, says to give up.
+/// Calls `attempt` until it succeeds or fails for good. While the disk is full, `wait` is called between attempts, and
+/// gives up by returning false.
 pub(super) fn retry_while_full<T>(
     wait: &dyn Fn(&str) -> bool,
     mut attempt: impl FnMut() -> Result<T, Failure>,

@@ -1,7 +1,7 @@
-//! The queue of one data directory: what waits to be written, in order, and what became of it.
+//! The write queue of one data directory, from which its single writer takes group commits.
 //!
-//! Invariants: a write is told its fate once, in the order of the queue; after a failure that is final the lane has
-//! *failed* and takes no more.
+//! Invariants: each write's callback is called once, in queue order. After a fatal error the lane has *failed* and
+//! accepts no more writes.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::future::poll_fn;
@@ -20,24 +20,24 @@ use crate::keys::{Family, Key};
 use ottla_base::env::notify_soon;
 use ottla_metrics::TimeHistogram;
 
-/// Queued bytes above which [`Lane::room`] makes producers wait.
+/// Queued bytes above which [`Lane::room`] applies backpressure to producers.
 const QUEUE_BYTES_MAX: usize = 128 << 20;
 /// Most bytes that one group commit takes from the queue: bounds the latency of the writes behind it.
 const GROUP_BYTES_MAX: usize = 8 << 20;
-/// Queued bytes for which the lane is woken at once, although their connection may have more.
+/// With this many queued bytes the writer is woken at once, even if the connection has more requests to read.
 const DEFERRED_BYTES_MAX: usize = 512 << 10;
 
 #[derive(Default)]
 struct Queue {
     writes: VecDeque<Write>,
     closed: bool,
-    /// Writes for which the lane waits; it need not hear of fewer. `None` while it commits.
+    /// The queue length at which the waiting writer wants to be woken. `None` while it commits.
     wanted: Option<usize>,
-    /// The lane of the in-memory twin, which is a task, while it waits.
+    /// The waker of the in-memory engine's writer, which is a task, while it waits.
     task: Option<Waker>,
 }
 
-/// What producers and the lane share.
+/// The state that producers share with the writer.
 #[derive(Default)]
 pub(super) struct Lane {
     queue: Mutex<Queue>,
@@ -48,9 +48,9 @@ pub(super) struct Lane {
     failed: AtomicBool,
     /// Ranges of batches deleted since the last reclaim: start and end. Every range of a log has the same start.
     dead: Mutex<BTreeMap<Key, Key>>,
-    /// Groups committed so far: one sync each.
+    /// The number of commits so far: one fsync each.
     groups: AtomicU64,
-    /// How long the disk took for each.
+    /// The duration of each commit.
     pub(super) commit_times: TimeHistogram,
     fullness: Fullness,
     ended: Mutex<bool>,
@@ -72,7 +72,7 @@ impl Lane {
         group
     }
 
-    /// Waits for writes; `None` when the engine was closed and everything queued is written.
+    /// Waits for the writes of the next commit; `None` once the engine is closed and the queue is empty.
     pub(super) fn next_group_blocking(&self, delay: &mut CommitDelay) -> Option<Vec<Write>> {
         let mut queue = self.queue.lock();
         queue.wanted = Some(1);
@@ -82,7 +82,7 @@ impl Lane {
             }
             self.filled.wait(&mut queue);
         }
-        // No group is on its way, so whatever counts as queued is still here.
+        // No commit is in progress, so `queued_bytes` counts only writes that are still in the queue.
         let (queued, bytes) = (queue.writes.len(), self.queued_bytes.load(Ordering::Acquire));
         if let Some((wanted, pause)) = delay.choose(queued, bytes)
             && !queue.closed
@@ -106,7 +106,7 @@ impl Lane {
         next.await
     }
 
-    /// Takes note that batches between two keys are dead: their space can be reclaimed.
+    /// Records that the batches between two keys are dead, so that their space can be reclaimed.
     pub(super) fn note_dead(&self, from: Key, to: Key) {
         let mut dead = self.dead.lock();
         let end = dead.entry(from).or_insert(to);
@@ -118,7 +118,7 @@ impl Lane {
         std::mem::take(&mut *self.dead.lock()).into_iter().collect()
     }
 
-    /// Tells everyone in `group` its fate.
+    /// Completes a commit: calls the callback of every write in `group` with `outcome`.
     pub(super) fn finish(&self, group: Vec<Write>, outcome: Result<(), StorageFailure>) {
         if let Err(failure) = &outcome {
             self.fail_with(failure.clone());
@@ -143,30 +143,30 @@ impl Lane {
         }
     }
 
-    /// There is no room on the disk. False if the engine is closed, and nothing is to be waited for.
+    /// Records that the disk is full. Returns false if the engine is closed and the write should not be retried.
     pub(super) fn note_full(&self, why: &str) -> bool {
         self.fullness.begin(why);
-        // Producers wait for nothing that may take so long: they are refused.
+        // Producers must not wait for disk space, which may take long: they are woken and refused.
         self.drained.notify_waiters();
         !self.fullness.has_ended()
     }
 
-    /// Waits for room on the disk, a moment; false if the engine is closed. Blocking.
+    /// Pauses before a retry on a full disk; false if the engine is closed. Blocking.
     pub(super) fn wait_for_room(&self, why: &str) -> bool {
         self.note_full(why) && self.fullness.wait(why)
     }
 
-    /// True while writes wait for room on the disk.
+    /// True while writes are blocked on a full disk.
     pub(super) fn is_full(&self) -> bool {
         self.fullness.is_full()
     }
 
-    /// Why no more writes are taken, if it is so.
+    /// The error with which the lane has failed, if any.
     pub(super) fn failure(&self) -> Option<StorageFailure> {
         self.failed.load(Ordering::Acquire).then(|| self.failure.lock().clone()).flatten()
     }
 
-    /// Takes no more writes from now on.
+    /// Marks the lane as failed: it accepts no more writes.
     pub(super) fn fail_with(&self, failure: StorageFailure) {
         let mut slot = self.failure.lock();
         if slot.is_none() {
@@ -200,7 +200,7 @@ impl Lane {
         Ok(())
     }
 
-    /// Writes `ops` and waits: one write at a time, so that producers never wait behind more than one of them.
+    /// Writes `ops` and waits for the commit, so that producers never queue behind more than one background write.
     /// Blocking.
     pub(super) fn write_alone(&self, ops: Vec<Op>) -> Result<(), StorageFailure> {
         let (told, outcome) = std::sync::mpsc::sync_channel(1);
@@ -208,7 +208,7 @@ impl Lane {
         outcome.recv().unwrap_or_else(|_| Err(StorageFailure("closed".into())))
     }
 
-    /// Waits until the queue is below its bound. A full disk is not waited for.
+    /// Waits until the queue is within its bound. Returns at once if the disk is full.
     pub(super) async fn room(&self) {
         loop {
             let drained = self.drained.notified();
@@ -219,7 +219,7 @@ impl Lane {
         }
     }
 
-    /// Writes that wait, and bytes of those that are not done.
+    /// The number of writes that wait for a commit.
     pub(super) fn queued_writes(&self) -> usize {
         self.queue.lock().writes.len()
     }
@@ -228,17 +228,17 @@ impl Lane {
         self.queued_bytes.load(Ordering::Acquire)
     }
 
-    /// Groups done so far.
+    /// The number of commits so far.
     pub(super) fn groups(&self) -> u64 {
         self.groups.load(Ordering::Relaxed)
     }
 
-    /// True if no more writes are taken.
+    /// True if the lane accepts no more writes.
     pub(super) fn is_closed(&self) -> bool {
         self.queue.lock().closed
     }
 
-    /// Takes no more writes; those that are queued are still written.
+    /// Stops accepting writes. Queued writes are still committed.
     pub(super) fn close(&self) {
         self.queue.lock().closed = true;
         self.fullness.end();
@@ -247,7 +247,7 @@ impl Lane {
         task.into_iter().for_each(Waker::wake);
     }
 
-    /// Waits so long, or until the end; false once no more writes are taken. Blocking.
+    /// Sleeps for `pause`, or until the writer has stopped. Returns false once the lane is closed. Blocking.
     pub(super) fn rest(&self, pause: Duration) -> bool {
         let mut ended = self.ended.lock();
         if !*ended && !pause.is_zero() {
@@ -256,13 +256,13 @@ impl Lane {
         !*ended && !self.is_closed()
     }
 
-    /// Tells that everything queued is written, and that no more will be.
+    /// Signals that the writer has drained the queue and stopped.
     pub(super) fn end(&self) {
         *self.ended.lock() = true;
         self.ended_signal.notify_all();
     }
 
-    /// Waits for the end. Blocking.
+    /// Waits until the writer has stopped. Blocking.
     pub(super) fn wait_for_end(&self) {
         let mut ended = self.ended.lock();
         while !*ended {

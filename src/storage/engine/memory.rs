@@ -1,9 +1,8 @@
 //! The in-memory twin of the engine: the same contract, with a disk that can lose what was not synced.
 //!
-//! The disk keeps two states: `durable`, what survives a power cut, and `volatile`, what a reader sees. Between them
-//! lies the list of writes not yet synced. [`MemoryDisk::crash`] keeps a chosen prefix of that list: whole writes, in
-//! order, as
-//! a write-ahead log does. Delays come from the simulated world, so that a disk can be slow.
+//! The disk keeps two states: `durable` survives a power cut, and `volatile` is visible to readers. They differ by the
+//! list of writes not yet synced. [`MemoryDisk::crash`] keeps a chosen prefix of that list: whole writes, in order, as
+//! a write-ahead log does. Delays come from the simulation, so that a disk can be slow.
 
 use std::collections::BTreeMap;
 use std::ops::Bound::{Excluded, Included};
@@ -56,7 +55,7 @@ fn apply(rows: &mut Rows, ops: &[Op]) {
                     rows.remove(&key);
                 }
             }
-            // Nothing lies anywhere here.
+            // The in-memory engine has no value files.
             Op::Move(..) | Op::Repoint(..) => {}
         }
     }
@@ -77,12 +76,12 @@ impl MemoryDisk {
         self.0.lock().broken = Some(reason.to_owned());
     }
 
-    /// From now on this is its room, whatever is written. With none left, writes find no room.
+    /// Sets the free space that the disk reports; writes do not reduce it. At zero, writes find the disk full.
     pub fn set_space(&self, space: Option<Space>) {
         self.0.lock().space = space;
     }
 
-    /// Its room, if it has a bound.
+    /// The free space of the disk, if it is limited.
     pub fn space(&self) -> Option<Space> {
         self.0.lock().space
     }
@@ -97,7 +96,7 @@ impl MemoryDisk {
         state.volatile = state.durable.clone();
     }
 
-    /// Another disk that holds the same.
+    /// An independent copy of this disk.
     pub fn copy(&self) -> MemoryDisk {
         let state = self.0.lock();
         let (durable, volatile) = (state.durable.clone(), state.volatile.clone());

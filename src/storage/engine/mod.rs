@@ -4,12 +4,14 @@
 //! * Writes are applied in the order of [`Engine::submit`], each of them whole or not at all, also after a crash.
 //! * `done` is called exactly once per write, in order, after the write is on stable storage (with `sync`), or with a
 //!   failure.
-//! * A write for which the disk has no room waits until there is some, and the writes behind it with it.
+//! * On a full disk a write blocks until there is space, and so do the writes queued behind it.
 //! * After any other failure the engine has *failed*: every later write is refused, nothing is retried (an fsync error
 //!   is final).
 //! * Reads see every write whose `done` was called; they may see later ones.
 //!
-//! The lane's queue is bounded by [`Engine::room`]: producers wait there before their first byte is queued.
+//! [`Engine::room`] bounds the lane's queue by backpressure: producers wait there before they queue anything.
+//!
+//! The writes of one commit are stored together in the value log, where they are called a *group*.
 
 mod arranging;
 mod checked;
@@ -66,23 +68,23 @@ enum Backend {
     Memory(MemoryDisk),
 }
 
-/// What is known of the files of the value log by those that delete them.
+/// Progress of reclaiming and arranging.
 #[derive(Default)]
 struct Upkeep {
-    /// Space was reclaimed since the engine was opened: batches that were deleted before are not in the lane's list.
+    /// A reclaim has run since the engine was opened. Until then the lane's list lacks batches deleted in earlier runs.
     reclaimed: bool,
-    /// The last file that was looked at to be arranged.
+    /// The last file that was considered for arranging.
     looked_at: FileNumber,
-    /// The last one when there were too few of them.
+    /// The last file of the latest set that was too small to be worth arranging.
     too_few: FileNumber,
-    /// Bytes that had been arranged when the tables of their rows were last merged.
+    /// Bytes that had been arranged when the rows were last compacted.
     merged_at: u64,
 }
 
 struct EngineState {
     lane: Arc<Lane>,
     backend: Backend,
-    /// The lock is held while files of the value log are copied or deleted.
+    /// The lock is held while value files are copied or deleted.
     upkeep: Mutex<Upkeep>,
     /// Bytes of batches that were arranged.
     arranged_bytes: AtomicU64,
@@ -126,7 +128,7 @@ impl Engine {
             {
                 tracing::warn!(%failure, "RocksDB flush failed at shutdown, the next start replays the value log");
             }
-            // Once the end is known, the directory may be opened again.
+            // The store is dropped first: once the end is signalled, the directory may be opened again.
             drop(worker);
             lane.end();
         })
@@ -167,12 +169,12 @@ impl Engine {
         outcome.await.unwrap_or_else(|_| Err(StorageFailure("closed".into())))
     }
 
-    /// Waits until the lane's queue is below its bound. A full disk is not waited for.
+    /// Waits until the lane's queue is within its bound. Returns at once if the disk is full.
     pub async fn room(&self) {
         self.0.lane.room().await;
     }
 
-    /// Why the engine takes no more writes, if it does not.
+    /// The error with which the engine has failed, if any.
     pub fn failure(&self) -> Option<StorageFailure> {
         self.0.lane.failure()
     }
@@ -182,7 +184,7 @@ impl Engine {
         self.0.lane.fail_with(failure);
     }
 
-    /// True while writes wait for room on the disk.
+    /// True while writes are blocked on a full disk.
     pub fn is_full(&self) -> bool {
         self.0.lane.is_full()
     }
@@ -200,7 +202,7 @@ impl Engine {
         }
     }
 
-    /// Bytes that wait for the lane.
+    /// Bytes of writes that are not yet committed.
     pub fn queued_bytes(&self) -> usize {
         self.0.lane.queued_bytes()
     }
@@ -215,8 +217,8 @@ impl Engine {
         self.0.lane.groups()
     }
 
-    /// Lets the cache of batches that were read follow idle memory. To be called every second; `allowed` says how much
-    /// a cache may hold that holds so many bytes now.
+    /// Adapts the read cache to idle memory. Call it every second. `allowed` maps a cache's current size in bytes to
+    /// the size that it may have.
     pub fn fit_cache(&self, allowed: &dyn Fn(usize) -> usize) {
         if let Backend::Rocks(store) = &self.0.backend {
             store.fit_cache(allowed);
@@ -244,10 +246,10 @@ impl Engine {
         }
     }
 
-    /// Visits batches from the last one with `range.0 ≤ key ≤ at` (from `at` if there is none) to `range.1`, in order,
-    /// until `visit` returns false or the next one lies far from the first on the disk: at least two of them and a few
-    /// tens of KB, if there are. `bytes` of them are read ahead. Returns how many bytes were written since the first of
-    /// them, if it was on the disk.
+    /// Visits batches in order, from the last one with `range.0 ≤ key ≤ at` (from `at` if there is none) to `range.1`.
+    /// Stops when `visit` returns false, or when the next batch is far from the first on disk; that limit applies only
+    /// after two batches and a few tens of KB. About `bytes` bytes of batches are read at a time. If the first batch
+    /// was in the value log, returns how many bytes have been written since.
     pub fn batches_from_floor(
         &self,
         range: (Key, Key),
@@ -261,8 +263,7 @@ impl Engine {
         }
     }
 
-    /// Whether `is_whole` says so of a batch that was read. The same bytes in memory, read by several consumers, are
-    /// looked at once.
+    /// True if `is_whole` accepts a batch that was read. A cached batch that several consumers read is checked once.
     pub fn check_read(&self, batch: &[u8], is_whole: impl FnOnce(&[u8]) -> bool) -> bool {
         match &self.0.backend {
             Backend::Rocks(store) => store.check_read(batch, is_whole),
@@ -270,10 +271,10 @@ impl Engine {
         }
     }
 
-    /// Gives the disk space of the batches deleted since the last call back; does nothing if there are none. The first
-    /// call looks in any case: batches may have been deleted before the engine was opened. Blocking; writes living
-    /// batches anew if too many dead ones lie beside them, `room` bytes at a time. A second caller finds nothing left
-    /// to do.
+    /// Reclaims the disk space of the batches deleted since the last call; does nothing if there are none. The first
+    /// call always scans, since batches may have been deleted before the engine was opened. Live batches in files with
+    /// too much garbage are rewritten, at most `room` bytes at a time. Blocking; a concurrent caller waits and then
+    /// finds nothing to do.
     pub fn reclaim(&self, room: u64) -> Result<(), StorageFailure> {
         let mut upkeep = self.0.upkeep.lock();
         let ranges = self.0.lane.take_dead();
@@ -290,7 +291,7 @@ impl Engine {
         outcome
     }
 
-    /// Writes living batches anew, until few enough dead ones lie beside others.
+    /// Rewrites live batches until the share of garbage in the value files is low enough.
     fn move_living(&self, store: &rocks::Store, room: u64) -> Result<(), StorageFailure> {
         loop {
             let (moves, more) = store.reclaim(room)?;
@@ -304,16 +305,15 @@ impl Engine {
         }
     }
 
-    /// Puts the batches of the oldest closed files in the order of their partitions, unless that was done or would not
-    /// pay. Returns whether there were enough files, of no more than `room` bytes. Blocking, for minutes if others use
-    /// the disk.
+    /// Rewrites the oldest unarranged closed files sorted by partition, if that is worthwhile. Returns whether there
+    /// were enough such files, of at most `room` bytes in total. Blocking, for minutes if the disk is busy.
     pub fn arrange(&self, env: &Env, rules: &Arrangement, room: u64) -> Result<bool, StorageFailure> {
         let Backend::Rocks(store) = &self.0.backend else { return Ok(false) };
-        // No other file of the value log goes meanwhile, and no backup is made of it.
+        // The lock keeps reclaiming and backups away from the value files.
         let mut upkeep = self.0.upkeep.lock();
         let files = store.unarranged(upkeep.looked_at, (rules.files_min, rules.files));
         let Some(&(last, _)) = files.last().filter(|_| bytes_of(&files) <= room) else { return Ok(false) };
-        // Fewer files than belong together pay later, perhaps: with the next one.
+        // A partial set that is not worth arranging now may be so with the next file.
         let is_part = rules.files_min < rules.files;
         if is_part && upkeep.too_few == last {
             return Ok(false);
@@ -330,27 +330,26 @@ impl Engine {
                 Ok(true)
             }
             Err(failure) => {
-                // They are left as they are until the next start; what was copied in vain is garbage.
+                // These files are skipped until restart. Copies already made are garbage for the next reclaim.
                 (upkeep.looked_at, upkeep.reclaimed) = (last, false);
                 Err(failure)
             }
         }
     }
 
-    /// Bytes of batches that were put in order.
+    /// Bytes of batches that were arranged.
     pub fn arranged_bytes(&self) -> u64 {
         self.0.arranged_bytes.load(Ordering::Relaxed)
     }
 
-    /// Tells that batches of `range` were overwritten or deleted one by one, so that the next reclaim looks for their
-    /// space too.
+    /// Records that single batches in `range` were overwritten or deleted, so that the next reclaim covers the range.
     pub fn note_garbage(&self, range: (Key, Key)) {
         self.0.lane.note_dead(range.0, range.1);
     }
 
-    /// Puts a copy of everything that was done so far into the folder `to`, while writes go on. Blocking.
+    /// Copies all completed writes to the folder `to`, while writes continue. Blocking.
     pub fn back_up(&self, to: &Path) -> Result<(), StorageFailure> {
-        // No file of the value log goes while its copy is made.
+        // The lock prevents the deletion of value files during the copy.
         let _alone = self.0.upkeep.lock();
         match &self.0.backend {
             Backend::Rocks(store) => store.back_up(to),
@@ -361,7 +360,7 @@ impl Engine {
     /// Writes what is queued and stops the lane; with `wait`, blocks until it has stopped.
     pub fn close(&self, wait: bool) {
         self.0.lane.close();
-        // The twin's lane is a task, perhaps of this very thread: it ends on its own.
+        // The in-memory lane is a task, perhaps on this thread, so it is not waited for.
         if wait && matches!(self.0.backend, Backend::Rocks(_)) {
             self.0.lane.wait_for_end();
         }

@@ -1,13 +1,13 @@
-//! Rows on their way to RocksDB: their groups are in the value log, they are in no memtable yet.
+//! Rows that are committed to the value log but not yet inserted into RocksDB's memtables.
 //!
-//! Nearly every append writes its log's state anew, and the rows of one log's batches come in order. Kept for a moment,
-//! the first go into a memtable once for many groups, and the second sorted, side by side, which is when RocksDB's skip
-//! list is quick.
+//! Nearly every append overwrites its log's state row, and the batch rows of one log arrive in key order. Buffering
+//! them briefly has two gains: a state row is inserted once for many commits, and batch rows are inserted sorted, which
+//! is the fast case of RocksDB's skip list.
 //!
-//! Invariants: what waits is all rows of the groups since rows were last applied to the memtables, with the position of
-//! the newest group. They are applied together, so that RocksDB always holds the rows of all groups up to one position.
-//! Only puts wait: before a group that deletes, or reads a row, everything is applied. A crash loses nothing: what
-//! waited is in the value log.
+//! Invariants: the buffer holds all rows of all commits since it was last applied, and the position of the newest
+//! commit. It is applied atomically, so RocksDB always holds the rows of all commits up to one position. Only puts are
+//! buffered: the buffer is applied before a commit that deletes or reads a row. A crash loses nothing, because buffered
+//! rows are in the value log.
 
 use std::collections::{HashMap, HashSet};
 
@@ -24,25 +24,25 @@ use crate::keys::{self, Family, Key};
 const VALUE_BYTES_MIN: usize = 512;
 /// Tag of a row that holds its batch.
 pub(super) const INLINE: u8 = 0;
-/// Tag of a row that says where its batch lies.
+/// Tag of a row that holds the place of its batch in the value log.
 const PLACED: u8 = 1;
-/// Rows of batches, and bytes of all rows, above which they are applied: what the lane, or a reader, may have to do in
-/// one go.
+/// The buffer is applied at this many batch rows, or bytes of all rows. That bounds the stall for the lane or reader
+/// that applies it.
 const WAITING_BATCHES_MAX: usize = 1024;
 const WAITING_BYTES_MAX: usize = 1 << 20;
 
-/// The rows that wait for the memtables.
+/// The buffer of rows that are not yet in the memtables.
 #[derive(Default)]
 pub(super) struct PendingRows {
     state: HashMap<Key, Bytes, RandomState>,
     batches: Vec<(Key, StoredBatch)>,
     bytes: usize,
-    /// Of the newest group; `None` if nothing waits.
+    /// The position of the newest commit; `None` if the buffer is empty.
     position: Option<Position>,
 }
 
 impl PendingRows {
-    /// Takes the rows of a group of puts that is at `position` now. They are moved out of it.
+    /// Moves the rows of `group`, a commit of puts that was written at `position`, into the buffer.
     pub(super) fn add(&mut self, group: &mut [Write], position: Position) {
         let mut places = Places::from(position);
         for op in group.iter_mut().flat_map(|write| &mut write.ops) {
@@ -67,26 +67,26 @@ impl PendingRows {
         self.position = Some(position);
     }
 
-    /// True if no more should wait.
+    /// True if the buffer must be applied.
     pub(super) fn is_full(&self) -> bool {
         self.batches.len() >= WAITING_BATCHES_MAX || self.bytes >= WAITING_BYTES_MAX
     }
 
-    /// True if enough rows wait to use a pause of the writers for them.
+    /// True if the buffer is worth applying while the lane is idle.
     pub(super) fn fills_a_pause(&self) -> bool {
         self.batches.len() >= WAITING_BATCHES_MAX / 4
     }
 
-    /// True if no row waits.
+    /// True if the buffer is empty.
     pub(super) fn is_empty(&self) -> bool {
         self.position.is_none()
     }
 
-    /// Visits everything that waits. It waits on until [`PendingRows::clear`].
+    /// Visits every buffered row. The rows stay buffered until [`PendingRows::clear`].
     pub(super) fn visit(&mut self, visit: &mut dyn FnMut(RowChange<'_>)) {
         let Some(position) = self.position else { return };
         let mut put = |family, key: &Key, value: &[u8]| visit(RowChange::Put(family, key.as_slice(), value));
-        // Stable: of two rows of one batch the newer one stays behind.
+        // The sort is stable, so the newer of two rows with one key is applied last.
         self.batches.sort_by_key(|(key, _)| *key);
         let mut inline = [INLINE; VALUE_BYTES_MIN];
         for (key, row) in &self.batches {
@@ -104,7 +104,7 @@ impl PendingRows {
         put(Family::State, &keys::position(), &position.encode());
     }
 
-    /// What waited is in the memtables.
+    /// Empties the buffer once its rows are in the memtables.
     pub(super) fn clear(&mut self) {
         self.state.clear();
         self.batches.clear();
@@ -113,13 +113,13 @@ impl PendingRows {
     }
 }
 
-/// True if nothing in the group deletes or looks at a row.
+/// True if no operation of the commit deletes or reads a row.
 pub(super) fn is_puts(group: &[Write]) -> bool {
     let mut ops = group.iter().flat_map(|write| &write.ops);
     ops.all(|op| matches!(op, Op::Put(..) | Op::PutChecked(..)))
 }
 
-/// Where the values of a group go, one after the other.
+/// Assigns consecutive places in the value log to the values of a commit.
 struct Places {
     position: Position,
     at: u64,
@@ -141,13 +141,13 @@ impl Places {
     }
 }
 
-/// What a group that moves batches asks about those that are there.
+/// The lookup that a commit needs in order to move batches.
 pub(super) trait LivingBatches {
-    /// True if the row of `key` says that its batch lies in this place.
+    /// True if the row of `key` points to `place`.
     fn lies_at(&self, key: &Key, place: ValuePlace) -> Result<bool, StorageFailure>;
 }
 
-/// The values and the row changes of a group that goes to `position`.
+/// The values and the encoded row changes of a commit that will be written at `position`.
 pub(super) fn compose<'a>(
     position: Position,
     group: &'a [Write],
@@ -172,7 +172,7 @@ pub(super) fn compose<'a>(
             Op::Put(family, key, value) => rows.put(*family, key.as_slice(), &[value]),
             Op::Delete(family, key) => rows.delete(*family, key.as_slice()),
             Op::DeleteRange(family, from, to) => rows.delete_range(*family, from.as_slice(), to.as_slice()),
-            // The row that would be read is the one from before the group.
+            // The commit has already changed this row, and a lookup would return its old version.
             Op::Move(key, ..) | Op::Repoint(key, ..) if touched.has(key) => {}
             Op::Move(key, from, _) | Op::Repoint(key, from, _) if !there.lies_at(key, *from)? => {}
             Op::Move(key, _, batch) => put_batch(&mut rows, key, NewValue::unchecked(batch)),
@@ -184,8 +184,8 @@ pub(super) fn compose<'a>(
     Ok((values, rows.finish()))
 }
 
-/// The batches that a group has put, deleted or moved so far, if it moves any: such a batch no longer lies where a
-/// later move of the same group takes it for living.
+/// The batches that a commit has put, deleted or moved so far; tracked only if it contains moves. A later move of such
+/// a batch in the same commit is stale and must be skipped.
 #[derive(Default)]
 struct Touched<'a> {
     wanted: bool,
@@ -219,12 +219,12 @@ impl<'a> Touched<'a> {
     }
 }
 
-/// The ops of `group`, each with whether a later one of the group writes the same small row: partitions that append
-/// several times in one group write their state once.
+/// The operations of `group`, each with whether a later one overwrites the same state row. A partition that appends
+/// several times in one commit thus writes its state once.
 fn latest(group: &[Write]) -> impl Iterator<Item = (&Op, bool)> {
     let ops = || group.iter().flat_map(|write| &write.ops);
     let mut last: HashMap<&Key, usize, RandomState> = HashMap::default();
-    // A deletion between two writes of a row would be lost with the first of them; it is rare.
+    // Commits with deletions are rare and are not deduplicated, to keep the order of puts and deletions.
     if group.len() > 1 && is_puts(group) {
         last.reserve(2 * group.len());
         last.extend(ops().enumerate().filter_map(|(index, op)| match op {
@@ -270,7 +270,7 @@ impl StoredBatch {
     }
 }
 
-/// The place that a row names, if it names one.
+/// The place that a row points to, if any.
 pub(super) fn place_of(row: &[u8]) -> Option<ValuePlace> {
     row.strip_prefix(&[PLACED]).and_then(ValuePlace::read)
 }
@@ -282,7 +282,7 @@ mod tests {
 
     const MOVED: Bytes = Bytes::from_static(&[9; VALUE_BYTES_MIN]);
 
-    /// Every batch lies where it is looked for.
+    /// A stub in which every row points to the expected place.
     struct Living;
 
     impl LivingBatches for Living {
@@ -291,7 +291,7 @@ mod tests {
         }
     }
 
-    /// What a group does to the row of `key` in the end: `Some(true)` if it puts it. A move finds the row in its place.
+    /// The last effect of a commit on the row of `key`: `Some(true)` for a put. Moves always find their row unchanged.
     fn last_of(ops: Vec<Op>, key: &Key) -> Option<bool> {
         let group = [Write { ops, ..Write::default() }];
         let (_, rows) = compose(Position { file: 2, at: 16 }, &group, &Living).unwrap();

@@ -1,10 +1,10 @@
-//! Pieces of value files in which the batches of one partition lie side by side: exactly what its readers want, read
-//! ahead of them, and shared by all of them.
+//! The read cache for arranged files. A *piece* is a byte range with consecutive batches of one partition: exactly the
+//! bytes that its consumers want. Pieces are read ahead and shared between consumers.
 //!
-//! Invariants: memory is bounded in pieces. The bound rises, as far as memory is idle, with each piece that a reader
-//! wants after it was dropped: readers of the same data are never quite at the same place. What was read ahead stays
-//! until a reader came for it, or a while; as long as there is nothing else, nothing more is read ahead. A failure to
-//! read ahead is nothing: the reader gets the error.
+//! Invariants: memory is bounded by a number of pieces. Each miss on a recently evicted piece raises the bound, as far
+//! as the machine has idle memory, because consumers of the same data are never at quite the same offset. A piece that
+//! was read ahead is not evicted until it was used or has timed out; while no piece can be evicted, read-ahead stops. A
+//! failed read-ahead is ignored: the reader gets the error from its own read.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -24,15 +24,15 @@ use super::value_format::{FileNumber, ValuePlace};
 use super::volume::BLOCK;
 use ottla_base::env::Env;
 
-/// Most bytes of a piece. Its buffer begins and ends with whole blocks.
+/// The maximum size of a piece. Its buffer needs one spare disk block on each side for alignment.
 pub(super) const PIECE_BYTES_MAX: u64 = (BUFFER_BYTES - 2 * BLOCK) as u64;
 const BUFFER_BYTES: usize = 2 << 20;
-/// Pieces that are read ahead of a reader at a time, and of all.
+/// Maximum number of pieces read ahead for one reader at a time, and queued for all readers.
 const AHEAD_MAX: usize = 4;
 const AHEAD_QUEUE_MAX: usize = 16;
-/// How long a piece is kept for the reader that it was read for.
+/// How long an unused piece is protected from eviction.
 const KEPT: Duration = Duration::from_secs(10);
-/// Dropped pieces that are remembered: 8 GiB at most.
+/// How many evicted pieces are remembered: at most 8 GiB of the log.
 const DROPPED_MAX: usize = 4096;
 
 /// File and first byte.
@@ -41,10 +41,10 @@ type PieceStart = (FileNumber, u64);
 type PieceSpan = (PieceStart, u64);
 
 struct HeldPiece {
-    /// Before the bytes, which are dropped after it.
+    /// Declared before `bytes`, so that it is dropped first.
     _checked: HeldBuffer,
     bytes: Bytes,
-    /// A reader came for it.
+    /// A reader has used the piece.
     is_used: bool,
     since: Instant,
 }
@@ -52,11 +52,11 @@ struct HeldPiece {
 #[derive(Default)]
 struct Held {
     pieces: BTreeMap<PieceStart, HeldPiece>,
-    /// Those that are being read, or wait for it, with their ends.
+    /// The pieces that are being read or are queued, with their ends.
     reading: BTreeMap<PieceStart, u64>,
-    /// Those that readers had used when they were dropped, with their ends.
+    /// The pieces that were evicted after use, with their ends.
     dropped: BTreeMap<PieceStart, u64>,
-    /// How many pieces there may be, and how many that may become.
+    /// The current capacity in pieces, and the limit to which it may grow.
     bound: usize,
     bound_max: usize,
 }
@@ -64,17 +64,17 @@ struct Held {
 struct Pieces {
     env: Env,
     held: Mutex<Held>,
-    /// A piece is no longer being read.
+    /// Signalled when the read of a piece ends.
     finished: Condvar,
     pieces_max: usize,
     pool: Arc<Pool>,
     checked: Arc<CheckedValues>,
 }
 
-/// The cache of one data directory, with the thread that reads ahead.
+/// The piece cache of one data directory, with its read-ahead thread.
 pub(super) struct PieceCache {
     pieces: Arc<Pieces>,
-    /// The thread begins with the first reader and ends with the cache.
+    /// The thread starts with the first read-ahead and ends with the cache.
     ahead: OnceLock<SyncSender<Piece>>,
 }
 
@@ -90,7 +90,7 @@ impl Held {
         covering(&self.reading, start, length)
     }
 
-    /// A reader wants bytes that are not here. If they were, there is too little room.
+    /// Records a miss. If the bytes were evicted recently, the cache is too small and its bound grows.
     fn note_missed(&mut self, start: PieceStart, length: usize) {
         if let Some((dropped, _)) = covering(&self.dropped, start, length) {
             self.dropped.remove(&dropped);
@@ -98,7 +98,7 @@ impl Held {
         }
     }
 
-    /// Makes room for one more of `count` pieces; false if all are kept for readers that will come.
+    /// Evicts pieces until fewer than `count` are left; false if all remaining ones are protected.
     fn make_room(&mut self, count: usize, now: Instant) -> bool {
         while self.pieces.len() >= count {
             let is_free = |piece: &HeldPiece| piece.is_used || now - piece.since > KEPT;
@@ -115,7 +115,7 @@ impl Held {
     }
 }
 
-/// The one of these pieces, each with its end, that has all of these bytes.
+/// The entry of `pieces`, a map from start to end, that contains the whole wanted range.
 fn covering(pieces: &BTreeMap<PieceStart, u64>, wanted: PieceStart, length: usize) -> Option<PieceSpan> {
     let (&start, &end) = pieces.range(..=wanted).next_back()?;
     Some((start, end)).filter(|span| covers(*span, wanted, length))
@@ -136,7 +136,7 @@ impl PieceCache {
         PieceCache { pieces, ahead: OnceLock::new() }
     }
 
-    /// The bytes of a piece; read now if they are not here.
+    /// The bytes of a piece, read from disk on a miss.
     pub(super) fn read(&self, piece: &Piece) -> io::Result<Bytes> {
         let start = (piece.file.number, piece.at);
         let mut held = self.pieces.held.lock();
@@ -159,8 +159,8 @@ impl PieceCache {
         self.pieces.load(piece, true)
     }
 
-    /// A search for the piece that has a value, and is here or on its way. Values that follow each other mostly share
-    /// one, so the search remembers the last piece: it is for one read, not to be kept.
+    /// Returns a lookup for the piece, cached or being read, that contains a value. Consecutive values mostly share a
+    /// piece, so the lookup remembers its last result. Use it for one read only.
     pub(super) fn holders(&self) -> impl FnMut(&ValuePlace) -> Option<PieceStart> {
         let mut last = None;
         move |place| {
@@ -173,7 +173,7 @@ impl PieceCache {
         }
     }
 
-    /// Has the first of these pieces read for a reader that will want them.
+    /// Queues the first few of the `wanted` pieces for read-ahead.
     pub(super) fn read_ahead(&self, wanted: Vec<Piece>) {
         if wanted.is_empty() || self.pieces.pieces_max == 0 {
             return;
@@ -191,15 +191,15 @@ impl PieceCache {
             }
             held.reading.insert(start, piece.at + piece.length as u64);
             if queue.try_send(piece).is_err() {
-                // The disk has enough to do.
+                // A full queue means that the disk is busy enough.
                 held.reading.remove(&start);
                 return;
             }
         }
     }
 
-    /// Lets the bound follow idle memory, and gives all back once no reader has come for a while. To be called every
-    /// second; `allowed` says how much a cache may hold that holds so many bytes now.
+    /// Adapts the bound to idle memory, and frees everything after a minute without new pieces. Call it every second.
+    /// `allowed` maps a cache's current size in bytes to the size that it may have.
     pub(super) fn fit(&self, allowed: &dyn Fn(usize) -> usize) {
         let (count, least) = (self.pieces.held.lock().pieces.len(), self.pieces.pieces_max);
         let bound_max = bound_by_memory((count, least), BUFFER_BYTES, allowed);

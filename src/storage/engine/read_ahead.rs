@@ -1,9 +1,9 @@
-//! Where the batches lie that a reader will probably want next: looked up along with those it was given, so that a
-//! consumer that reads on asks RocksDB once for several fetches.
+//! Read-ahead for rows: the places of the batches that a consumer will probably fetch next. They are looked up with the
+//! current fetch, so that a sequential consumer needs one RocksDB seek for several fetches.
 //!
-//! Invariants: a run holds every row from its first to its last. It counts only as long as no group has deleted or
-//! moved a row since it was looked up: groups that only put rows put them behind those that are there, or in the place
-//! of a batch that holds the same offsets. Memory is bounded in rows.
+//! Invariants: a run holds every row from its first to its last. It is valid only until a commit deletes or moves a
+//! row. Commits of puts leave it valid: they append rows, or replace a batch by one with the same offsets. Memory is
+//! bounded by a number of rows.
 
 use std::collections::{HashMap, VecDeque};
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -13,7 +13,7 @@ use parking_lot::Mutex;
 use super::value_format::ValuePlace;
 use crate::keys::Key;
 
-/// Readers whose next rows are kept; the oldest go first.
+/// Maximum number of runs, one per reader. The oldest is evicted first.
 const RUNS_MAX: usize = 128;
 pub(super) const RUN_ROWS_MAX: usize = 256;
 /// A shorter run is not worth keeping.
@@ -24,7 +24,7 @@ pub(super) type RowRun = VecDeque<(Key, ValuePlace)>;
 
 #[derive(Default)]
 pub(super) struct ReadAhead {
-    /// How many groups have deleted or moved rows.
+    /// The number of commits that have deleted or moved rows.
     generation: AtomicU64,
     kept: Mutex<Kept>,
 }
@@ -37,12 +37,12 @@ struct Kept {
 }
 
 impl ReadAhead {
-    /// To be asked before rows are looked up that are to be kept.
+    /// The current generation. Read it before looking up rows for a run.
     pub(super) fn generation(&self) -> u64 {
         self.generation.load(Ordering::Acquire)
     }
 
-    /// Rows were deleted or moved: what was looked up before counts no longer.
+    /// Invalidates all runs, after rows were deleted or moved.
     pub(super) fn invalidate(&self) {
         self.generation.fetch_add(1, Ordering::AcqRel);
     }

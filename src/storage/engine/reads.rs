@@ -1,10 +1,10 @@
 //! Reading many values at once: few large reads, shared by all readers of a region.
 //!
-//! The values of one partition lie between those of all others. A reader that takes a good part of a region reads the
-//! whole of it as one *chunk*, which is kept for the readers of the other partitions, which usually come next
-//! ([`super::chunk_cache`]). Other values are read by themselves, near ones together, and several at a time
-//! ([`super::scattered`]). Where the values of one partition lie side by side, exactly what is wanted is read, and read
-//! ahead ([`super::piece_cache`]).
+//! The values of one partition are interleaved with those of all others. A reader that wants a good part of a region
+//! reads all of it as one cache *block*, which is kept for the readers of the other partitions, who usually follow
+//! ([`super::chunk_cache`]). Other values are read directly: neighbours in one read, and several reads in parallel
+//! ([`super::scattered`]). In arranged files, where a partition's values are contiguous, exactly the wanted ranges are
+//! read, with read-ahead ([`super::piece_cache`]).
 
 use std::collections::BTreeMap;
 use std::io;
@@ -20,13 +20,13 @@ use super::scattered::{Piece, ReadHelpers};
 use super::value_format::{FileNumber, ValuePlace};
 use ottla_base::env::Env;
 
-/// Values with at most so many bytes between them are read together.
+/// Values separated by at most this many bytes are fetched with one read.
 const GAP_MAX: u64 = 32 << 10;
-/// A shorter piece is not worth a buffer, and one that is not read ahead is read beside others if it is shorter than
-/// the second.
+/// Pieces shorter than `PIECE_BYTES_MIN` are not read ahead. On a miss, pieces shorter than `LONG_PIECE_BYTES` are read
+/// in parallel with others and are not cached.
 const PIECE_BYTES_MIN: usize = 64 << 10;
 const LONG_PIECE_BYTES: usize = 512 << 10;
-/// One part in so many of the cache is for pieces.
+/// The piece cache gets one part in this many of the read cache.
 const PIECES_SHARE: usize = 4;
 
 /// Reads the values of one data directory.
@@ -40,29 +40,29 @@ pub(super) struct ValueReader {
     reads_at_fit: AtomicU64,
 }
 
-/// Where a value goes in the answer, and where it is read from.
+/// A value to read: its index in the result, and its place on disk.
 struct WantedValue<'a> {
     index: usize,
     place: ValuePlace,
     file: &'a Arc<ValueFile>,
 }
 
-/// What one read wants of a chunk.
+/// How many bytes one read wants from a block.
 struct ChunkShare {
     key: ChunkKey,
     bytes: usize,
-    /// The chunk is worth reading as a whole.
+    /// The block is worth reading whole.
     pays: bool,
 }
 
 /// The files that one read uses.
 type OpenFiles = BTreeMap<FileNumber, Arc<ValueFile>>;
 
-/// The chunk that was used last.
+/// The block that was used last.
 type RecentChunk = Option<(ChunkKey, Bytes)>;
 
 impl ValueReader {
-    /// Keeps at most `cache_bytes_max` bytes of what was read.
+    /// Caches at most `cache_bytes_max` bytes.
     pub(super) fn new(env: &Env, cache_bytes_max: usize) -> ValueReader {
         let (for_pieces, checked) = (cache_bytes_max / PIECES_SHARE, Arc::default());
         ValueReader {
@@ -96,7 +96,7 @@ impl ValueReader {
         }
     }
 
-    /// Forgets what was read of a deleted file.
+    /// Evicts the cached contents of a deleted file.
     pub(super) fn forget(&self, file: FileNumber) {
         self.chunks.forget(file);
         self.pieces.forget(file);
@@ -111,7 +111,7 @@ impl ValueReader {
         self.reads.fetch_add(1, Ordering::Relaxed);
         let files = files_of(places, &file_of);
         let mut wanted = wanted_values(places, &files);
-        // They lie in few chunks, and mostly in that of the one before.
+        // A linear search from the end suffices: the values are in few blocks, mostly in the previous value's block.
         let mut shares: Vec<ChunkShare> = Vec::new();
         for WantedValue { place, .. } in wanted.iter().filter(|value| !value.file.is_arranged()) {
             let (key, length) = (chunk_of(place), place.length as usize);
@@ -134,7 +134,7 @@ impl ValueReader {
         Ok(found)
     }
 
-    /// As [`ValueReader::read`], past the caches.
+    /// As [`ValueReader::read`], bypassing the caches.
     pub(super) fn read_uncached(
         &self,
         places: &[ValuePlace],
@@ -147,7 +147,8 @@ impl ValueReader {
         Ok(found)
     }
 
-    /// The value out of the one or two chunks that hold it: those there are, or with `load` also those there are not.
+    /// Takes a value from the one or two blocks that hold it. Blocks that are not cached are read only if `load` is
+    /// set.
     fn out_of_chunks(
         &self,
         (file, next_file): (&Arc<ValueFile>, &dyn Fn() -> Option<Arc<ValueFile>>),
@@ -183,7 +184,7 @@ impl ValueReader {
         Ok(Some(value.freeze()))
     }
 
-    /// Reads values out of no chunk, those that lie near each other as one piece.
+    /// Reads values without the block cache, merging neighbours into one piece.
     fn read_alone(&self, wanted: &[WantedValue<'_>], found: &mut [Option<Bytes>]) -> io::Result<()> {
         let mut runs = Vec::new();
         for (run, is_here) in near_runs(wanted).flat_map(|run| self.by_holder(run)) {
@@ -206,8 +207,8 @@ impl ValueReader {
         Ok(())
     }
 
-    /// Splits a run where a piece ends that is here already: readers do not begin where those before them did. Says of
-    /// each part whether it is here, or on its way.
+    /// Splits a run at the boundaries of cached pieces, since readers start at different offsets. Each part comes with
+    /// whether it is cached or being read.
     fn by_holder<'a, 'b>(
         &self,
         mut rest: &'a [WantedValue<'b>],
@@ -224,8 +225,8 @@ impl ValueReader {
         })
     }
 
-    /// Has values read that a reader will want next, if those of one partition lie side by side there. Elsewhere, the
-    /// cache of chunks looks after that.
+    /// Reads ahead the values at `places` if they are in arranged files. For other files the block cache does the
+    /// read-ahead.
     pub(super) fn read_ahead(
         &self,
         places: &mut dyn Iterator<Item = ValuePlace>,
@@ -247,13 +248,13 @@ impl ValueReader {
     }
 }
 
-/// The files of these places, without those that are gone.
+/// The files that `places` refer to, except deleted ones.
 fn files_of(places: &[ValuePlace], file_of: impl Fn(FileNumber) -> Option<Arc<ValueFile>>) -> OpenFiles {
     let numbers = places.chunk_by(|one, next| one.file == next.file).map(|same| same[0].file);
     numbers.filter_map(|number| Some((number, file_of(number)?))).collect()
 }
 
-/// The values at these places, as far as they lie in `files`.
+/// The values at those `places` that are in `files`.
 fn wanted_values<'a>(places: &[ValuePlace], files: &'a OpenFiles) -> Vec<WantedValue<'a>> {
     let value =
         |(index, &place): (usize, &ValuePlace)| Some(WantedValue { index, place, file: files.get(&place.file)? });
@@ -262,7 +263,7 @@ fn wanted_values<'a>(places: &[ValuePlace], files: &'a OpenFiles) -> Vec<WantedV
     wanted
 }
 
-/// True if a piece is to be kept for other readers.
+/// True if a piece should be cached for other readers.
 fn is_to_keep(piece: &Piece) -> bool {
     piece.file.is_arranged() && (LONG_PIECE_BYTES..=PIECE_BYTES_MAX as usize).contains(&piece.length)
 }
@@ -279,7 +280,7 @@ fn chunk_of(place: &ValuePlace) -> ChunkKey {
     (place.file, place.at / CHUNK as u64)
 }
 
-/// Splits values into runs that lie near each other.
+/// Splits values into runs of neighbours on disk.
 fn near_runs<'a, 'b>(mut rest: &'a [WantedValue<'b>]) -> impl Iterator<Item = &'a [WantedValue<'b>]> {
     std::iter::from_fn(move || {
         let first = rest.first()?;

@@ -1,10 +1,10 @@
 //! The engine over RocksDB.
 //!
-//! Rows live in RocksDB; batches live in the value log ([`super::values`]), which is also the write-ahead log of the
-//! rows: one write and one sync per group commit, and a batch is written once. A row of a batch is a tag and either the
-//! batch itself (small ones) or its place in the value log. Rows wait for each other on their way into the memtables
-//! ([`super::pending`]); they are applied before rows are read. Both families are flushed together, with the
-//! position up to which groups are contained, so that a start applies again only what came after.
+//! RocksDB stores the rows. The value log ([`super::values`]) stores the batches and is also the write-ahead log of the
+//! rows: a group commit is one write and one fsync, and a batch is written once. The row of a batch is a tag and either
+//! the batch itself, if it is small, or its place in the value log. Rows are buffered before they enter the memtables
+//! ([`super::pending`]); the buffer is applied before any read. Both column families are flushed atomically, with the
+//! position of the last commit they contain, so that recovery replays only the log from there on.
 
 mod batch_reads;
 mod copying;
@@ -38,13 +38,13 @@ use ottla_base::env::Env;
 const STATE: &str = "state";
 const BATCHES: &str = "batches";
 
-/// Bytes of groups after which rows are flushed: what a start may have to read again.
+/// Rows are flushed after this many bytes of commits. That bounds what recovery has to replay.
 const UNFLUSHED_BYTES_MAX: u64 = 256 << 20;
-/// Bytes of rows after which they are flushed if groups are not synced: RocksDB flushes a full memtable by itself, and
-/// rows that survive a power cut must not point to batches that do not. A row takes two to three times its size there.
+/// If commits are not synced, rows are flushed after this many bytes of rows, before RocksDB flushes a full memtable by
+/// itself: durable rows must not point to unsynced batches. A row takes two to three times its size in a memtable.
 const UNSYNCED_ROW_BYTES_MAX: u64 = MEMTABLE_BYTES as u64 / 4;
 const MEMTABLE_BYTES: usize = 8 << 20;
-/// Files of rows of batches that are merged at a time.
+/// The number of level 0 files of batch rows that triggers a compaction.
 const L0_FILES: i32 = 12;
 
 pub(super) fn failed(context: &str) -> impl Fn(rocksdb::Error) -> StorageFailure + '_ {
@@ -56,11 +56,11 @@ pub(super) fn shared_options(background_jobs: i32) -> Options {
     options.create_if_missing(true);
     options.create_missing_column_families(true);
     options.set_max_background_jobs(background_jobs);
-    // Each flush and each compaction adds to both: with retention busy, a megabyte a minute.
+    // Every flush and compaction adds to the info log and the manifest: a megabyte a minute under busy retention.
     options.set_keep_log_file_num(4);
     options.set_max_log_file_size(1 << 20);
     options.set_max_manifest_file_size(4 << 20);
-    // By default each start takes 4 MiB ahead for each database, which a nearly full disk may not have.
+    // By default each database preallocates 4 MiB when it opens, which a nearly full disk may not have.
     options.set_manifest_preallocation_size(64 << 10);
     options.set_max_open_files(1024);
     options.set_skip_stats_update_on_db_open(true);
@@ -89,7 +89,8 @@ fn batches_options(cache: &Cache) -> Options {
     options.set_write_buffer_size(MEMTABLE_BYTES);
     options.set_compression_type(DBCompressionType::None);
     options.set_block_based_table_factory(&small_tables(cache));
-    // Every file of level 0 spans all partitions, so that merging one rewrites all of level 1: rather seldom.
+    // Every level 0 file spans all partitions, so compacting one rewrites all of level 1. Doing that rarely limits
+    // write amplification.
     options.set_level_zero_file_num_compaction_trigger(L0_FILES);
     options.set_level_zero_slowdown_writes_trigger(4 * L0_FILES);
     options.set_level_zero_stop_writes_trigger(6 * L0_FILES);
@@ -106,9 +107,9 @@ struct StoreState {
     read_ahead: ReadAhead,
     unflushed: AtomicU64,
     unflushed_rows: AtomicU64,
-    /// Groups are synced by themselves.
+    /// Every commit is synced.
     sync: bool,
-    /// The value log found a quota used up: RocksDB must not find out.
+    /// A write to the value log exceeded a disk quota. RocksDB must not hit it: it would treat that as fatal.
     lacks_quota: AtomicBool,
 }
 
@@ -120,8 +121,8 @@ fn io_failed(context: &str) -> impl Fn(io::Error) -> StorageFailure + '_ {
     move |failure| StorageFailure(format!("{context}: {failure}"))
 }
 
-/// A failure of RocksDB. From a full disk it recovers by itself when there is room: until then it takes no writes and
-/// says so (its `ErrorHandler`, with the `SstFileManager` that every database has).
+/// Classifies an error of RocksDB. RocksDB recovers from a full disk by itself and rejects writes until then (its
+/// `ErrorHandler`, with the `SstFileManager` that every database has).
 pub(super) fn failure(context: &str) -> impl Fn(rocksdb::Error) -> Failure + '_ {
     move |failure| match failure.as_ref().contains("No space left on device") {
         true => Failure::NoRoom(format!("{context}: {failure}")),
@@ -166,7 +167,7 @@ impl LivingBatches for Store {
 }
 
 impl Store {
-    /// Opens the rows, then applies the groups that they lack.
+    /// Opens RocksDB, then replays the commits that it lacks from the value log.
     pub(super) fn open(env: &Env, directory: &Path, options: &EngineOptions) -> Result<Store, StorageFailure> {
         let mut settings = shared_options(2);
         settings.set_atomic_flush(true);
@@ -208,9 +209,9 @@ impl Store {
         family_of(&self.0.rows, family)
     }
 
-    /// Writes a group: values and row changes into the value log, with one sync; the rows follow later, all at once, if
-    /// nothing is against it. `wait` is called while there is no room on the disk: it returns after a moment, with
-    /// whether to go on.
+    /// Commits `group`: appends its values and row changes to the value log, with one fsync. If it has only puts, its
+    /// rows are buffered; otherwise they are applied at once. While the disk is full, `wait` is called: it pauses and
+    /// returns whether to retry.
     pub(super) fn write(
         &self,
         group: &mut [Write],
@@ -238,7 +239,7 @@ impl Store {
         let many = self.0.unflushed.fetch_add(written, Ordering::Relaxed) + written > UNFLUSHED_BYTES_MAX;
         if many || (!self.0.sync && row_bytes > UNSYNCED_ROW_BYTES_MAX) {
             match self.try_flush(false) {
-                // RocksDB flushes them itself once it can, and a start needs only what is in the value log.
+                // RocksDB retries the flush itself, and recovery needs only the value log.
                 Err(Failure::NoRoom(why)) => {
                     tracing::warn!(why, "RocksDB flush postponed until the disk has free space")
                 }
@@ -248,8 +249,8 @@ impl Store {
         Ok(())
     }
 
-    /// Applies waiting rows after a group was acknowledged, while its clients prepare their next requests: if no more
-    /// may wait, or if enough wait and the lane `is_idle`.
+    /// Applies buffered rows after a commit was acknowledged, while clients prepare their next requests. Does so if the
+    /// buffer is full, or if it holds enough rows and the lane `is_idle`.
     pub(super) fn use_pause(&self, is_idle: bool) -> Result<(), StorageFailure> {
         let is_worth_it = {
             let pending = self.0.pending.lock();
@@ -258,14 +259,14 @@ impl Store {
         if is_worth_it { self.apply_pending_for(Family::Batches) } else { Ok(()) }
     }
 
-    /// The next flush has to wait until a quota that is used up leaves room.
+    /// Records an exceeded disk quota, so that the next flush first checks for space.
     fn note_quota(&self, failure: &Failure) {
         if matches!(failure, Failure::NoRoom(why) if !why.contains("No space left on device")) {
             self.0.lacks_quota.store(true, Ordering::Relaxed);
         }
     }
 
-    /// Puts the rows that wait into the memtables. The lock is not held while the lane waits for room.
+    /// Applies the buffered rows to the memtables. The lock is not held while the lane waits for disk space.
     fn apply_pending(&self) -> Result<(), Failure> {
         let mut pending = self.0.pending.lock();
         if !pending.is_empty() {
@@ -278,7 +279,7 @@ impl Store {
     /// As [`Store::apply_pending`], for a reader.
     fn apply_pending_for(&self, family: Family) -> Result<(), StorageFailure> {
         match self.apply_pending() {
-            // As long as RocksDB takes nothing for want of room, a reader of batches finds the older ones.
+            // While RocksDB rejects writes on a full disk, readers still get the older batches.
             Err(Failure::NoRoom(_)) if family == Family::Batches => Ok(()),
             applied => Ok(applied?),
         }
@@ -308,7 +309,7 @@ impl Store {
         self.0.rows.flush_cfs_opt(&[&families[0], &families[1]], &options).map_err(failure("flush"))
     }
 
-    /// Flushes for the last time and makes compactions under way return at once.
+    /// Flushes for the last time and cancels running compactions.
     pub(super) fn finish(&self) -> Result<(), StorageFailure> {
         let flushed = self.flush(true);
         self.0.rows.cancel_all_background_work(true);
@@ -343,21 +344,20 @@ impl Store {
         Ok(found.pop().flatten())
     }
 
-    /// Puts a copy of everything written so far into the folder `to`. No file of the value log may be deleted
-    /// meanwhile.
+    /// Copies everything written so far to the folder `to`. No value file may be deleted meanwhile.
     pub(super) fn back_up(&self, to: &Path) -> Result<(), StorageFailure> {
         if !self.0.sync {
-            // A checkpoint flushes rows, which must not point to batches that a power cut could take.
+            // A checkpoint flushes rows, which must not point to unsynced batches.
             self.0.values.sync().map_err(io_failed("value log"))?;
         }
         let values = to.join("values");
         std::fs::create_dir_all(&values).map_err(io_failed("backup"))?;
         checkpoint(&self.0.rows, &to.join("rows"))?;
-        // Groups behind the position of the rows are applied at the next start: what came since then may be left out.
+        // Recovery replays the commits after the checkpoint's position, so the copy may end at any later commit.
         self.0.values.back_up(&values).map_err(io_failed("backup of the value log"))
     }
 
-    /// The batch behind a row; `None` if its file is gone: the row was deleted while it was being read.
+    /// The batch that a row holds or points to; `None` if its file was deleted after the row was read.
     fn resolve(&self, row: &[u8]) -> Result<Option<Bytes>, StorageFailure> {
         match StoredBatch::of(row)? {
             StoredBatch::Inline(batch) => Ok(Some(batch)),
@@ -390,7 +390,7 @@ impl Store {
         match floor_of {
             None => rows.seek_to_first(),
             Some(at) => {
-                // A consumer goes on where a batch begins: an iterator that never turns round is quicker.
+                // Consumers usually continue at the start of a batch, and a forward-only iterator is faster.
                 rows.seek(at);
                 if rows.key() != Some(at.as_slice()) {
                     rows.status().map_err(failed("seek"))?;
@@ -411,8 +411,8 @@ impl Store {
         rows.status().map_err(failed("scan"))
     }
 
-    /// Merges the tables that hold the rows of batches in `ranges`, which are in the order of their starts: tombstones
-    /// and replaced rows go, and a read looks into one table.
+    /// Compacts the SST files that hold the batch rows in `ranges`, which are sorted by start. That drops tombstones
+    /// and overwritten rows, and leaves one file for a read to search.
     pub(super) fn compact(&self, ranges: &[(Key, Key)]) -> Result<(), StorageFailure> {
         let batches = self.family(Family::Batches)?;
         self.flush(true)?;
@@ -428,7 +428,7 @@ impl Store {
         Ok(())
     }
 
-    /// Bytes of the tables that hold the rows of batches.
+    /// The size of the SST files that hold the batch rows.
     pub(super) fn table_bytes(&self) -> Result<u64, StorageFailure> {
         let bytes = self.0.rows.property_int_value_cf(self.family(Family::Batches)?, "rocksdb.live-sst-files-size");
         Ok(bytes.map_err(failed("size of the tables"))?.unwrap_or(0))

@@ -1,8 +1,8 @@
-//! The files of a RocksDB, looked at from outside: what RocksDB itself takes on trust when it opens them.
+//! Checks of the parts of RocksDB's files that RocksDB does not verify when it opens them.
 //!
-//! RocksDB checks the blocks of its tables whenever they are read. It does not check: records at the end of a log (a
-//! write-ahead log or a manifest), which it takes for what a crash left behind; the padding and the checksum kind of a
-//! table's footer. Invariants: nothing is written; formats as in RocksDB's `log_format.h` and `format.cc`.
+//! RocksDB verifies the blocks of an SST file on every read. It does not report damaged records at the end of a log (a
+//! write-ahead log or a manifest), which it takes for a torn write. It also ignores the padding and the checksum type
+//! in an SST footer. Invariants: nothing is written; formats as in RocksDB's `log_format.h` and `format.cc`.
 
 use std::fs;
 use std::io;
@@ -14,13 +14,13 @@ use crate::findings::Finding;
 const BLOCK_BYTES: usize = 32 << 10;
 /// Checksum u32, length u16, type u8.
 const HEADER_BYTES: usize = 7;
-/// A record of a recycled log names its log's number besides.
+/// A record of a recycled log also holds the log number.
 const RECYCLED_HEADER_BYTES: usize = 11;
 /// Record types 5 to 8, 11 and 131 belong to recycled logs.
 const RECYCLED: [u8; 6] = [5, 6, 7, 8, 11, 131];
 /// Types of records that are whole, or the first piece of one.
 const BEGINNINGS: [u8; 4] = [1, 2, 5, 6];
-/// What a disk writes as a whole.
+/// The unit that a disk writes atomically.
 const SECTOR_BYTES: usize = 512;
 const MASK_DELTA: u32 = 0xa282_ead8;
 
@@ -31,7 +31,7 @@ const FOOTER_UNCHECKED_VERSION: u32 = 5;
 const TABLE_MAGIC: u64 = 0x88e2_41b7_85f4_cff7;
 const FOOTER_BYTES: usize = 53;
 
-/// Looks at every file of the RocksDB in `folder`.
+/// Checks every file of the RocksDB in `folder`.
 pub(super) fn examine(folder: &Path) -> io::Result<Vec<Finding>> {
     let mut findings = Vec::new();
     let mut paths: Vec<_> = fs::read_dir(folder)?.map(|entry| Ok(entry?.path())).collect::<io::Result<_>>()?;
@@ -47,8 +47,8 @@ pub(super) fn examine(folder: &Path) -> io::Result<Vec<Finding>> {
     Ok(findings)
 }
 
-/// Refuses a RocksDB whose opening would never end: its reader does not get past a damaged record that has the type of
-/// a recycled log. Files that cannot be read are left to RocksDB, which says so.
+/// Refuses a RocksDB that would hang when opened: its log reader loops on a damaged record that has the type of a
+/// recycled log. Unreadable files are left for RocksDB to report.
 pub(super) fn check_openable(folder: &Path) -> Result<(), StorageFailure> {
     let logs = fs::read_dir(folder).into_iter().flatten().flatten();
     for path in logs.filter(|entry| is_log(&entry.file_name().to_string_lossy())).map(|entry| entry.path()) {
@@ -83,7 +83,7 @@ impl Flaw {
     }
 }
 
-/// The first record of a log that is not as it was written.
+/// The first damaged or torn record of a log.
 fn log(bytes: &[u8]) -> Option<Flaw> {
     let mut at = 0;
     while at < bytes.len() {
@@ -99,7 +99,7 @@ fn log(bytes: &[u8]) -> Option<Flaw> {
         let rest = &bytes[at..block_end.min(bytes.len())];
         match record(rest) {
             Some(length) => at += length,
-            // Preallocated space behind the last record.
+            // Preallocated space after the last record.
             None if bytes[at..].iter().all(|&byte| byte == 0) => return None,
             None => {
                 let torn = is_torn(rest, bytes.len() <= block_end) || is_partly_written(bytes, at);
@@ -110,7 +110,7 @@ fn log(bytes: &[u8]) -> Option<Flaw> {
     None
 }
 
-/// The length of the sound record at the start of `bytes`.
+/// The length of the valid record at the start of `bytes`.
 fn record(bytes: &[u8]) -> Option<usize> {
     let header = bytes.get(..HEADER_BYTES)?;
     let length = usize::from(u16::from_le_bytes([header[4], header[5]]));
@@ -129,7 +129,7 @@ fn is_sound(record: &[u8]) -> bool {
     unmasked == crc32c::crc32c(&record[HEADER_BYTES - 1..])
 }
 
-/// A record that ends early at the end of the file is torn, unless it is whole once its length or type is mended.
+/// A record cut off by the end of the file is torn, unless another length or type would make its checksum match.
 fn is_torn(rest: &[u8], is_last_block: bool) -> bool {
     if !is_last_block {
         return false;
@@ -140,8 +140,8 @@ fn is_torn(rest: &[u8], is_last_block: bool) -> bool {
     ends_early && !was_whole(rest, length)
 }
 
-/// True if the record at `at` has a sector of zeros, and the rest of the log belongs to it: a power cut leaves this of
-/// a write whose sectors reached the disk in another order.
+/// True if the record at `at` is the last of the log and contains a sector of zeros. A power cut leaves that behind
+/// when the sectors of a write reach the disk out of order.
 fn is_partly_written(bytes: &[u8], at: usize) -> bool {
     let mut has_hole = false;
     let mut next = at;

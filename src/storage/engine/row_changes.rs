@@ -29,14 +29,14 @@ pub(super) struct RowChanges {
 }
 
 impl RowChanges {
-    /// No change yet; there is room for `bytes` bytes.
+    /// An empty list with capacity for `bytes` bytes.
     pub(super) fn with_capacity(bytes: usize) -> RowChanges {
         let mut changes = RowChanges { bytes: Vec::with_capacity(PREFIX_BYTES + bytes), count: 0 };
         changes.bytes.resize(PREFIX_BYTES, 0);
         changes
     }
 
-    /// A row becomes these pieces, one behind the other.
+    /// Sets a row to the concatenation of `pieces`.
     pub(super) fn put(&mut self, family: Family, key: &[u8], pieces: &[&[u8]]) {
         self.begin(VALUE, family, key);
         self.put_varint(pieces.iter().map(|piece| piece.len()).sum());

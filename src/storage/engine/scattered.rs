@@ -1,8 +1,7 @@
-//! Pieces that lie far apart, read several at a time: a disk answers each after the same while, however many it is
-//! asked for at once.
+//! Parallel reads of pieces that are far apart: a disk's latency per read barely grows with the queue depth.
 //!
-//! Invariants: the caller reads as well, so it waits only for pieces that a helper has begun. A helper
-//! that fails costs nothing but its pieces, and these are an error.
+//! Invariants: the caller reads too, so it waits only for pieces that a helper thread has started. If a helper panics,
+//! only its pieces are lost, and the read returns an error.
 
 use std::io;
 use std::ops::RangeInclusive;
@@ -18,22 +17,22 @@ use super::direct::{self, LARGE_PAGE, Pool};
 use super::volume::BLOCK;
 use ottla_base::env::Env;
 
-/// Threads that help, for each data directory.
+/// Helper threads per data directory.
 const HELPERS: usize = 3;
-/// Fewer pieces are not worth waking one.
+/// Fewer pieces are not worth waking a helper.
 const SHARED_MIN: usize = 4;
-/// Calls for help that wait; with more, the disk has enough to do.
+/// The bound of the helpers' queue. When it is full, the disk is busy enough.
 const QUEUE_MAX: usize = 4 * HELPERS;
-/// Pieces of such lengths are read into memory that is used again: new memory has to be zeroed first.
+/// Pieces of these sizes are read into pooled buffers, because new memory has to be zeroed first.
 const POOLED_BYTES: [RangeInclusive<usize>; 3] = [6 << 10..=20 << 10, 20 << 10..=64 << 10, 64 << 10..=256 << 10];
 /// Bytes of unused buffers that are kept for each of these lengths.
 const POOL_BYTES_MAX: usize = 8 << 20;
-/// Pieces of such lengths are read into a large page each, which the disk fills faster. A piece uses a small part of
-/// it, so only so many are in use at a time.
+/// Pieces of these sizes are read into one huge page each, which direct I/O fills faster. A piece may use little of its
+/// page, so the number of pages in use is limited.
 const LARGE_PAGE_BYTES: RangeInclusive<usize> = 128 << 10..=LARGE_PAGE - 2 * BLOCK;
 const LARGE_PAGES_MAX: usize = 8;
 
-/// Some bytes of a file.
+/// A byte range of a value file.
 pub(super) struct Piece {
     pub file: Arc<ValueFile>,
     pub at: u64,
@@ -46,7 +45,7 @@ struct PiecePools {
     large_pages: Arc<Pool>,
 }
 
-/// The threads that help; they begin with the first read that needs them and end with this.
+/// The helper threads. They start with the first read that needs them and end when this is dropped.
 pub(super) struct ReadHelpers {
     env: Env,
     queue: OnceLock<SyncSender<Arc<SharedRead>>>,
@@ -65,7 +64,7 @@ struct SharedRead {
 
 #[derive(Default)]
 struct Progress {
-    /// Helpers that may still read.
+    /// The number of helpers that are still reading.
     helping: usize,
     read: Vec<(usize, io::Result<Bytes>)>,
 }
@@ -77,7 +76,7 @@ impl ReadHelpers {
         ReadHelpers { env: env.clone(), queue: OnceLock::new(), pools }
     }
 
-    /// Gives the memory back that is kept for the next reads.
+    /// Frees the pooled buffers.
     pub(super) fn clear(&self) {
         self.pools.small_pages.iter().for_each(|pool| pool.clear());
         self.pools.large_pages.clear();
@@ -115,10 +114,10 @@ impl ReadHelpers {
     }
 }
 
-/// Helps with every read that calls for it, until there can be none.
+/// The loop of a helper thread: it joins each queued read, until the queue is closed.
 fn help(calls: &Mutex<Receiver<Arc<SharedRead>>>) {
     loop {
-        // One waits for the next call, the others for the lock.
+        // One helper waits on the queue, the others on the lock.
         let call = calls.lock().recv();
         let Ok(shared) = call else { return };
         shared.help();
@@ -162,7 +161,7 @@ impl SharedRead {
         self.progress.lock().read.append(&mut read);
     }
 
-    /// Waits for the helpers. None begins any more: all pieces are taken.
+    /// Waits for the active helpers. No more can join, since all pieces are taken.
     fn result(&self) -> io::Result<Vec<Bytes>> {
         let mut progress = self.progress.lock();
         while progress.helping > 0 {
@@ -177,7 +176,7 @@ impl SharedRead {
     }
 }
 
-/// A helper; when this is dropped, it has left.
+/// Counts a helper as finished when dropped, also on a panic.
 struct HelperGuard<'a>(&'a SharedRead);
 
 impl Drop for HelperGuard<'_> {

@@ -16,7 +16,7 @@ use super::rocks_files;
 use super::write::StorageFailure;
 use crate::findings::Severity;
 
-/// Refuses a folder whose files are not as they were written.
+/// Refuses a folder with damaged or missing files.
 fn check_files(folder: &Path) -> Result<(), StorageFailure> {
     let unreadable = |e: io::Error| StorageFailure(format!("{}: {e}", folder.display()));
     let entries = match fs::read_dir(folder) {
@@ -32,7 +32,7 @@ fn check_files(folder: &Path) -> Result<(), StorageFailure> {
         has_rows |= name.ends_with(".sst") || (name.ends_with(".log") && bytes > 0);
     }
     if has_rows && !has_current {
-        // RocksDB would begin anew.
+        // RocksDB would create a new, empty database.
         return Err(StorageFailure(format!("{}: is missing", folder.join("CURRENT").display())));
     }
     let findings = rocks_files::examine(folder).map_err(unreadable)?;
@@ -50,8 +50,8 @@ pub type KeyAndValue = (Vec<u8>, Vec<u8>);
 pub struct SmallStore(Arc<DB>);
 
 impl SmallStore {
-    /// Opens or creates it in `directory`. A damaged one is refused: RocksDB would drop the damaged write and every
-    /// later one, and open without a word.
+    /// Opens or creates the store in `directory`. A damaged store is refused: RocksDB would silently drop the damaged
+    /// write and every later one.
     pub fn open(directory: &Path) -> Result<SmallStore, StorageFailure> {
         check_files(directory)?;
         let store = SmallStore::open_unchecked(directory)?;
@@ -59,7 +59,7 @@ impl SmallStore {
         Ok(store)
     }
 
-    /// Opens or creates it with whatever can be read.
+    /// Opens or creates the store without checks, keeping whatever can be read.
     pub fn open_unchecked(directory: &Path) -> Result<SmallStore, StorageFailure> {
         let mut options = shared_options(1);
         options.set_write_buffer_size(4 << 20);
@@ -71,8 +71,8 @@ impl SmallStore {
         Ok(SmallStore(Arc::new(db)))
     }
 
-    /// Writes all rows as one; `None` deletes. With `sync`, returns once they are on stable storage. Blocking; if the
-    /// disk is full, waits for room.
+    /// Writes all rows atomically; `None` deletes. With `sync`, returns once they are on stable storage. Blocking; on a
+    /// full disk it waits for space.
     pub fn put_many(&self, rows: Vec<(Vec<u8>, Option<Vec<u8>>)>, sync: bool) -> Result<(), StorageFailure> {
         let mut batch = WriteBatch::default();
         for (key, value) in rows {
@@ -94,7 +94,7 @@ impl SmallStore {
         Ok(())
     }
 
-    /// Reads every block once, so that a damaged one shows at the start and not when it is needed.
+    /// Reads every block once, so that damage is found at startup and not when the block is needed.
     fn read_all(&self) -> Result<(), StorageFailure> {
         let mut options = ReadOptions::default();
         options.set_verify_checksums(true);

@@ -1,5 +1,5 @@
-//! The format of the value log: how its files are named, what they begin with, and how places in them are written
-//! down. Pure but for the list of files.
+//! The format of the value log: file names, headers and the encoding of places. A *group* is the stored form of one
+//! commit. Pure, except for listing the files.
 
 use std::fs;
 use std::io;
@@ -21,12 +21,12 @@ pub(super) const SUMMED_HEADER_BYTES: usize = 4 + 1 + 8 + 8 + 4;
 pub(super) const HEADER_BYTES: usize = SUMMED_HEADER_BYTES + 4;
 /// Flag of a group that was synced before the next one was written.
 pub(super) const SYNCED: u8 = 1;
-/// Flag of a group of copies, one partition after the other.
+/// Flag of a group of copies, sorted by partition.
 pub(super) const ARRANGED: u8 = 2;
-/// A group larger than this was never written: a length that says so is damage.
+/// No group is ever larger; a greater length in a header means corruption.
 pub(super) const GROUP_BYTES_MAX: u64 = 1 << 31;
 
-/// Where a value lies.
+/// The location of a value in the value log.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct ValuePlace {
     pub file: FileNumber,
@@ -51,7 +51,7 @@ impl ValuePlace {
     }
 }
 
-/// The start of a group: from here on groups are applied again after a crash.
+/// The start of a group. Recovery replays the log from such a position.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(super) struct Position {
     pub file: FileNumber,
@@ -70,7 +70,7 @@ impl Position {
         (bytes.len() == 12).then(|| Position { file: bytes.get_u32(), at: bytes.get_u64() })
     }
 
-    /// Where the first value of the group lies.
+    /// The byte position of the group's first value.
     pub(super) fn first_value(self) -> u64 {
         self.at + HEADER_BYTES as u64
     }
@@ -85,7 +85,7 @@ pub(super) fn draft_name_of(number: FileNumber) -> String {
     format!("{number:010}{DRAFT}")
 }
 
-/// How the names of such files end.
+/// The suffix of draft files.
 pub(super) const DRAFT: &str = ".draft";
 
 /// The files in a folder, in the order of writing.
@@ -100,7 +100,7 @@ pub(super) fn list(folder: &Path) -> io::Result<Vec<FileNumber>> {
     Ok(numbers)
 }
 
-/// What a file begins with.
+/// The header of a value file.
 pub(super) fn file_header(number: FileNumber, salt: u32) -> [u8; FILE_HEADER_BYTES] {
     let mut header = [0; FILE_HEADER_BYTES];
     header[..4].copy_from_slice(&FILE_MAGIC.to_be_bytes());

@@ -1,4 +1,4 @@
-//! What the engine asks the file system itself.
+//! File system calls of the engine: quotas, freeing blocks, alignment for direct I/O and the page cache.
 
 use std::fs::{self, File};
 use std::io;
@@ -10,20 +10,20 @@ use rustix::fs::{Advice, AtFlags, FallocateFlags, StatxFlags, fadvise, fallocate
 
 use ottla_base::env::Env;
 
-/// What every disk and file system in use accepts as a unit, in bytes.
+/// The alignment for direct I/O, in bytes, that all common disks and file systems accept.
 pub(super) const BLOCK: usize = 4096;
 
-/// More than one flush of rows and the compaction after it write.
+/// An upper bound for the bytes that one flush and the following compaction write.
 const FLUSH_BYTES: u64 = 32 << 20;
 /// Bytes of a deleted file that are freed at a time.
 const FREED_BYTES: u64 = 2 << 20;
-/// After each such step the disk is left to others for so many times as long.
+/// Each such step is followed by a pause of this many times its duration.
 const LEFT_TO_OTHERS: u32 = 2;
-/// After so long the rest of a file is freed at once: deletions have to keep up with producers.
+/// After this time the rest of a file is freed at once: deletions have to keep up with producers.
 const FREEING_MAX: Duration = Duration::from_millis(250);
 
-/// Fails if a quota leaves no room for a flush of rows. RocksDB takes a used-up quota for a broken disk, so it is not
-/// asked to write before there is room.
+/// Fails if a disk quota leaves no space for a flush. RocksDB treats an exceeded quota as a fatal error, so it must not
+/// be asked to write until there is space.
 pub(super) fn check_quota(folder: &Path) -> io::Result<()> {
     let path = folder.join("quota.probe");
     let allocated = File::create(&path)
@@ -35,14 +35,14 @@ pub(super) fn check_quota(folder: &Path) -> io::Result<()> {
     }
 }
 
-/// Frees the blocks of a file that was deleted from `folder`, a few at a time: a disk that discards a whole value file
-/// holds up every sync for tens of milliseconds. A file that a backup links to is left as it is.
+/// Frees the blocks of a file that was deleted from `folder`, a few at a time: discarding a whole value file at once
+/// stalls every fsync for tens of milliseconds. A file that a backup has a hard link to is left alone.
 pub(super) fn free_in_steps(env: &Env, file: &File, folder: &Path) -> io::Result<()> {
     let metadata = file.metadata()?;
     if metadata.nlink() > 0 || metadata.len() <= FREED_BYTES {
         return Ok(());
     }
-    // A power cut must not bring the name back for a part of the file.
+    // The unlink must be durable first, or a power cut could bring back a truncated file.
     File::open(folder)?.sync_all()?;
     let deadline = env.now() + FREEING_MAX;
     for steps_left in (1..metadata.len().div_ceil(FREED_BYTES)).rev() {
@@ -57,7 +57,7 @@ pub(super) fn free_in_steps(env: &Env, file: &File, folder: &Path) -> io::Result
     Ok(())
 }
 
-/// True if direct I/O works on `file` in units of [`BLOCK`]. An older kernel does not tell; its file systems do.
+/// True if direct I/O works on `file` in units of [`BLOCK`]. Older kernels do not report it, and it is assumed.
 pub(super) fn takes_blocks(file: &File) -> bool {
     match statx(file, "", AtFlags::EMPTY_PATH, StatxFlags::DIOALIGN) {
         Ok(told) if told.stx_mask & StatxFlags::DIOALIGN.bits() != 0 => {
@@ -68,8 +68,8 @@ pub(super) fn takes_blocks(file: &File) -> bool {
     }
 }
 
-/// Drops what the page cache holds of `file`, so that it is read from the disk. After a failed write the cache may hold
-/// pages that the disk does not have, and takes them for written.
+/// Evicts `file` from the page cache, so that it is next read from disk. After a failed write the page cache may hold
+/// pages that are marked clean but never reached the disk.
 pub(super) fn forget_cached(file: &File) -> io::Result<()> {
     Ok(fadvise(file, 0, None, Advice::DontNeed)?)
 }

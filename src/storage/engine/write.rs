@@ -1,4 +1,4 @@
-//! What the engine writes: rows that change together, and why they may not.
+//! The unit of writing: an atomic set of row changes, and the error with which it may fail.
 
 use bytes::Bytes;
 
@@ -22,19 +22,19 @@ impl std::error::Error for StorageFailure {}
 #[allow(private_interfaces, reason = "only the engine itself moves values")]
 pub enum Op {
     Put(Family, Key, Bytes),
-    /// Puts a batch whose CRC was compared with it, or computed, since it is in memory.
+    /// Puts a batch whose CRC has been verified or computed since it was loaded into memory.
     PutChecked(Key, Bytes),
     Delete(Family, Key),
     /// Deletes `from ≤ key < to`.
     DeleteRange(Family, Key, Key),
-    /// Writes the batch of this row anew if it still lies in the place that these bytes were read from: how a file of
-    /// dead batches is emptied.
+    /// Rewrites the batch of this row if the row still points to the place that the bytes were read from. Reclaiming
+    /// empties files this way.
     Move(Key, ValuePlace, Bytes),
-    /// Has this row name the copy in the second place if its batch still lies in the first.
+    /// Points this row to the copy in the second place, if it still points to the first.
     Repoint(Key, ValuePlace, ValuePlace),
 }
 
-/// Called once with the fate of a write.
+/// Called once with the outcome of a write.
 pub type WhenDone = Box<dyn FnOnce(Result<(), StorageFailure>) + Send>;
 
 /// Rows that change together.

@@ -10,16 +10,16 @@ use crate::engine::value_format::ValuePlace;
 use crate::engine::write::StorageFailure;
 use crate::keys::{Family, Key};
 
-/// Bytes of batches that a scan reads at first in one go, and at most.
+/// Bytes of batches that a scan reads in its first step, and at most in one step.
 const SCAN_BYTES_MIN: usize = 64 << 10;
 const SCAN_BYTES_MAX: usize = 4 << 20;
-/// How far apart the batches of one read from the floor lie at most, if they are read as part of whole chunks: so that
-/// consumers that read interleaved partitions side by side find the chunks that their neighbours have read.
+/// The maximum distance on disk between the batches of one fetch, if they are read through the block cache. It keeps
+/// consumers of interleaved partitions close together, so that each finds the blocks that the others have read.
 const READ_SPAN_MAX: u64 = 8 << 20;
-/// What such a read gives in any case. The first batch may lie before what was asked for, so there is a second.
+/// The minimum that such a fetch returns. The first batch may end before the requested offset, hence two.
 const SPAN_ROWS_MIN: usize = 2;
 const SPAN_BYTES_MIN: usize = 64 << 10;
-/// How many times as many rows as were wanted are looked up for the next reads.
+/// Row read-ahead, as a multiple of the rows that the current read wanted.
 const LOOK_AHEAD: usize = 4;
 
 impl Store {
@@ -48,8 +48,8 @@ impl Store {
         Ok(first.map(|first| self.0.values.written_since(first)))
     }
 
-    /// Collects rows for `bytes` of batches, reads these batches together and shows them; then twice as many. Returns
-    /// where the first one lies.
+    /// Collects rows for `bytes_max` bytes of batches, reads those batches together and passes them to `visit`; then
+    /// repeats with twice as many bytes. Returns the place of the first batch.
     fn visit_batches(
         &self,
         range: (Key, Key),
@@ -96,21 +96,21 @@ impl Store {
     }
 }
 
-/// Rows of batches on their way to `visit`, so that their values are read together.
+/// Buffers batch rows for `visit`, so that their values are read together.
 struct BatchReader<'a> {
     store: &'a Store,
     rows: Vec<(Key, StoredBatch)>,
     bytes: usize,
     bytes_max: usize,
-    /// How far from `begin` it may go, once there is [`SPAN_ROWS_MIN`] and [`SPAN_BYTES_MIN`].
+    /// The maximum distance from `begin`, once [`SPAN_ROWS_MIN`] and [`SPAN_BYTES_MIN`] are reached.
     span_max: u64,
     begin: Option<ValuePlace>,
-    /// Rows and bytes, all told.
+    /// The total of rows and bytes so far.
     seen: (usize, usize),
     visit: &'a mut dyn FnMut(&[u8], Bytes) -> bool,
-    /// Whether to go on.
+    /// Whether to continue.
     outcome: Result<bool, StorageFailure>,
-    /// Rows behind those that were wanted, without a gap; `None` once there is one that names no place.
+    /// The consecutive rows after the wanted ones; `None` once one of them holds an inline batch.
     left: Option<RowRun>,
 }
 
@@ -144,13 +144,13 @@ impl BatchReader<'_> {
         self.outcome == Ok(true)
     }
 
-    /// True if further rows are worth a look, for the next read: a reader of much usually goes on.
+    /// True if more rows should be read ahead: a consumer that reads much usually continues.
     fn looks_on(&self) -> bool {
         let left = self.left.as_ref().filter(|_| self.span_max < u64::MAX && self.outcome.is_ok());
         left.is_some_and(|left| left.len() < RUN_ROWS_MAX.min(LOOK_AHEAD * self.seen.0))
     }
 
-    /// True if what is known of the next rows is too little for another read like this one.
+    /// True if too few rows were read ahead for another read of this size.
     fn runs_low(&self) -> bool {
         self.looks_on() && self.left.as_ref().is_some_and(|left| left.len() < self.seen.0)
     }
@@ -193,7 +193,7 @@ impl BatchReader<'_> {
         while let Some((key, held)) = rows.next() {
             let value = match held.clone() {
                 StoredBatch::Inline(batch) => Some(batch),
-                // If the file went after the rows were read, the batch was moved meanwhile, or deleted.
+                // The file was deleted after the row was read, so the batch was moved or deleted.
                 StoredBatch::At(_) => match read.next().flatten() {
                     Some(value) => Some(value),
                     None => self.store.value(Family::Batches, &key)?,

@@ -1,4 +1,4 @@
-//! Copying batches to value files of their own, beside the lane: the steps of `engine/arranging`.
+//! Copying batches to new value files, outside the lane: the steps of `engine/arranging`.
 
 use std::io;
 
@@ -34,18 +34,18 @@ impl Store {
         self.0.values.want_numbers(count);
     }
 
-    /// Files that hold so many bytes of copies.
+    /// How many files `bytes` bytes of copies need.
     pub(in crate::engine) fn files_for(&self, bytes: u64) -> u32 {
         self.0.values.files_for(bytes)
     }
 
-    /// The first of these numbers, once the lane has left them out.
+    /// The first reserved file number, once the lane has skipped the reserved numbers.
     pub(in crate::engine) fn spare_numbers(&self) -> Option<FileNumber> {
         self.0.values.spare_numbers()
     }
 
-    /// Copies batches that live, one behind the other, to the new file `number` until it is full. Returns how many of
-    /// `batches` are done, and those that were copied.
+    /// Copies live batches, in order, to the new file `number` until it is full. Returns how many of `batches` were
+    /// handled, and the ones that were copied.
     pub(in crate::engine) fn copy(
         &self,
         batches: &[PlacedBatch],
@@ -86,13 +86,13 @@ impl Store {
         Ok((done, copied))
     }
 
-    /// Deletes files whose batches, all of `batches`, were copied or are dead.
+    /// Deletes the files `numbers`. `batches` lists all their batches, each of which must be copied or dead.
     pub(in crate::engine) fn drop_copied(
         &self,
         numbers: &[FileNumber],
         batches: &[PlacedBatch],
     ) -> Result<(), StorageFailure> {
-        // From here on no start reads a group of these files, nor a row that names them.
+        // After this flush recovery replays no commit of these files, and finds no row that points to them.
         self.flush(true)?;
         for (key, place) in batches {
             if self.lies_at(key, *place)? {

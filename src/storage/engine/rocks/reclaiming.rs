@@ -1,5 +1,5 @@
-//! Getting disk space back: value files in which nothing lives are deleted, and living batches that lie beside too many
-//! dead ones are written anew.
+//! Garbage collection of the value log: files without live batches are deleted, and the live batches of files with too
+//! much garbage are rewritten.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,16 +10,16 @@ use crate::engine::value_format::FileNumber;
 use crate::engine::write::{Op, StorageFailure};
 use crate::keys::{self, Family, Key};
 
-/// Share of dead bytes, in percent of all, above which living batches are written anew so that files can go.
+/// The percentage of dead bytes above which live batches are rewritten so that their files can be deleted.
 const GARBAGE_PERCENT_MAX: u64 = 10;
-/// Bytes moved per write by a reclaim: what producers may have to wait behind.
+/// Bytes that a reclaim moves per write. Producers may queue behind that much.
 const MOVE_BYTES_MAX: usize = 1 << 20;
-/// The size at which RocksDB ends a table (`target_file_size_base`).
+/// The size at which RocksDB starts a new SST file (`target_file_size_base`).
 const TABLE_BYTES: u64 = 64 << 20;
 
 impl Store {
-    /// Deletes value files in which nothing lives, and says which batches to move so that more files can go: those that
-    /// share a file with the dead, if the dead are too many. They fit into `room` bytes; true if there are more.
+    /// Deletes value files without live batches. If too much garbage remains, returns the live batches of the files
+    /// with the most garbage, to be moved. They total at most `room` bytes; the flag is true if more should follow.
     pub(in crate::engine) fn reclaim(&self, room: u64) -> Result<(Vec<Vec<PlacedBatch>>, bool), StorageFailure> {
         let closed = self.flushed_files()?;
         let living = self.living()?;
@@ -51,7 +51,7 @@ impl Store {
         Ok((self.moves(&victims)?, false))
     }
 
-    /// Reads batches that are to be moved. The lane only writes them: producers would wait for each of its reads.
+    /// Reads the batches to be moved. The lane only writes them: if it read them too, producers would wait for that.
     pub(in crate::engine) fn read_to_move(&self, batches: &[PlacedBatch]) -> Result<Vec<Op>, StorageFailure> {
         let places: Vec<_> = batches.iter().map(|(_, place)| *place).collect();
         let read = self.0.values.read_uncached(&places).map_err(io_failed("read a batch"))?;
@@ -59,15 +59,15 @@ impl Store {
         moves.collect::<Option<_>>().ok_or_else(|| StorageFailure("a living value is gone".into()))
     }
 
-    /// Number and size of the value files that no start will read groups from: what is flushed before they are looked
-    /// at contains them whole.
+    /// The number and size of each value file that recovery will not replay. Flushes first, so that RocksDB holds all
+    /// their row changes.
     fn flushed_files(&self) -> Result<Vec<(FileNumber, u64)>, StorageFailure> {
         let active = self.0.values.active();
         self.flush(true)?;
         self.0.values.files_before(active).map_err(io_failed("value log"))
     }
 
-    /// Deletes every such file in which nothing lives.
+    /// Deletes every flushed file without live batches.
     pub(in crate::engine) fn drop_dead_files(&self) -> Result<(), StorageFailure> {
         let closed = self.flushed_files()?;
         let living = self.living()?;
@@ -77,7 +77,7 @@ impl Store {
         Ok(())
     }
 
-    /// Bytes of living batches by value file. What they have superseded may be deleted: they are on stable storage.
+    /// Bytes of live batches by value file. These batches are synced on return, so older versions may be deleted.
     fn living(&self) -> Result<BTreeMap<FileNumber, u64>, StorageFailure> {
         let mut living = BTreeMap::new();
         self.visit_rows(Family::Batches, keys::all_batches(), None, &mut |_, row| {
@@ -117,8 +117,8 @@ impl Store {
     }
 }
 
-/// Joins ranges that may share a table of RocksDB. A table holds the rows of many logs, and a compaction for each log
-/// would write it again for each. `ranges` are in the order of their starts.
+/// Merges ranges that may share an SST file. Such a file holds the rows of many logs, and one compaction per log would
+/// rewrite it each time. `ranges` must be sorted by start.
 pub(super) fn join_near(ranges: &[(Key, Key)], bytes_between: impl Fn(&Key, &Key) -> u64) -> Vec<(Key, Key)> {
     let mut joined: Vec<(Key, Key)> = Vec::new();
     for &(from, to) in ranges {
