@@ -1,10 +1,9 @@
-//! The aborted transactions of one log, which readers of committed records are told to skip (Kafka's
-//! `TransactionIndex`). Pure.
+//! The aborted transactions of one log, which `read_committed` consumers are told to skip (Kafka's `TransactionIndex`).
+//! Pure.
 //!
 //! Invariants: a transaction that was aborted after it wrote to the log has one row. The row is written with the marker
 //! that ends the transaction, and deleted with the marker at the latest, but not before the transaction's records. Rows
-//! are ordered by the offset of the marker. The newest of them are in memory as well: all that end where the tail cache
-//! has batches.
+//! are ordered by the offset of the marker. The newest are also in memory: all whose marker is in the tail cache.
 
 use std::collections::VecDeque;
 
@@ -50,7 +49,7 @@ impl AbortedTransaction {
     }
 }
 
-/// Collects the transactions that a reader of `from..to` has to know, from all that end at `from` or later.
+/// Collects the aborted transactions that overlap a fetch of `from..to`, out of all that end at `from` or later.
 #[derive(Debug)]
 pub struct AbortedSearch {
     to: Offset,
@@ -62,7 +61,7 @@ impl AbortedSearch {
         AbortedSearch { to, found: Vec::new() }
     }
 
-    /// Looks at the next one, in the order of their markers. False if those that follow do not matter.
+    /// Takes the next transaction, in marker order. Returns false once no later one can overlap the fetch.
     pub fn visit(&mut self, transaction: AbortedTransaction) -> bool {
         if transaction.first_offset < self.to {
             self.found.push(transaction);
@@ -71,7 +70,7 @@ impl AbortedSearch {
     }
 }
 
-/// What is known in memory of a log's aborted transactions.
+/// The in-memory part of a log's index of aborted transactions.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct AbortedTransactions {
     /// The log may have rows.
@@ -80,7 +79,7 @@ pub struct AbortedTransactions {
 }
 
 impl AbortedTransactions {
-    /// Those of a log that has rows, or none, on disk.
+    /// The index of a log that was just opened; `stored` tells whether it has rows on disk.
     pub fn stored(stored: bool) -> AbortedTransactions {
         AbortedTransactions { stored, newest: VecDeque::new() }
     }
@@ -90,14 +89,14 @@ impl AbortedTransactions {
         self.stored
     }
 
-    /// Adds one that has just ended. Those that end before `kept_from` need not be in memory any more; `None`: none.
+    /// Adds a transaction that was just aborted, then evicts as [`AbortedTransactions::forget_before`] does.
     pub fn add(&mut self, transaction: AbortedTransaction, kept_from: Option<Offset>) {
         self.stored = true;
         self.newest.push_back(transaction);
         self.forget_before(kept_from);
     }
 
-    /// Leaves those that end before `kept_from` to the disk.
+    /// Evicts the transactions that end before `kept_from`, or all if it is `None`. Their rows stay on disk.
     pub fn forget_before(&mut self, kept_from: Option<Offset>) {
         while self.newest.pop_front_if(|oldest| kept_from.is_none_or(|from| oldest.last_offset < from)).is_some() {}
     }
@@ -107,12 +106,13 @@ impl AbortedTransactions {
         while self.newest.pop_back_if(|newest| newest.last_offset >= to).is_some() {}
     }
 
-    /// Those that ended at `from` or later, if the tail cache has the batch that holds `from`.
+    /// The transactions that ended at `from` or later. Complete only if the tail cache has the batch that holds `from`.
     pub fn ended_since(&self, from: Offset) -> Vec<AbortedTransaction> {
         self.newest.iter().filter(|transaction| transaction.last_offset >= from).copied().collect()
     }
 
-    /// The transactions that a reader of `from..to` has to know, if the tail cache has the batch that holds `from`.
+    /// The transactions that overlap a fetch of `from..to`. Complete only if the tail cache has the batch that holds
+    /// `from`.
     pub fn search(&self, from: Offset, to: Offset) -> Vec<AbortedTransaction> {
         let mut search = AbortedSearch::new(to);
         let start = self.newest.partition_point(|transaction| transaction.last_offset < from);

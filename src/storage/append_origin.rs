@@ -1,4 +1,4 @@
-//! Where appended batches come from: it decides which checks hold, and how much of the disk they may fill.
+//! The origin of an append, which decides the checks that apply and how much of the disk it may fill.
 
 use ottla_base::error::ErrorCode;
 
@@ -8,15 +8,15 @@ pub enum AppendOrigin {
     /// A producer: its sequence numbers are checked.
     Client,
     /// A coordinator, for itself or on behalf of a producer: the producer's epoch is checked, sequence numbers are not.
-    /// Little is written, and groups and transactions stop without it, so it may use half of the disk's reserve.
+    /// It may use half of the disk's reserve, because it writes little and groups and transactions depend on it.
     Coordinator,
-    /// The leader of the partition, or its log in another directory, where everything was checked.
+    /// The partition's leader, or the source log of a replica move. The batch was already validated there.
     Replication,
 }
 
 impl AppendOrigin {
-    /// The error if the disk has no room. Producers try again after `KafkaStorageError`; to a coordinator it would mean
-    /// that its log is gone.
+    /// The error code for a full disk. Producers retry after `KafkaStorageError`; a coordinator would take it to mean
+    /// that its log is offline.
     pub fn no_room(self) -> ErrorCode {
         match self {
             AppendOrigin::Coordinator => ErrorCode::NotEnoughReplicas,

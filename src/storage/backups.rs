@@ -1,7 +1,7 @@
-//! What a backup is on disk: a folder with one numbered data directory for each of the broker's, and a manifest.
+//! The on-disk layout of a backup: one numbered folder for each of the broker's data directories, and a manifest.
 //!
-//! Invariants: the manifest is written last, after everything else is on stable storage: a folder without one is no
-//! backup. Other users of the machine can read no part of a copy at any time: it holds records and passwords.
+//! Invariants: the manifest is written last, after everything else is on stable storage, so a folder without one is not
+//! a backup. Other users of the machine can never read any part of a copy, since it holds records and passwords.
 
 use std::fs::{self, File, Permissions};
 use std::io::{self, Write as _};
@@ -19,7 +19,7 @@ const FORMAT: u32 = 1;
 /// The folder that an empty ext4 volume has. Only root may enter it.
 const LOST_AND_FOUND: &str = "lost+found";
 
-/// The bits of a mode that say what other users may do.
+/// The permission bits for other users.
 const OTHERS: u32 = 0o007;
 
 /// What a backup holds.
@@ -31,7 +31,7 @@ pub struct Manifest {
     pub program: String,
     pub cluster_id: String,
     pub node_id: i32,
-    /// When it was asked for: everything acknowledged before is in it.
+    /// When the backup was requested. It contains everything acknowledged before then.
     pub begun_ms: WallMillis,
     /// Where the data directories were, in the order of the folders `1`, `2`, ...
     pub directories: Vec<PathBuf>,
@@ -43,7 +43,7 @@ pub struct Manifest {
 }
 
 impl Manifest {
-    /// The manifest of the backup in `folder`; `None` if it is no backup.
+    /// The manifest of the backup in `folder`; `None` if the folder has none.
     pub fn read(folder: &Path) -> Result<Option<Manifest>, String> {
         let path = folder.join(MANIFEST);
         let failed = |what: &dyn std::fmt::Display| format!("{}: {what}", path.display());
@@ -64,13 +64,13 @@ impl Manifest {
         (1..=self.directories.len()).map(|number| folder.join(number.to_string()))
     }
 
-    /// Where the committed records of a log end, if that may be before its end.
+    /// The high watermark of a log at backup time, if the log may have uncommitted records after it.
     pub fn committed_end(&self, id: TopicIdPartition) -> Option<Offset> {
         let topic = id.topic.to_string();
         self.uncommitted.iter().find(|log| log.0 == topic && log.1 == id.partition).map(|log| log.2)
     }
 
-    /// What of the files is not there as it was.
+    /// Describes the first listed file that is missing or has the wrong size.
     pub fn missing(&self, folder: &Path) -> Option<String> {
         let wrong = |(path, bytes): &&(PathBuf, u64)| !fs::metadata(folder.join(path)).is_ok_and(|m| m.len() == *bytes);
         self.files.iter().find(wrong).map(|(path, bytes)| format!("{} does not have {bytes} bytes", path.display()))
@@ -94,7 +94,7 @@ impl Manifest {
     }
 }
 
-/// Makes `folder` ready to take a copy: there, empty, and closed to other users.
+/// Prepares `folder` for a copy: creates it, checks that it is empty, and denies other users access.
 pub fn prepare(folder: &Path) -> io::Result<()> {
     create_durably(folder)?;
     if !entries(folder)?.is_empty() {
@@ -107,7 +107,7 @@ pub fn prepare(folder: &Path) -> io::Result<()> {
     }
 }
 
-/// Closes every file and folder below `folder` to other users and syncs it; gives path and size of the files, in order.
+/// Denies other users access to everything below `folder` and syncs it. Returns each file's path and size, sorted.
 pub fn close_and_sync(folder: &Path) -> io::Result<Vec<(PathBuf, u64)>> {
     let mut files = Vec::new();
     for path in entries(folder)? {
@@ -125,7 +125,7 @@ pub fn close_and_sync(folder: &Path) -> io::Result<Vec<(PathBuf, u64)>> {
     Ok(files)
 }
 
-/// A second name for a file that never changes any more, or a copy of it on another file system.
+/// Hard-links an immutable file, or copies it if that fails, as it does across file systems.
 pub fn link_or_copy(from: &Path, to: &Path) -> io::Result<()> {
     match fs::hard_link(from, to) {
         Ok(()) => Ok(()),
@@ -134,7 +134,7 @@ pub fn link_or_copy(from: &Path, to: &Path) -> io::Result<()> {
     }
 }
 
-/// Replaces every file below `folder` that has another name elsewhere by a copy of its own.
+/// Replaces every hard-linked file below `folder` by an independent copy.
 pub fn own_copies(folder: &Path) -> io::Result<()> {
     for path in entries(folder)? {
         if path.is_dir() {
@@ -148,14 +148,14 @@ pub fn own_copies(folder: &Path) -> io::Result<()> {
     Ok(())
 }
 
-/// What is in `folder`, without what its file system has put there.
+/// The entries of `folder`, except `lost+found`.
 fn entries(folder: &Path) -> io::Result<Vec<PathBuf>> {
     let mut paths: Vec<PathBuf> = fs::read_dir(folder)?.map(|entry| Ok(entry?.path())).collect::<io::Result<_>>()?;
     paths.retain(|path| !path.ends_with(LOST_AND_FOUND));
     Ok(paths)
 }
 
-/// Takes all rights to a file or folder from other users.
+/// Removes all permissions of other users from a file or folder.
 fn close(path: &Path) -> io::Result<()> {
     match fs::metadata(path)?.mode() {
         mode if mode & OTHERS == 0 => Ok(()),

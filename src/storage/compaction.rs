@@ -1,11 +1,12 @@
 //! Compaction of one log: which part of it is dirty, and one pass over it (Kafka's `LogCleanerManager` and `Cleaner`).
 //!
-//! A pass *learns* the last offset of each key in the dirty part, chunk by chunk, then *rewrites* every chunk from the
-//! log's start to the end of what it learnt. It only reads; the log's owner writes what it says, in order.
+//! A pass first *learns* the last offset of each key in the dirty part, chunk by chunk. It then *rewrites* every chunk
+//! from the log start to the last offset it learnt. The pass only reads; the log's owner writes its results, in order.
 //!
-//! Invariants: a record goes only because a later one of its key is in the log, or because it is a tombstone whose
-//! horizon passed, and then everything older of its key went before. So a pass may end anywhere, in a crash too, and
-//! the next one begins at the same dirty offset. Memory is that of the key table and of one chunk.
+//! Invariants: a record is removed only if a later record with its key is in the log, or if it is a tombstone past its
+//! delete horizon, in which case all older records of its key were removed first. A pass may therefore stop anywhere,
+//! even by a crash, and the next one starts at the same dirty offset. A pass holds the key table and one chunk in
+//! memory.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -23,18 +24,18 @@ use ottla_records::{BatchError, BatchHeader};
 /// The settings of a topic that decide what is dirty.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct DirtRules {
-    /// `segment.bytes` and `segment.ms`: the newest records, up to as much, are Kafka's active segment, and never
-    /// cleaned.
+    /// `segment.bytes` and `segment.ms`. The newest records within these limits count as Kafka's active segment and are
+    /// never cleaned.
     pub segment_bytes: u64,
     pub segment_ms: i64,
     /// `min.compaction.lag.ms`.
     pub lag_ms_min: i64,
 }
 
-/// What could be cleaned of a log.
+/// The cleanable range of a log.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Dirt {
-    /// The first offset that no pass has seen, and the first that no pass may see yet.
+    /// The first dirty offset, and the first uncleanable offset.
     pub from: Offset,
     pub up_to: Offset,
     pub clean_bytes: u64,
@@ -48,8 +49,9 @@ impl Dirt {
     }
 }
 
-/// Finds the dirt in `chunks` (oldest first, the open one last). They are gathered into segments as Kafka would have
-/// rolled them, counted from `cleaned_to`; the last segment is the active one. `stable` is the last stable offset.
+/// Finds the cleanable range in `chunks` (oldest first, the open one last). Chunks are grouped into the segments that
+/// Kafka would have rolled, starting at `cleaned_to`; the last segment is the active one. `stable` is the last stable
+/// offset.
 pub fn dirt(
     chunks: impl IntoIterator<Item = Chunk>,
     rules: &DirtRules,
@@ -82,7 +84,7 @@ pub fn dirt(
 
 /// A run of chunks that Kafka would have in one file.
 struct Segment {
-    /// Of its first record, or a little later: chunks know their largest timestamp only.
+    /// The timestamp of its first record, or a little later: a chunk stores only its largest timestamp.
     began_ms: i64,
     largest_ms: i64,
     bytes: u64,
@@ -95,15 +97,15 @@ impl Segment {
     }
 }
 
-/// What an active producer wrote last: the batch that holds it stays, if only as a header, because it has the last
-/// sequence; or the marker, because it has the epoch.
+/// The last write of an active producer. Its last batch is retained, if only as a header, because it has the last
+/// sequence number. Without a batch its marker is retained, because that has the epoch.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct LastOfProducer {
     pub data_offset: Option<Offset>,
     pub epoch: i16,
 }
 
-/// What a pass is begun with.
+/// The input of a pass.
 pub struct PassStart {
     pub dirt: Dirt,
     pub log_start: Offset,
@@ -112,21 +114,21 @@ pub struct PassStart {
     pub producers: BTreeMap<ProducerId, LastOfProducer>,
 }
 
-/// What a chunk becomes.
+/// The result of compacting one chunk.
 #[derive(Debug)]
 pub struct Rewrite {
     pub chunk: Chunk,
     /// Its bytes and its largest timestamp after the changes.
     pub bytes: u64,
     pub max_timestamp: i64,
-    /// By base offset, rising: the batch anew, or `None` if it goes.
+    /// By ascending base offset: the rewritten batch, or `None` if the batch is removed.
     pub changes: Vec<(Offset, Option<Bytes>)>,
-    /// Offsets of the markers whose transactions have no records any more: readers need not know of them.
+    /// Offsets of the markers whose transactions have no records left. Their aborted-transaction rows can be deleted.
     pub spent_markers: Vec<Offset>,
 }
 
 impl Rewrite {
-    /// Bytes that it makes the disk write.
+    /// Bytes of the rewritten batches.
     pub fn bytes_written(&self) -> u64 {
         self.changes.iter().filter_map(|(_, anew)| anew.as_ref()).map(|batch| batch.len() as u64).sum()
     }
@@ -139,10 +141,10 @@ pub struct Pass {
     start: PassStart,
     horizon: Horizon,
     keys: KeyOffsets,
-    /// The first offset behind what was learnt.
+    /// The first offset whose key was not learnt.
     learnt_to: Offset,
     full: bool,
-    /// Read once a transactional batch was met.
+    /// Loaded at the first transactional batch.
     aborted: Option<AbortedRanges>,
     transactions: Transactions,
 }
@@ -159,7 +161,8 @@ impl Pass {
         self.start.chunks.iter().filter(|chunk| chunk.next_offset > self.start.dirt.from).copied().collect()
     }
 
-    /// Takes note of the keys of one chunk. False once the key table is full: the pass ends in this chunk. Blocking.
+    /// Adds the keys of one chunk to the key table. False once the table is full: the pass ends in this chunk.
+    /// Blocking.
     pub fn learn(&mut self, chunk: &Chunk) -> Result<bool, String> {
         for (header, batch) in self.batches(chunk)? {
             if header.next_offset() <= self.start.dirt.from {
@@ -205,7 +208,7 @@ impl Pass {
         self.start.chunks.iter().filter(|chunk| chunk.base_offset < self.learnt_to).copied().collect()
     }
 
-    /// Says what the next chunk becomes. Blocking.
+    /// Compacts the next chunk, without writing the result. Blocking.
     pub fn rewrite(&mut self, chunk: &Chunk) -> Result<Rewrite, String> {
         let mut rewrite =
             Rewrite { chunk: *chunk, bytes: 0, max_timestamp: -1, changes: Vec::new(), spent_markers: Vec::new() };
@@ -256,8 +259,8 @@ impl Pass {
         clean::clean(batch, kind, self.keeps_empty(header), self.horizon, &mut is_last)
     }
 
-    /// True if the header has to stay without records: it holds the last sequence or epoch of a producer, or the last
-    /// offset of the pass.
+    /// True if the header must be retained even without records: it holds the last sequence or epoch of a producer, or
+    /// the last offset of the pass.
     fn keeps_empty(&self, header: &BatchHeader) -> bool {
         let of_producer = || {
             let last = self.start.producers.get(&header.producer_id)?;

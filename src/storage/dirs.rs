@@ -1,8 +1,8 @@
 //! A data directory: its identity, its lock, its format, and the logs that were found in it.
 //!
-//! Invariants: one process per directory (an advisory lock held for the life of [`DataDir`]); `meta.properties` is
-//! Kafka's (version=1, cluster.id, node.id, directory.id), because official tools read it; a directory of another
-//! cluster, of another node or of a newer format is refused before anything is written.
+//! Invariants: one process uses a directory at a time (an advisory lock, held as long as the [`DataDir`] exists);
+//! `meta.properties` is Kafka's (version=1, cluster.id, node.id, directory.id), because official tools read it; a
+//! directory of another cluster, of another node or of a newer format is refused before anything is written.
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Read, Write as _};
@@ -27,16 +27,16 @@ use ottla_base::ids::{KafkaUuid, TopicIdPartition};
 /// Version of everything below a data directory. A newer one is refused.
 pub const FORMAT_VERSION: u16 = 2;
 
-/// Who may enter a folder that the broker creates: its own user, and to read its own group.
+/// The mode of folders that the broker creates: full access for its user, read access for its group.
 const FOLDER_MODE: u32 = 0o750;
 
-/// Where Linux has an id that it draws at every boot.
+/// The file with the random id that Linux generates at every boot.
 const BOOT_ID: &str = "/proc/sys/kernel/random/boot_id";
 
-/// A file that marks a directory which was put back from a backup, until a broker has registered with it.
+/// A marker file in a directory that was restored from a backup. It is deleted once a broker has registered.
 pub const RESTORED: &str = "restored";
 
-/// True for a restored directory that `ottla recover` has not seen: that command writes a word into the mark.
+/// True for a restored directory on which `ottla recover` has not run: that command writes into the marker file.
 pub fn is_unrecovered_copy(path: &Path) -> bool {
     fs::metadata(path.join(RESTORED)).is_ok_and(|mark| mark.len() == 0)
 }
@@ -55,7 +55,7 @@ impl Identity {
         read_identity(&path.join("meta.properties")).map_err(NotTaken::why)
     }
 
-    /// The file that says so.
+    /// The contents of `meta.properties`.
     pub fn text(&self) -> String {
         format!(
             "# written by ottla\nversion=1\ncluster.id={}\nnode.id={}\ndirectory.id={}\n",
@@ -66,18 +66,18 @@ impl Identity {
     }
 }
 
-/// Why a directory was not taken, as a sentence for the operator.
+/// Why a directory could not be locked and identified, with a message for the operator.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum NotTaken {
     /// Another process holds its lock.
     InUse(String),
-    /// The disk does not let itself be read or written.
+    /// The directory cannot be read or written.
     Unreadable(String),
     Failed(String),
 }
 
 impl NotTaken {
-    /// The sentence.
+    /// The message.
     pub fn why(self) -> String {
         match self {
             NotTaken::InUse(why) | NotTaken::Unreadable(why) | NotTaken::Failed(why) => why,
@@ -100,7 +100,7 @@ pub struct LockedDir {
 }
 
 impl LockedDir {
-    /// Creates `path` if needed, takes its lock and reads whose it is. The error is a sentence for the operator.
+    /// Creates `path` if needed, takes its lock and reads its identity.
     pub fn take(path: &Path) -> Result<LockedDir, NotTaken> {
         let failed = |what: String| NotTaken::Unreadable(format!("log.dirs: {what}"));
         let shown = path.display();
@@ -119,8 +119,8 @@ impl LockedDir {
         Ok(LockedDir { path: path.to_owned(), identity, lock })
     }
 
-    /// Takes the lock of a directory that is only looked at: nothing is created or written. Another process that holds
-    /// it is refused; a copy without a lock file needs none.
+    /// Locks a directory for read-only inspection: nothing is created or written. Fails if another process holds the
+    /// lock. A copy without a lock file can be inspected too.
     pub fn take_to_examine(path: &Path) -> Result<LockedDir, NotTaken> {
         let shown = path.display();
         let lock = match File::open(path.join(".lock")) {
@@ -143,7 +143,7 @@ impl LockedDir {
         if is_unrecovered_copy(&self.path) { write_durably(&self.path, RESTORED, b"recovered\n") } else { Ok(()) }
     }
 
-    /// Refuses a user other than the broker's, who could not use the files that this process writes.
+    /// Fails unless this process runs as the directory's owner: the broker could not use files written by another user.
     pub fn check_owner(&self) -> Result<(), String> {
         let shown = self.path.display();
         let owner = fs::metadata(self.path.join("meta.properties")).map_err(|e| format!("{shown}: {e}"))?.uid();
@@ -153,7 +153,7 @@ impl LockedDir {
         Ok(())
     }
 
-    /// Creates those of these folders that are missing in it, durably.
+    /// Durably creates each of the subfolders `names` that is missing.
     pub fn create_folders(&self, names: &[&str]) -> Result<(), NotTaken> {
         let mut missing = names.iter().map(|name| self.path.join(name)).filter(|folder| !folder.exists());
         missing.try_for_each(|folder| create_durably(&folder)).map_err(|e| {
@@ -172,8 +172,8 @@ impl LockedDir {
     }
 }
 
-/// Creates a folder and those above it that are missing, so that a power cut takes none of them back. Other users of
-/// the machine cannot enter them: the metadata holds what logins are checked with.
+/// Creates a folder and its missing parents, and syncs them so that they survive a power cut. Other users of the
+/// machine cannot enter them, because the metadata holds credentials.
 pub(super) fn create_durably(path: &Path) -> io::Result<()> {
     let path = std::path::absolute(path)?;
     let missing: Vec<&Path> = path.ancestors().take_while(|folder| !folder.exists()).collect();
@@ -194,7 +194,7 @@ fn write_durably(directory: &Path, name: &str, bytes: &[u8]) -> io::Result<()> {
     File::open(directory)?.sync_all()
 }
 
-/// A value as Java reads it from a `.properties` file, as far as ids go: Kafka's tools write `:` as `\:`.
+/// Removes the backslash escapes of a Java `.properties` value, as far as ids need: Kafka's tools write `:` as `\:`.
 fn unescaped(value: &str) -> String {
     let mut chars = value.chars();
     std::iter::from_fn(|| chars.next().and_then(|c| if c == '\\' { chars.next() } else { Some(c) })).collect()
@@ -226,11 +226,11 @@ fn read_identity(path: &Path) -> Result<Option<Identity>, NotTaken> {
     Ok(Some(Identity { cluster_id: value("cluster.id")?, node_id, directory_id }))
 }
 
-/// Files of records that a volume holds at least, and the size below which there is no point in more of them.
+/// Value files are sized so that a volume holds at least `VALUE_FILES_MIN`, but no smaller than `VALUE_FILE_BYTES_MIN`.
 const VALUE_FILES_MIN: u64 = 64;
 const VALUE_FILE_BYTES_MIN: u64 = 4 << 20;
 
-/// How much memory and safety a directory gets.
+/// The memory and durability settings of a data directory.
 #[derive(Clone, Debug)]
 pub struct DirOptions {
     pub engine: EngineOptions,
@@ -248,13 +248,13 @@ fn space_of(path: &Path) -> Option<Space> {
     Some(Space { total_bytes: bytes(volume.f_blocks), usable_bytes: bytes(volume.f_bavail) })
 }
 
-/// What a directory notes of the life of its broker.
+/// The broker's last registration with the controller, as a data directory stores it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct BrokerLife {
-    /// The epoch under which the broker was last registered, as far as it heard: everything that was acknowledged under
-    /// it is here still. -1 if that cannot be vouched for.
+    /// The last broker epoch that the broker learnt. The directory still has everything acknowledged in that epoch. -1
+    /// if unknown.
     pub epoch: i64,
-    /// The incarnation of a later life that was begun and has done nothing yet. It may be registered.
+    /// The incarnation id of a later run that has started but written nothing yet. It may have registered.
     pub begun: Option<KafkaUuid>,
 }
 
@@ -274,10 +274,10 @@ impl BrokerLife {
     }
 }
 
-/// The data directories that a broker had together. Each of them has noted the life before any of them has this.
+/// The data directories that a broker used together. This row is written only after all of them have stored the epoch.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Siblings {
-    /// The broker epoch of that life.
+    /// The broker epoch in which they were used together.
     pub epoch: i64,
     /// Ids and paths.
     pub directories: Vec<(KafkaUuid, PathBuf)>,
@@ -319,12 +319,12 @@ pub struct DataDir {
     home: Arc<LogHome>,
     next_number: Mutex<LogNumber>,
     logs_open: AtomicUsize,
-    /// What each cache may take of idle memory.
+    /// The share of idle memory that each cache may take.
     idle_memory_percent: u8,
     holder: Holder,
 }
 
-/// What a directory is made of, kept as long as it is open.
+/// The resource behind a directory, held as long as it is open.
 enum Holder {
     Disk { lock: File },
     Memory(MemoryDisk),
@@ -338,7 +338,7 @@ impl DataDir {
         let lock = locked.lock.try_clone().map_err(|e| format!("log.dirs: cannot hold the lock of {shown}: {e}"))?;
         let mut engine_options = options.engine.clone();
         if let Some(space) = space_of(&locked.path) {
-            // On a small volume, space comes back in smaller units.
+            // Smaller files let a small volume reclaim space in smaller steps.
             let by_volume = (space.total_bytes / VALUE_FILES_MIN).max(VALUE_FILE_BYTES_MIN);
             engine_options.value_file_bytes_max = engine_options.value_file_bytes_max.min(by_volume);
         }
@@ -379,7 +379,7 @@ impl DataDir {
         let reserve = Arc::new(Reserve::new(options.reserve_bytes));
         let home = Arc::new(LogHome { directory: id, engine, tail, reserve });
         let (next_number, logs_open) = (Mutex::new(next_number), AtomicUsize::new(0));
-        // A simulated broker knows nothing of this machine.
+        // A simulated broker must not depend on this machine's memory.
         let idle_memory_percent = if matches!(holder, Holder::Disk { .. }) { options.idle_memory_percent } else { 0 };
         let directory = DataDir { id, path, home, next_number, logs_open, idle_memory_percent, holder };
         directory.look();
@@ -390,8 +390,8 @@ impl DataDir {
         &self.home.engine
     }
 
-    /// A number for the lock that this process holds: the same for every process that gets this very lock until the
-    /// machine boots, and another for a copy of the directory, here or elsewhere. `None` if the system does not tell.
+    /// An id of the lock that this process holds. Every process that takes the same lock gets the same id until the
+    /// machine reboots; a copy of the directory, here or elsewhere, has another. `None` if the system has no boot id.
     pub fn lock_id(&self) -> Option<u64> {
         let lock = match &self.holder {
             Holder::Memory(_) => String::new(),
@@ -401,12 +401,12 @@ impl DataDir {
                 format!("{boot} {} {}", file.dev(), file.ino())
             }
         };
-        // FNV-1a: the next process may be another release.
+        // FNV-1a, because the hash must be stable across releases.
         let mix = |hash: u64, byte: u8| (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3);
         Some(format!("{} {lock}", self.id).bytes().fold(0xcbf2_9ce4_8422_2325, mix))
     }
 
-    /// What was last noted of the broker's life; `None` if nothing was, or the directory comes from a backup. Blocking.
+    /// The stored registration; `None` if there is none, or the directory was restored from a backup. Blocking.
     pub fn broker_life(&self) -> Result<Option<BrokerLife>, StorageFailure> {
         if self.path.join(RESTORED).exists() {
             return Ok(None);
@@ -416,7 +416,7 @@ impl DataDir {
         row.map(|row| BrokerLife::decode(&row).ok_or_else(malformed)).transpose()
     }
 
-    /// Notes a life of the broker; returns once that is on disk.
+    /// Stores the broker's registration; returns once it is on disk.
     pub async fn put_broker_life(&self, life: BrokerLife) -> Result<(), StorageFailure> {
         let mut write = Write::new();
         write.put(Family::State, keys::broker_epoch(), life.encode());
@@ -426,10 +426,10 @@ impl DataDir {
         told.await.unwrap_or_else(|_| Err(StorageFailure("the engine has ended".into())))
     }
 
-    /// Notes the broker epoch under which records are acknowledged from now on; returns once that is on disk.
+    /// Stores the broker epoch under which records are acknowledged from now on; returns once it is on disk.
     pub async fn note_broker_epoch(&self, epoch: i64) -> Result<(), StorageFailure> {
         self.put_broker_life(BrokerLife { epoch, begun: None }).await?;
-        // From here on the note is about this life. If the mark stays, the next one is not believed.
+        // The stored epoch is now current. If the marker cannot be removed, the next start merely distrusts the epoch.
         let _ = fs::remove_file(self.path.join(RESTORED));
         Ok(())
     }
@@ -441,15 +441,14 @@ impl DataDir {
         row.map(|row| Siblings::decode(&row).ok_or_else(malformed)).transpose()
     }
 
-    /// Notes the directories that this one is used with.
+    /// Stores the directories that this one is used with.
     pub fn note_siblings(&self, siblings: &Siblings) -> Result<(), StorageFailure> {
         let mut write = Write::new();
         write.put(Family::State, keys::siblings(), siblings.encode());
         self.home.engine.submit(write)
     }
 
-    /// Lets the caches take idle memory for readers that need it, and give it back. To be called every second.
-    /// Blocking.
+    /// Grows the caches into idle memory while readers need it, and shrinks them again. Call it every second. Blocking.
     pub fn fit_caches(&self) {
         let percent = u64::from(self.idle_memory_percent);
         let allowed = |held: usize| {
@@ -460,7 +459,7 @@ impl DataDir {
         self.home.engine.fit_cache(&allowed);
     }
 
-    /// Looks how much room is left, and says so when it begins or ends to be too little. Blocking.
+    /// Measures the free space, and logs when it falls below the reserve or recovers. Blocking.
     pub fn look(&self) {
         let Some(space) = self.space() else { return };
         let (reserve, path) = (&self.home.reserve, self.path.display());
@@ -485,12 +484,12 @@ impl DataDir {
         self.home.reserve.look_due().await;
     }
 
-    /// Whether records of producers are refused for want of room.
+    /// Whether produce requests are rejected for lack of disk space.
     pub fn is_full(&self) -> bool {
         self.home.reserve.is_low() || self.home.engine.is_full()
     }
 
-    /// How much the file system holds and has left; `None` if it does not tell. Blocking.
+    /// The size and free space of the file system; `None` if it does not report them. Blocking.
     pub fn space(&self) -> Option<Space> {
         if let Holder::Memory(disk) = &self.holder {
             return disk.space();
@@ -498,23 +497,22 @@ impl DataDir {
         space_of(&self.path)
     }
 
-    /// Gives the disk space of deleted records back. Blocking.
+    /// Reclaims the disk space of deleted records. Blocking.
     pub fn reclaim(&self) -> Result<(), StorageFailure> {
-        // What lives is written anew before the old is deleted.
+        // Live batches are copied before their old files are deleted, which needs free space.
         let room = self.space().map_or(u64::MAX, |space| space.usable_bytes / 2);
         self.home.engine.reclaim(room)
     }
 
-    /// Puts the next old batches in the order of their partitions if there are enough, and room for their copies.
-    /// Returns whether there were. If the broker is `idle`, fewer will do, as long as each read of them gets much.
-    /// Blocking.
+    /// Rewrites the next old value files sorted by partition, if there are enough of them and space for the copies.
+    /// Returns whether there were. An `idle` broker accepts fewer files if the gain for reads is large. Blocking.
     pub fn arrange(&self, env: &Env, idle: bool) -> Result<bool, StorageFailure> {
         let room = self.space().map_or(u64::MAX, |space| space.usable_bytes / 4);
         let arrange = |rules: &Arrangement| self.home.engine.arrange(env, rules, room);
         Ok(!self.is_full() && (arrange(&Arrangement::default())? || (idle && arrange(&Arrangement::of_few_files())?)))
     }
 
-    /// Puts a copy of the directory, without the metadata store, into the folder `to`, while writes go on. Blocking.
+    /// Copies the directory, without the metadata store, to the folder `to`, while writes continue. Blocking.
     pub fn back_up(&self, to: &Path) -> Result<(), String> {
         self.home.engine.back_up(&to.join("records")).map_err(|failure| failure.0)?;
         let name = "meta.properties";
@@ -547,7 +545,7 @@ impl DataDir {
         self.number_log(done, |home, number, write| PartitionLog::create(home, number, id, write))
     }
 
-    /// Creates an empty log that is to become a copy of the one in the directory `from`.
+    /// Creates an empty future log, which will become a copy of the log in the directory `from`.
     pub fn create_future(&self, id: TopicIdPartition, from: KafkaUuid) -> Result<PartitionLog, StorageFailure> {
         // Its row is queued before any batch of it, so it needs no wait of its own.
         self.number_log(|_| {}, |home, number, write| PartitionLog::create_future(home, number, id, from, write))

@@ -43,9 +43,8 @@ impl Epochs {
         Some(self.entries.get(after.checked_sub(1)?)?.epoch)
     }
 
-    /// Takes note that `epoch` began at `start`: a new leader at its log end, or a batch with a new epoch. Entries
-    /// that the new one contradicts go. True if anything changed; negative numbers and what is already known change
-    /// nothing.
+    /// Records that `epoch` began at `start`: a new leader at its log end, or a batch with a new epoch. Conflicting
+    /// entries are removed. True if anything changed; negative numbers and known entries change nothing.
     pub fn assign(&mut self, epoch: LeaderEpoch, start: Offset) -> bool {
         let known = self.entries.last().is_some_and(|last| last.epoch == epoch && last.start <= start);
         if known || epoch < 0 || start < 0 {
@@ -58,7 +57,7 @@ impl Epochs {
         true
     }
 
-    /// The log now ends at `end`: entries that began there or later go. True if anything changed.
+    /// Removes the entries that start at `end`, the new log end, or later. True if anything changed.
     pub fn truncate_from_end(&mut self, end: Offset) -> bool {
         let kept = self.entries.partition_point(|entry| entry.start < end);
         let changed = kept < self.entries.len();
@@ -66,7 +65,8 @@ impl Epochs {
         changed
     }
 
-    /// The log now starts at `start`: the epoch of that place begins there, earlier ones go. True if anything changed.
+    /// Moves the epoch of `start`, the new log start, to begin there, and removes earlier ones. True if anything
+    /// changed.
     pub fn truncate_from_start(&mut self, start: Offset) -> bool {
         let passed = self.entries.partition_point(|entry| entry.start <= start);
         let Some(current) = passed.checked_sub(1) else {
@@ -98,8 +98,8 @@ impl Epochs {
         (floor.map_or(epoch, |entry| entry.epoch), next.start)
     }
 
-    /// The first offset in `from..up_to` that this history and `other` give to different epochs; `up_to` if they agree.
-    /// An offset and its epoch name one record, so up to here logs with these histories are the same.
+    /// The first offset in `from..up_to` to which this history and `other` assign different epochs; `up_to` if they
+    /// agree. An offset and its epoch identify a record, so both logs are equal below the result.
     pub fn agree_up_to(&self, other: &Epochs, from: Offset, up_to: Offset) -> Offset {
         let starts = self.entries.iter().chain(&other.entries).map(|entry| entry.start);
         let within = starts.filter(|start| (from..up_to).contains(start));
@@ -125,7 +125,7 @@ impl Epochs {
             return None;
         }
         let count = row.try_get_u32().ok()?;
-        // Every partition has one, with one entry mostly.
+        // Exact capacity: every partition has a history, mostly with one entry.
         let mut epochs = Epochs { entries: Vec::with_capacity(row.len() / ENTRY_BYTES) };
         for _ in 0..count {
             let entry = EpochStart { epoch: row.try_get_i32().ok()?, start: row.try_get_i64().ok()? };

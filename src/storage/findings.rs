@@ -1,6 +1,6 @@
-//! What an examination of a data directory found: where, and what it means.
+//! The findings of an offline check of a data directory.
 //!
-//! Invariant: a finding is for a person; nothing in the broker decides by it.
+//! Invariant: findings are reports for people; the running broker's state does not depend on them.
 
 use std::fmt;
 use std::path::{Path, PathBuf};
@@ -10,9 +10,9 @@ use ottla_base::ids::Offset;
 /// How bad it is.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum Severity {
-    /// Worth knowing, nothing is lost: what a crash leaves behind and the next start tidies up.
+    /// Nothing is lost: a leftover of a crash, which the next start cleans up.
     Note,
-    /// Bytes are not what was written, or rows contradict each other.
+    /// Data is corrupt, or rows contradict each other.
     Damage,
 }
 

@@ -1,17 +1,17 @@
-//! How much memory nothing uses: of the machine, and of the control groups that bound this process, such as a
-//! container's.
+//! The amount of idle memory: the least that the machine and the cgroups of this process, such as a container's, have
+//! available.
 //!
-//! Invariant: what cannot be found out counts as none, so that no cache grows for it.
+//! Invariant: if the machine's figure cannot be read, it counts as zero, so that no cache grows.
 
 use std::fs;
 use std::path::Path;
 
-/// Bytes that a process could take without another one, or the page cache, having to give much up.
+/// Bytes that this process could allocate without much pressure on other processes or on the page cache.
 pub(super) fn idle_bytes() -> u64 {
     idle_under(Path::new("/"))
 }
 
-/// The same for a system whose `/proc` and `/sys` lie under `root`.
+/// [`idle_bytes`] for a system whose `/proc` and `/sys` are under `root`.
 fn idle_under(root: &Path) -> u64 {
     let machine = fs::read_to_string(root.join("proc/meminfo")).ok().and_then(|text| {
         let kilobytes = field(&text, "MemAvailable:")?;
@@ -22,13 +22,13 @@ fn idle_under(root: &Path) -> u64 {
     left.chain([machine.unwrap_or(0)]).min().unwrap_or(0)
 }
 
-/// The number behind `name` in a list of names and numbers.
+/// The number after `name` in a text with one name and number per line.
 fn field(text: &str, name: &str) -> Option<u64> {
     let rest = text.lines().find_map(|line| line.strip_prefix(name))?;
     rest.split_whitespace().next()?.parse().ok()
 }
 
-/// What the group of this line of `/proc/self/cgroup`, and the groups around it, leave. `None` if they have no bound.
+/// The memory left in the cgroup on this line of `/proc/self/cgroup` and in its ancestors. `None` if none has a limit.
 fn left_in_group(mounted: &Path, line: &str) -> Option<u64> {
     let mut parts = line.splitn(3, ':').skip(1);
     let (controllers, path) = (parts.next()?, parts.next()?);
@@ -39,13 +39,13 @@ fn left_in_group(mounted: &Path, line: &str) -> Option<u64> {
     };
     let left = |group: &Path| {
         let read = |name: &str| fs::read_to_string(folder.join(group).join(name)).ok();
-        // A group without a bound says `max`.
+        // A cgroup without a limit reports `max`.
         let bound: u64 = read(files[0])?.trim().parse().ok()?;
         let used: u64 = read(files[1])?.trim().parse().ok()?;
         let reclaimable = read("memory.stat").and_then(|text| field(&text, files[2])).unwrap_or(0);
         Some(bound.saturating_sub(used.saturating_sub(reclaimable)))
     };
-    // In a container the path may be one of the host, and the group is the folder itself.
+    // In a container the path may be the host's, while the cgroup is mounted at the root: the last ancestor.
     Path::new(path.trim_start_matches('/')).ancestors().filter_map(left).min()
 }
 

@@ -1,9 +1,9 @@
-//! The last offset of each key, in bounded memory: what compaction knows of the dirty part of a log (Kafka's
+//! Compaction's map from each key in the dirty part of a log to its last offset, in bounded memory (Kafka's
 //! `SkimpyOffsetMap`). Pure.
 //!
-//! A key is 128 bits of hash: two keys with the same hash would be taken for one, which does not happen by chance (one
-//! in 10^20 for a billion keys) and not on purpose (the hash is seeded). Invariant: memory, also while the table grows,
-//! is at most what was asked for; when it is used up, [`KeyOffsets::put`] refuses.
+//! Keys are stored as 128-bit hashes, so colliding keys would be treated as one. That happens neither by chance (one in
+//! 10^20 for a billion keys) nor on purpose (the hash is seeded). Invariant: memory stays within the given limit, even
+//! while the table grows; when the table is full, [`KeyOffsets::put`] refuses.
 
 use std::hash::{DefaultHasher, Hasher};
 
@@ -16,7 +16,7 @@ const SLOTS_MIN: usize = 1024;
 
 /// A map from keys to their last offsets, in bounded memory.
 pub struct KeyOffsets {
-    /// Three numbers a slot: both halves of the hash, and the offset plus one; 0 there is a free slot.
+    /// Three numbers per slot: both halves of the hash, and the offset plus one, which is 0 in a free slot.
     table: Vec<u64>,
     filled: usize,
     slots_max: usize,
@@ -25,9 +25,9 @@ pub struct KeyOffsets {
 }
 
 impl KeyOffsets {
-    /// An empty map that takes at most `bytes_max` and fills its table up to `load_max` (a share of one).
+    /// An empty map that uses at most `bytes_max` bytes, with a load factor of at most `load_max`.
     pub fn new(bytes_max: usize, load_max: f64, seed: [u64; 2]) -> KeyOffsets {
-        // The last growth holds the table and one of half its size: three halves together.
+        // The last resize holds the new table and the old one of half its size at once.
         let slots_max = (bytes_max / SLOT_BYTES * 2 / 3).max(SLOTS_MIN);
         let mut slots = slots_max;
         while slots / 2 >= SLOTS_MIN {
@@ -37,7 +37,7 @@ impl KeyOffsets {
         KeyOffsets { table: vec![0; slots * 3], filled: 0, slots_max, load_max, seed }
     }
 
-    /// Notes that `key` stands at `offset`, which is larger than every offset before. False if there is no room for it.
+    /// Records `key` at `offset`, which is larger than all earlier offsets. False if the table is full.
     pub fn put(&mut self, key: &[u8], offset: Offset) -> bool {
         let hash = self.hash(key);
         let mut at = self.find(hash);
@@ -78,7 +78,7 @@ impl KeyOffsets {
         self.table.len() / 3
     }
 
-    /// Keys that the table takes. At least one slot stays free, so that a search ends.
+    /// The capacity in keys. At least one slot stays free, so that probing ends.
     fn room(&self) -> usize {
         ((self.slots() as f64 * self.load_max) as usize).min(self.slots() - 1)
     }
@@ -93,7 +93,7 @@ impl KeyOffsets {
         })
     }
 
-    /// Where the slot of this hash begins: the one that holds it, else the free one that would.
+    /// The table index of the slot that holds `hash`, or of the free slot where it belongs.
     fn find(&self, hash: [u64; 2]) -> usize {
         let slots = self.slots();
         let mut slot = ((u128::from(hash[0]) * slots as u128) >> 64) as usize;

@@ -10,9 +10,9 @@
 //! | State | `Aborted` | log u32, last offset i64 | one aborted transaction | none aborted |
 //! | State | `Cleaned` | log u32 | version u8, first offset that compaction has not seen i64 | never compacted |
 //! | State | `BrokerEpoch` | – | broker epoch i64 | this broker never led anything |
-//! | State | `Siblings` | – | [`super::dirs::Siblings`] | no life of the broker was noted in all directories |
+//! | State | `Siblings` | – | [`super::dirs::Siblings`] | no broker epoch was stored in all directories |
 //! | State | `Role` | log u32 | [`super::state::LogRole`] | the log is its partition's, and stays |
-//! | State | `Position` | – | file u32, byte u64 of the value log | no group was flushed yet |
+//! | State | `Position` | – | file u32, byte u64 of the value log | no commit was flushed yet |
 //! | Batches | – | log u32, base offset i64 | place in the value log, or batch | compacted, expired or not written |
 //!
 //! Invariants: integers are big-endian and non-negative, so byte order is numeric order; a log number is never given
@@ -54,7 +54,7 @@ pub enum RowKind {
 
 const LONGEST: usize = 15;
 
-/// A key, held in place: building one allocates nothing.
+/// A key, stored inline: building one allocates nothing.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Key {
     bytes: [u8; LONGEST],
@@ -81,7 +81,7 @@ impl Key {
         &self.bytes[..usize::from(self.length)]
     }
 
-    /// A number in the order of keys: quicker to compare and to hash than bytes.
+    /// A number that sorts like the key, and is faster to compare and hash than bytes.
     fn as_number(&self) -> u128 {
         let mut bytes = [self.length; LONGEST + 1];
         bytes[..LONGEST].copy_from_slice(&self.bytes);
@@ -128,7 +128,7 @@ pub fn siblings() -> Key {
     Key::of(&[&[RowKind::Siblings as u8]])
 }
 
-/// Key of the row that says which groups of the value log the flushed rows contain. The engine's own.
+/// Key of the row with the position of the last commit that the flushed rows contain. Only the engine uses it.
 pub fn position() -> Key {
     Key::of(&[&[RowKind::Position as u8]])
 }
@@ -163,12 +163,12 @@ pub fn batches_end(log: LogNumber) -> Key {
     Key::of(&[&log.wrapping_add(1).to_be_bytes()])
 }
 
-/// Smallest and first-too-large key of all rows of `kind`.
+/// The half-open key range of all rows of `kind`.
 pub fn kind_range(kind: RowKind) -> (Key, Key) {
     (Key::of(&[&[kind as u8]]), Key::of(&[&[kind as u8 + 1]]))
 }
 
-/// Smallest and first-too-large key of the rows of `kind` that belong to `log`.
+/// The half-open key range of the rows of `kind` that belong to `log`.
 pub fn log_range(kind: RowKind, log: LogNumber) -> (Key, Key) {
     let end = match log.checked_add(1) {
         Some(next) => Key::of(&[&[kind as u8], &next.to_be_bytes()]),

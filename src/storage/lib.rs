@@ -1,16 +1,16 @@
 //! Logs on disk: one engine per data directory, one [`log::PartitionLog`] per hosted partition.
 //!
-//! What holds here:
+//! Invariants:
 //! * Batches stay verbatim: only base offset, leader epoch and, where the protocol says so, timestamps are stamped.
-//! * One append is one atomic write: batch, log state, producer row, epoch row. A start therefore scans no batch.
-//! * One lane per directory writes in order and syncs once for everything that waits.
+//! * One append is one atomic write: batch, log state, producer row, epoch row. Startup therefore scans no batch.
+//! * One lane per directory writes in order, with one fsync for all queued writes (group commit).
 //! * Nothing is undone: an append refuses before an offset exists, or succeeds, or its directory has failed.
 //! * `log_start ≤ high_watermark ≤ log_end`, and every offset in between is readable or was compacted.
 //!
-//! The path of a write: (1) validated outside any lock; (2) under the partition's lock: sequence checked, offset
-//! assigned, batch stamped, rows queued, tail cache extended; (3) the lane appends what is queued to the value log, as
-//! one group with one sync, and hands the rows to RocksDB; (4) `done` moves the high watermark and wakes waiting
-//! requests.
+//! The path of a write: (1) the batch is validated outside any lock; (2) under the partition's lock its sequence is
+//! checked, its offset is assigned and stamped, its rows are queued and it enters the tail cache; (3) the lane appends
+//! all queued writes to the value log as one commit with one fsync, and hands the rows to RocksDB; (4) `done` advances
+//! the high watermark and wakes waiting requests.
 
 pub mod aborted;
 pub mod append_origin;

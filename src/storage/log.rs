@@ -1,9 +1,9 @@
 //! One partition's log: batches, where it starts and ends, its producers, its leader epochs, its chunks.
 //!
-//! Invariants: `log_start ≤ log_end`; batches are contiguous from `log_start`'s batch to `log_end`; an append refuses
-//! before it assigns an offset, or its batch, log state, producer row and epoch row go into one atomic write, with the
-//! row of an aborted transaction if the batch is its marker. Nothing here awaits or takes a lock of its own: the
-//! owner's mutex orders appends, and the engine's lane keeps that order.
+//! Invariants: `log_start ≤ log_end`; batches are contiguous from `log_start`'s batch to `log_end`. An append either
+//! refuses before it assigns an offset, or puts its batch, log state, producer row and epoch row into one atomic write.
+//! An abort marker adds the row of the aborted transaction to that write. Nothing here awaits or takes a lock of its
+//! own: the owner's mutex orders appends, and the engine's lane keeps that order.
 
 mod cleaning;
 mod following;
@@ -36,10 +36,10 @@ use ottla_base::ids::{KafkaUuid, LeaderEpoch, Offset, ProducerId, TopicIdPartiti
 use ottla_base::sabotage;
 use ottla_records::{BatchHeader, Checked, EndMarker, Timestamps};
 
-/// Bytes after which a chunk of the time index is closed: what a lookup by timestamp may have to scan.
+/// The size at which a chunk of the time index is closed. It bounds the scan of a lookup by timestamp.
 const CHUNK_BYTES: u64 = 1 << 20;
 
-/// What a log shares with the others of its directory.
+/// The resources that all logs of a data directory share.
 pub struct LogHome {
     /// The id of the directory.
     pub directory: KafkaUuid,
@@ -49,7 +49,7 @@ pub struct LogHome {
 }
 
 impl LogHome {
-    /// Refuses what there is no room for.
+    /// Refuses an append if the disk is full, or the reserve does not admit its origin.
     fn check_room(&self, origin: AppendOrigin) -> Result<(), ErrorCode> {
         match !self.engine.is_full() && self.reserve.admits(origin) {
             true => Ok(()),
@@ -58,19 +58,19 @@ impl LogHome {
     }
 }
 
-/// A batch that passed validation, about to be appended by the leader. Its CRC was compared with it: what covers the
-/// batch on the disk is computed from that.
+/// A validated batch that the leader is about to append. Its CRC was verified, and the checksum on disk is derived from
+/// that CRC.
 pub struct Incoming {
     pub batch: Bytes,
     pub checked: Checked,
     pub now_ms: WallMillis,
     pub epoch: LeaderEpoch,
-    /// `segment.ms`: a chunk is closed when its records span as much.
+    /// `segment.ms`: a chunk is closed when its timestamps span this long.
     pub chunk_ms_max: i64,
     pub origin: AppendOrigin,
 }
 
-/// Where a batch went.
+/// The result of an append.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Appended {
     pub base_offset: Offset,
@@ -79,11 +79,11 @@ pub struct Appended {
     pub append_time_ms: WallMillis,
     /// True if the batch was in the log already: nothing was written (idempotent producer).
     pub duplicate: bool,
-    /// The leader epoch in which it was there.
+    /// The leader epoch of the append.
     pub epoch: LeaderEpoch,
 }
 
-/// Batches of one read, each whole.
+/// The complete batches of one read.
 pub type Batches = Vec<Bytes>;
 
 /// One partition's log.
@@ -95,8 +95,8 @@ pub struct PartitionLog {
     producers: Producers,
     aborted: AbortedTransactions,
     closed: VecDeque<Chunk>,
-    /// Timestamp of the open chunk's first batch, for `chunk_ms_max`; -1 while it is empty, its largest timestamp after
-    /// a restart.
+    /// The timestamp of the open chunk's first batch, for `chunk_ms_max`. It is -1 while the chunk is empty, and the
+    /// chunk's largest timestamp after a restart.
     open_since: WallMillis,
     /// The first offset that compaction has not seen.
     cleaned_to: Offset,
@@ -129,7 +129,7 @@ impl PartitionLog {
         self.state.id
     }
 
-    /// The id of the directory it lies in.
+    /// The id of the log's data directory.
     pub fn directory(&self) -> KafkaUuid {
         self.home.directory
     }
@@ -172,14 +172,14 @@ impl PartitionLog {
         self.producers.first_unstable().map(|first| first.max(self.state.log_start))
     }
 
-    /// The aborted transactions that a reader of `from..to` has to know, if [`PartitionLog::read`] has found the
-    /// batches in memory. From the disk, [`ColdRead::run_committed`] returns them with the batches.
+    /// The aborted transactions that overlap a fetch of `from..to`, if [`PartitionLog::read`] found the batches in
+    /// memory. For a read from disk, [`ColdRead::run_committed`] returns them with the batches.
     pub fn aborted(&self, from: Offset, to: Offset) -> Vec<AbortedTransaction> {
         self.aborted.search(from, to)
     }
 
-    /// Enters `epoch` in the history at the log's end: done when leadership is taken, before the first append of the
-    /// epoch (KAFKA-7415). `done` tells when it is on disk.
+    /// Adds `epoch` to the epoch history at the log end. A new leader calls this before its first append (KAFKA-7415).
+    /// `done` is called when the entry is on disk.
     pub fn begin_epoch(
         &mut self,
         epoch: LeaderEpoch,
@@ -208,7 +208,8 @@ impl PartitionLog {
             let (end_offset, epoch) = (last_offset + 1, incoming.epoch);
             return Ok(Appended { base_offset, end_offset, append_time_ms, duplicate: true, epoch });
         }
-        // Between the two: a duplicate needs no room; and what follows a batch that found none is not out of order.
+        // The space check comes after the duplicate check, since a duplicate needs no space. It comes before the
+        // sequence error, so that a batch that follows one refused for lack of space is not reported as out of order.
         self.home.check_room(incoming.origin)?;
         sequence?;
         // A coordinator ends transactions in its own log with a batch like any other.
@@ -232,7 +233,7 @@ impl PartitionLog {
             return Err(ErrorCode::KafkaStorageError);
         }
         if !self.producers.check_marker(marker)? {
-            // Where it is does not matter: it is committed when everything is that is here now.
+            // The marker's own offset is not needed: it is committed once the current log end is.
             let (end_offset, append_time_ms) = (self.state.log_end, ottla_records::NO_TIMESTAMP);
             return Ok(Appended { base_offset: end_offset, end_offset, append_time_ms, duplicate: true, epoch });
         }
@@ -276,7 +277,7 @@ impl PartitionLog {
         Ok(Appended { base_offset, end_offset: header.next_offset(), append_time_ms, duplicate: false, epoch })
     }
 
-    /// Takes note of a batch for its producer and for readers of committed records.
+    /// Updates the producer state, and the index of aborted transactions, for a batch.
     fn note_producer(
         &mut self,
         header: &BatchHeader,
@@ -305,7 +306,7 @@ impl PartitionLog {
     ) {
         // Records without a timestamp age from their arrival, else they would never expire.
         let timestamp = if header.max_timestamp < 0 { now_ms } else { header.max_timestamp };
-        // The leader may have compacted what was between: chunks are contiguous all the same.
+        // Chunks stay contiguous even if the leader's compaction left a gap before this batch.
         let span = (header.base_offset.min(self.state.log_end), header.next_offset());
         self.extend_chunk(span, batch.len() as u64, timestamp, chunk_ms_max, write);
         self.state.log_end = header.next_offset();
@@ -366,8 +367,8 @@ impl PartitionLog {
         write.put(Family::State, keys::of_log(RowKind::Epochs, self.number), self.epochs.encode());
     }
 
-    /// Reads whole batches from the one that holds `from`, below `up_to`: at once if they are in memory, else as work
-    /// to do.
+    /// Reads whole batches, from the one that holds `from` to below `up_to`. If they are not in the tail cache, returns
+    /// a [`ColdRead`] for the caller to run.
     pub fn read(&self, from: Offset, up_to: Offset, bytes_max: usize, at_least_one: bool) -> Result<Batches, ColdRead> {
         if from >= up_to {
             return Ok(Vec::new());
@@ -387,7 +388,8 @@ impl PartitionLog {
         }
     }
 
-    /// Bytes that a read of `from..up_to` would give, at most `bytes_max`; on disk counts as plenty.
+    /// Bytes that a read of `from..up_to` would return, at most `bytes_max`. A range that is only on disk counts as
+    /// `bytes_max`.
     pub fn readable_bytes(&self, from: Offset, up_to: Offset, bytes_max: usize) -> usize {
         if from >= up_to {
             return 0;
@@ -422,7 +424,7 @@ impl PartitionLog {
         retention::plan(&chunks, rules, now_ms, high_watermark, self.state.log_start)
     }
 
-    /// Raises the log start to `offset` (never above the log's end) and deletes what lies wholly below it.
+    /// Raises the log start to `offset`, at most to the log end, and deletes the chunks that are entirely below it.
     pub fn delete_before(
         &mut self,
         offset: Offset,
@@ -459,14 +461,14 @@ impl PartitionLog {
             self.open_since = -1;
         }
         let end = kept_from.unwrap_or(self.state.open.base_offset);
-        // One tombstone per log, always from its beginning: old ones below it vanish with the next compaction.
+        // Each range tombstone starts at offset 0, so RocksDB's next compaction drops the log's earlier ones.
         if end > 0 {
             write.delete_range(Family::Batches, (keys::batch(self.number, 0), keys::batch(self.number, end)));
             self.delete_aborted((0, end), write);
         }
     }
 
-    /// Deletes the rows of the aborted transactions that ended in this range, together with the batches there.
+    /// Deletes the rows of the aborted transactions whose markers are in `from..to`, when those batches are deleted.
     fn delete_aborted(&self, (from, to): (Offset, Offset), write: &mut Write) {
         if self.aborted.may_be_stored() {
             let row = |offset| keys::numbered(RowKind::Aborted, self.number, offset);
@@ -493,7 +495,7 @@ impl PartitionLog {
         self.destroy_and_tell(|_| {})
     }
 
-    /// The same; `done` tells when that is on disk.
+    /// As [`PartitionLog::destroy`]; `done` is called when the deletion is on disk.
     pub fn destroy_and_tell(
         self,
         done: impl FnOnce(Result<(), StorageFailure>) + Send + 'static,

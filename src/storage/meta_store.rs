@@ -10,12 +10,12 @@ use ottla_base::meta_store::{MetaStore, StoreWrite};
 pub struct RocksMetaStore(SmallStore);
 
 impl RocksMetaStore {
-    /// Opens or creates it; refuses one that has lost something. Blocking.
+    /// Opens or creates the store; refuses a damaged one. Blocking.
     pub fn open(directory: &Path) -> io::Result<RocksMetaStore> {
         SmallStore::open(directory).map(RocksMetaStore).map_err(failed)
     }
 
-    /// Opens it with whatever can be read. Blocking.
+    /// Opens the store without checks, keeping whatever can be read. Blocking.
     pub fn open_unchecked(directory: &Path) -> io::Result<RocksMetaStore> {
         SmallStore::open_unchecked(directory).map(RocksMetaStore).map_err(failed)
     }

@@ -1,9 +1,9 @@
 //! The idempotent and transactional producers of one partition (KIP-98; Kafka's `ProducerStateManager`). Pure.
 //!
-//! Invariants: `check` changes nothing and `note` refuses nothing, so the log may append between the two. Of each
-//! producer the last [`BATCHES_KEPT`] batches are known. `ongoing` holds exactly the producers with an open
-//! transaction, by its first offset. The whole state can be made again by noting every batch of the log in order. The
-//! rows of the producers say the same, so the last stable offset is right after a restart.
+//! Invariants: `check` changes nothing and `note` refuses nothing, so the log may append between the two. The last
+//! [`BATCHES_KEPT`] batches of each producer are cached. `ongoing` holds exactly the producers with an open
+//! transaction, by its first offset. Noting every batch of the log in order rebuilds the whole state. So does loading
+//! the producers' rows, so the last stable offset is right after a restart.
 
 mod rewind;
 
@@ -27,7 +27,7 @@ pub const BATCHES_KEPT: usize = 5;
 pub enum Sequence {
     /// Next in line, or of no idempotent producer: append it.
     New,
-    /// Appended before; the producer is told the same again and nothing is written.
+    /// A duplicate: the producer gets the original offsets again, and nothing is written.
     Duplicate {
         base_offset: Offset,
         last_offset: Offset,
@@ -43,16 +43,16 @@ struct EndedTransaction {
     marker_offset: Offset,
 }
 
-/// What is known of one producer.
+/// The state of one producer.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Producer {
     pub epoch: i16,
-    /// Of the last marker; -1 before the first.
+    /// The coordinator epoch of the last marker; -1 before the first.
     pub coordinator_epoch: i32,
     /// When the last batch or marker was noted: a producer idle since then expires.
     pub last_seen_ms: WallMillis,
-    /// The largest timestamp of the last batch, or that of the marker behind it: the same on every replica. -1 if there
-    /// is none, or it was cut off.
+    /// The largest timestamp of the last batch or marker, which is the same on every replica. -1 if there is none, or
+    /// it was truncated.
     pub last_timestamp: i64,
     /// Where the open transaction began.
     pub txn_first_offset: Option<Offset>,
@@ -138,7 +138,7 @@ impl Producer {
 /// The producers of one log, and the transactions that hold back its last stable offset.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Producers {
-    /// Each on the heap: most partitions have one or two, and a node of the map has room for eleven.
+    /// Boxed, because most partitions have one or two producers and a map node has space for eleven.
     producers: BTreeMap<ProducerId, Box<Producer>>,
     /// Open transactions: first offset to producer.
     ongoing: BTreeMap<Offset, ProducerId>,
@@ -169,11 +169,12 @@ impl Producers {
         self.producers.get(&id).map(|producer| &**producer)
     }
 
-    /// Checks a batch of data before it is appended. Errors: 87 no sequence, 47 an epoch that is over, 45 a sequence
-    /// out of order, 48 a plain batch inside the producer's own transaction. A producer that is not known here may
-    /// start with any sequence, because its state may have been lost to retention; see [`Producers::check_first`].
+    /// Checks a data batch before it is appended. Errors: `InvalidRecord` without a sequence, `InvalidProducerEpoch`
+    /// for a fenced epoch, `OutOfOrderSequenceNumber`, and `InvalidTxnState` for a non-transactional batch inside the
+    /// producer's open transaction. An unknown producer may start with any sequence, because its state may have been
+    /// lost to retention; see [`Producers::check_first`].
     ///
-    /// Sequences matter for clients only: a coordinator writes each batch for a producer with the same one.
+    /// Sequences are checked for clients only: a coordinator uses the same sequence for all batches of a producer.
     pub fn check(&self, header: &BatchHeader, origin: AppendOrigin) -> Result<Sequence, ErrorCode> {
         if !header.has_producer() {
             return Ok(Sequence::New);
@@ -197,8 +198,8 @@ impl Producers {
         Ok(Sequence::New)
     }
 
-    /// For producers whose epoch is bumped with every transaction (KIP-890, Produce v12): one that is not known here
-    /// must start with sequence 0, else 45.
+    /// For producers whose epoch is bumped with every transaction (KIP-890, Produce v12): an unknown one must start
+    /// with sequence 0, else `OutOfOrderSequenceNumber`.
     pub fn check_first(&self, header: &BatchHeader) -> Result<(), ErrorCode> {
         let known = self.producers.contains_key(&header.producer_id);
         if known || !header.is_transactional() || header.base_sequence == 0 {
@@ -213,9 +214,9 @@ impl Producers {
         self.by_id(id).is_some_and(|producer| producer.epoch == epoch && producer.txn_first_offset.is_some())
     }
 
-    /// Takes note of a data batch appended at `base_offset`, with `append_time_ms` instead of the producer's
-    /// timestamps if the topic asks for it. The largest timestamp in `header` is that of the stored batch. Batches of
-    /// no producer are passed over.
+    /// Records a data batch appended at `base_offset`, with `append_time_ms` instead of the producer's timestamps if
+    /// the topic asks for it. The largest timestamp in `header` is that of the stored batch. Batches without a producer
+    /// id are ignored.
     pub fn note(
         &mut self,
         header: &BatchHeader,
@@ -247,14 +248,15 @@ impl Producers {
         }
     }
 
-    /// Checks a marker before it is appended. Errors: 47 an epoch that is over, 52 a coordinator that was replaced.
-    /// False if the marker is in the log already, and nothing is to be written.
+    /// Checks a marker before it is appended. Errors: `InvalidProducerEpoch` for a fenced producer epoch,
+    /// `TransactionCoordinatorFenced` for an old coordinator epoch. Returns false for a duplicate, which is not
+    /// written.
     pub fn check_marker(&self, marker: &TransactionMarker) -> Result<bool, ErrorCode> {
         let Some(producer) = self.producers.get(&marker.producer_id) else { return Ok(true) };
         let is_open = producer.txn_first_offset.is_some();
         let repeats_epoch = marker.transaction_version >= 2 && marker.producer_epoch == producer.epoch;
-        // The marker of an earlier transaction must not end this one. Where epochs have run out, both have the last
-        // one.
+        // The marker of an earlier transaction must not end this one. When the epoch is exhausted, a transaction and
+        // its own marker both have the maximum epoch.
         let is_late = repeats_epoch && is_open && marker.producer_epoch < i16::MAX;
         if marker.producer_epoch < producer.epoch || is_late {
             return Err(ErrorCode::InvalidProducerEpoch);
@@ -265,8 +267,7 @@ impl Producers {
         Ok(is_open || !repeats_epoch)
     }
 
-    /// Takes note of a batch as it is stored, with the marker that was read from it, if it is one. Returns the
-    /// transaction that this marker has aborted.
+    /// Records a stored batch, with its `marker` if it is one. Returns the transaction that the marker aborted.
     pub fn note_stored(
         &mut self,
         header: &BatchHeader,
@@ -283,8 +284,8 @@ impl Producers {
         None
     }
 
-    /// Takes note of a marker appended at `offset`. Returns the transaction that it has aborted, if one was open here.
-    /// Until [`Producers::release_completed`] passes the marker, the transaction holds back the last stable offset.
+    /// Records a marker appended at `offset`. Returns the transaction that it aborted, if one was open here. Until
+    /// [`Producers::release_completed`] passes the marker, the transaction holds back the last stable offset.
     pub fn note_marker(
         &mut self,
         header: &BatchHeader,
@@ -364,8 +365,8 @@ impl Producers {
         Some(row.into())
     }
 
-    /// Takes up a producer from its row, replacing what was known of it. An error says what is wrong with the row. Once
-    /// all are there, [`Producers::release_completed`] tells which ended transactions are stable.
+    /// Loads a producer from its row, replacing its previous state. An error describes a malformed row. After the last
+    /// row, call [`Producers::release_completed`] to mark the ended transactions that are stable.
     pub fn decode_one(&mut self, row: &[u8]) -> Result<ProducerId, String> {
         let (id, producer) = decode(row)?;
         let (first_offset, ended) = (producer.txn_first_offset, producer.ended);
@@ -411,7 +412,7 @@ fn decode(mut row: &[u8]) -> Result<(ProducerId, Producer), String> {
     let mut producer = Producer::new(row.try_get_i16().map_err(cut)?);
     producer.coordinator_epoch = row.try_get_i32().map_err(cut)?;
     producer.last_seen_ms = row.try_get_i64().map_err(cut)?;
-    // The nearest that an old row knows.
+    // Old rows lack the timestamp; the time last seen is the closest value.
     producer.last_timestamp =
         if version == ROW_VERSION_OLDEST { producer.last_seen_ms } else { row.try_get_i64().map_err(cut)? };
     let first_offset = row.try_get_i64().map_err(cut)?;

@@ -1,10 +1,10 @@
 //! The reserve of a data directory: the last part of its disk, which producers may not fill.
 //!
-//! A directory without room can do nothing, not even delete. So records of producers are refused below the reserve,
-//! while everything that gives room back goes on; what coordinators write may use half of it.
+//! On a completely full disk even deletions fail. Produce requests are therefore rejected once free space falls below
+//! the reserve, while everything that frees space continues. Coordinators may use half of the reserve.
 //!
-//! Invariants: a refusal comes before an offset exists; what was written since the last look at the disk counts as
-//! room used. The state ends a little above where it began, so that it does not flicker.
+//! Invariants: an append is refused before it gets an offset; bytes written since the last free-space check count as
+//! used. Rejection ends a little above the level where it began (hysteresis), so that it does not flap.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
@@ -12,31 +12,31 @@ use tokio::sync::Notify;
 
 use super::append_origin::AppendOrigin;
 
-/// The room of a file system.
+/// The size and free space of a file system.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Space {
     pub total_bytes: u64,
-    /// What is left for those without privileges.
+    /// The free space available to unprivileged users.
     pub usable_bytes: u64,
 }
 
-/// The reserve if `ottla.disk.reserve.bytes` is -1: at most this,
+/// The upper limit of the default reserve (`ottla.disk.reserve.bytes=-1`).
 const RESERVE_BYTES_MAX: u64 = 1 << 30;
-/// and at most this part of the volume.
+/// The default reserve is at most one part in this many of the volume.
 const VOLUME_PARTS: u64 = 20;
-/// The state ends when this part of the reserve is free on top of it.
+/// Rejection ends when one part in this many of the reserve is free on top of it.
 const MARGIN_PARTS: u64 = 16;
-/// The next look is due when this part of the reserve has been written,
+/// The next free-space check is due when one part in this many of the reserve has been written.
 const UNSEEN_PARTS: u64 = 16;
-/// but no sooner than after so many bytes.
+/// The minimum of written bytes that makes a check due.
 const UNSEEN_BYTES_MIN: u64 = 1 << 20;
 
-/// What a look at the disk has changed.
+/// The change that a free-space check found.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum ReserveChange {
     /// The free space has come down to the reserve: records are refused from now on.
     Reached,
-    /// There is room again.
+    /// There is enough free space again.
     Left,
 }
 
@@ -44,7 +44,7 @@ pub enum ReserveChange {
 pub struct Reserve {
     setting: i64,
     bytes: AtomicU64,
-    /// What was free at the last look.
+    /// The free space at the last check.
     free: AtomicU64,
     /// Bytes written since then.
     since: AtomicU64,
@@ -53,13 +53,13 @@ pub struct Reserve {
 }
 
 impl Reserve {
-    /// A reserve by `ottla.disk.reserve.bytes`. Until the first look there is room.
+    /// A reserve as set by `ottla.disk.reserve.bytes`. It admits everything until the first check.
     pub fn new(setting: i64) -> Reserve {
         let (bytes, since, look_due) = (AtomicU64::new(0), AtomicU64::new(0), Notify::new());
         Reserve { setting, bytes, free: AtomicU64::new(u64::MAX), since, low: AtomicBool::new(false), look_due }
     }
 
-    /// Takes notice of how much room there is, while `queued_bytes` are still to be written.
+    /// Records a measurement of free space, taken while `queued_bytes` were still to be written.
     pub fn look(&self, space: Space, queued_bytes: u64) -> Option<ReserveChange> {
         let bytes = reserve_bytes(self.setting, space.total_bytes);
         self.bytes.store(bytes, Ordering::Relaxed);
@@ -75,7 +75,7 @@ impl Reserve {
         }
     }
 
-    /// Counts what is about to be written.
+    /// Counts bytes that are about to be written.
     pub fn note(&self, bytes: u64) {
         let before = self.since.fetch_add(bytes, Ordering::Relaxed);
         let step = (self.bytes() / UNSEEN_PARTS).max(UNSEEN_BYTES_MIN);
@@ -84,13 +84,13 @@ impl Reserve {
         }
     }
 
-    /// Waits until so much was written that the last look is too old. Another program may have taken the room since,
+    /// Waits until so much was written that the last check is stale. Another program may have taken the space since,
     /// and fast producers would then use up the reserve within a second.
     pub async fn look_due(&self) {
         self.look_due.notified().await;
     }
 
-    /// Whether there is room for a batch of this origin.
+    /// Whether there is space for a batch of this origin.
     pub fn admits(&self, origin: AppendOrigin) -> bool {
         let bytes = self.bytes.load(Ordering::Relaxed);
         match origin {
@@ -99,12 +99,12 @@ impl Reserve {
         }
     }
 
-    /// Whether records are refused, as of the last look.
+    /// Whether records are refused, as of the last check.
     pub fn is_low(&self) -> bool {
         self.low.load(Ordering::Relaxed)
     }
 
-    /// Bytes kept back.
+    /// The size of the reserve.
     pub fn bytes(&self) -> u64 {
         self.bytes.load(Ordering::Relaxed)
     }

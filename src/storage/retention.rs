@@ -1,35 +1,35 @@
 //! What retention may delete from one log: a plan, executed by the log (Kafka's `UnifiedLog.deleteOldSegments`). Pure.
 //!
-//! Invariants: the plan never reaches past the high watermark, never moves the log start backwards, and goes from the
-//! oldest chunk to the first that must stay, so a chunk with a future timestamp keeps everything behind it.
+//! Invariants: the plan never passes the high watermark and never lowers the log start. It runs from the oldest chunk
+//! to the first that must stay, so a chunk with a future timestamp retains all later ones.
 
 use ottla_base::ids::{Offset, WallMillis};
 
-/// A run of consecutive batches: the unit of deletion, in the part of Kafka's segment.
+/// A run of consecutive batches: the unit of deletion, like Kafka's segment.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Chunk {
     pub base_offset: Offset,
     /// The first offset after the chunk.
     pub next_offset: Offset,
     pub bytes: u64,
-    /// The largest record timestamp in milliseconds, or the time of writing if no record has one. Negative if not
-    /// known: such a chunk is kept as far as time goes.
+    /// The largest record timestamp in milliseconds, or the time of writing if no record has one. Negative if unknown:
+    /// such a chunk never expires by time.
     pub max_timestamp: i64,
 }
 
 /// The topic's settings.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct RetentionSettings {
-    /// `retention.ms`; negative for ever.
+    /// `retention.ms`; negative for no limit.
     pub retention_ms: i64,
     /// `retention.bytes`; negative without limit.
     pub retention_bytes: i64,
-    /// `cleanup.policy` contains `delete`. If not, nothing goes.
+    /// `cleanup.policy` contains `delete`. If not, retention deletes nothing.
     pub delete: bool,
 }
 
-/// The new log start, if `chunks` (oldest first) hold something that may go. `log_start` may lie inside a chunk or past
-/// several; what is wholly below it no longer counts.
+/// The new log start, if any of `chunks` (oldest first) may be deleted. `log_start` may be inside a chunk or past
+/// several; chunks entirely below it are ignored.
 pub fn plan(
     chunks: &[Chunk],
     settings: &RetentionSettings,
@@ -61,7 +61,7 @@ fn is_too_old(chunk: &Chunk, retention_ms: i64, now_ms: WallMillis) -> bool {
     retention_ms >= 0 && chunk.max_timestamp >= 0 && now_ms.saturating_sub(chunk.max_timestamp) > retention_ms
 }
 
-/// True if enough stays without the chunk.
+/// True if the log still has `retention_bytes` without the chunk.
 fn is_too_much(chunk: &Chunk, retention_bytes: i64, total: u64) -> bool {
     u64::try_from(retention_bytes).is_ok_and(|wanted| total - chunk.bytes >= wanted)
 }

@@ -1,7 +1,7 @@
 //! The one small row that every append rewrites: where a log starts and ends.
 //!
 //! Invariants: `log_start ≤ high_watermark ≤ log_end`; the row is in the same atomic write as the batch that moved
-//! `log_end`, so a start reads it and scans nothing.
+//! `log_end`, so startup reads it and scans nothing.
 
 use bytes::{Buf, BufMut, Bytes};
 
@@ -66,15 +66,15 @@ impl LogState {
     }
 }
 
-/// What a log is to its partition while this moves from one directory to another (KIP-113).
+/// The role of a log while its partition moves from one data directory to another (KIP-113).
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum LogRole {
-    /// The partition's log. It may be that of a move that has ended.
+    /// The partition's current log, including the result of a completed move.
     Settled,
-    /// A copy in the making of the log in the directory `from`; worth nothing without it.
+    /// An incomplete copy of the log in the directory `from`, useless without that log.
     Future { from: KafkaUuid },
-    /// The partition's log unless there is one in the directory `to` that is no copy. If that directory cannot be read,
-    /// it is not known which of the two counts.
+    /// The source of a move. It is current unless the directory `to` has a log that is no longer a future log. If that
+    /// directory cannot be read, it is unknown which of the two is current.
     Leaving { to: KafkaUuid },
 }
 

@@ -1,4 +1,4 @@
-//! What lies in a folder that is to be a data directory, found out without writing anything.
+//! A read-only inspection of a folder that is to become a data directory.
 //!
 //! Invariant: a folder with the data of another program is recognised before a file is created in it: one file of ours
 //! would keep Apache Kafka from starting on it again.
@@ -14,11 +14,11 @@ pub struct Survey {
     pub exists: bool,
     /// It belongs to a node.
     pub has_identity: bool,
-    /// The store of a metadata quorum is in it, or what is left of one.
+    /// It holds the store of a metadata quorum, or remains of one.
     pub has_metadata: bool,
     /// Records were stored in it.
     pub has_records: bool,
-    /// A file that only Apache Kafka writes, if there is one and nothing of ours.
+    /// A file that only Apache Kafka writes, if the folder has one and no data of Ottla.
     pub of_kafka: Option<PathBuf>,
 }
 
@@ -31,7 +31,7 @@ const KAFKA_FILES: [&str; 4] = [
 ];
 
 impl Survey {
-    /// Looks into the folder `path`, which need not exist.
+    /// Inspects the folder `path`, which need not exist.
     pub fn of(path: &Path) -> io::Result<Survey> {
         match fs::metadata(path) {
             Err(e) if e.kind() == io::ErrorKind::NotFound => return Ok(Survey::default()),

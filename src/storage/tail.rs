@@ -1,13 +1,12 @@
 //! Recently appended batches in memory, shared by every log of a directory and by every consumer at the tail.
 //!
-//! How much is kept follows the readers (`reach`): a consumer at the end needs little, one that comes back for the
-//! last gigabyte finds it here the next time, as long as memory is idle ([`TailCache::fit`]). Memory that is not read
-//! is not only wasted: to fill 64 MiB over and over goes past the caches of the processor, and made a produce a tenth
-//! dearer.
+//! The cache size follows consumer lag (`reach`). A consumer at the log end needs little. One that returns for the last
+//! gigabyte finds it cached the next time, as long as the machine has idle memory ([`TailCache::fit`]). An oversized
+//! cache also costs time: cycling through 64 MiB defeats the CPU caches, and made a produce a tenth more expensive.
 //!
-//! Invariants: the batches of one log are contiguous and end at its log end; the total comes down to its bound, the
-//! oldest append of the whole directory first. A batch may be here before it is on disk: readers are bounded by the
-//! high watermark, which is not.
+//! Invariants: the cached batches of one log are contiguous and end at its log end. Eviction brings the total down to
+//! its bound, oldest append of the whole directory first. A batch may be cached before it is on disk; consumers read
+//! only up to the high watermark, which never passes the data on disk.
 
 mod reach;
 mod slabs;
@@ -23,16 +22,16 @@ use ottla_base::ids::Offset;
 use reach::Reach;
 use slabs::{SHARED_BYTES, Slabs};
 
-/// What a batch takes besides its bytes, and how much of that is not counted.
+/// The memory overhead of a cached batch, and the total overhead that is not counted against the bound.
 const ENTRY_BYTES: usize = 128;
 const SPARE_BYTES: usize = 1 << 20;
-/// Batches that are dropped at once, at least: the lock is short.
+/// Batches evicted per acquisition of the lock, unless an append needs more. It keeps the lock short.
 const DROPPED_AT_ONCE: usize = 64;
-/// Entries of `order` whose batches may be gone, besides as many as there are batches.
+/// `order` is compacted when its stale entries outnumber the cached batches by this many.
 const STALE_MAX: usize = 1024;
 
 struct Cached {
-    /// Bytes that were appended to the directory before it.
+    /// Bytes appended to the directory before this batch.
     at: u64,
     base: Offset,
     next: Offset,
@@ -41,7 +40,7 @@ struct Cached {
 
 struct CachedLogs {
     logs: HashMap<LogNumber, VecDeque<Cached>, RandomState>,
-    /// Logs in the order of their appends, each with `Cached::at`; some of these batches may be gone.
+    /// The log and `Cached::at` of every append, in order. Some of these batches may already be evicted.
     order: VecDeque<(LogNumber, u64)>,
     count: usize,
     bytes: usize,
@@ -57,11 +56,11 @@ pub struct TailCache {
     bytes_max: usize,
 }
 
-/// What a read finds here.
+/// The result of a cache lookup.
 pub enum Tail {
     /// Batches that begin with the one that holds the offset asked for.
     Hit(Vec<Bytes>),
-    /// The offset is older than what is kept.
+    /// The offset is older than the cached batches.
     Miss,
 }
 
@@ -73,7 +72,7 @@ impl TailCache {
         TailCache { state: Mutex::new(state), bytes_max }
     }
 
-    /// A batch in memory that may be changed and kept here: a copy, if it shares its memory with a request.
+    /// The batch in memory that may be modified and cached: a copy, if it shares its buffer with a request.
     pub fn unshared(&self, batch: Bytes) -> BytesMut {
         if !SHARED_BYTES.contains(&batch.len()) {
             return batch.into();
@@ -103,8 +102,8 @@ impl TailCache {
         state.trim(length);
     }
 
-    /// Lets the bound follow what readers need, and gives memory back that they do not. To be called every second;
-    /// `allowed` says how much a cache may hold that holds so many bytes now.
+    /// Adapts the bound to consumer lag and frees memory that is not needed. Call it every second. `allowed` maps a
+    /// cache's current size in bytes to the size that it may have.
     pub fn fit(&self, allowed: impl FnOnce(usize) -> usize) {
         let held = {
             let state = self.state.lock();
@@ -147,13 +146,12 @@ impl TailCache {
         Tail::Hit(found)
     }
 
-    /// A reader had to go to the disk, for what was appended `back` bytes ago.
+    /// Records that a reader went to disk for a batch appended `back` bytes ago.
     pub fn missed(&self, back: u64) {
         self.state.lock().reach.read(usize::try_from(back).unwrap_or(usize::MAX));
     }
 
-    /// Bytes that a read of `from..up_to` would give, at most `bytes_max`; `None` if the offset is older than what is
-    /// kept.
+    /// Bytes that a read of `from..up_to` would return, at most `bytes_max`; `None` if `from` is not cached.
     pub fn readable_bytes(&self, log: LogNumber, from: Offset, up_to: Offset, bytes_max: usize) -> Option<usize> {
         let state = self.state.lock();
         let batches = state.logs.get(&log)?;
@@ -171,7 +169,7 @@ impl TailCache {
         Some(bytes)
     }
 
-    /// The first offset of `log` that is kept.
+    /// The first cached offset of `log`.
     pub fn first_offset(&self, log: LogNumber) -> Option<Offset> {
         self.state.lock().logs.get(&log)?.front().map(|oldest| oldest.base)
     }
@@ -184,7 +182,7 @@ impl TailCache {
         }
     }
 
-    /// Drops the batches of `log` below `offset`: what is on disk now is not what was appended.
+    /// Evicts the batches of `log` below `offset`, after compaction has changed them on disk.
     pub fn forget_below(&self, log: LogNumber, offset: Offset) {
         let mut state = self.state.lock();
         let Some(batches) = state.logs.get_mut(&log) else { return };
@@ -207,8 +205,8 @@ impl CachedLogs {
         self.bytes > self.reach.kept_bytes() || self.bytes + self.count * ENTRY_BYTES > self.reach.bound() + SPARE_BYTES
     }
 
-    /// Drops the oldest batches until no more than what is to be kept is left, or `least` bytes and some batches are
-    /// gone. True if there is more to do.
+    /// Evicts the oldest batches until the cache is at its target size. Stops early, returning true, once `least` bytes
+    /// and [`DROPPED_AT_ONCE`] batches are evicted.
     fn trim(&mut self, least: usize) -> bool {
         let (mut count, end) = (0, self.bytes.saturating_sub(least));
         while self.is_too_much() {
@@ -234,13 +232,13 @@ impl CachedLogs {
         }
     }
 
-    /// These batches were taken out.
+    /// Updates the totals after `batches` were removed.
     fn gone(&mut self, batches: &VecDeque<Cached>) {
         self.count -= batches.len();
         self.bytes -= batches.iter().map(|cached| cached.batch.len()).sum::<usize>();
         if self.order.len() > 2 * self.count + STALE_MAX {
             let logs = &self.logs;
-            // What a log still has is its newest.
+            // A log's cached batches are its newest, so older entries are stale.
             let oldest = |log: LogNumber| logs.get(&log).and_then(VecDeque::front).map_or(u64::MAX, |cached| cached.at);
             self.order.retain(|(log, at)| *at >= oldest(*log));
         }

@@ -1,4 +1,4 @@
-//! What compaction does to a log: the writes; see [`crate::compaction`] for the reading.
+//! The writing side of log compaction; [`crate::compaction`] is the reading side.
 //!
 //! Invariants: only closed chunks are rewritten, so an append never meets a rewrite; batches, chunk rows and log state
 //! change in one atomic write, in the order of the lane. A rewrite of a chunk that was deleted meanwhile is dropped.
@@ -15,7 +15,7 @@ use ottla_base::ids::{Offset, WallMillis};
 use ottla_records::clean::Horizon;
 
 impl PartitionLog {
-    /// What could be cleaned now; `stable` is the last stable offset.
+    /// The range that is cleanable now; `stable` is the last stable offset.
     pub fn dirt(&self, rules: &DirtRules, stable: Offset, now_ms: WallMillis) -> Dirt {
         let from = if self.cleaned_to > self.state.log_end { 0 } else { self.cleaned_to };
         let live = self.closed.iter().chain([&self.state.open]).filter(|chunk| chunk.bytes > 0);
@@ -34,8 +34,9 @@ impl PartitionLog {
         Pass::new(self.home.engine.clone(), self.number, start, horizon, keys)
     }
 
-    /// Writes what a chunk becomes; `done` tells when it is on disk. A small chunk joins the one before it, if together
-    /// their records span at most `span_ms_max`. False, without a call of `done`, if there is nothing to write.
+    /// Writes a compacted chunk; `done` is called when it is on disk. A small chunk is merged into the previous one if
+    /// their timestamps span at most `span_ms_max`. Returns false, without calling `done`, if there is nothing to
+    /// write.
     pub fn replace(
         &mut self,
         rewrite: Rewrite,
@@ -51,7 +52,7 @@ impl PartitionLog {
             return Ok(false);
         }
         let mut write = Write::new();
-        // From the first gap on the log says that it may have some, also if this pass never ends.
+        // The log is marked as compacted with its first gap, in case this pass never finishes.
         self.put_cleaned(&mut write);
         for (base, anew) in rewrite.changes {
             match anew {
@@ -74,7 +75,7 @@ impl PartitionLog {
                 self.put_chunk(&new, &mut write);
             }
         }
-        // Before it is written: no reader finds the batches of before once another has found those of after.
+        // Evicted before the write, so that no reader gets the old batches after another has got the new ones.
         self.home.tail.forget_below(self.number, old.next_offset);
         self.state.bytes = (self.state.bytes + new.bytes).saturating_sub(old.bytes);
         self.put_state(&mut write);
@@ -87,7 +88,7 @@ impl PartitionLog {
         write.put(Family::State, key, state::encode_chunk(chunk));
     }
 
-    /// A pass has ended at `cleaned_to`: the next one begins here.
+    /// Records that a pass ended at `cleaned_to`, where the next one will start.
     pub fn finish_pass(
         &mut self,
         cleaned_to: Offset,
@@ -111,7 +112,7 @@ impl PartitionLog {
     }
 }
 
-/// Both chunks as one, if that is small and short enough. An empty one always fits.
+/// The two chunks merged, if the result is within the limits of size and time span. An empty chunk always merges.
 fn joined(before: &Chunk, chunk: &Chunk, span_ms_max: i64) -> Option<Chunk> {
     let bytes = before.bytes + chunk.bytes;
     let apart_ms = chunk.max_timestamp.saturating_sub(before.max_timestamp).saturating_abs();

@@ -1,9 +1,10 @@
-//! What a follower does to a log: takes over the leader's batches verbatim, gives up what the leader does not have, and
-//! begins anew where the leader's log starts.
+//! A follower's operations on a log: appending the leader's batches verbatim, truncating what the leader does not have,
+//! and truncating fully to start at the leader's log start.
 //!
-//! Invariants: batches keep the leader's offsets and epochs, and neither of them ever falls; what does not fit is
-//! refused before anything changes. A truncation is one atomic write: batches, chunks, epochs, producers and log state.
-//! It is prepared off the lock, because it reads, and takes effect only on the log it was prepared for.
+//! Invariants: batches keep the leader's offsets and epochs, neither of which ever decreases; batches that violate this
+//! are refused before anything changes. A truncation is one atomic write: batches, chunks, epochs, producers and log
+//! state. It is prepared outside the lock, because that reads from disk, and is applied only if the log has not changed
+//! since.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -22,27 +23,27 @@ use ottla_base::ids::{KafkaUuid, LeaderEpoch, Offset, ProducerId, WallMillis};
 use ottla_base::sabotage;
 use ottla_records::{BatchError, BatchHeader, EndMarker, MAGIC};
 
-/// How far back batches are read again for the producers that wrote behind a truncation. A producer that wrote nothing
-/// so far back is known by what is left of its last batches, or taken for a new one.
+/// How much of the log is replayed to rebuild the state of producers whose batches are truncated. A producer without a
+/// batch in that range keeps what remains of its cached batches, or counts as new.
 const REPLAYED_BYTES_MAX: u64 = 64 << 20;
 
 /// Why batches of a leader were not appended.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum FollowerRefused {
-    /// The bytes are damaged, or not what a leader may send; says what is wrong. Fetching them again may help.
+    /// The batches are corrupt or invalid, for the given reason. Fetching them again may help.
     Unsound(String),
     /// They begin before the end of this log.
     Overlap { base: Offset, log_end: Offset },
-    /// The directory has no room, or is offline.
+    /// The directory is full or offline.
     Storage(ErrorCode),
 }
 
-/// Whole batches of a leader, sound in themselves.
+/// Complete batches from a leader, validated but not yet compared with the log.
 pub struct FollowerBatches(Vec<(BatchHeader, Bytes, Option<EndMarker>)>);
 
 impl FollowerBatches {
-    /// Splits and checks what was fetched. Batches of epochs after `epoch`, in which they were asked for, are left out
-    /// (KAFKA-18723), and so is a last one that is not whole.
+    /// Splits and validates fetched bytes. Batches with a leader epoch after `epoch`, that of the fetch, are dropped
+    /// (KAFKA-18723), and so is an incomplete last batch.
     pub fn check(fetched: Bytes, epoch: LeaderEpoch) -> Result<FollowerBatches, FollowerRefused> {
         let mut sound: Vec<(BatchHeader, Bytes, Option<EndMarker>)> = Vec::new();
         let (mut end, mut newest) = (0, 0);
@@ -95,18 +96,18 @@ pub struct TruncationPlan {
     log_end: Offset,
     /// The last chunks that begin below `to`, closed or open: the newest, and the one before it.
     last: [Option<Chunk>; 2],
-    /// Where the producers' batches are read again from.
+    /// The offset from which producer state is replayed.
     replay_from: Offset,
 }
 
-/// A truncation with everything that it needs.
+/// A truncation whose disk reads are done.
 pub struct PreparedTruncation {
     /// The end of the log before it.
     log_end: Offset,
     /// The new end: `to`, or the start of the batch that holds it.
     to: Offset,
     found: Option<Chunk>,
-    /// What is left of that chunk.
+    /// The part of that chunk that remains.
     rest: Option<Chunk>,
     touched: BTreeSet<ProducerId>,
     replayed: Producers,
@@ -168,12 +169,12 @@ impl PartitionLog {
         Ok(())
     }
 
-    /// Takes note that everything below `high_watermark` is committed: transactions that ended there are stable.
+    /// Records that everything below `high_watermark` is committed: transactions that ended there are stable.
     pub fn note_high_watermark(&mut self, high_watermark: Offset) {
         self.producers.release_completed(high_watermark);
     }
 
-    /// Stores the end of the log as its high watermark: for the one replica that a recovery goes on with.
+    /// Stores the log end as the high watermark, on the one replica that survives in a recovery.
     pub fn commit_all(&mut self) -> Result<(), StorageFailure> {
         let mut write = Write::new();
         self.state.high_watermark = self.state.log_end;
@@ -214,8 +215,8 @@ impl PartitionLog {
         self.closed.iter().chain([&self.state.open]).rev().filter(move |chunk| chunk.base_offset < to).copied()
     }
 
-    /// Truncates the log; `done` tells when that is on disk. `None`, without a call of `done`, if the log is no longer
-    /// what it was when this was planned. Else the new end.
+    /// Truncates the log and returns the new end; `done` is called when that is on disk. Returns `None`, without
+    /// calling `done`, if the log has changed since the truncation was planned.
     pub fn truncate(
         &mut self,
         truncation: PreparedTruncation,
@@ -264,7 +265,7 @@ impl PartitionLog {
         Ok(Some(to))
     }
 
-    /// Gives up everything: the log is empty and begins at `offset` (Kafka's `truncateFullyAndStartAt`).
+    /// Empties the log and makes it start at `offset` (Kafka's `truncateFullyAndStartAt`).
     pub fn restart_at(
         &mut self,
         offset: Offset,
@@ -291,7 +292,7 @@ impl PartitionLog {
         self.home.engine.submit(write.when_done(done))
     }
 
-    /// What compaction saw from `to` on is gone.
+    /// Lowers the first dirty offset to `to` after a truncation.
     fn forget_cleaned(&mut self, to: Offset, write: &mut Write) {
         if self.cleaned_to > to {
             self.cleaned_to = to;
@@ -361,7 +362,7 @@ impl TruncationPlan {
             rest.max_timestamp = rest.max_timestamp.max(header.max_timestamp);
         })?;
         if rest.bytes > 0 && rest.max_timestamp < 0 {
-            // Records without a timestamp: their arrival is not known any more, only that it was not later.
+            // Records without a timestamp: the old chunk's timestamp is an upper bound for their arrival.
             rest.max_timestamp = chunk.max_timestamp;
         }
         Ok(rest)

@@ -1,11 +1,10 @@
-//! A log's move to another directory of the same broker (KIP-113): a future log becomes what the log is, and takes its
-//! place.
+//! Moving a log to another data directory of the same broker (KIP-113): a future log copies it, then replaces it.
 //!
-//! Invariants: the future log is a prefix of the log it copies, or says by its epochs where it is not. It holds the
-//! log's batches verbatim, in chunks of its own; what no batch tells (producers, epochs without records, what
-//! compaction has seen) it takes over when it takes the log's place. That is one atomic write, behind every batch it
-//! has: before it is on disk the log counts, after it the future log. Reading goes on off the lock; what was read
-//! counts only if the log is still what it was.
+//! Invariants: the future log is a prefix of its source, or its epochs show where it diverges. It holds the source's
+//! batches verbatim, in chunks of its own. State that batches do not carry (producers, epochs without records, the
+//! first dirty offset) is copied at the swap. The swap is one atomic write, queued after all batches: until it is on
+//! disk the source is current, afterwards the future log. Batches are read outside the lock, and are appended only if
+//! the source still has them.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -26,25 +25,25 @@ use ottla_records::{BatchHeader, NO_TIMESTAMP};
 
 /// Bytes that are copied in one step.
 const STEP_BYTES: usize = 1 << 20;
-/// Bytes that may be copied under the partition's lock: the end of a log that is written to all the time.
+/// Bytes that may be copied under the partition's lock, to catch up with a log that is written continuously.
 const REST_BYTES_MAX: usize = 1 << 20;
 
-/// What a copy has to do next.
+/// The next step of a future log.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum CopyStep {
-    /// Begin anew, here: nothing that it has is in the log.
+    /// Truncate fully and start at this offset: the copy shares nothing with the source.
     Restart(Offset),
-    /// Give up what lies below, as the log did.
+    /// Raise the log start to this offset, as the source did.
     Raise(Offset),
-    /// Give up what follows: it is not in the log any more.
+    /// Truncate to this offset: the source no longer has the later records.
     Truncate(Offset),
-    /// Copy what follows.
+    /// Copy the batches from this offset on.
     Copy(Offset),
-    /// Nothing: it is what the log is.
+    /// Nothing to do: the copy has caught up.
     Level,
 }
 
-/// From where to where a log goes, and in which epochs.
+/// The offset range and leader epochs of a log.
 #[derive(Clone, Copy, Debug)]
 pub struct Extent<'a> {
     pub start: Offset,
@@ -70,9 +69,9 @@ pub fn next_step(log: Extent<'_>, copy: Extent<'_>) -> CopyStep {
 
 /// Batches that were read from a log to be copied.
 pub struct Copied {
-    /// What the log must still have, and what the copy must end at.
+    /// The first offset. The source must still have it, and the copy must end there.
     from: Offset,
-    /// Where the copy ends with them: the end of the last one, or behind a gap.
+    /// The copy's end after the append: the end of the last batch, or of a gap left by compaction.
     to: Offset,
     batches: Vec<(BatchHeader, Bytes)>,
     /// The aborted transactions that end in them.
@@ -97,7 +96,7 @@ impl Copied {
     }
 }
 
-/// A step of copying, to be run off the lock.
+/// The disk read of one copy step, to be run outside the partition's lock.
 pub struct CopyRead {
     home: Arc<LogHome>,
     number: LogNumber,
@@ -150,7 +149,7 @@ impl PartitionLog {
         log
     }
 
-    /// What it is to its partition.
+    /// The log's role in a replica move.
     pub fn role(&self) -> LogRole {
         self.role
     }
@@ -159,7 +158,7 @@ impl PartitionLog {
         Extent { start: self.state.log_start, end: self.state.log_end, epochs: &self.epochs }
     }
 
-    /// From now on a settled log in the directory `to` counts, as soon as there is one.
+    /// Marks the log as leaving: a current log in the directory `to` supersedes it as soon as one exists.
     pub fn leave(
         &mut self,
         to: KafkaUuid,
@@ -168,7 +167,7 @@ impl PartitionLog {
         self.stand(LogRole::Leaving { to }, done)
     }
 
-    /// It is the partition's log, whatever there is elsewhere.
+    /// Marks the log as the partition's current log, regardless of copies elsewhere.
     pub fn settle(
         &mut self,
         done: impl FnOnce(Result<(), StorageFailure>) + Send + 'static,
@@ -195,15 +194,15 @@ impl PartitionLog {
         }
     }
 
-    /// Prepares to read what a copy lacks from `from` on, below `up_to`, which is on disk.
+    /// Prepares a disk read of `from..up_to` for a copy. The range must be on disk.
     pub fn plan_copy(&self, from: Offset, up_to: Offset) -> CopyRead {
         CopyRead { home: self.home.clone(), number: self.number, epochs: self.epochs.clone(), from, up_to }
     }
 
-    /// Everything that a copy lacks from `from` on, if it is little and in memory.
+    /// The batches from `from` to the log end, if they are few and in the tail cache.
     pub fn rest(&self, from: Offset) -> Option<Copied> {
         let (to, mut bytes) = (self.state.log_end, 0);
-        // A miss makes the tail cache keep more, which a copy that is far behind is not worth.
+        // A miss would grow the tail cache, which is not worthwhile for a copy that is far behind.
         for chunk in self.closed.iter().chain([&self.state.open]).rev().take_while(|chunk| chunk.next_offset > from) {
             bytes += chunk.bytes;
             if bytes > REST_BYTES_MAX as u64 + 2 * CHUNK_BYTES {
@@ -216,8 +215,9 @@ impl PartitionLog {
         (reached == to).then_some(rest)
     }
 
-    /// Appends what was read of `log` to this copy of it; `done` tells when that is on disk. False, without a call of
-    /// `done`, if one of the two is no longer what it was. With `hot`, consumers may read it at once.
+    /// Appends batches read from `log` to this copy; `done` is called when they are on disk. Returns false, without
+    /// calling `done`, if either log has changed since the read. With `hot`, the batches also enter the tail cache, so
+    /// that consumers can read them at once.
     pub fn append_copied(
         &mut self,
         log: &PartitionLog,
@@ -252,7 +252,7 @@ impl PartitionLog {
             if hot {
                 self.home.tail.push(self.number, base, next, batch.clone());
             }
-            // Its CRC was compared when it was read, or when it arrived.
+            // Its CRC was verified when it was read, or when it arrived.
             write.put_checked(keys::batch(self.number, base), batch);
         }
         for transaction in aborted {
@@ -269,13 +269,13 @@ impl PartitionLog {
         submitted.map(|()| true).map_err(|_| ErrorCode::KafkaStorageError)
     }
 
-    /// The time of arrival of a batch whose records have none.
+    /// The arrival time of a batch whose records have no timestamp.
     fn arrival_of(&self, base: Offset) -> WallMillis {
         let after = self.closed.partition_point(|chunk| chunk.next_offset <= base);
         self.closed.get(after).map_or(self.state.open.max_timestamp, |chunk| chunk.max_timestamp)
     }
 
-    /// Makes the producers of this copy those of `log`. Done ahead, it leaves little to be written later.
+    /// Copies the producer state of `log`. Doing so ahead of the swap keeps the swap's write small.
     pub fn adopt_producers(
         &mut self,
         log: &PartitionLog,
@@ -299,7 +299,7 @@ impl PartitionLog {
         }
     }
 
-    /// Takes the place of `log`, of which this is a copy to the end; `done` tells when that is on disk.
+    /// Makes this complete copy of `log` the current log; `done` is called when that is on disk.
     pub fn take_place_of(
         &mut self,
         log: &PartitionLog,

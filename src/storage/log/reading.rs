@@ -1,8 +1,9 @@
-//! What a log reads from disk, off the partition's lock: batches for a fetch, records by their timestamps.
+//! A log's disk reads, which run outside the partition's lock: batches for a fetch, and lookups by timestamp.
 //!
-//! Invariants: a batch leaves here only if it is, byte for byte, the one that was appended under its key: its CRC
-//! covers what the producer wrote; its base offset is compared with the key, its length with the row, its leader epoch
-//! with the history. A batch that is not is told as corrupt, each time that it is read, and is never given out.
+//! Invariants: a batch is returned only if it is, byte for byte, the one that was appended under its key. Its CRC
+//! covers what the producer wrote; its base offset is compared with the key, its length with the row, and its leader
+//! epoch with the epoch history. A batch that fails a check is reported as corrupt on every read, and is never
+//! returned.
 
 use std::sync::Arc;
 
@@ -19,18 +20,18 @@ use ottla_base::error::ErrorCode;
 use ottla_base::ids::{LeaderEpoch, Offset, WallMillis};
 use ottla_records::BatchHeader;
 
-/// Why a read gave nothing.
+/// Why a read failed.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum ReadFailure {
-    /// The disk does not give the bytes.
+    /// The disk returned an error.
     Offline(StorageFailure),
-    /// The bytes are not those that were written; says which.
+    /// The data is corrupt; the text says where.
     Corrupt(String),
 }
 
 impl ReadFailure {
-    /// What a client is told. Kafka's consumer ends with an exception at the first (`FetchCollector`), as it does if it
-    /// finds a wrong CRC itself, and tries again after the other.
+    /// The error code for the client. Kafka's consumer throws on `CorruptMessage` (`FetchCollector`), as it does for a
+    /// wrong CRC that it finds itself, and retries on `KafkaStorageError`.
     pub fn code(&self) -> ErrorCode {
         match self {
             ReadFailure::Corrupt(_) => ErrorCode::CorruptMessage,
@@ -54,7 +55,7 @@ impl From<StorageFailure> for ReadFailure {
     }
 }
 
-/// The rest of a read, when it has to go to disk: run it off the lock and off the async workers.
+/// A read that has to go to disk. Run it outside the partition's lock and off the async workers.
 pub struct ColdRead {
     pub(super) home: Arc<LogHome>,
     pub(super) number: LogNumber,
@@ -84,14 +85,14 @@ pub struct TimestampLookup {
 }
 
 impl ColdRead {
-    /// Reads from disk, for a reader of committed records: also the aborted transactions that it has to know. Blocking.
+    /// Reads from disk for a `read_committed` consumer: the batches and their aborted transactions. Blocking.
     pub fn run_committed(&self) -> Result<(Batches, Vec<AbortedTransaction>), ReadFailure> {
         let batches = self.run()?;
         let Some(last) = batches.last().filter(|_| self.may_have_aborted) else { return Ok((batches, Vec::new())) };
         let last = BatchHeader::parse(last).map_err(|error| ReadFailure::Corrupt(error.to_string()))?;
         let mut search = AbortedSearch::new(last.next_offset());
         visit_aborted(&self.home.engine, self.number, (self.from, Offset::MAX), &mut |aborted| search.visit(aborted))?;
-        // Records that were deleted since they were read have taken their aborted transactions with them.
+        // If the batches were deleted since they were read, so were their aborted transactions: return nothing.
         let state = self.home.engine.value(Family::State, &keys::of_log(RowKind::Log, self.number))?;
         let is_there = |state: LogState| state.log_start <= self.from && state.log_end >= last.next_offset();
         match state.as_deref().and_then(LogState::decode).is_some_and(is_there) {
@@ -107,7 +108,7 @@ impl ColdRead {
         let (mut bytes, mut broken) = (0, None);
         let at = keys::batch(self.number, self.from);
         let back = self.home.engine.batches_from_floor(range, at, self.bytes_max, &mut |key, value| {
-            // It costs least here: the bytes go to the socket next.
+            // The check is cheapest here, since the bytes are copied to the socket next.
             let header = match self.check(key, &value) {
                 Ok(header) => header,
                 Err(reason) => {
@@ -137,7 +138,7 @@ impl ColdRead {
     fn check(&self, key: &[u8], value: &[u8]) -> Result<BatchHeader, String> {
         let whole = |value: &[u8]| self.home.engine.check_read(value, ottla_records::crc_matches);
         let header = sound_batch_by(self.number, key, value, whole)?;
-        // The history begins with the log, perhaps in the middle of its first batch.
+        // The last offset is used because the history starts at the log start, which may be inside the first batch.
         match self.epochs.epoch_of(header.last_offset()) {
             Some(epoch) if epoch != header.leader_epoch => {
                 let (base, found) = (header.base_offset, header.leader_epoch);
@@ -168,8 +169,8 @@ pub(crate) fn visit_aborted(
     }
 }
 
-/// Checks that a stored value is the batch its key says, with every byte that its producer wrote. The leader epoch is
-/// not covered: see [`Epochs`].
+/// Checks that a stored value is the batch that its key names, and that its CRC matches. The CRC does not cover the
+/// leader epoch: see [`Epochs`].
 pub(crate) fn sound_batch(number: LogNumber, key: &[u8], value: &[u8]) -> Result<BatchHeader, String> {
     sound_batch_by(number, key, value, ottla_records::crc_matches)
 }
@@ -213,7 +214,7 @@ impl TimestampLookup {
 
     /// The first record with the largest timestamp (KIP-734). Blocking.
     ///
-    /// What a chunk says of itself is an upper bound: the record it is of may lie below the log start, or be gone.
+    /// A chunk's largest timestamp is only an upper bound: its record may be below the log start, or compacted away.
     pub fn largest(&self) -> Result<Option<FoundRecord>, ReadFailure> {
         let mut chunks: Vec<&Chunk> = self.chunks.iter().filter(|chunk| chunk.max_timestamp >= 0).collect();
         chunks.sort_by_key(|chunk| (std::cmp::Reverse(chunk.max_timestamp), chunk.base_offset));

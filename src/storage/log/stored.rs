@@ -1,7 +1,7 @@
-//! Taking up the logs that a directory holds: their rows are read, no batch is.
+//! Loading the logs of a data directory at startup. Only state rows are read, no batches.
 //!
-//! Rows of one kind lie side by side, whatever log they belong to. So each kind is read once from end to end: a look
-//! for each log would cost a start with many partitions most of its time, and most of them have no such rows.
+//! Rows of one kind are adjacent, whichever log they belong to, so each kind is scanned once. A lookup per log would
+//! dominate startup with many partitions, most of which have no such rows.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -15,7 +15,7 @@ use crate::producers::Producers;
 use crate::state::{self, LogRole, LogState};
 use ottla_base::ids::Offset;
 
-/// What is stored of logs besides their state, by the number of the log.
+/// The rows of all logs other than their state rows, by log number.
 #[derive(Default)]
 struct LogRows {
     epochs: BTreeMap<LogNumber, Epochs>,
@@ -28,7 +28,7 @@ struct LogRows {
 }
 
 impl PartitionLog {
-    /// Takes up every log of a directory. Blocking.
+    /// Loads every log of a directory. Blocking.
     pub fn open_all(home: &Arc<LogHome>) -> Result<Vec<PartitionLog>, StorageFailure> {
         let mut rows = LogRows::read(home)?;
         let mut logs = Vec::new();
@@ -86,7 +86,7 @@ impl LogRows {
     }
 }
 
-/// The logs that have rows of a kind. There may be very many such rows: only the first of each log is looked at.
+/// The logs that have rows of a kind. There may be very many such rows, so only the first of each log is read.
 fn logs_with(home: &LogHome, kind: RowKind) -> Result<BTreeSet<LogNumber>, StorageFailure> {
     let (mut from, end) = keys::kind_range(kind);
     let mut found = BTreeSet::new();
@@ -102,10 +102,10 @@ fn logs_with(home: &LogHome, kind: RowKind) -> Result<BTreeSet<LogNumber>, Stora
     }
 }
 
-/// What is told of a row: its log, its key, its value. It says whether it could be read.
+/// A visitor that gets a row's log number, key and value, and returns false if the row is malformed.
 type VisitRow<'a> = dyn FnMut(LogNumber, &[u8], &[u8]) -> bool + 'a;
 
-/// Shows every row of a kind.
+/// Visits every row of a kind.
 fn visit(home: &LogHome, kind: RowKind, what: &str, take: &mut VisitRow<'_>) -> Result<(), StorageFailure> {
     let mut broken = None;
     home.engine.scan(Family::State, keys::kind_range(kind), &mut |key, row| {

@@ -1,7 +1,7 @@
-//! The producers after their log was cut (Kafka's `ProducerStateManager.truncateAndReload`). Pure.
+//! Rebuilding producer state after a log truncation (Kafka's `ProducerStateManager.truncateAndReload`). Pure.
 //!
-//! Invariant: of a producer that wrote nothing behind the cut, nothing changes. Of the others exactly that is known
-//! which the batches before the cut say, as far back as they were read again.
+//! Invariant: a producer without truncated batches is unchanged. The state of any other producer comes from the batches
+//! before the truncation point, as far back as they were replayed.
 
 use std::collections::BTreeSet;
 
@@ -10,8 +10,8 @@ use ottla_base::ids::{Offset, ProducerId};
 use ottla_records::NO_TIMESTAMP;
 
 impl Producers {
-    /// The log now ends at `to`. `touched` wrote behind it; `replayed` has noted the batches before it again, not
-    /// necessarily from the log's start.
+    /// Rewinds to `to`, the new log end. `touched` are the producers with truncated batches. `replayed` is the state
+    /// from replaying the batches before `to`, not necessarily from the log start.
     pub fn rewind(&mut self, to: Offset, touched: &BTreeSet<ProducerId>, mut replayed: Producers) {
         for &id in touched {
             let held = self.producers.remove(&id).map(|held| held.before(to));
@@ -26,11 +26,11 @@ impl Producers {
 }
 
 impl Producer {
-    /// As far as it is of batches below `to`. Its last one lay behind.
+    /// The state without the batches at or after `to`, which include the producer's last one.
     fn before(mut self, to: Offset) -> Producer {
         self.last_timestamp = NO_TIMESTAMP;
         if let Some(ended) = self.ended.take_if(|ended| ended.marker_offset >= to) {
-            // Its marker is gone: it is open again.
+            // Its marker was truncated, so the transaction is open again.
             self.txn_first_offset = Some(ended.first_offset);
         }
         self.batches.retain(|batch| batch.last_offset < to);
@@ -39,12 +39,12 @@ impl Producer {
     }
 }
 
-/// What was read again counts; where nothing of the producer was, what is left of the old. An empty rest says nothing:
-/// such a producer is new to the log.
+/// The replayed state takes precedence; without one, the remaining old state is used. If nothing remains, the producer
+/// counts as new to the log.
 fn merged(held: Option<Producer>, replayed: Option<Producer>) -> Option<Producer> {
     match (held, replayed) {
         (Some(held), Some(replayed)) => {
-            // A transaction may have begun before what was read again.
+            // A transaction may have begun before the replayed range.
             let began = held.txn_first_offset.or(replayed.txn_first_offset);
             let ended = held.ended.or(replayed.ended);
             Some(Producer { last_seen_ms: held.last_seen_ms, txn_first_offset: began, ended, ..replayed })

@@ -1,30 +1,31 @@
-//! How much of what was appended last is worth keeping: what readers of late would have found useful.
+//! The target size of the tail cache, derived from recent consumer lag.
 //!
-//! Pure. Distances are bytes that were appended to the directory since. A reader that comes back every so often, for
-//! all that was appended in between, reaches as far back each time: so the furthest counts until as much was appended
-//! as is kept. One that is further back than memory could hold counts only as one that may catch up.
+//! Pure. Lag is measured in bytes appended to the directory since the batch that was read. A consumer that polls
+//! periodically has the same lag each time, so the largest recent lag sets the cache size, until the cache has turned
+//! over once. A lag beyond what memory could hold raises the size only to the configured one, in case that consumer
+//! catches up.
 
-/// What is kept if there are no readers: consumers that keep up are never further behind.
+/// The size without readers. Consumers that keep up never lag more.
 pub(super) const KEPT_BYTES_MIN: usize = 4 << 20;
-/// After so many calls of [`Reach::fit`] without a reader no more than that is kept: a job that comes every few minutes
-/// is still served.
+/// After this many calls of [`Reach::fit`] without a read, the cache shrinks to its minimum. A job that runs every few
+/// minutes still finds its data cached.
 pub(super) const UNREAD_MAX: u32 = 600;
 
-/// How far back readers reach.
+/// Recent consumer lag, and the cache size that follows from it.
 pub(super) struct Reach {
-    /// What may be kept in any case.
+    /// The configured size, which is always allowed.
     own_bytes: usize,
-    /// What may be kept now: `own_bytes`, or more of idle memory.
+    /// The current limit: `own_bytes`, or more out of idle memory.
     bound: usize,
-    /// What is to be kept now.
+    /// The current target size.
     kept_bytes: usize,
-    /// The furthest that readers were back since `since`, of those that count in full.
+    /// The largest lag within the bound since `since`.
     furthest: usize,
-    /// The furthest of those that were beyond the bound since the last call of [`Reach::fit`].
+    /// The largest lag beyond the bound since the last call of [`Reach::fit`].
     beyond: usize,
-    /// Bytes that had been appended then.
+    /// The directory's appended bytes when the current window began.
     since: u64,
-    /// Calls of [`Reach::fit`] since a reader came.
+    /// Calls of [`Reach::fit`] since the last read.
     unread: u32,
 }
 
@@ -35,17 +36,17 @@ impl Reach {
         Reach { own_bytes, bound: own_bytes, kept_bytes, furthest: 0, beyond: 0, since: 0, unread: 0 }
     }
 
-    /// What is to be kept now.
+    /// The current target size.
     pub(super) fn kept_bytes(&self) -> usize {
         self.kept_bytes
     }
 
-    /// What may be kept now.
+    /// The current limit.
     pub(super) fn bound(&self) -> usize {
         self.bound
     }
 
-    /// A reader was `back` bytes from the end.
+    /// Records a read with a lag of `back` bytes.
     pub(super) fn read(&mut self, back: usize) {
         self.unread = 0;
         if back > self.bound {
@@ -55,7 +56,7 @@ impl Reach {
         self.count(back);
     }
 
-    /// A reader was so far from the end that it was not found here.
+    /// Records a cache miss, whose reader may catch up.
     pub(super) fn may_catch_up(&mut self) {
         self.unread = 0;
         self.count(self.own_bytes);
@@ -66,7 +67,8 @@ impl Reach {
         self.kept_bytes = self.kept_bytes.max(self.wanted(back));
     }
 
-    /// The directory's appends have come to `appended` bytes. Readers of long ago do not count any more.
+    /// Records that the directory's appends total `appended` bytes. Once the cache has turned over, older lag is
+    /// forgotten.
     pub(super) fn appended(&mut self, appended: u64) {
         if appended - self.since >= self.kept_bytes.max(self.own_bytes) as u64 {
             self.kept_bytes = self.wanted(self.furthest);
@@ -74,7 +76,7 @@ impl Reach {
         }
     }
 
-    /// Lets the bound follow `allowed`, which says what may be held now, if readers need more than `own_bytes`.
+    /// Sets the bound to `allowed`, the memory available now. It is `None` unless readers need more than `own_bytes`.
     pub(super) fn fit(&mut self, allowed: Option<usize>) {
         self.bound = allowed.unwrap_or(0).max(self.own_bytes);
         let beyond = std::mem::take(&mut self.beyond);
@@ -93,7 +95,7 @@ impl Reach {
         self.beyond > 0 || self.kept_bytes >= self.own_bytes
     }
 
-    /// What is kept for a reader that is `back` bytes from the end: twice as much, and of much a quarter more.
+    /// The size for a lag of `back` bytes: twice the lag up to `own_bytes`, and at least a quarter more than the lag.
     fn wanted(&self, back: usize) -> usize {
         let ample = back.saturating_mul(2).min(self.own_bytes);
         ample.max(back.saturating_add(back / 4)).max(KEPT_BYTES_MIN).min(self.bound)

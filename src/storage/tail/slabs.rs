@@ -1,10 +1,10 @@
-//! The memory of appended batches: slabs that are filled one after the other, and used again in the same order.
+//! The slab allocator of the tail cache: slabs are filled one after the other, and reused in the same order.
 //!
-//! An allocation for each batch is freed long afterwards, mostly by another thread. The allocator then hands out fresh
-//! pages and returns the old ones to the kernel, which costs more than to copy the batch.
+//! A separate allocation per batch would be freed much later, mostly by another thread. The allocator would then keep
+//! taking fresh pages and returning old ones to the kernel, which costs more than copying the batch.
 //!
-//! Invariants: a slab is used again only when no batch in it is referred to. A batch keeps its whole slab alive, so
-//! small ones have an allocation of their own.
+//! Invariants: a slab is reused only when none of its batches is referenced. A batch keeps its whole slab alive, so
+//! small batches get an allocation of their own.
 
 use std::collections::VecDeque;
 use std::ops::RangeInclusive;
@@ -12,9 +12,9 @@ use std::ops::RangeInclusive;
 use bytes::BytesMut;
 
 const SLAB_BYTES: usize = 512 << 10;
-/// Sizes of batches that share slabs. The rest of a slab that the next batch does not fit into is an eighth at most.
+/// The sizes of batches that go into slabs. At most an eighth of a slab stays unused at its end.
 pub(super) const SHARED_BYTES: RangeInclusive<usize> = SLAB_BYTES / 64..=SLAB_BYTES / 8;
-/// Slabs that are kept besides those that the cache fills.
+/// Slabs that are kept beyond those that the cache fills.
 const SPARE_SLABS: usize = 2;
 
 #[derive(Default)]
@@ -24,7 +24,7 @@ pub(super) struct Slabs {
 }
 
 impl Slabs {
-    /// An empty buffer with room for `bytes`, a size of [`SHARED_BYTES`]. The cache holds `cached_bytes`.
+    /// An empty buffer with capacity `bytes`, which is within [`SHARED_BYTES`]. The cache holds `cached_bytes`.
     pub(super) fn take(&mut self, bytes: usize, cached_bytes: usize) -> BytesMut {
         let mut slab = self.rests.pop_back_if(|rest| rest.capacity() >= bytes).unwrap_or_else(|| {
             let unused = self.rests.pop_front_if(|oldest| oldest.try_reclaim(SLAB_BYTES));
@@ -35,8 +35,7 @@ impl Slabs {
         slab
     }
 
-    /// Forgets the oldest slabs if there are more than a cache of `cached_bytes` fills. Each is freed with its last
-    /// batch.
+    /// Releases the oldest slabs beyond those that a cache of `cached_bytes` needs. Each is freed with its last batch.
     pub(super) fn shrink_to(&mut self, cached_bytes: usize) {
         let needed = cached_bytes / (SLAB_BYTES - SHARED_BYTES.end()) + SPARE_SLABS;
         self.rests.drain(..self.rests.len().saturating_sub(needed));
