@@ -1,12 +1,12 @@
-//! The memory that requests in flight may take together.
+//! The memory budget of all requests in flight.
 //!
-//! A request is charged from the arrival of its bytes until its response was written; a client that announces a large
-//! frame and sends little is charged for little. Small frames never wait: the number of connections bounds them. Larger
-//! ones wait for room before each piece. Half-received frames could then hold all of the room while each waits for
-//! more, so one frame at a time may exceed the limit; it has to arrive soon.
+//! A request is charged from the arrival of its bytes until its response is written, so a client that announces a large
+//! frame and sends little is charged little. Small frames never wait: the number of connections bounds them. Larger
+//! frames wait for budget before each piece. Half-received frames could then hold the whole budget and deadlock, so one
+//! frame at a time may exceed the limit; that frame has to arrive soon.
 //!
 //! Invariants: used = Σ charges; used ≤ limit + small frames + one piece per connection + one overdrawn frame. A charge
-//! ends when it is dropped.
+//! is released when it is dropped.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -59,13 +59,13 @@ impl Charge {
         self.bytes += more;
     }
 
-    /// Raises the charge to `bytes` as soon as there is any room, or at once if it holds the permit to exceed the
+    /// Raises the charge to `bytes` as soon as any budget is free, or at once if it holds the permit to exceed the
     /// limit.
     pub async fn grow_to(&mut self, bytes: usize) {
         let inner = Arc::clone(&self.budget.0);
         let more = bytes.saturating_sub(self.bytes);
         loop {
-            // Made before the look at the room: what is freed in between wakes it all the same.
+            // Created before the budget is read, so that a release in between is not missed.
             let freed = inner.freed.notified();
             if self.overdraft.is_some() {
                 return self.raise_to(bytes);
@@ -93,10 +93,10 @@ impl Charge {
 impl Drop for Charge {
     fn drop(&mut self) {
         let inner = &self.budget.0;
-        // The permit goes back before anyone is woken to look for it.
+        // The permit is released before the waiters are woken to compete for it.
         let was_overdrawn = self.overdraft.take().is_some();
         let before = inner.used.fetch_sub(self.bytes, Ordering::AcqRel);
-        // No frame waits while there is room, so most charges end without a wake-up.
+        // No frame waits while budget is free, so most charges end without a wake-up.
         if was_overdrawn || before >= inner.limit {
             inner.freed.notify_waiters();
         }

@@ -1,31 +1,31 @@
-//! Work for new connections that follows without a break, as in a flood of them.
+//! Yielding during bursts of work for new connections, as in a connection flood.
 //!
-//! A worker that always has such work looks at no other socket, and keeps its processor for whole time slices while the
-//! lane waits for it. So it makes way every so often.
+//! A worker that always has such work polls no other socket, and keeps its CPU for whole time slices while the storage
+//! writer waits for one. It therefore yields periodically.
 //!
-//! Invariant: work that comes after a break never makes way, because on a busy machine that takes milliseconds.
+//! Invariant: the first work after an idle period does not yield, because a yield takes milliseconds on a busy machine.
 
 use std::time::Duration;
 
 use tokio::time::Instant;
 
-/// Work after which others go first.
+/// The amount of work after which the worker yields.
 const WORK_MAX: Duration = Duration::from_micros(120);
 /// A longer time without work ends a burst.
 const BREAK: Duration = Duration::from_millis(1);
 
-/// The work since the last break, and when it ended.
+/// The duration of the work in the current burst, and when its last step ended.
 #[derive(Default)]
 pub(super) struct Burst(Option<(Duration, Instant)>);
 
 impl Burst {
-    /// To be asked before more work: true if others go first, which counts as a break.
+    /// Call it before more work. True if the worker should yield first, which ends the burst.
     pub(super) fn must_make_way(&mut self, now: Instant) -> bool {
         self.0.take_if(|(_, ended)| now - *ended > BREAK);
         self.0.take_if(|(work, _)| *work >= WORK_MAX).is_some()
     }
 
-    /// Notes work that has just ended.
+    /// Records work that has just ended.
     pub(super) fn note(&mut self, work: Duration, now: Instant) {
         self.0 = Some((self.0.map_or(work, |(earlier, _)| earlier + work), now));
     }

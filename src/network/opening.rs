@@ -1,8 +1,8 @@
-//! What happens on a new connection before its first request: TLS, if the listener has it.
+//! The TLS handshake of a new connection, if its listener has TLS.
 //!
-//! A handshake is the one thing that costs the broker more than the client. Invariant: at most half of the processors
-//! compute handshakes at a time, however many have begun, so that a flood of them leaves the other half to clients that
-//! are known. A client that sends nothing holds up no other one.
+//! A handshake is the only step that costs the broker more than the client. Invariant: at most half of the CPUs compute
+//! handshakes at a time, however many have begun, so that a flood leaves the other half to authenticated clients. A
+//! client that sends nothing delays no other.
 
 use std::future::{Future, poll_fn};
 use std::pin::pin;
@@ -22,17 +22,16 @@ use ottla_api::principal::Principal;
 use ottla_base::env::{Duplex, Env};
 use ottla_security::listeners::ListenerSecurity;
 
-/// How long a client may take to be known: the handshake of TLS, and then its login. Kafka gives it
-/// `connections.max.idle.ms`.
+/// The timeout for the TLS handshake, and then for SASL authentication. Kafka uses `connections.max.idle.ms`.
 pub(super) const LOGIN_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Most lines about failed handshakes that are logged in a second.
+/// Maximum number of failed handshakes logged per second.
 pub(super) const FAILURES_LOGGED_MAX: i32 = 100;
 
-/// A shorter step of a handshake has computed no key.
+/// A shorter step of a handshake did no key computation, and is not counted as work.
 const COMPUTING_MIN: Duration = Duration::from_micros(50);
 
-/// The turns of handshakes: as many are computed at a time.
+/// Limits how many handshakes compute at a time.
 pub(super) struct HandshakeTurns {
     turns: Semaphore,
     burst: Mutex<Burst>,
@@ -44,7 +43,7 @@ impl HandshakeTurns {
         HandshakeTurns { turns, burst: Mutex::default() }
     }
 
-    /// Does some work, and holds a turn only while it computes, not while it waits for the client.
+    /// Runs `work`, holding a permit only while it computes, not while it waits for the client.
     async fn run<T>(&self, env: &Env, work: impl Future<Output = T>) -> T {
         let mut work = pin!(work);
         loop {
@@ -62,14 +61,14 @@ impl HandshakeTurns {
             if let Poll::Ready(done) = step {
                 return done;
             }
-            // The work has seen to it that this task is woken.
+            // `work` has registered this task's waker.
             let mut was_woken = false;
             poll_fn(|_| if std::mem::replace(&mut was_woken, true) { Poll::Ready(()) } else { Poll::Pending }).await;
         }
     }
 }
 
-/// The stream on which requests come; `None` if the client does not get that far.
+/// The stream that carries requests; `None` if the handshake fails or the client was only probing the port.
 pub(super) async fn open(
     shared: &NetworkState,
     stream: Box<dyn Duplex>,
@@ -83,7 +82,7 @@ pub(super) async fn open(
     match opened.unwrap_or_else(|| Err("the client takes too long for its TLS handshake".into())) {
         Ok(None) => None,
         Ok(Some((stream, name))) => {
-            // A client that logs in by SASL is who it logs in as.
+            // On a SASL listener the principal comes from SASL, not from the certificate.
             if let Some(name) = name.filter(|_| connection.sasl.is_none()) {
                 connection.authenticated(Principal::user(&name));
             }

@@ -1,7 +1,7 @@
 //! Waiting for a rare event, such as a shutdown, in a task that is woken for every request.
 //!
-//! Each poll of such a wait takes a lock that all connections share. Here it has a waker of its own, and is polled only
-//! after that waker was used.
+//! Each poll of such a future takes a lock that all connections share. Here the future gets a waker of its own, and is
+//! polled only after that waker has fired.
 
 use std::future::poll_fn;
 use std::pin::pin;
@@ -21,7 +21,7 @@ impl Wake for EventWaker {
     }
 }
 
-/// The output of `event`.
+/// Awaits `event`, polling it only when it has woken the task.
 pub(super) async fn rare<T>(event: impl Future<Output = T>) -> T {
     let mut event = pin!(event);
     let mut registered: Option<Arc<EventWaker>> = None;

@@ -1,6 +1,7 @@
-//! The open connections, counted in all, by listener and by address; and which one is closed if there are too many.
+//! Counts of open connections in total, by listener and by address, and the choice of which to close if there are too
+//! many.
 //!
-//! Invariant: a slot ends when it is dropped, so that no way of ending a connection leaks it.
+//! Invariant: a slot is released when it is dropped, so that no way of ending a connection leaks it.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -10,7 +11,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
-/// The connections that are open. Cheap to clone: clones are one set.
+/// The open connections. Cheap to clone: clones share one set.
 #[derive(Clone, Default)]
 pub struct Slots(Arc<SlotsState>);
 
@@ -29,7 +30,7 @@ struct OpenConnections {
     by_ip: BTreeMap<IpAddr, usize>,
 }
 
-/// An open connection as it is counted; dropping it ends the counting.
+/// One connection's entry in the counts. Dropping it releases the entry.
 pub struct ConnectionSlot {
     slots: Slots,
     seat: u64,
@@ -38,7 +39,7 @@ pub struct ConnectionSlot {
     used: Arc<LastUse>,
 }
 
-/// What decides whether a connection is closed when there are too many.
+/// The data by which a connection is chosen for closing when there are too many.
 struct ClosingCandidate {
     listener: Arc<str>,
     used: Arc<LastUse>,
@@ -47,13 +48,13 @@ struct ClosingCandidate {
 /// When a connection was last used, and the signal that closes it. The connection shares it.
 #[derive(Default)]
 pub struct LastUse {
-    /// When its last request came; relaxed, because the order only has to be about right.
+    /// The time of its last request. Relaxed ordering suffices, since the LRU order may be approximate.
     last: AtomicU64,
     close: Notify,
 }
 
 impl LastUse {
-    /// Notes a request; `now` grows.
+    /// Records a request at the monotonic time `now`.
     pub fn touch(&self, now: u64) {
         self.last.store(now, Ordering::Relaxed);
     }
@@ -65,11 +66,11 @@ impl LastUse {
 }
 
 impl Slots {
-    /// Waits until fewer connections are open than there may be; `limits` says how many in all, and of this listener.
-    /// It is asked again whenever a connection has ended or [`Slots::reconsider`] was called.
+    /// Waits until the open connections are below both `limits`: the total, and that of this listener. `limits` is
+    /// called again whenever a connection ends or [`Slots::reconsider`] is called.
     pub async fn below(&self, listener: &str, limits: impl Fn() -> (usize, usize)) {
         loop {
-            // Made before the look at the count: a release in between wakes it all the same.
+            // Created before the count is read, so that a release in between is not missed.
             let released = self.0.released.notified();
             let (total_max, listener_max) = limits();
             {
@@ -82,7 +83,7 @@ impl Slots {
         }
     }
 
-    /// Has waiting listeners look at their limits again.
+    /// Makes waiting listeners check their limits again.
     pub fn reconsider(&self) {
         self.0.released.notify_waiters();
     }

@@ -6,7 +6,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-/// A counter that any task may move.
+/// A counter that any task may update.
 #[derive(Default, Debug)]
 pub struct Counter(AtomicU64);
 
@@ -37,13 +37,13 @@ pub struct ListenerStats {
     pub refused: Counter,
     /// Connections that ended, in any way.
     pub closed: Counter,
-    /// Connections that were closed because nothing moved for `connections.max.idle.ms`.
+    /// Connections that were closed after `connections.max.idle.ms` without traffic.
     pub idle_closed: Counter,
     /// Connections that ended because the code that served them panicked.
     pub panicked: Counter,
     /// Connections whose TLS handshake failed.
     pub failed_handshakes: Counter,
-    /// Frames that arrived whole.
+    /// Frames that were received completely.
     pub requests: Counter,
     /// Responses that were handed to the socket.
     pub responses: Counter,

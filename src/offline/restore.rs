@@ -1,7 +1,7 @@
-//! `ottla restore`: data directories from a backup.
+//! `ottla restore`: recreates data directories from a backup.
 //!
-//! Invariants: a backup is never changed, nor shares a file with what is restored; a directory gets its identity file
-//! last, so that a restore that broke off is no directory a broker would take.
+//! Invariants: the backup is never changed, and shares no file with the restored directories. A directory gets its
+//! `meta.properties` last, so that a broker does not accept the result of an interrupted restore.
 
 use std::fs;
 use std::io;
@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 use ottla_storage::backups::{self, Manifest};
 use ottla_storage::dirs::RESTORED;
 
-/// Puts the directories of the backup in `folder` into `targets`, which must be empty or not exist: as many as it has.
+/// Restores the backup in `folder` to `targets`: one for each of its directories, each empty or not yet existing.
 pub fn restore(folder: &Path, targets: &[PathBuf]) -> Result<Manifest, String> {
     let shown = folder.display();
     let manifest = Manifest::read(folder)?;
@@ -38,12 +38,12 @@ pub fn is_backup(folder: &Path) -> bool {
     folder.join(backups::MANIFEST).exists()
 }
 
-/// About the bytes of the files below these folders, while they may change.
+/// The approximate size of the files below `folders`, which may be changing.
 pub fn stored_bytes(folders: &[impl AsRef<Path>]) -> u64 {
     folders.iter().map(|folder| bytes_below(folder.as_ref(), u64::MAX)).sum()
 }
 
-/// As [`stored_bytes`], without the files that have another name elsewhere.
+/// As [`stored_bytes`], without hard-linked files.
 pub fn own_bytes(folder: &Path) -> u64 {
     bytes_below(folder, 1)
 }
@@ -60,7 +60,7 @@ fn bytes_below(folder: &Path, names_max: u64) -> u64 {
 fn put_back(source: &Path, target: &Path) -> io::Result<()> {
     const IDENTITY: &str = "meta.properties";
     copy_tree(source, target, &|name| name != IDENTITY)?;
-    // What was acknowledged since the backup is not here: the broker must not say that it is.
+    // Records acknowledged since the backup are missing, so the broker must not claim a clean shutdown.
     fs::write(target.join(RESTORED), [])?;
     backups::close_and_sync(target)?;
     fs::copy(source.join(IDENTITY), target.join(IDENTITY))?;

@@ -1,4 +1,4 @@
-//! The mechanisms of SASL that are built in, and the broker's side of an exchange.
+//! The built-in SASL mechanisms, and the server side of an exchange.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -9,7 +9,7 @@ use super::plain;
 use super::scram::{ScramCredential, ScramMechanism, ScramServer, ScramStep, ScramUser};
 use super::{Secret, scram};
 
-/// A way to log in.
+/// A SASL mechanism.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum SaslMechanism {
     Plain,
@@ -35,7 +35,7 @@ impl SaslMechanism {
         }
     }
 
-    /// The mechanism with this name, whose letters are capitals.
+    /// The mechanism with this upper-case name.
     pub fn named(name: &str) -> Option<SaslMechanism> {
         SaslMechanism::ALL.into_iter().find(|mechanism| mechanism.name() == name)
     }
@@ -47,11 +47,11 @@ impl fmt::Display for SaslMechanism {
     }
 }
 
-/// What an exchange needs from outside.
+/// The settings and randomness that an exchange needs.
 pub struct SaslInput {
     /// The users of PLAIN, with their passwords.
     pub plain_users: Arc<BTreeMap<String, Secret>>,
-    /// What OAUTHBEARER asks of tokens.
+    /// The validation rules for OAUTHBEARER tokens.
     pub token_rules: Option<Arc<TokenRules>>,
     /// Random text for SCRAM, without a comma.
     pub nonce: String,
@@ -59,7 +59,7 @@ pub struct SaslInput {
     pub disguise: Secret,
 }
 
-/// The broker's side of one login.
+/// The server side of one SASL authentication.
 pub enum SaslExchange {
     Plain(Arc<BTreeMap<String, Secret>>),
     Scram(Box<ScramServer>),
@@ -67,24 +67,24 @@ pub enum SaslExchange {
     OAuthBearer(Option<BearerServer>),
 }
 
-/// What follows from a token of the client.
+/// The result of processing one SASL message from the client.
 pub enum SaslStep {
-    /// The client has to send another token after this answer.
+    /// The server sends this challenge and expects another message.
     Continue(Vec<u8>),
-    /// The client is this user.
+    /// The client is authenticated as this user.
     Done {
         user: String,
         /// True if `user` is the id of a delegation token, with which the client logs in as its owner.
         is_token: bool,
         answer: Vec<u8>,
-        /// When what the client showed expires, in milliseconds since 1970.
+        /// When the client's credential expires, in milliseconds since 1970.
         expires_ms: Option<i64>,
     },
-    /// The client is refused.
+    /// Authentication failed.
     Refused {
         /// The reason, for the log.
         why: String,
-        /// What the client is told; a general sentence if `None`.
+        /// The error message for the client; a generic one if `None`.
         told: Option<String>,
     },
 }
@@ -101,7 +101,7 @@ impl SaslExchange {
         }
     }
 
-    /// Takes a token of the client. `credential` looks up a user of SCRAM, or a delegation token.
+    /// Processes one SASL message from the client. `credential` looks up a SCRAM user or a delegation token.
     pub fn receive(
         &mut self,
         token: &[u8],
@@ -162,7 +162,7 @@ mod tests {
         }
     }
 
-    /// Anything, or something like a message of one of the mechanisms.
+    /// Arbitrary bytes, or a near-valid message of one of the mechanisms.
     fn message() -> impl Strategy<Value = Vec<u8>> {
         let text = |pattern: &'static str| pattern.prop_map(String::into_bytes);
         prop_oneof![
@@ -175,7 +175,7 @@ mod tests {
     }
 
     proptest! {
-        /// With `PROPTEST_CASES` it runs for as long as one likes.
+        /// `PROPTEST_CASES` sets the length of the run.
         #[test]
         fn no_exchange_fails_whatever_is_sent(which in 0..4usize, is_signed: bool, messages in vec(message(), 1..4)) {
             let mechanism = SaslMechanism::ALL[which];

@@ -1,4 +1,4 @@
-//! Fetches the keys of identity providers: at the start, then regularly, and at once when a token has an unknown one.
+//! Fetches the JWKS of identity providers: at startup, periodically, and at once when a token names an unknown key.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -8,12 +8,12 @@ use ottla_config::file_of_url;
 use ottla_peer::web::{self, WebRequest};
 use ottla_security::token_keys::TokenKeys;
 
-/// How often a file is read again, and a provider is asked again that did not answer.
+/// The interval at which a JWKS file is read again, and a failed fetch is retried.
 const RETRY_PAUSE: Duration = Duration::from_secs(10);
-/// The shortest time between two questions to a provider, however many unknown keys are named.
+/// The minimum interval between two fetches, however many unknown keys tokens name.
 const PAUSE_MIN: Duration = Duration::from_secs(1);
 
-/// Fetches the keys; how many there are.
+/// Fetches the JWKS and returns the number of keys.
 pub(super) async fn renew(env: &Env, keys: &TokenKeys) -> Result<usize, String> {
     let read = match file_of_url(&keys.url).map(str::to_owned) {
         Some(path) => env.blocking(move || std::fs::read(path)).await.map(Into::into).map_err(|why| why.to_string()),
@@ -23,7 +23,7 @@ pub(super) async fn renew(env: &Env, keys: &TokenKeys) -> Result<usize, String> 
     keys.replace(&read.map_err(told)?).map_err(told)
 }
 
-/// Keeps the keys new, for ever.
+/// Refreshes the JWKS for as long as the broker runs.
 pub(super) async fn follow(env: Env, keys: Arc<TokenKeys>) {
     let regular = if file_of_url(&keys.url).is_some() { RETRY_PAUSE } else { keys.refresh };
     let mut pause = regular;

@@ -1,9 +1,9 @@
-//! The start of a node in the quorum: as the only voter, as one of a fixed list, or as its directory was formatted.
+//! Starting a node's Raft: as the only voter, as one of a static list, or as its directory was formatted.
 //!
-//! Invariant: a voter that lost its disk does not vote again in a term in which it has voted. A dynamic voter with a
-//! new directory is another voter. A static one is known by its node's id only: if its directory was not formatted by
-//! hand, it first asks every other voter, and begins only if none knows it. A voter with an empty log founds no quorum
-//! before it has asked the others (`founding`).
+//! Invariant: a voter that lost its disk does not vote twice in one term. A dynamic voter with a new directory has a
+//! new voter id. A static voter is identified by its node id alone, so unless its directory was formatted by hand, it
+//! first asks every other voter and starts only if none knows it. A voter with an empty log asks the others before it
+//! bootstraps a quorum (`founding`).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
@@ -40,29 +40,29 @@ use ottla_peer::{Address, Connector};
 /// How an operator confirms the empty directory of a static voter.
 const FORMAT_ADVICE: &str = "empty and format it (storage format)";
 
-/// What a quorum is started with.
+/// The settings and the store of a quorum node.
 pub struct QuorumOptions {
     pub store: Arc<dyn MetaStore>,
     pub node: BrokerId,
     /// The id of the directory the store is in.
     pub directory: KafkaUuid,
-    /// The cluster this node was told to belong to; zero if it was told none.
+    /// The configured cluster id; zero if none is configured.
     pub cluster_id: KafkaUuid,
     pub initial_voters: InitialVoters,
     /// This node's entry in the membership.
     pub member: Member,
     /// This controller joins the voters by itself.
     pub auto_join: bool,
-    /// Where other controllers may be found, by the settings.
+    /// The configured addresses of other controllers.
     pub seeds: Vec<Address>,
     pub timing: Timing,
-    /// The log is replaced by a snapshot when it is heavier than this, and than the last snapshot.
+    /// A snapshot replaces the log when the log is larger than this and than the last snapshot.
     pub snapshot_log_bytes: u64,
 }
 
 impl RaftNode {
-    /// Starts this node on a fresh store or on the one it left. The only voter of its quorum leads when this returns;
-    /// one of several has just begun to look for the others.
+    /// Starts this node on a new or an existing store. A sole voter is the leader when this returns; one of several
+    /// voters has only begun to contact the others.
     pub async fn start(connector: &Connector, options: QuorumOptions) -> Result<RaftNode, StartError> {
         let env = connector.env();
         let QuorumOptions { initial_voters, member, timing, snapshot_log_bytes, .. } = options;
@@ -116,7 +116,7 @@ impl RaftNode {
         Ok(quorum)
     }
 
-    /// Begins a quorum, or resumes with the one that the store knows.
+    /// Bootstraps a quorum, or resumes the one in the store.
     async fn begin_or_resume(
         &self,
         initial: InitialVoters,
@@ -162,8 +162,9 @@ impl RaftNode {
         Ok(())
     }
 
-    /// `is_vouched_for`: this node cannot have lost a vote, or the operator takes that risk; unless only a script has
-    /// formatted the directory `unconfirmed`.
+    /// Starts a static voter with an empty log. `is_vouched_for` means that it cannot have lost a vote, or that the
+    /// operator accepts that risk. `unconfirmed` overrides this: it is the id of a directory that only a script has
+    /// formatted.
     fn begin_static(
         &self,
         mut voters: BTreeMap<BrokerId, Address>,
@@ -188,7 +189,7 @@ impl RaftNode {
         // Any other node is added by an operator, or joins by itself.
         let Some(member) = first.get(&me) else { return Ok(()) };
         if first.len() == 1 {
-            // The listener of this node does not answer yet.
+            // This node's own listener is not up yet, so it is left out.
             let is_own = |seed: &&Address| member.endpoints.iter().any(|own| own.address == **seed);
             let others: Vec<Address> = seeds.iter().filter(|seed| !is_own(seed)).cloned().collect();
             return if self.may_found_alone(&others).await { self.begin_alone(member.clone()).await } else { Ok(()) };
@@ -209,7 +210,7 @@ impl RaftNode {
         self.may_vote.store(true, Ordering::Release);
     }
 
-    /// True if the log has this node as a static voter, and its settings name no voters any more.
+    /// True if the log lists this node as a static voter, although the settings no longer list voters.
     fn was_static_voter(&self) -> bool {
         let was = self.voters().contains_key(&VoterId { directory: 0, ..self.sender.me });
         if was && self.image().features.level(KRAFT_VERSION) < 1 {
@@ -228,7 +229,7 @@ impl RaftNode {
         let named = |voters: &BTreeSet<VoterId>| voters.iter().map(VoterId::to_string).collect::<Vec<_>>().join(", ");
         let is_recovered = History::of(&image).is_some_and(|history| !history.recoveries.is_empty());
         let why = match initial_voters {
-            // The log says who they are, with or without this node.
+            // The log defines the voters, whether or not they include this node.
             InitialVoters::Named { .. } | InitialVoters::Dynamic { .. } => return Ok(()),
             InitialVoters::OnlyThisNode if voters.contains(&me) => return Ok(()),
             InitialVoters::OnlyThisNode => format!(
@@ -255,7 +256,7 @@ fn static_members(voters: &BTreeMap<BrokerId, Address>) -> BTreeMap<VoterId, Mem
     voters.keys().map(|node| (VoterId::new(*node, KafkaUuid::ZERO), Member::default())).collect()
 }
 
-/// What is read from disk before raft starts.
+/// The inputs for loading Raft's state from disk.
 struct Opening {
     connector: Connector,
     store: Arc<dyn MetaStore>,
@@ -295,13 +296,13 @@ fn config(timing: Timing) -> Result<Config, StartError> {
         // For the whole snapshot; each piece has a deadline of its own.
         install_snapshot_timeout: 120_000,
         enable_pre_vote: Some(true),
-        // On by default in the library. A leader sends entries before they are on its own disk, so the others may
-        // commit what a crash takes from it: in the same term again it would put other entries under the same log ids.
+        // On by default in openraft. A leader sends entries before they are on its own disk, so followers may commit
+        // entries that it loses in a crash. Resuming the same term, it would reuse their log ids for other entries.
         enable_leader_restore: Some(sabotage::on(sabotage::TermResumed)),
-        // Off by default in the library. A voter whose lost disk was replaced by one that its owner has formatted
-        // begins with nothing and is brought everything anew; one without a format does not begin
-        // (`is_unknown_to`). Only what the leader believes of that voter goes back, nothing that is committed.
-        // That it may have voted before is the operator's risk, as with Kafka's static voters.
+        // Off by default in openraft. A voter whose lost disk was replaced and formatted by the operator starts empty
+        // and is replicated to from scratch; an unformatted one does not start (`is_unknown_to`). Only the leader's
+        // record of that voter's progress is rewound, nothing that is committed. That it may have voted before is the
+        // operator's risk, as with Kafka's static voters.
         allow_log_reversion: Some(true),
         // Off by default in the library; without it a leader without quorum can block an election (issue 2080).
         quorum_loss_probe_interval: Some(2 * election_timeout_max),
