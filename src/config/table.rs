@@ -1258,10 +1258,10 @@ settings! {
             "How often the keys of the token provider are read again.";
         "sasl.oauthbearer.jwks.endpoint.retry.backoff.max.ms"
             sasl_oauthbearer_jwks_endpoint_retry_backoff_max_ms: i64 = "10000", Any, ReadOnly, Yes,
-            "Longest pause between two attempts to read those keys.";
+            "How long a failed request for the keys of the token provider (JWKS) is retried, in all.";
         "sasl.oauthbearer.jwks.endpoint.retry.backoff.ms"
             sasl_oauthbearer_jwks_endpoint_retry_backoff_ms: i64 = "100", Any, ReadOnly, Yes,
-            "First pause between two attempts to read those keys.";
+            "Pause before the first retry of such a request; each further pause is twice as long.";
         "sasl.oauthbearer.jwt.retriever.class"
             sasl_oauthbearer_jwt_retriever_class: ClassName = JWT_RETRIEVER, Any, ReadOnly, Partly(OF_KAFKA),
             "The class that gets a token.";
@@ -1440,7 +1440,8 @@ settings! {
             "Whether copying to remote storage is stopped.";
         "remote.log.delete.on.disable" remote_log_delete_on_disable: bool = "false", Any, PerTopic, Ignored(NO_TIERS),
             "Whether remote data is deleted when tiering is turned off.";
-        "remote.storage.enable" remote_storage_enable: bool = "false", Any, PerTopic, Ignored(NO_TIERS),
+        "remote.storage.enable" remote_storage_enable: bool = "false", Any, PerTopic,
+            Partly("true is refused, as by a Kafka broker without tiered storage"),
             "Whether old parts of the log move to remote storage.";
         "retention.bytes" retention_bytes: i64 = "-1", Any, PerTopic, Yes,
             "Size above which a partition loses its oldest records; negative for no limit.",
