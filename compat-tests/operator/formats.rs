@@ -1,8 +1,8 @@
 //! Data directories as earlier releases wrote them: every one opens whole.
 //!
 //! `formats/<n>` is what the first program with that format left behind, without the files that RocksDB never reads
-//! again. A new format adds a folder: `OTTLA_FORMAT_TO=compat-tests/operator/formats/<n> cargo test --release --test
-//! wire formats` writes it with the program that was built, or with the one that `OTTLA_FORMAT_PROGRAM` names.
+//! again. A new format adds a folder: `OTTLA_FORMAT_TO=compat-tests/operator/formats/<n> cargo optimised-test -p ottla
+//! --test wire formats` writes it with the program that was built, or with the one that `OTTLA_FORMAT_PROGRAM` names.
 
 use std::collections::BTreeMap;
 use std::fs;
