@@ -41,7 +41,7 @@ FAULTS: dict[str, list[tuple[str, str]]] = {
     "OttlaUnclaimedLogs": [("ottla_unclaimed_partitions", ON)],
     "OttlaFailedLogins": [("kafka_server_socket_server_metrics_failed_authentication_total", "0+1x60 200+200x60")],
     "OttlaCertificateExpires": [("ottla_certificate_expiry_timestamp_seconds", f"{14 * 86400 + 3660}x121")],
-    "OttlaFileDescriptors": [("process_open_fds", "100x60 60000x60")],
+    "OttlaFileDescriptors": [("process_open_fds", "60000x60 400000x60"), ("process_max_fds", "524288x121")],
     "OttlaQuorumLost": [condition("no_controller")],
     "OttlaControllerRefuses": [condition("controller_refuses")],
     "OttlaControllerOnlyObserves": [condition("only_observer")],

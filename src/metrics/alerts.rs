@@ -46,8 +46,9 @@ const ALERTS: &[AlertRow<&str>] = &[
         "More than one login or TLS handshake a second fails. The log has the addresses"),
     ("OttlaCertificateExpires", "10m", "warning", "ottla_certificate_expiry_timestamp_seconds{JOB} - time() < 14 * 86400",
         "A certificate expires within 14 days. Replace its file; no restart is needed"),
-    ("OttlaFileDescriptors", "10m", "warning", "process_open_fds{JOB} > 50000",
-        "Many files and connections are open. Compare with `LimitNOFILE` or `ulimit -Hn`"),
+    // Below three quarters, at which the broker stops accepting connections.
+    ("OttlaFileDescriptors", "10m", "warning", "process_open_fds{JOB} > 0.7 * process_max_fds{JOB}",
+        "Files and connections use 70 % of the limit of open files. Raise `LimitNOFILE` or `ulimit -Hn`, and restart"),
 ];
 
 fn alerts() -> impl Iterator<Item = AlertRow<String>> {

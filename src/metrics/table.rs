@@ -244,6 +244,7 @@ metrics! {
     MEMORY Gauge "process_resident_memory_bytes" [] "Resident memory of the process.";
     CPU Counter "process_cpu_seconds_total" [] "User and system CPU time of the process, in whole seconds.";
     OPEN_FILES Gauge "process_open_fds" [] "Open file descriptors.";
+    OPEN_FILES_MAX Gauge "process_max_fds" [] "The limit of open file descriptors.";
     FULL_DIRECTORIES Gauge "ottla_full_log_directory_count" []
         "Data directories that refuse records for want of room: less than ottla.disk.reserve.bytes is left.";
     GROUP_COMMITS Counter "ottla_group_commits_total" [] "Group commits of the writer lanes: one sync each.";
