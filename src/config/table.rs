@@ -1204,9 +1204,9 @@ settings! {
             "Random part of the time at which a credential is refreshed.";
         "sasl.login.retry.backoff.max.ms" sasl_login_retry_backoff_max_ms: i64 = "10000", Any, ReadOnly,
             Yes,
-            "Longest pause between two attempts of a login.";
+            "How long a failed request for a token (OAUTHBEARER) is retried, in all.";
         "sasl.login.retry.backoff.ms" sasl_login_retry_backoff_ms: i64 = "100", Any, ReadOnly, Yes,
-            "First pause between two attempts of a login.";
+            "Pause before the first retry of that request; each further pause is twice as long.";
         "sasl.oauthbearer.assertion.algorithm"
             sasl_oauthbearer_assertion_algorithm: String = "RS256", OneOfAnyCase(&["ES256", "RS256"]),
             ReadOnly, Ignored(UNSIGNED),
