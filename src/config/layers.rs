@@ -655,7 +655,8 @@ mod tests {
             [
                 "`num.partitons`, set in line 1 of server.properties, is not a setting known here and has no effect; \
                  did you mean `num.partitions`?",
-                "`zookeeper.connect`, set in line 2 of server.properties, is not a setting known here and has no effect",
+                "`zookeeper.connect`, set in line 2 of server.properties, is not a setting known here and has no \
+                 effect",
             ]
         );
     }

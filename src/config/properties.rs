@@ -35,8 +35,8 @@ pub fn parse_settings(text: &str) -> Result<BTreeMap<String, PropertyEntry>, Str
     match entries.iter().find(|(key, _)| key.starts_with("-----")) {
         None => Ok(entries),
         Some((_, PropertyEntry { line, .. })) => Err(format!(
-            "line {line} is part of a text in PEM, and does not belong to a setting: end each line of that text but the \
-             last with a backslash"
+            "line {line} is part of a text in PEM, and does not belong to a setting: end each line of that text but \
+             the last with a backslash"
         )),
     }
 }

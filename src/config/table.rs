@@ -623,7 +623,8 @@ settings! {
         "group.coordinator.rebalance.protocols"
             group_coordinator_rebalance_protocols: Vec<String> = "classic,consumer,streams",
             NonEmptyListOf(GROUP_TYPES), ReadOnly, Yes,
-            "Types of group that are served, if group.version and streams.version allow them; `classic` and `share` always are.";
+            "Types of group that are served, if group.version and streams.version allow them; `classic` and `share` \
+             always are.";
         "group.coordinator.threads" group_coordinator_threads: i32 = "4", AtLeast(1), ReadOnly, Ignored(THREADS),
             "Threads that run groups.";
         "group.coordinator.background.threads" group_coordinator_background_threads: i32 = "2", AtLeast(1), ReadOnly,
@@ -886,8 +887,8 @@ settings! {
             "Whether producers may take part in two-phase commits, which have no timeout.";
         "producer.id.expiration.ms" producer_id_expiration_ms: i32 = "86400000", AtLeast(1), ClusterWide, Yes,
             "Disuse after which the sequence numbers of a producer are forgotten.";
-        hidden "producer.id.expiration.check.interval.ms" producer_id_expiration_check_interval_ms: i32 = "600000", AtLeast(1),
-            ReadOnly, Yes,
+        hidden "producer.id.expiration.check.interval.ms" producer_id_expiration_check_interval_ms: i32 = "600000",
+            AtLeast(1), ReadOnly, Yes,
             "Time between two searches for producers in disuse.";
         "add.partitions.to.txn.retry.backoff.ms" add_partitions_to_txn_retry_backoff_ms: i32 = "20", AtLeast(1),
             ReadOnly, Yes,
@@ -916,7 +917,8 @@ settings! {
         "sasl.mechanism.controller.protocol" sasl_mechanism_controller_protocol: String = "GSSAPI", Any, ReadOnly,
             Yes,
             "SASL mechanism towards controllers.";
-        "sasl.jaas.config" sasl_jaas_config: Option<Password> = null, Any, PerBroker, Partly("PLAIN, SCRAM and OAUTHBEARER"),
+        "sasl.jaas.config" sasl_jaas_config: Option<Password> = null, Any, PerBroker,
+            Partly("PLAIN, SCRAM and OAUTHBEARER"),
             "Login modules with their credentials.";
         "sasl.server.callback.handler.class" sasl_server_callback_handler_class: Option<ClassName> = null, Any,
             ReadOnly, Partly(OF_KAFKA),
@@ -952,7 +954,8 @@ settings! {
             "TLS versions accepted.";
         "ssl.cipher.suites" ssl_cipher_suites: Vec<String> = "", Distinct, PerBroker, Yes,
             "Cipher suites accepted; empty means all that are known.";
-        "ssl.keystore.type" ssl_keystore_type: String = "JKS", Any, PerBroker, Partly("the bytes of a store say which type it has"),
+        "ssl.keystore.type" ssl_keystore_type: String = "JKS", Any, PerBroker,
+            Partly("the bytes of a store say which type it has"),
             "Format of the key store.";
         "ssl.keystore.location" ssl_keystore_location: Option<String> = null, Any, PerBroker, Yes,
             "File with key and certificate.";
@@ -965,7 +968,8 @@ settings! {
         "ssl.keystore.certificate.chain" ssl_keystore_certificate_chain: Option<Password> = null, Any, PerBroker,
             Yes,
             "The certificate chain itself, in PEM.";
-        "ssl.truststore.type" ssl_truststore_type: String = "JKS", Any, PerBroker, Partly("the bytes of a store say which type it has"),
+        "ssl.truststore.type" ssl_truststore_type: String = "JKS", Any, PerBroker,
+            Partly("the bytes of a store say which type it has"),
             "Format of the trust store.";
         "ssl.truststore.location" ssl_truststore_location: Option<String> = null, Any, PerBroker,
             Yes,
@@ -1251,7 +1255,8 @@ settings! {
             sasl_oauthbearer_client_credentials_client_secret: Option<Password> = null, Any,
             ReadOnly, Yes,
             "Secret of that client id.";
-        hidden "sasl.oauthbearer.header.urlencode" sasl_oauthbearer_header_urlencode: bool = "false", Any, ReadOnly, Yes,
+        hidden "sasl.oauthbearer.header.urlencode" sasl_oauthbearer_header_urlencode: bool = "false", Any, ReadOnly,
+            Yes,
             "Whether client id, secret and scope are URL-encoded for the token provider.";
         "sasl.oauthbearer.jwks.endpoint.refresh.ms"
             sasl_oauthbearer_jwks_endpoint_refresh_ms: i64 = "3600000", Any, ReadOnly, Yes,
@@ -1308,8 +1313,8 @@ settings! {
             "Room on the disk of a data directory below which records are refused, with an error that producers retry, \
              until there is more; 0 turns it off, -1 means 1 GiB, or a twentieth of the volume if that is less.";
         "ottla.idle.memory.percent" ottla_idle_memory_percent: i32 = "25", Between(0, 90), ReadOnly, Yes,
-            "Share of idle memory, in percent, that each cache may take besides its own for consumers that lag, as long \
-             as it is idle; a container's limit counts.";
+            "Share of idle memory, in percent, that each cache may take besides its own for consumers that lag, as \
+             long as it is idle; a container's limit counts.";
         "ottla.log.preallocate" ottla_log_preallocate: bool = "true", Any, ReadOnly, Yes,
             "Whether up to 1 MiB of zeros is written ahead of small writes, so that their fsync need not enlarge the \
              file. It lowers their median latency and raises the 99th percentile. Turn it off on ZFS and Btrfs, \
@@ -1322,8 +1327,8 @@ settings! {
             Custom { check: rules::metrics_listener, allowed: "{host}:{port}, or empty" }, ReadOnly, Yes,
             "Where metrics are served over HTTP; empty turns them off.";
         "ottla.read.cache.bytes" ottla_read_cache_bytes: i64 = "67108864", AtLeast(0), ReadOnly, Yes,
-            "Memory for batches read from disk, shared by the consumers that are behind; more if they need it and memory \
-             is idle.";
+            "Memory for batches read from disk, shared by the consumers that are behind; more if they need it and \
+             memory is idle.";
         "ottla.socket.coalesce.ms" ottla_socket_coalesce_ms: i32 = "3", Between(0, 100), ReadOnly,
             Ignored("every request is read as soon as it has arrived"),
             "How long the requests of a producer may gather in its socket.";

@@ -46,7 +46,8 @@ metrics! {
         "Partitions fetched from, over all requests.";
     FAILED_PRODUCE Counter "kafka_server_brokertopicmetrics_failedproducerequests_total" ["topic"]
         "Appends that were refused.";
-    FAILED_FETCH Counter "kafka_server_brokertopicmetrics_failedfetchrequests_total" ["topic"] "Reads that were refused.";
+    FAILED_FETCH Counter "kafka_server_brokertopicmetrics_failedfetchrequests_total" ["topic"]
+        "Reads that were refused.";
     CORRUPT_READS Counter "ottla_corrupt_reads_total" ["topic"]
         "Reads that met bytes on disk which are not those that were written: nothing of them was given out.";
     PARTITION_COUNT Gauge "kafka_server_replicamanager_partitioncount" [] "Partitions hosted by this broker.";
@@ -63,10 +64,14 @@ metrics! {
         "Led partitions with fewer in-sync replicas than min.insync.replicas.";
     AT_MIN_ISR Gauge "kafka_server_replicamanager_atminisrpartitioncount" []
         "Led partitions with exactly min.insync.replicas in-sync replicas.";
-    ISR_SHRINKS Counter "kafka_server_replicamanager_isrshrinks_total" [] "Followers that left the ISR of a led partition.";
-    ISR_EXPANDS Counter "kafka_server_replicamanager_isrexpands_total" [] "Followers that joined the ISR of a led partition.";
-    FAILED_ISR_UPDATES Counter "kafka_server_replicamanager_failedisrupdates_total" [] "ISR changes that the controller refused.";
-    REPLICATION_IN Counter "kafka_server_brokertopicmetrics_replicationbytesin_total" [] "Bytes of record batches copied from leaders.";
+    ISR_SHRINKS Counter "kafka_server_replicamanager_isrshrinks_total" []
+        "Followers that left the ISR of a led partition.";
+    ISR_EXPANDS Counter "kafka_server_replicamanager_isrexpands_total" []
+        "Followers that joined the ISR of a led partition.";
+    FAILED_ISR_UPDATES Counter "kafka_server_replicamanager_failedisrupdates_total" []
+        "ISR changes that the controller refused.";
+    REPLICATION_IN Counter "kafka_server_brokertopicmetrics_replicationbytesin_total" []
+        "Bytes of record batches copied from leaders.";
     REPLICATION_OUT Counter "kafka_server_brokertopicmetrics_replicationbytesout_total" []
         "Bytes of record batches sent to followers.";
     FETCHER_MAX_LAG Gauge "kafka_server_replicafetchermanager_maxlag" []
@@ -75,9 +80,11 @@ metrics! {
         "Followed partitions whose last fetch failed.";
     FETCHER_LAG Gauge "kafka_server_fetcherlagmetrics_consumerlag" ["topic" "partition"]
         "Records that a followed partition lacks of what its leader has committed.";
-    OFFLINE_REPLICAS Gauge "kafka_server_replicamanager_offlinereplicacount" [] "Hosted partitions whose directory failed.";
+    OFFLINE_REPLICAS Gauge "kafka_server_replicamanager_offlinereplicacount" []
+        "Hosted partitions whose directory failed.";
     PRODUCER_IDS Gauge "kafka_server_replicamanager_produceridcount" [] "Idempotent producers with state here.";
-    ACTIVE_CONTROLLER Gauge "kafka_controller_kafkacontroller_activecontrollercount" [] "1 if this node is the controller.";
+    ACTIVE_CONTROLLER Gauge "kafka_controller_kafkacontroller_activecontrollercount" []
+        "1 if this node is the controller.";
     OFFLINE_PARTITIONS Gauge "kafka_controller_kafkacontroller_offlinepartitionscount" []
         "Partitions without a leader. From the active controller.";
     OFFLINE_PARTITION Gauge "ottla_partition_without_leader" ["topic" "partition" "why"]
@@ -96,8 +103,10 @@ metrics! {
         "Heartbeats of brokers that this controller did not answer in time.";
     UNCLEAN_ELECTIONS Counter "kafka_controller_controllerstats_uncleanleaderelections_total" []
         "Leaders that this controller elected although they may lack committed records.";
-    LAST_APPLIED Gauge "kafka_controller_kafkacontroller_lastappliedrecordoffset" [] "Offset of the last metadata record applied.";
-    PARTITION_UNDER_MIN_ISR Gauge "kafka_cluster_partition_underminisr" ["topic" "partition"] "1 if below min.insync.replicas.";
+    LAST_APPLIED Gauge "kafka_controller_kafkacontroller_lastappliedrecordoffset" []
+        "Offset of the last metadata record applied.";
+    PARTITION_UNDER_MIN_ISR Gauge "kafka_cluster_partition_underminisr" ["topic" "partition"]
+        "1 if below min.insync.replicas.";
     PARTITION_AT_MIN_ISR Gauge "kafka_cluster_partition_atminisr" ["topic" "partition"] "1 if at min.insync.replicas.";
     PARTITION_UNDER_REPLICATED Gauge "kafka_cluster_partition_underreplicated" ["topic" "partition"]
         "1 if the ISR is smaller than the replica list.";
@@ -109,7 +118,8 @@ metrics! {
     LOG_SIZE Gauge "kafka_log_log_size" ["topic" "partition"] "Bytes of the log.";
     LOG_START Gauge "kafka_log_log_logstartoffset" ["topic" "partition"] "First readable offset.";
     LOG_END Gauge "kafka_log_log_logendoffset" ["topic" "partition"] "Offset of the next record.";
-    LOG_SEGMENTS Gauge "kafka_log_log_numlogsegments" ["topic" "partition"] "Chunks of the log's time index (Kafka: segments).";
+    LOG_SEGMENTS Gauge "kafka_log_log_numlogsegments" ["topic" "partition"]
+        "Chunks of the log's time index (Kafka: segments).";
     UNCLAIMED_PARTITIONS Gauge "ottla_unclaimed_partitions" []
         "Partitions whose logs are kept although the metadata does not know them: see docs/operations.md.";
     OFFLINE_DIRECTORIES Gauge "kafka_log_logmanager_offlinelogdirectorycount" [] "Data directories that failed.";
@@ -136,13 +146,15 @@ metrics! {
     REQUEST_DURATION Histogram "ottla_request_duration_seconds" ["request"]
         "Time from a request's arrival to its answer, by API. That of a fetch includes its wait for records.";
     REQUEST_ERRORS Counter "kafka_network_requestmetrics_errors_total" ["request" "error"]
-        "Errors in answers, by API and code: one for each partition, group or other part that has one. NONE is not counted.";
+        "Errors in answers, by API and code: one for each partition, group or other part that has one. NONE is not \
+         counted.";
     FAILED_LOGINS Counter "kafka_server_socket_server_metrics_failed_authentication_total" ["listener"]
         "Connections whose TLS handshake or SASL login failed.";
     CERTIFICATE_EXPIRY Gauge "ottla_certificate_expiry_timestamp_seconds" ["listener" "store"]
         "When the first certificate in the `key` store, or the last in the `trust` store, expires; seconds since 1970.";
     QUOTA_THROTTLE Gauge "kafka_server_quota_throttle_time" ["resource" "user" "clientId"]
-        "Milliseconds that a client above its quota was told to wait, on average; names are empty where they do not count.";
+        "Milliseconds that a client above its quota was told to wait, on average; names are empty where they do not \
+         count.";
     QUOTA_BYTES Gauge "kafka_server_quota_byte_rate" ["resource" "user" "clientId"]
         "Bytes a second that a client produces or fetches, while any such quota is set.";
     QUOTA_TIME Gauge "kafka_server_quota_request_time" ["resource" "user" "clientId"]
@@ -154,7 +166,8 @@ metrics! {
     FETCH_SESSIONS Gauge "kafka_server_fetchsessioncache_numincrementalfetchsessions" [] "Fetch sessions.";
     FETCH_SESSION_PARTITIONS Gauge "kafka_server_fetchsessioncache_numincrementalfetchpartitionscached" []
         "Partitions in fetch sessions.";
-    BROKER_STATE Gauge "kafka_server_kafkaserver_brokerstate" [] "0 not running, 1 starting, 2 recovery, 3 running, 7 stopping.";
+    BROKER_STATE Gauge "kafka_server_kafkaserver_brokerstate" []
+        "0 not running, 1 starting, 2 recovery, 3 running, 7 stopping.";
     GROUPS Gauge "kafka_coordinator_group_groupmetadatamanager_numgroups" [] "Groups coordinated here.";
     GROUP_OFFSETS Gauge "kafka_coordinator_group_groupmetadatamanager_numoffsets" [] "Committed offsets kept here.";
     GROUPS_BY_STATE Gauge "kafka_server_group_coordinator_metrics_group_count" ["protocol" "state"] "Groups by state.";
@@ -171,8 +184,10 @@ metrics! {
         "Records of a led partition from the first that a share group is not done with to the last that was delivered.";
     SHARE_LOCKED Gauge "ottla_share_locked_records" ["group" "topic" "partition"]
         "Records of a led partition that members of a share group have now.";
-    SHARE_EXPIRED Counter "kafka_server_sharepartitionmetrics_acquisitionlocktimeout_total" ["group" "topic" "partition"]
-        "Records whose lock ended before the member said anything of them. This and the next two begin again at 0 when a broker begins to lead, or the group comes back.";
+    SHARE_EXPIRED Counter "kafka_server_sharepartitionmetrics_acquisitionlocktimeout_total"
+        ["group" "topic" "partition"]
+        "Records whose lock ended before the member said anything of them. This and the next two begin again at 0 \
+         when a broker begins to lead, or the group comes back.";
     SHARE_DELIVERED Counter "ottla_share_delivered_records_total" ["group" "topic" "partition"]
         "Records given to members of a share group, as often as they were.";
     SHARE_ARCHIVED Counter "ottla_share_archived_records_total" ["group" "topic" "partition"]
@@ -185,13 +200,15 @@ metrics! {
         "Requests that wrote to the dead-letter topic of a share group.";
     DEAD_LETTER_FAILURES Counter "kafka_server_sharegroupmetrics_deadletterqueuefailedproducerequests_total" ["group"]
         "Those that failed.";
-    CLIENT_INSTANCES Gauge "kafka_server_client_metrics_instance_count" [] "Client instances that push metrics (KIP-714).";
+    CLIENT_INSTANCES Gauge "kafka_server_client_metrics_instance_count" []
+        "Client instances that push metrics (KIP-714).";
     CLIENT_UNKNOWN Counter "kafka_server_client_metrics_unknown_subscription_request_count_total" []
         "Pushes for a subscription that has changed.";
     CLIENT_THROTTLED Counter "kafka_server_client_metrics_throttle_count_total" []
         "Requests for telemetry that came too early.";
     CLIENT_PUSHES Counter "kafka_server_client_metrics_plugin_export_count_total" [] "Pushes of metrics by clients.";
-    CLIENT_UNREADABLE Counter "kafka_server_client_metrics_plugin_error_count_total" [] "Pushes that could not be read.";
+    CLIENT_UNREADABLE Counter "kafka_server_client_metrics_plugin_error_count_total" []
+        "Pushes that could not be read.";
     CLIENT_SERIES Gauge "ottla_client_series" [] "Series pushed by clients: the `kafka_client_*` of this page.";
     CLIENT_DROPPED Counter "ottla_client_points_dropped_total" [] "Numbers pushed by clients that found no place.";
     BROKERS Gauge "kafka_brokers" [] "Brokers that are not fenced. From the active controller, as the next seven.";
@@ -256,7 +273,8 @@ metrics! {
 /// `docs/metrics.md`.
 pub fn metrics_markdown() -> String {
     let mut text = String::from(
-        "# Metrics\n\nGenerated from `src/metrics/table.rs`; do not edit. Served at `/metrics` of `ottla.metrics.listener`.\n\n\
+        "# Metrics\n\nGenerated from `src/metrics/table.rs`; do not edit. Served at `/metrics` of \
+         `ottla.metrics.listener`.\n\n\
          | Name | Kind | Labels | Meaning |\n|---|---|---|---|\n",
     );
     for metric in METRICS {
