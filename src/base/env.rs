@@ -1,4 +1,4 @@
-//! The one door to time, randomness, tasks, threads and sockets, so that a whole broker runs from a seed.
+//! The only access to time, randomness, tasks, threads and sockets, so that a whole broker can run from a seed.
 //!
 //! Invariants: no other code reads a clock, draws a random number, spawns or opens a socket (clippy's
 //! `disallowed-methods` forbids it). Timers are tokio's, so a paused runtime drives them. Every task belongs to one
@@ -65,13 +65,13 @@ pub trait Net: Send + Sync {
 }
 
 /// Threads that [`Env::blocking`] may use at a time. The runtime has 512; the others are for [`Env::priority_blocking`]
-/// and for what the runtime itself looks up, such as the addresses of host names.
+/// and for the runtime's own blocking work, such as DNS lookups.
 const BLOCKING_THREADS_MAX: usize = 384;
 
-/// What the wall clock says.
+/// The source of wall-clock time.
 enum Wall {
     System,
-    /// Milliseconds at a monotonic moment; moves with tokio's (possibly paused) clock.
+    /// The wall-clock time at a monotonic instant. It advances with tokio's clock, which may be paused.
     From(WallMillis, Instant),
 }
 
@@ -87,13 +87,13 @@ struct Inner {
     blocking: Arc<Semaphore>,
 }
 
-/// A thread, and a channel that is closed when it has done its work.
+/// A thread, and a channel that closes when its body has returned.
 struct RunningThread {
     handle: std::thread::JoinHandle<()>,
     worked: mpsc::Receiver<()>,
 }
 
-/// Holds the tasks of a simulated process back while it is closed.
+/// Suspends the tasks of a simulated process while it is closed.
 #[derive(Default)]
 struct Gate {
     is_closed: bool,
@@ -157,7 +157,7 @@ impl Env {
         }
     }
 
-    /// Lets other threads of the machine go first, then other tasks, also those of sockets that have become ready.
+    /// Yields to other threads of the machine, then to other tasks, including those whose sockets have become ready.
     pub async fn make_way(&self) {
         if !self.0.simulated {
             std::thread::yield_now();
@@ -170,7 +170,7 @@ impl Env {
         tokio::time::sleep(duration).await;
     }
 
-    /// Blocks this thread for `duration`: for background work that leaves the disk to others. Never used in simulation.
+    /// Blocks this thread for `duration`, to throttle background disk work. Never used in simulation.
     pub fn sleep_blocking(&self, duration: Duration) {
         std::thread::sleep(duration);
     }
@@ -213,12 +213,12 @@ impl Env {
         handle
     }
 
-    /// Stops every task of a simulated process where it is, as SIGSTOP does: time goes on, and nothing is done.
+    /// Suspends every task of a simulated process, as SIGSTOP does. Time keeps passing.
     pub fn pause(&self) {
         self.0.gate.lock().is_closed = true;
     }
 
-    /// Has them go on.
+    /// Resumes the tasks after [`Env::pause`].
     pub fn resume(&self) {
         let waiting = {
             let mut gate = self.0.gate.lock();
@@ -236,13 +236,13 @@ impl Env {
         }
     }
 
-    /// True after [`Env::abort_all`], or without a runtime: what is dropped with the tasks must not start others.
+    /// True after [`Env::abort_all`], or without a runtime. Destructors must not spawn tasks then.
     pub fn has_ended(&self) -> bool {
         self.0.is_aborted.load(Ordering::Acquire) || tokio::runtime::Handle::try_current().is_err()
     }
 
-    /// Runs blocking disk work off the async workers; inline in simulation, where no disk blocks. Clients can ask for
-    /// any amount of it, so it waits while `BLOCKING_THREADS_MAX` threads are busy with such work.
+    /// Runs blocking disk work off the async workers; inline in simulation, where no disk blocks. Clients can cause any
+    /// amount of such work, so it queues while `BLOCKING_THREADS_MAX` threads are busy with it.
     pub async fn blocking<T: Send + 'static>(&self, work: impl FnOnce() -> T + Send + 'static) -> T {
         if self.0.simulated {
             return work();
@@ -256,8 +256,8 @@ impl Env {
         self.priority_blocking(work).await
     }
 
-    /// As [`Env::blocking`] for the few things that must not wait until clients have read what they want, such as
-    /// writes of the metadata quorum.
+    /// As [`Env::blocking`], for the few jobs that must not queue behind client reads, such as writes of the metadata
+    /// quorum.
     pub async fn priority_blocking<T: Send + 'static>(&self, work: impl FnOnce() -> T + Send + 'static) -> T {
         if self.0.simulated {
             return work();
@@ -268,7 +268,7 @@ impl Env {
             Ok(value) => value,
             Err(failure) => match failure.try_into_panic() {
                 Ok(panic) => std::panic::resume_unwind(panic),
-                // The runtime ends and did not begin the work: whoever waits for it ends, too.
+                // The runtime is shutting down and never started the work. It will drop the caller too.
                 Err(_cancelled) => std::future::pending().await,
             },
         }
@@ -295,7 +295,7 @@ impl Env {
         let threads = std::mem::take(&mut *self.0.threads.lock());
         for RunningThread { handle, worked } in threads {
             let left = deadline.saturating_duration_since(self.now());
-            // What follows the work is short: the thread gives back what it alone has.
+            // The join is short once the body has returned: the thread only drops its thread-local state.
             if worked.recv_timeout(left) == Err(mpsc::RecvTimeoutError::Disconnected) && handle.join().is_err() {
                 tracing::warn!("a thread ended with a panic");
             }
@@ -334,7 +334,7 @@ impl Env {
         }
     }
 
-    /// Listens on a socket file, which replaces whatever has that name. Never used in simulation.
+    /// Listens on a Unix socket, replacing any file at `path`. Never used in simulation.
     pub fn bind_local(&self, path: &Path) -> io::Result<LocalListener> {
         match std::fs::remove_file(path) {
             Err(failure) if failure.kind() != io::ErrorKind::NotFound => return Err(failure),
@@ -344,7 +344,7 @@ impl Env {
         Ok(LocalListener { listener, owner: std::fs::metadata(path)?.uid() })
     }
 
-    /// Connects to a socket file.
+    /// Connects to a Unix socket.
     pub fn connect_local(&self, path: &Path) -> io::Result<std::os::unix::net::UnixStream> {
         with_short_path(path, |path| std::os::unix::net::UnixStream::connect(path))
     }
@@ -355,14 +355,14 @@ impl Env {
     }
 }
 
-/// A listener on a socket file, for processes of the same user and of root.
+/// A Unix socket listener for processes of the same user and of root.
 pub struct LocalListener {
     listener: tokio::net::UnixListener,
     owner: u32,
 }
 
 impl LocalListener {
-    /// Waits for the next connection of somebody who may connect.
+    /// Waits for the next connection from the owner or root. Other connections are closed.
     pub async fn accept(&self) -> io::Result<Box<dyn Duplex>> {
         loop {
             let (stream, _) = self.listener.accept().await?;
@@ -374,7 +374,7 @@ impl LocalListener {
     }
 }
 
-/// The kernel takes socket paths of 107 bytes; a longer one is reached through its folder.
+/// Socket paths are limited to 107 bytes, so a longer one is opened through a descriptor of its folder.
 fn with_short_path<T>(path: &Path, open: impl FnOnce(&Path) -> io::Result<T>) -> io::Result<T> {
     const SOCKET_PATH_BYTES_MAX: usize = 107;
     match (path.parent(), path.file_name()) {
@@ -389,8 +389,8 @@ fn with_short_path<T>(path: &Path, open: impl FnOnce(&Path) -> io::Result<T>) ->
 /// Connections that may wait to be accepted; the kernel has a limit of its own (`net.core.somaxconn`).
 const BACKLOG: u32 = 1024;
 
-/// Bytes that a socket takes beyond those that TCP may send at once. Megabytes of them would leave the processor's
-/// caches before they are sent. Unlike a small send buffer, this does not limit a connection with a long round trip.
+/// `TCP_NOTSENT_LOWAT`: the unsent bytes that a socket buffers. Megabytes of them would drop out of the CPU caches
+/// before they are sent. Unlike a small send buffer, this does not limit a connection with a long round trip.
 const UNSENT_BYTES_MAX: u32 = 128 << 10;
 
 /// The kernel's TCP.
@@ -399,7 +399,7 @@ struct KernelNet;
 /// One listener, or several on the same port of different addresses.
 struct KernelListener {
     sockets: Vec<tokio::net::TcpListener>,
-    /// Which of them is asked first: the next one each time.
+    /// The socket that is polled first, round-robin.
     turn: AtomicUsize,
 }
 

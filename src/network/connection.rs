@@ -4,9 +4,9 @@
 //! queues the reply. The writer awaits the reply at the head of the queue, adds those behind it that are ready, and
 //! writes them in one vectored write. Only the head is waited for, so a connection holds at most one large response.
 //!
-//! Invariants: responses leave in the order of requests. A client that does not read its responses is not read either
-//! ([`ReplyQueue::room`]). When the client closes its side or sends something malformed, its earlier requests are still
-//! answered. A panic ends this connection and no other.
+//! Invariants: responses are sent in the order of requests. Backpressure: if a client does not read its responses, its
+//! requests are not read either ([`ReplyQueue::room`]). When the client closes its side or sends something malformed,
+//! its earlier requests are still answered. A panic ends this connection and no other.
 
 use std::future::poll_fn;
 use std::io;
@@ -33,15 +33,15 @@ use ottla_base::env::{Duplex, ReusedTimer, deferring};
 use ottla_wire::frame::FrameBuffer;
 use ottla_wire::reply::Outgoing;
 
-/// Bytes, and pieces, at which responses are written without looking for more.
+/// Responses are written as soon as they total this many bytes, or this many buffers.
 const WRITE_BYTES: usize = 256 * 1024;
 const WRITE_PARTS: usize = 64;
-/// How long the frame that may exceed the budget has to arrive.
+/// The timeout for receiving the one frame that may exceed the budget.
 const OVERDRAWN_FRAME_TIMEOUT: Duration = Duration::from_secs(30);
 /// How long the runtime may take to report bytes that are in the socket already.
 const UNREAD_BYTES_TIMEOUT: Duration = Duration::from_millis(100);
 
-/// Why a connection is not read any more.
+/// Why the reader of a connection has stopped.
 enum ReadEnd {
     /// The client closed its side, the broker shuts down, or a request closes the connection.
     Done,
@@ -97,7 +97,7 @@ pub(super) async fn serve(
 
 /// Waits until the network has reached the phase `wanted`.
 pub(super) async fn reached(phase: &mut watch::Receiver<NetworkPhase>, wanted: NetworkPhase) {
-    // The sender lives in what every task here holds, so there is always one.
+    // The sender is in the state that every task here holds, so it cannot have been dropped.
     let _ = phase.wait_for(|phase| *phase >= wanted).await;
 }
 
@@ -108,7 +108,7 @@ struct RequestReader<'a> {
     backlog: &'a ReplyQueue,
     used: &'a LastUse,
     accepted: Instant,
-    /// True from the first login on, or always without one: a client that logs in again has as much time as any other.
+    /// True from the first authentication on, or always without SASL. Re-authentication gets no shorter timeout.
     is_open: bool,
     stream: &'a SharedStream,
     buffer: FrameBuffer,
@@ -123,9 +123,9 @@ impl RequestReader<'_> {
             if self.is_throttled() && !self.throttle_ended(&mut draining).await {
                 return ReadEnd::Done;
             }
-            // One read may bring thousands of small requests: other connections get their turn in between.
+            // One read may bring thousands of small requests, so the task yields to other connections in between.
             tokio::task::consume_budget().await;
-            // The place in the queue comes first: a request that was read is a request that can be answered.
+            // Waiting for queue capacity first ensures that every request that is read can be answered.
             self.backlog.room().await;
             let next = tokio::select! {
                 biased;
@@ -172,7 +172,7 @@ impl RequestReader<'_> {
         true
     }
 
-    /// Reads until a frame is whole.
+    /// Reads until a frame is complete.
     async fn next_frame(&mut self) -> Result<(Bytes, Charge), ReadEnd> {
         let NetworkLimits { frame_bytes_max, login_bytes_max, idle_max, .. } = **self.shared.limits.load();
         let mut charge = self.shared.budget.charge();
@@ -210,7 +210,7 @@ impl RequestReader<'_> {
         }
     }
 
-    /// Reads what there is, up to `growth` bytes. `None` if the client is idle.
+    /// Reads the available bytes, up to `growth`. `None` if the client is idle.
     async fn read(
         &mut self,
         growth: usize,
@@ -222,7 +222,7 @@ impl RequestReader<'_> {
             let left = deadline.map(|deadline| deadline.saturating_duration_since(env.now()));
             let timeout = idle_max.into_iter().chain(left).min();
             let was_busy = self.backlog.is_busy();
-            // The kernel enlarges a socket for what is awaited: not before a login.
+            // A low-water mark makes the kernel grow the receive buffer, so none is set before authentication.
             let missing = if self.is_open { self.buffer.missing() } else { 0 };
             let mut room = self.buffer.room(growth);
             let mut read = self.timer.timeout(timeout, self.stream.read(&mut room, missing)).await;
@@ -292,7 +292,7 @@ impl ResponseWriter<'_> {
             self.backlog.note_written(charges.len(), finished_bytes);
             charges.clear();
         }
-        // The client sees an orderly end; a failure here changes nothing.
+        // A graceful shutdown of the socket; its failure does not matter.
         let idle_max = self.shared.limits.load().idle_max;
         let _ = self.timer.timeout(idle_max, self.stream.shutdown()).await;
     }
@@ -314,13 +314,13 @@ impl ResponseWriter<'_> {
             outgoing.advance(count);
             self.stats.bytes_out.add(count as u64);
         }
-        // TLS holds the last records back while the socket is full.
+        // TLS buffers the last records while the socket is full.
         self.timer.timeout(idle_max, self.stream.flush()).await.ok_or_else(timed_out)?
     }
 }
 
-/// To be awaited before a long copy. The runtime lets other tasks go first, and rouses a second worker for a task that
-/// wakes itself: without one, no socket is watched while this worker is busy.
+/// Yields once; await it before a long copy. When a task wakes itself, the runtime runs other tasks first and wakes a
+/// second worker. Without that worker, no socket would be polled while this one is busy.
 async fn share_the_runtime() {
     let mut has_yielded = false;
     let once = poll_fn(|context| {

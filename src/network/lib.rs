@@ -8,8 +8,8 @@
 //! Binding and serving are two steps, because the ports are needed to register the broker and the broker is needed to
 //! serve.
 //!
-//! Invariants: nothing here knows the meaning of a request; what to do with a frame is the [`Dispatch`] that was given.
-//! After [`Network::stop`] no connection is open and no port is bound.
+//! Invariants: this crate does not interpret requests; it passes each frame to the given [`Dispatch`]. After
+//! [`Network::stop`] no connection is open and no port is bound.
 
 mod budget;
 mod bursts;
@@ -55,16 +55,16 @@ pub use stats::{ListenerStats, Stats};
 
 /// Pause after an accept that failed, for example because the process has no file descriptor left.
 const ACCEPT_RETRY: Duration = Duration::from_millis(100);
-/// About what it takes to accept a connection and to start its task.
+/// The approximate CPU time of accepting a connection and starting its task.
 const ACCEPT_WORK: Duration = Duration::from_micros(15);
 
-/// Most connections above a creation rate that are closed after a delay; more are closed at once.
+/// Maximum number of rate-limited connections that wait for a delayed close. Further ones are closed at once.
 const DELAYED_CLOSES_MAX: usize = 1000;
 
-/// Handles a frame. When the future is done, so is everything that must keep the order of the connection.
+/// Handles a frame. The future completes when the part of the request that must run in connection order is done.
 pub type Dispatch = Arc<dyn Fn(Arc<Connection>, Bytes) -> BoxFuture<'static, DispatchOutcome> + Send + Sync>;
 
-/// Frames go to the API.
+/// A [`Dispatch`] that passes frames to the Kafka API.
 pub fn dispatch_to(services: Arc<Services>) -> Dispatch {
     Arc::new(move |connection, frame| Box::pin(dispatch::dispatch(Arc::clone(&services), connection, frame)))
 }
@@ -111,7 +111,7 @@ impl Listeners {
         self.bound.iter().map(|bound| (&*bound.name, bound.address))
     }
 
-    /// What listeners ask of their clients, by name.
+    /// Sets the TLS and SASL settings of the listeners, by name.
     pub fn secured(mut self, security: &BTreeMap<String, Arc<ListenerSecurity>>) -> Listeners {
         for bound in &mut self.bound {
             bound.security = security.get(&*bound.name).cloned();
@@ -119,8 +119,8 @@ impl Listeners {
         self
     }
 
-    /// Accepts connections from now on, no faster than the limits and the quotas of addresses allow: on listeners of
-    /// controllers at once, on those of clients once [`Network::open`] was called.
+    /// Starts accepting connections, within the limits and the per-IP quotas: on controller listeners at once, on
+    /// client listeners after [`Network::open`].
     pub fn serve(self, limits: NetworkLimits, quotas: Arc<Quotas>, dispatch: Dispatch) -> Network {
         let by_listener = |bound: &BoundListener| {
             Arc::new(ListenerStats { listener: Arc::clone(&bound.name), ..ListenerStats::default() })
@@ -151,10 +151,10 @@ impl Listeners {
     }
 }
 
-/// The state of the network. It never goes back.
+/// The state of the network. It only moves forward.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 enum NetworkPhase {
-    /// Only listeners of controllers accept connections; those of clients wait in the kernel's queue.
+    /// Only controller listeners accept. Connections to client listeners wait in the kernel's backlog.
     Starting,
     Serving,
     /// No connection is accepted and no request is read any more; requests in flight are answered.
@@ -163,7 +163,7 @@ enum NetworkPhase {
     Closed,
 }
 
-/// What all listeners and connections share.
+/// The state that all listeners and connections share.
 struct NetworkState {
     env: Env,
     limits: ArcSwap<NetworkLimits>,
@@ -228,7 +228,7 @@ impl Network {
         self.shared.budget.used()
     }
 
-    /// Replaces the limits, for connections and frames to come; what may be in flight stays as it was at the start.
+    /// Replaces the limits for future connections and frames. The budget for requests in flight keeps its initial size.
     pub fn limit(&self, limits: NetworkLimits) {
         self.shared.slots.shrink_to(limits.connections_max, limits.protected.as_deref());
         self.shared.limits.store(Arc::new(limits));

@@ -14,8 +14,8 @@ const IN_FLIGHT_BYTES_DEFAULT: usize = 512 << 20;
 /// The limits in force.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct NetworkLimits {
-    /// `max.connections`: no more are accepted until one ends. Each listener may be one connection beyond it. When it
-    /// shrinks, those that have been silent longest are closed.
+    /// `max.connections`: no more are accepted until one ends. Each listener may exceed it by one. When it is lowered,
+    /// the least recently used connections are closed.
     pub connections_max: usize,
     /// The listener whose connections `max.connections` never closes: the inter-broker listener, if clients have
     /// another one (KIP-402).
@@ -26,15 +26,15 @@ pub struct NetworkLimits {
     pub connections_per_ip_overrides: BTreeMap<IpAddr, usize>,
     /// `max.connection.creation.rate`: the listeners together accept no faster.
     pub connections_per_second_max: u32,
-    /// `listener.name.<name>.max.connections` and `….max.connection.creation.rate`, by name; these hold as well.
+    /// `listener.name.<name>.max.connections` and `….max.connection.creation.rate`, by name. They apply in addition.
     pub by_listener: BTreeMap<String, ListenerLimits>,
-    /// `connections.max.idle.ms`: a connection on which nothing moves for so long is closed; `None` never closes it.
+    /// `connections.max.idle.ms`: a connection without traffic for this long is closed; `None` never closes it.
     pub idle_max: Option<Duration>,
     /// `socket.request.max.bytes`: a larger frame closes the connection.
     pub frame_bytes_max: usize,
-    /// `sasl.server.max.receive.size`: the same for a client that has not logged in.
+    /// `sasl.server.max.receive.size`: the frame limit for a client that has not authenticated.
     pub login_bytes_max: usize,
-    /// `queued.max.request.bytes`: larger frames wait when requests in flight hold as much. Read once, at the start.
+    /// `queued.max.request.bytes`: large frames wait while requests in flight hold this much. Read once, at startup.
     pub in_flight_bytes_max: usize,
 }
 
@@ -92,8 +92,8 @@ impl NetworkLimits {
     }
 }
 
-/// Parses `address:count,...`. A host name is not resolved, because an address that moves would silently lift its
-/// limit.
+/// Parses `address:count,...`. Host names are not resolved, because a host that changed its address would silently
+/// escape its limit.
 fn overrides(text: &str) -> BTreeMap<IpAddr, usize> {
     let mut overrides = BTreeMap::new();
     for entry in text.split(',').map(str::trim).filter(|entry| !entry.is_empty()) {

@@ -1,7 +1,7 @@
-//! The replies of one connection on their way from its reader to its writer.
+//! The queue of replies between the reader and the writer of one connection.
 //!
-//! Reader and writer are two loops of one task, so neither wakes the other: a task that wakes itself goes to the back
-//! of the runtime's queue and rouses another thread. [`ReplyQueue::run`] polls the loop that can go on.
+//! Reader and writer are two loops of one task, and neither wakes the other: a task that wakes itself goes to the back
+//! of the runtime's queue and wakes another worker. Instead [`ReplyQueue::run`] polls the loop that can make progress.
 //!
 //! Invariant: at most [`REPLIES_MAX`] replies are queued, and the reader adds none while [`UNWRITTEN_BYTES_MAX`] of
 //! finished responses wait.
@@ -52,8 +52,8 @@ pub(super) struct ReplyQueue {
 }
 
 impl ReplyQueue {
-    /// Runs both loops until one ends. Returns the result of the reader if that one does; the writer can then be
-    /// awaited alone, and ends after the last reply.
+    /// Runs both loops until one ends. If that is the reader, returns its result; the writer can then be awaited alone,
+    /// and ends after the last reply.
     pub(super) async fn run<T>(
         &self,
         reader: impl Future<Output = T>,
@@ -125,7 +125,7 @@ impl ReplyQueue {
 }
 
 impl PendingResponse {
-    /// Bytes that were finished when it was queued.
+    /// The size of a response that was complete when it was queued; 0 for any other.
     pub(super) fn finished_bytes(&self) -> usize {
         match self {
             PendingResponse::Now(response) => response.len(),
@@ -133,7 +133,7 @@ impl PendingResponse {
         }
     }
 
-    /// The response if it is there without waiting, else the answer as it was.
+    /// The response if it is ready; otherwise `self` is returned as the error.
     pub(super) fn ready(self) -> Result<Option<Response>, PendingResponse> {
         match self {
             PendingResponse::Now(response) => Ok(Some(response)),
@@ -145,7 +145,7 @@ impl PendingResponse {
     }
 }
 
-/// Waits for something that only the other loop can make true; `waits` tells [`ReplyQueue::run`] to poll again.
+/// Waits for a condition that only the other loop can make true; `waits` tells [`ReplyQueue::run`] to poll again.
 fn until(waits: &AtomicBool, is_true: impl Fn() -> bool) -> impl Future<Output = ()> {
     poll_fn(move |_| {
         let is_true = is_true();

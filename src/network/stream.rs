@@ -1,10 +1,10 @@
 //! The stream of one connection, which its reader and its writer share.
 //!
-//! A large request arrives in many pieces: Java's producer sends two TLS records for each batch. To be woken for each
-//! costs more than to decrypt it, so the reader sleeps until the rest of its frame is in the socket.
+//! A large request arrives in many pieces: Java's producer sends two TLS records per batch. A wake-up for each costs
+//! more than decrypting it, so the reader sets `SO_RCVLOWAT` and sleeps until the rest of its frame is in the socket.
 //!
-//! Invariant: while a read waits, the socket's low-water mark is 1 or at most what is still to come of the bytes that
-//! it awaits.
+//! Invariant: while a read waits, the socket's low-water mark is 1, or at most the number of awaited bytes that have
+//! not yet left the socket.
 
 use std::future::poll_fn;
 use std::io;
@@ -17,9 +17,9 @@ use tokio::io::{AsyncReadExt, AsyncWrite};
 use ottla_base::env::Duplex;
 use ottla_wire::reply::Outgoing;
 
-/// Fewer missing bytes than this mostly come in one piece: not worth two system calls.
+/// No mark is set for fewer missing bytes: they mostly arrive in one piece, which is not worth two system calls.
 const MARK_BYTES_MIN: usize = 8 * 1024;
-/// So many are read, and decrypted, while the rest of a frame is on its way.
+/// The highest mark, so that a large frame is read and decrypted while its rest is still arriving.
 const MARK_BYTES_MAX: usize = 128 * 1024;
 
 /// Only one task uses it; the lock lets that task change threads.
@@ -35,7 +35,7 @@ impl SharedStream {
         SharedStream(Mutex::new(MarkedStream { stream, low_water_mark: 1 }))
     }
 
-    /// Reads what there is. If there is nothing, may sleep until the `missing` bytes of a frame have arrived.
+    /// Reads the available bytes. If there are none, it may sleep until the `missing` bytes of a frame have arrived.
     pub(super) async fn read(&self, room: &mut impl BufMut, missing: usize) -> io::Result<usize> {
         let read = poll_fn(|context| {
             let read = pin!(self.0.lock().stream.read_buf(room)).poll(context);

@@ -1,9 +1,9 @@
-//! Notifications of other threads that wait until a task has done all that it can do at once.
+//! Deferred wake-ups of other threads: they are sent only when the current task has done all that it can do at once.
 //!
-//! A connection that has read several batches queues a write for each. If the first one woke the lane, that would
-//! commit a part of them, or go to sleep again to wait for the rest.
+//! A connection that has read several batches queues a write for each. If the first write woke the storage writer, it
+//! would commit only some of them, or go back to sleep to wait for the rest.
 //!
-//! Invariant: a deferred notification is sent when the poll ends in which it was asked for, also by a panic.
+//! Invariant: a deferred wake-up is sent at the end of the poll that requested it, even if that poll panics.
 
 use std::cell::{Cell, RefCell};
 use std::future::poll_fn;
@@ -14,13 +14,13 @@ use parking_lot::Condvar;
 
 thread_local! {
     static IS_DEFERRING: Cell<bool> = const { Cell::new(false) };
-    /// Each one once.
+    /// Without duplicates.
     static DEFERRED: RefCell<Vec<Arc<Condvar>>> = const { RefCell::new(Vec::new()) };
 }
 
 struct PollEnd;
 
-/// The output of `future`, in whose polls [`notify_soon`] is deferred. It must not block on a thread that it notifies.
+/// Runs `future` with [`notify_soon`] deferred to the end of each poll. It must not block on a thread that it notifies.
 pub fn deferring<F: Future>(mut future: Pin<&mut F>) -> impl Future<Output = F::Output> {
     poll_fn(move |context| {
         let _end = PollEnd;

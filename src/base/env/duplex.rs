@@ -1,4 +1,4 @@
-//! A byte stream between two processes, and the low-water mark with which its reader sleeps through small arrivals.
+//! A byte stream between two processes, with a low-water mark that spares its reader a wake-up for each small segment.
 
 use std::io;
 use std::pin::Pin;
@@ -8,7 +8,7 @@ use nix::sys::socket::{setsockopt, sockopt};
 use tokio::io::{AsyncRead, AsyncWrite, DuplexStream};
 use tokio::net::{TcpStream, UnixStream};
 
-/// Older kernels may never wake a reader whose mark was lowered, or cannot be reached for lack of memory.
+/// Older kernels may never wake a reader whose mark was lowered, or whose mark is unreachable for lack of memory.
 const LOW_WATER_MARK_SINCE: (u32, u32) = (5, 12);
 
 static HAS_LOW_WATER_MARK: LazyLock<bool> = LazyLock::new(|| {
@@ -24,7 +24,7 @@ pub trait Duplex: AsyncRead + AsyncWrite + Send + Unpin {
         Err(io::ErrorKind::Unsupported.into())
     }
 
-    /// While a read waits: bytes that have left the socket and cannot be read yet, as of an incomplete TLS record.
+    /// While a read waits: bytes taken from the socket that are not readable yet, such as an incomplete TLS record.
     fn withheld_bytes(&self) -> usize {
         0
     }

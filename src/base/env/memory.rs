@@ -1,7 +1,7 @@
 //! A network in memory for tests: hosts by name, links that can be cut and healed.
 //!
-//! Invariant: a link that is cut loses nothing and tells nobody: bytes and connections wait until it is healed, as they
-//! do behind a switch that was unplugged.
+//! Invariant: a cut link loses nothing and reports no error: bytes and connections wait until it is healed, as they do
+//! behind a switch that was unplugged.
 
 #![allow(clippy::disallowed_methods, reason = "the network outlives every process in it")]
 
@@ -20,7 +20,7 @@ const BUFFER_BYTES: usize = 64 * 1024;
 
 type Accepted = mpsc::Sender<DuplexStream>;
 
-/// All hosts and what is between them. Cheap to clone.
+/// All hosts and their links. Cheap to clone.
 #[derive(Clone, Default)]
 pub struct MemoryNetwork {
     listeners: Arc<Mutex<BTreeMap<(String, u16), Accepted>>>,

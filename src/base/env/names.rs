@@ -1,4 +1,4 @@
-//! Host names: the one of this machine, and listeners for all addresses of a name.
+//! Host names: this machine's own name, and listening on all addresses of a name.
 
 #![allow(clippy::disallowed_methods, clippy::disallowed_types, reason = "this is the door")]
 
@@ -16,19 +16,19 @@ pub fn canonical_host_name() -> io::Result<String> {
         .and_then(|addresses| addresses.first().copied().ok_or_else(|| io::Error::other("it has no address")))
         .map_err(|why| io::Error::new(why.kind(), format!("the host name {host_name} does not resolve: {why}")))?;
     let name = dns_lookup::lookup_addr(&address).ok();
-    // A name that leads elsewhere is none that clients could use.
+    // Clients could not use a name that resolves to another address.
     let name = name.filter(|name| addresses_of(name).is_ok_and(|addresses| addresses.contains(&address)));
     Ok(name.unwrap_or_else(|| address.to_string()))
 }
 
-/// Those of IPv4 first, as in Java.
+/// The addresses of `name`, IPv4 first, as in Java.
 fn addresses_of(name: &str) -> io::Result<Vec<IpAddr>> {
     let mut addresses: Vec<IpAddr> = dns_lookup::lookup_host(name)?.collect();
     addresses.sort_by_key(IpAddr::is_ipv6);
     Ok(addresses)
 }
 
-/// The addresses of `host`. A machine without a hosts file has `localhost` all the same (RFC 6761).
+/// The addresses of `host`. `localhost` resolves even without a hosts file (RFC 6761).
 pub(super) async fn resolve(host: &str, port: u16) -> io::Result<Vec<SocketAddr>> {
     match tokio::net::lookup_host((host, port)).await {
         Ok(addresses) => Ok(addresses.collect()),
@@ -58,7 +58,7 @@ pub(super) async fn bind_name(host: &str, port: u16) -> io::Result<Vec<TcpListen
     }
 }
 
-/// Listens on these addresses, which have one port; one that this machine does not have is left out, unless all are.
+/// Listens on all `addresses`, with one port. Addresses that this machine lacks are skipped, unless it lacks all.
 async fn bind_each(addresses: &[SocketAddr]) -> io::Result<Vec<TcpListener>> {
     let mut bound: Vec<TcpListener> = Vec::new();
     let mut absent = io::Error::from(io::ErrorKind::AddrNotAvailable);
@@ -78,7 +78,7 @@ async fn bind_each(addresses: &[SocketAddr]) -> io::Result<Vec<TcpListener>> {
 
 pub(super) fn listen(address: SocketAddr) -> io::Result<TcpListener> {
     let socket = if address.is_ipv4() { TcpSocket::new_v4()? } else { TcpSocket::new_v6()? };
-    // A restart must not wait for what is left of old connections.
+    // A restart must not wait for old connections in TIME_WAIT.
     socket.set_reuseaddr(true)?;
     socket.bind(address)?;
     socket.listen(super::BACKLOG)

@@ -1,10 +1,10 @@
-//! The files of the value log as they lie on the disk, read group by group: at a start, and by `ottla verify`.
+//! Reading value files group by group, for recovery and for `ottla verify`. A *group* is the stored form of one commit.
 //!
-//! Invariants: nothing is written. A walk leaves nothing out: every byte of a file is in its header, under the checksum
-//! of a group, or a zero behind the last group, or it is reported. A group that ends early at the end of the last file
-//! is what a crash leaves behind and a note, unless it is whole once a byte of its header is mended: then that byte was
-//! changed afterwards. A last group that was written over zeros and lacks one of its sectors is a note, too,
-//! unless one changed byte explains its checksum.
+//! Invariants: nothing is written. A walk accounts for every byte of a file: it is in the file header, covered by a
+//! group's checksum, a zero after the last group, or reported. A group that is cut off at the end of the last file is a
+//! torn write and only a note, unless changing one byte of its header makes it valid: then that byte was corrupted. A
+//! last group that was written over zeros and lacks a sector is also a note, unless one changed byte explains its
+//! checksum.
 
 use std::fs::File;
 use std::io;
@@ -22,18 +22,18 @@ use super::value_format::{
 use super::volume::{self, BLOCK};
 use crate::findings::Finding;
 
-/// The smallest unit that a disk writes whole or not at all.
+/// The smallest unit that a disk writes atomically.
 const SECTOR: usize = 512;
 
-/// Where a whole group lies.
+/// The position and size of a valid group.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct ValueGroup {
     pub at: u64,
     pub values_bytes: u64,
     pub rows_bytes: u64,
-    /// It was synced before the next one was written.
+    /// The group was synced before the next one was written.
     pub synced: bool,
-    /// It holds copies, one partition after the other.
+    /// The group holds copies of batches, sorted by partition.
     pub arranged: bool,
 }
 
@@ -47,7 +47,7 @@ impl ValueGroup {
         self.values().end + self.rows_bytes
     }
 
-    /// Reads a header that says it lies at `at`; `None` if it is none, or of a group larger than any.
+    /// Parses the header of a group at `at`; `None` if its magic or position is wrong, or its size is impossible.
     fn of_header(header: &[u8], at: u64) -> Option<ValueGroup> {
         let mut fields = header.get(..HEADER_BYTES)?;
         let (magic, flags, place) = (fields.get_u32(), fields.get_u8(), fields.get_u64());
@@ -71,8 +71,8 @@ pub(super) fn files(folder: &Path) -> io::Result<Vec<StoredFile>> {
     value_format::list(folder)?.into_iter().map(|number| StoredFile::open(folder, number)).collect()
 }
 
-/// Reads every group in the value files of `folder`, whole groups with their row changes, and reports what is wrong.
-/// For tests; the commands that examine a data directory need its rows as well and use [`super::Frozen`].
+/// Checks every group in the value files of `folder`, including its row changes, and reports what is wrong. For tests;
+/// the commands that examine a data directory also need its rows, and use [`super::Frozen`].
 pub fn examine_values(folder: &Path) -> io::Result<Vec<Finding>> {
     let mut findings = Vec::new();
     let files = files(folder)?;
@@ -90,7 +90,7 @@ pub fn examine_values(folder: &Path) -> io::Result<Vec<Finding>> {
     Ok(findings)
 }
 
-/// What a walk is told: a whole group with its rows.
+/// A visitor that gets each valid group with its row changes.
 pub(super) type VisitGroup<'a> = dyn FnMut(&ValueGroup, &[u8]) -> io::Result<()> + 'a;
 
 impl StoredFile {
@@ -100,7 +100,7 @@ impl StoredFile {
         Ok(StoredFile { number, length: file.metadata()?.len(), path, file })
     }
 
-    /// Has the page cache drop it.
+    /// Evicts the file from the page cache.
     pub(super) fn forget_cached(&self) -> io::Result<()> {
         volume::forget_cached(&self.file)
     }
@@ -111,7 +111,7 @@ impl StoredFile {
         Ok(bytes)
     }
 
-    /// Visits every whole group from `begin` on and reports what lies between them.
+    /// Visits every valid group from `begin` on, and reports the invalid bytes between them.
     pub(super) fn walk(&self, begin: u64, is_last: bool, visit: &mut VisitGroup<'_>) -> io::Result<Vec<Finding>> {
         let mut findings = Vec::new();
         let Some(salt) = self.salt()? else {
@@ -139,7 +139,7 @@ impl StoredFile {
         Ok(findings)
     }
 
-    /// The salt in the file's header; `None` if there is no sound header.
+    /// The salt in the file's header; `None` if the header is invalid.
     pub(super) fn salt(&self) -> io::Result<Option<u32>> {
         let header = self.read(0, self.length.min(FILE_HEADER_BYTES as u64) as usize)?;
         let Some(salt) = header.get(8..12) else { return Ok(None) };
@@ -147,15 +147,14 @@ impl StoredFile {
         Ok((header == value_format::file_header(self.number, salt)).then_some(salt))
     }
 
-    /// True if it holds copies, one partition after the other.
+    /// True if the file holds copies of batches, sorted by partition.
     pub(super) fn is_arranged(&self) -> io::Result<bool> {
         let at = FILE_HEADER_BYTES as u64;
         let header = self.read(at, self.length.saturating_sub(at).min(HEADER_BYTES as u64) as usize)?;
         Ok(ValueGroup::of_header(&header, at).is_some_and(|group| group.arranged))
     }
 
-    /// Visits the row changes of every group from the first one to the one that reaches `end`. An error, if one of them
-    /// is damaged.
+    /// Visits the row changes of every group from the first to the one that reaches `end`. Fails at a damaged group.
     pub(super) fn visit_rows(&self, end: u64, visit: &mut dyn FnMut(&[u8]) -> io::Result<()>) -> io::Result<()> {
         let damaged = |at| {
             let what = format!("{} is damaged at byte {at}", self.path.display());
@@ -170,8 +169,8 @@ impl StoredFile {
         Ok(())
     }
 
-    /// Visits the row changes of whole groups, one behind the other, until one of them reaches the end of `range`.
-    /// Returns where the last one ends.
+    /// Visits the row changes of consecutive valid groups, until one reaches the end of `range`. Returns where the last
+    /// one ends.
     pub(super) fn visit_whole_groups(
         &self,
         salt: u32,
@@ -201,7 +200,7 @@ impl StoredFile {
         Ok(Some((group, bytes.split_off(HEADER_BYTES + group.values_bytes as usize))))
     }
 
-    /// Where the next whole group at or after `from` begins that is `wanted`.
+    /// The position of the first valid group at or after `from` that is `wanted`.
     pub(super) fn next_group(
         &self,
         from: u64,
@@ -224,7 +223,7 @@ impl StoredFile {
         Ok(None)
     }
 
-    /// True if nothing but zeros lies from `at` to the end.
+    /// True if the file has only zeros from `at` to its end.
     pub(super) fn is_zero_from(&self, mut at: u64) -> io::Result<bool> {
         const WINDOW: u64 = 1 << 20;
         while at < self.length {
@@ -286,7 +285,7 @@ impl StoredFile {
         Ok(zero_sectors.iter().any(|sector| changed.is_none_or(|place| sector.contains(&place))))
     }
 
-    /// True if there is a whole group at `at`, the last of the file, once one byte of its header is mended.
+    /// True if changing one byte of the header at `at` yields a valid last group of the file.
     fn was_whole(&self, at: u64, salt: u32) -> io::Result<bool> {
         let bytes = self.read(at, (self.length - at) as usize)?;
         let Some((header, body)) = bytes.split_at_checked(HEADER_BYTES) else { return Ok(false) };
@@ -322,7 +321,7 @@ fn checksum_difference(header: &[u8], body: &[u8], salt: u32) -> u32 {
     stored.get_u32() ^ crc32c::crc32c_append(crc32c::crc32c_append(salt, summed), body)
 }
 
-/// The position of a byte behind the header whose change would explain the wrong checksum of `group`.
+/// The position of a byte after the header whose change would explain the wrong checksum of `group`.
 ///
 /// A CRC is linear: one changed byte leaves a difference that, run backwards to that byte, is the change itself. Any
 /// other damage looks like this by chance, with a probability of the group's size divided by 16 MiB.

@@ -3,12 +3,12 @@
 /// How an engine is set up.
 #[derive(Clone, Debug)]
 pub struct EngineOptions {
-    /// Sync every group before `done` (`ottla.sync.before.ack`).
+    /// Whether every commit is synced before `done` is called (`ottla.sync.before.ack`).
     pub sync: bool,
-    /// Size at which a file of the value log is closed: the unit in which disk space comes back.
-    /// [`VALUE_FILE_BYTES_MAX`] unless a test wants many files.
+    /// The size at which a value file is closed, which is the unit in which disk space is reclaimed. It is
+    /// [`VALUE_FILE_BYTES_MAX`] unless the volume is small or a test wants many files.
     pub value_file_bytes_max: u64,
-    /// Read and write batches past the page cache (`ottla.direct.io`).
+    /// Whether batches are read and written with direct I/O, bypassing the page cache (`ottla.direct.io`).
     pub direct: bool,
     /// Write zeros ahead of small writes (`ottla.log.preallocate`).
     pub preallocate: bool,

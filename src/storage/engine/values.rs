@@ -1,18 +1,18 @@
-//! The value log: batches, written once, in groups; at the same time the write-ahead log of the rows that point to
+//! The value log: the append-only files that hold the batches. It is also the write-ahead log of the rows that point to
 //! them.
 //!
-//! A *group* is what one group commit writes: header, values, then the row changes ([`super::row_changes`]) that belong
-//! to them. One write, one sync, whole or not at all: a checksum covers all of it. RocksDB keeps the rows without a log
-//! of its own; what its memtables lose in a crash is applied again from the groups behind the flushed position.
+//! A *group* is the stored form of one commit: a header, the values, then their row changes ([`super::row_changes`]).
+//! It takes one write and one fsync, and is atomic because one checksum covers all of it. RocksDB's own write-ahead log
+//! is disabled; after a crash, its memtables are rebuilt by replaying the groups from the flushed position on.
 //!
-//! Files are written in whole blocks (direct I/O). Behind the last group its block is filled with zeros; the next group
-//! begins right behind the last one, and writes that block again: its first bytes stay what they were. More zeros may
-//! follow in the last file ([`preallocation`]).
+//! Files are written in whole disk blocks, for direct I/O. The last block is padded with zeros. The next group starts
+//! directly after the previous one and rewrites that block, whose first bytes stay the same. More zeros may follow in
+//! the last file ([`preallocation`]).
 //!
-//! Invariants: the lane is the only writer, but for whole files of copies ([`copies`]); a file is synced before the
-//! next one is begun, so only the last file can have a torn end, which is cut off at the start; a group is written
-//! again only whole; positions of values never change, except that living values are written anew and the file they
-//! were in is deleted. A broken group with whole synced ones behind it is not torn but damaged: the directory does not
+//! Invariants: the lane is the only writer, except for whole files of copies ([`copies`]). A file is synced before the
+//! next one is created, so only the last file can have a torn end, which recovery truncates. A group is only ever
+//! rewritten whole. A value never changes its position, except that live values are copied and their old file is
+//! deleted. An invalid group that is followed by valid synced ones is not torn but corrupt, and the directory does not
 //! open.
 
 mod copies;
@@ -45,18 +45,18 @@ use crate::backups;
 use ottla_base::env::Env;
 use ottla_records::checksum::continued_over_batch;
 
-/// Bytes that are written with one call, until a group is larger: a broker without much to write needs no large page.
+/// The size of the write buffer until a group needs more, so that a lightly loaded broker needs no huge page.
 const WRITE_BYTES: usize = 16 << 10;
 
-/// A value on its way into the log.
+/// A value to be appended.
 pub(super) struct NewValue<'a> {
     pub bytes: Cow<'a, [u8]>,
-    /// It is a batch whose CRC was compared with it since it is in memory.
+    /// The value is a batch whose CRC has been verified since it was loaded into memory.
     pub is_checked: bool,
 }
 
 impl<'a> NewValue<'a> {
-    /// Any bytes.
+    /// A borrowed value without a verified CRC.
     pub(super) fn unchecked(bytes: &'a Bytes) -> NewValue<'a> {
         NewValue { bytes: Cow::Borrowed(bytes), is_checked: false }
     }
@@ -66,13 +66,13 @@ impl<'a> NewValue<'a> {
         NewValue { bytes: Cow::Borrowed(batch), is_checked: true }
     }
 
-    /// Any bytes, kept here.
+    /// An owned value without a verified CRC.
     pub(super) fn owned(bytes: Vec<u8>) -> NewValue<'a> {
         NewValue { bytes: Cow::Owned(bytes), is_checked: false }
     }
 
-    /// Continues the checksum of a group over it. A batch is covered by its own CRC: to read it once more, on this
-    /// core, would cost more than to write it.
+    /// Extends a group's checksum over this value. For a verified batch the result is derived from its CRC: reading it
+    /// again, on this core, would cost more than writing it.
     fn summed(&self, sum: u32) -> u32 {
         match self.is_checked {
             true => continued_over_batch(sum, &self.bytes),
@@ -81,24 +81,24 @@ impl<'a> NewValue<'a> {
     }
 }
 
-/// The file that is being written: whole blocks are on the disk, the rest waits in `buffer`.
+/// The file that is being written. Its whole blocks are on disk, and the incomplete last one is also in `buffer`.
 struct Active {
     target: Arc<ValueFile>,
     salt: u32,
-    /// Where `buffer` goes.
+    /// The file position of `buffer`.
     at: u64,
     buffer: Aligned,
     filled: usize,
-    /// The start of `buffer` before the group that is being written: a group for which there is no room is undone.
+    /// The contents of `buffer` before the current group, to roll that group back if the disk is full.
     kept: Aligned,
     prepared: Preallocation,
 }
 
-/// Numbers of files that the lane leaves out, for files of copies.
+/// File numbers that the lane skips, to reserve them for files of copies.
 #[derive(Default)]
 struct SpareNumbers {
     wanted: u32,
-    /// The first of them, once they are left out.
+    /// The first reserved number, once the lane has skipped them.
     first: Option<FileNumber>,
 }
 
@@ -121,7 +121,7 @@ fn failure(error: io::Error) -> Failure {
     }
 }
 
-/// What does not get better by itself: a failed sync says nothing about what is on the disk, whatever its reason.
+/// A fatal error. After a failed fsync, whatever its cause, the state of the file on disk is unknown.
 fn broken(error: io::Error) -> Failure {
     Failure::Final(StorageFailure(format!("value log: {error}")))
 }
@@ -131,7 +131,7 @@ fn damaged(what: impl Into<String>) -> io::Error {
 }
 
 impl Active {
-    /// An empty file; its header waits for the first group.
+    /// Starts an empty file. Its header is written with the first group.
     fn begin(target: Arc<ValueFile>, salt: u32, buffer: Aligned) -> io::Result<Active> {
         let header = file_header(target.number, salt);
         target.set_written(header.len() as u64);
@@ -140,7 +140,7 @@ impl Active {
         Ok(active)
     }
 
-    /// Puts one group, and writes what waits. Returns its bytes.
+    /// Appends one group and writes the buffer to the file. Returns the group's size.
     fn put_group(&mut self, flags: u8, values: &[NewValue<'_>], rows: &[u8]) -> io::Result<u64> {
         let values_bytes: usize = values.iter().map(|value| value.bytes.len()).sum();
         if self.filled + HEADER_BYTES + values_bytes + rows.len() > WRITE_BYTES {
@@ -163,8 +163,8 @@ impl Active {
         Ok((HEADER_BYTES + values_bytes + rows.len()) as u64)
     }
 
-    /// The disk gets a large page as one piece of memory, and small pages as one piece each, which takes half as long
-    /// again.
+    /// Switches the buffer to a huge page. That is one contiguous transfer to the disk, whereas small pages are one
+    /// segment each, which takes 50% longer.
     fn use_large_page(&mut self) {
         if self.buffer.as_ref().len() < LARGE_PAGE {
             let small = std::mem::replace(&mut self.buffer, Aligned::large(LARGE_PAGE));
@@ -172,7 +172,7 @@ impl Active {
         }
     }
 
-    /// A file that ends at `end` with whole groups.
+    /// Continues a file whose valid groups end at `end`.
     fn resume(target: Arc<ValueFile>, salt: u32, end: u64, mut buffer: Aligned) -> io::Result<Active> {
         let at = direct::block_start(end);
         let filled = (end - at) as usize;
@@ -203,7 +203,7 @@ impl Active {
         Ok(())
     }
 
-    /// Writes what waits, its last block filled up with zeros, and keeps that block.
+    /// Writes the buffer, padded with zeros to a whole block, and keeps the incomplete last block in it.
     fn flush(&mut self) -> io::Result<()> {
         if self.filled == 0 {
             return Ok(());
@@ -219,14 +219,14 @@ impl Active {
         Ok(())
     }
 
-    /// Remembers how things are before a group. Then less than a block waits.
+    /// Saves the state before a group, for [`Active::undo`]. The buffer holds less than a block at that point.
     fn keep(&mut self) -> (u64, usize) {
         let filled = self.filled;
         self.kept.as_mut_slice()[..filled].copy_from_slice(&self.buffer.as_ref()[..filled]);
         (self.at, filled)
     }
 
-    /// Takes back what was written of a group since `keep`, in memory and in the file.
+    /// Rolls back to the state that `keep` saved, in memory and in the file.
     fn undo(&mut self, (at, filled): (u64, usize)) -> io::Result<()> {
         (self.at, self.filled) = (at, filled);
         self.buffer.as_mut_slice()[..filled].copy_from_slice(&self.kept.as_ref()[..filled]);
@@ -234,18 +234,18 @@ impl Active {
         if self.has_group() { self.flush() } else { Ok(()) }
     }
 
-    /// The same, on a file system that has no room for this either: a copy-on-write one writes every block anew. The
-    /// start of the group that stays in the file is a torn one, and the next group is written over it.
+    /// As [`Active::undo`], but tolerates a full disk: a copy-on-write file system needs space even to overwrite a
+    /// block. The partial group then stays in the file as a torn one, and the next group overwrites it.
     fn undo_without_room(&mut self, before: (u64, usize)) -> Result<(), Failure> {
         unless_full(self.undo(before)).map_err(broken)
     }
 
-    /// False while not even the header of the file may be on the disk: it goes with the first group.
+    /// False until the first group is written. Until then the file's header may not be on disk either.
     fn has_group(&self) -> bool {
         self.end() > FILE_HEADER_BYTES as u64
     }
 
-    /// Ends the file with the block of its last group. Zeros lie behind that, or the start of a group without room.
+    /// Truncates the file after the last group's block, dropping preallocated zeros or a partly written group.
     fn trim(&mut self) -> io::Result<()> {
         self.prepared = Preallocation::default();
         self.target.file.set_len(if self.has_group() { self.end().next_multiple_of(BLOCK as u64) } else { 0 })
@@ -253,8 +253,8 @@ impl Active {
 }
 
 impl ValueLog {
-    /// Opens the log in `folder` and gives the rows of every whole group from `from` on to `apply`, in order. A torn
-    /// end of the last file is cut off.
+    /// Opens the log in `folder` and replays it: passes the row changes of every valid group from `from` on to `apply`,
+    /// in order. A torn end of the last file is truncated.
     pub(super) fn open(
         env: &Env,
         folder: &Path,
@@ -271,9 +271,10 @@ impl ValueLog {
         for stored in stored {
             let (number, is_last) = (stored.number, last == Some(stored.number));
             if is_last {
-                // A killed process may have written groups that it did not sync. They count from now on, and a repeated
-                // batch is acknowledged as a duplicate without a write of its own: so they must be on disk before the
-                // first answer. And before they are applied: RocksDB may put the rows on disk at any moment.
+                // A killed process may have left groups that it did not sync. They are now part of the log, and a
+                // retried batch is acknowledged as a duplicate without a write of its own, so they must be on disk
+                // before the first response. They must also be on disk before they are replayed, since RocksDB may
+                // flush at any moment.
                 let file = File::open(&stored.path)?;
                 file.sync_all()?;
                 if !options.direct {
@@ -319,10 +320,10 @@ impl ValueLog {
         })
     }
 
-    /// Where the next group goes; begins a new file when the current one is full.
+    /// The position of the next group. Rolls to a new file when the current one is full.
     pub(super) fn next(&self) -> Result<Position, Failure> {
         let (mut active, mut spare) = (self.active.lock(), self.spare.lock());
-        // A closed file has a group: without one there is no header.
+        // Only a file with a group may be closed: without one it has no header.
         let left_out = if active.has_group() { spare.wanted } else { 0 };
         if active.end() >= self.options.value_file_bytes_max || left_out > 0 {
             active.trim().map_err(failure)?;
@@ -342,7 +343,7 @@ impl ValueLog {
         Ok(Position { file: active.target.number, at: active.end() })
     }
 
-    /// Writes one group, and syncs it if asked to. If there is no room for it, everything is as before.
+    /// Writes one group, and syncs it if `sync` is set. If the disk is full, the write is rolled back.
     pub(super) fn append(&self, values: &[NewValue<'_>], rows: &[u8], sync: bool) -> Result<u64, Failure> {
         let mut active = self.active.lock();
         let before = active.keep();
@@ -367,33 +368,33 @@ impl ValueLog {
         Ok(written)
     }
 
-    /// Frees the space that was prepared for further groups.
+    /// Frees the preallocated space.
     pub(super) fn finish(&self) -> io::Result<()> {
         unless_full(self.active.lock().trim())
     }
 
-    /// Makes what was written without a sync outlive a power cut.
+    /// Syncs the active file, for groups that were written without `sync`.
     pub(super) fn sync(&self) -> io::Result<()> {
         self.active.lock().target.file.sync_data()
     }
 
-    /// Reads values; `None` for those whose file is gone, because nothing living was in it.
+    /// Reads values; `None` for a value whose file was deleted because it had no live batches.
     pub(super) fn read(&self, places: &[ValuePlace]) -> io::Result<Vec<Option<Bytes>>> {
         self.reader.read(places, |number| self.files.read().get(&number).cloned())
     }
 
-    /// The same for values that no consumer has asked for: the caches stay as they are.
+    /// As [`ValueLog::read`], bypassing the caches: for values that no consumer has asked for.
     pub(super) fn read_uncached(&self, places: &[ValuePlace]) -> io::Result<Vec<Option<Bytes>>> {
         self.reader.read_uncached(places, |number| self.files.read().get(&number).cloned())
     }
 
-    /// About how many bytes lie between two places.
+    /// The approximate distance between two places, in bytes.
     pub(super) fn distance(&self, (file, at): (FileNumber, u64), (other_file, other_at): (FileNumber, u64)) -> u64 {
         let place = |file, at| u64::from(file) * self.options.value_file_bytes_max + at;
         place(file, at).abs_diff(place(other_file, other_at))
     }
 
-    /// Bytes that the lane has written, less those that were deleted before the start. Never waits for it.
+    /// Bytes that the lane has written, minus those deleted before the log was opened. Never waits for the lane.
     pub(super) fn written_bytes(&self) -> u64 {
         self.files.read().last_key_value().map_or(0, |(_, file)| file.in_log(file.written()))
     }
@@ -409,7 +410,7 @@ impl ValueLog {
         self.reader.reads()
     }
 
-    /// Has the batches of a reader that goes on read ahead, where those of one partition lie side by side.
+    /// Reads ahead the batches that a sequential reader will want next, if they are in arranged files.
     pub(super) fn read_ahead(&self, places: &mut dyn Iterator<Item = ValuePlace>) {
         self.reader.read_ahead(places, |number| self.files.read().get(&number).cloned());
     }
@@ -419,13 +420,13 @@ impl ValueLog {
         self.reader.check(value, is_whole)
     }
 
-    /// True if a file holds copies, one partition after the other.
+    /// True if a file holds copies of batches, sorted by partition.
     pub(super) fn is_arranged(&self, file: FileNumber) -> bool {
         self.files.read().get(&file).is_some_and(|file| file.is_arranged())
     }
 
-    /// Lets the cache of what was read follow idle memory. To be called every second; `allowed` says how much a cache
-    /// may hold that holds so many bytes now.
+    /// Adapts the read cache to idle memory. Call it every second. `allowed` maps a cache's current size in bytes to
+    /// the size that it may have.
     pub(super) fn fit_cache(&self, allowed: &dyn Fn(usize) -> usize) {
         self.reader.fit_cache(allowed);
     }
@@ -447,8 +448,8 @@ impl ValueLog {
         files.range(..limit).map(|(&number, file)| Ok((number, file.file.metadata()?.len()))).collect()
     }
 
-    /// Links every closed file into the folder `to`, or copies it to another file system; copies the active one as far
-    /// as it is written.
+    /// Hard-links every closed file into the folder `to`, or copies it across file systems. Copies the written part of
+    /// the active file.
     pub(super) fn back_up(&self, to: &Path) -> io::Result<()> {
         let end = self.end();
         for (number, _) in self.files_before(end.file)? {
@@ -456,14 +457,14 @@ impl ValueLog {
             backups::link_or_copy(&self.folder.join(&name), &to.join(&name))?;
         }
         if end.at <= FILE_HEADER_BYTES as u64 {
-            // No group is in it, so perhaps nothing at all is on the disk.
+            // The file has no group, so even its header may not be on disk.
             return Ok(());
         }
         self.copy_active(end, &to.join(name_of(end.file)))
     }
 
-    /// Copies the file that is being written, up to `end`. It is read as it is written: the page cache is not to be
-    /// mixed with direct I/O.
+    /// Copies the active file up to `end`. It is read through the writer's handle, because buffered and direct I/O must
+    /// not be mixed on one file.
     fn copy_active(&self, end: Position, to: &Path) -> io::Result<()> {
         let source = self.files.read().get(&end.file).cloned().ok_or(io::ErrorKind::NotFound)?;
         let mut copy = OpenOptions::new().write(true).create_new(true).open(to)?;
@@ -476,7 +477,7 @@ impl ValueLog {
         Ok(())
     }
 
-    /// Deletes a file in which nothing lives. Reads under way finish. Blocking, for a fraction of a second.
+    /// Deletes a file without live batches. Reads in progress complete. Blocking, for a fraction of a second.
     pub(super) fn delete(&self, number: FileNumber) -> io::Result<()> {
         let removed = self.files.write().remove(&number);
         self.reader.forget(number);
@@ -490,7 +491,7 @@ impl ValueLog {
     }
 }
 
-/// Applies whole groups from `begin` on; returns where they end, and cuts off what is torn behind them.
+/// Replays the valid groups from `begin` on and returns where they end. A torn group after them is truncated.
 fn replay(
     file: &StoredFile,
     salt: Option<u32>,

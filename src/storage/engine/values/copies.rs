@@ -1,8 +1,8 @@
-//! Value files that are written beside the lane: copies of living batches, one partition after the other.
+//! Value files that are written outside the lane: copies of live batches, sorted by partition.
 //!
-//! Invariants: under its own name such a file is whole and on stable storage; until then it is a draft, which the next
-//! start deletes. The lane has left its number out, so a later file is always there and a torn end is never looked for
-//! in this one. Its groups change no rows: a start that reads them again does nothing.
+//! Invariants: under its final name such a file is complete and on stable storage; until then it is a draft, which
+//! recovery deletes. The lane has skipped its number, so a later file always exists and recovery never expects a torn
+//! end in this one. Its groups have no row changes, so replaying them does nothing.
 
 use std::fs::{self, File};
 use std::io;
@@ -16,14 +16,14 @@ use crate::engine::groups::StoredFile;
 use crate::engine::row_changes::RowChanges;
 use crate::engine::value_format::{ARRANGED, DRAFT, FileNumber, Position, SYNCED, draft_name_of, name_of};
 
-/// A file of copies in the making.
+/// A file of copies that is being written.
 pub(in crate::engine) struct CopyFile {
     active: Active,
     draft: PathBuf,
 }
 
 impl CopyFile {
-    /// Appends a group. Returns where its first value lies; the others follow without a gap.
+    /// Appends a group. Returns the position of its first value; the others follow without a gap.
     pub(in crate::engine) fn append(&mut self, values: &[NewValue<'_>]) -> io::Result<u64> {
         let position = Position { file: self.active.target.number, at: self.active.end() };
         self.active.put_group(SYNCED | ARRANGED, values, &RowChanges::with_capacity(0).finish())?;
@@ -38,24 +38,24 @@ impl CopyFile {
 
 impl Drop for CopyFile {
     fn drop(&mut self) {
-        // It is not there any more if the file has become part of the log. What stays, the next start deletes.
+        // The draft no longer exists if it was added to the log. If deleting it fails, recovery deletes it.
         let _ = fs::remove_file(&self.draft);
     }
 }
 
 impl ValueLog {
-    /// Has the lane leave out `count` numbers with one of its next groups.
+    /// Asks the lane to skip `count` file numbers at one of its next commits.
     pub(in crate::engine) fn want_numbers(&self, count: u32) {
         *self.spare.lock() = SpareNumbers { wanted: count, first: None };
     }
 
-    /// The first of the numbers that the lane has left out, once it has.
+    /// The first reserved file number, once the lane has skipped the reserved numbers.
     pub(in crate::engine) fn spare_numbers(&self) -> Option<FileNumber> {
         self.spare.lock().first
     }
 
-    /// Numbers and bytes of the first closed files behind `after` that the lane has written, as much as `most` full
-    /// ones; none if there are not even `least`.
+    /// The number and size of the first closed, unarranged files after `after`, up to the size of `most` full files.
+    /// Empty if they do not amount to `least` files.
     pub(in crate::engine) fn unarranged(&self, after: FileNumber, (least, most): (u64, u64)) -> Vec<(FileNumber, u64)> {
         // The last one need not be full.
         let is_enough = |bytes: u64, count: u64| bytes > (count - 1) * self.options.value_file_bytes_max;
@@ -78,17 +78,17 @@ impl ValueLog {
         StoredFile::open(&self.folder, number)
     }
 
-    /// Files that hold so many bytes of copies.
+    /// How many files `bytes` bytes of copies need.
     pub(in crate::engine) fn files_for(&self, bytes: u64) -> u32 {
         (bytes / self.options.value_file_bytes_max + 1) as u32
     }
 
-    /// True if a file of so many bytes takes no further group.
+    /// True if a file of `bytes` bytes accepts no more groups.
     pub(in crate::engine) fn is_full(&self, bytes: u64) -> bool {
         bytes >= self.options.value_file_bytes_max
     }
 
-    /// Begins a file with a number that the lane has left out.
+    /// Starts a draft file with a number that the lane has skipped.
     pub(in crate::engine) fn begin_copies(&self, number: FileNumber) -> io::Result<CopyFile> {
         let draft = self.folder.join(draft_name_of(number));
         let file = direct::open(&draft, self.options.direct)?;
@@ -97,7 +97,7 @@ impl ValueLog {
         Ok(CopyFile { active, draft })
     }
 
-    /// Makes a file part of the log. It has at least one group.
+    /// Syncs a draft and adds it to the log. It must have at least one group.
     pub(in crate::engine) fn add_copies(&self, copies: &CopyFile) -> io::Result<()> {
         let target = &copies.active.target;
         target.file.sync_all()?;

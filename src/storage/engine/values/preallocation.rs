@@ -1,10 +1,11 @@
-//! Zeros behind the last group, written ahead so that the next groups overwrite them.
+//! Preallocation: zeros are written after the last group, so that the next commits overwrite instead of appending.
 //!
-//! The sync of a write that enlarges a file also writes its inode and extents, or commits the journal. For a small
-//! group that takes longer than the group itself. Large groups are not worth writing twice.
+//! The fsync of a write that extends a file also writes its inode and extents, or commits the file system's journal.
+//! For a small commit that takes longer than the data itself. For large commits the write amplification is not worth
+//! it.
 //!
-//! Invariants: no byte of a group is touched. At most a megabyte is written at a time; its space is given back when
-//! the disk has no room for all of it, when the file is closed, and at a clean stop.
+//! Invariants: no byte of a group is overwritten. At most a megabyte is written at a time. The space is released when
+//! the disk cannot hold all of it, when the file is closed, and at a clean shutdown.
 
 use std::fs::File;
 use std::io;
@@ -16,26 +17,26 @@ use crate::engine::direct::{Aligned, LARGE_PAGE};
 use crate::engine::full::{is_full, unless_full};
 use crate::engine::volume::BLOCK;
 
-/// The largest usual size of groups that overwrite zeros. A shorter file gets none.
+/// Zeros are written only while the average group is at most this large, and once the file has reached this size.
 const SMALL_GROUP_BYTES: u64 = 64 << 10;
-/// Zeros are written for so many groups at a time. One group waits for them, so they are few.
+/// Zeros are written for this many groups at a time. The number is small, because one commit waits for them.
 const ZEROED_GROUPS: u64 = 16;
 const ZEROED_BYTES_MIN: u64 = 128 << 10;
 
-/// Never written to, so the kernel maps its own page of zeros.
+/// Never written to, so the kernel backs it with its shared zero page.
 static ZEROS: LazyLock<Aligned> = LazyLock::new(|| Aligned::large(LARGE_PAGE));
 
-/// The zeros of the file that is being written.
+/// The preallocation state of the active file.
 #[derive(Default)]
 pub(super) struct Preallocation {
-    /// The size of groups, smoothed.
+    /// The moving average of the group size.
     group_bytes: u64,
     zeros_end: u64,
 }
 
 impl Preallocation {
-    /// Writes zeros behind the `group` that was just written, if the next one needs them. To be called before its
-    /// sync. A disk without room for them is no error, and is not asked again until groups have passed their end.
+    /// Writes zeros after the `group` that was just written, if the next one needs them. Call it before the fsync. A
+    /// full disk is not an error; the next attempt is made once the groups have passed the range that failed.
     pub(super) fn extend(&mut self, file: &File, group: Range<u64>, file_bytes_max: u64) -> io::Result<()> {
         let Some(zeros) = self.next_zeros(group, file_bytes_max) else { return Ok(()) };
         match file.write_all_at(&ZEROS.as_ref()[..(zeros.end - zeros.start) as usize], zeros.start) {
@@ -64,7 +65,7 @@ mod tests {
 
     use super::*;
 
-    /// How many groups of these sizes enlarge their file, and the bytes of zeros that are written.
+    /// How many groups of these sizes extend their file, and how many bytes of zeros are written.
     fn check(sizes: impl IntoIterator<Item = u64>, file_bytes_max: u64) -> (usize, u64) {
         let (mut prepared, mut at, mut length, mut enlarging, mut zeroed) = (Preallocation::default(), 16, 0, 0, 0);
         for size in sizes {
