@@ -1,7 +1,7 @@
 //! The journal of a shard: one hosted partition of an internal topic, during one leadership.
 //!
 //! Invariant: once the partition is led in another epoch, or not at all, nothing is appended or read through this
-//! journal, and nothing that was appended counts as committed but what another epoch of this leader goes on with.
+//! journal. Pending appends then count as committed only if this broker has led the partition without a break.
 
 use std::sync::Arc;
 

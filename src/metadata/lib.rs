@@ -1,8 +1,8 @@
 //! What the cluster has agreed on, and the one way to change it.
 //!
-//! A *record* is a fact in the metadata log. The *image* is the state that all records together give (`ottla_image`). The
-//! *controller* decides about requests (`controller`): those that wait form a *round*, which is one entry of the raft
-//! log (`quorum`). `node` puts them together.
+//! A *record* is a fact in the metadata log. The *image* is the result of replaying all records (`ottla_image`). The
+//! *controller* decides about requests (`controller`): the waiting requests form a *round*, which is one entry of the
+//! Raft log (`quorum`). `node` puts them together.
 
 #[cfg(test)]
 mod cluster_tests;

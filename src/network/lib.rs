@@ -328,7 +328,10 @@ impl Acceptor {
         let Some(slot) = self.shared.slots.take(&self.bound.name, address, limit) else {
             self.stats.refused.add(1);
             let listener = &*self.bound.name;
-            tracing::info!(listener, %peer, limit, "connection rejected: address already has the configured maximum of connections");
+            tracing::info!(
+                listener, %peer, limit,
+                "connection rejected: address already has the configured maximum of connections"
+            );
             return;
         };
         let id = self.shared.next_id.fetch_add(1, Ordering::Relaxed);

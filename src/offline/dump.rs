@@ -251,8 +251,8 @@ impl Dump<'_> {
                 let (committed, purged, snapshot) =
                     (index(stored.committed), index(stored.purged), index(stored.snapshot));
                 format!(
-                    "Metadata of cluster {}: vote {vote}; voters [{}]; committed {committed}, purged {purged}, snapshot \
-                     {snapshot}; controller epoch {}, next offset {}",
+                    "Metadata of cluster {}: vote {vote}; voters [{}]; committed {committed}, purged {purged}, \
+                     snapshot {snapshot}; controller epoch {}, next offset {}",
                     stored.image.cluster_id,
                     voters.join(", "),
                     stored.image.index.controller_epoch,
@@ -261,9 +261,11 @@ impl Dump<'_> {
             },
             || {
                 json!({
-                    "kind": "metadata", "clusterId": stored.image.cluster_id.to_string(), "vote": vote, "voters": voters,
+                    "kind": "metadata", "clusterId": stored.image.cluster_id.to_string(),
+                    "vote": vote, "voters": voters,
                     "committed": stored.committed, "purged": stored.purged, "snapshot": stored.snapshot,
-                    "controllerEpoch": stored.image.index.controller_epoch, "nextOffset": stored.image.index.next_offset,
+                    "controllerEpoch": stored.image.index.controller_epoch,
+                    "nextOffset": stored.image.index.next_offset,
                 })
             },
         );

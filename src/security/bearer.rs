@@ -235,7 +235,10 @@ mod tests {
     }
 
     fn claims() -> Value {
-        json!({ "sub": "alice", "iat": NOW_MS / 1000, "exp": NOW_MS / 1000 + 60, "iss": "me", "aud": ["kafka", "x"], "scope": "a b" })
+        json!({
+            "sub": "alice", "iat": NOW_MS / 1000, "exp": NOW_MS / 1000 + 60,
+            "iss": "me", "aud": ["kafka", "x"], "scope": "a b"
+        })
     }
 
     fn part(json: &Value) -> String {

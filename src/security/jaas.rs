@@ -362,8 +362,9 @@ mod tests {
     #[test]
     fn a_file_has_sections() {
         let text = format!(
-            "// comment\nKafkaServer {{\n  {PLAIN} required\n  username=\"admin\"\n  password=\"p\"\n  user_admin=\"p\"\n  \
-             user_alice=\"q\";\n  org.apache.kafka.common.security.scram.ScramLoginModule REQUIRED;\n}};\n\
+            "// comment\nKafkaServer {{\n  {PLAIN} required\n  username=\"admin\"\n  password=\"p\"\n  \
+             user_admin=\"p\"\n  user_alice=\"q\";\n  \
+             org.apache.kafka.common.security.scram.ScramLoginModule REQUIRED;\n}};\n\
              KafkaClient {{ }};"
         );
         let sections = file(&text).unwrap();

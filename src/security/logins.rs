@@ -207,8 +207,8 @@ fn jaas_key(listener: &str, mechanism: SaslMechanism) -> String {
 
 fn not_found(listener: &str, mechanism: SaslMechanism) -> String {
     format!(
-        "Listener {listener} offers {mechanism}, and no login settings are found for it: set {}, or add its login module \
-         to the section KafkaServer of {THE_FILE}",
+        "Listener {listener} offers {mechanism}, and no login settings are found for it: set {}, or add its login \
+         module to the section KafkaServer of {THE_FILE}",
         jaas_key(listener, mechanism)
     )
 }

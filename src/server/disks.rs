@@ -232,9 +232,9 @@ fn open_beside(env: &Env, path: &Path, unclean: bool) -> Result<std::sync::mpsc:
         });
         let store = store.map(|store| Arc::new(store) as Arc<dyn MetaStore>).map_err(|failure| {
             format!(
-                "the metadata of this node cannot be read: {}: {failure}. Without it topics, settings and votes would be \
-                 forgotten. Nothing was changed. Put the file back from a copy, restore a backup (ottla restore), or, \
-                 if other controllers have everything, empty and format the directory. {UNCLEAN_START}",
+                "the metadata of this node cannot be read: {}: {failure}. Without it topics, settings and votes would \
+                 be forgotten. Nothing was changed. Put the file back from a copy, restore a backup (ottla restore), \
+                 or, if other controllers have everything, empty and format the directory. {UNCLEAN_START}",
                 path.display()
             )
         });

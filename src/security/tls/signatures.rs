@@ -102,8 +102,8 @@ pub fn certified(identity: &TlsIdentity, provider: &CryptoProvider) -> Result<Ce
             return Err("the key store has a key of DSA, which is not built in: give keytool -keyalg RSA".into());
         }
         _ => provider.key_provider.load_private_key(identity.key.clone_key()).map_err(|_| {
-            "the key of the key store is of a kind that is not built in: use RSA of 1024 to 8192 bits, EC on P-256, P-384 \
-             or P-521, or Ed25519"
+            "the key of the key store is of a kind that is not built in: use RSA of 1024 to 8192 bits, EC on P-256, \
+             P-384 or P-521, or Ed25519"
         })?,
     };
     Ok(CertifiedKey::new(identity.chain.clone(), signing))
