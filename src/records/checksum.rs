@@ -3,7 +3,7 @@
 //! A checksum of A then B is that of A, moved past as many zero bits as B has, plus that of B (zlib's `crc32_combine`):
 //! polynomials over GF(2), with the coefficient of x^0 in the highest bit. Pure.
 
-use super::layout;
+use super::constants::layout;
 
 /// The polynomial of CRC-32C without x^32.
 const POLYNOMIAL: u32 = 0x82f6_3b78;

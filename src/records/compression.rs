@@ -14,7 +14,8 @@ use bytes::Bytes;
 use lz4_flex::block::DecompressError;
 use zstd::zstd_safe::DCtx;
 
-use super::batch::BatchError;
+use super::batch_error::BatchError;
+use super::constants::HEADER_BYTES;
 use super::long_snappy::LongSnappy;
 
 /// Most decoded bytes of one batch that are held at once. A larger batch is only ever read as a stream.
@@ -97,7 +98,7 @@ const PENDING_BYTES_MAX: usize = 1024 * 1024;
 impl Encoder {
     pub fn new(codec: Codec, level: Option<i32>, bytes_max: usize) -> Encoder {
         // The length of a batch is an i32, and counts most of its header.
-        let bytes_max = bytes_max.min(i32::MAX as usize - super::HEADER_BYTES);
+        let bytes_max = bytes_max.min(i32::MAX as usize - HEADER_BYTES);
         Encoder { codec, level, bytes_max, pending: Vec::new(), packer: None }
     }
 

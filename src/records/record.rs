@@ -10,9 +10,10 @@ use std::ops::{ControlFlow, Range};
 
 use bytes::{BufMut, Bytes, BytesMut};
 
-use super::batch::{BatchError, BatchHeader};
+use super::batch_error::BatchError;
+use super::batch_header::BatchHeader;
 use super::compression::{self, Codec, DECODED_BYTES_MAX};
-use super::{HEADER_BYTES, MAGIC};
+use super::constants::{HEADER_BYTES, MAGIC};
 use ottla_base::ids::Offset;
 
 /// A record header (KIP-82).

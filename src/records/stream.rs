@@ -8,7 +8,8 @@ use std::ops::{ControlFlow, RangeInclusive};
 
 use bytes::{Bytes, BytesMut};
 
-use super::batch::{BatchError, BatchHeader};
+use super::batch_error::BatchError;
+use super::batch_header::BatchHeader;
 use super::compression::{DECODED_BYTES_MAX, Encoder};
 use super::record::{self, Record, Source, Stream};
 use ottla_base::ids::Offset;

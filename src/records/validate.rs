@@ -9,10 +9,10 @@ use std::ops::ControlFlow;
 
 use bytes::Bytes;
 
-use super::batch::{self, BatchError, BatchHeader, LENGTH_OVERHEAD, Timestamps, crc_matches};
+use super::batch::{self, BatchError, BatchHeader, Timestamps, crc_matches};
 use super::compression::{Codec, Encoder};
+use super::constants::{LENGTH_OVERHEAD, MAGIC, NO_TIMESTAMP, layout};
 use super::record::{self, Glance};
-use super::{MAGIC, NO_TIMESTAMP, layout};
 use ottla_base::error::ErrorCode;
 use ottla_base::ids::{PartitionIndex, WallMillis};
 

@@ -1,0 +1,52 @@
+//! The error of everything that reads a record batch.
+
+use std::fmt;
+
+use ottla_base::error::ErrorCode;
+
+/// Why bytes are not a batch we can read.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum BatchError {
+    /// Fewer bytes than a header, or than the header announces.
+    Truncated,
+    /// The length field is smaller than a header.
+    Length(i32),
+    /// A format other than v2.
+    Magic(i8),
+    /// A codec without a meaning.
+    Codec(i16),
+    /// A record that does not parse; says what is wrong with it.
+    Record(&'static str),
+    /// The codec refuses the block of records.
+    Compression(String),
+    /// More bytes than the caller's limit, once decoded or encoded anew.
+    TooLarge,
+}
+
+impl BatchError {
+    /// What a producer is told.
+    pub fn code(&self) -> ErrorCode {
+        match self {
+            BatchError::Truncated | BatchError::Length(_) => ErrorCode::CorruptMessage,
+            BatchError::TooLarge => ErrorCode::MessageTooLarge,
+            BatchError::Codec(_) => ErrorCode::UnsupportedCompressionType,
+            BatchError::Magic(_) | BatchError::Record(_) | BatchError::Compression(_) => ErrorCode::InvalidRecord,
+        }
+    }
+}
+
+impl fmt::Display for BatchError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            BatchError::Truncated => f.write_str("The record batch ends early"),
+            BatchError::Length(length) => write!(f, "The record batch has an impossible length {length}"),
+            BatchError::Magic(magic) => write!(f, "The record batch has magic {magic} instead of 2"),
+            BatchError::Codec(id) => write!(f, "Unknown compression type id: {id}"),
+            BatchError::Record(what) => write!(f, "Invalid record: {what}"),
+            BatchError::Compression(what) => write!(f, "Failed to decompress record stream: {what}"),
+            BatchError::TooLarge => f.write_str("The record batch is too large once decompressed"),
+        }
+    }
+}
+
+impl std::error::Error for BatchError {}
