@@ -8,7 +8,7 @@ use std::io::{self, Write as _};
 use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 
-use super::dirs::create_durably;
+use super::durable::create_durably;
 use ottla_base::ids::{Offset, PartitionIndex, TopicIdPartition, WallMillis};
 
 /// Name of the manifest's file.

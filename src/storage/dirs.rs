@@ -5,8 +5,8 @@
 //! directory of another cluster, of another node or of a newer format is refused before anything is written.
 
 use std::fs::{self, File, OpenOptions};
-use std::io::{self, Read, Write as _};
-use std::os::unix::fs::{DirBuilderExt, MetadataExt};
+use std::io::{self, Read};
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -15,6 +15,7 @@ use bytes::{BufMut, Bytes, BytesMut};
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
+use super::durable::{create_durably, write_durably};
 use super::engine::{Arrangement, Engine, EngineOptions, MemoryDisk, StorageFailure, Write};
 use super::idle_memory;
 use super::keys::{self, Family, LogNumber};
@@ -26,9 +27,6 @@ use ottla_base::ids::{KafkaUuid, TopicIdPartition};
 
 /// Version of everything below a data directory. A newer one is refused.
 pub const FORMAT_VERSION: u16 = 2;
-
-/// The mode of folders that the broker creates: full access for its user, read access for its group.
-const FOLDER_MODE: u32 = 0o750;
 
 /// The file with the random id that Linux generates at every boot.
 const BOOT_ID: &str = "/proc/sys/kernel/random/boot_id";
@@ -170,28 +168,6 @@ impl LockedDir {
         self.identity = Some(identity);
         Ok(())
     }
-}
-
-/// Creates a folder and its missing parents, and syncs them so that they survive a power cut. Other users of the
-/// machine cannot enter them, because the metadata holds credentials.
-pub(super) fn create_durably(path: &Path) -> io::Result<()> {
-    let path = std::path::absolute(path)?;
-    let missing: Vec<&Path> = path.ancestors().take_while(|folder| !folder.exists()).collect();
-    fs::DirBuilder::new().recursive(true).mode(FOLDER_MODE).create(&path)?;
-    missing.iter().filter_map(|folder| folder.parent()).try_for_each(|parent| match File::open(parent) {
-        // A folder of another user, which may be entered but not listed.
-        Err(e) if e.kind() == io::ErrorKind::PermissionDenied => Ok(()),
-        parent => parent?.sync_all(),
-    })
-}
-
-fn write_durably(directory: &Path, name: &str, bytes: &[u8]) -> io::Result<()> {
-    let temporary = directory.join(format!("{name}.tmp"));
-    let mut file = File::create(&temporary)?;
-    file.write_all(bytes)?;
-    file.sync_all()?;
-    fs::rename(&temporary, directory.join(name))?;
-    File::open(directory)?.sync_all()
 }
 
 /// Removes the backslash escapes of a Java `.properties` value, as far as ids need: Kafka's tools write `:` as `\:`.

@@ -17,6 +17,7 @@ pub mod append_origin;
 pub mod backups;
 pub mod compaction;
 pub mod dirs;
+mod durable;
 pub mod engine;
 pub mod epochs;
 pub mod findings;

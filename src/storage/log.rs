@@ -7,6 +7,7 @@
 
 mod cleaning;
 mod following;
+mod home;
 mod moving;
 mod reading;
 mod stored;
@@ -15,22 +16,22 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 pub use following::{FollowerBatches, FollowerRefused, PreparedTruncation, TruncationPlan};
+pub use home::LogHome;
 pub use moving::{Copied, CopyRead, CopyStep, Extent, next_step};
-pub use reading::{ColdRead, FoundRecord, ReadFailure, TimestampLookup};
+pub use reading::{Batches, ColdRead, FoundRecord, ReadFailure, TimestampLookup};
 pub(super) use reading::{sound_batch, visit_aborted};
 
 use bytes::Bytes;
 
 use super::aborted::{AbortedTransaction, AbortedTransactions};
 use super::append_origin::AppendOrigin;
-use super::engine::{Engine, StorageFailure, Write};
+use super::engine::{StorageFailure, Write};
 use super::epochs::Epochs;
 use super::keys::{self, Family, LogNumber, RowKind};
 use super::producers::{Producers, Sequence, TransactionMarker};
-use super::reserve::Reserve;
 use super::retention::{self, Chunk};
 use super::state::{self, LogRole, LogState};
-use super::tail::{Tail, TailCache};
+use super::tail::Tail;
 use ottla_base::error::ErrorCode;
 use ottla_base::ids::{KafkaUuid, LeaderEpoch, Offset, ProducerId, TopicIdPartition, WallMillis};
 use ottla_base::sabotage;
@@ -38,25 +39,6 @@ use ottla_records::{BatchHeader, Checked, EndMarker, Timestamps};
 
 /// The size at which a chunk of the time index is closed. It bounds the scan of a lookup by timestamp.
 const CHUNK_BYTES: u64 = 1 << 20;
-
-/// The resources that all logs of a data directory share.
-pub struct LogHome {
-    /// The id of the directory.
-    pub directory: KafkaUuid,
-    pub engine: Engine,
-    pub tail: Arc<TailCache>,
-    pub reserve: Arc<Reserve>,
-}
-
-impl LogHome {
-    /// Refuses an append if the disk is full, or the reserve does not admit its origin.
-    fn check_room(&self, origin: AppendOrigin) -> Result<(), ErrorCode> {
-        match !self.engine.is_full() && self.reserve.admits(origin) {
-            true => Ok(()),
-            false => Err(origin.no_room()),
-        }
-    }
-}
 
 /// A validated batch that the leader is about to append. Its CRC was verified, and the checksum on disk is derived from
 /// that CRC.
@@ -82,9 +64,6 @@ pub struct Appended {
     /// The leader epoch of the append.
     pub epoch: LeaderEpoch,
 }
-
-/// The complete batches of one read.
-pub type Batches = Vec<Bytes>;
 
 /// One partition's log.
 pub struct PartitionLog {

@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use super::{Batches, LogHome};
+use super::home::LogHome;
 use crate::aborted::{AbortedSearch, AbortedTransaction};
 use crate::engine::{Engine, StorageFailure};
 use crate::epochs::Epochs;
@@ -19,6 +19,9 @@ use crate::state::LogState;
 use ottla_base::error::ErrorCode;
 use ottla_base::ids::{LeaderEpoch, Offset, WallMillis};
 use ottla_records::BatchHeader;
+
+/// The complete batches of one read.
+pub type Batches = Vec<Bytes>;
 
 /// Why a read failed.
 #[derive(Clone, PartialEq, Eq, Debug)]

@@ -3,7 +3,9 @@
 use std::sync::Arc;
 
 use super::*;
-use crate::engine::{EngineOptions, MemoryDisk};
+use crate::engine::{Engine, EngineOptions, MemoryDisk};
+use crate::reserve::Reserve;
+use crate::tail::TailCache;
 use ottla_base::env::Env;
 use ottla_records::BatchBuilder;
 
