@@ -92,7 +92,7 @@ struct Pace<'a> {
 
 impl Pace<'_> {
     fn of_others(&self) -> u64 {
-        self.lane.groups() + self.store.reads()
+        self.lane.commits() + self.store.reads()
     }
 
     fn give_way(&mut self) -> Result<(), StorageFailure> {

@@ -26,7 +26,7 @@ use super::value_format::FileNumber;
 use ottla_base::env::Env;
 
 /// The size of a cache block in bytes.
-pub(super) const CHUNK: usize = 2 << 20;
+pub(super) const CACHE_BLOCK: usize = 2 << 20;
 /// A block is never read whole if a read wants less than one part in this many of it.
 pub(super) const WANTED_SHARE: usize = 64;
 /// A block counts as useful if readers used one part in this many of it.
@@ -42,7 +42,7 @@ const AHEAD_SHARE: usize = 4;
 const AHEAD_QUEUE_MAX: usize = 64;
 /// How many keys of evicted blocks are remembered: 8 GiB of the log.
 const DROPPED_MAX: usize = 4096;
-/// The cache is emptied after this many calls of [`ChunkCache::fit`] without a read.
+/// The cache is emptied after this many calls of [`BlockCache::fit`] without a read.
 const UNREAD_MAX: u32 = 60;
 
 /// A value file as readers see it.
@@ -85,12 +85,12 @@ impl ValueFile {
 }
 
 /// A file number and the index of a block in that file.
-pub(super) type ChunkKey = (FileNumber, u64);
+pub(super) type BlockKey = (FileNumber, u64);
 
 /// A block that is queued for read-ahead.
 type Ahead = (Arc<ValueFile>, u64);
 
-struct CachedChunk {
+struct CachedBlock {
     /// Declared before `bytes`, so that it is dropped first.
     _checked: HeldBuffer,
     /// The LRU clock at its last use.
@@ -103,19 +103,19 @@ struct CachedChunk {
 }
 
 #[derive(Default)]
-struct CachedChunks {
-    held: HashMap<ChunkKey, CachedChunk>,
-    ages: BTreeMap<u64, ChunkKey>,
+struct CachedBlocks {
+    held: HashMap<BlockKey, CachedBlock>,
+    ages: BTreeMap<u64, BlockKey>,
     clock: u64,
     /// The blocks that are being read from disk.
-    reading: HashSet<ChunkKey>,
+    reading: HashSet<BlockKey>,
     /// The current capacity in blocks, and the limit to which it may grow.
     bound: usize,
     bound_max: usize,
     /// The keys of recently evicted blocks: oldest first, and as a set.
-    dropped: VecDeque<ChunkKey>,
-    is_dropped: HashSet<ChunkKey>,
-    /// The LRU clock at the last call of [`ChunkCache::fit`], and the number of calls since it last advanced.
+    dropped: VecDeque<BlockKey>,
+    is_dropped: HashSet<BlockKey>,
+    /// The LRU clock at the last call of [`BlockCache::fit`], and the number of calls since it last advanced.
     clock_then: u64,
     unread: u32,
     /// Blocks evicted without having been useful, minus useful blocks; at most [`LOST_MAX`].
@@ -123,64 +123,64 @@ struct CachedChunks {
 }
 
 /// The part of the cache that the read-ahead thread shares.
-struct Chunks {
-    cached: Mutex<CachedChunks>,
+struct SharedBlocks {
+    cached: Mutex<CachedBlocks>,
     /// Signalled when the read of a block ends.
     finished: Condvar,
-    chunks_max: usize,
+    blocks_max: usize,
     pool: Arc<Pool>,
     checked: Arc<CheckedValues>,
 }
 
 /// The block cache of one data directory, with its read-ahead thread.
-pub(super) struct ChunkCache {
+pub(super) struct BlockCache {
     env: Env,
-    chunks: Arc<Chunks>,
+    blocks: Arc<SharedBlocks>,
     /// The thread starts with the first sequential reader and ends with the cache.
     ahead: OnceLock<SyncSender<Ahead>>,
     /// Speculative reads that were considered while too many blocks were wasted.
     untried: AtomicU32,
 }
 
-impl ChunkCache {
+impl BlockCache {
     /// Keeps at most `bytes_max` bytes.
-    pub(super) fn new(env: &Env, bytes_max: usize, checked: &Arc<CheckedValues>) -> ChunkCache {
-        let chunks_max = bytes_max / CHUNK;
-        let pool = Pool::new(CHUNK, chunks_max);
-        let cached = CachedChunks { bound: chunks_max, bound_max: chunks_max, ..CachedChunks::default() };
+    pub(super) fn new(env: &Env, bytes_max: usize, checked: &Arc<CheckedValues>) -> BlockCache {
+        let blocks_max = bytes_max / CACHE_BLOCK;
+        let pool = Pool::new(CACHE_BLOCK, blocks_max);
+        let cached = CachedBlocks { bound: blocks_max, bound_max: blocks_max, ..CachedBlocks::default() };
         let checked = checked.clone();
-        let chunks = Chunks { cached: Mutex::new(cached), finished: Condvar::new(), chunks_max, pool, checked };
-        ChunkCache { env: env.clone(), chunks: Arc::new(chunks), ahead: OnceLock::new(), untried: AtomicU32::new(0) }
+        let blocks = SharedBlocks { cached: Mutex::new(cached), finished: Condvar::new(), blocks_max, pool, checked };
+        BlockCache { env: env.clone(), blocks: Arc::new(blocks), ahead: OnceLock::new(), untried: AtomicU32::new(0) }
     }
 
     /// True if the cache is disabled.
     pub(super) fn is_off(&self) -> bool {
-        self.chunks.chunks_max == 0
+        self.blocks.blocks_max == 0
     }
 
     /// True if it is worth reading a whole chunk of which a reader wants `bytes` bytes.
     pub(super) fn pays(&self, bytes: usize) -> bool {
-        if bytes * WANTED_SHARE < CHUNK || self.is_off() {
+        if bytes * WANTED_SHARE < CACHE_BLOCK || self.is_off() {
             return false;
         }
-        let is_bet = bytes * USED_SHARE < CHUNK;
+        let is_bet = bytes * USED_SHARE < CACHE_BLOCK;
         !is_bet
-            || self.chunks.cached.lock().lost < LOST_MAX
+            || self.blocks.cached.lock().lost < LOST_MAX
             || self.untried.fetch_add(1, Ordering::Relaxed) % TRIED_SHARE == TRIED_SHARE - 1
     }
 
     /// Records how many bytes of each cached block were returned to readers.
-    pub(super) fn note_used(&self, chunks: impl Iterator<Item = (ChunkKey, usize)>) {
-        let mut cached = self.chunks.cached.lock();
-        chunks.for_each(|(key, bytes)| cached.note_used(key, bytes));
+    pub(super) fn note_used(&self, blocks: impl Iterator<Item = (BlockKey, usize)>) {
+        let mut cached = self.blocks.cached.lock();
+        blocks.for_each(|(key, bytes)| cached.note_used(key, bytes));
     }
 
     /// Adapts the bound to idle memory and frees memory that readers do not need. Call it every second. `allowed` maps
     /// a cache's current size in bytes to the size that it may have.
     pub(super) fn fit(&self, allowed: &dyn Fn(usize) -> usize) {
-        let (held, least) = (self.chunks.cached.lock().held.len(), self.chunks.chunks_max);
-        let bound_max = bound_by_memory((held, least), CHUNK, allowed);
-        let mut cached = self.chunks.cached.lock();
+        let (held, least) = (self.blocks.cached.lock().held.len(), self.blocks.blocks_max);
+        let bound_max = bound_by_memory((held, least), CACHE_BLOCK, allowed);
+        let mut cached = self.blocks.cached.lock();
         cached.bound_max = bound_max;
         cached.bound = cached.bound.min(bound_max);
         cached.unread = if cached.clock == cached.clock_then { cached.unread.saturating_add(1) } else { 0 };
@@ -192,12 +192,12 @@ impl ChunkCache {
         cached.bound = least;
         cached.trim(0);
         drop(cached);
-        self.chunks.pool.clear();
+        self.blocks.pool.clear();
     }
 
     /// Forgets the chunks of a deleted file.
     pub(super) fn forget(&self, file: FileNumber) {
-        let mut cached = self.chunks.cached.lock();
+        let mut cached = self.blocks.cached.lock();
         cached.held.retain(|(number, _), _| *number != file);
         cached.ages.retain(|_, (number, _)| *number != file);
     }
@@ -205,7 +205,7 @@ impl ChunkCache {
     /// Returns block `index` of `file`, with at least `needed` bytes. On a miss it is read if `load` is set; otherwise
     /// the result is `None`. If access looks sequential, the following blocks are read ahead, continuing in
     /// `next_file`.
-    pub(super) fn chunk(
+    pub(super) fn block(
         &self,
         file: &Arc<ValueFile>,
         index: u64,
@@ -214,7 +214,7 @@ impl ChunkCache {
         next_file: impl Fn() -> Option<Arc<ValueFile>>,
     ) -> io::Result<Option<Bytes>> {
         let key = (file.number, index);
-        let (held, goes_on) = self.chunks.wait_for(key, needed, load);
+        let (held, goes_on) = self.blocks.wait_for(key, needed, load);
         if goes_on && load {
             self.read_ahead(file, index, next_file);
         }
@@ -222,23 +222,23 @@ impl ChunkCache {
             Wanted::Held(bytes) => Ok(Some(bytes)),
             Wanted::Missing => Ok(None),
             Wanted::ToRead(reading) => match reading.read(file, false)? {
-                chunk if chunk.len() < needed => Err(io::ErrorKind::UnexpectedEof.into()),
-                chunk => Ok(Some(chunk)),
+                block if block.len() < needed => Err(io::ErrorKind::UnexpectedEof.into()),
+                block => Ok(Some(block)),
             },
         }
     }
 
     /// Queues the blocks after `index` that are not cached for read-ahead.
     fn read_ahead(&self, file: &Arc<ValueFile>, index: u64, next_file: impl Fn() -> Option<Arc<ValueFile>>) {
-        let count = AHEAD_MAX.min(self.chunks.chunks_max / AHEAD_SHARE);
-        let mut wanted = chunks_behind(file, index, count, next_file);
-        self.chunks.retain_missing(&mut wanted);
+        let count = AHEAD_MAX.min(self.blocks.blocks_max / AHEAD_SHARE);
+        let mut wanted = blocks_after(file, index, count, next_file);
+        self.blocks.retain_missing(&mut wanted);
         if wanted.is_empty() {
             return;
         }
         let queue = self.ahead.get_or_init(|| {
-            let chunks = self.chunks.clone();
-            read_on_a_thread(&self.env, AHEAD_QUEUE_MAX, move |ahead| chunks.read_asked(ahead))
+            let blocks = self.blocks.clone();
+            read_on_a_thread(&self.env, AHEAD_QUEUE_MAX, move |ahead| blocks.read_asked(ahead))
         });
         // A full queue means that the disk is busy enough.
         wanted.into_iter().take_while(|ahead| queue.try_send(ahead.clone()).is_ok()).for_each(drop);
@@ -269,36 +269,36 @@ pub(super) fn read_on_a_thread<T: Send + 'static>(
 }
 
 /// Up to `count` blocks after `index` that can no longer grow, from this file and the next.
-fn chunks_behind(
+fn blocks_after(
     file: &Arc<ValueFile>,
     index: u64,
     count: usize,
     next_file: impl Fn() -> Option<Arc<ValueFile>>,
 ) -> Vec<Ahead> {
-    let whole = |file: &ValueFile| file.written() / CHUNK as u64;
+    let whole = |file: &ValueFile| file.written() / CACHE_BLOCK as u64;
     let rest = |from: u64, end: u64, file: &Arc<ValueFile>| (from..end).map(|index| (file.clone(), index)).collect();
     if index + count as u64 <= whole(file) {
         return rest(index + 1, index + 1 + count as u64, file);
     }
     // Only the last file grows.
     let Some(next) = next_file() else { return rest(index + 1, whole(file), file) };
-    let mut chunks: Vec<Ahead> = rest(index + 1, file.written().div_ceil(CHUNK as u64), file);
-    chunks.truncate(count);
-    let left = (count - chunks.len()) as u64;
-    chunks.extend((0..whole(&next).min(left)).map(|index| (next.clone(), index)));
-    chunks
+    let mut blocks: Vec<Ahead> = rest(index + 1, file.written().div_ceil(CACHE_BLOCK as u64), file);
+    blocks.truncate(count);
+    let left = (count - blocks.len()) as u64;
+    blocks.extend((0..whole(&next).min(left)).map(|index| (next.clone(), index)));
+    blocks
 }
 
 /// The result of a cache lookup.
 enum Wanted<'a> {
     Held(Bytes),
     Missing,
-    ToRead(ChunkRead<'a>),
+    ToRead(BlockRead<'a>),
 }
 
-impl Chunks {
+impl SharedBlocks {
     /// Looks a block up, waiting if another thread is reading it. Also returns whether access looks sequential.
-    fn wait_for(&self, key: ChunkKey, needed: usize, load: bool) -> (Wanted<'_>, bool) {
+    fn wait_for(&self, key: BlockKey, needed: usize, load: bool) -> (Wanted<'_>, bool) {
         let mut cached = self.cached.lock();
         loop {
             let goes_on = cached.goes_on(key);
@@ -309,7 +309,7 @@ impl Chunks {
             }
             if cached.reading.insert(key) {
                 cached.note_missed(key);
-                return (Wanted::ToRead(ChunkRead { chunks: self, key }), goes_on);
+                return (Wanted::ToRead(BlockRead { blocks: self, key }), goes_on);
             }
             self.finished.wait(&mut cached);
         }
@@ -330,66 +330,66 @@ impl Chunks {
             let mut cached = self.cached.lock();
             !cached.held.contains_key(&key) && cached.reading.insert(key)
         };
-        if is_missing && let Err(error) = (ChunkRead { chunks: self, key }).read(&file, true) {
+        if is_missing && let Err(error) = (BlockRead { blocks: self, key }).read(&file, true) {
             tracing::debug!(%error, file = key.0, "read-ahead failed");
         }
     }
 }
 
 /// The exclusive right to read a block from disk. Dropping it wakes the readers that wait for the block.
-struct ChunkRead<'a> {
-    chunks: &'a Chunks,
-    key: ChunkKey,
+struct BlockRead<'a> {
+    blocks: &'a SharedBlocks,
+    key: BlockKey,
 }
 
-impl ChunkRead<'_> {
+impl BlockRead<'_> {
     fn read(self, file: &ValueFile, is_ahead: bool) -> io::Result<Bytes> {
-        let (pool, from) = (&self.chunks.pool, self.key.1 * CHUNK as u64);
+        let (pool, from) = (&self.blocks.pool, self.key.1 * CACHE_BLOCK as u64);
         // A concurrent commit may be half written, so only bytes committed before the read are kept.
-        let end = file.written().saturating_sub(from).min(CHUNK as u64) as usize;
+        let end = file.written().saturating_sub(from).min(CACHE_BLOCK as u64) as usize;
         let mut buffer = pool.take();
         let read = direct::read_blocks(&file.file, buffer.as_mut_slice(), from)?;
-        let chunk = pool.share(buffer).slice(..read.min(end));
-        let checked = self.chunks.checked.hold(&chunk);
-        self.chunks.cached.lock().keep(self.key, (checked, chunk.clone()), is_ahead);
-        Ok(chunk)
+        let block = pool.share(buffer).slice(..read.min(end));
+        let checked = self.blocks.checked.hold(&block);
+        self.blocks.cached.lock().keep(self.key, (checked, block.clone()), is_ahead);
+        Ok(block)
     }
 }
 
-impl Drop for ChunkRead<'_> {
+impl Drop for BlockRead<'_> {
     fn drop(&mut self) {
-        self.chunks.cached.lock().reading.remove(&self.key);
-        self.chunks.finished.notify_all();
+        self.blocks.cached.lock().reading.remove(&self.key);
+        self.blocks.finished.notify_all();
     }
 }
 
-impl CachedChunk {
+impl CachedBlock {
     fn is_worth_it(&self) -> bool {
-        self.used * USED_SHARE >= CHUNK
+        self.used * USED_SHARE >= CACHE_BLOCK
     }
 }
 
-impl CachedChunks {
+impl CachedBlocks {
     /// True if access looks sequential: the previous block is cached, or this one was read ahead.
-    fn goes_on(&self, (file, index): ChunkKey) -> bool {
+    fn goes_on(&self, (file, index): BlockKey) -> bool {
         let has_before = index > 0 && self.held.contains_key(&(file, index - 1));
-        has_before || self.held.get(&(file, index)).is_some_and(|chunk| chunk.is_ahead)
+        has_before || self.held.get(&(file, index)).is_some_and(|block| block.is_ahead)
     }
 
-    fn take_up(&mut self, key: ChunkKey) -> Option<Bytes> {
-        let chunk = self.held.get_mut(&key)?;
+    fn take_up(&mut self, key: BlockKey) -> Option<Bytes> {
+        let block = self.held.get_mut(&key)?;
         self.clock += 1;
-        self.ages.remove(&chunk.age);
+        self.ages.remove(&block.age);
         self.ages.insert(self.clock, key);
-        chunk.age = self.clock;
-        chunk.is_ahead = false;
-        Some(chunk.bytes.clone())
+        block.age = self.clock;
+        block.is_ahead = false;
+        Some(block.bytes.clone())
     }
 
-    fn keep(&mut self, key: ChunkKey, (_checked, bytes): (HeldBuffer, Bytes), is_ahead: bool) {
+    fn keep(&mut self, key: BlockKey, (_checked, bytes): (HeldBuffer, Bytes), is_ahead: bool) {
         self.clock += 1;
-        let chunk = CachedChunk { _checked, age: self.clock, bytes, used: 0, is_ahead };
-        if let Some(before) = self.held.insert(key, chunk) {
+        let block = CachedBlock { _checked, age: self.clock, bytes, used: 0, is_ahead };
+        if let Some(before) = self.held.insert(key, block) {
             self.ages.remove(&before.age);
         }
         self.ages.insert(self.clock, key);
@@ -397,17 +397,17 @@ impl CachedChunks {
         self.trim(bound);
     }
 
-    fn note_used(&mut self, key: ChunkKey, bytes: usize) {
-        let Some(chunk) = self.held.get_mut(&key) else { return };
-        let was_worth_it = chunk.is_worth_it();
-        chunk.used += bytes;
-        if !was_worth_it && chunk.is_worth_it() {
+    fn note_used(&mut self, key: BlockKey, bytes: usize) {
+        let Some(block) = self.held.get_mut(&key) else { return };
+        let was_worth_it = block.is_worth_it();
+        block.used += bytes;
+        if !was_worth_it && block.is_worth_it() {
             self.lost = self.lost.saturating_sub(1);
         }
     }
 
     /// Records a miss. If the block was evicted recently, the cache is too small and its bound grows.
-    fn note_missed(&mut self, key: ChunkKey) {
+    fn note_missed(&mut self, key: BlockKey) {
         if self.is_dropped.remove(&key) {
             self.bound = (self.bound + 1).min(self.bound_max);
         }
@@ -418,7 +418,7 @@ impl CachedChunks {
         while self.held.len() > count
             && let Some((_, oldest)) = self.ages.pop_first()
         {
-            if self.held.remove(&oldest).is_some_and(|chunk| !chunk.is_worth_it()) {
+            if self.held.remove(&oldest).is_some_and(|block| !block.is_worth_it()) {
                 self.lost = (self.lost + 1).min(LOST_MAX);
             }
             if self.is_dropped.insert(oldest) {
@@ -440,33 +440,33 @@ mod tests {
     use super::*;
 
     /// A file of whole and half blocks; every byte of a block is its number.
-    fn file(number: FileNumber, half_chunks: u64) -> Arc<ValueFile> {
+    fn file(number: FileNumber, half_blocks: u64) -> Arc<ValueFile> {
         let file = tempfile::tempfile().unwrap();
-        for half in 0..half_chunks {
-            file.write_all_at(&vec![(half / 2) as u8; CHUNK / 2], half * CHUNK as u64 / 2).unwrap();
+        for half in 0..half_blocks {
+            file.write_all_at(&vec![(half / 2) as u8; CACHE_BLOCK / 2], half * CACHE_BLOCK as u64 / 2).unwrap();
         }
-        Arc::new(ValueFile::new(number, file, half_chunks * CHUNK as u64 / 2))
+        Arc::new(ValueFile::new(number, file, half_blocks * CACHE_BLOCK as u64 / 2))
     }
 
-    fn cache(chunks: usize) -> ChunkCache {
-        ChunkCache::new(&Env::real(), chunks * CHUNK, &Arc::default())
+    fn cache(blocks: usize) -> BlockCache {
+        BlockCache::new(&Env::real(), blocks * CACHE_BLOCK, &Arc::default())
     }
 
-    fn read(cache: &ChunkCache, file: &Arc<ValueFile>, index: u64) -> Bytes {
-        let chunk = cache.chunk(file, index, 1, true, || None).unwrap().unwrap();
-        assert_eq!((chunk[0], chunk[chunk.len() - 1]), (index as u8, index as u8));
-        chunk
+    fn read(cache: &BlockCache, file: &Arc<ValueFile>, index: u64) -> Bytes {
+        let block = cache.block(file, index, 1, true, || None).unwrap().unwrap();
+        assert_eq!((block[0], block[block.len() - 1]), (index as u8, index as u8));
+        block
     }
 
     #[test]
     fn readers_of_one_chunk_share_one_read() {
         let (cache, file) = (cache(4), file(1, 2));
-        let (Wanted::ToRead(reading), _) = cache.chunks.wait_for((1, 0), 1, true) else { panic!("it is not here") };
+        let (Wanted::ToRead(reading), _) = cache.blocks.wait_for((1, 0), 1, true) else { panic!("it is not here") };
         std::thread::scope(|scope| {
             let others: Vec<_> = (0..3).map(|_| scope.spawn(|| read(&cache, &file, 0))).collect();
-            let chunk = reading.read(&file, false).unwrap();
+            let block = reading.read(&file, false).unwrap();
             for other in others {
-                assert_eq!(other.join().unwrap().as_ptr(), chunk.as_ptr());
+                assert_eq!(other.join().unwrap().as_ptr(), block.as_ptr());
             }
         });
     }
@@ -474,10 +474,10 @@ mod tests {
     #[test]
     fn after_a_failed_read_the_next_reader_tries_itself() {
         let (cache, file) = (cache(4), file(1, 1));
-        assert!(cache.chunk(&file, 0, CHUNK, true, || None).is_err(), "the file ends before");
-        file.file.write_all_at(&vec![0; CHUNK], 0).unwrap();
-        file.set_written(CHUNK as u64);
-        assert_eq!(cache.chunk(&file, 0, CHUNK, true, || None).unwrap().unwrap().len(), CHUNK);
+        assert!(cache.block(&file, 0, CACHE_BLOCK, true, || None).is_err(), "the file ends before");
+        file.file.write_all_at(&vec![0; CACHE_BLOCK], 0).unwrap();
+        file.set_written(CACHE_BLOCK as u64);
+        assert_eq!(cache.block(&file, 0, CACHE_BLOCK, true, || None).unwrap().unwrap().len(), CACHE_BLOCK);
     }
 
     #[test]
@@ -486,12 +486,12 @@ mod tests {
         read(&cache, &file, 0);
         assert!(cache.ahead.get().is_none(), "one chunk says nothing");
         read(&cache, &file, 1);
-        let mut cached = cache.chunks.cached.lock();
+        let mut cached = cache.blocks.cached.lock();
         while !(2..6).all(|index| cached.held.contains_key(&(1, index))) {
-            cache.chunks.finished.wait(&mut cached);
+            cache.blocks.finished.wait(&mut cached);
         }
         drop(cached);
-        let held = cache.chunk(&file, 5, CHUNK, false, || None).unwrap().unwrap();
+        let held = cache.block(&file, 5, CACHE_BLOCK, false, || None).unwrap().unwrap();
         assert_eq!(held[0], 5);
     }
 
@@ -499,8 +499,8 @@ mod tests {
     fn what_is_read_ahead_is_complete() {
         let (first, second) = (file(1, 7), file(2, 3));
         let behind = |file: &Arc<ValueFile>, index, next: Option<&Arc<ValueFile>>| {
-            let chunks = chunks_behind(file, index, 4, || next.cloned());
-            chunks.iter().map(|(file, index)| (file.number, *index)).collect::<Vec<ChunkKey>>()
+            let blocks = blocks_after(file, index, 4, || next.cloned());
+            blocks.iter().map(|(file, index)| (file.number, *index)).collect::<Vec<BlockKey>>()
         };
         assert_eq!(behind(&first, 0, None), [(1, 1), (1, 2)], "the last one grows");
         assert_eq!(behind(&first, 0, Some(&second)), [(1, 1), (1, 2), (1, 3), (2, 0)]);
@@ -515,7 +515,7 @@ mod tests {
         for index in [0, 2, 0, 3] {
             read(&cache, &file, index);
         }
-        let is_held = |index| cache.chunk(&file, index, 1, false, || None).unwrap().is_some();
+        let is_held = |index| cache.block(&file, index, 1, false, || None).unwrap().is_some();
         assert_eq!([0, 1, 2, 3].map(is_held), [true, false, false, true]);
         cache.forget(1);
         assert!(!is_held(0));
@@ -524,7 +524,7 @@ mod tests {
     #[test]
     fn a_lone_reader_of_little_does_not_have_all_read() {
         let (cache, file) = (cache(2), file(1, 6));
-        let little = CHUNK / 16;
+        let little = CACHE_BLOCK / 16;
         let read_some = |turn: u64, readers: usize| {
             let index = turn % 3;
             let pays = cache.pays(little);
@@ -536,8 +536,8 @@ mod tests {
         };
         let alone: Vec<bool> = (0..40).map(|turn| read_some(turn, 1)).collect();
         assert_eq!(alone.iter().filter(|pays| **pays).count(), LOST_MAX as usize + 2, "two are still here");
-        assert!(cache.pays(CHUNK / 2), "that is no bet");
-        assert!(!cache.pays(CHUNK / 100));
+        assert!(cache.pays(CACHE_BLOCK / 2), "that is no bet");
+        assert!(!cache.pays(CACHE_BLOCK / 100));
         let tried = (0..u64::from(TRIED_SHARE)).find(|turn| read_some(*turn, 16));
         assert!(tried.is_some(), "now and then one is tried");
         assert!((0..20).all(|turn| read_some(turn, 16)), "it was used, and so are the others");
@@ -550,13 +550,13 @@ mod tests {
             for index in [0, 2, 4] {
                 read(&cache, &file, index);
             }
-            cache.chunks.cached.lock().held.len()
+            cache.blocks.cached.lock().held.len()
         };
         assert_eq!(read_all(), 2);
-        cache.fit(&|held| held + CHUNK);
+        cache.fit(&|held| held + CACHE_BLOCK);
         assert_eq!(read_all(), 3, "memory is idle, and a chunk was read again");
         cache.fit(&|_| 0);
-        let held = || cache.chunks.cached.lock().held.len();
+        let held = || cache.blocks.cached.lock().held.len();
         assert_eq!(held(), 2, "memory is short");
         (0..UNREAD_MAX).for_each(|_| cache.fit(&|_| 0));
         assert_eq!(held(), 0, "no reader came");

@@ -23,7 +23,7 @@ use ottla_metrics::TimeHistogram;
 /// Queued bytes above which [`Lane::room`] applies backpressure to producers.
 const QUEUE_BYTES_MAX: usize = 128 << 20;
 /// Most bytes that one group commit takes from the queue: bounds the latency of the writes behind it.
-const GROUP_BYTES_MAX: usize = 8 << 20;
+const COMMIT_BYTES_MAX: usize = 8 << 20;
 /// With this many queued bytes the writer is woken at once, even if the connection has more requests to read.
 const DEFERRED_BYTES_MAX: usize = 512 << 10;
 
@@ -49,7 +49,7 @@ pub(super) struct Lane {
     /// Ranges of batches deleted since the last reclaim: start and end. Every range of a log has the same start.
     dead: Mutex<BTreeMap<Key, Key>>,
     /// The number of commits so far: one fsync each.
-    groups: AtomicU64,
+    commits: AtomicU64,
     /// The duration of each commit.
     pub(super) commit_times: TimeHistogram,
     fullness: Fullness,
@@ -58,12 +58,12 @@ pub(super) struct Lane {
 }
 
 impl Lane {
-    fn take_group(&self, queue: &mut Queue) -> Vec<Write> {
+    fn take_commit(&self, queue: &mut Queue) -> Vec<Write> {
         queue.wanted = None;
         let mut group = Vec::with_capacity(queue.writes.len().min(256));
         let mut bytes = 0;
         while let Some(write) = queue.writes.front() {
-            if !group.is_empty() && bytes + write.bytes > GROUP_BYTES_MAX {
+            if !group.is_empty() && bytes + write.bytes > COMMIT_BYTES_MAX {
                 break;
             }
             bytes += write.bytes;
@@ -73,7 +73,7 @@ impl Lane {
     }
 
     /// Waits for the writes of the next commit; `None` once the engine is closed and the queue is empty.
-    pub(super) fn next_group_blocking(&self, delay: &mut CommitDelay) -> Option<Vec<Write>> {
+    pub(super) fn next_commit_blocking(&self, delay: &mut CommitDelay) -> Option<Vec<Write>> {
         let mut queue = self.queue.lock();
         queue.wanted = Some(1);
         while queue.writes.is_empty() {
@@ -91,17 +91,17 @@ impl Lane {
             self.filled.wait_while_for(&mut queue, |queue| queue.writes.len() < wanted && !queue.closed, pause);
             delay.waited(queued, queue.writes.len());
         }
-        Some(self.take_group(&mut queue))
+        Some(self.take_commit(&mut queue))
     }
 
-    pub(super) async fn next_group(&self) -> Option<Vec<Write>> {
+    pub(super) async fn next_commit(&self) -> Option<Vec<Write>> {
         let next = poll_fn(|context| {
             let mut queue = self.queue.lock();
             if queue.writes.is_empty() && !queue.closed {
                 queue.task = Some(context.waker().clone());
                 return Poll::Pending;
             }
-            Poll::Ready((!queue.writes.is_empty()).then(|| self.take_group(&mut queue)))
+            Poll::Ready((!queue.writes.is_empty()).then(|| self.take_commit(&mut queue)))
         });
         next.await
     }
@@ -124,7 +124,7 @@ impl Lane {
             self.fail_with(failure.clone());
         }
         self.fullness.passed();
-        self.groups.fetch_add(1, Ordering::Relaxed);
+        self.commits.fetch_add(1, Ordering::Relaxed);
         let mut bytes = 0;
         for write in group {
             bytes += write.bytes;
@@ -229,8 +229,8 @@ impl Lane {
     }
 
     /// The number of commits so far.
-    pub(super) fn groups(&self) -> u64 {
-        self.groups.load(Ordering::Relaxed)
+    pub(super) fn commits(&self) -> u64 {
+        self.commits.load(Ordering::Relaxed)
     }
 
     /// True if the lane accepts no more writes.

@@ -109,7 +109,7 @@ impl Engine {
         let (lane_of_thread, env_of_thread) = (lane.clone(), env.clone());
         env.thread("ottla-lane", move || {
             let (lane, env, mut delay) = (lane_of_thread, env_of_thread, CommitDelay::default());
-            while let Some(mut group) = lane.next_group_blocking(&mut delay) {
+            while let Some(mut group) = lane.next_commit_blocking(&mut delay) {
                 let (writes, begun) = (group.len(), env.now());
                 let outcome = match lane.failure() {
                     Some(failure) => Err(failure),
@@ -142,7 +142,7 @@ impl Engine {
         let (disk_of_task, lane_of_task, env_of_task, sync) = (disk.clone(), lane.clone(), env.clone(), options.sync);
         env.spawn(async move {
             let (disk, lane, env) = (disk_of_task, lane_of_task, env_of_task);
-            while let Some(group) = lane.next_group().await {
+            while let Some(group) = lane.next_commit().await {
                 let outcome = loop {
                     let ops = group.iter().map(|write| write.ops.clone()).collect();
                     match disk.write(&env, ops, sync).await {
@@ -214,7 +214,7 @@ impl Engine {
 
     /// Group commits so far.
     pub fn groups(&self) -> u64 {
-        self.0.lane.groups()
+        self.0.lane.commits()
     }
 
     /// Adapts the read cache to idle memory. Call it every second. `allowed` maps a cache's current size in bytes to

@@ -14,7 +14,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use bytes::{Bytes, BytesMut};
 
 use super::checked::CheckedValues;
-use super::chunk_cache::{CHUNK, ChunkCache, ChunkKey, ValueFile};
+use super::chunk_cache::{BlockCache, BlockKey, CACHE_BLOCK, ValueFile};
 use super::piece_cache::{PIECE_BYTES_MAX, PieceCache};
 use super::scattered::{Piece, ReadHelpers};
 use super::value_format::{FileNumber, ValuePlace};
@@ -31,7 +31,7 @@ const PIECES_SHARE: usize = 4;
 
 /// Reads the values of one data directory.
 pub(super) struct ValueReader {
-    chunks: ChunkCache,
+    blocks: BlockCache,
     pieces: PieceCache,
     helpers: ReadHelpers,
     checked: Arc<CheckedValues>,
@@ -48,8 +48,8 @@ struct WantedValue<'a> {
 }
 
 /// How many bytes one read wants from a block.
-struct ChunkShare {
-    key: ChunkKey,
+struct BlockShare {
+    key: BlockKey,
     bytes: usize,
     /// The block is worth reading whole.
     pays: bool,
@@ -59,14 +59,14 @@ struct ChunkShare {
 type OpenFiles = BTreeMap<FileNumber, Arc<ValueFile>>;
 
 /// The block that was used last.
-type RecentChunk = Option<(ChunkKey, Bytes)>;
+type RecentBlock = Option<(BlockKey, Bytes)>;
 
 impl ValueReader {
     /// Caches at most `cache_bytes_max` bytes.
     pub(super) fn new(env: &Env, cache_bytes_max: usize) -> ValueReader {
         let (for_pieces, checked) = (cache_bytes_max / PIECES_SHARE, Arc::default());
         ValueReader {
-            chunks: ChunkCache::new(env, cache_bytes_max - for_pieces, &checked),
+            blocks: BlockCache::new(env, cache_bytes_max - for_pieces, &checked),
             pieces: PieceCache::new(env, for_pieces, &checked),
             helpers: ReadHelpers::new(env),
             checked,
@@ -85,10 +85,10 @@ impl ValueReader {
         self.checked.check(value, is_whole)
     }
 
-    /// See [`ChunkCache::fit`] and [`PieceCache::fit`].
+    /// See [`BlockCache::fit`] and [`PieceCache::fit`].
     pub(super) fn fit_cache(&self, allowed: &dyn Fn(usize) -> usize) {
-        if !self.chunks.is_off() {
-            self.chunks.fit(allowed);
+        if !self.blocks.is_off() {
+            self.blocks.fit(allowed);
             self.pieces.fit(allowed);
         }
         if self.reads_at_fit.swap(self.reads(), Ordering::Relaxed) == self.reads() {
@@ -98,7 +98,7 @@ impl ValueReader {
 
     /// Evicts the cached contents of a deleted file.
     pub(super) fn forget(&self, file: FileNumber) {
-        self.chunks.forget(file);
+        self.blocks.forget(file);
         self.pieces.forget(file);
     }
 
@@ -112,23 +112,23 @@ impl ValueReader {
         let files = files_of(places, &file_of);
         let mut wanted = wanted_values(places, &files);
         // A linear search from the end suffices: the values are in few blocks, mostly in the previous value's block.
-        let mut shares: Vec<ChunkShare> = Vec::new();
+        let mut shares: Vec<BlockShare> = Vec::new();
         for WantedValue { place, .. } in wanted.iter().filter(|value| !value.file.is_arranged()) {
-            let (key, length) = (chunk_of(place), place.length as usize);
+            let (key, length) = (block_of(place), place.length as usize);
             match shares.iter_mut().rfind(|share| share.key == key) {
                 Some(share) => share.bytes += length,
-                None => shares.push(ChunkShare { key, bytes: length, pays: false }),
+                None => shares.push(BlockShare { key, bytes: length, pays: false }),
             }
         }
-        shares.iter_mut().for_each(|share| share.pays = self.chunks.pays(share.bytes));
+        shares.iter_mut().for_each(|share| share.pays = self.blocks.pays(share.bytes));
         let mut recent = None;
         let mut found: Vec<Option<Bytes>> = vec![None; places.len()];
         for &WantedValue { index, place, file } in wanted.iter().filter(|value| !value.file.is_arranged()) {
-            let pays = shares.iter().rfind(|share| share.key == chunk_of(&place)).is_some_and(|share| share.pays);
+            let pays = shares.iter().rfind(|share| share.key == block_of(&place)).is_some_and(|share| share.pays);
             let next_file = || file_of(place.file + 1);
-            found[index] = self.out_of_chunks((file, &next_file), place, pays, &mut recent)?;
+            found[index] = self.out_of_blocks((file, &next_file), place, pays, &mut recent)?;
         }
-        self.chunks.note_used(shares.iter().map(|share| (share.key, share.bytes)));
+        self.blocks.note_used(shares.iter().map(|share| (share.key, share.bytes)));
         wanted.retain(|value| found[value.index].is_none());
         self.read_alone(&wanted, &mut found)?;
         Ok(found)
@@ -149,35 +149,35 @@ impl ValueReader {
 
     /// Takes a value from the one or two blocks that hold it. Blocks that are not cached are read only if `load` is
     /// set.
-    fn out_of_chunks(
+    fn out_of_blocks(
         &self,
         (file, next_file): (&Arc<ValueFile>, &dyn Fn() -> Option<Arc<ValueFile>>),
         place: ValuePlace,
         load: bool,
-        recent: &mut RecentChunk,
+        recent: &mut RecentBlock,
     ) -> io::Result<Option<Bytes>> {
-        let (first, offset) = (place.at / CHUNK as u64, (place.at % CHUNK as u64) as usize);
+        let (first, offset) = (place.at / CACHE_BLOCK as u64, (place.at % CACHE_BLOCK as u64) as usize);
         let length = place.length as usize;
-        if self.chunks.is_off() || length > CHUNK / 2 {
+        if self.blocks.is_off() || length > CACHE_BLOCK / 2 {
             return Ok(None);
         }
-        let mut chunk = |index: u64, needed: usize| {
+        let mut block = |index: u64, needed: usize| {
             let key = (file.number, index);
             match recent {
                 Some((other, held)) if *other == key && held.len() >= needed => Ok(Some(held.clone())),
-                _ => self.chunks.chunk(file, index, needed, load, next_file).inspect(|found| {
+                _ => self.blocks.block(file, index, needed, load, next_file).inspect(|found| {
                     *recent = found.clone().map(|found| (key, found)).or(recent.take());
                 }),
             }
         };
-        let in_first = length.min(CHUNK - offset);
-        let Some(head) = chunk(first, offset + in_first)? else { return Ok(None) };
+        let in_first = length.min(CACHE_BLOCK - offset);
+        let Some(head) = block(first, offset + in_first)? else { return Ok(None) };
         let head = head.slice(offset..offset + in_first);
         if in_first == length {
             return Ok(Some(head));
         }
         let rest = length - in_first;
-        let Some(tail) = chunk(first + 1, rest)? else { return Ok(None) };
+        let Some(tail) = block(first + 1, rest)? else { return Ok(None) };
         let mut value = BytesMut::with_capacity(length);
         value.extend_from_slice(&head);
         value.extend_from_slice(&tail[..rest]);
@@ -234,7 +234,7 @@ impl ValueReader {
     ) {
         let mut places = places.peekable();
         let first = places.peek().and_then(|place| file_of(place.file));
-        if self.chunks.is_off() || !first.is_some_and(|file| file.is_arranged()) {
+        if self.blocks.is_off() || !first.is_some_and(|file| file.is_arranged()) {
             return;
         }
         let mut holders = self.pieces.holders();
@@ -276,8 +276,8 @@ fn give(run: &[WantedValue<'_>], bytes: &Bytes, found: &mut [Option<Bytes>]) {
     }
 }
 
-fn chunk_of(place: &ValuePlace) -> ChunkKey {
-    (place.file, place.at / CHUNK as u64)
+fn block_of(place: &ValuePlace) -> BlockKey {
+    (place.file, place.at / CACHE_BLOCK as u64)
 }
 
 /// Splits values into runs of neighbours on disk.
