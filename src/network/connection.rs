@@ -5,8 +5,8 @@
 //! writes them in one vectored write. Only the head is waited for, so a connection holds at most one large response.
 //!
 //! Invariants: responses are sent in the order of requests. Backpressure: if a client does not read its responses, its
-//! requests are not read either ([`ReplyQueue::room`]). When the client closes its side or sends something malformed,
-//! its earlier requests are still answered. A panic ends this connection and no other.
+//! requests are not read either ([`ReplyQueue::wait_for_capacity`]). When the client closes its side or sends something
+//! malformed, its earlier requests are still answered. A panic ends this connection and no other.
 
 use std::future::poll_fn;
 use std::io;
@@ -126,7 +126,7 @@ impl RequestReader<'_> {
             // One read may bring thousands of small requests, so the task yields to other connections in between.
             tokio::task::consume_budget().await;
             // Waiting for queue capacity first ensures that every request that is read can be answered.
-            self.backlog.room().await;
+            self.backlog.wait_for_capacity().await;
             let next = tokio::select! {
                 biased;
                 () = &mut draining => return ReadEnd::Done,

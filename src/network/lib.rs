@@ -286,11 +286,11 @@ impl Acceptor {
     async fn accept(&self) -> io::Result<(Box<dyn Duplex>, SocketAddr)> {
         let shared = &self.shared;
         let name = &*self.bound.name;
-        let room = || {
+        let current_limits = || {
             let limits = shared.limits.load();
             (limits.connections_max, limits.of_listener(name).connections_max)
         };
-        shared.slots.below(name, room).await;
+        shared.slots.below(name, current_limits).await;
         let accepted = self.bound.listener.accept().await?;
         let limits = shared.limits.load_full();
         let now = shared.env.now();

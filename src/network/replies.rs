@@ -82,9 +82,9 @@ impl ReplyQueue {
     }
 
     /// Waits until the reader may take another request.
-    pub(super) async fn room(&self) {
-        let has_room = || self.len() < REPLIES_MAX && self.bytes.load(Relaxed) < UNWRITTEN_BYTES_MAX;
-        until(&self.reader_waits, has_room).await;
+    pub(super) async fn wait_for_capacity(&self) {
+        let has_capacity = || self.len() < REPLIES_MAX && self.bytes.load(Relaxed) < UNWRITTEN_BYTES_MAX;
+        until(&self.reader_waits, has_capacity).await;
     }
 
     pub(super) fn push(&self, reply: PendingReply) {

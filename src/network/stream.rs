@@ -36,9 +36,9 @@ impl SharedStream {
     }
 
     /// Reads the available bytes. If there are none, it may sleep until the `missing` bytes of a frame have arrived.
-    pub(super) async fn read(&self, room: &mut impl BufMut, missing: usize) -> io::Result<usize> {
+    pub(super) async fn read(&self, buffer: &mut impl BufMut, missing: usize) -> io::Result<usize> {
         let read = poll_fn(|context| {
-            let read = pin!(self.0.lock().stream.read_buf(room)).poll(context);
+            let read = pin!(self.0.lock().stream.read_buf(buffer)).poll(context);
             if read.is_pending() {
                 self.wake_for(missing.min(MARK_BYTES_MAX))?;
             }

@@ -29,34 +29,34 @@ impl DiskWatch {
         let mut offline = BTreeSet::new();
         loop {
             let log_dirs = self.partitions.log_dirs().clone();
-            let look = move || {
+            let check_free_space = move || {
                 for directory in &log_dirs.open {
-                    directory.look();
+                    directory.check_free_space();
                     directory.fit_caches();
                 }
             };
-            self.env.priority_blocking(look).await;
+            self.env.priority_blocking(check_free_space).await;
             self.take_offline(&mut offline);
             let log_dirs = self.partitions.log_dirs();
             if !log_dirs.open.is_empty() && offline.len() == log_dirs.open.len() {
                 log_dirs.all_failed.send_replace(true);
             }
             let until = self.env.now() + PAUSE;
-            join_all(log_dirs.open.iter().map(|directory| self.look_when_due(directory, until))).await;
+            join_all(log_dirs.open.iter().map(|directory| self.check_when_due(directory, until))).await;
             self.env.sleep_until(until).await;
         }
     }
 
     /// Looks at a directory as often as its producers make that necessary.
-    async fn look_when_due(&self, directory: &Arc<DataDir>, until: Instant) {
+    async fn check_when_due(&self, directory: &Arc<DataDir>, until: Instant) {
         loop {
             tokio::select! {
                 biased;
                 () = self.env.sleep_until(until) => return,
-                () = directory.look_due() => {}
+                () = directory.free_space_check_due() => {}
             }
             let directory = Arc::clone(directory);
-            self.env.priority_blocking(move || directory.look()).await;
+            self.env.priority_blocking(move || directory.check_free_space()).await;
         }
     }
 

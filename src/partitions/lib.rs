@@ -9,7 +9,6 @@
 
 mod active_producer;
 mod arranger;
-mod broker_life;
 mod cleaner;
 mod cleaner_figures;
 mod directory_reports;
@@ -23,6 +22,7 @@ mod moves;
 mod partition;
 mod partition_queue;
 mod reconciler;
+mod registration;
 mod registry;
 mod replicas;
 mod replication;
@@ -38,7 +38,6 @@ mod waiters;
 
 pub use active_producer::ActiveProducer;
 pub use arranger::Arranger;
-pub use broker_life::DirLife;
 pub use cleaner::Cleaner;
 pub use directory_reports::DirectoryReports;
 pub use disk_watch::DiskWatch;
@@ -53,6 +52,9 @@ pub use partition::Partition;
 pub use partition::appending::{Acks, AppendRefused, Origin, Produced};
 pub use partition::reading::{Divergence, Isolation, LogOffsets, OffsetReader, Read, ReadRequest};
 pub use reconciler::{PartitionEvent, Reconciler};
+#[doc(hidden)]
+pub use registration::DirRegistration as DirLife;
+pub use registration::DirRegistration;
 pub use registry::Partitions;
 pub use replicas::IsrProposal;
 pub use replication::ReplicationContext;

@@ -60,7 +60,7 @@ pub struct LogDirs {
     /// Held while a future log replaces the log of its partition.
     pub(super) replacing: Arc<Semaphore>,
     /// The directories have noted that this life of the broker has begun.
-    pub(super) has_noted_life: AtomicBool,
+    pub(super) has_pending_registration: AtomicBool,
     pub(super) all_failed: watch::Sender<bool>,
     /// Partitions whose logs are kept here although the metadata does not know them, or places them elsewhere.
     pub unclaimed: AtomicUsize,
@@ -75,7 +75,7 @@ impl LogDirs {
             lost,
             preferred: Mutex::default(),
             replacing: Arc::new(Semaphore::new(1)),
-            has_noted_life: AtomicBool::new(false),
+            has_pending_registration: AtomicBool::new(false),
             all_failed: watch::Sender::new(false),
             unclaimed: AtomicUsize::new(0),
             cleaner: CleanerFigures::default(),
@@ -137,7 +137,7 @@ impl LogDirs {
     /// Waits until producers may queue more bytes, in every directory.
     pub async fn room(&self) {
         for directory in &self.open {
-            directory.engine().room().await;
+            directory.engine().wait_for_capacity().await;
         }
     }
 

@@ -9,15 +9,15 @@ use std::path::Path;
 use super::disks::UNCLEAN_START;
 use ottla_base::ids::KafkaUuid;
 use ottla_metadata::{ClusterImage, directory};
-use ottla_partitions::{DirLife, Partitions};
+use ottla_partitions::{DirRegistration, Partitions};
 
 /// Most partitions that an error names.
 const NAMED_MAX: usize = 5;
 
 /// Refuses the start if data is missing; the error names it. Blocking.
 pub(super) fn check(partitions: &Partitions, image: &ClusterImage) -> Result<(), String> {
-    let lives = partitions.log_dirs().lives();
-    let found = stale(&lives).or_else(|| forgotten(&lives, image)).or_else(|| missing(partitions, &lives, image));
+    let stored = partitions.log_dirs().registrations();
+    let found = stale(&stored).or_else(|| forgotten(&stored, image)).or_else(|| missing(partitions, &stored, image));
     match found {
         Some(problem) => Err(format!("log.dirs: {problem} Nothing was changed. {UNCLEAN_START}")),
         None => Ok(()),
@@ -25,13 +25,13 @@ pub(super) fn check(partitions: &Partitions, image: &ClusterImage) -> Result<(),
 }
 
 /// A directory that is older than those beside it: all of them noted the newest life together.
-fn stale(lives: &[DirLife]) -> Option<String> {
-    let newest = lives.iter().filter_map(|life| life.siblings.as_ref()).max_by_key(|siblings| siblings.epoch)?;
-    let is_stale = |life: &&DirLife| {
-        let was_there = newest.directories.iter().any(|(id, _)| *id == life.id);
-        was_there && life.epoch.is_some_and(|epoch| epoch < newest.epoch && epoch >= 0)
+fn stale(stored: &[DirRegistration]) -> Option<String> {
+    let newest = stored.iter().filter_map(|dir| dir.siblings.as_ref()).max_by_key(|siblings| siblings.epoch)?;
+    let is_stale = |dir: &&DirRegistration| {
+        let was_there = newest.directories.iter().any(|(id, _)| *id == dir.id);
+        was_there && dir.epoch.is_some_and(|epoch| epoch < newest.epoch && epoch >= 0)
     };
-    let stale = lives.iter().find(is_stale)?;
+    let stale = stored.iter().find(is_stale)?;
     let path = stale.path.display();
     Some(format!(
         "{path} is older than the other data directories, as if an old copy had been put back: records that were \
@@ -40,8 +40,8 @@ fn stale(lives: &[DirLife]) -> Option<String> {
 }
 
 /// Metadata that is older than the records it describes.
-fn forgotten(lives: &[DirLife], image: &ClusterImage) -> Option<String> {
-    let newest = lives.iter().max_by_key(|life| life.epoch)?;
+fn forgotten(stored: &[DirRegistration], image: &ClusterImage) -> Option<String> {
+    let newest = stored.iter().max_by_key(|dir| dir.epoch)?;
     let epoch = newest.epoch.filter(|&epoch| epoch >= image.index.next_offset)?;
     Some(format!(
         "the metadata of this node ends at offset {}, and {} has records of broker epoch {epoch}: an old copy of the \
@@ -52,10 +52,10 @@ fn forgotten(lives: &[DirLife], image: &ClusterImage) -> Option<String> {
 }
 
 /// Missing directories with the only copy of some partitions.
-fn missing(partitions: &Partitions, lives: &[DirLife], image: &ClusterImage) -> Option<String> {
+fn missing(partitions: &Partitions, stored: &[DirRegistration], image: &ClusterImage) -> Option<String> {
     // A disk that failed takes its partitions along, and no others.
     let lost = partitions.log_dirs().lost_ids()?;
-    let present: BTreeSet<KafkaUuid> = lives.iter().map(|life| life.id).chain(lost).collect();
+    let present: BTreeSet<KafkaUuid> = stored.iter().map(|dir| dir.id).chain(lost).collect();
     let mut missing: BTreeMap<KafkaUuid, Vec<String>> = BTreeMap::new();
     for topic in image.topics.iter() {
         for (index, partition) in topic.partitions.iter().enumerate() {
@@ -67,7 +67,7 @@ fn missing(partitions: &Partitions, lives: &[DirLife], image: &ClusterImage) -> 
         }
     }
     let (id, held) = missing.into_iter().next()?;
-    let known = lives.iter().filter_map(|life| life.siblings.as_ref()).flat_map(|siblings| &siblings.directories);
+    let known = stored.iter().filter_map(|dir| dir.siblings.as_ref()).flat_map(|siblings| &siblings.directories);
     let path = known.into_iter().find(|(known, _)| *known == id).map(|(_, path)| path.as_path());
     let path = path.unwrap_or(Path::new("a data directory")).display();
     let more = if held.len() > NAMED_MAX { ", ..." } else { "" };

@@ -52,7 +52,7 @@ use ottla_partitions::{
     RetentionSweep, shrink_isrs,
 };
 use ottla_security::listeners::OutgoingSecurity;
-use ottla_storage::dirs::{BrokerLife, NotTaken};
+use ottla_storage::dirs::{LastRegistration, NotTaken};
 pub use security::check_security;
 
 use disks::{Disks, NewNode};
@@ -376,9 +376,9 @@ async fn start_metadata(
     });
     // Without syncs a crash may have taken what was acknowledged, whatever the directories remember.
     let remembering = broker.ottla_sync_before_ack.then(|| partitions.log_dirs().clone());
-    let remembered = env.blocking(move || remembering?.remembered_life()).await;
-    let previous_epoch = remembered.map_or(-1, |life| life.epoch);
-    let begun = remembered.and_then(|life| life.begun);
+    let remembered = env.blocking(move || remembering?.last_registration()).await;
+    let previous_epoch = remembered.map_or(-1, |registration| registration.epoch);
+    let begun = remembered.and_then(|registration| registration.begun);
     let incarnation = lifecycle::incarnation(env, remembered, partitions.log_dirs().lock_id());
     let options = MetadataOptions {
         store: disk.store,
@@ -407,7 +407,8 @@ async fn start_metadata(
         return Err(why);
     }
     if begun != Some(incarnation) && broker.ottla_sync_before_ack {
-        partitions.log_dirs().begin_life(BrokerLife { epoch: previous_epoch, begun: Some(incarnation) }).await;
+        let pending = LastRegistration { epoch: previous_epoch, begun: Some(incarnation) };
+        partitions.log_dirs().put_pending_registration(pending).await;
     }
     Ok(metadata)
 }

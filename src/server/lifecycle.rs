@@ -22,7 +22,7 @@ use ottla_base::ids::KafkaUuid;
 use ottla_config::Config;
 use ottla_metadata::{Heartbeat, Metadata, Registration, incarnation_under, lock_of};
 use ottla_partitions::Partitions;
-use ottla_storage::dirs::BrokerLife;
+use ottla_storage::dirs::LastRegistration;
 
 /// Pause before a failed request is retried; it doubles up to the interval of heartbeats.
 const RETRY: Duration = Duration::from_millis(20);
@@ -345,12 +345,14 @@ impl LifecycleTask {
 
 /// The id that this process registers under. It names the `lock` that the process holds, by which the controller knows
 /// that the one before it has ended.
-pub(super) fn incarnation(env: &Env, remembered: Option<BrokerLife>, lock: Option<u64>) -> KafkaUuid {
+pub(super) fn incarnation(env: &Env, remembered: Option<LastRegistration>, lock: Option<u64>) -> KafkaUuid {
     match remembered {
         // A life that was begun and never heard of its registration has done nothing: this is it once more. Taken for
         // another it would seem that what it remembers is not what it had. One that remembers nothing loses nothing
         // that way, and must not name a lock that is not its own: no epoch would tell the controller so.
-        Some(BrokerLife { begun: Some(begun), epoch }) if epoch >= 0 || lock.is_none_or(|it| it == lock_of(begun)) => {
+        Some(LastRegistration { begun: Some(begun), epoch })
+            if epoch >= 0 || lock.is_none_or(|it| it == lock_of(begun)) =>
+        {
             begun
         }
         _ => lock.map_or_else(|| env.random_uuid(), |lock| incarnation_under(lock, env.random_uuid())),

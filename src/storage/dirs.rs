@@ -224,9 +224,12 @@ fn space_of(path: &Path) -> Option<Space> {
     Some(Space { total_bytes: bytes(volume.f_blocks), usable_bytes: bytes(volume.f_bavail) })
 }
 
+#[doc(hidden)]
+pub use self::LastRegistration as BrokerLife;
+
 /// The broker's last registration with the controller, as a data directory stores it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct BrokerLife {
+pub struct LastRegistration {
     /// The last broker epoch that the broker learnt. The directory still has everything acknowledged in that epoch. -1
     /// if unknown.
     pub epoch: i64,
@@ -234,19 +237,19 @@ pub struct BrokerLife {
     pub begun: Option<KafkaUuid>,
 }
 
-impl BrokerLife {
+impl LastRegistration {
     fn encode(self) -> Bytes {
         let begun = self.begun.map(|begun| begun.0.to_be_bytes());
         [&self.epoch.to_be_bytes()[..], begun.as_ref().map_or(&[], |begun| &begun[..])].concat().into()
     }
 
-    fn decode(row: &[u8]) -> Option<BrokerLife> {
+    fn decode(row: &[u8]) -> Option<LastRegistration> {
         let (epoch, rest) = row.split_first_chunk::<8>()?;
         let begun = match rest {
             [] => None,
             begun => Some(KafkaUuid(u128::from_be_bytes(begun.try_into().ok()?))),
         };
-        Some(BrokerLife { epoch: i64::from_be_bytes(*epoch), begun })
+        Some(LastRegistration { epoch: i64::from_be_bytes(*epoch), begun })
     }
 }
 
@@ -358,7 +361,7 @@ impl DataDir {
         // A simulated broker must not depend on this machine's memory.
         let idle_memory_percent = if matches!(holder, Holder::Disk { .. }) { options.idle_memory_percent } else { 0 };
         let directory = DataDir { id, path, home, next_number, logs_open, idle_memory_percent, holder };
-        directory.look();
+        directory.check_free_space();
         Ok(directory)
     }
 
@@ -383,19 +386,19 @@ impl DataDir {
     }
 
     /// The stored registration; `None` if there is none, or the directory was restored from a backup. Blocking.
-    pub fn broker_life(&self) -> Result<Option<BrokerLife>, StorageFailure> {
+    pub fn last_registration(&self) -> Result<Option<LastRegistration>, StorageFailure> {
         if self.path.join(RESTORED).exists() {
             return Ok(None);
         }
         let row = self.home.engine.value(Family::State, &keys::broker_epoch())?;
         let malformed = || StorageFailure("malformed row of the broker epoch".into());
-        row.map(|row| BrokerLife::decode(&row).ok_or_else(malformed)).transpose()
+        row.map(|row| LastRegistration::decode(&row).ok_or_else(malformed)).transpose()
     }
 
     /// Stores the broker's registration; returns once it is on disk.
-    pub async fn put_broker_life(&self, life: BrokerLife) -> Result<(), StorageFailure> {
+    pub async fn put_registration(&self, registration: LastRegistration) -> Result<(), StorageFailure> {
         let mut write = Write::new();
-        write.put(Family::State, keys::broker_epoch(), life.encode());
+        write.put(Family::State, keys::broker_epoch(), registration.encode());
         let (tell, told) = oneshot::channel();
         // The caller may have stopped waiting.
         self.home.engine.submit(write.when_done(move |outcome| drop(tell.send(outcome))))?;
@@ -404,7 +407,7 @@ impl DataDir {
 
     /// Stores the broker epoch under which records are acknowledged from now on; returns once it is on disk.
     pub async fn note_broker_epoch(&self, epoch: i64) -> Result<(), StorageFailure> {
-        self.put_broker_life(BrokerLife { epoch, begun: None }).await?;
+        self.put_registration(LastRegistration { epoch, begun: None }).await?;
         // The stored epoch is now current. If the marker cannot be removed, the next start merely distrusts the epoch.
         let _ = fs::remove_file(self.path.join(RESTORED));
         Ok(())
@@ -436,11 +439,11 @@ impl DataDir {
     }
 
     /// Measures the free space, and logs when it falls below the reserve or recovers. Blocking.
-    pub fn look(&self) {
+    pub fn check_free_space(&self) {
         let Some(space) = self.space() else { return };
         let (reserve, path) = (&self.home.reserve, self.path.display());
         let (usable_bytes, queued_bytes) = (space.usable_bytes, self.home.engine.queued_bytes() as u64);
-        match reserve.look(space, queued_bytes) {
+        match reserve.note_free_space(space, queued_bytes) {
             Some(ReserveChange::Reached) => {
                 let reserve_bytes = reserve.bytes();
                 tracing::error!(
@@ -455,9 +458,9 @@ impl DataDir {
         }
     }
 
-    /// Waits until so much was written that it is time for [`DataDir::look`].
-    pub async fn look_due(&self) {
-        self.home.reserve.look_due().await;
+    /// Waits until so much was written that it is time for [`DataDir::check_free_space`].
+    pub async fn free_space_check_due(&self) {
+        self.home.reserve.check_due().await;
     }
 
     /// Whether produce requests are rejected for lack of disk space.
@@ -476,15 +479,15 @@ impl DataDir {
     /// Reclaims the disk space of deleted records. Blocking.
     pub fn reclaim(&self) -> Result<(), StorageFailure> {
         // Live batches are copied before their old files are deleted, which needs free space.
-        let room = self.space().map_or(u64::MAX, |space| space.usable_bytes / 2);
-        self.home.engine.reclaim(room)
+        let bytes_max = self.space().map_or(u64::MAX, |space| space.usable_bytes / 2);
+        self.home.engine.reclaim(bytes_max)
     }
 
     /// Rewrites the next old value files sorted by partition, if there are enough of them and space for the copies.
     /// Returns whether there were. An `idle` broker accepts fewer files if the gain for reads is large. Blocking.
     pub fn arrange(&self, env: &Env, idle: bool) -> Result<bool, StorageFailure> {
-        let room = self.space().map_or(u64::MAX, |space| space.usable_bytes / 4);
-        let arrange = |rules: &Arrangement| self.home.engine.arrange(env, rules, room);
+        let bytes_max = self.space().map_or(u64::MAX, |space| space.usable_bytes / 4);
+        let arrange = |rules: &Arrangement| self.home.engine.arrange(env, rules, bytes_max);
         Ok(!self.is_full() && (arrange(&Arrangement::default())? || (idle && arrange(&Arrangement::of_few_files())?)))
     }
 
@@ -579,16 +582,16 @@ mod tests {
         let options = DirOptions { engine, tail_bytes: 1 << 20, idle_memory_percent: 0, reserve_bytes: 0 };
         let disk = MemoryDisk::new();
         let open = || DataDir::in_memory(&env, &disk, KafkaUuid(7), &options).unwrap();
-        assert_eq!(open().broker_life(), Ok(None));
+        assert_eq!(open().last_registration(), Ok(None));
         open().note_broker_epoch(41).await.unwrap();
         disk.crash(0);
-        let noted = BrokerLife { epoch: 41, begun: None };
-        assert_eq!(open().broker_life(), Ok(Some(noted)));
-        let begun = BrokerLife { begun: Some(KafkaUuid(6)), ..noted };
-        open().put_broker_life(begun).await.unwrap();
+        let noted = LastRegistration { epoch: 41, begun: None };
+        assert_eq!(open().last_registration(), Ok(Some(noted)));
+        let begun = LastRegistration { begun: Some(KafkaUuid(6)), ..noted };
+        open().put_registration(begun).await.unwrap();
         disk.crash(0);
-        assert_eq!(open().broker_life(), Ok(Some(begun)));
-        assert_eq!(BrokerLife::decode(&[0; 9]), None);
+        assert_eq!(open().last_registration(), Ok(Some(begun)));
+        assert_eq!(LastRegistration::decode(&[0; 9]), None);
     }
 
     #[test]

@@ -42,7 +42,7 @@ impl KeyOffsets {
         let hash = self.hash(key);
         let mut at = self.find(hash);
         if self.table[at + 2] == 0 {
-            if self.filled + 1 > self.room() {
+            if self.filled + 1 > self.capacity() {
                 if !self.grow() {
                     return false;
                 }
@@ -79,7 +79,7 @@ impl KeyOffsets {
     }
 
     /// The capacity in keys. At least one slot stays free, so that probing ends.
-    fn room(&self) -> usize {
+    fn capacity(&self) -> usize {
         ((self.slots() as f64 * self.load_max) as usize).min(self.slots() - 1)
     }
 

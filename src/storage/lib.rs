@@ -26,6 +26,7 @@ pub mod key_offsets;
 pub mod keys;
 pub mod log;
 pub mod meta_store;
+mod old_names;
 pub mod producers;
 pub mod reserve;
 pub mod retention;

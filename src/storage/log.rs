@@ -189,7 +189,7 @@ impl PartitionLog {
         }
         // The space check comes after the duplicate check, since a duplicate needs no space. It comes before the
         // sequence error, so that a batch that follows one refused for lack of space is not reported as out of order.
-        self.home.check_room(incoming.origin)?;
+        self.home.check_space(incoming.origin)?;
         sequence?;
         // A coordinator ends transactions in its own log with a batch like any other.
         let marker = match incoming.checked.header.is_control() {
@@ -217,7 +217,7 @@ impl PartitionLog {
             return Ok(Appended { base_offset: end_offset, end_offset, append_time_ms, duplicate: true, epoch });
         }
         let origin = AppendOrigin::Coordinator;
-        self.home.check_room(origin)?;
+        self.home.check_space(origin)?;
         let batch = marker.batch(now_ms);
         let checked = Checked::as_is(BatchHeader::parse(&batch).expect("a marker is a batch"));
         let incoming = Incoming { batch, checked, now_ms, epoch, chunk_ms_max, origin };

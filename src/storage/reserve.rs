@@ -49,18 +49,18 @@ pub struct Reserve {
     /// Bytes written since then.
     since: AtomicU64,
     low: AtomicBool,
-    look_due: Notify,
+    check_due: Notify,
 }
 
 impl Reserve {
     /// A reserve as set by `ottla.disk.reserve.bytes`. It admits everything until the first check.
     pub fn new(setting: i64) -> Reserve {
-        let (bytes, since, look_due) = (AtomicU64::new(0), AtomicU64::new(0), Notify::new());
-        Reserve { setting, bytes, free: AtomicU64::new(u64::MAX), since, low: AtomicBool::new(false), look_due }
+        let (bytes, since, check_due) = (AtomicU64::new(0), AtomicU64::new(0), Notify::new());
+        Reserve { setting, bytes, free: AtomicU64::new(u64::MAX), since, low: AtomicBool::new(false), check_due }
     }
 
     /// Records a measurement of free space, taken while `queued_bytes` were still to be written.
-    pub fn look(&self, space: Space, queued_bytes: u64) -> Option<ReserveChange> {
+    pub fn note_free_space(&self, space: Space, queued_bytes: u64) -> Option<ReserveChange> {
         let bytes = reserve_bytes(self.setting, space.total_bytes);
         self.bytes.store(bytes, Ordering::Relaxed);
         self.free.store(space.usable_bytes, Ordering::Relaxed);
@@ -80,14 +80,14 @@ impl Reserve {
         let before = self.since.fetch_add(bytes, Ordering::Relaxed);
         let step = (self.bytes() / UNSEEN_PARTS).max(UNSEEN_BYTES_MIN);
         if self.bytes() > 0 && before % step + bytes >= step {
-            self.look_due.notify_one();
+            self.check_due.notify_one();
         }
     }
 
     /// Waits until so much was written that the last check is stale. Another program may have taken the space since,
     /// and fast producers would then use up the reserve within a second.
-    pub async fn look_due(&self) {
-        self.look_due.notified().await;
+    pub async fn check_due(&self) {
+        self.check_due.notified().await;
     }
 
     /// Whether there is space for a batch of this origin.
@@ -151,7 +151,7 @@ mod tests {
             (170, Some(ReserveChange::Left), (true, true)),
             (160, None, (true, true)),
         ] {
-            assert_eq!(reserve.look(space(free), 0), turn, "{free}");
+            assert_eq!(reserve.note_free_space(space(free), 0), turn, "{free}");
             assert_eq!(admitted(&reserve), expected, "{free}");
         }
     }
@@ -159,7 +159,7 @@ mod tests {
     #[test]
     fn what_is_written_between_two_looks_counts() {
         let reserve = Reserve::new(100);
-        assert_eq!(reserve.look(space(300), 50), None);
+        assert_eq!(reserve.note_free_space(space(300), 50), None);
         reserve.note(150);
         assert_eq!(admitted(&reserve), (true, true));
         reserve.note(1);
@@ -167,7 +167,7 @@ mod tests {
         assert!(!reserve.is_low(), "a look decides what is said");
         reserve.note(60);
         assert_eq!(admitted(&reserve), (false, false));
-        assert_eq!(reserve.look(space(300), 0), None, "most of it was given back");
+        assert_eq!(reserve.note_free_space(space(300), 0), None, "most of it was given back");
         assert_eq!(admitted(&reserve), (true, true));
     }
 
@@ -175,10 +175,10 @@ mod tests {
     fn a_look_is_due_long_before_producers_could_have_used_the_reserve() {
         for (setting, due_after_mib) in [(64 << 20, Some(4)), (100, Some(1)), (0, None)] {
             let reserve = Reserve::new(setting);
-            reserve.look(space(1 << 40), 0);
+            reserve.note_free_space(space(1 << 40), 0);
             let is_due = |_: &u32| {
                 (0..4).for_each(|_| reserve.note(1 << 18));
-                reserve.look_due().now_or_never().is_some()
+                reserve.check_due().now_or_never().is_some()
             };
             assert_eq!((1..100).find(is_due), due_after_mib, "{setting}");
         }
@@ -190,7 +190,7 @@ mod tests {
         assert_eq!(reserve_bytes(-1, 1 << 40), 1 << 30);
         assert_eq!(reserve_bytes(7, 1 << 40), 7);
         let off = Reserve::new(0);
-        assert_eq!(off.look(space(0), 0), None);
+        assert_eq!(off.note_free_space(space(0), 0), None);
         assert_eq!(admitted(&off), (true, true));
     }
 }

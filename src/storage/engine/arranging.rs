@@ -62,7 +62,7 @@ impl Arrangement {
     }
 
     /// True if files of `bytes` bytes in total are worth arranging. `sample` lists some of their batches in file order.
-    fn pays(&self, sample: &[PlacedBatch], bytes: u64) -> bool {
+    fn is_worthwhile(&self, sample: &[PlacedBatch], bytes: u64) -> bool {
         let partition_of = |(key, _): &PlacedBatch| key.as_slice().first_chunk::<4>().copied();
         let partitions = sample.iter().map(partition_of).collect::<HashSet<_>>().len();
         let runs = sample.chunk_by(|one, next| partition_of(one) == partition_of(next)).count();
@@ -98,7 +98,7 @@ impl Pace<'_> {
     fn give_way(&mut self) -> Result<(), StorageFailure> {
         let worked = self.env.now() - self.since;
         let pause = if self.of_others() == self.seen { Duration::ZERO } else { worked * LEFT_TO_OTHERS };
-        if !self.lane.rest(pause.min(PAUSE_MAX)) {
+        if !self.lane.sleep_unless_closed(pause.min(PAUSE_MAX)) {
             return Err(StorageFailure("closed".into()));
         }
         (self.since, self.seen) = (self.env.now(), self.of_others());
@@ -129,7 +129,7 @@ impl Arranging<'_> {
         let mut batches_in = |number, end| sources.batches(number, end, &mut || pace.give_way());
         // The largest file is sampled: small files hold mostly row changes.
         let Some((largest, _)) = files.iter().max_by_key(|(_, bytes)| *bytes) else { return Ok(None) };
-        if !rules.pays(&batches_in(*largest, SAMPLE_BYTES)?, bytes_of(files)) {
+        if !rules.is_worthwhile(&batches_in(*largest, SAMPLE_BYTES)?, bytes_of(files)) {
             return Ok(None);
         }
         // After this flush RocksDB holds every row change of these files.

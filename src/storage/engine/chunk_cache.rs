@@ -32,7 +32,7 @@ pub(super) const WANTED_SHARE: usize = 64;
 /// A block counts as useful if readers used one part in this many of it.
 const USED_SHARE: usize = 8;
 /// Once wasted blocks outnumber useful ones by `WASTED_MAX`, only one speculative read in `TRIED_SHARE` is made.
-const LOST_MAX: u32 = 16;
+const WASTED_MAX: u32 = 16;
 const TRIED_SHARE: u32 = 64;
 /// Maximum number of blocks read ahead of one reader.
 const AHEAD_MAX: usize = 4;
@@ -118,8 +118,8 @@ struct CachedBlocks {
     /// The LRU clock at the last call of [`BlockCache::fit`], and the number of calls since it last advanced.
     clock_then: u64,
     unread: u32,
-    /// Blocks evicted without having been useful, minus useful blocks; at most [`LOST_MAX`].
-    lost: u32,
+    /// Blocks evicted without having been useful, minus useful blocks; at most [`WASTED_MAX`].
+    wasted: u32,
 }
 
 /// The part of the cache that the read-ahead thread shares.
@@ -159,13 +159,13 @@ impl BlockCache {
     }
 
     /// True if it is worth reading a whole chunk of which a reader wants `bytes` bytes.
-    pub(super) fn pays(&self, bytes: usize) -> bool {
+    pub(super) fn is_worthwhile(&self, bytes: usize) -> bool {
         if bytes * WANTED_SHARE < CACHE_BLOCK || self.is_off() {
             return false;
         }
-        let is_bet = bytes * USED_SHARE < CACHE_BLOCK;
-        !is_bet
-            || self.blocks.cached.lock().lost < LOST_MAX
+        let is_speculative = bytes * USED_SHARE < CACHE_BLOCK;
+        !is_speculative
+            || self.blocks.cached.lock().wasted < WASTED_MAX
             || self.untried.fetch_add(1, Ordering::Relaxed) % TRIED_SHARE == TRIED_SHARE - 1
     }
 
@@ -214,8 +214,8 @@ impl BlockCache {
         next_file: impl Fn() -> Option<Arc<ValueFile>>,
     ) -> io::Result<Option<Bytes>> {
         let key = (file.number, index);
-        let (held, goes_on) = self.blocks.wait_for(key, needed, load);
-        if goes_on && load {
+        let (held, is_sequential) = self.blocks.wait_for(key, needed, load);
+        if is_sequential && load {
             self.read_ahead(file, index, next_file);
         }
         match held {
@@ -301,15 +301,15 @@ impl SharedBlocks {
     fn wait_for(&self, key: BlockKey, needed: usize, load: bool) -> (Wanted<'_>, bool) {
         let mut cached = self.cached.lock();
         loop {
-            let goes_on = cached.goes_on(key);
+            let is_sequential = cached.is_sequential(key);
             match cached.take_up(key) {
-                Some(held) if held.len() >= needed => return (Wanted::Held(held), goes_on),
+                Some(held) if held.len() >= needed => return (Wanted::Held(held), is_sequential),
                 _ if !load => return (Wanted::Missing, false),
                 _ => {}
             }
             if cached.reading.insert(key) {
                 cached.note_missed(key);
-                return (Wanted::ToRead(BlockRead { blocks: self, key }), goes_on);
+                return (Wanted::ToRead(BlockRead { blocks: self, key }), is_sequential);
             }
             self.finished.wait(&mut cached);
         }
@@ -364,14 +364,14 @@ impl Drop for BlockRead<'_> {
 }
 
 impl CachedBlock {
-    fn is_worth_it(&self) -> bool {
+    fn is_useful(&self) -> bool {
         self.used * USED_SHARE >= CACHE_BLOCK
     }
 }
 
 impl CachedBlocks {
     /// True if access looks sequential: the previous block is cached, or this one was read ahead.
-    fn goes_on(&self, (file, index): BlockKey) -> bool {
+    fn is_sequential(&self, (file, index): BlockKey) -> bool {
         let has_before = index > 0 && self.held.contains_key(&(file, index - 1));
         has_before || self.held.get(&(file, index)).is_some_and(|block| block.is_ahead)
     }
@@ -399,10 +399,10 @@ impl CachedBlocks {
 
     fn note_used(&mut self, key: BlockKey, bytes: usize) {
         let Some(block) = self.held.get_mut(&key) else { return };
-        let was_worth_it = block.is_worth_it();
+        let was_useful = block.is_useful();
         block.used += bytes;
-        if !was_worth_it && block.is_worth_it() {
-            self.lost = self.lost.saturating_sub(1);
+        if !was_useful && block.is_useful() {
+            self.wasted = self.wasted.saturating_sub(1);
         }
     }
 
@@ -418,8 +418,8 @@ impl CachedBlocks {
         while self.held.len() > count
             && let Some((_, oldest)) = self.ages.pop_first()
         {
-            if self.held.remove(&oldest).is_some_and(|block| !block.is_worth_it()) {
-                self.lost = (self.lost + 1).min(LOST_MAX);
+            if self.held.remove(&oldest).is_some_and(|block| !block.is_useful()) {
+                self.wasted = (self.wasted + 1).min(WASTED_MAX);
             }
             if self.is_dropped.insert(oldest) {
                 self.dropped.push_back(oldest);
@@ -527,17 +527,21 @@ mod tests {
         let little = CACHE_BLOCK / 16;
         let read_some = |turn: u64, readers: usize| {
             let index = turn % 3;
-            let pays = cache.pays(little);
-            if pays {
+            let is_worthwhile = cache.is_worthwhile(little);
+            if is_worthwhile {
                 read(&cache, &file, index);
                 (0..readers).for_each(|_| cache.note_used([((1, index), little)].into_iter()));
             }
-            pays
+            is_worthwhile
         };
         let alone: Vec<bool> = (0..40).map(|turn| read_some(turn, 1)).collect();
-        assert_eq!(alone.iter().filter(|pays| **pays).count(), LOST_MAX as usize + 2, "two are still here");
-        assert!(cache.pays(CACHE_BLOCK / 2), "that is no bet");
-        assert!(!cache.pays(CACHE_BLOCK / 100));
+        assert_eq!(
+            alone.iter().filter(|is_worthwhile| **is_worthwhile).count(),
+            WASTED_MAX as usize + 2,
+            "two are still here"
+        );
+        assert!(cache.is_worthwhile(CACHE_BLOCK / 2), "that is no bet");
+        assert!(!cache.is_worthwhile(CACHE_BLOCK / 100));
         let tried = (0..u64::from(TRIED_SHARE)).find(|turn| read_some(*turn, 16));
         assert!(tried.is_some(), "now and then one is tried");
         assert!((0..20).all(|turn| read_some(turn, 16)), "it was used, and so are the others");

@@ -12,13 +12,13 @@ use parking_lot::{Condvar, Mutex};
 use super::write::StorageFailure;
 
 /// The pause between retries of a write on a full disk.
-pub(super) const ROOM_PAUSE: Duration = Duration::from_millis(500);
+pub(super) const FULL_DISK_PAUSE: Duration = Duration::from_millis(500);
 
 /// Why a commit failed.
 #[derive(Debug)]
 pub(super) enum Failure {
     /// The disk is full. Nothing was changed.
-    NoRoom(String),
+    DiskFull(String),
     /// The directory has failed for good.
     Final(StorageFailure),
 }
@@ -32,7 +32,7 @@ impl From<StorageFailure> for Failure {
 impl From<Failure> for StorageFailure {
     fn from(failure: Failure) -> StorageFailure {
         match failure {
-            Failure::NoRoom(why) => StorageFailure(why),
+            Failure::DiskFull(why) => StorageFailure(why),
             Failure::Final(failure) => failure,
         }
     }
@@ -75,7 +75,7 @@ impl Fullness {
         self.begin(why);
         let mut ended = self.ended.lock();
         if !*ended {
-            self.end_signal.wait_for(&mut ended, ROOM_PAUSE);
+            self.end_signal.wait_for(&mut ended, FULL_DISK_PAUSE);
         }
         !*ended
     }
@@ -108,7 +108,7 @@ pub(super) fn retry_while_full<T>(
     loop {
         match attempt() {
             Ok(done) => return Ok(done),
-            Err(Failure::NoRoom(why)) if wait(&why) => {}
+            Err(Failure::DiskFull(why)) if wait(&why) => {}
             Err(failure) => return Err(failure.into()),
         }
     }

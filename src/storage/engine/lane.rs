@@ -20,7 +20,7 @@ use crate::keys::{Family, Key};
 use ottla_base::env::notify_soon;
 use ottla_metrics::TimeHistogram;
 
-/// Queued bytes above which [`Lane::room`] applies backpressure to producers.
+/// Queued bytes above which [`Lane::wait_for_capacity`] applies backpressure to producers.
 const QUEUE_BYTES_MAX: usize = 128 << 20;
 /// Most bytes that one group commit takes from the queue: bounds the latency of the writes behind it.
 const COMMIT_BYTES_MAX: usize = 8 << 20;
@@ -152,7 +152,7 @@ impl Lane {
     }
 
     /// Pauses before a retry on a full disk; false if the engine is closed. Blocking.
-    pub(super) fn wait_for_room(&self, why: &str) -> bool {
+    pub(super) fn wait_for_disk_space(&self, why: &str) -> bool {
         self.note_full(why) && self.fullness.wait(why)
     }
 
@@ -209,7 +209,7 @@ impl Lane {
     }
 
     /// Waits until the queue is within its bound. Returns at once if the disk is full.
-    pub(super) async fn room(&self) {
+    pub(super) async fn wait_for_capacity(&self) {
         loop {
             let drained = self.drained.notified();
             if self.queued_bytes() <= QUEUE_BYTES_MAX || self.is_full() {
@@ -248,7 +248,7 @@ impl Lane {
     }
 
     /// Sleeps for `pause`, or until the writer has stopped. Returns false once the lane is closed. Blocking.
-    pub(super) fn rest(&self, pause: Duration) -> bool {
+    pub(super) fn sleep_unless_closed(&self, pause: Duration) -> bool {
         let mut ended = self.ended.lock();
         if !*ended && !pause.is_zero() {
             self.ended_signal.wait_for(&mut ended, pause);

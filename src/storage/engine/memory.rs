@@ -117,7 +117,7 @@ impl MemoryDisk {
                 return Err(StorageFailure(reason.clone()).into());
             }
             if state.space.is_some_and(|space| space.usable_bytes == 0) {
-                return Err(Failure::NoRoom("no bytes are left".into()));
+                return Err(Failure::DiskFull("no bytes are left".into()));
             }
             for ops in group {
                 apply(&mut state.volatile, &ops);

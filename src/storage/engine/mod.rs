@@ -9,7 +9,8 @@
 //!   is final).
 //! * Reads see every write whose `done` was called; they may see later ones.
 //!
-//! [`Engine::room`] bounds the lane's queue by backpressure: producers wait there before they queue anything.
+//! [`Engine::wait_for_capacity`] bounds the lane's queue by backpressure: producers wait there before they queue
+//! anything.
 //!
 //! The writes of one commit are stored together in the value log, where they are called a *group*.
 
@@ -49,7 +50,7 @@ use parking_lot::Mutex;
 use super::keys::{Family, Key};
 use arranging::{Arranging, bytes_of};
 use commit_delay::CommitDelay;
-use full::{Failure, ROOM_PAUSE};
+use full::{FULL_DISK_PAUSE, Failure};
 use lane::Lane;
 use ottla_base::env::Env;
 use ottla_metrics::HistogramReading;
@@ -70,11 +71,11 @@ enum Backend {
 
 /// Progress of reclaiming and arranging.
 #[derive(Default)]
-struct Upkeep {
+struct MaintenanceState {
     /// A reclaim has run since the engine was opened. Until then the lane's list lacks batches deleted in earlier runs.
     reclaimed: bool,
     /// The last file that was considered for arranging.
-    looked_at: FileNumber,
+    considered_to: FileNumber,
     /// The last file of the latest set that was too small to be worth arranging.
     too_few: FileNumber,
     /// Bytes that had been arranged when the rows were last compacted.
@@ -85,14 +86,14 @@ struct EngineState {
     lane: Arc<Lane>,
     backend: Backend,
     /// The lock is held while value files are copied or deleted.
-    upkeep: Mutex<Upkeep>,
+    maintenance: Mutex<MaintenanceState>,
     /// Bytes of batches that were arranged.
     arranged_bytes: AtomicU64,
 }
 
 impl EngineState {
     fn new(lane: Arc<Lane>, backend: Backend) -> EngineState {
-        EngineState { lane, backend, upkeep: Mutex::default(), arranged_bytes: AtomicU64::new(0) }
+        EngineState { lane, backend, maintenance: Mutex::default(), arranged_bytes: AtomicU64::new(0) }
     }
 }
 
@@ -113,14 +114,16 @@ impl Engine {
                 let (writes, begun) = (group.len(), env.now());
                 let outcome = match lane.failure() {
                     Some(failure) => Err(failure),
-                    None => worker.write(&mut group, sync, &|why| lane.wait_for_room(why)),
+                    None => worker.write(&mut group, sync, &|why| lane.wait_for_disk_space(why)),
                 };
                 let taken = env.now() - begun;
                 delay.committed(writes, lane.queued_writes(), taken);
                 lane.commit_times.note(taken);
                 lane.finish(group, outcome);
                 if lane.failure().is_none() {
-                    worker.use_pause(lane.queued_bytes() == 0).unwrap_or_else(|failure| lane.fail_with(failure));
+                    worker
+                        .apply_rows_when_idle(lane.queued_bytes() == 0)
+                        .unwrap_or_else(|failure| lane.fail_with(failure));
                 }
             }
             if lane.failure().is_none()
@@ -146,7 +149,7 @@ impl Engine {
                 let outcome = loop {
                     let ops = group.iter().map(|write| write.ops.clone()).collect();
                     match disk.write(&env, ops, sync).await {
-                        Err(Failure::NoRoom(why)) if lane.note_full(&why) => env.sleep(ROOM_PAUSE).await,
+                        Err(Failure::DiskFull(why)) if lane.note_full(&why) => env.sleep(FULL_DISK_PAUSE).await,
                         outcome => break outcome.map_err(StorageFailure::from),
                     }
                 };
@@ -170,8 +173,8 @@ impl Engine {
     }
 
     /// Waits until the lane's queue is within its bound. Returns at once if the disk is full.
-    pub async fn room(&self) {
-        self.0.lane.room().await;
+    pub async fn wait_for_capacity(&self) {
+        self.0.lane.wait_for_capacity().await;
     }
 
     /// The error with which the engine has failed, if any.
@@ -273,18 +276,18 @@ impl Engine {
 
     /// Reclaims the disk space of the batches deleted since the last call; does nothing if there are none. The first
     /// call always scans, since batches may have been deleted before the engine was opened. Live batches in files with
-    /// too much garbage are rewritten, at most `room` bytes at a time. Blocking; a concurrent caller waits and then
-    /// finds nothing to do.
-    pub fn reclaim(&self, room: u64) -> Result<(), StorageFailure> {
-        let mut upkeep = self.0.upkeep.lock();
+    /// too much garbage are rewritten, at most `bytes_max` bytes at a time. Blocking; a concurrent caller waits and
+    /// then finds nothing to do.
+    pub fn reclaim(&self, bytes_max: u64) -> Result<(), StorageFailure> {
+        let mut maintenance = self.0.maintenance.lock();
         let ranges = self.0.lane.take_dead();
         let Backend::Rocks(store) = &self.0.backend else { return Ok(()) };
-        if ranges.is_empty() && upkeep.reclaimed {
+        if ranges.is_empty() && maintenance.reclaimed {
             return Ok(());
         }
-        let outcome = store.compact(&ranges).and_then(|()| self.move_living(store, room));
+        let outcome = store.compact(&ranges).and_then(|()| self.move_live(store, bytes_max));
         match &outcome {
-            Ok(()) => upkeep.reclaimed = true,
+            Ok(()) => maintenance.reclaimed = true,
             // The next call tries again.
             Err(_) => ranges.into_iter().for_each(|range| self.note_garbage(range)),
         }
@@ -292,9 +295,9 @@ impl Engine {
     }
 
     /// Rewrites live batches until the share of garbage in the value files is low enough.
-    fn move_living(&self, store: &rocks::Store, room: u64) -> Result<(), StorageFailure> {
+    fn move_live(&self, store: &rocks::Store, bytes_max: u64) -> Result<(), StorageFailure> {
         loop {
-            let (moves, more) = store.reclaim(room)?;
+            let (moves, more) = store.reclaim(bytes_max)?;
             if moves.is_empty() {
                 return Ok(());
             }
@@ -306,32 +309,32 @@ impl Engine {
     }
 
     /// Rewrites the oldest unarranged closed files sorted by partition, if that is worthwhile. Returns whether there
-    /// were enough such files, of at most `room` bytes in total. Blocking, for minutes if the disk is busy.
-    pub fn arrange(&self, env: &Env, rules: &Arrangement, room: u64) -> Result<bool, StorageFailure> {
+    /// were enough such files, of at most `bytes_max` bytes in total. Blocking, for minutes if the disk is busy.
+    pub fn arrange(&self, env: &Env, rules: &Arrangement, bytes_max: u64) -> Result<bool, StorageFailure> {
         let Backend::Rocks(store) = &self.0.backend else { return Ok(false) };
         // The lock keeps reclaiming and backups away from the value files.
-        let mut upkeep = self.0.upkeep.lock();
-        let files = store.unarranged(upkeep.looked_at, (rules.files_min, rules.files));
-        let Some(&(last, _)) = files.last().filter(|_| bytes_of(&files) <= room) else { return Ok(false) };
+        let mut maintenance = self.0.maintenance.lock();
+        let files = store.unarranged(maintenance.considered_to, (rules.files_min, rules.files));
+        let Some(&(last, _)) = files.last().filter(|_| bytes_of(&files) <= bytes_max) else { return Ok(false) };
         // A partial set that is not worth arranging now may be so with the next file.
         let is_part = rules.files_min < rules.files;
-        if is_part && upkeep.too_few == last {
+        if is_part && maintenance.too_few == last {
             return Ok(false);
         }
         let work = Arranging { env, lane: &self.0.lane, store, copied: &self.0.arranged_bytes };
         match work.arrange(rules, &files) {
             Ok(None) if is_part => {
-                upkeep.too_few = last;
+                maintenance.too_few = last;
                 Ok(false)
             }
             Ok(done) => {
-                upkeep.looked_at = done.unwrap_or(last);
-                upkeep.merged_at = work.merge_rows(upkeep.merged_at)?;
+                maintenance.considered_to = done.unwrap_or(last);
+                maintenance.merged_at = work.merge_rows(maintenance.merged_at)?;
                 Ok(true)
             }
             Err(failure) => {
                 // These files are skipped until restart. Copies already made are garbage for the next reclaim.
-                (upkeep.looked_at, upkeep.reclaimed) = (last, false);
+                (maintenance.considered_to, maintenance.reclaimed) = (last, false);
                 Err(failure)
             }
         }
@@ -350,7 +353,7 @@ impl Engine {
     /// Copies all completed writes to the folder `to`, while writes continue. Blocking.
     pub fn back_up(&self, to: &Path) -> Result<(), StorageFailure> {
         // The lock prevents the deletion of value files during the copy.
-        let _alone = self.0.upkeep.lock();
+        let _alone = self.0.maintenance.lock();
         match &self.0.backend {
             Backend::Rocks(store) => store.back_up(to),
             Backend::Memory(_) => Err(StorageFailure("a disk in memory has no backup".into())),

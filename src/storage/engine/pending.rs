@@ -73,7 +73,7 @@ impl PendingRows {
     }
 
     /// True if the buffer is worth applying while the lane is idle.
-    pub(super) fn fills_a_pause(&self) -> bool {
+    pub(super) fn is_worth_applying(&self) -> bool {
         self.batches.len() >= WAITING_BATCHES_MAX / 4
     }
 
@@ -142,16 +142,16 @@ impl Places {
 }
 
 /// The lookup that a commit needs in order to move batches.
-pub(super) trait LivingBatches {
+pub(super) trait LiveBatches {
     /// True if the row of `key` points to `place`.
-    fn lies_at(&self, key: &Key, place: ValuePlace) -> Result<bool, StorageFailure>;
+    fn points_to(&self, key: &Key, place: ValuePlace) -> Result<bool, StorageFailure>;
 }
 
 /// The values and the encoded row changes of a commit that will be written at `position`.
 pub(super) fn compose<'a>(
     position: Position,
     group: &'a [Write],
-    there: &dyn LivingBatches,
+    there: &dyn LiveBatches,
 ) -> Result<(Vec<NewValue<'a>>, Vec<u8>), StorageFailure> {
     let mut places = Places::from(position);
     let mut values = Vec::with_capacity(group.len());
@@ -174,7 +174,7 @@ pub(super) fn compose<'a>(
             Op::DeleteRange(family, from, to) => rows.delete_range(*family, from.as_slice(), to.as_slice()),
             // The commit has already changed this row, and a lookup would return its old version.
             Op::Move(key, ..) | Op::Repoint(key, ..) if touched.has(key) => {}
-            Op::Move(key, from, _) | Op::Repoint(key, from, _) if !there.lies_at(key, *from)? => {}
+            Op::Move(key, from, _) | Op::Repoint(key, from, _) if !there.points_to(key, *from)? => {}
             Op::Move(key, _, batch) => put_batch(&mut rows, key, NewValue::unchecked(batch)),
             Op::Repoint(key, _, to) => rows.put(Family::Batches, key.as_slice(), &[&placed_row(*to)]),
         }
@@ -285,8 +285,8 @@ mod tests {
     /// A stub in which every row points to the expected place.
     struct Living;
 
-    impl LivingBatches for Living {
-        fn lies_at(&self, _: &Key, _: ValuePlace) -> Result<bool, StorageFailure> {
+    impl LiveBatches for Living {
+        fn points_to(&self, _: &Key, _: ValuePlace) -> Result<bool, StorageFailure> {
             Ok(true)
         }
     }

@@ -99,7 +99,7 @@ impl Held {
     }
 
     /// Evicts pieces until fewer than `count` are left; false if all remaining ones are protected.
-    fn make_room(&mut self, count: usize, now: Instant) -> bool {
+    fn evict_below(&mut self, count: usize, now: Instant) -> bool {
         while self.pieces.len() >= count {
             let is_free = |piece: &HeldPiece| piece.is_used || now - piece.since > KEPT;
             let free = self.pieces.iter().filter(|(_, piece)| is_free(piece));
@@ -185,8 +185,8 @@ impl PieceCache {
         for piece in wanted.into_iter().take(AHEAD_MAX) {
             let start = (piece.file.number, piece.at);
             let mut held = self.pieces.held.lock();
-            let room = held.bound.saturating_sub(held.reading.len());
-            if room == 0 || !held.make_room(room, self.pieces.env.now()) {
+            let capacity = held.bound.saturating_sub(held.reading.len());
+            if capacity == 0 || !held.evict_below(capacity, self.pieces.env.now()) {
                 return;
             }
             held.reading.insert(start, piece.at + piece.length as u64);
@@ -208,7 +208,7 @@ impl PieceCache {
         held.bound_max = bound_max;
         held.bound = held.bound.min(bound_max);
         let bound = held.bound;
-        held.make_room(bound + 1, now);
+        held.evict_below(bound + 1, now);
         let is_unread = held.pieces.values().all(|piece| now - piece.since > 6 * KEPT);
         if is_unread {
             held.bound = least;
@@ -240,7 +240,7 @@ impl Pieces {
         held.reading.remove(&start);
         let bound = held.bound;
         if let Ok(bytes) = &read
-            && held.make_room(bound, self.env.now())
+            && held.evict_below(bound, self.env.now())
         {
             let _checked = self.checked.hold(bytes);
             held.pieces.insert(start, HeldPiece { _checked, bytes: bytes.clone(), is_used, since: self.env.now() });

@@ -52,7 +52,7 @@ struct BlockShare {
     key: BlockKey,
     bytes: usize,
     /// The block is worth reading whole.
-    pays: bool,
+    is_worthwhile: bool,
 }
 
 /// The files that one read uses.
@@ -117,16 +117,17 @@ impl ValueReader {
             let (key, length) = (block_of(place), place.length as usize);
             match shares.iter_mut().rfind(|share| share.key == key) {
                 Some(share) => share.bytes += length,
-                None => shares.push(BlockShare { key, bytes: length, pays: false }),
+                None => shares.push(BlockShare { key, bytes: length, is_worthwhile: false }),
             }
         }
-        shares.iter_mut().for_each(|share| share.pays = self.blocks.pays(share.bytes));
+        shares.iter_mut().for_each(|share| share.is_worthwhile = self.blocks.is_worthwhile(share.bytes));
         let mut recent = None;
         let mut found: Vec<Option<Bytes>> = vec![None; places.len()];
         for &WantedValue { index, place, file } in wanted.iter().filter(|value| !value.file.is_arranged()) {
-            let pays = shares.iter().rfind(|share| share.key == block_of(&place)).is_some_and(|share| share.pays);
+            let is_worthwhile =
+                shares.iter().rfind(|share| share.key == block_of(&place)).is_some_and(|share| share.is_worthwhile);
             let next_file = || file_of(place.file + 1);
-            found[index] = self.out_of_blocks((file, &next_file), place, pays, &mut recent)?;
+            found[index] = self.out_of_blocks((file, &next_file), place, is_worthwhile, &mut recent)?;
         }
         self.blocks.note_used(shares.iter().map(|share| (share.key, share.bytes)));
         wanted.retain(|value| found[value.index].is_none());

@@ -25,7 +25,7 @@ use rocksdb::{
 
 use super::full::{Failure, retry_while_full};
 use super::options::EngineOptions;
-use super::pending::{self, LivingBatches, PendingRows, StoredBatch, is_puts};
+use super::pending::{self, LiveBatches, PendingRows, StoredBatch, is_puts};
 use super::read_ahead::ReadAhead;
 use super::row_changes::{self, RowChange};
 use super::value_format::{Position, ValuePlace};
@@ -125,7 +125,7 @@ fn io_failed(context: &str) -> impl Fn(io::Error) -> StorageFailure + '_ {
 /// `ErrorHandler`, with the `SstFileManager` that every database has).
 pub(super) fn failure(context: &str) -> impl Fn(rocksdb::Error) -> Failure + '_ {
     move |failure| match failure.as_ref().contains("No space left on device") {
-        true => Failure::NoRoom(format!("{context}: {failure}")),
+        true => Failure::DiskFull(format!("{context}: {failure}")),
         false => Failure::Final(failed(context)(failure)),
     }
 }
@@ -159,8 +159,8 @@ fn apply_each(rows: &DB, list: impl FnOnce(&mut dyn FnMut(RowChange<'_>))) -> Re
     rows.write_opt(batch, &unlogged).map_err(failure("write"))
 }
 
-impl LivingBatches for Store {
-    fn lies_at(&self, key: &Key, place: ValuePlace) -> Result<bool, StorageFailure> {
+impl LiveBatches for Store {
+    fn points_to(&self, key: &Key, place: ValuePlace) -> Result<bool, StorageFailure> {
         let held = self.0.rows.get_pinned_cf(self.family(Family::Batches)?, key).map_err(failed("read"))?;
         Ok(held.is_some_and(|row| pending::place_of(&row) == Some(place)))
     }
@@ -240,7 +240,7 @@ impl Store {
         if many || (!self.0.sync && row_bytes > UNSYNCED_ROW_BYTES_MAX) {
             match self.try_flush(false) {
                 // RocksDB retries the flush itself, and recovery needs only the value log.
-                Err(Failure::NoRoom(why)) => {
+                Err(Failure::DiskFull(why)) => {
                     tracing::warn!(why, "RocksDB flush postponed until the disk has free space")
                 }
                 flushed => flushed?,
@@ -251,17 +251,17 @@ impl Store {
 
     /// Applies buffered rows after a commit was acknowledged, while clients prepare their next requests. Does so if the
     /// buffer is full, or if it holds enough rows and the lane `is_idle`.
-    pub(super) fn use_pause(&self, is_idle: bool) -> Result<(), StorageFailure> {
+    pub(super) fn apply_rows_when_idle(&self, is_idle: bool) -> Result<(), StorageFailure> {
         let is_worth_it = {
             let pending = self.0.pending.lock();
-            pending.is_full() || (is_idle && pending.fills_a_pause())
+            pending.is_full() || (is_idle && pending.is_worth_applying())
         };
         if is_worth_it { self.apply_pending_for(Family::Batches) } else { Ok(()) }
     }
 
     /// Records an exceeded disk quota, so that the next flush first checks for space.
     fn note_quota(&self, failure: &Failure) {
-        if matches!(failure, Failure::NoRoom(why) if !why.contains("No space left on device")) {
+        if matches!(failure, Failure::DiskFull(why) if !why.contains("No space left on device")) {
             self.0.lacks_quota.store(true, Ordering::Relaxed);
         }
     }
@@ -280,7 +280,7 @@ impl Store {
     fn apply_pending_for(&self, family: Family) -> Result<(), StorageFailure> {
         match self.apply_pending() {
             // While RocksDB rejects writes on a full disk, readers still get the older batches.
-            Err(Failure::NoRoom(_)) if family == Family::Batches => Ok(()),
+            Err(Failure::DiskFull(_)) if family == Family::Batches => Ok(()),
             applied => Ok(applied?),
         }
     }
@@ -294,7 +294,7 @@ impl Store {
         let mut options = FlushOptions::default();
         options.set_wait(wait);
         if self.0.lacks_quota.load(Ordering::Relaxed) {
-            let used_up = |e: io::Error| Failure::NoRoom(format!("flush: {e}"));
+            let used_up = |e: io::Error| Failure::DiskFull(format!("flush: {e}"));
             volume::check_quota(self.0.rows.path()).map_err(used_up)?;
             self.0.lacks_quota.store(false, Ordering::Relaxed);
         }

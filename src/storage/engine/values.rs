@@ -116,7 +116,7 @@ pub(super) struct ValueLog {
 
 fn failure(error: io::Error) -> Failure {
     match is_full(&error) {
-        true => Failure::NoRoom(format!("value log: {error}")),
+        true => Failure::DiskFull(format!("value log: {error}")),
         false => broken(error),
     }
 }
@@ -189,9 +189,9 @@ impl Active {
 
     fn put(&mut self, mut bytes: &[u8]) -> io::Result<()> {
         while !bytes.is_empty() {
-            let room = &mut self.buffer.as_mut_slice()[self.filled..];
-            let count = room.len().min(bytes.len());
-            room[..count].copy_from_slice(&bytes[..count]);
+            let free = &mut self.buffer.as_mut_slice()[self.filled..];
+            let count = free.len().min(bytes.len());
+            free[..count].copy_from_slice(&bytes[..count]);
             bytes = &bytes[count..];
             self.filled += count;
             if self.filled == self.buffer.as_ref().len() {
@@ -236,7 +236,7 @@ impl Active {
 
     /// As [`Active::undo`], but tolerates a full disk: a copy-on-write file system needs space even to overwrite a
     /// block. The partial group then stays in the file as a torn one, and the next group overwrites it.
-    fn undo_without_room(&mut self, before: (u64, usize)) -> Result<(), Failure> {
+    fn undo_on_full_disk(&mut self, before: (u64, usize)) -> Result<(), Failure> {
         unless_full(self.undo(before)).map_err(broken)
     }
 
@@ -351,7 +351,7 @@ impl ValueLog {
             Ok(written) => written,
             Err(error) => {
                 if is_full(&error) {
-                    active.undo_without_room(before)?;
+                    active.undo_on_full_disk(before)?;
                 }
                 return Err(failure(error));
             }

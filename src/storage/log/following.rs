@@ -127,7 +127,7 @@ impl PartitionLog {
             return Err(FollowerRefused::Storage(ErrorCode::KafkaStorageError));
         }
         self.check_fit(first)?;
-        self.home.check_room(AppendOrigin::Replication).map_err(FollowerRefused::Storage)?;
+        self.home.check_space(AppendOrigin::Replication).map_err(FollowerRefused::Storage)?;
         let (mut write, mut producers, mut epochs_changed) = (Write::new(), BTreeSet::new(), false);
         for (header, batch, marker) in batches.0 {
             epochs_changed |= self.epochs.assign(header.leader_epoch, header.base_offset.max(self.state.log_start));

@@ -20,7 +20,7 @@ pub struct LogHome {
 
 impl LogHome {
     /// Refuses an append if the disk is full, or the reserve does not admit its origin.
-    pub(super) fn check_room(&self, origin: AppendOrigin) -> Result<(), ErrorCode> {
+    pub(super) fn check_space(&self, origin: AppendOrigin) -> Result<(), ErrorCode> {
         match !self.engine.is_full() && self.reserve.admits(origin) {
             true => Ok(()),
             false => Err(origin.no_room()),

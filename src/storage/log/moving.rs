@@ -229,7 +229,7 @@ impl PartitionLog {
         if self.state.log_end != from || log.state.log_start > from || log.state.log_end < to {
             return Ok(false);
         }
-        self.home.check_room(AppendOrigin::Replication)?;
+        self.home.check_space(AppendOrigin::Replication)?;
         let mut write = Write::new();
         if log.compacted && !self.compacted {
             self.put_cleaned(&mut write);

@@ -82,11 +82,11 @@ fn it_pays_for_many_partitions_in_short_runs() {
         (0..400).map(|base| (keys::batch(base as u32 % partitions, base), place(base))).collect()
     };
     let (rules, bytes) = (Arrangement::default(), 1 << 30);
-    assert!(rules.pays(&sample(100, 16_384), bytes));
-    assert!(!rules.pays(&sample(100, 16_384), 4 << 20), "they would not be longer");
-    assert!(!rules.pays(&sample(6, 16_384), bytes), "consumers use all they read");
-    assert!(!rules.pays(&sample(100, 1 << 20), bytes), "one is enough for a read");
-    assert!(!rules.pays(&[], bytes));
+    assert!(rules.is_worthwhile(&sample(100, 16_384), bytes));
+    assert!(!rules.is_worthwhile(&sample(100, 16_384), 4 << 20), "they would not be longer");
+    assert!(!rules.is_worthwhile(&sample(6, 16_384), bytes), "consumers use all they read");
+    assert!(!rules.is_worthwhile(&sample(100, 1 << 20), bytes), "one is enough for a read");
+    assert!(!rules.is_worthwhile(&[], bytes));
 }
 
 #[test]

@@ -4,7 +4,7 @@ use std::io;
 
 use super::{Store, io_failed};
 use crate::engine::copy_sources::{CopiedBatch, CopySources, GiveWay, PlacedBatch};
-use crate::engine::pending::LivingBatches;
+use crate::engine::pending::LiveBatches;
 use crate::engine::value_format::{FileNumber, ValuePlace};
 use crate::engine::values::NewValue;
 use crate::engine::write::StorageFailure;
@@ -57,24 +57,24 @@ impl Store {
         let mut file = self.0.values.begin_copies(number).map_err(&failed)?;
         let (mut done, mut copied) = (0, Vec::new());
         while done < batches.len() && !self.0.values.is_full(file.bytes()) {
-            let (mut values, mut living, mut bytes) = (Vec::new(), Vec::new(), 0);
+            let (mut values, mut live, mut bytes) = (Vec::new(), Vec::new(), 0);
             while let Some((key, place)) = batches.get(done)
                 && bytes < GROUP_BYTES
             {
                 done += 1;
-                if self.lies_at(key, *place)?
+                if self.points_to(key, *place)?
                     && let Some(source) = sources.file(place.file)
                 {
                     bytes += place.length as usize;
                     values.push(NewValue::owned(source.read(place.at, place.length as usize).map_err(&failed)?));
-                    living.push((*key, *place));
+                    live.push((*key, *place));
                 }
             }
             if values.is_empty() {
                 break;
             }
             let mut at = file.append(&values).map_err(&failed)?;
-            for (key, from) in living {
+            for (key, from) in live {
                 copied.push((key, from, ValuePlace { file: number, at, length: from.length }));
                 at += u64::from(from.length);
             }
@@ -95,7 +95,7 @@ impl Store {
         // After this flush recovery replays no commit of these files, and finds no row that points to them.
         self.flush(true)?;
         for (key, place) in batches {
-            if self.lies_at(key, *place)? {
+            if self.points_to(key, *place)? {
                 return Err(StorageFailure(format!("a batch still lies in value file {}", place.file)));
             }
         }

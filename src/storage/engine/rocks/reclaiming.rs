@@ -19,13 +19,14 @@ const TABLE_BYTES: u64 = 64 << 20;
 
 impl Store {
     /// Deletes value files without live batches. If too much garbage remains, returns the live batches of the files
-    /// with the most garbage, to be moved. They total at most `room` bytes; the flag is true if more should follow.
-    pub(in crate::engine) fn reclaim(&self, room: u64) -> Result<(Vec<Vec<PlacedBatch>>, bool), StorageFailure> {
+    /// with the most garbage, to be moved. They total at most `bytes_max` bytes; the flag is true if more should
+    /// follow.
+    pub(in crate::engine) fn reclaim(&self, bytes_max: u64) -> Result<(Vec<Vec<PlacedBatch>>, bool), StorageFailure> {
         let closed = self.flushed_files()?;
-        let living = self.living()?;
+        let live = self.live()?;
         let (mut all, mut dead, mut mixed) = (0, 0, Vec::new());
         for (number, size) in closed {
-            match living.get(&number) {
+            match live.get(&number) {
                 None => self.0.values.delete(number).map_err(io_failed("delete a value file"))?,
                 Some(&bytes) => {
                     all += size;
@@ -41,7 +42,7 @@ impl Store {
             && let Some((_, number, size, garbage)) = mixed.pop()
         {
             moved += size - garbage;
-            if moved > room {
+            if moved > bytes_max {
                 let more = !victims.is_empty();
                 return Ok((self.moves(&victims)?, more));
             }
@@ -70,26 +71,26 @@ impl Store {
     /// Deletes every flushed file without live batches.
     pub(in crate::engine) fn drop_dead_files(&self) -> Result<(), StorageFailure> {
         let closed = self.flushed_files()?;
-        let living = self.living()?;
-        for (number, _) in closed.into_iter().filter(|(number, _)| !living.contains_key(number)) {
+        let live = self.live()?;
+        for (number, _) in closed.into_iter().filter(|(number, _)| !live.contains_key(number)) {
             self.0.values.delete(number).map_err(io_failed("delete a value file"))?;
         }
         Ok(())
     }
 
     /// Bytes of live batches by value file. These batches are synced on return, so older versions may be deleted.
-    fn living(&self) -> Result<BTreeMap<FileNumber, u64>, StorageFailure> {
-        let mut living = BTreeMap::new();
+    fn live(&self) -> Result<BTreeMap<FileNumber, u64>, StorageFailure> {
+        let mut live = BTreeMap::new();
         self.visit_rows(Family::Batches, keys::all_batches(), None, &mut |_, row| {
             if let Some(place) = place_of(row) {
-                *living.entry(place.file).or_default() += u64::from(place.length);
+                *live.entry(place.file).or_default() += u64::from(place.length);
             }
             true
         })?;
         if !self.0.sync {
             self.0.values.sync().map_err(io_failed("value log"))?;
         }
-        Ok(living)
+        Ok(live)
     }
 
     fn moves(&self, victims: &BTreeSet<FileNumber>) -> Result<Vec<Vec<PlacedBatch>>, StorageFailure> {

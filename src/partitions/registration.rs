@@ -12,11 +12,11 @@ use futures_util::future::join_all;
 use super::log_dirs::{LogDirs, LostDir, absolute};
 use ottla_base::env::Env;
 use ottla_base::ids::KafkaUuid;
-use ottla_storage::dirs::{BrokerLife, DataDir, Siblings};
+use ottla_storage::dirs::{DataDir, LastRegistration, Siblings};
 use ottla_storage::engine::StorageFailure;
 
 /// What one data directory remembers of the broker's last life.
-pub struct DirLife {
+pub struct DirRegistration {
     pub id: KafkaUuid,
     pub path: PathBuf,
     /// `None` if it remembers none, or was restored from a backup.
@@ -27,16 +27,16 @@ pub struct DirLife {
 impl LogDirs {
     /// What every data directory remembers of the broker's life; `None` if they do not agree, one of them is lost, or
     /// none remembers any. Everything that was acknowledged until then is still there. Blocking.
-    pub fn remembered_life(&self) -> Option<BrokerLife> {
+    pub fn last_registration(&self) -> Option<LastRegistration> {
         if !self.lost.is_empty() {
             return None;
         }
-        let mut lives = self.open.iter().map(|directory| directory.broker_life().ok().flatten());
-        let first = lives.next()??;
+        let mut registrations = self.open.iter().map(|directory| directory.last_registration().ok().flatten());
+        let first = registrations.next()??;
         if first.begun.is_some() {
-            self.has_noted_life.store(true, Ordering::Relaxed);
+            self.has_pending_registration.store(true, Ordering::Relaxed);
         }
-        lives.all(|life| life == Some(first)).then_some(first)
+        registrations.all(|registration| registration == Some(first)).then_some(first)
     }
 
     /// Names the lock of the first data directory: see [`DataDir::lock_id`].
@@ -45,14 +45,14 @@ impl LogDirs {
     }
 
     /// What each data directory remembers. Blocking.
-    pub fn lives(&self) -> Vec<DirLife> {
-        let life = |directory: &Arc<DataDir>| DirLife {
+    pub fn registrations(&self) -> Vec<DirRegistration> {
+        let registration = |directory: &Arc<DataDir>| DirRegistration {
             id: directory.id,
             path: absolute(&directory.path),
-            epoch: directory.broker_life().ok().flatten().map(|life| life.epoch),
+            epoch: directory.last_registration().ok().flatten().map(|registration| registration.epoch),
             siblings: directory.siblings().ok().flatten(),
         };
-        self.open.iter().map(life).collect()
+        self.open.iter().map(registration).collect()
     }
 
     /// The ids of data directories that were lost before the start; `None` if one of them is not known.
@@ -63,13 +63,13 @@ impl LogDirs {
 
     /// Notes in every data directory that a life begins, before the broker registers. If one is full, none notes it:
     /// the start would have to wait for space.
-    pub async fn begin_life(&self, life: BrokerLife) {
+    pub async fn put_pending_registration(&self, registration: LastRegistration) {
         if !self.full().is_empty() {
             return;
         }
-        self.has_noted_life.store(true, Ordering::Relaxed);
+        self.has_pending_registration.store(true, Ordering::Relaxed);
         join_all(self.open.iter().map(|directory| async move {
-            report(directory, directory.put_broker_life(life).await);
+            report(directory, directory.put_registration(registration).await);
         }))
         .await;
     }
@@ -89,7 +89,7 @@ impl LogDirs {
                 log_dirs.note_siblings(epoch);
             }
         });
-        if self.has_noted_life.load(Ordering::Relaxed) {
+        if self.has_pending_registration.load(Ordering::Relaxed) {
             // A panic of the task is logged where it happens.
             drop(all_noted.await);
         }
@@ -102,6 +102,22 @@ impl LogDirs {
         for directory in &self.open {
             report(directory, directory.note_siblings(&siblings));
         }
+    }
+}
+
+/// Earlier names, kept for users of the library.
+#[doc(hidden)]
+impl LogDirs {
+    pub fn remembered_life(&self) -> Option<LastRegistration> {
+        self.last_registration()
+    }
+
+    pub fn lives(&self) -> Vec<DirRegistration> {
+        self.registrations()
+    }
+
+    pub async fn begin_life(&self, registration: LastRegistration) {
+        self.put_pending_registration(registration).await;
     }
 }
 
