@@ -29,7 +29,7 @@ pub struct Broker {
     pub id: BrokerId,
     /// The offset of its registration record.
     pub epoch: i64,
-    /// Drawn anew each time the process starts.
+    /// A new random id each time the process starts.
     pub incarnation: KafkaUuid,
     pub rack: Option<String>,
     /// A fenced broker leads nothing, and is in no ISR unless it is the last member and there is no ELR.
@@ -41,7 +41,7 @@ pub struct Broker {
     pub features: BTreeMap<String, (i16, i16)>,
     /// The ids of its log directories that are online.
     pub log_dirs: Vec<KafkaUuid>,
-    /// Those among them that take no new partitions (KIP-1066).
+    /// The log directories that take no new partitions (KIP-1066).
     pub cordoned_dirs: Vec<KafkaUuid>,
 }
 

@@ -49,7 +49,7 @@ pub struct Topics {
     partitions: usize,
     /// The newest deletions, oldest first: proof that a log may go.
     deletions: Vector<TopicId>,
-    /// The same, to be looked up.
+    /// The same ids, as a set.
     deleted: OrdSet<TopicId>,
 }
 

@@ -1,4 +1,4 @@
-//! The image that a cluster goes on with when one surviving controller replaces its quorum (`ottla recover`).
+//! The metadata image of a cluster after one surviving controller has replaced its quorum (`ottla recover`).
 //!
 //! The lost voters may have committed more than the survivor has. Invariants: every epoch, metadata offset and producer
 //! id continues above whatever they can have used; every broker is fenced; no replica is elected that was not in sync,

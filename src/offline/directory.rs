@@ -27,7 +27,7 @@ pub(super) fn directories(paths: &[PathBuf]) -> Result<Vec<PathBuf>, String> {
     Ok(found)
 }
 
-/// Takes the lock of a directory to look at it.
+/// Locks a directory for read-only inspection.
 pub(super) fn lock(path: &Path) -> Result<LockedDir, String> {
     LockedDir::take_to_examine(path).map_err(NotTaken::why)
 }

@@ -17,7 +17,7 @@ use ottla_storage::dirs::Identity;
 use ottla_storage::engine::Frozen;
 use ottla_storage::findings::{Finding, Severity};
 
-/// How much was looked at.
+/// Totals of the data that was verified.
 #[derive(Clone, Copy, Default, PartialEq, Eq, Debug)]
 pub struct Counts {
     pub logs: u64,

@@ -13,11 +13,11 @@ use ottla_base::env::Env;
 use ottla_config::Config;
 use ottla_storage::dirs::DataDir;
 
-/// The time between two looks.
+/// The interval between two checks.
 const PAUSE: Duration = Duration::from_secs(10);
-/// Bytes that are written to a directory in that time by producers that are busy: the disk is theirs.
+/// A directory that gets this many bytes in one interval is busy, and is not arranged.
 const BUSY_BYTES: u64 = 80 << 20;
-/// Bytes that are next to nothing. The rows of what was arranged are among them.
+/// Below this many bytes in one interval a directory is idle. They include the rows of arranged batches.
 const IDLE_BYTES: u64 = 32 << 20;
 
 /// The arranging task.
@@ -35,7 +35,7 @@ impl Arranger {
             self.env.sleep(PAUSE).await;
             for directory in &self.partitions.log_dirs().open {
                 let bytes = || directory.engine().written_bytes();
-                // The first look finds out only how much there is.
+                // The first check only establishes the baseline.
                 let before = written.insert(directory.id, bytes()).unwrap_or(0);
                 let is_idle = bytes().saturating_sub(before) < IDLE_BYTES;
                 while bytes().saturating_sub(before) < BUSY_BYTES

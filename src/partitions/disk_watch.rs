@@ -14,7 +14,7 @@ use ottla_base::env::Env;
 use ottla_base::ids::KafkaUuid;
 use ottla_storage::dirs::DataDir;
 
-/// The longest time between two looks. The directory itself counts what is written in between.
+/// The longest interval between two free-space checks. The directory itself counts the bytes written in between.
 const PAUSE: Duration = Duration::from_secs(1);
 
 /// The watching task.
@@ -47,7 +47,7 @@ impl DiskWatch {
         }
     }
 
-    /// Looks at a directory as often as its producers make that necessary.
+    /// Checks a directory's free space whenever its write volume makes a check due.
     async fn check_when_due(&self, directory: &Arc<DataDir>, until: Instant) {
         loop {
             tokio::select! {

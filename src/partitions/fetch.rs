@@ -102,7 +102,7 @@ impl Fetch {
         let wait = FetchWait::new();
         loop {
             self.watch(&wait);
-            // News between the last read and the registration would be missed: look before waiting.
+            // An update between the last read and the registration would be missed, so check before waiting.
             if self.has_news()
                 && let (reads, true) = self.read(false).await
             {
@@ -187,7 +187,7 @@ impl Fetch {
         self.partitions.iter().map(admit).collect()
     }
 
-    /// Goes on with a round for as long as `read` returns something; true if that was to the end.
+    /// Continues a round while `read` returns something; true if it reached the last partition.
     fn read_on(
         &self,
         round: &mut FetchRound,

@@ -79,7 +79,7 @@ fn change(id: TopicIdPartition, proposal: &IsrProposal) -> AlterPartition {
     }
 }
 
-/// Looks for lagging followers twice per `replica.lag.time.max.ms`, for ever.
+/// Checks for lagging followers twice per `replica.lag.time.max.ms`, for as long as the broker runs.
 pub async fn shrink_isrs(env: Env, partitions: Partitions) {
     let lag = Duration::from_millis(partitions.replication().lag_ms_max);
     loop {

@@ -1,4 +1,4 @@
-//! What lies in the data directories of this broker, for DescribeLogDirs.
+//! The contents of this broker's data directories, for DescribeLogDirs.
 //!
 //! Invariant: directories come in the order of `log.dirs`.
 

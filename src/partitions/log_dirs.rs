@@ -53,13 +53,13 @@ impl PreferredLogDirs {
 
 /// The data directories of this broker.
 pub struct LogDirs {
-    /// Those that were opened at the start, in the order of `log.dirs`.
+    /// The directories that were opened at startup, in the order of `log.dirs`.
     pub(super) open: Vec<Arc<DataDir>>,
     pub(super) lost: Vec<LostDir>,
     pub(super) preferred: Mutex<PreferredLogDirs>,
     /// Held while a future log replaces the log of its partition.
     pub(super) replacing: Arc<Semaphore>,
-    /// The directories have noted that this life of the broker has begun.
+    /// The directories hold a pending registration for this run of the broker.
     pub(super) has_pending_registration: AtomicBool,
     pub(super) all_failed: watch::Sender<bool>,
     /// Partitions whose logs are kept here although the metadata does not know them, or places them elsewhere.

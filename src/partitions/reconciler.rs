@@ -11,9 +11,9 @@
 //!   the disk counts as replaced: then an empty log is created elsewhere and fetched from the leader
 //!   (`Partition.createLogInAssignedDirectoryId`). If the controller names none and a directory was lost at the start,
 //!   the partition is offline, too. An unclean election may name another directory: the log begins anew there.
-//! * Images are ignored until one has this life of the broker. An older one may lack topics whose logs are here, or
-//!   name this broker the leader of an epoch that an earlier life of it held.
-//! * A topic that has not changed since the last image, settings included, is not looked at.
+//! * Images are ignored until one has this broker's current registration. An older one may lack topics whose logs are
+//!   here, or name this broker the leader of an epoch that it held before a restart.
+//! * A topic that has not changed since the last image, settings included, is skipped.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -86,7 +86,7 @@ impl Reconciler {
         let mut found: BTreeMap<TopicIdPartition, Vec<PartitionLog>> = BTreeMap::new();
         for directory in &partitions.log_dirs().open {
             match directory.logs() {
-                // Nearly always there is one: room for more would double the memory of a start.
+                // There is nearly always one log, and spare capacity would double the memory used at startup.
                 Ok(logs) => logs.into_iter().for_each(|log| {
                     found.entry(log.id()).or_insert_with(|| Vec::with_capacity(1)).push(log);
                 }),

@@ -1,7 +1,7 @@
-//! What the data directories remember of the broker's lives, so that a start can tell whether anything acknowledged may
-//! be missing.
+//! The broker's last registration as the data directories store it. At startup it tells whether acknowledged records
+//! may be missing.
 //!
-//! Invariant: a life is trusted only if every data directory remembers it alike.
+//! Invariant: a registration is trusted only if every data directory stores the same one.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -15,18 +15,18 @@ use ottla_base::ids::KafkaUuid;
 use ottla_storage::dirs::{DataDir, LastRegistration, Siblings};
 use ottla_storage::engine::StorageFailure;
 
-/// What one data directory remembers of the broker's last life.
+/// The last registration that one data directory stores.
 pub struct DirRegistration {
     pub id: KafkaUuid,
     pub path: PathBuf,
-    /// `None` if it remembers none, or was restored from a backup.
+    /// `None` if the directory stores none, or was restored from a backup.
     pub epoch: Option<i64>,
     pub siblings: Option<Siblings>,
 }
 
 impl LogDirs {
-    /// What every data directory remembers of the broker's life; `None` if they do not agree, one of them is lost, or
-    /// none remembers any. Everything that was acknowledged until then is still there. Blocking.
+    /// The registration that every data directory stores; `None` if they differ, one directory is lost, or none stores
+    /// any. Everything that was acknowledged under it is still there. Blocking.
     pub fn last_registration(&self) -> Option<LastRegistration> {
         if !self.lost.is_empty() {
             return None;
@@ -44,7 +44,7 @@ impl LogDirs {
         self.open.first()?.lock_id()
     }
 
-    /// What each data directory remembers. Blocking.
+    /// The registration that each data directory stores. Blocking.
     pub fn registrations(&self) -> Vec<DirRegistration> {
         let registration = |directory: &Arc<DataDir>| DirRegistration {
             id: directory.id,
@@ -61,8 +61,8 @@ impl LogDirs {
         self.lost.iter().map(id).collect()
     }
 
-    /// Notes in every data directory that a life begins, before the broker registers. If one is full, none notes it:
-    /// the start would have to wait for space.
+    /// Stores a pending registration in every data directory, before the broker registers. If one directory is full,
+    /// none stores it, because startup would have to wait for space.
     pub async fn put_pending_registration(&self, registration: LastRegistration) {
         if !self.full().is_empty() {
             return;
@@ -74,9 +74,8 @@ impl LogDirs {
         .await;
     }
 
-    /// Notes in every data directory the epoch under which this broker is registered. The note is written before
-    /// anything that is acknowledged in that epoch. If the directories say of this life that it has done nothing, this
-    /// returns when they no longer do.
+    /// Stores the broker epoch in every data directory. The write precedes everything that is acknowledged in that
+    /// epoch. If the directories hold a pending registration, this returns only once it is overwritten.
     pub async fn note_broker_epoch(self: &Arc<Self>, env: &Env, epoch: i64) {
         let note = |directory: Arc<DataDir>| {
             env.spawn(async move { report(&directory, directory.note_broker_epoch(epoch).await) })
@@ -95,7 +94,7 @@ impl LogDirs {
         }
     }
 
-    /// Notes in every directory which ones the broker has, now that all of them remember `epoch`.
+    /// Stores the list of the broker's directories in each of them, now that all have stored `epoch`.
     fn note_siblings(&self, epoch: i64) {
         let directories = self.open.iter().map(|directory| (directory.id, absolute(&directory.path))).collect();
         let siblings = Siblings { epoch, directories };
@@ -121,7 +120,7 @@ impl LogDirs {
     }
 }
 
-/// Logs a failed note: without it the next start does not trust this life. The engine has logged the reason.
+/// Logs a failed write, without which the next start does not trust this run. The engine has logged the reason.
 fn report(directory: &DataDir, outcome: Result<(), StorageFailure>) {
     if let Err(failure) = outcome {
         tracing::warn!(

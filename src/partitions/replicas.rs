@@ -129,7 +129,7 @@ pub struct Replicas {
     recovering: bool,
     proposed: Option<IsrProposal>,
     proposals: u64,
-    /// Each on the heap: there are one or two, and a node of the map has room for eleven.
+    /// Boxed, because there are one or two followers and a map node has space for eleven.
     followers: BTreeMap<BrokerId, Box<FollowerState>>,
 }
 
@@ -214,7 +214,7 @@ impl Replicas {
         self.maximal_isr_len() >= self.min_isr(rules)
     }
 
-    /// Refuses a fetch from a broker that is no replica, or from an earlier life of a follower. `knows_epoch`: the
+    /// Refuses a fetch from a broker that is not a replica, or with a stale broker epoch. `knows_epoch` is true if the
     /// request has this leader's epoch.
     pub fn check_fetch(&self, fetch: &FollowerFetch, knows_epoch: bool) -> Result<(), ErrorCode> {
         let Some(follower) = self.followers.get(&fetch.id) else {

@@ -92,7 +92,7 @@ pub fn stamp(batch: impl Into<BytesMut>, base_offset: Offset, epoch: LeaderEpoch
     bytes.freeze()
 }
 
-/// Encodes the records of a batch anew: with another codec, and with offset deltas 0, 1, 2… Everything else stays.
+/// Re-encodes the records of a batch with another codec, and with offset deltas 0, 1, 2… Everything else stays.
 pub fn rebuild(batch: &Bytes, codec: Codec, level: Option<i32>) -> Result<Bytes, BatchError> {
     rebuild_with(batch, codec, Encoder::new(codec, level, usize::MAX))
 }

@@ -19,7 +19,7 @@ pub enum BatchError {
     Record(&'static str),
     /// The codec refuses the block of records.
     Compression(String),
-    /// More bytes than the caller's limit, once decoded or encoded anew.
+    /// The batch exceeds the caller's limit once decompressed or re-encoded.
     TooLarge,
 }
 

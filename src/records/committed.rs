@@ -9,7 +9,7 @@ use bytes::Bytes;
 use super::batch::{BatchError, BatchHeader, EndMarker};
 use ottla_base::ids::{Offset, ProducerId};
 
-/// Finds them among batches that are looked at in the order of the log.
+/// Picks out the committed batches from batches that are visited in log order.
 pub struct CommittedBatches {
     /// Producer and first offset of those that are still to come; the next one is the last.
     ahead: Vec<(ProducerId, Offset)>,

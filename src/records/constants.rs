@@ -11,7 +11,7 @@ pub const NO_TIMESTAMP: i64 = -1;
 /// The base sequence of a batch that has none.
 pub const NO_SEQUENCE: i32 = -1;
 
-/// Where the fields of a batch lie, in bytes from its start.
+/// The positions of a batch's fields, in bytes from its start.
 pub mod layout {
     pub const BASE_OFFSET: usize = 0;
     pub const BATCH_LENGTH: usize = 8;

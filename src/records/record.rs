@@ -19,7 +19,7 @@ use ottla_base::ids::Offset;
 /// A record header (KIP-82).
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Header {
-    /// UTF-8 by convention; kept as bytes because the broker never looks.
+    /// UTF-8 by convention; kept as bytes because the broker never interprets it.
     pub key: Bytes,
     pub value: Option<Bytes>,
 }

@@ -15,7 +15,7 @@ use parking_lot::Mutex;
 use super::Secret;
 use super::scram::{ScramCredential, ScramMechanism};
 
-/// Most credentials that are kept; beyond that they are derived anew.
+/// The bound of the credential cache. Further credentials are derived on each use.
 const CREDENTIALS_MAX: usize = 10_000;
 
 /// Derives passwords and credentials.

@@ -31,7 +31,7 @@ pub struct TokenSource {
     pub origin: TokenOrigin,
     /// What is sent beside a token (KIP-342).
     pub extensions: BTreeMap<String, String>,
-    /// The share of a token's life after which the next one is fetched.
+    /// The share of a token's lifetime after which the next one is fetched.
     pub window: f64,
     /// The last token that was fetched.
     pub held: ArcSwapOption<HeldToken>,

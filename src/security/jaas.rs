@@ -160,7 +160,7 @@ enum Token {
 /// Java's `StreamTokenizer`, as far as login settings need it.
 struct Tokens<'a> {
     left: Peekable<Chars<'a>>,
-    /// A token that was looked at and not taken.
+    /// A token that was peeked at and not consumed.
     held: Option<Token>,
 }
 

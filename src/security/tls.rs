@@ -227,7 +227,7 @@ impl<T> TlsEnd<T> {
         [("key", chain.filter_map(end).min()), ("trust", material.trusted.iter().filter_map(end).max())]
     }
 
-    /// Has new connections use other material; false if it is the same.
+    /// Makes new connections use `material`; false if it is unchanged.
     pub fn renew(&self, material: TlsMaterial) -> Result<bool, String> {
         if material.fingerprint == self.0.load().material.fingerprint {
             return Ok(false);

@@ -18,7 +18,7 @@ use ottla_storage::dirs::DataDir;
 
 use super::disks::Disks;
 
-/// How long a backup waits for the records in it to be committed, and how often it looks.
+/// How long a backup waits for its records to be committed, and the polling interval.
 const COMMIT_TIMEOUT: Duration = Duration::from_secs(3);
 const COMMIT_PAUSE: Duration = Duration::from_millis(20);
 

@@ -21,7 +21,7 @@ use ottla_storage::survey::Survey;
 /// Opened disks.
 pub(super) struct Disks {
     pub directories: Vec<Arc<DataDir>>,
-    /// Those that could not be opened, in the order of the settings.
+    /// The directories that could not be opened, in the order of the settings.
     pub lost: Vec<LostDir>,
     pub metadata: Arc<dyn MetaStore>,
     pub cluster_id: ClusterId,
@@ -281,7 +281,7 @@ fn agree(
 pub struct SimulatedDisks {
     /// The first data directory's.
     pub records: MemoryDisk,
-    /// Those of further data directories.
+    /// The ids and disks of further data directories.
     pub more: Vec<(KafkaUuid, MemoryDisk)>,
     /// A snapshot of the metadata takes the place of a log that is heavier than this.
     pub snapshot_log_bytes: u64,

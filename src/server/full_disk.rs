@@ -1,8 +1,8 @@
 //! A broker with a full disk asks the controller to fence it (`WantFence` of BrokerHeartbeat), so that other replicas
-//! lead its partitions until there is room.
+//! lead its partitions until there is free space.
 //!
-//! Kafka's broker takes the directory offline and needs a restart. Here the broker is unfenced as soon as it has room,
-//! catches up and joins the ISRs again. If some partition has no other replica that could lead, the broker stays
+//! Kafka's broker takes the directory offline and needs a restart. Here the broker is unfenced as soon as it has free
+//! space, catches up and rejoins the ISRs. If some partition has no other replica that could lead, the broker stays
 //! unfenced: it refuses records and serves consumers.
 
 use std::time::Duration;
@@ -12,8 +12,8 @@ use tokio::time::Instant;
 use ottla_base::ids::BrokerId;
 use ottla_metadata::{ClusterImage, PartitionRegistration};
 
-/// How long a disk has to be full, or to have room, before the broker asks to be fenced or unfenced. Retention often
-/// makes room in less.
+/// How long a disk has to be full, or no longer full, before the broker asks to be fenced or unfenced. Retention often
+/// frees space sooner.
 const DELAY: Duration = Duration::from_secs(5);
 
 /// Decides whether this broker asks to be fenced.

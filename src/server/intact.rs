@@ -24,7 +24,7 @@ pub(super) fn check(partitions: &Partitions, image: &ClusterImage) -> Result<(),
     }
 }
 
-/// A directory that is older than those beside it: all of them noted the newest life together.
+/// Finds a directory that is older than its siblings, although all of them stored the newest broker epoch together.
 fn stale(stored: &[DirRegistration]) -> Option<String> {
     let newest = stored.iter().filter_map(|dir| dir.siblings.as_ref()).max_by_key(|siblings| siblings.epoch)?;
     let is_stale = |dir: &&DirRegistration| {

@@ -62,7 +62,7 @@ use lifecycle::{Lifecycle, LifecycleHandle, LifecycleState};
 /// How long a shutdown waits for requests in flight.
 const GRACE: Duration = Duration::from_secs(2);
 
-/// How long a start waits for the locks of its data directories, and how often it looks.
+/// How long startup waits for the locks of the data directories, and the polling interval.
 const LOCK_TIMEOUT: Duration = Duration::from_secs(2);
 const LOCK_PAUSE: Duration = Duration::from_millis(20);
 
@@ -486,8 +486,8 @@ async fn health(
     Ok(Health::new(services.clone(), QuorumInquiry::new(services.metadata.clone(), seeds), formatted))
 }
 
-/// Serves metrics and health. The health is watched if anybody can learn of it: by that listener, or from the log of a
-/// broker that `announces` itself.
+/// Serves metrics and health. Health is evaluated only if it is visible: on that listener, or in the log of a broker
+/// that `announces` itself.
 async fn observe(
     services: &Arc<Services>,
     network: &Network,

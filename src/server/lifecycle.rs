@@ -347,9 +347,10 @@ impl LifecycleTask {
 /// that the one before it has ended.
 pub(super) fn incarnation(env: &Env, remembered: Option<LastRegistration>, lock: Option<u64>) -> KafkaUuid {
     match remembered {
-        // A life that was begun and never heard of its registration has done nothing: this is it once more. Taken for
-        // another it would seem that what it remembers is not what it had. One that remembers nothing loses nothing
-        // that way, and must not name a lock that is not its own: no epoch would tell the controller so.
+        // A run that never learnt of its registration has written nothing, so its incarnation is reused. With a new
+        // one, the stored epoch would look stale to the controller, as after an unclean shutdown. Without a stored
+        // epoch nothing is lost that way, and the incarnation must not name another process's lock: no epoch would
+        // reveal that to the controller.
         Some(LastRegistration { begun: Some(begun), epoch })
             if epoch >= 0 || lock.is_none_or(|it| it == lock_of(begun)) =>
         {

@@ -15,7 +15,7 @@ use ottla_config::Config;
 use ottla_peer::tokens;
 use ottla_security::listeners::{Credentials, SecuritySettings};
 
-/// How often the files are looked at.
+/// The interval at which the files are checked for changes.
 const PAUSE: Duration = Duration::from_secs(10);
 
 /// Does all that a start does about security, and listens nowhere. Returns the warnings, or why the start would end.

@@ -122,7 +122,7 @@ pub fn cordoned_dirs(aside: &Aside) -> Option<Vec<KafkaUuid>> {
     (0..count).map(|_| id()).collect()
 }
 
-/// Has a heartbeat say its cordoned directories.
+/// Adds the cordoned directories to a heartbeat.
 pub fn put_cordoned_dirs(aside: &mut Aside, ids: &[KafkaUuid]) {
     let mut out = BytesMut::new();
     put_length(&mut out, true, Some(ids.len()));

@@ -85,7 +85,7 @@ impl FrameBuffer {
         Ok(Some(frame.freeze()))
     }
 
-    /// Nothing waits and little came of late: a large window is not worth keeping.
+    /// Frees a large buffer if it is empty and recent reads were small.
     fn let_go(&mut self) {
         if self.bytes.is_empty() && self.bytes.capacity() > 2 * self.window {
             self.bytes = BytesMut::new();
@@ -110,8 +110,8 @@ impl FrameBuffer {
 
     /// Room to read up to `growth` more bytes into.
     pub fn room(&mut self, growth: usize) -> Limit<&mut BytesMut> {
-        // Half a window is room enough; asking for all of it would move the bytes on every read. A frame that will not
-        // fit moves now, while little of it is here.
+        // Half a window of spare capacity is enough; reserving all of it would move the bytes on every read. A frame
+        // that will not fit is moved now, while little of it has arrived.
         let spare = self.bytes.capacity() - self.bytes.len();
         if spare < growth.min(self.missing().max(self.window / 2)) {
             self.bytes.reserve(growth);

@@ -22,16 +22,16 @@ pub struct Generator {
     attack: Option<Attack>,
 }
 
-/// A lie about the length of one array.
+/// A false length for one array.
 struct Attack {
-    /// Arrays to pass before the one that lies.
+    /// Arrays to pass before the one with the false length.
     arrays_before: usize,
     count: u32,
     done: bool,
 }
 
 impl Attack {
-    /// Writes the count of an array that has one element: the truth, or the lie if this is the one.
+    /// Writes the count of an array that has one element: the true count, or the false one if this is the target.
     fn put_count(&mut self, out: &mut BytesMut, compact: bool) {
         if self.done || self.arrays_before > 0 {
             self.arrays_before = self.arrays_before.saturating_sub(1);

@@ -46,7 +46,7 @@ fn assign(round: &mut Round, broker: &Broker, request: &DirectoryAssignment) -> 
         plan.leave(broker.id);
     } else {
         plan.election = Election::Online;
-        // The last one in sync stays: a log begins anew only where another replica leads.
+        // The last ISR member stays: a log is recreated empty only where another replica leads.
         let is_last = partition.isr == [broker.id] && !plan.rules.elr;
         if !is_last && !broker.has_online(partition.directory(broker.id)) {
             plan.isr.retain(|id| *id != broker.id);

@@ -155,8 +155,9 @@ fn register(round: &mut Round, registration: Registration, clean: bool) -> Resul
     Ok(epoch)
 }
 
-/// True if the process that registers holds the lock that the earlier one held all its life. Ids of directories and the
-/// previous epoch prove nothing: a copy has them too. But another epoch shows that the two do not follow each other.
+/// True if the registering process holds the directory lock that the earlier one held while it ran. Directory ids and
+/// the previous epoch prove nothing, since a copy has them too. A different previous epoch does prove that this process
+/// is not the earlier one's successor.
 fn has_ended(earlier: &Broker, registration: &Registration) -> bool {
     lock_of(earlier.incarnation) == lock_of(registration.incarnation)
         && [earlier.epoch, -1].contains(&registration.previous_epoch)

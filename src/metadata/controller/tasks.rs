@@ -18,7 +18,7 @@ use ottla_base::env::Env;
 use ottla_base::error::{ApiError, ErrorCode};
 use ottla_peer::Connector;
 
-/// How often expired sessions are looked for within one session (`QuorumController`, `maybeFenceStaleBroker`).
+/// Checks for expired sessions per session timeout (`QuorumController`, `maybeFenceStaleBroker`).
 const CHECKS_PER_SESSION: u32 = 8;
 
 /// Pause between two searches for partitions that only an unclean election can save

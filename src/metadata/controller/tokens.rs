@@ -42,9 +42,9 @@ impl ControllerRequest for CreateDelegationToken {
 /// When a token is to expire.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum TokenChange {
-    /// So many milliseconds from now, but no more than the settings allow; zero or less: as long as they allow.
+    /// Expires this many milliseconds from now, at most at the configured limit; zero or less means that limit.
     Renew(i64),
-    /// So many milliseconds from now; at once if less than zero.
+    /// Expires this many milliseconds from now; at once if negative.
     Expire(i64),
 }
 

@@ -40,10 +40,10 @@ pub const VOTE_KEY: &[u8] = b"v";
 /// The keys of all entries lie in `ENTRY_KEYS.0 ≤ key < ENTRY_KEYS.1`.
 pub const ENTRY_KEYS: (&[u8], &[u8]) = (b"e", b"f");
 
-/// The keys of all voters that have promised something lie between these, as those of entries do.
+/// The half-open key range of all voters that have promised something.
 pub const KNOWN_VOTER_KEYS: (&[u8], &[u8]) = (b"k", b"l");
 
-/// A value that says all by being there.
+/// The value of a row whose presence is its only information.
 pub const EMPTY_VALUE: &[u8] = &[VERSION];
 
 const VERSION: u8 = 0;

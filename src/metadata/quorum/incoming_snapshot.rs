@@ -21,7 +21,8 @@ struct SnapshotPieces {
 }
 
 impl IncomingSnapshot {
-    /// Adds a piece; returns the whole once it is there. The error is a sentence for the sender, which begins anew.
+    /// Adds a piece; returns the snapshot once it is complete. The error is a message for the sender, which starts
+    /// over.
     pub fn add(&self, from: VoterId, part: SnapshotPart) -> Result<Option<RaftSnapshot>, String> {
         let SnapshotPart { vote, meta, total_bytes, at, bytes } = part;
         let end = at.saturating_add(bytes.len() as u64);

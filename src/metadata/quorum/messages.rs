@@ -106,7 +106,7 @@ pub enum PeerResponse {
     Vote(VoteResponse<QuorumTypes>),
     /// The vote of the receiver: a higher one means that the sender no longer leads.
     Snapshot(Vote),
-    /// Whether the transfer goes on.
+    /// Whether the transfer continues.
     Transfer(bool),
     Pull(PullResponse),
     /// True if the sender has voted for the other, or acknowledged something to it: it had a disk with a log then.

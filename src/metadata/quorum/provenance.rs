@@ -58,7 +58,7 @@ impl Meeting<'_> {
             return self.has_answered.then_some(Exclusion::Superseded);
         }
         let was_absent = own.is_partial && own.recoveries.is_empty() && !self.has_taken_part;
-        // The clocks of new machines may be wrong, and a founding that heard every voter cannot have been an error.
+        // The clocks of new machines may be wrong, and a bootstrap that reached every voter cannot have been a mistake.
         let is_whole = !theirs.is_partial && theirs.recoveries.is_empty();
         let is_older = theirs.id != own.id && (is_whole || theirs.founded_ms < own.founded_ms);
         (was_absent && is_older && self.other.has_log).then_some(Exclusion::FoundedInError)

@@ -31,7 +31,7 @@ use ottla_image::{ClusterImage, ImageIndex};
 /// How long a proposal may take before its outcome counts as unknown.
 const PROPOSAL_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// The pause before a leader that could not confirm that it leads looks again.
+/// The pause before a leader retries confirming its leadership.
 const LEADING_PAUSE: Duration = Duration::from_millis(20);
 
 type Library = Raft<QuorumTypes, StateMachine>;
@@ -141,8 +141,8 @@ impl RaftNode {
             Err(RaftError::Fatal(fatal)) => return Err(fatal.to_string()),
             Err(RaftError::APIError(_)) => return Ok(false),
         }
-        // The read index of a leader that restarted knows only the commit point it managed to write down. What it
-        // answered since then lies behind that in the log, until another entry commits it (issue 1511).
+        // The read index of a restarted leader reflects only the commit point that it had persisted. Entries that it
+        // acknowledged after that stay uncommitted in its log until another entry commits them (issue 1511).
         let behind = {
             let metrics = self.raft.metrics();
             let now = metrics.borrow_watched();
@@ -221,7 +221,7 @@ impl RaftNode {
         }
     }
 
-    /// Has the log of this node replaced by a snapshot once it is heavy enough, whether it leads or not.
+    /// Triggers a snapshot once this node's log is large enough, whether or not the node leads.
     pub(super) async fn snapshot_if_due(&self) {
         if self.published.snapshot_is_due(self.snapshot_log_bytes) {
             // An error here means that raft has ended, which `ended` reports.

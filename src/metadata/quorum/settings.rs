@@ -12,7 +12,8 @@ use ottla_peer::Address;
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Timing {
     pub heartbeat_ms: u64,
-    /// A voter without a message of the leader for this long, drawn anew each time, stands for election.
+    /// The range of the randomised election timeout: a voter that hears nothing from the leader for that long becomes a
+    /// candidate.
     pub election_ms: (u64, u64),
 }
 
@@ -69,7 +70,7 @@ pub enum InitialVoters {
     /// `controller.quorum.voters` names several.
     Static {
         voters: BTreeMap<BrokerId, Address>,
-        /// The directory was formatted by hand: the operator vouches that this node has not voted yet.
+        /// The directory was formatted by hand, by which the operator confirms that this node has not voted yet.
         formatted: bool,
         /// See [`QuorumSettings::unconfirmed`].
         unconfirmed: Option<KafkaUuid>,

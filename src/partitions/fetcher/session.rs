@@ -59,7 +59,7 @@ impl FetchSessionHandler {
         self.known = asked.map(|(id, at)| (*id, *at)).collect();
     }
 
-    /// Has the next request end the session and begin another one.
+    /// Makes the next request close the session and start a new one.
     pub(super) fn end(&mut self) {
         *self = FetchSessionHandler { id: self.id, ..FetchSessionHandler::default() };
     }

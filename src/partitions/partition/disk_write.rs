@@ -4,7 +4,7 @@ use tokio::sync::oneshot;
 
 use ottla_storage::engine::StorageFailure;
 
-/// A queued write. It goes on if this is dropped.
+/// A queued write. Dropping this does not cancel it.
 pub(super) struct DiskWrite(oneshot::Receiver<bool>);
 
 impl DiskWrite {

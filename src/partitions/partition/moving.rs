@@ -44,11 +44,11 @@ pub struct FutureLog {
 pub enum MoveProgress {
     /// There is nothing to move any more.
     Ended,
-    /// So many bytes were copied.
+    /// This many bytes were copied.
     Copied(u64),
     /// The move has to wait for something else.
     Waiting,
-    /// The future log has replaced the log, after so many more bytes.
+    /// The future log has replaced the log, after copying this many more bytes.
     Finished(u64),
 }
 

@@ -270,7 +270,7 @@ impl SharePartition {
         limits: &DeliveryLimits,
         now_ms: u64,
     ) -> Result<Option<ChangeId>, ErrorCode> {
-        // What lies before the start is done with, whatever the consumer says.
+        // Records before the start offset are finished, whatever the consumer acknowledges.
         let relevant = acknowledged.iter().filter(|said| said.last >= self.start);
         let relevant: Vec<_> = relevant.map(|said| (said.first.max(self.start), said.last, said.says)).collect();
         for (first, last, says) in &relevant {
@@ -440,7 +440,7 @@ impl SharePartition {
         self.move_start();
     }
 
-    /// The log begins at `log_start` now: what lies before it is done with.
+    /// The log now starts at `log_start`: earlier records count as finished.
     pub fn follow_log_start(&mut self, log_start: Offset) {
         if log_start > self.start {
             self.records.cut_before(log_start);
