@@ -1,5 +1,4 @@
-//! What must hold of every partition whatever happens (I12 to I14 and I26 of the replication rules), tried on random
-//! sequences of events.
+//! The invariants of a partition's leader and ISR, checked on random sequences of events.
 
 use proptest::prelude::*;
 

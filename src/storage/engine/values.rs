@@ -514,7 +514,7 @@ fn replay(
     if let Some(later) = file.next_group(at + 1, salt, &|group| group.synced)? {
         return Err(damaged(format!("{name} is damaged at byte {at}: the group at byte {later} is whole")));
     }
-    tracing::warn!(file = name, from = at, to = file.length, "cutting off a torn group");
+    tracing::warn!(file = name, from = at, to = file.length, "truncating a torn write in the value log");
     let torn = OpenOptions::new().write(true).open(&file.path)?;
     torn.set_len(at)?;
     torn.sync_all()?;
