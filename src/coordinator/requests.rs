@@ -4,12 +4,12 @@
 ///
 /// ```text
 /// typed_requests! {
-///     GroupShard, GroupRequest, GroupAnswer;
+///     GroupRequest, GroupAnswer;
 ///     DeleteGroup -> ();
 /// }
 /// ```
 macro_rules! typed_requests {
-    ($shard:ty, $requests:ident, $answers:ident; $($request:ident -> $answer:ty;)*) => {
+    ($requests:ident, $answers:ident; $($request:ident -> $answer:ty;)*) => {
         #[derive(Clone, Debug)]
         pub enum $requests {
             $($request($request),)*
@@ -20,7 +20,10 @@ macro_rules! typed_requests {
             $($request($answer),)*
         }
 
-        $(impl $crate::shard::TypedRequest<$shard> for $request {
+        $(impl<S> $crate::shard::TypedRequest<S> for $request
+        where
+            S: $crate::shard::Shard<Request = $requests, Answer = $answers>,
+        {
             type Answer = $answer;
 
             fn into_request(self) -> $requests {

@@ -50,7 +50,8 @@ fn imports(files: &SourceFiles) -> Imports<'_> {
         (1..=place.len()).rev().find_map(|length| modules.get(place[..length].join("/").as_str()).copied())
     };
     let of_file = |file: &str, code: &str| {
-        paths(code).iter().filter_map(|path| target(file, path)).filter(|imported| *imported != file).collect()
+        let code = code.replace("pub(in crate::", "pub(in ");
+        paths(&code).iter().filter_map(|path| target(file, path)).filter(|imported| *imported != file).collect()
     };
     files.iter().map(|(file, code)| (file.as_str(), of_file(file, code))).collect()
 }

@@ -11,9 +11,10 @@ use super::limits::{GroupLimits, after};
 use super::offsets::Committed;
 use super::record::{GroupRecord, OffsetKey, OffsetValue};
 use super::requests::{
-    CommitOffsets, CommitPartition, CommitTopic, DeleteOffsets, FetchOffsets, FetchedOffset, FetchedTopic, GroupAnswer,
-    GroupTimer, TopicOffsetsDeleted, TopicOutcome,
+    CommitOffsets, CommitPartition, CommitTopic, DeleteOffsets, FetchOffsets, FetchedOffset, FetchedTopic, GroupTimer,
+    TopicOffsetsDeleted, TopicOutcome,
 };
+use super::table::GroupAnswer;
 use crate::message::STRING_BYTES_MAX;
 use crate::shard::{Decision, DecisionContext, RequestId, TimerChange};
 use ottla_base::error::ErrorCode;

@@ -7,7 +7,8 @@
 use super::classic::ClassicPhase;
 use super::limits::after;
 use super::members::ClassicMember;
-use super::requests::{GroupAnswer, GroupTimer, JoinGroup, MemberId};
+use super::requests::{GroupTimer, JoinGroup, MemberId};
+use super::table::GroupAnswer;
 use super::update::ClassicUpdate;
 use crate::message::STRING_BYTES_MAX;
 use crate::shard::{RequestId, TimerChange};

@@ -3,7 +3,8 @@
 //! Invariants: leaving is answered per member and the group then rebalances once, however many left. A member that
 //! waits for a rebalance or an assignment does not time out.
 
-use super::requests::{GroupAnswer, LeaveGroup, Leaving, Left};
+use super::requests::{LeaveGroup, Leaving, Left};
+use super::table::GroupAnswer;
 use super::update::ClassicUpdate;
 use crate::shard::RequestId;
 use ottla_base::error::ErrorCode;

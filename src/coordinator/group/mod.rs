@@ -2,13 +2,14 @@
 //! offsets.
 //!
 //! ```text
-//!  requests  requests and answers             types     a group of any type
-//!  classic   one classic group                update    one decision about a classic group; the rebalance
-//!  members   one member of it                 join · sync · leave · commits   what each request leads to
-//!  consumer  consumer groups (KIP-848)        share     share groups (KIP-932)
-//!  streams   streams groups (KIP-1071)        modern    what these three have in common
-//!  membership  all members of one classic group        embedded  what consumers tell each other in it
-//!  record    the records of the journal       offsets   the offsets that the records add up to
+//!  table       every request and its answer      requests   those about classic groups and offsets
+//!  types       a group of any type               decisions  an update as a decision of the shard
+//!  classic     one classic group                 update     one update of it; the rebalance
+//!  members     one member of it                  join · sync · leave · commits   what each request leads to
+//!  membership  all its members                   embedded   what consumers tell each other in it
+//!  consumer    consumer groups (KIP-848)         share      share groups (KIP-932)
+//!  streams     streams groups (KIP-1071)         modern     the membership that these three share
+//!  record      the records of the journal        offsets    the offsets that the records add up to
 //! ```
 //!
 //! Invariants: hard state is what `replay` builds: for each group its last record in the journal, and its offsets. Soft
@@ -21,6 +22,7 @@
 mod classic;
 mod commits;
 mod consumer;
+mod decisions;
 mod embedded;
 mod join;
 mod leave;
@@ -38,6 +40,7 @@ mod share;
 mod streams;
 mod subscriptions;
 mod sync;
+mod table;
 mod types;
 mod update;
 
@@ -46,14 +49,23 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 
 use self::classic::ClassicGroup;
+pub use self::consumer::messages::*;
 use self::consumer::{ConsumerGroup, ConsumerUpdate};
+pub use self::decisions::SoftGroup;
+use self::decisions::{change, not_found};
 use self::limits::{GroupLimits, after};
-use self::modern::{change, not_found};
 use self::offsets::{Committed, Offsets};
+pub use self::partitions::{PartitionSet, PartitionsByTopic};
 use self::record::GroupRecord;
 pub use self::requests::*;
+pub use self::share::messages::*;
 use self::share::{ShareGroup, ShareUpdate};
 use self::streams::StreamsGroup;
+pub use self::streams::messages::*;
+pub use self::streams::record as streams_records;
+pub use self::streams::tasks::{TaskId, Tasks, lists as task_lists, tasks as tasks_of};
+pub use self::streams::topology::StreamsStatus;
+pub use self::table::{GroupAnswer, GroupRequest};
 use self::types::Group;
 use self::update::ClassicUpdate;
 use super::shard::{Decision, DecisionContext, RequestId, Shard, TimerChange, codec_of};
@@ -81,14 +93,6 @@ impl GroupEntry {
     fn unknown() -> GroupEntry {
         GroupEntry { is_stored: false, group: Group::Classic(ClassicGroup::new()) }
     }
-}
-
-/// The next state of one group.
-pub struct SoftGroup {
-    id: GroupId,
-    /// Its state before.
-    was: GroupState,
-    group: Group,
 }
 
 impl GroupShard {
@@ -408,8 +412,8 @@ impl Shard for GroupShard {
         }
         if let Some(share) = self.share(group) {
             let mut update = ShareUpdate::new(context, group.clone(), share.clone());
-            if let GroupTimer::Session(_, member_id) = timer {
-                update.remove_members(std::slice::from_ref(member_id));
+            if let Some(member_id) = update.expired_member(timer) {
+                update.fence_member(&member_id);
             }
             return update.into_decision();
         }

@@ -1,152 +1,210 @@
-//! What the groups have in common whose coordinator assigns: one decision about one of them (pure).
+//! The membership of consumer, share and streams groups, whose coordinator assigns (pure).
 //!
-//! Invariant: an update changes its own copy of the group, by the records that it writes, as the replay does.
+//! All three have members with epochs, a target for each member, and the same records and timers for these. A
+//! [`GroupKind`] supplies the rest: what is assigned, and how a member reaches its target.
+//!
+//! Invariants: member epoch ≤ assignment epoch ≤ group epoch. `instances` changes with the records of members only.
+//! Copies are cheap: an update changes its own copy of the group record by record, as the replay does.
 
-use super::consumer::record::MemberKey;
+pub(super) mod update;
+
+use std::fmt::Debug;
+use std::sync::Arc;
+
+use imbl::OrdMap;
+
+use super::consumer::record::{MemberKey, TargetEpochValue};
 use super::limits::{after, group_settings};
 use super::record::GroupRecord;
-use super::requests::{GroupAnswer, GroupId, GroupState, GroupTimer, InstanceId, MemberId};
-use super::types::Group;
-use super::update::ClassicUpdate;
-use super::{GroupShard, SoftGroup};
-use crate::shard::{Decision, DecisionContext, RequestId, TimerChange};
-use ottla_base::error::{ApiError, ErrorCode};
+use super::requests::{GroupId, GroupState, GroupTimer, GroupType, InstanceId, MemberId};
+use crate::shard::{DecisionContext, TimerChange};
+use ottla_base::error::ErrorCode;
 use ottla_base::ids::WallMillis;
 use ottla_config::GroupSettings;
+
+/// The epoch of a member that leaves for good.
+pub(super) const LEAVING: i32 = -1;
+/// The epoch of a static member that left and will come back.
+pub(super) const LEAVING_STATIC: i32 = -2;
 
 /// True for a name of nothing but spaces, which stands for none; as Java's `trim` sees it.
 pub(super) fn is_blank(name: &str) -> bool {
     name.bytes().all(|byte| byte <= b' ')
 }
 
+/// The part of a group that depends on its type.
+pub(super) trait GroupKind: Clone + Default + Eq + Debug {
+    /// What a member says of itself.
+    type Facts: Clone + Eq + Debug;
+    /// What a member has been assigned so far.
+    type Progress: Clone + Eq + Debug;
+    /// What a member is to have.
+    type Target: Clone + Default + Eq + Debug;
+
+    const TYPE: GroupType;
+    /// The timers that end with a member.
+    const MEMBER_TIMERS: &'static [fn(GroupId, MemberId) -> GroupTimer];
+
+    /// Applies one record of the group. Compaction leaves only the last one for each key, so any may be the first.
+    fn replay(group: &mut ModernGroup<Self>, record: &GroupRecord);
+    /// The state of a group that has members.
+    fn state(group: &ModernGroup<Self>) -> GroupState;
+
+    fn member_record(key: MemberKey, facts: Option<Self::Facts>) -> GroupRecord;
+    fn progress_record(key: MemberKey, progress: Option<&Self::Progress>) -> GroupRecord;
+    fn target_record(key: MemberKey, target: Option<&Self::Target>) -> GroupRecord;
+    fn target_epoch_record(id: GroupId, value: Option<TargetEpochValue>) -> GroupRecord;
+    /// The tombstones of this part, and last that of the group.
+    fn tombstones(&self, id: &GroupId) -> Vec<GroupRecord>;
+
+    /// A member that has said nothing and has nothing.
+    fn new_member() -> MemberOf<Self>;
+    fn epoch_of(progress: &Self::Progress) -> i32;
+    fn session_timeout_ms(member: &MemberOf<Self>, settings: &GroupSettings) -> i32;
+
+    /// The instance of a static member.
+    fn instance(_facts: &Self::Facts) -> Option<&InstanceId> {
+        None
+    }
+
+    /// The time that a member has to revoke part of its assignment, if it must.
+    fn revocation_timeout_ms(_member: &MemberOf<Self>) -> Option<i32> {
+        None
+    }
+
+    /// Drops the soft state of a member that was removed.
+    fn forget(&mut self, _member_id: &MemberId) {}
+}
+
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(super) struct ModernMember<Facts, Progress> {
+    pub(super) facts: Arc<Facts>,
+    pub(super) progress: Arc<Progress>,
+}
+
+pub(super) type MemberOf<K> = ModernMember<<K as GroupKind>::Facts, <K as GroupKind>::Progress>;
+
 /// A group whose coordinator assigns.
-pub(super) trait ModernGroup: Clone {
-    /// Applies one record of the group.
-    fn replay(&mut self, record: &GroupRecord);
-    fn state(&self) -> GroupState;
-    fn into_group(self) -> Group;
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(super) struct ModernGroup<K: GroupKind> {
+    pub(super) epoch: i32,
+    /// A hash of the group's topics when its epoch last rose.
+    pub(super) metadata_hash: i64,
+    /// The group epoch that the targets were computed for.
+    pub(super) assignment_epoch: i32,
+    /// When they were; 0 if the next computation need not wait.
+    assigned_ms: WallMillis,
+    pub(super) members: OrdMap<MemberId, ModernMember<K::Facts, K::Progress>>,
+    pub(super) targets: OrdMap<MemberId, Arc<K::Target>>,
+    pub(super) instances: OrdMap<InstanceId, MemberId>,
+    pub(super) own: K,
 }
 
-/// Collects the changes of one decision about a group: its next state, records, answers and timers.
-pub(super) struct ModernUpdate<'a, G> {
-    pub(super) context: DecisionContext<'a>,
-    pub(super) id: GroupId,
-    pub(super) settings: GroupSettings,
-    /// The state before the first record. To know it costs a look at every member, and most heartbeats change nothing.
-    was: Option<GroupState>,
-    /// The group as it will be.
-    pub(super) group: G,
-    /// The group is a classic one from now on.
-    pub(super) downgraded: Option<ClassicUpdate>,
-    pub(super) records: Vec<GroupRecord>,
-    pub(super) answers: Vec<(RequestId, Result<GroupAnswer, ErrorCode>)>,
-    pub(super) timers: Vec<TimerChange<GroupTimer>>,
-    /// What the journal does not keep has changed.
-    pub(super) has_changed: bool,
-}
-
-impl<'a, G: ModernGroup> ModernUpdate<'a, G> {
-    /// Begins an update of the group called `id`, whose state is `group`.
-    pub(super) fn new(context: &DecisionContext<'a>, id: GroupId, group: G) -> ModernUpdate<'a, G> {
-        let settings = group_settings(context, &id);
-        ModernUpdate {
-            context: *context,
-            id,
-            settings,
-            was: None,
-            group,
-            downgraded: None,
-            records: Vec::new(),
-            answers: Vec::new(),
-            timers: Vec::new(),
-            has_changed: false,
+impl<K: GroupKind> ModernGroup<K> {
+    /// A group without members, which the journal knows nothing of yet.
+    pub(super) fn new() -> ModernGroup<K> {
+        ModernGroup {
+            epoch: 1,
+            metadata_hash: 0,
+            assignment_epoch: 1,
+            assigned_ms: 0,
+            members: OrdMap::new(),
+            targets: OrdMap::new(),
+            instances: OrdMap::new(),
+            own: K::default(),
         }
     }
 
-    pub(super) fn into_decision(mut self) -> Decision<GroupShard> {
-        let next = match self.downgraded {
-            Some(classic) => {
-                self.records.extend(classic.records);
-                self.answers.extend(classic.answers);
-                self.timers.extend(classic.timers);
-                Some(Group::Classic(classic.group))
+    pub(super) fn replay(&mut self, record: &GroupRecord) {
+        K::replay(self, record);
+    }
+
+    pub(super) fn state(&self) -> GroupState {
+        if self.members.is_empty() { GroupState::Empty } else { K::state(self) }
+    }
+
+    /// The state of a group whose members reach their targets step by step.
+    pub(super) fn reconciliation_state(&self, has_reached: fn(&K::Progress, i32) -> bool) -> GroupState {
+        if self.epoch > self.assignment_epoch {
+            GroupState::Assigning
+        } else if self.members.values().all(|member| has_reached(&member.progress, self.assignment_epoch)) {
+            GroupState::Stable
+        } else {
+            GroupState::Reconciling
+        }
+    }
+
+    pub(super) fn member(&self, member_id: &str) -> Result<&MemberOf<K>, ErrorCode> {
+        self.members.get(member_id).ok_or(ErrorCode::UnknownMemberId)
+    }
+
+    /// The target of a member; empty if it has none yet.
+    pub(super) fn target(&self, member_id: &str) -> Arc<K::Target> {
+        self.targets.get(member_id).cloned().unwrap_or_default()
+    }
+
+    /// Refuses to show offsets to a member whose epoch is not the current one.
+    pub(super) fn check_fetch(&self, member_id: &str, epoch: i32) -> Result<(), ErrorCode> {
+        let is_current = K::epoch_of(&self.member(member_id)?.progress) == epoch;
+        if is_current { Ok(()) } else { Err(ErrorCode::StaleMemberEpoch) }
+    }
+
+    /// The records that delete the group, without its offsets.
+    pub(super) fn tombstones(&self, id: &GroupId) -> Vec<GroupRecord> {
+        let key = |member_id: &MemberId| MemberKey { group: id.clone(), member_id: member_id.clone() };
+        let mut records: Vec<_> = self.members.keys().map(|member| K::progress_record(key(member), None)).collect();
+        records.extend(self.targets.keys().map(|member| K::target_record(key(member), None)));
+        records.push(K::target_epoch_record(id.clone(), None));
+        records.extend(self.members.keys().map(|member| K::member_record(key(member), None)));
+        records.extend(self.own.tombstones(id));
+        records
+    }
+
+    /// The timers of the group after a load: all sessions begin anew, and so does the time to revoke.
+    pub(super) fn timers(&self, id: &GroupId, context: &DecisionContext<'_>) -> Vec<TimerChange<GroupTimer>> {
+        let settings = group_settings(context, id);
+        let mut timers = Vec::new();
+        for (member_id, member) in &self.members {
+            let session = GroupTimer::Session(id.clone(), member_id.clone());
+            timers.push(TimerChange::Set(session, after(context.now, K::session_timeout_ms(member, &settings))));
+            if let Some(timeout_ms) = K::revocation_timeout_ms(member) {
+                let revocation = GroupTimer::Revocation(id.clone(), member_id.clone());
+                timers.push(TimerChange::Set(revocation, after(context.now, timeout_ms)));
             }
-            None => (self.has_changed || !self.records.is_empty()).then(|| self.group.into_group()),
-        };
-        let next = next.map(|group| SoftGroup { id: self.id, was: self.was.unwrap_or_else(|| group.state()), group });
-        Decision { records: self.records, next, answers: self.answers, timers: self.timers, ..Decision::nothing() }
-    }
-
-    /// Answers one request, and takes the changes into effect.
-    pub(super) fn answer(mut self, id: RequestId, answer: Result<GroupAnswer, ErrorCode>) -> Decision<GroupShard> {
-        self.answers.push((id, answer));
-        self.into_decision()
-    }
-
-    /// Changes the group by one record.
-    pub(super) fn write(&mut self, record: GroupRecord) {
-        self.was.get_or_insert_with(|| self.group.state());
-        self.group.replay(&record);
-        self.records.push(record);
-    }
-
-    pub(super) fn key(&self, member_id: &MemberId) -> MemberKey {
-        MemberKey { group: self.id.clone(), member_id: member_id.clone() }
-    }
-
-    /// The error of a member that the group does not have; the sentence is Kafka's.
-    pub(super) fn unknown_member(&self, member_id: &str) -> ApiError {
-        let message = format!("Member {member_id} is not a member of group {}.", self.id);
-        ApiError::new(ErrorCode::UnknownMemberId, message)
-    }
-
-    /// Refuses a member that names an instance which another one is. The sentence is Kafka's.
-    pub(super) fn check_owner(
-        &self,
-        instance: &InstanceId,
-        owner: &MemberId,
-        member_id: &MemberId,
-    ) -> Result<(), ApiError> {
-        if owner == member_id {
-            return Ok(());
         }
-        let message = format!("Static member {member_id} with instance id {instance} was fenced by member {owner}.");
-        Err(ApiError::new(ErrorCode::FencedInstanceId, message))
+        timers
     }
 
-    /// Starts the session of a member anew.
-    pub(super) fn start_session(&mut self, member_id: &MemberId, timeout_ms: i32) {
-        let timer = GroupTimer::Session(self.id.clone(), member_id.clone());
-        self.timers.push(TimerChange::Set(timer, after(self.context.now, timeout_ms)));
+    /// Replays the record of a member.
+    pub(super) fn put_facts(&mut self, member_id: &MemberId, facts: Option<&K::Facts>) {
+        if let Some(instance) = self.members.get(member_id).and_then(|member| K::instance(&member.facts))
+            && self.instances.get(instance) == Some(member_id)
+        {
+            self.instances.remove(instance);
+        }
+        let Some(facts) = facts else { return drop(self.members.remove(member_id)) };
+        if let Some(instance) = K::instance(facts) {
+            self.instances.insert(instance.clone(), member_id.clone());
+        }
+        self.members.entry(member_id.clone()).or_insert_with(K::new_member).facts = Arc::new(facts.clone());
     }
 
-    /// True if targets that were computed at `assigned_ms` may not be computed again yet. 0 lets the next computation
-    /// not wait.
-    pub(super) fn is_early(&self, assigned_ms: WallMillis, interval_ms: i32) -> bool {
-        assigned_ms != 0 && (0..i64::from(interval_ms)).contains(&self.context.now.saturating_sub(assigned_ms))
+    /// Replays the assignment of a member, whose own record may come later in the journal.
+    pub(super) fn put_progress(&mut self, member_id: &MemberId, progress: Option<K::Progress>) {
+        if progress.is_some() || self.members.contains_key(member_id) {
+            let member = self.members.entry(member_id.clone()).or_insert_with(K::new_member);
+            member.progress = progress.map_or_else(|| K::new_member().progress, Arc::new);
+        }
     }
-}
 
-/// Decides a change of a group. If it is refused, nothing of it is left.
-pub(super) fn change<'a, G: ModernGroup, T>(
-    update: Result<ModernUpdate<'a, G>, ApiError>,
-    id: RequestId,
-    change: impl FnOnce(&mut ModernUpdate<'a, G>) -> Result<T, ApiError>,
-    answer: fn(Result<T, ApiError>) -> GroupAnswer,
-) -> Decision<GroupShard> {
-    let changed = update.and_then(|mut update| change(&mut update).map(|outcome| (update, outcome)));
-    match changed {
-        Ok((update, outcome)) => update.answer(id, Ok(answer(Ok(outcome)))),
-        Err(refused) => Decision::answer(id, answer(Err(refused))),
+    pub(super) fn put_target(&mut self, member_id: &MemberId, target: Option<K::Target>) {
+        match target {
+            Some(target) => self.targets.insert(member_id.clone(), Arc::new(target)),
+            None => self.targets.remove(member_id),
+        };
     }
-}
 
-/// The error of a static member that the group does not have; the sentence is Kafka's.
-pub(super) fn unknown_instance(instance: &str) -> ApiError {
-    ApiError::new(ErrorCode::UnknownMemberId, format!("Instance id {instance} is unknown."))
-}
-
-/// The error of a group that is not there, or is of another type.
-pub(super) fn not_found(message: String) -> ApiError {
-    ApiError::new(ErrorCode::GroupIdNotFound, message)
+    pub(super) fn put_target_epoch(&mut self, value: Option<&TargetEpochValue>) {
+        (self.assignment_epoch, self.assigned_ms) = value.map_or((1, 0), |value| (value.epoch, value.assigned_ms));
+    }
 }

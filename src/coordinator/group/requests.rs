@@ -1,4 +1,5 @@
-//! The requests to a group shard and their answers, without anything of the wire protocol.
+//! The requests about classic groups and offsets with their answers, and the words that all types of groups share.
+//! Nothing here is of the wire protocol.
 //!
 //! Invariants: member ids that a decision may have to hand out come with the request, because a decision uses no
 //! randomness. An empty member id means "none".
@@ -7,21 +8,9 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use super::GroupShard;
-pub use super::consumer::{
-    ConsumerGroupDescription, ConsumerGroupHeartbeat, ConsumerMemberDescription, DescribeConsumerGroup, MemberAlive,
-    TopicAccess,
-};
-pub use super::partitions::{PartitionSet, PartitionsByTopic};
-pub use super::share::{
-    BeginShareDeletion, DescribeShareGroup, ListSharedPartitions, SetShareOffsets, ShareDeletion,
-    ShareGroupDescription, ShareGroupHeartbeat, ShareInitialization, ShareMemberAlive, ShareMemberDescription,
-    SharedPartition, SharedPartitionsChanged,
-};
-use crate::requests::typed_requests;
 use crate::shard::OpenTransaction;
-use ottla_base::error::{ApiError, ErrorCode};
-use ottla_base::ids::{LeaderEpoch, Offset, PartitionIndex, TopicId, TopicName};
+use ottla_base::error::ErrorCode;
+use ottla_base::ids::{LeaderEpoch, Offset, PartitionIndex, TopicId, TopicIdPartition, TopicName};
 
 /// `group.id`.
 pub type GroupId = Arc<str>;
@@ -29,38 +18,6 @@ pub type GroupId = Arc<str>;
 pub type MemberId = Arc<str>;
 /// `group.instance.id` of a static member (KIP-345).
 pub type InstanceId = Arc<str>;
-
-typed_requests! {
-    GroupShard, GroupRequest, GroupAnswer;
-    JoinGroup -> Result<Joined, JoinRefused>;
-    SyncGroup -> Synced;
-    GroupHeartbeat -> ();
-    LeaveGroup -> Vec<Left>;
-    CommitOffsets -> Vec<TopicOutcome>;
-    FetchOffsets -> Vec<FetchedTopic>;
-    DescribeGroup -> Result<GroupDescription, ApiError>;
-    ListGroups -> Vec<ListedGroup>;
-    DeleteGroup -> ();
-    DeleteOffsets -> Vec<TopicOutcome>;
-    SummarizeGroups -> Vec<GroupSummary>;
-    DeleteTopicOffsets -> TopicOffsetsDeleted;
-    ConsumerGroupHeartbeat -> Result<MemberAlive, ApiError>;
-    DescribeConsumerGroup -> Result<ConsumerGroupDescription, ApiError>;
-    ShareGroupHeartbeat -> Result<ShareMemberAlive, ApiError>;
-    DescribeShareGroup -> Result<ShareGroupDescription, ApiError>;
-    ListSharedPartitions -> Vec<SharedPartition>;
-    SharedPartitionsChanged -> ();
-    SetShareOffsets -> Result<ShareInitialization, ApiError>;
-    BeginShareDeletion -> Result<ShareDeletion, ApiError>;
-    StreamsGroupHeartbeat -> Result<StreamsMemberAlive, ApiError>;
-    DescribeStreamsGroup -> Result<StreamsGroupDescription, ApiError>;
-}
-
-pub use super::streams::record as streams_records;
-pub use super::streams::{
-    DescribeStreamsGroup, EndpointPartitions, StreamsGroupDescription, StreamsGroupHeartbeat, StreamsMemberAlive,
-    StreamsMemberDescription, StreamsStatus, TaskId, Tasks, lists as task_lists, tasks as tasks_of,
-};
 
 /// One assignment strategy that a member offers, with the member's metadata for it (for consumers, a subscription).
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -395,6 +352,13 @@ pub struct GroupSummary {
     pub offsets: Vec<(TopicName, PartitionIndex, Offset)>,
     /// The partitions that a share group reads.
     pub shared: Vec<SharedPartition>,
+}
+
+/// A partition of a share group.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct SharedPartition {
+    pub topic: TopicName,
+    pub id: TopicIdPartition,
 }
 
 /// A timer of a group shard.

@@ -9,7 +9,8 @@ use bytes::Bytes;
 
 use super::classic::{ClassicGroup, ClassicPhase};
 use super::members::ClassicMember;
-use super::requests::{GroupAnswer, GroupHeartbeat, GroupTimer, MemberId, SyncGroup, Synced};
+use super::requests::{GroupHeartbeat, GroupTimer, MemberId, SyncGroup, Synced};
+use super::table::GroupAnswer;
 use super::update::ClassicUpdate;
 use crate::shard::{RequestId, TimerChange};
 use ottla_base::error::ErrorCode;

@@ -6,8 +6,7 @@ use std::sync::Arc;
 use super::classic::ClassicGroup;
 use super::consumer::ConsumerGroup;
 use super::embedded::CONSUMER_PROTOCOL;
-use super::limits::{GroupLimits, group_settings};
-use super::modern::ModernGroup;
+use super::limits::GroupLimits;
 use super::offsets::Expiry;
 use super::record::GroupRecord;
 use super::requests::{CommitOffsets, GroupId, GroupState, GroupTimer, GroupType, MemberId};
@@ -61,7 +60,7 @@ impl Group {
             Group::Classic(group) => group.generation,
             Group::Consumer(group) => group.epoch,
             Group::Share(group) => group.epoch,
-            Group::Streams(group) => group.epoch(),
+            Group::Streams(group) => group.epoch,
         }
     }
 
@@ -171,13 +170,27 @@ impl Group {
     pub(super) fn timers(&self, id: &GroupId, context: &DecisionContext<'_>) -> Vec<TimerChange<GroupTimer>> {
         match self {
             Group::Classic(group) => group.timers(id, context.now, &GroupLimits::of(context)),
-            Group::Consumer(group) => {
-                group.timers(id, context.now, group_settings(context, id).consumer_session_timeout_ms)
-            }
-            Group::Share(group) => group.timers(id, context.now, group_settings(context, id).share_session_timeout_ms),
-            Group::Streams(group) => {
-                group.timers(id, context.now, group_settings(context, id).streams_session_timeout_ms)
-            }
+            Group::Consumer(group) => group.timers(id, context),
+            Group::Share(group) => group.timers(id, context),
+            Group::Streams(group) => group.timers(id, context),
         }
+    }
+}
+
+impl From<ConsumerGroup> for Group {
+    fn from(group: ConsumerGroup) -> Group {
+        Group::Consumer(group)
+    }
+}
+
+impl From<ShareGroup> for Group {
+    fn from(group: ShareGroup) -> Group {
+        Group::Share(group)
+    }
+}
+
+impl From<StreamsGroup> for Group {
+    fn from(group: StreamsGroup) -> Group {
+        Group::Streams(group)
     }
 }

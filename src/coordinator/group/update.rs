@@ -15,17 +15,16 @@ use super::classic::{ClassicGroup, ClassicPhase, InitialDelay, next_generation};
 use super::limits::{GroupLimits, after};
 use super::members::ClassicMember;
 use super::record::GroupRecord;
-use super::requests::{GroupAnswer, GroupId, GroupState, GroupTimer, JoinRefused, Joined, MemberId};
-use super::types::Group;
-use super::{GroupShard, SoftGroup};
-use crate::shard::{Decision, RequestId, TimerChange};
+use super::requests::{GroupId, GroupState, GroupTimer, JoinRefused, Joined, MemberId};
+use super::table::GroupAnswer;
+use crate::shard::{RequestId, TimerChange};
 use ottla_base::error::ErrorCode;
 use ottla_base::ids::WallMillis;
 
 /// Collects the changes of one decision about a classic group.
 pub(super) struct ClassicUpdate {
     pub(super) id: GroupId,
-    was: GroupState,
+    pub(super) was: GroupState,
     pub(super) now: WallMillis,
     pub(super) limits: GroupLimits,
     /// The group as it will be.
@@ -40,11 +39,6 @@ impl ClassicUpdate {
     pub(super) fn new(id: GroupId, now: WallMillis, limits: GroupLimits, group: ClassicGroup) -> ClassicUpdate {
         let was = group.state();
         ClassicUpdate { id, was, now, limits, group, records: Vec::new(), answers: Vec::new(), timers: Vec::new() }
-    }
-
-    pub(super) fn into_decision(self) -> Decision<GroupShard> {
-        let next = Some(SoftGroup { id: self.id, was: self.was, group: Group::Classic(self.group) });
-        Decision { records: self.records, next, answers: self.answers, timers: self.timers, ..Decision::nothing() }
     }
 
     /// Starts a rebalance unless one is in its join phase; then ends that phase if every member has joined.

@@ -1,13 +1,12 @@
 //! The requests to the share partitions of one shard and their answers, without anything of the wire protocol.
 
-use super::ShareStateShard;
 use super::record::SharePartitionKey;
 use crate::requests::typed_requests;
 use ottla_base::delivery::DeliveryBatch;
 use ottla_base::ids::{LeaderEpoch, Offset, TopicId};
 
 typed_requests! {
-    ShareStateShard, ShareStateRequest, ShareStateAnswer;
+    ShareStateRequest, ShareStateAnswer;
     InitializeShareState -> ();
     ReadShareState -> StoredShareState;
     WriteShareState -> ();

@@ -3,13 +3,12 @@
 //! Invariant: a producer id that a decision may have to hand out comes with the request, because a decision draws none.
 //! The answer is `None` if it was needed and missing; nothing has happened then.
 
-use super::TransactionShard;
 use super::record::{TransactionState, TransactionTopic, TransactionalId};
 use crate::requests::typed_requests;
 use ottla_base::ids::{ProducerId, ProducerIdentity, WallMillis};
 
 typed_requests! {
-    TransactionShard, TransactionRequest, TransactionAnswer;
+    TransactionRequest, TransactionAnswer;
     InitTransactionalId -> Option<ProducerIdentity>;
     AddPartitions -> ();
     VerifyPartitions -> Vec<bool>;

@@ -7,10 +7,9 @@
 
 use std::sync::Arc;
 
-use super::ConsumerMember;
 use super::member::MemberState;
 use super::record::{ClassicMemberMetadata, ClassicProtocolValue, ConsumerMemberValue};
-use super::update::ConsumerUpdate;
+use super::{ConsumerMember, ConsumerUpdate};
 use crate::group::embedded::{self, CONSUMER_PROTOCOL, ConsumerSubscription};
 use crate::group::limits::after;
 use crate::group::requests::{
@@ -39,7 +38,8 @@ impl ConsumerUpdate<'_> {
         if self.context.config.broker().group_consumer_migration_policy.eq_ignore_ascii_case("disabled") {
             return Err(ErrorCode::InconsistentGroupProtocol);
         }
-        self.check_room(&request.member_id, request.instance_id.as_ref()).map_err(|refused| refused.code)?;
+        let size_max = self.context.config.broker().group_consumer_max_size;
+        self.check_size(&request.member_id, request.instance_id.as_ref(), size_max).map_err(|refused| refused.code)?;
         let is_common = |offered: &Protocol| {
             let mut classic = self.group.members.values().filter_map(ConsumerMember::classic);
             classic.all(|member| member.protocols.iter().any(|protocol| protocol.name == offered.name))
@@ -52,13 +52,11 @@ impl ConsumerUpdate<'_> {
         let first = request.protocols.first().ok_or(ErrorCode::InconsistentGroupProtocol)?;
         let (_, subscription) = ConsumerSubscription::decode_from_client(&first.metadata)
             .map_err(|_| ErrorCode::InconsistentGroupProtocol)?;
-        if let Some(instance) = &request.instance_id {
-            match self.group.instances.get(instance).cloned() {
-                Some(owner) if request.member_id.is_empty() => self.replace_static(&owner, member_id),
-                Some(owner) => self.check_owner(instance, &owner, member_id)?,
-                None if !request.member_id.is_empty() => return Err(ErrorCode::UnknownMemberId.into()),
-                None => {}
-            }
+        let instance = request.instance_id.as_ref();
+        if request.member_id.is_empty() {
+            self.take_over(member_id, instance, |before| Some(before.progress.inherited()))?;
+        } else {
+            self.check_instance(member_id, instance)?;
         }
         let owned = embedded::with_ids(self.context.image, &subscription.owned);
         let facts = facts(request, subscription, self.group.members.get(member_id));
@@ -67,9 +65,9 @@ impl ConsumerUpdate<'_> {
         self.raise_epoch(has_new_subscription);
         self.assign();
         self.reconcile(member_id, Some(&owned), has_new_subscription);
-        self.set_session_timer(member_id);
+        self.start_session(member_id);
         self.cancel(GroupTimer::Rejoin(self.id.clone(), member_id.clone()));
-        if self.group.soft.rejoining.remove(member_id).is_some() {
+        if self.group.own.soft.rejoining.remove(member_id).is_some() {
             self.has_changed = true;
         }
         let deadline = after(self.context.now, request.rebalance_timeout_ms);
@@ -98,10 +96,7 @@ impl ConsumerUpdate<'_> {
         member_id: &MemberId,
         instance: Option<&InstanceId>,
     ) -> Result<(&ConsumerMember, &ClassicMemberMetadata), ErrorCode> {
-        if let Some(instance) = instance {
-            let owner = self.group.instances.get(instance).ok_or(ErrorCode::UnknownMemberId)?;
-            self.check_owner(instance, owner, member_id).map_err(|refused| refused.code)?;
-        }
+        self.check_instance(member_id, instance).map_err(|refused| refused.code)?;
         let member = self.group.member(member_id)?;
         Ok((member, member.classic().ok_or(ErrorCode::UnknownMemberId)?))
     }
@@ -126,7 +121,7 @@ impl ConsumerUpdate<'_> {
         let assignment = embedded::assignment(self.context.image, &progress.assigned, version);
         let protocol = Some(first.name.clone());
         self.cancel(GroupTimer::Sync(self.id.clone(), request.member_id.clone()));
-        self.set_session_timer(&request.member_id);
+        self.start_session(&request.member_id);
         Ok(Synced { protocol_type: Some(CONSUMER_PROTOCOL.into()), protocol, assignment })
     }
 
@@ -137,7 +132,7 @@ impl ConsumerUpdate<'_> {
         if request.generation != progress.epoch {
             return Err(ErrorCode::IllegalGeneration);
         }
-        let is_free = |partition| self.group.owners.get(partition).is_none_or(|owner| *owner == request.member_id);
+        let is_free = |partition| self.group.own.owners.get(partition).is_none_or(|owner| *owner == request.member_id);
         let has_news = match progress.state {
             MemberState::Unrevoked => true,
             _ if self.group.assignment_epoch > progress.epoch => true,
@@ -147,7 +142,7 @@ impl ConsumerUpdate<'_> {
             }
             MemberState::Stable | MemberState::Unknown => false,
         };
-        self.set_session_timer(&request.member_id);
+        self.start_session(&request.member_id);
         if !has_news {
             return Ok(());
         }
@@ -159,7 +154,7 @@ impl ConsumerUpdate<'_> {
     fn await_rejoin(&mut self, member_id: &MemberId) {
         let Some(member) = self.group.members.get(member_id) else { return };
         let deadline = after(self.context.now, member.facts.rebalance_timeout_ms);
-        if self.group.soft.rejoining.insert(member_id.clone()).is_none() {
+        if self.group.own.soft.rejoining.insert(member_id.clone()).is_none() {
             self.has_changed = true;
             self.timers.push(TimerChange::Set(GroupTimer::Rejoin(self.id.clone(), member_id.clone()), deadline));
         }
@@ -191,7 +186,7 @@ impl ConsumerUpdate<'_> {
         };
         let owner = self.group.instances.get(instance).ok_or(ErrorCode::UnknownMemberId)?;
         if !leaving.member_id.is_empty() {
-            self.check_owner(instance, owner, &leaving.member_id).map_err(|refused| refused.code)?;
+            self.check_instance(&leaving.member_id, Some(instance)).map_err(|refused| refused.code)?;
         }
         Ok(owner.clone())
     }

@@ -7,13 +7,12 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use super::ConsumerGroup;
 use super::classic_members::{classic_metadata, common_protocol};
 use super::member::{MemberProgress, MemberState};
 use super::record::{
     ClassicMemberMetadata, ClassicProtocolValue, ConsumerGroupValue, ConsumerMemberValue, TargetEpochValue, TargetValue,
 };
-use super::update::ConsumerUpdate;
+use super::{ConsumerGroup, ConsumerUpdate};
 use crate::group::classic::{ClassicGroup, ClassicPhase};
 use crate::group::embedded::{self, CONSUMER_PROTOCOL, ConsumerAssignment, ConsumerSubscription, with_ids};
 use crate::group::limits::GroupLimits;
@@ -87,7 +86,7 @@ impl<'a> ConsumerUpdate<'a> {
             let assigned: AssignedPartitions = owned.iter().map(|partition| (*partition, epoch)).collect();
             let (state, revoking) = (MemberState::Stable, AssignedPartitions::new());
             self.set_progress(member_id, &MemberProgress { epoch, previous_epoch: epoch, state, assigned, revoking });
-            self.set_session_timer(member_id);
+            self.start_session(member_id);
         }
         self.end_classic_rebalance(classic);
     }

@@ -3,35 +3,9 @@
 use std::sync::Arc;
 
 use super::ConsumerGroup;
-use super::record::ConsumerMemberValue;
-use crate::group::modern::ModernGroup;
-use crate::group::partitions::{PartitionSet, PartitionsByTopic, by_topic};
-use crate::group::requests::{GroupId, GroupState, MemberId};
-
-/// ConsumerGroupDescribe, for one group.
-#[derive(Clone, Debug)]
-pub struct DescribeConsumerGroup(pub GroupId);
-
-/// A consumer group as tools show it.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub struct ConsumerGroupDescription {
-    pub state: GroupState,
-    pub epoch: i32,
-    pub assignment_epoch: i32,
-    pub assignor: Arc<str>,
-    pub members: Vec<ConsumerMemberDescription>,
-}
-
-/// A member of a consumer group as tools show it.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub struct ConsumerMemberDescription {
-    pub member_id: MemberId,
-    pub facts: Arc<ConsumerMemberValue>,
-    pub epoch: i32,
-    /// With what it has yet to give back.
-    pub assigned: PartitionsByTopic,
-    pub target: PartitionsByTopic,
-}
+use super::messages::{ConsumerGroupDescription, ConsumerMemberDescription};
+use crate::group::partitions::{PartitionSet, by_topic};
+use crate::group::requests::MemberId;
 
 impl ConsumerGroup {
     /// The group as tools see it; `assignor` is the one that its next targets come from.

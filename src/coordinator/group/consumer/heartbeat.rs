@@ -6,54 +6,15 @@
 
 use std::sync::Arc;
 
-use super::member::{LEAVING_STATIC, MemberProgress, MemberState};
-use super::record::{ConsumerMemberValue, TargetValue};
-use super::update::ConsumerUpdate;
-use super::{ConsumerMember, GroupRecord, TopicAccess};
-use crate::group::consumer::assignors::assignor;
-use crate::group::modern::{is_blank, unknown_instance};
-use crate::group::partitions::{PartitionSet, PartitionsByTopic, by_topic, target_value};
-use crate::group::requests::{GroupId, InstanceId, MemberId};
+use super::assignors::assignor;
+use super::member::MemberState;
+use super::messages::{ConsumerGroupHeartbeat, MemberAlive};
+use super::record::ConsumerMemberValue;
+use super::{ConsumerMember, ConsumerUpdate};
+use crate::group::modern::{LEAVING, LEAVING_STATIC, is_blank};
+use crate::group::partitions::{PartitionSet, by_topic};
 use crate::message::{NullableStruct, STRING_BYTES_MAX};
 use ottla_base::error::{ApiError, ErrorCode};
-use ottla_base::ids::TopicName;
-
-/// The epoch of a member that leaves for good.
-const LEAVING: i32 = -1;
-
-/// ConsumerGroupHeartbeat. What is `None` has not changed since the last one.
-#[derive(Clone, Debug)]
-pub struct ConsumerGroupHeartbeat {
-    pub group: GroupId,
-    /// Chosen by the client.
-    pub member_id: MemberId,
-    /// 0 to join, -1 to leave, -2 for a static member that will come back.
-    pub epoch: i32,
-    pub instance_id: Option<InstanceId>,
-    pub rack_id: Option<Arc<str>>,
-    pub client_id: Arc<str>,
-    pub client_host: Arc<str>,
-    pub rebalance_timeout_ms: Option<i32>,
-    pub topics: Option<Vec<TopicName>>,
-    /// Empty for none.
-    pub regex: Option<Arc<str>>,
-    pub assignor: Option<Arc<str>>,
-    /// The partitions that the member has.
-    pub owned: Option<PartitionSet>,
-    /// For the topics that a regular expression may find.
-    pub access: TopicAccess,
-}
-
-/// The answer to a heartbeat of a member.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub struct MemberAlive {
-    pub member_id: MemberId,
-    pub epoch: i32,
-    /// 0 for a member that leaves.
-    pub heartbeat_interval_ms: i32,
-    /// The partitions that the member is to have now; `None` if it knows them.
-    pub assignment: Option<PartitionsByTopic>,
-}
 
 fn invalid(message: &str) -> ApiError {
     ApiError::new(ErrorCode::InvalidRequest, message)
@@ -148,13 +109,17 @@ impl ConsumerUpdate<'_> {
         if request.epoch < 0 {
             return self.leave(request);
         }
-        self.check_room(&request.member_id, request.instance_id.as_ref())?;
-        match &request.instance_id {
-            Some(instance) => self.check_static(request, instance)?,
-            None if request.joins() => {}
-            None => self.check_epoch(request)?,
+        let (member_id, instance) = (&request.member_id, request.instance_id.as_ref());
+        self.check_size(member_id, instance, self.context.config.broker().group_consumer_max_size)?;
+        if request.joins() {
+            self.take_over(member_id, instance, |before| {
+                let has_left = before.progress.epoch == LEAVING_STATIC || before.classic().is_some();
+                has_left.then(|| before.progress.inherited())
+            })?;
+        } else {
+            self.check_instance(member_id, instance)?;
+            self.check_epoch(request)?;
         }
-        let member_id = &request.member_id;
         let before = self.group.members.get(member_id).cloned();
         let assignor = self.group.preferred_assignor();
         let had_topics = self.group.has_topics(member_id);
@@ -167,7 +132,7 @@ impl ConsumerUpdate<'_> {
         self.raise_epoch(has_other_topics || prefers_other);
         self.assign();
         let has_moved = self.reconcile(member_id, request.owned.as_ref(), has_new_subscription);
-        self.set_session_timer(member_id);
+        self.start_session(member_id);
         let progress = &self.group.member(member_id)?.progress;
         let is_told = request.joins() || request.is_full() || has_moved;
         Ok(MemberAlive {
@@ -178,22 +143,9 @@ impl ConsumerUpdate<'_> {
         })
     }
 
-    /// Refuses a new member of a full group.
-    pub(super) fn check_room(&self, member_id: &MemberId, instance: Option<&InstanceId>) -> Result<(), ApiError> {
-        let most = self.context.config.broker().group_consumer_max_size;
-        let is_in = self.group.members.contains_key(member_id)
-            || instance.is_some_and(|instance| self.group.instances.contains_key(instance));
-        if is_in || self.group.members.len() < usize::try_from(most).unwrap_or(0) {
-            return Ok(());
-        }
-        let message = format!("The consumer group has reached its maximum capacity of {most} members.");
-        Err(ApiError::new(ErrorCode::GroupMaxSizeReached, message))
-    }
-
     /// Refuses a member whose epoch is not the one that the coordinator knows.
     fn check_epoch(&self, request: &ConsumerGroupHeartbeat) -> Result<(), ApiError> {
-        let member = self.group.members.get(&request.member_id);
-        let progress = &member.ok_or_else(|| self.unknown_member(&request.member_id))?.progress;
+        let progress = &self.known_member(&request.member_id)?.progress;
         let missed_answer = || {
             let owned = request.owned.as_ref();
             let is_had = |owned: &PartitionSet| owned.iter().all(|at| progress.assigned.contains_key(at));
@@ -203,60 +155,14 @@ impl ConsumerUpdate<'_> {
         if is_current && progress.state != MemberState::Unknown {
             return Ok(());
         }
-        let differs = if request.epoch > progress.epoch { "greater" } else { "smaller" };
-        let message = format!(
-            "The consumer group member has a {differs} member epoch ({}) than the one known by the group coordinator \
-             ({}). The member must abandon all its partitions and rejoin.",
-            request.epoch, progress.epoch
-        );
-        Err(ApiError::new(ErrorCode::FencedMemberEpoch, message))
-    }
-
-    /// Checks a static member; one that joins under a new member id takes over the place of its instance.
-    fn check_static(&mut self, request: &ConsumerGroupHeartbeat, instance: &InstanceId) -> Result<(), ApiError> {
-        let Some(owner) = self.group.instances.get(instance).cloned() else {
-            return if request.joins() { Ok(()) } else { Err(unknown_instance(instance)) };
-        };
-        if !request.joins() {
-            self.check_owner(instance, &owner, &request.member_id)?;
-            return self.check_epoch(request);
-        }
-        let before = self.group.member(&owner)?;
-        if before.progress.epoch != LEAVING_STATIC && before.classic().is_none() {
-            let message = format!(
-                "Static member {} with instance id {instance} cannot join the group because the instance id is owned by \
-                 {owner} member.",
-                request.member_id
-            );
-            return Err(ApiError::new(ErrorCode::UnreleasedInstanceId, message));
-        }
-        self.replace_static(&owner, &request.member_id);
-        Ok(())
-    }
-
-    /// Gives the place of a static member to `new_id`, with its subscription, target and partitions.
-    pub(super) fn replace_static(&mut self, old_id: &MemberId, new_id: &MemberId) {
-        let Some(member) = self.group.members.get(old_id).cloned() else { return };
-        let target = self.group.target(old_id);
-        self.remove_member(old_id);
-        self.write(GroupRecord::ConsumerMember(self.key(new_id), Some((*member.facts).clone())));
-        let target = TargetValue { partitions: target_value(&target) };
-        self.write(GroupRecord::ConsumerTarget(self.key(new_id), Some(target)));
-        let progress = MemberProgress { epoch: 0, previous_epoch: 0, ..(*member.progress).clone() };
-        self.set_progress(new_id, &progress);
+        Err(Self::fenced(request.epoch, progress.epoch, ""))
     }
 
     /// A member leaves.
     fn leave(&mut self, request: &ConsumerGroupHeartbeat) -> Result<MemberAlive, ApiError> {
-        let member_id = match &request.instance_id {
-            Some(instance) => {
-                let owner = self.group.instances.get(instance).ok_or_else(|| unknown_instance(instance))?.clone();
-                self.check_owner(instance, &owner, &request.member_id)?;
-                owner
-            }
-            None => request.member_id.clone(),
-        };
-        let member = self.group.members.get(&member_id).ok_or_else(|| self.unknown_member(&member_id))?.clone();
+        let member_id = request.member_id.clone();
+        self.check_instance(&member_id, request.instance_id.as_ref())?;
+        let member = self.known_member(&member_id)?.clone();
         if request.epoch == LEAVING {
             self.fence_members(std::slice::from_ref(&member_id));
         } else {

@@ -8,15 +8,11 @@
 //! Invariant: the epoch of a member rises only when it has given back everything that the target of that epoch takes
 //! from it.
 
-use std::sync::Arc;
-
 use super::record::{AssignmentValue, ClassicMemberMetadata, ConsumerMemberValue};
+use crate::group::modern::{LEAVING_STATIC, ModernMember};
 use crate::group::partitions::{AssignedPartitions, PartitionSet, assigned_partitions, assigned_value};
 use ottla_base::ids::TopicIdPartition;
 use ottla_base::sabotage;
-
-/// The epoch of a static member that left and will come back (KIP-848).
-pub const LEAVING_STATIC: i32 = -2;
 
 /// How far a member is with its assignment; the numbers are Kafka's (`MemberState`).
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -100,6 +96,11 @@ impl MemberProgress {
         self.state == MemberState::Stable && self.epoch == epoch
     }
 
+    /// The progress of a static member that takes the place of this one.
+    pub fn inherited(&self) -> MemberProgress {
+        MemberProgress { epoch: 0, previous_epoch: 0, ..self.clone() }
+    }
+
     /// A static member that left for a while keeps its partitions, whatever it gets told of them later.
     pub fn left_for_a_while(&self) -> MemberProgress {
         MemberProgress {
@@ -113,12 +114,7 @@ impl MemberProgress {
 }
 
 /// A member of a consumer group.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub struct ConsumerMember {
-    /// What the member says of itself.
-    pub facts: Arc<ConsumerMemberValue>,
-    pub progress: Arc<MemberProgress>,
-}
+pub(super) type ConsumerMember = ModernMember<ConsumerMemberValue, MemberProgress>;
 
 impl ConsumerMember {
     /// What a member of the classic protocol said when it joined.

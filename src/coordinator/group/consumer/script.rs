@@ -8,8 +8,8 @@
 
 use std::fmt::Write as _;
 
+use super::messages::{ConsumerGroupDescription, ConsumerGroupHeartbeat, MemberAlive, TopicAccess};
 use super::record::{AssignmentValue, TopicPartitionsValue};
-use super::{ConsumerGroupDescription, ConsumerGroupHeartbeat, MemberAlive, TopicAccess};
 use crate::group::partitions::{PartitionSet, PartitionsByTopic, by_topic, partition_set};
 use crate::group::record::GroupRecord;
 use crate::group::requests::GroupType;

@@ -3,12 +3,11 @@
 //! Invariants: regular expressions match whole names, with the syntax of RE2. Their topics are looked up when the first
 //! member uses them, and again while the cluster changes; a group keeps none that no member uses.
 
-use std::fmt;
 use std::sync::Arc;
 
-use super::GroupRecord;
+use super::messages::TopicAccess;
 use super::record::{RegexKey, RegexValue};
-use super::update::ConsumerUpdate;
+use super::{ConsumerUpdate, GroupRecord};
 use crate::pattern::{Alphabet, NamePattern};
 use ottla_base::error::{ApiError, ErrorCode};
 use ottla_base::ids::TopicName;
@@ -18,25 +17,6 @@ const SCAN_INTERVAL_MS: i64 = 10_000;
 /// After this time they are looked at even if nothing seems to have changed: rights may have
 /// (`group.consumer.regex.refresh.interval.ms`).
 const REFRESH_INTERVAL_MS: i64 = 600_000;
-
-/// True for the topics that a client may see.
-type MaySee = dyn Fn(&str) -> bool + Send + Sync;
-
-/// The topics that a client may see; all without an authorizer.
-#[derive(Clone, Default)]
-pub struct TopicAccess(pub Option<Arc<MaySee>>);
-
-impl fmt::Debug for TopicAccess {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(if self.0.is_some() { "TopicAccess(some)" } else { "TopicAccess(all)" })
-    }
-}
-
-impl TopicAccess {
-    fn allows(&self, topic: &str) -> bool {
-        self.0.as_ref().is_none_or(|allows| allows(topic))
-    }
-}
 
 fn compiled(regex: &str) -> Result<NamePattern, ApiError> {
     NamePattern::parse(regex, Alphabet::Ascii).map_err(|reason| {
@@ -48,7 +28,7 @@ fn compiled(regex: &str) -> Result<NamePattern, ApiError> {
 impl ConsumerUpdate<'_> {
     /// Deletes what is known of regular expressions that no member uses any more.
     pub(super) fn forget_unused_regexes(&mut self) {
-        let unused = self.group.regexes.keys().filter(|regex| !self.group.regex_users.contains_key(*regex));
+        let unused = self.group.own.regexes.keys().filter(|regex| !self.group.own.regex_users.contains_key(*regex));
         for regex in unused.cloned().collect::<Vec<_>>() {
             self.write(GroupRecord::ConsumerRegex(RegexKey { group: self.id.clone(), regex }, None));
         }
@@ -60,12 +40,12 @@ impl ConsumerUpdate<'_> {
         let (now, image) = (self.context.now, self.context.image);
         let key = |regex: &Arc<str>| RegexKey { group: self.id.clone(), regex: regex.clone() };
         let mut records = Vec::new();
-        let soft = &self.group.soft;
+        let soft = &self.group.own.soft;
         let since_ms = now.saturating_sub(soft.scanned_ms);
         let has_changed = image.index.next_offset != soft.scanned_at;
         let is_due = !(0..SCAN_INTERVAL_MS).contains(&since_ms) && (has_changed || since_ms >= REFRESH_INTERVAL_MS);
-        for regex in self.group.regex_users.keys() {
-            let before = self.group.regexes.get(regex);
+        for regex in self.group.own.regex_users.keys() {
+            let before = self.group.own.regexes.get(regex);
             if before.is_some() && !is_due {
                 continue;
             }
@@ -82,8 +62,8 @@ impl ConsumerUpdate<'_> {
                 records.push(GroupRecord::ConsumerRegex(key(regex), Some(value)));
             }
         }
-        if is_due && !self.group.regex_users.is_empty() {
-            (self.group.soft.scanned_at, self.group.soft.scanned_ms) = (image.index.next_offset, now);
+        if is_due && !self.group.own.regex_users.is_empty() {
+            (self.group.own.soft.scanned_at, self.group.own.soft.scanned_ms) = (image.index.next_offset, now);
             self.has_changed = true;
         }
         records.into_iter().for_each(|record| self.write(record));

@@ -7,20 +7,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::assignors::{self, AssignorMember, ConsumerAssignor, TopicSizes, assignor};
-use super::member::{MemberProgress, MemberState, NextStep};
-use super::record::{ConsumerGroupValue, ConsumerMemberValue, TargetEpochValue, TargetValue};
-use super::{ConsumerGroup, GroupRecord};
-use crate::group::limits::after;
-use crate::group::modern::ModernUpdate;
-use crate::group::partitions::{PartitionSet, target_value};
-use crate::group::requests::{GroupId, GroupTimer, MemberId};
+use super::member::NextStep;
+use super::record::{ConsumerGroupValue, ConsumerMemberValue};
+use super::{ConsumerGroup, ConsumerUpdate, GroupRecord};
+use crate::group::partitions::PartitionSet;
+use crate::group::requests::{GroupTimer, MemberId};
 use crate::group::subscriptions::hash_topics;
-use crate::shard::TimerChange;
 use ottla_base::ids::{TopicId, TopicIdPartition, TopicName};
 use ottla_config::Config;
-
-/// Collects the changes of one decision about a consumer group.
-pub(in crate::group) type ConsumerUpdate<'a> = ModernUpdate<'a, ConsumerGroup>;
 
 impl ConsumerUpdate<'_> {
     /// The records that end a group without members.
@@ -43,21 +37,15 @@ impl ConsumerUpdate<'_> {
         has_changed
     }
 
-    /// Stores what a member has.
-    pub(super) fn set_progress(&mut self, member_id: &MemberId, progress: &MemberProgress) {
-        let key = self.key(member_id);
-        self.write(GroupRecord::ConsumerAssignment(key, Some(progress.to_value())));
-    }
-
     /// Raises the epoch of the group if a subscription has changed, or a topic that the members subscribe to.
     pub(super) fn raise_epoch(&mut self, mut has_changed: bool) {
         let at = self.context.image.index.next_offset;
-        if !has_changed && self.records.is_empty() && self.group.soft.checked_at == at {
+        if !has_changed && self.records.is_empty() && self.group.own.soft.checked_at == at {
             return;
         }
         let metadata_hash = hash_topics(&self.group.subscribed_topics(), self.context.image);
         has_changed |= metadata_hash != self.group.metadata_hash;
-        self.group.soft.checked_at = at;
+        self.group.own.soft.checked_at = at;
         self.has_changed = true;
         if has_changed {
             let epoch = self.group.epoch.saturating_add(1);
@@ -67,23 +55,14 @@ impl ConsumerUpdate<'_> {
 
     /// Computes the targets of all members if the group has a new epoch, and the last computation is long enough ago.
     pub(super) fn assign(&mut self) {
-        let (now, group) = (self.context.now, &self.group);
-        let interval_ms = self.settings.consumer_assignment_interval_ms;
-        if group.epoch <= group.assignment_epoch || self.is_early(group.assigned_ms, interval_ms) {
+        if !self.is_assignment_due(self.settings.consumer_assignment_interval_ms) {
             return;
         }
         // Another broker may have assigned by one that this one does not offer.
-        let assign: ConsumerAssignor = assignor(&group.assignor(self.context.config)).unwrap_or(assignors::uniform);
+        let assign: ConsumerAssignor =
+            assignor(&self.group.assignor(self.context.config)).unwrap_or(assignors::uniform);
         let (members, topics) = self.assignor_input();
-        for (member, target) in members.iter().zip(assign(&members, &topics)) {
-            if self.group.targets.get(&member.member_id).is_none_or(|before| **before != target) {
-                let value = TargetValue { partitions: target_value(&target) };
-                let key = self.key(&member.member_id);
-                self.write(GroupRecord::ConsumerTarget(key, Some(value)));
-            }
-        }
-        let value = TargetEpochValue { epoch: self.group.epoch, assigned_ms: now };
-        self.write(GroupRecord::ConsumerTargetEpoch(self.id.clone(), Some(value)));
+        self.set_targets(assign(&members, &topics));
     }
 
     fn assignor_input(&self) -> (Vec<AssignorMember>, TopicSizes) {
@@ -127,7 +106,7 @@ impl ConsumerUpdate<'_> {
         let is_subscribed = |partition: &TopicIdPartition| topics.contains(&partition.topic);
         let target = self.group.target(member_id);
         let target: PartitionSet = target.iter().copied().filter(is_subscribed).collect();
-        let owners = &self.group.owners;
+        let owners = &self.group.own.owners;
         let is_taken = |partition: &TopicIdPartition| owners.get(partition).is_some_and(|owner| owner != member_id);
         let step = NextStep {
             epoch: self.group.assignment_epoch,
@@ -137,26 +116,8 @@ impl ConsumerUpdate<'_> {
             is_subscribed: has_new_subscription.then_some(&is_subscribed),
         };
         let Some(progress) = step.of(&member.progress) else { return false };
-        self.set_progress(member_id, &progress);
-        let timer = GroupTimer::Revocation(self.id.clone(), member_id.clone());
-        if progress.state == MemberState::Unrevoked {
-            let deadline = after(self.context.now, member.facts.rebalance_timeout_ms);
-            self.timers.push(TimerChange::Set(timer, deadline));
-        } else if member.progress.state == MemberState::Unrevoked {
-            self.timers.push(TimerChange::Cancel(timer));
-        }
+        self.advance(member_id, &progress);
         !progress.assigned.keys().eq(member.progress.assigned.keys())
-    }
-
-    /// The tombstones of a member.
-    pub(super) fn remove_member(&mut self, member_id: &MemberId) {
-        self.write(GroupRecord::ConsumerAssignment(self.key(member_id), None));
-        self.write(GroupRecord::ConsumerTarget(self.key(member_id), None));
-        self.write(GroupRecord::ConsumerMember(self.key(member_id), None));
-        let timers: [fn(GroupId, MemberId) -> GroupTimer; 4] =
-            [GroupTimer::Session, GroupTimer::Revocation, GroupTimer::Rejoin, GroupTimer::Sync];
-        self.timers.extend(timers.map(|timer| TimerChange::Cancel(timer(self.id.clone(), member_id.clone()))));
-        self.group.soft.rejoining.remove(member_id);
     }
 
     /// Takes members out for good: the others get their partitions.
@@ -170,46 +131,20 @@ impl ConsumerUpdate<'_> {
         }
         self.forget_unused_regexes();
         self.raise_epoch(true);
-        if self.group.members.is_empty() {
-            // The next first member need not wait.
-            let value = TargetEpochValue { epoch: self.group.epoch, assigned_ms: 0 };
-            self.write(GroupRecord::ConsumerTargetEpoch(self.id.clone(), Some(value)));
-        }
-    }
-
-    /// Starts the member's session anew.
-    pub(super) fn set_session_timer(&mut self, member_id: &MemberId) {
-        let Some(member) = self.group.members.get(member_id) else { return };
-        let timeout_ms =
-            member.classic().map_or(self.settings.consumer_session_timeout_ms, |classic| classic.session_timeout_ms);
-        self.start_session(member_id, timeout_ms);
+        self.reset_interval_if_empty();
     }
 
     /// A session, or the time to give partitions back, to join again or to sync has ended.
     pub(in crate::group) fn expire(&mut self, timer: &GroupTimer) {
-        let (GroupTimer::Session(_, member_id)
-        | GroupTimer::Revocation(_, member_id)
-        | GroupTimer::Rejoin(_, member_id)
-        | GroupTimer::Sync(_, member_id)) = timer
-        else {
-            return;
-        };
-        let Some(member) = self.group.members.get(member_id) else { return };
-        let is_over = match timer {
-            GroupTimer::Revocation(..) => member.progress.state == MemberState::Unrevoked,
-            _ => true,
-        };
-        if is_over {
-            self.fence_members(std::slice::from_ref(member_id));
-        }
+        self.fence_members(self.expired_member(timer).as_slice());
     }
 }
 
 impl ConsumerGroup {
     /// The assignor that most members prefer; of two, the first by name.
     pub(super) fn preferred_assignor(&self) -> Option<Arc<str>> {
-        let most = self.assignor_votes.values().max()?;
-        self.assignor_votes.iter().find(|(_, count)| *count == most).map(|(name, _)| name.clone())
+        let most = self.own.assignor_votes.values().max()?;
+        self.own.assignor_votes.iter().find(|(_, count)| *count == most).map(|(name, _)| name.clone())
     }
 
     /// The assignor of the next targets.
@@ -225,7 +160,7 @@ impl ConsumerGroup {
 
     /// The topics that a member subscribes to, by name or by a regular expression. A topic may come twice.
     pub(super) fn topics_of<'b>(&'b self, facts: &'b ConsumerMemberValue) -> impl Iterator<Item = &'b TopicName> {
-        let resolved = facts.regex.as_ref().and_then(|regex| self.regexes.get(regex));
+        let resolved = facts.regex.as_ref().and_then(|regex| self.own.regexes.get(regex));
         facts.topics.iter().chain(resolved.into_iter().flat_map(|resolved| &resolved.topics))
     }
 }

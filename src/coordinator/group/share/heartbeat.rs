@@ -7,16 +7,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::assignor::{ShareAssignorMember, simple};
-use super::offsets::ShareInitialization;
-use super::record::{ShareAssignmentValue, ShareGroupValue, ShareMemberValue};
-use super::{GroupRecord, ShareMember, ShareUpdate, SharedPartitions};
-use crate::group::consumer::record::{TargetEpochValue, TargetValue};
+use super::messages::{ShareGroupHeartbeat, ShareInitialization, ShareMemberAlive};
+use super::record::{ShareGroupValue, ShareMemberValue};
+use super::{GroupRecord, ShareMember, ShareProgress, ShareUpdate, SharedPartitions};
 use crate::group::modern::is_blank;
-use crate::group::partitions::{PartitionSet, PartitionsByTopic, by_topic, target_value};
-use crate::group::requests::{GroupId, GroupTimer, MemberId};
+use crate::group::partitions::{PartitionSet, by_topic};
+use crate::group::requests::MemberId;
 use crate::group::subscriptions::hash_topics;
 use crate::message::STRING_BYTES_MAX;
-use crate::shard::TimerChange;
 use ottla_base::error::{ApiError, ErrorCode};
 use ottla_base::ids::{Offset, TopicId, TopicIdPartition, TopicName};
 
@@ -24,32 +22,6 @@ use ottla_base::ids::{Offset, TopicId, TopicIdPartition, TopicName};
 const MEMBER_ID_LENGTH_MAX: usize = 36;
 /// After this time the share coordinator is asked again (`group.share.initialize.retry.interval.ms`).
 const RETRY_INTERVAL_MS: i64 = 30_000;
-
-/// ShareGroupHeartbeat. What is `None` has not changed since the last one.
-#[derive(Clone, Debug)]
-pub struct ShareGroupHeartbeat {
-    pub group: GroupId,
-    pub member_id: MemberId,
-    /// 0 to join, -1 to leave.
-    pub epoch: i32,
-    pub rack_id: Option<Arc<str>>,
-    pub client_id: Arc<str>,
-    pub client_host: Arc<str>,
-    pub topics: Option<Vec<TopicName>>,
-}
-
-/// The answer to a heartbeat of a member.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub struct ShareMemberAlive {
-    pub member_id: MemberId,
-    pub epoch: i32,
-    /// 0 for a member that leaves.
-    pub heartbeat_interval_ms: i32,
-    /// The partitions that the member is to read now; `None` if it knows them.
-    pub assignment: Option<PartitionsByTopic>,
-    /// What the share coordinator is to begin with.
-    pub initialization: Option<ShareInitialization>,
-}
 
 impl ShareGroupHeartbeat {
     /// Refuses what no member may say.
@@ -95,13 +67,16 @@ impl ShareUpdate<'_> {
         let member_id = &request.member_id;
         let before = self.group.members.get(member_id).cloned();
         if request.epoch < 0 {
-            before.ok_or_else(|| self.unknown_member(member_id))?;
-            self.remove_members(std::slice::from_ref(member_id));
+            self.known_member(member_id)?;
+            self.fence_member(member_id);
             let (member_id, epoch) = (member_id.clone(), request.epoch);
             let (assignment, initialization) = (None, None);
             return Ok(ShareMemberAlive { member_id, epoch, heartbeat_interval_ms: 0, assignment, initialization });
         }
-        self.check_member(request, before.as_ref())?;
+        match request.epoch {
+            0 => self.check_size(member_id, None, self.context.config.broker().group_share_max_size)?,
+            epoch => self.check_epoch(member_id, epoch)?,
+        }
         let facts = request.facts(before.as_ref());
         let had_topics = before.as_ref().map(|member| member.facts.topics.clone());
         let has_new_topics = had_topics.as_ref() != Some(&facts.topics);
@@ -112,50 +87,32 @@ impl ShareUpdate<'_> {
         self.raise_epoch(has_new_topics);
         self.assign();
         let has_moved = self.take_target(member_id, has_new_topics);
-        self.start_session(member_id, self.settings.share_session_timeout_ms);
-        let member = self.group.members.get(member_id).ok_or_else(|| self.unknown_member(member_id))?;
+        self.start_session(member_id);
+        let member = self.known_member(member_id)?;
         let is_told = request.epoch == 0 || request.topics.is_some() || has_moved;
         Ok(ShareMemberAlive {
             member_id: member_id.clone(),
-            epoch: member.epoch,
+            epoch: member.progress.epoch,
             heartbeat_interval_ms: self.settings.share_heartbeat_interval_ms,
-            assignment: is_told.then(|| by_topic(member.assigned.iter())),
+            assignment: is_told.then(|| by_topic(member.progress.assigned.iter())),
             initialization,
         })
     }
 
-    fn check_member(&self, request: &ShareGroupHeartbeat, member: Option<&ShareMember>) -> Result<(), ApiError> {
-        let most = self.context.config.broker().group_share_max_size;
-        let Some(member) = member else {
-            if request.epoch > 0 {
-                return Err(self.unknown_member(&request.member_id));
-            }
-            if self.group.members.len() < usize::try_from(most).unwrap_or(0) {
-                return Ok(());
-            }
-            let message = format!("The share group has reached its maximum capacity of {most} members.");
-            return Err(ApiError::new(ErrorCode::GroupMaxSizeReached, message));
-        };
-        let (epoch, known, previous) = (request.epoch, member.epoch, member.previous_epoch);
-        if epoch == 0 || epoch == known || epoch == previous {
+    /// Refuses a member that names neither its epoch nor the one before.
+    fn check_epoch(&self, member_id: &MemberId, epoch: i32) -> Result<(), ApiError> {
+        let ShareProgress { epoch: known, previous_epoch: previous, .. } = *self.known_member(member_id)?.progress;
+        if epoch == known || epoch == previous {
             return Ok(());
         }
-        let how = if epoch > known { "greater" } else { "smaller" };
-        let more = match how {
-            "smaller" => format!(", and it does not match the previous member epoch ({previous})"),
-            _ => String::new(),
-        };
-        let message = format!(
-            "The share group member has a {how} member epoch ({epoch}) than the one known by the group coordinator \
-             ({known}){more}. The member must abandon all its partitions and rejoin."
-        );
-        Err(ApiError::new(ErrorCode::FencedMemberEpoch, message))
+        let more = format!(", and it does not match the previous member epoch ({previous})");
+        Err(Self::fenced(epoch, known, if epoch < known { &more } else { "" }))
     }
 
     /// Finds subscribed partitions that the share coordinator keeps no state of, and was not asked for lately.
     fn initialize_missing(&mut self) -> Option<ShareInitialization> {
         let (now, image) = (self.context.now, self.context.image);
-        let shared = self.group.shared.clone();
+        let shared = self.group.own.shared.clone();
         let known_topics: BTreeSet<TopicId> = shared.initialized.iter().map(|partition| partition.topic).collect();
         let mut missing = BTreeMap::new();
         let mut names = BTreeMap::new();
@@ -164,7 +121,7 @@ impl ShareUpdate<'_> {
             let start = if known_topics.contains(&topic.id) { 0 } else { -1 };
             for partition in 0..i32::try_from(topic.partitions.len()).unwrap_or(i32::MAX) {
                 let partition = TopicIdPartition { topic: topic.id, partition };
-                let (asked_ms, start) = self.group.soft.asked.get(&partition).copied().unwrap_or((0, start));
+                let (asked_ms, start) = self.group.own.soft.asked.get(&partition).copied().unwrap_or((0, start));
                 let is_asked = (0..RETRY_INTERVAL_MS).contains(&now.saturating_sub(asked_ms)) && asked_ms != 0;
                 let is_coming = is_asked && shared.initializing.contains(&partition);
                 if !is_coming && !shared.initialized.contains(&partition) {
@@ -186,13 +143,13 @@ impl ShareUpdate<'_> {
         partitions: &BTreeMap<TopicIdPartition, Offset>,
         names: BTreeMap<TopicId, TopicName>,
     ) {
-        let mut shared = (*self.group.shared).clone();
+        let mut shared = (*self.group.own.shared).clone();
         shared.names.extend(names);
         for (partition, start) in partitions {
             shared.initialized.remove(partition);
             shared.initializing.insert(*partition);
             shared.deleting.remove(&partition.topic);
-            self.group.soft.asked.insert(*partition, (self.context.now, *start));
+            self.group.own.soft.asked.insert(*partition, (self.context.now, *start));
         }
         self.share(shared);
     }
@@ -202,7 +159,7 @@ impl ShareUpdate<'_> {
         let used: BTreeSet<TopicId> =
             shared.initializing.iter().chain(&shared.initialized).map(|at| at.topic).collect();
         shared.names.retain(|topic, _| used.contains(topic) || shared.deleting.contains(topic));
-        if shared != *self.group.shared {
+        if shared != *self.group.own.shared {
             self.write(GroupRecord::SharedPartitions(self.id.clone(), Some(shared.to_value())));
         }
         self.has_changed = true;
@@ -217,12 +174,12 @@ impl ShareUpdate<'_> {
                 self.group.targets.values().flat_map(|target| target.iter().copied()).collect();
             has_changed = assigned != self.assignable();
         }
-        if !has_changed && self.records.is_empty() && self.group.soft.checked_at == at {
+        if !has_changed && self.records.is_empty() && self.group.own.soft.checked_at == at {
             return;
         }
         let metadata_hash = hash_topics(&self.group.subscribed_topics(), self.context.image);
         has_changed |= metadata_hash != self.group.metadata_hash;
-        self.group.soft.checked_at = at;
+        self.group.own.soft.checked_at = at;
         self.has_changed = true;
         if has_changed {
             let epoch = self.group.epoch.saturating_add(1);
@@ -236,34 +193,31 @@ impl ShareUpdate<'_> {
         let topics = self.group.subscribed_topics();
         let topics: BTreeSet<TopicId> =
             topics.iter().filter_map(|name| image.topics.by_name(name)).map(|t| t.id).collect();
-        self.group.shared.initialized.iter().copied().filter(|partition| topics.contains(&partition.topic)).collect()
+        self.group
+            .own
+            .shared
+            .initialized
+            .iter()
+            .copied()
+            .filter(|partition| topics.contains(&partition.topic))
+            .collect()
     }
 
     /// Computes the targets of all members if the group has a new epoch, and the last computation is long enough ago.
     fn assign(&mut self) {
-        let interval_ms = self.settings.share_assignment_interval_ms;
-        let group = &self.group;
-        if group.epoch <= group.assignment_epoch || self.is_early(group.assigned_ms, interval_ms) {
+        if !self.is_assignment_due(self.settings.share_assignment_interval_ms) {
             return;
         }
-        let image = self.context.image;
+        let (group, image) = (&self.group, self.context.image);
         let input = |(member_id, member): (&MemberId, &ShareMember)| {
             let topics = member.facts.topics.iter().filter_map(|name| image.topics.by_name(name));
             ShareAssignorMember {
                 topics: Arc::new(topics.map(|topic| topic.id).collect()),
-                before: group.targets.get(member_id).cloned().unwrap_or_default(),
+                before: group.target(member_id),
             }
         };
         let targets = simple(&group.members.iter().map(input).collect::<Vec<_>>(), &self.assignable());
-        let member_ids: Vec<MemberId> = group.members.keys().cloned().collect();
-        for (member_id, target) in member_ids.iter().zip(targets) {
-            if self.group.targets.get(member_id).is_none_or(|before| **before != target) {
-                let value = TargetValue { partitions: target_value(&target) };
-                self.write(GroupRecord::ShareTarget(self.key(member_id), Some(value)));
-            }
-        }
-        let value = TargetEpochValue { epoch: self.group.epoch, assigned_ms: self.context.now };
-        self.write(GroupRecord::ShareTargetEpoch(self.id.clone(), Some(value)));
+        self.set_targets(targets);
     }
 
     /// Gives a member its whole target: nothing has to be given back first. While a next target is due, partitions of
@@ -271,44 +225,26 @@ impl ShareUpdate<'_> {
     fn take_target(&mut self, member_id: &MemberId, has_new_topics: bool) -> bool {
         let group = &self.group;
         let Some(member) = group.members.get(member_id).cloned() else { return false };
-        if member.epoch == group.epoch && !has_new_topics {
+        if member.progress.epoch == group.epoch && !has_new_topics {
             return false;
         }
         let image = self.context.image;
         let topics = member.facts.topics.iter().filter_map(|name| image.topics.by_name(name));
         let topics: BTreeSet<TopicId> = topics.map(|topic| topic.id).collect();
-        let target = group.targets.get(member_id).cloned().unwrap_or_default();
+        let target = group.target(member_id);
         let assigned: PartitionSet = target.iter().copied().filter(|at| topics.contains(&at.topic)).collect();
-        let has_moved = assigned != *member.assigned;
-        if has_moved || member.epoch != group.assignment_epoch {
-            let (epoch, previous_epoch) = (group.assignment_epoch, member.epoch);
-            let value = ShareAssignmentValue { epoch, previous_epoch, state: 0, assigned: target_value(&assigned) };
-            self.write(GroupRecord::ShareAssignment(self.key(member_id), Some(value)));
+        let has_moved = assigned != member.progress.assigned;
+        if has_moved || member.progress.epoch != group.assignment_epoch {
+            let (epoch, previous_epoch) = (group.assignment_epoch, member.progress.epoch);
+            self.set_progress(member_id, &ShareProgress { epoch, previous_epoch, assigned });
         }
         has_moved
     }
 
-    /// Members leave, or their sessions have ended.
-    pub(in crate::group) fn remove_members(&mut self, member_ids: &[MemberId]) {
-        for member_id in member_ids
-            .iter()
-            .filter(|member_id| self.group.members.contains_key(*member_id))
-            .cloned()
-            .collect::<Vec<_>>()
-        {
-            self.write(GroupRecord::ShareAssignment(self.key(&member_id), None));
-            self.write(GroupRecord::ShareTarget(self.key(&member_id), None));
-            self.write(GroupRecord::ShareMember(self.key(&member_id), None));
-            self.timers.push(TimerChange::Cancel(GroupTimer::Session(self.id.clone(), member_id)));
-        }
-        if self.records.is_empty() {
-            return;
-        }
+    /// A member leaves, or its session has ended.
+    pub(in crate::group) fn fence_member(&mut self, member_id: &MemberId) {
+        self.remove_member(member_id);
         self.raise_epoch(true);
-        if self.group.members.is_empty() {
-            // The next first member need not wait.
-            let value = TargetEpochValue { epoch: self.group.epoch, assigned_ms: 0 };
-            self.write(GroupRecord::ShareTargetEpoch(self.id.clone(), Some(value)));
-        }
+        self.reset_interval_if_empty();
     }
 }

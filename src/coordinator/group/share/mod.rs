@@ -4,11 +4,12 @@
 //! give anything back first. What was delivered is state of the share coordinator, partition by partition: `shared`
 //! lists the partitions that it has been asked to keep state of, and only those can be assigned.
 //!
-//! Invariants: member epoch ≤ assignment epoch ≤ group epoch. A group without members stays until it is deleted. All of
-//! this is hard state, but for [`ShareSoft`].
+//! Invariants: a group without members stays until it is deleted. All of this is hard state, but for
+//! [`ShareSoft`].
 
 mod assignor;
 mod heartbeat;
+pub mod messages;
 mod offsets;
 pub mod record;
 mod requests;
@@ -18,28 +19,24 @@ pub mod script;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use imbl::OrdMap;
-
-pub use self::heartbeat::{ShareGroupHeartbeat, ShareMemberAlive};
-pub use self::offsets::{
-    BeginShareDeletion, DescribeShareGroup, ListSharedPartitions, SetShareOffsets, ShareDeletion,
-    ShareGroupDescription, ShareInitialization, ShareMemberDescription, SharedPartition, SharedPartitionsChanged,
-};
 use self::record::{
     DeletingTopicValue, ShareAssignmentValue, ShareGroupValue, ShareMemberValue, SharedPartitionsValue,
     SharedTopicValue,
 };
-use super::consumer::record::{MemberKey, TargetEpochValue};
-use super::modern::{ModernGroup, ModernUpdate};
-use super::partitions::{PartitionSet, by_topic, partition_set};
+use super::consumer::record::{MemberKey, TargetEpochValue, TargetValue};
+use super::modern::update::ModernUpdate;
+use super::modern::{GroupKind, ModernGroup, ModernMember};
+use super::partitions::{PartitionSet, by_topic, partition_set, target_value};
 use super::record::GroupRecord;
-use super::requests::{GroupId, GroupState, GroupTimer, MemberId};
-use super::types::Group;
-use crate::shard::TimerChange;
+use super::requests::{GroupId, GroupState, GroupTimer, GroupType, MemberId};
 use ottla_base::ids::{Offset, TopicId, TopicIdPartition, TopicName, WallMillis};
+use ottla_config::GroupSettings;
+
+pub(super) type ShareGroup = ModernGroup<ShareKind>;
+type ShareMember = ModernMember<ShareMemberValue, ShareProgress>;
 
 /// Collects the changes of one decision about a share group.
-pub(super) type ShareUpdate<'a> = ModernUpdate<'a, ShareGroup>;
+pub(super) type ShareUpdate<'a> = ModernUpdate<'a, ShareKind>;
 
 /// What the leader of the shard knows, and the next one finds out again.
 #[derive(Clone, PartialEq, Eq, Default, Debug)]
@@ -94,133 +91,113 @@ impl SharedPartitions {
     }
 }
 
+/// What a member reads.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(super) struct ShareMember {
-    facts: Arc<ShareMemberValue>,
+pub(super) struct ShareProgress {
     epoch: i32,
     previous_epoch: i32,
-    assigned: Arc<PartitionSet>,
+    assigned: PartitionSet,
 }
 
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub(super) struct ShareGroup {
-    pub(super) epoch: i32,
-    metadata_hash: i64,
-    /// The group epoch that the targets were computed for.
-    assignment_epoch: i32,
-    /// When they were; 0 if the next computation need not wait.
-    assigned_ms: WallMillis,
-    pub(super) members: OrdMap<MemberId, ShareMember>,
-    targets: OrdMap<MemberId, Arc<PartitionSet>>,
+impl ShareProgress {
+    fn from_value(value: &ShareAssignmentValue) -> ShareProgress {
+        let ShareAssignmentValue { epoch, previous_epoch, .. } = *value;
+        ShareProgress { epoch, previous_epoch, assigned: partition_set(&value.assigned) }
+    }
+
+    fn to_value(&self) -> ShareAssignmentValue {
+        let ShareProgress { epoch, previous_epoch, .. } = *self;
+        ShareAssignmentValue { epoch, previous_epoch, state: 0, assigned: target_value(&self.assigned) }
+    }
+}
+
+/// What only a share group has.
+#[derive(Clone, PartialEq, Eq, Default, Debug)]
+pub(super) struct ShareKind {
     shared: Arc<SharedPartitions>,
     soft: ShareSoft,
 }
 
 impl ShareGroup {
-    /// A group without members, which the journal knows nothing of yet.
-    pub(super) fn new() -> ShareGroup {
-        ShareGroup {
-            epoch: 1,
-            metadata_hash: 0,
-            assignment_epoch: 1,
-            assigned_ms: 0,
-            members: OrdMap::new(),
-            targets: OrdMap::new(),
-            shared: Arc::default(),
-            soft: ShareSoft::default(),
-        }
-    }
-
-    fn member_mut(&mut self, member_id: &MemberId) -> &mut ShareMember {
-        self.members.entry(member_id.clone()).or_insert_with(|| ShareMember {
-            facts: Arc::new(ShareMemberValue {
-                rack_id: None,
-                client_id: "".into(),
-                client_host: "".into(),
-                topics: Vec::new(),
-            }),
-            epoch: 0,
-            previous_epoch: -1,
-            assigned: Arc::default(),
-        })
-    }
-
     /// The topics that the members subscribe to.
     pub(super) fn subscribed_topics(&self) -> BTreeSet<TopicName> {
         self.members.values().flat_map(|member| &member.facts.topics).cloned().collect()
     }
 
-    /// The records that delete the group.
-    pub(super) fn tombstones(&self, id: &GroupId) -> Vec<GroupRecord> {
-        let key = |member_id: &MemberId| MemberKey { group: id.clone(), member_id: member_id.clone() };
-        let mut records: Vec<_> =
-            self.members.keys().map(|member| GroupRecord::ShareAssignment(key(member), None)).collect();
-        records.extend(self.targets.keys().map(|member| GroupRecord::ShareTarget(key(member), None)));
-        records.push(GroupRecord::ShareTargetEpoch(id.clone(), None));
-        records.extend(self.members.keys().map(|member| GroupRecord::ShareMember(key(member), None)));
-        records.push(GroupRecord::SharedPartitions(id.clone(), None));
-        records.push(GroupRecord::ShareGroup(id.clone(), None));
-        records
-    }
-
-    /// The timers of the group after a load: all sessions begin anew.
-    pub(super) fn timers(
-        &self,
-        id: &GroupId,
-        now: WallMillis,
-        session_timeout_ms: i32,
-    ) -> Vec<TimerChange<GroupTimer>> {
-        let deadline = super::limits::after(now, session_timeout_ms);
-        let session =
-            |member_id: &MemberId| TimerChange::Set(GroupTimer::Session(id.clone(), member_id.clone()), deadline);
-        self.members.keys().map(session).collect()
-    }
-
     /// The group without what its leader alone knows.
     #[cfg(test)]
     pub(super) fn hard(&self) -> ShareGroup {
-        ShareGroup { soft: ShareSoft::default(), ..self.clone() }
+        let mut hard = self.clone();
+        hard.own.soft = ShareSoft::default();
+        hard
     }
 }
 
-impl ModernGroup for ShareGroup {
-    fn replay(&mut self, record: &GroupRecord) {
+impl GroupKind for ShareKind {
+    type Facts = ShareMemberValue;
+    type Progress = ShareProgress;
+    type Target = PartitionSet;
+
+    const TYPE: GroupType = GroupType::Share;
+    const MEMBER_TIMERS: &'static [fn(GroupId, MemberId) -> GroupTimer] = &[GroupTimer::Session];
+
+    fn replay(group: &mut ShareGroup, record: &GroupRecord) {
         match record {
             GroupRecord::ShareGroup(_, Some(ShareGroupValue { epoch, metadata_hash })) => {
-                (self.epoch, self.metadata_hash) = (*epoch, *metadata_hash);
+                (group.epoch, group.metadata_hash) = (*epoch, *metadata_hash);
             }
-            GroupRecord::ShareTargetEpoch(_, value) => {
-                let TargetEpochValue { epoch, assigned_ms } =
-                    value.clone().unwrap_or(TargetEpochValue { epoch: 1, assigned_ms: 0 });
-                (self.assignment_epoch, self.assigned_ms) = (epoch, assigned_ms);
+            GroupRecord::ShareTargetEpoch(_, value) => group.put_target_epoch(value.as_ref()),
+            GroupRecord::ShareMember(key, value) => group.put_facts(&key.member_id, value.as_ref()),
+            GroupRecord::ShareTarget(key, value) => {
+                group.put_target(&key.member_id, value.as_ref().map(|value| partition_set(&value.partitions)));
             }
-            GroupRecord::ShareMember(key, Some(value)) => {
-                self.member_mut(&key.member_id).facts = Arc::new(value.clone());
-            }
-            GroupRecord::ShareMember(key, None) => drop(self.members.remove(&key.member_id)),
-            GroupRecord::ShareTarget(key, Some(value)) => {
-                self.targets.insert(key.member_id.clone(), Arc::new(partition_set(&value.partitions)));
-            }
-            GroupRecord::ShareTarget(key, None) => drop(self.targets.remove(&key.member_id)),
-            GroupRecord::ShareAssignment(key, Some(value)) => {
-                let ShareAssignmentValue { epoch, previous_epoch, assigned, .. } = value;
-                let member = self.member_mut(&key.member_id);
-                (member.epoch, member.previous_epoch) = (*epoch, *previous_epoch);
-                member.assigned = Arc::new(partition_set(assigned));
+            GroupRecord::ShareAssignment(key, value) => {
+                group.put_progress(&key.member_id, value.as_ref().map(ShareProgress::from_value));
             }
             GroupRecord::SharedPartitions(_, value) => {
-                self.shared = Arc::new(value.as_ref().map_or_else(Default::default, SharedPartitions::from_value));
+                group.own.shared = Arc::new(value.as_ref().map_or_else(Default::default, SharedPartitions::from_value));
             }
-            // A member without partitions goes with its next record.
+            // The end of the group, and the records of other types.
             _ => {}
         }
     }
 
-    fn state(&self) -> GroupState {
-        if self.members.is_empty() { GroupState::Empty } else { GroupState::Stable }
+    fn state(_: &ShareGroup) -> GroupState {
+        GroupState::Stable
     }
 
-    fn into_group(self) -> Group {
-        Group::Share(self)
+    fn member_record(key: MemberKey, facts: Option<ShareMemberValue>) -> GroupRecord {
+        GroupRecord::ShareMember(key, facts)
+    }
+
+    fn progress_record(key: MemberKey, progress: Option<&Self::Progress>) -> GroupRecord {
+        GroupRecord::ShareAssignment(key, progress.map(ShareProgress::to_value))
+    }
+
+    fn target_record(key: MemberKey, target: Option<&Self::Target>) -> GroupRecord {
+        GroupRecord::ShareTarget(key, target.map(|target| TargetValue { partitions: target_value(target) }))
+    }
+
+    fn target_epoch_record(id: GroupId, value: Option<TargetEpochValue>) -> GroupRecord {
+        GroupRecord::ShareTargetEpoch(id, value)
+    }
+
+    fn tombstones(&self, id: &GroupId) -> Vec<GroupRecord> {
+        vec![GroupRecord::SharedPartitions(id.clone(), None), GroupRecord::ShareGroup(id.clone(), None)]
+    }
+
+    fn new_member() -> ShareMember {
+        let facts =
+            ShareMemberValue { rack_id: None, client_id: "".into(), client_host: "".into(), topics: Vec::new() };
+        let progress = ShareProgress { epoch: 0, previous_epoch: -1, assigned: PartitionSet::new() };
+        ShareMember { facts: Arc::new(facts), progress: Arc::new(progress) }
+    }
+
+    fn epoch_of(progress: &ShareProgress) -> i32 {
+        progress.epoch
+    }
+
+    fn session_timeout_ms(_: &ShareMember, settings: &GroupSettings) -> i32 {
+        settings.share_session_timeout_ms
     }
 }

@@ -1,10 +1,10 @@
 //! The requests to share groups, as the shard decides them (pure).
 
-use super::{
-    BeginShareDeletion, SetShareOffsets, ShareGroup, ShareGroupHeartbeat, ShareUpdate, SharedPartitionsChanged,
-};
-use crate::group::modern::{change, not_found};
-use crate::group::requests::{GroupAnswer, GroupId};
+use super::messages::{BeginShareDeletion, SetShareOffsets, ShareGroupHeartbeat, SharedPartitionsChanged};
+use super::{ShareGroup, ShareUpdate};
+use crate::group::decisions::{change, not_found};
+use crate::group::requests::GroupId;
+use crate::group::table::GroupAnswer;
 use crate::group::types::Group;
 use crate::group::{GroupEntry, GroupShard};
 use crate::shard::{Decision, DecisionContext, RequestId};

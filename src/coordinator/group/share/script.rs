@@ -10,14 +10,14 @@
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
 
-use super::{
+use super::messages::{
     BeginShareDeletion, DescribeShareGroup, ListSharedPartitions, SetShareOffsets, ShareGroupHeartbeat,
     SharedPartitionsChanged,
 };
 use crate::group::consumer::script::{partition_ids, show_partitions, show_values, topic_id};
 use crate::group::partitions::{PartitionSet, by_topic};
 use crate::group::record::GroupRecord;
-use crate::group::requests::{GroupAnswer, GroupRequest};
+use crate::group::table::{GroupAnswer, GroupRequest};
 use crate::script_lines::ScriptLine;
 
 /// The request that a line stands for; `None` for other lines.

@@ -7,76 +7,19 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::assignor::{StreamsAssignorMember, sticky};
-use super::member::{StreamsProgress, TaskProgress, TaskStep};
-use super::record::{
-    EndpointValue, InternalTopicValue, KeyValue, StreamsGroupValue, StreamsMemberValue, TopologyValue,
-};
+use super::member::{StreamsProgress, TaskStep};
+use super::messages::{EndpointPartitions, StreamsGroupHeartbeat, StreamsMemberAlive};
+use super::record::{KeyValue, StreamsGroupValue, StreamsMemberValue, TopologyValue};
 use super::tasks::{TaskId, Tasks};
 use super::topology::{FittedTopology, StatusDetail, StreamsStatus, fit, topics};
 use super::{GroupRecord, StreamsMember, StreamsUpdate};
-use crate::group::consumer::record::TargetEpochValue;
 use crate::group::limits::after;
-use crate::group::requests::{GroupId, GroupTimer, InstanceId, MemberId};
+use crate::group::requests::{GroupTimer, MemberId};
 use crate::group::subscriptions::hash_topics;
 use crate::message::NullableStruct;
 use crate::shard::TimerChange;
 use ottla_base::error::{ApiError, ErrorCode};
-use ottla_base::ids::{Offset, PartitionIndex, TopicName};
-
-/// StreamsGroupHeartbeat. What is `None` has not changed since the last one.
-#[derive(Clone, Debug)]
-pub struct StreamsGroupHeartbeat {
-    pub group: GroupId,
-    pub member_id: MemberId,
-    /// 0 to join, -1 to leave, -2 for a static member that will come back.
-    pub epoch: i32,
-    /// The newest endpoints that the member knows.
-    pub endpoint_epoch: i32,
-    pub instance_id: Option<InstanceId>,
-    pub rack_id: Option<Arc<str>>,
-    pub client_id: Arc<str>,
-    pub client_host: Arc<str>,
-    pub rebalance_timeout_ms: Option<i32>,
-    pub topology: Option<TopologyValue>,
-    /// The tasks that the member has.
-    pub owned: Option<Tasks>,
-    pub process_id: Option<Arc<str>>,
-    pub endpoint: Option<EndpointValue>,
-    pub client_tags: Option<Vec<KeyValue>>,
-    /// How far it has restored tasks.
-    pub offsets: Option<BTreeMap<TaskId, Offset>>,
-    /// The application is to end at all members.
-    pub shuts_down: bool,
-}
-
-/// The partitions that can be queried at one endpoint.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub struct EndpointPartitions {
-    pub endpoint: EndpointValue,
-    pub active: Vec<(TopicName, Vec<PartitionIndex>)>,
-    pub standby: Vec<(TopicName, Vec<PartitionIndex>)>,
-}
-
-/// The answer to a heartbeat of a member.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub struct StreamsMemberAlive {
-    pub member_id: MemberId,
-    pub epoch: i32,
-    /// 0 for a member that leaves.
-    pub heartbeat_interval_ms: i32,
-    /// How often the member reports how far it has restored tasks; 0 for one that leaves.
-    pub task_offset_interval_ms: i32,
-    /// How far behind a restored task may be; 0 for a member that leaves.
-    pub acceptable_recovery_lag: i64,
-    pub statuses: Vec<StatusDetail>,
-    /// The tasks that the member is to have now; `None` if it knows them.
-    pub tasks: Option<Tasks>,
-    pub endpoint_epoch: i32,
-    /// `None` if the member knows them.
-    pub endpoints: Option<Vec<EndpointPartitions>>,
-    /// Internal topics that the broker is to create.
-    pub missing_topics: Vec<InternalTopicValue>,
-}
+use ottla_base::ids::{PartitionIndex, TopicName};
 
 impl StreamsGroupHeartbeat {
     /// What the member says of itself, on top of what is known.
@@ -122,23 +65,23 @@ impl StreamsUpdate<'_> {
         self.check_owned(request.owned.as_ref(), &fitted)?;
         self.raise_epoch(has_new_facts, &fitted);
         if was_empty && self.settings.streams_initial_rebalance_delay_ms > 0 {
-            self.group.soft.is_delayed = true;
+            self.group.own.soft.is_delayed = true;
             let deadline = after(self.context.now, self.settings.streams_initial_rebalance_delay_ms);
             self.timers.push(TimerChange::Set(GroupTimer::InitialDelay(self.id.clone()), deadline));
         }
         self.assign(&fitted);
         let has_moved = self.reconcile(member_id, request.owned.as_ref());
-        self.start_session(member_id, self.settings.streams_session_timeout_ms);
+        self.start_session(member_id);
         if request.shuts_down {
-            (self.group.soft.shutdown_by, self.has_changed) = (Some(member_id.clone()), true);
+            (self.group.own.soft.shutdown_by, self.has_changed) = (Some(member_id.clone()), true);
         }
         if let Some(offsets) = &request.offsets {
-            self.group.soft.offsets.insert(member_id.clone(), Arc::new(offsets.clone()));
+            self.group.own.soft.offsets.insert(member_id.clone(), Arc::new(offsets.clone()));
             self.has_changed = true;
         }
         let member = self.group.member(member_id)?;
         let (epoch, is_told) = (member.progress.epoch, request.epoch == 0 || has_moved);
-        let endpoint_epoch = self.group.soft.endpoint_epoch;
+        let endpoint_epoch = self.group.own.soft.endpoint_epoch;
         Ok(StreamsMemberAlive {
             member_id: member_id.clone(),
             epoch,
@@ -176,7 +119,7 @@ impl StreamsUpdate<'_> {
 
     fn note_endpoint(&mut self, has_changed: bool) {
         if has_changed {
-            self.group.soft.endpoint_epoch += 1;
+            self.group.own.soft.endpoint_epoch += 1;
             self.has_changed = true;
         }
     }
@@ -184,10 +127,10 @@ impl StreamsUpdate<'_> {
     /// Keeps the topology of the first member. An older member may go on with its own for a while.
     fn take_topology(&mut self, topology: Option<&TopologyValue>) -> Result<(), ApiError> {
         let Some(topology) = topology else { return Ok(()) };
-        match &self.group.topology {
+        match &self.group.own.topology {
             None => {
                 self.write(GroupRecord::StreamsTopology(self.id.clone(), Some(topology.clone())));
-                self.group.soft.fitted = None;
+                self.group.own.soft.fitted = None;
                 Ok(())
             }
             Some(known) if known.epoch > topology.epoch || **known == *topology => Ok(()),
@@ -198,15 +141,15 @@ impl StreamsUpdate<'_> {
     /// Fits the topology to the topics of this moment, if either has changed.
     pub(super) fn fit_topology(&mut self) -> Result<Arc<FittedTopology>, ApiError> {
         let at = self.context.image.index.next_offset;
-        if let Some(fitted) = self.group.soft.fitted.as_ref().filter(|_| self.group.soft.fitted_at == at) {
+        if let Some(fitted) = self.group.own.soft.fitted.as_ref().filter(|_| self.group.own.soft.fitted_at == at) {
             return Ok(fitted.clone());
         }
-        let Some(topology) = self.group.topology.clone() else {
+        let Some(topology) = self.group.own.topology.clone() else {
             let message = "The topology is null and the group topology is also null.";
             return Err(ApiError::new(ErrorCode::InvalidRequest, message));
         };
         let fitted = Arc::new(fit(&topology, self.context.image)?);
-        (self.group.soft.fitted_at, self.group.soft.fitted) = (at, Some(fitted.clone()));
+        (self.group.own.soft.fitted_at, self.group.own.soft.fitted) = (at, Some(fitted.clone()));
         self.has_changed = true;
         Ok(fitted)
     }
@@ -218,7 +161,8 @@ impl StreamsUpdate<'_> {
             let message = match fitted.subtopologies.get(subtopology) {
                 Some(part) if (0..part.tasks).contains(partition) => continue,
                 Some(part) => format!(
-                    "Task {partition} for subtopology {subtopology} is invalid. Number of tasks for this subtopology: {}",
+                    "Task {partition} for subtopology {subtopology} is invalid. Number of tasks for this \
+                     subtopology: {}",
                     part.tasks
                 ),
                 None => format!("Subtopology {subtopology} does not exist in the topology."),
@@ -239,37 +183,38 @@ impl StreamsUpdate<'_> {
 
     /// Raises the epoch of the group if a member, a topic or a setting has changed.
     pub(super) fn raise_epoch(&mut self, has_changed: bool, fitted: &FittedTopology) {
-        let Some(topology) = self.group.topology.clone() else { return };
-        let known = &self.group.facts;
+        let Some(topology) = self.group.own.topology.clone() else { return };
+        let known = &self.group;
         let next = StreamsGroupValue {
-            epoch: known.epoch,
+            epoch: known.epoch.saturating_add(1),
             metadata_hash: hash_topics(&topics(&topology), self.context.image),
             validated_topology_epoch: if fitted.is_ready() { topology.epoch } else { -1 },
             assignment_configs: self.assignment_configs(),
         };
-        if has_changed || next != *known {
-            let epoch = known.epoch.saturating_add(1);
-            self.write(GroupRecord::StreamsGroup(self.id.clone(), Some(StreamsGroupValue { epoch, ..next })));
+        let differs = next.metadata_hash != known.metadata_hash
+            || next.validated_topology_epoch != known.own.validated_topology_epoch
+            || next.assignment_configs != known.own.assignment_configs;
+        if has_changed || differs {
+            self.write(GroupRecord::StreamsGroup(self.id.clone(), Some(next)));
         }
     }
 
     /// True if the group has a new epoch, and its targets have to wait.
     fn is_waiting(&self) -> bool {
         let (group, interval_ms) = (&self.group, self.settings.streams_assignment_interval_ms);
-        group.facts.epoch > group.assignment_epoch
-            && (group.soft.is_delayed || self.is_early(group.assigned_ms, interval_ms))
+        group.epoch > group.assignment_epoch && (group.own.soft.is_delayed || !self.is_assignment_due(interval_ms))
     }
 
     /// Computes the targets of all members if the group has a new epoch.
     pub(super) fn assign(&mut self, fitted: &FittedTopology) {
-        if self.group.facts.epoch <= self.group.assignment_epoch || self.is_waiting() {
+        if self.group.epoch <= self.group.assignment_epoch || self.is_waiting() {
             return;
         }
         let group = &self.group;
         let input = |(member_id, member): (&MemberId, &StreamsMember)| StreamsAssignorMember {
             process: member.facts.process_id.clone(),
             before: member.progress.assigned.clone(),
-            offsets: group.soft.offsets.get(member_id).map_or_else(BTreeMap::new, |offsets| (**offsets).clone()),
+            offsets: group.own.soft.offsets.get(member_id).map_or_else(BTreeMap::new, |offsets| (**offsets).clone()),
         };
         let members: Vec<StreamsAssignorMember> = group.members.iter().map(input).collect();
         let standbys = usize::try_from(self.settings.streams_num_standby_replicas).unwrap_or(0);
@@ -277,20 +222,13 @@ impl StreamsUpdate<'_> {
             true => sticky(&members, fitted, standbys),
             false => vec![Tasks::default(); members.len()],
         };
-        let member_ids: Vec<MemberId> = group.members.keys().cloned().collect();
-        for (member_id, target) in member_ids.iter().zip(targets) {
-            if self.group.targets.get(member_id).is_none_or(|before| **before != target) {
-                self.write(GroupRecord::StreamsTarget(self.key(member_id), Some(target.to_target())));
-            }
-        }
-        let value = TargetEpochValue { epoch: self.group.facts.epoch, assigned_ms: self.context.now };
-        self.write(GroupRecord::StreamsTargetEpoch(self.id.clone(), Some(value)));
+        self.set_targets(targets);
     }
 
     /// Takes a member one step towards its target. True if its tasks have changed.
     fn reconcile(&mut self, member_id: &MemberId, owned: Option<&Tasks>) -> bool {
         let Some(member) = self.group.members.get(member_id).cloned() else { return false };
-        let target = self.group.targets.get(member_id).cloned().unwrap_or_default();
+        let target = self.group.target(member_id);
         let others = || self.group.members.iter().filter(|(id, _)| *id != member_id).map(|(_, other)| other);
         let is_active_elsewhere = |task: &TaskId| others().any(|other| other.progress.is_active(task));
         let is_in_process = |task: &TaskId| {
@@ -301,14 +239,7 @@ impl StreamsUpdate<'_> {
         let (is_active_elsewhere, is_in_process) = (&is_active_elsewhere, &is_in_process);
         let step = TaskStep { epoch, target: &target, owned, is_active_elsewhere, is_in_process };
         let Some(progress) = step.of(&member.progress) else { return false };
-        self.write(GroupRecord::StreamsAssignment(self.key(member_id), Some(progress.to_value())));
-        let timer = GroupTimer::Revocation(self.id.clone(), member_id.clone());
-        if progress.state == TaskProgress::Unrevoked {
-            let deadline = after(self.context.now, member.facts.rebalance_timeout_ms);
-            self.timers.push(TimerChange::Set(timer, deadline));
-        } else if member.progress.state == TaskProgress::Unrevoked {
-            self.timers.push(TimerChange::Cancel(timer));
-        }
+        self.advance(member_id, &progress);
         let has_moved = progress.assigned != member.progress.assigned;
         self.note_endpoint(has_moved && member.facts.endpoint.0.is_some());
         has_moved
@@ -316,13 +247,14 @@ impl StreamsUpdate<'_> {
 
     fn statuses(&self, member: &StreamsMember, fitted: &FittedTopology) -> Vec<StatusDetail> {
         let mut statuses = Vec::new();
-        let (own, known) = (member.facts.topology_epoch, self.group.topology.as_ref().map_or(0, |known| known.epoch));
+        let (own, known) =
+            (member.facts.topology_epoch, self.group.own.topology.as_ref().map_or(0, |known| known.epoch));
         if own < known {
             let detail = format!("The member's topology epoch {own} is behind the group's topology epoch {known}.");
             statuses.push((StreamsStatus::StaleTopology, detail));
         }
         statuses.extend(fitted.problem.clone());
-        if let Some(member_id) = &self.group.soft.shutdown_by {
+        if let Some(member_id) = &self.group.own.soft.shutdown_by {
             let detail = format!(
                 "Streams group member {member_id} encountered a fatal error and requested a shutdown for the entire \
                  application."
@@ -330,7 +262,7 @@ impl StreamsUpdate<'_> {
             statuses.push((StreamsStatus::ShutdownApplication, detail));
         }
         if self.is_waiting() {
-            let why = if self.group.soft.is_delayed { "initial rebalance delay" } else { "assignment interval" };
+            let why = if self.group.own.soft.is_delayed { "initial rebalance delay" } else { "assignment interval" };
             statuses
                 .push((StreamsStatus::AssignmentDelayed, format!("Assignment delayed due to the configured {why}.")));
         }

@@ -2,21 +2,17 @@
 
 use std::sync::Arc;
 
+use super::StreamsUpdate;
 use super::member::{StreamsProgress, TaskProgress};
+use super::messages::{StreamsGroupHeartbeat, StreamsMemberAlive};
+use super::tasks::Tasks;
 use super::topology::FittedTopology;
-use super::{GroupRecord, StreamsGroupHeartbeat, StreamsMemberAlive, StreamsUpdate, Tasks};
-use crate::group::consumer::record::TargetEpochValue;
-use crate::group::modern::{is_blank, unknown_instance};
-use crate::group::requests::{GroupId, GroupTimer, InstanceId, MemberId};
+use crate::group::modern::{LEAVING, LEAVING_STATIC, is_blank};
+use crate::group::requests::{GroupTimer, MemberId};
 use crate::message::STRING_BYTES_MAX;
 use crate::shard::TimerChange;
 use ottla_base::error::{ApiError, ErrorCode};
 use ottla_base::ids::{check_topic_name, internal_topics};
-
-/// The epoch of a member that leaves for good.
-const LEAVING: i32 = -1;
-/// The epoch of a static member that left and will come back.
-const LEAVING_STATIC: i32 = -2;
 
 fn invalid(message: impl Into<String>) -> ApiError {
     ApiError::new(ErrorCode::InvalidRequest, message)
@@ -88,24 +84,22 @@ impl StreamsUpdate<'_> {
         if request.epoch < 0 {
             return self.leave(request);
         }
-        let most = self.context.config.broker().group_streams_max_size;
-        let is_in = self.group.members.contains_key(&request.member_id)
-            || request.instance_id.as_ref().is_some_and(|instance| self.group.instances.contains_key(instance));
-        if !is_in && self.group.members.len() >= usize::try_from(most).unwrap_or(0) {
-            let message = format!("The streams group has reached its maximum capacity of {most} members.");
-            return Err(ApiError::new(ErrorCode::GroupMaxSizeReached, message));
-        }
-        match &request.instance_id {
-            Some(instance) => self.check_static(request, instance)?,
-            None if request.epoch == 0 => {}
-            None => self.check_epoch(request)?,
+        let (member_id, instance) = (&request.member_id, request.instance_id.as_ref());
+        self.check_size(member_id, instance, self.context.config.broker().group_streams_max_size)?;
+        if request.epoch == 0 {
+            self.take_over(member_id, instance, |before| {
+                let inherited = || StreamsProgress { epoch: 0, previous_epoch: 0, ..(*before.progress).clone() };
+                (before.progress.epoch == LEAVING_STATIC).then(inherited)
+            })?;
+        } else {
+            self.check_instance(member_id, instance)?;
+            self.check_epoch(request)?;
         }
         self.heartbeat(request)
     }
 
     fn check_epoch(&self, request: &StreamsGroupHeartbeat) -> Result<(), ApiError> {
-        let member = self.group.members.get(&request.member_id);
-        let progress = &member.ok_or_else(|| self.unknown_member(&request.member_id))?.progress;
+        let progress = &self.known_member(&request.member_id)?.progress;
         let is_had = |owned: &Tasks| owned.is_within(&progress.assigned);
         let missed_answer = request.epoch == progress.previous_epoch && request.owned.as_ref().is_some_and(is_had);
         // What a newer version wrote is given up by a member that has nothing.
@@ -113,58 +107,18 @@ impl StreamsUpdate<'_> {
         if is_known && (request.epoch == progress.epoch || missed_answer) {
             return Ok(());
         }
-        let differs = if request.epoch > progress.epoch { "greater" } else { "smaller" };
-        let message = format!(
-            "The streams group member has a {differs} member epoch ({}) than the one known by the group coordinator \
-             ({}). The member must abandon all its partitions and rejoin.",
-            request.epoch, progress.epoch
-        );
-        Err(ApiError::new(ErrorCode::FencedMemberEpoch, message))
-    }
-
-    /// Checks a static member; one that joins under a new member id takes over the place of its instance.
-    fn check_static(&mut self, request: &StreamsGroupHeartbeat, instance: &InstanceId) -> Result<(), ApiError> {
-        let joins = request.epoch == 0;
-        let Some(owner) = self.group.instances.get(instance).cloned() else {
-            return if joins { Ok(()) } else { Err(unknown_instance(instance)) };
-        };
-        if !joins {
-            self.check_owner(instance, &owner, &request.member_id)?;
-            return self.check_epoch(request);
-        }
-        let before = self.group.member(&owner)?.clone();
-        if before.progress.epoch != LEAVING_STATIC {
-            let message = format!(
-                "Static member {} with instance id {instance} cannot join the group because the instance id is owned by \
-                 {owner} member.",
-                request.member_id
-            );
-            return Err(ApiError::new(ErrorCode::UnreleasedInstanceId, message));
-        }
-        let (new_id, target) = (&request.member_id, self.group.targets.get(&owner).cloned().unwrap_or_default());
-        self.remove_member(&owner);
-        self.write(GroupRecord::StreamsMember(self.key(new_id), Some((*before.facts).clone())));
-        self.write(GroupRecord::StreamsTarget(self.key(new_id), Some(target.to_target())));
-        let progress = StreamsProgress { epoch: 0, previous_epoch: 0, ..(*before.progress).clone() };
-        self.write(GroupRecord::StreamsAssignment(self.key(new_id), Some(progress.to_value())));
-        Ok(())
+        Err(Self::fenced(request.epoch, progress.epoch, ""))
     }
 
     fn leave(&mut self, request: &StreamsGroupHeartbeat) -> Result<StreamsMemberAlive, ApiError> {
-        let member_id = match &request.instance_id {
-            Some(instance) => {
-                let owner = self.group.instances.get(instance).ok_or_else(|| unknown_instance(instance))?.clone();
-                self.check_owner(instance, &owner, &request.member_id)?;
-                owner
-            }
-            None => request.member_id.clone(),
-        };
-        let member = self.group.members.get(&member_id).ok_or_else(|| self.unknown_member(&member_id))?.clone();
+        let member_id = request.member_id.clone();
+        self.check_instance(&member_id, request.instance_id.as_ref())?;
+        let member = self.known_member(&member_id)?.clone();
         if request.shuts_down {
-            (self.group.soft.shutdown_by, self.has_changed) = (Some(member_id.clone()), true);
+            (self.group.own.soft.shutdown_by, self.has_changed) = (Some(member_id.clone()), true);
         }
         if request.epoch == LEAVING {
-            self.fence_members(std::slice::from_ref(&member_id));
+            self.fence_member(&member_id);
         } else {
             // Its session runs on, and its tasks wait for it.
             let assigned = member.progress.assigned.clone();
@@ -176,7 +130,7 @@ impl StreamsUpdate<'_> {
                 epochs,
                 ..StreamsProgress::joining()
             };
-            self.write(GroupRecord::StreamsAssignment(self.key(&member_id), Some(left.to_value())));
+            self.set_progress(&member_id, &left);
         }
         Ok(StreamsMemberAlive {
             member_id,
@@ -192,51 +146,29 @@ impl StreamsUpdate<'_> {
         })
     }
 
-    fn remove_member(&mut self, member_id: &MemberId) {
-        self.write(GroupRecord::StreamsAssignment(self.key(member_id), None));
-        self.write(GroupRecord::StreamsTarget(self.key(member_id), None));
-        self.write(GroupRecord::StreamsMember(self.key(member_id), None));
-        let timers: [fn(GroupId, MemberId) -> GroupTimer; 2] = [GroupTimer::Session, GroupTimer::Revocation];
-        self.timers.extend(timers.map(|timer| TimerChange::Cancel(timer(self.id.clone(), member_id.clone()))));
-        self.group.soft.offsets.remove(member_id);
-    }
-
-    /// Takes members out for good: the others get their tasks.
-    pub(super) fn fence_members(&mut self, member_ids: &[MemberId]) {
-        member_ids.iter().for_each(|member_id| self.remove_member(member_id));
-        if self.records.is_empty() {
-            return;
-        }
-        self.group.soft.endpoint_epoch += 1;
+    /// Takes a member out for good: the others get its tasks.
+    fn fence_member(&mut self, member_id: &MemberId) {
+        self.remove_member(member_id);
+        self.group.own.soft.endpoint_epoch += 1;
         // It was fitted when the first member joined; if the topics have changed since, the next heartbeat says how.
         let fitted = self.fit_topology().unwrap_or_else(|_| Arc::new(FittedTopology::default()));
         self.raise_epoch(true, &fitted);
         if self.group.members.is_empty() {
-            (self.group.soft.shutdown_by, self.group.soft.is_delayed) = (None, false);
+            (self.group.own.soft.shutdown_by, self.group.own.soft.is_delayed) = (None, false);
             self.timers.push(TimerChange::Cancel(GroupTimer::InitialDelay(self.id.clone())));
-            // The next first member need not wait for the interval.
-            let value = TargetEpochValue { epoch: self.group.epoch(), assigned_ms: 0 };
-            self.write(GroupRecord::StreamsTargetEpoch(self.id.clone(), Some(value)));
         }
+        self.reset_interval_if_empty();
     }
 
     /// A session, the time to give tasks back, or the initial delay has ended.
     pub(super) fn expire(&mut self, timer: &GroupTimer) {
-        match timer {
-            GroupTimer::InitialDelay(_) => {
-                (self.group.soft.is_delayed, self.has_changed) = (false, true);
-                if let Ok(fitted) = self.fit_topology() {
-                    self.assign(&fitted);
-                }
+        if let GroupTimer::InitialDelay(_) = timer {
+            (self.group.own.soft.is_delayed, self.has_changed) = (false, true);
+            if let Ok(fitted) = self.fit_topology() {
+                self.assign(&fitted);
             }
-            GroupTimer::Session(_, member_id) | GroupTimer::Revocation(_, member_id) => {
-                let Some(member) = self.group.members.get(member_id) else { return };
-                let is_late = member.progress.state == TaskProgress::Unrevoked;
-                if is_late || matches!(timer, GroupTimer::Session(..)) {
-                    self.fence_members(std::slice::from_ref(member_id));
-                }
-            }
-            _ => {}
+        } else if let Some(member_id) = self.expired_member(timer) {
+            self.fence_member(&member_id);
         }
     }
 }

@@ -1,9 +1,11 @@
 //! The requests to streams groups, as the shard decides them (pure).
 
-use super::{StreamsGroup, StreamsGroupHeartbeat, StreamsUpdate};
-use crate::group::modern::{change, not_found};
+use super::messages::StreamsGroupHeartbeat;
+use super::{StreamsGroup, StreamsUpdate};
+use crate::group::decisions::{change, not_found};
 use crate::group::record::GroupRecord;
-use crate::group::requests::{GroupAnswer, GroupId, GroupTimer};
+use crate::group::requests::{GroupId, GroupTimer};
+use crate::group::table::GroupAnswer;
 use crate::group::types::Group;
 use crate::group::{GroupEntry, GroupShard};
 use crate::shard::{Decision, DecisionContext, RequestId};

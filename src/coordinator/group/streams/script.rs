@@ -9,10 +9,11 @@
 
 use std::fmt::Write as _;
 
+use super::messages::{DescribeStreamsGroup, StreamsGroupHeartbeat};
 use super::record::{InternalTopicValue, SubtopologyValue, TopologyValue};
-use super::{DescribeStreamsGroup, StreamsGroupHeartbeat, TaskId, Tasks};
+use super::tasks::{TaskId, Tasks};
 use crate::group::record::GroupRecord;
-use crate::group::requests::{GroupAnswer, GroupRequest};
+use crate::group::table::{GroupAnswer, GroupRequest};
 use crate::script_lines::{ScriptLine, duration};
 
 fn internal(name: &str) -> Vec<InternalTopicValue> {

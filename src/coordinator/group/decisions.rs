@@ -1,0 +1,73 @@
+//! How the update of one group becomes a decision of its shard (pure).
+
+use super::GroupShard;
+use super::modern::update::ModernUpdate;
+use super::modern::{GroupKind, ModernGroup};
+use super::requests::{GroupId, GroupState};
+use super::table::GroupAnswer;
+use super::types::Group;
+use super::update::ClassicUpdate;
+use crate::shard::{Decision, RequestId};
+use ottla_base::error::{ApiError, ErrorCode};
+
+/// The next state of one group.
+pub struct SoftGroup {
+    pub(super) id: GroupId,
+    /// Its state before.
+    pub(super) was: GroupState,
+    pub(super) group: Group,
+}
+
+impl ClassicUpdate {
+    pub(super) fn into_decision(self) -> Decision<GroupShard> {
+        let next = Some(SoftGroup { id: self.id, was: self.was, group: Group::Classic(self.group) });
+        Decision { records: self.records, next, answers: self.answers, timers: self.timers, ..Decision::nothing() }
+    }
+}
+
+impl<K: GroupKind> ModernUpdate<'_, K>
+where
+    Group: From<ModernGroup<K>>,
+{
+    pub(super) fn into_decision(mut self) -> Decision<GroupShard> {
+        let next = match self.downgraded {
+            Some(classic) => {
+                self.records.extend(classic.records);
+                self.answers.extend(classic.answers);
+                self.timers.extend(classic.timers);
+                Some(Group::Classic(classic.group))
+            }
+            None => (self.has_changed || !self.records.is_empty()).then(|| Group::from(self.group)),
+        };
+        let next = next.map(|group| SoftGroup { id: self.id, was: self.was.unwrap_or_else(|| group.state()), group });
+        Decision { records: self.records, next, answers: self.answers, timers: self.timers, ..Decision::nothing() }
+    }
+
+    /// Answers one request, and takes the changes into effect.
+    pub(super) fn answer(mut self, id: RequestId, answer: Result<GroupAnswer, ErrorCode>) -> Decision<GroupShard> {
+        self.answers.push((id, answer));
+        self.into_decision()
+    }
+}
+
+/// Decides a change of a group. If it is refused, nothing of it is left.
+pub(super) fn change<'a, K: GroupKind, T>(
+    update: Result<ModernUpdate<'a, K>, ApiError>,
+    id: RequestId,
+    change: impl FnOnce(&mut ModernUpdate<'a, K>) -> Result<T, ApiError>,
+    answer: fn(Result<T, ApiError>) -> GroupAnswer,
+) -> Decision<GroupShard>
+where
+    Group: From<ModernGroup<K>>,
+{
+    let changed = update.and_then(|mut update| change(&mut update).map(|outcome| (update, outcome)));
+    match changed {
+        Ok((update, outcome)) => update.answer(id, Ok(answer(Ok(outcome)))),
+        Err(refused) => Decision::answer(id, answer(Err(refused))),
+    }
+}
+
+/// The error of a group that is not there, or is of another type.
+pub(super) fn not_found(message: String) -> ApiError {
+    ApiError::new(ErrorCode::GroupIdNotFound, message)
+}

@@ -1,0 +1,34 @@
+//! Every request to a group shard, with the type of its answer.
+
+use super::consumer::messages::*;
+use super::requests::*;
+use super::share::messages::*;
+use super::streams::messages::*;
+use crate::requests::typed_requests;
+use ottla_base::error::ApiError;
+
+typed_requests! {
+    GroupRequest, GroupAnswer;
+    JoinGroup -> Result<Joined, JoinRefused>;
+    SyncGroup -> Synced;
+    GroupHeartbeat -> ();
+    LeaveGroup -> Vec<Left>;
+    CommitOffsets -> Vec<TopicOutcome>;
+    FetchOffsets -> Vec<FetchedTopic>;
+    DescribeGroup -> Result<GroupDescription, ApiError>;
+    ListGroups -> Vec<ListedGroup>;
+    DeleteGroup -> ();
+    DeleteOffsets -> Vec<TopicOutcome>;
+    SummarizeGroups -> Vec<GroupSummary>;
+    DeleteTopicOffsets -> TopicOffsetsDeleted;
+    ConsumerGroupHeartbeat -> Result<MemberAlive, ApiError>;
+    DescribeConsumerGroup -> Result<ConsumerGroupDescription, ApiError>;
+    ShareGroupHeartbeat -> Result<ShareMemberAlive, ApiError>;
+    DescribeShareGroup -> Result<ShareGroupDescription, ApiError>;
+    ListSharedPartitions -> Vec<SharedPartition>;
+    SharedPartitionsChanged -> ();
+    SetShareOffsets -> Result<ShareInitialization, ApiError>;
+    BeginShareDeletion -> Result<ShareDeletion, ApiError>;
+    StreamsGroupHeartbeat -> Result<StreamsMemberAlive, ApiError>;
+    DescribeStreamsGroup -> Result<StreamsGroupDescription, ApiError>;
+}
