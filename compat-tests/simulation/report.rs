@@ -53,8 +53,8 @@ impl fmt::Display for BrokenInvariant {
         let BrokenInvariant { test, seed, message, last_lines } = self;
         write!(
             f,
-            "{last_lines}seed {seed}: {message}\nonce more, with the whole trace:\n  OTTLA_SEED={seed} cargo test \
-             --release --test simulation {test} -- --nocapture"
+            "{last_lines}seed {seed}: {message}\nonce more, with the whole trace:\n  OTTLA_SEED={seed} cargo \
+             optimised-test -p ottla --test simulation {test} -- --nocapture"
         )
     }
 }

@@ -180,7 +180,8 @@ macro_rules! settings {
 
         impl $settings {
             /// Reads every field from what `text_of` says of its key; a text that does not parse counts as absent.
-            pub(crate) fn read(text_of: &dyn Fn(&str) -> Option<String>) -> $settings {
+            #[doc(hidden)]
+            pub fn read(text_of: &dyn Fn(&str) -> Option<String>) -> $settings {
                 $settings { $($($field: typed($name, text_of($name), default_of!($default)),)*)* }
             }
         }

@@ -400,6 +400,11 @@ impl Collector {
         if let Ok(open) = std::fs::read_dir("/proc/self/fd") {
             set(&table::OPEN_FILES, &[], open.count() as f64);
         }
+        let limits = std::fs::read_to_string("/proc/self/limits").unwrap_or_default();
+        let soft_limit = limits.lines().find_map(|line| line.strip_prefix("Max open files")?.split_whitespace().next());
+        if let Some(limit) = soft_limit.and_then(|limit| limit.parse().ok()) {
+            set(&table::OPEN_FILES_MAX, &[], limit);
+        }
     }
 }
 

@@ -12,13 +12,13 @@ use super::directory;
 use ottla_base::env::Env;
 use ottla_base::ids::{BrokerId, KafkaUuid, PartitionIndex, TopicId};
 use ottla_metadata::{
-    self, ClusterImage, Member, MemberEndpoint, MetaStore, Recovery, RocksMetaStore, StoredMetadata, StoredPayload,
-    SurvivingCopy, VoterId,
+    ClusterImage, Member, MemberEndpoint, MetaStore, Recovery, StoredMetadata, StoredPayload, SurvivingCopy, VoterId,
 };
 use ottla_peer::Address;
 use ottla_storage::dirs::{DataDir, DirOptions, Identity, LockedDir};
 use ottla_storage::engine::{EngineOptions, VALUE_FILE_BYTES_MAX};
 use ottla_storage::findings::Severity;
+use ottla_storage::meta_store::RocksMetaStore;
 use ottla_storage::survey::Survey;
 
 /// Most topics that one line of the plan names.
@@ -170,7 +170,7 @@ impl Rescue {
                 fs::rename(&folder, &aside).map_err(failed)?;
             }
             home.create_folders(&["metadata"]).map_err(|refused| refused.why())?;
-            metadata::write_joining(&RocksMetaStore::open(&folder).map_err(failed)?).map_err(failed)?;
+            ottla_metadata::write_joining(&RocksMetaStore::open(&folder).map_err(failed)?).map_err(failed)?;
             return self.finish();
         }
         let image = self.recovery.image(&self.stored.image)?;
@@ -178,7 +178,7 @@ impl Rescue {
         progress(&format!("copying the metadata to {}", aside.display()));
         store.back_up(&aside).map_err(failed)?;
         progress("writing the new metadata");
-        metadata::write_only_voter(&store, &image, self.voter()).map_err(failed)?;
+        ottla_metadata::write_only_voter(&store, &image, self.voter()).map_err(failed)?;
         let in_sync = self.recovery.partitions(&self.stored.image, SurvivingCopy::InSync).into_iter().collect();
         for directory in self.directories.iter().filter(|directory| directory.path.join("records").is_dir()) {
             progress(&format!("raising the high watermarks in {}", directory.path.display()));

@@ -30,7 +30,7 @@ use self::log_move::LogMove;
 use super::active_producer::ActiveProducer;
 use super::replicas::Replicas;
 use super::replication::ReplicationContext;
-use super::verifications::{Verifications, Verified};
+use super::verifications::Verifications;
 use super::waiters::Waiters;
 use ottla_base::env::Env;
 use ottla_base::error::ErrorCode;
@@ -38,6 +38,7 @@ use ottla_base::ids::{
     BrokerId, KafkaUuid, LeaderEpoch, Offset, PartitionIndex, ProducerIdentity, TopicId, TopicIdPartition, TopicName,
 };
 use ottla_base::sabotage;
+use ottla_base::verified::Verified;
 use ottla_config::TopicSettings;
 use ottla_storage::engine::StorageFailure;
 use ottla_storage::log::PartitionLog;

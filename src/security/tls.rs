@@ -27,7 +27,7 @@ use super::stores::TlsIdentity;
 use super::trust::{OtherSide, Trust, first_warning};
 use ottla_base::env::Duplex;
 pub use ottla_config::ClientCertificates;
-use record_stream::RecordStream;
+use record_stream::{Decrypted, RecordStream};
 use verifier::{ClientVerifier, ServerVerifier};
 
 /// The first byte of a TLS handshake.
@@ -290,7 +290,7 @@ impl TlsServer {
                 Some(name.ok_or_else(|| format!("no rule of ssl.principal.mapping.rules fits {full:?}"))?)
             }
         };
-        Ok(Some((Box::new(stream), name)))
+        Ok(Some((Box::new(Decrypted(stream)), name)))
     }
 }
 
@@ -323,6 +323,6 @@ impl TlsClient {
         let name = ServerName::try_from(host.to_owned()).map_err(io::Error::other)?;
         let connector = TlsConnector::from(Arc::clone(&self.0.load().config));
         let stream = RecordStream::new(&[], stream);
-        Ok(Box::new(connector.connect(name, stream).await?))
+        Ok(Box::new(Decrypted(connector.connect(name, stream).await?)))
     }
 }

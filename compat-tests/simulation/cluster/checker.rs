@@ -1,9 +1,9 @@
 //! Checks the state of all nodes from outside, between two steps of the simulation, and knows nothing of the workload.
 //!
-//! Invariants checked (docs/simulation.md lists them by these names): nodes agree on the metadata (I23), and partitions
-//! in it are sound (I12 to I14); one leader per epoch, in one life (I1, I18); what any replica ever counted as
-//! committed is on every member of the ISR and the ELR, on stable storage (I5 to I8), the same bytes everywhere (I4),
-//! and is never truncated or lost, not by a crash either (I10, I16, I17).
+//! Invariants checked (docs/simulation.md lists all): nodes agree on the metadata, and partitions in it are sound; a
+//! partition has one leader per epoch, in one run of one node; what any replica ever counted as committed is on every
+//! member of the ISR and the ELR, on stable storage, the same bytes everywhere, and is never truncated or lost, not by
+//! a crash either.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::{Arc, Weak};
@@ -299,7 +299,7 @@ impl ClusterChecker {
         Ok(())
     }
 
-    /// A producer with acks=all was told that everything below `end` is safe (I9).
+    /// A producer with acks=all was told that everything below `end` is safe.
     pub fn acknowledged(&mut self, cluster: &Cluster, tp: TopicPartition, end: i64) -> Verdict {
         let Some(topic) = self.newest.topics.by_name(tp.0).cloned() else { return Ok(()) };
         let id = TopicIdPartition { topic: topic.id, partition: tp.1 };
@@ -359,7 +359,7 @@ impl ClusterChecker {
         Ok(())
     }
 
-    /// Whether the cluster is at full strength, or why not (L1).
+    /// Whether the cluster is at full strength, or why not.
     pub fn settled(&self, cluster: &Cluster) -> Verdict {
         for node in &cluster.nodes {
             ensure(node.is_ready(), || format!("{} is not part of the cluster", node.name()))?;
@@ -427,7 +427,7 @@ impl ClusterChecker {
     }
 }
 
-/// A replica knows of every producer in its log what it wrote last in its epoch (I19). The marker of a transaction may
+/// A replica knows of every producer in its log what it wrote last in its epoch. The marker of a transaction may
 /// begin a new one.
 fn check_producers(partition: &Partition, batches: &[Bytes]) -> Verdict {
     let (mut last, mut epochs): (BTreeMap<i64, i64>, BTreeMap<i64, i64>) = Default::default();
@@ -615,7 +615,7 @@ fn settled(cluster: &Cluster, id: TopicIdPartition, registration: &PartitionRegi
     Ok(())
 }
 
-/// What must hold of metadata, and of any step from one to a later one (I12 to I14).
+/// What must hold of metadata, and of any step from one to a later one.
 fn check_step((min_isr, is_quiet): (usize, bool), before: &ClusterImage, after: &ClusterImage) -> Verdict {
     for topic in after.topics.iter() {
         let earlier = before.topics.by_id(topic.id);

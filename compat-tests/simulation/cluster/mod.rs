@@ -37,7 +37,7 @@ use plan::{Fault, HOSTS, Plan, Target};
 
 /// The clients must have come to their end this long after the load.
 pub const DRAIN_MS: u64 = 60_000;
-/// The cluster must be at full strength this long after the last fault (L1).
+/// The cluster must be at full strength this long after the last fault.
 const HEAL_MS: u64 = 60_000;
 /// All nodes, told to stop at once, must have done so after this long.
 const STOP_MS: u64 = 10_000;

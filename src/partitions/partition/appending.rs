@@ -12,11 +12,11 @@ use bytes::Bytes;
 
 use super::topic_settings::{chunk_span, produce_rules};
 use super::{Core, Partition, Role};
-use crate::verifications::Verified;
 use crate::waiters::OffsetWait;
 use ottla_base::error::ErrorCode;
 use ottla_base::ids::{LeaderEpoch, Offset, WallMillis};
 use ottla_base::sabotage;
+use ottla_base::verified::Verified;
 use ottla_config::CompressionType;
 use ottla_records::compression::DECODED_BYTES_MAX;
 use ottla_records::restored::RestoredBatch;

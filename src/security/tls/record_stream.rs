@@ -66,19 +66,54 @@ impl PartialRecord {
     }
 }
 
+/// The stream above TLS, of a server or a client.
+pub(super) struct Decrypted<S>(pub(super) S);
+
 /// A record is longer than its plaintext, so a mark for so much plaintext is never too high.
-impl Duplex for server::TlsStream<RecordStream> {
+impl Duplex for Decrypted<server::TlsStream<RecordStream>> {
     fn set_low_water_mark(&self, bytes: usize) -> io::Result<()> {
-        self.get_ref().0.stream.set_low_water_mark(bytes)
+        self.0.get_ref().0.stream.set_low_water_mark(bytes)
     }
 
     fn withheld_bytes(&self) -> usize {
-        let RecordStream { ahead, record, .. } = self.get_ref().0;
+        let RecordStream { ahead, record, .. } = self.0.get_ref().0;
         ahead.len() + record.taken
     }
 }
 
-impl Duplex for client::TlsStream<RecordStream> {}
+impl Duplex for Decrypted<client::TlsStream<RecordStream>> {}
+
+impl<S: AsyncRead + Unpin> AsyncRead for Decrypted<S> {
+    fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.0).poll_read(cx, buf)
+    }
+}
+
+impl<S: AsyncWrite + Unpin> AsyncWrite for Decrypted<S> {
+    fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
+        Pin::new(&mut self.0).poll_write(cx, bytes)
+    }
+
+    fn poll_write_vectored(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        slices: &[IoSlice<'_>],
+    ) -> Poll<io::Result<usize>> {
+        Pin::new(&mut self.0).poll_write_vectored(cx, slices)
+    }
+
+    fn is_write_vectored(&self) -> bool {
+        self.0.is_write_vectored()
+    }
+
+    fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.0).poll_flush(cx)
+    }
+
+    fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.0).poll_shutdown(cx)
+    }
+}
 
 impl AsyncRead for RecordStream {
     fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {

@@ -11,7 +11,7 @@ use std::collections::{BTreeMap, BTreeSet, BinaryHeap};
 use std::sync::Arc;
 
 use crate::group::partitions::PartitionSet;
-use crate::group::requests::{InstanceId, MemberId};
+use crate::group::requests::InstanceId;
 use ottla_base::ids::{PartitionIndex, TopicId, TopicIdPartition};
 
 /// Rounds in which members with different subscriptions are balanced.
@@ -20,7 +20,6 @@ const BALANCE_ROUNDS: usize = 16;
 /// A member as an assignor sees it.
 #[derive(Clone, Debug)]
 pub struct AssignorMember {
-    pub member_id: MemberId,
     pub instance_id: Option<InstanceId>,
     /// The topics that it subscribes to and that exist.
     pub topics: Arc<BTreeSet<TopicId>>,
@@ -198,7 +197,6 @@ mod tests {
 
     fn members(subscriptions: &[&[u128]], before: &[PartitionSet]) -> Vec<AssignorMember> {
         let member = |(index, topics): (usize, &&[u128])| AssignorMember {
-            member_id: format!("m{index:02}").into(),
             instance_id: None,
             topics: Arc::new(topics.iter().copied().map(KafkaUuid).collect()),
             before: Arc::new(before.get(index).cloned().unwrap_or_default()),

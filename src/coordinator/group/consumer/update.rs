@@ -82,7 +82,6 @@ impl ConsumerUpdate<'_> {
                 Arc::new(sized.collect())
             });
             members.push(AssignorMember {
-                member_id: member_id.clone(),
                 instance_id: facts.instance_id.clone(),
                 topics: topics.clone(),
                 before: self.group.target(member_id),

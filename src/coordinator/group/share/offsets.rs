@@ -7,7 +7,7 @@
 //! Invariant: a step at the share coordinator is written here before it is asked for, and again when it has answered.
 //! So a step that a failure interrupts is seen and repeated.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use super::messages::{
     SetShareOffsets, ShareDeletion, ShareGroupDescription, ShareInitialization, ShareMemberDescription,

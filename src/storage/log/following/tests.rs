@@ -298,7 +298,7 @@ async fn run(steps: &[Step], place: Place) -> String {
                         (producer, Some(marker)) => marker.batch(producer as i64, 0, source.made),
                         (producer, None) => source.batch(producer, records),
                     };
-                    let batch = records::stamp(batch, model.end + gap, epoch, Timestamps::Keep);
+                    let batch = ottla_records::stamp(batch, model.end + gap, epoch, Timestamps::Keep);
                     model.append(batch.clone());
                     batches.push(batch);
                 }
@@ -309,7 +309,7 @@ async fn run(steps: &[Step], place: Place) -> String {
                 if let Some(marker) = marker {
                     rig.end(epoch, producer as i64, marker).await;
                     let batch = marker.batch(producer as i64, 0, 0);
-                    model.append(records::stamp(batch, model.end, epoch, Timestamps::Keep));
+                    model.append(ottla_records::stamp(batch, model.end, epoch, Timestamps::Keep));
                     model.check(&rig);
                     continue;
                 }
@@ -318,7 +318,7 @@ async fn run(steps: &[Step], place: Place) -> String {
                 let header = BatchHeader::parse(&batch).unwrap();
                 if rig.log.producers().check(&header, AppendOrigin::Client).is_ok() {
                     rig.lead(epoch, batch.clone()).await;
-                    model.append(records::stamp(batch, model.end, epoch, Timestamps::Keep));
+                    model.append(ottla_records::stamp(batch, model.end, epoch, Timestamps::Keep));
                 }
             }
             Step::NewEpoch => epoch += 1,
@@ -367,7 +367,7 @@ proptest! {
 fn batch(base: Offset, epoch: LeaderEpoch, records: usize) -> Bytes {
     let mut builder = BatchBuilder::new(0);
     (0..records).for_each(|_| builder.push(0, None, Some(b"v"), &[]));
-    records::stamp(builder.build(), base, epoch, Timestamps::Keep)
+    ottla_records::stamp(builder.build(), base, epoch, Timestamps::Keep)
 }
 
 fn refused(batches: &[Bytes], epoch: LeaderEpoch) -> String {
@@ -429,7 +429,7 @@ async fn producers_have_the_timestamp_of_their_last_batch_on_every_replica() {
     let (mut leader, mut follower) =
         (Rig::new(Place::Memory(MemoryDisk::new())).await, Rig::new(Place::Memory(MemoryDisk::new())).await);
     leader.lead(1, sent.clone()).await;
-    follower.follow(1, vec![records::stamp(sent, 0, 1, Timestamps::Keep)]).await;
+    follower.follow(1, vec![ottla_records::stamp(sent, 0, 1, Timestamps::Keep)]).await;
     for rig in [leader, follower] {
         let known = |rig: &Rig| rig.log.producers().by_id(7).map(|producer| producer.last_timestamp);
         assert_eq!(known(&rig), Some(42));
