@@ -9,14 +9,14 @@ use std::collections::BTreeSet;
 
 use kafka_protocol::messages::incremental_alter_configs_request::AlterableConfig;
 
-use crate::Context;
-use crate::admin_log::{listed, made};
 use crate::config_changes::{broker_changes, changes, check_form};
 use crate::config_views::resource;
+use crate::context::Context;
 use crate::forward;
 use crate::forwarded_alterations::forward_alterations;
 use ottla_base::error::{ApiError, ErrorCode};
 use ottla_base::ids::{BrokerId, check_topic_name};
+use ottla_broker::admin_log::{listed, made};
 use ottla_config::{Config, DynamicScope, group_row, subscription_row, topic_row};
 use ottla_metadata::{
     Alteration, CORDONED_DIRS, ClusterImage, ResourceKind, SettingAlteration, SettingChange, SettingMap,
@@ -113,13 +113,13 @@ async fn decide(
 async fn check_stores(ctx: &Context, image: &ClusterImage, asked: &SettingAlteration) -> Result<(), ApiError> {
     let services = &ctx.services;
     let is_own = asked.kind == ResourceKind::Broker && !asked.name.is_empty() && !ctx.connection.controller;
-    if !is_own || !services.security.is_used() {
+    if !is_own || !services.logins.settings.is_used() {
         return Ok(());
     }
     let current = DynamicScope::Broker.usable(&image.settings.of(ResourceKind::Broker, &asked.name));
     let of_cluster = image.settings.of(ResourceKind::Broker, "");
     let next = services.config.load().with_dynamic(&of_cluster, &asked.alteration.applied(&current));
-    let (security, now_ms) = (services.security.clone(), services.env.wall_ms());
+    let (security, now_ms) = (services.logins.settings.clone(), services.env.wall_ms());
     let check = move || security.check_renewal(&next, &|path: &str| std::fs::read(path), now_ms);
     services.env.blocking(check).await.map_err(|why| invalid(&why))
 }

@@ -20,114 +20,32 @@ use kafka_protocol::messages::{
     ApiVersionsRequest, MetadataRequest, MetadataResponse, SaslAuthenticateRequest, SaslAuthenticateResponse,
     SaslHandshakeRequest, SaslHandshakeResponse,
 };
-use parking_lot::Mutex;
-use tokio::time::Instant;
 
 use crate::context::{Connection, Context, Services};
-use crate::dispatch::{Admitted, DispatchOutcome, admit, decode, decode_in, encode, finish, unknown_api_versions};
+use crate::dispatch::codec::{DispatchOutcome, decode, decode_in, encode, finish};
 use crate::handlers::api_versions;
-use crate::principal::Principal;
-use crate::table;
+use crate::reply::Reply;
+pub use crate::sasl_session::{Admission, SaslSession};
+use crate::sasl_session::{LoginExchange, SASL_HANDSHAKE, SaslLogin, SaslState};
+use crate::table::{self, Admitted, admit};
 use crate::translate::text;
-use crate::{Body, Reply};
 use ottla_base::env::Env;
 use ottla_base::error::ErrorCode;
-use ottla_security::Secret;
+use ottla_broker::principal::Principal;
 use ottla_security::listeners::EnabledMechanism;
 use ottla_security::sasl::{SaslExchange, SaslInput, SaslMechanism, SaslStep};
 use ottla_security::scram::ScramUser;
+use ottla_wire::reply::Body;
 use ottla_wire::reply::{Response, ResponseTo};
 use ottla_wire::{header, refusal};
 
 const METADATA: i16 = 3;
-const SASL_HANDSHAKE: i16 = 17;
 const SASL_AUTHENTICATE: i16 = 36;
-
-/// The shortest time between two logins on one connection (`Selector`).
-const LOGIN_PAUSE: Duration = Duration::from_secs(1);
-
-/// The login of one connection.
-pub struct SaslSession(Mutex<SaslState>);
-
-impl Default for SaslSession {
-    fn default() -> SaslSession {
-        SaslSession(Mutex::new(SaslState::Greeting { knows_versions: false }))
-    }
-}
-
-enum SaslState {
-    /// The client has sent nothing, or ApiVersions.
-    Greeting {
-        knows_versions: bool,
-    },
-    Exchange(Box<LoginExchange>),
-    Session(SaslLogin),
-    /// The client was refused.
-    Ended,
-}
-
-/// A login that is under way.
-struct LoginExchange {
-    exchange: SaslExchange,
-    offered: EnabledMechanism,
-    /// Tokens come in SaslAuthenticate requests; else they come bare.
-    in_requests: bool,
-    /// The login that this one renews.
-    renews: Option<SaslLogin>,
-}
-
-/// A login that counts.
-#[derive(Clone)]
-struct SaslLogin {
-    principal: Principal,
-    mechanism: SaslMechanism,
-    began: Instant,
-    ends: Option<Instant>,
-}
-
-/// What becomes of a frame.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Admission {
-    /// It is a request like any other.
-    Serve,
-    /// It is part of a login.
-    LogIn,
-    /// The login has expired: the connection closes.
-    Expired,
-}
-
-impl SaslSession {
-    /// True once the client has logged in.
-    pub fn is_open(&self) -> bool {
-        matches!(&*self.0.lock(), SaslState::Session(_))
-    }
-
-    /// What becomes of a frame with this API key.
-    pub fn admission(&self, api_key: Option<i16>, now: Instant) -> Admission {
-        let state = self.0.lock();
-        let SaslState::Session(login) = &*state else { return Admission::LogIn };
-        let Some(ends) = login.ends else { return Admission::Serve };
-        match api_key == Some(SASL_HANDSHAKE) {
-            true if now >= login.began + LOGIN_PAUSE => Admission::LogIn,
-            true => Admission::Serve,
-            false if now >= ends => Admission::Expired,
-            false => Admission::Serve,
-        }
-    }
-
-    fn put(&self, state: SaslState) {
-        *self.0.lock() = state;
-    }
-
-    /// Takes the state out; without another one the connection is refused from now on.
-    fn take(&self) -> SaslState {
-        std::mem::replace(&mut self.0.lock(), SaslState::Ended)
-    }
-}
 
 /// Handles a frame that is part of a login.
 pub async fn log_in(services: &Arc<Services>, connection: &Arc<Connection>, frame: Bytes) -> DispatchOutcome {
-    let (Some(session), Some(offered)) = (&connection.sasl, services.security.mechanisms(&connection.listener)) else {
+    let (Some(session), Some(offered)) = (&connection.sasl, services.logins.settings.mechanisms(&connection.listener))
+    else {
         return DispatchOutcome::Close;
     };
     let client = LoggingIn { services, connection, session, offered };
@@ -159,7 +77,7 @@ impl LoggingIn<'_> {
     /// Closes the connection without an answer.
     fn refuse(&self, why: &str) -> DispatchOutcome {
         let Connection { id, peer, listener, .. } = &**self.connection;
-        self.services.failed_logins.note(listener);
+        self.services.logins.failures.note(listener);
         tracing::info!(connection = id, %peer, "connection closed: authentication failed: {why}");
         DispatchOutcome::Close
     }
@@ -183,7 +101,7 @@ impl LoggingIn<'_> {
             Err(why) => Err(self.refuse(&why)),
             Ok(Admitted::UnknownApiVersions { correlation_id }) => {
                 self.session.put(SaslState::Greeting { knows_versions: false });
-                Err(unknown_api_versions(correlation_id))
+                Err(api_versions::answer_unknown_version(correlation_id))
             }
             Ok(Admitted::Call { request, body, .. }) => {
                 let (services, connection) = (Arc::clone(self.services), Arc::clone(self.connection));
@@ -227,7 +145,7 @@ impl LoggingIn<'_> {
             plain_users: Arc::clone(&chosen.plain_users),
             token_rules: chosen.token_rules.clone(),
             nonce: self.env().random_text(),
-            disguise: self.services.disguise.clone(),
+            disguise: self.services.logins.fake_salt_key.clone(),
         };
         self.session.put(SaslState::Exchange(Box::new(LoginExchange {
             exchange: SaslExchange::new(chosen.mechanism, input),
@@ -255,9 +173,8 @@ impl LoggingIn<'_> {
         let now_ms = self.env().wall_ms();
         let delegated = |id: &str| image.delegation_tokens.get(id).filter(|token| !token.has_expired(now_ms));
         let credential = |user: &ScramUser| match mechanism {
-            SaslMechanism::Scram(mechanism) if user.is_token => {
-                delegated(&user.name).and_then(|_| self.services.token_passwords.credential(&user.name, mechanism))
-            }
+            SaslMechanism::Scram(mechanism) if user.is_token => delegated(&user.name)
+                .and_then(|_| self.services.logins.token_passwords.credential(&user.name, mechanism)),
             SaslMechanism::Scram(mechanism) => image.scram_credentials.get(&user.name, mechanism).cloned(),
             SaslMechanism::Plain | SaslMechanism::OAuthBearer => None,
         };
@@ -365,9 +282,4 @@ fn unknown_topics(request: MetadataRequest) -> MetadataResponse {
 fn general(mechanism: SaslMechanism, renews: bool) -> String {
     let during = if renews { "re-authentication" } else { "authentication" };
     format!("Authentication failed during {during} due to invalid credentials with SASL mechanism {mechanism}")
-}
-
-/// A key that hides which users exist, for as long as the process lives.
-pub fn disguise(env: &Env) -> Secret {
-    Secret((0..4).flat_map(|_| env.random_u64().to_be_bytes()).collect())
 }

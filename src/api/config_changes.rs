@@ -8,16 +8,9 @@ use kafka_protocol::messages::incremental_alter_configs_request::AlterableConfig
 use kafka_protocol::protocol::StrBytes;
 
 use ottla_base::error::{ApiError, ErrorCode};
+pub use ottla_broker::config_operation as operation;
 use ottla_config::{SettingRow, SettingType, broker_row};
 use ottla_metadata::SettingChange;
-
-/// The numbers of the operations (`AlterConfigOp.OpType`).
-pub mod operation {
-    pub const SET: i8 = 0;
-    pub const DELETE: i8 = 1;
-    pub const APPEND: i8 = 2;
-    pub const SUBTRACT: i8 = 3;
-}
 
 /// Finds what is known of a setting: `topic_row`, `broker_row` and their like.
 pub type RowOf = fn(&str) -> Option<&'static SettingRow>;

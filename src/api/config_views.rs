@@ -6,10 +6,8 @@ use kafka_protocol::messages::create_topics_response::CreatableTopicConfigs;
 use kafka_protocol::messages::describe_configs_response::{DescribeConfigsResourceResult, DescribeConfigsSynonym};
 use kafka_protocol::protocol::StrBytes;
 
-use crate::Services;
 use crate::translate::text;
-use ottla_config::{Config, Described, Synonym};
-use ottla_metadata::{ClusterImage, ResourceKind};
+use ottla_config::{Described, Synonym};
 
 /// What settings belong to (`ConfigResource.Type`).
 pub mod resource {
@@ -21,16 +19,6 @@ pub mod resource {
 
     /// Every kind.
     pub const ALL: [i8; 5] = [TOPIC, BROKER, BROKER_LOGGER, CLIENT_METRICS, GROUP];
-}
-
-impl Services {
-    /// The configuration of this broker as `image` says. The shared one follows the image a moment later, and a caller
-    /// that has just changed a setting wants to see it.
-    pub fn config_in(&self, image: &ClusterImage) -> Config {
-        let cluster = image.settings.of(ResourceKind::Broker, "");
-        let broker = image.settings.of(ResourceKind::Broker, &self.node.to_string());
-        self.config.load().with_dynamic(&cluster, &broker)
-    }
 }
 
 /// The optional parts of a described setting.

@@ -4,89 +4,72 @@
 
 use std::future::Future;
 use std::net::SocketAddr;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use parking_lot::Mutex;
-use tokio::sync::Semaphore;
 use tokio::time::Instant;
 
-use crate::acl_authorizer::AclAuthorizer;
-use crate::audit_limit::AuditLimit;
-use crate::authentication::{self, SaslSession};
-use crate::authorizer::Authorizer;
-use crate::broker_peers::BrokerPeers;
-use crate::fetch_session::FetchSessions;
-use crate::forward::Forwarding;
-use crate::leader_offsets::LeaderOffsets;
-use crate::loggers::Loggers;
-use crate::principal::Principal;
-use crate::producer_ids::ProducerIds;
-use crate::quotas::Quotas;
-use crate::share::{ShareConnection, ShareGroups};
-use crate::stats::{ApiStats, FailedLogins};
-use crate::telemetry::{Client, Presence, Telemetry};
+use crate::sasl_session::SaslSession;
+use crate::stats::ApiStats;
 use crate::throttling::{RequestTime, ThrottledUntil};
-use crate::topics_in_creation::TopicsInCreation;
-use crate::transactions::{TransactionConnections, TransactionManager};
 use crate::translate::address;
 use ottla_base::env::{Env, ReusedTimer};
 use ottla_base::error::{ApiError, ErrorCode};
-use ottla_base::ids::{BrokerId, KafkaUuid};
+use ottla_base::ids::{BrokerId, KafkaUuid, PartitionIndex, TopicIdPartition};
+use ottla_broker::acl_authorizer::AclAuthorizer;
+use ottla_broker::admin_log::{AdminChange, AdminChanges, AdminLog};
+use ottla_broker::authorizer::{Authorizer, Question, Requester};
+use ottla_broker::fetch_session::FetchSessions;
+use ottla_broker::internal_topics::TopicCreator;
+use ottla_broker::leader_offsets::LeaderOffsets;
+use ottla_broker::loggers::Loggers;
+use ottla_broker::logins::Logins;
+use ottla_broker::principal::Principal;
+use ottla_broker::quotas::Quotas;
+use ottla_broker::share::{ShareConnection, ShareGroups, ShareOffsets, SharePersister};
+use ottla_broker::telemetry::{Client, Presence, Telemetry};
+use ottla_broker::transactions::TransactionManager;
+use ottla_broker::{BrokerHandles, Forwarding, deadlines};
 use ottla_config::Config;
 use ottla_coordinator::{GroupCoordinator, ShareCoordinator, TransactionCoordinator};
-use ottla_metadata::{HeartbeatConnection, Metadata};
-use ottla_partitions::Partitions;
+use ottla_metadata::{ClusterImage, HeartbeatConnection, Metadata, ResourceKind};
+use ottla_partitions::{Partition, Partitions};
 use ottla_peer::Connector;
-use ottla_security::Secret;
-use ottla_security::delegation::TokenPasswords;
+use ottla_security::acl::{CLUSTER_NAME, Operation, ResourceType};
 use ottla_security::listeners::SecuritySettings;
 use ottla_wire::header::RequestHead;
 
-/// Administrative changes that are followed to their end although no client waits for them any more.
-const ABANDONED_CHANGES_MAX: usize = 1024;
-
-/// The parts of the broker that handlers use.
+/// The parts of the broker that handlers use: the shared handles, then the engines of [`ottla_broker`].
 pub struct Services {
     pub env: Env,
-    /// Set once, when the broker starts; without one everything is allowed.
-    pub authorizer: OnceLock<Arc<dyn Authorizer>>,
-    /// What the settings say about security.
-    pub security: SecuritySettings,
-    /// See [`authentication::disguise`].
-    pub disguise: Secret,
-    pub token_passwords: TokenPasswords,
-    /// Opens connections to other brokers.
-    pub connector: Connector,
+    pub node: BrokerId,
     /// The settings in force; swapped when a dynamic one changes.
     pub config: Arc<ArcSwap<Config>>,
-    pub node: BrokerId,
     pub metadata: Metadata,
     pub partitions: Partitions,
     pub groups: GroupCoordinator,
-    pub transactions: Arc<TransactionManager>,
-    pub share_coordinator: ShareCoordinator,
-    pub share_groups: ShareGroups,
-    /// Connections to the share coordinators of other brokers.
-    pub share_coordinators: BrokerPeers,
-    /// Connections to the leaders of dead-letter topics.
-    pub dead_letter_leaders: BrokerPeers,
-    pub fetch_sessions: FetchSessions,
-    pub producer_ids: ProducerIds,
-    pub topics_in_creation: TopicsInCreation,
-    pub forwarding: Forwarding,
+    /// Opens connections to other brokers.
+    pub connector: Connector,
+
+    pub logins: Logins,
+    /// Set once, when the broker starts; without one everything is allowed.
+    pub authorizer: OnceLock<Arc<dyn Authorizer>>,
     pub quotas: Arc<Quotas>,
-    pub api_stats: ApiStats,
-    pub failed_logins: FailedLogins,
-    /// Of warnings about nodes that are not authorized.
-    pub(super) refused_nodes: AuditLimit,
-    /// A place for each change that goes on without its client.
-    pub(super) abandoned_changes: Arc<Semaphore>,
-    pub loggers: Loggers,
+    pub topics: Arc<TopicCreator>,
+    pub fetch_sessions: FetchSessions,
+    pub transactions: Arc<TransactionManager>,
+    pub share_groups: Arc<ShareGroups>,
+    pub share_offsets: Arc<ShareOffsets>,
+    pub share_state: Arc<SharePersister>,
+    pub leader_offsets: Arc<LeaderOffsets>,
+    pub forwarding: Forwarding,
+    admin_changes: AdminChanges,
     pub telemetry: Arc<Telemetry>,
-    pub leader_offsets: LeaderOffsets,
+    pub loggers: Loggers,
+    pub api_stats: ApiStats,
 }
 
 /// The parts that exist before the API.
@@ -103,64 +86,106 @@ pub struct ServiceParts {
 }
 
 impl Services {
-    /// The services of one broker: these parts, and the state of the API.
+    /// The services of one broker: these parts, and the engines that are built on them.
     pub fn new(parts: ServiceParts) -> Services {
-        let ServiceParts { env, security, config, node, metadata, partitions, .. } = parts;
-        let ServiceParts { groups, transactions, share_coordinator, .. } = parts;
-        let sessions_max = config.load().broker().max_incremental_fetch_session_cache_slots;
-        let connector = Connector::new(&env, &security.to_brokers);
+        let ServiceParts { env, security, config, node, metadata, partitions, groups, .. } = parts;
+        let settings = config.load_full();
         let authorizer = OnceLock::new();
         if let Some(settings) = security.authorizer.clone() {
             let by_acls = AclAuthorizer::new(&env, metadata.clone(), settings);
             authorizer.get_or_init(|| Arc::new(by_acls) as Arc<dyn Authorizer>);
         }
-        let transactions = TransactionManager {
-            env: env.clone(),
-            node,
-            config: config.clone(),
-            metadata: metadata.clone(),
-            partitions: partitions.clone(),
-            groups: groups.clone(),
-            coordinator: transactions,
-            connector: connector.clone(),
-            connections: TransactionConnections::default(),
-            failed_verifications: AtomicU64::new(0),
-            completing: Mutex::default(),
-        };
-        let share_groups = ShareGroups::new(&env);
-        let disguise = authentication::disguise(&env);
-        let token_key = config.load().broker().delegation_token_secret_key.clone();
-        let token_key = token_key.as_ref().map(|key| key.reveal());
+        let connector = Connector::new(&env, &security.to_brokers);
+        let handles = BrokerHandles { env, node, config, metadata, partitions, groups, connector };
+        let topics = Arc::new(TopicCreator::new(&handles));
+        let share_state = Arc::new(SharePersister::new(&handles, &topics, parts.share_coordinator));
+        let leader_offsets = Arc::default();
+        let sessions_max = settings.broker().max_incremental_fetch_session_cache_slots;
         Services {
-            token_passwords: TokenPasswords::new(token_key, disguise.clone()),
-            quotas: Quotas::new(&env, config.load().broker()),
-            failed_logins: FailedLogins::new(security.listeners.keys()),
-            refused_nodes: AuditLimit::one_in(Duration::from_secs(60)),
-            connector,
+            logins: Logins::new(&handles.env, security, settings.broker()),
             authorizer,
-            disguise,
-            security,
-            env,
-            config,
-            node,
-            metadata,
-            partitions,
-            groups,
-            transactions: Arc::new(transactions),
-            share_coordinator,
-            share_groups,
-            share_coordinators: BrokerPeers::new("ottla-share"),
-            dead_letter_leaders: BrokerPeers::new("ottla-dead-letters"),
+            quotas: Quotas::new(&handles.env, settings.broker()),
             fetch_sessions: FetchSessions::new(usize::try_from(sessions_max).unwrap_or(0)),
-            producer_ids: ProducerIds::default(),
-            topics_in_creation: TopicsInCreation::default(),
+            transactions: Arc::new(TransactionManager::new(&handles, parts.transactions)),
+            share_groups: Arc::new(ShareGroups::new(&handles, &topics, &share_state)),
+            share_offsets: Arc::new(ShareOffsets::new(&handles, &share_state, &leader_offsets)),
+            share_state,
+            topics,
+            leader_offsets,
             forwarding: Forwarding::default(),
-            api_stats: ApiStats::default(),
-            abandoned_changes: Arc::new(Semaphore::new(ABANDONED_CHANGES_MAX)),
-            loggers: Loggers::default(),
+            admin_changes: AdminChanges::new(&handles.env),
             telemetry: Arc::default(),
-            leader_offsets: LeaderOffsets::default(),
+            loggers: Loggers::default(),
+            api_stats: ApiStats::default(),
+            env: handles.env,
+            node,
+            config: handles.config,
+            metadata: handles.metadata,
+            partitions: handles.partitions,
+            groups: handles.groups,
+            connector: handles.connector,
         }
+    }
+
+    /// The outcome of a change of the metadata once this broker has acted on it; `RequestTimedOut` after `timeout_ms`.
+    pub async fn within<T>(
+        &self,
+        timeout_ms: i32,
+        change: impl Future<Output = Result<T, ApiError>>,
+    ) -> Result<T, ApiError> {
+        deadlines::within(&self.env, &self.metadata, &self.partitions, timeout_ms, change).await
+    }
+
+    /// Waits until the partitions of this broker have the roles that the current metadata gives them.
+    pub async fn reconciled(&self) {
+        deadlines::reconciled(&self.metadata, &self.partitions).await;
+    }
+
+    /// The partition called `topic`-`index` in `image`, hosted here. `UnknownTopicOrPartition` if the image has none,
+    /// `NotLeaderOrFollower` if it is not hosted here: clients drop what they know of an unknown topic, but only
+    /// refresh their metadata after that error (`ReplicaManager.getPartitionOrError`).
+    pub fn hosted_by_name(
+        &self,
+        image: &ClusterImage,
+        topic: &str,
+        index: PartitionIndex,
+    ) -> Result<Arc<Partition>, ErrorCode> {
+        let topic = image.topics.by_name(topic).ok_or(ErrorCode::UnknownTopicOrPartition)?;
+        topic.partition(index).ok_or(ErrorCode::UnknownTopicOrPartition)?;
+        self.partitions.hosted(TopicIdPartition { topic: topic.id, partition: index })
+    }
+
+    /// The configuration of this broker as `image` says. The shared one follows the image a moment later, and a caller
+    /// that has just changed a setting wants to see it.
+    pub fn config_in(&self, image: &ClusterImage) -> Config {
+        let cluster = image.settings.of(ResourceKind::Broker, "");
+        let broker = image.settings.of(ResourceKind::Broker, &self.node.to_string());
+        self.config.load().with_dynamic(&cluster, &broker)
+    }
+
+    /// True if the client of a connection may act as a node of the cluster.
+    pub fn may_act_as_node(&self, connection: &Connection) -> bool {
+        let (principal, host) = (connection.principal(), connection.peer.ip().to_canonical());
+        let requester = Requester { principal, host, request: "Quorum" };
+        let (operation, resource_type) = (Operation::ClusterAction, ResourceType::Cluster);
+        let question = Question { operation, resource_type, name: CLUSTER_NAME, is_explicit: true };
+        self.authorizer.get().is_none_or(|authorizer| authorizer.authorize(&requester, question))
+    }
+
+    /// True if the coordinators of this broker serve groups of KIP-848.
+    pub fn has_consumer_groups(&self) -> bool {
+        self.metadata.image().features.has_consumer_groups() && self.has_protocol("consumer")
+    }
+
+    /// True if the coordinators of this broker serve groups of KIP-1071.
+    pub fn has_streams_groups(&self) -> bool {
+        self.metadata.image().features.has_streams_groups() && self.has_protocol("streams")
+    }
+
+    fn has_protocol(&self, name: &str) -> bool {
+        let config = self.config.load();
+        let served = &config.broker().group_coordinator_rebalance_protocols;
+        served.iter().any(|served| served.eq_ignore_ascii_case(name))
     }
 }
 
@@ -212,6 +237,19 @@ impl Context {
     /// the new controller has to be asked.
     pub fn take_not_taken(&self) -> bool {
         self.not_taken.as_ref().is_some_and(|not_taken| not_taken.swap(false, Ordering::Relaxed))
+    }
+
+    /// The log of this request's changes.
+    pub fn admin_log(&self) -> AdminLog {
+        AdminLog::new(self.principal.clone(), self.connection.peer.ip())
+    }
+
+    /// Makes a change that logs itself, and that goes on if the caller stops waiting.
+    pub fn administer<F>(&self, change: impl FnOnce(Arc<Services>, AdminLog) -> F) -> AdminChange<F::Output>
+    where
+        F: Future + Send + 'static,
+    {
+        self.services.admin_changes.follow(change(self.services.clone(), self.admin_log()))
     }
 
     /// Counts an error in the answer to this request.

@@ -4,8 +4,8 @@
 //! anonymous; and it is what a broker forwards.
 
 use crate::context::Context;
-use crate::principal::Principal;
 use ottla_base::error::{ApiError, ErrorCode};
+use ottla_broker::principal::Principal;
 use ottla_metadata::TokenChange;
 
 impl Context {
@@ -19,7 +19,7 @@ impl Context {
 
     /// Refuses requests where no secret for tokens is set.
     pub fn check_tokens_enabled(&self) -> Result<(), ErrorCode> {
-        let are_enabled = self.services.token_passwords.are_enabled();
+        let are_enabled = self.services.logins.token_passwords.are_enabled();
         are_enabled.then_some(()).ok_or(ErrorCode::DelegationTokenAuthDisabled)
     }
 
@@ -40,7 +40,7 @@ impl Context {
     fn token_with(&self, hmac: &[u8]) -> Result<String, ErrorCode> {
         self.authorize_token_request()?;
         self.check_tokens_enabled()?;
-        let (image, passwords) = (self.services.metadata.image(), &self.services.token_passwords);
+        let (image, passwords) = (self.services.metadata.image(), &self.services.logins.token_passwords);
         let found = image.delegation_tokens.iter().find(|(id, _)| passwords.is_hmac(id, hmac));
         found.map(|(id, _)| id.to_owned()).ok_or(ErrorCode::DelegationTokenNotFound)
     }

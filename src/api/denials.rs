@@ -55,11 +55,12 @@ use uuid::Uuid;
 
 use crate::authorizer::{Access, Operation, ResourceType};
 use crate::config_views::resource;
-use crate::{Body, Reply};
+use crate::reply::Reply;
 use ottla_base::error::ErrorCode;
 use ottla_base::ids::TopicId;
 use ottla_records::BatchHeader;
 use ottla_wire::bridge;
+use ottla_wire::reply::Body;
 
 /// The decision about a request.
 pub enum Verdict<A> {

@@ -2,8 +2,6 @@
 //!
 //! Only what is built is listed. Levels are Kafka's numbers, because tools print them by Kafka's names.
 
-use crate::Services;
-
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct SupportedFeature {
     pub name: &'static str,
@@ -30,24 +28,6 @@ const SUPPORTED: &[SupportedFeature] = &[
     SupportedFeature { name: "share.version", min: 0, max: 2, initial: 2 },
     SupportedFeature { name: "streams.version", min: 0, max: 1, initial: 1 },
 ];
-
-impl Services {
-    /// True if the coordinators of this broker serve groups of KIP-848.
-    pub fn has_consumer_groups(&self) -> bool {
-        self.metadata.image().features.has_consumer_groups() && self.has_protocol("consumer")
-    }
-
-    /// True if the coordinators of this broker serve groups of KIP-1071.
-    pub fn has_streams_groups(&self) -> bool {
-        self.metadata.image().features.has_streams_groups() && self.has_protocol("streams")
-    }
-
-    fn has_protocol(&self, name: &str) -> bool {
-        let config = self.config.load();
-        let served = &config.broker().group_coordinator_rebalance_protocols;
-        served.iter().any(|served| served.eq_ignore_ascii_case(name))
-    }
-}
 
 pub fn supported_features() -> &'static [SupportedFeature] {
     SUPPORTED

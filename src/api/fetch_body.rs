@@ -5,10 +5,10 @@
 
 use bytes::{BufMut, Bytes, BytesMut};
 
-use super::fetch_session::FetchKey;
 use super::redirects::Node;
 use ottla_base::error::ErrorCode;
 use ottla_base::ids::{BrokerId, LeaderEpoch, Offset};
+use ottla_broker::fetch_session::FetchKey;
 use ottla_partitions::Divergence;
 
 /// From this version on an answer names the leaders of partitions that are led elsewhere (KIP-951).

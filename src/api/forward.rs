@@ -17,13 +17,12 @@ use std::time::Duration;
 use bytes::{Bytes, BytesMut};
 use kafka_protocol::messages::{EnvelopeRequest, EnvelopeResponse};
 use kafka_protocol::protocol::Request;
-use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use crate::context::{Connection, Context};
-use crate::principal::Principal;
 use ottla_base::error::{ApiError, ErrorCode};
-use ottla_peer::{Address, Connector, Peer, PeerFailed};
+use ottla_broker::principal::Principal;
+use ottla_peer::PeerFailed;
 use ottla_wire::header::{self, RequestHead};
 use ottla_wire::reply::{Response, ResponseTo};
 
@@ -32,22 +31,6 @@ const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Pause before another attempt.
 const RETRY: Duration = Duration::from_millis(50);
-
-/// The connection to the active controller, for requests that are forwarded.
-#[derive(Default)]
-pub struct Forwarding {
-    peer: Mutex<Option<Peer>>,
-}
-
-impl Forwarding {
-    fn peer(&self, connector: &Connector, address: Address) -> Peer {
-        let mut held = self.peer.lock();
-        match &*held {
-            Some(peer) if *peer.address() == address => peer.clone(),
-            _ => held.insert(connector.peer(address, "ottla-forwarding")).clone(),
-        }
-    }
-}
 
 /// The outcome of forwarding a request.
 pub enum Forwarded {

@@ -10,8 +10,9 @@ use kafka_protocol::messages::{AlterConfigsRequest, IncrementalAlterConfigsReque
 use kafka_protocol::protocol::StrBytes;
 
 use crate::alterations::RequestedAlteration;
+use crate::context::Context;
+use crate::forward;
 use crate::translate::text;
-use crate::{Context, forward};
 use ottla_base::error::{ApiError, ErrorCode};
 
 /// The versions that brokers send to controllers.

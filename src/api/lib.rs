@@ -11,73 +11,47 @@
 //!    responses in the order of their requests.
 //!
 //! Invariants: a key or version without a row, or a body that does not fit its shape, closes the connection without an
-//! answer, as in Kafka. Handlers translate and leave decisions to the domain; they never import each other.
+//! answer, as in Kafka. Handlers translate and leave state and tasks to the engines of [`ottla_broker`]; they never
+//! import each other.
 
-pub mod acl_authorizer;
 mod acl_views;
-mod admin_log;
 pub mod alterations;
-pub mod audit_limit;
 pub mod authentication;
 pub mod authorizer;
-pub mod broker_peers;
 pub mod config_changes;
 pub mod config_views;
 pub mod context;
-pub mod deadlines;
 mod delegation_tokens;
 mod denials;
 pub mod dispatch;
-pub mod endpoints;
 pub mod features;
 pub mod fetch_body;
-pub mod fetch_session;
 pub mod forward;
 mod forwarded_alterations;
 pub mod handlers;
-pub mod hosting;
-pub mod internal_topics;
-pub mod leader_offsets;
-pub mod loggers;
 pub mod offset_commits;
-pub mod offset_lookups;
 pub mod operations;
-pub mod principal;
 mod produce_response;
-pub mod producer_ids;
-pub mod quotas;
 pub mod redirects;
+mod reply;
+mod request_rights;
+mod sasl_session;
 mod settings_check;
 pub mod share;
-mod share_offsets;
 pub mod stats;
 pub mod streams_messages;
 mod streams_topics;
 pub mod table;
-pub mod telemetry;
 pub mod throttling;
 pub mod topic_pages;
 pub mod topic_views;
-pub mod topics_in_creation;
-pub mod transactions;
+mod transactional_batches;
 pub mod translate;
-
-use ottla_base::env::BoxFuture;
 
 pub use context::{Connection, Context, ServiceParts, Services};
 pub use features::{SupportedFeature, supported_features};
 pub use ottla_wire::reply::Body;
+pub use reply::Reply;
 pub use settings_check::check_settings;
 pub use table::{apis, apis_markdown};
-
-/// What a handler returns. What must keep the order of the connection was done before it returned.
-pub enum Reply<R> {
-    /// The answer.
-    Now(R),
-    /// The answer, later: requests behind this one are handled meanwhile, but answered after it.
-    Later(BoxFuture<'static, R>),
-    /// No answer is expected (Produce with acks=0).
-    Silent,
-    /// Closes the connection, to signal an error to a client that expects no answer.
-    Close,
-}
+pub use transactional_batches::verify_produced;

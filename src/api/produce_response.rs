@@ -9,11 +9,11 @@ use kafka_protocol::messages::produce_response::{
 use kafka_protocol::protocol::StrBytes;
 
 use crate::context::Services;
-use crate::deadlines::millis;
 use crate::redirects::Redirects;
 use crate::translate::text;
 use ottla_base::error::ErrorCode;
 use ottla_base::ids::{PartitionIndex, TopicId};
+use ottla_broker::deadlines::millis;
 use ottla_partitions::{AppendRefused, Produced};
 
 /// One partition's part of the request: an appended batch that waits to be acknowledged, or why there is none.

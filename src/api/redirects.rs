@@ -6,8 +6,8 @@
 
 use std::collections::BTreeSet;
 
-use crate::endpoints;
 use ottla_base::ids::{BrokerId, LeaderEpoch, PartitionIndex, TopicId};
+use ottla_broker::endpoints;
 use ottla_metadata::ClusterImage;
 
 /// The leaders that one answer names.

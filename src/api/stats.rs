@@ -1,9 +1,8 @@
-//! Counters of requests, their times and their errors, by API; and of failed logins.
+//! Counters of requests, their times and their errors, by API.
 //!
 //! Invariants: counters only grow; they are read without stopping the writers, so one reading may be a request apart.
 //! Counting takes no lock, and allocates only at the first error of an API.
 
-use std::collections::BTreeMap;
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -35,9 +34,6 @@ pub struct ApiReading {
     /// Times from the last byte of a request to its encoded response; requests that expect none are not in here.
     pub answers: HistogramReading,
 }
-
-/// Connections whose login by SASL failed, by listener.
-pub struct FailedLogins(BTreeMap<String, AtomicU64>);
 
 impl Default for ApiStats {
     fn default() -> ApiStats {
@@ -85,25 +81,6 @@ impl ApiStats {
 
     fn counters(&self, api_key: i16) -> Option<&Counters> {
         self.by_key.get(usize::try_from(api_key).ok()?)
-    }
-}
-
-impl FailedLogins {
-    /// No failure yet on these listeners.
-    pub fn new<'a>(listeners: impl Iterator<Item = &'a String>) -> FailedLogins {
-        FailedLogins(listeners.map(|listener| (listener.clone(), AtomicU64::new(0))).collect())
-    }
-
-    /// Counts one failure.
-    pub fn note(&self, listener: &str) {
-        if let Some(count) = self.0.get(listener) {
-            count.fetch_add(1, Ordering::Relaxed);
-        }
-    }
-
-    /// The failures on a listener.
-    pub fn of(&self, listener: &str) -> u64 {
-        self.0.get(listener).map_or(0, |count| count.load(Ordering::Relaxed))
     }
 }
 

@@ -2,7 +2,7 @@
 //!
 //! Invariant: one creation of a topic runs at a time, however many members miss it.
 
-use crate::Context;
+use crate::context::Context;
 use ottla_coordinator::group::streams_records::InternalTopicValue;
 use ottla_metadata::{MutationQuota, NewTopic};
 
@@ -20,7 +20,7 @@ impl Context {
             return format!("; Unauthorized to CREATE on topics {}.", denied.join(", "));
         }
         let services = &self.services;
-        let claimed = missing.iter().filter_map(|topic| Some((services.topics_in_creation.claim(&topic.name)?, topic)));
+        let claimed = missing.iter().filter_map(|topic| Some((services.topics.in_creation.claim(&topic.name)?, topic)));
         let (claims, topics): (Vec<_>, Vec<_>) = claimed.map(|(claim, topic)| (claim, new_topic(topic))).unzip();
         if topics.is_empty() {
             return String::new();

@@ -15,7 +15,6 @@ use bytes::Bytes;
 use kafka_protocol::messages::*;
 use kafka_protocol::protocol::Request;
 
-use crate::Reply;
 use crate::authorizer::Operation::{
     Alter, AlterConfigs, ClusterAction, Create, CreateTokens, Delete, Describe, DescribeConfigs, DescribeTokens,
     IdempotentWrite, Read, Write,
@@ -24,12 +23,15 @@ use crate::authorizer::Requirement;
 use crate::authorizer::ResourceType::{Cluster, DelegationToken, Group, Topic, TransactionalId, User};
 use crate::context::Context;
 use crate::denials::{Authorized, Verdict};
-use crate::dispatch::{DispatchOutcome, decode, decode_in, finish};
+use crate::dispatch::codec::{DispatchOutcome, decode, decode_in, finish};
 use crate::handlers;
+use crate::reply::Reply;
 use crate::streams_messages::{
     StreamsGroupDescribeRequest, StreamsGroupHeartbeatRequest, StreamsGroupTopologyDescriptionUpdateRequest,
 };
 use ottla_base::env::BoxFuture;
+use ottla_wire::guard;
+use ottla_wire::header::{self, RequestHead};
 use ottla_wire::schema::{self, Direction};
 
 pub struct Api {
@@ -426,6 +428,40 @@ pub fn find(key: i16) -> Option<&'static Api> {
     APIS.binary_search_by_key(&key, |api| api.key).ok().map(|index| &APIS[index])
 }
 
+/// A request with a valid header, version and body.
+pub(super) enum Admitted {
+    Call {
+        api: &'static Api,
+        request: RequestHead,
+        body: Bytes,
+    },
+    /// ApiVersions in an unknown version. It is answered all the same, so that the client can choose a lower one
+    /// (KIP-511).
+    UnknownApiVersions {
+        correlation_id: i32,
+    },
+}
+
+/// Reads the header, finds the API's row and checks the body; pure. The error is a sentence for the log.
+pub(super) fn admit(frame: &Bytes, controller: bool) -> Result<Admitted, String> {
+    let (request, body) = header::parse(frame).map_err(|malformed| format!("request header: {malformed}"))?;
+    let RequestHead { api_key, version, correlation_id, .. } = request;
+    let Some(api) = find(api_key).filter(|api| api.scope.covers(controller)) else {
+        return Err(format!("invalid API key {api_key} on this listener"));
+    };
+    if !api.versions.contains(&version) {
+        if api_key == API_VERSIONS {
+            return Ok(Admitted::UnknownApiVersions { correlation_id });
+        }
+        return Err(format!("{} version {version} is not supported", api.name));
+    }
+    let Some(shape) = schema::request(api_key, version) else {
+        return Err(format!("{} version {version} has no schema", api.name));
+    };
+    guard::walk(shape, &body).map_err(|malformed| format!("{} version {version}: {malformed}", api.name))?;
+    Ok(Admitted::Call { api, request, body })
+}
+
 /// The rows that ApiVersions names on a listener of controllers, or else on one of brokers. `subscribed`: there is a
 /// client-metrics subscription.
 pub fn advertised(controller: bool, subscribed: bool) -> impl Iterator<Item = &'static Api> {
@@ -498,7 +534,6 @@ fn missing_apis() -> impl Iterator<Item = (i16, &'static str)> {
 mod tests {
     use super::*;
     use ottla_wire::generate::Generator;
-    use ottla_wire::guard;
 
     #[test]
     fn rows_ascend_and_agree_with_the_shapes() {

@@ -14,8 +14,8 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use crate::context::Context;
-use crate::quotas::{Measured, Quotas, Resource};
 use ottla_base::env::Env;
+use ottla_broker::quotas::{Measured, Quotas, Resource};
 use ottla_metadata::MutationQuota;
 
 /// The time until which a connection is not read.

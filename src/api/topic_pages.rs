@@ -10,11 +10,11 @@ use kafka_protocol::messages::describe_topic_partitions_response::{
 };
 use kafka_protocol::messages::{BrokerId as WireBrokerId, DescribeTopicPartitionsResponse};
 
-use crate::endpoints;
 use crate::translate::{broker_ids, topic_name};
 use ottla_base::error::ErrorCode;
 use ottla_base::ids::check_topic_name;
 use ottla_base::ids::internal_topics::is_internal;
+use ottla_broker::endpoints;
 use ottla_metadata::{ClusterImage, PartitionRegistration, Topic};
 
 /// Where a page starts: topics before this one are left out, and of it the partitions before this one.

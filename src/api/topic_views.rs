@@ -6,11 +6,11 @@
 use kafka_protocol::messages::BrokerId as WireBrokerId;
 use kafka_protocol::messages::metadata_response::{MetadataResponsePartition, MetadataResponseTopic};
 
-use crate::endpoints;
 use crate::translate::{broker_ids, topic_name};
 use ottla_base::error::ErrorCode;
 use ottla_base::ids::check_topic_name;
 use ottla_base::ids::internal_topics::is_internal;
+use ottla_broker::endpoints;
 use ottla_metadata::{ClusterImage, PartitionRegistration, Topic};
 
 /// The image as a caller on one listener sees it through one version.

@@ -2,22 +2,13 @@
 //!
 //! Invariants: pure; an empty message becomes null, because clients then print the text they know for the code.
 
-use kafka_protocol::messages::{BrokerId as WireBrokerId, TopicName as WireTopicName};
+use kafka_protocol::messages::BrokerId as WireBrokerId;
 use kafka_protocol::protocol::StrBytes;
 
 use ottla_base::error::ApiError;
 use ottla_base::ids::BrokerId;
+pub use ottla_broker::translate::{text, topic_name};
 pub use ottla_security::acl::java_address as address;
-
-/// A string as the protocol crate holds it.
-pub fn text(value: &str) -> StrBytes {
-    StrBytes::from_string(value.to_owned())
-}
-
-/// A topic name as the protocol crate holds it.
-pub fn topic_name(name: &str) -> WireTopicName {
-    WireTopicName(text(name))
-}
 
 /// Broker ids as the protocol crate holds them, in the same order.
 pub fn broker_ids(ids: &[BrokerId]) -> Vec<WireBrokerId> {

@@ -13,9 +13,9 @@ use crate::quorum_series::QuorumWindow;
 use crate::series::{describe, flag, histogram, set};
 use crate::{cluster_series, group_series, share_groups};
 use ottla_api::Services;
-use ottla_api::quotas::Resource;
 use ottla_api::table::APIS;
 use ottla_base::ids::{BrokerId, Offset, PartitionIndex, TopicIdPartition};
+use ottla_broker::quotas::Resource;
 use ottla_coordinator::group::{GroupSummary, SummarizeGroups};
 use ottla_coordinator::transaction::{CountTransactions, TransactionCounts, TransactionState};
 use ottla_metadata::{ClusterImage, PartitionRegistration, Topic};
@@ -174,10 +174,10 @@ impl Collector {
 
     fn security(&self) {
         for stats in &self.network.listeners {
-            let failed = stats.failed_handshakes.value() + self.services.failed_logins.of(&stats.listener);
+            let failed = stats.failed_handshakes.value() + self.services.logins.failures.of(&stats.listener);
             set(&table::FAILED_LOGINS, &[&stats.listener], failed as f64);
         }
-        for (listener, store, seconds) in self.services.security.expiry_times() {
+        for (listener, store, seconds) in self.services.logins.settings.expiry_times() {
             set(&table::CERTIFICATE_EXPIRY, &[listener, store], seconds as f64);
         }
     }

@@ -8,8 +8,8 @@ use futures_util::future::join_all;
 use super::group_series::{GROUPS_TIMEOUT, GroupProgress};
 use super::series::set;
 use ottla_api::Services;
-use ottla_api::share::HostedSharePartition;
 use ottla_base::ids::TopicIdPartition;
+use ottla_broker::share::HostedSharePartition;
 use ottla_coordinator::group::GroupSummary;
 use ottla_metrics as table;
 use ottla_partitions::share::AcknowledgeType;
@@ -18,7 +18,7 @@ use ottla_partitions::share::AcknowledgeType;
 pub async fn progress(services: &Services, groups: &[GroupSummary]) -> Vec<GroupProgress> {
     let asked = groups.iter().filter(|group| !group.shared.is_empty()).map(|group| async move {
         let ids: Vec<TopicIdPartition> = group.shared.iter().map(|shared| shared.id).collect();
-        let progress = services.share_progress(&group.group, &ids).await;
+        let progress = services.share_offsets.progress(&group.group, &ids).await;
         let known = group.shared.iter().zip(progress).filter(|(_, progress)| progress.start >= 0);
         let known = known.map(|(shared, progress)| GroupProgress {
             group: group.group.clone(),

@@ -40,12 +40,12 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 
 use budget::Budget;
-use ottla_api::audit_limit::AuditLimit;
 use ottla_api::authentication::SaslSession;
 use ottla_api::context::{Connection, Services};
 use ottla_api::dispatch::{self, DispatchOutcome};
-use ottla_api::quotas::Quotas;
 use ottla_base::env::{BoxFuture, Duplex, Env, Listener};
+use ottla_broker::audit_limit::AuditLimit;
+use ottla_broker::quotas::Quotas;
 use ottla_config::{ListenerSetting, SecurityProtocol};
 use ottla_security::listeners::ListenerSecurity;
 use slots::{ConnectionSlot, Slots};

@@ -18,8 +18,8 @@ use super::NetworkState;
 use super::bursts::Burst;
 use super::stats::ListenerStats;
 use ottla_api::context::Connection;
-use ottla_api::principal::Principal;
 use ottla_base::env::{Duplex, Env};
+use ottla_broker::principal::Principal;
 use ottla_security::listeners::ListenerSecurity;
 
 /// The timeout for the TLS handshake, and then for SASL authentication. Kafka uses `connections.max.idle.ms`.

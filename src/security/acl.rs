@@ -273,6 +273,30 @@ pub fn covers(host: &str, address: IpAddr) -> bool {
     }
 }
 
+/// An operation that an API requires on every resource of a type that a request names.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Requirement {
+    pub operation: Operation,
+    pub resource_type: ResourceType,
+    /// An operation on the cluster that serves instead.
+    pub or_on_cluster: Option<Operation>,
+}
+
+impl Operation {
+    /// Requires this operation on resources of a type.
+    pub const fn on(self, resource_type: ResourceType) -> Requirement {
+        Requirement { operation: self, resource_type, or_on_cluster: None }
+    }
+}
+
+impl Requirement {
+    /// Takes `operation` on the cluster instead.
+    pub const fn or_on_cluster(mut self, operation: Operation) -> Requirement {
+        self.or_on_cluster = Some(operation);
+        self
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -18,13 +18,14 @@ use kafka_protocol::messages::{
 use kafka_protocol::protocol::{Request, StrBytes};
 
 use super::{Server, SimulatedDisks, Start};
-use ottla_api::authorizer::{Authorizer, Operation, Question, Requester, ResourceType};
+use ottla_api::authorizer::{Operation, ResourceType};
 use ottla_api::dispatch::{DispatchOutcome, dispatch};
-use ottla_api::principal::Principal;
 use ottla_api::{Connection, table};
 use ottla_base::env::Env;
 use ottla_base::env::memory::MemoryNetwork;
 use ottla_base::ids::KafkaUuid;
+use ottla_broker::authorizer::{Authorizer, Question, Requester};
+use ottla_broker::principal::Principal;
 use ottla_config::{Config, Sources};
 use ottla_wire::generate::Generator;
 use ottla_wire::header::{self, RequestHead};

@@ -10,11 +10,11 @@ use arc_swap::ArcSwap;
 use tokio::sync::watch;
 
 use ottla_api::Services;
-use ottla_api::quotas::Quotas;
-use ottla_api::transactions::TransactionManager;
 use ottla_base::env::Env;
 use ottla_base::ids::{BrokerId, TopicId, TopicName, internal_topics};
 use ottla_broker::journal::PartitionJournal;
+use ottla_broker::quotas::Quotas;
+use ottla_broker::transactions::TransactionManager;
 use ottla_config::Config;
 use ottla_coordinator::group::DeleteTopicOffsets;
 use ottla_coordinator::share::DeleteTopicShareState;
@@ -72,7 +72,7 @@ impl ImageFollower {
         let mut coordinators = Coordinators::default();
         coordinators.add(&services.groups);
         coordinators.add(&services.transactions.coordinator);
-        coordinators.add(&services.share_coordinator);
+        coordinators.add(&services.share_state.coordinator);
         ImageFollower {
             env: services.env.clone(),
             node: services.node,
@@ -86,7 +86,7 @@ impl ImageFollower {
             fetchers: Fetchers::new(&services.connector, &services.partitions, services.config.clone()),
             groups: services.groups.clone(),
             transactions: services.transactions.clone(),
-            share_coordinator: services.share_coordinator.clone(),
+            share_coordinator: services.share_state.coordinator.clone(),
             coordinators,
         }
     }

@@ -35,7 +35,6 @@ use tokio::sync::watch;
 pub use admin::{AdminCommand, AdminResponse, SOCKET};
 pub use disks::SimulatedDisks;
 
-use ottla_api::share::{follow_share_connections, prune_share_state};
 use ottla_api::{ServiceParts, Services, supported_features};
 use ottla_base::env::Env;
 use ottla_base::ids::{BrokerId, ClusterId, KafkaUuid, internal_topics};
@@ -255,7 +254,7 @@ async fn start_reconciler(
 /// Serves requests, and keeps to the settings about connections as they change.
 fn serve(services: &Arc<Services>, listeners: Listeners, settings: watch::Receiver<Arc<Config>>) -> Network {
     let (limits, quotas) = (limits_of(&services.config.load()), services.quotas.clone());
-    let listeners = listeners.secured(&services.security.listeners);
+    let listeners = listeners.secured(&services.logins.settings.listeners);
     let network = listeners.serve(limits, quotas, dispatch_to(services.clone()));
     security::follow(services, settings.clone());
     services.env.spawn(limit(network.clone(), settings));
@@ -272,8 +271,8 @@ fn start_partition_tasks(services: &Arc<Services>) {
     env.spawn(Arranger { env: env.clone(), partitions: partitions.clone(), config: config.clone() }.run());
     env.spawn(Moves { env: env.clone(), partitions: partitions.clone(), config: config.clone() }.run());
     env.spawn(shrink_isrs(env.clone(), partitions.clone()));
-    env.spawn(prune_share_state(services.clone()));
-    env.spawn(follow_share_connections(services.clone()));
+    env.spawn(services.share_state.clone().prune());
+    env.spawn(services.share_groups.clone().follow_connections());
     env.spawn(report_to_controller(env.clone(), partitions.clone(), services.metadata.clone()));
     if config.load().broker().log_cleaner_enable {
         env.spawn(Cleaner { env: env.clone(), partitions: partitions.clone(), config: config.clone() }.run());

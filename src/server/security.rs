@@ -41,12 +41,12 @@ pub(super) async fn open(env: &Env, config: &Config) -> Result<SecuritySettings,
 
 /// Warns of what is weak, and follows the files, the settings and the identity providers, for ever.
 pub(super) fn follow(services: &Arc<Services>, mut settings: watch::Receiver<Arc<Config>>) {
-    if !services.security.is_used() {
+    if !services.logins.settings.is_used() {
         return;
     }
     let (env, services) = (&services.env, services.clone());
-    services.security.warnings(env.wall_ms()).iter().for_each(|warning| tracing::warn!("{warning}"));
-    for keys in services.security.token_keys() {
+    services.logins.settings.warnings(env.wall_ms()).iter().for_each(|warning| tracing::warn!("{warning}"));
+    for keys in services.logins.settings.token_keys() {
         env.spawn(token_keys::follow(env.clone(), keys));
     }
     env.spawn(async move {
@@ -63,10 +63,10 @@ pub(super) fn follow(services: &Arc<Services>, mut settings: watch::Receiver<Arc
 
 /// Has new connections use what the settings in force and their files say now.
 pub(super) async fn renew(services: &Services) {
-    if !services.security.is_used() {
+    if !services.logins.settings.is_used() {
         return;
     }
-    let (security, config) = (services.security.clone(), services.config.clone());
+    let (security, config) = (services.logins.settings.clone(), services.config.clone());
     let renew = move || security.renew(&config.load(), &|path: &str| std::fs::read(path));
     for change in services.env.blocking(renew).await {
         match change {

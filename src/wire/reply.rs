@@ -75,6 +75,29 @@ impl From<&RequestHead> for ResponseTo {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct NotEncodable(pub String);
 
+/// What a handler may answer: a message of the protocol crate, or a body that it encoded itself.
+pub trait IntoResponse: Send + 'static {
+    /// False for a body, whose handler counts the errors in it: its records are not to be walked.
+    const IS_MESSAGE: bool = true;
+
+    /// The whole response, with its header.
+    fn into_response(self, to: ResponseTo) -> Result<Response, NotEncodable>;
+}
+
+impl<M: Encodable + Send + 'static> IntoResponse for M {
+    fn into_response(self, to: ResponseTo) -> Result<Response, NotEncodable> {
+        Response::encode(to, &self)
+    }
+}
+
+impl IntoResponse for Body {
+    const IS_MESSAGE: bool = false;
+
+    fn into_response(self, to: ResponseTo) -> Result<Response, NotEncodable> {
+        Response::with_body(to, self)
+    }
+}
+
 impl Response {
     /// Encodes a message of the protocol crate.
     pub fn encode(to: ResponseTo, message: &impl Encodable) -> Result<Response, NotEncodable> {

@@ -5,7 +5,8 @@
 
 use kafka_protocol::messages::{AddOffsetsToTxnRequest, AddOffsetsToTxnResponse};
 
-use crate::{Context, Reply};
+use crate::context::Context;
+use crate::reply::Reply;
 use ottla_base::error::ErrorCode;
 use ottla_base::ids::{ProducerIdentity, internal_topics};
 use ottla_coordinator::transaction::{AddPartitions, TransactionTopic};
@@ -19,7 +20,7 @@ pub async fn handle(ctx: &Context, request: AddOffsetsToTxnRequest) -> Reply<Add
     let (version, services) = (ctx.request.version, ctx.services.clone());
     Reply::Later(Box::pin(async move {
         let outcome = async {
-            services.ensure_internal_topic(internal_topics::CONSUMER_OFFSETS).await?;
+            services.topics.ensure_internal_topic(internal_topics::CONSUMER_OFFSETS).await?;
             let index = services.groups.partition_of(&request.group_id).ok_or(ErrorCode::CoordinatorNotAvailable)?;
             let add = AddPartitions {
                 id: request.transactional_id.as_str().into(),

@@ -12,10 +12,11 @@ use kafka_protocol::messages::add_partitions_to_txn_response::{
 };
 use kafka_protocol::messages::{AddPartitionsToTxnRequest, AddPartitionsToTxnResponse};
 
-use crate::transactions::MembershipQuestion;
-use crate::{Context, Reply, Services};
+use crate::context::{Context, Services};
+use crate::reply::Reply;
 use ottla_base::error::ErrorCode;
 use ottla_base::ids::ProducerIdentity;
+use ottla_broker::transactions::MembershipQuestion;
 use ottla_coordinator::transaction::{AddPartitions, TransactionTopic};
 use ottla_metadata::ClusterImage;
 

@@ -6,8 +6,9 @@ use std::time::Duration;
 
 use kafka_protocol::messages::{AddRaftVoterRequest, AddRaftVoterResponse};
 
+use crate::context::Context;
+use crate::reply::Reply;
 use crate::translate::message;
-use crate::{Context, Reply};
 use ottla_base::error::ApiError;
 use ottla_base::ids::{BrokerId, KafkaUuid};
 use ottla_metadata::{Member, MemberEndpoint, Metadata};

@@ -4,7 +4,8 @@
 
 use kafka_protocol::messages::{AllocateProducerIdsRequest, AllocateProducerIdsResponse, ProducerId as WireProducerId};
 
-use crate::{Context, Reply};
+use crate::context::Context;
+use crate::reply::Reply;
 use ottla_base::ids::BrokerId;
 
 /// Asks the quorum, and answers once the block is taken in the image.

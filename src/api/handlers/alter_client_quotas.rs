@@ -9,10 +9,11 @@ use kafka_protocol::messages::alter_client_quotas_request::{EntryData, OpData};
 use kafka_protocol::messages::alter_client_quotas_response::{EntityData, EntryData as EntryResult};
 use kafka_protocol::messages::{AlterClientQuotasRequest, AlterClientQuotasResponse};
 
-use crate::admin_log::{listed, made};
+use crate::context::Context;
+use crate::reply::Reply;
 use crate::translate::{message, text};
-use crate::{Context, Reply};
 use ottla_base::error::{ApiError, ErrorCode};
+use ottla_broker::admin_log::{listed, made};
 use ottla_metadata::{QuotaAlteration, QuotaEntity, QuotaName, duplicate_quota_entity};
 
 /// The parts of an entity as the client named them; of a part that is named twice the last counts.

@@ -10,8 +10,9 @@ use kafka_protocol::messages::{AlterConfigsRequest, AlterConfigsResponse};
 
 use crate::alterations::{RequestedAlteration, alter, invalid};
 use crate::config_views::resource;
+use crate::context::Context;
+use crate::reply::Reply;
 use crate::translate::message;
-use crate::{Context, Reply};
 use ottla_base::error::ApiError;
 
 /// Asks the quorum to replace what is well formed, and answers once the changes are in the image.

@@ -6,8 +6,9 @@ use kafka_protocol::messages::alter_partition_request::{PartitionData as Proposa
 use kafka_protocol::messages::alter_partition_response::{PartitionData, TopicData};
 use kafka_protocol::messages::{AlterPartitionRequest, AlterPartitionResponse, BrokerId as WireBrokerId};
 
+use crate::context::Context;
+use crate::reply::Reply;
 use crate::translate::broker_ids;
-use crate::{Context, Reply};
 use ottla_base::ids::{BrokerId, TopicId};
 use ottla_metadata::{AlterPartition, Altered};
 

@@ -9,10 +9,11 @@ use kafka_protocol::messages::alter_partition_reassignments_response::{
 };
 use kafka_protocol::messages::{AlterPartitionReassignmentsRequest, AlterPartitionReassignmentsResponse};
 
-use crate::admin_log::{listed, made};
+use crate::context::Context;
+use crate::reply::Reply;
 use crate::translate::{message, our_broker_ids};
-use crate::{Context, Reply};
 use ottla_base::error::{ApiError, ErrorCode};
+use ottla_broker::admin_log::{listed, made};
 use ottla_metadata::Reassignment;
 
 /// Asks the quorum, and answers once the reassignments are in the image.

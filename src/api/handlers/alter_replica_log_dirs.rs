@@ -12,7 +12,8 @@ use kafka_protocol::messages::alter_replica_log_dirs_response::{
 };
 use kafka_protocol::messages::{AlterReplicaLogDirsRequest, AlterReplicaLogDirsResponse, TopicName as WireTopicName};
 
-use crate::{Context, Reply};
+use crate::context::Context;
+use crate::reply::Reply;
 use ottla_base::error::ErrorCode;
 use ottla_base::ids::{PartitionIndex, TopicName};
 

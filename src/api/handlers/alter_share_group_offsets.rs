@@ -7,11 +7,12 @@ use kafka_protocol::messages::alter_share_group_offsets_response::{
 };
 use kafka_protocol::messages::{AlterShareGroupOffsetsRequest, AlterShareGroupOffsetsResponse};
 
-use crate::admin_log::listed;
+use crate::context::Context;
+use crate::reply::Reply;
 use crate::translate::message;
-use crate::{Context, Reply};
 use ottla_base::error::ErrorCode;
 use ottla_base::ids::{Offset, TopicId, TopicIdPartition};
+use ottla_broker::admin_log::listed;
 use ottla_coordinator::group::GroupId;
 use ottla_metadata::ClusterImage;
 
@@ -23,7 +24,7 @@ pub async fn handle(ctx: &Context, request: AlterShareGroupOffsetsRequest) -> Re
         let offsets = known_offsets(&image, &request);
         let outcomes = match offsets.is_empty() {
             true => Ok(BTreeMap::new()),
-            false => services.set_share_offsets(&group, offsets.clone()).await,
+            false => services.share_offsets.set(&group, offsets.clone()).await,
         };
         let outcomes = match outcomes {
             Ok(outcomes) => outcomes,

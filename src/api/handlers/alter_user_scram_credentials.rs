@@ -7,8 +7,9 @@ use kafka_protocol::messages::alter_user_scram_credentials_request::ScramCredent
 use kafka_protocol::messages::alter_user_scram_credentials_response::AlterUserScramCredentialsResult;
 use kafka_protocol::messages::{AlterUserScramCredentialsRequest, AlterUserScramCredentialsResponse};
 
+use crate::context::Context;
+use crate::reply::Reply;
 use crate::translate::{message, text};
-use crate::{Context, Reply};
 use ottla_base::error::ApiError;
 use ottla_metadata::{ScramAlterations, ScramUpsertion};
 use ottla_security::Secret;

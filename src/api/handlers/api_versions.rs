@@ -16,13 +16,15 @@ use kafka_protocol::messages::api_versions_response::{ApiVersion, FinalizedFeatu
 use kafka_protocol::messages::{ApiVersionsRequest, ApiVersionsResponse};
 use kafka_protocol::protocol::StrBytes;
 
-use crate::Reply;
 use crate::context::{ClientSoftware, Context};
+use crate::dispatch::codec::{DispatchOutcome, encode};
 use crate::features::{SupportedFeature, supported_features};
+use crate::reply::Reply;
 use crate::table::{self, APIS, Api};
 use ottla_base::error::ErrorCode;
 use ottla_metadata::{ClusterImage, ResourceKind};
 use ottla_wire::bridge;
+use ottla_wire::reply::ResponseTo;
 
 pub async fn handle(ctx: &Context, request: ApiVersionsRequest) -> Reply<ApiVersionsResponse> {
     let version = ctx.request.version;
@@ -63,6 +65,12 @@ fn is_misdirected(ctx: &Context, aside: &bridge::Aside) -> bool {
 pub fn unknown_version() -> ApiVersionsResponse {
     let own = APIS.iter().filter(|api| api.key == table::API_VERSIONS).map(|api| range(api, false)).collect();
     ApiVersionsResponse::default().with_error_code(ErrorCode::UnsupportedVersion.code()).with_api_keys(own)
+}
+
+/// The response to ApiVersions in a version that we do not know.
+pub(crate) fn answer_unknown_version(correlation_id: i32) -> DispatchOutcome {
+    let to = ResponseTo { api_key: table::API_VERSIONS, version: 0, correlation_id };
+    encode(to, unknown_version()).map_or(DispatchOutcome::Close, DispatchOutcome::Now)
 }
 
 /// The features that ApiVersions names.

@@ -6,7 +6,8 @@ use kafka_protocol::messages::assign_replicas_to_dirs_request::DirectoryData as 
 use kafka_protocol::messages::assign_replicas_to_dirs_response::{DirectoryData, PartitionData, TopicData};
 use kafka_protocol::messages::{AssignReplicasToDirsRequest, AssignReplicasToDirsResponse};
 
-use crate::{Context, Reply};
+use crate::context::Context;
+use crate::reply::Reply;
 use ottla_base::error::ErrorCode;
 use ottla_base::ids::BrokerId;
 use ottla_metadata::DirectoryAssignment;

@@ -5,7 +5,8 @@
 
 use kafka_protocol::messages::{BrokerHeartbeatRequest, BrokerHeartbeatResponse};
 
-use crate::{Context, Reply};
+use crate::context::Context;
+use crate::reply::Reply;
 use ottla_base::ids::BrokerId;
 use ottla_metadata::Heartbeat;
 use ottla_wire::bridge::cordoned_dirs;

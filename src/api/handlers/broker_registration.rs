@@ -8,7 +8,8 @@ use std::collections::BTreeMap;
 use kafka_protocol::messages::broker_registration_request::Listener;
 use kafka_protocol::messages::{BrokerRegistrationRequest, BrokerRegistrationResponse};
 
-use crate::{Context, Reply};
+use crate::context::Context;
+use crate::reply::Reply;
 use ottla_base::error::{ApiError, ErrorCode};
 use ottla_base::ids::BrokerId;
 use ottla_metadata::{Endpoint, Registration, protocol_name};

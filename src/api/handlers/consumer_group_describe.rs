@@ -8,8 +8,9 @@ use futures_util::future::join_all;
 use kafka_protocol::messages::consumer_group_describe_response::{Assignment, DescribedGroup, Member, TopicPartitions};
 use kafka_protocol::messages::{ConsumerGroupDescribeRequest, ConsumerGroupDescribeResponse, GroupId as WireGroupId};
 
+use crate::context::Context;
+use crate::reply::Reply;
 use crate::translate::{message, sort_as_kafka, text, topic_name};
-use crate::{Context, Reply};
 use ottla_base::error::{ApiError, ErrorCode};
 use ottla_coordinator::group::{
     ConsumerGroupDescription, ConsumerMemberDescription, DescribeConsumerGroup, GroupId, PartitionsByTopic,

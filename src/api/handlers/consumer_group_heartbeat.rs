@@ -11,8 +11,9 @@ use kafka_protocol::messages::{ConsumerGroupHeartbeatRequest, ConsumerGroupHeart
 use kafka_protocol::protocol::StrBytes;
 
 use crate::authorizer::ResourceType;
+use crate::context::Context;
+use crate::reply::Reply;
 use crate::translate::{message, text};
-use crate::{Context, Reply};
 use ottla_base::error::{ApiError, ErrorCode};
 use ottla_base::ids::{TopicIdPartition, TopicName};
 use ottla_coordinator::group::{ConsumerGroupHeartbeat, MemberAlive, PartitionSet, PartitionsByTopic, TopicAccess};

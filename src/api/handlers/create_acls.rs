@@ -8,10 +8,11 @@ use kafka_protocol::messages::create_acls_response::AclCreationResult;
 use kafka_protocol::messages::{CreateAclsRequest, CreateAclsResponse};
 
 use crate::acl_views::{self, AclNumbers, NO_AUTHORIZER};
-use crate::admin_log::{AdminChange, made};
+use crate::context::Context;
+use crate::reply::Reply;
 use crate::translate::message;
-use crate::{Context, Reply};
 use ottla_base::error::{ApiError, ErrorCode};
+use ottla_broker::admin_log::{AdminChange, made};
 use ottla_security::acl::Acl;
 
 /// Answers once what is well formed is in the image.

@@ -6,10 +6,11 @@
 use kafka_protocol::messages::{CreateDelegationTokenRequest, CreateDelegationTokenResponse};
 
 use crate::authorizer::{Operation, ResourceType};
-use crate::principal::Principal;
+use crate::context::Context;
+use crate::reply::Reply;
 use crate::translate::text;
-use crate::{Context, Reply};
 use ottla_base::error::{ApiError, ErrorCode};
+use ottla_broker::principal::Principal;
 use ottla_metadata::DelegationToken;
 
 /// The first version that names the principal that asked.
@@ -36,7 +37,7 @@ pub async fn handle(ctx: &Context, request: CreateDelegationTokenRequest) -> Rep
             .with_issue_timestamp_ms(token.issued_ms)
             .with_expiry_timestamp_ms(token.expires_ms)
             .with_max_timestamp_ms(token.max_ms)
-            .with_hmac(ctx.services.token_passwords.hmac(&id).unwrap_or_default().into())
+            .with_hmac(ctx.services.logins.token_passwords.hmac(&id).unwrap_or_default().into())
             .with_token_id(text(&id)),
         Err(refused) => answer.with_error_code(refused.code.code()),
     })

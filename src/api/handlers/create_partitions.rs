@@ -9,10 +9,11 @@ use kafka_protocol::messages::create_partitions_request::CreatePartitionsTopic;
 use kafka_protocol::messages::create_partitions_response::CreatePartitionsTopicResult;
 use kafka_protocol::messages::{CreatePartitionsRequest, CreatePartitionsResponse};
 
-use crate::admin_log::made;
+use crate::context::Context;
+use crate::reply::Reply;
 use crate::translate::{message, our_broker_ids, topic_name};
-use crate::{Context, Reply};
 use ottla_base::error::{ApiError, ErrorCode};
+use ottla_broker::admin_log::made;
 use ottla_metadata::Growth;
 
 /// From this version on a topic above the quota is refused (KIP-599).

@@ -10,8 +10,9 @@ use kafka_protocol::messages::create_topics_response::CreatableTopicResult;
 use kafka_protocol::messages::{CreateTopicsRequest, CreateTopicsResponse};
 
 use crate::config_views::created;
+use crate::context::Context;
+use crate::reply::Reply;
 use crate::translate::{message, our_broker_ids, topic_name};
-use crate::{Context, Reply};
 use ottla_base::error::{ApiError, ErrorCode};
 use ottla_config::Config;
 use ottla_metadata::{CreatedTopic, MutationQuota, NewTopic};

@@ -10,10 +10,11 @@ use kafka_protocol::messages::delete_acls_response::{DeleteAclsFilterResult, Del
 use kafka_protocol::messages::{DeleteAclsRequest, DeleteAclsResponse};
 
 use crate::acl_views::{self, AclNumbers, NO_AUTHORIZER};
-use crate::admin_log::AdminChange;
+use crate::context::Context;
+use crate::reply::Reply;
 use crate::translate::{message, text};
-use crate::{Context, Reply};
 use ottla_base::error::{ApiError, ErrorCode};
+use ottla_broker::admin_log::AdminChange;
 use ottla_security::acl::{Acl, AclFilter};
 
 /// Answers once the ACLs are gone from the image.

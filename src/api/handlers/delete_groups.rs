@@ -10,9 +10,10 @@ use futures_util::future::join_all;
 use kafka_protocol::messages::delete_groups_response::DeletableGroupResult;
 use kafka_protocol::messages::{DeleteGroupsRequest, DeleteGroupsResponse, GroupId as WireGroupId};
 
-use crate::admin_log::AdminLog;
-use crate::{Context, Reply, Services};
+use crate::context::{Context, Services};
+use crate::reply::Reply;
 use ottla_base::error::ErrorCode;
+use ottla_broker::admin_log::AdminLog;
 use ottla_coordinator::group::{DeleteGroup, GroupId};
 
 /// Deletes each group by itself.
@@ -36,7 +37,7 @@ pub async fn handle(ctx: &Context, request: DeleteGroupsRequest) -> Reply<Delete
 /// Deletes a group; of a share group first what the share coordinators keep.
 async fn delete(services: Arc<Services>, group: GroupId, log: AdminLog) -> Result<(), ErrorCode> {
     if services.metadata.image().features.share_version() > 0 {
-        match services.delete_share_offsets(&group, None).await {
+        match services.share_offsets.delete(&group, None).await {
             Ok(outcomes) => outcomes.into_values().find(|code| code.is_error()).map_or(Ok(()), Err)?,
             // It is of another type, or there is none.
             Err(refused) if refused.code == ErrorCode::GroupIdNotFound => {}

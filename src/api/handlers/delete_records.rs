@@ -10,11 +10,12 @@ use kafka_protocol::messages::delete_records_request::{DeleteRecordsPartition, D
 use kafka_protocol::messages::delete_records_response::{DeleteRecordsPartitionResult, DeleteRecordsTopicResult};
 use kafka_protocol::messages::{DeleteRecordsRequest, DeleteRecordsResponse};
 
-use crate::deadlines::write_patience;
-use crate::{Context, Reply};
+use crate::context::Context;
+use crate::reply::Reply;
 use ottla_base::error::ErrorCode;
 use ottla_base::ids::Offset;
 use ottla_base::ids::internal_topics::is_internal;
+use ottla_broker::deadlines::write_patience;
 use ottla_metadata::ClusterImage;
 
 const NO_LOW_WATERMARK: Offset = -1;

@@ -5,11 +5,12 @@ use std::collections::BTreeSet;
 use kafka_protocol::messages::delete_share_group_offsets_response::DeleteShareGroupOffsetsResponseTopic;
 use kafka_protocol::messages::{DeleteShareGroupOffsetsRequest, DeleteShareGroupOffsetsResponse};
 
-use crate::admin_log::listed;
+use crate::context::Context;
+use crate::reply::Reply;
 use crate::translate::{message, text};
-use crate::{Context, Reply};
 use ottla_base::error::ErrorCode;
 use ottla_base::ids::TopicId;
+use ottla_broker::admin_log::listed;
 use ottla_coordinator::group::GroupId;
 
 /// What Kafka says of a topic that the group has not read.
@@ -21,7 +22,7 @@ pub async fn handle(ctx: &Context, request: DeleteShareGroupOffsetsRequest) -> R
         let image = services.metadata.image();
         let id = |name: &str| image.topics.by_name(name).map(|topic| topic.id);
         let known: BTreeSet<TopicId> = request.topics.iter().filter_map(|topic| id(&topic.topic_name)).collect();
-        let outcomes = match services.delete_share_offsets(&GroupId::from(request.group_id.as_str()), Some(known)).await
+        let outcomes = match services.share_offsets.delete(&GroupId::from(request.group_id.as_str()), Some(known)).await
         {
             Ok(outcomes) => outcomes,
             Err(refused) => {

@@ -5,7 +5,8 @@ use std::sync::Arc;
 use kafka_protocol::messages::delete_share_group_state_response::{DeleteStateResult, PartitionResult};
 use kafka_protocol::messages::{DeleteShareGroupStateRequest, DeleteShareGroupStateResponse};
 
-use crate::{Context, Reply};
+use crate::context::Context;
+use crate::reply::Reply;
 use ottla_base::ids::TopicIdPartition;
 use ottla_coordinator::share::{DeleteShareState, SharePartitionKey};
 
@@ -18,7 +19,7 @@ pub async fn handle(ctx: &Context, request: DeleteShareGroupStateRequest) -> Rep
         });
         (topic.topic_id, partitions.collect())
     });
-    let answers = ctx.services.coordinate_share_state(topics.collect());
+    let answers = ctx.services.share_state.coordinate(topics.collect());
     Reply::Later(Box::pin(async move {
         let results = answers.await.into_iter().map(|(topic, partitions)| {
             let partitions = partitions.into_iter().map(|(partition, answer)| {

@@ -8,11 +8,12 @@ use std::collections::BTreeMap;
 use kafka_protocol::messages::delete_topics_response::DeletableTopicResult;
 use kafka_protocol::messages::{DeleteTopicsRequest, DeleteTopicsResponse};
 
-use crate::admin_log::made;
+use crate::context::Context;
+use crate::reply::Reply;
 use crate::translate::{message, topic_name};
-use crate::{Context, Reply};
 use ottla_base::error::{ApiError, ErrorCode};
 use ottla_base::ids::TopicId;
+use ottla_broker::admin_log::made;
 use ottla_metadata::ClusterImage;
 
 /// From this version on a topic above the quota is refused (KIP-599).

@@ -7,8 +7,9 @@ use kafka_protocol::messages::describe_acls_response::{AclDescription, DescribeA
 use kafka_protocol::messages::{DescribeAclsRequest, DescribeAclsResponse};
 
 use crate::acl_views::{self, AclNumbers};
+use crate::context::Context;
+use crate::reply::Reply;
 use crate::translate::{message, text};
-use crate::{Context, Reply};
 use ottla_base::error::{ApiError, ErrorCode};
 use ottla_metadata::Acls;
 use ottla_security::acl::AclFilter;

@@ -6,10 +6,12 @@
 use kafka_protocol::messages::describe_cluster_response::DescribeClusterBroker;
 use kafka_protocol::messages::{BrokerId as WireBrokerId, DescribeClusterRequest, DescribeClusterResponse};
 
+use crate::context::Context;
+use crate::reply::Reply;
 use crate::translate::text;
-use crate::{Context, Reply, endpoints};
 use ottla_base::error::ErrorCode;
 use ottla_base::ids::BrokerId;
+use ottla_broker::endpoints;
 use ottla_metadata::MemberEndpoint;
 
 const BROKERS: i8 = 1;

@@ -9,8 +9,9 @@ use kafka_protocol::messages::describe_configs_response::{DescribeConfigsResourc
 use kafka_protocol::messages::{DescribeConfigsRequest, DescribeConfigsResponse};
 
 use crate::config_views::{Detail, described, logger, resource};
+use crate::context::Context;
+use crate::reply::Reply;
 use crate::translate::message;
-use crate::{Context, Reply};
 use ottla_base::error::{ApiError, ErrorCode};
 use ottla_base::ids::{BrokerId, check_topic_name};
 use ottla_config::{BROKER_ROWS, GROUP_ROWS, SUBSCRIPTION_ROWS, TOPIC_ROWS};

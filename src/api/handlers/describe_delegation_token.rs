@@ -10,8 +10,9 @@ use kafka_protocol::messages::describe_delegation_token_response::{
 use kafka_protocol::messages::{DescribeDelegationTokenRequest, DescribeDelegationTokenResponse};
 
 use crate::authorizer::{Operation, ResourceType};
+use crate::context::Context;
+use crate::reply::Reply;
 use crate::translate::text;
-use crate::{Context, Reply};
 use ottla_metadata::DelegationToken;
 
 /// The first version that names the principal that asked.
@@ -58,7 +59,7 @@ fn described(ctx: &Context, id: &str, token: &DelegationToken) -> DescribedDeleg
         .with_expiry_timestamp(token.expires_ms)
         .with_max_timestamp(token.max_ms)
         .with_token_id(text(id))
-        .with_hmac(ctx.services.token_passwords.hmac(id).unwrap_or_default().into())
+        .with_hmac(ctx.services.logins.token_passwords.hmac(id).unwrap_or_default().into())
         .with_renewers(renewers.collect());
     match ctx.request.version >= NAMES_REQUESTER_SINCE {
         true => {

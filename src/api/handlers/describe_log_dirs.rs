@@ -13,8 +13,9 @@ use kafka_protocol::messages::describe_log_dirs_response::{
 };
 use kafka_protocol::messages::{DescribeLogDirsRequest, DescribeLogDirsResponse};
 
+use crate::context::Context;
+use crate::reply::Reply;
 use crate::translate::{text, topic_name};
-use crate::{Context, Reply};
 use ottla_base::error::ErrorCode;
 use ottla_base::ids::{PartitionIndex, TopicName};
 use ottla_partitions::{HostedLog, LogDir, is_cordoned};

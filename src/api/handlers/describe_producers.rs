@@ -7,8 +7,9 @@ use std::collections::BTreeSet;
 use kafka_protocol::messages::describe_producers_response::{PartitionResponse, ProducerState, TopicResponse};
 use kafka_protocol::messages::{DescribeProducersRequest, DescribeProducersResponse, ProducerId as WireProducerId};
 
+use crate::context::Context;
+use crate::reply::Reply;
 use crate::translate::message;
-use crate::{Context, Reply};
 use ottla_base::error::{ApiError, ErrorCode};
 use ottla_base::ids::{PartitionIndex, check_topic_name};
 use ottla_metadata::ClusterImage;

@@ -9,8 +9,9 @@ use kafka_protocol::messages::describe_quorum_request::TopicData as AskedTopic;
 use kafka_protocol::messages::describe_quorum_response::{Listener, Node, PartitionData, ReplicaState, TopicData};
 use kafka_protocol::messages::{BrokerId as WireBrokerId, DescribeQuorumRequest, DescribeQuorumResponse};
 
+use crate::context::Context;
+use crate::reply::Reply;
 use crate::translate::{text, topic_name};
-use crate::{Context, Reply};
 use ottla_base::error::ErrorCode;
 use ottla_base::ids::BrokerId;
 use ottla_metadata::{ClusterImage, MemberEndpoint, QuorumReplica};

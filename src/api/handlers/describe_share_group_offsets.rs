@@ -14,11 +14,12 @@ use kafka_protocol::messages::describe_share_group_offsets_response::{
 };
 use kafka_protocol::messages::{DescribeShareGroupOffsetsRequest, DescribeShareGroupOffsetsResponse};
 
-use crate::share_offsets::ShareProgress;
+use crate::context::{Context, Services};
+use crate::reply::Reply;
 use crate::translate::topic_name;
-use crate::{Context, Reply, Services};
 use ottla_base::error::ErrorCode;
 use ottla_base::ids::{PartitionIndex, TopicId, TopicIdPartition, TopicName};
+use ottla_broker::share::ShareProgress;
 use ottla_coordinator::group::{GroupId, ListSharedPartitions};
 use ottla_wire::bridge;
 
@@ -74,7 +75,7 @@ async fn described(
             indexes.iter().map(|index| TopicIdPartition { topic: *topic, partition: *index })
         })
         .collect();
-    let mut progress = services.share_progress(&id, &ids).await.into_iter();
+    let mut progress = services.share_offsets.progress(&id, &ids).await.into_iter();
     let shown = topics.into_iter().map(|(name, topic, indexes)| {
         let partitions = indexes.into_iter().map(|index| {
             let unknown = ShareProgress { start: -1, leader_epoch: 0, lag: -1 };

@@ -9,9 +9,10 @@ use kafka_protocol::messages::describe_topic_partitions_response::DescribeTopicP
 use kafka_protocol::messages::{DescribeTopicPartitionsRequest, DescribeTopicPartitionsResponse};
 
 use crate::authorizer::ResourceType;
+use crate::context::Context;
+use crate::reply::Reply;
 use crate::topic_pages::{Page, PageStart};
 use crate::translate::topic_name;
-use crate::{Context, Reply};
 use ottla_base::error::ErrorCode;
 
 /// Answers one page from the image.

@@ -7,8 +7,9 @@ use kafka_protocol::messages::{
     TransactionalId as WireTransactionalId,
 };
 
+use crate::context::Context;
+use crate::reply::Reply;
 use crate::translate::{text, topic_name};
-use crate::{Context, Reply};
 use ottla_base::error::ErrorCode;
 use ottla_coordinator::transaction::{DescribeTransaction, TransactionDescription};
 

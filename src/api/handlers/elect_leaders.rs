@@ -7,11 +7,12 @@ use kafka_protocol::messages::elect_leaders_request::TopicPartitions;
 use kafka_protocol::messages::elect_leaders_response::{PartitionResult, ReplicaElectionResult};
 use kafka_protocol::messages::{ElectLeadersRequest, ElectLeadersResponse};
 
-use crate::admin_log::listed;
+use crate::context::Context;
+use crate::reply::Reply;
 use crate::translate::{message, topic_name};
-use crate::{Context, Reply};
 use ottla_base::error::{ApiError, ErrorCode};
 use ottla_base::ids::PartitionIndex;
+use ottla_broker::admin_log::listed;
 use ottla_metadata::{Elected, Election};
 
 /// Asks the quorum, and answers once the leaders are in the image.

@@ -7,7 +7,8 @@
 
 use kafka_protocol::messages::{EndTxnRequest, EndTxnResponse, ProducerId as WireProducerId};
 
-use crate::{Context, Reply};
+use crate::context::Context;
+use crate::reply::Reply;
 use ottla_base::error::ErrorCode;
 use ottla_base::ids::ProducerIdentity;
 use ottla_coordinator::transaction::{EPOCH_PER_TRANSACTION, EndTransaction};
@@ -26,7 +27,7 @@ pub async fn handle(ctx: &Context, request: EndTxnRequest) -> Reply<EndTxnRespon
             new_producer_id,
         };
         let answer = EndTxnResponse::default();
-        match services.transactions.decide(&services.producer_ids, &request.transactional_id, end).await {
+        match services.transactions.decide(&request.transactional_id, end).await {
             Ok(next) if version >= RAISES_EPOCH => {
                 answer.with_producer_id(WireProducerId(next.id)).with_producer_epoch(next.epoch)
             }

@@ -4,11 +4,18 @@
 //! do not decide is refused, and so is an envelope in an envelope. A node that is not the active controller answers
 //! `NOT_CONTROLLER` at once, and the broker looks for the new one.
 
+use std::sync::Arc;
+
+use bytes::Bytes;
 use kafka_protocol::messages::{EnvelopeRequest, EnvelopeResponse};
 
-use crate::dispatch;
-use crate::{Context, Reply, forward};
+use crate::context::{Connection, Context};
+use crate::forward;
+use crate::reply::Reply;
+use crate::table::{Admitted, Route, Scope, admit};
+use ottla_base::env::BoxFuture;
 use ottla_base::error::ErrorCode;
+use ottla_wire::reply::Response;
 
 /// Runs the inner request.
 pub async fn handle(ctx: &Context, request: EnvelopeRequest) -> Reply<EnvelopeResponse> {
@@ -19,7 +26,7 @@ pub async fn handle(ctx: &Context, request: EnvelopeRequest) -> Reply<EnvelopeRe
         return Reply::Now(refused(ErrorCode::PrincipalDeserializationFailure));
     };
     let ctx = ctx.clone();
-    match dispatch::dispatch_forwarded(&ctx, client, request.request_data).await {
+    match dispatch_forwarded(&ctx, client, request.request_data).await {
         Ok(answer) => Reply::Later(Box::pin(async move {
             match answer.await {
                 // The node lost the controller's role meanwhile.
@@ -33,6 +40,25 @@ pub async fn handle(ctx: &Context, request: EnvelopeRequest) -> Reply<EnvelopeRe
             Reply::Now(refused(ErrorCode::InvalidRequest))
         }
     }
+}
+
+/// Runs a request that came in an envelope, for the client behind `client`. The error is a sentence for the log.
+async fn dispatch_forwarded(
+    ctx: &Context,
+    client: Arc<Connection>,
+    frame: Bytes,
+) -> Result<BoxFuture<'static, Option<Response>>, String> {
+    let Admitted::Call { api, request, body } = admit(&frame, true)? else {
+        return Err("ApiVersions cannot be forwarded".into());
+    };
+    if api.route == Route::Here || api.scope != Scope::Both {
+        return Err(format!("{} cannot be forwarded", api.name));
+    }
+    ctx.services.api_stats.requested(api.key);
+    let request_bytes = frame.len();
+    let principal = client.principal();
+    let inner = Context { request, principal, connection: client, request_bytes, spent: None, ..ctx.clone() };
+    Ok(Box::pin((api.run)(inner, body).await.response()))
 }
 
 fn refused(code: ErrorCode) -> EnvelopeResponse {

@@ -5,7 +5,8 @@
 
 use kafka_protocol::messages::{ExpireDelegationTokenRequest, ExpireDelegationTokenResponse};
 
-use crate::{Context, Reply};
+use crate::context::Context;
+use crate::reply::Reply;
 use ottla_base::error::{ApiError, ErrorCode};
 use ottla_metadata::TokenChange;
 

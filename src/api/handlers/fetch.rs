@@ -13,14 +13,16 @@ use std::time::Duration;
 
 use kafka_protocol::messages::FetchRequest;
 
+use crate::context::Context;
 use crate::fetch_body::{Fetched, FetchedPartition, NAMES_LEADERS_SINCE};
-use crate::fetch_session::{FetchKey, SessionRequest};
 use crate::redirects::Redirects;
-use crate::{Body, Context, Reply};
+use crate::reply::Reply;
 use ottla_base::error::ErrorCode;
 use ottla_base::ids::BrokerId;
+use ottla_broker::fetch_session::{FetchKey, SessionRequest};
 use ottla_metadata::ClusterImage;
 use ottla_partitions::{Fetch, FetchParams, Isolation, Partition, Read, brokers_in_rack};
+use ottla_wire::reply::Body;
 
 /// The replica id of Kafka's debugging consumer, which reads up to the log end.
 const DEBUGGING_CONSUMER: i32 = -2;

@@ -13,11 +13,13 @@ use kafka_protocol::messages::find_coordinator_response::Coordinator;
 use kafka_protocol::messages::{BrokerId as WireBrokerId, FindCoordinatorRequest, FindCoordinatorResponse};
 use kafka_protocol::protocol::StrBytes;
 
+use crate::context::Context;
+use crate::reply::Reply;
 use crate::translate::{message, text};
-use crate::{Context, Reply, endpoints};
 use ottla_base::error::{ApiError, ErrorCode};
 use ottla_base::ids::internal_topics::{CONSUMER_OFFSETS, SHARE_GROUP_STATE, TRANSACTION_STATE};
 use ottla_base::ids::{BrokerId, coordinator_partition};
+use ottla_broker::endpoints;
 use ottla_coordinator::share::SharePartitionKey;
 use ottla_metadata::{ClusterImage, Endpoint};
 
@@ -45,7 +47,7 @@ pub async fn handle(ctx: &Context, request: FindCoordinatorRequest) -> Reply<Fin
     let services = Arc::clone(&ctx.services);
     let listener = Arc::clone(&ctx.connection.listener);
     Reply::Later(Box::pin(async move {
-        let exists = services.ensure_internal_topic(topic).await;
+        let exists = services.topics.ensure_internal_topic(topic).await;
         let image = services.metadata.image();
         let not_available = || ApiError::new(ErrorCode::CoordinatorNotAvailable, "The coordinator is not available.");
         response(version, keys, |key| match exists {

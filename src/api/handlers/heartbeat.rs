@@ -7,7 +7,8 @@ use std::sync::Arc;
 
 use kafka_protocol::messages::{HeartbeatRequest, HeartbeatResponse};
 
-use crate::{Context, Reply};
+use crate::context::Context;
+use crate::reply::Reply;
 use ottla_base::error::ErrorCode;
 use ottla_coordinator::group::GroupHeartbeat;
 

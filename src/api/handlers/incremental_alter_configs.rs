@@ -9,8 +9,9 @@ use kafka_protocol::messages::incremental_alter_configs_response::AlterConfigsRe
 use kafka_protocol::messages::{IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse};
 
 use crate::alterations::{RequestedAlteration, alter};
+use crate::context::Context;
+use crate::reply::Reply;
 use crate::translate::message;
-use crate::{Context, Reply};
 use ottla_base::error::ApiError;
 
 /// Asks the quorum to alter what is well formed, and answers once the changes are in the image.

@@ -11,10 +11,11 @@ use std::time::Duration;
 
 use kafka_protocol::messages::{InitProducerIdRequest, InitProducerIdResponse, ProducerId as WireProducerId};
 
-use crate::deadlines::millis;
-use crate::{Context, Reply, Services};
+use crate::context::{Context, Services};
+use crate::reply::Reply;
 use ottla_base::error::ErrorCode;
 use ottla_base::ids::ProducerIdentity;
+use ottla_broker::deadlines::millis;
 use ottla_coordinator::transaction::InitTransactionalId;
 use ottla_wire::bridge;
 
@@ -54,7 +55,7 @@ pub async fn handle(ctx: &Context, request: InitProducerIdRequest) -> Reply<Init
 
 async fn next_producer(services: &Services) -> Result<ProducerIdentity, ErrorCode> {
     let patience = millis(services.config.load().broker().request_timeout_ms);
-    let id = services.env.timeout(patience, services.producer_ids.next(&services.metadata)).await;
+    let id = services.env.timeout(patience, services.transactions.next_producer_id()).await;
     Ok(ProducerIdentity { id: id.unwrap_or(Err(ErrorCode::CoordinatorLoadInProgress))?, epoch: 0 })
 }
 
@@ -72,7 +73,7 @@ async fn initialize(
     };
     let deadline = services.env.now() + PATIENCE;
     loop {
-        match services.transactions.decide(&services.producer_ids, id, init).await {
+        match services.transactions.decide(id, init).await {
             Err(ErrorCode::ConcurrentTransactions) if services.env.now() < deadline => services.env.sleep(PAUSE).await,
             outcome => return outcome,
         }

@@ -5,7 +5,8 @@ use std::sync::Arc;
 use kafka_protocol::messages::initialize_share_group_state_response::{InitializeStateResult, PartitionResult};
 use kafka_protocol::messages::{InitializeShareGroupStateRequest, InitializeShareGroupStateResponse};
 
-use crate::{Context, Reply};
+use crate::context::Context;
+use crate::reply::Reply;
 use ottla_base::ids::TopicIdPartition;
 use ottla_coordinator::share::{InitializeShareState, SharePartitionKey};
 
@@ -23,7 +24,7 @@ pub async fn handle(
         });
         (topic.topic_id, partitions.collect())
     });
-    let answers = ctx.services.coordinate_share_state(topics.collect());
+    let answers = ctx.services.share_state.coordinate(topics.collect());
     Reply::Later(Box::pin(async move {
         let results = answers.await.into_iter().map(|(topic, partitions)| {
             let partitions = partitions.into_iter().map(|(partition, answer)| {

@@ -9,8 +9,9 @@ use kafka_protocol::messages::leave_group_request::MemberIdentity;
 use kafka_protocol::messages::leave_group_response::MemberResponse;
 use kafka_protocol::messages::{LeaveGroupRequest, LeaveGroupResponse};
 
+use crate::context::Context;
+use crate::reply::Reply;
 use crate::translate::text;
-use crate::{Context, Reply};
 use ottla_base::error::ErrorCode;
 use ottla_coordinator::group::{LeaveGroup, Leaving, Left};
 

@@ -8,9 +8,11 @@ use kafka_protocol::messages::list_config_resources_response::ConfigResource;
 use kafka_protocol::messages::{ListConfigResourcesRequest, ListConfigResourcesResponse};
 
 use crate::config_views::resource;
+use crate::context::Context;
+use crate::reply::Reply;
 use crate::translate::text;
-use crate::{Context, Reply, endpoints};
 use ottla_base::error::ErrorCode;
+use ottla_broker::endpoints;
 use ottla_metadata::{ClusterImage, ResourceKind};
 
 const KINDS_V0: &[i8] = &[resource::CLIENT_METRICS];

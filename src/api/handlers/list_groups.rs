@@ -9,8 +9,9 @@ use kafka_protocol::messages::list_groups_response::ListedGroup as WireListedGro
 use kafka_protocol::messages::{GroupId as WireGroupId, ListGroupsRequest, ListGroupsResponse};
 use kafka_protocol::protocol::StrBytes;
 
+use crate::context::Context;
+use crate::reply::Reply;
 use crate::translate::{sort_as_kafka, text};
-use crate::{Context, Reply};
 use ottla_base::error::ErrorCode;
 use ottla_coordinator::group::{ListGroups, ListedGroup};
 

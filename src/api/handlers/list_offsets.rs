@@ -11,10 +11,11 @@ use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListO
 use kafka_protocol::messages::list_offsets_response::{ListOffsetsPartitionResponse, ListOffsetsTopicResponse};
 use kafka_protocol::messages::{ListOffsetsRequest, ListOffsetsResponse};
 
-use crate::offset_lookups::{Located, Lookup, is_known, locate};
-use crate::{Context, Reply};
+use crate::context::Context;
+use crate::reply::Reply;
 use ottla_base::error::ErrorCode;
 use ottla_base::ids::PartitionIndex;
+use ottla_broker::offset_lookups::{Located, Lookup, is_known, locate};
 use ottla_metadata::ClusterImage;
 use ottla_partitions::{Isolation, OffsetReader};
 

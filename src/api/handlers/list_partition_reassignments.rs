@@ -7,8 +7,9 @@ use kafka_protocol::messages::list_partition_reassignments_response::{
 };
 use kafka_protocol::messages::{ListPartitionReassignmentsRequest, ListPartitionReassignmentsResponse};
 
+use crate::context::Context;
+use crate::reply::Reply;
 use crate::translate::{broker_ids, topic_name};
-use crate::{Context, Reply};
 use ottla_base::ids::PartitionIndex;
 use ottla_metadata::{Topic, is_under_way};
 

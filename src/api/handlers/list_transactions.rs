@@ -11,8 +11,9 @@ use kafka_protocol::messages::{
 };
 use kafka_protocol::protocol::StrBytes;
 
+use crate::context::Context;
+use crate::reply::Reply;
 use crate::translate::text;
-use crate::{Context, Reply};
 use ottla_base::error::ErrorCode;
 use ottla_coordinator::pattern::{Alphabet, NamePattern};
 use ottla_coordinator::transaction::{ListTransactions, ListedTransaction, TransactionState};

@@ -13,11 +13,13 @@ use kafka_protocol::messages::metadata_response::{MetadataResponseBroker, Metada
 use kafka_protocol::messages::{BrokerId as WireBrokerId, MetadataRequest, MetadataResponse};
 
 use crate::authorizer::ResourceType;
+use crate::context::Context;
+use crate::reply::Reply;
 use crate::topic_views::TopicView;
 use crate::translate::{text, topic_name};
-use crate::{Context, Reply, endpoints};
 use ottla_base::error::ErrorCode;
 use ottla_base::ids::{TopicId, check_topic_name};
+use ottla_broker::endpoints;
 use ottla_metadata::ClusterImage;
 
 /// The topics a request is about, each once, in the order they were named.
@@ -133,7 +135,7 @@ fn creates_topics(ctx: &Context) -> bool {
 fn create<'a>(ctx: &Context, missing: impl Iterator<Item = &'a str>) {
     let legal: Vec<&str> = missing.filter(|name| check_topic_name(name).is_ok()).collect();
     // What the client's quota does not allow is not created; it will ask again.
-    ctx.services.auto_create(&legal, ctx.mutations(0).quota(), ctx.admin_log());
+    ctx.services.topics.auto_create(&legal, ctx.mutations(0).quota(), ctx.admin_log());
 }
 
 /// A topic that is not shown, by the name or the id it was asked for with.

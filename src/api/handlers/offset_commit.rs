@@ -13,11 +13,12 @@ use kafka_protocol::messages::offset_commit_request::OffsetCommitRequestTopic;
 use kafka_protocol::messages::offset_commit_response::{OffsetCommitResponsePartition, OffsetCommitResponseTopic};
 use kafka_protocol::messages::{OffsetCommitRequest, OffsetCommitResponse};
 
-use crate::admin_log::listed;
+use crate::context::Context;
 use crate::offset_commits::{CheckedOffsets, RequestedOffsets, offset_messages};
-use crate::{Context, Reply};
+use crate::reply::Reply;
 use ottla_base::env::BoxFuture;
 use ottla_base::error::ErrorCode;
+use ottla_broker::admin_log::listed;
 use ottla_coordinator::group::TopicOutcome;
 use ottla_coordinator::group::{CommitOffsets, CommitPartition};
 use ottla_wire::bridge;

@@ -8,10 +8,11 @@ use kafka_protocol::messages::offset_delete_request::OffsetDeleteRequestTopic;
 use kafka_protocol::messages::offset_delete_response::{OffsetDeleteResponsePartition, OffsetDeleteResponseTopic};
 use kafka_protocol::messages::{OffsetDeleteRequest, OffsetDeleteResponse};
 
-use crate::admin_log::listed;
-use crate::{Context, Reply};
+use crate::context::Context;
+use crate::reply::Reply;
 use ottla_base::error::ErrorCode;
 use ottla_base::ids::{PartitionIndex, TopicName};
+use ottla_broker::admin_log::listed;
 use ottla_coordinator::group::{DeleteOffsets, GroupId, TopicOutcome};
 use ottla_metadata::ClusterImage;
 

@@ -18,8 +18,9 @@ use kafka_protocol::messages::offset_fetch_response::{
 };
 use kafka_protocol::messages::{GroupId as WireGroupId, OffsetFetchRequest, OffsetFetchResponse};
 
+use crate::context::Context;
+use crate::reply::Reply;
 use crate::translate::{text, topic_name};
-use crate::{Context, Reply};
 use ottla_base::error::ErrorCode;
 use ottla_base::ids::{PartitionIndex, TopicId, TopicName};
 use ottla_coordinator::group::{FetchOffsets, FetchedOffset, FetchedTopic, MemberId};

@@ -22,12 +22,13 @@ use kafka_protocol::messages::produce_response::TopicProduceResponse;
 use kafka_protocol::messages::{ProduceRequest, ProduceResponse};
 
 use crate::authorizer::{Operation, ResourceType};
-use crate::deadlines::write_patience;
+use crate::context::Context;
 use crate::produce_response::{Appending, TopicAppends, respond, wait_for_acks};
-use crate::transactions::verify_produced;
-use crate::{Context, Reply};
+use crate::reply::Reply;
+use crate::transactional_batches::verify_produced;
 use ottla_base::error::ErrorCode;
 use ottla_base::ids::internal_topics;
+use ottla_broker::deadlines::write_patience;
 use ottla_metadata::{ClusterImage, Topic};
 use ottla_partitions::{Acks, Verified};
 use ottla_records::{BatchHeader, Codec, restored};

@@ -4,10 +4,11 @@
 
 use kafka_protocol::messages::{PushTelemetryRequest, PushTelemetryResponse};
 
-use crate::telemetry::Push;
-use crate::{Context, Reply};
+use crate::context::Context;
+use crate::reply::Reply;
 use ottla_base::error::ErrorCode;
 use ottla_base::ids::KafkaUuid;
+use ottla_broker::telemetry::Push;
 
 /// Pushes up to this size are decoded at once.
 const SMALL_BYTES: usize = 16 * 1024;

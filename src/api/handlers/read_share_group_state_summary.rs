@@ -7,7 +7,8 @@ use std::sync::Arc;
 use kafka_protocol::messages::read_share_group_state_summary_response::{PartitionResult, ReadStateSummaryResult};
 use kafka_protocol::messages::{ReadShareGroupStateSummaryRequest, ReadShareGroupStateSummaryResponse};
 
-use crate::{Context, Reply};
+use crate::context::Context;
+use crate::reply::Reply;
 use ottla_base::error::ErrorCode;
 use ottla_base::ids::TopicIdPartition;
 use ottla_coordinator::share::{SharePartitionKey, ShareStateSummary, SummarizeShareState};
@@ -25,7 +26,7 @@ pub async fn handle(
         });
         (topic.topic_id, partitions.collect())
     });
-    let answers = ctx.services.coordinate_share_state(topics.collect());
+    let answers = ctx.services.share_state.coordinate(topics.collect());
     Reply::Later(Box::pin(async move {
         let results = answers.await.into_iter().map(|(topic, partitions)| {
             let partitions = partitions.into_iter().map(|(partition, answer)| result(version, partition, answer));

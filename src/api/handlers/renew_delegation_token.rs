@@ -4,7 +4,8 @@
 
 use kafka_protocol::messages::{RenewDelegationTokenRequest, RenewDelegationTokenResponse};
 
-use crate::{Context, Reply};
+use crate::context::Context;
+use crate::reply::Reply;
 use ottla_base::error::{ApiError, ErrorCode};
 use ottla_metadata::TokenChange;
 

@@ -5,8 +5,9 @@
 
 use kafka_protocol::messages::{SaslAuthenticateRequest, SaslAuthenticateResponse};
 
+use crate::context::Context;
+use crate::reply::Reply;
 use crate::translate::text;
-use crate::{Context, Reply};
 use ottla_base::error::ErrorCode;
 
 /// Refuses: no login has begun.

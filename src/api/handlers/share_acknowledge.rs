@@ -8,12 +8,14 @@ use kafka_protocol::messages::share_acknowledge_response::{
 };
 use kafka_protocol::messages::{BrokerId as WireBrokerId, ShareAcknowledgeRequest, ShareAcknowledgeResponse};
 
+use crate::context::Context;
 use crate::redirects::Redirects;
-use crate::share::{AcknowledgedPartitions, EPOCH_FINAL, EPOCH_INITIAL, SaidBatch};
+use crate::reply::Reply;
+use crate::share::{AcknowledgedPartitions, SaidBatch};
 use crate::translate::{message, text};
-use crate::{Context, Reply};
 use ottla_base::error::{ApiError, ErrorCode};
 use ottla_base::ids::TopicIdPartition;
+use ottla_broker::share::{EPOCH_FINAL, EPOCH_INITIAL};
 use ottla_wire::bridge;
 
 pub async fn handle(ctx: &Context, request: ShareAcknowledgeRequest) -> Reply<ShareAcknowledgeResponse> {
@@ -33,14 +35,13 @@ pub async fn handle(ctx: &Context, request: ShareAcknowledgeRequest) -> Reply<Sh
         Ok(member) => member,
         Err(refused) => return Reply::Now(response(ctx, 0, &refused)),
     };
-    let lock_ms = ctx.services.share_settings(&member.group).lock_ms;
+    let lock_ms = ctx.services.share_groups.settings(&member.group).lock_ms;
     let acknowledged = ctx.acknowledge_records(&member, said(request), is_renewal);
     let ctx = ctx.clone();
     Reply::Later(Box::pin(async move {
         let acknowledged = acknowledged.await;
         if epoch == EPOCH_FINAL {
-            ctx.services.share_groups.sessions.lock().end(&member);
-            ctx.services.leave_share_group(&member);
+            ctx.services.share_groups.end_session(&member);
         }
         with_partitions(&ctx, response(&ctx, lock_ms, &ErrorCode::None.into()), acknowledged)
     }))

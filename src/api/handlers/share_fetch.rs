@@ -8,15 +8,17 @@
 
 use kafka_protocol::messages::ShareFetchRequest;
 
-use crate::deadlines::millis;
-use crate::share::{
-    EPOCH_FINAL, EPOCH_INITIAL, SaidBatch, ShareFetch, ShareFetchAnswer, ShareMemberId, ShareSessionRequest,
-    ShareTarget, SharedReads, check_partition,
-};
-use crate::{Body, Context, Reply};
+use crate::context::Context;
+use crate::reply::Reply;
+use crate::share::{SaidBatch, ShareFetchAnswer, check_partition};
 use ottla_base::error::{ApiError, ErrorCode};
 use ottla_base::ids::TopicIdPartition;
+use ottla_broker::deadlines::millis;
+use ottla_broker::share::{
+    EPOCH_FINAL, EPOCH_INITIAL, ShareFetch, ShareMemberId, ShareSessionRequest, ShareTarget, SharedReads,
+};
 use ottla_wire::bridge;
+use ottla_wire::reply::Body;
 
 /// The acquire mode in which `max_records` is a strict limit.
 const RECORD_LIMIT: i8 = 1;
@@ -39,7 +41,7 @@ pub async fn handle(ctx: &Context, request: ShareFetchRequest) -> Reply<Body> {
             }));
         }
     };
-    let settings = ctx.services.share_settings(&member.group);
+    let settings = ctx.services.share_groups.settings(&member.group);
     let fetch = ShareFetch {
         member: member.id.clone(),
         settings,
@@ -64,19 +66,19 @@ pub async fn handle(ctx: &Context, request: ShareFetchRequest) -> Reply<Body> {
             (
                 id,
                 check_partition(&image, &rights, id)
-                    .and_then(|()| ctx.services.share_partition(&member.group, id, &settings)),
+                    .and_then(|()| ctx.services.share_groups.share_partition(&member.group, id, &settings)),
             )
         })
         .collect();
     let named = targets.iter().filter(|_| is_first).map(|(id, _)| *id).collect();
     let ctx = ctx.clone();
     Reply::Later(Box::pin(async move {
-        let fetched =
-            async { if targets.is_empty() { SharedReads::new() } else { fetch.run(&ctx.services, targets).await } };
+        let fetched = async {
+            if targets.is_empty() { SharedReads::new() } else { fetch.run(&ctx.services.share_groups, targets).await }
+        };
         let (acknowledged, shared) = tokio::join!(acknowledged, fetched);
         if is_final {
-            ctx.services.share_groups.sessions.lock().end(&member);
-            ctx.services.leave_share_group(&member);
+            ctx.services.share_groups.end_session(&member);
         }
         let throttle_ms = if wait_ms > 0 { wait_ms } else { ctx.charge_fetch(bytes_of(&shared)) };
         ShareFetchAnswer::new(&ctx, named, acknowledged, shared, (throttle_ms, settings.lock_ms)).encode()

@@ -6,8 +6,9 @@ use futures_util::future::join_all;
 use kafka_protocol::messages::share_group_describe_response::{Assignment, DescribedGroup, Member, TopicPartitions};
 use kafka_protocol::messages::{GroupId as WireGroupId, ShareGroupDescribeRequest, ShareGroupDescribeResponse};
 
+use crate::context::Context;
+use crate::reply::Reply;
 use crate::translate::{message, sort_as_kafka, text, topic_name};
-use crate::{Context, Reply};
 use ottla_base::error::{ApiError, ErrorCode};
 use ottla_coordinator::group::{DescribeShareGroup, GroupId, PartitionsByTopic, ShareGroupDescription};
 use ottla_metadata::ClusterImage;

@@ -8,8 +8,9 @@ use std::sync::Arc;
 use kafka_protocol::messages::share_group_heartbeat_response::{Assignment, TopicPartitions};
 use kafka_protocol::messages::{ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse};
 
+use crate::context::Context;
+use crate::reply::Reply;
 use crate::translate::{message, text};
-use crate::{Context, Reply};
 use ottla_base::error::{ApiError, ErrorCode};
 use ottla_base::ids::{PartitionIndex, TopicId, TopicName};
 use ottla_coordinator::group::{PartitionsByTopic, ShareGroupHeartbeat, ShareMemberAlive};
@@ -35,7 +36,7 @@ pub async fn handle(ctx: &Context, request: ShareGroupHeartbeatRequest) -> Reply
         match answer.await {
             Ok(Ok(mut alive)) => {
                 if let Some(initialization) = alive.initialization.take() {
-                    services.begin_share_initialization(initialization);
+                    services.share_offsets.begin_initialization(initialization);
                 }
                 answered(alive)
             }

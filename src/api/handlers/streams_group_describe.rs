@@ -6,12 +6,13 @@ use std::sync::Arc;
 
 use futures_util::future::join_all;
 
+use crate::context::Context;
+use crate::reply::Reply;
 use crate::streams_messages::{
     DescribedStreamsGroup, DescribedStreamsMember, DescribedSubtopology, DescribedTasks, DescribedTopology,
     StreamsGroupDescribeRequest, StreamsGroupDescribeResponse,
 };
 use crate::translate::sort_as_kafka;
-use crate::{Context, Reply};
 use ottla_base::error::{ApiError, ErrorCode};
 use ottla_coordinator::group::streams_records::{InternalTopicValue, SubtopologyValue};
 use ottla_coordinator::group::{

@@ -7,11 +7,12 @@
 
 use std::sync::Arc;
 
+use crate::context::Context;
+use crate::reply::Reply;
 use crate::streams_messages::{
     EndpointPartitionsValue, QueryablePartitions, StatusValue, StreamsGroupHeartbeatRequest,
     StreamsGroupHeartbeatResponse, TaskOffsetValue,
 };
-use crate::{Context, Reply};
 use ottla_base::error::{ApiError, ErrorCode};
 use ottla_base::ids::{PartitionIndex, TopicName};
 use ottla_coordinator::group::{

@@ -1,10 +1,11 @@
 //! StreamsGroupTopologyDescriptionUpdate (93): a description of the application's topology, for a plugin of the broker
 //! that keeps it (KIP-1331). Such plugins are classes of the JVM, so the answer is that of a Kafka without one.
 
+use crate::context::Context;
+use crate::reply::Reply;
 use crate::streams_messages::{
     StreamsGroupTopologyDescriptionUpdateRequest, StreamsGroupTopologyDescriptionUpdateResponse,
 };
-use crate::{Context, Reply};
 use ottla_base::error::ErrorCode;
 
 /// Refuses the description; members go on without it.

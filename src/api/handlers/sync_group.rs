@@ -11,8 +11,9 @@ use bytes::Bytes;
 use kafka_protocol::messages::sync_group_request::SyncGroupRequestAssignment;
 use kafka_protocol::messages::{SyncGroupRequest, SyncGroupResponse};
 
+use crate::context::Context;
+use crate::reply::Reply;
 use crate::translate::text;
-use crate::{Context, Reply};
 use ottla_base::error::ErrorCode;
 use ottla_coordinator::group::{MemberId, SyncGroup, Synced};
 

@@ -13,11 +13,12 @@ use kafka_protocol::messages::txn_offset_commit_response::{
 };
 use kafka_protocol::messages::{TxnOffsetCommitRequest, TxnOffsetCommitResponse};
 
+use crate::context::Context;
 use crate::offset_commits::{CheckedOffsets, RequestedOffsets, offset_messages};
-use crate::transactions::TransactionClient;
-use crate::{Context, Reply};
+use crate::reply::Reply;
 use ottla_base::error::ErrorCode;
 use ottla_base::ids::{ProducerIdentity, internal_topics};
+use ottla_broker::transactions::TransactionClient;
 use ottla_coordinator::OpenTransaction;
 use ottla_coordinator::group::{CommitOffsets, CommitPartition, TopicOutcome};
 use ottla_wire::bridge;

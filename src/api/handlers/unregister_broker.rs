@@ -4,8 +4,9 @@
 
 use kafka_protocol::messages::{UnregisterBrokerRequest, UnregisterBrokerResponse};
 
+use crate::context::Context;
+use crate::reply::Reply;
 use crate::translate::message;
-use crate::{Context, Reply};
 use ottla_base::ids::BrokerId;
 
 /// Asks the quorum, and answers once the broker is out of the image.

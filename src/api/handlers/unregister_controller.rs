@@ -6,8 +6,9 @@
 
 use kafka_protocol::messages::{UnregisterBrokerRequest, UnregisterBrokerResponse};
 
+use crate::context::Context;
+use crate::reply::Reply;
 use crate::translate::message;
-use crate::{Context, Reply};
 use ottla_base::error::{ApiError, ErrorCode};
 
 /// The request is an UnregisterBroker by its bytes: its broker is the controller.

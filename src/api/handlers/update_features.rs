@@ -8,9 +8,10 @@ use kafka_protocol::messages::update_features_request::FeatureUpdateKey;
 use kafka_protocol::messages::update_features_response::UpdatableFeatureResult;
 use kafka_protocol::messages::{UpdateFeaturesRequest, UpdateFeaturesResponse};
 
-use crate::admin_log::listed;
+use crate::context::Context;
+use crate::reply::Reply;
 use crate::translate::message;
-use crate::{Context, Reply};
+use ottla_broker::admin_log::listed;
 use ottla_metadata::{FeatureUpdate, UpgradeType};
 
 /// The last version with results per feature.

@@ -3,8 +3,9 @@
 use kafka_protocol::messages::update_raft_voter_response::CurrentLeader;
 use kafka_protocol::messages::{BrokerId as WireBrokerId, UpdateRaftVoterRequest, UpdateRaftVoterResponse};
 
+use crate::context::Context;
+use crate::reply::Reply;
 use crate::translate::text;
-use crate::{Context, Reply};
 use ottla_base::error::{ApiError, ErrorCode};
 use ottla_base::ids::BrokerId;
 use ottla_metadata::{Member, MemberEndpoint};

@@ -8,7 +8,8 @@ use kafka_protocol::messages::write_share_group_state_request::PartitionData;
 use kafka_protocol::messages::write_share_group_state_response::{PartitionResult, WriteStateResult};
 use kafka_protocol::messages::{WriteShareGroupStateRequest, WriteShareGroupStateResponse};
 
-use crate::{Context, Reply};
+use crate::context::Context;
+use crate::reply::Reply;
 use ottla_base::error::ErrorCode;
 use ottla_base::ids::TopicIdPartition;
 use ottla_coordinator::share::{SharePartitionKey, WriteShareState};
@@ -24,7 +25,7 @@ pub async fn handle(ctx: &Context, request: WriteShareGroupStateRequest) -> Repl
         });
         (topic.topic_id, partitions.collect())
     });
-    let answers = ctx.services.coordinate_share_state(topics.collect());
+    let answers = ctx.services.share_state.coordinate(topics.collect());
     Reply::Later(Box::pin(async move {
         let results = answers.await.into_iter().map(|(topic, partitions)| {
             let partitions = partitions.into_iter().map(|(partition, answer)| {

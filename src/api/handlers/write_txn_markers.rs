@@ -10,10 +10,10 @@ use kafka_protocol::messages::write_txn_markers_response::{
 };
 use kafka_protocol::messages::{WriteTxnMarkersRequest, WriteTxnMarkersResponse};
 
-use crate::deadlines::millis;
-use crate::transactions::TransactionManager;
-use crate::{Context, Reply};
+use crate::context::{Context, Services};
+use crate::reply::Reply;
 use ottla_base::error::ErrorCode;
+use ottla_broker::deadlines::millis;
 use ottla_coordinator::TransactionMarker;
 use ottla_coordinator::transaction::TransactionTopic;
 use ottla_records::EndMarker;
@@ -21,14 +21,14 @@ use ottla_wire::bridge;
 
 /// Writes every marker, and answers when all are committed.
 pub async fn handle(ctx: &Context, request: WriteTxnMarkersRequest) -> Reply<WriteTxnMarkersResponse> {
-    let transactions = ctx.services.transactions.clone();
+    let services = ctx.services.clone();
     Reply::Later(Box::pin(async move {
-        let written = request.markers.into_iter().map(|marker| write(&transactions, marker));
+        let written = request.markers.into_iter().map(|marker| write(&services, marker));
         WriteTxnMarkersResponse::default().with_markers(join_all(written).await)
     }))
 }
 
-async fn write(transactions: &TransactionManager, written: WritableTxnMarker) -> WritableTxnMarkerResult {
+async fn write(services: &Services, written: WritableTxnMarker) -> WritableTxnMarkerResult {
     let version = bridge::carried_i8(&written.unknown_tagged_fields, bridge::TRANSACTION_VERSION);
     let marker = TransactionMarker {
         producer_id: written.producer_id.0,
@@ -41,8 +41,8 @@ async fn write(transactions: &TransactionManager, written: WritableTxnMarker) ->
         partitions: topic.partition_indexes.clone(),
     };
     let topics: Vec<_> = written.topics.iter().map(topic).collect();
-    let patience = millis(transactions.config.load().broker().request_timeout_ms);
-    let codes = transactions.env.timeout(patience, transactions.write_here(marker, &topics)).await;
+    let patience = millis(services.config.load().broker().request_timeout_ms);
+    let codes = services.env.timeout(patience, services.transactions.write_here(marker, &topics)).await;
     let mut codes = codes.unwrap_or_default().into_iter();
     let mut answered = Vec::with_capacity(written.topics.len());
     for topic in written.topics {

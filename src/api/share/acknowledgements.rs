@@ -4,13 +4,12 @@ use std::sync::Arc;
 
 use futures_util::future::join_all;
 
-use super::sessions::ShareMemberId;
 use crate::authorizer::Rights;
-use crate::{Context, Services};
+use crate::context::Context;
 use ottla_base::env::BoxFuture;
 use ottla_base::error::{ApiError, ErrorCode};
 use ottla_base::ids::{Offset, TopicIdPartition};
-use ottla_coordinator::share::SharePartitionKey;
+use ottla_broker::share::ShareMemberId;
 use ottla_metadata::ClusterImage;
 use ottla_partitions::share::{AcknowledgeType, Acknowledgement};
 
@@ -50,7 +49,7 @@ impl Context {
         let (image, rights) = (self.services.metadata.image(), self.rights());
         let written = said.into_iter().map(|(id, batches)| {
             let said = check_partition(&image, &rights, id).and_then(|()| read(&batches, is_renewal));
-            let written = said.and_then(|said| self.services.acknowledge_records(member, id, &said));
+            let written = said.and_then(|said| self.services.share_groups.acknowledge(member, id, &said));
             async move {
                 match written {
                     Ok(written) => (id, written.await),
@@ -59,30 +58,6 @@ impl Context {
             }
         });
         Box::pin(join_all(written.collect::<Vec<_>>()))
-    }
-}
-
-impl Services {
-    fn acknowledge_records(
-        self: &Arc<Self>,
-        member: &ShareMemberId,
-        id: TopicIdPartition,
-        said: &[Acknowledgement],
-    ) -> Result<BoxFuture<'static, Result<(), ErrorCode>>, ErrorCode> {
-        let key = SharePartitionKey::new(&member.group, id);
-        let Some(hosted) = self.share_groups.hosted(&key) else {
-            self.partitions.hosted(id)?.offsets()?;
-            return Err(ErrorCode::UnknownTopicOrPartition);
-        };
-        self.share_groups.count(said);
-        let written = hosted.acknowledge(self, &member.id, said)?;
-        Ok(Box::pin(async move {
-            match written {
-                // A share partition that closes answers nothing.
-                Some(written) => written.await.unwrap_or(Err(ErrorCode::NotLeaderOrFollower)),
-                None => Ok(()),
-            }
-        }))
     }
 }
 

@@ -7,13 +7,14 @@ use std::collections::BTreeMap;
 use bytes::{BufMut, Bytes};
 
 use super::acknowledgements::AcknowledgedPartitions;
-use super::fetch::SharedReads;
+use crate::context::Context;
 use crate::fetch_body::BodyWriter;
 use crate::redirects::{Node, Redirects};
-use crate::{Body, Context};
 use ottla_base::error::{ApiError, ErrorCode};
 use ottla_base::ids::{BrokerId, LeaderEpoch, TopicIdPartition};
+use ottla_broker::share::SharedReads;
 use ottla_partitions::share::AcquiredRange;
+use ottla_wire::reply::Body;
 
 /// A version of Fetch with the same lengths and tags.
 const LIKE_FETCH: i16 = 17;

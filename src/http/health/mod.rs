@@ -23,8 +23,8 @@ use self::replicas::ReplicaSurvey;
 use self::users::FormattedUsers;
 use self::warnings::{ConditionLog, CopyLog, CopyProgress};
 use ottla_api::Services;
-use ottla_api::deadlines::millis;
 use ottla_base::ids::TopicIdPartition;
+use ottla_broker::deadlines::millis;
 use ottla_metadata::{ClusterImage, MetadataRecord, QuorumInquiry, QuorumState, Unreached};
 use ottla_metrics::Condition;
 

@@ -28,7 +28,7 @@ impl FormattedUsers {
         if image.cluster_id.is_none() {
             return Vec::new();
         }
-        let listeners = services.security.listeners.keys();
+        let listeners = services.logins.settings.listeners.keys();
         let mut found: Vec<_> =
             listeners.filter_map(|listener| self.without_users(services, image, listener)).collect();
         let mut missing = Vec::new();
@@ -50,7 +50,7 @@ impl FormattedUsers {
 
     /// A listener that offers other mechanisms, too, may have no need of SCRAM, unless this node was given users.
     fn without_users(&self, services: &Services, image: &ClusterImage, listener: &str) -> Option<HealthFinding> {
-        let offered = services.security.mechanisms(listener)?;
+        let offered = services.logins.settings.mechanisms(listener)?;
         let names = offered.iter().map(|offered| offered.mechanism.name());
         let scram: Vec<&str> = names.filter(|name| name.starts_with("SCRAM-")).collect();
         let is_needed = !scram.is_empty() && (self.were_given || scram.len() == offered.len());

@@ -9,15 +9,19 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context as TaskContext, Poll};
 
-use crate::context::{Context, Services};
+use tokio::sync::Semaphore;
+
 use crate::principal::Principal;
-use ottla_base::env::BoxFuture;
+use ottla_base::env::{BoxFuture, Env};
 use ottla_base::error::ApiError;
 use ottla_config::{SettingType, broker_row};
 use ottla_metadata::{Alteration, CreatedTopic, ResourceKind, SettingAlteration, SettingChange};
 
 /// The longest description of a change, and the longest principal.
 const CHARACTERS_MAX: usize = 2000;
+
+/// Administrative changes that are followed to their end although no client waits for them any more.
+const ABANDONED_CHANGES_MAX: usize = 1024;
 
 /// Logs the changes of one request.
 #[derive(Clone)]
@@ -27,6 +31,11 @@ pub struct AdminLog {
 }
 
 impl AdminLog {
+    /// The log of the changes that `principal` asks for from `address`.
+    pub fn new(principal: Arc<Principal>, address: IpAddr) -> AdminLog {
+        AdminLog { client: Some((principal, address.to_canonical())) }
+    }
+
     /// The same log, which stays silent if `is_silent`: for a request that only validates.
     pub fn unless(self, is_silent: bool) -> AdminLog {
         AdminLog { client: self.client.filter(|_| !is_silent) }
@@ -82,26 +91,30 @@ impl AdminLog {
     }
 }
 
-impl Context {
-    /// The log of this request's changes.
-    pub fn admin_log(&self) -> AdminLog {
-        AdminLog { client: Some((self.principal.clone(), self.connection.peer.ip().to_canonical())) }
+/// Follows administrative changes to their end, also when no client waits for them any more.
+#[derive(Clone)]
+pub struct AdminChanges {
+    env: Env,
+    /// A permit for each change that goes on without its client.
+    abandoned: Arc<Semaphore>,
+}
+
+impl AdminChanges {
+    /// No changes yet.
+    pub fn new(env: &Env) -> AdminChanges {
+        AdminChanges { env: env.clone(), abandoned: Arc::new(Semaphore::new(ABANDONED_CHANGES_MAX)) }
     }
 
-    /// Makes a change that logs itself. If the caller stops waiting, because of a timeout or a closed connection, the
-    /// change goes on by itself: it may be under way, and its line must not be lost.
-    pub fn administer<F>(&self, change: impl FnOnce(Arc<Services>, AdminLog) -> F) -> AdminChange<F::Output>
-    where
-        F: Future + Send + 'static,
-    {
-        let rest = Box::pin(change(self.services.clone(), self.admin_log()));
-        AdminChange { services: self.services.clone(), rest: Some(rest) }
+    /// Wraps a change that logs itself. If the caller stops waiting, because of a timeout or a closed connection, the
+    /// change goes on in a task: it may be under way, and its line must not be lost.
+    pub fn follow<F: Future + Send + 'static>(&self, change: F) -> AdminChange<F::Output> {
+        AdminChange { changes: self.clone(), rest: Some(Box::pin(change)) }
     }
 }
 
-/// See [`Context::administer`].
+/// An administrative change that goes on in a task if it is dropped before its end.
 pub struct AdminChange<T: 'static> {
-    services: Arc<Services>,
+    changes: AdminChanges,
     /// `None` once it has ended.
     rest: Option<BoxFuture<'static, T>>,
 }
@@ -121,9 +134,9 @@ impl<T> Future for AdminChange<T> {
 impl<T> Drop for AdminChange<T> {
     fn drop(&mut self) {
         // A node that is ending starts nothing.
-        let Some(rest) = self.rest.take().filter(|_| !self.services.env.has_ended()) else { return };
-        match self.services.abandoned_changes.clone().try_acquire_owned() {
-            Ok(place) => drop(self.services.env.spawn(async move {
+        let Some(rest) = self.rest.take().filter(|_| !self.changes.env.has_ended()) else { return };
+        match self.changes.abandoned.clone().try_acquire_owned() {
+            Ok(place) => drop(self.changes.env.spawn(async move {
                 rest.await;
                 drop(place);
             })),

@@ -12,9 +12,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
-use super::groups::ShareSettings;
+use super::groups::{ShareGroups, ShareSettings};
 use super::hosted::HostedSharePartition;
-use crate::Services;
 use ottla_base::error::ErrorCode;
 use ottla_base::ids::{Offset, TopicIdPartition};
 use ottla_partitions::share::{AcquireRequest, AcquiredRange, LogBatch, NextRead};
@@ -66,20 +65,20 @@ pub type SharedReads = Vec<(TopicIdPartition, Result<SharedRecords, ErrorCode>)>
 
 impl ShareFetch {
     /// Acquires records, and waits until there are some.
-    pub async fn run(&self, services: &Arc<Services>, targets: Vec<ShareTarget>) -> SharedReads {
-        let deadline = services.env.now() + self.wait_max;
+    pub async fn run(&self, groups: &Arc<ShareGroups>, targets: Vec<ShareTarget>) -> SharedReads {
+        let deadline = groups.env.now() + self.wait_max;
         loop {
             // A new one each time, so that the lists of partitions without news can drop the earlier ones.
             let wait = FetchWait::new();
             targets.iter().flat_map(|(_, hosted)| hosted).for_each(|hosted| hosted.watch(&wait));
-            let left = deadline.saturating_duration_since(services.env.now());
+            let left = deadline.saturating_duration_since(groups.env.now());
             if left.is_zero() || self.has_enough(&targets) {
-                let shared = self.acquire(services, &targets).await;
+                let shared = self.acquire(groups, &targets).await;
                 if left.is_zero() || !shared.is_empty() {
                     return shared;
                 }
             }
-            services.env.timeout(left, wait.news()).await;
+            groups.env.timeout(left, wait.news()).await;
         }
     }
 
@@ -99,13 +98,13 @@ impl ShareFetch {
         bytes >= self.bytes_min.clamp(1, self.bytes_max.max(1))
     }
 
-    async fn acquire(&self, services: &Arc<Services>, targets: &[ShareTarget]) -> SharedReads {
+    async fn acquire(&self, groups: &Arc<ShareGroups>, targets: &[ShareTarget]) -> SharedReads {
         let mut shared = SharedReads::new();
         let (mut records, mut bytes) = (0, 0);
         for (id, hosted) in targets {
             let read = match hosted {
                 Ok(_) if records >= self.records_max || (bytes > 0 && bytes >= self.bytes_max) => continue,
-                Ok(hosted) => self.acquire_from(services, hosted, records, bytes).await,
+                Ok(hosted) => self.acquire_from(groups, hosted, records, bytes).await,
                 Err(code) => Err(*code),
             };
             if let Ok(read) = &read {
@@ -121,7 +120,7 @@ impl ShareFetch {
     /// Acquires records of one partition, after `records` and `bytes` of others.
     async fn acquire_from(
         &self,
-        services: &Arc<Services>,
+        groups: &Arc<ShareGroups>,
         hosted: &Arc<HostedSharePartition>,
         records: i64,
         bytes: usize,
@@ -154,7 +153,7 @@ impl ShareFetch {
                 Err(code) => return Err(code),
             };
             let log = log_batches(&read);
-            let goes_on = self.take(services, hosted, next, records_max, (read, &log[..]), &mut shared);
+            let goes_on = self.take(groups, hosted, next, records_max, (read, &log[..]), &mut shared);
             read_to = log.last().map_or(next.from, |last| last.last) + 1;
             if !goes_on {
                 return Ok(shared);
@@ -165,7 +164,7 @@ impl ShareFetch {
     /// Acquires what is available of one read. True if there may be more behind it.
     fn take(
         &self,
-        services: &Arc<Services>,
+        groups: &Arc<ShareGroups>,
         hosted: &Arc<HostedSharePartition>,
         next: NextRead,
         records_max: i64,
@@ -174,7 +173,7 @@ impl ShareFetch {
     ) -> bool {
         let asked =
             AcquireRequest { member: &self.member, read: next, batches: log, records_max, is_strict: self.is_strict };
-        let acquired = hosted.acquire(services, &asked);
+        let acquired = hosted.acquire(groups, &asked);
         let is_wanted = |batch: &LogBatch| {
             acquired.ranges.iter().any(|range| range.first <= batch.last && batch.first <= range.last)
         };

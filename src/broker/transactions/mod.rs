@@ -2,7 +2,6 @@
 //!
 //! ```text
 //!  membership   leader → coordinator: is this partition part of the transaction? add it
-//!  produced     the batches of a producer that ask
 //!  markers      coordinator → leaders: the transaction has ended
 //!  completion   the task of each led shard that has the markers written
 //! ```
@@ -13,7 +12,6 @@
 mod completion;
 mod markers;
 mod membership;
-mod produced;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -25,9 +23,9 @@ use parking_lot::Mutex;
 use tokio::task::AbortHandle;
 
 pub use self::membership::{MembershipQuestion, TransactionClient};
-pub use self::produced::verify_produced;
 use crate::deadlines::millis;
 use crate::endpoints::endpoint;
+use crate::handles::BrokerHandles;
 use crate::producer_ids::ProducerIds;
 use ottla_base::env::Env;
 use ottla_base::error::ErrorCode;
@@ -41,21 +39,22 @@ use ottla_peer::{Address, Connector, Peer};
 
 /// What this broker does for transactions.
 pub struct TransactionManager {
-    pub env: Env,
-    pub node: BrokerId,
-    pub config: Arc<ArcSwap<Config>>,
-    pub metadata: Metadata,
-    pub partitions: Partitions,
-    pub groups: GroupCoordinator,
+    env: Env,
+    node: BrokerId,
+    config: Arc<ArcSwap<Config>>,
+    metadata: Metadata,
+    partitions: Partitions,
+    groups: GroupCoordinator,
     /// The transactional ids that this broker coordinates.
     pub coordinator: TransactionCoordinator,
-    pub connector: Connector,
+    producer_ids: ProducerIds,
+    connector: Connector,
     /// Connections to other brokers: as coordinators, and as leaders of partitions.
-    pub connections: TransactionConnections,
+    connections: TransactionConnections,
     /// Partitions that a coordinator did not confirm, for metrics.
     pub failed_verifications: AtomicU64,
     /// The tasks that complete transactions, by partition of `__transaction_state`.
-    pub completing: Mutex<BTreeMap<PartitionIndex, AbortHandle>>,
+    completing: Mutex<BTreeMap<PartitionIndex, AbortHandle>>,
 }
 
 /// One connection per broker and purpose: a marker may wait long for its commit.
@@ -66,11 +65,33 @@ pub struct TransactionConnections {
 }
 
 impl TransactionManager {
+    /// A manager that completes no transactions until it is told of a leadership.
+    pub fn new(handles: &BrokerHandles, coordinator: TransactionCoordinator) -> TransactionManager {
+        TransactionManager {
+            env: handles.env.clone(),
+            node: handles.node,
+            config: handles.config.clone(),
+            metadata: handles.metadata.clone(),
+            partitions: handles.partitions.clone(),
+            groups: handles.groups.clone(),
+            coordinator,
+            producer_ids: ProducerIds::default(),
+            connector: handles.connector.clone(),
+            connections: TransactionConnections::default(),
+            failed_verifications: AtomicU64::new(0),
+            completing: Mutex::default(),
+        }
+    }
+
+    /// A producer id that was never used; `CoordinatorLoadInProgress` if the controller reserves none.
+    pub async fn next_producer_id(&self) -> Result<ProducerId, ErrorCode> {
+        self.producer_ids.next(&self.metadata).await
+    }
+
     /// Has the coordinator decide a request that may need a producer id that was never used. It rarely does, so it is
     /// asked without one first.
     pub async fn decide<R>(
         &self,
-        producer_ids: &ProducerIds,
         transactional_id: &str,
         request: impl Fn(Option<ProducerId>) -> R,
     ) -> Result<ProducerIdentity, ErrorCode>
@@ -80,7 +101,7 @@ impl TransactionManager {
         if let Some(producer) = self.coordinator.send(transactional_id, request(None)).await? {
             return Ok(producer);
         }
-        let id = producer_ids.next(&self.metadata).await?;
+        let id = self.next_producer_id().await?;
         let producer = self.coordinator.send(transactional_id, request(Some(id))).await?;
         producer.ok_or(ErrorCode::UnknownServerError)
     }

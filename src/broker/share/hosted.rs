@@ -10,7 +10,7 @@ use std::sync::atomic::AtomicU64;
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
-use crate::Services;
+use super::groups::ShareGroups;
 use ottla_base::error::ErrorCode;
 use ottla_base::ids::LeaderEpoch;
 use ottla_base::sabotage;
@@ -106,7 +106,7 @@ impl HostedSharePartition {
     }
 
     /// Serves from now on, with the state epoch of what was loaded; or fails.
-    pub fn loaded(self: &Arc<Self>, services: &Arc<Services>, loaded: Result<(SharePartition, i32), ErrorCode>) {
+    pub fn loaded(self: &Arc<Self>, groups: &Arc<ShareGroups>, loaded: Result<(SharePartition, i32), ErrorCode>) {
         {
             let mut state = self.state.lock();
             match loaded {
@@ -115,9 +115,9 @@ impl HostedSharePartition {
             }
             state.fetches.wake();
         }
-        self.write(services);
-        self.bury(services);
-        self.close_if_abandoned(services);
+        self.write(groups);
+        self.bury(groups);
+        self.close_if_abandoned(groups);
     }
 
     /// What metrics show; `None` while it is not served.
@@ -162,28 +162,28 @@ impl HostedSharePartition {
     }
 
     /// Gives records that were read to a member.
-    pub fn acquire(self: &Arc<Self>, services: &Arc<Services>, asked: &AcquireRequest<'_>) -> Acquired {
-        let now_ms = services.share_groups.now_ms(&services.env);
+    pub fn acquire(self: &Arc<Self>, groups: &Arc<ShareGroups>, asked: &AcquireRequest<'_>) -> Acquired {
+        let now_ms = groups.now_ms();
         let acquired = {
             let mut state = self.state.lock();
             let limits = state.limits;
             let nothing = Acquired::default;
             state.records().map_or_else(nothing, |records| records.acquire(asked, &limits, now_ms))
         };
-        self.watch_locks(services);
+        self.watch_locks(groups);
         // Where the log holds nothing for the group, that is worth writing.
-        self.write(services);
+        self.write(groups);
         acquired
     }
 
     /// Takes what a member says of its records. The receiver, if there is one, gets the outcome of the write.
     pub fn acknowledge(
         self: &Arc<Self>,
-        services: &Arc<Services>,
+        groups: &Arc<ShareGroups>,
         member: &str,
         said: &[Acknowledgement],
     ) -> Result<Option<oneshot::Receiver<Written>>, ErrorCode> {
-        let now_ms = services.share_groups.now_ms(&services.env);
+        let now_ms = groups.now_ms();
         let written = {
             let mut state = self.state.lock();
             let limits = state.limits;
@@ -196,18 +196,18 @@ impl HostedSharePartition {
         if sabotage::on(sabotage::AcknowledgedEarly) {
             return Ok(None);
         }
-        self.write(services);
+        self.write(groups);
         Ok(Some(written))
     }
 
     /// Frees the records of a member that has left.
-    pub fn release(self: &Arc<Self>, services: &Arc<Services>, member: &str) {
-        self.free(services, |records, limits| records.release(member, limits));
+    pub fn release(self: &Arc<Self>, groups: &Arc<ShareGroups>, member: &str) {
+        self.free(groups, |records, limits| records.release(member, limits));
     }
 
     fn free(
         self: &Arc<Self>,
-        services: &Arc<Services>,
+        groups: &Arc<ShareGroups>,
         free: impl FnOnce(&mut SharePartition, &DeliveryLimits) -> bool,
     ) {
         {
@@ -218,17 +218,17 @@ impl HostedSharePartition {
             }
             state.fetches.wake();
         }
-        self.write(services);
+        self.write(groups);
     }
 
     /// The last member of the group has left: closes once everything is written. What a new member finds is then read
     /// from the share coordinator, where the offsets of a group without members may be altered.
-    pub fn abandon(self: &Arc<Self>, services: &Arc<Services>) {
+    pub fn abandon(self: &Arc<Self>, groups: &Arc<ShareGroups>) {
         self.state.lock().is_abandoned = true;
-        self.close_if_abandoned(services);
+        self.close_if_abandoned(groups);
     }
 
-    fn close_if_abandoned(self: &Arc<Self>, services: &Arc<Services>) {
+    fn close_if_abandoned(self: &Arc<Self>, groups: &Arc<ShareGroups>) {
         {
             let mut state = self.state.lock();
             let is_busy = state.is_burying || state.records().is_none_or(|records| records.is_being_written());
@@ -237,17 +237,17 @@ impl HostedSharePartition {
             }
             state.close(ErrorCode::NotLeaderOrFollower);
         }
-        services.share_groups.forget(self);
+        groups.forget(self);
     }
 
     /// Writes what has changed, unless a write is under way, which is followed by the next.
-    fn write(self: &Arc<Self>, services: &Arc<Services>) {
+    fn write(self: &Arc<Self>, groups: &Arc<ShareGroups>) {
         let Some(first) = self.next_write() else { return };
-        let (hosted, of_task) = (Arc::clone(self), Arc::clone(services));
-        services.env.spawn(async move {
+        let (hosted, of_task) = (Arc::clone(self), Arc::clone(groups));
+        groups.env.spawn(async move {
             let mut next = Some(first);
             while let Some(write) = next {
-                let outcome = of_task.ask_share_coordinators(vec![write]).await.pop();
+                let outcome = of_task.persister.ask(vec![write]).await.pop();
                 next = hosted.written(&of_task, outcome.unwrap_or(Err(ErrorCode::UnknownServerError)));
                 hosted.bury(&of_task);
             }
@@ -270,8 +270,8 @@ impl HostedSharePartition {
     }
 
     /// Answers the acknowledgements that were written. Returns what is to be written next.
-    fn written(&self, services: &Services, outcome: Written) -> Option<WriteShareState> {
-        let now_ms = services.share_groups.now_ms(&services.env);
+    fn written(&self, groups: &ShareGroups, outcome: Written) -> Option<WriteShareState> {
+        let now_ms = groups.now_ms();
         {
             let mut state = self.state.lock();
             let limits = state.limits;
@@ -297,13 +297,13 @@ impl HostedSharePartition {
     }
 
     /// Has a task copy what was given up to the dead-letter topic, while there is any.
-    fn bury(self: &Arc<Self>, services: &Arc<Services>) {
+    fn bury(self: &Arc<Self>, groups: &Arc<ShareGroups>) {
         let Some(first) = self.dead_letters(true) else { return };
-        let (hosted, of_task) = (Arc::clone(self), Arc::clone(services));
-        services.env.spawn(async move {
+        let (hosted, of_task) = (Arc::clone(self), Arc::clone(groups));
+        groups.env.spawn(async move {
             let mut next = Some(first);
             while let Some(letters) = next {
-                of_task.copy_dead_letters(&hosted, &letters).await;
+                of_task.dead_letters.copy(&hosted, &letters).await;
                 if let Some(records) = hosted.state.lock().records() {
                     records.bury(&letters);
                 }
@@ -326,7 +326,7 @@ impl HostedSharePartition {
     }
 
     /// Has a task free records whose locks end, while there are any.
-    fn watch_locks(self: &Arc<Self>, services: &Arc<Services>) {
+    fn watch_locks(self: &Arc<Self>, groups: &Arc<ShareGroups>) {
         {
             let mut state = self.state.lock();
             let has_locks = state.records().is_some_and(|records| records.deadline_ms().is_some());
@@ -334,11 +334,11 @@ impl HostedSharePartition {
                 return;
             }
         }
-        let (hosted, of_task) = (Arc::clone(self), Arc::clone(services));
-        services.env.spawn(async move {
+        let (hosted, of_task) = (Arc::clone(self), Arc::clone(groups));
+        groups.env.spawn(async move {
             while let Some(deadline_ms) = hosted.next_deadline_ms() {
-                of_task.env.sleep_until(of_task.share_groups.instant(deadline_ms)).await;
-                let now_ms = of_task.share_groups.now_ms(&of_task.env);
+                of_task.env.sleep_until(of_task.instant(deadline_ms)).await;
+                let now_ms = of_task.now_ms();
                 hosted.free(&of_task, |records, limits| records.expire(limits, now_ms));
             }
         });

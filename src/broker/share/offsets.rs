@@ -5,14 +5,28 @@
 //! there and finished by the next.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
-use crate::Services;
+use arc_swap::ArcSwap;
+
+use super::persister::SharePersister;
+use crate::handles::BrokerHandles;
+use crate::leader_offsets::LeaderOffsets;
+use ottla_base::env::Env;
 use ottla_base::error::{ApiError, ErrorCode};
 use ottla_base::ids::{LeaderEpoch, Offset, TopicId, TopicIdPartition};
+use ottla_config::Config;
+use ottla_coordinator::GroupCoordinator;
 use ottla_coordinator::group::{
-    BeginShareDeletion, GroupId, PartitionSet, SetShareOffsets, ShareDeletion, SharedPartitionsChanged,
+    BeginShareDeletion, GroupId, PartitionSet, SetShareOffsets, ShareDeletion, ShareInitialization,
+    SharedPartitionsChanged,
 };
-use ottla_coordinator::share::{DeleteShareState, SharePartitionKey, ShareStateSummary, SummarizeShareState};
+use ottla_coordinator::share::{
+    DeleteShareState, InitializeShareState, SharePartitionKey, ShareStateSummary, SummarizeShareState,
+};
+use ottla_metadata::Metadata;
+use ottla_partitions::Partitions;
+use ottla_peer::Connector;
 
 /// How far a share group has come in one partition.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -24,11 +38,41 @@ pub struct ShareProgress {
     pub lag: i64,
 }
 
-impl Services {
+/// Shows, sets and deletes the offsets of the share groups that this broker coordinates.
+pub struct ShareOffsets {
+    env: Env,
+    config: Arc<ArcSwap<Config>>,
+    metadata: Metadata,
+    partitions: Partitions,
+    groups: GroupCoordinator,
+    connector: Connector,
+    persister: Arc<SharePersister>,
+    leader_offsets: Arc<LeaderOffsets>,
+}
+
+impl ShareOffsets {
+    /// Keeps no state itself: the coordinators do.
+    pub fn new(
+        handles: &BrokerHandles,
+        persister: &Arc<SharePersister>,
+        leader_offsets: &Arc<LeaderOffsets>,
+    ) -> ShareOffsets {
+        ShareOffsets {
+            env: handles.env.clone(),
+            config: handles.config.clone(),
+            metadata: handles.metadata.clone(),
+            partitions: handles.partitions.clone(),
+            groups: handles.groups.clone(),
+            connector: handles.connector.clone(),
+            persister: Arc::clone(persister),
+            leader_offsets: Arc::clone(leader_offsets),
+        }
+    }
+
     /// How far a share group has come, partition by partition.
-    pub async fn share_progress(&self, group: &GroupId, ids: &[TopicIdPartition]) -> Vec<ShareProgress> {
+    pub async fn progress(&self, group: &GroupId, ids: &[TopicIdPartition]) -> Vec<ShareProgress> {
         let asked = ids.iter().map(|id| SummarizeShareState { key: SharePartitionKey::new(group, *id) });
-        let summaries = self.ask_share_coordinators(asked.collect()).await;
+        let summaries = self.persister.ask(asked.collect()).await;
         let image = self.metadata.image();
         let here = |id: TopicIdPartition| Some(self.partitions.hosted(id).ok()?.offsets_if_any()?.high_watermark);
         let elsewhere: BTreeSet<TopicIdPartition> = ids.iter().copied().filter(|id| here(*id).is_none()).collect();
@@ -49,19 +93,19 @@ impl Services {
     }
 
     /// Has a share group without members read from these offsets on. One outcome for each partition.
-    pub async fn set_share_offsets(
+    pub async fn set(
         &self,
         group: &GroupId,
         offsets: BTreeMap<TopicIdPartition, Offset>,
     ) -> Result<BTreeMap<TopicIdPartition, ErrorCode>, ApiError> {
         let prepared = self.groups.send(group, SetShareOffsets { group: group.clone(), offsets }).await??;
-        let answers = self.initialize_share_state(prepared).await;
+        let answers = self.initialize(prepared).await;
         Ok(answers.into_iter().map(|(id, answer)| (id, answer.err().unwrap_or(ErrorCode::None))).collect())
     }
 
     /// Deletes what is known of the deliveries to a share group without members: of some topics, or of all because the
     /// group is deleted next. Returns the outcome for each topic that there was something of.
-    pub async fn delete_share_offsets(
+    pub async fn delete(
         &self,
         group: &GroupId,
         topics: Option<BTreeSet<TopicId>>,
@@ -70,7 +114,7 @@ impl Services {
         let ShareDeletion { partitions } = self.groups.send(group, begin).await??;
         let ids: Vec<TopicIdPartition> = partitions.into_iter().collect();
         let asked = ids.iter().map(|id| DeleteShareState { key: SharePartitionKey::new(group, *id) });
-        let answers = self.ask_share_coordinators(asked.collect()).await;
+        let answers = self.persister.ask(asked.collect()).await;
         let mut outcomes = BTreeMap::new();
         for (id, answer) in ids.iter().zip(answers) {
             let outcome = outcomes.entry(id.topic).or_insert(ErrorCode::None);
@@ -87,5 +131,33 @@ impl Services {
         };
         self.groups.send(group, change).await?;
         Ok(outcomes)
+    }
+
+    /// Has the share coordinators keep state of partitions that a share group is about to read, in the background.
+    pub fn begin_initialization(self: &Arc<Self>, initialization: ShareInitialization) {
+        let offsets = Arc::clone(self);
+        self.env.spawn(async move { offsets.initialize(initialization).await });
+    }
+
+    /// Has the share coordinators initialise share partitions, and tells the coordinator of the group the outcome for
+    /// each of them.
+    async fn initialize(&self, initialization: ShareInitialization) -> Vec<(TopicIdPartition, Result<(), ErrorCode>)> {
+        let ShareInitialization { group, state_epoch, partitions } = initialization;
+        let state = |(id, start)| InitializeShareState { key: SharePartitionKey::new(&group, id), state_epoch, start };
+        let ids: Vec<_> = partitions.keys().copied().collect();
+        let answers = self.persister.ask(partitions.into_iter().map(state).collect()).await;
+        let answers: Vec<_> = ids.into_iter().zip(answers).collect();
+        let with = |is_ok: bool| answers.iter().filter(move |(_, answer)| answer.is_ok() == is_ok).map(|(id, _)| *id);
+        let changed = SharedPartitionsChanged {
+            group: group.clone(),
+            initialized: with(true).collect(),
+            failed: with(false).collect(),
+            deleted: BTreeSet::new(),
+        };
+        if let Err(code) = self.groups.send(&group, changed).await {
+            // A heartbeat to the next coordinator asks for the partitions again.
+            tracing::debug!(group = &*group, %code, "the coordinator of a share group has changed");
+        }
+        answers
     }
 }

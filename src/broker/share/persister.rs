@@ -8,19 +8,25 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use arc_swap::ArcSwap;
 use futures_util::future::join_all;
 use kafka_protocol::protocol::Request;
 use uuid::Uuid;
 
-use crate::Services;
+use crate::broker_peers::BrokerPeers;
 use crate::deadlines::millis;
-use ottla_base::env::BoxFuture;
+use crate::handles::BrokerHandles;
+use crate::internal_topics::TopicCreator;
+use ottla_base::env::{BoxFuture, Env};
 use ottla_base::error::ErrorCode;
 use ottla_base::ids::internal_topics::SHARE_GROUP_STATE;
 use ottla_base::ids::{BrokerId, PartitionIndex, TopicIdPartition, coordinator_partition};
-use ottla_coordinator::TypedRequest;
+use ottla_config::Config;
 use ottla_coordinator::share::{SharePartitionKey, ShareStateShard};
-use ottla_metadata::ClusterImage;
+use ottla_coordinator::{ShareCoordinator, TypedRequest};
+use ottla_metadata::{ClusterImage, Metadata};
+use ottla_partitions::Partitions;
+use ottla_peer::Connector;
 
 /// How long a request is tried again. Kafka makes five attempts in about that time.
 const PATIENCE: Duration = Duration::from_secs(15);
@@ -47,10 +53,40 @@ pub trait ShareStateCall: TypedRequest<ShareStateShard> + Clone + Sync {
 /// Answers with the places of their requests.
 type PlacedAnswers<Q> = Vec<(usize, Result<<Q as TypedRequest<ShareStateShard>>::Answer, ErrorCode>)>;
 
-impl Services {
+/// Reads and writes the state of share partitions at their share coordinators, on this broker or on another.
+pub struct SharePersister {
+    pub(super) env: Env,
+    node: BrokerId,
+    pub(super) config: Arc<ArcSwap<Config>>,
+    pub(super) metadata: Metadata,
+    pub(super) partitions: Partitions,
+    topics: Arc<TopicCreator>,
+    /// The share partitions that this broker coordinates.
+    pub coordinator: ShareCoordinator,
+    connector: Connector,
+    /// Connections to the share coordinators of other brokers.
+    peers: BrokerPeers,
+}
+
+impl SharePersister {
+    /// A persister without connections; it opens them when it needs them.
+    pub fn new(handles: &BrokerHandles, topics: &Arc<TopicCreator>, coordinator: ShareCoordinator) -> SharePersister {
+        SharePersister {
+            env: handles.env.clone(),
+            node: handles.node,
+            config: handles.config.clone(),
+            metadata: handles.metadata.clone(),
+            partitions: handles.partitions.clone(),
+            topics: Arc::clone(topics),
+            coordinator,
+            connector: handles.connector.clone(),
+            peers: BrokerPeers::new("ottla-share"),
+        }
+    }
+
     /// Has the share coordinators decide requests about share partitions, of any groups. One answer for each request,
     /// in order; `CoordinatorNotAvailable` and its kin only after a while.
-    pub async fn ask_share_coordinators<Q: ShareStateCall>(&self, asked: Vec<Q>) -> Vec<Result<Q::Answer, ErrorCode>> {
+    pub async fn ask<Q: ShareStateCall>(&self, asked: Vec<Q>) -> Vec<Result<Q::Answer, ErrorCode>> {
         let mut answers: Vec<_> = asked.iter().map(|_| Err(ErrorCode::CoordinatorNotAvailable)).collect();
         let mut left: Vec<usize> = (0..asked.len()).collect();
         let (began, mut pause) = (self.env.now(), PAUSE_MIN);
@@ -70,7 +106,7 @@ impl Services {
 
     /// Sends each of the requests at `places` to its coordinator, once.
     async fn ask_each_coordinator<Q: ShareStateCall>(&self, asked: &[Q], places: &[usize]) -> PlacedAnswers<Q> {
-        if self.ensure_internal_topic(SHARE_GROUP_STATE).await.is_err() {
+        if self.topics.ensure_internal_topic(SHARE_GROUP_STATE).await.is_err() {
             return Vec::new();
         }
         let image = self.metadata.image();
@@ -83,7 +119,7 @@ impl Services {
         let here = by_broker.remove(&self.node).unwrap_or_default();
         let here = here.into_iter().map(|place| {
             let request = asked[place].clone();
-            let answer = self.share_coordinator.send(&request.key().to_string(), request);
+            let answer = self.coordinator.send(&request.key().to_string(), request);
             async move { (place, answer.await) }
         });
         let mut elsewhere = Vec::new();
@@ -106,7 +142,7 @@ impl Services {
         places: Vec<usize>,
     ) -> PlacedAnswers<Q> {
         let listener = self.config.load().inter_broker_listener();
-        let Some(peer) = self.share_coordinators.to(&self.connector, image, &listener, broker) else {
+        let Some(peer) = self.peers.to(&self.connector, image, &listener, broker) else {
             return Vec::new();
         };
         let (mut by_id, mut topics) = (BTreeMap::new(), ByTopic::new());
@@ -138,7 +174,7 @@ impl Services {
     }
 
     /// Passes requests of another broker to the shards of this one. The answers come in the same order.
-    pub fn coordinate_share_state<Q: ShareStateCall>(
+    pub fn coordinate<Q: ShareStateCall>(
         &self,
         asked: ByTopic<Result<Q, ErrorCode>>,
     ) -> BoxFuture<'static, ByTopic<Result<Q::Answer, ErrorCode>>> {
@@ -146,7 +182,7 @@ impl Services {
             .into_iter()
             .map(|(topic, partitions)| {
                 let partitions = partitions.into_iter().map(|(partition, request)| {
-                    let sent = request.map(|request| self.share_coordinator.send(&request.key().to_string(), request));
+                    let sent = request.map(|request| self.coordinator.send(&request.key().to_string(), request));
                     async move {
                         match sent {
                             Ok(answer) => (partition, answer.await),

@@ -5,8 +5,10 @@
 use std::future::Future;
 use std::time::Duration;
 
-use crate::Services;
+use ottla_base::env::Env;
 use ottla_base::error::{ApiError, ErrorCode};
+use ottla_metadata::Metadata;
+use ottla_partitions::Partitions;
 
 /// What the leader's own disk gets of any timeout.
 const LOCAL_WRITE: Duration = Duration::from_secs(1);
@@ -22,30 +24,30 @@ pub fn millis(timeout_ms: i32) -> Duration {
     Duration::from_millis(u64::try_from(timeout_ms).unwrap_or(0))
 }
 
-impl Services {
-    /// What `asked` of the metadata answers, or `RequestTimedOut` after `timeout_ms`. Waits until this broker acts on
-    /// the outcome, so that a client which asked here finds its new topic hosted.
-    pub async fn within<T>(
-        &self,
-        timeout_ms: i32,
-        asked: impl Future<Output = Result<T, ApiError>>,
-    ) -> Result<T, ApiError> {
-        let acted_upon = async {
-            let answer = asked.await;
-            if answer.is_ok() {
-                self.reconciled().await;
-            }
-            answer
-        };
-        let timed_out = Err(ErrorCode::RequestTimedOut.into());
-        self.env.timeout(millis(timeout_ms), acted_upon).await.unwrap_or(timed_out)
-    }
+/// The outcome of a change of the metadata, or `RequestTimedOut` after `timeout_ms`. Waits until this broker has acted
+/// on the change, so that a client which asked here finds its new topic hosted.
+pub async fn within<T>(
+    env: &Env,
+    metadata: &Metadata,
+    partitions: &Partitions,
+    timeout_ms: i32,
+    change: impl Future<Output = Result<T, ApiError>>,
+) -> Result<T, ApiError> {
+    let acted_upon = async {
+        let answer = change.await;
+        if answer.is_ok() {
+            reconciled(metadata, partitions).await;
+        }
+        answer
+    };
+    let timed_out = Err(ErrorCode::RequestTimedOut.into());
+    env.timeout(millis(timeout_ms), acted_upon).await.unwrap_or(timed_out)
+}
 
-    /// Waits until the partitions of this broker have the roles that the current metadata gives them.
-    pub async fn reconciled(&self) {
-        let current = self.metadata.image().index.next_offset;
-        self.partitions.reconciled_to(current).await;
-    }
+/// Waits until the partitions of this broker have the roles that the current metadata gives them.
+pub async fn reconciled(metadata: &Metadata, partitions: &Partitions) {
+    let current = metadata.image().index.next_offset;
+    partitions.reconciled_to(current).await;
 }
 
 #[cfg(test)]

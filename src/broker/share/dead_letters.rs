@@ -9,21 +9,28 @@
 
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use arc_swap::ArcSwap;
 use bytes::Bytes;
 use kafka_protocol::messages::ProduceRequest;
 use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
 
 use super::hosted::{DeadLetterCounts, HostedSharePartition};
-use crate::Services;
+use crate::broker_peers::BrokerPeers;
+use crate::handles::BrokerHandles;
+use crate::internal_topics::TopicCreator;
 use crate::translate::topic_name;
+use ottla_base::env::Env;
 use ottla_base::error::ErrorCode;
 use ottla_base::ids::{Offset, PartitionIndex};
-use ottla_metadata::{MutationQuota, NewTopic, ResourceKind};
+use ottla_config::Config;
+use ottla_metadata::{Metadata, MutationQuota, NewTopic, ResourceKind};
 use ottla_partitions::share::{DeadLetters, GiveUpReason};
 use ottla_partitions::{Isolation, ReadRequest};
+use ottla_peer::Connector;
 use ottla_records::{BatchBuilder, BatchHeader, Header, RecordChoice};
 
 /// The last version that names topics.
@@ -42,6 +49,17 @@ const NAME: &str = "errors.deadletterqueue.topic.name";
 /// Key and value of a record.
 type Content = (Option<Bytes>, Option<Bytes>);
 
+/// Copies records to the dead-letter topics of share groups.
+pub(super) struct DeadLetterWriter {
+    env: Env,
+    config: Arc<ArcSwap<Config>>,
+    metadata: Metadata,
+    topics: Arc<TopicCreator>,
+    connector: Connector,
+    /// Connections to the leaders of dead-letter topics.
+    leaders: BrokerPeers,
+}
+
 /// A topic that takes dead letters.
 struct DeadLetterTopic {
     name: String,
@@ -59,9 +77,20 @@ struct Originals<'a> {
     record_bytes_max: usize,
 }
 
-impl Services {
+impl DeadLetterWriter {
+    pub(super) fn new(handles: &BrokerHandles, topics: &Arc<TopicCreator>) -> DeadLetterWriter {
+        DeadLetterWriter {
+            env: handles.env.clone(),
+            config: handles.config.clone(),
+            metadata: handles.metadata.clone(),
+            topics: Arc::clone(topics),
+            connector: handles.connector.clone(),
+            leaders: BrokerPeers::new("ottla-dead-letters"),
+        }
+    }
+
     /// Copies records to the dead-letter topic of their group, if it has one.
-    pub(super) async fn copy_dead_letters(&self, hosted: &HostedSharePartition, letters: &[DeadLetters]) {
+    pub(super) async fn copy(&self, hosted: &HostedSharePartition, letters: &[DeadLetters]) {
         let own = self.metadata.image().settings.of(ResourceKind::Group, &hosted.key.group);
         let settings = self.config.load().group(&own);
         let name = settings.errors_deadletterqueue_topic_name;
@@ -105,8 +134,8 @@ impl Services {
     }
 
     async fn create_dead_letter_topic(&self, name: &str) {
-        let Some(_claim) = self.topics_in_creation.claim(name) else {
-            return self.topics_in_creation.released(name).await;
+        let Some(_claim) = self.topics.in_creation.claim(name) else {
+            return self.topics.in_creation.released(name).await;
         };
         let settings = [("errors.deadletterqueue.group.enable", "true"), ("message.timestamp.type", "CreateTime")];
         let topic = NewTopic {
@@ -116,9 +145,8 @@ impl Services {
             assignments: Vec::new(),
             configs: settings.map(|(key, value)| (key.to_owned(), Some(value.to_owned()))).into(),
         };
-        let timeout_ms = self.config.load().broker().request_timeout_ms;
-        let asked = self.metadata.create_own_topics(vec![topic], MutationQuota::default());
-        match self.within(timeout_ms, asked).await.and_then(|mut results| results.remove(0)) {
+        match self.topics.create(vec![topic], MutationQuota::default()).await.and_then(|mut results| results.remove(0))
+        {
             Ok(_) => tracing::info!(topic = name, "this broker has created a dead-letter topic"),
             Err(refused) => tracing::warn!(topic = name, %refused, "cannot create a dead-letter topic"),
         }
@@ -188,7 +216,7 @@ impl Services {
             let known = image.topics.by_name(topic).and_then(|topic| topic.partition(partition));
             let listener = self.config.load().inter_broker_listener();
             let leader = known.and_then(|partition| partition.leader);
-            let leader = leader.and_then(|id| self.dead_letter_leaders.to(&self.connector, &image, &listener, id));
+            let leader = leader.and_then(|id| self.leaders.to(&self.connector, &image, &listener, id));
             let Some(leader) = leader else {
                 failed = format!("partition {partition} has no leader");
                 continue;

@@ -6,16 +6,45 @@
 
 use std::sync::Arc;
 
-use crate::Services;
+use arc_swap::ArcSwap;
+
 use crate::admin_log::AdminLog;
+use crate::deadlines::within;
 use crate::endpoints::live_brokers;
-use crate::topics_in_creation::CreationGuard;
+use crate::handles::BrokerHandles;
+use crate::topics_in_creation::{CreationGuard, TopicsInCreation};
+use ottla_base::env::Env;
 use ottla_base::error::{ApiError, ErrorCode};
 use ottla_base::ids::internal_topics::{CONSUMER_OFFSETS, SHARE_GROUP_STATE, TRANSACTION_STATE};
 use ottla_config::Config;
-use ottla_metadata::{CreatedTopic, MutationQuota, NewTopic};
+use ottla_metadata::{CreatedTopic, Metadata, MutationQuota, NewTopic};
+use ottla_partitions::Partitions;
 
-impl Services {
+/// The outcome for each topic, or the error that refused all of them.
+type CreatedTopics = Result<Vec<Result<CreatedTopic, ApiError>>, ApiError>;
+
+/// Creates the topics that a broker needs itself, and the ones that clients cause to be created automatically.
+pub struct TopicCreator {
+    env: Env,
+    config: Arc<ArcSwap<Config>>,
+    metadata: Metadata,
+    partitions: Partitions,
+    /// Every creation by this broker claims its name here first.
+    pub in_creation: TopicsInCreation,
+}
+
+impl TopicCreator {
+    /// No creation is under way yet.
+    pub fn new(handles: &BrokerHandles) -> TopicCreator {
+        TopicCreator {
+            env: handles.env.clone(),
+            config: handles.config.clone(),
+            metadata: handles.metadata.clone(),
+            partitions: handles.partitions.clone(),
+            in_creation: TopicsInCreation::default(),
+        }
+    }
+
     /// Makes sure the internal topic `name` exists, creating it if need be, and returns once its partitions are hosted.
     /// `CoordinatorNotAvailable` if it does not exist after `request.timeout.ms`: clients retry that.
     pub async fn ensure_internal_topic(&self, name: &str) -> Result<(), ErrorCode> {
@@ -23,33 +52,36 @@ impl Services {
         if exists() {
             return Ok(());
         }
-        let timeout_ms = self.config.load().broker().request_timeout_ms;
-        let Some(claim) = self.topics_in_creation.claim(name) else {
+        let Some(claim) = self.in_creation.claim(name) else {
             // Another request is creating it, and stops waiting within the same time.
-            self.topics_in_creation.released(name).await;
+            self.in_creation.released(name).await;
             return if exists() { Ok(()) } else { Err(ErrorCode::CoordinatorNotAvailable) };
         };
-        let asked = self.metadata.create_own_topics(vec![self.topic_to_create(name)], MutationQuota::default());
-        log_failures(&[claim], self.within(timeout_ms, asked).await);
+        log_failures(&[claim], self.create(vec![self.topic_to_create(name)], MutationQuota::default()).await);
         if exists() { Ok(()) } else { Err(ErrorCode::CoordinatorNotAvailable) }
     }
 
     /// Starts to create those of `names` that are not being created, as far as `quota` goes, and returns at once. The
     /// names must be legal.
     pub fn auto_create(self: &Arc<Self>, names: &[&str], quota: MutationQuota, log: AdminLog) {
-        let claimed = |name: &&str| Some((self.topics_in_creation.claim(name)?, self.topic_to_create(name)));
+        let claimed = |name: &&str| Some((self.in_creation.claim(name)?, self.topic_to_create(name)));
         let (claims, topics): (Vec<CreationGuard>, Vec<NewTopic>) = names.iter().filter_map(claimed).unzip();
         if topics.is_empty() {
             return;
         }
-        let services = Arc::clone(self);
-        let timeout_ms = self.config.load().broker().request_timeout_ms;
+        let creator = Arc::clone(self);
         self.env.spawn(async move {
-            let asked = services.metadata.create_own_topics(topics, quota);
-            let outcomes = services.within(timeout_ms, asked).await;
+            let outcomes = creator.create(topics, quota).await;
             log.note_created("created automatically", outcomes.as_deref().unwrap_or_default());
             log_failures(&claims, outcomes);
         });
+    }
+
+    /// Has the controller create topics that the caller has claimed, and waits for `request.timeout.ms` at most.
+    pub(crate) async fn create(&self, topics: Vec<NewTopic>, quota: MutationQuota) -> CreatedTopics {
+        let timeout_ms = self.config.load().broker().request_timeout_ms;
+        let asked = self.metadata.create_own_topics(topics, quota);
+        within(&self.env, &self.metadata, &self.partitions, timeout_ms, asked).await
     }
 
     /// What `name` looks like when the broker creates it.
@@ -65,7 +97,7 @@ impl Services {
 }
 
 /// One line, however many topics a client named.
-fn log_failures(claims: &[CreationGuard], outcome: Result<Vec<Result<CreatedTopic, ApiError>>, ApiError>) {
+fn log_failures(claims: &[CreationGuard], outcome: CreatedTopics) {
     let results = outcome.unwrap_or_else(|refused| vec![Err(refused); claims.len()]);
     let refused = claims.iter().zip(&results).filter_map(|(claim, result)| Some((claim, result.as_ref().err()?)));
     // Another broker may have been faster; then the topic is there, which is all we wanted.

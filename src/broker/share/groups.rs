@@ -9,25 +9,35 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use arc_swap::ArcSwap;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
+use super::dead_letters::DeadLetterWriter;
 use super::hosted::HostedSharePartition;
+use super::persister::SharePersister;
 use super::sessions::{ShareMemberId, ShareSessions};
-use crate::Services;
+use crate::handles::BrokerHandles;
+use crate::internal_topics::TopicCreator;
 use crate::offset_lookups::{Lookup, locate, special};
-use ottla_base::env::Env;
+use ottla_base::env::{BoxFuture, Env};
 use ottla_base::error::ErrorCode;
 use ottla_base::ids::{KafkaUuid, Offset, PartitionIndex, TopicIdPartition};
-use ottla_config::{GroupSettings, OffsetReset};
+use ottla_config::{Config, GroupSettings, OffsetReset};
 use ottla_coordinator::share::{ReadShareState, SharePartitionKey};
-use ottla_metadata::ResourceKind;
+use ottla_metadata::{Metadata, ResourceKind};
 use ottla_partitions::share::{AcknowledgeType, Acknowledgement, DeliveryLimits, SharePartition};
-use ottla_partitions::{Isolation, OffsetReader, Partition};
+use ottla_partitions::{Isolation, OffsetReader, Partition, Partitions};
 
 /// The share groups of a broker.
 pub struct ShareGroups {
+    pub(super) env: Env,
+    config: Arc<ArcSwap<Config>>,
+    metadata: Metadata,
+    partitions: Partitions,
+    pub(super) persister: Arc<SharePersister>,
+    pub(super) dead_letters: DeadLetterWriter,
     /// The origin of the times of locks.
     born: Instant,
     pub sessions: Mutex<ShareSessions>,
@@ -59,18 +69,29 @@ impl Drop for ShareConnection {
 
 impl ShareGroups {
     /// No groups yet.
-    pub fn new(env: &Env) -> ShareGroups {
-        let (sessions, hosted, closed) = (Mutex::default(), Mutex::default(), Arc::default());
-        ShareGroups { born: env.now(), sessions, hosted, closed, acknowledged: Default::default() }
+    pub fn new(handles: &BrokerHandles, topics: &Arc<TopicCreator>, persister: &Arc<SharePersister>) -> ShareGroups {
+        ShareGroups {
+            env: handles.env.clone(),
+            config: handles.config.clone(),
+            metadata: handles.metadata.clone(),
+            partitions: handles.partitions.clone(),
+            persister: Arc::clone(persister),
+            dead_letters: DeadLetterWriter::new(handles, topics),
+            born: handles.env.now(),
+            sessions: Mutex::default(),
+            hosted: Mutex::default(),
+            closed: Arc::default(),
+            acknowledged: Default::default(),
+        }
     }
 
     /// The time as share partitions count it.
-    pub fn now_ms(&self, env: &Env) -> u64 {
-        env.now().duration_since(self.born).as_millis() as u64
+    pub(super) fn now_ms(&self) -> u64 {
+        self.env.now().duration_since(self.born).as_millis() as u64
     }
 
     /// The moment of a time that share partitions count.
-    pub fn instant(&self, at_ms: u64) -> Instant {
+    pub(super) fn instant(&self, at_ms: u64) -> Instant {
         self.born + Duration::from_millis(at_ms)
     }
 
@@ -90,7 +111,7 @@ impl ShareGroups {
     }
 
     /// Counts what a member says, for the metrics.
-    pub fn count(&self, said: &[Acknowledgement]) {
+    fn count(&self, said: &[Acknowledgement]) {
         for said in said {
             let records = (said.last - said.first + 1) as u64;
             self.acknowledged[said.says as usize].fetch_add(records, Ordering::Relaxed);
@@ -103,10 +124,129 @@ impl ShareGroups {
     }
 
     /// Removes a share partition that is closed.
-    pub fn forget(&self, closed: &Arc<HostedSharePartition>) {
+    pub(super) fn forget(&self, closed: &Arc<HostedSharePartition>) {
         let mut hosted = self.hosted.lock();
         if hosted.get(&closed.key).is_some_and(|known| Arc::ptr_eq(known, closed)) {
             hosted.remove(&closed.key);
+        }
+    }
+
+    /// The settings of a group that are in force.
+    pub fn settings(&self, group: &str) -> ShareSettings {
+        let image = self.metadata.image();
+        let own = image.settings.of(ResourceKind::Group, group);
+        ShareSettings::of(&self.config.load().group(&own), image.features.share_version() >= 2)
+    }
+
+    /// The share partition of a partition that this broker leads. The first member that asks has it loaded.
+    pub fn share_partition(
+        self: &Arc<Self>,
+        group: &Arc<str>,
+        id: TopicIdPartition,
+        settings: &ShareSettings,
+    ) -> Result<Arc<HostedSharePartition>, ErrorCode> {
+        let partition = self.partitions.hosted(id)?;
+        partition.offsets()?;
+        let leader_epoch = partition.leader_epoch().ok_or(ErrorCode::NotLeaderOrFollower)?;
+        let key = SharePartitionKey::new(group, id);
+        let new = {
+            let mut hosted = self.hosted.lock();
+            if let Some(known) = hosted.get(&key) {
+                if known.leader_epoch == leader_epoch && known.reopen() {
+                    return Ok(Arc::clone(known));
+                }
+                known.close(ErrorCode::NotLeaderOrFollower);
+            }
+            let first = SharePartitionKey { topic: KafkaUuid::ZERO, partition: PartitionIndex::MIN, ..key.clone() };
+            let sibling = hosted.range(first..).next().filter(|(known, _)| known.group == key.group);
+            let letters = sibling.map(|(_, sibling)| Arc::clone(&sibling.letters)).unwrap_or_default();
+            let served = (partition, leader_epoch);
+            let new = Arc::new(HostedSharePartition::new(key.clone(), served, letters, settings.limits));
+            hosted.insert(key, Arc::clone(&new));
+            new
+        };
+        let (groups, loading, settings) = (Arc::clone(self), Arc::clone(&new), *settings);
+        self.env.spawn(async move {
+            let loaded = groups.load_share_partition(&loading, &settings).await;
+            if let Err(code) = &loaded {
+                tracing::info!(share_partition = %loading.key, %code, "cannot load a share partition");
+            }
+            loading.loaded(&groups, loaded);
+        });
+        Ok(new)
+    }
+
+    /// Reads the state from the share coordinator, which fences earlier leaders. Errors are such that consumers try
+    /// again.
+    async fn load_share_partition(
+        &self,
+        hosted: &HostedSharePartition,
+        settings: &ShareSettings,
+    ) -> Result<(SharePartition, i32), ErrorCode> {
+        let asked = ReadShareState { key: hosted.key.clone(), leader_epoch: hosted.leader_epoch };
+        let stored = self.persister.ask(vec![asked]).await.pop().unwrap_or(Err(ErrorCode::UnknownServerError));
+        let stored = stored.map_err(|code| match code {
+            ErrorCode::FencedLeaderEpoch => ErrorCode::NotLeaderOrFollower,
+            ErrorCode::InvalidRequest => ErrorCode::UnknownServerError,
+            _ => ErrorCode::OffsetNotAvailable,
+        })?;
+        let start = match stored.start {
+            0.. => stored.start,
+            _ => first_offset(&hosted.partition, settings.reset, self.env.wall_ms()).await?,
+        };
+        let loaded = SharePartition::load(start, &stored.batches, stored.start);
+        Ok((loaded.ok_or(ErrorCode::UnknownServerError)?, stored.state_epoch))
+    }
+
+    /// Ends the session of a member that has sent its final request, and frees its records.
+    pub fn end_session(self: &Arc<Self>, member: &ShareMemberId) {
+        self.sessions.lock().end(member);
+        self.leave(member);
+    }
+
+    /// Takes the acknowledgements of a member for one partition. The future resolves when they are written.
+    pub fn acknowledge(
+        self: &Arc<Self>,
+        member: &ShareMemberId,
+        id: TopicIdPartition,
+        said: &[Acknowledgement],
+    ) -> Result<BoxFuture<'static, Result<(), ErrorCode>>, ErrorCode> {
+        let key = SharePartitionKey::new(&member.group, id);
+        let Some(hosted) = self.hosted(&key) else {
+            self.partitions.hosted(id)?.offsets()?;
+            return Err(ErrorCode::UnknownTopicOrPartition);
+        };
+        self.count(said);
+        let written = hosted.acknowledge(self, &member.id, said)?;
+        Ok(Box::pin(async move {
+            match written {
+                // A share partition that closes answers nothing.
+                Some(written) => written.await.unwrap_or(Err(ErrorCode::NotLeaderOrFollower)),
+                None => Ok(()),
+            }
+        }))
+    }
+
+    /// Ends the sessions of connections that close. Never returns.
+    pub async fn follow_connections(self: Arc<Self>) {
+        loop {
+            self.closed.news.notified().await;
+            let closed = std::mem::take(&mut *self.closed.ids.lock());
+            for connection in closed {
+                let members = self.sessions.lock().end_connection(connection);
+                members.iter().for_each(|member| self.leave(member));
+            }
+        }
+    }
+
+    /// Frees the records of a member whose session is over, and closes the share partitions of a group without members.
+    fn leave(self: &Arc<Self>, member: &ShareMemberId) {
+        let is_last = !self.sessions.lock().has_group(&member.group);
+        for hosted in self.of_group(&member.group) {
+            hosted.release(self, &member.id);
+            if is_last {
+                hosted.abandon(self);
+            }
         }
     }
 
@@ -147,85 +287,6 @@ impl ShareSettings {
     }
 }
 
-impl Services {
-    pub fn share_settings(&self, group: &str) -> ShareSettings {
-        let image = self.metadata.image();
-        let own = image.settings.of(ResourceKind::Group, group);
-        ShareSettings::of(&self.config.load().group(&own), image.features.share_version() >= 2)
-    }
-
-    /// The share partition of a partition that this broker leads. The first member that asks has it loaded.
-    pub fn share_partition(
-        self: &Arc<Self>,
-        group: &Arc<str>,
-        id: TopicIdPartition,
-        settings: &ShareSettings,
-    ) -> Result<Arc<HostedSharePartition>, ErrorCode> {
-        let partition = self.partitions.hosted(id)?;
-        partition.offsets()?;
-        let leader_epoch = partition.leader_epoch().ok_or(ErrorCode::NotLeaderOrFollower)?;
-        let key = SharePartitionKey::new(group, id);
-        let new = {
-            let mut hosted = self.share_groups.hosted.lock();
-            if let Some(known) = hosted.get(&key) {
-                if known.leader_epoch == leader_epoch && known.reopen() {
-                    return Ok(Arc::clone(known));
-                }
-                known.close(ErrorCode::NotLeaderOrFollower);
-            }
-            let first = SharePartitionKey { topic: KafkaUuid::ZERO, partition: PartitionIndex::MIN, ..key.clone() };
-            let sibling = hosted.range(first..).next().filter(|(known, _)| known.group == key.group);
-            let letters = sibling.map(|(_, sibling)| Arc::clone(&sibling.letters)).unwrap_or_default();
-            let served = (partition, leader_epoch);
-            let new = Arc::new(HostedSharePartition::new(key.clone(), served, letters, settings.limits));
-            hosted.insert(key, Arc::clone(&new));
-            new
-        };
-        let (services, loading, settings) = (Arc::clone(self), Arc::clone(&new), *settings);
-        self.env.spawn(async move {
-            let loaded = services.load_share_partition(&loading, &settings).await;
-            if let Err(code) = &loaded {
-                tracing::info!(share_partition = %loading.key, %code, "cannot load a share partition");
-            }
-            loading.loaded(&services, loaded);
-        });
-        Ok(new)
-    }
-
-    /// Reads the state from the share coordinator, which fences earlier leaders. Errors are such that consumers try
-    /// again.
-    async fn load_share_partition(
-        &self,
-        hosted: &HostedSharePartition,
-        settings: &ShareSettings,
-    ) -> Result<(SharePartition, i32), ErrorCode> {
-        let asked = ReadShareState { key: hosted.key.clone(), leader_epoch: hosted.leader_epoch };
-        let stored = self.ask_share_coordinators(vec![asked]).await.pop().unwrap_or(Err(ErrorCode::UnknownServerError));
-        let stored = stored.map_err(|code| match code {
-            ErrorCode::FencedLeaderEpoch => ErrorCode::NotLeaderOrFollower,
-            ErrorCode::InvalidRequest => ErrorCode::UnknownServerError,
-            _ => ErrorCode::OffsetNotAvailable,
-        })?;
-        let start = match stored.start {
-            0.. => stored.start,
-            _ => first_offset(&hosted.partition, settings.reset, self.env.wall_ms()).await?,
-        };
-        let loaded = SharePartition::load(start, &stored.batches, stored.start);
-        Ok((loaded.ok_or(ErrorCode::UnknownServerError)?, stored.state_epoch))
-    }
-
-    /// Frees the records of a member whose session is over, and closes the share partitions of a group without members.
-    pub fn leave_share_group(self: &Arc<Self>, member: &ShareMemberId) {
-        let is_last = !self.share_groups.sessions.lock().has_group(&member.group);
-        for hosted in self.share_groups.of_group(&member.group) {
-            hosted.release(self, &member.id);
-            if is_last {
-                hosted.abandon(self);
-            }
-        }
-    }
-}
-
 /// Where a group begins that has no offset.
 async fn first_offset(partition: &Partition, reset: OffsetReset, now_ms: i64) -> Result<Offset, ErrorCode> {
     let timestamp = match reset {
@@ -238,17 +299,5 @@ async fn first_offset(partition: &Partition, reset: OffsetReset, now_ms: i64) ->
     match locate(partition, at(timestamp)).await? {
         Some(found) => Ok(found.offset),
         None => Ok(locate(partition, at(special::LATEST)).await?.ok_or(ErrorCode::OffsetNotAvailable)?.offset),
-    }
-}
-
-/// Ends the sessions of connections that close, for ever.
-pub async fn follow_share_connections(services: Arc<Services>) {
-    loop {
-        services.share_groups.closed.news.notified().await;
-        let closed = std::mem::take(&mut *services.share_groups.closed.ids.lock());
-        for connection in closed {
-            let members = services.share_groups.sessions.lock().end_connection(connection);
-            members.iter().for_each(|member| services.leave_share_group(member));
-        }
     }
 }

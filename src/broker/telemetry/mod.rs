@@ -18,12 +18,12 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use bytes::Bytes;
 use parking_lot::Mutex;
 
-use crate::translate::address;
 use ottla_base::error::ErrorCode;
 use ottla_base::ids::{KafkaUuid, WallMillis};
 use ottla_config::ClientAttribute;
 use ottla_metadata::Settings;
 use ottla_records::{Codec, decompress};
+use ottla_security::acl::java_address;
 
 pub use instances::Granted;
 use instances::Instances;
@@ -192,7 +192,7 @@ impl Attributes {
             instance: client.instance.to_string(),
             client_id: Arc::clone(&client.client_id),
             software: client.software.clone(),
-            address: address(client.peer.ip()),
+            address: java_address(client.peer.ip()),
             port: client.peer.port().to_string(),
         }
     }

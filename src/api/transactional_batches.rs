@@ -5,10 +5,10 @@ use std::collections::BTreeMap;
 
 use kafka_protocol::messages::ProduceRequest;
 
-use super::TransactionClient;
-use crate::Context;
+use crate::context::Context;
 use ottla_base::error::ErrorCode;
 use ottla_base::ids::{PartitionIndex, ProducerIdentity, TopicId};
+use ottla_broker::transactions::TransactionClient;
 use ottla_metadata::Topic;
 use ottla_partitions::Verified;
 use ottla_records::BatchHeader;

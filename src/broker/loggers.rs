@@ -12,7 +12,7 @@ use std::fmt::Write;
 use kafka_protocol::messages::incremental_alter_configs_request::AlterableConfig;
 use parking_lot::Mutex;
 
-use crate::config_changes::operation;
+use crate::config_operation as operation;
 use ottla_base::error::{ApiError, ErrorCode};
 
 const ROOT: &str = "root";

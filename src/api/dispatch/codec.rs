@@ -1,0 +1,117 @@
+//! Decodes the body of a request for its handler, and encodes the handler's answer.
+//!
+//! Invariant: a response that its version cannot express is a bug: it is logged as an error and closes the connection.
+
+use std::any::Any;
+
+use bytes::Bytes;
+use kafka_protocol::messages::ProduceResponse;
+use kafka_protocol::protocol::Decodable;
+
+use crate::context::Context;
+use crate::reply::Reply;
+use ottla_base::env::BoxFuture;
+use ottla_base::error::ErrorCode;
+use ottla_wire::reply::{IntoResponse, NotEncodable, Response, ResponseTo};
+use ottla_wire::{bridge, schema, text};
+
+/// The result of dispatching a request, once everything that must keep the order of the connection is done.
+pub enum DispatchOutcome {
+    /// The response is there.
+    Now(Response),
+    /// The response comes later; `None` closes the connection instead.
+    Later(BoxFuture<'static, Option<Response>>),
+    /// The response comes later, and then the connection closes.
+    Last(BoxFuture<'static, Option<Response>>),
+    /// There is no response.
+    Silent,
+    /// The connection is to be closed, after the responses to earlier requests.
+    Close,
+}
+
+impl DispatchOutcome {
+    /// Waits for the response; `None` if there is none.
+    pub(crate) async fn response(self) -> Option<Response> {
+        match self {
+            DispatchOutcome::Now(response) => Some(response),
+            DispatchOutcome::Later(response) | DispatchOutcome::Last(response) => response.await,
+            DispatchOutcome::Silent | DispatchOutcome::Close => None,
+        }
+    }
+}
+
+/// Decodes a body that the guard has passed; `None` closes the connection.
+pub(crate) fn decode<Q: Decodable>(ctx: &Context, body: Bytes) -> Option<Q> {
+    let (api_key, version) = (ctx.request.api_key, ctx.request.version);
+    match decode_in::<Q>(api_key, version, body) {
+        Ok((request, _behind)) => Some(request),
+        Err(error) => {
+            tracing::info!(connection = ctx.connection.id, api_key, version, "connection closed: {error}");
+            None
+        }
+    }
+}
+
+/// Decodes a body of `version`, over the bridge where the protocol crate lacks it; and what is behind it. Strings need
+/// not be UTF-8.
+pub(crate) fn decode_in<Q: Decodable>(api_key: i16, version: i16, body: Bytes) -> Result<(Q, Bytes), String> {
+    decode_utf8(api_key, version, body.clone()).or_else(|refusal| {
+        let rewritten = schema::request(api_key, version).and_then(|shape| text::in_utf8(shape, &body).ok()?);
+        rewritten.map_or(Err(refusal), |body| decode_utf8(api_key, version, body))
+    })
+}
+
+fn decode_utf8<Q: Decodable>(api_key: i16, version: i16, body: Bytes) -> Result<(Q, Bytes), String> {
+    let mut body = bridge::request(api_key, version, body).map_err(|malformed| malformed.to_string())?;
+    let request = Q::decode(&mut body, bridge::via(api_key, version)).map_err(|error| error.to_string())?;
+    Ok((request, body))
+}
+
+/// Encodes the answer of a handler, now or as soon as it is there.
+pub(crate) fn finish<A: IntoResponse>(ctx: Context, reply: Reply<A>) -> DispatchOutcome {
+    match reply {
+        Reply::Now(answer) => respond(&ctx, answer).map_or(DispatchOutcome::Close, DispatchOutcome::Now),
+        Reply::Later(answer) => DispatchOutcome::Later(Box::pin(async move { respond(&ctx, answer.await) })),
+        Reply::Silent => DispatchOutcome::Silent,
+        Reply::Close => DispatchOutcome::Close,
+    }
+}
+
+fn respond<A: IntoResponse>(ctx: &Context, answer: A) -> Option<Response> {
+    let to = ResponseTo::from(&ctx.request);
+    let ResponseTo { api_key, correlation_id, .. } = to;
+    // To walk the encoded answer would cost a small produce request two percent.
+    let produced = (&answer as &dyn Any).downcast_ref::<ProduceResponse>();
+    let is_walked = A::IS_MESSAGE && produced.is_none();
+    for topic in produced.map_or(&[][..], |produced| &produced.responses) {
+        for partition in &topic.partition_responses {
+            if partition.error_code != 0 {
+                ctx.count_error(ErrorCode::from_code(partition.error_code));
+            }
+        }
+    }
+    let mut response = encode(to, answer)?;
+    let wait_ms = ctx.throttle_request();
+    if wait_ms > 0 {
+        response.raise_throttle_time(to, wait_ms);
+    }
+    let taken = ctx.services.env.now() - ctx.received;
+    ctx.services.api_stats.answered(api_key, taken);
+    if is_walked {
+        response.errors(to, &mut |code| ctx.count_error(ErrorCode::from_code(code)));
+    }
+    let (connection, bytes) = (ctx.connection.id, response.len());
+    tracing::debug!(connection, api_key, correlation_id, ?taken, bytes, "response");
+    Some(response)
+}
+
+pub(crate) fn encode<A: IntoResponse>(to: ResponseTo, answer: A) -> Option<Response> {
+    match answer.into_response(to) {
+        Ok(response) => Some(response),
+        Err(NotEncodable(reason)) => {
+            let ResponseTo { api_key, version, .. } = to;
+            tracing::error!(api_key, version, "connection closed: response not encodable: {reason}");
+            None
+        }
+    }
+}

@@ -1,0 +1,57 @@
+//! The rights of one request: its principal, and the requirements in the row of its API.
+
+use std::sync::Arc;
+
+use crate::authorizer::{Access, Rights};
+use crate::context::Context;
+use crate::table;
+use ottla_base::error::ErrorCode;
+use ottla_base::ids::TopicId;
+use ottla_broker::authorizer::Requester;
+
+impl Context {
+    /// What this request is allowed; `None` without an authorizer: everything.
+    pub fn access(&self) -> Option<Access> {
+        let authorizer = Arc::clone(self.services.authorizer.get()?);
+        let host = self.connection.peer.ip().to_canonical();
+        let api = table::find(self.request.api_key);
+        let request = api.map_or("", |api| api.name);
+        Some(Access {
+            authorizer,
+            requester: Requester { principal: Arc::clone(&self.principal), host, request },
+            requirements: api.map_or(&[], |api| api.requirements),
+            image: self.services.metadata.image(),
+            version: self.request.version,
+            to_controller: self.connection.controller,
+            is_forwarded: self.connection.forwarded,
+        })
+    }
+
+    /// As [`Context::access`], for handlers that ask about many resources.
+    pub fn rights(&self) -> Rights {
+        Rights(self.access())
+    }
+
+    /// Says of each fetched partition whether the client may read it. Partitions of one topic that follow each other
+    /// are asked about once. A follower needs the right to act as a broker; without it the error is the same.
+    pub fn fetch_rights(&self, is_follower: bool) -> impl FnMut(&str, TopicId) -> Result<(), ErrorCode> + use<> {
+        let access = self.access();
+        let mut last: Option<(String, TopicId, Result<(), ErrorCode>)> = None;
+        move |topic, id| {
+            let Some(access) = &access else { return Ok(()) };
+            if let Some((known, known_id, answer)) = &last
+                && (is_follower || known == topic && *known_id == id)
+            {
+                return *answer;
+            }
+            let answer = match is_follower {
+                true => access.cluster().map_err(|_| ErrorCode::TopicAuthorizationFailed),
+                // The handler says what a request without a topic gets.
+                false if topic.is_empty() && id.is_zero() => Ok(()),
+                false => access.topic_or_id(topic, id),
+            };
+            last = Some((topic.to_owned(), id, answer));
+            answer
+        }
+    }
+}

@@ -1,0 +1,95 @@
+//! The SASL state of one connection, and which frames it admits (KIP-368). `authentication` moves it from state to
+//! state.
+
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use tokio::time::Instant;
+
+use ottla_broker::principal::Principal;
+use ottla_security::listeners::EnabledMechanism;
+use ottla_security::sasl::{SaslExchange, SaslMechanism};
+
+pub(super) const SASL_HANDSHAKE: i16 = 17;
+
+/// The shortest time between two logins on one connection (`Selector`).
+const LOGIN_PAUSE: Duration = Duration::from_secs(1);
+
+/// The login of one connection.
+pub struct SaslSession(Mutex<SaslState>);
+
+impl Default for SaslSession {
+    fn default() -> SaslSession {
+        SaslSession(Mutex::new(SaslState::Greeting { knows_versions: false }))
+    }
+}
+
+pub(super) enum SaslState {
+    /// The client has sent nothing, or ApiVersions.
+    Greeting {
+        knows_versions: bool,
+    },
+    Exchange(Box<LoginExchange>),
+    Session(SaslLogin),
+    /// The client was refused.
+    Ended,
+}
+
+/// A login that is under way.
+pub(super) struct LoginExchange {
+    pub exchange: SaslExchange,
+    pub offered: EnabledMechanism,
+    /// Tokens come in SaslAuthenticate requests; else they come bare.
+    pub in_requests: bool,
+    /// The login that this one renews.
+    pub renews: Option<SaslLogin>,
+}
+
+/// A login that counts.
+#[derive(Clone)]
+pub(super) struct SaslLogin {
+    pub principal: Principal,
+    pub mechanism: SaslMechanism,
+    pub began: Instant,
+    pub ends: Option<Instant>,
+}
+
+/// What becomes of a frame.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Admission {
+    /// It is a request like any other.
+    Serve,
+    /// It is part of a login.
+    LogIn,
+    /// The login has expired: the connection closes.
+    Expired,
+}
+
+impl SaslSession {
+    /// True once the client has logged in.
+    pub fn is_open(&self) -> bool {
+        matches!(&*self.0.lock(), SaslState::Session(_))
+    }
+
+    /// What becomes of a frame with this API key.
+    pub fn admission(&self, api_key: Option<i16>, now: Instant) -> Admission {
+        let state = self.0.lock();
+        let SaslState::Session(login) = &*state else { return Admission::LogIn };
+        let Some(ends) = login.ends else { return Admission::Serve };
+        match api_key == Some(SASL_HANDSHAKE) {
+            true if now >= login.began + LOGIN_PAUSE => Admission::LogIn,
+            true => Admission::Serve,
+            false if now >= ends => Admission::Expired,
+            false => Admission::Serve,
+        }
+    }
+
+    pub(super) fn put(&self, state: SaslState) {
+        *self.0.lock() = state;
+    }
+
+    /// Takes the state out; without another one the connection is refused from now on.
+    pub(super) fn take(&self) -> SaslState {
+        std::mem::replace(&mut self.0.lock(), SaslState::Ended)
+    }
+}
