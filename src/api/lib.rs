@@ -28,6 +28,7 @@ pub mod features;
 pub mod fetch_body;
 pub mod forward;
 mod forwarded_alterations;
+mod group_descriptions;
 pub mod handlers;
 pub mod offset_commits;
 pub mod operations;

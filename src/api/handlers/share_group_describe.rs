@@ -2,14 +2,14 @@
 //!
 //! A group with a topic that the client may not describe is refused without its members.
 
-use futures_util::future::join_all;
 use kafka_protocol::messages::share_group_describe_response::{Assignment, DescribedGroup, Member, TopicPartitions};
 use kafka_protocol::messages::{GroupId as WireGroupId, ShareGroupDescribeRequest, ShareGroupDescribeResponse};
 
 use crate::context::Context;
+use crate::group_descriptions::describe_groups;
 use crate::reply::Reply;
 use crate::translate::{message, sort_as_kafka, text, topic_name};
-use ottla_base::error::{ApiError, ErrorCode};
+use ottla_base::error::ApiError;
 use ottla_coordinator::group::{DescribeShareGroup, GroupId, PartitionsByTopic, ShareGroupDescription};
 use ottla_metadata::ClusterImage;
 
@@ -18,27 +18,13 @@ const ASSIGNOR: &str = "simple";
 
 /// Describes every group in the order of the request.
 pub async fn handle(ctx: &Context, request: ShareGroupDescribeRequest) -> Reply<ShareGroupDescribeResponse> {
-    let (image, rights) = (ctx.services.metadata.image(), ctx.rights());
-    let has_groups = image.features.share_version() > 0;
-    let with_operations = |group: WireGroupId| {
-        let allowed = rights.group_operations(request.include_authorized_operations, group.as_str());
-        (group, allowed)
-    };
-    let groups: Vec<(WireGroupId, i32)> = request.group_ids.into_iter().map(with_operations).collect();
-    let answers = groups.iter().map(|(group, _)| {
-        let id = GroupId::from(group.as_str());
-        ctx.services.groups.send(&id, DescribeShareGroup(id.clone()))
-    });
-    let answers = join_all(answers.collect::<Vec<_>>());
+    let image = ctx.services.metadata.image();
+    let ids = request.group_ids.iter().map(|id| GroupId::from(id.as_str()));
+    let is_served = image.features.share_version() > 0;
+    let outcomes = describe_groups(ctx, ids, DescribeShareGroup, is_served, request.include_authorized_operations);
     Reply::Later(Box::pin(async move {
-        let described = groups.into_iter().zip(answers.await).map(|((group, allowed), answer)| {
-            let outcome = match answer {
-                _ if !has_groups => Err(ErrorCode::UnsupportedVersion.into()),
-                _ if group.is_empty() => Err(ErrorCode::InvalidGroupId.into()),
-                Ok(outcome) => outcome,
-                Err(code) => Err(code.into()),
-            };
-            described(&image, outcome).with_group_id(group).with_authorized_operations(allowed)
+        let described = outcomes.await.into_iter().map(|(id, operations, outcome)| {
+            described(&image, outcome).with_group_id(WireGroupId(text(&id))).with_authorized_operations(operations)
         });
         ShareGroupDescribeResponse::default().with_groups(described.collect())
     }))

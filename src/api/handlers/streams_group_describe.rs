@@ -4,9 +4,8 @@
 
 use std::sync::Arc;
 
-use futures_util::future::join_all;
-
 use crate::context::Context;
+use crate::group_descriptions::describe_groups;
 use crate::reply::Reply;
 use crate::streams_messages::{
     DescribedStreamsGroup, DescribedStreamsMember, DescribedSubtopology, DescribedTasks, DescribedTopology,
@@ -28,23 +27,10 @@ const ASSIGNOR: &str = "sticky";
 
 /// Describes every group in the order of the request.
 pub async fn handle(ctx: &Context, request: StreamsGroupDescribeRequest) -> Reply<StreamsGroupDescribeResponse> {
-    let has_groups = ctx.services.has_streams_groups();
-    let rights = ctx.rights();
-    let with_operations = |group: Arc<str>| {
-        let allowed = rights.group_operations(request.include_authorized_operations, &group);
-        (group, allowed)
-    };
-    let groups: Vec<(Arc<str>, i32)> = request.group_ids.into_iter().map(with_operations).collect();
-    let answers = groups.iter().map(|(id, _)| ctx.services.groups.send(id, DescribeStreamsGroup(id.clone())));
-    let answers = join_all(answers.collect::<Vec<_>>());
+    let (ids, is_served) = (request.group_ids.into_iter(), ctx.services.has_streams_groups());
+    let outcomes = describe_groups(ctx, ids, DescribeStreamsGroup, is_served, request.include_authorized_operations);
     Reply::Later(Box::pin(async move {
-        let described = groups.into_iter().zip(answers.await).map(|((group, allowed), answer)| {
-            let outcome = match answer {
-                _ if !has_groups => Err(ErrorCode::UnsupportedVersion.into()),
-                _ if group.is_empty() => Err(ErrorCode::InvalidGroupId.into()),
-                Ok(outcome) => outcome,
-                Err(code) => Err(code.into()),
-            };
+        let described = outcomes.await.into_iter().map(|(group, allowed, outcome)| {
             let is_asked = request.include_topology_description && outcome.is_ok();
             DescribedStreamsGroup {
                 authorized_operations: allowed,

@@ -1,7 +1,9 @@
-//! Requests and responses of the members of share groups (KIP-932). The deliveries are in [`ottla_broker::share`].
+//! Requests and responses about share groups (KIP-932). The deliveries are in [`ottla_broker::share`].
 
 mod acknowledgements;
 mod answer;
+mod state_requests;
 
 pub use acknowledgements::{AcknowledgedPartitions, SaidBatch, check_partition};
 pub use answer::ShareFetchAnswer;
+pub(crate) use state_requests::coordinate;

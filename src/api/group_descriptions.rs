@@ -1,0 +1,41 @@
+//! The part that ConsumerGroupDescribe, ShareGroupDescribe and StreamsGroupDescribe have in common.
+
+use futures_util::future::join_all;
+
+use crate::context::Context;
+use ottla_base::env::BoxFuture;
+use ottla_base::error::{ApiError, ErrorCode};
+use ottla_coordinator::TypedRequest;
+use ottla_coordinator::group::{GroupId, GroupShard};
+
+/// A group, the operations that the client may do on it, and the group's description or an error.
+pub type DescriptionOutcome<D> = (GroupId, i32, Result<D, ApiError>);
+
+/// Sends `describe` to the coordinator of each group; the outcomes are in the order of `ids`. `is_served` is false
+/// while this type of group is switched off, and `with_operations` says whether the client asked for its operations.
+pub fn describe_groups<Q, D: Send + 'static>(
+    ctx: &Context,
+    ids: impl Iterator<Item = GroupId>,
+    describe: fn(GroupId) -> Q,
+    is_served: bool,
+    with_operations: bool,
+) -> BoxFuture<'static, Vec<DescriptionOutcome<D>>>
+where
+    Q: TypedRequest<GroupShard, Answer = Result<D, ApiError>>,
+{
+    let rights = ctx.rights();
+    let outcomes = ids.map(|id| {
+        let operations = rights.group_operations(with_operations, &id);
+        let answer = ctx.services.groups.send(&id, describe(id.clone()));
+        async move {
+            let outcome = match answer.await {
+                _ if !is_served => Err(ErrorCode::UnsupportedVersion.into()),
+                _ if id.is_empty() => Err(ErrorCode::InvalidGroupId.into()),
+                Ok(outcome) => outcome,
+                Err(code) => Err(code.into()),
+            };
+            (id, operations, outcome)
+        }
+    });
+    Box::pin(join_all(outcomes.collect::<Vec<_>>()))
+}
