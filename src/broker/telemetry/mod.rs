@@ -155,7 +155,7 @@ impl Telemetry {
 fn read(codec: i8, payload: &Bytes) -> Result<Vec<otlp::Point>, &'static str> {
     let codec = Codec::from_id(codec.into()).ok_or("no such codec")?;
     let decoded = decompress(codec, payload, DECODED_BYTES_MAX).map_err(|_| "cannot be decompressed")?;
-    otlp::read(&decoded).ok_or("no metrics in protobuf")
+    otlp::read(decoded).ok_or("no metrics in protobuf")
 }
 
 /// Keeps a client instance known while its connection is open; the connection drops it at its end.

@@ -1,10 +1,16 @@
 //! Reads the metrics of a push: the part of OpenTelemetry's `MetricsData` (metrics/v1, 1.3) that clients of Kafka send.
 //!
-//! Gauges, sums and histograms are read; exponential histograms and summaries are skipped. Invariants: a length is
-//! compared with what is left before it is used; messages nest to a fixed depth; at most [`POINTS_MAX`] points with
-//! [`LABELS_MAX`] labels each are kept. Pure.
+//! Gauges, sums and histograms are read; exponential histograms and summaries are skipped.
+//!
+//! Invariants: at most [`POINTS_MAX`] points with [`LABELS_MAX`] labels each are kept. A repeated message is decoded
+//! one element at a time and never collected, because an empty one takes two bytes of a push and a hundred of memory.
+//! Pure.
 
-/// Points read of one push; the rest is not looked at.
+use bytes::{Buf, Bytes};
+use prost::encoding::{self, DecodeContext};
+use prost::{Message, Oneof};
+
+/// Points read of one push; the rest is dropped.
 const POINTS_MAX: usize = 10_000;
 /// Labels kept of one point.
 const LABELS_MAX: usize = 16;
@@ -12,6 +18,25 @@ const LABELS_MAX: usize = 16;
 const TEXT_BYTES_MAX: usize = 256;
 /// Buckets kept of one histogram.
 const BUCKETS_MAX: usize = 64;
+
+/// The numbers of the repeated fields, which the structs below leave out.
+mod field {
+    /// Of `MetricsData`.
+    pub const RESOURCE_METRICS: u32 = 1;
+    /// Of `ResourceMetrics`.
+    pub const SCOPE_METRICS: u32 = 2;
+    /// Of `ScopeMetrics`.
+    pub const METRICS: u32 = 2;
+    /// Of `Gauge`, `Sum` and `Histogram`.
+    pub const DATA_POINTS: u32 = 1;
+    /// Of `NumberDataPoint`.
+    pub const NUMBER_ATTRIBUTES: u32 = 7;
+    /// Of `HistogramDataPoint`.
+    pub const HISTOGRAM_ATTRIBUTES: u32 = 9;
+}
+
+/// `AGGREGATION_TEMPORALITY_DELTA`.
+const DELTA: i32 = 1;
 
 /// What a number is.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -34,88 +59,142 @@ pub(super) struct Point {
     pub value: f64,
 }
 
-/// Every point of a push; `None` if it is no message of this kind.
-pub(super) fn read(data: &[u8]) -> Option<Vec<Point>> {
+/// `Metric`. Its data stays encoded, because it holds the repeated points.
+#[derive(Message)]
+struct OtlpMetric {
+    #[prost(bytes = "bytes", tag = "1")]
+    name: Bytes,
+    #[prost(bytes = "bytes", tag = "5")]
+    gauge: Bytes,
+    #[prost(bytes = "bytes", tag = "7")]
+    sum: Bytes,
+    #[prost(bytes = "bytes", tag = "9")]
+    histogram: Bytes,
+}
+
+/// `Sum` and `Histogram`.
+#[derive(Message)]
+struct OtlpAggregation {
+    #[prost(int32, tag = "2")]
+    aggregation_temporality: i32,
+    #[prost(bool, tag = "3")]
+    is_monotonic: bool,
+}
+
+/// `NumberDataPoint`.
+#[derive(Message)]
+struct OtlpNumberPoint {
+    #[prost(oneof = "OtlpNumber", tags = "4, 6")]
+    value: Option<OtlpNumber>,
+}
+
+#[derive(Oneof)]
+enum OtlpNumber {
+    #[prost(double, tag = "4")]
+    Double(f64),
+    #[prost(sfixed64, tag = "6")]
+    Int(i64),
+}
+
+/// `HistogramDataPoint`. A bucket takes eight bytes in a push as in memory.
+#[derive(Message)]
+struct OtlpHistogramPoint {
+    #[prost(fixed64, tag = "4")]
+    count: u64,
+    #[prost(double, optional, tag = "5")]
+    sum: Option<f64>,
+    #[prost(fixed64, repeated, tag = "6")]
+    bucket_counts: Vec<u64>,
+    #[prost(double, repeated, tag = "7")]
+    explicit_bounds: Vec<f64>,
+}
+
+/// `KeyValue`.
+#[derive(Message)]
+struct OtlpAttribute {
+    #[prost(bytes = "bytes", tag = "1")]
+    key: Bytes,
+    #[prost(message, optional, tag = "2")]
+    value: Option<OtlpAnyValue>,
+}
+
+/// `AnyValue`, without arrays, maps and bytes: they become an empty label.
+#[derive(Message)]
+struct OtlpAnyValue {
+    #[prost(oneof = "OtlpScalar", tags = "1, 2, 3, 4")]
+    value: Option<OtlpScalar>,
+}
+
+#[derive(Oneof)]
+enum OtlpScalar {
+    #[prost(bytes = "bytes", tag = "1")]
+    Text(Bytes),
+    #[prost(bool, tag = "2")]
+    Bool(bool),
+    #[prost(int64, tag = "3")]
+    Int(i64),
+    #[prost(double, tag = "4")]
+    Double(f64),
+}
+
+/// Every point of a push; `None` if the push is malformed.
+pub(super) fn read(data: Bytes) -> Option<Vec<Point>> {
     let mut points = Vec::new();
-    for resource in fields(data, 1) {
-        for scope in fields(resource?, 2) {
-            for metric in fields(scope?, 2) {
-                read_metric(metric?, &mut points)?;
-            }
-        }
-    }
+    for_each(data, field::RESOURCE_METRICS, |resource| {
+        for_each(resource, field::SCOPE_METRICS, |scope| {
+            for_each(scope, field::METRICS, |metric| read_metric(metric, &mut points))
+        })
+    })?;
     Some(points)
 }
 
-fn read_metric(metric: &[u8], points: &mut Vec<Point>) -> Option<()> {
-    let name = text(last(metric, 1)?.unwrap_or_default())?;
-    for (field, histogram) in [(5, false), (7, false), (9, true)] {
-        let Some(data) = last(metric, field)? else { continue };
-        let delta = number(data, 2)? == 1;
-        let monotonic = number(data, 3)? != 0 || histogram;
-        let nature = if field == 5 { Nature::Gauge } else { Nature::Sum { delta, monotonic } };
-        for point in fields(data, 1) {
-            let reader = MetricReader { name: &name, nature, points: &mut *points };
-            if histogram { reader.read_histogram(point?)? } else { reader.read_number(point?)? }
-        }
-    }
-    Some(())
+fn read_metric(metric: Bytes, points: &mut Vec<Point>) -> Option<()> {
+    let OtlpMetric { name, gauge, sum, histogram } = OtlpMetric::decode(metric).ok()?;
+    let total = |data: &Bytes, is_histogram: bool| {
+        let OtlpAggregation { aggregation_temporality, is_monotonic } = OtlpAggregation::decode(data.clone()).ok()?;
+        Some(Nature::Sum { delta: aggregation_temporality == DELTA, monotonic: is_monotonic || is_histogram })
+    };
+    let mut reader = MetricReader { name: text(&name)?, nature: Nature::Gauge, points };
+    for_each(gauge, field::DATA_POINTS, |point| reader.read_number(point))?;
+    reader.nature = total(&sum, false)?;
+    for_each(sum, field::DATA_POINTS, |point| reader.read_number(point))?;
+    reader.nature = total(&histogram, true)?;
+    for_each(histogram, field::DATA_POINTS, |point| reader.read_histogram(point))
 }
 
 /// Reads the points of one metric.
 struct MetricReader<'a> {
-    name: &'a str,
+    name: String,
     nature: Nature,
     points: &'a mut Vec<Point>,
 }
 
 impl MetricReader<'_> {
-    fn read_number(mut self, point: &[u8]) -> Option<()> {
-        let mut value = None;
-        let mut rest = point;
-        while let Some((field, found)) = next(&mut rest)? {
-            match (field, found) {
-                (4, ProtobufValue::Eight(bits)) => value = Some(f64::from_bits(bits)),
-                (6, ProtobufValue::Eight(bits)) => value = Some(bits as i64 as f64),
-                _ => {}
-            }
-        }
-        let labels = labels(point, 7)?;
-        if let Some(value) = value {
-            self.push("", labels, value);
+    fn read_number(&mut self, point: Bytes) -> Option<()> {
+        let labels = labels(point.clone(), field::NUMBER_ATTRIBUTES)?;
+        match OtlpNumberPoint::decode(point).ok()?.value {
+            Some(OtlpNumber::Double(value)) => self.push("", labels, value),
+            Some(OtlpNumber::Int(value)) => self.push("", labels, value as f64),
+            None => {}
         }
         Some(())
     }
 
     /// A histogram is its count, its sum, and the counts up to each bound.
-    fn read_histogram(mut self, point: &[u8]) -> Option<()> {
-        let labels = labels(point, 9)?;
-        let (mut count, mut sum) = (0, None);
-        let (mut counts, mut bounds) = (Vec::new(), Vec::new());
-        let mut rest = point;
-        while let Some((field, found)) = next(&mut rest)? {
-            match (field, found) {
-                (4, ProtobufValue::Eight(bits)) => count = bits,
-                (5, ProtobufValue::Eight(bits)) => sum = Some(f64::from_bits(bits)),
-                (6, found) => eights(found, &mut counts)?,
-                (7, found) => eights(found, &mut bounds)?,
-                _ => {}
-            }
-        }
+    fn read_histogram(&mut self, point: Bytes) -> Option<()> {
+        let labels = labels(point.clone(), field::HISTOGRAM_ATTRIBUTES)?;
+        let OtlpHistogramPoint { count, sum, bucket_counts, explicit_bounds } = Message::decode(point).ok()?;
         if let Some(sum) = sum {
             self.push("_sum", labels.clone(), sum);
         }
+        let up_to = |bound: String| [&labels[..], &[("le".to_owned(), bound)]].concat();
         let mut below = 0u64;
-        for (bucket, bound) in counts.iter().zip(&bounds) {
+        for (bucket, bound) in bucket_counts.iter().zip(&explicit_bounds).take(BUCKETS_MAX) {
             below = below.saturating_add(*bucket);
-            let mut labels = labels.clone();
-            labels.push(("le".to_owned(), f64::from_bits(*bound).to_string()));
-            self.push("_bucket", labels, below as f64);
+            self.push("_bucket", up_to(bound.to_string()), below as f64);
         }
-        if !bounds.is_empty() {
-            let mut labels = labels.clone();
-            labels.push(("le".to_owned(), "+Inf".to_owned()));
-            self.push("_bucket", labels, count as f64);
+        if !explicit_bounds.is_empty() {
+            self.push("_bucket", up_to("+Inf".to_owned()), count as f64);
         }
         self.push("_count", labels, count as f64);
         Some(())
@@ -128,142 +207,46 @@ impl MetricReader<'_> {
     }
 }
 
-/// The attributes of a point.
-fn labels(point: &[u8], field: u64) -> Option<Vec<(String, String)>> {
+/// The attributes of a point, which are in its repeated `field`.
+fn labels(point: Bytes, field: u32) -> Option<Vec<(String, String)>> {
     let mut labels = Vec::new();
-    for pair in fields(point, field) {
-        let pair = pair?;
-        let key = text(last(pair, 1)?.unwrap_or_default())?;
-        let value = any_value(last(pair, 2)?.unwrap_or_default())?;
+    for_each(point, field, |attribute| {
+        let OtlpAttribute { key, value } = OtlpAttribute::decode(attribute).ok()?;
+        let value = match value.and_then(|any| any.value) {
+            Some(OtlpScalar::Text(bytes)) => text(&bytes)?,
+            Some(OtlpScalar::Bool(flag)) => flag.to_string(),
+            Some(OtlpScalar::Int(number)) => number.to_string(),
+            Some(OtlpScalar::Double(number)) => number.to_string(),
+            None => String::new(),
+        };
+        let key = text(&key)?;
         if labels.len() < LABELS_MAX {
             labels.push((key, value));
         }
-    }
+        Some(())
+    })?;
     Some(labels)
 }
 
-fn any_value(value: &[u8]) -> Option<String> {
-    let mut shown = String::new();
-    let mut rest = value;
-    while let Some((field, found)) = next(&mut rest)? {
-        shown = match (field, found) {
-            (1, ProtobufValue::Bytes(bytes)) => text(bytes)?,
-            (2, ProtobufValue::Number(flag)) => (flag != 0).to_string(),
-            (3, ProtobufValue::Number(number)) => (number as i64).to_string(),
-            (4, ProtobufValue::Eight(bits)) => f64::from_bits(bits).to_string(),
-            _ => shown,
-        };
-    }
-    Some(shown)
-}
-
-/// Text must be UTF-8; what is too long is cut.
+/// The first [`TEXT_BYTES_MAX`] bytes of a text; `None` if it is not UTF-8.
 fn text(bytes: &[u8]) -> Option<String> {
     let text = std::str::from_utf8(bytes).ok()?;
     Some(text[..text.floor_char_boundary(TEXT_BYTES_MAX)].to_owned())
 }
 
-/// A value as it stands in the message.
-#[derive(Clone, Copy)]
-enum ProtobufValue<'a> {
-    Number(u64),
-    Eight(u64),
-    Bytes(&'a [u8]),
-    Four,
-}
-
-/// The next field; the inner `None` is the end, the outer one means that this is no message.
-fn next<'a>(rest: &mut &'a [u8]) -> Option<Option<(u64, ProtobufValue<'a>)>> {
-    if rest.is_empty() {
-        return Some(None);
-    }
-    let tag = varint(rest)?;
-    let field = tag >> 3;
-    let value = match tag & 7 {
-        0 => ProtobufValue::Number(varint(rest)?),
-        1 => ProtobufValue::Eight(u64::from_le_bytes(take(rest, 8)?.try_into().ok()?)),
-        2 => {
-            let length = usize::try_from(varint(rest)?).ok()?;
-            ProtobufValue::Bytes(take(rest, length)?)
-        }
-        5 => {
-            take(rest, 4)?;
-            ProtobufValue::Four
-        }
-        _ => return None,
-    };
-    if field == 0 { None } else { Some(Some((field, value))) }
-}
-
-fn take<'a>(rest: &mut &'a [u8], length: usize) -> Option<&'a [u8]> {
-    let (taken, left) = rest.split_at_checked(length)?;
-    *rest = left;
-    Some(taken)
-}
-
-fn varint(rest: &mut &[u8]) -> Option<u64> {
-    let mut value = 0u64;
-    for shift in (0..64).step_by(7) {
-        let byte = *take(rest, 1)?.first()?;
-        value |= u64::from(byte & 0x7f) << shift;
-        if byte & 0x80 == 0 {
-            return Some(value);
+/// Passes each element of a repeated field to `visit`, without a copy. `None` if the message is malformed, or if
+/// `visit` says so of an element.
+fn for_each(mut message: Bytes, field: u32, mut visit: impl FnMut(Bytes) -> Option<()>) -> Option<()> {
+    while message.has_remaining() {
+        let (number, wire_type) = encoding::decode_key(&mut message).ok()?;
+        if number == field {
+            let mut element = Bytes::new();
+            encoding::bytes::merge(wire_type, &mut element, &mut message, DecodeContext::default()).ok()?;
+            visit(element)?;
+        } else {
+            encoding::skip_field(wire_type, number, &mut message, DecodeContext::default()).ok()?;
         }
     }
-    None
-}
-
-/// The messages in a repeated field; a `None` among them means that this is no message.
-fn fields(mut rest: &[u8], wanted: u64) -> impl Iterator<Item = Option<&[u8]>> {
-    let mut broken = false;
-    std::iter::from_fn(move || {
-        while !broken {
-            match next(&mut rest) {
-                Some(Some((field, ProtobufValue::Bytes(bytes)))) if field == wanted => return Some(Some(bytes)),
-                Some(Some(_)) => {}
-                Some(None) => return None,
-                None => {
-                    broken = true;
-                    return Some(None);
-                }
-            }
-        }
-        None
-    })
-}
-
-/// The last value of a field of bytes; the outer `None` means that this is no message.
-fn last(message: &[u8], wanted: u64) -> Option<Option<&[u8]>> {
-    let mut found = None;
-    for value in fields(message, wanted) {
-        found = Some(value?);
-    }
-    Some(found)
-}
-
-/// The last value of a number, 0 if it is not there.
-fn number(message: &[u8], wanted: u64) -> Option<u64> {
-    let (mut rest, mut last) = (message, 0);
-    while let Some((field, value)) = next(&mut rest)? {
-        if let (true, ProtobufValue::Number(number)) = (field == wanted, value) {
-            last = number;
-        }
-    }
-    Some(last)
-}
-
-/// Adds one value of eight bytes, or many that are packed.
-fn eights(found: ProtobufValue<'_>, into: &mut Vec<u64>) -> Option<()> {
-    match found {
-        ProtobufValue::Eight(bits) => into.push(bits),
-        ProtobufValue::Bytes(mut packed) => {
-            while !packed.is_empty() && into.len() < BUCKETS_MAX {
-                into.push(u64::from_le_bytes(take(&mut packed, 8)?.try_into().ok()?));
-            }
-        }
-        ProtobufValue::Number(_) | ProtobufValue::Four => return None,
-    }
-    into.truncate(BUCKETS_MAX);
     Some(())
 }
 
@@ -272,6 +255,10 @@ pub(super) mod tests {
     use proptest::prelude::*;
 
     use super::*;
+
+    fn read(data: &[u8]) -> Option<Vec<Point>> {
+        super::read(Bytes::copy_from_slice(data))
+    }
 
     fn put_varint(mut value: u64, out: &mut Vec<u8>) {
         while value >= 0x80 {
@@ -374,6 +361,25 @@ pub(super) mod tests {
             (points.len(), points[0].labels.len(), points[0].name.len()),
             (POINTS_MAX, LABELS_MAX, TEXT_BYTES_MAX)
         );
+    }
+
+    #[test]
+    fn attributes_of_every_type_become_labels() {
+        let attribute = |value: Vec<u8>| message(7, &[message(1, b"k"), message(2, &value)].concat());
+        let values = [flag(2, 1), flag(3, -2i64 as u64), eight(4, 0.5f64.to_bits()), message(5, &[])];
+        let point = [values.map(attribute).concat(), eight(6, 1)].concat();
+        let points = read(&push(&[message(5, &message(1, &point))])).unwrap();
+        let shown: Vec<&str> = points[0].labels.iter().map(|(_, value)| value.as_str()).collect();
+        assert_eq!(shown, ["true", "-2", "0.5", ""]);
+        assert_eq!(read(&push(&[message(1, &[0xff])])), None, "a name must be UTF-8");
+    }
+
+    #[test]
+    fn buckets_are_bounded() {
+        let many = vec![0; 8 * (BUCKETS_MAX + 9)];
+        let point = [message(6, &many), message(7, &many)].concat();
+        let points = read(&push(&[message(9, &message(1, &point))])).unwrap();
+        assert_eq!(points.len(), BUCKETS_MAX + 2, "with +Inf and the count");
     }
 
     proptest! {

@@ -166,7 +166,7 @@ mod tests {
     }
 
     fn sample() -> Vec<Point> {
-        otlp::read(&otlp::tests::sample()).unwrap()
+        otlp::read(otlp::tests::sample().into()).unwrap()
     }
 
     #[test]
