@@ -37,6 +37,8 @@ pub mod api {
 
     /// The timeouts of requests.
     pub mod deadlines {
+        #[doc(hidden)]
+        pub use ottla_broker::deadlines::write_timeout as write_patience;
         pub use ottla_broker::deadlines::*;
     }
 
@@ -54,6 +56,8 @@ pub mod api {
         use std::sync::Arc;
 
         use ottla_api::Services;
+        #[doc(hidden)]
+        pub use ottla_api::share::AcknowledgementBatch as SaidBatch;
         pub use ottla_api::share::*;
         pub use ottla_broker::share::*;
 

@@ -212,7 +212,7 @@ impl LoggingIn<'_> {
         }
     }
 
-    /// Serves the client from now on, for as long as its login counts.
+    /// Serves the client from now on, until its session expires.
     fn open(&self, principal: Principal, mechanism: SaslMechanism, session_max: Option<Duration>) {
         let Connection { id, peer, .. } = &**self.connection;
         tracing::debug!(connection = id, %peer, %principal, %mechanism, "authenticated");
@@ -278,7 +278,7 @@ fn unknown_topics(request: MetadataRequest) -> MetadataResponse {
     MetadataResponse::default().with_topics(request.topics.into_iter().flatten().map(refused).collect())
 }
 
-/// What a client is told that must not know more.
+/// The error message that tells a client nothing about the reason.
 fn general(mechanism: SaslMechanism, renews: bool) -> String {
     let during = if renews { "re-authentication" } else { "authentication" };
     format!("Authentication failed during {during} due to invalid credentials with SASL mechanism {mechanism}")

@@ -203,8 +203,8 @@ pub struct Context {
     pub request_bytes: usize,
     /// The time that it takes, if there is a quota for that.
     pub spent: Option<Arc<RequestTime>>,
-    /// See [`Context::take_not_taken`]; only of requests that a controller may have to decide.
-    pub(super) not_taken: Option<Arc<AtomicBool>>,
+    /// True once a change was refused with `NOT_CONTROLLER`; `None` for requests that no controller decides.
+    pub(super) not_controller: Option<Arc<AtomicBool>>,
 }
 
 impl Context {
@@ -217,26 +217,31 @@ impl Context {
         received: Instant,
     ) -> Context {
         let principal = connection.principal();
-        Context { services, request, connection, principal, received, request_bytes, spent: None, not_taken: None }
+        Context { services, request, connection, principal, received, request_bytes, spent: None, not_controller: None }
     }
 
-    /// See [`Services::within`]; remembers whether this node was the active controller.
+    /// The outcome of a change of the metadata, or `RequestTimedOut`. Remembers a refusal with `NOT_CONTROLLER`.
     pub async fn within<T>(
         &self,
         timeout_ms: i32,
         asked: impl Future<Output = Result<T, ApiError>>,
     ) -> Result<T, ApiError> {
         let answer = self.services.within(timeout_ms, asked).await;
-        if let (Err(refused), Some(not_taken)) = (&answer, &self.not_taken) {
-            not_taken.fetch_or(refused.code == ErrorCode::NotController, Ordering::Relaxed);
+        if let (Err(refused), Some(not_controller)) = (&answer, &self.not_controller) {
+            not_controller.fetch_or(refused.code == ErrorCode::NotController, Ordering::Relaxed);
         }
         answer
     }
 
     /// True if a change of the metadata was refused with `NOT_CONTROLLER` since the last call: it had no effect, and
     /// the new controller has to be asked.
+    pub fn take_not_controller(&self) -> bool {
+        self.not_controller.as_ref().is_some_and(|not_controller| not_controller.swap(false, Ordering::Relaxed))
+    }
+
+    #[doc(hidden)]
     pub fn take_not_taken(&self) -> bool {
-        self.not_taken.as_ref().is_some_and(|not_taken| not_taken.swap(false, Ordering::Relaxed))
+        self.take_not_controller()
     }
 
     /// The log of this request's changes.

@@ -29,7 +29,8 @@ pub async fn dispatch(services: Arc<Services>, connection: Arc<Connection>, fram
             Admission::Serve => {}
             Admission::LogIn => return Box::pin(authentication::log_in(&services, &connection, frame)).await,
             Admission::Expired => {
-                tracing::info!(connection = connection.id, peer = %connection.peer, "connection closed: login expired");
+                let why = "the SASL session expired without re-authentication";
+                tracing::info!(connection = connection.id, peer = %connection.peer, "connection closed: {why}");
                 return DispatchOutcome::Close;
             }
         }
@@ -58,9 +59,12 @@ pub async fn dispatch(services: Arc<Services>, connection: Arc<Connection>, fram
             );
             services.api_stats.requested(api.key);
             let spent = services.quotas.watch(Resource::Request).then(|| RequestTime::since(&services.env, received));
-            let not_taken = (connection.controller || api.route != Route::Here).then(Arc::default);
-            let ctx =
-                Context { spent, not_taken, ..Context::new(services, connection, request, request_bytes, received) };
+            let not_controller = (connection.controller || api.route != Route::Here).then(Arc::default);
+            let ctx = Context {
+                spent,
+                not_controller,
+                ..Context::new(services, connection, request, request_bytes, received)
+            };
             match api.route == Route::Controller && !ctx.connection.controller {
                 true => Box::pin(run_on_controller(ctx, api, frame, body)).await,
                 false => run(ctx, api, body).await,
@@ -85,7 +89,7 @@ async fn run(ctx: Context, api: &'static Api, body: Bytes) -> DispatchOutcome {
 async fn run_on_controller(ctx: Context, api: &'static Api, frame: Bytes, body: Bytes) -> DispatchOutcome {
     if ctx.services.metadata.is_active() {
         let outcome = run(ctx.clone(), api, body.clone()).await;
-        if !ctx.take_not_taken() {
+        if !ctx.take_not_controller() {
             return outcome;
         }
     }

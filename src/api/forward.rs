@@ -52,7 +52,7 @@ fn deadline(ctx: &Context) -> Instant {
 /// the new controller.
 pub async fn may_retry(ctx: &Context) -> bool {
     let env = &ctx.services.env;
-    let may = ctx.take_not_taken() && env.now() < deadline(ctx);
+    let may = ctx.take_not_controller() && env.now() < deadline(ctx);
     if may {
         env.sleep(RETRY).await;
     }

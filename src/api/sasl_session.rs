@@ -45,7 +45,7 @@ pub(super) struct LoginExchange {
     pub renews: Option<SaslLogin>,
 }
 
-/// A login that counts.
+/// A successful login.
 #[derive(Clone)]
 pub(super) struct SaslLogin {
     pub principal: Principal,
@@ -54,7 +54,7 @@ pub(super) struct SaslLogin {
     pub ends: Option<Instant>,
 }
 
-/// What becomes of a frame.
+/// How a frame is handled.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Admission {
     /// It is a request like any other.
@@ -71,7 +71,7 @@ impl SaslSession {
         matches!(&*self.0.lock(), SaslState::Session(_))
     }
 
-    /// What becomes of a frame with this API key.
+    /// Decides how a frame with this API key is handled.
     pub fn admission(&self, api_key: Option<i16>, now: Instant) -> Admission {
         let state = self.0.lock();
         let SaslState::Session(login) = &*state else { return Admission::LogIn };

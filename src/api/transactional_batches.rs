@@ -1,4 +1,4 @@
-//! The transactional batches in a Produce request: each needs the word of its coordinator before it may begin a
+//! The transactional batches in a Produce request: each must be verified by its coordinator before it may begin a
 //! transaction in its partition.
 
 use std::collections::BTreeMap;

@@ -140,7 +140,7 @@ impl<T> Drop for AdminChange<T> {
                 rest.await;
                 drop(place);
             })),
-            Err(_) => tracing::warn!("an administrative change may go unlogged: too many have lost their client"),
+            Err(_) => tracing::warn!("an administrative change may not be logged: too many clients have timed out"),
         }
     }
 }

@@ -1,4 +1,4 @@
-//! The interface of an authorizer: who asks, what is asked, and the trait that decides.
+//! The interface of an authorizer: the requester, the question, and the trait that decides.
 
 use std::net::IpAddr;
 use std::sync::Arc;

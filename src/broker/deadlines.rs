@@ -10,12 +10,12 @@ use ottla_base::error::{ApiError, ErrorCode};
 use ottla_metadata::Metadata;
 use ottla_partitions::Partitions;
 
-/// What the leader's own disk gets of any timeout.
+/// The least timeout of a write, which leaves time for the leader's own disk.
 const LOCAL_WRITE: Duration = Duration::from_secs(1);
 
 /// How long a client waits for a write to partitions. In Kafka its timeout counts for the other replicas only: the
 /// leader answers before its disk has the write, so a client may send a timeout of 0. Here the disk comes first.
-pub fn write_patience(timeout_ms: i32) -> Duration {
+pub fn write_timeout(timeout_ms: i32) -> Duration {
     millis(timeout_ms).max(LOCAL_WRITE)
 }
 
@@ -62,7 +62,7 @@ mod tests {
 
     #[test]
     fn a_write_has_time_for_the_disk() {
-        assert_eq!(write_patience(0), LOCAL_WRITE);
-        assert_eq!(write_patience(30_000), Duration::from_secs(30));
+        assert_eq!(write_timeout(0), LOCAL_WRITE);
+        assert_eq!(write_timeout(30_000), Duration::from_secs(30));
     }
 }

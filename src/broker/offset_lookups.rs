@@ -23,7 +23,7 @@ pub mod special {
     pub const EARLIEST_PENDING_UPLOAD: i64 = -6;
 }
 
-/// What to look up.
+/// A lookup of an offset by timestamp.
 #[derive(Clone, Copy, Debug)]
 pub struct Lookup {
     /// Milliseconds since 1970, or one of [`special`].
@@ -31,7 +31,7 @@ pub struct Lookup {
     pub reader: OffsetReader,
 }
 
-/// Where it is.
+/// The result of a lookup.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Located {
     pub offset: Offset,
@@ -89,12 +89,11 @@ mod tests {
 
     #[test]
     fn special_timestamps_have_a_first_version() {
-        for (timestamp, first) in [(-1, 1), (-2, 1), (-3, 7), (-4, 8), (-5, 9)] {
+        for (timestamp, first) in [(-1, 1), (-2, 1), (-3, 7), (-4, 8), (-5, 9), (-6, 11)] {
             assert!(is_known(timestamp, first), "{timestamp}");
             assert!(!is_known(timestamp, first - 1), "{timestamp}");
         }
         assert!(is_known(0, 1) && is_known(i64::MAX, 1));
-        // -6 (earliest pending upload) came with version 11, which we do not serve.
-        assert!(!is_known(-6, 10) && !is_known(-7, 10) && !is_known(i64::MIN, 10));
+        assert!(!is_known(-7, 11) && !is_known(i64::MIN, 11));
     }
 }

@@ -46,7 +46,8 @@ pub(crate) fn decode<Q: Decodable>(ctx: &Context, body: Bytes) -> Option<Q> {
     match decode_in::<Q>(api_key, version, body) {
         Ok((request, _behind)) => Some(request),
         Err(error) => {
-            tracing::info!(connection = ctx.connection.id, api_key, version, "connection closed: {error}");
+            let connection = ctx.connection.id;
+            tracing::info!(connection, api_key, version, "connection closed: cannot decode the request: {error}");
             None
         }
     }

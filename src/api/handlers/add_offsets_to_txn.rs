@@ -1,7 +1,7 @@
 //! AddOffsetsToTxn (25): the offsets of a group become part of a transaction.
 //!
-//! v2: fenced is 90, before 47. v3: flexible. v4: what can only be aborted is 120. Producers that commit offsets with
-//! TxnOffsetCommit v5 do not ask.
+//! v2: PRODUCER_FENCED replaces INVALID_PRODUCER_EPOCH. v3: flexible. v4: TRANSACTION_ABORTABLE. Producers that commit
+//! offsets with TxnOffsetCommit v5 do not send this request.
 
 use kafka_protocol::messages::{AddOffsetsToTxnRequest, AddOffsetsToTxnResponse};
 
@@ -12,7 +12,7 @@ use ottla_base::ids::{ProducerIdentity, internal_topics};
 use ottla_coordinator::transaction::{AddPartitions, TransactionTopic};
 
 const KNOWS_FENCED: i16 = 2;
-/// A client that asks keeps its epoch from one transaction to the next.
+/// A producer that sends this request keeps its epoch from one transaction to the next.
 const CLIENT_VERSION: i16 = 0;
 
 /// Adds the partition of `__consumer_offsets` that has the group's offsets.

@@ -1,9 +1,11 @@
 //! AddPartitionsToTxn (24): partitions become part of a transaction, or are looked up in it.
 //!
-//! v0-3: from a producer, for one transaction. v2: fenced is 90, before 47. v3: flexible. v4: from a broker, on behalf
-//! of producers, for many transactions; it may only look (KIP-890). v5: what can only be aborted is 120.
+//! v0-3: from a producer, for one transaction. v2: PRODUCER_FENCED replaces INVALID_PRODUCER_EPOCH. v3: flexible. v4:
+//! from a broker, on behalf of producers, for many transactions; it may ask only to verify them (KIP-890). v5:
+//! TRANSACTION_ABORTABLE.
 //!
-//! Either all partitions are added or none: if one does not exist (3), the others are 55.
+//! Either all partitions are added or none: if one is UNKNOWN_TOPIC_OR_PARTITION, the others get
+//! OPERATION_NOT_ATTEMPTED.
 
 use futures_util::future::join_all;
 use kafka_protocol::messages::add_partitions_to_txn_request::{AddPartitionsToTxnTopic, AddPartitionsToTxnTransaction};

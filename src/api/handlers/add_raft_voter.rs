@@ -37,8 +37,8 @@ async fn add(metadata: &Metadata, request: &AddRaftVoterRequest) -> Result<(), A
         address: Address { host: listener.host.to_string(), port: listener.port },
     });
     let member = Member { endpoints: endpoints.collect() };
-    let patience = Duration::from_millis(u64::try_from(request.timeout_ms).unwrap_or(0));
+    let timeout = Duration::from_millis(u64::try_from(request.timeout_ms).unwrap_or(0));
     let until_committed = bridge::carried_bool(&request.unknown_tagged_fields, bridge::ACK_WHEN_COMMITTED);
     let (id, directory) = (BrokerId(request.voter_id), request.voter_directory_id.into());
-    metadata.add_voter(id, directory, member, patience, until_committed.unwrap_or(true)).await
+    metadata.add_voter(id, directory, member, timeout, until_committed.unwrap_or(true)).await
 }

@@ -49,7 +49,7 @@ async fn alter(ctx: &Context, accepted: Vec<QuotaAlteration>, validate_only: boo
     if count == 0 {
         return Vec::new();
     }
-    let patience_ms = ctx.services.config.load().broker().request_timeout_ms;
+    let timeout_ms = ctx.services.config.load().broker().request_timeout_ms;
     let asked = ctx.administer(|services, log| async move {
         let outcomes = services.metadata.alter_client_quotas(accepted.clone(), validate_only).await?;
         let log = log.unless(validate_only);
@@ -62,7 +62,7 @@ async fn alter(ctx: &Context, accepted: Vec<QuotaAlteration>, validate_only: boo
         }
         Ok(outcomes)
     });
-    match ctx.within(patience_ms, asked).await {
+    match ctx.within(timeout_ms, asked).await {
         Ok(outcomes) => outcomes,
         Err(why) => vec![Err(why); count],
     }

@@ -1,7 +1,7 @@
-//! AlterPartitionReassignments (45): moves the replicas of partitions, or calls that off (KIP-455).
+//! AlterPartitionReassignments (45): moves the replicas of partitions, or cancels a reassignment (KIP-455).
 //!
-//! v0: flexible from the start. v1: whether the number of replicas may change (KIP-860). Null replicas call off what is
-//! under way; partitions answer for themselves.
+//! v0: flexible from the start. v1: whether the number of replicas may change (KIP-860). Null replicas cancel the
+//! reassignment that is under way. Each partition has its own error.
 
 use kafka_protocol::messages::alter_partition_reassignments_request::ReassignableTopic;
 use kafka_protocol::messages::alter_partition_reassignments_response::{

@@ -1,9 +1,10 @@
 //! AlterReplicaLogDirs (34): moves partitions to other data directories of this broker (KIP-113).
 //!
-//! v1: the first that is served. v2: flexible. The move goes on in the background, DescribeLogDirs shows how far; asked
-//! for where the replica is, one that is under way is given up. An unknown directory is 57, an offline one, or an
-//! offline replica, 56, a cordoned one 39. A replica that is not here is 9, one that the cluster does not know 3; it
-//! will be begun in the directory if it comes.
+//! v1: the first that is served. v2: flexible. The move goes on in the background, DescribeLogDirs shows how far; a
+//! request for the replica's current directory cancels a move that is under way. An unknown directory gets
+//! LOG_DIR_NOT_FOUND, an offline directory or replica KAFKA_STORAGE_ERROR, and a cordoned directory
+//! INVALID_REPLICA_ASSIGNMENT. A replica that is not here gets REPLICA_NOT_AVAILABLE, or UNKNOWN_TOPIC_OR_PARTITION if
+//! the cluster does not know it; if it is assigned to this broker later, it is created in that directory.
 
 use std::collections::BTreeMap;
 

@@ -39,8 +39,8 @@ pub async fn handle(
         }
         Ok(outcomes)
     });
-    let patience_ms = ctx.services.config.load().broker().request_timeout_ms;
-    let outcomes = match ctx.within(patience_ms, altered).await {
+    let timeout_ms = ctx.services.config.load().broker().request_timeout_ms;
+    let outcomes = match ctx.within(timeout_ms, altered).await {
         Ok(outcomes) => outcomes,
         Err(refused) => users.into_iter().map(|user| (user, Err(refused.clone()))).collect(),
     };

@@ -2,12 +2,12 @@
 //!
 //! v0 key ranges · v1 throttle time · v3 flexible body, client software name and version in the request, features in
 //! the response (KIP-482, KIP-511, KIP-584) · v4 features whose lowest level is 0 are listed too (KAFKA-17011) · v5 the
-//! cluster and the node that the client believes to reach: a broker that is another one answers 129, and the client
-//! starts over from its bootstrap servers (KIP-1242).
+//! cluster and the node that the client believes to reach: any other broker answers REBOOTSTRAP_REQUIRED, and the
+//! client starts over from its bootstrap servers (KIP-1242).
 //!
-//! The response header is always the oldest one. A version that we do not know is answered in v0 with error 35 and with
-//! ApiVersions as the only key, so that the client can choose a lower one; dispatch does that, with
-//! [`unknown_version`].
+//! The response header is always the oldest one. A version that we do not know is answered in v0 with
+//! UNSUPPORTED_VERSION and with ApiVersions as the only key, so that the client can choose a lower one; dispatch does
+//! that, with [`unknown_version`].
 //!
 //! The telemetry APIs are named while a client-metrics subscription exists. Kafka names them if a reporter that takes
 //! client metrics is configured; here the broker itself takes them.

@@ -1,7 +1,7 @@
 //! BrokerRegistration (62): a broker asks the active controller to be part of the cluster (KIP-631).
 //!
-//! v1: migration from ZooKeeper, which is refused. v2: directory ids (KIP-858). v3: the epoch of the broker's earlier
-//! life (KIP-966). v4: features whose lowest level is 0.
+//! v1: migration from ZooKeeper, which is refused. v2: directory ids (KIP-858). v3: the broker's previous epoch
+//! (KIP-966). v4: features whose lowest level is 0.
 
 use std::collections::BTreeMap;
 

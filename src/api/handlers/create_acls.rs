@@ -1,7 +1,7 @@
 //! CreateAcls (30): allows or denies operations on resources.
 //!
 //! v1: the first that Kafka 4 serves, with pattern types. v2: flexible. v3: users as resources. Without an authorizer
-//! every version refuses each creation with 54. An ACL that exists already is no error.
+//! every version refuses each creation with SECURITY_DISABLED. An ACL that exists already is no error.
 
 use kafka_protocol::messages::create_acls_request::AclCreation;
 use kafka_protocol::messages::create_acls_response::AclCreationResult;
@@ -15,15 +15,15 @@ use ottla_base::error::{ApiError, ErrorCode};
 use ottla_broker::admin_log::{AdminChange, made};
 use ottla_security::acl::Acl;
 
-/// Answers once what is well formed is in the image.
+/// Answers once the valid ACLs are in the image.
 pub async fn handle(ctx: &Context, request: CreateAclsRequest) -> Reply<CreateAclsResponse> {
     let wanted: Vec<Result<Acl, ApiError>> = request.creations.iter().map(|creation| acl(ctx, creation)).collect();
     let valid: Vec<Acl> = wanted.iter().flatten().cloned().collect();
     let count = valid.len();
-    let patience_ms = ctx.services.config.load().broker().request_timeout_ms;
+    let timeout_ms = ctx.services.config.load().broker().request_timeout_ms;
     let outcomes = match count {
         0 => Vec::new(),
-        _ => match ctx.within(patience_ms, create(ctx, valid)).await {
+        _ => match ctx.within(timeout_ms, create(ctx, valid)).await {
             Ok(outcomes) => outcomes,
             Err(refused) => vec![Err(refused); count],
         },

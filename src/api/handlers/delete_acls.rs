@@ -1,7 +1,7 @@
 //! DeleteAcls (31): removes the ACLs that match a filter.
 //!
 //! v1: the first that Kafka 4 serves, with pattern types. v2: flexible. v3: users as resources. Without an authorizer
-//! every version refuses each filter with 54.
+//! every version refuses each filter with SECURITY_DISABLED.
 
 use std::collections::BTreeSet;
 
@@ -21,10 +21,10 @@ use ottla_security::acl::{Acl, AclFilter};
 pub async fn handle(ctx: &Context, request: DeleteAclsRequest) -> Reply<DeleteAclsResponse> {
     let wanted: Vec<Result<AclFilter, ApiError>> = request.filters.iter().map(|filter| asked(ctx, filter)).collect();
     let valid: Vec<AclFilter> = wanted.iter().flatten().cloned().collect();
-    let patience_ms = ctx.services.config.load().broker().request_timeout_ms;
+    let timeout_ms = ctx.services.config.load().broker().request_timeout_ms;
     let deleted = match valid.is_empty() {
         true => Ok(Vec::new()),
-        false => ctx.within(patience_ms, delete(ctx, valid)).await,
+        false => ctx.within(timeout_ms, delete(ctx, valid)).await,
     };
     let mut deleted = deleted.map(Vec::into_iter);
     let result = |wanted: Result<AclFilter, ApiError>| {
@@ -44,7 +44,7 @@ pub async fn handle(ctx: &Context, request: DeleteAclsRequest) -> Reply<DeleteAc
 fn delete(ctx: &Context, filters: Vec<AclFilter>) -> AdminChange<Result<Vec<Vec<Acl>>, ApiError>> {
     ctx.administer(|services, log| async move {
         let deleted = services.metadata.delete_acls(filters).await?;
-        // Two filters may match the same one.
+        // Two filters may match the same ACL.
         let distinct: BTreeSet<&Acl> = deleted.iter().flatten().collect();
         distinct.into_iter().for_each(|acl| log.note(format_args!("ACL deleted: {acl}")));
         Ok(deleted)

@@ -1,7 +1,8 @@
 //! DeleteGroups (42): groups are deleted with their offsets.
 //!
 //! v2: flexible. v3: a message beside the error, which only plugins of streams groups set in Kafka. A group that is
-//! named twice is answered once. A group with members is not deleted (68), one that does not exist gives error 69.
+//! named twice is answered once. A group with members gets NON_EMPTY_GROUP, and one that does not exist
+//! GROUP_ID_NOT_FOUND.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -34,12 +35,12 @@ pub async fn handle(ctx: &Context, request: DeleteGroupsRequest) -> Reply<Delete
     }))
 }
 
-/// Deletes a group; of a share group first what the share coordinators keep.
+/// Deletes a group. The state of a share group is first deleted at the share coordinators.
 async fn delete(services: Arc<Services>, group: GroupId, log: AdminLog) -> Result<(), ErrorCode> {
     if services.metadata.image().features.share_version() > 0 {
         match services.share_offsets.delete(&group, None).await {
             Ok(outcomes) => outcomes.into_values().find(|code| code.is_error()).map_or(Ok(()), Err)?,
-            // It is of another type, or there is none.
+            // The group is of another type, or does not exist.
             Err(refused) if refused.code == ErrorCode::GroupIdNotFound => {}
             Err(refused) => return Err(refused.code),
         }

@@ -1,7 +1,7 @@
 //! DeleteRecords (21): raises the log start of partitions (KIP-107).
 //!
 //! v0-1: the same. v2: flexible. Offset -1 means the high watermark. The answer is the low watermark; -1 with an error.
-//! Topics that are only compacted are refused with 44, internal topics with 17.
+//! Topics that are only compacted are refused with POLICY_VIOLATION, internal topics with INVALID_TOPIC_EXCEPTION.
 
 use std::time::Duration;
 
@@ -15,7 +15,7 @@ use crate::reply::Reply;
 use ottla_base::error::ErrorCode;
 use ottla_base::ids::Offset;
 use ottla_base::ids::internal_topics::is_internal;
-use ottla_broker::deadlines::write_patience;
+use ottla_broker::deadlines::write_timeout;
 use ottla_metadata::ClusterImage;
 
 const NO_LOW_WATERMARK: Offset = -1;
@@ -23,7 +23,7 @@ const NO_LOW_WATERMARK: Offset = -1;
 /// Deletes in every partition at once, each for as long as the request allows.
 pub async fn handle(ctx: &Context, request: DeleteRecordsRequest) -> Reply<DeleteRecordsResponse> {
     let image = ctx.services.metadata.image();
-    let asked = RecordDeletion { ctx, image: &image, patience: write_patience(request.timeout_ms) };
+    let asked = RecordDeletion { ctx, image: &image, timeout: write_timeout(request.timeout_ms) };
     let topics = join_all(request.topics.iter().map(|topic| asked.topic(topic))).await;
     Reply::Now(DeleteRecordsResponse::default().with_topics(topics))
 }
@@ -32,7 +32,7 @@ pub async fn handle(ctx: &Context, request: DeleteRecordsRequest) -> Reply<Delet
 struct RecordDeletion<'a> {
     ctx: &'a Context,
     image: &'a ClusterImage,
-    patience: Duration,
+    timeout: Duration,
 }
 
 impl RecordDeletion<'_> {
@@ -42,7 +42,7 @@ impl RecordDeletion<'_> {
     }
 
     async fn partition(&self, topic: &str, asked: &DeleteRecordsPartition) -> DeleteRecordsPartitionResult {
-        let deleted = self.ctx.services.env.timeout(self.patience, self.delete(topic, asked)).await;
+        let deleted = self.ctx.services.env.timeout(self.timeout, self.delete(topic, asked)).await;
         let (low_watermark, code) = match deleted.unwrap_or(Err(ErrorCode::RequestTimedOut)) {
             Ok(low_watermark) => (low_watermark, ErrorCode::None),
             Err(code) => (NO_LOW_WATERMARK, code),
@@ -68,7 +68,7 @@ impl RecordDeletion<'_> {
         let deletion = self.ctx.administer(|_, log| async move {
             let log_start = || partition.offsets_if_any().map(|offsets| offsets.log_start);
             let (old_start, outcome) = (log_start(), partition.delete_records(before).await);
-            // They are gone from the leader even if the wait for the other replicas has failed.
+            // The records are gone from the leader even if the wait for the other replicas has failed.
             if let Some(start) = log_start().filter(|start| Some(*start) > old_start) {
                 log.note(format_args!("records of {name} deleted before offset {start}"));
             }

@@ -1,7 +1,7 @@
 //! DeleteTopics (20): deletes topics; their data goes in the background.
 //!
-//! v1-2: the same. v3+: deletion switched off is 73, before it was 42. v4: flexible. v5: error messages, quota errors.
-//! v6: topics by name or by id (KIP-516).
+//! v1-2: the same. v3+: TOPIC_DELETION_DISABLED replaces INVALID_REQUEST where deletion is switched off. v4: flexible.
+//! v5: error messages, quota errors. v6: topics by name or by id (KIP-516).
 
 use std::collections::BTreeMap;
 

@@ -1,7 +1,7 @@
 //! DescribeAcls (29): lists the ACLs that match a filter.
 //!
 //! v1: the first that Kafka 4 serves, with pattern types. v2: flexible. v3: users as resources. Without an authorizer
-//! every version answers 54, which tools read as "no ACLs".
+//! every version answers SECURITY_DISABLED, which tools read as "no ACLs".
 
 use kafka_protocol::messages::describe_acls_response::{AclDescription, DescribeAclsResource};
 use kafka_protocol::messages::{DescribeAclsRequest, DescribeAclsResponse};

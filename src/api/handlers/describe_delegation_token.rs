@@ -1,8 +1,8 @@
 //! DescribeDelegationToken (41): the delegation tokens that the client may see, with their passwords (KIP-48).
 //!
 //! v1: the first that Kafka 4 serves. v2: flexible. v3: the principal that asked for the token (KIP-373). No list of
-//! owners means all, an empty one none; who may renew a token counts among its owners, as in Kafka. They see it; others
-//! need a right.
+//! owners means all, an empty one none; the renewers of a token count among its owners, as in Kafka. Owners see a
+//! token; other principals need an ACL.
 
 use kafka_protocol::messages::describe_delegation_token_response::{
     DescribedDelegationToken, DescribedDelegationTokenRenewer,

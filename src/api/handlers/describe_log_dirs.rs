@@ -1,9 +1,9 @@
 //! DescribeLogDirs (35): the partitions in the data directories of this broker, and the free space (KIP-113).
 //!
-//! v1: the first that is served. v2: flexible. v3: an error at the top. v4: size and room of the file system
+//! v1: the first that is served. v2: flexible. v3: an error at the top. v4: total and usable bytes of the file system
 //! (KIP-827). v5: whether a directory is cordoned (KIP-1066). Null topics mean all partitions. Sizes are those of
-//! record batches as producers sent them. A copy that is to take a log's place is listed by itself, with what it
-//! lacks of that. A directory that is offline answers 56 and nothing else.
+//! record batches as producers sent them. A future replica is listed by itself, with its lag behind the current log. A
+//! directory that is offline answers KAFKA_STORAGE_ERROR and nothing else.
 
 use std::collections::{BTreeMap, BTreeSet};
 

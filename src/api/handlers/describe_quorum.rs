@@ -1,9 +1,9 @@
 //! DescribeQuorum (55): the leader of the metadata quorum, and the log ends of its voters (KIP-595, KIP-836).
 //!
 //! v0: the first. v1: when voters last fetched and were last level with the leader. v2: directory ids, the voters'
-//! endpoints, error messages (KIP-853). The quorum is that of one topic with one partition; any other gets 3. The
-//! directory ids of voters are zero below `kraft.version` 1, from which on voters are known by them; observers always
-//! have theirs. Only the leader answers.
+//! endpoints, error messages (KIP-853). The quorum is that of one topic with one partition; any other gets
+//! UNKNOWN_TOPIC_OR_PARTITION. The directory ids of voters are zero below `kraft.version` 1, from which on voters are
+//! known by them; observers always have theirs. Only the leader answers.
 
 use kafka_protocol::messages::describe_quorum_request::TopicData as AskedTopic;
 use kafka_protocol::messages::describe_quorum_response::{Listener, Node, PartitionData, ReplicaState, TopicData};

@@ -1,7 +1,7 @@
 //! DescribeUserScramCredentials (50): which SCRAM credentials users have (KIP-554).
 //!
-//! v0: the first, flexible. `kafka-configs` asks this with every look at the quotas of users. Only mechanisms and
-//! iterations are told.
+//! v0: the first, flexible. `kafka-configs` sends it whenever it describes the quotas of users. The answer has only
+//! mechanisms and iterations.
 
 use std::collections::BTreeMap;
 

@@ -1,7 +1,7 @@
 //! EndTxn (26): a producer commits or aborts its transaction.
 //!
-//! v2: fenced is 90, before 47. v3: flexible. v4: what can only be aborted is 120. v5: the epoch rises with every
-//! transaction, and the answer says what the producer goes on with (KIP-890).
+//! v2: PRODUCER_FENCED replaces INVALID_PRODUCER_EPOCH. v3: flexible. v4: TRANSACTION_ABORTABLE. v5: the epoch rises
+//! with every transaction, and the answer has the producer's next id and epoch (KIP-890).
 //!
 //! The answer means that the outcome is certain. The markers in the partitions follow.
 

@@ -30,13 +30,14 @@ pub async fn handle(ctx: &Context, request: EnvelopeRequest) -> Reply<EnvelopeRe
         Ok(answer) => Reply::Later(Box::pin(async move {
             match answer.await {
                 // The node lost the controller's role meanwhile.
-                Some(_) if ctx.take_not_taken() => refused(ErrorCode::NotController),
+                Some(_) if ctx.take_not_controller() => refused(ErrorCode::NotController),
                 Some(response) => EnvelopeResponse::default().with_response_data(Some(response.without_size())),
                 None => refused(ErrorCode::UnknownServerError),
             }
         })),
         Err(why) => {
-            tracing::info!(connection = ctx.connection.id, peer = %ctx.connection.peer, "forwarded request refused: {why}");
+            let (connection, peer) = (ctx.connection.id, ctx.connection.peer);
+            tracing::info!(connection, %peer, "forwarded request refused: {why}");
             Reply::Now(refused(ErrorCode::InvalidRequest))
         }
     }

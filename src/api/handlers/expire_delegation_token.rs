@@ -1,7 +1,7 @@
 //! ExpireDelegationToken (40): ends a delegation token, now or later (KIP-48).
 //!
-//! v1: the first that Kafka 4 serves. v2: flexible. The owner and the renewers may. A period below zero removes the
-//! token.
+//! v1: the first that Kafka 4 serves. v2: flexible. The owner and the renewers may expire a token. A period below zero
+//! removes the token.
 
 use kafka_protocol::messages::{ExpireDelegationTokenRequest, ExpireDelegationTokenResponse};
 
@@ -15,7 +15,7 @@ pub async fn handle(ctx: &Context, request: ExpireDelegationTokenRequest) -> Rep
     let answer = ExpireDelegationTokenResponse::default();
     Reply::Now(match ctx.change_token(&request.hmac, TokenChange::Expire(request.expiry_time_period_ms)).await {
         Ok(expires_ms) => answer.with_expiry_timestamp_ms(expires_ms),
-        // Kafka's brokers give a time with this one.
+        // Kafka's brokers send a timestamp with this error.
         Err(ApiError { code: code @ ErrorCode::DelegationTokenRequestNotAllowed, .. }) => {
             answer.with_error_code(code.code()).with_expiry_timestamp_ms(-1)
         }

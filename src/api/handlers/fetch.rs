@@ -1,8 +1,8 @@
 //! Fetch (1), versions 4–18.
 //!
-//! * v4 isolation level, v5 log start, v7 sessions, v9 leader epoch, v11 rack, v12 flexible with diverging epochs,
-//!   v13 topic ids, v15 replica state, v16 the leader of partitions that are led elsewhere (KIP-951), v17 directory
-//!   ids, v18 the follower's high watermark. Before v6 a failed disk is "not leader", because clients retry that.
+//! * v4 isolation level, v5 log start, v7 sessions, v9 leader epoch, v11 rack, v12 flexible with diverging epochs, v13
+//!   topic ids, v15 replica state, v16 the leader of partitions that are led elsewhere (KIP-951), v17 directory ids,
+//!   v18 the follower's high watermark. Before v6 a failed disk is NOT_LEADER_OR_FOLLOWER, because clients retry that.
 //! * From v11 on a follower may answer a consumer, and the leader may send a consumer to a follower in its rack
 //!   (KIP-392).
 //! * Above a client quota the response is empty, as if nothing had been fetched: the client repeats its request later.

@@ -5,7 +5,8 @@
 //! success is never null.
 //!
 //! The internal topic is created if it is not there, even where topics are not created automatically; until it has a
-//! leader the answer is 15, which clients retry. Brokers look for the share coordinator, by `group:topic id:partition`.
+//! leader the answer is COORDINATOR_NOT_AVAILABLE, which clients retry. Brokers look for the share coordinator, by
+//! `group:topic id:partition`.
 
 use std::sync::Arc;
 

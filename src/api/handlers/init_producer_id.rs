@@ -1,11 +1,13 @@
 //! InitProducerId (22): id and epoch for an idempotent or a transactional producer (KIP-98).
 //!
-//! v0-1: the same. v2: flexible. v3: a producer may name the id and epoch it had (KIP-360). v4: fenced is 90, before
-//! 47. v5: for transactions of version 2. v6: producers that take part in two-phase commits (KIP-939), whose
-//! transactions have no timeout. Like Kafka 4.4, it cannot go on with the transaction of an earlier producer yet.
+//! v0-1: the same. v2: flexible. v3: a producer may name the id and epoch it had (KIP-360). v4: PRODUCER_FENCED
+//! replaces INVALID_PRODUCER_EPOCH. v5: for transactions of version 2. v6: producers that take part in two-phase
+//! commits (KIP-939), whose transactions have no timeout. Like Kafka 4.4, it cannot go on with the transaction of an
+//! earlier producer yet.
 //!
-//! With a transactional id the coordinator decides, and fences every earlier producer. It ends the transaction of such
-//! a one first. That is waited for, because some clients report an impatient answer (51) to the application.
+//! With a transactional id the coordinator decides, and fences every earlier producer. It first ends that producer's
+//! open transaction. The handler waits for that, because some clients report CONCURRENT_TRANSACTIONS to the
+//! application.
 
 use std::time::Duration;
 
@@ -21,8 +23,8 @@ use ottla_wire::bridge;
 
 const KNOWS_FENCED: i16 = 4;
 const KNOWS_TWO_PHASE: i16 = 6;
-/// How long the end of another producer's transaction is waited for, and how often it is looked for.
-const PATIENCE: Duration = Duration::from_millis(500);
+/// How long the handler waits for the end of another producer's transaction, and how often it checks.
+const TIMEOUT: Duration = Duration::from_millis(500);
 const PAUSE: Duration = Duration::from_millis(5);
 
 pub async fn handle(ctx: &Context, request: InitProducerIdRequest) -> Reply<InitProducerIdResponse> {
@@ -54,8 +56,8 @@ pub async fn handle(ctx: &Context, request: InitProducerIdRequest) -> Reply<Init
 }
 
 async fn next_producer(services: &Services) -> Result<ProducerIdentity, ErrorCode> {
-    let patience = millis(services.config.load().broker().request_timeout_ms);
-    let id = services.env.timeout(patience, services.transactions.next_producer_id()).await;
+    let timeout = millis(services.config.load().broker().request_timeout_ms);
+    let id = services.env.timeout(timeout, services.transactions.next_producer_id()).await;
     Ok(ProducerIdentity { id: id.unwrap_or(Err(ErrorCode::CoordinatorLoadInProgress))?, epoch: 0 })
 }
 
@@ -71,7 +73,7 @@ async fn initialize(
         held: Some(held).filter(|held| held.id != -1),
         new_producer_id,
     };
-    let deadline = services.env.now() + PATIENCE;
+    let deadline = services.env.now() + TIMEOUT;
     loop {
         match services.transactions.decide(id, init).await {
             Err(ErrorCode::ConcurrentTransactions) if services.env.now() < deadline => services.env.sleep(PAUSE).await,

@@ -1,8 +1,8 @@
 //! ListOffsets (2): the offset of a timestamp, of the start and of the end of partitions.
 //!
 //! v1: one offset per partition. v2: isolation level. v4: leader epochs, both ways. v5+: an end that is not known yet
-//! is 78, before it was 5. v6: flexible. v7: largest timestamp. v8: earliest local. v9: latest tiered. v10: a timeout
-//! for remote storage, of which there is none. v11: earliest that is not tiered yet.
+//! is OFFSET_NOT_AVAILABLE instead of LEADER_NOT_AVAILABLE. v6: flexible. v7: largest timestamp. v8: earliest local.
+//! v9: latest tiered. v10: a timeout for remote storage, of which there is none. v11: earliest that is not tiered yet.
 
 use std::collections::BTreeSet;
 

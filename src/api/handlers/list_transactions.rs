@@ -2,7 +2,8 @@
 //!
 //! v1: only those that run for longer than a duration. v2: only those whose id matches a pattern.
 //!
-//! Names of states that do not exist come back in a list. While a part of the ids is loading, the answer is 14.
+//! Names of states that do not exist come back in a list. While a part of the ids is loading, the answer is
+//! COORDINATOR_LOAD_IN_PROGRESS.
 
 use kafka_protocol::messages::list_transactions_response::TransactionState as WireState;
 use kafka_protocol::messages::{

@@ -1,10 +1,11 @@
 //! Metadata (3): brokers, topics and leaders, and the creation of topics by asking for them.
 //!
-//! v0: an empty list means all topics; a partition with an unreachable replica has error 9. v1+: null means all, empty
-//! means none; controller id, rack, internal flag. v2: cluster id. v4: the caller may forbid automatic creation. v5:
-//! offline replicas. v6+: a leader without an address on this listener is 72, before it was 5. v7: leader epochs.
-//! v8-10: authorised operations of the cluster, v8+: of topics. v9: flexible. v10+: topic ids in the answer. v12+:
-//! topic ids in the request; v10-11 refuse them. v13: an error for the whole answer.
+//! v0: an empty list means all topics; a partition with an unreachable replica has REPLICA_NOT_AVAILABLE. v1+: null
+//! means all, empty means none; controller id, rack, internal flag. v2: cluster id. v4: the caller may forbid automatic
+//! creation. v5: offline replicas. v6+: a leader without an address on this listener is LISTENER_NOT_FOUND instead of
+//! LEADER_NOT_AVAILABLE. v7: leader epochs. v8-10: authorised operations of the cluster, v8+: of topics. v9: flexible.
+//! v10+: topic ids in the answer. v12+: topic ids in the request; v10-11 refuse them. v13: an error for the whole
+//! answer.
 
 use std::collections::BTreeSet;
 

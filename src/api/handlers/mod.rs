@@ -1,4 +1,4 @@
-//! One file per API. A handler translates: request → call of the domain → response; judgement belongs to the domain.
+//! One file per API. A handler translates: request → call of an engine or a coordinator → response; they decide.
 //!
 //! Invariants: handlers never import each other; every one has a row in `api::table`. Versions and quirks stand at the
 //! top of each file. What must happen in the order of the connection is done when `handle` returns.

@@ -1,11 +1,11 @@
 //! OffsetCommit (8): a group stores the offsets up to which it has read.
 //!
-//! v2-4: how long to keep the offsets. v5: no such time any more. v6: leader epochs. v7: static members (KIP-345).
-//! v8: flexible. v9: members of the new consumer protocol, and 69 instead of 22 for a group that is not there
-//! (KIP-848). v10: topics by id (KIP-848); an unknown id is 100.
+//! v2-4: how long to keep the offsets. v5: no such time any more. v6: leader epochs. v7: static members (KIP-345). v8:
+//! flexible. v9: members of the new consumer protocol, and GROUP_ID_NOT_FOUND instead of ILLEGAL_GENERATION for a group
+//! that is not there (KIP-848). v10: topics by id (KIP-848); an unknown id is UNKNOWN_TOPIC_ID.
 //!
-//! An empty group id is allowed, for clients that only store offsets. A partition that does not exist gets 3 and does
-//! not keep the others from being committed.
+//! An empty group id is allowed, for clients that only store offsets. A partition that does not exist gets
+//! UNKNOWN_TOPIC_OR_PARTITION and does not keep the others from being committed.
 
 use std::sync::Arc;
 

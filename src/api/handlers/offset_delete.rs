@@ -1,8 +1,8 @@
 //! OffsetDelete (47): the committed offsets of some partitions are deleted (KIP-496).
 //!
-//! v0: the only one, never flexible. Topics that a member reads are refused with 86, a group with members that are no
-//! consumers with 68, an unknown group with 69, an empty id with 24. A partition that does not exist gets 3 and keeps
-//! no other back.
+//! v0: the only one, never flexible. Topics that a member reads are refused with GROUP_SUBSCRIBED_TO_TOPIC, a group
+//! with members that are no consumers with NON_EMPTY_GROUP, an unknown group with GROUP_ID_NOT_FOUND, an empty id with
+//! INVALID_GROUP_ID. A partition that does not exist gets UNKNOWN_TOPIC_OR_PARTITION and does not affect the others.
 
 use kafka_protocol::messages::offset_delete_request::OffsetDeleteRequestTopic;
 use kafka_protocol::messages::offset_delete_response::{OffsetDeleteResponsePartition, OffsetDeleteResponseTopic};

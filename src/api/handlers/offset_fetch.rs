@@ -1,9 +1,10 @@
 //! OffsetFetch (9): the offsets that groups committed.
 //!
 //! v1: an error is repeated for every partition. v2: an error at the top; null topics mean all. v5: leader epochs. v6:
-//! flexible. v7: `RequireStable`: an offset that an open transaction may change is refused with 88 (KIP-447). v8: many
-//! groups, each with its own error (KIP-709). v9: member id and epoch, which only a consumer group looks at
-//! (KIP-848). v10: topics by id (KIP-848); an unknown id is 100, and of all topics those that are gone are left out.
+//! flexible. v7: `RequireStable`: an offset that an open transaction may change is refused with UNSTABLE_OFFSET_COMMIT
+//! (KIP-447). v8: many groups, each with its own error (KIP-709). v9: member id and epoch, which only a consumer group
+//! looks at (KIP-848). v10: topics by id (KIP-848); an unknown id is UNKNOWN_TOPIC_ID, and of all topics those that are
+//! gone are left out.
 //!
 //! An unknown group or partition is no error: its offset is -1. An empty group id is allowed.
 

@@ -1,17 +1,18 @@
 //! Produce (0), versions 3–13.
 //!
-//! * v3–8 classic encoding, from v9 flexible; v7 zstd, which is refused before (76, KIP-110); v8 adds record errors
-//!   and a message; v10 the leader of what is led elsewhere (tagged, KIP-951); v13 names topics by id only.
+//! * v3–8 classic encoding, from v9 flexible; v7 zstd, which is refused before (UNSUPPORTED_COMPRESSION_TYPE, KIP-110);
+//!   v8 adds record errors and a message; v10 the leader of partitions that are led elsewhere (tagged, KIP-951); v13
+//!   names topics by id only.
 //! * acks=0 has no answer at all; an error closes the connection, so that the client refreshes its metadata.
 //! * The timeout holds for the request as a whole.
 //! * The quota for bytes mutes the connection as soon as they are taken, whatever acks says; the answer waits for its
 //!   commit all the same.
-//! * Magic 0 and 1 batches are refused (87), as Kafka 4 does. Transactional batches need a transactional id (53) and
-//!   one producer (49). Idempotent producers may share a request: a client whose producer id was reset sends old
-//!   batches again beside new ones.
+//! * Magic 0 and 1 batches are refused (INVALID_RECORD), as Kafka 4 does. Transactional batches need a transactional id
+//!   (TRANSACTIONAL_ID_AUTHORIZATION_FAILED) and one producer (INVALID_PRODUCER_ID_MAPPING). Idempotent producers may
+//!   share a request: a client whose producer id was reset sends old batches again beside new ones.
 //! * The first batch of a transaction in a partition waits until the transaction's coordinator has confirmed the
-//!   partition (KIP-890). From v12 on the coordinator adds the partition; before, the client does. v11 knows that a
-//!   transaction may be aborted (120), before it is 48.
+//!   partition (KIP-890). From v12 on the coordinator adds the partition; before, the client does. In v11
+//!   TRANSACTION_ABORTABLE replaces INVALID_TXN_STATE.
 //! * A message is sent only where records are at fault; for the rest clients have a text of their own.
 //! * Not in Kafka: the client id of `ottla restore-topic` sends [`restored`] batches, and needs Alter on the topic.
 
@@ -28,7 +29,7 @@ use crate::reply::Reply;
 use crate::transactional_batches::verify_produced;
 use ottla_base::error::ErrorCode;
 use ottla_base::ids::internal_topics;
-use ottla_broker::deadlines::write_patience;
+use ottla_broker::deadlines::write_timeout;
 use ottla_metadata::{ClusterImage, Topic};
 use ottla_partitions::{Acks, Verified};
 use ottla_records::{BatchHeader, Codec, restored};
@@ -41,7 +42,7 @@ const ZSTD_SINCE: i16 = 7;
 pub async fn handle(ctx: &Context, request: ProduceRequest) -> Reply<ProduceResponse> {
     ctx.services.partitions.log_dirs().room().await;
     let acks = check_request(&request);
-    let timeout = write_patience(request.timeout_ms);
+    let timeout = write_timeout(request.timeout_ms);
     let image = ctx.services.metadata.image();
     let found: Vec<_> = request.topic_data.iter().map(|data| topic_of(ctx, &image, data)).collect();
     let mut verified = match &acks {

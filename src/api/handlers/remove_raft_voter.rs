@@ -1,4 +1,4 @@
-//! RemoveRaftVoter (81): a voter of the quorum votes no more (KIP-853).
+//! RemoveRaftVoter (81): removes a voter from the quorum (KIP-853).
 
 use std::time::Duration;
 
@@ -12,7 +12,7 @@ use ottla_base::ids::{BrokerId, KafkaUuid};
 use ottla_metadata::Metadata;
 
 /// How long the change may take to be committed (`request.timeout.ms`).
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Removes the voter, on the leader of the quorum.
 pub async fn handle(ctx: &Context, request: RemoveRaftVoterRequest) -> Reply<RemoveRaftVoterResponse> {
@@ -31,5 +31,5 @@ pub async fn handle(ctx: &Context, request: RemoveRaftVoterRequest) -> Reply<Rem
 
 async fn remove(metadata: &Metadata, request: &RemoveRaftVoterRequest) -> Result<(), ApiError> {
     metadata.check_cluster(request.cluster_id.as_deref())?;
-    metadata.remove_voter(BrokerId(request.voter_id), request.voter_directory_id.into(), PATIENCE).await
+    metadata.remove_voter(BrokerId(request.voter_id), request.voter_directory_id.into(), TIMEOUT).await
 }

@@ -1,6 +1,6 @@
-//! RenewDelegationToken (39): lets a delegation token count for longer (KIP-48).
+//! RenewDelegationToken (39): extends the lifetime of a delegation token (KIP-48).
 //!
-//! v1: the first that Kafka 4 serves. v2: flexible. The owner and the renewers may.
+//! v1: the first that Kafka 4 serves. v2: flexible. The owner and the renewers may renew a token.
 
 use kafka_protocol::messages::{RenewDelegationTokenRequest, RenewDelegationTokenResponse};
 
@@ -14,7 +14,7 @@ pub async fn handle(ctx: &Context, request: RenewDelegationTokenRequest) -> Repl
     let answer = RenewDelegationTokenResponse::default();
     Reply::Now(match ctx.change_token(&request.hmac, TokenChange::Renew(request.renew_period_ms)).await {
         Ok(expires_ms) => answer.with_expiry_timestamp_ms(expires_ms),
-        // Kafka's brokers give a time with this one.
+        // Kafka's brokers send a timestamp with this error.
         Err(ApiError { code: code @ ErrorCode::DelegationTokenRequestNotAllowed, .. }) => {
             answer.with_error_code(code.code()).with_expiry_timestamp_ms(-1)
         }

@@ -1,6 +1,6 @@
 //! SaslAuthenticate (36): carries the tokens of a login (KIP-152).
 //!
-//! v1: the answer says how long the login counts (KIP-368). v2: flexible. `api::authentication` answers it during a
+//! v1: the answer says when the session expires (KIP-368). v2: flexible. `api::authentication` answers it during a
 //! login; this answers it everywhere else.
 
 use kafka_protocol::messages::{SaslAuthenticateRequest, SaslAuthenticateResponse};

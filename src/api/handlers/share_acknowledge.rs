@@ -1,4 +1,4 @@
-//! ShareAcknowledge (79): a member of a share group says what became of its records (KIP-932).
+//! ShareAcknowledge (79): a member of a share group acknowledges its records (KIP-932).
 //!
 //! v2: locks may be renewed, and the answer says for how long. The session is that of ShareFetch, which begins it;
 //! epoch -1 ends it and frees the member's records.
@@ -11,7 +11,7 @@ use kafka_protocol::messages::{BrokerId as WireBrokerId, ShareAcknowledgeRequest
 use crate::context::Context;
 use crate::redirects::Redirects;
 use crate::reply::Reply;
-use crate::share::{AcknowledgedPartitions, SaidBatch};
+use crate::share::{AcknowledgedPartitions, AcknowledgementBatch};
 use crate::translate::{message, text};
 use ottla_base::error::{ApiError, ErrorCode};
 use ottla_base::ids::TopicIdPartition;
@@ -36,7 +36,7 @@ pub async fn handle(ctx: &Context, request: ShareAcknowledgeRequest) -> Reply<Sh
         Err(refused) => return Reply::Now(response(ctx, 0, &refused)),
     };
     let lock_ms = ctx.services.share_groups.settings(&member.group).lock_ms;
-    let acknowledged = ctx.acknowledge_records(&member, said(request), is_renewal);
+    let acknowledged = ctx.acknowledge_records(&member, acknowledgements(request), is_renewal);
     let ctx = ctx.clone();
     Reply::Later(Box::pin(async move {
         let acknowledged = acknowledged.await;
@@ -47,11 +47,11 @@ pub async fn handle(ctx: &Context, request: ShareAcknowledgeRequest) -> Reply<Sh
     }))
 }
 
-fn said(request: ShareAcknowledgeRequest) -> Vec<(TopicIdPartition, Vec<SaidBatch>)> {
+fn acknowledgements(request: ShareAcknowledgeRequest) -> Vec<(TopicIdPartition, Vec<AcknowledgementBatch>)> {
     let partitions = request.topics.into_iter().flat_map(|topic| {
         topic.partitions.into_iter().map(move |partition| {
             let id = TopicIdPartition { topic: topic.topic_id.into(), partition: partition.partition_index };
-            let batches = partition.acknowledgement_batches.into_iter().map(|batch| SaidBatch {
+            let batches = partition.acknowledgement_batches.into_iter().map(|batch| AcknowledgementBatch {
                 first: batch.first_offset,
                 last: batch.last_offset,
                 types: batch.acknowledge_types,

@@ -1,4 +1,4 @@
-//! ShareFetch (78): a member of a share group acquires records, and says what became of earlier ones (KIP-932).
+//! ShareFetch (78): a member of a share group acquires records, and acknowledges earlier ones (KIP-932).
 //!
 //! * v2: records may be counted strictly (KIP-1206), and locks renewed; a request that renews fetches nothing.
 //! * A session begins with epoch 0 and ends with -1, which frees the member's records.
@@ -10,7 +10,7 @@ use kafka_protocol::messages::ShareFetchRequest;
 
 use crate::context::Context;
 use crate::reply::Reply;
-use crate::share::{SaidBatch, ShareFetchAnswer, check_partition};
+use crate::share::{AcknowledgementBatch, ShareFetchAnswer, check_partition};
 use ottla_base::error::{ApiError, ErrorCode};
 use ottla_base::ids::TopicIdPartition;
 use ottla_broker::deadlines::millis;
@@ -32,7 +32,7 @@ pub async fn handle(ctx: &Context, request: ShareFetchRequest) -> Reply<Body> {
         Ok(asked) => asked,
         Err(refused) => {
             ctx.count_error(refused.code);
-            // A member that finds no place tries again at once.
+            // A member that is refused a session would try again at once, so its answer is delayed.
             let is_full = refused.code == ErrorCode::ShareSessionLimitReached;
             let (env, wait) = (ctx.services.env.clone(), millis(if is_full { request.max_wait_ms } else { 0 }));
             return Reply::Later(Box::pin(async move {
@@ -55,7 +55,7 @@ pub async fn handle(ctx: &Context, request: ShareFetchRequest) -> Reply<Body> {
     };
     let (is_first, is_final) =
         (request.share_session_epoch == EPOCH_INITIAL, request.share_session_epoch == EPOCH_FINAL);
-    let acknowledged = ctx.acknowledge_records(&member, said(request), is_renewal);
+    let acknowledged = ctx.acknowledge_records(&member, acknowledgements(request), is_renewal);
     let wait_ms = if is_renewal || partitions.is_empty() { 0 } else { ctx.throttle_fetch(0) };
     let has_fetch = !is_renewal && wait_ms == 0;
     let (image, rights) = (ctx.services.metadata.image(), ctx.rights());
@@ -120,11 +120,11 @@ fn begin(
     Ok(partitions)
 }
 
-fn said(request: ShareFetchRequest) -> Vec<(TopicIdPartition, Vec<SaidBatch>)> {
+fn acknowledgements(request: ShareFetchRequest) -> Vec<(TopicIdPartition, Vec<AcknowledgementBatch>)> {
     let partitions = request.topics.into_iter().flat_map(|topic| {
         topic.partitions.into_iter().map(move |partition| {
             let id = TopicIdPartition { topic: topic.topic_id.into(), partition: partition.partition_index };
-            let batches = partition.acknowledgement_batches.into_iter().map(|batch| SaidBatch {
+            let batches = partition.acknowledgement_batches.into_iter().map(|batch| AcknowledgementBatch {
                 first: batch.first_offset,
                 last: batch.last_offset,
                 types: batch.acknowledge_types,

@@ -1,9 +1,10 @@
 //! TxnOffsetCommit (28): a producer stores the offsets of a group as part of its transaction.
 //!
-//! v2: leader epochs. v3: flexible, with the member of the group (KIP-447). v4: a transaction that can only be aborted
-//! is 120, before 48. v5: adds the group to the transaction by itself (KIP-890). v6: topics by id.
+//! v2: leader epochs. v3: flexible, with the member of the group (KIP-447). v4: TRANSACTION_ABORTABLE replaces
+//! INVALID_TXN_STATE. v5: adds the group to the transaction by itself (KIP-890). v6: topics by id.
 //!
-//! The offsets count once the transaction is committed. Before version 2 a coordinator that is loading is 15.
+//! The offsets count once the transaction is committed. Before version 2 a coordinator that is loading answers
+//! COORDINATOR_NOT_AVAILABLE.
 
 use std::sync::Arc;
 

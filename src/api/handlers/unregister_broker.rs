@@ -1,6 +1,6 @@
 //! UnregisterBroker (64): removes a broker that will not return from the cluster.
 //!
-//! v0: the only one. An unknown broker is 102. One that is alive registers again at once.
+//! v0: the only one. An unknown broker gets BROKER_ID_NOT_REGISTERED. One that is alive registers again at once.
 
 use kafka_protocol::messages::{UnregisterBrokerRequest, UnregisterBrokerResponse};
 
@@ -12,7 +12,7 @@ use ottla_base::ids::BrokerId;
 /// Asks the quorum, and answers once the broker is out of the image.
 pub async fn handle(ctx: &Context, request: UnregisterBrokerRequest) -> Reply<UnregisterBrokerResponse> {
     let services = &ctx.services;
-    let patience_ms = services.config.load().broker().request_timeout_ms;
+    let timeout_ms = services.config.load().broker().request_timeout_ms;
     let id = BrokerId(request.broker_id.0);
     let asked = ctx.administer(|services, log| async move {
         services.metadata.unregister_broker(id).await?;
@@ -20,7 +20,7 @@ pub async fn handle(ctx: &Context, request: UnregisterBrokerRequest) -> Reply<Un
         Ok(())
     });
     let response = UnregisterBrokerResponse::default().with_error_message(None);
-    Reply::Now(match ctx.within(patience_ms, asked).await {
+    Reply::Now(match ctx.within(timeout_ms, asked).await {
         Ok(()) => response,
         Err(why) => response.with_error_code(why.code.code()).with_error_message(message(&why)),
     })

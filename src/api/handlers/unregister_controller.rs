@@ -1,8 +1,9 @@
 //! UnregisterController (94): removes a controller that will not return from the registered ones.
 //!
 //! v0: the only one. Kafka keeps that list beside the voters of the quorum; here the voters are the list, so a removed
-//! voter is unregistered already. An id that does not vote is answered with success, not with 136 as in Kafka, because
-//! `kafka-metadata-quorum remove-controller --unregister` asks right after the removal.
+//! voter is unregistered already. An id that does not vote is answered with success, not with
+//! CONTROLLER_ID_NOT_REGISTERED as in Kafka, because `kafka-metadata-quorum remove-controller --unregister` asks right
+//! after the removal.
 
 use kafka_protocol::messages::{UnregisterBrokerRequest, UnregisterBrokerResponse};
 

@@ -41,8 +41,8 @@ async fn write(services: &Services, written: WritableTxnMarker) -> WritableTxnMa
         partitions: topic.partition_indexes.clone(),
     };
     let topics: Vec<_> = written.topics.iter().map(topic).collect();
-    let patience = millis(services.config.load().broker().request_timeout_ms);
-    let codes = services.env.timeout(patience, services.transactions.write_here(marker, &topics)).await;
+    let timeout = millis(services.config.load().broker().request_timeout_ms);
+    let codes = services.env.timeout(timeout, services.transactions.write_here(marker, &topics)).await;
     let mut codes = codes.unwrap_or_default().into_iter();
     let mut answered = Vec::with_capacity(written.topics.len());
     for topic in written.topics {

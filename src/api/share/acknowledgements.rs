@@ -1,4 +1,4 @@
-//! What members of share groups say of their records, in ShareFetch and in ShareAcknowledge.
+//! The acknowledgements of the members of share groups, in ShareFetch and in ShareAcknowledge.
 
 use std::sync::Arc;
 
@@ -16,9 +16,9 @@ use ottla_partitions::share::{AcknowledgeType, Acknowledgement};
 /// The outcome for each partition.
 pub type AcknowledgedPartitions = Vec<(TopicIdPartition, Result<(), ErrorCode>)>;
 
-/// Records in a row, with one type for all of them or one for each.
+/// The acknowledgement of consecutive records, with one type for all of them or one for each.
 #[derive(Clone, Debug)]
-pub struct SaidBatch {
+pub struct AcknowledgementBatch {
     pub first: Offset,
     pub last: Offset,
     pub types: Vec<i8>,
@@ -38,18 +38,19 @@ impl Context {
         Ok(ShareMemberId { group: Arc::from(group), id: Arc::from(member) })
     }
 
-    /// Takes what a member says of its records. Everything is taken when this returns; the future resolves when it is
+    /// Takes the acknowledgements of a member. All are applied when this returns; the future resolves when they are
     /// written. `is_renewal`: locks may be renewed.
     pub fn acknowledge_records(
         &self,
         member: &ShareMemberId,
-        said: Vec<(TopicIdPartition, Vec<SaidBatch>)>,
+        acknowledgements: Vec<(TopicIdPartition, Vec<AcknowledgementBatch>)>,
         is_renewal: bool,
     ) -> BoxFuture<'static, AcknowledgedPartitions> {
         let (image, rights) = (self.services.metadata.image(), self.rights());
-        let written = said.into_iter().map(|(id, batches)| {
-            let said = check_partition(&image, &rights, id).and_then(|()| read(&batches, is_renewal));
-            let written = said.and_then(|said| self.services.share_groups.acknowledge(member, id, &said));
+        let written = acknowledgements.into_iter().map(|(id, batches)| {
+            let acknowledgements = check_partition(&image, &rights, id).and_then(|()| read(&batches, is_renewal));
+            let written = acknowledgements
+                .and_then(|acknowledgements| self.services.share_groups.acknowledge(member, id, &acknowledgements));
             async move {
                 match written {
                     Ok(written) => (id, written.await),
@@ -68,10 +69,10 @@ pub fn check_partition(image: &ClusterImage, rights: &Rights, id: TopicIdPartiti
     topic.partition(id.partition).map(drop).ok_or(ErrorCode::UnknownTopicOrPartition)
 }
 
-/// Checks and reads what is said of one partition.
-fn read(batches: &[SaidBatch], is_renewal: bool) -> Result<Vec<Acknowledgement>, ErrorCode> {
+/// Checks and reads the acknowledgements for one partition.
+fn read(batches: &[AcknowledgementBatch], is_renewal: bool) -> Result<Vec<Acknowledgement>, ErrorCode> {
     let (mut read, mut next): (Vec<Acknowledgement>, Offset) = (Vec::new(), 0);
-    for SaidBatch { first, last, types } in batches {
+    for AcknowledgementBatch { first, last, types } in batches {
         let count = last.checked_sub(*first).and_then(|length| usize::try_from(length).ok()).map(|length| length + 1);
         let is_sound = *first >= next && *last < Offset::MAX && (types.len() == 1 || Some(types.len()) == count);
         if !is_sound || count.is_none() {
@@ -104,10 +105,12 @@ mod tests {
     fn check(batches: &[(Offset, Offset, &[i8])], expected: Option<&[(Offset, Offset, AcknowledgeType)]>) {
         let batches: Vec<_> = batches
             .iter()
-            .map(|(first, last, types)| SaidBatch { first: *first, last: *last, types: types.to_vec() })
+            .map(|(first, last, types)| AcknowledgementBatch { first: *first, last: *last, types: types.to_vec() })
             .collect();
         let found = read(&batches, false).ok();
-        let found = found.map(|said| said.iter().map(|said| (said.first, said.last, said.says)).collect::<Vec<_>>());
+        let found = found.map(|acknowledgements| {
+            acknowledgements.iter().map(|one| (one.first, one.last, one.says)).collect::<Vec<_>>()
+        });
         assert_eq!(found.as_deref(), expected, "{batches:?}");
     }
 
@@ -126,7 +129,7 @@ mod tests {
         check(&[(-1, 0, &[1])], None);
         check(&[(0, Offset::MAX, &[1])], None);
         check(&[(0, 5, &[1]), (5, 6, &[1])], None);
-        let renewal = [SaidBatch { first: 0, last: 0, types: vec![4] }];
+        let renewal = [AcknowledgementBatch { first: 0, last: 0, types: vec![4] }];
         assert!(read(&renewal, true).is_ok());
     }
 }

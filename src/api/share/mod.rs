@@ -4,6 +4,6 @@ mod acknowledgements;
 mod answer;
 mod state_requests;
 
-pub use acknowledgements::{AcknowledgedPartitions, SaidBatch, check_partition};
+pub use acknowledgements::{AcknowledgedPartitions, AcknowledgementBatch, check_partition};
 pub use answer::ShareFetchAnswer;
 pub(crate) use state_requests::coordinate;

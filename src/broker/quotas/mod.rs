@@ -128,7 +128,10 @@ impl Quotas {
             for (name, rate) in names {
                 match of_task.env.net().resolve(&name).await {
                     Ok(found) => of_task.add_addresses(&quotas, &found, rate),
-                    Err(failure) => tracing::warn!(name, %failure, "cannot resolve the host name of a client quota, the quota has no effect"),
+                    Err(failure) => {
+                        let why = "cannot resolve the host name of a client quota, the quota has no effect";
+                        tracing::warn!(name, %failure, "{why}");
+                    }
                 }
             }
         });

@@ -1,4 +1,5 @@
-//! Copies of what a share group gives up, for its dead-letter topic (KIP-1191).
+//! Copies the records that a share group rejects, or that were delivered too often, to its dead-letter topic
+//! (KIP-1191).
 //!
 //! Each record says in its headers where it comes from and why it is there. Its key and value are those of the original
 //! if the group wants copies and they fit.

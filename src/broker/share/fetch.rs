@@ -23,13 +23,13 @@ use ottla_records::{BatchHeader, CommittedBatches};
 /// Bytes that are read from a log at a time. How many records they have is known only then.
 const READ_BYTES: usize = 1 << 20;
 
-/// What a member wants.
+/// The parameters of one member's fetch.
 #[derive(Clone, Debug)]
 pub struct ShareFetch {
     pub member: Arc<str>,
     pub settings: ShareSettings,
     pub records_max: i64,
-    /// Not one record more; else the last batch is delivered whole.
+    /// If true, `records_max` is a strict limit; else the last batch is delivered whole.
     pub is_strict: bool,
     /// Records that the client wants to get, and to acknowledge, at a time. Its polls return whole ranges.
     pub range_records: i64,
@@ -82,7 +82,7 @@ impl ShareFetch {
         }
     }
 
-    /// True if an answer would now say enough.
+    /// True if `bytes_min` can be read now, or if a partition has an error.
     fn has_enough(&self, targets: &[ShareTarget]) -> bool {
         let mut bytes = 0;
         for (_, hosted) in targets {
@@ -206,7 +206,7 @@ fn log_batches(read: &Read) -> Vec<LogBatch> {
     let batches = read.batches.iter().filter_map(|bytes| {
         // A log holds whole batches only.
         let header = BatchHeader::parse(bytes).ok()?;
-        // The consumer says of a marker that there is no record.
+        // A transaction marker is delivered, and the consumer acknowledges it as a gap.
         let is_deliverable = aborted.is_data(&header, bytes).unwrap_or(false) || header.is_control();
         Some(LogBatch { first: header.base_offset, last: header.last_offset(), is_deliverable })
     });

@@ -2,7 +2,8 @@
 //! leads.
 //!
 //! Invariants: there is one [`HostedSharePartition`] at most for a group and a partition. When a member leaves, its
-//! records are free at once. Locks are taken one at a time, except that of a share partition under that of all.
+//! records are free at once. Mutexes are locked one at a time, except that a share partition's is locked under that of
+//! the map.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -43,7 +44,7 @@ pub struct ShareGroups {
     pub sessions: Mutex<ShareSessions>,
     hosted: Mutex<BTreeMap<SharePartitionKey, Arc<HostedSharePartition>>>,
     closed: Arc<ClosedConnections>,
-    /// What members have said, by the numbers of the types.
+    /// Counts of acknowledged records, by acknowledgement type.
     acknowledged: [AtomicU64; AcknowledgeType::ALL.len()],
 }
 
@@ -110,15 +111,14 @@ impl ShareGroups {
         self.hosted.lock().values().cloned().collect()
     }
 
-    /// Counts what a member says, for the metrics.
-    fn count(&self, said: &[Acknowledgement]) {
-        for said in said {
-            let records = (said.last - said.first + 1) as u64;
-            self.acknowledged[said.says as usize].fetch_add(records, Ordering::Relaxed);
+    /// Counts acknowledged records for the metrics.
+    fn count(&self, acknowledgements: &[Acknowledgement]) {
+        for Acknowledgement { first, last, says } in acknowledgements {
+            self.acknowledged[*says as usize].fetch_add((last - first + 1) as u64, Ordering::Relaxed);
         }
     }
 
-    /// Records of which members have said this.
+    /// How many records were acknowledged with this type.
     pub fn acknowledged(&self, says: AcknowledgeType) -> u64 {
         self.acknowledged[says as usize].load(Ordering::Relaxed)
     }
@@ -209,15 +209,15 @@ impl ShareGroups {
         self: &Arc<Self>,
         member: &ShareMemberId,
         id: TopicIdPartition,
-        said: &[Acknowledgement],
+        acknowledgements: &[Acknowledgement],
     ) -> Result<BoxFuture<'static, Result<(), ErrorCode>>, ErrorCode> {
         let key = SharePartitionKey::new(&member.group, id);
         let Some(hosted) = self.hosted(&key) else {
             self.partitions.hosted(id)?.offsets()?;
             return Err(ErrorCode::UnknownTopicOrPartition);
         };
-        self.count(said);
-        let written = hosted.acknowledge(self, &member.id, said)?;
+        self.count(acknowledgements);
+        let written = hosted.acknowledge(self, &member.id, acknowledgements)?;
         Ok(Box::pin(async move {
             match written {
                 // A share partition that closes answers nothing.

@@ -21,7 +21,7 @@ use ottla_partitions::share::{
 };
 use ottla_partitions::{FetchWait, FetchWaits, Partition};
 
-/// What became of an acknowledgement.
+/// The outcome of writing an acknowledgement.
 type Written = Result<(), ErrorCode>;
 
 /// A share partition on this broker.
@@ -46,7 +46,7 @@ pub struct DeadLetterCounts {
 
 struct HostedState {
     phase: DeliveryPhase,
-    /// As they were when a member last asked for something.
+    /// The group's limits at the time of the latest fetch.
     limits: DeliveryLimits,
     /// Fetches that wait for records.
     fetches: FetchWaits,
@@ -57,7 +57,7 @@ struct HostedState {
     /// The last member has left.
     is_abandoned: bool,
     /// A task copies records to the dead-letter topic.
-    is_burying: bool,
+    is_copying: bool,
 }
 
 enum DeliveryPhase {
@@ -66,7 +66,7 @@ enum DeliveryPhase {
         records: SharePartition,
         state_epoch: i32,
     },
-    /// Over, for this reason. The next fetch loads the share partition anew.
+    /// Closed with this error. The next fetch loads the share partition anew.
     Closed(ErrorCode),
 }
 
@@ -100,7 +100,7 @@ impl HostedSharePartition {
             changes: Vec::new(),
             is_watched: false,
             is_abandoned: false,
-            is_burying: false,
+            is_copying: false,
         };
         HostedSharePartition { key, partition, leader_epoch, letters, state: Mutex::new(state) }
     }
@@ -116,7 +116,7 @@ impl HostedSharePartition {
             state.fetches.wake();
         }
         self.write(groups);
-        self.bury(groups);
+        self.copy_dead_letters(groups);
         self.close_if_abandoned(groups);
     }
 
@@ -171,24 +171,24 @@ impl HostedSharePartition {
             state.records().map_or_else(nothing, |records| records.acquire(asked, &limits, now_ms))
         };
         self.watch_locks(groups);
-        // Where the log holds nothing for the group, that is worth writing.
+        // Acquiring may have skipped offsets that hold no records for the group, and that is written too.
         self.write(groups);
         acquired
     }
 
-    /// Takes what a member says of its records. The receiver, if there is one, gets the outcome of the write.
+    /// Takes the acknowledgements of a member. The receiver, if there is one, gets the outcome of the write.
     pub fn acknowledge(
         self: &Arc<Self>,
         groups: &Arc<ShareGroups>,
         member: &str,
-        said: &[Acknowledgement],
+        acknowledgements: &[Acknowledgement],
     ) -> Result<Option<oneshot::Receiver<Written>>, ErrorCode> {
         let now_ms = groups.now_ms();
         let written = {
             let mut state = self.state.lock();
             let limits = state.limits;
             let records = state.records().ok_or(ErrorCode::NotLeaderOrFollower)?;
-            let Some(change) = records.acknowledge(member, said, &limits, now_ms)? else { return Ok(None) };
+            let Some(change) = records.acknowledge(member, acknowledgements, &limits, now_ms)? else { return Ok(None) };
             let (reply, written) = oneshot::channel();
             state.changes.push((change, reply));
             written
@@ -231,7 +231,7 @@ impl HostedSharePartition {
     fn close_if_abandoned(self: &Arc<Self>, groups: &Arc<ShareGroups>) {
         {
             let mut state = self.state.lock();
-            let is_busy = state.is_burying || state.records().is_none_or(|records| records.is_being_written());
+            let is_busy = state.is_copying || state.records().is_none_or(|records| records.is_being_written());
             if !state.is_abandoned || is_busy {
                 return;
             }
@@ -249,7 +249,7 @@ impl HostedSharePartition {
             while let Some(write) = next {
                 let outcome = of_task.persister.ask(vec![write]).await.pop();
                 next = hosted.written(&of_task, outcome.unwrap_or(Err(ErrorCode::UnknownServerError)));
-                hosted.bury(&of_task);
+                hosted.copy_dead_letters(&of_task);
             }
             hosted.close_if_abandoned(&of_task);
         });
@@ -296,8 +296,8 @@ impl HostedSharePartition {
         self.next_write()
     }
 
-    /// Has a task copy what was given up to the dead-letter topic, while there is any.
-    fn bury(self: &Arc<Self>, groups: &Arc<ShareGroups>) {
+    /// Starts a task that copies rejected records and those delivered too often to the dead-letter topic.
+    fn copy_dead_letters(self: &Arc<Self>, groups: &Arc<ShareGroups>) {
         let Some(first) = self.dead_letters(true) else { return };
         let (hosted, of_task) = (Arc::clone(self), Arc::clone(groups));
         groups.env.spawn(async move {
@@ -314,14 +314,14 @@ impl HostedSharePartition {
         });
     }
 
-    /// What is to be copied next. One task copies: `is_first` asks whether there has to be one.
+    /// The records to copy next. Only one task copies: with `is_first` the result is `None` if that task runs already.
     fn dead_letters(&self, is_first: bool) -> Option<Vec<DeadLetters>> {
         let mut state = self.state.lock();
-        if is_first && state.is_burying {
+        if is_first && state.is_copying {
             return None;
         }
         let letters = state.records().map(|records| records.dead_letters()).filter(|letters| !letters.is_empty());
-        state.is_burying = letters.is_some();
+        state.is_copying = letters.is_some();
         letters
     }
 
@@ -352,7 +352,7 @@ impl HostedSharePartition {
     }
 }
 
-/// True if this broker has nothing more to say about a share partition: a newer leader has read its state, or the group
+/// True if this broker may no longer write a share partition: a newer leader has read its state, or the group
 /// coordinator has set it anew or deleted it.
 fn is_lost(code: ErrorCode) -> bool {
     matches!(

@@ -2,7 +2,7 @@
 //! `DefaultStatePersister`).
 //!
 //! Invariants: a request to this broker itself takes no connection. All requests to one broker for the same group go in
-//! one message. What may succeed elsewhere or a little later is tried again, for [`PATIENCE`].
+//! one message. A request that fails with a retriable error is repeated, for [`RETRY_TIMEOUT`].
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -29,7 +29,7 @@ use ottla_partitions::Partitions;
 use ottla_peer::Connector;
 
 /// How long a request is tried again. Kafka makes five attempts in about that time.
-const PATIENCE: Duration = Duration::from_secs(15);
+const RETRY_TIMEOUT: Duration = Duration::from_secs(15);
 /// The pause before the second attempt; it doubles from one to the next.
 const PAUSE_MIN: Duration = Duration::from_millis(20);
 const PAUSE_MAX: Duration = Duration::from_secs(2);
@@ -85,7 +85,7 @@ impl SharePersister {
     }
 
     /// Has the share coordinators decide requests about share partitions, of any groups. One answer for each request,
-    /// in order; `CoordinatorNotAvailable` and its kin only after a while.
+    /// in order; a retriable error only after the retries have timed out.
     pub async fn ask<Q: ShareStateCall>(&self, asked: Vec<Q>) -> Vec<Result<Q::Answer, ErrorCode>> {
         let mut answers: Vec<_> = asked.iter().map(|_| Err(ErrorCode::CoordinatorNotAvailable)).collect();
         let mut left: Vec<usize> = (0..asked.len()).collect();
@@ -95,7 +95,7 @@ impl SharePersister {
                 answers[place] = answer;
             }
             left.retain(|place| answers[*place].as_ref().err().is_some_and(|code| may_pass(*code)));
-            if left.is_empty() || self.env.now() - began + pause > PATIENCE {
+            if left.is_empty() || self.env.now() - began + pause > RETRY_TIMEOUT {
                 break;
             }
             self.env.sleep(pause).await;

@@ -19,7 +19,7 @@ const INSTANCES_MAX: usize = 16_384;
 /// An instance is known for at least so long after its last request, and for three pushes.
 const KNOWN_MS: i64 = 60_000;
 
-/// The push interval of a client that no subscription means.
+/// The push interval of a client that matches no subscription.
 const INTERVAL_MS_DEFAULT: i32 = 300_000;
 
 const ALL: &str = "*";
@@ -43,7 +43,7 @@ struct Instance {
     last_error: Option<ErrorCode>,
     expires_ms: WallMillis,
     connection: u64,
-    /// Its turn among all requests.
+    /// The number of its latest request among the requests of all instances.
     used: u64,
 }
 

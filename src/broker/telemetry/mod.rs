@@ -111,7 +111,8 @@ impl Telemetry {
             }
             Err(why) => {
                 self.counts.unreadable.fetch_add(1, Ordering::Relaxed);
-                tracing::debug!(client = %client.instance, client_id = &*client.client_id, why, "malformed client metrics");
+                let client_id = &*client.client_id;
+                tracing::debug!(client = %client.instance, client_id, why, "malformed client metrics");
                 self.state.lock().instances.failed(client.instance, ErrorCode::InvalidRecord);
                 Err(ErrorCode::InvalidRecord)
             }
@@ -128,7 +129,7 @@ impl Telemetry {
         self.state.lock().instances.disconnected(instance, connection);
     }
 
-    /// Client instances known, series kept, and points that found no place since the start.
+    /// Client instances known, series kept, and points that were dropped at a limit since the start.
     pub fn sizes(&self, now_ms: WallMillis) -> (usize, usize, u64) {
         let mut state = self.state.lock();
         state.instances.expire(now_ms);

@@ -8,8 +8,8 @@
 //! exporters. Prometheus reserves labels that begin with `__`: one series with a second `__name__` would cost it the
 //! whole page.
 //!
-//! Invariants: at most [`SERIES_MAX`] series, and [`SERIES_PER_CLIENT_MAX`] of one client; what finds no place is
-//! counted. A client's series go when it has been silent for as long as its instance is known. Pure.
+//! Invariants: at most [`SERIES_MAX`] series, and [`SERIES_PER_CLIENT_MAX`] of one client; points beyond that are
+//! dropped and counted. A client's series go when it has been silent for as long as its instance is known. Pure.
 
 use std::collections::BTreeMap;
 use std::fmt::Write;

@@ -1,7 +1,7 @@
 //! Completes the transactions of each shard that this broker leads: has their markers written, then tells the shard.
 //!
-//! Invariants: one task per led shard, which ends with the leadership. It never gives up on a transaction. What it does
-//! twice after a failure does no harm.
+//! Invariants: one task per led shard, which ends with the leadership. It never gives up on a transaction. Every step
+//! may be repeated after a failure.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

@@ -35,7 +35,7 @@ pub struct MembershipQuestion {
     pub id: TransactionalId,
     pub producer: ProducerIdentity,
     pub topics: Vec<TransactionTopic>,
-    /// Add what is missing; else only look.
+    /// True to add missing partitions to the transaction; false only verifies them.
     pub adds: bool,
 }
 
@@ -108,10 +108,10 @@ impl TransactionManager {
 
     /// Asks the coordinator of a transaction, wherever it is. One code for each partition, in order.
     async fn ask_coordinator(&self, question: MembershipQuestion) -> Vec<ErrorCode> {
-        let (patience, pause_max) = {
+        let (timeout, pause_max) = {
             let config = self.config.load();
-            let patience = millis(config.broker().add_partitions_to_txn_retry_backoff_max_ms);
-            (patience, millis(config.broker().add_partitions_to_txn_retry_backoff_ms))
+            let timeout = millis(config.broker().add_partitions_to_txn_retry_backoff_max_ms);
+            (timeout, millis(config.broker().add_partitions_to_txn_retry_backoff_ms))
         };
         let (began, mut pause) = (self.env.now(), PAUSE_MIN.min(pause_max));
         loop {
@@ -122,7 +122,7 @@ impl TransactionManager {
             };
             let codes = codes.unwrap_or_else(|code| vec![code; partitions_of(&question.topics).count()]);
             let is_busy = codes.first() == Some(&ErrorCode::ConcurrentTransactions);
-            if !is_busy || self.env.now() - began + pause > patience {
+            if !is_busy || self.env.now() - began + pause > timeout {
                 return codes;
             }
             self.env.sleep(pause).await;

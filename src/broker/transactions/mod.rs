@@ -37,7 +37,7 @@ use ottla_metadata::Metadata;
 use ottla_partitions::Partitions;
 use ottla_peer::{Address, Connector, Peer};
 
-/// What this broker does for transactions.
+/// Coordinates transactions, verifies transactional writes, and writes markers.
 pub struct TransactionManager {
     env: Env,
     node: BrokerId,
