@@ -217,7 +217,8 @@ pub static APIS: &[Api] = &[
     api!(21, "DeleteRecords", 0..=2, Here, delete_records(DeleteRecordsRequest)).requires(&[Delete.on(Topic)]),
     api!(22, "InitProducerId", 0..=6, Here, init_producer_id(InitProducerIdRequest))
         .requires(&[Write.on(TransactionalId), IdempotentWrite.on(Cluster)])
-        .last_unstable(),
+        .last_unstable()
+        .gaps("two-phase commit (KIP-939): keeping a prepared transaction is refused with UNSUPPORTED_VERSION"),
     api!(23, "OffsetForLeaderEpoch", 2..=4, Here, offset_for_leader_epoch(OffsetForLeaderEpochRequest))
         .requires(&[Describe.on(Topic).or_on_cluster(ClusterAction)]),
     api!(24, "AddPartitionsToTxn", 0..=5, Here, add_partitions_to_txn(AddPartitionsToTxnRequest)).requires(&[
@@ -478,11 +479,12 @@ pub fn apis_markdown() -> String {
     let mut text = String::from(
         "# APIs\n\nGenerated from `src/api/table.rs`; do not edit. *Versions* are those that Ottla serves, *Kafka 4.4* \
          those that Kafka knows. *Listeners* are those of brokers, those of controllers, or both. *Decided by* says \
-         which process answers: the broker that was asked, or the active controller.\n\n\
+         which node answers: the broker that was asked, or a controller.\n\n\
          | key | name | versions | Kafka 4.4 | listeners | decided by | not done |\n|---|---|---|---|---|---|---|\n",
     );
     for api in APIS {
         let decided = match api.route {
+            Route::Here if api.scope == Scope::Controllers => "controller",
             Route::Here => "broker",
             Route::Controller => "controller",
             Route::Split => "broker, controller",
