@@ -126,14 +126,8 @@ keep_rocksdb() {
 
 # Builds the broker.
 build() {
-  local options=()
-  if [ ! -x "$binary" ]; then
-    say "first build: ten to 25 minutes on two cores, half of them for RocksDB and OpenSSL"
-    # What later builds would reuse costs time now, and those after the next change write it as well. Only for the
-    # broker's own crate: CARGO_INCREMENTAL would also change scripts/rocksdb, and the next build would have another RocksDB.
-    options=(--config profile.release.package.ottla.incremental=false)
-  fi
-  (cd "$root" && cargo build --release --locked --bin ottla "${options[@]}") >&2
+  [ -x "$binary" ] || say "first build: ten to 25 minutes on two cores, half of them for RocksDB and OpenSSL"
+  (cd "$root" && cargo build --release --locked --bin ottla) >&2
 }
 
 # Builds the broker as the wire tests and the simulation do, so that nothing is left to compile after them.

@@ -2,7 +2,8 @@
 //! not synced, disks are slow, connections are cut. Checkers say what must hold.
 //!
 //! `OTTLA_SEEDS=1000` plays more seeds than the few of an everyday run, `OTTLA_SEED=7` one, with its trace. The
-//! sabotages need `--features sabotage`: faults on purpose, each of which the checkers must find.
+//! sabotages need `--features sabotage`: faults on purpose, each of which the checkers must find. `OTTLA_SABOTAGE` is
+//! `all`, the name of one, or `sample`: a fifth of them, drawn by `OTTLA_SAMPLE_SEED`.
 //!
 //! Invariant: nothing here waits for real time. What a run does follows from its seed alone.
 
@@ -182,11 +183,7 @@ fn every_sabotage_of_a_lost_majority_is_found() {
 #[cfg(feature = "sabotage")]
 fn find(faults: &[sabotage::Sabotage], seeds: u64, run: Run) {
     let mut missed = Vec::new();
-    let only = std::env::var("OTTLA_SABOTAGE").ok();
-    let every = sabotage::OF_BROKERS.iter().chain(sabotage::OF_CLUSTERS).chain(sabotage::OF_LOST_MAJORITIES);
-    let names: Vec<String> = every.map(|fault| format!("{fault:?}")).collect();
-    assert!(only.as_ref().is_none_or(|only| names.contains(only)), "OTTLA_SABOTAGE={only:?} is none of {names:?}");
-    for &fault in faults.iter().filter(|fault| only.as_ref().is_none_or(|only| *only == format!("{fault:?}"))) {
+    for fault in selected(faults) {
         sabotage::choose(Some(fault));
         let found = (1..=seeds).find_map(|seed| run(seed, false).err());
         sabotage::choose(None);
@@ -196,4 +193,25 @@ fn find(faults: &[sabotage::Sabotage], seeds: u64, run: Run) {
         }
     }
     assert!(missed.is_empty(), "not found within {seeds} seeds: {missed:?}");
+}
+
+/// The faults of this list that `OTTLA_SABOTAGE` asks for.
+#[cfg(feature = "sabotage")]
+fn selected(faults: &[sabotage::Sabotage]) -> Vec<sabotage::Sabotage> {
+    use rand::SeedableRng;
+    use rand::seq::IndexedRandom;
+
+    match std::env::var("OTTLA_SABOTAGE").as_deref().unwrap_or("all") {
+        "all" => faults.to_vec(),
+        "sample" => {
+            let mut random = rand_chacha::ChaCha12Rng::seed_from_u64(number_in("OTTLA_SAMPLE_SEED").unwrap_or(1));
+            faults.choose_multiple(&mut random, faults.len().div_ceil(5)).copied().collect()
+        }
+        name => {
+            let every = [sabotage::OF_BROKERS, sabotage::OF_CLUSTERS, sabotage::OF_LOST_MAJORITIES].concat();
+            let named = every.iter().find(|fault| format!("{fault:?}") == name);
+            let named = named.unwrap_or_else(|| panic!("OTTLA_SABOTAGE={name} is not all, sample or one of {every:?}"));
+            faults.iter().copied().filter(|fault| fault == named).collect()
+        }
+    }
 }
