@@ -1,1 +1,45 @@
-//! Ottla's Kafka client.
+//! Ottla's one Kafka client: for its commands, for services inside the broker, and for requests between brokers. It
+//! works with Apache Kafka 2.4 and later as well as with Ottla.
+//!
+//! ```text
+//!  producer  fetcher  offsets  admin     the calls
+//!  client                                sends a request to a destination, and retries by one policy (retry)
+//!  routes    metadata                    which broker that is: from Metadata requests, or from a broker's own image
+//!  versions                              which version that broker serves
+//!  transport network  login              how the bytes get there: over a connection, or through a broker's dispatch
+//! ```
+//!
+//! Invariants: every request has a timeout. Time and randomness come from `Env`, and no hash map is iterated, so the
+//! client runs in the simulation. It never joins a group.
+
+mod admin;
+mod client;
+mod error;
+mod fetcher;
+mod login;
+mod metadata;
+mod network;
+mod offsets;
+mod producer;
+mod retry;
+mod routes;
+#[cfg(test)]
+mod tests;
+mod text;
+mod transport;
+mod versions;
+
+pub use admin::{NewPartitions, TopicPlan, TopicSetting};
+pub use client::KafkaClient;
+pub use error::{BrokerAddress, ClientError, Refusal};
+pub use fetcher::{FetchedBatches, Visible};
+pub use login::connector;
+pub use network::NetworkTransport;
+pub use offsets::CommittedOffset;
+pub use ottla_peer::{Address, Connector, PeerFailed};
+pub use producer::{IdempotentProducer, is_fault_of_records, produce_request, produced_offset};
+pub use retry::{Backoff, RetryPolicy, is_retriable};
+pub use routes::{CoordinatorType, Destination, Routes};
+pub use text::text;
+pub use transport::{EncodedRequest, Transport};
+pub use versions::Versions;

@@ -1,0 +1,254 @@
+//! Administration of topics. Any broker takes these requests, and forwards to the controller what that decides.
+//!
+//! A change that had no response is retried like any request, and may then be refused because it was made. A caller
+//! that must tell the two apart uses [`crate::RetryPolicy::NEVER`].
+
+use std::collections::BTreeMap;
+
+use kafka_protocol::messages::alter_configs_request::{AlterConfigsResource, AlterableConfig};
+use kafka_protocol::messages::create_partitions_request::{CreatePartitionsAssignment, CreatePartitionsTopic};
+use kafka_protocol::messages::create_topics_request::{
+    CreatableReplicaAssignment, CreatableTopic, CreatableTopicConfig,
+};
+use kafka_protocol::messages::delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};
+use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
+use kafka_protocol::messages::describe_topic_partitions_request::{Cursor, TopicRequest};
+use kafka_protocol::messages::describe_topic_partitions_response::DescribeTopicPartitionsResponseTopic;
+use kafka_protocol::messages::list_partition_reassignments_response::OngoingPartitionReassignment;
+use kafka_protocol::messages::metadata_response::MetadataResponseTopic;
+use kafka_protocol::messages::{
+    AlterConfigsRequest, BrokerId, CreatePartitionsRequest, CreateTopicsRequest, DeleteRecordsRequest,
+    DeleteTopicsRequest, DescribeConfigsRequest, DescribeTopicPartitionsRequest, ListPartitionReassignmentsRequest,
+    MetadataResponse,
+};
+
+use crate::client::KafkaClient;
+use crate::error::{ClientError, Refusal};
+use crate::metadata::{METADATA_VERSIONS, metadata_request};
+use crate::routes::Destination;
+use crate::text::text;
+use ottla_base::error::ErrorCode;
+use ottla_base::ids::{Offset, PartitionIndex};
+
+const PARTITIONS_A_PAGE: i32 = 2000;
+/// Of DescribeConfigs and AlterConfigs: the resource is a topic; nothing sets the value.
+const TOPIC: i8 = 2;
+const DEFAULT_SOURCE: i8 = 5;
+
+/// A topic that is to be created.
+#[derive(Clone, Default, Debug)]
+pub struct TopicPlan {
+    pub name: String,
+    /// `None`: as many as the cluster's default.
+    pub partitions: Option<i32>,
+    pub replicas: Option<i16>,
+    /// The brokers of each partition; empty: the controller chooses.
+    pub assignment: Vec<Vec<i32>>,
+    pub settings: Vec<(String, String)>,
+}
+
+/// More partitions for a topic.
+#[derive(Clone, Debug)]
+pub struct NewPartitions {
+    pub topic: String,
+    /// The number of partitions afterwards.
+    pub total: i32,
+    /// The brokers of each new partition; `None`: the controller chooses.
+    pub assignment: Option<Vec<Vec<i32>>>,
+}
+
+/// One setting of a topic.
+#[derive(Clone, Debug)]
+pub struct TopicSetting {
+    pub name: String,
+    pub value: Option<String>,
+    /// False if the value is Kafka's default.
+    pub is_set: bool,
+}
+
+impl KafkaClient {
+    /// The brokers of the cluster and some topics; `None`: all topics. Each topic has an error code of its own.
+    pub async fn metadata(&self, topics: Option<&[&str]>) -> Result<MetadataResponse, ClientError> {
+        self.call(Destination::Any, METADATA_VERSIONS, &metadata_request(topics), Ok).await
+    }
+
+    /// A topic with its partitions; `None` if it does not exist.
+    pub async fn topic(&self, name: &str) -> Result<Option<MetadataResponseTopic>, ClientError> {
+        let request = metadata_request(Some(&[name]));
+        let found = self.call(Destination::Any, METADATA_VERSIONS, &request, |response| {
+            let topic = response.topics.into_iter().next().ok_or_else(|| Refusal::missing(name))?;
+            match ErrorCode::from_code(topic.error_code) {
+                ErrorCode::UnknownTopicOrPartition => Ok(None),
+                ErrorCode::ReplicaNotAvailable => Ok(Some(topic)),
+                _ => Refusal::check(topic.error_code, name).map(|()| Some(topic)),
+            }
+        });
+        found.await
+    }
+
+    /// Creates a topic. Other brokers learn of it a moment later.
+    pub async fn create_topic(&self, plan: &TopicPlan) -> Result<(), ClientError> {
+        let assignment = plan.assignment.iter().zip(0..).map(|(brokers, partition)| {
+            CreatableReplicaAssignment::default().with_partition_index(partition).with_broker_ids(ids(brokers))
+        });
+        let settings = plan
+            .settings
+            .iter()
+            .map(|(key, value)| CreatableTopicConfig::default().with_name(text(key)).with_value(Some(text(value))));
+        let topic = CreatableTopic::default()
+            .with_name(text(&plan.name).into())
+            .with_num_partitions(plan.partitions.unwrap_or(-1))
+            .with_replication_factor(plan.replicas.unwrap_or(-1))
+            .with_assignments(assignment.collect())
+            .with_configs(settings.collect());
+        let request = CreateTopicsRequest::default().with_topics(vec![topic]).with_timeout_ms(self.timeout_ms());
+        // From version 6 on, a client above its quota is refused instead of throttled.
+        let created = self.call(Destination::Any, 4..=5, &request, |response| {
+            let mut topics = response.topics.iter();
+            topics.try_for_each(|it| Refusal::check_with(it.error_code, &plan.name, it.error_message.as_ref()))
+        });
+        created.await
+    }
+
+    /// Adds partitions to topics.
+    pub async fn create_partitions(&self, topics: &[NewPartitions]) -> Result<(), ClientError> {
+        let assigned = |brokers: &Vec<i32>| CreatePartitionsAssignment::default().with_broker_ids(ids(brokers));
+        let topics = topics.iter().map(|new| {
+            CreatePartitionsTopic::default()
+                .with_name(text(&new.topic).into())
+                .with_count(new.total)
+                .with_assignments(new.assignment.as_ref().map(|partitions| partitions.iter().map(assigned).collect()))
+        });
+        let request = CreatePartitionsRequest::default().with_topics(topics.collect());
+        let request = request.with_timeout_ms(self.timeout_ms());
+        let created = self.call(Destination::Any, 0..=3, &request, |response| {
+            let mut topics = response.results.iter();
+            topics.try_for_each(|it| Refusal::check_with(it.error_code, it.name.as_str(), it.error_message.as_ref()))
+        });
+        created.await
+    }
+
+    /// Deletes topics.
+    pub async fn delete_topics(&self, topics: &[String]) -> Result<(), ClientError> {
+        let names = topics.iter().map(|name| text(name).into()).collect();
+        let request = DeleteTopicsRequest::default().with_topic_names(names).with_timeout_ms(self.timeout_ms());
+        let deleted = self.call(Destination::Any, 1..=5, &request, |response| {
+            response.responses.iter().try_for_each(|topic| {
+                let name = topic.name.as_ref().map_or("", |name| name.as_str());
+                Refusal::check_with(topic.error_code, name, topic.error_message.as_ref())
+            })
+        });
+        deleted.await
+    }
+
+    /// Topics with all their partitions, page by page. Needs Kafka 3.7 or later.
+    pub async fn describe_partitions(
+        &self,
+        topics: &[String],
+    ) -> Result<Vec<DescribeTopicPartitionsResponseTopic>, ClientError> {
+        let names = topics.iter().map(|name| TopicRequest::default().with_name(text(name).into())).collect();
+        let mut request = DescribeTopicPartitionsRequest::default()
+            .with_topics(names)
+            .with_response_partition_limit(PARTITIONS_A_PAGE);
+        let mut found: Vec<DescribeTopicPartitionsResponseTopic> = Vec::new();
+        loop {
+            let page = self.call(Destination::Any, 0..=0, &request, |page| {
+                for topic in &page.topics {
+                    Refusal::check(topic.error_code, topic.name.as_ref().map_or("", |name| name.as_str()))?;
+                }
+                Ok(page)
+            });
+            let page = page.await?;
+            for topic in page.topics {
+                match found.last_mut().filter(|last| last.name == topic.name) {
+                    Some(begun) => begun.partitions.extend(topic.partitions),
+                    None => found.push(topic),
+                }
+            }
+            let Some(next) = page.next_cursor else { return Ok(found) };
+            let next = Cursor::default().with_topic_name(next.topic_name).with_partition_index(next.partition_index);
+            if request.cursor.as_ref() == Some(&next) {
+                return Err(ClientError::Invalid("the broker sends the same page of partitions again".into()));
+            }
+            request.cursor = Some(next);
+        }
+    }
+
+    /// The settings of each topic, by its name.
+    pub async fn topic_settings(&self, topics: &[String]) -> Result<BTreeMap<String, Vec<TopicSetting>>, ClientError> {
+        let resource =
+            |name: &String| DescribeConfigsResource::default().with_resource_type(TOPIC).with_resource_name(text(name));
+        let request = DescribeConfigsRequest::default().with_resources(topics.iter().map(resource).collect());
+        let described = self.call(Destination::Any, 1..=4, &request, |response| {
+            let mut found = BTreeMap::new();
+            for result in response.results {
+                Refusal::check_with(result.error_code, &result.resource_name, result.error_message.as_ref())?;
+                let settings = result.configs.into_iter().map(|config| TopicSetting {
+                    name: config.name.to_string(),
+                    value: config.value.map(|value| value.to_string()),
+                    is_set: config.config_source != DEFAULT_SOURCE,
+                });
+                found.insert(result.resource_name.to_string(), settings.collect());
+            }
+            Ok(found)
+        });
+        described.await
+    }
+
+    /// Gives a topic these settings and no others.
+    pub async fn set_topic_settings(
+        &self,
+        topic: &str,
+        settings: &BTreeMap<String, String>,
+    ) -> Result<(), ClientError> {
+        let setting = |(key, value): (&String, &String)| {
+            AlterableConfig::default().with_name(text(key)).with_value(Some(text(value)))
+        };
+        let resource = AlterConfigsResource::default()
+            .with_resource_type(TOPIC)
+            .with_resource_name(text(topic))
+            .with_configs(settings.iter().map(setting).collect());
+        let request = AlterConfigsRequest::default().with_resources(vec![resource]);
+        let altered = self.call(Destination::Any, 0..=2, &request, |response| {
+            let mut results = response.responses.iter();
+            results.try_for_each(|it| Refusal::check_with(it.error_code, topic, it.error_message.as_ref()))
+        });
+        altered.await
+    }
+
+    /// The partitions that are being reassigned, by the name of their topic.
+    pub async fn reassignments(&self) -> Result<BTreeMap<String, Vec<OngoingPartitionReassignment>>, ClientError> {
+        let request = ListPartitionReassignmentsRequest::default().with_topics(None).with_timeout_ms(self.timeout_ms());
+        let listed = self.call(Destination::Any, 0..=0, &request, |response| {
+            Refusal::check_with(response.error_code, "reassignments", response.error_message.as_ref())?;
+            Ok(response.topics.into_iter().map(|topic| (topic.name.to_string(), topic.partitions)).collect())
+        });
+        listed.await
+    }
+
+    /// Makes `start` the log start offset of a partition. This request goes to its leader.
+    pub async fn delete_records(
+        &self,
+        topic: &str,
+        partition: PartitionIndex,
+        start: Offset,
+    ) -> Result<(), ClientError> {
+        let asked = DeleteRecordsPartition::default().with_partition_index(partition).with_offset(start);
+        let asked = DeleteRecordsTopic::default().with_name(text(topic).into()).with_partitions(vec![asked]);
+        let request = DeleteRecordsRequest::default().with_topics(vec![asked]).with_timeout_ms(self.timeout_ms());
+        let deleted = self.call(Destination::Leader(topic, partition), 0..=2, &request, |response| {
+            let subject = format_args!("{topic}-{partition}");
+            let found = response.topics.iter().flat_map(|topic| &topic.partitions).next();
+            Refusal::check(found.ok_or_else(|| Refusal::missing(subject))?.error_code, subject)
+        });
+        deleted.await
+    }
+
+    fn timeout_ms(&self) -> i32 {
+        i32::try_from(self.broker_timeout().as_millis()).unwrap_or(i32::MAX)
+    }
+}
+
+fn ids(brokers: &[i32]) -> Vec<BrokerId> {
+    brokers.iter().map(|id| BrokerId(*id)).collect()
+}

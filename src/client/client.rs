@@ -1,0 +1,128 @@
+//! The client itself: finds the broker of a destination, sends a request, reads the response, retries.
+
+use std::collections::BTreeMap;
+use std::ops::RangeInclusive;
+use std::sync::Arc;
+use std::time::Duration;
+
+use kafka_protocol::protocol::Request;
+
+use crate::error::{BrokerAddress, ClientError, Refusal};
+use crate::metadata::MetadataCache;
+use crate::network::NetworkTransport;
+use crate::retry::{RetryPolicy, is_retriable};
+use crate::routes::{Destination, Routes};
+use crate::transport::Transport;
+use crate::versions::{Negotiator, Versions};
+use ottla_base::env::Env;
+use ottla_peer::{Address, Connector};
+
+/// Kafka's `request.timeout.ms`.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// A client of one Kafka cluster. Cheap to clone; clones share their connections and their metadata.
+#[derive(Clone)]
+pub struct KafkaClient {
+    negotiator: Arc<Negotiator>,
+    routes: Arc<dyn Routes>,
+    retries: RetryPolicy,
+    request_timeout: Duration,
+}
+
+impl KafkaClient {
+    /// A client over the network that learns the cluster from the first `bootstrap` address that answers.
+    pub fn new(connector: Connector, bootstrap: Vec<Address>, client_id: &str) -> KafkaClient {
+        let bootstrap = bootstrap.into_iter().map(BrokerAddress::from).collect();
+        KafkaClient::over(NetworkTransport::new(connector, client_id), bootstrap)
+    }
+
+    /// As [`KafkaClient::new`], over any transport.
+    pub fn over(transport: impl Transport + 'static, bootstrap: Vec<BrokerAddress>) -> KafkaClient {
+        let negotiator = Arc::new(Negotiator::new(Box::new(transport)));
+        let routes = Arc::new(MetadataCache::new(Arc::clone(&negotiator), bootstrap));
+        KafkaClient { negotiator, routes, retries: RetryPolicy::DEFAULT, request_timeout: REQUEST_TIMEOUT }
+    }
+
+    /// A client over the network that sends no Metadata requests of its own, because `routes` knows the cluster. With a
+    /// [`BrokerAddress`] as its routes, it sends every request to that broker.
+    pub fn routed_by(routes: impl Routes + 'static, connector: Connector, client_id: &str) -> KafkaClient {
+        let negotiator = Arc::new(Negotiator::new(Box::new(NetworkTransport::new(connector, client_id))));
+        let routes = Arc::new(routes);
+        KafkaClient { negotiator, routes, retries: RetryPolicy::DEFAULT, request_timeout: REQUEST_TIMEOUT }
+    }
+
+    /// The same client with another retry policy than [`RetryPolicy::DEFAULT`].
+    pub fn with_retries(&self, retries: RetryPolicy) -> KafkaClient {
+        KafkaClient { retries, ..self.clone() }
+    }
+
+    /// The same client with another timeout for each request than 30 seconds.
+    pub fn with_request_timeout(&self, request_timeout: Duration) -> KafkaClient {
+        KafkaClient { request_timeout, ..self.clone() }
+    }
+
+    /// Time and randomness of this process.
+    pub fn env(&self) -> &Env {
+        self.negotiator.env()
+    }
+
+    /// Sends a request until `read` accepts its response, or the retry policy ends. A request that had no response is
+    /// sent again, so it must do no harm twice.
+    pub async fn call<Q: Request, T>(
+        &self,
+        to: Destination<'_>,
+        versions: impl Into<Versions>,
+        request: &Q,
+        read: impl Fn(Q::Response) -> Result<T, Refusal>,
+    ) -> Result<T, ClientError> {
+        let versions = versions.into();
+        self.retry(|| self.attempt(to, versions.clone(), request, &read)).await
+    }
+
+    /// Sends a request once. The error codes in the response are the caller's to read.
+    pub async fn send<Q: Request>(
+        &self,
+        to: Destination<'_>,
+        versions: impl Into<Versions>,
+        request: &Q,
+    ) -> Result<Q::Response, ClientError> {
+        self.attempt(to, versions, request, Ok).await
+    }
+
+    /// One attempt of [`KafkaClient::call`]. After a retriable error the destination is looked up again.
+    pub async fn attempt<Q: Request, T>(
+        &self,
+        to: Destination<'_>,
+        versions: impl Into<Versions>,
+        request: &Q,
+        read: impl FnOnce(Q::Response) -> Result<T, Refusal>,
+    ) -> Result<T, ClientError> {
+        let broker = self.routes.find(to, self.request_timeout).await?;
+        let response = self.negotiator.send(&broker, versions.into(), request, self.request_timeout).await;
+        let refused = |refusal| ClientError::Refused { broker, api: Q::KEY, refusal };
+        response.and_then(|response| read(response).map_err(refused)).inspect_err(|error| {
+            if is_retriable(error.code()) {
+                self.routes.invalidate(to, error);
+            }
+        })
+    }
+
+    /// Repeats `attempt` by the retry policy of this client.
+    pub async fn retry<T, F>(&self, attempt: impl FnMut() -> F) -> Result<T, ClientError>
+    where
+        F: Future<Output = Result<T, ClientError>>,
+    {
+        self.retries.run(self.env(), attempt).await
+    }
+
+    /// The versions that a broker serves, by API key.
+    pub async fn versions(&self, of: Destination<'_>) -> Result<BTreeMap<i16, RangeInclusive<i16>>, ClientError> {
+        let broker = self.routes.find(of, self.request_timeout).await?;
+        Ok((*self.negotiator.served(&broker, self.request_timeout).await?).clone())
+    }
+
+    /// The timeout that a request names. It is shorter than the client's own, so that the broker's error comes first.
+    pub(crate) fn broker_timeout(&self) -> Duration {
+        self.request_timeout - self.request_timeout / 10
+    }
+}

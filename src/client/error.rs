@@ -1,0 +1,169 @@
+//! Why a call has no result, with the broker, the API and the error code.
+
+use std::fmt;
+use std::ops::RangeInclusive;
+use std::time::Duration;
+
+use kafka_protocol::protocol::StrBytes;
+
+use ottla_base::error::ErrorCode;
+use ottla_base::ids::{BrokerId, PartitionIndex};
+use ottla_peer::{Address, PeerFailed};
+use ottla_wire::schema;
+
+/// A broker that a request can be sent to.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub struct BrokerAddress {
+    /// `None` for a bootstrap address.
+    pub id: Option<BrokerId>,
+    pub address: Address,
+}
+
+/// An error code in a response.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Refusal {
+    pub code: ErrorCode,
+    /// What the code is about, such as `orders-0` or `group billing`.
+    pub subject: String,
+    /// The broker's error message; empty if it sent none.
+    pub message: String,
+}
+
+/// Why a call has no result. `api` is the key of the API.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum ClientError {
+    /// No broker is known that could take the request: none answers, or a partition has no leader.
+    Unavailable { code: ErrorCode, why: String },
+    /// Fresh metadata does not have the partition. Never retried.
+    NoSuchPartition { topic: String, partition: PartitionIndex },
+    /// The connection failed or the request timed out; `failure` says whether it may have taken effect.
+    NoResponse { broker: BrokerAddress, api: i16, failure: PeerFailed },
+    /// The broker serves none of the `wanted` versions; `served` is `None` if it lacks the API.
+    NoCommonVersion {
+        broker: BrokerAddress,
+        api: i16,
+        wanted: RangeInclusive<i16>,
+        served: Option<RangeInclusive<i16>>,
+    },
+    /// The broker answered with an error code.
+    Refused { broker: BrokerAddress, api: i16, refusal: Refusal },
+    /// The request cannot be encoded, or its batch is malformed. Nothing was sent.
+    Invalid(String),
+    /// The retries ended at the timeout of their policy. Never retried.
+    TimedOut { after: Duration, last: Box<ClientError> },
+}
+
+impl Refusal {
+    /// Refuses every code but 0.
+    pub fn check(code: i16, subject: impl fmt::Display) -> Result<(), Refusal> {
+        Refusal::check_with(code, subject, None)
+    }
+
+    /// As [`Refusal::check`], for a response that has an error message.
+    pub fn check_with(code: i16, subject: impl fmt::Display, message: Option<&StrBytes>) -> Result<(), Refusal> {
+        if code == 0 {
+            return Ok(());
+        }
+        let message = message.map(|message| message.to_string()).unwrap_or_default();
+        Err(Refusal { code: ErrorCode::from_code(code), subject: subject.to_string(), message })
+    }
+
+    /// A response that leaves out the topic or partition of its request, as that to a throttled Fetch does. Retriable.
+    pub fn missing(subject: impl fmt::Display) -> Refusal {
+        let message = "missing from the response".to_owned();
+        Refusal { code: ErrorCode::UnknownTopicOrPartition, subject: subject.to_string(), message }
+    }
+}
+
+impl ClientError {
+    /// The broker's error code, or the one that Kafka's clients use for such a failure.
+    pub fn code(&self) -> ErrorCode {
+        match self {
+            ClientError::Unavailable { code, .. } => *code,
+            ClientError::NoSuchPartition { .. } => ErrorCode::UnknownTopicOrPartition,
+            ClientError::NoResponse { .. } => ErrorCode::NetworkException,
+            ClientError::NoCommonVersion { .. } => ErrorCode::UnsupportedVersion,
+            ClientError::Refused { refusal, .. } => refusal.code,
+            ClientError::Invalid(_) => ErrorCode::InvalidRequest,
+            ClientError::TimedOut { last, .. } => last.code(),
+        }
+    }
+
+    /// The same error about another subject, for a caller that knows better what the request was for.
+    pub fn about(mut self, subject: impl fmt::Display) -> ClientError {
+        let last = match &mut self {
+            ClientError::TimedOut { last, .. } => &mut **last,
+            other => other,
+        };
+        if let ClientError::Refused { refusal, .. } = last {
+            refusal.subject = subject.to_string();
+        }
+        self
+    }
+}
+
+/// The short sentence that commands print: unlike `Display`, it leaves out which broker refused which API.
+impl From<ClientError> for String {
+    fn from(error: ClientError) -> String {
+        match error {
+            ClientError::NoResponse { failure, .. } => failure.to_string(),
+            ClientError::Refused { refusal, .. } => refusal.to_string(),
+            ClientError::TimedOut { after, last } => {
+                format!("{}; tried for {} seconds", String::from(*last), after.as_secs())
+            }
+            other => other.to_string(),
+        }
+    }
+}
+
+impl fmt::Display for ClientError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let name = |api: &i16| schema::api_name(*api).unwrap_or("an unknown API");
+        match self {
+            ClientError::Unavailable { why, .. } | ClientError::Invalid(why) => f.write_str(why),
+            ClientError::NoSuchPartition { topic, partition } => write!(f, "{topic}-{partition} does not exist"),
+            ClientError::NoResponse { broker, api, failure } => {
+                write!(f, "no response from {broker} to {}: {failure}", name(api))
+            }
+            ClientError::NoCommonVersion { broker, api, served: None, .. } => {
+                write!(f, "{broker} does not serve {}: it may run an older release", name(api))
+            }
+            ClientError::NoCommonVersion { broker, api, wanted, served: Some(served) } => {
+                let (wanted, served) = (range(wanted), range(served));
+                write!(f, "{broker} serves {} in versions {served}, and this client needs {wanted}", name(api))
+            }
+            ClientError::Refused { broker, api, refusal } => write!(f, "{broker} refused {}: {refusal}", name(api)),
+            ClientError::TimedOut { after, last } => write!(f, "{last}; tried for {after:?}"),
+        }
+    }
+}
+
+impl std::error::Error for ClientError {}
+
+impl fmt::Display for Refusal {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match &*self.message {
+            "" => write!(f, "{}: {}", self.subject, self.code),
+            message => write!(f, "{} ({message}): {}", self.subject, self.code),
+        }
+    }
+}
+
+impl From<Address> for BrokerAddress {
+    fn from(address: Address) -> BrokerAddress {
+        BrokerAddress { id: None, address }
+    }
+}
+
+impl fmt::Display for BrokerAddress {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.id {
+            Some(id) => write!(f, "broker {id} ({})", self.address),
+            None => write!(f, "the broker at {}", self.address),
+        }
+    }
+}
+
+fn range(versions: &RangeInclusive<i16>) -> String {
+    format!("{}-{}", versions.start(), versions.end())
+}

@@ -1,0 +1,136 @@
+//! Reading a partition: its offsets, and its batches as they are stored or as a consumer sees them.
+
+use std::ops::Range;
+
+use bytes::Bytes;
+use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
+use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
+use kafka_protocol::messages::{BrokerId, FetchRequest, ListOffsetsRequest};
+
+use crate::client::KafkaClient;
+use crate::error::{ClientError, Refusal};
+use crate::routes::Destination;
+use crate::text::text;
+use ottla_base::error::ErrorCode;
+use ottla_base::ids::{Offset, PartitionIndex, ProducerId, WallMillis};
+use ottla_records::{BatchError, BatchHeader, CommittedBatches, batches};
+
+const FETCH_BYTES: i32 = 1 << 20;
+/// How long the leader waits for records at the end of a partition.
+const FETCH_WAIT_MS: i32 = 500;
+const CONSUMER: BrokerId = BrokerId(-1);
+const EARLIEST: i64 = -2;
+const LATEST: i64 = -1;
+
+/// What a fetch returns, by the number of its isolation level.
+#[derive(Clone, Copy, Debug)]
+pub enum Visible {
+    /// `read_uncommitted`: everything below the high watermark.
+    Everything = 0,
+    /// `read_committed`: everything below the first open transaction.
+    Committed = 1,
+}
+
+/// The response to one fetch.
+#[derive(Default, Debug)]
+pub struct FetchedBatches {
+    /// The batches as they are stored, with markers and aborted records. The last one may be cut off.
+    pub records: Bytes,
+    /// Producer and first offset of the aborted transactions; empty for [`Visible::Everything`].
+    pub aborted: Vec<(ProducerId, Offset)>,
+    /// From the last stable offset to the high watermark.
+    pub unstable: Range<Offset>,
+}
+
+impl FetchedBatches {
+    /// The batches that a consumer sees, which leaves out markers and aborted transactions, and the offset of the next
+    /// fetch. `from` is the offset of this fetch; the first batch may begin before it. The error names an offset.
+    pub fn data(self, from: Offset) -> Result<(Vec<(BatchHeader, Bytes)>, Offset), String> {
+        let mut committed = CommittedBatches::new(self.aborted);
+        let (mut data, mut next) = (Vec::new(), from);
+        for item in batches(self.records) {
+            let (header, batch) = match item {
+                Ok(found) => found,
+                Err(BatchError::Truncated) => break,
+                Err(error) => return Err(format!("offset {next}: {error}")),
+            };
+            next = next.max(header.next_offset());
+            if committed.is_data(&header, &batch).map_err(|error| format!("offset {}: {error}", header.base_offset))? {
+                data.push((header, batch));
+            }
+        }
+        Ok((data, next))
+    }
+}
+
+impl KafkaClient {
+    /// About a mebibyte of batches, from the one that holds `from` on. `None` if that offset is out of range.
+    pub async fn fetch(
+        &self,
+        topic: &str,
+        partition: PartitionIndex,
+        from: Offset,
+        visible: Visible,
+    ) -> Result<Option<FetchedBatches>, ClientError> {
+        let asked = FetchPartition::default()
+            .with_partition(partition)
+            .with_fetch_offset(from)
+            .with_partition_max_bytes(FETCH_BYTES);
+        let asked = FetchTopic::default().with_topic(text(topic).into()).with_partitions(vec![asked]);
+        let request = FetchRequest::default()
+            .with_replica_id(CONSUMER)
+            .with_max_wait_ms(FETCH_WAIT_MS)
+            .with_min_bytes(1)
+            .with_max_bytes(FETCH_BYTES)
+            .with_isolation_level(visible as i8)
+            .with_session_epoch(-1)
+            .with_topics(vec![asked]);
+        // From version 13 on, topics are named by their ids.
+        let fetched = self.call(Destination::Leader(topic, partition), 4..=12, &request, |response| {
+            let subject = format_args!("{topic}-{partition}");
+            Refusal::check(response.error_code, subject)?;
+            let found = response.responses.into_iter().flat_map(|topic| topic.partitions).next();
+            let found = found.ok_or_else(|| Refusal::missing(subject))?;
+            if found.error_code == ErrorCode::OffsetOutOfRange.code() {
+                return Ok(None);
+            }
+            Refusal::check(found.error_code, subject)?;
+            let aborted = found.aborted_transactions.unwrap_or_default();
+            let aborted = aborted.iter().map(|one| (one.producer_id.0, one.first_offset)).collect();
+            let unstable = found.last_stable_offset..found.high_watermark;
+            Ok(Some(FetchedBatches { records: found.records.unwrap_or_default(), aborted, unstable }))
+        });
+        fetched.await
+    }
+
+    /// The log start offset of a partition, and its last stable offset.
+    pub async fn ends(&self, topic: &str, partition: PartitionIndex) -> Result<(Offset, Offset), ClientError> {
+        Ok((self.list_offset(topic, partition, EARLIEST).await?.0, self.list_offset(topic, partition, LATEST).await?.0))
+    }
+
+    /// Offset and timestamp of the first record below the last stable offset whose timestamp is `at_ms` or later.
+    pub async fn offset_at(
+        &self,
+        topic: &str,
+        partition: PartitionIndex,
+        at_ms: WallMillis,
+    ) -> Result<Option<(Offset, WallMillis)>, ClientError> {
+        Ok(Some(self.list_offset(topic, partition, at_ms.max(0)).await?).filter(|(_, found_ms)| *found_ms >= 0))
+    }
+
+    async fn list_offset(&self, topic: &str, partition: PartitionIndex, at: i64) -> Result<(Offset, i64), ClientError> {
+        let asked = ListOffsetsPartition::default().with_partition_index(partition).with_timestamp(at);
+        let asked = ListOffsetsTopic::default().with_name(text(topic).into()).with_partitions(vec![asked]);
+        let request = ListOffsetsRequest::default()
+            .with_replica_id(CONSUMER)
+            .with_isolation_level(Visible::Committed as i8)
+            .with_topics(vec![asked]);
+        let listed = self.call(Destination::Leader(topic, partition), 2..=9, &request, |response| {
+            let subject = format_args!("{topic}-{partition}");
+            let found = response.topics.iter().flat_map(|topic| &topic.partitions).next();
+            let found = found.ok_or_else(|| Refusal::missing(subject))?;
+            Refusal::check(found.error_code, subject).map(|()| (found.offset, found.timestamp))
+        });
+        listed.await
+    }
+}
