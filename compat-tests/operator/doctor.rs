@@ -31,3 +31,37 @@ fn what_is_no_broker_is_said() {
     assert_eq!(output.status.code(), Some(2), "{}", text(&output.stderr));
     assert_eq!(run(&["doctor", "nonsense"]).status.code(), Some(2));
 }
+
+#[test]
+fn a_listener_with_tls_and_sasl_is_probed_with_a_properties_file() {
+    const MODULE: &str = "org.apache.kafka.common.security.plain.PlainLoginModule required";
+    let (root, samples) = (tempfile::tempdir().unwrap(), concat!(env!("CARGO_MANIFEST_DIR"), "/src/security/samples"));
+    let trust = format!("ssl.truststore.location={samples}/ca.pem");
+    let settings = [
+        // The listener keeps the name by which its address is found.
+        "listener.security.protocol.map=PLAINTEXT:SASL_SSL",
+        "inter.broker.listener.name=PLAINTEXT",
+        "sasl.enabled.mechanisms=PLAIN",
+        "sasl.mechanism.inter.broker.protocol=PLAIN",
+        &format!("listener.name.plaintext.plain.sasl.jaas.config={MODULE} username=a password=secret user_a=secret;"),
+        "ssl.keystore.type=PEM",
+        &format!("ssl.keystore.location={samples}/server.pem"),
+        "ssl.truststore.type=PEM",
+        &trust,
+    ];
+    let broker = Broker::with(&root.path().join("data"), &settings);
+    let (address, file) = (broker.address().to_string(), root.path().join("client.properties"));
+    let doctor = |password: &str| {
+        let login = format!("sasl.mechanism=PLAIN\nsasl.jaas.config={MODULE} username=a password={password};");
+        let properties = format!("security.protocol=SASL_SSL\nssl.truststore.type=PEM\n{trust}\n{login}\n");
+        std::fs::write(&file, properties).unwrap();
+        let output = run(&["doctor", "--write", "--command-config", file.to_str().unwrap(), &address]);
+        (output.status.code(), text(&output.stdout) + &text(&output.stderr))
+    };
+    let (_, said) = doctor("secret");
+    assert!(said.contains("  ok      Idempotent producer") && said.contains("; 0 of "), "{said}");
+    let (code, said) = doctor("wrong");
+    assert!(code == Some(2) && said.contains("login failed"), "{said}");
+    assert_eq!(run(&["doctor", &address]).status.code(), Some(2), "plaintext");
+    assert_eq!(run(&["doctor", "--command-config", "/nowhere", &address]).status.code(), Some(2));
+}

@@ -7,9 +7,8 @@ use clap::Args;
 
 use super::{MACHINE, environment, read_text, refuse};
 use ottla_base::env::Env;
+use ottla_client::{Address, Connector};
 use ottla_config::ClientSettings;
-use ottla_peer::{Address, Connector};
-use ottla_tools::redrive;
 
 /// The arguments that Kafka's tools share.
 #[derive(Args)]
@@ -18,24 +17,38 @@ pub(super) struct ClientArgs {
     #[arg(long, value_name = "HOST:PORT,...", value_delimiter = ',', required = true)]
     bootstrap_server: Vec<String>,
 
+    #[command(flatten)]
+    security: SecurityArgs,
+}
+
+/// How a command logs in.
+#[derive(Args)]
+pub(super) struct SecurityArgs {
     /// Security settings, as Kafka's tools take them: security.protocol, sasl.*, ssl.*
     #[arg(long, value_name = "FILE")]
     command_config: Option<PathBuf>,
 }
 
-impl ClientArgs {
-    /// What opens connections, and the addresses to begin with. Must run inside a runtime.
-    pub(super) fn read(&self, env: &Env) -> Result<(Connector, Vec<Address>), String> {
+impl SecurityArgs {
+    /// What opens connections. Must run inside a runtime.
+    pub(super) fn connector(&self, env: &Env) -> Result<Connector, String> {
         let connect = |text: String| {
             // Not on this thread, because a provider may run a runtime of its own.
             let load = || ClientSettings::load(&text, &environment(), MACHINE);
             let settings = std::thread::scope(|scope| scope.spawn(load).join());
-            redrive::connector(env, &settings.unwrap_or_else(|panic| std::panic::resume_unwind(panic))?)
+            ottla_client::connector(env, &settings.unwrap_or_else(|panic| std::panic::resume_unwind(panic))?)
         };
-        let connector = match &self.command_config {
-            Some(path) => connect(read_text(path)?).map_err(|why| format!("{}: {why}", path.display()))?,
-            None => Connector::plaintext(env),
-        };
+        match &self.command_config {
+            Some(path) => connect(read_text(path)?).map_err(|why| format!("{}: {why}", path.display())),
+            None => Ok(Connector::plaintext(env)),
+        }
+    }
+}
+
+impl ClientArgs {
+    /// What opens connections, and the addresses to begin with. Must run inside a runtime.
+    pub(super) fn read(&self, env: &Env) -> Result<(Connector, Vec<Address>), String> {
+        let connector = self.security.connector(env)?;
         let address = |text: &String| {
             let (host, port) = text.trim().rsplit_once(':').unwrap_or_default();
             // Some write the protocol before the host, as in advertised.listeners.

@@ -4,13 +4,16 @@ use std::process::ExitCode;
 
 use clap::Args;
 
+use super::client::SecurityArgs;
 use super::{print_line, refuse};
 use ottla_base::env::Env;
+use ottla_client::Address;
 use ottla_tools::doctor::{self, Target};
 
 /// Probe any Kafka broker, Ottla or not: which APIs and versions it serves, and how it behaves, beside Kafka 4.4.
 ///
-/// Without --write nothing is changed. It speaks plaintext, without authentication.
+/// Without --write nothing is changed. For a listener with TLS or SASL, name a client properties file
+/// with --command-config; a probe that its user is not allowed to make is shown as a difference.
 ///
 /// Exit code: 0 all is as in Kafka 4.4, 1 something is missing or differs, 2 the broker cannot be asked.
 #[derive(Args)]
@@ -22,6 +25,9 @@ pub(super) struct Doctor {
     /// and delete it. The broker that is named must be able to lead it.
     #[arg(long)]
     write: bool,
+
+    #[command(flatten)]
+    security: SecurityArgs,
 }
 
 impl Doctor {
@@ -35,8 +41,12 @@ impl Doctor {
             Err(failure) => return refuse(&format!("cannot start the runtime: {failure}"), 2),
         };
         let host = host.trim_matches(['[', ']']).to_owned();
-        let target = Target { host, port, may_write: self.write };
-        match runtime.block_on(doctor::probe(&Env::real(), &target)) {
+        let target = Target { address: Address { host, port }, may_write: self.write };
+        let probed = async {
+            let connector = self.security.connector(&Env::real()).map_err(|why| format!("doctor: {why}"))?;
+            doctor::probe(&connector, &target).await
+        };
+        match runtime.block_on(probed) {
             Err(why) => refuse(&why, 2),
             Ok(report) => {
                 print_line(&report);

@@ -6,7 +6,7 @@ use clap::Args;
 
 use super::client::{ClientArgs, run_client};
 use super::{print_error, print_line, refuse};
-use ottla_peer::Address;
+use ottla_client::Address;
 use ottla_tools::redrive::{self, Filter, RedrivePlan};
 
 /// Send records of a dead-letter topic back to the topics that they come from, in any Kafka cluster.

@@ -8,11 +8,11 @@ use clap::{Args, Parser};
 use super::client::{ClientArgs, run_client};
 use super::{explain, print_error, print_line};
 use ottla_base::env::Env;
-use ottla_peer::Connector;
-use ottla_tools::{DescribeFilter, Entry, TopicPlan, api_versions};
+use ottla_client::{Connector, TopicPlan};
+use ottla_tools::kafka_tools::{DescribeFilter, Entry, api_versions};
 
 /// How long a broker that does not answer yet is waited for, as by Kafka's tools (`default.api.timeout.ms`).
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// What the help of the program says of these commands, which it does not list.
 pub(super) const HELP: &str =
@@ -143,7 +143,7 @@ impl TopicsArgs {
     async fn act(&self, env: &Env) -> Result<String, String> {
         let (connector, bootstrap) = self.client.read(env)?;
         let plan = self.plan()?;
-        let entry = Entry::find(&connector, &bootstrap, PATIENCE).await?;
+        let entry = Entry::find(&connector, &bootstrap, TIMEOUT).await?;
         if self.action.create {
             let created = entry.create_topic(&plan, self.if_not_exists).await?;
             return Ok(if created { format!("Created topic {}.", plan.name) } else { String::new() });
@@ -226,20 +226,20 @@ struct ClusterIdArgs {
 
 impl ClusterIdArgs {
     fn run(&self) -> ExitCode {
-        print_answer(&self.client, PATIENCE, async |_, entry| Ok(format!("Cluster ID: {}", entry.cluster_id().await?)))
+        print_answer(&self.client, TIMEOUT, async |_, entry| Ok(format!("Cluster ID: {}", entry.cluster_id().await?)))
     }
 }
 
 /// Asks a cluster one thing.
 fn print_answer(
     client: &ClientArgs,
-    patience: Duration,
+    timeout: Duration,
     ask: impl AsyncFnOnce(&Connector, &Entry) -> Result<String, String>,
 ) -> ExitCode {
     run_client(async |env| {
         let asked = async {
             let (connector, bootstrap) = client.read(&env)?;
-            let entry = Entry::find(&connector, &bootstrap, patience).await?;
+            let entry = Entry::find(&connector, &bootstrap, timeout).await?;
             ask(&connector, &entry).await
         };
         match asked.await {

@@ -3,24 +3,25 @@
 //! Invariants: a probe that fails is a result, and the others follow; topics are created only if that is allowed, and
 //! are deleted again; only the named broker is asked.
 
-mod client;
 mod probes;
 mod report;
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use kafka_protocol::messages::ApiVersionsRequest;
 use kafka_protocol::protocol::StrBytes;
 
-use client::BrokerClient;
-use ottla_base::env::Env;
 use ottla_base::error::ErrorCode;
+use ottla_client::{Address, BrokerAddress, ClientError, Connector, Destination, KafkaClient, PeerFailed};
 pub use report::ProbeReport;
+
+const CLIENT_ID: &str = "ottla-doctor";
+const TIMEOUT: Duration = Duration::from_secs(15);
 
 /// The broker to probe.
 pub struct Target {
-    pub host: String,
-    pub port: u16,
+    pub address: Address,
     /// Create a topic of a random name, write to it, read it, delete it.
     pub may_write: bool,
 }
@@ -32,27 +33,27 @@ type AdvertisedVersions = BTreeMap<i16, (i16, i16)>;
 type BrokerFeatures = BTreeMap<String, (i16, i16, Option<i16>)>;
 
 /// Probes a broker. The error says why it cannot be reached.
-pub async fn probe(env: &Env, target: &Target) -> Result<ProbeReport, String> {
-    let mut client = BrokerClient::open(env, &target.host, target.port).await?;
-    let (served, features) = versions(&mut client).await?;
+pub async fn probe(connector: &Connector, target: &Target) -> Result<ProbeReport, String> {
+    let client = KafkaClient::routed_by(BrokerAddress::from(target.address.clone()), connector.clone(), CLIENT_ID);
+    let client = client.with_request_timeout(TIMEOUT);
+    let (served, features) = versions(&client).await?;
     let apis = report::compare(&served);
-    let mut probes = probes::Probes { env, client, served, checks: Vec::new(), cluster: Vec::new() };
+    let mut probes = probes::Probes { connector, client, served, checks: Vec::new(), cluster: Vec::new() };
     probes.run(target).await;
     let (checks, cluster) = (probes.checks, probes.cluster);
-    Ok(ProbeReport { address: format!("{}:{}", target.host, target.port), cluster, features, apis, checks })
+    let address = format!("{}:{}", target.address.host, target.address.port);
+    Ok(ProbeReport { address, cluster, features, apis, checks })
 }
 
 /// The versions and features that the broker advertises.
-async fn versions(client: &mut BrokerClient) -> Result<(AdvertisedVersions, BrokerFeatures), String> {
+async fn versions(client: &KafkaClient) -> Result<(AdvertisedVersions, BrokerFeatures), String> {
     let request = ApiVersionsRequest::default()
-        .with_client_software_name(StrBytes::from_static_str("ottla-doctor"))
+        .with_client_software_name(StrBytes::from_static_str(CLIENT_ID))
         .with_client_software_version(StrBytes::from_static_str(env!("CARGO_PKG_VERSION")));
     let unsupported = ErrorCode::UnsupportedVersion.code();
-    // An error is always answered in version 0, whose shape begins like all of them.
-    let id = client.send(3, &request).await?;
-    let answer = client.receive::<ApiVersionsRequest>(3, id).await;
-    let answer = match answer {
+    let answer = match client.send(Destination::Any, 3, &request).await {
         Ok(answer) if answer.error_code != unsupported => answer,
+        Err(ClientError::NoResponse { failure: PeerFailed::NotSent(why), .. }) => return Err(why),
         _ => return Err("does not answer ApiVersions 3, which every broker since Kafka 2.4 does".into()),
     };
     if answer.error_code != 0 {

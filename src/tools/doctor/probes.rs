@@ -11,13 +11,12 @@ use kafka_protocol::messages::{
     ApiVersionsRequest, BrokerId, CreateTopicsRequest, DeleteTopicsRequest, FetchRequest, FindCoordinatorRequest,
     InitProducerIdRequest, ListOffsetsRequest, MetadataRequest, ProduceRequest, TopicName,
 };
-use kafka_protocol::protocol::{Request, StrBytes};
+use kafka_protocol::protocol::Request;
 
-use super::client::BrokerClient;
 use super::report::Check;
-use super::{AdvertisedVersions, Target};
-use ottla_base::env::Env;
+use super::{AdvertisedVersions, CLIENT_ID, TIMEOUT, Target};
 use ottla_base::error::ErrorCode;
+use ottla_client::{Connector, Destination, KafkaClient, text};
 use ottla_records::batch::rebuild;
 use ottla_records::{BatchBuilder, Codec};
 
@@ -37,15 +36,12 @@ type ProbeResult = Result<String, String>;
 
 /// The probes and their results.
 pub(super) struct Probes<'a> {
-    pub env: &'a Env,
-    pub client: BrokerClient,
+    pub connector: &'a Connector,
+    /// Sends every request to the probed broker, once and in exactly the version that a probe names.
+    pub client: KafkaClient,
     pub served: AdvertisedVersions,
     pub checks: Vec<Check>,
     pub cluster: Vec<(String, String)>,
-}
-
-fn text(text: &str) -> StrBytes {
-    StrBytes::from_string(text.to_owned())
 }
 
 fn expect(code: i16, expected: ErrorCode) -> Result<(), String> {
@@ -61,7 +57,7 @@ impl Probes<'_> {
         self.note("ApiVersions of an unknown version is answered in version 0 (KIP-511)", outcome);
         let outcome = self.order().await;
         self.note("Requests on one connection are answered in their order", outcome);
-        let name = format!("ottla-doctor-{}", self.env.random_uuid());
+        let name = format!("ottla-doctor-{}", self.client.env().random_uuid());
         let outcome = self.unknown_topic(&name).await;
         self.note("A topic that does not exist", outcome);
         if target.may_write {
@@ -78,7 +74,9 @@ impl Probes<'_> {
 
     async fn call<Q: Request>(&mut self, version: i16, request: &Q) -> Result<Q::Response, String> {
         match self.served.get(&Q::KEY) {
-            Some((min, max)) if (*min..=*max).contains(&version) => self.client.call(version, request).await,
+            Some((min, max)) if (*min..=*max).contains(&version) => {
+                Ok(self.client.send(Destination::Any, version, request).await?)
+            }
             Some((min, max)) => Err(format!("version {version} is not among those served ({min}-{max})")),
             None => Err("the API is not served".into()),
         }
@@ -101,19 +99,24 @@ impl Probes<'_> {
 
     /// Some brokers close the connection here, so it is one of its own.
     async fn unknown_version(&mut self, target: &Target) -> ProbeResult {
-        let mut client = BrokerClient::open(self.env, &target.host, target.port).await?;
-        let id = client.send_raw(ApiVersionsRequest::KEY, 1000, 2, &[]).await?;
-        let answer = client.receive::<ApiVersionsRequest>(0, id).await?;
+        let peer = self.connector.peer(target.address.clone(), CLIENT_ID);
+        // The one byte ends a flexible header: it has no tagged fields.
+        let body = peer.call_raw(ApiVersionsRequest::KEY, 1000, Bytes::from_static(&[0]), TIMEOUT).await;
+        let answer = ottla_peer::decode::<ApiVersionsRequest>(0, body.map_err(|failed| failed.to_string())?);
+        let answer = answer.map_err(|why| format!("the answer cannot be read: {why}"))?;
         expect(answer.error_code, ErrorCode::UnsupportedVersion)?;
         Ok(format!("error {}", answer.error_code))
     }
 
     async fn order(&mut self) -> ProbeResult {
-        let slow = MetadataRequest::default().with_topics(None);
-        let first = self.client.send(METADATA, &slow).await?;
-        let second = self.client.send(0, &ApiVersionsRequest::default()).await?;
-        let all = self.client.receive::<MetadataRequest>(METADATA, first).await?;
-        self.client.receive::<ApiVersionsRequest>(0, second).await?;
+        let (slow, quick) = (MetadataRequest::default().with_topics(None), ApiVersionsRequest::default());
+        // The connection fails if the responses come in another order.
+        let (all, versions) = tokio::join!(
+            biased;
+            self.client.send(Destination::Any, METADATA, &slow),
+            self.client.send(Destination::Any, 0, &quick)
+        );
+        let (all, _) = (all?, versions?);
         self.cluster.push(("topics".into(), all.topics.len().to_string()));
         Ok("two in flight".into())
     }
@@ -181,14 +184,14 @@ impl Probes<'_> {
             if let Some(partition) = partition.filter(|partition| partition.error_code == 0) {
                 return Ok(format!("{name}, led by {}", partition.leader_id.0));
             }
-            self.env.sleep(std::time::Duration::from_millis(100)).await;
+            self.client.env().sleep(std::time::Duration::from_millis(100)).await;
         }
         Err(format!("{name} has no leader after 10 s"))
     }
 
     /// One batch of one record; the producer is (id, sequence).
     fn batch(&self, codec: Codec, producer: Option<(i64, i32)>) -> Result<Bytes, String> {
-        let now = self.env.wall_ms();
+        let now = self.client.env().wall_ms();
         let mut batch = BatchBuilder::new(now);
         batch.push(now, Some(b"key"), Some(&[b'v'; 500]), &[]);
         let batch = match producer {

@@ -2,13 +2,14 @@
 //!
 //! Invariant: records of transactions that were aborted are left out, as for a consumer that reads what is committed.
 
-use std::ops::{ControlFlow, Range};
+use std::ops::ControlFlow;
 
 use bytes::Bytes;
 
-use ottla_base::ids::{Offset, ProducerId, WallMillis};
+use ottla_base::ids::{Offset, WallMillis};
+use ottla_client::FetchedBatches;
 use ottla_records::compression::Codec;
-use ottla_records::{BatchError, CommittedBatches, Header, Record, RecordChoice, batches, visit_records};
+use ottla_records::{BatchError, Header, Record, RecordChoice, visit_records};
 
 /// Records are decoded up to about this size at a time.
 const HELD_BYTES_MAX: usize = 64 << 20;
@@ -26,46 +27,25 @@ pub struct Letter {
     pub is_transactional: bool,
 }
 
-/// What a fetch returned.
-#[derive(Default, Debug)]
-pub struct FetchedLetters {
-    pub records: Bytes,
-    /// Producer and first offset of the transactions that were aborted.
-    pub aborted: Vec<(ProducerId, Offset)>,
-    /// The offsets from the first open transaction to the end of the partition.
-    pub unstable: Range<Offset>,
-}
-
-impl FetchedLetters {
-    /// The records from `from` on, and where the next fetch begins.
-    pub fn letters(self, from: Offset) -> Result<(Vec<Letter>, Offset), String> {
-        let mut aborted = CommittedBatches::new(self.aborted);
-        let (mut letters, mut next, mut held_bytes) = (Vec::new(), from, 0);
-        for item in batches(self.records) {
-            let (header, batch) = match item {
-                Ok(found) => found,
-                // The last batch may be cut off.
-                Err(BatchError::Truncated) => break,
-                Err(error) => return Err(format!("offset {next}: {error}")),
-            };
-            let failed = |error: BatchError| format!("offset {}: {error}", header.base_offset);
-            if aborted.is_data(&header, &batch).map_err(failed)? {
-                let codec = header.codec().map_err(failed)?;
-                let full_at = visit_records(&batch, &RecordChoice::since(from), |record| {
-                    held_bytes += record.held_bytes();
-                    let (offset, timestamp_ms) = (record.offset(&header), record.timestamp(&header));
-                    let (Record { key, value, headers, .. }, is_transactional) = (record, header.is_transactional());
-                    letters.push(Letter { offset, timestamp_ms, key, value, headers, codec, is_transactional });
-                    if held_bytes < HELD_BYTES_MAX { ControlFlow::Continue(()) } else { ControlFlow::Break(offset + 1) }
-                });
-                if let Some(next) = full_at.map_err(failed)? {
-                    return Ok((letters, next));
-                }
-            }
-            next = next.max(header.next_offset());
+/// The records of a fetch from `from` on, and where the next fetch begins.
+pub fn letters(fetched: FetchedBatches, from: Offset) -> Result<(Vec<Letter>, Offset), String> {
+    let (batches, next) = fetched.data(from)?;
+    let (mut letters, mut held_bytes) = (Vec::new(), 0);
+    for (header, batch) in batches {
+        let failed = |error: BatchError| format!("offset {}: {error}", header.base_offset);
+        let codec = header.codec().map_err(failed)?;
+        let full_at = visit_records(&batch, &RecordChoice::since(from), |record| {
+            held_bytes += record.held_bytes();
+            let (offset, timestamp_ms) = (record.offset(&header), record.timestamp(&header));
+            let (Record { key, value, headers, .. }, is_transactional) = (record, header.is_transactional());
+            letters.push(Letter { offset, timestamp_ms, key, value, headers, codec, is_transactional });
+            if held_bytes < HELD_BYTES_MAX { ControlFlow::Continue(()) } else { ControlFlow::Break(offset + 1) }
+        });
+        if let Some(next) = full_at.map_err(failed)? {
+            return Ok((letters, next));
         }
-        Ok((letters, next))
     }
+    Ok((letters, next))
 }
 
 #[cfg(test)]
@@ -85,8 +65,8 @@ mod tests {
         let stamped = parts.into_iter().zip(0..).map(|(batch, at)| stamp(batch, at, 0, Timestamps::Keep));
         let mut records: Vec<u8> = stamped.flat_map(|batch| batch.to_vec()).collect();
         records.extend_from_slice(&[0; 30]);
-        let fetched = FetchedLetters { records: records.into(), aborted: vec![(1, 0)], unstable: 6..6 };
-        let (letters, next) = fetched.letters(0).unwrap();
+        let fetched = FetchedBatches { records: records.into(), aborted: vec![(1, 0)], unstable: 6..6 };
+        let (letters, next) = letters(fetched, 0).unwrap();
         let found: Vec<_> = letters.iter().map(|letter| (letter.offset, letter.value.as_deref())).collect();
         assert_eq!((found, next), (vec![(1, Some(&b"b"[..])), (4, Some(&b"c"[..]))], 6));
     }

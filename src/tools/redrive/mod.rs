@@ -7,9 +7,7 @@
 //! Invariants: a record is remembered only once all replicas in sync have it. Records that one partition has for
 //! another keep their order. A run ends where the topic ended when it began: what fails again waits for the next run.
 
-pub mod cluster;
 mod letters;
-mod login;
 mod memory;
 mod origin;
 mod originals;
@@ -21,9 +19,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use self::cluster::{Cluster, Visible};
 use self::letters::Letter;
-pub use self::login::connector;
 use self::memory::SentMemory;
 use self::origin::LetterOrigin;
 use self::originals::OriginalRecords;
@@ -31,15 +27,19 @@ pub use self::report::RedriveReport;
 use ottla_base::env::Env;
 use ottla_base::error::ErrorCode;
 use ottla_base::ids::{Offset, PartitionIndex};
-use ottla_peer::{Address, Connector};
+use ottla_client::{
+    Address, CommittedOffset, Connector, IdempotentProducer, KafkaClient, Visible, is_fault_of_records,
+};
+use ottla_records::BatchBuilder;
 use ottla_records::compression::Codec;
-use ottla_records::{BatchBuilder, batch};
 
 /// Most records that are sent before they are remembered.
 const SLICE_MAX: usize = 500;
 /// Records are sent together up to about this size.
 const BATCH_BYTES: usize = 512 << 10;
 const NOTE_EVERY: Duration = Duration::from_secs(1);
+/// How long a commit is kept: a hundred years, where the broker's default is a week.
+const RETENTION: Duration = Duration::from_secs(100 * 365 * 24 * 3600);
 
 /// What is to be sent back.
 #[derive(Clone, Default, Debug)]
@@ -98,7 +98,10 @@ type RedriveTarget = (String, PartitionIndex);
 struct Run<'a> {
     plan: &'a RedrivePlan,
     env: Env,
-    cluster: Cluster,
+    client: KafkaClient,
+    producer: IdempotentProducer,
+    /// The number of partitions of each topic that records go to; 0 if it does not exist.
+    partition_counts: BTreeMap<String, usize>,
     report: RedriveReport,
     note: &'a mut (dyn FnMut(&str) + Send),
     began: Instant,
@@ -117,10 +120,13 @@ pub async fn run(
 ) -> (RedriveReport, Result<(), String>) {
     let env = connector.env().clone();
     let now = env.now();
+    let client = KafkaClient::new(connector, plan.bootstrap.clone(), "ottla-redrive");
     let mut run = Run {
         plan,
         env,
-        cluster: Cluster::new(connector, plan.bootstrap.clone(), "ottla-redrive"),
+        producer: IdempotentProducer::new(client.clone()),
+        client,
+        partition_counts: BTreeMap::new(),
         report: RedriveReport::new(plan.is_dry_run),
         note,
         began: now,
@@ -136,16 +142,17 @@ pub async fn run(
 impl Run<'_> {
     async fn topic(&mut self) -> Result<(), String> {
         let (plan, topic) = (self.plan, &*self.plan.topic);
-        let count = self.cluster.partitions(topic).await?.ok_or_else(|| format!("topic {topic} does not exist"))?;
+        let found = self.client.topic(topic).await?.ok_or_else(|| format!("topic {topic} does not exist"))?;
         let (mut parts, mut remembers) = (Vec::new(), false);
-        for partition in (0..).take(count) {
-            let (first, end) = self.cluster.ends(topic, partition).await?;
-            let (offset, text) = self.cluster.committed(&plan.memory, topic, partition).await?;
+        for partition in (0..).take(found.partitions.len()) {
+            let (first, end) = self.client.ends(topic, partition).await?;
+            let CommittedOffset { offset, metadata: text, .. } =
+                self.client.committed(&plan.memory, topic, partition).await?;
             let memory = SentMemory::read(offset, &text).map_err(|why| format!("group {}: {why}", plan.memory))?;
             remembers |= offset >= 0;
             if offset >= 0 && !plan.is_dry_run {
                 // What another tool or an earlier version has committed would expire.
-                self.cluster.commit(&plan.memory, (topic, partition), (offset, &text)).await?;
+                self.commit(partition, offset, text).await?;
             }
             let from = if plan.again { first } else { first.max(memory.start()) };
             self.total += (end - from).max(0);
@@ -168,12 +175,12 @@ impl Run<'_> {
     ) -> Result<(), String> {
         let (topic, mut at) = (&*self.plan.topic, offsets.start);
         while at < offsets.end && !self.is_full() {
-            let Some(fetched) = self.cluster.fetch(topic, partition, at, Visible::Committed).await? else {
+            let Some(fetched) = self.client.fetch(topic, partition, at, Visible::Committed).await? else {
                 // Retention was faster.
-                at = self.cluster.ends(topic, partition).await?.0.max(at + 1);
+                at = self.client.ends(topic, partition).await?.0.max(at + 1);
                 continue;
             };
-            let found = fetched.letters(at).map_err(|why| format!("{topic}-{partition}: {why}"))?;
+            let found = letters::letters(fetched, at).map_err(|why| format!("{topic}-{partition}: {why}"))?;
             let (mut letters, next) = (found.0, found.1.min(offsets.end));
             letters.retain(|letter| letter.offset < next);
             if next == at {
@@ -271,9 +278,25 @@ impl Run<'_> {
         if has_parcels && !plan.is_dry_run {
             *memory = remembered(memory, &offsets, &left);
             let text = memory.text().ok_or_else(is_full)?;
-            self.cluster.commit(&plan.memory, (&plan.topic, partition), (memory.start(), &text)).await?;
+            self.commit(partition, memory.start(), text).await?;
         }
         Ok(())
+    }
+
+    /// Has the group remember what was sent of a partition.
+    async fn commit(&mut self, partition: PartitionIndex, offset: Offset, metadata: String) -> Result<(), String> {
+        let offsets = [CommittedOffset { partition, offset, metadata }];
+        Ok(self.client.commit(&self.plan.memory, &self.plan.topic, &offsets, Some(RETENTION)).await?)
+    }
+
+    /// The number of partitions of a topic, which is asked for once in a run; 0 if it does not exist.
+    async fn partition_count(&mut self, topic: &str) -> Result<usize, String> {
+        if let Some(count) = self.partition_counts.get(topic) {
+            return Ok(*count);
+        }
+        let count = self.client.topic(topic).await?.map_or(0, |topic| topic.partitions.len());
+        self.partition_counts.insert(topic.to_owned(), count);
+        Ok(count)
     }
 
     /// Makes a record ready to go. `None`: it was sent back too often. The inner error says why it cannot go.
@@ -287,10 +310,10 @@ impl Run<'_> {
         if to.is_empty() {
             return Ok(Some(Err("no header says where they come from: --to can name a topic".into())));
         }
-        let Some(count) = self.cluster.partitions(to).await?.filter(|count| *count > 0) else {
+        let count @ 1.. = self.partition_count(to).await? else {
             return Ok(Some(Err(format!("topic {to} does not exist"))));
         };
-        let mut record = match self.originals.record_of(&mut self.cluster, letter, origin).await? {
+        let mut record = match self.originals.record_of(&self.client, letter, origin).await? {
             Ok(record) => record,
             Err(why) => return Ok(Some(Err(why))),
         };
@@ -317,10 +340,14 @@ impl Run<'_> {
         let (topic, partition) = (&*target.0, target.1);
         let (mut refused, mut parts) = (BTreeMap::new(), vec![parcels]);
         while let Some(part) = parts.pop() {
-            let batch = self.batch(target, part).await?;
+            let batch = self.batch(part)?;
             let outcome = match part.len() > 1 && batch.len() > BATCH_BYTES {
                 true => Err(ErrorCode::MessageTooLarge),
-                false => self.cluster.produce((topic, partition), &batch, part.len() as i32).await?,
+                false => match self.producer.send(topic, partition, &batch).await {
+                    Ok(_) => Ok(()),
+                    Err(error) if is_fault_of_records(error.code()) => Err(error.code()),
+                    Err(error) => return Err(error.into()),
+                },
             };
             match outcome {
                 Ok(()) => {}
@@ -335,15 +362,14 @@ impl Run<'_> {
     }
 
     /// A batch with the time of now, so that the topic does not drop it for its age, compressed as it was.
-    async fn batch(&mut self, target: &RedriveTarget, parcels: &[Parcel]) -> Result<bytes::Bytes, String> {
-        let (producer, sequence) = self.cluster.producer(&target.0, target.1).await?;
+    fn batch(&self, parcels: &[Parcel]) -> Result<bytes::Bytes, String> {
         let now_ms = self.env.wall_ms();
-        let mut builder = BatchBuilder::new(now_ms).producer(producer, 0, sequence);
+        let mut builder = BatchBuilder::new(now_ms);
         for Parcel { record, .. } in parcels {
             builder.push(now_ms, record.key.as_deref(), record.value.as_deref(), &record.headers);
         }
         let codec = parcels.first().map_or(Codec::None, |parcel| parcel.record.codec);
-        batch::rebuild(&builder.build(), codec, None).map_err(|why| why.to_string())
+        builder.build_compressed(codec).map_err(|why| why.to_string())
     }
 }
 

@@ -5,10 +5,10 @@
 //! Invariant: a letter with a copy is sent with the key and value of that copy, whatever the topic has. Without a copy
 //! only time tells: a record that is younger than its letter is not the one that failed.
 
-use super::cluster::{Cluster, Visible};
-use super::letters::Letter;
+use super::letters::{Letter, letters};
 use super::origin::LetterOrigin;
 use ottla_base::ids::{Offset, PartitionIndex};
+use ottla_client::{ClientError, KafkaClient, Visible};
 
 /// How far the clock of a producer may be ahead of that of the broker which wrote a letter.
 const CLOCK_SKEW_MS: i64 = 60_000;
@@ -28,7 +28,7 @@ impl OriginalRecords {
     /// The record that goes back for a letter. The inner error says why none can.
     pub async fn record_of(
         &mut self,
-        cluster: &mut Cluster,
+        client: &KafkaClient,
         letter: &Letter,
         origin: &LetterOrigin,
     ) -> Result<Result<Letter, String>, String> {
@@ -36,7 +36,7 @@ impl OriginalRecords {
             return Ok(Ok(letter.clone()));
         }
         let found = match (origin.partition, origin.offset) {
-            (Some(partition), Some(offset)) => self.find(cluster, (origin.topic.clone(), partition), offset).await?,
+            (Some(partition), Some(offset)) => self.find(client, (origin.topic.clone(), partition), offset).await?,
             _ => None,
         };
         if letter.key.is_some() || letter.value.is_some() {
@@ -50,7 +50,7 @@ impl OriginalRecords {
             Some(found) if found.is_transactional && self.are_unstable => {
                 Err(format!("topic {topic} has them behind an open transaction: try again when that has ended"))
             }
-            Some(found) if self.is_younger(cluster, &found, letter).await? => Err(format!(
+            Some(found) if self.is_younger(client, &found, letter).await? => Err(format!(
                 "topic {topic} has records at their offsets that are younger than the dead letters: it was made anew, \
                  or its producers' timestamps lie in the future"
             )),
@@ -59,12 +59,12 @@ impl OriginalRecords {
     }
 
     /// True if `record` was written after `letter`. A little is put down to clocks, if the partition was there before.
-    async fn is_younger(&self, cluster: &mut Cluster, record: &Letter, letter: &Letter) -> Result<bool, String> {
+    async fn is_younger(&self, client: &KafkaClient, record: &Letter, letter: &Letter) -> Result<bool, String> {
         match record.timestamp_ms.saturating_sub(letter.timestamp_ms) {
             ..=0 => Ok(false),
             1..=CLOCK_SKEW_MS => {
-                let first_ms = cluster.first_timestamp(&self.place.0, self.place.1).await?;
-                Ok(first_ms.is_none_or(|first_ms| first_ms > letter.timestamp_ms))
+                let first = client.offset_at(&self.place.0, self.place.1, 0).await?;
+                Ok(first.is_none_or(|(_, first_ms)| first_ms > letter.timestamp_ms))
             }
             _ => Ok(true),
         }
@@ -72,26 +72,28 @@ impl OriginalRecords {
 
     async fn find(
         &mut self,
-        cluster: &mut Cluster,
+        client: &KafkaClient,
         place: (String, PartitionIndex),
         offset: Offset,
     ) -> Result<Option<Letter>, String> {
         let reaches = self.records.last().is_some_and(|last| (self.from..=last.offset).contains(&offset));
         if self.place != place || !reaches {
-            *self = OriginalRecords::read(cluster, place, offset).await?;
+            *self = OriginalRecords::read(client, place, offset).await?;
         }
         Ok(self.records.iter().find(|record| record.offset == offset).cloned())
     }
 
-    async fn read(cluster: &mut Cluster, place: (String, PartitionIndex), from: Offset) -> Result<Self, String> {
+    async fn read(client: &KafkaClient, place: (String, PartitionIndex), from: Offset) -> Result<Self, String> {
         let (topic, partition) = (&*place.0, place.1);
-        let exists = cluster.partitions(topic).await?.is_some_and(|count| (0..count as i32).contains(&partition));
-        let mut fetched = if exists { cluster.fetch(topic, partition, from, Visible::Committed).await? } else { None };
+        let mut fetched = match client.fetch(topic, partition, from, Visible::Committed).await {
+            Err(ClientError::NoSuchPartition { .. }) => None,
+            fetched => fetched?,
+        };
         let are_unstable = fetched.as_ref().is_some_and(|fetched| fetched.unstable.contains(&from));
         if are_unstable {
-            fetched = cluster.fetch(topic, partition, from, Visible::Everything).await?;
+            fetched = client.fetch(topic, partition, from, Visible::Everything).await?;
         }
-        let found = fetched.unwrap_or_default().letters(from);
+        let found = letters(fetched.unwrap_or_default(), from);
         let records = found.map_err(|why| format!("{topic}-{partition}: {why}"))?.0;
         Ok(OriginalRecords { place, from, records, are_unstable })
     }

@@ -4,9 +4,9 @@
 //!  create ─► compare what is there ─► retention and compaction off ─► append the rest ─► settings ─► groups
 //! ```
 //!
-//! Invariants: a leader appends a restored batch only where its log ends (`ottla_records::restored`), so nothing is stored
-//! twice or at another offset, whoever else writes. A topic that exists is changed only after all its records were
-//! found to be those of the backup.
+//! Invariants: a leader appends a restored batch only where its log ends (`ottla_records::restored`), so nothing is
+//! stored twice or at another offset, whoever else writes. A topic that exists is changed only after all its records
+//! were found to be those of the backup.
 
 mod batches;
 mod live_topic;
@@ -15,26 +15,20 @@ use std::collections::{BTreeMap, VecDeque};
 use std::ops::ControlFlow;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::Duration;
 
 use bytes::Bytes;
 
 use self::batches::RestoredBatches;
 use self::live_topic::{LiveTopic, TopicShape};
-use crate::redrive::cluster::Cluster;
 use ottla_base::env::Env;
 use ottla_base::ids::{Offset, PartitionIndex, WallMillis};
+use ottla_client::{Address, Connector, KafkaClient, RetryPolicy};
 use ottla_offline::{LogCopy, TopicBackup};
-use ottla_peer::{Address, Connector};
 use ottla_records::restored::{CLIENT_ID, RestoredBatch};
 use ottla_records::{BatchHeader, RecordChoice};
 
 /// About the bytes of one request.
 const REQUEST_BYTES: usize = 1 << 20;
-
-/// How long a log may end elsewhere than its readers see, and how often they look.
-const PATIENCE: Duration = Duration::from_secs(60);
-const PAUSE: Duration = Duration::from_millis(200);
 
 /// The settings of a topic while it is filled: nothing is deleted, and its start can be set.
 const WHILE_FILLED: [(&str, &str); 3] =
@@ -81,7 +75,7 @@ impl<'a> TopicRestore<'a> {
         done_bytes: &'a AtomicU64,
     ) -> TopicRestore<'a> {
         let env = connector.env().clone();
-        let live = LiveTopic { cluster: Cluster::new(connector, bootstrap, CLIENT_ID), name };
+        let live = LiveTopic { client: KafkaClient::new(connector, bootstrap, CLIENT_ID), name };
         let deletes = backup.settings.get("cleanup.policy").is_none_or(|policy| policy.contains("delete"));
         let retention_ms = backup.settings.get("retention.ms").and_then(|text| text.trim().parse().ok());
         let retention_ms = Some(retention_ms.unwrap_or(DEFAULT_RETENTION_MS)).filter(|ms| deletes && *ms >= 0);
@@ -115,7 +109,7 @@ impl<'a> TopicRestore<'a> {
         }
         self.commit_offsets().await;
         for (copy, partition) in backup.logs.iter().zip(0..) {
-            if self.live.cluster.ends(self.live.name, partition).await?.1 > copy.offsets.end {
+            if self.live.client.ends(self.live.name, partition).await?.1 > copy.offsets.end {
                 let name = self.live.name;
                 self.restored
                     .notes
@@ -130,8 +124,8 @@ impl<'a> TopicRestore<'a> {
         let (backup, name) = (self.backup, self.live.name);
         let (wanted, replicas) = (backup.logs.len(), backup.replication_factor);
         let TopicShape { id, partitions, replication_factor } = match self.live.describe().await? {
-            (_, Some(shape)) => shape,
-            (brokers, None) => self.live.create((wanted, replicas.min(brokers).max(1)), &backup.settings).await?,
+            Some(shape) => shape,
+            None => self.live.create((wanted, replicas), &backup.settings).await?,
         };
         if id == backup.id {
             return Err(format!(
@@ -151,7 +145,7 @@ impl<'a> TopicRestore<'a> {
     /// Refuses a partition unless it holds the first batches of the copy. Returns where it starts and ends.
     async fn compare(&mut self, partition: PartitionIndex, copy: &LogCopy) -> Result<(Offset, Offset), String> {
         let name = self.live.name;
-        let (start, end) = self.live.cluster.ends(name, partition).await?;
+        let (start, end) = self.live.client.ends(name, partition).await?;
         let differs =
             |at: Offset| format!("{name}-{partition} exists, and differs from the backup at offset {at}. {ADVICE}");
         // Once a partition is whole, compaction may have been at work.
@@ -211,18 +205,16 @@ impl<'a> TopicRestore<'a> {
     /// Stores batches. If the log ends elsewhere, it has some of them from a request without an answer, or records of
     /// another producer.
     async fn append(&mut self, partition: PartitionIndex, mut batches: VecDeque<RestoredBatch>) -> Result<(), String> {
-        let (name, deadline) = (self.live.name, self.env.now() + PATIENCE);
+        let (name, mut backoff) = (self.live.name, RetryPolicy::DEFAULT.begin(&self.env));
         while let Some(from) = batches.front().map(|first| first.header.base_offset) {
             let request: Vec<&[u8]> = batches.iter().map(|batch| &batch.bytes[..]).collect();
             if self.live.append(partition, request.concat().into()).await? {
                 break;
             }
             let fetched = self.live.fetch(partition, from).await?;
-            if fetched.is_empty() {
-                if self.env.now() > deadline {
-                    return Err(format!("{name}-{partition} does not end at offset {from}, as it should. {ADVICE}"));
-                }
-                self.env.sleep(PAUSE).await;
+            // The log may end after its high watermark for a while.
+            if fetched.is_empty() && !backoff.wait().await {
+                return Err(format!("{name}-{partition} does not end at offset {from}, as it should. {ADVICE}"));
             }
             for (theirs, _) in fetched {
                 if batches.pop_front().is_some_and(|ours| !is_same(&theirs, &ours.header)) {
@@ -279,7 +271,7 @@ impl<'a> TopicRestore<'a> {
         mut offsets: BTreeMap<PartitionIndex, (Offset, Arc<str>)>,
     ) -> Result<(), String> {
         for (partition, (offset, _)) in offsets.clone() {
-            let (live, _) = self.live.cluster.committed(group, self.live.name, partition).await?;
+            let live = self.live.client.committed(group, self.live.name, partition).await?.offset;
             let end = usize::try_from(partition).ok().and_then(|index| self.backup.logs.get(index));
             if end.is_some_and(|copy| (offset..=copy.offsets.end).contains(&live)) {
                 offsets.remove(&partition);

@@ -3,10 +3,10 @@
 use std::fmt::Write;
 use std::time::Duration;
 
-use kafka_protocol::messages::{ApiKey, ApiVersionsRequest};
+use kafka_protocol::messages::ApiKey;
 
-use super::{CLIENT_ID, Entry, check, text};
-use ottla_peer::{Address, Connector};
+use super::entry::{Entry, client_of, message_of};
+use ottla_client::{Address, Connector, Destination};
 
 /// A broker that cannot be asked has a line that says why.
 const TIMEOUT: Duration = Duration::from_secs(5);
@@ -14,7 +14,7 @@ const TIMEOUT: Duration = Duration::from_secs(5);
 /// The answer of every registered broker, on the address that it advertises.
 pub async fn api_versions(connector: &Connector, entry: &Entry) -> Result<String, String> {
     let mut said = String::new();
-    for broker in entry.metadata(Some(&[])).await?.brokers {
+    for broker in entry.client.metadata(Some(&[])).await?.brokers {
         let address = Address { host: broker.host.to_string(), port: u16::try_from(broker.port).unwrap_or(0) };
         let rack = broker.rack.as_ref().map_or("null", |rack| rack.as_str());
         let node = format!("{address} (id: {} rack: {rack} isFenced: false)", broker.node_id.0);
@@ -28,13 +28,8 @@ pub async fn api_versions(connector: &Connector, entry: &Entry) -> Result<String
 }
 
 async fn versions_of(connector: &Connector, address: Address) -> Result<Vec<String>, String> {
-    let request = ApiVersionsRequest::default()
-        .with_client_software_name(text(CLIENT_ID))
-        .with_client_software_version(text(env!("CARGO_PKG_VERSION")));
-    let answer = connector.peer(address, CLIENT_ID).call(3, &request, TIMEOUT).await;
-    let mut answer = answer.map_err(|failed| failed.to_string())?;
-    check(answer.error_code, None)?;
-    answer.api_keys.sort_by_key(|api| api.api_key);
+    let client = client_of(connector, address).with_request_timeout(TIMEOUT);
+    let served = client.versions(Destination::Any).await.map_err(message_of)?;
     let line = |key: i16, from: i16, to: i16| {
         let range = if from == to { from.to_string() } else { format!("{from} to {to}") };
         match ApiKey::try_from(key) {
@@ -42,5 +37,5 @@ async fn versions_of(connector: &Connector, address: Address) -> Result<Vec<Stri
             Err(()) => format!("UNKNOWN({key}): {range}"),
         }
     };
-    Ok(answer.api_keys.iter().map(|api| line(api.api_key, api.min_version, api.max_version)).collect())
+    Ok(served.iter().map(|(key, versions)| line(*key, *versions.start(), *versions.end())).collect())
 }

@@ -1,0 +1,60 @@
+//! The one broker that a tool asks: the first bootstrap address that answers.
+
+use std::io::ErrorKind;
+use std::time::Duration;
+
+use ottla_client::{Address, BrokerAddress, ClientError, Connector, KafkaClient, RetryPolicy};
+
+const CLIENT_ID: &str = "ottla-tools";
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
+/// A health check should notice soon that its broker has started.
+const BACKOFF_MAX: Duration = Duration::from_millis(200);
+
+/// A broker that answers.
+pub struct Entry {
+    pub(super) client: KafkaClient,
+}
+
+impl Entry {
+    /// Connects to the first address that answers; tries again until `timeout`, unless a login is refused.
+    pub async fn find(connector: &Connector, bootstrap: &[Address], timeout: Duration) -> Result<Entry, String> {
+        let env = connector.env();
+        let mut backoff = RetryPolicy { timeout, backoff_max: BACKOFF_MAX, ..RetryPolicy::DEFAULT }.begin(env);
+        loop {
+            let mut failures = Vec::new();
+            for address in bootstrap {
+                match env.timeout(CONNECT_TIMEOUT, connector.open(address)).await {
+                    Some(Ok(_)) => return Ok(Entry { client: client_of(connector, address.clone()) }),
+                    Some(Err(refused)) if refused.kind() == ErrorKind::PermissionDenied => {
+                        return Err(format!("{address}: {refused}"));
+                    }
+                    Some(Err(failure)) => failures.push(format!("{address}: {failure}")),
+                    None => failures.push(format!("{address}: connection setup timed out")),
+                }
+            }
+            if !backoff.wait().await {
+                return Err(format!("no broker answers: {}", failures.join("; ")));
+            }
+        }
+    }
+
+    /// The id of the cluster.
+    pub async fn cluster_id(&self) -> Result<String, String> {
+        let response = self.client.metadata(Some(&[])).await?;
+        Ok(response.cluster_id.map(|id| id.to_string()).unwrap_or_default())
+    }
+}
+
+/// A client that sends every request to one address, once.
+pub(super) fn client_of(connector: &Connector, address: Address) -> KafkaClient {
+    KafkaClient::routed_by(BrokerAddress::from(address), connector.clone(), CLIENT_ID).with_retries(RetryPolicy::NEVER)
+}
+
+/// An error as Kafka's tools print it: the broker's message, or else the name of its code.
+pub(super) fn message_of(error: ClientError) -> String {
+    match error {
+        ClientError::Refused { refusal, .. } if refusal.message.is_empty() => refusal.code.to_string(),
+        ClientError::Refused { refusal, .. } => refusal.message,
+        other => other.into(),
+    }
+}
