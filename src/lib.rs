@@ -82,6 +82,10 @@ pub mod api {
     pub mod transactions {
         pub use ottla_api::verify_produced;
         pub use ottla_broker::transactions::*;
+
+        #[doc(hidden)]
+        #[derive(Default)]
+        pub struct TransactionConnections {}
     }
 }
 

@@ -1,36 +1,29 @@
-//! Connections to other brokers of the cluster for one purpose, one for each broker.
+//! The connections of a client as bare peers, for users of the library. The broker itself uses
+//! [`crate::BrokerHandles::client`].
 
-use std::collections::BTreeMap;
+use std::sync::OnceLock;
 
-use parking_lot::Mutex;
-
-use crate::endpoints::endpoint;
+use crate::image_routes::address_of;
 use ottla_base::ids::BrokerId;
+use ottla_client::NetworkTransport;
 use ottla_metadata::ClusterImage;
-use ottla_peer::{Address, Connector, Peer};
+use ottla_peer::{Connector, Peer};
 
-/// Connections that are opened when they are needed first.
+/// Connections to other brokers, opened when they are needed first.
 pub struct BrokerPeers {
     client_id: &'static str,
-    peers: Mutex<BTreeMap<BrokerId, Peer>>,
+    transport: OnceLock<NetworkTransport>,
 }
 
 impl BrokerPeers {
     /// No connections yet. `client_id` names their purpose in the logs of the other brokers.
     pub fn new(client_id: &'static str) -> BrokerPeers {
-        BrokerPeers { client_id, peers: Mutex::default() }
+        BrokerPeers { client_id, transport: OnceLock::new() }
     }
 
     /// The connection to a broker; `None` if it has no address on `listener`.
     pub fn to(&self, connector: &Connector, image: &ClusterImage, listener: &str, broker: BrokerId) -> Option<Peer> {
-        let found = endpoint(image.brokers.by_id(broker)?, listener)?;
-        let address = Address { host: found.host.clone(), port: found.port };
-        let mut peers = self.peers.lock();
-        if let Some(peer) = peers.get(&broker).filter(|peer| *peer.address() == address) {
-            return Some(peer.clone());
-        }
-        let peer = connector.peer(address, self.client_id);
-        peers.insert(broker, peer.clone());
-        Some(peer)
+        let transport = self.transport.get_or_init(|| NetworkTransport::new(connector.clone(), self.client_id));
+        Some(transport.connection(&address_of(image, listener, broker)?))
     }
 }

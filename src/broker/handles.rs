@@ -4,8 +4,11 @@ use std::sync::Arc;
 
 use arc_swap::ArcSwap;
 
+use crate::deadlines::millis;
+use crate::image_routes::ImageRoutes;
 use ottla_base::env::Env;
 use ottla_base::ids::BrokerId;
+use ottla_client::KafkaClient;
 use ottla_config::Config;
 use ottla_coordinator::GroupCoordinator;
 use ottla_metadata::Metadata;
@@ -23,4 +26,16 @@ pub struct BrokerHandles {
     pub groups: GroupCoordinator,
     /// Opens connections to other brokers.
     pub connector: Connector,
+}
+
+impl BrokerHandles {
+    /// A client with connections of its own, for requests that this broker sends to others as itself. `client_id` names
+    /// its purpose in their logs.
+    pub fn client(&self, client_id: &str) -> KafkaClient {
+        let config = self.config.load();
+        let listener = config.inter_broker_listener();
+        let routes = ImageRoutes { node: self.node, metadata: self.metadata.clone(), listener };
+        let client = KafkaClient::routed_by(routes, self.connector.clone(), client_id);
+        client.with_request_timeout(millis(config.broker().request_timeout_ms))
+    }
 }

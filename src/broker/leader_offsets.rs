@@ -15,12 +15,12 @@ use kafka_protocol::messages::{BrokerId as WireBrokerId, ListOffsetsRequest, Lis
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-use crate::endpoints::endpoint;
+use crate::image_routes::address_of;
 use crate::offset_lookups::special;
 use crate::translate::topic_name;
 use ottla_base::ids::{Offset, PartitionIndex, TopicIdPartition, TopicName};
+use ottla_client::{BrokerAddress, Connector, Destination, KafkaClient};
 use ottla_metadata::ClusterImage;
-use ottla_peer::{Address, Connector, Peer};
 
 /// The first flexible version; every broker that can be in a cluster serves it.
 const VERSION: i16 = 6;
@@ -44,11 +44,11 @@ pub struct LeaderOffsets {
 #[derive(Default)]
 struct KnownOffsets {
     high_watermarks: BTreeMap<TopicIdPartition, (Offset, Instant)>,
-    leaders: BTreeMap<Address, Leader>,
+    leaders: BTreeMap<BrokerAddress, Leader>,
 }
 
 struct Leader {
-    peer: Peer,
+    client: KafkaClient,
     is_answering: bool,
 }
 
@@ -77,16 +77,16 @@ impl LeaderOffsets {
             let asks = by_leader(image, listener, wanted.iter().filter(|id| !state.is_fresh(**id, now)));
             state.begin(connector, asks)
         };
-        let answers = asks.into_iter().map(|(peer, asked)| {
+        let answers = asks.into_iter().map(|(address, client, asked)| {
             let state = Arc::clone(&self.state);
             env.spawn(async move {
-                let answer = peer.call(VERSION, &request(&asked), RESPONSE_TIMEOUT).await;
+                let answer = client.send(Destination::Any, VERSION, &request(&asked)).await;
                 let mut state = state.lock();
                 match answer {
                     Ok(answer) => state.learn(&answer, &asked, now),
                     Err(why) => tracing::debug!(%why, "cannot request high watermarks from a leader"),
                 }
-                if let Some(leader) = state.leaders.get_mut(peer.address()) {
+                if let Some(leader) = state.leaders.get_mut(&address) {
                     leader.is_answering = false;
                 }
             })
@@ -105,15 +105,18 @@ impl KnownOffsets {
     fn begin(
         &mut self,
         connector: &Connector,
-        mut asks: BTreeMap<Address, RequestedPartitions>,
-    ) -> Vec<(Peer, RequestedPartitions)> {
+        mut asks: BTreeMap<BrokerAddress, RequestedPartitions>,
+    ) -> Vec<(BrokerAddress, KafkaClient, RequestedPartitions)> {
         self.leaders.retain(|address, leader| leader.is_answering || asks.contains_key(address));
         asks.retain(|address, _| self.leaders.get(address).is_none_or(|leader| !leader.is_answering));
         let begun = asks.into_iter().map(|(address, asked)| {
-            let new = || Leader { peer: connector.peer(address.clone(), "ottla-lag"), is_answering: true };
+            let new = || {
+                let client = KafkaClient::routed_by(address.clone(), connector.clone(), "ottla-lag");
+                Leader { client: client.with_request_timeout(RESPONSE_TIMEOUT), is_answering: true }
+            };
             let leader = self.leaders.entry(address.clone()).or_insert_with(new);
             leader.is_answering = true;
-            (leader.peer.clone(), asked)
+            (address, leader.client.clone(), asked)
         });
         begun.collect()
     }
@@ -135,13 +138,12 @@ fn by_leader<'a>(
     image: &ClusterImage,
     listener: &str,
     wanted: impl Iterator<Item = &'a TopicIdPartition>,
-) -> BTreeMap<Address, RequestedPartitions> {
-    let mut asks: BTreeMap<Address, RequestedPartitions> = BTreeMap::new();
+) -> BTreeMap<BrokerAddress, RequestedPartitions> {
+    let mut asks: BTreeMap<BrokerAddress, RequestedPartitions> = BTreeMap::new();
     for id in wanted.take(PARTITIONS_MAX) {
         let Some(topic) = image.topics.by_id(id.topic) else { continue };
-        let leader = topic.partition(id.partition).and_then(|partition| image.brokers.by_id(partition.leader?));
-        let Some(found) = leader.and_then(|leader| endpoint(leader, listener)) else { continue };
-        let address = Address { host: found.host.clone(), port: found.port };
+        let leader = topic.partition(id.partition).and_then(|partition| partition.leader);
+        let Some(address) = leader.and_then(|leader| address_of(image, listener, leader)) else { continue };
         asks.entry(address).or_default().insert((Arc::clone(&topic.name), id.partition), *id);
     }
     asks

@@ -7,6 +7,7 @@ pub mod acl_authorizer;
 pub mod admin_log;
 pub mod audit_limit;
 pub mod authorizer;
+#[doc(hidden)]
 pub mod broker_peers;
 pub mod config_operation;
 pub mod deadlines;
@@ -14,6 +15,7 @@ pub mod endpoints;
 pub mod fetch_session;
 mod forwarding;
 mod handles;
+pub mod image_routes;
 pub mod internal_topics;
 pub mod journal;
 pub mod leader_offsets;

@@ -16,29 +16,29 @@ use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use bytes::Bytes;
-use kafka_protocol::messages::ProduceRequest;
-use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
 
 use super::hosted::{DeadLetterCounts, HostedSharePartition};
-use crate::broker_peers::BrokerPeers;
 use crate::handles::BrokerHandles;
 use crate::internal_topics::TopicCreator;
-use crate::translate::topic_name;
 use ottla_base::env::Env;
 use ottla_base::error::ErrorCode;
 use ottla_base::ids::{Offset, PartitionIndex};
+use ottla_client::{ClientError, Destination, KafkaClient, RetryPolicy, produce_request, produced_offset};
 use ottla_config::Config;
 use ottla_metadata::{Metadata, MutationQuota, NewTopic, ResourceKind};
 use ottla_partitions::share::{DeadLetters, GiveUpReason};
 use ottla_partitions::{Isolation, ReadRequest};
-use ottla_peer::Connector;
 use ottla_records::{BatchBuilder, BatchHeader, Header, RecordChoice};
 
 /// The last version that names topics.
 const PRODUCE_VERSION: i16 = 12;
-const ATTEMPTS: u32 = 5;
-const PAUSE_MIN: Duration = Duration::from_secs(1);
-const PAUSE_MAX: Duration = Duration::from_secs(30);
+const RETRIES: RetryPolicy = RetryPolicy {
+    is_retriable,
+    backoff_min: Duration::from_secs(1),
+    backoff_max: Duration::from_secs(30),
+    attempts_max: 5,
+    timeout: Duration::MAX,
+};
 const TIMEOUT: Duration = Duration::from_secs(30);
 /// Letters are sent together up to about this size.
 const BATCH_BYTES: usize = 512 << 10;
@@ -56,9 +56,8 @@ pub(super) struct DeadLetterWriter {
     config: Arc<ArcSwap<Config>>,
     metadata: Metadata,
     topics: Arc<TopicCreator>,
-    connector: Connector,
-    /// Connections to the leaders of dead-letter topics.
-    leaders: BrokerPeers,
+    /// Sends to the leaders of dead-letter topics, also if that is this broker.
+    client: KafkaClient,
 }
 
 /// A topic that takes dead letters.
@@ -85,8 +84,7 @@ impl DeadLetterWriter {
             config: handles.config.clone(),
             metadata: handles.metadata.clone(),
             topics: Arc::clone(topics),
-            connector: handles.connector.clone(),
-            leaders: BrokerPeers::new("ottla-dead-letters"),
+            client: handles.client("ottla-dead-letters").with_retries(RETRIES).with_request_timeout(TIMEOUT),
         }
     }
 
@@ -200,52 +198,31 @@ impl DeadLetterWriter {
         counts: &DeadLetterCounts,
     ) -> Result<(), String> {
         let records = batch.count() as u64;
-        let data = PartitionProduceData::default().with_index(partition).with_records(Some(batch.build()));
-        let data = TopicProduceData::default().with_name(topic_name(topic)).with_partition_data(vec![data]);
-        let request = ProduceRequest::default()
-            .with_transactional_id(None)
-            .with_acks(-1)
-            .with_timeout_ms(TIMEOUT.as_millis() as i32)
-            .with_topic_data(vec![data]);
-        let (mut pause, mut failed) = (PAUSE_MIN, String::new());
-        for attempt in 0..ATTEMPTS {
-            if attempt > 0 {
-                self.env.sleep(pause).await;
-                pause = (pause * 2).min(PAUSE_MAX);
+        let request = produce_request(topic, partition, batch.build(), TIMEOUT);
+        let attempt = || async {
+            let read = |response| produced_offset(&response, topic, partition);
+            let stored =
+                self.client.attempt(Destination::Leader(topic, partition), PRODUCE_VERSION, &request, read).await;
+            // Without a leader, no request was sent.
+            if !matches!(stored, Err(ClientError::Unavailable { .. })) {
+                counts.requests.fetch_add(1, Ordering::Relaxed);
+                counts.failed_requests.fetch_add(u64::from(stored.is_err()), Ordering::Relaxed);
             }
-            let image = self.metadata.image();
-            let known = image.topics.by_name(topic).and_then(|topic| topic.partition(partition));
-            let listener = self.config.load().inter_broker_listener();
-            let leader = known.and_then(|partition| partition.leader);
-            let leader = leader.and_then(|id| self.leaders.to(&self.connector, &image, &listener, id));
-            let Some(leader) = leader else {
-                failed = format!("partition {partition} has no leader");
-                continue;
-            };
-            counts.requests.fetch_add(1, Ordering::Relaxed);
-            let stored = leader.call(PRODUCE_VERSION, &request, TIMEOUT).await.map(|answer| {
-                let stored = answer.responses.iter().flat_map(|topic| &topic.partition_responses).next();
-                stored.map_or(ErrorCode::UnknownServerError, |stored| ErrorCode::from_code(stored.error_code))
-            });
-            if matches!(stored, Ok(ErrorCode::None)) {
-                counts.records.fetch_add(records, Ordering::Relaxed);
-                return Ok(());
-            }
-            counts.failed_requests.fetch_add(1, Ordering::Relaxed);
-            failed = stored.as_ref().map_or_else(|why| why.to_string(), |code| code.to_string());
-            if stored.is_ok_and(|code| !may_pass(code)) {
-                break;
-            }
-        }
-        Err(failed)
+            stored
+        };
+        self.client.retry(attempt).await.map_err(|error| error.to_string())?;
+        counts.records.fetch_add(records, Ordering::Relaxed);
+        Ok(())
     }
 }
 
 /// True if a leader may store the same batch a little later.
-fn may_pass(code: ErrorCode) -> bool {
+fn is_retriable(code: ErrorCode) -> bool {
     matches!(
         code,
-        ErrorCode::NotLeaderOrFollower
+        ErrorCode::NetworkException
+            | ErrorCode::LeaderNotAvailable
+            | ErrorCode::NotLeaderOrFollower
             | ErrorCode::RequestTimedOut
             | ErrorCode::UnknownTopicOrPartition
             | ErrorCode::NotEnoughReplicas

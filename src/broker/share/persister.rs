@@ -2,7 +2,7 @@
 //! `DefaultStatePersister`).
 //!
 //! Invariants: a request to this broker itself takes no connection. All requests to one broker for the same group go in
-//! one message. A request that fails with a retriable error is repeated, for [`RETRY_TIMEOUT`].
+//! one message. A request that fails with a retriable error is repeated, for 15 seconds.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -13,26 +13,28 @@ use futures_util::future::join_all;
 use kafka_protocol::protocol::Request;
 use uuid::Uuid;
 
-use crate::broker_peers::BrokerPeers;
-use crate::deadlines::millis;
 use crate::handles::BrokerHandles;
+use crate::image_routes::coordinator_of;
 use crate::internal_topics::TopicCreator;
 use ottla_base::env::{BoxFuture, Env};
 use ottla_base::error::ErrorCode;
 use ottla_base::ids::internal_topics::SHARE_GROUP_STATE;
-use ottla_base::ids::{BrokerId, PartitionIndex, TopicIdPartition, coordinator_partition};
+use ottla_base::ids::{BrokerId, PartitionIndex, TopicIdPartition};
+use ottla_client::{ClientError, CoordinatorType, Destination, KafkaClient, RetryPolicy};
 use ottla_config::Config;
 use ottla_coordinator::share::{SharePartitionKey, ShareStateShard};
 use ottla_coordinator::{ShareCoordinator, TypedRequest};
-use ottla_metadata::{ClusterImage, Metadata};
+use ottla_metadata::Metadata;
 use ottla_partitions::Partitions;
-use ottla_peer::Connector;
 
-/// How long a request is tried again. Kafka makes five attempts in about that time.
-const RETRY_TIMEOUT: Duration = Duration::from_secs(15);
-/// The pause before the second attempt; it doubles from one to the next.
-const PAUSE_MIN: Duration = Duration::from_millis(20);
-const PAUSE_MAX: Duration = Duration::from_secs(2);
+/// Kafka makes five attempts in about the same time.
+const RETRIES: RetryPolicy = RetryPolicy {
+    is_retriable,
+    backoff_min: Duration::from_millis(20),
+    backoff_max: Duration::from_secs(2),
+    timeout: Duration::from_secs(15),
+    ..RetryPolicy::DEFAULT
+};
 
 /// Something for each partition of some topics.
 pub type ByTopic<T> = Vec<(Uuid, Vec<(PartitionIndex, T)>)>;
@@ -63,9 +65,8 @@ pub struct SharePersister {
     topics: Arc<TopicCreator>,
     /// The share partitions that this broker coordinates.
     pub coordinator: ShareCoordinator,
-    connector: Connector,
-    /// Connections to the share coordinators of other brokers.
-    peers: BrokerPeers,
+    /// Asks the share coordinators of other brokers.
+    client: KafkaClient,
 }
 
 impl SharePersister {
@@ -79,8 +80,7 @@ impl SharePersister {
             partitions: handles.partitions.clone(),
             topics: Arc::clone(topics),
             coordinator,
-            connector: handles.connector.clone(),
-            peers: BrokerPeers::new("ottla-share"),
+            client: handles.client("ottla-share"),
         }
     }
 
@@ -89,17 +89,15 @@ impl SharePersister {
     pub async fn ask<Q: ShareStateCall>(&self, asked: Vec<Q>) -> Vec<Result<Q::Answer, ErrorCode>> {
         let mut answers: Vec<_> = asked.iter().map(|_| Err(ErrorCode::CoordinatorNotAvailable)).collect();
         let mut left: Vec<usize> = (0..asked.len()).collect();
-        let (began, mut pause) = (self.env.now(), PAUSE_MIN);
+        let mut backoff = RETRIES.begin(&self.env);
         while !left.is_empty() {
             for (place, answer) in self.ask_each_coordinator(&asked, &left).await {
                 answers[place] = answer;
             }
-            left.retain(|place| answers[*place].as_ref().err().is_some_and(|code| may_pass(*code)));
-            if left.is_empty() || self.env.now() - began + pause > RETRY_TIMEOUT {
+            left.retain(|place| answers[*place].as_ref().err().is_some_and(|code| is_retriable(*code)));
+            if left.is_empty() || !backoff.wait().await {
                 break;
             }
-            self.env.sleep(pause).await;
-            pause = (pause * 2).min(PAUSE_MAX);
         }
         answers
     }
@@ -112,7 +110,7 @@ impl SharePersister {
         let image = self.metadata.image();
         let mut by_broker: BTreeMap<BrokerId, Vec<usize>> = BTreeMap::new();
         for place in places {
-            if let Some(broker) = coordinator_of(&image, asked[*place].key()) {
+            if let Some(broker) = coordinator_of(&image, CoordinatorType::Share, &asked[*place].key().to_string()) {
                 by_broker.entry(broker).or_default().push(*place);
             }
         }
@@ -126,7 +124,7 @@ impl SharePersister {
         for (broker, places) in by_broker {
             let mut by_group: BTreeMap<&Arc<str>, Vec<usize>> = BTreeMap::new();
             places.into_iter().for_each(|place| by_group.entry(&asked[place].key().group).or_default().push(place));
-            elsewhere.extend(by_group.into_values().map(|places| self.ask_broker(&image, broker, asked, places)));
+            elsewhere.extend(by_group.into_values().map(|places| self.ask_broker(broker, asked, places)));
         }
         let (mut answers, others) = tokio::join!(join_all(here), join_all(elsewhere));
         answers.extend(others.into_iter().flatten());
@@ -136,15 +134,10 @@ impl SharePersister {
     /// Sends requests of one group to another broker.
     async fn ask_broker<Q: ShareStateCall>(
         &self,
-        image: &ClusterImage,
         broker: BrokerId,
         asked: &[Q],
         places: Vec<usize>,
     ) -> PlacedAnswers<Q> {
-        let listener = self.config.load().inter_broker_listener();
-        let Some(peer) = self.peers.to(&self.connector, image, &listener, broker) else {
-            return Vec::new();
-        };
         let (mut by_id, mut topics) = (BTreeMap::new(), ByTopic::new());
         for place in places {
             let request = &asked[place];
@@ -157,9 +150,9 @@ impl SharePersister {
         }
         let group = by_id.values().next().map_or("", |place| &*asked[*place].key().group);
         let message = Q::message(group, topics);
-        let timeout = millis(self.config.load().broker().request_timeout_ms);
-        let answer = match peer.call(Q::VERSION, &message, timeout).await {
+        let answer = match self.client.send(Destination::Node(broker), Q::VERSION, &message).await {
             Ok(answer) => answer,
+            Err(ClientError::Unavailable { .. }) => return Vec::new(),
             Err(why) => {
                 tracing::debug!(%why, "cannot reach a share coordinator");
                 return by_id.into_values().map(|place| (place, Err(ErrorCode::NetworkException))).collect();
@@ -198,15 +191,8 @@ impl SharePersister {
     }
 }
 
-/// The broker that coordinates a share partition.
-fn coordinator_of(image: &ClusterImage, key: &SharePartitionKey) -> Option<BrokerId> {
-    let topic = image.topics.by_name(SHARE_GROUP_STATE)?;
-    let partitions = i32::try_from(topic.partitions.len()).ok()?;
-    topic.partition(coordinator_partition(&key.to_string(), partitions))?.leader
-}
-
 /// True if the same request may succeed elsewhere, or a little later.
-fn may_pass(code: ErrorCode) -> bool {
+fn is_retriable(code: ErrorCode) -> bool {
     matches!(
         code,
         ErrorCode::CoordinatorLoadInProgress

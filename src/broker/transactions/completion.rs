@@ -15,15 +15,24 @@ use ottla_base::env::BoxFuture;
 use ottla_base::error::ErrorCode;
 use ottla_base::ids::{BrokerId, LeaderEpoch, PartitionIndex};
 use ottla_base::sabotage;
+use ottla_client::RetryPolicy;
 use ottla_coordinator::TransactionMarker;
 use ottla_coordinator::transaction::{
     CompleteTransaction, NextPrepared, PreparedTransaction, TransactionTopic, TransactionalId,
 };
 use ottla_records::EndMarker;
 
-/// Pauses before something is tried again.
-const PAUSE_MIN: Duration = Duration::from_millis(5);
-const PAUSE_MAX: Duration = Duration::from_secs(1);
+/// Markers are sent until every partition has one.
+const MARKER_RETRIES: RetryPolicy = RetryPolicy {
+    is_retriable: |code| !is_settled(code),
+    backoff_min: Duration::from_millis(5),
+    backoff_max: Duration::from_secs(1),
+    timeout: Duration::MAX,
+    ..RetryPolicy::DEFAULT
+};
+
+/// The wait before a request to a shard of this broker is repeated.
+const SHARD_BACKOFF: Duration = Duration::from_millis(50);
 
 /// Transactions that are being completed at a time; more wait in the shard.
 const COMPLETING_MAX: usize = 10_000;
@@ -64,7 +73,7 @@ impl TransactionManager {
                             self.next_prepared(shard, false, Duration::ZERO)
                         }
                         // An answer may be lost, so everything that is not complete is asked for.
-                        Err(_) => self.next_prepared(shard, true, PAUSE_MIN * 10),
+                        Err(_) => self.next_prepared(shard, true, SHARD_BACKOFF),
                     };
                 }
             }
@@ -93,22 +102,21 @@ impl TransactionManager {
             end: EndMarker { committed, coordinator_epoch },
             transaction_version: version,
         };
-        let (mut left, mut pause) = (topics, PAUSE_MIN);
+        let (mut left, mut backoff) = (topics, MARKER_RETRIES.begin(&self.env));
         loop {
             left = self.write_to_leaders(marker, &left).await;
             if left.is_empty() {
                 break;
             }
             tracing::debug!(transactional_id = &*id, ?left, "partitions without a marker, trying again");
-            self.env.sleep(pause).await;
-            pause = (pause * 2).min(PAUSE_MAX);
+            backoff.wait().await;
         }
         loop {
             let complete = CompleteTransaction { id: id.clone(), producer };
             match self.coordinator.send_to_partition(shard, complete).await {
                 // The next leader, or this one after a load, completes it.
                 Ok(()) | Err(ErrorCode::NotCoordinator | ErrorCode::CoordinatorLoadInProgress) => return id,
-                Err(_) => self.env.sleep(PAUSE_MIN * 10).await,
+                Err(_) => self.env.sleep(SHARD_BACKOFF).await,
             }
         }
     }
@@ -133,7 +141,7 @@ impl TransactionManager {
             (topics, codes)
         });
         for (topics, codes) in join_all(written).await {
-            let failed = partitions_of(&topics).zip(codes).filter(|(_, code)| !is_settled(*code));
+            let failed = partitions_of(&topics).zip(codes).filter(|(_, code)| (MARKER_RETRIES.is_retriable)(*code));
             failed.for_each(|((topic, partition), _)| push_partition(&mut left, topic, partition));
         }
         left

@@ -12,6 +12,7 @@ use crate::translate::topic_name;
 use ottla_base::env::BoxFuture;
 use ottla_base::error::ErrorCode;
 use ottla_base::ids::{BrokerId, PartitionIndex, internal_topics};
+use ottla_client::Destination;
 use ottla_coordinator::TransactionMarker;
 use ottla_coordinator::transaction::TransactionTopic;
 use ottla_partitions::Origin;
@@ -32,14 +33,11 @@ impl TransactionManager {
             return self.write_here(marker, topics).await;
         }
         let count = partitions_of(topics).count();
-        let Some(peer) = self.peer(&self.connections.leaders, leader) else {
-            return vec![ErrorCode::BrokerNotAvailable; count];
-        };
-        let answer = match peer.call(VERSION, &request(marker, topics), self.request_timeout()).await {
+        let answer = match self.leaders.send(Destination::Node(leader), VERSION, &request(marker, topics)).await {
             Ok(answer) => answer,
             Err(why) => {
                 tracing::debug!(%why, "cannot send markers of a transaction");
-                return vec![ErrorCode::NetworkException; count];
+                return vec![why.code(); count];
             }
         };
         let topics = answer.markers.into_iter().flat_map(|marker| marker.topics);

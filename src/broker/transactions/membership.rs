@@ -16,9 +16,11 @@ use kafka_protocol::messages::{
 
 use super::{TransactionManager, partitions_of, push_partition};
 use crate::deadlines::millis;
+use crate::image_routes::coordinator_of;
 use crate::translate::{text, topic_name};
 use ottla_base::error::ErrorCode;
-use ottla_base::ids::{BrokerId, ProducerIdentity, coordinator_partition, internal_topics};
+use ottla_base::ids::{BrokerId, ProducerIdentity};
+use ottla_client::{ClientError, CoordinatorType, Destination, RetryPolicy};
 use ottla_coordinator::transaction::{
     AddPartitions, EPOCH_PER_TRANSACTION, TransactionTopic, TransactionalId, VerifyPartitions,
 };
@@ -26,8 +28,8 @@ use ottla_partitions::{Partition, Verified};
 
 /// The version between brokers: errors may say that the transaction can be aborted.
 const VERSION: i16 = 5;
-/// The first pause before a busy coordinator is asked again.
-const PAUSE_MIN: Duration = Duration::from_millis(1);
+/// The first backoff before a busy coordinator is asked again.
+const BACKOFF_MIN: Duration = Duration::from_millis(1);
 
 /// A question about partitions of one transaction.
 #[derive(Clone, Debug)]
@@ -108,25 +110,28 @@ impl TransactionManager {
 
     /// Asks the coordinator of a transaction, wherever it is. One code for each partition, in order.
     async fn ask_coordinator(&self, question: MembershipQuestion) -> Vec<ErrorCode> {
-        let (timeout, pause_max) = {
+        let retries = {
             let config = self.config.load();
-            let timeout = millis(config.broker().add_partitions_to_txn_retry_backoff_max_ms);
-            (timeout, millis(config.broker().add_partitions_to_txn_retry_backoff_ms))
+            RetryPolicy {
+                is_retriable: |code| code == ErrorCode::ConcurrentTransactions,
+                backoff_min: BACKOFF_MIN,
+                backoff_max: millis(config.broker().add_partitions_to_txn_retry_backoff_ms),
+                timeout: millis(config.broker().add_partitions_to_txn_retry_backoff_max_ms),
+                ..RetryPolicy::DEFAULT
+            }
         };
-        let (began, mut pause) = (self.env.now(), PAUSE_MIN.min(pause_max));
+        let mut backoff = retries.begin(&self.env);
         loop {
-            let codes = match self.coordinator_of(&question.id) {
+            let coordinator = coordinator_of(&self.metadata.image(), CoordinatorType::Transaction, &question.id);
+            let codes = match coordinator {
                 Some(broker) if broker == self.node => return self.answer(question).await,
                 Some(broker) => self.ask_broker(broker, &question).await,
                 None => Err(ErrorCode::CoordinatorNotAvailable),
             };
             let codes = codes.unwrap_or_else(|code| vec![code; partitions_of(&question.topics).count()]);
-            let is_busy = codes.first() == Some(&ErrorCode::ConcurrentTransactions);
-            if !is_busy || self.env.now() - began + pause > timeout {
+            if !codes.first().is_some_and(|code| (retries.is_retriable)(*code)) || !backoff.wait().await {
                 return codes;
             }
-            self.env.sleep(pause).await;
-            pause = (pause * 2).min(pause_max);
         }
     }
 
@@ -146,16 +151,7 @@ impl TransactionManager {
         }
     }
 
-    /// The leader of the partition that owns a transactional id.
-    fn coordinator_of(&self, id: &str) -> Option<BrokerId> {
-        let image = self.metadata.image();
-        let topic = image.topics.by_name(internal_topics::TRANSACTION_STATE)?;
-        let partition = coordinator_partition(id, i32::try_from(topic.partitions.len()).ok()?);
-        topic.partition(partition)?.leader
-    }
-
     async fn ask_broker(&self, broker: BrokerId, question: &MembershipQuestion) -> Result<Vec<ErrorCode>, ErrorCode> {
-        let peer = self.peer(&self.connections.coordinators, broker).ok_or(ErrorCode::CoordinatorNotAvailable)?;
         let topic = |topic: &TransactionTopic| {
             let name = topic_name(&topic.topic);
             AddPartitionsToTxnTopic::default().with_name(name).with_partitions(topic.partitions.clone())
@@ -167,10 +163,13 @@ impl TransactionManager {
             .with_verify_only(!question.adds)
             .with_topics(question.topics.iter().map(topic).collect());
         let request = AddPartitionsToTxnRequest::default().with_transactions(vec![transaction]);
-        let answer = peer.call(VERSION, &request, self.request_timeout()).await;
+        let answer = self.coordinators.send(Destination::Node(broker), VERSION, &request).await;
         let answer = answer.map_err(|why| {
             tracing::debug!(%why, "cannot ask the coordinator of a transaction");
-            ErrorCode::NetworkException
+            match why {
+                ClientError::Unavailable { .. } => ErrorCode::CoordinatorNotAvailable,
+                _ => ErrorCode::NetworkException,
+            }
         })?;
         codes(answer, partitions_of(&question.topics).count())
     }

@@ -16,26 +16,25 @@ mod membership;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
-use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use parking_lot::Mutex;
 use tokio::task::AbortHandle;
 
 pub use self::membership::{MembershipQuestion, TransactionClient};
-use crate::deadlines::millis;
-use crate::endpoints::endpoint;
 use crate::handles::BrokerHandles;
 use crate::producer_ids::ProducerIds;
 use ottla_base::env::Env;
 use ottla_base::error::ErrorCode;
 use ottla_base::ids::{BrokerId, PartitionIndex, ProducerId, ProducerIdentity, TopicName};
+use ottla_client::KafkaClient;
 use ottla_config::Config;
 use ottla_coordinator::transaction::{TransactionShard, TransactionTopic};
 use ottla_coordinator::{GroupCoordinator, TransactionCoordinator, TypedRequest};
 use ottla_metadata::Metadata;
 use ottla_partitions::Partitions;
-use ottla_peer::{Address, Connector, Peer};
+
+const CLIENT_ID: &str = "ottla-transactions";
 
 /// Coordinates transactions, verifies transactional writes, and writes markers.
 pub struct TransactionManager {
@@ -48,20 +47,14 @@ pub struct TransactionManager {
     /// The transactional ids that this broker coordinates.
     pub coordinator: TransactionCoordinator,
     producer_ids: ProducerIds,
-    connector: Connector,
-    /// Connections to other brokers: as coordinators, and as leaders of partitions.
-    connections: TransactionConnections,
+    /// Asks the coordinators on other brokers.
+    coordinators: KafkaClient,
+    /// Sends markers to other brokers. It has connections of its own, because a marker may wait long for its commit.
+    leaders: KafkaClient,
     /// Partitions that a coordinator did not confirm, for metrics.
     pub failed_verifications: AtomicU64,
     /// The tasks that complete transactions, by partition of `__transaction_state`.
     completing: Mutex<BTreeMap<PartitionIndex, AbortHandle>>,
-}
-
-/// One connection per broker and purpose: a marker may wait long for its commit.
-#[derive(Default)]
-pub struct TransactionConnections {
-    coordinators: Mutex<BTreeMap<BrokerId, Peer>>,
-    leaders: Mutex<BTreeMap<BrokerId, Peer>>,
 }
 
 impl TransactionManager {
@@ -76,8 +69,8 @@ impl TransactionManager {
             groups: handles.groups.clone(),
             coordinator,
             producer_ids: ProducerIds::default(),
-            connector: handles.connector.clone(),
-            connections: TransactionConnections::default(),
+            coordinators: handles.client(CLIENT_ID),
+            leaders: handles.client(CLIENT_ID),
             failed_verifications: AtomicU64::new(0),
             completing: Mutex::default(),
         }
@@ -104,27 +97,6 @@ impl TransactionManager {
         let id = self.next_producer_id().await?;
         let producer = self.coordinator.send(transactional_id, request(Some(id))).await?;
         producer.ok_or(ErrorCode::UnknownServerError)
-    }
-
-    /// How long a request to another broker may take.
-    fn request_timeout(&self) -> Duration {
-        millis(self.config.load().broker().request_timeout_ms)
-    }
-
-    /// The connection to a broker; `None` if it has no address for other brokers.
-    fn peer(&self, peers: &Mutex<BTreeMap<BrokerId, Peer>>, broker: BrokerId) -> Option<Peer> {
-        let image = self.metadata.image();
-        let found = endpoint(image.brokers.by_id(broker)?, &self.config.load().inter_broker_listener())?;
-        let mut peers = peers.lock();
-        if let Some(peer) = peers.get(&broker)
-            && (peer.address().host == found.host && peer.address().port == found.port)
-        {
-            return Some(peer.clone());
-        }
-        let address = Address { host: found.host.clone(), port: found.port };
-        let peer = self.connector.peer(address, "ottla-transactions");
-        peers.insert(broker, peer.clone());
-        Some(peer)
     }
 }
 
