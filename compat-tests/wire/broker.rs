@@ -65,12 +65,18 @@ impl Broker {
     /// A broker with settings of its own. One test must not start two: they could wait for a third that wants to be
     /// alone.
     pub fn with(settings: &[(&str, &str)]) -> Broker {
-        Broker::launch(settings, Company::Others { _guard: COMPANY.read() })
+        Broker::launch(settings, None, Company::Others { _guard: COMPANY.read() })
+    }
+
+    /// One more broker of this one's cluster.
+    pub fn another(&self, settings: &[(&str, &str)]) -> Broker {
+        let cluster_id = self.services().metadata.image().cluster_id.to_string();
+        Broker::launch(settings, Some(cluster_id), Company::Others { _guard: COMPANY.read_recursive() })
     }
 
     /// A broker that runs while no other does.
     pub fn alone(settings: &[(&str, &str)]) -> Broker {
-        Broker::launch(settings, Company::Nobody { _guard: COMPANY.write() })
+        Broker::launch(settings, None, Company::Nobody { _guard: COMPANY.write() })
     }
 
     /// A broker over directories that belong to the test, separated by commas.
@@ -90,11 +96,11 @@ impl Broker {
         )
     }
 
-    fn launch(settings: &[(&str, &str)], company: Company) -> Broker {
+    fn launch(settings: &[(&str, &str)], cluster_id: Option<String>, company: Company) -> Broker {
         let directory = tempfile::tempdir().expect("a directory for the data");
         let path = directory.path().to_str().expect("a path in UTF-8");
         let settings: Vec<_> = settings.iter().copied().chain([("log.dirs", path)]).collect();
-        let start = start_of(&settings);
+        let start = Start { cluster_id, ..start_of(&settings) };
         Broker::run(Some(directory), company, Server::start(Env::real(), start))
     }
 
@@ -121,21 +127,35 @@ impl Broker {
 
     /// A new connection to the listener of its controller.
     pub fn controller_client(&self) -> Client {
-        let server = self.server.as_ref().expect("it runs until it is dropped");
-        let mut addresses = server.addresses().iter();
+        let mut addresses = self.server().addresses().iter();
         let (_, address) = addresses.find(|(name, _)| name == "CONTROLLER").expect("a listener of controllers");
         Client::connect(*address)
     }
 
     /// Where it serves metrics and its health; only with `ottla.metrics.listener`.
     pub fn metrics_address(&self) -> SocketAddr {
-        let server = self.server.as_ref().expect("it runs until it is dropped");
-        server.metrics_address().expect("a listener for metrics")
+        self.server().metrics_address().expect("a listener for metrics")
     }
 
     /// What its handlers see: for what no answer tells.
     pub fn services(&self) -> &Arc<Services> {
-        self.server.as_ref().expect("it runs until it is dropped").services()
+        self.server().services()
+    }
+
+    /// The broker as the library has it.
+    pub fn server(&self) -> &Server {
+        self.server.as_ref().expect("it runs until it is dropped")
+    }
+
+    /// Runs a future to its end, beside the tasks of this broker.
+    pub fn block_on<T>(&self, work: impl Future<Output = T>) -> T {
+        self.runtime.block_on(work)
+    }
+
+    /// A function that stops the broker, for another thread.
+    pub fn stopper(&mut self) -> impl FnOnce() + Send {
+        let (runtime, server) = (&self.runtime, self.server.take().expect("it runs"));
+        move || runtime.block_on(server.stop())
     }
 
     /// Its `node.id`.

@@ -12,6 +12,7 @@
 //! * `large_batches`: those that decode to more than the broker ever holds;
 //! * `settings`: what changes while the broker runs;
 //! * `quotas`: clients that are told to wait;
+//! * `in_process`: the client inside a broker, and envelopes between brokers;
 //! * `metrics`: the port that operators and their probes ask;
 //! * `limits`, `absurd`, `hostile`, `hostile_batches`: clients that take too much, ask for too much, and lie;
 //! * `operator`, in the folder beside this one: the built program and its commands.
@@ -32,6 +33,7 @@ mod disks;
 mod fetch_rules;
 mod hostile;
 mod hostile_batches;
+mod in_process;
 mod large_batches;
 mod limits;
 mod members;

@@ -402,7 +402,8 @@ fn await_acls(admin: &mut Client, count: usize) {
     while admin.call(2, &all).resources.iter().map(|resource| resource.acls.len()).sum::<usize>() != count {}
 }
 
-fn log_in(mut client: Client, user: &str) -> Client {
+/// Logs in by PLAIN, with the password `p`.
+pub fn log_in(mut client: Client, user: &str) -> Client {
     let handshake = SaslHandshakeRequest::default().with_mechanism(text("PLAIN"));
     assert_eq!(client.call(1, &handshake).error_code, 0);
     let token = format!("\0{user}\0p").into_bytes();

@@ -7,15 +7,19 @@ pub(crate) mod codec;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use kafka_protocol::messages::EnvelopeRequest;
+use tokio::time::Instant;
 
 pub use self::codec::DispatchOutcome;
-use crate::authentication;
 use crate::context::{Connection, Context, Services};
 use crate::forward::{self, Forwarded};
 use crate::handlers::api_versions;
+use crate::reply::Reply;
 use crate::sasl_session::Admission;
 use crate::table::{Admitted, Api, Route, admit};
 use crate::throttling::{RequestTime, timed};
+use crate::{authentication, broker_envelope};
+use ottla_base::error::{ApiError, ErrorCode};
 use ottla_broker::quotas::Resource;
 use ottla_wire::PRIVATE_API;
 use ottla_wire::header;
@@ -38,13 +42,51 @@ pub async fn dispatch(services: Arc<Services>, connection: Arc<Connection>, fram
     if connection.controller && header::api_key(&frame) == Some(PRIVATE_API) {
         return DispatchOutcome::Later(Box::pin(quorum_message(services, connection, frame)));
     }
-    let admitted = match admit(&frame, connection.controller) {
+    let is_envelope = broker_envelope::is_envelope(&services, &connection, &frame);
+    // The row of Envelope is among those of the controller's listeners.
+    let admitted = match admit(&frame, connection.controller || is_envelope) {
         Ok(admitted) => admitted,
         Err(refusal) => {
             tracing::info!(connection = connection.id, peer = %connection.peer, "connection closed: {refusal}");
             return DispatchOutcome::Close;
         }
     };
+    match admitted {
+        Admitted::Call { api, request, body } if is_envelope => {
+            services.api_stats.requested(api.key);
+            Box::pin(dispatch_envelope(Context::new(services, connection, request, frame.len(), received), body)).await
+        }
+        admitted => dispatch_admitted(services, connection, frame, admitted, received).await,
+    }
+}
+
+/// Handles the request in an envelope from another broker, for the client that the envelope names. The envelope itself
+/// is charged to no quota, so its connection is never throttled.
+async fn dispatch_envelope(ctx: Context, body: Bytes) -> DispatchOutcome {
+    let Some(envelope) = codec::decode::<EnvelopeRequest>(&ctx, body) else { return DispatchOutcome::Close };
+    let opened = broker_envelope::open(&ctx, &envelope).and_then(|client| {
+        let admitted = admit(&envelope.request_data, false);
+        Ok((client, admitted.map_err(|why| ApiError::new(ErrorCode::InvalidRequest, why))?))
+    });
+    let reply = match opened {
+        Err(error) => Reply::Now(broker_envelope::refuse(&ctx, &error)),
+        Ok((client, admitted)) => {
+            let services = Arc::clone(&ctx.services);
+            let outcome = dispatch_admitted(services, client, envelope.request_data, admitted, ctx.received).await;
+            Reply::Later(Box::pin(async move { broker_envelope::seal(outcome.response().await) }))
+        }
+    };
+    codec::finish(ctx, reply)
+}
+
+/// Handles a request whose header, version and body are valid.
+async fn dispatch_admitted(
+    services: Arc<Services>,
+    connection: Arc<Connection>,
+    frame: Bytes,
+    admitted: Admitted,
+    received: Instant,
+) -> DispatchOutcome {
     let request_bytes = frame.len();
     match admitted {
         Admitted::Call { api, request, body } => {

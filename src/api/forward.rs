@@ -62,10 +62,7 @@ pub async fn may_retry(ctx: &Context) -> bool {
 /// Sends the request in `frame` to the active controller, until one takes it or its deadline has passed.
 pub async fn forward(ctx: &Context, frame: Bytes) -> Forwarded {
     let (services, deadline) = (&ctx.services, deadline(ctx));
-    let request = EnvelopeRequest::default()
-        .with_request_data(frame)
-        .with_request_principal(Some(ctx.principal.encode()))
-        .with_client_host_address(host_address(ctx.connection.peer.ip()));
+    let request = envelope(frame, &ctx.principal, ctx.connection.peer.ip());
     loop {
         let left = deadline.saturating_duration_since(services.env.now());
         if left.is_zero() || services.metadata.is_active() {
@@ -146,18 +143,32 @@ fn open(ctx: &Context, answer: EnvelopeResponse) -> EnvelopeContent {
 /// The connection of the client whose request is in an envelope that came `through` a broker's connection; `None` if
 /// its principal or address is malformed.
 pub fn client_connection(id: u64, through: &Connection, request: &EnvelopeRequest) -> Option<Arc<Connection>> {
+    let mut connection = enveloped_client(through, request)?;
+    (connection.id, connection.controller, connection.forwarded) = (id, true, true);
+    Some(Arc::new(connection))
+}
+
+/// The client that an envelope names, as if it were connected to the listener of `through`.
+pub(crate) fn enveloped_client(through: &Connection, request: &EnvelopeRequest) -> Option<Connection> {
     let address = match request.client_host_address.len() {
         4 => IpAddr::from(<[u8; 4]>::try_from(&request.client_host_address[..]).ok()?),
         16 => IpAddr::from(<[u8; 16]>::try_from(&request.client_host_address[..]).ok()?),
         _ => return None,
     };
     let peer = SocketAddr::new(address, through.peer.port());
-    let mut connection = Connection::new(id, Arc::clone(&through.listener), true, peer);
-    connection.forwarded = true;
+    let connection = Connection::new(through.id, Arc::clone(&through.listener), false, peer);
     if let Some(principal) = &request.request_principal {
         connection.authenticated(Principal::decode(principal)?);
     }
-    Some(Arc::new(connection))
+    Some(connection)
+}
+
+/// The envelope of a client's request; `frame` is its header and body.
+pub(crate) fn envelope(frame: Bytes, principal: &Principal, address: IpAddr) -> EnvelopeRequest {
+    EnvelopeRequest::default()
+        .with_request_data(frame)
+        .with_request_principal(Some(principal.encode()))
+        .with_client_host_address(host_address(address))
 }
 
 fn host_address(address: IpAddr) -> Bytes {

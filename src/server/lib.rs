@@ -38,6 +38,8 @@ pub use disks::SimulatedDisks;
 use ottla_api::{ServiceParts, Services, supported_features};
 use ottla_base::env::Env;
 use ottla_base::ids::{BrokerId, ClusterId, KafkaUuid, internal_topics};
+use ottla_broker::principal::Principal;
+use ottla_client::KafkaClient;
 use ottla_config::{BrokerSettings, Config, Loaded};
 use ottla_coordinator::{CoordinatorOptions, GroupCoordinator, ShareCoordinator, TransactionCoordinator};
 use ottla_http::{Collector, Health, broker_state};
@@ -191,6 +193,12 @@ impl Server {
     /// Where metrics are served.
     pub fn metrics_address(&self) -> Option<SocketAddr> {
         self.metrics_address
+    }
+
+    /// A client inside this process with the rights and quotas of `principal` at `address`, on every broker of the
+    /// cluster. The caller has authenticated it. `None` on a node that is no broker.
+    pub fn client(&self, principal: Principal, address: SocketAddr, client_id: &str) -> Option<KafkaClient> {
+        self.lifecycle.is_some().then(|| ottla_api::in_process_client(&self.services, principal, address, client_id))
     }
 
     /// What handlers see; for tests that look inside.

@@ -36,7 +36,10 @@ fuzz_target!(|data: &[u8]| {
         }
         6 => {
             if let Some(epochs) = Epochs::decode(bytes) {
-                assert_eq!(Epochs::decode(&epochs.encode()).map(|again| again.entries() == epochs.entries()), Some(true));
+                assert_eq!(
+                    Epochs::decode(&epochs.encode()).map(|again| again.entries() == epochs.entries()),
+                    Some(true)
+                );
             }
         }
         _ => {

@@ -13,9 +13,10 @@
 //! client metrics is configured; here the broker itself takes them.
 
 use kafka_protocol::messages::api_versions_response::{ApiVersion, FinalizedFeatureKey, SupportedFeatureKey};
-use kafka_protocol::messages::{ApiVersionsRequest, ApiVersionsResponse};
-use kafka_protocol::protocol::StrBytes;
+use kafka_protocol::messages::{ApiVersionsRequest, ApiVersionsResponse, EnvelopeRequest};
+use kafka_protocol::protocol::{Request, StrBytes};
 
+use crate::broker_envelope;
 use crate::context::{ClientSoftware, Context};
 use crate::dispatch::codec::{DispatchOutcome, encode};
 use crate::features::{SupportedFeature, supported_features};
@@ -44,7 +45,11 @@ pub async fn handle(ctx: &Context, request: ApiVersionsRequest) -> Reply<ApiVers
     let image = ctx.services.metadata.image();
     let unstable = ctx.services.config.load().broker().unstable_api_versions_enable;
     let subscribed = image.settings.names(ResourceKind::ClientMetrics).next().is_some();
-    let apis = table::advertised(ctx.connection.controller, subscribed).map(|api| range(api, unstable)).collect();
+    let mut apis: Vec<_> = table::advertised(ctx.connection.controller, subscribed).collect();
+    if broker_envelope::is_served(&ctx.services, &ctx.connection, &ctx.request.client_id) {
+        apis.extend(table::find(EnvelopeRequest::KEY));
+    }
+    let apis = apis.into_iter().map(|api| range(api, unstable)).collect();
     Reply::Now(response(version, apis, &feature_levels(&image)))
 }
 

@@ -3,6 +3,8 @@
 //! The inner request is dispatched like any other, for the client that sent it to the broker. An API that controllers
 //! do not decide is refused, and so is an envelope in an envelope. A node that is not the active controller answers
 //! `NOT_CONTROLLER` at once, and the broker looks for the new one.
+//!
+//! Envelopes from one broker to another do not come here: `broker_envelope` has their rules.
 
 use std::sync::Arc;
 
