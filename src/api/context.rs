@@ -26,7 +26,7 @@ use ottla_broker::fetch_session::FetchSessions;
 use ottla_broker::internal_topics::TopicCreator;
 use ottla_broker::leader_offsets::LeaderOffsets;
 use ottla_broker::loggers::Loggers;
-use ottla_broker::logins::Logins;
+use ottla_broker::logins::LoginState;
 use ottla_broker::principal::Principal;
 use ottla_broker::quotas::Quotas;
 use ottla_broker::share::{ShareConnection, ShareGroups, ShareOffsets, SharePersister};
@@ -54,7 +54,7 @@ pub struct Services {
     /// Opens connections to other brokers.
     pub connector: Connector,
 
-    pub logins: Logins,
+    pub logins: LoginState,
     /// Set once, when the broker starts; without one everything is allowed.
     pub authorizer: OnceLock<Arc<dyn Authorizer>>,
     pub quotas: Arc<Quotas>,
@@ -102,7 +102,7 @@ impl Services {
         let leader_offsets = Arc::default();
         let sessions_max = settings.broker().max_incremental_fetch_session_cache_slots;
         Services {
-            logins: Logins::new(&handles.env, security, settings.broker()),
+            logins: LoginState::new(&handles.env, security, settings.broker()),
             authorizer,
             quotas: Quotas::new(&handles.env, settings.broker()),
             fetch_sessions: FetchSessions::new(usize::try_from(sessions_max).unwrap_or(0)),

@@ -15,7 +15,7 @@ use ottla_security::listeners::SecuritySettings;
 const REFUSED_NODES_PERIOD: Duration = Duration::from_secs(60);
 
 /// The state that all authentications on a broker share.
-pub struct Logins {
+pub struct LoginState {
     /// The security settings of the listeners, and of connections to other nodes.
     pub settings: SecuritySettings,
     /// The key from which SCRAM derives salts for unknown users, so that a client cannot tell which users exist.
@@ -26,12 +26,12 @@ pub struct Logins {
     pub refused_nodes: AuditLimit,
 }
 
-impl Logins {
+impl LoginState {
     /// The state of a broker that has just started.
-    pub fn new(env: &Env, settings: SecuritySettings, broker: &BrokerSettings) -> Logins {
+    pub fn new(env: &Env, settings: SecuritySettings, broker: &BrokerSettings) -> LoginState {
         let fake_salt_key = fake_salt_key(env);
         let token_key = broker.delegation_token_secret_key.as_ref().map(|key| key.reveal());
-        Logins {
+        LoginState {
             token_passwords: TokenPasswords::new(token_key, fake_salt_key.clone()),
             failures: FailedLogins::new(settings.listeners.keys()),
             refused_nodes: AuditLimit::one_in(REFUSED_NODES_PERIOD),
@@ -63,7 +63,7 @@ impl FailedLogins {
     }
 }
 
-/// Draws a random key for [`Logins::fake_salt_key`].
+/// Draws a random key for [`LoginState::fake_salt_key`].
 pub fn fake_salt_key(env: &Env) -> Secret {
     Secret((0..4).flat_map(|_| env.random_u64().to_be_bytes()).collect())
 }

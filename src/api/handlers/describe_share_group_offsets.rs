@@ -19,7 +19,7 @@ use crate::reply::Reply;
 use crate::translate::topic_name;
 use ottla_base::error::ErrorCode;
 use ottla_base::ids::{PartitionIndex, TopicId, TopicIdPartition, TopicName};
-use ottla_broker::share::ShareProgress;
+use ottla_broker::share::SharePartitionProgress;
 use ottla_coordinator::group::{GroupId, ListSharedPartitions};
 use ottla_wire::bridge;
 
@@ -78,7 +78,7 @@ async fn described(
     let mut progress = services.share_offsets.progress(&id, &ids).await.into_iter();
     let shown = topics.into_iter().map(|(name, topic, indexes)| {
         let partitions = indexes.into_iter().map(|index| {
-            let unknown = ShareProgress { start: -1, leader_epoch: 0, lag: -1 };
+            let unknown = SharePartitionProgress { start: -1, leader_epoch: 0, lag: -1 };
             let found = if topic.is_zero() { None } else { progress.next() };
             partition(version, index, found.unwrap_or(unknown))
         });
@@ -93,7 +93,7 @@ async fn described(
 fn partition(
     version: i16,
     index: PartitionIndex,
-    progress: ShareProgress,
+    progress: SharePartitionProgress,
 ) -> DescribeShareGroupOffsetsResponsePartition {
     let mut answer = DescribeShareGroupOffsetsResponsePartition::default()
         .with_partition_index(index)

@@ -28,6 +28,6 @@ mod sessions;
 pub use fetch::{ShareFetch, ShareTarget, SharedReads};
 pub use groups::{ShareConnection, ShareGroups};
 pub use hosted::HostedSharePartition;
-pub use offsets::{ShareOffsets, ShareProgress};
+pub use offsets::{ShareOffsets, SharePartitionProgress};
 pub use persister::{ByTopic, SharePersister, ShareStateCall};
 pub use sessions::{EPOCH_FINAL, EPOCH_INITIAL, ShareMemberId, ShareSessionRequest};

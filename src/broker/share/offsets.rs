@@ -30,7 +30,7 @@ use ottla_peer::Connector;
 
 /// How far a share group has come in one partition.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct ShareProgress {
+pub struct SharePartitionProgress {
     /// The first record whose delivery is not complete; -1 if nothing is known.
     pub start: Offset,
     pub leader_epoch: LeaderEpoch,
@@ -70,7 +70,7 @@ impl ShareOffsets {
     }
 
     /// How far a share group has come, partition by partition.
-    pub async fn progress(&self, group: &GroupId, ids: &[TopicIdPartition]) -> Vec<ShareProgress> {
+    pub async fn progress(&self, group: &GroupId, ids: &[TopicIdPartition]) -> Vec<SharePartitionProgress> {
         let asked = ids.iter().map(|id| SummarizeShareState { key: SharePartitionKey::new(group, *id) });
         let summaries = self.persister.ask(asked.collect()).await;
         let image = self.metadata.image();
@@ -83,11 +83,11 @@ impl ShareOffsets {
         let end = |id| here(id).or_else(|| self.leader_offsets.high_watermark(id));
         let progress = |(id, summary): (&TopicIdPartition, Result<_, ErrorCode>)| {
             let Ok(ShareStateSummary { leader_epoch, start, complete_count, .. }) = summary else {
-                return ShareProgress { start: -1, leader_epoch: 0, lag: -1 };
+                return SharePartitionProgress { start: -1, leader_epoch: 0, lag: -1 };
             };
             let is_known = start >= 0 && complete_count >= 0;
             let lag = end(*id).filter(|_| is_known).map_or(-1, |end| (end - start - i64::from(complete_count)).max(0));
-            ShareProgress { start, leader_epoch: leader_epoch.max(0), lag }
+            SharePartitionProgress { start, leader_epoch: leader_epoch.max(0), lag }
         };
         ids.iter().zip(summaries).map(progress).collect()
     }
