@@ -120,7 +120,7 @@ fn mended(sent: &[u8]) -> Bytes {
 }
 
 fuzz_mutator!(|data: &mut [u8], size: usize, max_size: usize, seed: u32| {
-    if seed % FRESH_EVERY == 0 {
+    if seed.is_multiple_of(FRESH_EVERY) {
         let batch = fresh(seed);
         if batch.len() < max_size {
             data[0] = seed as u8 | MENDED;

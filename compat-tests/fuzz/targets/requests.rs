@@ -38,7 +38,7 @@ fuzz_target!(|data: &[u8]| {
 });
 
 fuzz_mutator!(|data: &mut [u8], size: usize, max_size: usize, seed: u32| {
-    if seed % FRESH_EVERY == 0 && max_size > 2 {
+    if seed.is_multiple_of(FRESH_EVERY) && max_size > 2 {
         let (row, version) = (seed as u8, (seed >> 8) as u8);
         if let Some((api, number)) = chosen(row, version) {
             let shape = schema::request(api.key, number).expect("every row has shapes");
