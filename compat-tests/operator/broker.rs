@@ -15,8 +15,8 @@ pub const PROGRAM: &str = env!("CARGO_BIN_EXE_ottla");
 pub struct Broker {
     process: Child,
     address: SocketAddr,
-    /// Keeps the other end of the pipe open.
-    _log: std::thread::JoinHandle<()>,
+    /// Reads what it logs after its start, until it ends.
+    log: Option<std::thread::JoinHandle<Vec<String>>>,
 }
 
 impl Broker {
@@ -37,8 +37,16 @@ impl Broker {
 
     /// Starts any program that takes the arguments of ours. If it ends instead of serving, the error is what it said.
     pub fn of(program: &str, directory: &Path, settings: &[&str]) -> Result<Broker, String> {
-        let mut command = Command::new(program);
-        command.env_clear().arg("--override").arg(format!("log.dirs={}", directory.display()));
+        Broker::launch(Command::new(program).env_clear(), directory, settings)
+    }
+
+    /// Starts one with this filter in `OTTLA_LOG`.
+    pub fn logging(directory: &Path, filter: &str) -> Broker {
+        Broker::launch(Command::new(PROGRAM).env_clear().env("OTTLA_LOG", filter), directory, &[]).expect("a start")
+    }
+
+    fn launch(command: &mut Command, directory: &Path, settings: &[&str]) -> Result<Broker, String> {
+        command.arg("--override").arg(format!("log.dirs={}", directory.display()));
         let usual = [
             "listeners=PLAINTEXT://127.0.0.1:0",
             "ottla.metrics.listener=",
@@ -70,10 +78,18 @@ impl Broker {
         }
         let address = address.expect("the broker says where it listens");
         let log = std::thread::spawn(move || {
-            lines.for_each(drop);
+            let lines = lines.map_while(Result::ok).collect();
             drop(errors);
+            lines
         });
-        Ok(Broker { process, address, _log: log })
+        Ok(Broker { process, address, log: Some(log) })
+    }
+
+    /// Stops it, and returns what it has logged since it began to serve.
+    pub fn into_log(mut self) -> Vec<String> {
+        let log = self.log.take().expect("a reader");
+        self.stop();
+        log.join().expect("the log")
     }
 
     pub fn address(&self) -> SocketAddr {

@@ -6,6 +6,7 @@
 //! * `doctor`: probes of a broker;
 //! * `dump`: what is stored, readable;
 //! * `formats`: data directories of earlier releases;
+//! * `logging`: the filter of the log, and Kafka's loggers;
 //! * `moves`: a broker killed while a replica moves between its directories;
 //! * `redrive`: dead letters sent back;
 //! * `restore_topic`: batches that choose their offsets;
@@ -30,6 +31,7 @@ mod doctor;
 mod dump;
 mod formats;
 mod groups;
+mod logging;
 mod moves;
 mod redrive;
 mod restore_topic;

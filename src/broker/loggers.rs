@@ -17,7 +17,7 @@ use ottla_base::error::{ApiError, ErrorCode};
 
 const ROOT: &str = "root";
 
-/// Kafka's name for the part, and the prefix of our modules.
+/// Kafka's name for the part, and the public path of our modules. `cli/logging.rs` finds the crates behind a path.
 const LOGGERS: &[(&str, &str)] = &[
     (ROOT, ""),
     ("kafka", "ottla"),
