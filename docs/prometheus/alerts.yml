@@ -122,12 +122,12 @@ groups:
         annotations:
           description: 'A certificate expires within 14 days. Replace its file; no restart is needed.'
       - alert: OttlaFileDescriptors
-        expr: 'process_open_fds{job=~"ottla.*"} > 50000'
+        expr: 'process_open_fds{job=~"ottla.*"} > 0.7 * process_max_fds{job=~"ottla.*"}'
         for: 10m
         labels:
           severity: warning
         annotations:
-          description: 'Many files and connections are open. Compare with `LimitNOFILE` or `ulimit -Hn`.'
+          description: 'Files and connections use 70 % of the limit of open files. Raise `LimitNOFILE` or `ulimit -Hn`, and restart.'
       - alert: OttlaQuorumLost
         expr: 'max by (job) (ottla_health_condition{job=~"ottla.*",condition="no_controller"}) > 0'
         for: 1m
