@@ -16,7 +16,7 @@ use kafka_protocol::protocol::Request;
 use super::report::Check;
 use super::{AdvertisedVersions, CLIENT_ID, TIMEOUT, Target};
 use ottla_base::error::ErrorCode;
-use ottla_client::{Connector, Destination, KafkaClient, text};
+use ottla_client::{Connector, Destination, KafkaClient, RetryPolicy, text};
 use ottla_records::batch::rebuild;
 use ottla_records::{BatchBuilder, Codec};
 
@@ -266,7 +266,12 @@ impl Probes<'_> {
     async fn idempotence(&mut self, name: &str, end: i64) -> ProbeResult {
         let request =
             InitProducerIdRequest::default().with_transactional_id(None).with_transaction_timeout_ms(TIMEOUT_MS);
-        let answer = self.call(INIT_PRODUCER_ID, &request).await?;
+        let mut backoff = RetryPolicy { timeout: TIMEOUT, ..RetryPolicy::DEFAULT }.begin(self.connector.env());
+        let mut answer = self.call(INIT_PRODUCER_ID, &request).await?;
+        // Kafka answers so until it has its first block of producer ids.
+        while answer.error_code == ErrorCode::CoordinatorLoadInProgress.code() && backoff.wait().await {
+            answer = self.call(INIT_PRODUCER_ID, &request).await?;
+        }
         expect(answer.error_code, ErrorCode::None)?;
         let id = answer.producer_id.0;
         let batch = self.batch(Codec::None, Some((id, 0)))?;
