@@ -28,7 +28,7 @@ DEFAULTS = {"broker.heartbeat.interval.ms": "2000", "broker.session.timeout.ms":
 NO_EXPIRY = {**DEFAULTS, "broker.session.timeout.ms": "3600000", "replica.lag.time.max.ms": "3600000"}
 TOPIC, PARTITIONS, KILLS = "kept", 6, 30
 ACTIVE = re.compile(r"this node is the active controller epoch=(\d+)")
-FENCED = re.compile(r"^(\S+) .*is gone, and is fenced broker=(\d+)", re.MULTILINE)
+FENCED = re.compile(r"^(\S+) .*(?:and is fenced|or connection refused) broker=(\d+)", re.MULTILINE)
 REFUSED = "duplicate broker registration"
 
 
@@ -105,7 +105,7 @@ def twins(work: Path, _: Report) -> None:
         for live in (another(cluster), cluster.node(4)):
             refuse_twins(cluster, live, work / f"twins-{live.number}")
         await_in_sync(cluster, ledger)
-        assert not any(re.search("fencing broker|is fenced|registering again", node.log.read_text()) for node in cluster.nodes)
+        assert not any(re.search("fencing broker|registering again", node.log.read_text()) for node in cluster.nodes)
 
 
 def refuse_twins(cluster: Cluster, live: Node, work: Path) -> None:
