@@ -3,6 +3,7 @@
 //! Invariant: only the reconciler adds and removes partitions.
 
 use std::collections::BTreeMap;
+use std::path::Path;
 use std::sync::Arc;
 
 use parking_lot::RwLock;
@@ -12,7 +13,7 @@ use super::log_dirs::{LogDirs, LostDir};
 use super::partition::Partition;
 use super::replication::ReplicationContext;
 use ottla_base::error::ErrorCode;
-use ottla_base::ids::{BrokerId, Offset, PartitionIndex, TopicId, TopicIdPartition};
+use ottla_base::ids::{BrokerId, KafkaUuid, Offset, PartitionIndex, TopicId, TopicIdPartition};
 use ottla_metadata::Topic;
 use ottla_storage::dirs::DataDir;
 
@@ -95,5 +96,25 @@ impl Partitions {
 
     pub(super) fn set_reconciled(&self, offset: Offset) {
         self.0.reconciled.send_replace(offset);
+    }
+}
+
+/// Earlier names of methods of [`LogDirs`].
+#[doc(hidden)]
+impl Partitions {
+    pub fn directories(&self) -> impl Iterator<Item = (KafkaUuid, &Path)> {
+        self.log_dirs().paths()
+    }
+
+    pub fn offline_directories(&self) -> (usize, usize) {
+        self.log_dirs().offline()
+    }
+
+    pub fn failed_directories(&self) -> Vec<KafkaUuid> {
+        self.log_dirs().failed()
+    }
+
+    pub fn full_directories(&self) -> Vec<&Path> {
+        self.log_dirs().full()
     }
 }
