@@ -85,8 +85,8 @@ impl KafkaClient {
             .with_isolation_level(visible as i8)
             .with_session_epoch(-1)
             .with_topics(vec![asked]);
-        // From version 13 on, topics are named by their ids.
-        let fetched = self.call(Destination::Leader(topic, partition), 4..=12, &request, |response| {
+        // From version 11 on, a former leader answers as a follower, and the client would never look for the new one.
+        let fetched = self.call(Destination::Leader(topic, partition), 4..=10, &request, |response| {
             let subject = format_args!("{topic}-{partition}");
             Refusal::check(response.error_code, subject)?;
             let found = response.responses.into_iter().flat_map(|topic| topic.partitions).next();

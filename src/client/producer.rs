@@ -1,7 +1,7 @@
 //! Producing: batches as the caller has them, or with the sequence numbers of an idempotent producer.
 //!
 //! Invariants: every batch is acknowledged by all in-sync replicas. Records are never decoded or compressed again.
-//! An [`IdempotentProducer`] never uses a sequence number for two different batches.
+//! An [`IdempotentProducer`] never uses a sequence number of one epoch for two batches that may both be stored.
 
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
@@ -25,7 +25,7 @@ const VERSIONS: RangeInclusive<i16> = 3..=12;
 /// A producer whose batches are stored once, however often they are sent. One batch is in flight at a time.
 pub struct IdempotentProducer {
     client: KafkaClient,
-    /// `None` before the first batch, and after one whose outcome is unknown.
+    /// `None` before the first batch.
     session: Option<ProducerSession>,
 }
 
@@ -33,6 +33,8 @@ pub struct IdempotentProducer {
 struct ProducerSession {
     identity: ProducerIdentity,
     sequences: BTreeMap<(String, PartitionIndex), i32>,
+    /// The leader may count other sequence numbers, so the next batch needs a new epoch.
+    is_in_doubt: bool,
 }
 
 impl KafkaClient {
@@ -56,14 +58,36 @@ impl IdempotentProducer {
     pub async fn send(&mut self, topic: &str, partition: PartitionIndex, batch: &[u8]) -> Result<Offset, ClientError> {
         let header = BatchHeader::parse(batch).ok().filter(|header| header.size_bytes() == batch.len());
         let header = header.ok_or_else(|| ClientError::Invalid(format!("{topic}-{partition}: expected one batch")))?;
-        // The session is put back only if the outcome is known, so a caller may drop this future.
-        let mut session = match self.session.take() {
+        let (stored, is_refused) = self.send_once(topic, partition, batch, header.records_count).await;
+        match stored {
+            Err(error) if is_refused && is_fault_of_sequence(error.code()) => {
+                self.send_once(topic, partition, batch, header.records_count).await.0
+            }
+            stored => stored,
+        }
+    }
+
+    /// Sends a batch under one sequence number, with retries. The flag is true if it is certainly not stored.
+    async fn send_once(
+        &mut self,
+        topic: &str,
+        partition: PartitionIndex,
+        batch: &[u8],
+        records: i32,
+    ) -> (Result<Offset, ClientError>, bool) {
+        let session = match self.session.take().and_then(ProducerSession::continued) {
             Some(session) => session,
-            None => self.begin_session().await?,
+            None => match self.begin_session().await {
+                Ok(session) => session,
+                Err(error) => return (Err(error), true),
+            },
         };
-        let sequence = session.sequences.entry((topic.to_owned(), partition)).or_default();
-        let batch = with_producer(batch, session.identity, *sequence);
+        // The doubt ends only with a known outcome, so a caller may drop this future.
+        let session = self.session.insert(ProducerSession { is_in_doubt: true, ..session });
+        let key = (topic.to_owned(), partition);
+        let sequence = session.sequences.get(&key).copied().unwrap_or(0);
         let (client, to) = (&self.client, Destination::Leader(topic, partition));
+        let batch = with_producer(batch, session.identity, sequence);
         let request = produce_request(topic, partition, batch, client.broker_timeout());
         let mut attempts = 0;
         let stored = client.retry(|| {
@@ -71,25 +95,51 @@ impl IdempotentProducer {
             client.attempt(to, VERSIONS, &request, |response| produced_offset(&response, topic, partition))
         });
         let stored = stored.await;
-        match &stored {
+        let Err(error) = &stored else {
             // After `i32::MAX` comes 0.
-            Ok(_) => *sequence = sequence.wrapping_add(header.records_count) & i32::MAX,
-            Err(error) if attempts == 1 && is_fault_of_records(error.code()) => {}
-            Err(_) => return stored,
-        }
-        self.session = Some(session);
-        stored
+            session.sequences.insert(key, sequence.wrapping_add(records) & i32::MAX);
+            session.is_in_doubt = false;
+            return (stored, false);
+        };
+        let code = error.code();
+        let is_final = matches!(error, ClientError::NoSuchPartition { .. })
+            || code == ErrorCode::TopicAuthorizationFailed
+            || is_fault_of_records(code)
+            || is_fault_of_sequence(code);
+        let is_refused = attempts == 1 && is_final;
+        session.is_in_doubt = !is_refused || is_fault_of_sequence(code);
+        (stored, is_refused)
     }
 
     async fn begin_session(&self) -> Result<ProducerSession, ClientError> {
         let request = InitProducerIdRequest::default().with_transactional_id(None);
         let begun = self.client.call(Destination::Any, 0..=4, &request, |response| {
             Refusal::check(response.error_code, "a producer id")?;
-            let identity = ProducerIdentity { id: response.producer_id.0, epoch: response.producer_epoch };
-            Ok(ProducerSession { identity, sequences: BTreeMap::new() })
+            Ok(ProducerSession::new(ProducerIdentity { id: response.producer_id.0, epoch: response.producer_epoch }))
         });
         begun.await
     }
+}
+
+impl ProducerSession {
+    fn new(identity: ProducerIdentity) -> ProducerSession {
+        ProducerSession { identity, sequences: BTreeMap::new(), is_in_doubt: false }
+    }
+
+    /// The session of the next batch. A new epoch fences a batch that is still on its way (KIP-360). `None` if the
+    /// epochs of this id are used up.
+    fn continued(self) -> Option<ProducerSession> {
+        if !self.is_in_doubt {
+            return Some(self);
+        }
+        let epoch = self.identity.epoch.checked_add(1)?;
+        Some(ProducerSession::new(ProducerIdentity { epoch, ..self.identity }))
+    }
+}
+
+/// True if the leader does not know the producer's last batch, for example because retention has deleted it.
+fn is_fault_of_sequence(code: ErrorCode) -> bool {
+    matches!(code, ErrorCode::UnknownProducerId | ErrorCode::OutOfOrderSequenceNumber)
 }
 
 /// True if the leader refused these very records, and may take others.

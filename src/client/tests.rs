@@ -39,8 +39,10 @@ struct ScriptedCluster {
     /// So many Produce requests are stored, and their connections closed without a response.
     responses_to_lose: usize,
     producer_ids: i64,
-    /// Producer id and base sequence of each stored batch.
-    log: Vec<(i64, i32)>,
+    /// Producer id, epoch and base sequence of each stored batch.
+    log: Vec<(i64, i16, i32)>,
+    /// So many Produce requests are refused, because the leader has forgotten their producer.
+    producers_to_forget: usize,
     /// Such as `b1 Metadata 12`.
     requests: Vec<String>,
 }
@@ -82,7 +84,11 @@ impl ScriptedCluster {
                 response.encode(&mut out, version)
             }
             _ => {
-                let code = unless_leader(ErrorCode::NotLeaderOrFollower).max(self.refusal);
+                let mut code = unless_leader(ErrorCode::NotLeaderOrFollower).max(self.refusal);
+                if self.producers_to_forget > 0 {
+                    (code, self.producers_to_forget) =
+                        (ErrorCode::UnknownProducerId.code(), self.producers_to_forget - 1);
+                }
                 self.produce(code, &ProduceRequest::decode(&mut body, version).unwrap())?.encode(&mut out, version)
             }
         };
@@ -105,7 +111,7 @@ impl ScriptedCluster {
             let batch = request.topic_data[0].partition_data[0].records.as_ref().unwrap();
             assert!(crc_matches(batch));
             let header = BatchHeader::parse(batch).unwrap();
-            let id = (header.producer_id, header.base_sequence);
+            let id = (header.producer_id, header.producer_epoch, header.base_sequence);
             if !self.log.contains(&id) {
                 self.log.push(id);
             }
@@ -229,7 +235,7 @@ async fn a_batch_whose_response_is_lost_is_stored_once() {
     assert_eq!(error.to_string(), "broker 1 (b1:1) refused Produce: t-0: MESSAGE_TOO_LARGE");
     cluster.lock().refusal = 0;
     assert_eq!(producer.send("t", 0, &batch(1)).await, Ok(1));
-    assert_eq!(cluster.lock().log, [(1, 0), (1, 3)]);
+    assert_eq!(cluster.lock().log, [(1, 0, 0), (1, 0, 3)]);
     assert!(matches!(producer.send("t", 0, &batch(1)[..62]).await, Err(ClientError::Invalid(_))));
 }
 
@@ -240,7 +246,21 @@ async fn a_batch_after_an_unknown_outcome_is_not_taken_for_a_duplicate() {
     cluster.lock().responses_to_lose = 1;
     assert_eq!(producer.send("t", 0, &batch(1)).await.unwrap_err().code(), ErrorCode::NetworkException);
     assert_eq!(producer.send("t", 0, &batch(1)).await, Ok(1));
-    assert_eq!(cluster.lock().log, [(1, 0), (2, 0)]);
+    assert_eq!(cluster.lock().log, [(1, 0, 0), (1, 1, 0)]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_producer_keeps_its_id_through_refusals() {
+    let (cluster, client, _) = start().await;
+    let mut producer = IdempotentProducer::new(client);
+    assert_eq!(producer.send("t", 0, &batch(2)).await, Ok(0));
+    assert!(matches!(producer.send("t", 7, &batch(1)).await, Err(ClientError::NoSuchPartition { .. })));
+    assert_eq!(producer.send("t", 0, &batch(1)).await, Ok(1));
+    cluster.lock().producers_to_forget = 1;
+    assert_eq!(producer.send("t", 0, &batch(1)).await, Ok(2));
+    assert_eq!(cluster.lock().log, [(1, 0, 0), (1, 0, 2), (1, 1, 0)]);
+    cluster.lock().producers_to_forget = 2;
+    assert_eq!(producer.send("t", 0, &batch(1)).await.unwrap_err().code(), ErrorCode::UnknownProducerId);
 }
 
 #[tokio::test(start_paused = true)]
