@@ -5,6 +5,8 @@
 //! Invariant: a letter with a copy is sent with the key and value of that copy, whatever the topic has. Without a copy
 //! only time tells: a record that is younger than its letter is not the one that failed.
 
+use std::collections::BTreeSet;
+
 use super::letters::{Letter, letters};
 use super::origin::LetterOrigin;
 use ottla_base::ids::{Offset, PartitionIndex};
@@ -12,6 +14,9 @@ use ottla_client::{ClientError, KafkaClient, Visible};
 
 /// How far the clock of a producer may be ahead of that of the broker which wrote a letter.
 const CLOCK_SKEW_MS: i64 = 60_000;
+
+/// Partitions that are remembered not to exist.
+const MISSING_PARTITIONS_MAX: usize = 10_000;
 
 /// Records of the last partition that was looked at.
 #[derive(Default)]
@@ -22,6 +27,8 @@ pub struct OriginalRecords {
     records: Vec<Letter>,
     /// They lie behind an open transaction, so the fate of those that belong to any transaction is not known.
     are_unstable: bool,
+    /// Each letter of these would cost a Metadata request.
+    missing: BTreeSet<(String, PartitionIndex)>,
 }
 
 impl OriginalRecords {
@@ -76,17 +83,30 @@ impl OriginalRecords {
         place: (String, PartitionIndex),
         offset: Offset,
     ) -> Result<Option<Letter>, String> {
+        if self.missing.contains(&place) {
+            return Ok(None);
+        }
         let reaches = self.records.last().is_some_and(|last| (self.from..=last.offset).contains(&offset));
         if self.place != place || !reaches {
-            *self = OriginalRecords::read(client, place, offset).await?;
+            self.read(client, place, offset).await?;
         }
         Ok(self.records.iter().find(|record| record.offset == offset).cloned())
     }
 
-    async fn read(client: &KafkaClient, place: (String, PartitionIndex), from: Offset) -> Result<Self, String> {
+    async fn read(
+        &mut self,
+        client: &KafkaClient,
+        place: (String, PartitionIndex),
+        from: Offset,
+    ) -> Result<(), String> {
         let (topic, partition) = (&*place.0, place.1);
         let mut fetched = match client.fetch(topic, partition, from, Visible::Committed).await {
-            Err(ClientError::NoSuchPartition { .. }) => None,
+            Err(ClientError::NoSuchPartition { .. }) => {
+                if self.missing.len() < MISSING_PARTITIONS_MAX {
+                    self.missing.insert(place.clone());
+                }
+                None
+            }
             fetched => fetched?,
         };
         let are_unstable = fetched.as_ref().is_some_and(|fetched| fetched.unstable.contains(&from));
@@ -95,6 +115,7 @@ impl OriginalRecords {
         }
         let found = letters(fetched.unwrap_or_default(), from);
         let records = found.map_err(|why| format!("{topic}-{partition}: {why}"))?.0;
-        Ok(OriginalRecords { place, from, records, are_unstable })
+        (self.place, self.from, self.records, self.are_unstable) = (place, from, records, are_unstable);
+        Ok(())
     }
 }
