@@ -190,6 +190,14 @@ fn a_user_above_its_quota_waits_and_others_do_not() {
             let error = hasty.send(to, 9, &large).await.unwrap_err();
             assert!(error.to_string().ends_with("request timed out"), "{error}");
             assert_eq!(admin.produce("t", partition, Batch::of(&["x"]).bytes()).await, Ok(end));
+            // Requests that are sent together do not pass together.
+            let fresh = brokers.client("fast");
+            fresh.send(to, 12, &crate::asks::metadata(12, &["t"])).await.unwrap();
+            let hasty = fresh.with_request_timeout(Duration::from_secs(2));
+            let answers = futures_util::future::join_all((0..3).map(|_| hasty.send(to, 9, &large))).await;
+            assert!(answers.iter().filter(|answer| answer.is_ok()).count() <= 1, "{answers:?}");
+            let error = admin.send(to, 9, &large.with_acks(0)).await.unwrap_err();
+            assert!(matches!(error, ClientError::Invalid(_)), "{error}");
         }
     });
 }
@@ -215,6 +223,20 @@ fn a_leader_that_stops_costs_no_record_and_adds_none() {
     send();
     assert_eq!(brokers.run(client.topic("t")).unwrap().unwrap().partitions[0].leader_id.0, 2);
     assert_eq!(brokers.run(values(&client, 0)).unwrap(), sent);
+}
+
+#[test]
+fn a_client_that_is_kept_does_not_keep_its_broker_from_starting_again() {
+    let directory = tempfile::tempdir().unwrap();
+    let start = || Broker::over(directory.path().to_str().unwrap(), &[]);
+    let broker = start();
+    let address = SocketAddr::new(HOST.parse().unwrap(), 1);
+    let kept = broker.server().client(Principal::user("admin"), address, "test").expect("a broker");
+    broker.block_on(kept.metadata(None)).unwrap();
+    drop(broker);
+    let broker = start();
+    let error = broker.block_on(kept.with_retries(RetryPolicy::NEVER).metadata(None)).unwrap_err();
+    assert!(error.to_string().ends_with("the broker has stopped"), "{error}");
 }
 
 #[test]

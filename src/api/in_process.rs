@@ -3,9 +3,9 @@
 //! Requests for this broker go through [`dispatch`], and those for another broker in an envelope (`broker_envelope`).
 //! Either way they meet the ACLs and quotas of a client on the inter-broker listener.
 //!
-//! Invariants: a throttled client is not served by that broker until its throttle time has passed (KIP-219). Requests
-//! for this broker are dispatched in their order, and a handler is not cancelled with its caller. Envelopes go only to
-//! addresses in the metadata image.
+//! Invariants: a throttled client is not served by that broker until its throttle time has passed (KIP-219), also if
+//! its callers stop waiting. Requests for one broker are handled in their order. Envelopes go only to addresses in the
+//! metadata image. A client keeps nothing of a stopped broker open.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -13,6 +13,8 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
+use kafka_protocol::messages::ProduceRequest;
+use kafka_protocol::protocol::{Decodable, Request};
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
@@ -20,22 +22,26 @@ use crate::context::{Connection, Services};
 use crate::dispatch::dispatch;
 use crate::{broker_envelope, forward};
 use ottla_base::env::{BoxFuture, Env};
+use ottla_base::error::ErrorCode;
 use ottla_base::ids::BrokerId;
 use ottla_broker::image_routes::{ImageRoutes, address_of};
 use ottla_broker::principal::Principal;
 use ottla_client::{
-    Address, BrokerAddress, ClientError, Destination, EncodedRequest, KafkaClient, PeerFailed, Refusal, Transport,
+    Address, BrokerAddress, ClientError, Destination, EncodedRequest, KafkaClient, PeerFailed, Refusal, Routes,
+    Transport,
 };
 use ottla_wire::header::{self, RequestHead};
 use ottla_wire::reply::{Response, ResponseTo};
 
 /// Set in the connection ids of in-process clients; the listeners count theirs from zero.
 const IN_PROCESS_ID: u64 = 1 << 63;
+/// How long the response to an envelope is awaited at least, for the throttle time in it.
+const ENVELOPE_TIMEOUT_MIN: Duration = Duration::from_secs(30);
 
 /// A client of this cluster with the rights and quotas of `principal` at `address`. The caller has authenticated it.
 ///
 /// The client is throttled as one connection to each broker is, so keep it for as long as its user is active. It has no
-/// lasting connection to other brokers: share sessions and client telemetry do not work there, nor `acks=0` anywhere.
+/// lasting connection to other brokers: share sessions and client telemetry do not work there. `acks=0` is refused.
 pub fn in_process_client(
     services: &Arc<Services>,
     principal: Principal,
@@ -48,7 +54,7 @@ pub fn in_process_client(
     // Only the id decides that a request stays in the process.
     let unregistered = BrokerAddress { id: Some(node), address: Address { host: "localhost".into(), port: 0 } };
     let here = address_of(&services.metadata.image(), &listener, node).unwrap_or(unregistered);
-    let routes = ImageRoutes { node, metadata: services.metadata.clone(), listener };
+    let routes = WeakRoutes(Arc::downgrade(services));
     let transport = DispatchTransport {
         env: env.clone(),
         node,
@@ -57,7 +63,7 @@ pub fn in_process_client(
         client_id: client_id.into(),
         turn: Arc::default(),
         envelopes: KafkaClient::routed_by(routes, services.connector.clone(), broker_envelope::CLIENT_ID),
-        throttled_until: Mutex::default(),
+        remote_turns: Mutex::default(),
     };
     // It learns its routes from Metadata requests, not from the image, so that it sees only what its principal may.
     KafkaClient::over(transport, vec![here])
@@ -74,8 +80,26 @@ struct DispatchTransport {
     turn: Arc<tokio::sync::Mutex<()>>,
     /// Connections of this client alone, so that its waiting fetches delay no other client.
     envelopes: KafkaClient,
-    /// The end of the throttle time that each other broker has named.
-    throttled_until: Mutex<BTreeMap<BrokerId, Instant>>,
+    remote_turns: Mutex<BTreeMap<BrokerId, RemoteTurn>>,
+}
+
+/// Held while an envelope is on its way to one broker. It has the end of the throttle time that the broker last named.
+type RemoteTurn = Arc<tokio::sync::Mutex<Option<Instant>>>;
+
+/// The routes of a broker for as long as it runs. Its metadata would keep its directory locked.
+struct WeakRoutes(Weak<Services>);
+
+const STOPPED: &str = "the broker has stopped";
+
+impl Routes for WeakRoutes {
+    fn find<'a>(&'a self, to: Destination<'a>, timeout: Duration) -> BoxFuture<'a, Result<BrokerAddress, ClientError>> {
+        Box::pin(async move {
+            let stopped = || ClientError::Unavailable { code: ErrorCode::BrokerNotAvailable, why: STOPPED.into() };
+            let services = self.0.upgrade().ok_or_else(stopped)?;
+            let listener = services.config.load().inter_broker_listener();
+            ImageRoutes { node: services.node, metadata: services.metadata.clone(), listener }.find(to, timeout).await
+        })
+    }
 }
 
 impl Transport for DispatchTransport {
@@ -91,6 +115,11 @@ impl Transport for DispatchTransport {
     ) -> BoxFuture<'a, Result<Bytes, ClientError>> {
         Box::pin(async move {
             let EncodedRequest { api_key, version, body } = request;
+            let is_unanswered = |produce: ProduceRequest| produce.acks == 0;
+            if api_key == ProduceRequest::KEY && Decodable::decode(&mut body.clone(), version).is_ok_and(is_unanswered)
+            {
+                return Err(ClientError::Invalid("a client inside the broker cannot produce with acks=0".into()));
+            }
             let head = RequestHead { api_key, version, correlation_id: 0, client_id: Arc::clone(&self.client_id) };
             let mut frame = BytesMut::new();
             header::put_request(&mut frame, &head);
@@ -99,7 +128,11 @@ impl Transport for DispatchTransport {
             let unanswered = |why: &str| failed(PeerFailed::Unanswered(format!("{}: {why}", broker.address)));
             let exchange = async {
                 match broker.id.filter(|id| *id != self.node) {
-                    Some(other) => self.send_envelope(other, &head, frame.freeze(), timeout).await,
+                    _ if self.env.has_ended() => Err(failed(PeerFailed::NotSent(STOPPED.into()))),
+                    Some(other) => {
+                        let sent = self.send_envelope(other, head.clone(), frame.freeze(), timeout).await;
+                        sent.unwrap_or_else(|| Err(unanswered(STOPPED)))
+                    }
                     None => self.dispatch_here(frame.freeze()).await.map_err(failed),
                 }
             };
@@ -119,7 +152,7 @@ impl DispatchTransport {
             self.env.sleep_until(until).await;
         }
         let services = self.services.upgrade().filter(|_| !self.env.has_ended());
-        let services = services.ok_or_else(|| PeerFailed::NotSent("the broker has stopped".into()))?;
+        let services = services.ok_or_else(|| PeerFailed::NotSent(STOPPED.into()))?;
         let bytes_max = services.config.load().broker().socket_request_max_bytes;
         if frame.len() > usize::try_from(bytes_max).unwrap_or(0) {
             let why = format!("a request of {} bytes exceeds socket.request.max.bytes", frame.len());
@@ -138,34 +171,35 @@ impl DispatchTransport {
         response.map(|response| response.without_size()).ok_or_else(closed)
     }
 
-    /// Has another broker handle a request. Returns the header and body of its response.
+    /// Has another broker handle a request. Returns the header and body of its response; `None` if this broker stops.
     async fn send_envelope(
         &self,
         broker: BrokerId,
-        head: &RequestHead,
+        head: RequestHead,
         frame: Bytes,
         timeout: Duration,
-    ) -> Result<Bytes, ClientError> {
-        let throttled_until = self.throttled_until.lock().get(&broker).copied();
-        if let Some(until) = throttled_until.filter(|until| *until > self.env.now()) {
+    ) -> Option<Result<Bytes, ClientError>> {
+        let turn = Arc::clone(self.remote_turns.lock().entry(broker).or_default());
+        let mut throttled_until = turn.lock_owned().await;
+        if let Some(until) = *throttled_until {
             self.env.sleep_until(until).await;
         }
         let principal = self.connection.principal();
         let envelope = forward::envelope(frame, &principal, self.connection.peer.ip());
-        // The version is negotiated, so that a broker which takes no envelopes is named as such.
-        let envelopes = self.envelopes.with_request_timeout(timeout);
-        let response = envelopes.attempt(Destination::Node(broker), 0..=0, &envelope, |response| {
-            Refusal::check(response.error_code, format_args!("the request of {principal}"))?;
-            Ok(response.response_data.unwrap_or_default())
+        let envelopes = self.envelopes.with_request_timeout(timeout.max(ENVELOPE_TIMEOUT_MIN));
+        // A task reads the throttle time, because the caller may stop waiting.
+        let exchange = self.env.spawn(async move {
+            // The version is negotiated, so that a broker which takes no envelopes is named as such.
+            let response = envelopes.attempt(Destination::Node(broker), 0..=0, &envelope, |response| {
+                Refusal::check(response.error_code, format_args!("the request of {principal}"))?;
+                Ok(response.response_data.unwrap_or_default())
+            });
+            let response = response.await?;
+            let wait_ms = Response::forwarded(response.clone()).throttle_time(ResponseTo::from(&head));
+            let wait = u64::try_from(wait_ms).ok().filter(|wait_ms| *wait_ms > 0).map(Duration::from_millis);
+            *throttled_until = wait.map(|wait| envelopes.env().now() + wait);
+            Ok(response)
         });
-        let response = response.await?;
-        if let Ok(wait_ms @ 1..) =
-            u64::try_from(Response::forwarded(response.clone()).throttle_time(ResponseTo::from(head)))
-        {
-            let until = self.env.now() + Duration::from_millis(wait_ms);
-            let mut throttled = self.throttled_until.lock();
-            throttled.entry(broker).and_modify(|known| *known = until.max(*known)).or_insert(until);
-        }
-        Ok(response)
+        exchange.await.ok()
     }
 }
