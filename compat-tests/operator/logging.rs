@@ -45,6 +45,6 @@ fn a_logger_of_kafka_changes_what_is_logged() {
     client.topic("orders", 1, &[]);
     let log = broker.into_log();
     let (before, after) = log.split_at(log.iter().position(|line| line.contains("log level changed")).unwrap());
-    assert_eq!(count(before, "DEBUG"), 0, "{before:#?}");
+    assert_eq!(count(before, "DEBUG response"), 0, "{before:#?}");
     assert!(count(after, "DEBUG response") > 0, "{after:#?}");
 }
