@@ -4,7 +4,7 @@
 //! what a client wrote: `syntax` and `classes` read that as RE2/J does, and spell it out in a form without doubt.
 //!
 //! Invariants: what RE2/J refuses is refused, with the reason that clients get from Kafka. What it accepts means the
-//! same, unless it is too large: nested more than about 60 deep, or more than [`COMPILED_BYTES_MAX`] compiled, as
+//! same, unless it is too large: nested more than about 60 deep, or more than `COMPILED_BYTES_MAX` compiled, as
 //! `(a{1000}){1000}` is. The tables of `\p` are today's: those of RE2/J are older, and its `(?i)\p{Ll}` lacks most
 //! capitals.
 
