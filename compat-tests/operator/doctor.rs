@@ -20,8 +20,20 @@ fn a_healthy_broker_behaves_as_kafka_does() {
     for probe in ["Produce and Fetch, Zstd", "Idempotent producer", "DeleteTopics"] {
         assert!(said.contains(probe), "{said}");
     }
-    let missing = said.contains("missing\n") || said.contains("differs\n");
-    assert_eq!(written.status.code(), Some(i32::from(missing)), "the exit code says what the table says");
+    assert_eq!(written.status.code(), Some(0), "{said}");
+    assert!(!said.contains(" 0-0        1"), "a feature lacks its levels: {said}");
+}
+
+#[test]
+fn every_broker_of_a_cluster_passes_the_probes_that_write() {
+    let brokers = crate::in_process::Brokers::start(3);
+    for broker in &brokers.0 {
+        let [(_, with_sasl), (_, plaintext), ..] = broker.server().addresses()[..] else { panic!("two listeners") };
+        let output = run(&["doctor", "--write", &plaintext.to_string()]);
+        assert_eq!(output.status.code(), Some(0), "{}", text(&output.stdout));
+        let output = run(&["doctor", &with_sasl.to_string()]);
+        assert!(output.status.code() == Some(2) && text(&output.stderr).contains("--command-config"), "{output:?}");
+    }
 }
 
 #[test]

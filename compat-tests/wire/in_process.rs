@@ -50,10 +50,10 @@ const WRITE: i8 = 4;
 const READ: i8 = 3;
 
 /// Brokers 1 to `count`; the first is the controller, too. They stop in reverse.
-struct Brokers(Vec<Broker>);
+pub struct Brokers(pub Vec<Broker>);
 
 impl Brokers {
-    fn start(count: usize) -> Brokers {
+    pub fn start(count: usize) -> Brokers {
         // The quorum is named by port before it listens; the port is free again once it is known.
         let port = TcpListener::bind("127.0.0.1:0").and_then(|held| held.local_addr()).expect("a free port").port();
         let (listeners, voters) =

@@ -18,11 +18,12 @@ use ottla_tools::doctor::{self, Target};
 /// Exit code: 0 all is as in Kafka 4.4, 1 something is missing or differs, 2 the broker cannot be asked.
 #[derive(Args)]
 pub(super) struct Doctor {
+    /// The broker to probe.
     #[arg(value_name = "HOST:PORT")]
     address: String,
 
     /// Also create a topic of a random name, write to it in every codec and as an idempotent producer, read it back
-    /// and delete it. The broker that is named must be able to lead it.
+    /// and delete it. In a cluster, name the broker as it advertises itself, so that it can be made the leader.
     #[arg(long)]
     write: bool,
 

@@ -9,7 +9,7 @@ mod report;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use kafka_protocol::messages::ApiVersionsRequest;
+use kafka_protocol::messages::{ApiVersionsRequest, MetadataRequest};
 use kafka_protocol::protocol::StrBytes;
 
 use ottla_base::error::ErrorCode;
@@ -18,6 +18,8 @@ pub use report::ProbeReport;
 
 const CLIENT_ID: &str = "ottla-doctor";
 const TIMEOUT: Duration = Duration::from_secs(15);
+const SECURITY_HINT: &str =
+    "If the listener has TLS or SASL, name a file with its security.protocol: --command-config FILE";
 
 /// The broker to probe.
 pub struct Target {
@@ -36,9 +38,15 @@ type BrokerFeatures = BTreeMap<String, (i16, i16, Option<i16>)>;
 pub async fn probe(connector: &Connector, target: &Target) -> Result<ProbeReport, String> {
     let client = KafkaClient::routed_by(BrokerAddress::from(target.address.clone()), connector.clone(), CLIENT_ID);
     let client = client.with_request_timeout(TIMEOUT);
-    let (served, features) = versions(&client).await?;
+    let (served, features) = versions(&client, &target.address).await?;
+    // A listener with SASL answers ApiVersions, and closes the connection at any other request.
+    let nothing = MetadataRequest::default().with_topics(Some(Vec::new()));
+    if let Err(ClientError::NoResponse { .. }) = client.send(Destination::Any, 1..=9, &nothing).await {
+        return Err(format!("{} does not answer Metadata. {SECURITY_HINT}", target.address));
+    }
     let apis = report::compare(&served);
-    let mut probes = probes::Probes { connector, client, served, checks: Vec::new(), cluster: Vec::new() };
+    let (checks, cluster, replicas) = Default::default();
+    let mut probes = probes::Probes { connector, client, served, checks, cluster, replicas };
     probes.run(target).await;
     let (checks, cluster) = (probes.checks, probes.cluster);
     let address = format!("{}:{}", target.address.host, target.address.port);
@@ -46,15 +54,20 @@ pub async fn probe(connector: &Connector, target: &Target) -> Result<ProbeReport
 }
 
 /// The versions and features that the broker advertises.
-async fn versions(client: &KafkaClient) -> Result<(AdvertisedVersions, BrokerFeatures), String> {
+async fn versions(client: &KafkaClient, address: &Address) -> Result<(AdvertisedVersions, BrokerFeatures), String> {
     let request = ApiVersionsRequest::default()
         .with_client_software_name(StrBytes::from_static_str(CLIENT_ID))
         .with_client_software_version(StrBytes::from_static_str(env!("CARGO_PKG_VERSION")));
     let unsupported = ErrorCode::UnsupportedVersion.code();
-    let answer = match client.send(Destination::Any, 3, &request).await {
+    // Version 3 leaves out the features whose lowest level is 0.
+    let mut answer = client.send(Destination::Any, 4, &request).await;
+    if !answer.as_ref().is_ok_and(|answer| answer.error_code != unsupported) {
+        answer = client.send(Destination::Any, 3, &request).await;
+    }
+    let answer = match answer {
         Ok(answer) if answer.error_code != unsupported => answer,
         Err(ClientError::NoResponse { failure: PeerFailed::NotSent(why), .. }) => return Err(why),
-        _ => return Err("does not answer ApiVersions 3, which every broker since Kafka 2.4 does".into()),
+        _ => return Err(format!("{address} does not answer ApiVersions 3 (Kafka 2.4). {SECURITY_HINT}")),
     };
     if answer.error_code != 0 {
         return Err(format!("refuses ApiVersions: error {}", answer.error_code));

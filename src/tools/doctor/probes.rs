@@ -1,7 +1,7 @@
 //! Probes of behaviours, one after the other on one broker.
 
 use bytes::Bytes;
-use kafka_protocol::messages::create_topics_request::CreatableTopic;
+use kafka_protocol::messages::create_topics_request::{CreatableReplicaAssignment, CreatableTopic};
 use kafka_protocol::messages::delete_topics_request::DeleteTopicState;
 use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
@@ -30,6 +30,7 @@ const CREATE_TOPICS: i16 = 5;
 const DELETE_TOPICS: i16 = 5;
 const INIT_PRODUCER_ID: i16 = 3;
 const TIMEOUT_MS: i32 = 10_000;
+const REPLICAS_MAX: usize = 3;
 
 /// An observation; the error says what differs from Kafka.
 type ProbeResult = Result<String, String>;
@@ -42,16 +43,18 @@ pub(super) struct Probes<'a> {
     pub served: AdvertisedVersions,
     pub checks: Vec<Check>,
     pub cluster: Vec<(String, String)>,
+    /// For the topic of the probes: the probed broker first, so that it leads. Empty if the cluster has to choose.
+    pub replicas: Vec<BrokerId>,
 }
 
 fn expect(code: i16, expected: ErrorCode) -> Result<(), String> {
-    let wanted = expected.code();
-    if code == wanted { Ok(()) } else { Err(format!("error {code} where Kafka says {wanted}")) }
+    let (name, wanted) = (ErrorCode::from_code(code), expected.code());
+    if code == wanted { Ok(()) } else { Err(format!("error {code} ({name}) where Kafka says {wanted}")) }
 }
 
 impl Probes<'_> {
     pub(super) async fn run(&mut self, target: &Target) {
-        let outcome = self.cluster().await;
+        let outcome = self.cluster(target).await;
         self.note("Metadata describes the cluster", outcome);
         let outcome = self.unknown_version(target).await;
         self.note("ApiVersions of an unknown version is answered in version 0 (KIP-511)", outcome);
@@ -82,7 +85,7 @@ impl Probes<'_> {
         }
     }
 
-    async fn cluster(&mut self) -> ProbeResult {
+    async fn cluster(&mut self, target: &Target) -> ProbeResult {
         let request = MetadataRequest::default().with_topics(Some(Vec::new()));
         let answer = self.call(METADATA, &request).await?;
         let id = answer.cluster_id.as_deref().unwrap_or("none").to_owned();
@@ -94,6 +97,14 @@ impl Probes<'_> {
             self.cluster.push((format!("broker {}", broker.node_id.0), address));
         }
         let brokers = answer.brokers.len();
+        // The broker may be known under another name than it advertises.
+        let at_port = answer.brokers.iter().filter(|broker| broker.port == i32::from(target.address.port));
+        let at_port: Vec<_> = at_port.collect();
+        let probed = at_port.iter().find(|broker| at_port.len() == 1 || *broker.host == *target.address.host);
+        if let Some(probed) = probed.filter(|_| brokers > 1) {
+            let others = answer.brokers.iter().map(|broker| broker.node_id).filter(|id| *id != probed.node_id);
+            self.replicas = std::iter::once(probed.node_id).chain(others).take(REPLICAS_MAX).collect();
+        }
         if brokers == 0 { Err("no broker is named".into()) } else { Ok(format!("{brokers} broker(s)")) }
     }
 
@@ -136,7 +147,7 @@ impl Probes<'_> {
             0 => Ok(format!("node {}", answer.node_id.0)),
             // Its topic is being created: what Kafka says on a new cluster.
             15 => Ok("not available yet".into()),
-            code => Err(format!("error {code}")),
+            code => Err(format!("error {code} ({})", ErrorCode::from_code(code))),
         }
     }
 
@@ -164,10 +175,12 @@ impl Probes<'_> {
     }
 
     async fn create(&mut self, name: &str) -> ProbeResult {
-        let topic = CreatableTopic::default()
-            .with_name(TopicName(text(name)))
-            .with_num_partitions(1)
-            .with_replication_factor(-1);
+        let topic = CreatableTopic::default().with_name(TopicName(text(name))).with_replication_factor(-1);
+        let assignment = CreatableReplicaAssignment::default().with_broker_ids(self.replicas.clone());
+        let topic = match self.replicas.is_empty() {
+            true => topic.with_num_partitions(1),
+            false => topic.with_num_partitions(-1).with_assignments(vec![assignment]),
+        };
         let request = CreateTopicsRequest::default().with_topics(vec![topic]).with_timeout_ms(TIMEOUT_MS);
         let answer = self.call(CREATE_TOPICS, &request).await?;
         let code = answer.topics.first().map_or(-1, |topic| topic.error_code);

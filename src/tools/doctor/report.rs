@@ -11,6 +11,9 @@ const CONTROLLER_ONLY: [i16; 12] = [52, 53, 54, 56, 58, 59, 62, 63, 67, 70, 73, 
 /// Newest versions that Kafka 4.4 knows and does not advertise, because they are not stable.
 const UNSTABLE: [(i16, i16); 1] = [(22, 6)];
 
+/// APIs that Kafka advertises only while client metrics are collected (KIP-714).
+const OPTIONAL: [i16; 2] = [71, 72];
+
 const PRODUCE: i16 = 0;
 
 /// An API compared with Kafka 4.4's.
@@ -82,6 +85,7 @@ pub(super) fn compare(served: &AdvertisedVersions) -> Vec<ApiComparison> {
         let ours = served.get(&key).copied();
         let comparison = match (ours, theirs) {
             (_, None) => Comparison::Extra,
+            (None, Some(_)) if OPTIONAL.contains(&key) => Comparison::Same,
             (None, Some(_)) => Comparison::Missing,
             (Some(ours), Some(theirs)) if ours == theirs => Comparison::Same,
             _ => Comparison::Differs,
