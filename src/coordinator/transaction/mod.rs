@@ -140,10 +140,10 @@ impl TransactionShard {
                 Decision { records, ..Decision::answer(id, TransactionAnswer::AddPartitions(())) }
             }
             Err(ErrorCode::ConcurrentTransactions) if entry.may_wait(&request) => {
-                let patience_ms = context.config.broker().add_partitions_to_txn_retry_backoff_max_ms;
+                let timeout_ms = context.config.broker().add_partitions_to_txn_retry_backoff_max_ms;
                 let timer = TransactionTimer::Waiting(request.id.clone());
                 let timers = match entry.waiting.is_empty() {
-                    true => vec![TimerChange::Set(timer, now.saturating_add(i64::from(patience_ms)))],
+                    true => vec![TimerChange::Set(timer, now.saturating_add(i64::from(timeout_ms)))],
                     false => Vec::new(),
                 };
                 let next = Some(vec![SoftTransactionChange::Waits(id, request)]);
