@@ -5,8 +5,8 @@
 //! ```
 //!
 //! Invariants: a leader appends a restored batch only where its log ends (`ottla_records::restored`), so nothing is
-//! stored twice or at another offset, whoever else writes. A topic that exists is changed only after all its records
-//! were found to be those of the backup.
+//! stored twice or at another offset, even while other producers write. A topic that exists is changed only after all
+//! its records were found to be those of the backup.
 
 mod batches;
 mod live_topic;
