@@ -188,18 +188,21 @@ impl Probes<'_> {
         self.leader(name).await
     }
 
-    /// Waits until the topic has a leader, which must be the broker that is asked for the rest to work.
+    /// Waits until the topic's leader serves it. That must be the broker that is asked, for the rest to work.
     async fn leader(&mut self, name: &str) -> ProbeResult {
         for _ in 0..100 {
             let topic = MetadataRequestTopic::default().with_name(Some(TopicName(text(name))));
             let answer = self.call(METADATA, &MetadataRequest::default().with_topics(Some(vec![topic]))).await?;
             let partition = answer.topics.first().and_then(|topic| topic.partitions.first());
-            if let Some(partition) = partition.filter(|partition| partition.error_code == 0) {
+            // A broker may name itself as the leader a moment before it has opened the log, as Kafka's does.
+            if let Some(partition) = partition.filter(|partition| partition.error_code == 0)
+                && self.offsets(name, 0).await.is_ok()
+            {
                 return Ok(format!("{name}, led by {}", partition.leader_id.0));
             }
             self.client.env().sleep(std::time::Duration::from_millis(100)).await;
         }
-        Err(format!("{name} has no leader after 10 s"))
+        Err(format!("{name} has no leader that serves it after 10 s"))
     }
 
     /// One batch of one record; the producer is (id, sequence).
