@@ -34,6 +34,7 @@ use tokio::task::{AbortHandle, JoinHandle};
 use tokio::time::Instant;
 
 use crate::ids::{KafkaUuid, WallMillis};
+use crate::memory::{MemoryBudget, MemoryShares};
 
 pub use deferred::{deferring, notify_soon};
 pub use duplex::Duplex;
@@ -64,10 +65,6 @@ pub trait Net: Send + Sync {
     }
 }
 
-/// Threads that [`Env::blocking`] may use at a time. The runtime has 512; the others are for [`Env::priority_blocking`]
-/// and for the runtime's own blocking work, such as DNS lookups.
-const BLOCKING_THREADS_MAX: usize = 384;
-
 /// The source of wall-clock time.
 enum Wall {
     System,
@@ -85,6 +82,7 @@ struct Inner {
     is_aborted: AtomicBool,
     gate: Arc<Mutex<Gate>>,
     blocking: Arc<Semaphore>,
+    memory: MemoryBudget,
 }
 
 /// A thread, and a channel that closes when its body has returned.
@@ -126,7 +124,8 @@ impl Env {
 
     fn build(wall: Wall, rng: ChaCha12Rng, net: Arc<dyn Net>, simulated: bool) -> Env {
         let tasks = Mutex::new(Vec::new());
-        let blocking = Arc::new(Semaphore::new(BLOCKING_THREADS_MAX));
+        let memory = MemoryBudget::default();
+        let blocking = Arc::new(Semaphore::new(memory.shares().blocking_threads));
         let (rng, threads, gate) = (Mutex::new(rng), Mutex::default(), Arc::default());
         Env(Arc::new(Inner {
             wall,
@@ -138,7 +137,21 @@ impl Env {
             is_aborted: AtomicBool::new(false),
             gate,
             blocking,
+            memory,
         }))
+    }
+
+    /// The memory budget; `memory().shares().limit_bytes` is the limit of the process.
+    pub fn memory(&self) -> &MemoryBudget {
+        &self.0.memory
+    }
+
+    /// Puts the shares of the memory limit in force. Call it before any blocking work.
+    pub fn divide_memory(&self, shares: MemoryShares) {
+        let before = self.0.memory.shares().blocking_threads;
+        self.0.blocking.add_permits(shares.blocking_threads.saturating_sub(before));
+        self.0.blocking.forget_permits(before.saturating_sub(shares.blocking_threads));
+        self.0.memory.divide(shares);
     }
 
     /// Monotonic now.
@@ -242,7 +255,7 @@ impl Env {
     }
 
     /// Runs blocking disk work off the async workers; inline in simulation, where no disk blocks. Clients can cause any
-    /// amount of such work, so it queues while `BLOCKING_THREADS_MAX` threads are busy with it.
+    /// amount of such work, so it queues while as many threads are busy with it as the memory budget allows.
     pub async fn blocking<T: Send + 'static>(&self, work: impl FnOnce() -> T + Send + 'static) -> T {
         if self.0.simulated {
             return work();

@@ -7,6 +7,7 @@ pub mod delivery;
 pub mod env;
 pub mod error;
 pub mod ids;
+pub mod memory;
 pub mod meta_store;
 pub mod sabotage;
 pub mod spans;

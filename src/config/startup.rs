@@ -83,6 +83,10 @@ fn network(broker: &BrokerSettings) -> Vec<Demand> {
             queued <= 0 || queued >= request,
             "queued.max.request.bytes must be larger or equal to socket.request.max.bytes".into(),
         ),
+        (
+            !(0..128 << 20).contains(&broker.ottla_memory_bytes),
+            "ottla.memory.bytes must be at least 134217728 (128 MiB), or -1 for the limit of the machine".into(),
+        ),
         (broker.max_connections_per_ip > 0 || !no_overrides, overrides.into()),
         (idle_ms < 0 || i64::from(delay_ms) < idle_ms, delay),
     ]
@@ -173,6 +177,7 @@ mod tests {
 
     #[test]
     fn sizes_that_make_no_sense() {
+        check(&[("ottla.memory.bytes", "256")], &["ottla.memory.bytes must be at least 134217728"]);
         check(&[("log.cleaner.dedupe.buffer.size", "1048576")], &["at least 1MB per cleaner thread"]);
         check(&[("log.cleaner.dedupe.buffer.size", "1"), ("log.cleaner.threads", "0")], &[]);
         check(&[("queued.max.request.bytes", "1000")], &["queued.max.request.bytes must be larger"]);

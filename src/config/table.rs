@@ -338,7 +338,7 @@ settings! {
             Ignored("each connection is held back by itself"),
             "Requests waiting for a thread before sockets are no longer read.";
         "queued.max.request.bytes" queued_max_request_bytes: i64 = "-1", Any, ReadOnly,
-            Partly("without it the limit is 512 MiB; Kafka then has none"),
+            Partly("without it the limit is 512 MiB, or less with little memory; Kafka then has none"),
             "Bytes of requests in progress above which further large requests are not read.";
         "socket.send.buffer.bytes" socket_send_buffer_bytes: i32 = "102400", Any, ReadOnly,
             Ignored("the kernel sizes socket buffers"),
@@ -1324,6 +1324,9 @@ settings! {
             Yes,
             "Most bytes that a compressed batch may decode to; -1 means 100 times max.message.bytes, and at least \
              100 MiB.";
+        "ottla.memory.bytes" ottla_memory_bytes: i64 = "-1", AtLeast(-1), ReadOnly, Yes,
+            "Memory that the broker may use, at least 128 MiB; requests, responses, caches and compaction share it. \
+             The limit of the machine or the container applies if it is lower, or if this is -1.";
         "ottla.metrics.listener" ottla_metrics_listener: String = "127.0.0.1:9404",
             Custom { check: rules::metrics_listener, allowed: "{host}:{port}, or empty" }, ReadOnly, Yes,
             "Where metrics are served over HTTP; empty turns them off.";

@@ -11,7 +11,7 @@ use crate::group_series::{GROUPS_TIMEOUT, GroupProgress};
 use crate::health::{Health, cluster};
 use crate::quorum_series::QuorumWindow;
 use crate::series::{describe, flag, histogram, set};
-use crate::{cluster_series, group_series, share_groups};
+use crate::{cluster_series, group_series, memory_series, share_groups};
 use ottla_api::Services;
 use ottla_api::table::APIS;
 use ottla_base::ids::{BrokerId, Offset, PartitionIndex, TopicIdPartition};
@@ -106,6 +106,7 @@ impl Collector {
             self.transactions(transactions.into_iter().flatten());
             self.clients();
             self.process();
+            memory_series::collect(&self.services, &self.network);
         });
         let pushed = self.services.telemetry.page(self.services.env.wall_ms());
         recorder.handle().render() + &self.histograms() + &pushed

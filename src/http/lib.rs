@@ -7,6 +7,7 @@ mod collect;
 mod connections;
 mod group_series;
 mod health;
+mod memory_series;
 mod pages;
 mod quorum_series;
 mod series;

@@ -262,6 +262,12 @@ metrics! {
     CPU Counter "process_cpu_seconds_total" [] "User and system CPU time of the process, in whole seconds.";
     OPEN_FILES Gauge "process_open_fds" [] "Open file descriptors.";
     OPEN_FILES_MAX Gauge "process_max_fds" [] "The limit of open file descriptors.";
+    MEMORY_LIMIT Gauge "ottla_memory_limit_bytes" []
+        "The memory that the broker may use: the least of ottla.memory.bytes, the machine's and the container's.";
+    MEMORY_SHARE Gauge "ottla_memory_share_bytes" ["kind"]
+        "The share of the memory limit for one use. Caches may exceed theirs while memory is idle.";
+    MEMORY_USED Gauge "ottla_memory_used_bytes" ["kind"] "Memory in use for requests, responses, writes and caches.";
+    MEMORY_WAITING Gauge "ottla_memory_waiting_fetch_count" [] "Fetches that wait for memory for their responses.";
     FULL_DIRECTORIES Gauge "ottla_full_log_directory_count" []
         "Data directories that refuse records for want of room: less than ottla.disk.reserve.bytes is left.";
     GROUP_COMMITS Counter "ottla_group_commits_total" [] "Group commits of the writer lanes: one sync each.";

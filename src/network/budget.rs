@@ -14,9 +14,10 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
 
 /// The memory for requests of all connections (`queued.max.request.bytes`). Cheap to clone: clones are one budget.
-#[derive(Clone)]
+#[derive(Clone, Debug)]
 pub struct Budget(Arc<BudgetState>);
 
+#[derive(Debug)]
 struct BudgetState {
     limit: usize,
     used: AtomicUsize,
@@ -40,9 +41,13 @@ impl Budget {
     }
 
     /// Bytes charged now.
-    #[cfg(test)]
     pub fn used(&self) -> usize {
         self.0.used.load(Ordering::Acquire)
+    }
+
+    /// The bytes above which large frames wait.
+    pub fn limit(&self) -> usize {
+        self.0.limit
     }
 
     /// A charge of zero bytes.

@@ -6,7 +6,8 @@
 //!
 //! Invariants: responses are sent in the order of requests. Backpressure: if a client does not read its responses, its
 //! requests are not read either ([`ReplyQueue::wait_for_capacity`]). When the client closes its side or sends something
-//! malformed, its earlier requests are still answered. A panic ends this connection and no other.
+//! malformed, its earlier requests are still answered. A client that does not read is disconnected when fetches wait
+//! for memory. A panic ends this connection and no other.
 
 use std::future::poll_fn;
 use std::io;
@@ -30,7 +31,7 @@ use super::{NetworkLimits, NetworkPhase, NetworkState};
 use ottla_api::context::Connection;
 use ottla_api::dispatch::DispatchOutcome;
 use ottla_base::env::{Duplex, ReusedTimer, deferring};
-use ottla_wire::frame::FrameBuffer;
+use ottla_wire::frame::{FrameBuffer, SMALL_FRAME_BYTES, WINDOW_BYTES_MAX};
 use ottla_wire::reply::Outgoing;
 
 /// Responses are written as soon as they total this many bytes, or this many buffers.
@@ -40,6 +41,10 @@ const WRITE_PARTS: usize = 64;
 const OVERDRAWN_FRAME_TIMEOUT: Duration = Duration::from_secs(30);
 /// How long the runtime may take to report bytes that are in the socket already.
 const UNREAD_BYTES_TIMEOUT: Duration = Duration::from_millis(100);
+/// While fetches wait for memory, a client has to take `WRITE_BYTES` of its responses within this time.
+const STALL_TIMEOUT: Duration = Duration::from_secs(5);
+/// The API key of Fetch.
+const FETCH: i16 = 1;
 
 /// Why the reader of a connection has stopped.
 enum ReadEnd {
@@ -74,7 +79,14 @@ pub(super) async fn serve(
         timer: ReusedTimer::default(),
     };
     let timer = ReusedTimer::default();
-    let writer = ResponseWriter { shared: &shared, stats: &stats, backlog: &backlog, stream: &stream, timer };
+    let writer = ResponseWriter {
+        shared: &shared,
+        connection: &connection,
+        stats: &stats,
+        backlog: &backlog,
+        stream: &stream,
+        timer,
+    };
     let mut phase = shared.phase.subscribe();
     let mut writing = pin!(writer.run());
     let serving = pin!(async {
@@ -175,13 +187,18 @@ impl RequestReader<'_> {
     /// Reads until a frame is complete.
     async fn next_frame(&mut self) -> Result<(Bytes, Charge), ReadEnd> {
         let NetworkLimits { frame_bytes_max, login_bytes_max, idle_max, .. } = **self.shared.limits.load();
-        let mut charge = self.shared.budget.charge();
+        let mut charge = None;
+        // Windows are not charged, so they stay small if those of all connections would exceed the budget.
+        if self.stats.open.value() as usize * WINDOW_BYTES_MAX > self.shared.budget.limit() {
+            self.buffer.shrink();
+        }
         self.is_open = self.is_open || self.connection.is_open();
         let mut deadline = (!self.is_open).then(|| self.accepted + LOGIN_TIMEOUT);
         let frame_bytes_max = if self.is_open { frame_bytes_max } else { login_bytes_max };
         loop {
             match self.buffer.take(frame_bytes_max) {
                 Ok(Some(frame)) => {
+                    let mut charge = charge.unwrap_or_else(|| self.shared.budget.charge());
                     charge.raise_to(frame.len());
                     return Ok((frame, charge));
                 }
@@ -192,8 +209,15 @@ impl RequestReader<'_> {
                     return Err(ReadEnd::Done);
                 }
             }
-            let growth = self.buffer.growth();
-            if self.buffer.is_big() {
+            // The budget that a large frame is charged to depends on its API key, so little is read without that.
+            let is_unknown = self.buffer.is_big() && self.buffer.api_key().is_none();
+            let growth = if is_unknown { SMALL_FRAME_BYTES } else { self.buffer.growth() };
+            if self.buffer.is_big()
+                && let Some(api_key) = self.buffer.api_key()
+            {
+                let is_awaited = api_key == FETCH || self.connection.controller;
+                let budget = if is_awaited { &self.shared.fetch_budget } else { &self.shared.budget };
+                let charge = charge.get_or_insert_with(|| budget.charge());
                 charge.grow_to(self.buffer.len() + growth).await;
                 if charge.is_overdrawn() {
                     let _ = deadline.get_or_insert_with(|| self.shared.env.now() + OVERDRAWN_FRAME_TIMEOUT);
@@ -240,6 +264,7 @@ impl RequestReader<'_> {
 
 struct ResponseWriter<'a> {
     shared: &'a NetworkState,
+    connection: &'a Connection,
     stats: &'a ListenerStats,
     backlog: &'a ReplyQueue,
     stream: &'a SharedStream,
@@ -303,16 +328,34 @@ impl ResponseWriter<'_> {
             self.stats.idle_closed.add(1);
             io::Error::from(io::ErrorKind::TimedOut)
         };
+        let env = &self.shared.env;
+        // When the client last took anything, and when it last had taken `WRITE_BYTES`, with the bytes left then.
+        let mut written_at = env.now();
+        let mut kept_up = (written_at, outgoing.remaining());
         while outgoing.has_remaining() {
             if outgoing.remaining() >= WRITE_BYTES {
                 share_the_runtime().await;
             }
-            let count = self.timer.timeout(idle_max, self.stream.write(outgoing)).await.ok_or_else(timed_out)??;
-            if count == 0 {
-                return Err(io::ErrorKind::WriteZero.into());
+            let idle_left = idle_max.map(|idle_max| idle_max.saturating_sub(env.now() - written_at));
+            let timeout = idle_left.map_or(STALL_TIMEOUT, |left| left.min(STALL_TIMEOUT));
+            match self.timer.timeout(Some(timeout), self.stream.write(outgoing)).await.transpose()? {
+                Some(0) => return Err(io::ErrorKind::WriteZero.into()),
+                Some(count) => {
+                    outgoing.advance(count);
+                    self.stats.bytes_out.add(count as u64);
+                    written_at = env.now();
+                }
+                None if idle_left == Some(timeout) => return Err(timed_out()),
+                None => {}
             }
-            outgoing.advance(count);
-            self.stats.bytes_out.add(count as u64);
+            if kept_up.1 - outgoing.remaining() >= WRITE_BYTES || !outgoing.has_remaining() {
+                kept_up = (written_at, outgoing.remaining());
+            } else if env.now() - kept_up.0 >= STALL_TIMEOUT && env.memory().is_short() {
+                let Connection { id, peer, .. } = self.connection;
+                let why = "the client does not read its responses, and fetches wait for memory";
+                tracing::info!(connection = id, %peer, "connection closed: {why}");
+                return Err(io::ErrorKind::TimedOut.into());
+            }
         }
         // TLS buffers the last records while the socket is full.
         self.timer.timeout(idle_max, self.stream.flush()).await.ok_or_else(timed_out)?

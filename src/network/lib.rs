@@ -8,8 +8,8 @@
 //! Binding and serving are two steps, because the ports are needed to register the broker and the broker is needed to
 //! serve.
 //!
-//! Invariants: this crate does not interpret requests; it passes each frame to the given [`Dispatch`]. After
-//! [`Network::stop`] no connection is open and no port is bound.
+//! Invariants: this crate reads no more of a request than its API key; it passes each frame to the given [`Dispatch`].
+//! After [`Network::stop`] no connection is open and no port is bound.
 
 mod budget;
 mod bursts;
@@ -125,9 +125,13 @@ impl Listeners {
         let by_listener = |bound: &BoundListener| {
             Arc::new(ListenerStats { listener: Arc::clone(&bound.name), ..ListenerStats::default() })
         };
-        let stats = Arc::new(Stats { listeners: self.bound.iter().map(by_listener).collect() });
+        let (budget, fetch_budget) =
+            (Budget::new(limits.in_flight_bytes_max), Budget::new(limits.in_flight_bytes_max / 3));
+        let budgets = vec![budget.clone(), fetch_budget.clone()];
+        let stats = Arc::new(Stats { listeners: self.bound.iter().map(by_listener).collect(), budgets });
         let shared = Arc::new(NetworkState {
-            budget: Budget::new(limits.in_flight_bytes_max),
+            budget,
+            fetch_budget,
             limits: ArcSwap::from_pointee(limits),
             dispatch,
             quotas,
@@ -175,6 +179,8 @@ struct NetworkState {
     handshakes: opening::HandshakeTurns,
     failed_handshakes: AuditLimit,
     budget: Budget,
+    /// For large fetches and requests to controllers. Produce requests may hold all of `budget` until those are served.
+    fetch_budget: Budget,
     rate: ConnectionRate,
     next_id: AtomicU64,
     /// When serving began: the zero of [`slots::LastUse`].

@@ -6,6 +6,8 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use super::budget::Budget;
+
 /// A counter that any task may update.
 #[derive(Default, Debug)]
 pub struct Counter(AtomicU64);
@@ -55,9 +57,15 @@ pub struct ListenerStats {
 #[derive(Default, Debug)]
 pub struct Stats {
     pub listeners: Vec<Arc<ListenerStats>>,
+    pub(super) budgets: Vec<Budget>,
 }
 
 impl Stats {
+    /// Bytes of the requests in flight.
+    pub fn request_bytes(&self) -> usize {
+        self.budgets.iter().map(Budget::used).sum()
+    }
+
     /// The connections that are open now, by the name of their listener.
     #[cfg(test)]
     pub fn connections(&self) -> impl Iterator<Item = (&str, u64)> {

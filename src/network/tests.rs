@@ -5,6 +5,7 @@
 //! that were asked for.
 
 mod pieces;
+mod stalls;
 
 use std::collections::BTreeMap;
 use std::io;

@@ -92,7 +92,8 @@ impl Cleaner {
         for group in due.chunks(threads) {
             let mut passes = Vec::new();
             for partition in group {
-                let keys_bytes = usize::try_from(broker.log_cleaner_dedupe_buffer_size).unwrap_or(0) / threads;
+                let keys_bytes = usize::try_from(broker.log_cleaner_dedupe_buffer_size).unwrap_or(0);
+                let keys_bytes = keys_bytes.min(self.env.memory().shares().compaction_bytes) / threads;
                 let seed = [self.env.random_u64(), self.env.random_u64()];
                 let keys = KeyOffsets::new(keys_bytes, broker.log_cleaner_io_buffer_load_factor, seed);
                 let (partition, throttle, began) = (partition.clone(), throttle.clone(), self.env.now());

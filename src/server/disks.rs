@@ -40,18 +40,18 @@ pub(super) struct NewNode {
     pub has_peers: bool,
 }
 
-fn dir_options(settings: &BrokerSettings) -> DirOptions {
-    let bytes = |setting: i64| usize::try_from(setting).unwrap_or(0);
+fn dir_options(env: &Env, settings: &BrokerSettings) -> DirOptions {
+    let shares = env.memory().shares();
     let engine = EngineOptions {
         sync: settings.ottla_sync_before_ack,
         value_file_bytes_max: VALUE_FILE_BYTES_MAX,
         direct: settings.ottla_direct_io,
         preallocate: settings.ottla_log_preallocate,
-        read_cache_bytes: bytes(settings.ottla_read_cache_bytes),
+        read_cache_bytes: shares.read_cache_bytes,
     };
     let reserve_bytes = settings.ottla_disk_reserve_bytes;
     let idle_memory_percent = u8::try_from(settings.ottla_idle_memory_percent).unwrap_or(0);
-    DirOptions { engine, tail_bytes: bytes(settings.ottla_tail_cache_bytes), idle_memory_percent, reserve_bytes }
+    DirOptions { engine, tail_bytes: shares.tail_cache_bytes, idle_memory_percent, reserve_bytes }
 }
 
 fn paths_of(settings: &BrokerSettings) -> Vec<PathBuf> {
@@ -105,7 +105,7 @@ impl Disks {
         }
         let of_home = identified.iter().find(|(index, _)| *index == home).and_then(|(_, home)| home.identity.as_ref());
         let directory_id = of_home.map(|identity| identity.directory_id).unwrap_or_default();
-        let options = dir_options(settings);
+        let options = dir_options(env, settings);
         // The metadata store is opened beside the first data directory: a start waits for the slower of the two.
         let opening = open_beside(env, &paths[home].join("metadata"), settings.ottla_unclean_start_enable)?;
         let opened = || opening.recv().map_err(|_| "the metadata store was not opened".to_owned())?;
@@ -329,7 +329,7 @@ impl SimulatedDisks {
     }
 
     pub(super) fn open(&self, env: &Env, settings: &BrokerSettings) -> Result<Disks, String> {
-        let (options, first) = (dir_options(settings), (self.directory_id, self.records.clone()));
+        let (options, first) = (dir_options(env, settings), (self.directory_id, self.records.clone()));
         let disks = std::iter::once(&first).chain(&self.more).zip(1..);
         let directories = disks.map(|((id, disk), number)| {
             let mut directory = DataDir::in_memory(env, disk, *id, &options)?;

@@ -16,6 +16,7 @@ mod follow;
 mod full_disk;
 mod intact;
 mod lifecycle;
+mod memory;
 mod quorum;
 mod restored;
 mod security;
@@ -96,6 +97,7 @@ impl Server {
     pub async fn start(env: Env, start: Start) -> Result<Server, String> {
         descriptors::raise_limit();
         let config = &start.loaded.config;
+        memory::divide(&env, config, ottla_storage::idle_memory::limit());
         let new = NewNode { cluster_id: start.cluster_id.clone(), has_peers: quorum::is_one_of_several(config) };
         let disks = open_disks(&env, config.broker().clone(), new).await?;
         let directories = disks.directories.clone();
@@ -110,6 +112,7 @@ impl Server {
         disks: &SimulatedDisks,
         seen: impl FnOnce(&Arc<Services>),
     ) -> Result<Server, String> {
+        memory::divide(&env, &start.loaded.config, None);
         let disks = disks.open(&env, start.loaded.config.broker())?;
         Server::start_on((env, start), disks, seen).await
     }
@@ -262,6 +265,7 @@ async fn start_reconciler(
 /// Serves requests, and keeps to the settings about connections as they change.
 fn serve(services: &Arc<Services>, listeners: Listeners, settings: watch::Receiver<Arc<Config>>) -> Network {
     let (limits, quotas) = (limits_of(&services.config.load()), services.quotas.clone());
+    let limits = NetworkLimits { in_flight_bytes_max: services.env.memory().shares().request_bytes, ..limits };
     let listeners = listeners.secured(&services.logins.settings.listeners);
     let network = listeners.serve(limits, quotas, dispatch_to(services.clone()));
     security::follow(services, settings.clone());

@@ -300,6 +300,8 @@ pub struct DataDir {
     logs_open: AtomicUsize,
     /// The share of idle memory that each cache may take.
     idle_memory_percent: u8,
+    /// The size to which the memory budget lets each cache grow.
+    grown_cache_bytes: usize,
     holder: Holder,
 }
 
@@ -323,7 +325,10 @@ impl DataDir {
         }
         let engine = Engine::open(env, &locked.path.join("records"), &engine_options)
             .map_err(|failure| format!("log.dirs: cannot open the records in {shown}: {failure}"))?;
-        DataDir::over(engine, identity.directory_id, locked.path.clone(), Holder::Disk { lock }, options)
+        let holder = Holder::Disk { lock };
+        let mut directory = DataDir::over(engine, identity.directory_id, locked.path.clone(), holder, options)?;
+        directory.grown_cache_bytes = env.memory().shares().grown_cache_bytes;
+        Ok(directory)
     }
 
     /// The in-memory twin over a simulated disk.
@@ -360,7 +365,8 @@ impl DataDir {
         let (next_number, logs_open) = (Mutex::new(next_number), AtomicUsize::new(0));
         // A simulated broker must not depend on this machine's memory.
         let idle_memory_percent = if matches!(holder, Holder::Disk { .. }) { options.idle_memory_percent } else { 0 };
-        let directory = DataDir { id, path, home, next_number, logs_open, idle_memory_percent, holder };
+        let directory =
+            DataDir { id, path, home, next_number, logs_open, idle_memory_percent, grown_cache_bytes: 0, holder };
         directory.check_free_space();
         Ok(directory)
     }
@@ -432,7 +438,7 @@ impl DataDir {
         let percent = u64::from(self.idle_memory_percent);
         let allowed = |held: usize| {
             let idle = if percent == 0 { 0 } else { idle_memory::idle_bytes() };
-            usize::try_from((idle + held as u64) / 100 * percent).unwrap_or(0)
+            usize::try_from((idle + held as u64) / 100 * percent).unwrap_or(0).min(self.grown_cache_bytes)
         };
         self.home.tail.fit(allowed);
         self.home.engine.fit_cache(&allowed);

@@ -1,25 +1,49 @@
-//! The amount of idle memory: the least that the machine and the cgroups of this process, such as a container's, have
-//! available.
+//! The memory limit of this process, and how much memory is idle: the least that the machine and the cgroups of the
+//! process, such as a container's, allow.
 //!
-//! Invariant: if the machine's figure cannot be read, it counts as zero, so that no cache grows.
+//! Invariant: if the machine's idle memory cannot be read, it counts as zero, so that no cache grows.
 
 use std::fs;
-use std::path::Path;
+use std::path::{Path, PathBuf};
+
+/// A limit on the memory of this process.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct MemoryLimit {
+    pub bytes: u64,
+    /// The name of the file, field or setting that it comes from.
+    pub source: &'static str,
+}
+
+/// The folder of a cgroup that this process is in, directly or not.
+struct Cgroup {
+    folder: PathBuf,
+    is_v1: bool,
+}
+
+/// The lowest limit of the machine and the cgroups; `None` if none can be read.
+pub fn limit() -> Option<MemoryLimit> {
+    limit_under(Path::new("/"))
+}
 
 /// Bytes that this process could allocate without much pressure on other processes or on the page cache.
 pub(super) fn idle_bytes() -> u64 {
     idle_under(Path::new("/"))
 }
 
+/// [`limit`] for a system whose `/proc` and `/sys` are under `root`.
+fn limit_under(root: &Path) -> Option<MemoryLimit> {
+    let machine = of_machine(root, "MemTotal:").map(|bytes| MemoryLimit { bytes, source: "MemTotal" });
+    machine.into_iter().chain(cgroups(root).iter().filter_map(Cgroup::limit)).min_by_key(|limit| limit.bytes)
+}
+
 /// [`idle_bytes`] for a system whose `/proc` and `/sys` are under `root`.
 fn idle_under(root: &Path) -> u64 {
-    let machine = fs::read_to_string(root.join("proc/meminfo")).ok().and_then(|text| {
-        let kilobytes = field(&text, "MemAvailable:")?;
-        kilobytes.checked_mul(1024)
-    });
-    let groups = fs::read_to_string(root.join("proc/self/cgroup")).unwrap_or_default();
-    let left = groups.lines().filter_map(|line| left_in_group(&root.join("sys/fs/cgroup"), line));
-    left.chain([machine.unwrap_or(0)]).min().unwrap_or(0)
+    let machine = of_machine(root, "MemAvailable:").unwrap_or(0);
+    cgroups(root).iter().filter_map(Cgroup::left_bytes).fold(machine, u64::min)
+}
+
+fn of_machine(root: &Path, name: &str) -> Option<u64> {
+    field(&fs::read_to_string(root.join("proc/meminfo")).ok()?, name)?.checked_mul(1024)
 }
 
 /// The number after `name` in a text with one name and number per line.
@@ -28,25 +52,54 @@ fn field(text: &str, name: &str) -> Option<u64> {
     rest.split_whitespace().next()?.parse().ok()
 }
 
-/// The memory left in the cgroup on this line of `/proc/self/cgroup` and in its ancestors. `None` if none has a limit.
-fn left_in_group(mounted: &Path, line: &str) -> Option<u64> {
-    let mut parts = line.splitn(3, ':').skip(1);
-    let (controllers, path) = (parts.next()?, parts.next()?);
-    let (folder, files) = match controllers.split(',').any(|controller| controller == "memory") {
-        true => (mounted.join("memory"), ["memory.limit_in_bytes", "memory.usage_in_bytes", "total_inactive_file "]),
-        false if controllers.is_empty() => (mounted.to_owned(), ["memory.max", "memory.current", "inactive_file "]),
-        false => return None,
-    };
-    let left = |group: &Path| {
-        let read = |name: &str| fs::read_to_string(folder.join(group).join(name)).ok();
-        // A cgroup without a limit reports `max`.
-        let bound: u64 = read(files[0])?.trim().parse().ok()?;
-        let used: u64 = read(files[1])?.trim().parse().ok()?;
-        let reclaimable = read("memory.stat").and_then(|text| field(&text, files[2])).unwrap_or(0);
-        Some(bound.saturating_sub(used.saturating_sub(reclaimable)))
-    };
-    // In a container the path may be the host's, while the cgroup is mounted at the root: the last ancestor.
-    Path::new(path.trim_start_matches('/')).ancestors().filter_map(left).min()
+/// The cgroups of this process that may limit memory, and their ancestors.
+fn cgroups(root: &Path) -> Vec<Cgroup> {
+    let mut found = Vec::new();
+    for line in fs::read_to_string(root.join("proc/self/cgroup")).unwrap_or_default().lines() {
+        let mut parts = line.splitn(3, ':').skip(1);
+        let (Some(controllers), Some(path)) = (parts.next(), parts.next()) else { continue };
+        let is_v1 = controllers.split(',').any(|controller| controller == "memory");
+        if is_v1 || controllers.is_empty() {
+            let mounted = root.join(if is_v1 { "sys/fs/cgroup/memory" } else { "sys/fs/cgroup" });
+            // In a container the path may be the host's, while the cgroup is mounted at the root: the last ancestor.
+            let groups = Path::new(path.trim_start_matches('/')).ancestors();
+            found.extend(groups.map(|group| Cgroup { folder: mounted.join(group), is_v1 }));
+        }
+    }
+    found
+}
+
+impl Cgroup {
+    fn limit(&self) -> Option<MemoryLimit> {
+        let in_file = |name| (name, self.number(name));
+        // Version 1 shows the limit of ancestors that a container cannot see, such as that of an ECS task.
+        let inherited = "hierarchical_memory_limit";
+        let limits = match self.is_v1 {
+            true => [in_file("memory.limit_in_bytes"), (inherited, self.statistic(inherited))],
+            false => [in_file("memory.max"), in_file("memory.high")],
+        };
+        let limits = limits.into_iter().filter_map(|(source, bytes)| Some(MemoryLimit { bytes: bytes?, source }));
+        limits.min_by_key(|limit| limit.bytes)
+    }
+
+    /// `None` without a limit.
+    fn left_bytes(&self) -> Option<u64> {
+        let (used, reclaimable) = match self.is_v1 {
+            true => ("memory.usage_in_bytes", "total_inactive_file "),
+            false => ("memory.current", "inactive_file "),
+        };
+        let limit = self.limit()?.bytes;
+        Some(limit.saturating_sub(self.number(used)?.saturating_sub(self.statistic(reclaimable).unwrap_or(0))))
+    }
+
+    /// The number in a file; `None` also for `max`, which means no limit.
+    fn number(&self, file: &str) -> Option<u64> {
+        fs::read_to_string(self.folder.join(file)).ok()?.trim().parse().ok()
+    }
+
+    fn statistic(&self, name: &str) -> Option<u64> {
+        field(&fs::read_to_string(self.folder.join("memory.stat")).ok()?, name)
+    }
 }
 
 #[cfg(test)]
@@ -56,13 +109,44 @@ mod tests {
     const MIB: u64 = 1 << 20;
 
     fn idle(files: &[(&str, &str)]) -> u64 {
+        idle_under(system(files).path())
+    }
+
+    fn system(files: &[(&str, &str)]) -> tempfile::TempDir {
         let root = tempfile::tempdir().unwrap();
         for (path, text) in files {
             let path = root.path().join(path);
             fs::create_dir_all(path.parent().unwrap()).unwrap();
             fs::write(path, text).unwrap();
         }
-        idle_under(root.path())
+        root
+    }
+
+    #[test]
+    fn every_kind_of_limit_bounds_the_process_and_its_idle_memory() {
+        let unlimited = [
+            ("proc/meminfo", "MemTotal: 4096 kB\nMemAvailable: 2048 kB\n"),
+            ("proc/self/cgroup", "4:memory:/of/the/host\n0::/a/b\n"),
+            ("sys/fs/cgroup/a/b/memory.max", "max\n"),
+            ("sys/fs/cgroup/a/b/memory.high", "max\n"),
+            ("sys/fs/cgroup/a/b/memory.current", "576\n"),
+            ("sys/fs/cgroup/a/memory.current", "576\n"),
+            ("sys/fs/cgroup/memory/memory.limit_in_bytes", "9223372036854771712\n"),
+            ("sys/fs/cgroup/memory/memory.usage_in_bytes", "576\n"),
+        ];
+        assert_eq!(limit_under(system(&unlimited).path()), Some(MemoryLimit { bytes: 4 * MIB, source: "MemTotal" }));
+        for (source, file, text) in [
+            ("memory.max", "sys/fs/cgroup/a/memory.max", "1048576\n"),
+            ("memory.high", "sys/fs/cgroup/a/b/memory.high", "1048576\n"),
+            ("memory.high", "sys/fs/cgroup/a/memory.high", "1048576\n"),
+            ("memory.limit_in_bytes", "sys/fs/cgroup/memory/memory.limit_in_bytes", "1048576\n"),
+            ("hierarchical_memory_limit", "sys/fs/cgroup/memory/memory.stat", "hierarchical_memory_limit 1048576\n"),
+        ] {
+            let root = system(&[&unlimited[..], &[(file, text)]].concat());
+            assert_eq!(limit_under(root.path()), Some(MemoryLimit { bytes: MIB, source }));
+            assert_eq!(idle_under(root.path()), MIB - 576, "{file}");
+        }
+        assert_eq!(limit_under(system(&[]).path()), None);
     }
 
     #[test]

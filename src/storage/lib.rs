@@ -21,7 +21,7 @@ mod durable;
 pub mod engine;
 pub mod epochs;
 pub mod findings;
-mod idle_memory;
+pub mod idle_memory;
 pub mod key_offsets;
 pub mod keys;
 pub mod log;

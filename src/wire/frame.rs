@@ -18,7 +18,7 @@ pub const SIZE_BYTES: usize = 4;
 /// The smallest window; frames up to this size never wait for the budget.
 pub const SMALL_FRAME_BYTES: usize = 16 * 1024;
 /// The largest window, which frames share.
-const WINDOW_BYTES_MAX: usize = 256 * 1024;
+pub const WINDOW_BYTES_MAX: usize = 256 * 1024;
 /// Frames up to this size are copied out, so that what a handler keeps of them keeps no window alive.
 const COPIED_FRAME_BYTES: usize = 2 * 1024;
 /// Most bytes by which the buffer grows at once, so that a peer has to send before it gets.
@@ -90,6 +90,18 @@ impl FrameBuffer {
         if self.bytes.is_empty() && self.bytes.capacity() > 2 * self.window {
             self.bytes = BytesMut::new();
         }
+    }
+
+    /// Goes back to the smallest window, and frees a larger one, if no frame is arriving.
+    pub fn shrink(&mut self) {
+        if self.bytes.is_empty() && self.window > SMALL_FRAME_BYTES {
+            *self = FrameBuffer::default();
+        }
+    }
+
+    /// The API key of the request that is arriving; `None` until it is known.
+    pub fn api_key(&self) -> Option<i16> {
+        self.bytes.get(SIZE_BYTES..)?.first_chunk().map(|key| i16::from_be_bytes(*key))
     }
 
     /// True if the frame that is arriving is above [`SMALL_FRAME_BYTES`].

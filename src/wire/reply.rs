@@ -30,6 +30,14 @@ impl Body {
         Body { parts }
     }
 
+    /// The same body, which keeps `guard` until its last byte is written, or until it is dropped.
+    pub fn holding(mut self, guard: impl Send + 'static) -> Body {
+        if let Some(last) = self.parts.iter_mut().rfind(|part| !part.is_empty()) {
+            *last = Bytes::from_owner(GuardedPiece { piece: std::mem::take(last), _guard: guard });
+        }
+        self
+    }
+
     /// Bytes in all pieces.
     pub fn len(&self) -> usize {
         self.parts.iter().map(Bytes::len).sum()
@@ -43,6 +51,17 @@ impl Body {
     /// The pieces as one, for tests and for clients that decode them.
     pub fn to_bytes(&self) -> Bytes {
         self.parts.concat().into()
+    }
+}
+
+struct GuardedPiece<G> {
+    piece: Bytes,
+    _guard: G,
+}
+
+impl<G> AsRef<[u8]> for GuardedPiece<G> {
+    fn as_ref(&self) -> &[u8] {
+        &self.piece
     }
 }
 

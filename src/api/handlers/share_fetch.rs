@@ -74,14 +74,18 @@ pub async fn handle(ctx: &Context, request: ShareFetchRequest) -> Reply<Body> {
     let ctx = ctx.clone();
     Reply::Later(Box::pin(async move {
         let fetched = async {
-            if targets.is_empty() { SharedReads::new() } else { fetch.run(&ctx.services.share_groups, targets).await }
+            if targets.is_empty() { None } else { Some(fetch.run_reserved(&ctx.services.share_groups, targets).await) }
         };
-        let (acknowledged, shared) = tokio::join!(acknowledged, fetched);
+        let (acknowledged, fetched) = tokio::join!(acknowledged, fetched);
+        let (shared, memory) = fetched.unzip();
+        let shared = shared.unwrap_or_default();
         if is_final {
             ctx.services.share_groups.end_session(&member);
         }
         let throttle_ms = if wait_ms > 0 { wait_ms } else { ctx.charge_fetch(bytes_of(&shared)) };
-        ShareFetchAnswer::new(&ctx, named, acknowledged, shared, (throttle_ms, settings.lock_ms)).encode()
+        ShareFetchAnswer::new(&ctx, named, acknowledged, shared, (throttle_ms, settings.lock_ms))
+            .encode()
+            .holding(memory)
     }))
 }
 

@@ -16,6 +16,7 @@ use super::groups::{ShareGroups, ShareSettings};
 use super::hosted::HostedSharePartition;
 use ottla_base::error::ErrorCode;
 use ottla_base::ids::{Offset, TopicIdPartition};
+use ottla_base::memory::Reservation;
 use ottla_partitions::share::{AcquireRequest, AcquiredRange, LogBatch, NextRead};
 use ottla_partitions::{FetchWait, Read, ReadRequest};
 use ottla_records::{BatchHeader, CommittedBatches};
@@ -66,6 +67,15 @@ pub type SharedReads = Vec<(TopicIdPartition, Result<SharedRecords, ErrorCode>)>
 impl ShareFetch {
     /// Acquires records, and waits until there are some.
     pub async fn run(&self, groups: &Arc<ShareGroups>, targets: Vec<ShareTarget>) -> SharedReads {
+        self.run_reserved(groups, targets).await.0
+    }
+
+    /// As [`ShareFetch::run`], with the memory that is reserved for the records.
+    pub async fn run_reserved(
+        &self,
+        groups: &Arc<ShareGroups>,
+        targets: Vec<ShareTarget>,
+    ) -> (SharedReads, Reservation) {
         let deadline = groups.env.now() + self.wait_max;
         loop {
             // A new one each time, so that the lists of partitions without news can drop the earlier ones.
@@ -73,9 +83,14 @@ impl ShareFetch {
             targets.iter().flat_map(|(_, hosted)| hosted).for_each(|hosted| hosted.watch(&wait));
             let left = deadline.saturating_duration_since(groups.env.now());
             if left.is_zero() || self.has_enough(&targets) {
-                let shared = self.acquire(groups, &targets).await;
+                // Acquired records cannot be dropped and read again, so there must be room for a batch of usual size.
+                let batch_bytes = READ_BYTES.min(self.bytes_max);
+                let mut memory =
+                    groups.env.memory().consumers.reserve(batch_bytes, self.bytes_min, self.bytes_max).await;
+                let shared = ShareFetch { bytes_max: memory.bytes(), ..self.clone() }.acquire(groups, &targets).await;
                 if left.is_zero() || !shared.is_empty() {
-                    return shared;
+                    memory.settle(shared.iter().flat_map(|(_, records)| records).map(SharedRecords::bytes).sum());
+                    return (shared, memory);
                 }
             }
             groups.env.timeout(left, wait.news()).await;

@@ -1,0 +1,53 @@
+//! The memory budget of a broker: its limit, the share of each use, and the pools from which responses reserve.
+//!
+//! Invariant: the limit is divided once, before the data directories open. Until then, and in programs that are no
+//! broker, the shares are those of [`ASSUMED_LIMIT_BYTES`].
+
+mod pool;
+mod shares;
+
+use parking_lot::Mutex;
+
+pub use pool::{Reservation, ResponsePool};
+pub use shares::{MemorySettings, MemoryShares};
+
+/// The limit if none is known, as in a simulation.
+pub const ASSUMED_LIMIT_BYTES: usize = 8 << 30;
+
+/// The memory budget of one broker.
+pub struct MemoryBudget {
+    shares: Mutex<MemoryShares>,
+    /// For the records in responses to consumers and share consumers.
+    pub consumers: ResponsePool,
+    /// For the records in responses to followers, which never wait for consumers.
+    pub followers: ResponsePool,
+}
+
+impl Default for MemoryBudget {
+    fn default() -> MemoryBudget {
+        let shares = MemoryShares::of(ASSUMED_LIMIT_BYTES, &MemorySettings::default());
+        MemoryBudget {
+            consumers: ResponsePool::new(shares.consumer_response_bytes),
+            followers: ResponsePool::new(shares.follower_response_bytes),
+            shares: Mutex::new(shares),
+        }
+    }
+}
+
+impl MemoryBudget {
+    /// The limit, and how it is divided.
+    pub fn shares(&self) -> MemoryShares {
+        *self.shares.lock()
+    }
+
+    /// True while a fetch waits for memory.
+    pub fn is_short(&self) -> bool {
+        self.consumers.waiting() + self.followers.waiting() > 0
+    }
+
+    pub(crate) fn divide(&self, shares: MemoryShares) {
+        *self.shares.lock() = shares;
+        self.consumers.resize(shares.consumer_response_bytes);
+        self.followers.resize(shares.follower_response_bytes);
+    }
+}

@@ -1,0 +1,255 @@
+//! The memory for the records in fetch responses, from before they are read until they are written to the socket.
+//!
+//! A fetch reserves before it reads, and reads no more than it got. The more responses are under way, the less each
+//! gets. When not even the least is free, fetches wait in the order of their arrival.
+//!
+//! Invariants: used = Σ reservations. Only a batch above three quarters of the size is granted beyond it. Small
+//! reservations never wait, because the number of connections bounds them. A fetch holds nothing while it waits.
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+
+use parking_lot::Mutex;
+use tokio::sync::oneshot;
+
+/// Larger responses gain no throughput.
+const SHARE_BYTES_MAX: usize = 8 << 20;
+/// A socket buffers this much, so a client that reads slowly holds no memory with a response of this size.
+const SHARE_BYTES_MIN: usize = 128 << 10;
+/// Reservations up to this size never wait.
+const SMALL_BYTES: usize = 16 << 10;
+
+/// The memory for the responses to one kind of client. Cheap to clone: clones are one pool.
+#[derive(Clone)]
+pub struct ResponsePool(Arc<Mutex<PoolState>>);
+
+/// Memory that is reserved for one response until this is dropped.
+pub struct Reservation {
+    pool: ResponsePool,
+    bytes: usize,
+}
+
+#[derive(Default)]
+struct PoolState {
+    size: usize,
+    used: usize,
+    /// Reservations of more than zero bytes.
+    holders: usize,
+    /// At most one entry for each fetch in progress.
+    waiting: VecDeque<(Wish, oneshot::Sender<Reservation>)>,
+}
+
+/// What a fetch asks of the pool: `needed ≤ most`.
+#[derive(Clone, Copy)]
+struct Wish {
+    /// It waits until this much is free.
+    needed: usize,
+    /// It gets this much even above its share, if that leaves as much to others.
+    preferred: usize,
+    most: usize,
+}
+
+impl ResponsePool {
+    /// A pool of `size` bytes.
+    pub fn new(size: usize) -> ResponsePool {
+        ResponsePool(Arc::new(Mutex::new(PoolState { size, ..PoolState::default() })))
+    }
+
+    /// Reads for a fetch with these `min_bytes` and `max_bytes`, once there is memory for it. `read` is given the most
+    /// bytes to read, and returns what it read with its size. It may exceed that by reading one large batch, and is
+    /// then called again if there is no room. `readable_bytes` is asked only while memory is short.
+    pub async fn read<T, F: Future<Output = (T, usize)>>(
+        &self,
+        (bytes_min, bytes_max): (usize, usize),
+        readable_bytes: impl FnOnce() -> usize,
+        read: impl Fn(usize) -> F,
+    ) -> (T, Reservation) {
+        let mut memory = match self.try_reserve(bytes_min, bytes_max) {
+            Some(memory) => memory,
+            None if readable_bytes() <= SMALL_BYTES => self.reserve(0, bytes_min, SMALL_BYTES).await,
+            None => self.reserve(0, bytes_min, bytes_max).await,
+        };
+        loop {
+            let (records, bytes) = read(memory.bytes().min(bytes_max)).await;
+            if memory.try_settle(bytes) {
+                return (records, memory);
+            }
+            drop((records, memory));
+            memory = self.reserve(bytes, bytes_min, bytes_max).await;
+        }
+    }
+
+    /// Reserves the share of a fetch with these `min_bytes` and `max_bytes`, if that takes no waiting.
+    fn try_reserve(&self, bytes_min: usize, bytes_max: usize) -> Option<Reservation> {
+        let bytes = self.0.lock().take_in_turn(Wish::of(0, bytes_min, bytes_max))?;
+        Some(Reservation { pool: self.clone(), bytes })
+    }
+
+    /// Waits for the share of a fetch with these `min_bytes` and `max_bytes`, and at least for `batch_bytes`.
+    pub async fn reserve(&self, batch_bytes: usize, bytes_min: usize, bytes_max: usize) -> Reservation {
+        let wish = Wish::of(batch_bytes, bytes_min, bytes_max);
+        let granted = {
+            let mut state = self.0.lock();
+            if let Some(bytes) = state.take_in_turn(wish) {
+                return Reservation { pool: self.clone(), bytes };
+            }
+            let (grant, granted) = oneshot::channel();
+            state.waiting.push_back((wish, grant));
+            granted
+        };
+        granted.await.expect("the pool answers every fetch that still waits")
+    }
+
+    /// Bytes that are reserved.
+    pub fn used(&self) -> usize {
+        self.0.lock().used
+    }
+
+    /// Fetches that wait.
+    pub fn waiting(&self) -> usize {
+        self.0.lock().waiting.len()
+    }
+
+    pub(super) fn resize(&self, size: usize) {
+        self.0.lock().size = size;
+    }
+
+    /// Serves waiting fetches while there is room. A reservation is handed over, so one that is polled late holds up no
+    /// other.
+    fn serve_waiting(&self) {
+        loop {
+            let Some((bytes, grant)) = self.0.lock().take_for_next() else { return };
+            if let Err(mut unwanted) = grant.send(Reservation { pool: self.clone(), bytes }) {
+                // Its destructor would recurse, once for each fetch that has gone.
+                self.0.lock().change(std::mem::take(&mut unwanted.bytes), 0);
+            }
+        }
+    }
+}
+
+impl Reservation {
+    /// The bytes that are reserved.
+    pub fn bytes(&self) -> usize {
+        self.bytes
+    }
+
+    /// Changes the reservation to the `bytes` that were read, which a large first batch may have made more. False if
+    /// there is no room for those: the fetch must then drop them and wait for that many.
+    fn try_settle(&mut self, bytes: usize) -> bool {
+        if bytes > self.bytes.max(SMALL_BYTES) {
+            let state = self.pool.0.lock();
+            // Fetches that wait keep the pool full, so a quarter more is allowed: it saves most second reads. It must
+            // not starve a fetch that waits for a large batch.
+            let is_fair = state.waiting.front().is_none_or(|(wish, _)| wish.needed <= state.size / 4);
+            let others = state.used - self.bytes;
+            if others > 0 && !(is_fair && others + bytes <= state.size + state.size / 4) {
+                return false;
+            }
+        }
+        self.settle(bytes);
+        true
+    }
+
+    /// Changes the reservation to `bytes`, with or without room for them.
+    pub fn settle(&mut self, bytes: usize) {
+        if bytes == self.bytes {
+            return;
+        }
+        let has_waiting = {
+            let mut state = self.pool.0.lock();
+            state.change(std::mem::replace(&mut self.bytes, bytes), bytes);
+            !state.waiting.is_empty()
+        };
+        if has_waiting {
+            self.pool.serve_waiting();
+        }
+    }
+}
+
+impl Drop for Reservation {
+    fn drop(&mut self) {
+        self.settle(0);
+    }
+}
+
+impl Wish {
+    fn of(batch_bytes: usize, bytes_min: usize, bytes_max: usize) -> Wish {
+        let needed = SHARE_BYTES_MIN.min(bytes_max).max(batch_bytes);
+        // Reads end at whole batches, so exactly `bytes_min` would give less than that.
+        Wish { needed, preferred: bytes_min.saturating_mul(2), most: bytes_max.max(needed) }
+    }
+}
+
+impl PoolState {
+    fn take_in_turn(&mut self, wish: Wish) -> Option<usize> {
+        if self.waiting.is_empty() || wish.most <= SMALL_BYTES { self.take(wish) } else { None }
+    }
+
+    fn take_for_next(&mut self) -> Option<(usize, oneshot::Sender<Reservation>)> {
+        while self.waiting.pop_front_if(|(_, grant)| grant.is_closed()).is_some() {}
+        let bytes = self.take(self.waiting.front()?.0)?;
+        self.waiting.pop_front().map(|(_, grant)| (bytes, grant))
+    }
+
+    fn take(&mut self, wish: Wish) -> Option<usize> {
+        let free = self.size.saturating_sub(self.used);
+        // A batch that is larger than the pool cannot wait for it to be empty: small reservations never pause.
+        if wish.most > SMALL_BYTES && free < wish.needed.min(self.size / 4 * 3) {
+            return None;
+        }
+        let share = (self.size / 2 / (self.holders + self.waiting.len() + 1)).min(SHARE_BYTES_MAX);
+        let bytes = share.max(wish.preferred).min(free / 2).clamp(wish.needed, wish.most);
+        self.change(0, bytes);
+        Some(bytes)
+    }
+
+    fn change(&mut self, from: usize, to: usize) {
+        self.used = self.used - from + to;
+        self.holders = self.holders + usize::from(to > 0) - usize::from(from > 0);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use futures_util::FutureExt;
+
+    use super::*;
+
+    const MIB: usize = 1 << 20;
+
+    fn fill(pool: &ResponsePool) -> Vec<Reservation> {
+        std::iter::from_fn(|| pool.try_reserve(1, 50 * MIB)).collect()
+    }
+
+    #[test]
+    fn shares_shrink_until_the_pool_is_used_up() {
+        let pool = ResponsePool::new(32 * MIB);
+        let held = fill(&pool);
+        assert!(held.is_sorted_by(|one, next| one.bytes() >= next.bytes()));
+        assert_eq!((held[0].bytes(), held[held.len() - 1].bytes()), (SHARE_BYTES_MAX, SHARE_BYTES_MIN));
+        assert!(pool.used() <= 32 * MIB);
+        assert_eq!(pool.try_reserve(1, 100).map(|small| small.bytes()), Some(100));
+        drop(held);
+        assert_eq!(pool.used(), 0);
+        assert_eq!(pool.try_reserve(6 * MIB, 50 * MIB).map(|large| large.bytes()), Some(12 * MIB));
+    }
+
+    #[test]
+    fn fetches_wait_in_order_even_for_a_batch_above_the_size() {
+        let pool = ResponsePool::new(MIB);
+        let mut held = fill(&pool);
+        assert!(!held[0].try_settle(3 * MIB));
+        let mut gone = Box::pin(pool.reserve(0, 1, MIB));
+        let mut large = Box::pin(pool.reserve(3 * MIB, 1, MIB));
+        let mut later = Box::pin(pool.reserve(0, 1, MIB));
+        assert!([&mut gone, &mut large, &mut later].into_iter().all(|fetch| fetch.now_or_never().is_none()));
+        drop((gone, held.pop()));
+        assert!(later.as_mut().now_or_never().is_none() && pool.try_reserve(1, MIB).is_none());
+        drop(held);
+        let mut large = large.now_or_never().unwrap();
+        assert!(large.try_settle(3 * MIB) && later.as_mut().now_or_never().is_none());
+        drop(large);
+        assert!(later.now_or_never().is_some());
+        assert_eq!((pool.used(), pool.waiting()), (0, 0));
+    }
+}

@@ -1,0 +1,177 @@
+//! How the memory limit is divided among its uses. Pure.
+//!
+//! The program and each data directory need a fixed amount. An eighth of the rest is left to the allocator, which
+//! returns freed pages late. Each use gets its weight of the remainder, but no more than it has a use for, and the
+//! caches may grow into what is then left. A setting takes the place of a weight, and may take up to half of the other
+//! shares.
+//!
+//! Invariant: fixed amounts + Σ shares ≤ limit, unless the fixed amounts are above three quarters of the limit.
+
+const MIB: usize = 1 << 20;
+/// Code, metadata, coordinators and about a thousand connections.
+const PROGRAM_BYTES: usize = 32 * MIB;
+/// RocksDB's memtables and block cache, and the buffers of sealing.
+const DIRECTORY_BYTES: usize = 70 * MIB;
+/// The stack of a blocking thread, and its buffers for reading and decompressing.
+const THREAD_BYTES: usize = MIB;
+/// Long jobs, such as compaction and backups, must leave some threads to reads.
+const THREADS_MIN: usize = 16;
+/// The runtime has 512 blocking threads; the others are for priority work and for its own, such as DNS lookups.
+const THREADS_MAX: usize = 384;
+
+/// The settings that bear on the shares; `None` for those that the operator has not set.
+#[derive(Clone, Copy, Default, Debug)]
+pub struct MemorySettings {
+    /// The number of `log.dirs`.
+    pub directories: usize,
+    /// `queued.max.request.bytes`.
+    pub request_bytes: Option<usize>,
+    /// `ottla.tail.cache.bytes`.
+    pub tail_cache_bytes: Option<usize>,
+    /// `ottla.read.cache.bytes`.
+    pub read_cache_bytes: Option<usize>,
+    /// `log.cleaner.dedupe.buffer.size`.
+    pub compaction_bytes: Option<usize>,
+}
+
+/// The most memory that each use may take.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct MemoryShares {
+    /// The limit of the whole process.
+    pub limit_bytes: usize,
+    /// Requests in progress. Fetches and requests to controllers have a third as much again.
+    pub request_bytes: usize,
+    /// Writes that wait for the disk, for each data directory.
+    pub write_queue_bytes: usize,
+    /// Records in responses to consumers.
+    pub consumer_response_bytes: usize,
+    /// Records in responses to followers.
+    pub follower_response_bytes: usize,
+    /// The responses that all replica fetchers of this broker ask for at a time.
+    pub replica_fetcher_bytes: usize,
+    /// The tail cache of each data directory, without idle memory.
+    pub tail_cache_bytes: usize,
+    /// The read cache of each data directory, without idle memory.
+    pub read_cache_bytes: usize,
+    /// The size to which any one cache may grow while memory is idle.
+    pub grown_cache_bytes: usize,
+    /// The key tables of all cleaner threads.
+    pub compaction_bytes: usize,
+    /// Threads that read from disk or decompress at a time.
+    pub blocking_threads: usize,
+}
+
+/// What one use asks for.
+#[derive(Clone, Copy)]
+struct Claim {
+    weight: usize,
+    /// More than this is of no use.
+    bytes_max: usize,
+    /// What a setting asks for instead.
+    set_bytes: Option<usize>,
+}
+
+impl MemoryShares {
+    /// Divides `limit_bytes`.
+    pub fn of(limit_bytes: usize, settings: &MemorySettings) -> MemoryShares {
+        let directories = settings.directories.max(1);
+        let rest = limit_bytes.saturating_sub(PROGRAM_BYTES + directories * DIRECTORY_BYTES).max(limit_bytes / 4);
+        let available = rest / 8 * 7;
+        let claim = |weight, bytes_max, set_bytes| Claim { weight, bytes_max, set_bytes };
+        let of_all = |bytes: Option<usize>| bytes.map(|bytes| bytes.saturating_mul(directories));
+        let claims = [
+            claim(4, 512 * MIB / 3 * 4, settings.request_bytes.map(|bytes| bytes.div_ceil(3).saturating_mul(4))),
+            claim(2, directories * 128 * MIB, None),
+            // Records that were read from disk keep buffers of up to twice their size alive.
+            claim(6, 2 * 128 * MIB, None),
+            claim(2, 2 * 64 * MIB, None),
+            claim(2, 256 * MIB, None),
+            claim(3, directories * 64 * MIB, of_all(settings.tail_cache_bytes)),
+            claim(4, directories * 64 * MIB, of_all(settings.read_cache_bytes)),
+            // The setting can be raised while the broker runs, so the share does not end at its default.
+            claim(2, usize::MAX, settings.compaction_bytes.filter(|bytes| *bytes > available / 14)),
+            claim(3, THREADS_MAX * THREAD_BYTES, None),
+        ];
+        let granted = grant(available, claims);
+        let spare = available.saturating_sub(granted.iter().sum());
+        let [requests, writes, consumers, followers, fetchers, tail, read, compaction, threads] = granted;
+        MemoryShares {
+            limit_bytes,
+            request_bytes: (requests / 4 * 3).min(settings.request_bytes.unwrap_or(usize::MAX)),
+            write_queue_bytes: writes / directories,
+            consumer_response_bytes: consumers / 2,
+            follower_response_bytes: followers / 2,
+            replica_fetcher_bytes: fetchers,
+            tail_cache_bytes: tail / directories,
+            read_cache_bytes: read / directories,
+            grown_cache_bytes: (tail.min(read) + spare / 2) / directories,
+            compaction_bytes: compaction,
+            blocking_threads: (threads / THREAD_BYTES).clamp(THREADS_MIN, THREADS_MAX),
+        }
+    }
+}
+
+/// The bytes for each claim, together at most `available`.
+fn grant<const N: usize>(available: usize, claims: [Claim; N]) -> [usize; N] {
+    let weights: usize = claims.iter().map(|claim| claim.weight).sum();
+    let by_weight = |claim: Claim| (available / weights * claim.weight).min(claim.bytes_max);
+    let derived = claims.map(|claim| if claim.set_bytes.is_some() { 0 } else { by_weight(claim) });
+    let set = scaled(claims.map(|claim| claim.set_bytes.unwrap_or(0)), available - derived.iter().sum::<usize>() / 2);
+    let derived = scaled(derived, available - set.iter().sum::<usize>());
+    std::array::from_fn(|at| set[at] + derived[at])
+}
+
+/// `parts`, reduced in proportion if their sum is above `bytes_max`.
+fn scaled<const N: usize>(parts: [usize; N], bytes_max: usize) -> [usize; N] {
+    let sum: u128 = parts.iter().map(|part| *part as u128).sum();
+    if sum <= bytes_max as u128 { parts } else { parts.map(|part| (part as u128 * bytes_max as u128 / sum) as usize) }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// What the process takes when every share is used up.
+    fn total(shares: &MemoryShares, directories: usize) -> usize {
+        let caches = [shares.tail_cache_bytes, shares.read_cache_bytes].map(|own| own.max(shares.grown_cache_bytes));
+        PROGRAM_BYTES
+            + directories * (DIRECTORY_BYTES + shares.write_queue_bytes + caches[0] + caches[1])
+            + shares.request_bytes / 3 * 4
+            + 2 * (shares.consumer_response_bytes + shares.follower_response_bytes)
+            + shares.replica_fetcher_bytes
+            + shares.compaction_bytes
+            + shares.blocking_threads * THREAD_BYTES
+    }
+
+    #[test]
+    fn the_shares_stay_within_the_limit_whatever_is_set() {
+        for (limit, directories) in [(256 * MIB, 1), (512 * MIB, 3), (4 << 30, 12), (1 << 40, 1)] {
+            for set in [None, Some(0), Some(100 * MIB), Some(i64::MAX as usize)] {
+                let one = MemorySettings { directories, read_cache_bytes: set, ..MemorySettings::default() };
+                let all = MemorySettings { request_bytes: set, tail_cache_bytes: set, compaction_bytes: set, ..one };
+                for settings in [one, all] {
+                    let shares = MemoryShares::of(limit, &settings);
+                    assert!(total(&shares, directories) <= limit, "{settings:?} {shares:?}");
+                    assert!(shares.consumer_response_bytes >= 4 * MIB, "{settings:?} {shares:?}");
+                }
+            }
+        }
+    }
+
+    #[test]
+    fn a_large_machine_has_the_defaults_and_room_for_caches() {
+        let shares = MemoryShares::of(16 << 30, &MemorySettings::default());
+        assert_eq!((shares.tail_cache_bytes, shares.read_cache_bytes), (64 * MIB, 64 * MIB));
+        assert_eq!((shares.request_bytes.div_ceil(MIB), shares.blocking_threads), (512, THREADS_MAX));
+        assert!(shares.grown_cache_bytes > 4 << 30 && shares.compaction_bytes > 128 * MIB);
+    }
+
+    #[test]
+    fn a_setting_that_fits_is_kept_at_the_cost_of_the_others() {
+        let derived = MemoryShares::of(256 * MIB, &MemorySettings::default());
+        let settings = MemorySettings { tail_cache_bytes: Some(64 * MIB), ..MemorySettings::default() };
+        let shares = MemoryShares::of(256 * MIB, &settings);
+        assert_eq!(shares.tail_cache_bytes, 64 * MIB);
+        assert!(derived.tail_cache_bytes < 64 * MIB && shares.read_cache_bytes < derived.read_cache_bytes);
+    }
+}

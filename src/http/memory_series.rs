@@ -1,0 +1,28 @@
+//! The series of the memory budget: its limit, and the share and the use of each kind.
+
+use crate::series::set;
+use ottla_api::Services;
+use ottla_metrics as table;
+use ottla_network::Stats;
+
+pub(super) fn collect(services: &Services, network: &Stats) {
+    let (memory, storage) = (services.env.memory(), services.partitions.log_dirs().memory());
+    let shares = memory.shares();
+    set(&table::MEMORY_LIMIT, &[], shares.limit_bytes as f64);
+    set(&table::MEMORY_WAITING, &[], (memory.consumers.waiting() + memory.followers.waiting()) as f64);
+    for (kind, share, used) in [
+        ("requests", shares.request_bytes + shares.request_bytes / 3, Some(network.request_bytes())),
+        ("write_queue", shares.write_queue_bytes * storage.directories, Some(storage.queued_bytes)),
+        ("consumer_responses", shares.consumer_response_bytes, Some(memory.consumers.used())),
+        ("follower_responses", shares.follower_response_bytes, Some(memory.followers.used())),
+        ("replica_fetchers", shares.replica_fetcher_bytes, None),
+        ("tail_cache", shares.tail_cache_bytes * storage.directories, Some(storage.tail_cache_bytes)),
+        ("read_cache", shares.read_cache_bytes * storage.directories, None),
+        ("compaction", shares.compaction_bytes, None),
+    ] {
+        set(&table::MEMORY_SHARE, &[kind], share as f64);
+        if let Some(used) = used {
+            set(&table::MEMORY_USED, &[kind], used as f64);
+        }
+    }
+}

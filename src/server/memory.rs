@@ -1,0 +1,41 @@
+//! Finds the memory limit of a broker that starts, and divides it.
+
+use ottla_base::env::Env;
+use ottla_base::memory::{ASSUMED_LIMIT_BYTES, MemorySettings, MemoryShares};
+use ottla_config::Config;
+use ottla_storage::idle_memory::MemoryLimit;
+
+const LIMIT: &str = "ottla.memory.bytes";
+const REQUESTS: &str = "queued.max.request.bytes";
+const TAIL_CACHE: &str = "ottla.tail.cache.bytes";
+const READ_CACHE: &str = "ottla.read.cache.bytes";
+const COMPACTION: &str = "log.cleaner.dedupe.buffer.size";
+
+/// Divides the lower of `ottla.memory.bytes` and the limit of the machine, which a simulated broker does not have.
+pub(super) fn divide(env: &Env, config: &Config, of_machine: Option<MemoryLimit>) {
+    let broker = config.broker();
+    let by_setting = u64::try_from(broker.ottla_memory_bytes).ok().map(|bytes| MemoryLimit { bytes, source: LIMIT });
+    let assumed = MemoryLimit { bytes: ASSUMED_LIMIT_BYTES as u64, source: "assumed" };
+    let limit = by_setting.into_iter().chain(of_machine).min_by_key(|limit| limit.bytes).unwrap_or(assumed);
+    let set = |key: &str, value: i64| usize::try_from(value).ok().filter(|_| config.is_set(key));
+    let settings = MemorySettings {
+        directories: broker.log_dirs.len(),
+        request_bytes: set(REQUESTS, broker.queued_max_request_bytes).filter(|bytes| *bytes > 0),
+        tail_cache_bytes: set(TAIL_CACHE, broker.ottla_tail_cache_bytes),
+        read_cache_bytes: set(READ_CACHE, broker.ottla_read_cache_bytes),
+        compaction_bytes: set(COMPACTION, broker.log_cleaner_dedupe_buffer_size),
+    };
+    let shares = MemoryShares::of(usize::try_from(limit.bytes).unwrap_or(usize::MAX), &settings);
+    tracing::info!(limit_bytes = limit.bytes, source = limit.source, "memory limit");
+    for (setting, asked, bytes) in [
+        (REQUESTS, settings.request_bytes, shares.request_bytes),
+        (TAIL_CACHE, settings.tail_cache_bytes, shares.tail_cache_bytes),
+        (READ_CACHE, settings.read_cache_bytes, shares.read_cache_bytes),
+        (COMPACTION, settings.compaction_bytes, shares.compaction_bytes),
+    ] {
+        if asked.is_some_and(|asked| asked > bytes) {
+            tracing::warn!(setting, bytes, "setting is lowered to fit the memory limit");
+        }
+    }
+    env.divide_memory(shares);
+}
