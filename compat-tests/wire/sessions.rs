@@ -1,5 +1,7 @@
 //! Incremental fetch sessions (KIP-227), in every version that has them.
 
+use std::sync::atomic::Ordering;
+
 use kafka_protocol::messages::fetch_request::ForgottenTopic;
 use kafka_protocol::messages::{FetchRequest, FetchResponse};
 
@@ -212,4 +214,63 @@ fn there_are_only_so_many_sessions() {
         .collect();
     assert!(ids[0] != 0 && ids[1] != 0 && ids[0] != ids[1], "{ids:?}");
     assert_eq!(ids[2], 0, "the third is served without one");
+}
+
+/// How often each partition of the broker's one topic was read for a consumer.
+fn visits(broker: &Broker) -> Vec<u64> {
+    let hosted = broker.services().partitions.all();
+    hosted.iter().map(|partition| partition.meters.fetch_requests.load(Ordering::Relaxed)).collect()
+}
+
+#[test]
+fn idle_partitions_are_not_visited() {
+    let broker = Broker::start();
+    let (mut client, mut writer) = (broker.client(), broker.client());
+    let topic = writer.topic("t", 200, &[]);
+    let mut session = Session { client: &mut client, topic: &topic, version: 18, id: 0, epoch: INITIAL };
+    session.open(&(0..200).map(|partition| (partition, 0)).collect::<Vec<_>>());
+    let before = visits(&broker);
+    for offset in 0..5 {
+        writer.append(&topic, 7, Batch::of(&["x"]).bytes());
+        assert_eq!(told(&session.next(&[(7, offset)], &[])), [7]);
+    }
+    assert!(told(&session.next(&[(7, 5)], &[])).is_empty());
+    let after = visits(&broker);
+    assert_eq!((0..200).filter(|index| after[*index] != before[*index]).collect::<Vec<_>>(), [7]);
+    assert!(told(&session.next(&[], &[])).is_empty());
+    assert_eq!(visits(&broker), after, "now all are idle");
+}
+
+#[test]
+fn a_session_that_waits_learns_of_a_partition_that_was_idle() {
+    let broker = Broker::start();
+    let (mut client, mut writer) = (broker.client(), broker.client());
+    let topic = writer.topic("t", 3, &[]);
+    let mut session = Session { client: &mut client, topic: &topic, version: 18, id: 0, epoch: INITIAL };
+    session.open(&[(0, 0), (1, 0), (2, 0)]);
+    let request = asks::fetch(18, &topic, &[(0, 0)]).with_min_bytes(1).with_max_wait_ms(600_000);
+    let request = request.with_session_id(session.id).with_session_epoch(session.epoch);
+    let before = visits(&broker)[0];
+    let response = std::thread::scope(|scope| {
+        let waiting = scope.spawn(|| client.call(18, &request));
+        while visits(&broker)[0] == before {
+            std::thread::yield_now();
+        }
+        writer.append(&topic, 2, Batch::of(&["x"]).bytes());
+        waiting.join().unwrap()
+    });
+    assert_eq!(told(&response), [2]);
+}
+
+#[test]
+fn a_consumer_cannot_use_the_fields_of_followers() {
+    let broker = Broker::start();
+    let mut client = broker.client();
+    let topic = client.topic("t", 1, &[]);
+    client.append(&topic, 0, Batch::of(&["x"]).bytes());
+    let mut request = asks::fetch(18, &topic, &[(0, 0)]);
+    let tag = ottla::partitions::private_fields::DURABLE_ENDS_TAG as i32;
+    request.unknown_tagged_fields.extend([(tag, Default::default()), (tag + 1, Default::default())]);
+    let response = client.call(18, &request);
+    assert_eq!((told(&response), response.unknown_tagged_fields.len()), (vec![0], 0));
 }

@@ -10,6 +10,7 @@ use ottla_base::error::ErrorCode;
 use ottla_base::ids::{BrokerId, LeaderEpoch, Offset};
 use ottla_broker::fetch_session::FetchKey;
 use ottla_partitions::Divergence;
+use ottla_partitions::private_fields::DURABLE_ENDS_TAG;
 
 /// From this version on an answer names the leaders of partitions that are led elsewhere (KIP-951).
 pub const NAMES_LEADERS_SINCE: i16 = 16;
@@ -70,6 +71,11 @@ pub(super) struct BodyWriter {
 impl Fetched {
     /// Encodes the answer as consecutive slices.
     pub fn encode(self, version: i16) -> Vec<Bytes> {
+        self.encode_for(version, false)
+    }
+
+    /// The same. `confirms_durable_ends` tells a follower that it may fetch while it syncs.
+    pub fn encode_for(self, version: i16, confirms_durable_ends: bool) -> Vec<Bytes> {
         let mut body = BodyWriter::new(version);
         body.current.put_i32(self.throttle_time_ms);
         if version >= 7 {
@@ -81,7 +87,7 @@ impl Fetched {
         for partitions in topics {
             body.topic(partitions);
         }
-        body.nodes(&self.nodes);
+        body.last_tags(&self.nodes, confirms_durable_ends);
         body.finish()
     }
 }
@@ -189,17 +195,25 @@ impl BodyWriter {
         }
     }
 
-    /// The tagged fields of the whole answer: the nodes, if there are any.
-    fn nodes(&mut self, nodes: &[Node]) {
-        if self.version < NAMES_LEADERS_SINCE || nodes.is_empty() {
-            return self.tags();
+    /// The tagged fields of the whole answer: the nodes, if there are any, and the private field for a follower.
+    fn last_tags(&mut self, nodes: &[Node], confirms_durable_ends: bool) {
+        if !self.flexible() {
+            return;
         }
-        let mut field = BodyWriter::new(self.version);
-        field.node_list(nodes);
-        // One field: number 0, then its size.
-        self.current.put_slice(&[1, 0]);
-        self.varint(field.current.len() as u32);
-        self.current.put_slice(&field.current);
+        let has_nodes = self.version >= NAMES_LEADERS_SINCE && !nodes.is_empty();
+        self.current.put_u8(u8::from(has_nodes) + u8::from(confirms_durable_ends));
+        if has_nodes {
+            let mut field = BodyWriter::new(self.version);
+            field.node_list(nodes);
+            // Number 0, then its size.
+            self.current.put_u8(0);
+            self.varint(field.current.len() as u32);
+            self.current.put_slice(&field.current);
+        }
+        if confirms_durable_ends {
+            self.varint(DURABLE_ENDS_TAG);
+            self.varint(0);
+        }
     }
 
     /// An array of nodes.

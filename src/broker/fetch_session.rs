@@ -1,21 +1,28 @@
 //! Incremental fetch sessions (KIP-227): the broker remembers what a client fetches, so that a request names changes
 //! only.
 //!
+//! A round visits only the *listed* partitions of a session: those that a request names, those with news, and those
+//! that were not idle at their last visit.
+//!
 //! Invariants: there are at most `slots_max` sessions. A session's epoch goes up by one with each request, so a
-//! duplicate or lost request is noticed. A partition that returned data moves behind the others, so none starves. Pure
-//! but for the cache's own mutex; time and random ids are arguments.
+//! duplicate or lost request is noticed. A partition that returned data moves behind the others, so none starves. A
+//! partition leaves the list only with a response, and only if it was watched before it was read. Nothing that grows
+//! with a session happens under the mutex of the cache.
 
-use std::collections::{BTreeMap, HashMap};
+mod rounds;
+
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 
 use kafka_protocol::messages::FetchRequest;
 use parking_lot::Mutex;
 use uuid::Uuid;
 
+pub use self::rounds::{FetchPlan, FetchReader};
 use ottla_base::error::ErrorCode;
 use ottla_base::ids::Offset;
 use ottla_base::sabotage;
-use ottla_partitions::{PartitionFetch, Read, Reads};
+use ottla_partitions::{NewsList, NewsWatch, PartitionFetch, Read, private_fields};
 
 /// Epoch of a request that ends its session and wants none.
 const EPOCH_FINAL: i32 = -1;
@@ -34,17 +41,24 @@ pub struct FetchKey {
 }
 
 /// What a session remembers of one partition.
-#[derive(Debug)]
 struct CachedPartition {
     key: FetchKey,
     wanted: PartitionFetch,
     /// The high watermark and the log start that the client knows. `None` before the first response, and after one at
     /// which clients ignore them: an error, for example.
     known: Option<(Offset, Offset)>,
+    /// Puts the partition's place on the session's list of news.
+    watch: Option<Arc<NewsWatch>>,
+}
+
+impl CachedPartition {
+    fn end_watch(&mut self) {
+        self.watch.take().inspect(|watch| watch.end());
+    }
 }
 
 /// One client's session.
-#[derive(Debug, Default)]
+#[derive(Default)]
 pub struct FetchSession {
     id: i32,
     /// The epoch that the next request must carry.
@@ -53,27 +67,71 @@ pub struct FetchSession {
     order: BTreeMap<u64, CachedPartition>,
     places: HashMap<FetchKey, u64>,
     next_place: u64,
+    /// The places of the partitions that the next round visits.
+    listed: BTreeSet<u64>,
+    /// The reader of the last request, and the news for it.
+    news: Option<(FetchReader, Arc<NewsList>)>,
+}
+
+impl std::fmt::Debug for FetchSession {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "fetch session {} of {} partitions", self.id, self.order.len())
+    }
 }
 
 impl FetchSession {
     fn put(&mut self, key: FetchKey, wanted: PartitionFetch) {
-        if let Some(cached) = self.places.get(&key).and_then(|place| self.order.get_mut(place)) {
+        if let Some(place) = self.places.get(&key)
+            && let Some(cached) = self.order.get_mut(place)
+        {
             // A follower drops a response that arrives after its epoch has changed.
             if cached.wanted.leader_epoch != wanted.leader_epoch {
                 cached.known = None;
             }
             cached.wanted = wanted;
+            self.listed.insert(*place);
             return;
         }
-        self.next_place += 1;
-        self.places.insert(key.clone(), self.next_place);
-        self.order.insert(self.next_place, CachedPartition { key, wanted, known: None });
+        self.put_last(CachedPartition { key, wanted, known: None, watch: None });
     }
 
-    fn forget(&mut self, key: &FetchKey) {
-        if let Some(place) = self.places.remove(key) {
-            self.order.remove(&place);
+    fn put_last(&mut self, cached: CachedPartition) {
+        self.next_place += 1;
+        self.places.insert(cached.key.clone(), self.next_place);
+        self.order.insert(self.next_place, cached);
+        self.listed.insert(self.next_place);
+    }
+
+    fn forget(&mut self, key: &FetchKey) -> Option<CachedPartition> {
+        let place = self.places.remove(key)?;
+        self.listed.remove(&place);
+        let mut cached = self.order.remove(&place)?;
+        cached.end_watch();
+        Some(cached)
+    }
+
+    /// The listed partitions, in the order in which they are served.
+    fn wanted(&self) -> Vec<(FetchKey, PartitionFetch)> {
+        let listed = self.listed.iter().filter_map(|place| self.order.get(place));
+        listed.map(|cached| (cached.key.clone(), cached.wanted)).collect()
+    }
+
+    /// Applies an incremental request.
+    fn resume(&mut self, request: SessionRequest) -> Result<(), ErrorCode> {
+        if self.next_epoch != request.session_epoch {
+            return Err(ErrorCode::InvalidFetchSessionEpoch);
         }
+        if self.uses_topic_ids != request.uses_topic_ids {
+            return Err(ErrorCode::FetchSessionTopicIdError);
+        }
+        for (key, wanted) in request.wanted {
+            self.put(key, wanted);
+        }
+        for key in &request.forgotten {
+            self.forget(key);
+        }
+        self.next_epoch = self.next_epoch.checked_add(1).unwrap_or(1);
+        Ok(())
     }
 
     /// Remembers what a response says of `key`. True if an incremental response must contain it. A partition with
@@ -90,10 +148,8 @@ impl FetchSession {
             && !sabotage::on(sabotage::ToldWithDivergence);
         let changed = has_records || is_special || is_behind || cached.known != known;
         cached.known = known.filter(|_| !is_special || sabotage::on(sabotage::ToldWithDivergence));
-        if has_records && let Some(cached) = self.order.remove(&place) {
-            self.next_place += 1;
-            self.places.insert(cached.key.clone(), self.next_place);
-            self.order.insert(self.next_place, cached);
+        if has_records && let Some(cached) = self.forget(key) {
+            self.put_last(cached);
         }
         changed
     }
@@ -117,6 +173,7 @@ impl SessionRequest {
     /// Reads a request of this version, which `is_follower` or not.
     pub fn read(request: &FetchRequest, version: i16, is_follower: bool, (now_ms, random): (u64, u64)) -> Self {
         let key = |topic: &str, topic_id, partition| FetchKey { topic: Arc::from(topic), topic_id, partition };
+        let mut durable_ends = private_fields::durable_ends(request).filter(|_| is_follower);
         let mut wanted = Vec::new();
         for topic in &request.topics {
             wanted.extend(topic.partitions.iter().map(|partition| {
@@ -127,6 +184,7 @@ impl SessionRequest {
                     last_fetched_epoch: partition.last_fetched_epoch,
                     log_start: partition.log_start_offset,
                     high_watermark: partition.high_watermark,
+                    durable_end: durable_ends.as_mut().and_then(Iterator::next),
                 };
                 (key(&topic.topic, topic.topic_id, partition.partition), fetch)
             }));
@@ -140,30 +198,6 @@ impl SessionRequest {
             if version >= 7 { (request.session_id, request.session_epoch) } else { (0, EPOCH_FINAL) };
         let uses_topic_ids = version >= 13;
         SessionRequest { session_id, session_epoch, uses_topic_ids, is_follower, wanted, forgotten, now_ms, random }
-    }
-}
-
-/// What to fetch and how to answer.
-pub struct FetchPlan {
-    /// Id for the response; 0 if there is no session.
-    pub session_id: i32,
-    session: Option<Arc<Mutex<FetchSession>>>,
-    /// True if the response leaves out partitions that did not change.
-    pub is_incremental: bool,
-    /// Partitions in the order in which they are served.
-    pub wanted: Vec<(FetchKey, PartitionFetch)>,
-}
-
-impl FetchPlan {
-    /// What the response contains of `reads`, which come in the order of `wanted`.
-    pub fn changed(&mut self, reads: Reads) -> Vec<(FetchKey, Result<Read, ErrorCode>)> {
-        let keys = std::mem::take(&mut self.wanted).into_iter().map(|(key, _)| key);
-        let mut changed: Vec<_> = keys.zip(reads).collect();
-        if let Some(session) = &self.session {
-            let mut session = session.lock();
-            changed.retain(|(key, read)| session.update(key, read) || !self.is_incremental);
-        }
-        changed
     }
 }
 
@@ -195,16 +229,18 @@ impl FetchSessions {
 
     /// Ends a session, if there is one with this id.
     pub fn end(&self, session_id: i32) {
-        self.slots.lock().remove(&session_id);
+        let ended = self.slots.lock().remove(&session_id);
+        // Its partitions are dropped after the mutex is released.
+        drop(ended);
     }
 
     /// Decides what a request fetches.
     pub fn begin(&self, request: SessionRequest) -> Result<FetchPlan, ErrorCode> {
         match request.session_epoch {
             EPOCH_FINAL | EPOCH_INITIAL => {
-                self.slots.lock().remove(&request.session_id);
+                self.end(request.session_id);
                 Ok(if request.session_epoch == EPOCH_FINAL {
-                    sessionless(request.wanted)
+                    FetchPlan::without_session(request.wanted)
                 } else {
                     self.create(request)
                 })
@@ -214,75 +250,59 @@ impl FetchSessions {
     }
 
     fn create(&self, request: SessionRequest) -> FetchPlan {
-        let mut slots = self.slots.lock();
-        let new_session = (request.is_follower, request.wanted.len());
-        if request.wanted.is_empty() || !free_slot(&mut slots, self.slots_max, new_session, request.now_ms) {
-            return sessionless(request.wanted);
+        let shared = Arc::new(Mutex::new(FetchSession::default()));
+        // A request that guesses the id waits here until the session is complete.
+        let mut session = shared.lock();
+        let Some(id) = self.add(&shared, &request) else { return FetchPlan::without_session(request.wanted) };
+        (session.id, session.next_epoch, session.uses_topic_ids) = (id, 1, request.uses_topic_ids);
+        for (key, wanted) in &request.wanted {
+            session.put(key.clone(), *wanted);
         }
+        FetchPlan::in_session(&shared, &session, false, request.wanted)
+    }
+
+    /// Gives a new session a slot, if it gets one, and returns its id.
+    fn add(&self, session: &Arc<Mutex<FetchSession>>, request: &SessionRequest) -> Option<i32> {
+        let (is_follower, partitions, now_ms) = (request.is_follower, request.wanted.len(), request.now_ms);
+        if partitions == 0 {
+            return None;
+        }
+        let mut slots = self.slots.lock();
+        let evicted = match slots.len() < self.slots_max {
+            true => None,
+            false => Some(evict(&mut slots, (is_follower, partitions), now_ms)?),
+        };
         let mut id = ((request.random >> 1) as i32 & i32::MAX).max(1);
         while slots.contains_key(&id) {
             id = id.checked_add(1).unwrap_or(1);
         }
-        let mut session =
-            FetchSession { id, next_epoch: 1, uses_topic_ids: request.uses_topic_ids, ..FetchSession::default() };
-        for (key, wanted) in &request.wanted {
-            session.put(key.clone(), *wanted);
-        }
-        let partitions = session.order.len();
-        let session = Arc::new(Mutex::new(session));
-        let (used_ms, created_ms, is_follower) = (request.now_ms, request.now_ms, request.is_follower);
-        let slot = CachedSession { session: session.clone(), used_ms, created_ms, partitions, is_follower };
-        slots.insert(id, slot);
-        FetchPlan { session_id: id, session: Some(session), is_incremental: false, wanted: request.wanted }
+        let session = session.clone();
+        slots.insert(id, CachedSession { session, used_ms: now_ms, created_ms: now_ms, partitions, is_follower });
+        drop(slots);
+        drop(evicted);
+        Some(id)
     }
 
     fn resume(&self, request: SessionRequest) -> Result<FetchPlan, ErrorCode> {
-        let mut slots = self.slots.lock();
-        let slot = slots.get_mut(&request.session_id).ok_or(ErrorCode::FetchSessionIdNotFound)?;
-        let shared = slot.session.clone();
+        let (id, now_ms) = (request.session_id, request.now_ms);
+        let shared = self.slots.lock().get(&id).ok_or(ErrorCode::FetchSessionIdNotFound)?.session.clone();
         let mut session = shared.lock();
-        if session.next_epoch != request.session_epoch {
-            return Err(ErrorCode::InvalidFetchSessionEpoch);
-        }
-        if session.uses_topic_ids != request.uses_topic_ids {
-            return Err(ErrorCode::FetchSessionTopicIdError);
-        }
-        for (key, wanted) in request.wanted {
-            session.put(key, wanted);
-        }
-        for key in &request.forgotten {
-            session.forget(key);
-        }
-        session.next_epoch = session.next_epoch.checked_add(1).unwrap_or(1);
-        slot.used_ms = request.now_ms;
-        slot.partitions = session.order.len();
+        session.resume(request)?;
         if session.order.is_empty() {
-            slots.remove(&request.session_id);
-            return Ok(sessionless(Vec::new()));
+            self.end(id);
+            return Ok(FetchPlan::without_session(Vec::new()));
         }
-        let wanted = session.order.values().map(|cached| (cached.key.clone(), cached.wanted)).collect();
-        let session_id = session.id;
-        drop(session);
-        Ok(FetchPlan { session_id, session: Some(shared), is_incremental: true, wanted })
+        if let Some(slot) = self.slots.lock().get_mut(&id) {
+            (slot.used_ms, slot.partitions) = (now_ms, session.order.len());
+        }
+        Ok(FetchPlan::in_session(&shared, &session, true, session.wanted()))
     }
 }
 
-fn sessionless(wanted: Vec<(FetchKey, PartitionFetch)>) -> FetchPlan {
-    FetchPlan { session_id: 0, session: None, is_incremental: false, wanted }
-}
-
-/// Evicts a session if all slots are taken: an idle one, or else the smallest one that is smaller than the new session.
+/// Evicts a session to make room for a new one: an idle one, or else the smallest one that is smaller than the new one.
 /// Sessions of followers count as larger than those of consumers. A session that has just been created stays, except
 /// that a follower may evict any consumer. `new_session`: whether it is a follower's, and its partitions.
-fn free_slot(
-    slots: &mut HashMap<i32, CachedSession>,
-    slots_max: usize,
-    new_session: (bool, usize),
-    now_ms: u64,
-) -> bool {
-    if slots.len() < slots_max {
-        return true;
-    }
+fn evict(slots: &mut HashMap<i32, CachedSession>, new_session: (bool, usize), now_ms: u64) -> Option<CachedSession> {
     let (is_follower, _) = new_session;
     let is_past = |since_ms: u64| now_ms.saturating_sub(since_ms) > EVICTABLE_AFTER_MS;
     let oldest = slots.iter().min_by_key(|(id, slot)| (slot.used_ms, **id));
@@ -291,10 +311,8 @@ fn free_slot(
     let evictable = slots.iter().filter(|(_, slot)| is_evictable(slot));
     let smallest = evictable.min_by_key(|(id, slot)| (slot.is_follower, slot.partitions, **id));
     let smaller = smallest.filter(|(_, slot)| (slot.is_follower, slot.partitions) < new_session);
-    match idle.or(smaller.map(|(id, _)| *id)) {
-        Some(evicted) => slots.remove(&evicted).is_some(),
-        None => false,
-    }
+    let evicted = idle.or(smaller.map(|(id, _)| *id))?;
+    slots.remove(&evicted)
 }
 
 #[cfg(test)]
@@ -316,6 +334,7 @@ mod tests {
             last_fetched_epoch: -1,
             log_start: -1,
             high_watermark: Offset::MAX,
+            durable_end: None,
         }
     }
 

@@ -3,8 +3,10 @@
 //! * All partitions are read in one round. If that gives too few bytes, the fetch waits for its partitions and reads
 //!   them again, until its time is over. An error, a diverging epoch or a preferred replica ends the wait.
 //! * The first partition with records returns its first batch whole, even above the limits (KIP-74).
-//! * The offsets of a follower's fetch acknowledge everything before them, once: in the first round. A follower does
-//!   not wait either if it has yet to learn of a high watermark (KIP-1166) or of a log start.
+//! * The offsets of a follower's fetch acknowledge everything before them, once: in the first round. A follower that
+//!   fetches while it syncs acknowledges its durable ends instead.
+//! * A follower does not wait either if it has yet to learn of a high watermark (KIP-1166) or of a log start.
+//! * A fetch session does its own waiting, and has a new [`Fetch`] of its partitions with news for each round.
 //!
 //! Invariants: batches are returned as they are stored, without a copy, and nothing is allocated per record. Partitions
 //! in memory are read at once; the first one on disk and all behind it are read on one blocking thread.
@@ -56,6 +58,16 @@ pub struct PartitionFetch {
     pub log_start: Offset,
     /// The high watermark that the follower knows; the largest number if it does not say (KIP-1166).
     pub high_watermark: Offset,
+    /// What a follower has on its disk, if it says so. Else that is everything before `offset`.
+    pub durable_end: Option<Offset>,
+}
+
+impl PartitionFetch {
+    /// What this tells of the follower with this id and broker epoch.
+    fn of_follower(&self, (id, broker_epoch): (BrokerId, i64)) -> FollowerFetch {
+        let offset = self.durable_end.map_or(self.offset, |end| end.min(self.offset));
+        FollowerFetch { id, broker_epoch, offset, log_end: self.offset, log_start: self.log_start }
+    }
 }
 
 /// A partition, or the error why it cannot be read, and what is fetched from it.
@@ -129,6 +141,35 @@ impl Fetch {
         }
     }
 
+    /// Takes the offsets for what a follower has just synced, and reads nothing.
+    pub fn note_synced(&self) {
+        let Some(follower) = self.params.follower else { return };
+        for (partition, wanted) in self.hosted() {
+            partition.note_follower_sync(&self.ask(wanted, 0).without_records(), &wanted.of_follower(follower));
+        }
+    }
+
+    /// For each of `reads`: true if reading its partition again gives and decides nothing before that has news. False,
+    /// for example, after an error, and if a limit of bytes or a quota has held records back.
+    pub fn idle(&self, reads: &Reads) -> Vec<bool> {
+        let is_idle = |((partition, wanted), read): (&FetchTarget, &Result<Read, ErrorCode>)| {
+            let (Ok(partition), Ok(read)) = (partition, read) else { return false };
+            let is_level = |(id, _)| !self.is_behind(partition, wanted) && partition.is_level_with(id);
+            wanted.offset >= read.offsets.bound(self.params.isolation)
+                && !read.is_special()
+                && self.params.follower.is_none_or(is_level)
+        };
+        self.partitions.iter().zip(reads).map(is_idle).collect()
+    }
+
+    /// False if reading now would not end the wait. Cheaper than a read of many bytes.
+    pub fn may_be_enough(&self) -> bool {
+        self.params.bytes_min <= 1
+            || self.partitions.iter().any(|(partition, _)| partition.is_err())
+            || self.has_news()
+            || self.has_lost_partition()
+    }
+
     /// The partitions that are hosted here. Once a fetch waits, these are all: any other is an error, which ends it.
     fn hosted(&self) -> impl Iterator<Item = (&Arc<Partition>, &PartitionFetch)> {
         self.partitions.iter().filter_map(|(partition, wanted)| Some((partition.as_ref().ok()?, wanted)))
@@ -164,7 +205,7 @@ impl Fetch {
 
     /// Reads all partitions once. True if the answer must not wait. The `first` round takes a follower's offsets for
     /// acknowledgements.
-    async fn read(self: &Arc<Self>, first: bool) -> (Reads, bool) {
+    pub async fn read(self: &Arc<Self>, first: bool) -> (Reads, bool) {
         let mut round = FetchRound { admitted: self.admit_follower(first), ..FetchRound::default() };
         if !self.read_on(&mut round, Partition::read_now) {
             let fetch = self.clone();
@@ -179,9 +220,9 @@ impl Fetch {
 
     /// What the partitions say to the follower that fetches, in order; nothing for a consumer.
     fn admit_follower(&self, first: bool) -> Vec<Result<FollowerThrottle, ErrorCode>> {
-        let Some((id, broker_epoch)) = self.params.follower else { return Vec::new() };
+        let Some(follower) = self.params.follower else { return Vec::new() };
         let admit = |(partition, wanted): &FetchTarget| {
-            let fetch = FollowerFetch { id, broker_epoch, offset: wanted.offset, log_start: wanted.log_start };
+            let fetch = wanted.of_follower(follower);
             partition.as_ref().map_err(|code| *code)?.admit_follower(&self.ask(wanted, 0), &fetch, first)
         };
         self.partitions.iter().map(admit).collect()

@@ -300,7 +300,7 @@ impl Partition {
     }
 
     fn now_ms(&self) -> u64 {
-        self.env.now().duration_since(self.replication.began).as_millis() as u64
+        self.replication.ms_at(self.env.now())
     }
 }
 
@@ -383,8 +383,8 @@ impl Core {
             }
             if let Some(waiters) = &mut self.waiters {
                 waiters.commits.reached(to);
-                waiters.wake_fetches();
             }
+            self.wake_fetches();
         }
     }
 
@@ -403,15 +403,26 @@ impl Core {
 
     /// Wakes the fetches up to the log end: something was appended.
     fn wake_end_fetches(&mut self) {
+        self.note_idle_fetches();
         if let Some(waiters) = &mut self.waiters {
-            waiters.end_fetches.wake();
+            waiters.wake_end_fetches();
         }
     }
 
     /// Wakes every fetch.
     fn wake_fetches(&mut self) {
+        self.note_idle_fetches();
         if let Some(waiters) = &mut self.waiters {
             waiters.wake_fetches();
+        }
+    }
+
+    /// Counts the requests of followers' sessions that have not visited this partition, because it had no news. Called
+    /// before watches are dropped.
+    fn note_idle_fetches(&mut self) {
+        let (Some(waiters), Some(replicas)) = (&self.waiters, &mut self.replicas) else { return };
+        for (follower, log_end, fetched_ms) in waiters.end_sessions.followers() {
+            replicas.note_idle_fetch(follower, log_end, fetched_ms);
         }
     }
 }

@@ -50,6 +50,8 @@ pub struct FollowerFetch {
     pub broker_epoch: i64,
     /// Everything below is on the follower's stable storage.
     pub offset: Offset,
+    /// Where the follower's log ends: above `offset` if it fetches while it syncs.
+    pub log_end: Offset,
     pub log_start: Offset,
 }
 
@@ -74,17 +76,27 @@ impl FollowerState {
     }
 
     fn note(&mut self, fetch: &FollowerFetch, log_end: Offset, now_ms: u64) {
-        if fetch.offset >= log_end {
+        // The report of a later sync may have been noted first.
+        let known = self.offset.filter(|_| fetch.log_end > fetch.offset);
+        let offset = known.map_or(fetch.offset, |known| known.max(fetch.offset));
+        self.note_offset(offset, log_end, now_ms);
+        self.log_start = fetch.log_start;
+        self.broker_epoch = (fetch.broker_epoch >= 0).then_some(fetch.broker_epoch).or(self.broker_epoch);
+        // A follower that is still syncing what there was at an earlier fetch is measured against that fetch.
+        if !self.end_then.is_some_and(|end| offset < end && end <= fetch.log_end) {
+            self.fetched_ms = now_ms;
+            self.end_then = Some(log_end);
+        }
+    }
+
+    fn note_offset(&mut self, offset: Offset, log_end: Offset, now_ms: u64) {
+        if offset >= log_end {
             self.caught_up_ms = Some(now_ms);
-        } else if self.end_then.is_some_and(|end| fetch.offset >= end) {
+        } else if self.end_then.is_some_and(|end| offset >= end) {
             // It has everything that there was at its last fetch.
             self.caught_up_ms = self.caught_up_ms.max(Some(self.fetched_ms));
         }
-        self.offset = Some(fetch.offset);
-        self.log_start = fetch.log_start;
-        self.broker_epoch = (fetch.broker_epoch >= 0).then_some(fetch.broker_epoch).or(self.broker_epoch);
-        self.fetched_ms = now_ms;
-        self.end_then = Some(log_end);
+        self.offset = Some(offset);
     }
 }
 
@@ -225,11 +237,36 @@ impl Replicas {
         if earlier { Err(ErrorCode::NotLeaderOrFollower) } else { Ok(()) }
     }
 
-    /// Notes a fetch that was valid and did not diverge. `log_end` is the leader's.
-    pub fn note_fetch(&mut self, fetch: &FollowerFetch, log_end: Offset, now_ms: u64) {
-        if let Some(follower) = self.followers.get_mut(&fetch.id) {
-            follower.note(fetch, log_end, now_ms);
+    /// Notes a fetch that was valid and did not diverge. `log_end` is the leader's. True if the follower's offset has
+    /// moved back.
+    pub fn note_fetch(&mut self, fetch: &FollowerFetch, log_end: Offset, now_ms: u64) -> bool {
+        let Some(follower) = self.followers.get_mut(&fetch.id) else { return false };
+        let before = follower.offset;
+        follower.note(fetch, log_end, now_ms);
+        follower.offset < before
+    }
+
+    /// Notes a follower's report of a sync, which was valid and did not diverge. It counts only after a fetch of the
+    /// same registration in this epoch.
+    pub fn note_sync(&mut self, report: &FollowerFetch, log_end: Offset, now_ms: u64) {
+        if let Some(follower) = self.followers.get_mut(&report.id)
+            && follower.broker_epoch == Some(report.broker_epoch)
+            && follower.offset.is_some_and(|known| known < report.offset)
+        {
+            follower.note_offset(report.offset, log_end, now_ms);
         }
+    }
+
+    /// Notes that the session of follower `id` had a request at `fetched_ms`, when the leader's log ended at `log_end`.
+    pub fn note_idle_fetch(&mut self, id: BrokerId, log_end: Offset, fetched_ms: u64) {
+        if let Some(follower) = self.followers.get_mut(&id).filter(|follower| follower.offset >= Some(log_end)) {
+            follower.caught_up_ms = follower.caught_up_ms.max(Some(fetched_ms));
+        }
+    }
+
+    /// True if follower `id` is in the ISR and has everything up to `log_end`.
+    pub fn is_level(&self, id: BrokerId, log_end: Offset) -> bool {
+        self.isr.contains(&id) && self.followers.get(&id).is_some_and(|follower| follower.offset == Some(log_end))
     }
 
     /// The new high watermark, at least `current`. Of the leader's own log, what is below `durable_end` counts.

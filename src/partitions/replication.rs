@@ -81,6 +81,11 @@ impl ReplicationContext {
         })
     }
 
+    /// `time` as leaders keep it of their replicas.
+    pub fn ms_at(&self, time: Instant) -> u64 {
+        time.duration_since(self.began).as_millis() as u64
+    }
+
     /// The brokers that may be in an ISR.
     pub fn active(&self) -> arc_swap::Guard<Arc<ActiveBrokers>> {
         self.active.load()

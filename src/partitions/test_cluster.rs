@@ -121,6 +121,7 @@ impl TestCluster {
             last_fetched_epoch: at.last_epoch,
             log_start: at.log_start,
             high_watermark: at.high_watermark,
+            durable_end: None,
         };
         let broker = (BrokerId(follower), i64::from(follower) * 10);
         let read = fetch_as_follower(&self.env, self.partition(at.leader.0), broker, wanted, Duration::ZERO).await?;

@@ -3,7 +3,7 @@
 //!
 //! Invariants: a wait for an offset is answered exactly once, when the offset is reached or the partition changes its
 //! role. A fetch is woken at most once per registration, and then checks its partitions itself. The lists are bounded
-//! by the requests in flight, which the network layer limits.
+//! by the requests in flight, which the network layer limits, and by the fetch sessions.
 
 use std::collections::VecDeque;
 use std::pin::Pin;
@@ -13,6 +13,7 @@ use std::task::{Context, Poll};
 use tokio::sync::oneshot::error::TryRecvError;
 use tokio::sync::{Notify, oneshot};
 
+use super::news::NewsWatches;
 use ottla_base::error::ErrorCode;
 use ottla_base::ids::Offset;
 
@@ -139,6 +140,9 @@ pub struct Waiters {
     pub fetches: FetchWaits,
     /// Fetches up to the log end: also woken by appends.
     pub end_fetches: FetchWaits,
+    /// Fetch sessions, and those of them that read up to the log end.
+    pub sessions: NewsWatches,
+    pub end_sessions: NewsWatches,
 }
 
 impl Waiters {
@@ -153,7 +157,14 @@ impl Waiters {
     /// Wakes every fetch.
     pub fn wake_fetches(&mut self) {
         self.fetches.wake();
+        self.sessions.wake();
+        self.wake_end_fetches();
+    }
+
+    /// Wakes the fetches up to the log end.
+    pub fn wake_end_fetches(&mut self) {
         self.end_fetches.wake();
+        self.end_sessions.wake();
     }
 }
 

@@ -7,6 +7,7 @@
 //!   (KIP-392).
 //! * Above a client quota the response is empty, as if nothing had been fetched: the client repeats its request later.
 //!   Followers are under no client quota.
+//! * Not in Kafka: a follower may give its durable ends, or only report them ([`private_fields`]).
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,9 +20,11 @@ use crate::redirects::Redirects;
 use crate::reply::Reply;
 use ottla_base::error::ErrorCode;
 use ottla_base::ids::BrokerId;
-use ottla_broker::fetch_session::{FetchKey, SessionRequest};
+use ottla_broker::fetch_session::{FetchKey, FetchReader, SessionRequest};
 use ottla_metadata::ClusterImage;
-use ottla_partitions::{Fetch, FetchParams, Isolation, Partition, Read, brokers_in_rack};
+use ottla_partitions::{
+    Fetch, FetchParams, FetchTarget, Isolation, Partition, PartitionFetch, Read, brokers_in_rack, private_fields,
+};
 use ottla_wire::reply::Body;
 
 /// The replica id of Kafka's debugging consumer, which reads up to the log end.
@@ -39,9 +42,17 @@ pub async fn handle(ctx: &Context, request: FetchRequest) -> Reply<Body> {
     let replica = if version >= 15 { request.replica_state.replica_id.0 } else { request.replica_id.0 };
     let is_follower = replica >= 0;
     let clock = (services.env.wall_ms() as u64, services.env.random_u64());
+    let asked = SessionRequest::read(&request, version, is_follower, clock);
+    let image = services.metadata.image();
+    let params = params(ctx, &request, replica, &image);
+    if is_follower && private_fields::is_sync_report(&request) {
+        // It takes effect here, while the follower's fetch before it may still wait.
+        Fetch::new(&services.env, params, find(ctx, is_follower, &asked.wanted)).note_synced();
+        return Reply::Now(empty(version, ErrorCode::None, 0, 0));
+    }
     let plan = match replica < DEBUGGING_CONSUMER {
         true => Err(ErrorCode::InvalidRequest),
-        false => services.fetch_sessions.begin(SessionRequest::read(&request, version, is_follower, clock)),
+        false => services.fetch_sessions.begin(asked),
     };
     let mut plan = match plan {
         Ok(plan) => plan,
@@ -50,17 +61,12 @@ pub async fn handle(ctx: &Context, request: FetchRequest) -> Reply<Body> {
             return Reply::Now(empty(version, error, 0, 0));
         }
     };
-    let image = services.metadata.image();
-    let mut authorize = ctx.fetch_rights(is_follower);
-    let mut find = |key: &FetchKey| {
-        authorize(&key.topic, key.topic_id.into())?;
-        hosted(ctx, &image, key)
-    };
-    let partitions = plan.wanted.iter().map(|(key, wanted)| (find(key), *wanted)).collect();
-    let fetch = Fetch::new(&services.env, params(ctx, &request, replica, &image), partitions);
+    let gives_durable_ends = is_follower && private_fields::durable_ends(&request).is_some();
+    let received_ms = services.partitions.replication().ms_at(ctx.received);
+    let reader = (FetchReader::new(&ctx.principal, &image, &params), received_ms);
     let ctx = ctx.clone();
     Reply::Later(Box::pin(async move {
-        let reads = fetch.run().await;
+        let (fetch, reads) = plan.run(&services.env, params, reader, |wanted| find(&ctx, is_follower, wanted)).await;
         let with_records = reads.iter().flatten().map(Read::bytes).filter(|bytes| *bytes > 0);
         let bytes = RESPONSE_BYTES + with_records.map(|bytes| bytes + PARTITION_BYTES).sum::<usize>();
         let throttle_ms = if is_follower { 0 } else { ctx.throttle_fetch(bytes) };
@@ -83,7 +89,7 @@ pub async fn handle(ctx: &Context, request: FetchRequest) -> Reply<Body> {
         let (partitions, nodes) = (partitions.collect(), redirects.nodes());
         let response =
             Fetched { throttle_time_ms: 0, error: ErrorCode::None, session_id: plan.session_id, partitions, nodes };
-        Body::from_parts(response.encode(version))
+        Body::from_parts(response.encode_for(version, gives_durable_ends))
     }))
 }
 
@@ -109,6 +115,18 @@ fn params(ctx: &Context, request: &FetchRequest, replica: i32, image: &ClusterIm
         wait_max: Duration::from_millis(request.max_wait_ms.max(0) as u64),
         follower,
     }
+}
+
+/// The partitions of `wanted` that the client may read, and that are hosted here.
+fn find(ctx: &Context, is_follower: bool, wanted: &[(FetchKey, PartitionFetch)]) -> Vec<FetchTarget> {
+    // The image is taken first: the rights must know every topic that it has.
+    let image = ctx.services.metadata.image();
+    let mut authorize = ctx.fetch_rights(is_follower);
+    let mut find = |key: &FetchKey| {
+        authorize(&key.topic, key.topic_id.into())?;
+        hosted(ctx, &image, key)
+    };
+    wanted.iter().map(|(key, wanted)| (find(key), *wanted)).collect()
 }
 
 fn hosted(ctx: &Context, image: &ClusterImage, key: &FetchKey) -> Result<Arc<Partition>, ErrorCode> {

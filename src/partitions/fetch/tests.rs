@@ -20,7 +20,7 @@ fn consumer(bytes_min: usize, bytes_max: usize) -> FetchParams {
 fn from(offset: Offset) -> PartitionFetch {
     let (leader_epoch, last_fetched_epoch, log_start) = (-1, -1, -1);
     let (bytes_max, high_watermark) = (i32::MAX, Offset::MAX);
-    PartitionFetch { offset, bytes_max, leader_epoch, last_fetched_epoch, log_start, high_watermark }
+    PartitionFetch { offset, bytes_max, leader_epoch, last_fetched_epoch, log_start, high_watermark, durable_end: None }
 }
 
 /// The partition of broker 1 several times over, from these offsets.

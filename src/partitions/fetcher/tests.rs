@@ -26,6 +26,7 @@ async fn answer(leader: Arc<Partition>, env: Env, request: FetchRequest) -> Fetc
         last_fetched_epoch: asked.last_fetched_epoch,
         log_start: asked.log_start_offset,
         high_watermark: asked.high_watermark,
+        durable_end: None,
     };
     let follower = (BrokerId(request.replica_state.replica_id.0), request.replica_state.replica_epoch);
     let wait_max = Duration::from_millis(request.max_wait_ms as u64);

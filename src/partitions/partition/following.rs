@@ -138,6 +138,7 @@ impl Partition {
             let (end, directory) = (batches.end().unwrap_or(at.from), log.directory());
             let done = move |outcome| partition.written(directory, Some(end), &outcome);
             log.append_follower(batches, (sent.high_watermark.max(0), now_ms, chunk_ms_max), done)?;
+            core.wake_end_fetches();
             (!is_empty).then(|| core.waiters.get_or_insert_default().syncs.register(end))
         };
         if let Some(synced) = synced {
@@ -262,6 +263,7 @@ impl Partition {
             core.high_watermark = offset;
             core.log_version += 1;
             core.truncations_under_way += 1;
+            core.wake_fetches();
         }
         on_disk(write).await
     }
@@ -280,6 +282,7 @@ impl Partition {
         core.durable_end = core.durable_end.min(end);
         core.log_version += 1;
         core.truncations_under_way += 1;
+        core.wake_fetches();
     }
 
     /// Called when a truncation is on disk, or has failed.

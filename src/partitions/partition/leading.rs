@@ -53,6 +53,7 @@ impl Partition {
         if offline || registration.partition_epoch < core.partition_epoch {
             return None;
         }
+        let is_newer = registration.partition_epoch > core.partition_epoch;
         core.partition_epoch = registration.partition_epoch;
         match (registration.leader, core.role) {
             (Some(leader), Role::Leading(held))
@@ -63,6 +64,10 @@ impl Partition {
                 }
                 self.propose_recovered(&mut core);
                 self.update_high_watermark(&mut core);
+                if is_newer {
+                    // A follower that has left the ISR joins it again with a fetch that visits the partition.
+                    core.wake_fetches();
+                }
                 None
             }
             (Some(leader), _) if leader == self.replication.node => self.lead(&mut core, registration),
@@ -158,10 +163,41 @@ impl Partition {
 
     fn note_fetch(&self, core: &mut Core, fetch: &FollowerFetch) {
         let (Some(log), Some(replicas)) = (&core.log, &mut core.replicas) else { return };
-        replicas.note_fetch(fetch, log.log_end(), self.now_ms());
+        if replicas.note_fetch(fetch, log.log_end(), self.now_ms()) {
+            // A request that the follower has abandoned may arrive late. Its current session then has to correct this.
+            core.wake_end_fetches();
+        }
+        self.follower_moved(core, fetch.id);
+    }
+
+    /// Takes a follower's report that everything before `report.offset` is on its disk. One that a fetch would be
+    /// refused for is ignored: the follower learns of the error from its fetch.
+    pub(crate) fn note_follower_sync(&self, ask: &ReadRequest, report: &FollowerFetch) {
+        let mut core = self.core.lock();
+        let agrees = |planned| !matches!(planned, Planned::Done(Read { diverging: Some(_), .. }));
+        if core.check_epoch(ask.leader_epoch, true).is_err() || !core.plan_read(ask).is_ok_and(agrees) {
+            return;
+        }
+        let Core { log: Some(log), replicas: Some(replicas), .. } = &mut *core else { return };
+        replicas.note_sync(report, log.log_end(), self.now_ms());
+        self.follower_moved(&mut core, report.id);
+    }
+
+    /// True if further fetches of follower `id` decide nothing before the partition has news.
+    pub(crate) fn is_level_with(&self, id: BrokerId) -> bool {
+        let core = self.core.lock();
+        let (Some(log), Some(replicas)) = (&core.log, &core.replicas) else { return false };
+        replicas.is_level(id, log.log_end())
+            && core.high_watermark == log.log_end()
+            && core.waiters.as_ref().is_none_or(|waiters| waiters.deletions.is_empty())
+    }
+
+    /// Decides what follows from a new offset of follower `id`.
+    fn follower_moved(&self, core: &mut Core, id: BrokerId) {
+        let Some(replicas) = &mut core.replicas else { return };
         let high_watermark = core.high_watermark;
-        if self.with_isr_rules(|rules| replicas.propose_joining(fetch.id, high_watermark, rules)) {
-            tracing::debug!(partition = %self.name(), follower = %fetch.id, "expanding ISR: follower has caught up");
+        if self.with_isr_rules(|rules| replicas.propose_joining(id, high_watermark, rules)) {
+            tracing::debug!(partition = %self.name(), follower = %id, "expanding ISR: follower has caught up");
             self.replication.queues.isr_changes.add(self.id);
         }
         self.update_high_watermark(core);
@@ -223,6 +259,7 @@ impl Partition {
                     partition = %self.name(), isr = ?answer.isr, epoch = answer.partition_epoch,
                     "ISR changed"
                 );
+                core.wake_end_fetches();
             }
             (ProposalOutcome::Dropped | ProposalOutcome::Unknown, Err(code)) => {
                 figures.failed_isr_updates.fetch_add(1, Ordering::Relaxed);

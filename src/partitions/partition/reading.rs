@@ -9,6 +9,7 @@ use std::sync::atomic::Ordering;
 use bytes::Bytes;
 
 use super::{Core, Partition};
+use crate::news::{NewsList, NewsWatch};
 use crate::waiters::FetchWait;
 use ottla_base::error::ErrorCode;
 use ottla_base::ids::{BrokerId, LeaderEpoch, Offset, ProducerId, WallMillis};
@@ -217,6 +218,17 @@ impl Partition {
     /// The same, and also with the next append: for fetches up to the log end.
     pub fn watch_end(&self, wait: &Arc<FetchWait>) {
         self.core.lock().waiters.get_or_insert_default().end_fetches.register(wait);
+    }
+
+    /// Puts `number` on the list of a fetch session once, with the next news for a reader of this isolation: a change
+    /// of the high watermark, the log start, the role or the ISR, or a truncation. Up to the log end, so is an append.
+    pub fn watch_for(&self, list: &Arc<NewsList>, number: u64, isolation: Isolation) -> Arc<NewsWatch> {
+        let mut core = self.core.lock();
+        core.note_idle_fetches();
+        let log_end = core.log.as_ref().map_or(Offset::MAX, |log| log.log_end());
+        let waiters = core.waiters.get_or_insert_default();
+        let watches = if isolation == Isolation::LogEnd { &mut waiters.end_sessions } else { &mut waiters.sessions };
+        watches.add(list, number, log_end)
     }
 
     /// True if a follower that ends at `end` and knows these offsets has yet to learn of newer ones. A high watermark

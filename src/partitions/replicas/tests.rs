@@ -61,7 +61,7 @@ impl LeaderState {
 
     /// True if the fetch led to a proposal.
     fn fetch_as(&mut self, id: i32, broker_epoch: i64, offset: Offset) -> Result<bool, ErrorCode> {
-        let fetch = FollowerFetch { id: BrokerId(id), broker_epoch, offset, log_start: 0 };
+        let fetch = FollowerFetch { id: BrokerId(id), broker_epoch, offset, log_end: offset, log_start: 0 };
         self.replicas.check_fetch(&fetch, true)?;
         self.replicas.note_fetch(&fetch, self.end, self.now_ms);
         let rules = IsrRules { now_ms: self.now_ms, active: &self.active, lag_ms_max: LAG, min_isr: self.min_isr };
@@ -237,7 +237,7 @@ fn the_low_watermark_is_the_smallest_log_start() {
     let low = |leader: &LeaderState| leader.replicas.low_watermark(5, &leader.active);
     assert_eq!(low(&leader), -1, "the followers have not fetched yet");
     for (id, log_start) in [(2, 5), (3, 4)] {
-        let fetch = FollowerFetch { id: BrokerId(id), broker_epoch: -1, offset: 10, log_start };
+        let fetch = FollowerFetch { id: BrokerId(id), broker_epoch: -1, offset: 10, log_end: 10, log_start };
         leader.replicas.note_fetch(&fetch, 10, 0);
     }
     assert_eq!(low(&leader), 4);

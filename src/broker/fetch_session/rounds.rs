@@ -1,0 +1,157 @@
+//! One request of a fetch session: the rounds over its listed partitions, and what the response contains of them.
+//!
+//! Invariant: only the newest request of a session takes its news and shortens its list.
+
+use std::sync::Arc;
+
+use parking_lot::Mutex;
+
+use super::{FetchKey, FetchSession};
+use crate::principal::Principal;
+use ottla_base::env::Env;
+use ottla_base::error::ErrorCode;
+use ottla_base::ids::BrokerId;
+use ottla_metadata::{Acls, ClusterImage};
+use ottla_partitions::{Fetch, FetchParams, FetchTarget, Isolation, NewsList, PartitionFetch, Read, Reads};
+
+/// What the answer for a partition depends on, besides the partition. A change is news of every partition.
+#[derive(PartialEq)]
+pub struct FetchReader {
+    principal: Arc<Principal>,
+    acls: Acls,
+    follower: Option<(BrokerId, i64)>,
+    isolation: Isolation,
+    leader_only: bool,
+    rack_brokers: Vec<BrokerId>,
+}
+
+impl FetchReader {
+    /// The reader of a request with these parameters, under the ACLs of `image`.
+    pub fn new(principal: &Arc<Principal>, image: &ClusterImage, params: &FetchParams) -> FetchReader {
+        let FetchParams { follower, isolation, leader_only, .. } = *params;
+        let (principal, acls, rack_brokers) = (principal.clone(), image.acls.clone(), params.rack_brokers.clone());
+        FetchReader { principal, acls, follower, isolation, leader_only, rack_brokers }
+    }
+}
+
+/// What to fetch and how to answer.
+pub struct FetchPlan {
+    /// Id for the response; 0 if there is no session.
+    pub session_id: i32,
+    pub(super) session: Option<Arc<Mutex<FetchSession>>>,
+    /// The session's next epoch, as long as this request is its newest.
+    next_epoch: i32,
+    /// True if the response leaves out partitions that did not change.
+    pub is_incremental: bool,
+    /// The partitions to visit, in the order in which they are served.
+    pub wanted: Vec<(FetchKey, PartitionFetch)>,
+    /// Which of them were idle in the last round.
+    idle: Vec<bool>,
+}
+
+impl FetchPlan {
+    pub(super) fn without_session(wanted: Vec<(FetchKey, PartitionFetch)>) -> FetchPlan {
+        FetchPlan { session_id: 0, session: None, next_epoch: 0, is_incremental: false, wanted, idle: Vec::new() }
+    }
+
+    pub(super) fn in_session(
+        shared: &Arc<Mutex<FetchSession>>,
+        session: &FetchSession,
+        is_incremental: bool,
+        wanted: Vec<(FetchKey, PartitionFetch)>,
+    ) -> FetchPlan {
+        let (session_id, next_epoch, session) = (session.id, session.next_epoch, Some(shared.clone()));
+        FetchPlan { session_id, session, next_epoch, is_incremental, wanted, idle: Vec::new() }
+    }
+
+    /// Reads, and as long as there is not enough, waits for news and reads again. Returns the last round. `now_ms` is
+    /// by the clock that leaders keep of their replicas. `find` authorises partitions and looks them up.
+    pub async fn run(
+        &mut self,
+        env: &Env,
+        params: FetchParams,
+        (reader, now_ms): (FetchReader, u64),
+        find: impl Fn(&[(FetchKey, PartitionFetch)]) -> Vec<FetchTarget>,
+    ) -> (Arc<Fetch>, Reads) {
+        let Some(session) = self.session.clone() else {
+            let fetch = Fetch::new(env, params, find(&self.wanted));
+            let reads = fetch.run().await;
+            return (fetch, reads);
+        };
+        let news = session.lock().news_for(reader);
+        news.note_fetch(now_ms);
+        let deadline = env.now() + params.wait_max;
+        let (mut is_first, mut is_last) = (true, params.wait_max.is_zero());
+        loop {
+            is_last |= !self.take_news(&mut session.lock(), &news);
+            let targets = find(&self.wanted);
+            session.lock().watch(&self.wanted, &targets);
+            let fetch = Fetch::new(env, params.clone(), targets);
+            if is_first || is_last || fetch.may_be_enough() {
+                let (reads, is_enough) = fetch.read(is_first).await;
+                if is_enough || is_last {
+                    self.idle = fetch.idle(&reads);
+                    return (fetch, reads);
+                }
+            }
+            is_first = false;
+            let remaining = deadline.saturating_duration_since(env.now());
+            is_last = remaining.is_zero() || env.timeout(remaining, news.wait()).await.is_none();
+        }
+    }
+
+    /// Adds the partitions with news to those to visit. False if a newer request of the session has arrived.
+    fn take_news(&mut self, session: &mut FetchSession, news: &NewsList) -> bool {
+        if session.next_epoch != self.next_epoch {
+            return false;
+        }
+        session.listed.extend(news.take().into_iter().filter(|place| session.order.contains_key(place)));
+        if self.is_incremental {
+            self.wanted = session.wanted();
+        }
+        true
+    }
+
+    /// What the response contains of `reads`, which come in the order of `wanted`. The session takes it for sent.
+    pub fn changed(&mut self, reads: Reads) -> Vec<(FetchKey, Result<Read, ErrorCode>)> {
+        let keys = std::mem::take(&mut self.wanted).into_iter().map(|(key, _)| key);
+        let mut changed: Vec<_> = keys.zip(reads).collect();
+        if let Some(session) = &self.session {
+            let session = &mut *session.lock();
+            if session.next_epoch == self.next_epoch {
+                let idle = changed.iter().zip(&self.idle).filter(|(_, is_idle)| **is_idle);
+                for place in idle.filter_map(|((key, _), _)| session.places.get(key)) {
+                    session.listed.remove(place);
+                }
+            }
+            changed.retain(|(key, read)| session.update(key, read) || !self.is_incremental);
+        }
+        changed
+    }
+}
+
+impl FetchSession {
+    /// The list of news for `reader`. For another reader than the last one it is new, and every partition is listed.
+    fn news_for(&mut self, reader: FetchReader) -> Arc<NewsList> {
+        if let Some((_, news)) = self.news.as_ref().filter(|(last, _)| *last == reader) {
+            return news.clone();
+        }
+        self.order.values_mut().for_each(|cached| cached.end_watch());
+        self.listed = self.order.keys().copied().collect();
+        let news = NewsList::new(reader.follower.map(|(id, _)| id));
+        self.news = Some((reader, news.clone()));
+        news
+    }
+
+    /// Watches those of `wanted` that were found and are not watched.
+    fn watch(&mut self, wanted: &[(FetchKey, PartitionFetch)], found: &[FetchTarget]) {
+        let Some((reader, news)) = &self.news else { return };
+        for ((key, _), (partition, _)) in wanted.iter().zip(found) {
+            let (Ok(partition), Some(place)) = (partition, self.places.get(key)) else { continue };
+            let Some(cached) = self.order.get_mut(place) else { continue };
+            if !cached.watch.as_ref().is_some_and(|watch| watch.is_waiting()) {
+                cached.watch = Some(partition.watch_for(news, *place, reader.isolation));
+            }
+        }
+    }
+}

@@ -1,0 +1,29 @@
+//! What Ottla's brokers add to Kafka's Fetch, so that a follower can fetch while it syncs: tagged fields of private
+//! numbers, which other brokers skip. Pure.
+//!
+//! Invariant: the fields are read from the requests of followers only, and never acknowledge more than the fetch offset
+//! of the same request does in Kafka.
+
+use bytes::Buf;
+use kafka_protocol::messages::FetchRequest;
+
+use ottla_base::ids::Offset;
+
+/// In a request: the follower's durable end of each partition, as an int64 in the order of the request; empty if each
+/// is the fetch offset. In a response, empty: the leader has understood the field.
+pub const DURABLE_ENDS_TAG: u32 = 0x6f74_6d00;
+/// In a request, empty: the fetch offsets are durable ends, and nothing is to be read.
+const SYNC_REPORT_TAG: u32 = DURABLE_ENDS_TAG + 1;
+
+/// The durable ends that a follower's request gives, in the order of its partitions; `None` without the field.
+pub fn durable_ends(request: &FetchRequest) -> Option<impl Iterator<Item = Offset> + use<>> {
+    let mut field = request.unknown_tagged_fields.get(&(DURABLE_ENDS_TAG as i32))?.clone();
+    let is_empty = field.is_empty();
+    // A field that is too short acknowledges nothing of the remaining partitions.
+    Some(std::iter::from_fn(move || (!is_empty).then(|| field.try_get_i64().unwrap_or(0))))
+}
+
+/// True if a follower's request only reports what it has synced.
+pub fn is_sync_report(request: &FetchRequest) -> bool {
+    request.unknown_tagged_fields.contains_key(&(SYNC_REPORT_TAG as i32))
+}
