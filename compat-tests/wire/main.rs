@@ -10,6 +10,7 @@
 //! * `disks`: disks that fill up, fail and are damaged; `moves`: replicas that go from one to another (`replicas` says
 //!   where they are);
 //! * `large_batches`: those that decode to more than the broker ever holds;
+//! * `memory`: fetches from a broker with little of it;
 //! * `settings`: what changes while the broker runs;
 //! * `quotas`: clients that are told to wait;
 //! * `in_process`: the client inside a broker, and envelopes between brokers;
@@ -37,6 +38,7 @@ mod in_process;
 mod large_batches;
 mod limits;
 mod members;
+mod memory;
 mod metrics;
 mod moves;
 mod offsets;

@@ -6,6 +6,8 @@
 //! * The offsets of a follower's fetch acknowledge everything before them, once: in the first round. A follower that
 //!   fetches while it syncs acknowledges its durable ends instead.
 //! * A follower does not wait either if it has yet to learn of a high watermark (KIP-1166) or of a log start.
+//! * A round reads no more than the memory that it could reserve, and waits if there is none. A fetch that waits for
+//!   records holds no memory.
 //! * A fetch session does its own waiting, and has a new [`Fetch`] of its partitions with news for each round.
 //!
 //! Invariants: batches are returned as they are stored, without a copy, and nothing is allocated per record. Partitions
@@ -23,6 +25,7 @@ use super::waiters::FetchWait;
 use ottla_base::env::Env;
 use ottla_base::error::ErrorCode;
 use ottla_base::ids::{BrokerId, LeaderEpoch, Offset};
+use ottla_base::memory::Reservation;
 use ottla_config::Config;
 use ottla_metadata::ClusterImage;
 
@@ -83,6 +86,9 @@ pub struct Fetch {
 /// What was read, in the order of the fetch's partitions.
 pub type Reads = Vec<Result<Read, ErrorCode>>;
 
+/// What was read, and the memory that is reserved for it until its response is written.
+pub type ReservedReads = (Reads, Reservation);
+
 /// The brokers that serve a consumer in `rack` better than this broker: those in its rack that clients of `listener`
 /// can reach. None if this broker is in the rack itself, or `replica.selector.class` does not ask for it (KIP-392;
 /// Kafka's `RackAwareReplicaSelector`).
@@ -106,10 +112,16 @@ impl Fetch {
 
     /// Reads, and as long as there is not enough, waits for news of the partitions and reads again.
     pub async fn run(self: &Arc<Self>) -> Reads {
+        self.run_reserved().await.0
+    }
+
+    /// As [`Fetch::run`], with the memory that is reserved for the records.
+    pub async fn run_reserved(self: &Arc<Self>) -> ReservedReads {
         let (reads, is_enough) = self.read(true).await;
         if is_enough || self.params.wait_max.is_zero() || self.partitions.is_empty() {
             return reads;
         }
+        drop(reads);
         let deadline = self.env.now() + self.params.wait_max;
         let wait = FetchWait::new();
         loop {
@@ -145,7 +157,10 @@ impl Fetch {
     pub fn note_synced(&self) {
         let Some(follower) = self.params.follower else { return };
         for (partition, wanted) in self.hosted() {
-            partition.note_follower_sync(&self.ask(wanted, 0).without_records(), &wanted.of_follower(follower));
+            partition.note_follower_sync(
+                &self.ask(wanted, 0, self.params.bytes_max).without_records(),
+                &wanted.of_follower(follower),
+            );
         }
     }
 
@@ -190,11 +205,15 @@ impl Fetch {
 
     /// True if an answer would now say enough.
     fn has_news(&self) -> bool {
+        self.readable_bytes() >= self.params.bytes_min.max(1)
+            || self.hosted().any(|(partition, wanted)| self.is_behind(partition, wanted))
+    }
+
+    fn readable_bytes(&self) -> usize {
         let readable = self.hosted().map(|(partition, wanted)| {
             partition.readable_bytes(wanted.offset, wanted.bytes_max.max(0) as usize, self.params.isolation)
         });
-        readable.sum::<usize>() >= self.params.bytes_min.max(1)
-            || self.hosted().any(|(partition, wanted)| self.is_behind(partition, wanted))
+        readable.sum()
     }
 
     /// True if a follower has yet to learn of this partition's high watermark or log start.
@@ -205,8 +224,23 @@ impl Fetch {
 
     /// Reads all partitions once. True if the answer must not wait. The `first` round takes a follower's offsets for
     /// acknowledgements.
-    pub async fn read(self: &Arc<Self>, first: bool) -> (Reads, bool) {
-        let mut round = FetchRound { admitted: self.admit_follower(first), ..FetchRound::default() };
+    pub async fn read(self: &Arc<Self>, first: bool) -> (ReservedReads, bool) {
+        // An acknowledgement does not wait for memory.
+        let admitted = self.admit_follower(first);
+        let FetchParams { bytes_min, bytes_max, follower, .. } = self.params;
+        let pool = if follower.is_some() { &self.env.memory().followers } else { &self.env.memory().consumers };
+        let read =
+            |bytes_max| self.read_round(FetchRound { admitted: admitted.clone(), bytes_max, ..FetchRound::default() });
+        let (round, memory) = pool.read((bytes_min, bytes_max), || self.readable_bytes(), read).await;
+        // Waiting is of no use if the records are there, and only the memory for them is not.
+        let lacks_memory = round.bytes_max < bytes_max.min(bytes_min.saturating_mul(2));
+        let is_cut_short = || round.bytes > 0 && lacks_memory && self.has_news();
+        let is_enough = round.is_urgent || round.bytes >= bytes_min || is_cut_short();
+        ((round.reads, memory), is_enough)
+    }
+
+    /// Takes a new round through all partitions. Returns it with its bytes.
+    async fn read_round(self: &Arc<Self>, mut round: FetchRound) -> (FetchRound, usize) {
         if !self.read_on(&mut round, Partition::read_now) {
             let fetch = self.clone();
             let read_rest = move || {
@@ -215,7 +249,8 @@ impl Fetch {
             };
             round = self.env.blocking(read_rest).await;
         }
-        (round.reads, round.is_urgent || round.bytes >= self.params.bytes_min)
+        let bytes = round.bytes;
+        (round, bytes)
     }
 
     /// What the partitions say to the follower that fetches, in order; nothing for a consumer.
@@ -223,7 +258,11 @@ impl Fetch {
         let Some(follower) = self.params.follower else { return Vec::new() };
         let admit = |(partition, wanted): &FetchTarget| {
             let fetch = wanted.of_follower(follower);
-            partition.as_ref().map_err(|code| *code)?.admit_follower(&self.ask(wanted, 0), &fetch, first)
+            partition.as_ref().map_err(|code| *code)?.admit_follower(
+                &self.ask(wanted, 0, self.params.bytes_max),
+                &fetch,
+                first,
+            )
         };
         self.partitions.iter().map(admit).collect()
     }
@@ -245,7 +284,7 @@ impl Fetch {
                 }
             };
             let preferred_replica = partition.best_follower(&self.params.rack_brokers, wanted.offset);
-            let ask = throttle.limit(self.ask(wanted, round.bytes));
+            let ask = throttle.limit(self.ask(wanted, round.bytes, round.bytes_max));
             // A consumer that is sent to another replica gets no records from this one.
             let ask = if preferred_replica.is_some() { ask.without_records() } else { ask };
             let Some(read) = read(partition, &ask) else { return false };
@@ -262,9 +301,9 @@ impl Fetch {
         true
     }
 
-    /// What to read from a partition after `bytes` were read from others.
-    fn ask(&self, wanted: &PartitionFetch, bytes: usize) -> ReadRequest {
-        let left = self.params.bytes_max.saturating_sub(bytes);
+    /// What to read from a partition after `bytes` of at most `bytes_max` were read from others.
+    fn ask(&self, wanted: &PartitionFetch, bytes: usize, bytes_max: usize) -> ReadRequest {
+        let left = bytes_max.saturating_sub(bytes);
         ReadRequest {
             from: wanted.offset,
             bytes_max: left.min(wanted.bytes_max.max(0) as usize),
@@ -282,6 +321,8 @@ impl Fetch {
 struct FetchRound {
     reads: Reads,
     bytes: usize,
+    /// The limit of the fetch, or the memory that it got if that is less.
+    bytes_max: usize,
     /// The answer must not wait, however few bytes it has.
     is_urgent: bool,
     /// What the partitions said to the follower.

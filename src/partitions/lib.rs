@@ -44,7 +44,7 @@ pub use arranger::Arranger;
 pub use cleaner::Cleaner;
 pub use directory_reports::DirectoryReports;
 pub use disk_watch::DiskWatch;
-pub use fetch::{Fetch, FetchParams, FetchTarget, PartitionFetch, Reads, brokers_in_rack};
+pub use fetch::{Fetch, FetchParams, FetchTarget, PartitionFetch, Reads, ReservedReads, brokers_in_rack};
 pub use fetcher::Fetchers;
 pub use isr_changes::{IsrChanges, shrink_isrs};
 pub use log_dir_contents::{HostedLog, LogDir};

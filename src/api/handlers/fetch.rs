@@ -66,7 +66,8 @@ pub async fn handle(ctx: &Context, request: FetchRequest) -> Reply<Body> {
     let reader = (FetchReader::new(&ctx.principal, &image, &params), received_ms);
     let ctx = ctx.clone();
     Reply::Later(Box::pin(async move {
-        let (fetch, reads) = plan.run(&services.env, params, reader, |wanted| find(&ctx, is_follower, wanted)).await;
+        let (fetch, (reads, memory)) =
+            plan.run(&services.env, params, reader, |wanted| find(&ctx, is_follower, wanted)).await;
         let with_records = reads.iter().flatten().map(Read::bytes).filter(|bytes| *bytes > 0);
         let bytes = RESPONSE_BYTES + with_records.map(|bytes| bytes + PARTITION_BYTES).sum::<usize>();
         let throttle_ms = if is_follower { 0 } else { ctx.throttle_fetch(bytes) };
@@ -89,7 +90,7 @@ pub async fn handle(ctx: &Context, request: FetchRequest) -> Reply<Body> {
         let (partitions, nodes) = (partitions.collect(), redirects.nodes());
         let response =
             Fetched { throttle_time_ms: 0, error: ErrorCode::None, session_id: plan.session_id, partitions, nodes };
-        Body::from_parts(response.encode_for(version, gives_durable_ends))
+        Body::from_parts(response.encode_for(version, gives_durable_ends)).holding(memory)
     }))
 }
 

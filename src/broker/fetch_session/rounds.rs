@@ -12,7 +12,9 @@ use ottla_base::env::Env;
 use ottla_base::error::ErrorCode;
 use ottla_base::ids::BrokerId;
 use ottla_metadata::{Acls, ClusterImage};
-use ottla_partitions::{Fetch, FetchParams, FetchTarget, Isolation, NewsList, PartitionFetch, Read, Reads};
+use ottla_partitions::{
+    Fetch, FetchParams, FetchTarget, Isolation, NewsList, PartitionFetch, Read, Reads, ReservedReads,
+};
 
 /// What the answer for a partition depends on, besides the partition. A change is news of every partition.
 #[derive(PartialEq)]
@@ -72,10 +74,10 @@ impl FetchPlan {
         params: FetchParams,
         (reader, now_ms): (FetchReader, u64),
         find: impl Fn(&[(FetchKey, PartitionFetch)]) -> Vec<FetchTarget>,
-    ) -> (Arc<Fetch>, Reads) {
+    ) -> (Arc<Fetch>, ReservedReads) {
         let Some(session) = self.session.clone() else {
             let fetch = Fetch::new(env, params, find(&self.wanted));
-            let reads = fetch.run().await;
+            let reads = fetch.run_reserved().await;
             return (fetch, reads);
         };
         let news = session.lock().news_for(reader);
@@ -90,7 +92,7 @@ impl FetchPlan {
             if is_first || is_last || fetch.may_be_enough() {
                 let (reads, is_enough) = fetch.read(is_first).await;
                 if is_enough || is_last {
-                    self.idle = fetch.idle(&reads);
+                    self.idle = fetch.idle(&reads.0);
                     return (fetch, reads);
                 }
             }
