@@ -42,6 +42,7 @@ sabotages! {
         IsrUnconfirmed
         BelowMinIsr
         FollowerAcksUnsynced
+        FetchAheadAcknowledges
         CutTooFar
         DivergenceIgnored
         HighWatermarkAheadOfIsr

@@ -1,13 +1,15 @@
 //! Fetching from leaders: `num.replica.fetchers` tasks per leader, each with one request under way for all its
 //! partitions (Kafka's `ReplicaFetcherManager`, `AbstractFetcherThread`).
 //!
-//! Invariants: a partition is with at most one fetcher. The next request leaves when everything that the last one
-//! brought is on disk, because it acknowledges that. A partition whose fetch failed pauses alone; one whose epoch is
+//! Invariants: a partition is with at most one fetcher. A request acknowledges only what is on disk; a sync that ends
+//! while the request is under way is reported at once. A partition whose fetch failed pauses alone; one whose epoch is
 //! over waits for the next image. The partitions of a fetcher are replaced as a whole.
 
 mod messages;
 mod pauses;
+mod positions;
 mod session;
+mod writes;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -15,18 +17,19 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
-use futures_util::future::join_all;
+use futures_util::FutureExt;
 use kafka_protocol::messages::FetchResponse;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
-use self::messages::{LeaderAnswer, Positions};
-use self::pauses::Pauses;
-use self::session::FetchSessionHandler;
+use self::messages::LeaderAnswer;
+use self::positions::{FetchPositions, FetcherPartitions};
+use self::writes::{FollowerWrite, FollowerWrites, WriteKind, WriteOutcome};
 use super::partition::Partition;
-use super::partition::following::{FetchPosition, FollowerError};
+use super::partition::following::{FetchPosition, FetchedRecords, FollowerError};
+use super::private_fields;
 use super::registry::Partitions;
-use ottla_base::env::Env;
+use ottla_base::env::{Env, ReusedTimer};
 use ottla_base::error::ErrorCode;
 use ottla_base::ids::{BrokerId, LeaderEpoch, TopicIdPartition};
 use ottla_config::Config;
@@ -35,8 +38,8 @@ use ottla_peer::{Address, Connector, Peer, PeerFailed};
 
 /// When partitions are added, the request under way is abandoned if it takes longer than this.
 const ABANDON_AFTER: Duration = Duration::from_millis(20);
-/// How long the next request waits for partitions whose last appends as leader are not on disk yet.
-const SYNC_TIMEOUT: Duration = Duration::from_millis(50);
+/// How long a request may wait at the leader while partitions are left out of it until their disk has written.
+const HELD_WAIT_MAX: Duration = Duration::from_millis(10);
 
 /// What one fetcher fetches.
 #[derive(Clone, Default)]
@@ -44,7 +47,7 @@ struct Assignment {
     address: Option<Address>,
     /// The epoch of this broker's registration.
     broker_epoch: i64,
-    partitions: BTreeMap<TopicIdPartition, (Arc<Partition>, LeaderEpoch)>,
+    partitions: FetcherPartitions,
 }
 
 impl Assignment {
@@ -136,19 +139,7 @@ impl Fetchers {
 
     fn start(&self, leader: BrokerId, assignment: Assignment) -> RunningFetcher {
         let (assigned, assignments) = watch::channel(Arc::new(assignment));
-        let fetcher = Fetcher {
-            env: self.connector.env().clone(),
-            connector: self.connector.clone(),
-            node: self.partitions.node(),
-            leader,
-            config: self.config.clone(),
-            partitions: self.partitions.clone(),
-            assignments,
-            pauses: Pauses::default(),
-            served_last: None,
-            session: FetchSessionHandler::default(),
-            peer: None,
-        };
+        let fetcher = Fetcher::new(&self.connector, &self.partitions, self.config.clone(), leader, assignments);
         let task = self.connector.env().spawn(fetcher.run());
         RunningFetcher { assigned, task }
     }
@@ -169,42 +160,56 @@ struct Fetcher {
     config: Arc<ArcSwap<Config>>,
     partitions: Partitions,
     assignments: watch::Receiver<Arc<Assignment>>,
-    pauses: Pauses,
+    /// The assignment that the positions belong to.
+    assignment: Arc<Assignment>,
+    positions: FetchPositions,
+    writes: FollowerWrites,
     /// The last partition that got records: the next request begins after it, so that no partition starves.
     served_last: Option<TopicIdPartition>,
-    session: FetchSessionHandler,
     peer: Option<Peer>,
+    sync_timer: ReusedTimer,
 }
 
 impl Fetcher {
+    fn new(
+        connector: &Connector,
+        partitions: &Partitions,
+        config: Arc<ArcSwap<Config>>,
+        leader: BrokerId,
+        assignments: watch::Receiver<Arc<Assignment>>,
+    ) -> Fetcher {
+        Fetcher {
+            env: connector.env().clone(),
+            connector: connector.clone(),
+            node: partitions.node(),
+            leader,
+            config,
+            partitions: partitions.clone(),
+            assignments,
+            assignment: Arc::default(),
+            positions: FetchPositions::new(leader),
+            writes: FollowerWrites::default(),
+            served_last: None,
+            peer: None,
+            sync_timer: ReusedTimer::default(),
+        }
+    }
+
+    /// Fetches until this fetcher is no longer needed.
     async fn run(mut self) {
         let mut failures = 0;
-        loop {
-            let assignment = self.assignments.borrow_and_update().clone();
-            self.pauses.keep(&assignment.partitions);
-            let asked = self.positions(&assignment).await;
-            if asked.is_empty() {
-                if !self.idle().await {
-                    return;
-                }
+        while self.assignments.has_changed().is_ok() {
+            self.wait_for_syncs().await;
+            let Some(peer) = self.prepare() else {
+                let paused = self.positions.pauses.next().filter(|_| !self.are_all_disks_full());
+                self.idle(paused.map(|until| until.saturating_duration_since(self.env.now()))).await;
                 continue;
-            }
-            match self.fetch(&assignment, &asked).await {
-                None => {}
+            };
+            match self.fetch(&peer).await {
+                None => self.disconnect(),
                 Some(Ok(answer)) => {
                     failures = 0;
-                    let positions = asked.iter().map(|(id, (_, at))| (id, at));
-                    self.session.answered(ErrorCode::from_code(answer.error_code), answer.session_id, positions);
-                    match messages::fetched(answer) {
-                        Ok(fetched) => self.apply_response(&assignment, asked, fetched).await,
-                        // The next request begins another session.
-                        Err(code) => {
-                            tracing::debug!(
-                                leader = %self.leader, %code,
-                                "replica fetch session ended, starting a new one"
-                            )
-                        }
-                    }
+                    self.apply_response(answer).await;
                 }
                 Some(Err(failed)) => {
                     // Logged once: a leader that has died is fenced soon, and then this fetcher ends.
@@ -212,12 +217,8 @@ impl Fetcher {
                         tracing::warn!(leader = %self.leader, %failed, "replica fetch from leader failed, retrying");
                     }
                     failures += 1;
-                    self.peer = None;
-                    self.session.end();
-                    let pause = pauses::length(failures, self.backoff());
-                    if !self.sleep(pause).await {
-                        return;
-                    }
+                    self.disconnect();
+                    self.idle(Some(pauses::length(failures, self.backoff()))).await;
                 }
             }
         }
@@ -227,137 +228,175 @@ impl Fetcher {
         Duration::from_millis(self.config.load().broker().replica_fetch_backoff_ms.max(1) as u64)
     }
 
-    /// Waits for another assignment, or until a pause is over. False if this fetcher is no longer needed.
-    async fn idle(&mut self) -> bool {
-        match self.pauses.next() {
-            None => self.assignments.changed().await.is_ok(),
-            Some(until) => self.sleep(until.saturating_duration_since(self.env.now())).await,
+    fn socket_timeout(&self) -> Duration {
+        Duration::from_millis(self.config.load().broker().replica_socket_timeout_ms.max(1) as u64)
+    }
+
+    /// Closes the connection, so that the leader answers no request that was sent on it.
+    fn disconnect(&mut self) {
+        self.peer = None;
+        self.positions.session.end();
+    }
+
+    /// Waits for another assignment, for writes to end, or for `pause`.
+    async fn idle(&mut self, pause: Option<Duration>) {
+        tokio::select! {
+            biased;
+            _ = self.assignments.changed() => {}
+            ended = self.writes.ended(|| self.env.now()) => self.report_written(ended),
+            () = self.env.sleep(pause.unwrap_or_default()), if pause.is_some() => {}
         }
     }
 
-    async fn sleep(&mut self, pause: Duration) -> bool {
-        let env = self.env.clone();
-        match env.timeout(pause, self.assignments.changed()).await {
-            Some(changed) => changed.is_ok(),
-            None => true,
+    /// Waits for the writes that the next request had better acknowledge itself.
+    async fn wait_for_syncs(&mut self) {
+        loop {
+            let until = self.writes.awaited_until(self.positions.session.may_fetch_ahead());
+            let left = until.map(|until| until.saturating_duration_since(self.env.now()));
+            let ended = self.writes.ended(|| self.env.now());
+            let ended = match left.filter(|left| !left.is_zero()) {
+                Some(left) => self.sync_timer.timeout(Some(left), ended).await,
+                None => ended.now_or_never(),
+            };
+            let Some(ended) = ended else { return };
+            self.note_written(ended);
         }
     }
 
-    /// The fetch positions of all partitions that do not pause.
-    async fn positions(&mut self, assignment: &Assignment) -> Positions {
-        let now = self.env.now();
-        let due = assignment.partitions.iter().filter(|(id, _)| !self.pauses.is_pausing(**id, now));
-        let due: Vec<_> = due.map(|(id, (partition, epoch))| (*id, partition.clone(), *epoch)).collect();
-        let unsynced: Vec<_> = due.iter().filter(|(_, partition, _)| partition.fetch_position().is_none()).collect();
-        if !unsynced.is_empty() {
-            let synced = join_all(unsynced.iter().map(|(_, partition, _)| partition.all_synced()));
-            self.env.timeout(SYNC_TIMEOUT, synced).await;
-        }
-        let mut asked = Positions::new();
-        for (id, partition, epoch) in due {
-            match partition.fetch_position() {
-                Some(_) if partition.must_wait_for_quota() => self.pauses.briefly(id, epoch, now),
-                Some(at) if at.epoch == epoch && at.leader == self.leader => drop(asked.insert(id, (partition, at))),
-                // The partition's role is changing, or its disk is slow.
-                _ => self.pauses.briefly(id, epoch, now),
-            }
-        }
-        asked
+    fn are_all_disks_full(&self) -> bool {
+        self.writes.full().len() >= self.partitions.log_dirs().open.len().max(1)
     }
 
-    fn peer(&mut self, assignment: &Assignment) -> Option<Peer> {
-        let address = assignment.address.clone()?;
-        if self.peer.as_ref().is_none_or(|peer| *peer.address() != address) {
-            self.peer = Some(self.connector.peer(address, &format!("broker-{}-fetcher", self.node)));
-            self.session.end();
+    /// Brings assignment, connection and positions up to date. `None` if there is nothing to fetch now.
+    fn prepare(&mut self) -> Option<Peer> {
+        let assignment = self.assignments.borrow_and_update().clone();
+        if !Arc::ptr_eq(&assignment, &self.assignment) {
+            self.positions.assign(&assignment.partitions);
+            self.assignment = assignment;
         }
-        self.peer.clone()
+        let address = self.assignment.address.as_ref()?;
+        if self.peer.as_ref().is_none_or(|peer| peer.address() != address) {
+            self.peer = Some(self.connector.peer(address.clone(), &format!("broker-{}-fetcher", self.node)));
+            self.positions.session.end();
+        }
+        if self.are_all_disks_full() {
+            return None;
+        }
+        let is_quota_exceeded = self.partitions.replication().quotas.follower.is_exceeded(self.env.wall_ms() as u64);
+        let looked_at = self.positions.update(&self.writes, is_quota_exceeded, self.env.now());
+        tracing::trace!(leader = %self.leader, looked_at, "fetch positions updated");
+        self.peer.clone().filter(|_| !self.positions.session.is_empty())
     }
 
     /// Sends one Fetch request. `None` if it was abandoned for partitions that were added meanwhile.
-    async fn fetch(&mut self, assignment: &Assignment, asked: &Positions) -> Option<Result<FetchResponse, PeerFailed>> {
-        let peer = self.peer(assignment)?;
-        let config = self.config.load_full();
-        let replica = (self.node, assignment.broker_epoch);
-        let request = messages::fetch(config.broker(), replica, asked, self.served_last, &self.session);
-        let timeout = Duration::from_millis(config.broker().replica_socket_timeout_ms.max(1) as u64);
-        let mut call = std::pin::pin!(peer.call(messages::VERSION, &request, timeout));
+    async fn fetch(&mut self, peer: &Peer) -> Option<Result<FetchResponse, PeerFailed>> {
+        // The response must come in time for the next request to take up partitions that are left out now.
+        let paused = self.positions.pauses.next().map(|until| until.saturating_duration_since(self.env.now()));
+        let held = self.positions.waits_for_disk().then_some(HELD_WAIT_MAX);
+        let wait_max = paused.into_iter().chain(held).min().unwrap_or(Duration::MAX);
+        let request = messages::fetch(
+            (self.config.load().broker(), wait_max),
+            (self.node, self.assignment.broker_epoch),
+            &self.assignment.partitions,
+            self.served_last,
+            self.positions.session.reference(),
+        );
+        let mut call = std::pin::pin!(peer.call(messages::VERSION, &request, self.socket_timeout()));
         loop {
             tokio::select! {
                 biased;
                 answer = &mut call => return Some(answer),
+                ended = self.writes.ended(|| self.env.now()) => self.report_written(ended),
                 changed = self.assignments.changed() => {
                     changed.ok()?;
-                    if !self.assignments.borrow().exceeds(assignment) {
-                        continue;
+                    if self.assignments.borrow().exceeds(&self.assignment) {
+                        return self.env.timeout(ABANDON_AFTER, &mut call).await;
                     }
-                    let answer = self.env.timeout(ABANDON_AFTER, &mut call).await;
-                    // Without the connection the leader does not answer the abandoned request.
-                    if answer.is_none() {
-                        self.peer = None;
-                        self.session.end();
-                    }
-                    return answer;
                 }
             }
         }
     }
 
-    async fn apply_response(
-        &mut self,
-        assignment: &Assignment,
-        mut asked: Positions,
-        fetched: Vec<(TopicIdPartition, LeaderAnswer)>,
-    ) {
-        self.served_last =
-            fetched.iter().rev().find(|(_, part)| part.has_records()).map(|(id, _)| *id).or(self.served_last);
-        let mut outcomes = Vec::with_capacity(fetched.len());
-        let mut out_of_range = Vec::new();
-        for (id, part) in fetched {
-            // A partition that was not requested is ignored.
-            let Some((partition, at)) = asked.remove(&id) else { continue };
-            match part {
-                LeaderAnswer::Refused(ErrorCode::OffsetOutOfRange) => out_of_range.push((partition, at)),
-                part => outcomes.push(async move {
-                    let outcome = match part {
-                        LeaderAnswer::Refused(code) => Err(FetchFailure::Refused(code)),
-                        LeaderAnswer::Diverging(diverging) => {
-                            partition.truncate_to_divergence(&at, diverging).await.map_err(FetchFailure::from)
-                        }
-                        LeaderAnswer::Records(sent) => {
-                            partition.append_from_leader(&at, sent).await.map_err(FetchFailure::from)
-                        }
-                    };
-                    (partition, at, outcome)
-                }),
+    /// Notes writes that have ended, and tells the leader of the new durable ends.
+    fn report_written(&mut self, ended: Vec<WriteOutcome>) {
+        let session = &self.positions.session;
+        if let Some(peer) = self.peer.as_ref().filter(|_| session.may_fetch_ahead()) {
+            let moved = ended.iter().filter_map(|(partition, at, _)| {
+                let told = session.position(partition.id()).unwrap_or(*at).durable_end;
+                let now = partition.position_ahead().filter(|now| now.epoch == at.epoch && now.durable_end > told)?;
+                Some((partition.id(), now))
+            });
+            let synced: Vec<_> = moved.collect::<BTreeMap<_, _>>().into_iter().collect();
+            if !synced.is_empty() {
+                let report = messages::sync_report((self.node, self.assignment.broker_epoch), &synced);
+                peer.post(messages::VERSION, &report, self.socket_timeout());
             }
         }
-        for (partition, at, outcome) in join_all(outcomes).await {
-            self.note_outcome(&partition, &at, outcome);
+        self.note_written(ended);
+    }
+
+    fn note_written(&mut self, ended: Vec<WriteOutcome>) {
+        for (partition, at, outcome) in ended {
+            self.note_outcome(&partition, &at, outcome.map_err(FetchFailure::from));
         }
-        // Partitions that the response leaves out have no news.
-        asked.keys().for_each(|id| self.pauses.end(*id));
-        for (partition, at) in out_of_range {
-            let outcome = self.handle_out_of_range(assignment, &partition, &at).await;
-            self.note_outcome(&partition, &at, outcome);
+    }
+
+    async fn apply_response(&mut self, answer: FetchResponse) {
+        let (error, knows) = (ErrorCode::from_code(answer.error_code), private_fields::knows_durable_ends(&answer));
+        self.positions.session.answered(error, answer.session_id, knows);
+        let fetched = messages::fetched(answer).unwrap_or_else(|code| {
+            tracing::debug!(leader = %self.leader, %code, "replica fetch session ended, starting a new one");
+            Vec::new()
+        });
+        self.served_last =
+            fetched.iter().rev().find(|(_, part)| part.has_records()).map(|(id, _)| *id).or(self.served_last);
+        let (assignment, mut writes) = (self.assignment.clone(), Vec::new());
+        for (id, part) in fetched {
+            // A partition that was not requested is ignored.
+            let (Some((partition, _)), Some(at)) =
+                (assignment.partitions.get(&id), self.positions.session.position(id))
+            else {
+                continue;
+            };
+            self.positions.mark_stale(id);
+            let write = match part {
+                LeaderAnswer::Refused(ErrorCode::OffsetOutOfRange) => self.handle_out_of_range(partition, at).await,
+                LeaderAnswer::Refused(code) => Err(FetchFailure::Refused(code)),
+                LeaderAnswer::Diverging(diverging) => {
+                    Ok(Some(truncation(partition, at, move |partition| async move {
+                        partition.truncate_to_divergence(&at, diverging).await
+                    })))
+                }
+                LeaderAnswer::Records(sent) => append(partition, at, sent).map_err(FetchFailure::from),
+            };
+            match write {
+                Ok(Some(write)) => writes.push(write),
+                outcome => self.note_outcome(partition, &at, outcome.map(drop)),
+            }
         }
+        self.writes.add(writes, self.env.now());
         let failed = &self.partitions.replication().figures.failed_partitions;
-        failed.store(self.pauses.failed(), Ordering::Relaxed);
+        failed.store(self.positions.pauses.failed(), Ordering::Relaxed);
     }
 
     fn note_outcome(&mut self, partition: &Partition, at: &FetchPosition, outcome: Result<(), FetchFailure>) {
         let (id, now, backoff) = (partition.id(), self.env.now(), self.backoff());
+        self.positions.mark_stale(id);
         match outcome {
-            Ok(()) => self.pauses.end(id),
+            // A pause must not outlast the assignment in which its write began.
+            _ if self.assignment.partitions.get(&id).is_none_or(|(_, epoch)| *epoch != at.epoch) => {}
+            Ok(()) => self.positions.pauses.end(id),
             Err(FetchFailure::Failed(FollowerError::Outdated)) => {}
             // The broker stops.
             Err(FetchFailure::Failed(FollowerError::Storage(_))) if self.partitions.log_dirs().is_closed() => {
-                self.pauses.until_next_epoch(id, at.epoch);
+                self.positions.pauses.until_next_epoch(id, at.epoch);
             }
             // An image with the next epoch will follow.
-            Err(FetchFailure::Refused(ErrorCode::FencedLeaderEpoch)) => self.pauses.until_next_epoch(id, at.epoch),
+            Err(FetchFailure::Refused(ErrorCode::FencedLeaderEpoch)) => {
+                self.positions.pauses.until_next_epoch(id, at.epoch)
+            }
             Err(outcome) => {
-                let first = self.pauses.fail(id, at.epoch, now, backoff);
+                let first = self.positions.pauses.fail(id, at.epoch, now, backoff);
                 let leader = self.leader;
                 match outcome {
                     FetchFailure::Failed(failure) if first => {
@@ -383,36 +422,28 @@ impl Fetcher {
     /// (`AbstractFetcherThread.fetchOffsetAndTruncate`).
     async fn handle_out_of_range(
         &mut self,
-        assignment: &Assignment,
         partition: &Arc<Partition>,
-        at: &FetchPosition,
-    ) -> Result<(), FetchFailure> {
-        let end = self.offset(assignment, partition, at, messages::LATEST).await?;
+        at: FetchPosition,
+    ) -> Result<Option<FollowerWrite>, FetchFailure> {
+        let end = self.offset(partition, &at, messages::LATEST).await?;
         if end < at.from {
             tracing::warn!(
                 partition = ?partition, at.from, end,
                 "follower is ahead of the leader, truncating to the leader's log end offset"
             );
-            return Ok(partition.truncate_to(at, end).await?);
+            let truncate = move |partition: Arc<Partition>| async move { partition.truncate_to(&at, end).await };
+            return Ok(Some(truncation(partition, at, truncate)));
         }
-        let start = self.offset(assignment, partition, at, messages::EARLIEST).await?;
-        match start > at.from {
-            true => Ok(partition.restart_at(at, start).await?),
-            // The leader's log has changed since its answer.
-            false => Ok(()),
-        }
+        let start = self.offset(partition, &at, messages::EARLIEST).await?;
+        let restart = move |partition: Arc<Partition>| async move { partition.restart_at(&at, start).await };
+        // Else the leader's log has changed since its answer.
+        Ok((start > at.from).then(|| truncation(partition, at, restart)))
     }
 
-    async fn offset(
-        &mut self,
-        assignment: &Assignment,
-        partition: &Partition,
-        at: &FetchPosition,
-        timestamp: i64,
-    ) -> Result<i64, FetchFailure> {
-        let peer = self.peer(assignment).ok_or(FetchFailure::Refused(ErrorCode::BrokerNotAvailable))?;
+    async fn offset(&mut self, partition: &Partition, at: &FetchPosition, timestamp: i64) -> Result<i64, FetchFailure> {
+        let peer = self.peer.clone().ok_or(FetchFailure::Refused(ErrorCode::BrokerNotAvailable))?;
         let request = messages::list_offsets(self.node, partition, at.epoch, timestamp);
-        let timeout = Duration::from_millis(self.config.load().broker().replica_socket_timeout_ms.max(1) as u64);
+        let timeout = self.socket_timeout();
         let answer = peer.call(messages::LIST_OFFSETS_VERSION, &request, timeout).await;
         let answer = answer.map_err(|failed| {
             tracing::debug!(leader = %self.leader, %failed, "ListOffsets request to leader failed");
@@ -420,6 +451,34 @@ impl Fetcher {
         })?;
         messages::offset(answer).map_err(FetchFailure::Refused)
     }
+}
+
+/// Appends what the leader sent for the fetch `at`. `None` if there is nothing to write.
+fn append(
+    partition: &Arc<Partition>,
+    at: FetchPosition,
+    sent: FetchedRecords,
+) -> Result<Option<FollowerWrite>, FollowerError> {
+    let (bytes, deletes) = (sent.batches.len(), sent.log_start > at.log_start);
+    let done = partition.queue_from_leader(&at, sent)?;
+    // The leader answers at once for as long as a follower's log starts before its own.
+    let kind = if deletes { WriteKind::Exclusive } else { WriteKind::Append };
+    let write = || FollowerWrite { partition: partition.clone(), at, kind, bytes, done: Box::pin(done) };
+    Ok((bytes > 0 || deletes).then(write))
+}
+
+/// Has `truncate` run once all of the log is on disk.
+fn truncation<F: Future<Output = Result<(), FollowerError>> + Send>(
+    partition: &Arc<Partition>,
+    at: FetchPosition,
+    truncate: impl FnOnce(Arc<Partition>) -> F + Send + 'static,
+) -> FollowerWrite {
+    let truncated = partition.clone();
+    let done = Box::pin(async move {
+        truncated.all_synced().await.map_err(|_| FollowerError::Outdated)?;
+        truncate(truncated).await
+    });
+    FollowerWrite { partition: partition.clone(), at, kind: WriteKind::Exclusive, bytes: 0, done }
 }
 
 /// Why a fetch of a partition failed.

@@ -4,8 +4,8 @@
 //! Invariant: the fields are read from the requests of followers only, and never acknowledge more than the fetch offset
 //! of the same request does in Kafka.
 
-use bytes::Buf;
-use kafka_protocol::messages::FetchRequest;
+use bytes::{Buf, BufMut, Bytes, BytesMut};
+use kafka_protocol::messages::{FetchRequest, FetchResponse};
 
 use ottla_base::ids::Offset;
 
@@ -26,4 +26,19 @@ pub fn durable_ends(request: &FetchRequest) -> Option<impl Iterator<Item = Offse
 /// True if a follower's request only reports what it has synced.
 pub fn is_sync_report(request: &FetchRequest) -> bool {
     request.unknown_tagged_fields.contains_key(&(SYNC_REPORT_TAG as i32))
+}
+
+pub(super) fn put_durable_ends(request: &mut FetchRequest, ends: impl Iterator<Item = Offset>) {
+    let mut field = BytesMut::new();
+    ends.for_each(|end| field.put_i64(end));
+    request.unknown_tagged_fields.insert(DURABLE_ENDS_TAG as i32, field.freeze());
+}
+
+pub(super) fn mark_as_sync_report(request: &mut FetchRequest) {
+    request.unknown_tagged_fields.insert(SYNC_REPORT_TAG as i32, Bytes::new());
+}
+
+/// True if the leader that sent `response` tells a durable end from a fetch offset.
+pub(super) fn knows_durable_ends(response: &FetchResponse) -> bool {
+    response.unknown_tagged_fields.contains_key(&(DURABLE_ENDS_TAG as i32))
 }

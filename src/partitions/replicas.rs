@@ -78,6 +78,7 @@ impl FollowerState {
     fn note(&mut self, fetch: &FollowerFetch, log_end: Offset, now_ms: u64) {
         // The report of a later sync may have been noted first.
         let known = self.offset.filter(|_| fetch.log_end > fetch.offset);
+        let known = known.max(sabotage::on(sabotage::FetchAheadAcknowledges).then_some(fetch.log_end));
         let offset = known.map_or(fetch.offset, |known| known.max(fetch.offset));
         self.note_offset(offset, log_end, now_ms);
         self.log_start = fetch.log_start;

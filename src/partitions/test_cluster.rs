@@ -35,6 +35,12 @@ fn open(
     replication: &Arc<ReplicationContext>,
     settings: &Arc<TopicSettings>,
 ) -> Arc<Partition> {
+    let directory = data_dir(env, disk, KafkaUuid(9));
+    let log = directory.logs().unwrap().pop().unwrap_or_else(|| directory.create_log(ID, |_| {}).unwrap());
+    Arc::new(Partition::host(env, replication, (ID, "t".into()), Some(log), settings.clone()))
+}
+
+pub(super) fn data_dir(env: &Env, disk: &MemoryDisk, id: KafkaUuid) -> DataDir {
     let engine = EngineOptions {
         sync: true,
         value_file_bytes_max: VALUE_FILE_BYTES_MAX,
@@ -43,9 +49,7 @@ fn open(
         read_cache_bytes: 2 << 20,
     };
     let options = DirOptions { engine, tail_bytes: 1 << 20, idle_memory_percent: 0, reserve_bytes: 0 };
-    let directory = DataDir::in_memory(env, disk, KafkaUuid(9), &options).unwrap();
-    let log = directory.logs().unwrap().pop().unwrap_or_else(|| directory.create_log(ID, |_| {}).unwrap());
-    Arc::new(Partition::host(env, replication, (ID, "t".into()), Some(log), settings.clone()))
+    DataDir::in_memory(env, disk, id, &options).unwrap()
 }
 
 /// Brokers 1, 2 and 3, each with a replica.

@@ -148,6 +148,8 @@ struct QueuedRequest {
     body: Bytes,
     deadline: Instant,
     answer: oneshot::Sender<Result<Bytes, PeerFailed>>,
+    /// The request is sent although nothing waits for its answer.
+    is_posted: bool,
 }
 
 impl Peer {
@@ -170,6 +172,14 @@ impl Peer {
         })
     }
 
+    /// Sends a request whose answer is of no interest, behind earlier ones. It is dropped if the queue is full.
+    pub fn post<Q: Request>(&self, version: i16, request: &Q, deadline: Duration) {
+        let Ok(body) = encode(version, request) else { return };
+        let (deadline, answer) = (self.env.now() + deadline, oneshot::channel().0);
+        let _ =
+            self.calls.try_send(QueuedRequest { api_key: Q::KEY, version, body, deadline, answer, is_posted: true });
+    }
+
     /// Sends a body that is already encoded, and gives the body of the answer. The answer was not walked.
     pub async fn call_raw(
         &self,
@@ -181,7 +191,7 @@ impl Peer {
         let ended = || PeerFailed::NotSent(format!("{}: this node is ending", self.address));
         let (answer, answered) = oneshot::channel();
         let deadline = self.env.now() + deadline;
-        let call = QueuedRequest { api_key, version, body, deadline, answer };
+        let call = QueuedRequest { api_key, version, body, deadline, answer, is_posted: false };
         let sent = tokio::select! {
             biased;
             sent = self.calls.send(call) => sent,
@@ -340,8 +350,8 @@ impl PeerConnection {
     }
 
     fn send(&mut self, call: QueuedRequest, outgoing: &mut BytesMut, in_flight: &mut VecDeque<InFlight>) {
-        let QueuedRequest { api_key, version, body, deadline, answer } = call;
-        if deadline <= self.connector.env.now() || answer.is_closed() {
+        let QueuedRequest { api_key, version, body, deadline, answer, is_posted } = call;
+        if deadline <= self.connector.env.now() || (answer.is_closed() && !is_posted) {
             let _ = answer.send(Err(timed_out(&self.address, PeerFailed::NotSent)));
             return;
         }

@@ -68,3 +68,56 @@ async fn only_the_first_batch_may_exceed_the_limit() {
     let fetch = fetch(&cluster, consumer(1, 1), &[2, 0, 0]);
     assert_eq!(counts(&fetch.run().await), [Ok(0), Ok(1), Ok(0)]);
 }
+
+fn of_follower(id: i32) -> FetchParams {
+    FetchParams { follower: Some((BrokerId(id), i64::from(id) * 10)), wait_max: Duration::ZERO, ..consumer(1, 1 << 20) }
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_idle_partition_takes_the_time_of_a_follower_from_its_session() {
+    let mut cluster = TestCluster::new(1);
+    cluster.elect(1, &[1, 2, 3], &[1, 2, 3]);
+    let leader = cluster.partition(1);
+    let sessions = [2, 3].map(|id| crate::NewsList::new(Some(BrokerId(id))));
+    let _watches = sessions.each_ref().map(|news| leader.watch_for(news, 7, Isolation::LogEnd));
+    for id in [2, 3] {
+        let fetch = fetch(&cluster, of_follower(id), &[0]);
+        assert_eq!(fetch.idle(&fetch.run().await), [true]);
+    }
+    // For an hour the session of 2 goes on without visiting the partition. 3 has died.
+    tokio::time::advance(Duration::from_secs(3600)).await;
+    sessions[0].note_fetch(cluster.replicas[0].replication.ms_at(cluster.env.now()));
+    cluster.produce(1, 1).await.unwrap();
+    assert_eq!(sessions[0].take(), [7]);
+    leader.shrink_isr();
+    assert_eq!(leader.isr_proposal().unwrap().isr, [(BrokerId(1), 10), (BrokerId(2), 20)]);
+    cluster.agree(1);
+    let outside = fetch(&cluster, of_follower(3), &[1]);
+    assert_eq!(outside.idle(&outside.run().await), [false], "it is visited until it has joined");
+}
+
+#[tokio::test]
+async fn a_partition_that_a_limit_cuts_short_is_not_idle() {
+    let mut cluster = TestCluster::new(1);
+    cluster.elect(1, &[1], &[1]);
+    cluster.produce(1, 1).await.unwrap();
+    let fetch = fetch(&cluster, consumer(1, 1), &[1, 0, 0, 7]);
+    assert_eq!(fetch.idle(&fetch.run().await), [true, false, false, false]);
+}
+
+#[tokio::test]
+async fn only_the_durable_end_of_a_follower_commits() {
+    let mut cluster = TestCluster::new(1);
+    cluster.elect(1, &[1, 2], &[1, 2]);
+    for _ in 0..3 {
+        cluster.produce(1, 1).await.unwrap();
+    }
+    let ahead = PartitionFetch { durable_end: Some(1), ..from(2) };
+    let reads = Fetch::new(&cluster.env, of_follower(2), vec![(Ok(cluster.partition(1).clone()), ahead)]).run().await;
+    assert_eq!((counts(&reads), cluster.ends(1)), (vec![Ok(1)], (1, 3)));
+    fetch(&cluster, consumer(1, 1), &[3]).note_synced();
+    fetch(&cluster, of_follower(2), &[4]).note_synced();
+    assert_eq!(cluster.ends(1), (1, 3), "neither a consumer nor an offset beyond the log counts");
+    fetch(&cluster, of_follower(2), &[2]).note_synced();
+    assert_eq!(cluster.ends(1), (2, 3));
+}

@@ -1,7 +1,6 @@
 //! The requests of a follower to its leader: Fetch and ListOffsets.
 
-use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::time::Duration;
 
 use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic, ForgottenTopic, ReplicaState};
 use kafka_protocol::messages::fetch_response::PartitionData;
@@ -11,10 +10,12 @@ use kafka_protocol::messages::{
 };
 use kafka_protocol::protocol::StrBytes;
 
-use super::session::FetchSessionHandler;
+use super::positions::FetcherPartitions;
+use super::session::SessionReference;
 use crate::partition::Partition;
 use crate::partition::following::{FetchPosition, FetchedRecords};
 use crate::partition::reading::Divergence;
+use crate::private_fields;
 use ottla_base::error::ErrorCode;
 use ottla_base::ids::{BrokerId, LeaderEpoch, Offset, TopicIdPartition};
 use ottla_config::BrokerSettings;
@@ -23,9 +24,6 @@ use ottla_config::BrokerSettings;
 /// leader can send a newer one without waiting for records (KIP-1166).
 pub(super) const VERSION: i16 = 18;
 pub(super) const LIST_OFFSETS_VERSION: i16 = 7;
-
-/// The partitions to fetch, and from where.
-pub(super) type Positions = BTreeMap<TopicIdPartition, (Arc<Partition>, FetchPosition)>;
 
 /// Special timestamps of ListOffsets.
 pub(super) const LATEST: i64 = -1;
@@ -44,44 +42,71 @@ impl LeaderAnswer {
     }
 }
 
-/// A request for all partitions in `asked`, beginning after `after`, in `session`.
+/// A request in a session that waits `wait_max` at most. Its partitions begin after `after`.
 pub(super) fn fetch(
-    settings: &BrokerSettings,
-    (node, broker_epoch): (BrokerId, i64),
-    asked: &Positions,
+    (settings, wait_max): (&BrokerSettings, Duration),
+    replica: (BrokerId, i64),
+    assigned: &FetcherPartitions,
     after: Option<TopicIdPartition>,
-    session: &FetchSessionHandler,
+    mut session: SessionReference,
 ) -> FetchRequest {
-    let named = asked.iter().filter(|(id, (_, at))| session.must_name(id, at));
-    let (first, second): (Vec<_>, Vec<_>) = named.partition(|(id, _)| after.is_none_or(|after| **id > after));
+    let served = session.named.partition_point(|(id, _)| after.is_some_and(|after| *id <= after));
+    session.named.rotate_left(served);
+    let wanted = session.named.iter().map(|(id, at)| {
+        let directory = assigned.get(id).and_then(|(partition, _)| partition.directory());
+        let wanted = fetch_partition(*id, at).with_partition_max_bytes(settings.replica_fetch_max_bytes);
+        (*id, wanted.with_replica_directory_id(directory.unwrap_or_default().into()))
+    });
+    let wait_ms_max = i32::try_from(wait_max.as_micros().div_ceil(1000)).unwrap_or(i32::MAX);
+    let mut request = of_replica(replica, wanted)
+        .with_max_wait_ms(settings.replica_fetch_wait_max_ms.min(wait_ms_max))
+        .with_min_bytes(settings.replica_fetch_min_bytes)
+        .with_max_bytes(settings.replica_fetch_response_max_bytes)
+        .with_session_id(session.id)
+        .with_session_epoch(session.epoch)
+        .with_forgotten_topics_data(forgotten(&session.forgotten));
+    if session.named.iter().any(|(_, at)| at.is_ahead()) {
+        assert!(!session.is_first(), "a leader that may not know durable ends would take the fetch offset for one");
+        private_fields::put_durable_ends(&mut request, session.named.iter().map(|(_, at)| at.durable_end));
+    } else if session.is_first() {
+        // The empty field asks whether the leader knows it.
+        private_fields::put_durable_ends(&mut request, std::iter::empty());
+    }
+    request
+}
+
+/// A request outside the session that acknowledges the durable ends of `synced`, and fetches nothing.
+pub(super) fn sync_report(replica: (BrokerId, i64), synced: &[(TopicIdPartition, FetchPosition)]) -> FetchRequest {
+    let wanted = synced.iter().map(|(id, at)| (*id, fetch_partition(*id, at).with_fetch_offset(at.durable_end)));
+    let mut request = of_replica(replica, wanted).with_max_bytes(0).with_session_epoch(-1);
+    private_fields::mark_as_sync_report(&mut request);
+    request
+}
+
+fn fetch_partition(id: TopicIdPartition, at: &FetchPosition) -> FetchPartition {
+    FetchPartition::default()
+        .with_partition(id.partition)
+        .with_current_leader_epoch(at.epoch)
+        .with_fetch_offset(at.from)
+        .with_last_fetched_epoch(at.last_epoch)
+        .with_log_start_offset(at.log_start)
+        .with_high_watermark(at.high_watermark)
+}
+
+fn of_replica(
+    (node, broker_epoch): (BrokerId, i64),
+    partitions: impl Iterator<Item = (TopicIdPartition, FetchPartition)>,
+) -> FetchRequest {
     let mut topics: Vec<FetchTopic> = Vec::new();
-    for (id, (partition, at)) in first.into_iter().chain(second) {
-        let wanted = FetchPartition::default()
-            .with_partition(id.partition)
-            .with_current_leader_epoch(at.epoch)
-            .with_fetch_offset(at.from)
-            .with_last_fetched_epoch(at.last_epoch)
-            .with_log_start_offset(at.log_start)
-            .with_partition_max_bytes(settings.replica_fetch_max_bytes)
-            .with_replica_directory_id(partition.directory().unwrap_or_default().into())
-            .with_high_watermark(at.high_watermark);
+    for (id, wanted) in partitions {
         let topic_id = id.topic.into();
         match topics.last_mut().filter(|topic| topic.topic_id == topic_id) {
             Some(topic) => topic.partitions.push(wanted),
             None => topics.push(FetchTopic::default().with_topic_id(topic_id).with_partitions(vec![wanted])),
         }
     }
-    let reference = session.reference(|id| asked.contains_key(id));
     let replica = ReplicaState::default().with_replica_id(WireBrokerId(node.0)).with_replica_epoch(broker_epoch);
-    FetchRequest::default()
-        .with_replica_state(replica)
-        .with_max_wait_ms(settings.replica_fetch_wait_max_ms)
-        .with_min_bytes(settings.replica_fetch_min_bytes)
-        .with_max_bytes(settings.replica_fetch_response_max_bytes)
-        .with_session_id(reference.id)
-        .with_session_epoch(reference.epoch)
-        .with_topics(topics)
-        .with_forgotten_topics_data(forgotten(&reference.forgotten))
+    FetchRequest::default().with_replica_state(replica).with_topics(topics)
 }
 
 fn forgotten(ids: &[TopicIdPartition]) -> Vec<ForgottenTopic> {

@@ -24,6 +24,8 @@ struct Pause {
     failures: u32,
     /// `None`: until the next epoch.
     until: Option<Instant>,
+    /// The pause is over, and is kept only to count failures in a row.
+    has_ended: bool,
 }
 
 /// The partitions that pause.
@@ -42,24 +44,37 @@ impl Pauses {
 
     /// When the first pause ends.
     pub(super) fn next(&self) -> Option<Instant> {
-        self.0.values().filter_map(|pause| pause.until).min()
+        self.0.values().filter(|pause| !pause.has_ended).filter_map(|pause| pause.until).min()
+    }
+
+    /// The partitions whose pauses have ended since the last call.
+    pub(super) fn take_ended(&mut self, now: Instant) -> Vec<TopicIdPartition> {
+        let mut ended = Vec::new();
+        self.0.retain(|id, pause| {
+            if !pause.has_ended && pause.until.is_some_and(|until| until <= now) {
+                pause.has_ended = true;
+                ended.push(*id);
+            }
+            !pause.has_ended || pause.failures > 0
+        });
+        ended
     }
 
     /// Begins a pause after a failed fetch. True if it was the first failure in a row.
     pub(super) fn fail(&mut self, id: TopicIdPartition, epoch: LeaderEpoch, now: Instant, most: Duration) -> bool {
         let failures = self.0.get(&id).map_or(0, |pause| pause.failures) + 1;
-        self.0.insert(id, Pause { epoch, failures, until: Some(now + length(failures, most)) });
+        self.0.insert(id, Pause { epoch, failures, until: Some(now + length(failures, most)), has_ended: false });
         failures == 1
     }
 
     /// Begins a short pause because the partition is not ready, though nothing failed.
     pub(super) fn briefly(&mut self, id: TopicIdPartition, epoch: LeaderEpoch, now: Instant) {
         let failures = self.0.get(&id).map_or(0, |pause| pause.failures);
-        self.0.insert(id, Pause { epoch, failures, until: Some(now + PAUSE_MIN) });
+        self.0.insert(id, Pause { epoch, failures, until: Some(now + PAUSE_MIN), has_ended: false });
     }
 
     pub(super) fn until_next_epoch(&mut self, id: TopicIdPartition, epoch: LeaderEpoch) {
-        self.0.insert(id, Pause { epoch, failures: 1, until: None });
+        self.0.insert(id, Pause { epoch, failures: 1, until: None, has_ended: false });
     }
 
     pub(super) fn end(&mut self, id: TopicIdPartition) {

@@ -1,9 +1,9 @@
 //! The follower's half of an incremental fetch session (KIP-227): a request names only the partitions that changed
 //! since the last one. Pure.
 //!
-//! Invariant: `known` is what the leader reads for a request that names nothing. After any failure it is empty.
+//! Invariant: the leader has `wanted`, but for the partitions in `changed`. After a failure a request names all.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use crate::partition::following::FetchPosition;
 use ottla_base::error::ErrorCode;
@@ -18,50 +18,84 @@ pub(super) struct FetchSessionHandler {
     /// 0 if there is no session.
     id: i32,
     epoch: i32,
-    known: BTreeMap<TopicIdPartition, FetchPosition>,
+    wanted: BTreeMap<TopicIdPartition, FetchPosition>,
+    changed: BTreeSet<TopicIdPartition>,
+    /// The leader has confirmed that it knows durable ends. Another process at its address does not know the session.
+    knows_durable_ends: bool,
 }
 
-/// How a request refers to the session.
+/// What a request says of the session.
 #[derive(PartialEq, Eq, Debug)]
 pub(super) struct SessionReference {
     pub id: i32,
     pub epoch: i32,
+    /// Partitions whose positions the leader does not know, in the order of ids.
+    pub named: Vec<(TopicIdPartition, FetchPosition)>,
     /// Partitions that are not fetched any more.
     pub forgotten: Vec<TopicIdPartition>,
 }
 
+impl SessionReference {
+    /// True if the request asks for a new session.
+    pub(super) fn is_first(&self) -> bool {
+        self.epoch == FIRST_EPOCH
+    }
+}
+
 impl FetchSessionHandler {
-    /// The session's part of a request for the partitions that are `asked` for.
-    pub(super) fn reference(&self, asked: impl Fn(&TopicIdPartition) -> bool) -> SessionReference {
-        let forgotten = self.known.keys().filter(|id| !asked(id)).copied().collect();
-        SessionReference { id: self.id, epoch: self.epoch, forgotten }
+    /// Sets where a partition is fetched from, or that it is not. Not between a request and its response.
+    pub(super) fn set(&mut self, id: TopicIdPartition, at: Option<FetchPosition>) {
+        let before = match at {
+            Some(at) => self.wanted.insert(id, at),
+            None => self.wanted.remove(&id),
+        };
+        if before != at {
+            self.changed.insert(id);
+        }
     }
 
-    /// True if the next request has to name this partition.
-    pub(super) fn must_name(&self, id: &TopicIdPartition, at: &FetchPosition) -> bool {
-        self.known.get(id) != Some(at)
+    pub(super) fn position(&self, id: TopicIdPartition) -> Option<FetchPosition> {
+        self.wanted.get(&id).copied()
     }
 
-    /// Applies the leader's response to a request for `asked`.
-    pub(super) fn answered<'a>(
-        &mut self,
-        error: ErrorCode,
-        id: i32,
-        asked: impl Iterator<Item = (&'a TopicIdPartition, &'a FetchPosition)>,
-    ) {
+    /// True if there is nothing to fetch.
+    pub(super) fn is_empty(&self) -> bool {
+        self.wanted.is_empty()
+    }
+
+    /// True if the next request may fetch beyond a durable end.
+    pub(super) fn may_fetch_ahead(&self) -> bool {
+        self.knows_durable_ends
+    }
+
+    /// The session's part of the next request.
+    pub(super) fn reference(&self) -> SessionReference {
+        let (id, epoch) = (self.id, self.epoch);
+        if epoch == FIRST_EPOCH {
+            let named = self.wanted.iter().map(|(id, at)| (*id, *at)).collect();
+            return SessionReference { id, epoch, named, forgotten: Vec::new() };
+        }
+        let named = self.changed.iter().filter_map(|id| Some((*id, self.position(*id)?))).collect();
+        let forgotten = self.changed.iter().filter(|id| !self.wanted.contains_key(id)).copied().collect();
+        SessionReference { id, epoch, named, forgotten }
+    }
+
+    /// Applies the leader's response.
+    pub(super) fn answered(&mut self, error: ErrorCode, id: i32, knows_durable_ends: bool) {
+        self.changed.clear();
         let continues = !error.is_error() && id != 0 && (self.epoch == FIRST_EPOCH || id == self.id);
         if !continues {
-            *self = FetchSessionHandler::default();
-            return;
+            self.id = 0;
+            return self.end();
         }
         self.id = id;
         self.epoch = self.epoch.checked_add(1).unwrap_or(1);
-        self.known = asked.map(|(id, at)| (*id, *at)).collect();
+        self.knows_durable_ends |= knows_durable_ends;
     }
 
     /// Makes the next request close the session and start a new one.
     pub(super) fn end(&mut self) {
-        *self = FetchSessionHandler { id: self.id, ..FetchSessionHandler::default() };
+        (self.epoch, self.knows_durable_ends) = (FIRST_EPOCH, false);
     }
 }
 
@@ -73,40 +107,67 @@ mod tests {
     fn at(partition: i32, from: Offset) -> (TopicIdPartition, FetchPosition) {
         let id = TopicIdPartition { topic: KafkaUuid(1), partition };
         let leader = BrokerId(1);
-        (id, FetchPosition { leader, epoch: 0, from, last_epoch: -1, log_start: 0, high_watermark: 0 })
+        (
+            id,
+            FetchPosition {
+                leader,
+                epoch: 0,
+                from,
+                durable_end: from,
+                last_epoch: -1,
+                log_start: 0,
+                high_watermark: 0,
+            },
+        )
     }
 
     type Positions = BTreeMap<TopicIdPartition, FetchPosition>;
 
-    fn ask(session: &FetchSessionHandler, asked: &Positions) -> (i32, i32, Vec<i32>, Vec<i32>) {
-        let SessionReference { id, epoch, forgotten } = session.reference(|id| asked.contains_key(id));
-        let named = asked.iter().filter(|(id, at)| session.must_name(id, at)).map(|(id, _)| id.partition).collect();
+    fn ask(session: &mut FetchSessionHandler, asked: &Positions) -> (i32, i32, Vec<i32>, Vec<i32>) {
+        for (id, _) in (0..3).map(|partition| at(partition, 0)) {
+            session.set(id, asked.get(&id).copied());
+        }
+        let SessionReference { id, epoch, named, forgotten } = session.reference();
+        let named = named.iter().map(|(id, _)| id.partition).collect();
         (id, epoch, named, forgotten.iter().map(|id| id.partition).collect())
+    }
+
+    #[test]
+    fn a_leader_is_known_to_understand_durable_ends_for_one_session() {
+        let mut session = FetchSessionHandler::default();
+        session.answered(ErrorCode::None, 0, true);
+        assert!(!session.may_fetch_ahead(), "the next request may reach another process");
+        session.answered(ErrorCode::None, 77, true);
+        session.answered(ErrorCode::None, 77, false);
+        assert!(session.may_fetch_ahead());
+        session.answered(ErrorCode::FetchSessionIdNotFound, 0, false);
+        session.answered(ErrorCode::None, 78, false);
+        assert!(!session.may_fetch_ahead());
     }
 
     #[test]
     fn a_request_names_what_changed() {
         let mut session = FetchSessionHandler::default();
         let first = Positions::from([at(0, 5), at(1, 5)]);
-        assert_eq!(ask(&session, &first), (0, 0, vec![0, 1], vec![]));
-        session.answered(ErrorCode::None, 77, first.iter());
-        assert_eq!(ask(&session, &first), (77, 1, vec![], vec![]));
-        session.answered(ErrorCode::None, 77, first.iter());
+        assert_eq!(ask(&mut session, &first), (0, 0, vec![0, 1], vec![]));
+        session.answered(ErrorCode::None, 77, false);
+        assert_eq!(ask(&mut session, &first), (77, 1, vec![], vec![]));
+        session.answered(ErrorCode::None, 77, false);
         let next = Positions::from([at(1, 9), at(2, 0)]);
-        assert_eq!(ask(&session, &next), (77, 2, vec![1, 2], vec![0]));
+        assert_eq!(ask(&mut session, &next), (77, 2, vec![1, 2], vec![0]));
         session.end();
-        assert_eq!(ask(&session, &next), (77, 0, vec![1, 2], vec![]), "the leader forgets the one for the other");
-        session.answered(ErrorCode::None, 78, next.iter());
-        assert_eq!(ask(&session, &next), (78, 1, vec![], vec![]));
-        session.answered(ErrorCode::FetchSessionIdNotFound, 0, next.iter());
-        assert_eq!(ask(&session, &next), (0, 0, vec![1, 2], vec![]));
+        assert_eq!(ask(&mut session, &next), (77, 0, vec![1, 2], vec![]), "the leader forgets the one for the other");
+        session.answered(ErrorCode::None, 78, false);
+        assert_eq!(ask(&mut session, &next), (78, 1, vec![], vec![]));
+        session.answered(ErrorCode::FetchSessionIdNotFound, 0, false);
+        assert_eq!(ask(&mut session, &next), (0, 0, vec![1, 2], vec![]));
     }
 
     #[test]
     fn a_leader_without_a_place_for_a_session_hears_everything_each_time() {
         let mut session = FetchSessionHandler::default();
         let asked = Positions::from([at(0, 5)]);
-        session.answered(ErrorCode::None, 0, asked.iter());
-        assert_eq!(ask(&session, &asked), (0, 0, vec![0], vec![]));
+        session.answered(ErrorCode::None, 0, false);
+        assert_eq!(ask(&mut session, &asked), (0, 0, vec![0], vec![]));
     }
 }

@@ -111,19 +111,9 @@ impl FetcherTest {
         let (env, replication) = (self.cluster.env.clone(), self.cluster.replicas[1].replication.clone());
         let config = ottla_config::Config::load(ottla_config::Sources::default()).unwrap().config;
         let (assigned, assignments) = watch::channel(Arc::new(Assignment::default()));
-        let fetcher = Fetcher {
-            env: env.clone(),
-            connector: Connector::plaintext(&env),
-            node: BrokerId(2),
-            leader: BrokerId(leader),
-            config: Arc::new(ArcSwap::from_pointee(config)),
-            partitions: Partitions::new(replication, Vec::new(), Vec::new()),
-            assignments,
-            pauses: Pauses::default(),
-            served_last: None,
-            session: FetchSessionHandler::default(),
-            peer: None,
-        };
+        let partitions = Partitions::new(replication, Vec::new(), Vec::new());
+        let config = Arc::new(ArcSwap::from_pointee(config));
+        let fetcher = Fetcher::new(&Connector::plaintext(&env), &partitions, config, BrokerId(leader), assignments);
         env.spawn(fetcher.run());
         self.assigned = assigned;
         self.assign(leader);

@@ -2,8 +2,8 @@
 //! KIP-279, KIP-320; Kafka's `ReplicaFetcherThread` and `AbstractFetcherThread`).
 //!
 //! Invariants: fetched records are appended only if the partition is still in the epoch and at the offset for which
-//! they were fetched. A fetch begins at the durable end, because it acknowledges everything before. The log is
-//! truncated only at an offset derived from the leader's epochs.
+//! they were fetched. A fetch begins at the log end and acknowledges the durable end. The log is truncated only when
+//! all of it is on disk, and only at an offset derived from the leader's epochs.
 
 use std::sync::Arc;
 
@@ -28,10 +28,19 @@ pub struct FetchPosition {
     pub leader: BrokerId,
     pub epoch: LeaderEpoch,
     pub from: Offset,
+    /// Everything below is acknowledged. It is less than `from` while the follower syncs.
+    pub durable_end: Offset,
     /// The newest epoch in its log; -1 if it has none.
     pub last_epoch: LeaderEpoch,
     pub log_start: Offset,
     pub high_watermark: Offset,
+}
+
+impl FetchPosition {
+    /// True if the fetch begins beyond what it acknowledges.
+    pub fn is_ahead(&self) -> bool {
+        self.durable_end < self.from
+    }
 }
 
 /// What a leader sent for a fetch position.
@@ -89,6 +98,11 @@ impl Partition {
 
     /// What to fetch next. `None` without a leader, and as long as an append or a truncation is not on disk.
     pub fn fetch_position(&self) -> Option<FetchPosition> {
+        self.position_ahead().filter(|at| !at.is_ahead())
+    }
+
+    /// The same, also while appends are not on disk.
+    pub(crate) fn position_ahead(&self) -> Option<FetchPosition> {
         self.core.lock().fetch_position()
     }
 
@@ -110,11 +124,14 @@ impl Partition {
         is_throttled(named, self.id.partition, self.replication.node)
     }
 
+    /// True if the quota of throttled replicas limits the fetches of this one.
+    pub(crate) fn is_throttled_and_behind(&self) -> bool {
+        self.is_throttled() && self.lag() != Some(0)
+    }
+
     /// True if this replica is throttled and behind, and the quota is used up.
     pub fn must_wait_for_quota(&self) -> bool {
-        self.is_throttled()
-            && self.lag() != Some(0)
-            && self.replication.quotas.follower.is_exceeded(self.env.wall_ms() as u64)
+        self.is_throttled_and_behind() && self.replication.quotas.follower.is_exceeded(self.env.wall_ms() as u64)
     }
 
     /// Appends what the leader sent. Returns when it is on stable storage.
@@ -123,11 +140,20 @@ impl Partition {
         at: &FetchPosition,
         sent: FetchedRecords,
     ) -> Result<(), FollowerError> {
+        self.queue_from_leader(at, sent)?.await
+    }
+
+    /// Appends what the leader sent. The future waits until it is on stable storage, and then follows the log start.
+    pub(crate) fn queue_from_leader(
+        self: &Arc<Self>,
+        at: &FetchPosition,
+        sent: FetchedRecords,
+    ) -> Result<impl Future<Output = Result<(), FollowerError>> + use<>, FollowerError> {
         let batches = FollowerBatches::check(sent.batches, at.epoch)?;
         let (bytes, is_empty) = (batches.bytes(), batches.is_empty());
         let synced = {
             let mut core = self.core.lock();
-            core.check_position(at)?;
+            core.check_append_position(at)?;
             core.leader_high_watermark = sent.high_watermark;
             let durable = core.durable_end;
             core.advance_high_watermark(sent.high_watermark.min(durable));
@@ -138,19 +164,22 @@ impl Partition {
             let (end, directory) = (batches.end().unwrap_or(at.from), log.directory());
             let done = move |outcome| partition.written(directory, Some(end), &outcome);
             log.append_follower(batches, (sent.high_watermark.max(0), now_ms, chunk_ms_max), done)?;
-            core.wake_end_fetches();
-            (!is_empty).then(|| core.waiters.get_or_insert_default().syncs.register(end))
+            (!is_empty).then(|| {
+                core.wake_end_fetches();
+                core.waiters.get_or_insert_default().syncs.register(end)
+            })
         };
-        if let Some(synced) = synced {
-            self.replication.figures.bytes_in.fetch_add(bytes, std::sync::atomic::Ordering::Relaxed);
-            if self.is_throttled() {
-                self.replication.quotas.follower.record(bytes, self.env.wall_ms() as u64);
-            }
-            if !sabotage::on(sabotage::FollowerAcksUnsynced) {
+        self.replication.figures.bytes_in.fetch_add(bytes, std::sync::atomic::Ordering::Relaxed);
+        if !is_empty && self.is_throttled() {
+            self.replication.quotas.follower.record(bytes, self.env.wall_ms() as u64);
+        }
+        let (partition, log_start) = (self.clone(), sent.log_start);
+        Ok(async move {
+            if let Some(synced) = synced.filter(|_| !sabotage::on(sabotage::FollowerAcksUnsynced)) {
                 synced.await.map_err(unsynced)?;
             }
-        }
-        self.follow_log_start(sent.log_start).await
+            partition.follow_log_start(log_start).await
+        })
     }
 
     /// Deletes what the leader has deleted.
@@ -316,22 +345,32 @@ impl Core {
     fn fetch_position(&self) -> Option<FetchPosition> {
         let (log, leader) = (self.log.as_ref()?, self.leader?);
         let Role::Following(epoch) = self.role else { return None };
-        let is_durable = self.durable_end >= log.log_end() && self.truncations_under_way == 0;
-        let may_fetch = is_durable || sabotage::on(sabotage::FollowerAcksUnsynced);
-        may_fetch.then(|| FetchPosition {
+        let (from, skips_sync) = (log.log_end(), sabotage::on(sabotage::FollowerAcksUnsynced));
+        let durable_end = if skips_sync { from } else { self.durable_end.min(from) };
+        // The high watermark follows the leader's with the sync, so the leader need not send its own again.
+        let heard = if durable_end < from { self.leader_high_watermark.min(from) } else { 0 };
+        (self.truncations_under_way == 0 || skips_sync).then(|| FetchPosition {
             leader,
             epoch,
-            from: log.log_end(),
+            from,
+            durable_end,
             last_epoch: log.epochs().latest().unwrap_or(-1),
             log_start: self.durable_start,
-            high_watermark: self.high_watermark,
+            high_watermark: self.high_watermark.max(heard),
         })
     }
 
-    fn check_position(&self, at: &FetchPosition) -> Result<(), FollowerError> {
+    /// Fails unless the log is where it was at the fetch `at`.
+    fn check_append_position(&self, at: &FetchPosition) -> Result<(), FollowerError> {
         let now = self.fetch_position();
         let is_there =
             now.is_some_and(|now| (now.epoch, now.from, now.last_epoch) == (at.epoch, at.from, at.last_epoch));
         if is_there { Ok(()) } else { Err(FollowerError::Outdated) }
+    }
+
+    /// The same for a truncation, which also needs all of the log on disk.
+    fn check_position(&self, at: &FetchPosition) -> Result<(), FollowerError> {
+        self.check_append_position(at)?;
+        if self.durable_end >= at.from { Ok(()) } else { Err(FollowerError::Outdated) }
     }
 }

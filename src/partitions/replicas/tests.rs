@@ -282,3 +282,43 @@ fn an_uncleanly_elected_leader_reports_once_that_it_has_recovered() {
     assert_eq!(leader.replicas.answered(&proposal, &Ok(answer)), ProposalOutcome::Adopted);
     assert!(!leader.replicas.propose_recovered(&rules));
 }
+
+impl LeaderState {
+    /// The followers that would leave the ISR now.
+    fn lagging(&self) -> Vec<BrokerId> {
+        let rules = IsrRules { now_ms: self.now_ms, active: &self.active, lag_ms_max: LAG, min_isr: self.min_isr };
+        self.replicas.clone().propose_leaving(self.end, &rules)
+    }
+
+    fn fetch_ahead(&mut self, id: i32, offset: Offset, log_end: Offset) -> FollowerFetch {
+        let fetch = FollowerFetch { id: BrokerId(id), broker_epoch: i64::from(id) * 10, offset, log_end, log_start: 0 };
+        self.replicas.note_fetch(&fetch, self.end, self.now_ms);
+        self.update_high_watermark();
+        fetch
+    }
+}
+
+#[test]
+fn a_follower_that_fetches_while_it_syncs_is_judged_by_its_disk() {
+    let mut leader = LeaderState::new(&[1, 2, 3], 10);
+    for _ in 0..30 {
+        let received = leader.end;
+        leader.now_ms += LAG / 10;
+        leader.append(1);
+        leader.fetch_ahead(2, received - 3, received);
+        leader.fetch_ahead(3, 7, received);
+    }
+    assert_eq!(leader.lagging(), ids(&[3]), "2 is always three fetches behind, and the disk of 3 has stalled");
+    assert_eq!(leader.high_watermark, 7);
+}
+
+#[test]
+fn a_fetch_that_is_noted_late_does_not_undo_the_report_of_a_sync() {
+    let mut leader = LeaderState::new(&[1, 2], 10);
+    let fetch = leader.fetch_ahead(2, 5, 10);
+    leader.replicas.note_sync(&FollowerFetch { offset: 10, broker_epoch: 19, ..fetch }, 10, 1000);
+    assert!(!leader.replicas.is_level(BrokerId(2), 10), "the report of an earlier registration");
+    leader.replicas.note_sync(&FollowerFetch { offset: 10, ..fetch }, 10, 1000);
+    leader.fetch_ahead(2, 5, 10);
+    assert_eq!(leader.high_watermark, 10);
+}

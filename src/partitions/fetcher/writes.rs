@@ -1,0 +1,161 @@
+//! The writes of a fetcher that are not on disk yet, by data directory, and how long the next request waits for them.
+//!
+//! On a fast disk the next request waits for the sync and acknowledges it, as in Kafka, which takes the fewest
+//! requests. On a slow one it leaves at once.
+//!
+//! Invariant: nothing is fetched for a directory while it has more than [`UNSYNCED_BYTES_MAX`] to sync, so
+//! it has at most that and one response.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use futures_util::stream::FuturesUnordered;
+use futures_util::{FutureExt, StreamExt};
+use tokio::time::Instant;
+
+use crate::partition::Partition;
+use crate::partition::following::{FetchPosition, FollowerError};
+use ottla_base::env::BoxFuture;
+use ottla_base::ids::{KafkaUuid, TopicIdPartition};
+
+/// A directory with more to sync is *full*, until half of this is left.
+const UNSYNCED_BYTES_MAX: usize = 32 << 20;
+/// The writes of one response count as at least this many bytes, which bounds their number.
+const RESPONSE_BYTES_MIN: usize = 64 << 10;
+/// Syncs that take this long on average are worth a request of their own.
+const SLOW_SYNC: Duration = Duration::from_micros(750);
+/// How long a request waits for a disk that has been fast.
+const FAST_SYNC_TIMEOUT: Duration = Duration::from_millis(5);
+/// How long it waits for any disk if it must not fetch beyond durable ends.
+const SYNC_TIMEOUT: Duration = Duration::from_millis(50);
+
+/// What a write means for the next fetch of its partition.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum WriteKind {
+    /// Records that are acknowledged once they are synced.
+    Append,
+    /// A truncation or a deletion: the partition is not fetched meanwhile.
+    Exclusive,
+}
+
+/// A write that a leader's answer to the fetch `at` has led to.
+pub(super) struct FollowerWrite {
+    pub partition: Arc<Partition>,
+    pub at: FetchPosition,
+    pub kind: WriteKind,
+    pub bytes: usize,
+    pub done: BoxFuture<'static, Result<(), FollowerError>>,
+}
+
+/// A write that has ended.
+pub(super) type WriteOutcome = (Arc<Partition>, FetchPosition, Result<(), FollowerError>);
+
+/// The writes of one response to one directory.
+struct ResponseWrites {
+    directory: KafkaUuid,
+    number: u64,
+    bytes: usize,
+    outcomes: Vec<WriteOutcome>,
+}
+
+#[derive(Default)]
+struct DirectoryWrites {
+    bytes: usize,
+    /// When the writes of each response began, by its number.
+    begun: BTreeMap<u64, Instant>,
+    /// A moving average of how long they took.
+    sync_time: Duration,
+}
+
+/// The writes of one fetcher.
+#[derive(Default)]
+pub(super) struct FollowerWrites {
+    running: FuturesUnordered<BoxFuture<'static, ResponseWrites>>,
+    responses: u64,
+    /// How many writes each partition has, and the kind of its newest.
+    partitions: BTreeMap<TopicIdPartition, (usize, WriteKind)>,
+    directories: BTreeMap<KafkaUuid, DirectoryWrites>,
+    full: BTreeSet<KafkaUuid>,
+}
+
+impl FollowerWrites {
+    /// Adds the writes of one response.
+    pub(super) fn add(&mut self, writes: Vec<FollowerWrite>, now: Instant) {
+        self.responses += 1;
+        let mut by_directory: BTreeMap<KafkaUuid, Vec<FollowerWrite>> = BTreeMap::new();
+        for write in writes {
+            let (count, kind) = self.partitions.entry(write.partition.id()).or_insert((0, write.kind));
+            (*count, *kind) = (*count + 1, write.kind);
+            by_directory.entry(write.partition.directory().unwrap_or_default()).or_default().push(write);
+        }
+        for (directory, writes) in by_directory {
+            let number = self.responses;
+            let bytes = writes.iter().map(|write| write.bytes).sum::<usize>().max(RESPONSE_BYTES_MIN);
+            let pending = self.directories.entry(directory).or_default();
+            pending.bytes += bytes;
+            pending.begun.insert(number, now);
+            if pending.bytes > UNSYNCED_BYTES_MAX {
+                self.full.insert(directory);
+            }
+            let end = |FollowerWrite { partition, at, done, .. }| done.map(move |outcome| (partition, at, outcome));
+            let all = join_all(writes.into_iter().map(end));
+            self.running.push(Box::pin(all.map(move |outcomes| ResponseWrites { directory, number, bytes, outcomes })));
+        }
+    }
+
+    /// Waits until writes have ended, for ever if there are none, and returns all that have. Loses nothing if it is
+    /// dropped.
+    pub(super) async fn ended(&mut self, now: impl Fn() -> Instant) -> Vec<WriteOutcome> {
+        let Some(first) = self.running.next().await else { return std::future::pending().await };
+        let now = now();
+        let mut outcomes = self.remove(first, now);
+        while let Some(Some(next)) = self.running.next().now_or_never() {
+            outcomes.extend(self.remove(next, now));
+        }
+        outcomes
+    }
+
+    fn remove(&mut self, ended: ResponseWrites, now: Instant) -> Vec<WriteOutcome> {
+        let pending = self.directories.entry(ended.directory).or_default();
+        pending.bytes -= ended.bytes;
+        if let Some(begun) = pending.begun.remove(&ended.number) {
+            // One stall must not make a fast disk count as slow for long.
+            pending.sync_time = (pending.sync_time * 7 + (now - begun).min(4 * SLOW_SYNC)) / 8;
+        }
+        if pending.bytes <= UNSYNCED_BYTES_MAX / 2 {
+            self.full.remove(&ended.directory);
+        }
+        for id in ended.outcomes.iter().map(|(partition, ..)| partition.id()) {
+            match self.partitions.get_mut(&id) {
+                Some((count, _)) if *count > 1 => *count -= 1,
+                _ => drop(self.partitions.remove(&id)),
+            }
+        }
+        ended.outcomes
+    }
+
+    /// Until when the next request waits for writes; `None` if it does not. A directory that is late is not waited for
+    /// again before it has caught up.
+    pub(super) fn awaited_until(&self, may_fetch_ahead: bool) -> Option<Instant> {
+        let timeout = if may_fetch_ahead { FAST_SYNC_TIMEOUT } else { SYNC_TIMEOUT };
+        let awaited = self.directories.values().filter(|pending| !may_fetch_ahead || pending.sync_time < SLOW_SYNC);
+        awaited.filter_map(|pending| Some(*pending.begun.first_key_value()?.1 + timeout)).max()
+    }
+
+    /// The kind of the newest write of a partition that has any.
+    pub(super) fn of(&self, id: TopicIdPartition) -> Option<WriteKind> {
+        self.partitions.get(&id).map(|(_, kind)| *kind)
+    }
+
+    /// The partitions that have writes.
+    pub(super) fn partitions(&self) -> impl Iterator<Item = TopicIdPartition> {
+        self.partitions.keys().copied()
+    }
+
+    /// The directories whose partitions must not be fetched.
+    pub(super) fn full(&self) -> &BTreeSet<KafkaUuid> {
+        &self.full
+    }
+}
