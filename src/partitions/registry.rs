@@ -62,6 +62,17 @@ impl Partitions {
         self.hosted(TopicIdPartition { topic: topic.id, partition: index })
     }
 
+    /// Waits until producers may queue more bytes in the data directory of `partition`.
+    pub async fn room_for(&self, partition: &Partition) {
+        let directory = match &self.log_dirs().open[..] {
+            [only] => Some(only),
+            open => partition.directory().and_then(|id| open.iter().find(|directory| directory.id == id)),
+        };
+        if let Some(directory) = directory {
+            directory.engine().wait_for_capacity().await;
+        }
+    }
+
     /// Every hosted partition, in the order of ids.
     pub fn all(&self) -> Vec<Arc<Partition>> {
         self.0.hosted.read().values().cloned().collect()
@@ -116,5 +127,33 @@ impl Partitions {
 
     pub fn full_directories(&self) -> Vec<&Path> {
         self.log_dirs().full()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use futures_util::FutureExt;
+
+    use super::*;
+    use crate::test_cluster::{ID, TestCluster, data_dir};
+    use ottla_storage::engine::{MemoryDisk, Write};
+    use ottla_storage::keys::{self, Family};
+
+    #[tokio::test]
+    async fn a_producer_waits_for_room_in_the_directory_of_its_partition_only() {
+        let cluster = TestCluster::new(1);
+        let (env, replication) = (&cluster.env, &cluster.replicas[0].replication);
+        let open = [1, 2].map(|id| Arc::new(data_dir(env, &MemoryDisk::new(), KafkaUuid(id))));
+        let partitions = Partitions::new(replication.clone(), open.to_vec(), Vec::new());
+        // The lane is a task, and does not run before this one awaits.
+        let (mut write, row) = (Write::new(), bytes::Bytes::from(vec![0; 1 << 20]));
+        (0..1024).for_each(|offset| write.put(Family::Batches, keys::batch(99, offset), row.clone()));
+        open[0].engine().submit(write).unwrap();
+        let has_room = open.each_ref().map(|directory| {
+            let (log, settings) = (directory.create_log(ID, |_| {}).ok(), cluster.partition(1).settings());
+            let partition = Partition::host(env, replication, (ID, "t".into()), log, settings);
+            partitions.room_for(&partition).now_or_never().is_some()
+        });
+        assert_eq!(has_room, [false, true]);
     }
 }

@@ -40,7 +40,6 @@ const ADMIN_CLIENT_ID: &str = "__admin_client";
 const ZSTD_SINCE: i16 = 7;
 
 pub async fn handle(ctx: &Context, request: ProduceRequest) -> Reply<ProduceResponse> {
-    ctx.services.partitions.log_dirs().room().await;
     let acks = check_request(&request);
     let timeout = write_timeout(request.timeout_ms);
     let image = ctx.services.metadata.image();
@@ -116,6 +115,7 @@ async fn append(
     verified: Result<Verified, ErrorCode>,
 ) -> Appending {
     let partition = ctx.services.partitions.of(topic, data.index)?;
+    ctx.services.partitions.room_for(&partition).await;
     let records = data.records.unwrap_or_default();
     if &*ctx.request.client_id == restored::CLIENT_ID {
         if !ctx.rights().may(Operation::Alter.on(ResourceType::Topic), &topic.name) {
