@@ -1302,6 +1302,9 @@ settings! {
             "How certificates are trusted.";
     }
     section "Ottla" {
+        "ottla.ack.from.memory" ottla_ack_from_memory: bool = "false", Any, ClusterWide, Yes,
+            "Whether replicas count a record as soon as they have it in memory, as Kafka's do. A crash of all of them \
+             may lose it. Transactions, compacted topics and internal topics always wait for the sync.";
         "ottla.arrange.batches" ottla_arrange_batches: bool = "true", Any, ReadOnly, Yes,
             "Whether old batches are written anew, once, one partition after the other, so that a consumer of one of \
              many partitions reads them quickly: while producers are not busy, and only where it pays.";
@@ -1432,6 +1435,10 @@ settings! {
         "min.insync.replicas" min_insync_replicas: i32 = "1", AtLeast(1), PerTopic, Yes,
             "In-sync replicas needed to accept a record sent with acks=all; never more than the replicas there are.",
             from &[("min.insync.replicas", 1)];
+        hidden "ottla.ack.from.memory" ottla_ack_from_memory: bool = "false", Any, PerTopic, Yes,
+            "Whether replicas count a record as soon as they have it in memory, as Kafka's do. A crash of all of them \
+             may lose it. Transactions, compacted topics and internal topics always wait for the sync.",
+            from &[("ottla.ack.from.memory", 1)];
         hidden "ottla.max.decompressed.batch.bytes" ottla_max_decompressed_batch_bytes: i64 = "-1", AtLeast(-1),
             PerTopic, Yes,
             "Most bytes that a compressed batch may decode to; -1 means 100 times max.message.bytes, and at least \

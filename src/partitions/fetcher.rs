@@ -461,8 +461,12 @@ fn append(
 ) -> Result<Option<FollowerWrite>, FollowerError> {
     let (bytes, deletes) = (sent.batches.len(), sent.log_start > at.log_start);
     let done = partition.queue_from_leader(&at, sent)?;
-    // The leader answers at once for as long as a follower's log starts before its own.
-    let kind = if deletes { WriteKind::Exclusive } else { WriteKind::Append };
+    let kind = match partition.acks_from_memory() && partition.fetch_position().is_some() {
+        // The leader answers at once for as long as a follower's log starts before its own.
+        _ if deletes => WriteKind::Exclusive,
+        true => WriteKind::FromMemory,
+        false => WriteKind::Append,
+    };
     let write = || FollowerWrite { partition: partition.clone(), at, kind, bytes, done: Box::pin(done) };
     Ok((bytes > 0 || deletes).then(write))
 }

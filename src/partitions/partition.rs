@@ -2,10 +2,11 @@
 //! folder add what a partition does: append, read, lead, follow, delete, compact, move.
 //!
 //! Invariants: `log_start ≤ last_stable ≤ high_watermark ≤ durable_end ≤ log_end`. The high watermark never passes what
-//! is on stable storage here, so no consumer sees a record that a power cut can take away. It moves back only when an
-//! unclean election has truncated committed records. (While a log that has just moved to another directory is synced
-//! there, `durable_end` may be lower: the old log has the rest.) Each partition has one short mutex, never held across
-//! an await. Offsets are assigned and writes queued under it, so records are written in the order of offsets.
+//! is on stable storage here, so no consumer sees a record that a power cut can take away; only with
+//! `ottla.ack.from.memory` it does. It moves back only when an unclean election has truncated committed records. (While
+//! a log that has just moved to another directory is synced there, `durable_end` may be lower: the old log has the
+//! rest.) Each partition has one short mutex, never held across an await. Offsets are assigned and writes queued under
+//! it, so records are written in the order of offsets.
 
 pub(super) mod appending;
 pub(super) mod cleaning;
@@ -36,6 +37,7 @@ use ottla_base::env::Env;
 use ottla_base::error::ErrorCode;
 use ottla_base::ids::{
     BrokerId, KafkaUuid, LeaderEpoch, Offset, PartitionIndex, ProducerIdentity, TopicId, TopicIdPartition, TopicName,
+    internal_topics,
 };
 use ottla_base::sabotage;
 use ottla_base::verified::Verified;
@@ -73,6 +75,8 @@ struct Core {
     log: Option<PartitionLog>,
     /// Everything below is on stable storage.
     durable_end: Offset,
+    /// The batches from here to the log end count without a sync; the largest offset if the last one needs its sync.
+    from_memory_since: Offset,
     /// Where the log starts on stable storage. Clients see this one, since a crash cannot take it back. The log itself
     /// may start later, for as long as a write takes.
     durable_start: Offset,
@@ -193,12 +197,22 @@ impl Partition {
         let durable = core.durable_end;
         if let Some(waiters) = &mut core.waiters {
             waiters.syncs.reached(durable);
+            if std::mem::take(&mut waiters.has_read_behind_disk) {
+                core.wake_fetches();
+            }
         }
         match core.role {
             Role::Leading(_) => self.update_high_watermark(core),
-            Role::Following(_) => core.advance_high_watermark(core.leader_high_watermark.min(durable)),
+            Role::Following(_) => core.follow_high_watermark(),
             Role::Offline(_) => {}
         }
+    }
+
+    /// True if batches outside transactions count as soon as they are appended (`ottla.ack.from.memory`). Compaction
+    /// needs everything that is committed on disk.
+    pub(crate) fn acks_from_memory(&self) -> bool {
+        let settings = self.settings.load();
+        settings.ottla_ack_from_memory && !settings.cleanup_policy.compact && !internal_topics::is_internal(&self.topic)
     }
 
     /// Everything below is on this replica's stable storage, whatever its role. For tests.
@@ -328,6 +342,7 @@ impl Core {
             role: Role::Offline(code),
             log: None,
             durable_end: 0,
+            from_memory_since: Offset::MAX,
             durable_start: 0,
             high_watermark: 0,
             waiters: None,
@@ -372,6 +387,25 @@ impl Core {
             _ => Ok(()),
         }?;
         if leader_only { self.leading().map(drop) } else { Ok(()) }
+    }
+
+    /// Notes an append at `base`, which counts `from_memory` or once it is synced.
+    fn note_append(&mut self, base: Offset, from_memory: bool) {
+        self.from_memory_since = if from_memory { self.from_memory_since.min(base) } else { Offset::MAX };
+        self.wake_end_fetches();
+    }
+
+    /// This replica acknowledges everything below: the durable end, or the log end if no batch between needs its sync.
+    fn acknowledged_end(&self) -> Offset {
+        match &self.log {
+            Some(log) if self.durable_end >= self.from_memory_since => log.log_end(),
+            _ => self.durable_end,
+        }
+    }
+
+    /// Raises a follower's high watermark towards that of its leader.
+    fn follow_high_watermark(&mut self) {
+        self.advance_high_watermark(self.leader_high_watermark.min(self.acknowledged_end()));
     }
 
     /// Raises the high watermark and answers the requests that waited for it.

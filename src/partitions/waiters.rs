@@ -143,6 +143,8 @@ pub struct Waiters {
     /// Fetch sessions, and those of them that read up to the log end.
     pub sessions: NewsWatches,
     pub end_sessions: NewsWatches,
+    /// A read has found its records neither in the tail cache nor on disk yet: the next sync is news.
+    pub has_read_behind_disk: bool,
 }
 
 impl Waiters {

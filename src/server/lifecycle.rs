@@ -189,7 +189,9 @@ impl LifecycleTask {
             let refused = match metadata.register_broker(self.of.registration.clone()).await {
                 Ok(epoch) => {
                     // Without syncs a crash may lose records that were acknowledged under this epoch.
-                    let synced = self.of.config().broker().ottla_sync_before_ack;
+                    // The controller knows of `ottla.ack.from.memory` unless it comes from this broker's file.
+                    let of_file = self.of.config().with_dynamic(&Default::default(), &Default::default());
+                    let synced = of_file.broker().ottla_sync_before_ack && !of_file.broker().ottla_ack_from_memory;
                     partitions.log_dirs().note_broker_epoch(env, if synced { epoch } else { -1 }).await;
                     return Ok(epoch);
                 }

@@ -6,9 +6,12 @@
 use crate::controller::partition_change::{Election, Plan};
 use crate::controller::round::{ControllerRequest, Round};
 use ottla_base::error::{ApiError, ErrorCode};
-use ottla_base::ids::{BrokerId, KafkaUuid, PartitionIndex};
+use ottla_base::ids::{BrokerId, KafkaUuid, PartitionIndex, internal_topics};
+use ottla_image::ClusterImage;
 use ottla_image::brokers::Brokers;
 use ottla_image::partitions::PartitionRegistration;
+use ottla_image::settings::ResourceKind;
+use ottla_image::topics::Topic;
 
 /// Most elections that one pass over all partitions decides (`MAX_ELECTIONS_PER_IMBALANCE`).
 pub const ELECTIONS_PER_PASS_MAX: usize = 1000;
@@ -26,6 +29,33 @@ pub fn remove_after_unclean_shutdown(round: &mut Round, broker: BrokerId) {
         plan.leave(broker);
         plan.unclean_shutdown = Some(broker);
     });
+}
+
+/// Takes a broker that has restarted with everything that it had synced out of every ISR. It also leaves the ELRs of
+/// the topics in which it acknowledges from memory.
+pub fn remove_after_clean_shutdown(round: &mut Round, broker: BrokerId) {
+    let selected =
+        |partition: &PartitionRegistration| [&partition.isr, &partition.elr].iter().any(|ids| ids.contains(&broker));
+    let changes = plans(round, selected).filter_map(|mut plan| {
+        plan.unclean_shutdown = acks_from_memory(round.image(), plan.topic, broker).then_some(broker);
+        if plan.unclean_shutdown.is_none() && !plan.isr.contains(&broker) {
+            return None;
+        }
+        plan.leave(broker);
+        plan.decide(&round.image().brokers)
+    });
+    let changes = changes.collect();
+    round.accept(changes);
+}
+
+/// True if the metadata lets `broker` acknowledge records of `topic` before they are synced. A broker whose own file
+/// says so never registers as clean.
+fn acks_from_memory(image: &ClusterImage, topic: &Topic, broker: BrokerId) -> bool {
+    let of = |kind, name: &str| {
+        image.settings.of(kind, name).get("ottla.ack.from.memory").map(|text| text.trim().eq_ignore_ascii_case("true"))
+    };
+    let default = || of(ResourceKind::Broker, &broker.to_string()).or_else(|| of(ResourceKind::Broker, ""));
+    !internal_topics::is_internal(&topic.name) && of(ResourceKind::Topic, &topic.name).or_else(default) == Some(true)
 }
 
 /// Takes a broker out of the ISRs of its replicas in directories that are offline.

@@ -141,7 +141,7 @@ fn register(round: &mut Round, registration: Registration, clean: bool) -> Resul
         Some(known) => Broker { rack, endpoints, features, ..(*known).clone() },
         None => {
             if clean {
-                elections::remove_from_isrs(round, id);
+                elections::remove_after_clean_shutdown(round, id);
             } else {
                 elections::remove_after_unclean_shutdown(round, id);
             }

@@ -411,7 +411,7 @@ macro_rules! scripts {
 }
 
 scripts! {
-    topics tokens brokers heartbeats restarts isrs eligible_leaders directories settings
+    topics tokens brokers heartbeats restarts isrs eligible_leaders from_memory directories settings
     elections reassignments quotas features
 }
 

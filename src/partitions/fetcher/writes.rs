@@ -36,6 +36,8 @@ const SYNC_TIMEOUT: Duration = Duration::from_millis(50);
 pub(super) enum WriteKind {
     /// Records that are acknowledged once they are synced.
     Append,
+    /// Records that are acknowledged already: no request waits for them.
+    FromMemory,
     /// A truncation or a deletion: the partition is not fetched meanwhile.
     Exclusive,
 }
@@ -63,7 +65,7 @@ struct ResponseWrites {
 #[derive(Default)]
 struct DirectoryWrites {
     bytes: usize,
-    /// When the writes of each response began, by its number.
+    /// When the writes of each response began, by its number, if a request may wait for them.
     begun: BTreeMap<u64, Instant>,
     /// A moving average of how long they took.
     sync_time: Duration,
@@ -95,7 +97,9 @@ impl FollowerWrites {
             let bytes = writes.iter().map(|write| write.bytes).sum::<usize>().max(RESPONSE_BYTES_MIN);
             let pending = self.directories.entry(directory).or_default();
             pending.bytes += bytes;
-            pending.begun.insert(number, now);
+            if writes.iter().any(|write| write.kind != WriteKind::FromMemory) {
+                pending.begun.insert(number, now);
+            }
             if pending.bytes > UNSYNCED_BYTES_MAX {
                 self.full.insert(directory);
             }

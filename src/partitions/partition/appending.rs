@@ -301,8 +301,12 @@ impl Partition {
             core.verifications.used(&header);
             self.meters.messages_in.fetch_add(count, Ordering::Relaxed);
             self.meters.bytes_in.fetch_add(bytes, Ordering::Relaxed);
+            let from_memory = !header.is_transactional() && restored_at.is_none() && self.acks_from_memory();
+            core.note_append(appended.base_offset, from_memory);
+            if from_memory {
+                self.update_high_watermark(core);
+            }
         }
-        core.wake_end_fetches();
         if sabotage::on(sabotage::HighWatermarkAhead) {
             core.advance_high_watermark(appended.end_offset);
         }
@@ -321,7 +325,7 @@ impl Partition {
         let done = self.when_written(log, 1);
         let appended = log.append_marker(marker, (epoch, now_ms, chunk_ms_max), high_watermark, done)?;
         core.verifications.ended(marker);
-        core.wake_end_fetches();
+        core.note_append(appended.base_offset, false);
         Ok(appended)
     }
 
@@ -371,6 +375,9 @@ impl Partition {
         let reached = match acks {
             Acks::None => OffsetWait::Over(Ok(())),
             Acks::All if !sabotage::on(sabotage::AcksAllOfOne) => self.committed(epoch, end),
+            Acks::Leader if self.acks_from_memory() && self.core.lock().acknowledged_end() >= end => {
+                OffsetWait::Over(Ok(()))
+            }
             Acks::Leader | Acks::All => self.synced(end),
         };
         AckWait { reached, acks, outcome: None }

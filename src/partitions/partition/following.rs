@@ -19,6 +19,7 @@ use ottla_base::error::ErrorCode;
 use ottla_base::ids::{BrokerId, LeaderEpoch, Offset};
 use ottla_base::sabotage;
 use ottla_metadata::PartitionRegistration;
+use ottla_records::BatchHeader;
 use ottla_storage::engine::StorageFailure;
 use ottla_storage::log::{FollowerBatches, FollowerRefused, PartitionLog, TruncationPlan};
 
@@ -149,14 +150,16 @@ impl Partition {
         at: &FetchPosition,
         sent: FetchedRecords,
     ) -> Result<impl Future<Output = Result<(), FollowerError>> + use<>, FollowerError> {
+        let is_plain =
+            |batch: Result<(BatchHeader, Bytes), _>| batch.is_ok_and(|(header, _)| !header.is_transactional());
+        let from_memory = self.acks_from_memory() && ottla_records::batches(sent.batches.clone()).all(is_plain);
         let batches = FollowerBatches::check(sent.batches, at.epoch)?;
         let (bytes, is_empty) = (batches.bytes(), batches.is_empty());
         let synced = {
             let mut core = self.core.lock();
             core.check_append_position(at)?;
             core.leader_high_watermark = sent.high_watermark;
-            let durable = core.durable_end;
-            core.advance_high_watermark(sent.high_watermark.min(durable));
+            core.follow_high_watermark();
             let Some(log) = core.log.as_mut() else { return Err(FollowerError::Outdated) };
             let chunk_ms_max = chunk_span(&self.settings.load());
             let now_ms = self.env.wall_ms();
@@ -165,7 +168,8 @@ impl Partition {
             let done = move |outcome| partition.written(directory, Some(end), &outcome);
             log.append_follower(batches, (sent.high_watermark.max(0), now_ms, chunk_ms_max), done)?;
             (!is_empty).then(|| {
-                core.wake_end_fetches();
+                core.note_append(at.from, from_memory);
+                core.follow_high_watermark();
                 core.waiters.get_or_insert_default().syncs.register(end)
             })
         };
@@ -288,7 +292,7 @@ impl Partition {
                 "truncating the log fully and starting at the leader's log start offset"
             );
             core.durable_start = core.durable_start.min(offset);
-            core.durable_end = offset;
+            (core.durable_end, core.from_memory_since) = (offset, Offset::MAX);
             core.high_watermark = offset;
             core.log_version += 1;
             core.truncations_under_way += 1;
@@ -308,7 +312,7 @@ impl Partition {
         } else {
             tracing::info!(partition = %self.name(), end, "truncating the log where it diverges from the leader");
         }
-        core.durable_end = core.durable_end.min(end);
+        (core.durable_end, core.from_memory_since) = (core.durable_end.min(end), Offset::MAX);
         core.log_version += 1;
         core.truncations_under_way += 1;
         core.wake_fetches();
@@ -346,7 +350,7 @@ impl Core {
         let (log, leader) = (self.log.as_ref()?, self.leader?);
         let Role::Following(epoch) = self.role else { return None };
         let (from, skips_sync) = (log.log_end(), sabotage::on(sabotage::FollowerAcksUnsynced));
-        let durable_end = if skips_sync { from } else { self.durable_end.min(from) };
+        let durable_end = if skips_sync { from } else { self.acknowledged_end().min(from) };
         // The high watermark follows the leader's with the sync, so the leader need not send its own again.
         let heard = if durable_end < from { self.leader_high_watermark.min(from) } else { 0 };
         (self.truncations_under_way == 0 || skips_sync).then(|| FetchPosition {

@@ -1,8 +1,8 @@
 //! A partition as leader: its followers, the ISR, and the high watermark that follows from them.
 //!
 //! Invariants: a leader enters its epoch in the log's history before it appends anything in that epoch. Followers may
-//! fetch records that this leader has not synced yet. For the high watermark, only what is on its own disk counts for
-//! the leader.
+//! fetch records that this leader has not synced yet. For the high watermark, only what it acknowledges itself counts
+//! for the leader.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -105,9 +105,9 @@ impl Partition {
     pub(super) fn update_high_watermark(&self, core: &mut Core) {
         let (Some(log), Some(replicas)) = (&core.log, &core.replicas) else { return };
         let committed = match replicas.is_only_replica() {
-            true => core.durable_end,
+            true => core.acknowledged_end(),
             false => {
-                let (current, durable, end) = (core.high_watermark, core.durable_end, log.log_end());
+                let (current, durable, end) = (core.high_watermark, core.acknowledged_end(), log.log_end());
                 self.with_isr_rules(|rules| replicas.high_watermark(current, durable, end, rules))
             }
         };

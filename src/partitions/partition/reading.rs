@@ -1,7 +1,8 @@
 //! Reading from a partition: records, offsets and timestamps, for leaders and followers alike.
 //!
 //! Invariant: a read returns whole batches as they are stored, below the bound of its isolation. What is in memory is
-//! returned at once; a read from disk holds no lock, and is repeated if the log has moved meanwhile.
+//! returned at once; a read from disk holds no lock, and is repeated if the log has moved meanwhile. It ends at
+//! the durable end, so it skips nothing that the engine has yet to write.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -150,9 +151,15 @@ impl Partition {
     }
 
     fn plan_read(&self, ask: &ReadRequest) -> Result<Planned, ErrorCode> {
-        let core = self.core.lock();
+        let mut core = self.core.lock();
         core.check_epoch(ask.leader_epoch, ask.leader_only)?;
-        core.plan_read(ask)
+        match core.plan_read(ask)? {
+            Planned::OnDisk(read, _) if ask.from >= core.durable_end => {
+                core.waiters.get_or_insert_default().has_read_behind_disk = true;
+                Ok(Planned::Done(read))
+            }
+            planned => Ok(planned),
+        }
     }
 
     /// Reads from memory; `None` if the disk is needed.
@@ -268,12 +275,14 @@ impl Partition {
     ) -> Result<Option<FoundRecord>, ErrorCode> {
         loop {
             let directory = self.directory();
-            let lookup = {
+            let (lookup, up_to) = {
                 let core = self.core.lock();
                 core.check_epoch(reader.leader_epoch, reader.leader_only)?;
                 let up_to = core.offsets()?.bound(reader.isolation);
-                core.log.as_ref().ok_or(ErrorCode::UnknownTopicOrPartition)?.timestamps(up_to)
+                (core.log.as_ref().ok_or(ErrorCode::UnknownTopicOrPartition)?.timestamps(up_to), up_to)
             };
+            // The lookup reads the disk only.
+            self.synced(up_to).await?;
             let look = look.clone();
             let found = self.env.blocking(move || look(&lookup)).await;
             // If the log has moved meanwhile, it may have been deleted in the directory of this lookup.
@@ -334,7 +343,10 @@ impl Core {
             // It is being deleted, and a crash may still bring it back.
             return Err(ErrorCode::OffsetNotAvailable);
         }
-        match log.read(ask.from, offsets.bound(ask.isolation), ask.bytes_max, ask.at_least_one) {
+        let (bound, durable) = (offsets.bound(ask.isolation), self.durable_end);
+        let read_to = |up_to| log.read(ask.from, up_to, ask.bytes_max, ask.at_least_one);
+        let passes_disk = ask.from < durable && durable < bound;
+        match read_to(bound).or_else(|work| if passes_disk { read_to(durable) } else { Err(work) }) {
             Ok(batches) => {
                 let last =
                     batches.last().filter(|_| read.aborted.is_some()).and_then(|last| BatchHeader::parse(last).ok());

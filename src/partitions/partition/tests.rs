@@ -10,6 +10,7 @@ use super::appending::{Acks, Origin};
 use super::following::{FetchedRecords, FollowerError};
 use super::reading::{Isolation, OffsetReader, ReadRequest};
 use super::*;
+use crate::replicas::FollowerFetch;
 use crate::test_cluster::{TestCluster, batch, read_request};
 use ottla_metadata::PartitionRegistration;
 use ottla_records::{BatchBuilder, EndMarker};
@@ -306,6 +307,63 @@ async fn readers_of_committed_records_learn_of_aborted_transactions() {
     cluster.elect(1, &[1], &[1]);
     let read = cluster.partition(1).read(ask).await.unwrap();
     assert_eq!((read.batches.len(), read.aborted), (4, Some(vec![(7, 0)])), "also from disk");
+}
+
+/// A cluster whose topic is acknowledged from memory. Its lanes are tasks: nothing is written before a test awaits.
+fn from_memory(isr: &[i32]) -> TestCluster {
+    let mut cluster = TestCluster::new(1);
+    let settings = Arc::new(TopicSettings { ottla_ack_from_memory: true, ..TopicSettings::read(&|_| None) });
+    cluster.replicas.iter().for_each(|replica| replica.partition.configure(settings.clone()));
+    cluster.elect(1, isr, &[1, 2, 3]);
+    cluster
+}
+
+#[tokio::test]
+async fn from_memory_a_record_is_committed_before_any_disk_has_it() {
+    let cluster = from_memory(&[1, 2]);
+    let (leader, follower) = (cluster.partition(1), cluster.partition(2));
+    leader.append(batch(2), Origin::Client, Acks::All).unwrap();
+    let answer = |acks| leader.acknowledged((1, 2), acks, Duration::from_secs(60)).now_or_never();
+    assert_eq!((answer(Acks::Leader), answer(Acks::All)), (Some(Ok(())), None));
+    let at = follower.fetch_position().unwrap();
+    let sent = FetchedRecords { batches: cluster.bytes(1).now_or_never().unwrap(), high_watermark: 0, log_start: 0 };
+    let _unsynced = follower.queue_from_leader(&at, sent).unwrap();
+    let at = follower.fetch_position().unwrap();
+    let report = FollowerFetch { id: BrokerId(2), broker_epoch: 20, offset: at.durable_end, log_end: 2, log_start: 0 };
+    leader.admit_follower(&read_request(2, Isolation::LogEnd), &report, true).unwrap();
+    assert_eq!((answer(Acks::All), leader.durable_end(), follower.durable_end()), (Some(Ok(())), 0, 0));
+    assert_eq!(follower.truncate_to(&at, 0).await, Err(FollowerError::Outdated), "a truncation needs the disk");
+}
+
+#[tokio::test]
+async fn from_memory_a_transaction_and_what_follows_it_wait_for_the_sync() {
+    let cluster = from_memory(&[1]);
+    let leader = cluster.partition(1);
+    let mut builder = BatchBuilder::new(1).producer(7, 0, 0).transactional();
+    builder.push(1, None, Some(b"value"), &[]);
+    for batch in [batch(1), builder.build(), batch(1)] {
+        leader.append(batch, Origin::Client, Acks::All).unwrap();
+    }
+    assert_eq!(cluster.ends(1), (1, 3));
+    leader.synced(3).await.unwrap();
+    assert_eq!(cluster.ends(1), (3, 3));
+}
+
+#[tokio::test]
+async fn from_memory_a_batch_that_the_cache_refuses_is_news_once_it_is_on_disk() {
+    let cluster = from_memory(&[1]);
+    let leader = cluster.partition(1);
+    leader.configure(Arc::new(TopicSettings { max_message_bytes: i32::MAX, ..(*leader.settings()).clone() }));
+    let mut builder = BatchBuilder::new(1);
+    builder.push(1, None, Some(&vec![0; 2 << 20]), &[]);
+    leader.append(builder.build(), Origin::Client, Acks::All).unwrap();
+    leader.append(batch(1), Origin::Client, Acks::All).unwrap();
+    let (news, ask) = (crate::NewsList::new(None), read_request(0, Isolation::ReadUncommitted));
+    let _watch = leader.watch_for(&news, 0, ask.isolation);
+    let early = leader.read_now(&ask).unwrap().unwrap();
+    assert_eq!((early.offsets.high_watermark, early.batches.len()), (2, 0), "the second must not come first");
+    news.wait().await;
+    assert!(leader.read(ask).await.unwrap().bytes() > 2 << 20);
 }
 
 #[test]
