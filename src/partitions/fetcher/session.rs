@@ -85,7 +85,8 @@ impl FetchSessionHandler {
         self.changed.clear();
         let continues = !error.is_error() && id != 0 && (self.epoch == FIRST_EPOCH || id == self.id);
         if !continues {
-            self.id = 0;
+            // The next request closes a session that the leader may still have.
+            self.id = if error == ErrorCode::FetchSessionIdNotFound { 0 } else { self.id };
             return self.end();
         }
         self.id = id;
