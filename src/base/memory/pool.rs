@@ -14,6 +14,8 @@ use tokio::sync::oneshot;
 
 /// Larger responses gain no throughput.
 const SHARE_BYTES_MAX: usize = 8 << 20;
+/// The responses under way share this much even in a larger pool. The rest is for slow clients and large batches.
+const SHARED_BYTES_MAX: usize = 32 << 20;
 /// A socket buffers this much, so a client that reads slowly holds no memory with a response of this size.
 const SHARE_BYTES_MIN: usize = 128 << 10;
 /// Reservations up to this size never wait.
@@ -35,6 +37,8 @@ struct PoolState {
     used: usize,
     /// Reservations of more than zero bytes.
     holders: usize,
+    /// The size of a batch that has lately exceeded its reservation. It fades with each reservation.
+    large_batch_bytes: usize,
     /// At most one entry for each fetch in progress.
     waiting: VecDeque<(Wish, oneshot::Sender<Reservation>)>,
 }
@@ -137,7 +141,8 @@ impl Reservation {
     /// there is no room for those: the fetch must then drop them and wait for that many.
     fn try_settle(&mut self, bytes: usize) -> bool {
         if bytes > self.bytes.max(SMALL_BYTES) {
-            let state = self.pool.0.lock();
+            let mut state = self.pool.0.lock();
+            state.large_batch_bytes = bytes.min(state.size / 8).min(SHARE_BYTES_MAX);
             // Fetches that wait keep the pool full, so a quarter more is allowed: it saves most second reads. It must
             // not starve a fetch that waits for a large batch.
             let is_fair = state.waiting.front().is_none_or(|(wish, _)| wish.needed <= state.size / 4);
@@ -193,12 +198,15 @@ impl PoolState {
 
     fn take(&mut self, wish: Wish) -> Option<usize> {
         let free = self.size.saturating_sub(self.used);
+        // A reservation that is too small for the first batch costs a second read.
+        let needed = wish.needed.max(self.large_batch_bytes.min(wish.most));
         // A batch that is larger than the pool cannot wait for it to be empty: small reservations never pause.
-        if wish.most > SMALL_BYTES && free < wish.needed.min(self.size / 4 * 3) {
+        if wish.most > SMALL_BYTES && free < needed.min(self.size / 4 * 3) {
             return None;
         }
-        let share = (self.size / 2 / (self.holders + self.waiting.len() + 1)).min(SHARE_BYTES_MAX);
-        let bytes = share.max(wish.preferred).min(free / 2).clamp(wish.needed, wish.most);
+        let share = (self.size / 2).min(SHARED_BYTES_MAX) / (self.holders + self.waiting.len() + 1);
+        let bytes = share.min(SHARE_BYTES_MAX).max(wish.preferred).min(free / 2).clamp(needed, wish.most);
+        self.large_batch_bytes -= self.large_batch_bytes.div_ceil(256);
         self.change(0, bytes);
         Some(bytes)
     }
@@ -232,6 +240,14 @@ mod tests {
         drop(held);
         assert_eq!(pool.used(), 0);
         assert_eq!(pool.try_reserve(6 * MIB, 50 * MIB).map(|large| large.bytes()), Some(12 * MIB));
+    }
+
+    #[test]
+    fn after_a_large_batch_reservations_have_room_for_the_next_ones() {
+        let pool = ResponsePool::new(16 * MIB);
+        assert_eq!(fill(&pool).last().map(Reservation::bytes), Some(SHARE_BYTES_MIN));
+        assert!(pool.try_reserve(1, SHARE_BYTES_MIN).unwrap().try_settle(MIB));
+        assert!(fill(&pool).iter().all(|reservation| reservation.bytes() > MIB / 10 * 9));
     }
 
     #[test]
