@@ -47,13 +47,17 @@ struct Assignment {
     address: Option<Address>,
     /// The epoch of this broker's registration.
     broker_epoch: i64,
+    /// This fetcher's part of the memory budget: half for the next response, half for writes that are not on disk.
+    memory_bytes: usize,
     partitions: FetcherPartitions,
 }
 
 impl Assignment {
     fn is_like(&self, other: &Assignment) -> bool {
         let ids = |one: &Assignment| one.partitions.iter().map(|(id, (_, epoch))| (*id, *epoch)).collect::<Vec<_>>();
-        (&self.address, self.broker_epoch) == (&other.address, other.broker_epoch) && ids(self) == ids(other)
+        (&self.address, self.broker_epoch, self.memory_bytes)
+            == (&other.address, other.broker_epoch, other.memory_bytes)
+            && ids(self) == ids(other)
     }
 
     /// True if something here is not in `other`.
@@ -129,11 +133,13 @@ impl Fetchers {
             let assignment = wanted.entry((leader, number)).or_insert_with(|| Assignment {
                 address: address(image, leader, &listener),
                 broker_epoch,
-                partitions: BTreeMap::new(),
+                ..Assignment::default()
             });
             assignment.partitions.insert(id, (partition, epoch));
         }
         wanted.retain(|_, assignment| assignment.address.is_some());
+        let memory_bytes = self.connector.env().memory().shares().replica_fetcher_bytes / wanted.len().max(1);
+        wanted.values_mut().for_each(|assignment| assignment.memory_bytes = memory_bytes);
         wanted
     }
 
@@ -294,13 +300,14 @@ impl Fetcher {
         let paused = self.positions.pauses.next().map(|until| until.saturating_duration_since(self.env.now()));
         let held = self.positions.waits_for_disk().then_some(HELD_WAIT_MAX);
         let wait_max = paused.into_iter().chain(held).min().unwrap_or(Duration::MAX);
-        let request = messages::fetch(
+        let mut request = messages::fetch(
             (self.config.load().broker(), wait_max),
             (self.node, self.assignment.broker_epoch),
             &self.assignment.partitions,
             self.served_last,
             self.positions.session.reference(),
         );
+        request.max_bytes = request.max_bytes.min(i32::try_from(self.assignment.memory_bytes / 2).unwrap_or(i32::MAX));
         let mut call = std::pin::pin!(peer.call(messages::VERSION, &request, self.socket_timeout()));
         loop {
             tokio::select! {
@@ -374,6 +381,7 @@ impl Fetcher {
                 outcome => self.note_outcome(partition, &at, outcome.map(drop)),
             }
         }
+        self.writes.limit(self.assignment.memory_bytes / 2 / self.partitions.log_dirs().open.len().max(1));
         self.writes.add(writes, self.env.now());
         let failed = &self.partitions.replication().figures.failed_partitions;
         failed.store(self.positions.pauses.failed(), Ordering::Relaxed);

@@ -123,7 +123,12 @@ impl FetcherTest {
         let epoch = self.cluster.registration.leader_epoch;
         let partitions = BTreeMap::from([(ID, (self.cluster.partition(2).clone(), epoch))]);
         let address = Some(Address { host: format!("broker-{leader}"), port: 1 });
-        self.assigned.send_replace(Arc::new(Assignment { address, broker_epoch: 20, partitions }));
+        self.assigned.send_replace(Arc::new(Assignment {
+            address,
+            broker_epoch: 20,
+            memory_bytes: 256 << 20,
+            partitions,
+        }));
     }
 
     /// Waits until broker 2 has everything that `leader` has.

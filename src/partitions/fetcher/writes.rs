@@ -3,8 +3,8 @@
 //! On a fast disk the next request waits for the sync and acknowledges it, as in Kafka, which takes the fewest
 //! requests. On a slow one it leaves at once.
 //!
-//! Invariant: nothing is fetched for a directory while it has more than [`UNSYNCED_BYTES_MAX`] to sync, so
-//! it has at most that and one response.
+//! Invariant: nothing is fetched for a directory while it has more than its limit to sync, so it has at most that and
+//! one response.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -20,7 +20,7 @@ use crate::partition::following::{FetchPosition, FollowerError};
 use ottla_base::env::BoxFuture;
 use ottla_base::ids::{KafkaUuid, TopicIdPartition};
 
-/// A directory with more to sync is *full*, until half of this is left.
+/// A directory with more to sync is *full*, until half of this is left. The memory budget may lower it.
 const UNSYNCED_BYTES_MAX: usize = 32 << 20;
 /// The writes of one response count as at least this many bytes, which bounds their number.
 const RESPONSE_BYTES_MIN: usize = 64 << 10;
@@ -80,12 +80,23 @@ pub(super) struct FollowerWrites {
     partitions: BTreeMap<TopicIdPartition, (usize, WriteKind)>,
     directories: BTreeMap<KafkaUuid, DirectoryWrites>,
     full: BTreeSet<KafkaUuid>,
+    memory_bytes: Option<usize>,
 }
 
 impl FollowerWrites {
+    /// Sets the memory that the writes to each directory may take.
+    pub(super) fn limit(&mut self, memory_bytes: usize) {
+        self.memory_bytes = Some(memory_bytes);
+    }
+
+    fn unsynced_bytes_max(&self) -> usize {
+        self.memory_bytes.unwrap_or(usize::MAX).clamp(2 * RESPONSE_BYTES_MIN, UNSYNCED_BYTES_MAX)
+    }
+
     /// Adds the writes of one response.
     pub(super) fn add(&mut self, writes: Vec<FollowerWrite>, now: Instant) {
         self.responses += 1;
+        let bytes_max = self.unsynced_bytes_max();
         let mut by_directory: BTreeMap<KafkaUuid, Vec<FollowerWrite>> = BTreeMap::new();
         for write in writes {
             let (count, kind) = self.partitions.entry(write.partition.id()).or_insert((0, write.kind));
@@ -100,7 +111,7 @@ impl FollowerWrites {
             if writes.iter().any(|write| write.kind != WriteKind::FromMemory) {
                 pending.begun.insert(number, now);
             }
-            if pending.bytes > UNSYNCED_BYTES_MAX {
+            if pending.bytes > bytes_max {
                 self.full.insert(directory);
             }
             let end = |FollowerWrite { partition, at, done, .. }| done.map(move |outcome| (partition, at, outcome));
@@ -122,13 +133,14 @@ impl FollowerWrites {
     }
 
     fn remove(&mut self, ended: ResponseWrites, now: Instant) -> Vec<WriteOutcome> {
+        let bytes_max = self.unsynced_bytes_max();
         let pending = self.directories.entry(ended.directory).or_default();
         pending.bytes -= ended.bytes;
         if let Some(begun) = pending.begun.remove(&ended.number) {
             // One stall must not make a fast disk count as slow for long.
             pending.sync_time = (pending.sync_time * 7 + (now - begun).min(4 * SLOW_SYNC)) / 8;
         }
-        if pending.bytes <= UNSYNCED_BYTES_MAX / 2 {
+        if pending.bytes <= bytes_max / 2 {
             self.full.remove(&ended.directory);
         }
         for id in ended.outcomes.iter().map(|(partition, ..)| partition.id()) {
