@@ -1,8 +1,9 @@
 // Put between a broker and libc (LD_PRELOAD): syncs that are slow or fail, a wall clock that jumps or runs too fast.
 //
-// CHAOS_CONTROL names a file of five 64-bit numbers that are read at each call: microseconds that a sync takes longer;
-// how many syncs fail; where they fail (0 anywhere, 1 below /records/, 2 below /metadata/); microseconds by which the
-// wall clock is off; millionths by which it has run too fast since the program began.
+// CHAOS_CONTROL names a file of seven 64-bit numbers. Five are read at each call: microseconds that a sync takes
+// longer; how many syncs fail; where they fail (0 anywhere, 1 below /records/, 2 below /metadata/); microseconds by
+// which the wall clock is off; millionths by which it has run too fast since the program began. Two are written: how
+// many syncs have ended, and the microseconds that they took. Each thread waits by itself, so syncs may overlap.
 #define _GNU_SOURCE
 #include <errno.h>
 #include <fcntl.h>
@@ -16,7 +17,7 @@
 #include <time.h>
 #include <unistd.h>
 
-enum { DELAY_US, FAILURES, PLACE, OFFSET_US, FAST_PPM, NUMBERS };
+enum { DELAY_US, FAILURES, PLACE, OFFSET_US, FAST_PPM, SYNCS, SYNCS_US, NUMBERS };
 
 static int64_t nothing[NUMBERS];
 static volatile int64_t *control = nothing;
@@ -50,19 +51,32 @@ static int failing(int file) {
         if (__sync_fetch_and_sub(&control[FAILURES], 1) > 0) return 1;
         __sync_fetch_and_add(&control[FAILURES], 1);
     }
-    // In pieces, so that a disk that is healed is fast at once.
-    for (int64_t waited = 0; waited < control[DELAY_US]; waited += 10000) usleep(10000);
     return 0;
 }
 
-int fdatasync(int file) {
+static int64_t now_us(void) {
+    struct timespec now;
+    real_clock(CLOCK_MONOTONIC, &now);
+    return now.tv_sec * 1000000LL + now.tv_nsec / 1000;
+}
+
+static int sync_by(long call, int file) {
     if (failing(file)) return errno = EIO, -1;
-    return syscall(SYS_fdatasync, file);
+    int64_t called_us = now_us(), left_us;
+    // In pieces, so that a disk that is healed is fast at once.
+    while ((left_us = called_us + control[DELAY_US] - now_us()) > 0) usleep(left_us < 10000 ? left_us : 10000);
+    int outcome = syscall(call, file);
+    __sync_fetch_and_add(&control[SYNCS], 1);
+    __sync_fetch_and_add(&control[SYNCS_US], now_us() - called_us);
+    return outcome;
+}
+
+int fdatasync(int file) {
+    return sync_by(SYS_fdatasync, file);
 }
 
 int fsync(int file) {
-    if (failing(file)) return errno = EIO, -1;
-    return syscall(SYS_fsync, file);
+    return sync_by(SYS_fsync, file);
 }
 
 int clock_gettime(clockid_t clock, struct timespec *now) {

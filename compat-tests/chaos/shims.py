@@ -11,7 +11,7 @@ from pathlib import Path
 
 from harness.report import Skipped
 
-DELAY_US, FAILURES, PLACE, OFFSET_US, FAST_PPM, NUMBERS = range(6)
+DELAY_US, FAILURES, PLACE, OFFSET_US, FAST_PPM, SYNCS, SYNCS_US, NUMBERS = range(8)
 ANYWHERE, RECORDS, METADATA = range(3)
 
 
@@ -27,7 +27,7 @@ class Shims:
         subprocess.run(["cc", "-O1", "-shared", "-fPIC", "-o", library, source], check=True)
         self.controls = {}
         for node in cluster.nodes:
-            path = work / f"shim-{node.number}"
+            path = work / f"shim-{node.port}"
             path.write_bytes(bytes(8 * NUMBERS))
             with open(path, "r+b") as file:
                 self.controls[node] = mmap.mmap(file.fileno(), 8 * NUMBERS)
@@ -39,6 +39,11 @@ class Shims:
     def slow(self, node, seconds):
         """Every sync takes so much longer from now on."""
         self._set(node, DELAY_US, int(seconds * 1e6))
+
+    def syncs(self) -> tuple[int, int]:
+        """How many syncs all nodes have made, and the microseconds that they took."""
+        counts = [struct.unpack_from("=qq", control, 8 * SYNCS) for control in self.controls.values()]
+        return sum(count for count, _ in counts), sum(took_us for _, took_us in counts)
 
     def fail_once(self, node, place=ANYWHERE):
         """The next sync there answers EIO."""
