@@ -225,16 +225,18 @@ def never_served(bed, node, partition, number):
 
 
 def flip(node, record):
-    """Makes one byte of a stored record another."""
-    for path in node.data.glob("**/*.values"):
+    """Makes one byte of a stored record another, in the value log and in a sealed file: it may be in both."""
+    flipped = False
+    for path in [*node.data.glob("records/values/*"), *node.data.glob("records/sealed/*")]:
         data = path.read_bytes()
         at = data.find(record)
         if at >= 0:
             with open(path, "r+b") as file:
                 file.seek(at + len(record) // 2)
                 file.write(bytes([data[at + len(record) // 2] ^ 0x40]))
-            return
-    raise AssertionError("the record is not stored where it was looked for")
+            flipped = True
+    if not flipped:
+        raise AssertionError("the record is not stored where it was looked for")
 
 
 SCENARIOS = [
