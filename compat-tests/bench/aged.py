@@ -1,11 +1,10 @@
 """The same figures after a long run with retention: does a broker get slower with age?
 
-Time is compressed: retention is checked every second instead of every five minutes, and Kafka's segments are small. Two
-topics are written together and one of them is kept much longer, so that Ottla's value files die in parts. The loads
-then run against the same processes, and the cold reads against the same data directories.
+Time is compressed: retention is checked every second instead of every five minutes, Kafka's segments are small, and
+Ottla seals at once. Two topics are written together and one of them is kept much longer, so that sealed files die in
+parts. The loads then run against the same processes, and the cold reads against the same data directories.
 """
 
-import dataclasses
 import shutil
 import time
 from argparse import Namespace
@@ -16,8 +15,10 @@ from bench import cold, load, partitions, replay, wire
 from bench.load import GB, LEADERS_LIMIT_S
 from bench.progress import say
 from bench.results import Results
+from bench.settling import settle
 from bench.subject import Contestant, Subject
 from bench.table import AGED
+from harness.gauges import io_of
 from harness.stores import Stores
 
 SETTINGS = {"log.retention.check.interval.ms": "1000", "log.initial.task.delay.ms": "1000",
@@ -34,8 +35,7 @@ def measure(contestants: list[Contestant], options: Namespace, work: Path, resul
     results = results.under(AGED)
     load.need_room(work, load.ROOM * options.size * (options.rounds + options.warm_ups) * len(contestants))
     stores = Stores(work / "aged-stores")
-    subjects = [dataclasses.replace(each, settings={**each.settings, **SETTINGS}).subject(work, "aged", stores)
-                for each in contestants]
+    subjects = [each.having(SETTINGS | load.SEAL_AT_ONCE).subject(work, "aged", stores) for each in contestants]
     with ExitStack() as running:
         for subject in subjects:
             running.enter_context(subject.running([wire.broker_ready()]))
@@ -45,7 +45,7 @@ def measure(contestants: list[Contestant], options: Namespace, work: Path, resul
             for subject in subjects:
                 wire.insist(subject, [wire.delete_topic(topic) for topic in topics], LEADERS_LIMIT_S)
             # Space comes back in the background, and the next load must not pay for it.
-            cold.wait_until_still(subjects, window_s=4)
+            settle(subjects)
     if "cold" in options.parts:
         cold.fill_and_read(subjects, options, results)
     if "partitions" in options.parts:
@@ -68,9 +68,9 @@ def age(subjects: list[Subject], size: int, results: Results) -> None:
     for writer in writers:
         replay.wait(writer, size, 0)
     say(f"long run: done after {time.monotonic() - began:.0f} s")
-    cold.wait_until_still(subjects, window_s=4)
+    settle(subjects)
     for subject, cpu_s in zip(subjects, before):
         results.add("run_cpu", subject.name, (subject.cpu_s() - cpu_s) / (size / GB))
-        results.add("run_written", subject.name, cold.written(subject) / size)
+        results.add("run_written", subject.name, io_of(subject)["write_bytes"] / size)
         results.add("run_disk_mb", subject.name, subject.disk_bytes() / 1e6)
         results.add("run_memory_mb", subject.name, subject.memory_bytes() / 1e6)

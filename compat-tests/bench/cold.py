@@ -1,8 +1,9 @@
 """Reading old records of one of many partitions: what a consumer that comes late gets, and what it costs.
 
-Batches go to all partitions in turn. Then the broker is left alone until it writes nothing more, stopped, and started
-again with nothing of its files in the page cache. One partition after the other is read to its end, in a random order;
-each round has partitions of its own. Those of the warm-up are read again and again, so that a JVM is warm.
+Batches go to all partitions in turn. When the broker has sealed them it is stopped, and started again with nothing of
+its files in the page cache. One partition after the other is read to its end, in a random order; each round has
+partitions of its own. Those of the warm-up are read again and again, so that a JVM is warm. `busy` reads without the
+pause and the restart.
 """
 
 import os
@@ -15,13 +16,13 @@ from pathlib import Path
 from bench import replay, throttle, wire
 from bench.load import GB, LEADERS_LIMIT_S, ROOM, need_room
 from bench.progress import say
+from bench.settling import settle
 from bench.table import COLD_READS
 from bench.workloads import Workload
+from harness.gauges import io_of
 
 # Of a round's size: what is read belongs to so many rounds, and little would fit into any cache.
 SIZES = 4
-# Bytes written in so many seconds that are none: metadata goes on.
-STILL_WINDOW_S, STILL_BYTES, STILL_LIMIT_S = 22, 1_000_000, 1200
 # Of each of `--warm-ups`.
 WARM_UP_S = 2
 
@@ -61,17 +62,7 @@ def fill(subjects, partitions, size):
                         LEADERS_LIMIT_S)
             replay.produce(None, subject, topic, load, size // load.record_bytes)
             say(f"{subject.name}: {size / GB:.1f} GB in {partitions} partitions")
-        wait_until_still(subjects, STILL_WINDOW_S)
-
-
-def wait_until_still(subjects, window_s: int) -> None:
-    """Waits until no broker has written anything to speak of for `window_s` seconds."""
-    readings: list[int] = []
-    while len(readings) <= window_s or readings[-1] - readings[-1 - window_s] >= STILL_BYTES * len(subjects):
-        if len(readings) > STILL_LIMIT_S:
-            raise RuntimeError(f"a broker still writes {STILL_LIMIT_S} s after the last record")
-        readings.append(sum(map(written, subjects)))
-        time.sleep(1)
+        settle(subjects)
 
 
 def restart_and_read(subject, kind, options, results):
@@ -87,17 +78,6 @@ def restart_and_read(subject, kind, options, results):
         forget(subject.data)
         for number in range(1, options.rounds + 1):
             read(subject, kind, (number, options.rounds + 1), results)
-
-
-def written(subject):
-    """Bytes that the process has written to a disk."""
-    return io_of(subject)["write_bytes"]
-
-
-def io_of(subject):
-    """What the kernel counts of the process."""
-    lines = Path(f"/proc/{subject.pid}/io").read_text().splitlines()
-    return {name: int(value) for name, value in (line.split(": ") for line in lines)}
 
 
 def forget(folder):
@@ -138,6 +118,4 @@ def read(subject, kind, turn, results):
     }
     if reads is not None:
         figures["disk_reads"] = (reads_of_disk(subject.data) - reads) / (report["bytes"] / 1e6)
-    say(f"{kind.name} {subject.name}: {', '.join(f'{name} {value:.2f}' for name, value in figures.items())}")
-    for name, value in figures.items():
-        results.add(f"{kind.name}.{name}", subject.name, value)
+    results.note(kind.name, subject.name, figures)

@@ -3,6 +3,7 @@
 Both brokers run all the while, so that both stay warm, but only one works at a time; who goes first alternates. Every
 round has its own topic, and old ones stay, as they would. The first rounds are warm-ups: measured, kept apart
 and not counted. CPU time is read when a broker is quiet, so that work it put off is charged to whom it belongs.
+Ottla seals without its usual delay: sealing then runs beside the load, as on a node whose producers never pause.
 """
 
 import os
@@ -21,6 +22,7 @@ GB = 1e9
 LEADERS_LIMIT_S = 60
 # Space for each byte produced, while compaction holds old and new files.
 ROOM = 2.5
+SEAL_AT_ONCE = {"ottla.seal.delay.ms": "0"}
 
 
 def measure(contestants, options, work, results):
@@ -31,7 +33,7 @@ def measure(contestants, options, work, results):
         with ExitStack() as running:
             subjects = []
             for contestant in contestants:
-                subject = contestant.subject(work, f"load-{workload.name}", stores)
+                subject = contestant.having(SEAL_AT_ONCE).subject(work, f"load-{workload.name}", stores)
                 running.enter_context(subject.running([wire.broker_ready()]))
                 subjects.append(subject)
             rounds(subjects, workload, options, results)

@@ -8,10 +8,13 @@ import hashlib
 import json
 import os
 import subprocess
+from collections.abc import Iterator, Mapping
+from contextlib import contextmanager
 from pathlib import Path
 
 from bench.perf_tools import Run
 from bench.progress import say
+from harness.broker import Broker
 
 SOURCE = Path(__file__).resolve().parent / "replay" / "main.rs"
 COMPILE_LIMIT_S = 300
@@ -83,7 +86,7 @@ class Tail:
         tail = start(subject, topic, "tail", {
             "bytes": size, "seconds": size // workload.rate + START_LIMIT_S // 2, "partitions": workload.partitions,
             "connections": workload.readers})
-        tail.stdout.readline()  # every consumer knows where the end is
+        await_ready(tail)  # every consumer knows where the end is
         run = produce(None, subject, topic, workload, records)
         report = wait(tail, size, workload.rate)
         if report["bytes"] < size * workload.readers:
@@ -113,12 +116,28 @@ class CatchUp:
         return run
 
 
+@contextmanager
+def writing(subject: Broker, topic: str, options: Mapping[str, int]) -> Iterator["subprocess.Popen[bytes]"]:
+    """A producer that goes on until `wait` is called for it, or the block ends."""
+    with start(subject, topic, "produce", {**options, "bytes": 1 << 60, "until-closed": 1}) as writer:
+        try:
+            await_ready(writer)
+            yield writer
+        finally:
+            writer.kill()
+
+
 def start(subject, topic, command, options):
     """Starts the driver."""
     arguments = [str(program()), command, "--broker", subject.bootstrap, "--topic", topic]
     for name, value in options.items():
         arguments += [f"--{name}", str(value)]
-    return subprocess.Popen(arguments, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.PIPE)
+    return subprocess.Popen(arguments, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.PIPE)
+
+
+def await_ready(process) -> None:
+    """Waits until the driver has prepared everything and begins its work."""
+    process.stdout.readline()
 
 
 def wait(process, size, rate):

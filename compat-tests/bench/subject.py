@@ -10,12 +10,13 @@ import subprocess
 import time
 from collections.abc import Callable
 from contextlib import contextmanager
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import TypeVar
 
 from bench import wire
 from bench.progress import say
+from bench.settling import has_upkeep_left
 from harness.broker import START_LIMIT_S, Broker, Target, free_ports
 
 T = TypeVar("T")
@@ -37,6 +38,10 @@ class Contestant:
     title: str
     target: Target
     settings: dict = field(default_factory=dict)
+
+    def having(self, settings: dict[str, str]) -> "Contestant":
+        """The same with more settings; those that it has already stay."""
+        return replace(self, settings={**settings, **self.settings})
 
     def subject(self, work, name, stores=None):
         """A broker with a data directory of its own, prepared to be spawned. `stores`: the keys of its TLS."""
@@ -99,8 +104,8 @@ class Subject(Broker):
         try:
             with open(self.log, "ab") as out:
                 began = time.monotonic()
-                self.process = subprocess.Popen(self.command, cwd=self.work, env=env, stdin=subprocess.DEVNULL,
-                                                stdout=out, stderr=subprocess.STDOUT)
+                self.process = subprocess.Popen(self.command, cwd=self.work, env={**env, **self.env},
+                                                stdin=subprocess.DEVNULL, stdout=out, stderr=subprocess.STDOUT)
             accepted = wire.insist(self, steps, START_LIMIT_S[self.target.kind])
             yield (accepted - began) * 1000
             code = self.stop()
@@ -110,12 +115,12 @@ class Subject(Broker):
             self.kill()  # nothing if it has ended
 
     def quiet_cpu_s(self):
-        """Waits until what was begun is finished too (flushes, compactions); the CPU time up to then."""
+        """Waits until what was begun is finished too (flushes, sealing); the CPU time up to then."""
         before, deadline = self.cpu_s(), time.monotonic() + QUIET_LIMIT_S
         while True:
             time.sleep(QUIET_WINDOW_S)
             now = self.cpu_s()
-            if now - before <= QUIET_CPU_S:
+            if now - before <= QUIET_CPU_S and not has_upkeep_left(self):
                 return before
             if time.monotonic() > deadline:
                 self._remark(f"still busy {QUIET_LIMIT_S} s after its work; its CPU time includes those")

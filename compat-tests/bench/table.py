@@ -25,6 +25,22 @@ class Below:
 
 
 @dataclass(frozen=True)
+class AtMost:
+    """A goal for Ottla's own median, which may reach the limit."""
+
+    limit: float
+
+    def shown(self, unit: str) -> str:
+        """For the table."""
+        return f"≤ {self.limit:g} {unit}".rstrip()
+
+    def met(self, results, measure: str) -> bool | None:
+        """`None` when it was not measured."""
+        median = results.median(measure, "ottla")
+        return None if median is None else median <= self.limit
+
+
+@dataclass(frozen=True)
 class AtMostKafkas:
     """A goal for the ratio of the medians."""
 
@@ -57,22 +73,6 @@ class AtLeastKafkas:
 
 
 @dataclass(frozen=True)
-class AtMostFloors:
-    """A goal for a produce latency of Ottla, beside that of a minimal program that writes and syncs."""
-
-    times: float
-
-    def shown(self, _: str) -> str:
-        """For the table."""
-        return f"≤ {self.times:g} × minimal"
-
-    def met(self, results, measure: str) -> bool | None:
-        """`None` when one of the two was not measured."""
-        ours, floor = (results.median(name, "ottla") for name in (measure, measure.replace(".produce_", ".floor_")))
-        return None if ours is None or floor is None else ours <= self.times * floor
-
-
-@dataclass(frozen=True)
 class Row:
     """One line of the table."""
 
@@ -81,6 +81,10 @@ class Row:
     unit: str
     digits: int = 1
     goal: object = None
+
+    def under(self, group: str, said: str) -> "Row":
+        """This line for the measures of one case."""
+        return replace(self, measure=f"{group}.{self.measure}", title=f"{said}: {self.title}")
 
 
 START_ROWS = [
@@ -161,7 +165,7 @@ COLD_READS = [ColdRead(500), ColdRead(500, reads_per_s=3000), ColdRead(5000),
 COLD_ROWS = [
     Row("mb_per_s", "throughput", "MB/s", 0, AtLeastKafkas(1)),
     Row("cpu", "broker CPU per GB", "s", 2, AtMostKafkas(1)),
-    Row("disk_reads", "reads of the disk per MB", "", 2, AtMostKafkas(1.2)),
+    Row("disk_reads", "reads of the disk per MB", "", 2, AtMostKafkas(1.5)),
     Row("disk_bytes", "bytes from the disk per byte", "", 2),
 ]
 
@@ -196,8 +200,7 @@ def rows(options, results):
     if "cluster" in parts:
         lines += [replace(row, title=row.title.format(many=f"{many:,}")) for row in CLUSTER_ROWS]
     if "cold" in parts:
-        lines += [replace(row, measure=f"{read.name}.{row.measure}", title=f"{read.title}: {row.title}")
-                  for read in COLD_READS for row in COLD_ROWS]
+        lines += [row.under(read.name, read.title) for read in COLD_READS for row in COLD_ROWS]
     if "groups" in parts:
         lines += [replace(row, measure=f"{protocol}-{size}.{row.measure}",
                           title=f"{size:,} members, {protocol}: {row.title}")

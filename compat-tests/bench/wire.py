@@ -39,18 +39,18 @@ class Step:
     refusal: Callable
 
 
-def produce(topic, now_ms):
-    """One record of 100 bytes to partition 0, acks=all."""
+def produce(topic, now_ms, partitions=(0,)):
+    """One record of 100 bytes to each of these partitions, acks=all."""
     records = batch(b"x" * 100, now_ms)
     body = struct.pack(">hhii", -1, -1, ANSWER_LIMIT_S * 1000, 1) + text(topic)
-    body += struct.pack(">iii", 1, 0, len(records)) + records
+    body += struct.pack(">i", len(partitions))
+    body += b"".join(struct.pack(">ii", partition, len(records)) + records for partition in partitions)
 
     def refusal(answer):
         answer.count()
         answer.text()
-        answer.count()
-        _, code = answer.take(">ih")
-        return None if code == 0 else f"error code {code}"
+        codes = {answer.take(">ihqqq")[1] for _ in range(answer.count())}
+        return None if codes == {0} else f"error codes {codes}"
 
     return Step("Produce", request(PRODUCE, body), refusal)
 
@@ -69,6 +69,11 @@ def create_topic(topic, partitions, replicas=1, settings=None):
         return None if code in (0, TOPIC_ALREADY_EXISTS) else f"error code {code}: {answer.text()}"
 
     return Step("CreateTopics", request(CREATE_TOPICS, body), refusal)
+
+
+def topic(name: str, partitions: int, settings: dict[str, str] | None = None) -> list[Step]:
+    """Creates a topic with one replica, and waits for its leaders."""
+    return [create_topic(name, partitions, settings=settings), topic_ready(name, partitions)]
 
 
 def delete_topic(topic: str) -> Step:

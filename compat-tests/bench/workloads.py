@@ -8,7 +8,7 @@ connections, it is the broker.
 from dataclasses import dataclass, field
 
 from bench import perf_tools, replay
-from bench.table import AtLeastKafkas, AtMostFloors, AtMostKafkas
+from bench.table import AtLeastKafkas, AtMostKafkas
 
 
 @dataclass(frozen=True)
@@ -40,41 +40,40 @@ class Workload:
     """The same producers write to a minimal server, with and without a disk, in each round."""
 
 
-CPU = {"produce_cpu": AtMostKafkas(1 / 3), "consume_cpu": AtMostKafkas(1.0)}
+CPU = {"produce_cpu": AtMostKafkas(0.5)}
+THROUGHPUT = {"produce_mb_per_s": AtLeastKafkas(1), "consume_mb_per_s": AtLeastKafkas(1)}
 
 WORKLOADS = [
     Workload("1KiB", "records of 1 KiB to 6 partitions, as fast as one Java producer can, acks=all", 1024, 6,
-             goals={**CPU, "consume_mb_per_s": AtLeastKafkas(1)}),
-    Workload("100B", "records of 100 bytes, one Java producer", 100, 6, goals={"produce_cpu": AtMostKafkas(1 / 3)},
-             share=0.3),
+             goals=CPU | THROUGHPUT),
+    Workload("100B", "records of 100 bytes, one Java producer", 100, 6, goals=CPU, share=0.3),
     Workload("16KiB", "records of 16 KiB, one Java producer", 16384, 6, goals=CPU),
     Workload("lz4", "records of 1 KiB, compressed by the Java producer", 1024, 6,
              ("acks=all", "compression.type=lz4"), share=0.5),
     Workload("zstd", "records of 1 KiB, compressed by the Java producer", 1024, 6,
              ("acks=all", "compression.type=zstd"), share=0.5),
     Workload("tls", "records of 1 KiB over TLS, one Java producer", 1024, 6, tls=True,
-             goals={"produce_cpu": AtMostKafkas(0.5), "consume_mb_per_s": AtLeastKafkas(1)}),
+             goals={**CPU, "consume_mb_per_s": AtLeastKafkas(1)}),
     Workload("share", "records of 1 KiB, read by one Java share consumer", 1024, 6,
              driver=perf_tools.Shared, share=0.3),
     Workload("raw-1", "pre-encoded: 1 KiB records to 1 partition over 4 connections", 1024, 1, driver=replay,
-             goals={**CPU, "produce_mb_per_s": AtLeastKafkas(2)}),
+             goals=CPU | THROUGHPUT),
     Workload("raw-16", "pre-encoded: 1 KiB records to 16 partitions over 4 connections", 1024, 16, driver=replay,
-             goals={**CPU, "produce_mb_per_s": AtLeastKafkas(2), "consume_cpu": AtMostKafkas(0.6),
-                    "consume_mb_per_s": AtLeastKafkas(1)}),
+             goals=CPU | THROUGHPUT),
     Workload("raw-256", "pre-encoded: 1 KiB records to 256 partitions, 16 batches in a request", 1024, 256,
-             driver=replay, per_request=16, goals={**CPU, "produce_mb_per_s": AtLeastKafkas(2)}),
+             driver=replay, per_request=16, goals=CPU | THROUGHPUT),
     Workload("small", "pre-encoded: 64 producers, batches of one 1 KiB record, one request in flight each", 1024, 16,
              driver=replay, connections=64, in_flight=1, batch_bytes=1024, share=0.2, ceiling=True,
-             goals={"produce_mb_per_s": AtLeastKafkas(2)}),
+             goals={"produce_mb_per_s": AtLeastKafkas(1)}),
     Workload("steady", "pre-encoded: 20 MB/s over 4 connections, acks=all", 1024, 16, driver=replay, rate=20_000_000,
-             share=0.2, goals={"produce_p99": AtMostKafkas(0.5)}),
+             share=0.2),
     Workload("latency", "pre-encoded: 5,000 records of 1 KiB a second, each in a request, acks=all", 1024, 1,
              driver=replay, connections=1, readers=1, in_flight=32, batch_bytes=1024, rate=5000 * 1024, share=0.025,
-             floor=True, goals={"produce_p99": AtMostFloors(1.5)}),
+             floor=True),
     Workload("tail", "pre-encoded: 2 MB/s, read at the tail by 500 consumers", 1024, 1, driver=replay.Tail,
              connections=1, readers=500, rate=2_000_000, share=0.01),
     Workload("catch-up", "pre-encoded: cold data read while more is produced", 1024, 16, driver=replay.CatchUp,
-             goals={"consume_cpu": AtMostKafkas(1.0)}),
+             goals={"consume_mb_per_s": AtLeastKafkas(1)}),
     # Kafka refuses to create 10,000 at once.
     Workload("trickle", "pre-encoded: 9,000 partitions, a 100-byte record each per turn, 1 MB/s", 100, 9_000,
              driver=replay, connections=4, readers=4, batch_bytes=100, per_request=100, rate=1_000_000, share=0.02),

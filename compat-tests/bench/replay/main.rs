@@ -11,6 +11,8 @@
 
 mod ceiling;
 mod floor;
+mod lagging;
+mod single;
 
 use std::collections::VecDeque;
 use std::env;
@@ -33,6 +35,7 @@ usage: replay <command> --broker HOST:PORT --topic NAME [option value]...
            --per-request 1                     batches (partitions) in one request
            --in-flight 5   --acks -1           requests without an answer per connection
            --rate 0                            bytes per second over all connections; 0 is as fast as possible
+           --until-closed 0                    1: or until the standard input is closed
   fetch    --bytes N                           until N bytes of batches were read, on all connections together
            --partitions 1  --connections 1     connection c reads the partitions p with p % connections == c
            --max 1048576   --total 52428800    partition and response limits, as the Java client's
@@ -40,9 +43,15 @@ usage: replay <command> --broker HOST:PORT --topic NAME [option value]...
   each     --partitions N                      reads one partition after the other to its end, in a random order
            --part 0  --parts 1                 only the partitions p with p % parts == part
            --readers 1                         so many connections read the same
+           --bytes N                           only the first N bytes of each partition
            --max 1048576   --total 52428800
   tail     --seconds N --connections N         every connection reads every partition from its end, for N seconds
            --partitions 1  --bytes N           or until it has read N bytes of batches
+  lagging  --partitions N --connections N      every connection reads every partition, each from another place
+           --records N                         so many records of each partition
+  single   --seconds N                         one request at a time to partition 0; --record and --batch as above
+           --per-second 0                      so many requests, without waiting for answers
+  watch    --seconds N --idle TOPIC:N,...      as single, until a fetch session with these topics too has the record
   floor    --file PATH --bytes N --rate N      no broker: appends records to a new file at this rate, and syncs them
            --record 1024
   ceiling  --threads 2                         no broker: as produce, to a minimal server that only answers
@@ -94,6 +103,9 @@ fn run(arguments: Vec<String>) -> Outcome<String> {
         "fetch" => fetch(&options),
         "each" => each(&options),
         "tail" => tail(&options),
+        "lagging" => lagging::lagging(&options),
+        "single" => single::single(&options),
+        "watch" => single::watch(&options),
         "floor" => floor::floor(&options),
         "ceiling" => ceiling::ceiling(&options),
         _ => Err(HELP.into()),
@@ -391,6 +403,13 @@ fn produce_to(broker: &str, options: &Options) -> Outcome<String> {
     let (total, rate) = (options.number("bytes", None)?, options.number("rate", Some(0))?);
     let window = options.number("in-flight", Some(5))?.max(1) as usize;
     let left = Arc::new(AtomicI64::new(total as i64));
+    if options.number("until-closed", Some(0))? == 1 {
+        let left = left.clone();
+        thread::spawn(move || {
+            let _ = io::copy(&mut io::stdin(), &mut io::sink());
+            left.store(0, Ordering::Relaxed);
+        });
+    }
     let done = Arc::new(AtomicU64::new(0));
     let run = together(connections, |number| {
         let line = line(options, number)?;
@@ -469,7 +488,15 @@ fn fetch_body(topic: &str, cursors: &[Cursor], wait: u64, min: u64, total: u64, 
     body.extend(0i32.to_be_bytes());
     body.extend((-1i32).to_be_bytes());
     body.extend(1i32.to_be_bytes());
-    put_text(&mut body, topic);
+    put_cursors(&mut body, topic, cursors, max);
+    body.extend(0i32.to_be_bytes());
+    put_text(&mut body, "");
+    body
+}
+
+/// One topic of a fetch request.
+fn put_cursors(body: &mut Vec<u8>, topic: &str, cursors: &[Cursor], max: u64) {
+    put_text(body, topic);
     body.extend((cursors.len() as i32).to_be_bytes());
     for cursor in cursors {
         body.extend(cursor.partition.to_be_bytes());
@@ -478,9 +505,6 @@ fn fetch_body(topic: &str, cursors: &[Cursor], wait: u64, min: u64, total: u64, 
         body.extend((-1i64).to_be_bytes());
         body.extend((max as i32).to_be_bytes());
     }
-    body.extend(0i32.to_be_bytes());
-    put_text(&mut body, "");
-    body
 }
 
 /// Moves the cursors on; returns the bytes of batches and of how many partitions.
@@ -574,6 +598,7 @@ fn each(options: &Options) -> Outcome<String> {
     let (max, total) = (options.number("max", Some(1 << 20))?, options.number("total", Some(50 << 20))?);
     let (part, parts) = (options.number("part", Some(0))?, options.number("parts", Some(1))?.max(1));
     let (partitions, readers) = (options.number("partitions", None)?, options.number("readers", Some(1))?.max(1));
+    let bytes = options.number("bytes", Some(u64::MAX))?;
     let done = Arc::new(AtomicU64::new(0));
     let read = done.clone();
     until_led(&broker, &topic, partitions)?;
@@ -587,12 +612,15 @@ fn each(options: &Options) -> Outcome<String> {
             let mut latencies = Vec::new();
             for end in wanted {
                 let mut cursors = [Cursor { partition: end.partition, offset: 0 }];
-                while cursors[0].offset < end.offset {
+                let mut left = bytes;
+                while cursors[0].offset < end.offset && left > 0 {
                     let at = Instant::now();
                     let correlation = latencies.len() as i32;
-                    let body = fetch_body(&topic, &cursors, 500, 1, total, max);
+                    let body = fetch_body(&topic, &cursors, 500, 1, total, max.min(left));
                     peer.send(&mut frame(1, 11, &body), correlation)?;
                     let got = take_fetched(peer.receive(correlation)?, &mut cursors)?;
+                    // An answer that had no room for one more batch is the last, or single batches would follow.
+                    left = if left <= max { 0 } else { left.saturating_sub(got) };
                     done.fetch_add(got, Ordering::Relaxed);
                     latencies.push(at.elapsed().as_micros() as u32);
                 }
@@ -686,6 +714,10 @@ impl Run {
             bytes as f64 / 1e6 / self.seconds,
             self.latencies_us.len()
         );
+        if !self.latencies_us.is_empty() {
+            let sum_us: f64 = self.latencies_us.iter().copied().map(f64::from).sum();
+            let _ = write!(line, ",\"mean_ms\":{:.4}", sum_us / 1000.0 / self.latencies_us.len() as f64);
+        }
         for (name, share) in [("p50", 0.5), ("p99", 0.99), ("p999", 0.999), ("max", 1.0)] {
             let index = ((self.latencies_us.len() as f64 * share).ceil() as usize).saturating_sub(1);
             if let Some(latency) = self.latencies_us.get(index) {
