@@ -259,6 +259,21 @@ def _long_life(options):
     return [Program("long-life", command, limit_s=int(float(minutes) * 60) + 1800)]
 
 
+def _endurance(options: Namespace) -> list[Program]:
+    python = toolchain.python_with("confluent", HERE / "python-confluent" / "requirements.txt")
+    # Among all suites it is short, unless the sizes of a release are wanted.
+    minutes = options.minutes or ("60" if options.full or "endurance" in options.suites else "3")
+    command = [python, HERE / "endurance" / "suite.py", "--minutes", minutes]
+    return [Program("endurance", command, limit_s=int(float(minutes) * 60) + 900)]
+
+
+def _conversion(options: Namespace) -> list[Program]:
+    python = toolchain.python_with("confluent", HERE / "python-confluent" / "requirements.txt")
+    kills = options.rounds or ("50" if options.full else "20")
+    command = [python, HERE / "conversion" / "suite.py", "--size", options.size or "300M", "--kills", kills]
+    return [Program("conversion", command)]
+
+
 def _many_partitions(options):
     python = toolchain.python_with("confluent", HERE / "python-confluent" / "requirements.txt")
     count, seconds = ("100000", "60") if options.full else ("10000", "5")
@@ -361,6 +376,9 @@ SUITES = [
     Suite("disk-full", "a small disk is filled; producers wait, nothing is lost; takes root", _disk_full),
     Suite("long-life", "every kind of retention on a small disk: its usage stays flat; then it is filled; takes root",
           _long_life),
+    Suite("endurance", "an hour of retention, compaction, transactions and kills: nothing is lost, nothing grows",
+          _endurance),
+    Suite("conversion", "a directory of OTTLA_OLD_BIN is served at once, and converted in spite of kills", _conversion),
     Suite("many-partitions", "memory, start and work with 100,000 partitions on one broker", _many_partitions),
     Suite("compaction", "the last value of each key stays, at its offset, and nothing else", _compaction),
     Suite("security", "every client logs in over TLS by every mechanism, and is told why if it may not", _security),
