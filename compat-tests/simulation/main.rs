@@ -15,6 +15,7 @@ mod checkers;
 mod client;
 mod cluster;
 mod connection;
+mod engine;
 mod net;
 mod report;
 mod requests;
@@ -34,6 +35,8 @@ use report::{BrokenInvariant, Report};
 const SEEDS: u64 = 60;
 const CLUSTER_SEEDS: u64 = 6;
 const LOST_MAJORITY_SEEDS: u64 = 24;
+/// And of the storage engine alone.
+const ENGINE_SEEDS: u64 = 300;
 /// Begins the line in which one process reports to another what came of a run.
 const REPORT: &str = "report: ";
 
@@ -102,6 +105,17 @@ fn cluster_seeds_keep_every_invariant() {
 #[test]
 fn lost_majority_seeds_elect_no_empty_log() {
     play_seeds("lost_majority_seeds_elect_no_empty_log", LOST_MAJORITY_SEEDS, run_lost_majority);
+}
+
+#[test]
+fn engine_seeds_keep_every_invariant() {
+    let seeds =
+        number_in("OTTLA_SEED").map_or(1..=number_in("OTTLA_SEEDS").unwrap_or(ENGINE_SEEDS), |seed| seed..=seed);
+    let runs: Vec<_> = seeds.map(|seed| engine::run_engine(seed).unwrap_or_else(|what| panic!("{what}"))).collect();
+    let sum = |of: fn(&engine::EngineRun) -> u64| runs.iter().map(of).sum::<u64>();
+    let (power_cuts, sealed, reads) = (sum(|run| run.power_cuts), sum(|run| run.sealed_bytes), sum(|run| run.reads));
+    println!("{} seeds: {power_cuts} power cuts, {sealed} bytes sealed, {reads} reads", runs.len());
+    assert!(runs.len() == 1 || sealed / runs.len() as u64 > 50_000, "a run that seals nothing proves nothing");
 }
 
 /// `OTTLA_LOG=ottla=debug` prints what the brokers log.
@@ -181,14 +195,27 @@ fn every_sabotage_of_a_lost_majority_is_found() {
 }
 
 #[cfg(feature = "sabotage")]
+#[test]
+fn every_sabotage_of_the_engine_is_found() {
+    find_with(sabotage::OF_ENGINES, 200, &|seed| engine::run_engine(seed).err());
+}
+
+#[cfg(feature = "sabotage")]
 fn find(faults: &[sabotage::Sabotage], seeds: u64, run: Run) {
+    let shown = |BrokenInvariant { seed, message, .. }| format!("seed {seed}: {message}");
+    find_with(faults, seeds, &|seed| run(seed, false).err().map(shown));
+}
+
+/// `broken` plays a seed, and says which invariant broke.
+#[cfg(feature = "sabotage")]
+fn find_with(faults: &[sabotage::Sabotage], seeds: u64, broken: &dyn Fn(u64) -> Option<String>) {
     let mut missed = Vec::new();
     for fault in selected(faults) {
         sabotage::choose(Some(fault));
-        let found = (1..=seeds).find_map(|seed| run(seed, false).err());
+        let found = (1..=seeds).find_map(broken);
         sabotage::choose(None);
         match found {
-            Some(BrokenInvariant { seed, message, .. }) => println!("{fault:?}: seed {seed}: {message}"),
+            Some(what) => println!("{fault:?}: {what}"),
             None => missed.push(fault),
         }
     }
@@ -208,7 +235,9 @@ fn selected(faults: &[sabotage::Sabotage]) -> Vec<sabotage::Sabotage> {
             faults.choose_multiple(&mut random, faults.len().div_ceil(5)).copied().collect()
         }
         name => {
-            let every = [sabotage::OF_BROKERS, sabotage::OF_CLUSTERS, sabotage::OF_LOST_MAJORITIES].concat();
+            let every =
+                [sabotage::OF_BROKERS, sabotage::OF_CLUSTERS, sabotage::OF_LOST_MAJORITIES, sabotage::OF_ENGINES]
+                    .concat();
             let named = every.iter().find(|fault| format!("{fault:?}") == name);
             let named = named.unwrap_or_else(|| panic!("OTTLA_SABOTAGE={name} is not all, sample or one of {every:?}"));
             faults.iter().copied().filter(|fault| fault == named).collect()

@@ -63,6 +63,15 @@ sabotages! {
         ReassignedTooEarly
         TermResumed
         ToldWithDivergence;
+    /// The faults of the storage engine; each must be found by its own simulation within 200 seeds.
+    OF_ENGINES:
+        SealedUnsynced
+        SealedOverCut
+        CutNotStored
+        TrimmedTooFar
+        LiveMiscounted
+        DeletedUnflushed
+        SaltKept;
     /// The faults of voters that meet empty disks; each must be found by the simulation of a lost majority within 40
     /// seeds.
     OF_LOST_MAJORITIES:

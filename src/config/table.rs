@@ -1306,8 +1306,8 @@ settings! {
             "Whether replicas count a record as soon as they have it in memory, as Kafka's do. A crash of all of them \
              may lose it. Transactions, compacted topics and internal topics always wait for the sync.";
         "ottla.arrange.batches" ottla_arrange_batches: bool = "true", Any, ReadOnly, Yes,
-            "Whether old batches are written anew, once, one partition after the other, so that a consumer of one of \
-             many partitions reads them quickly: while producers are not busy, and only where it pays.";
+            "Whether sealing copies batches, once, one partition after the other, so that a consumer of one of many \
+             partitions reads them quickly. If not, only batches of less than 4 KiB are copied.";
         "ottla.authorizer.log.rate.max" ottla_authorizer_log_rate_max: i32 = "100", AtLeast(1), ReadOnly, Yes,
             "Denials that the authorizer logs in a second at most; the next line says how many were left out.";
         "ottla.direct.io" ottla_direct_io: bool = "true", Any, ReadOnly, Yes,
@@ -1336,6 +1336,12 @@ settings! {
         "ottla.read.cache.bytes" ottla_read_cache_bytes: i64 = "67108864", AtLeast(0), ReadOnly, Yes,
             "Memory for batches read from disk, shared by the consumers that are behind; more if they need it and \
              memory is idle.";
+        "ottla.reclaim.delay.max.ms" ottla_reclaim_delay_max_ms: i64 = "86400000", AtLeast(0), ClusterWide, Yes,
+            "The longest time for which deleted and compacted records stay in a sealed file. Most leave within \
+             minutes. A shorter time copies more live records.";
+        "ottla.seal.delay.ms" ottla_seal_delay_ms: i64 = "30000", AtLeast(0), ClusterWide, Yes,
+            "The age at which batches are sealed. A longer time puts more of each partition side by side, and \
+             keeps more rows in RocksDB.";
         "ottla.socket.coalesce.ms" ottla_socket_coalesce_ms: i32 = "3", Between(0, 100), ReadOnly,
             Ignored("every request is read as soon as it has arrived"),
             "How long the requests of a producer may gather in its socket.";

@@ -259,7 +259,25 @@ impl Collector {
         );
         set(&table::FULL_DIRECTORIES, &[], self.services.partitions.log_dirs().full().len() as f64);
         set(&table::GROUP_COMMITS, &[], self.services.partitions.log_dirs().group_commits() as f64);
-        set(&table::ARRANGED_BYTES, &[], self.services.partitions.log_dirs().arranged_bytes() as f64);
+        self.storage();
+    }
+
+    fn storage(&self) {
+        let directories = self.services.partitions.log_dirs().storage_figures();
+        let sums = [
+            (&table::ARRANGED_BYTES, None, directories.iter().map(|one| one.arranged_bytes).sum::<u64>()),
+            (&table::STORAGE_APPENDED, None, directories.iter().map(|one| one.appended_bytes).sum()),
+            (&table::STORAGE_WRITTEN, Some("value_log"), directories.iter().map(|one| one.value_log_bytes).sum()),
+            (&table::STORAGE_WRITTEN, Some("sealed"), directories.iter().map(|one| one.sealed_bytes).sum()),
+            (&table::STORAGE_WRITTEN, Some("index"), directories.iter().map(|one| one.index_bytes).sum()),
+            (&table::STORAGE_UNSEALED, None, directories.iter().map(|one| one.unsealed_bytes).sum()),
+            (&table::STORAGE_DEAD, None, directories.iter().map(|one| one.dead_bytes).sum()),
+            (&table::STORAGE_FILES, None, directories.iter().map(|one| one.files).sum()),
+            (&table::STORAGE_ROWS_READ, None, directories.iter().map(|one| one.rows_read).sum()),
+            (&table::STORAGE_UPKEEP, None, directories.iter().any(|one| one.is_running).into()),
+            (&table::STORAGE_FORMAT, None, 2 - u64::from(directories.iter().any(|one| one.is_converting))),
+        ];
+        sums.into_iter().for_each(|(metric, stage, sum)| set(metric, stage.as_slice(), sum as f64));
     }
 
     fn replication(&self) {

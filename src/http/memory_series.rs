@@ -17,7 +17,7 @@ pub(super) fn collect(services: &Services, network: &Stats) {
         ("follower_responses", shares.follower_response_bytes, Some(memory.followers.used())),
         ("replica_fetchers", shares.replica_fetcher_bytes, None),
         ("tail_cache", shares.tail_cache_bytes * storage.directories, Some(storage.tail_cache_bytes)),
-        ("read_cache", shares.read_cache_bytes * storage.directories, None),
+        ("read_cache", shares.read_cache_bytes * storage.directories, Some(storage.read_cache_bytes)),
         ("compaction", shares.compaction_bytes, None),
     ] {
         set(&table::MEMORY_SHARE, &[kind], share as f64);

@@ -273,6 +273,19 @@ metrics! {
     GROUP_COMMITS Counter "ottla_group_commits_total" [] "Group commits of the writer lanes: one sync each.";
     ARRANGED_BYTES Counter "ottla_arranged_bytes_total" []
         "Bytes of old batches that were written anew, one partition after the other.";
+    STORAGE_APPENDED Counter "ottla_storage_appended_bytes_total" []
+        "Bytes of the batches that producers, replication and compaction have appended.";
+    STORAGE_WRITTEN Counter "ottla_storage_written_bytes_total" ["stage"]
+        "Bytes written to the disk: value_log, sealed, index. Their sum over the appended bytes is the write \
+         amplification.";
+    STORAGE_UNSEALED Gauge "ottla_storage_unsealed_bytes" []
+        "Bytes of the value files that wait to be sealed. It grows while the disk cannot keep up.";
+    STORAGE_DEAD Gauge "ottla_storage_dead_bytes" [] "Bytes of deleted batches that sealed files still hold.";
+    STORAGE_FILES Gauge "ottla_storage_files" [] "Files that hold sealed batches.";
+    STORAGE_ROWS_READ Counter "ottla_storage_upkeep_rows_read_total" [] "Rows that sealing and reclaiming have read.";
+    STORAGE_UPKEEP Gauge "ottla_storage_upkeep_running" [] "1 while a data directory is being sealed or reclaimed.";
+    STORAGE_FORMAT Gauge "ottla_storage_format" []
+        "The oldest storage format in a data directory: 1 until its conversion has ended, then 2.";
     BUILD Gauge "ottla_build_info" ["version"] "1, with the version of the program.";
 }
 

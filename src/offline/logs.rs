@@ -15,7 +15,7 @@ use super::verify::Counts;
 use ottla_base::ids::Offset;
 use ottla_records::{BatchHeader, EndMarker};
 use ottla_storage::aborted::AbortedTransaction;
-use ottla_storage::dirs::FORMAT_VERSION;
+use ottla_storage::dirs::{FORMAT_VERSION, FORMAT_VERSION_MIN};
 use ottla_storage::engine::{Batch, Frozen, StorageFailure};
 use ottla_storage::epochs::Epochs;
 use ottla_storage::findings::Finding;
@@ -161,8 +161,10 @@ impl LogCheck<'_> {
     fn format_row(&self, broken: &mut Vec<String>) -> Result<Option<LogNumber>, StorageFailure> {
         let mut next = None;
         self.frozen.scan(Family::State, keys::kind_range(RowKind::Format), &mut |row| {
-            match row.value.split_at_checked(2).map(|(version, number)| (version, <[u8; 4]>::try_from(number))) {
-                Some((version, Ok(number))) if version == FORMAT_VERSION.to_be_bytes() => {
+            match row.value.split_first_chunk().map(|(version, number)| (version, <[u8; 4]>::try_from(number))) {
+                Some((version, Ok(number)))
+                    if (FORMAT_VERSION_MIN..=FORMAT_VERSION).contains(&u16::from_be_bytes(*version)) =>
+                {
                     next = Some(u32::from_be_bytes(number));
                 }
                 _ => broken.push(format!("the format row is malformed or of another version: {:?}", row.value)),
@@ -189,6 +191,10 @@ impl LogCheck<'_> {
                 self.of_log(log, None, what);
             }
         }
+        let bytes: u64 = all.iter().map(|chunk| chunk.bytes).sum();
+        if bytes != state.bytes {
+            self.of_log(log, None, format!("its chunks have {bytes} bytes, its state says {}", state.bytes));
+        }
         if state.open.next_offset != state.log_end {
             let what = format!("the open chunk ends at {}, the log at {}", state.open.next_offset, state.log_end);
             self.of_log(log, None, what);
@@ -200,6 +206,8 @@ impl LogCheck<'_> {
         let mut next = None;
         let mut found = Vec::new();
         let mut producers = Producers::default();
+        let chunks: Vec<&Chunk> = log.chunks.iter().chain([&log.state.open]).collect();
+        let mut chunk_bytes = vec![0; chunks.len()];
         let (frozen, counts) = (self.frozen, &mut *self.counts);
         let (rows, read_bytes) = (&self.rows, self.read_bytes);
         frozen.scan(Family::Batches, range, &mut |row| {
@@ -227,6 +235,10 @@ impl LogCheck<'_> {
                     counts.records += u64::from(header.records_count.max(0).unsigned_abs());
                     counts.bytes += header.size_bytes() as u64;
                     read_bytes.fetch_add(header.size_bytes() as u64, Ordering::Relaxed);
+                    if let Some(bytes) = chunk_bytes.get_mut(chunks.partition_point(|chunk| chunk.next_offset <= base))
+                    {
+                        *bytes += header.size_bytes() as u64;
+                    }
                     let offsets = (base, header.last_offset());
                     for what in out_of_place(log, &header, next) {
                         report(offsets, what);
@@ -242,6 +254,7 @@ impl LogCheck<'_> {
             }
             true
         })?;
+        found.extend(found.is_empty().then(|| miscounted(rows, log, &chunks, &chunk_bytes)).flatten());
         let state = &log.state;
         let reached = next.unwrap_or(state.log_start);
         // A log whose records are all deleted has no batch; after a damaged one nothing is known.
@@ -257,19 +270,30 @@ impl LogCheck<'_> {
     /// Batches of logs that are gone: harmless, and worth a note.
     fn leftovers(&mut self, known: &BTreeSet<LogNumber>) -> Result<(), StorageFailure> {
         let mut left: BTreeMap<LogNumber, u64> = BTreeMap::new();
-        self.frozen.scan(Family::Batches, keys::all_batches(), &mut |row| {
-            let number = row.key.first_chunk::<4>().map(|number| u32::from_be_bytes(*number));
-            if let Some(number) = number.filter(|number| !known.contains(number)) {
-                *left.entry(number).or_default() += 1;
-            }
-            true
-        })?;
+        let (first, end) = keys::all_batches();
+        let starts = std::iter::once(first).chain(known.iter().map(|log| keys::batches_end(*log)));
+        for between_logs in starts.zip(known.iter().map(|log| keys::batch(*log, 0)).chain([end])) {
+            self.frozen.scan(Family::Batches, between_logs, &mut |row| {
+                let number = row.key.first_chunk::<4>().map(|number| u32::from_be_bytes(*number));
+                number.into_iter().for_each(|number| *left.entry(number).or_default() += 1);
+                true
+            })?;
+        }
         for (number, batches) in left {
             let what = format!("{batches} batches of log {number}, which does not exist any more");
             self.findings.push(Finding::note(&self.rows, None, what));
         }
         Ok(())
     }
+}
+
+/// The first chunk whose batches do not have the bytes that it says. One with deleted records may have fewer.
+fn miscounted(rows: &Path, log: &DescribedLog, chunks: &[&Chunk], found: &[u64]) -> Option<Finding> {
+    let is_wrong =
+        |(chunk, bytes): &(&&Chunk, &u64)| chunk.base_offset >= log.state.log_start && chunk.bytes != **bytes;
+    let (chunk, bytes) = chunks.iter().zip(found).find(is_wrong)?;
+    let what = format!("the batches of a chunk have {bytes} bytes, its row says {}", chunk.bytes);
+    Some(Finding::damage(rows, None, what).of_partition(&log.name, Some((chunk.base_offset, chunk.next_offset - 1))))
 }
 
 /// Reads a batch and checks that it is one, and the one its row names.

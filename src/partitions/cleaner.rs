@@ -18,8 +18,6 @@ use ottla_base::ids::TopicIdPartition;
 use ottla_config::{BrokerSettings, Config};
 use ottla_storage::key_offsets::KeyOffsets;
 
-/// Superseded bytes after which disk space is reclaimed at once, instead of after the next retention check.
-const GARBAGE_BYTES_MAX: u64 = 512 << 20;
 /// How often `log.cleaner.threads` is checked while it is 0.
 const IDLE: Duration = Duration::from_secs(15);
 
@@ -33,7 +31,6 @@ pub struct Cleaner {
 impl Cleaner {
     /// Compacts for ever, with pauses of `log.cleaner.backoff.ms` when nothing is due.
     pub async fn run(self) {
-        let mut garbage_bytes = 0;
         loop {
             let config = self.config.load_full();
             let broker = config.broker();
@@ -47,11 +44,7 @@ impl Cleaner {
                 self.env.sleep(Duration::from_millis(broker.log_cleaner_backoff_ms.max(1) as u64)).await;
                 continue;
             }
-            garbage_bytes += self.clean_all(due, broker).await;
-            if garbage_bytes > GARBAGE_BYTES_MAX {
-                self.partitions.log_dirs().reclaim(&self.env).await;
-                garbage_bytes = 0;
-            }
+            self.clean_all(due, broker).await;
         }
     }
 
@@ -82,13 +75,12 @@ impl Cleaner {
         due.into_iter().map(|(_, partition)| partition).collect()
     }
 
-    /// Compacts each partition of `due`, as many at a time as there are threads. Returns the bytes that can be
-    /// reclaimed.
-    async fn clean_all(&self, due: Vec<Arc<Partition>>, broker: &BrokerSettings) -> u64 {
+    /// Compacts each partition of `due`, as many at a time as there are threads.
+    async fn clean_all(&self, due: Vec<Arc<Partition>>, broker: &BrokerSettings) {
         let threads = broker.log_cleaner_threads.max(1) as usize;
         let figures = &self.partitions.log_dirs().cleaner;
         let throttle = Arc::new(CleanerThrottle::new(&self.env, broker.log_cleaner_io_max_bytes_per_second));
-        let (mut freed, mut slowest, mut fullest) = (0, Duration::ZERO, 0.0f64);
+        let (mut slowest, mut fullest) = (Duration::ZERO, 0.0f64);
         for group in due.chunks(threads) {
             let mut passes = Vec::new();
             for partition in group {
@@ -105,7 +97,6 @@ impl Cleaner {
             for (id, began, pass) in passes {
                 match pass.await {
                     Ok(Ok(done)) => {
-                        freed += done.bytes_freed;
                         slowest = slowest.max(self.env.now().duration_since(began));
                         fullest = fullest.max(done.utilization);
                         let recopied = done.bytes_written * 100 / done.bytes_read.max(1);
@@ -120,7 +111,6 @@ impl Cleaner {
         }
         figures.max_clean_time_secs.store(slowest.as_secs(), Ordering::Relaxed);
         figures.max_buffer_utilization_percent.store((fullest * 100.0) as u64, Ordering::Relaxed);
-        freed
     }
 
     fn set_aside(&self, id: TopicIdPartition, reason: &str) {

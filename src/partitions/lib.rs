@@ -8,7 +8,6 @@
 //! The files import each other without a circle. So each imports a type from the file that defines it, never from here.
 
 mod active_producer;
-mod arranger;
 mod cleaner;
 mod cleaner_figures;
 mod directory_reports;
@@ -36,11 +35,11 @@ mod stored_logs;
 #[cfg(test)]
 mod test_cluster;
 mod unclaimed;
+mod upkeep;
 mod verifications;
 mod waiters;
 
 pub use active_producer::ActiveProducer;
-pub use arranger::Arranger;
 pub use cleaner::Cleaner;
 pub use directory_reports::DirectoryReports;
 pub use disk_watch::DiskWatch;
@@ -64,4 +63,7 @@ pub use registry::Partitions;
 pub use replicas::IsrProposal;
 pub use replication::ReplicationContext;
 pub use retention_sweep::RetentionSweep;
+pub use upkeep::StorageUpkeep;
+#[doc(hidden)]
+pub use upkeep::StorageUpkeep as Arranger;
 pub use waiters::{FetchWait, FetchWaits};

@@ -17,6 +17,7 @@ use ottla_base::ids::{KafkaUuid, PartitionIndex, TopicName};
 use ottla_config::Config;
 use ottla_metrics::HistogramReading;
 use ottla_storage::dirs::{DataDir, LockedDir};
+use ottla_storage::engine::{StorageFigures, Write};
 
 /// Most preferred directories that are remembered; a new one then replaces the oldest.
 const PREFERRED_MAX: usize = 10_000;
@@ -141,7 +142,7 @@ impl LogDirs {
         }
     }
 
-    /// Gives the disk space of deleted records back, in every directory, off the async workers.
+    /// Gives the disk space of deleted records back now, in every directory, off the async workers.
     pub async fn reclaim(self: &Arc<Self>, env: &Env) {
         let log_dirs = self.clone();
         env.blocking(move || {
@@ -161,7 +162,27 @@ impl LogDirs {
 
     /// Bytes of old batches that were put in the order of their partitions since the start.
     pub fn arranged_bytes(&self) -> u64 {
-        self.open.iter().map(|directory| directory.engine().arranged_bytes()).sum()
+        self.storage_figures().iter().map(|figures| figures.arranged_bytes).sum()
+    }
+
+    /// What differs between the counts of each engine and a full pass over its rows. Blocking.
+    pub fn audit(&self) -> Vec<String> {
+        self.open
+            .iter()
+            .flat_map(|directory| directory.engine().audit().unwrap_or_else(|failed| vec![failed.0]))
+            .collect()
+    }
+
+    /// Waits until every write that is queued now is on stable storage, or its directory has failed.
+    pub async fn synced(&self) {
+        for directory in self.online().filter(|directory| !directory.engine().is_full()) {
+            let _ = directory.engine().write(Write::new()).await;
+        }
+    }
+
+    /// The figures of each directory's files.
+    pub fn storage_figures(&self) -> Vec<StorageFigures> {
+        self.open.iter().map(|directory| directory.engine().figures()).collect()
     }
 
     /// True from the moment that [`LogDirs::close`] begins. A write that is refused then is no fault of a disk.

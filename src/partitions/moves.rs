@@ -23,8 +23,6 @@ use ottla_config::Config;
 const PAUSE: Duration = Duration::from_millis(50);
 /// The pause after a failure.
 const RETRY: Duration = Duration::from_secs(1);
-/// The pause between two times that space is given back.
-const RECLAIM_PAUSE: Duration = Duration::from_secs(1);
 
 impl LogDirs {
     /// Moves a replica to the directory at `path`, or has it created there if it is not here yet. Errors:
@@ -57,17 +55,12 @@ pub struct Moves {
 }
 
 impl Moves {
-    /// Moves for ever: as many replicas at a time as `num.replica.alter.log.dirs.threads`, or directories.
+    /// Starts moving for ever: as many replicas at a time as `num.replica.alter.log.dirs.threads`, or directories.
     pub async fn run(self) {
         let threads = self.config.load().broker().num_replica_alter_log_dirs_threads;
         let threads = threads.and_then(|threads| usize::try_from(threads).ok()).filter(|threads| *threads > 0);
         for _ in 0..threads.unwrap_or(self.partitions.log_dirs().open.len()) {
             self.env.spawn(self.clone().move_some());
-        }
-        loop {
-            self.partitions.replication().log_deleted.notified().await;
-            self.partitions.log_dirs().reclaim(&self.env).await;
-            self.env.sleep(RECLAIM_PAUSE).await;
         }
     }
 

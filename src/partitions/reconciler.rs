@@ -126,12 +126,11 @@ impl Reconciler {
         let TopicChanges { changed, gone } = self.changes(image, &defaults);
         let topics_changed = !changed.is_empty() || !gone.is_empty();
         // Removed first, because another topic may have taken the name.
-        let mut deleted = false;
         for topic in gone {
             self.configured.remove(&topic.id);
             let hosted = self.partitions.of_topic(topic.id);
             match image.topics.was_deleted(topic.id) {
-                true => deleted |= self.delete_partitions(hosted),
+                true => self.delete_partitions(hosted),
                 false => self.set_aside(hosted),
             }
         }
@@ -153,13 +152,9 @@ impl Reconciler {
             let hosted = self.partitions.of_topic(topic.id).into_iter();
             obsolete.extend(hosted.filter(|partition| !wanted.contains(&partition.id())));
         }
-        deleted |= self.delete_partitions(obsolete);
+        self.delete_partitions(obsolete);
         if topics_changed || !self.has_checked_unclaimed {
-            deleted |= self.delete_obsolete_logs(image);
-        }
-        if deleted {
-            let (env, log_dirs) = (self.env.clone(), self.partitions.log_dirs().clone());
-            self.env.spawn(async move { log_dirs.reclaim(&env).await });
+            self.delete_obsolete_logs(image);
         }
         self.may_lack_logs = false;
         self.partitions.set_reconciled(image.index.next_offset);
@@ -331,15 +326,12 @@ impl Reconciler {
             .min_by_key(|directory| (is_cordoned(&config, &absolute(&directory.path)), directory.logs_open()))
     }
 
-    /// Deletes partitions; true if there were any.
-    fn delete_partitions(&mut self, obsolete: Vec<Arc<Partition>>) -> bool {
-        let deleted = !obsolete.is_empty();
+    fn delete_partitions(&mut self, obsolete: Vec<Arc<Partition>>) {
         for partition in obsolete {
             self.partitions.remove(partition.id());
             partition.destroy();
             self.events.push(PartitionEvent::Gone(partition));
         }
-        deleted
     }
 
     /// Stops hosting partitions whose topic is missing in the metadata but was not deleted. Their logs stay, and are
@@ -352,13 +344,11 @@ impl Reconciler {
         }
     }
 
-    /// Deletes the unhosted logs that are obsolete according to the metadata, and reports the others. True if any were
-    /// deleted.
-    fn delete_obsolete_logs(&mut self, image: &ClusterImage) -> bool {
+    /// Deletes the unhosted logs that are obsolete according to the metadata, and reports the others.
+    fn delete_obsolete_logs(&mut self, image: &ClusterImage) {
         let before = self.found.len();
         let (obsolete, unclaimed) = unclaimed::split_obsolete(std::mem::take(&mut self.found), image);
         self.found = unclaimed;
-        let deleted = !obsolete.is_empty();
         for logs in obsolete.into_values() {
             destroy(logs, "the topic was deleted");
         }
@@ -366,7 +356,6 @@ impl Reconciler {
             unclaimed::report(&self.found, self.partitions.log_dirs());
         }
         self.has_checked_unclaimed = true;
-        deleted
     }
 }
 

@@ -6,7 +6,6 @@ use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
-use tokio::sync::Notify;
 use tokio::time::Instant;
 
 use super::partition_queue::PartitionQueue;
@@ -61,8 +60,6 @@ pub struct ReplicationContext {
     pub figures: ReplicationFigures,
     pub quotas: ReplicationQuotas,
     pub queues: PartitionQueues,
-    /// Notified when a log was deleted, so that its disk space can be reclaimed.
-    pub log_deleted: Notify,
     active: ArcSwap<ActiveBrokers>,
 }
 
@@ -76,7 +73,6 @@ impl ReplicationContext {
             figures: ReplicationFigures::default(),
             quotas: ReplicationQuotas::default(),
             queues: PartitionQueues::default(),
-            log_deleted: Notify::new(),
             active: ArcSwap::default(),
         })
     }

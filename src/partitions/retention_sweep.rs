@@ -1,7 +1,4 @@
-//! The periodic task that applies retention to every partition and reclaims disk space.
-//!
-//! Invariant: at most one reclaim runs per sweep, after all partitions were looked at, so that space comes back in one
-//! pass over the files instead of one per partition.
+//! The periodic task that applies retention to every partition.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -55,6 +52,5 @@ impl RetentionSweep {
         for partitions in self.partitions.all().chunks(PARTITIONS_AT_ONCE) {
             join_all(partitions.iter().map(|partition| partition.expire())).await;
         }
-        self.partitions.log_dirs().reclaim(&self.env).await;
     }
 }

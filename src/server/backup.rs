@@ -2,7 +2,7 @@
 //!
 //! Invariants: everything acknowledged before the copy began is in it. Records are copied before metadata, so that the
 //! copy's metadata is never older than its records: no topic of a record is unknown, no producer id is given twice. The
-//! broker serves meanwhile; only reclaiming disk space waits.
+//! broker serves meanwhile; only sealing and reclaiming wait.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -52,6 +52,8 @@ impl BackupSource {
         to: PathBuf,
         own_copies: bool,
     ) -> Result<Manifest, String> {
+        // A topic that answers from memory has acknowledged records that are still queued.
+        partitions.log_dirs().synced().await;
         let (of_work, folder) = (env.clone(), to.clone());
         let mut manifest = env.blocking(move || self.copy(&of_work, &folder)).await?;
         manifest.uncommitted = uncommitted(env, partitions).await;

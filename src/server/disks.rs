@@ -285,6 +285,8 @@ pub struct SimulatedDisks {
     pub more: Vec<(KafkaUuid, MemoryDisk)>,
     /// A snapshot of the metadata takes the place of a log that is heavier than this.
     pub snapshot_log_bytes: u64,
+    /// The size at which a value file is closed.
+    pub value_file_bytes_max: u64,
     metadata: parking_lot::Mutex<Arc<MemoryStore>>,
     cluster_id: KafkaUuid,
     directory_id: KafkaUuid,
@@ -295,8 +297,16 @@ impl SimulatedDisks {
     pub fn new(cluster_id: KafkaUuid, directory_id: KafkaUuid) -> SimulatedDisks {
         let metadata = parking_lot::Mutex::new(MemoryStore::new());
         let snapshot_log_bytes = ottla_metadata::SNAPSHOT_LOG_BYTES;
-        let records = MemoryDisk::new();
-        SimulatedDisks { records, more: Vec::new(), snapshot_log_bytes, metadata, cluster_id, directory_id }
+        let (records, value_file_bytes_max) = (MemoryDisk::new(), VALUE_FILE_BYTES_MAX);
+        SimulatedDisks {
+            records,
+            more: Vec::new(),
+            snapshot_log_bytes,
+            value_file_bytes_max,
+            metadata,
+            cluster_id,
+            directory_id,
+        }
     }
 
     /// What `storage format` does for a voter of a static quorum.
@@ -309,8 +319,17 @@ impl SimulatedDisks {
 
     /// Power cut: of the unsynced writes, the first few survive on each disk.
     pub fn crash(&self, records_kept: usize, metadata_kept: usize) {
-        self.records.crash(records_kept);
-        self.more.iter().for_each(|(_, disk)| disk.crash(records_kept));
+        self.cut_power(|disk| disk.crash(records_kept), metadata_kept);
+    }
+
+    /// As [`SimulatedDisks::crash`]; of the other writes of records, any sectors survive, drawn from `seed`.
+    pub fn tear(&self, records_kept: usize, metadata_kept: usize, seed: u64) {
+        self.cut_power(|disk| disk.tear(records_kept, seed), metadata_kept);
+    }
+
+    fn cut_power(&self, cut: impl Fn(&MemoryDisk), metadata_kept: usize) {
+        cut(&self.records);
+        self.more.iter().for_each(|(_, disk)| cut(disk));
         let mut metadata = self.metadata.lock();
         let survived = metadata.crash(metadata_kept);
         *metadata = survived;
@@ -329,7 +348,8 @@ impl SimulatedDisks {
     }
 
     pub(super) fn open(&self, env: &Env, settings: &BrokerSettings) -> Result<Disks, String> {
-        let (options, first) = (dir_options(env, settings), (self.directory_id, self.records.clone()));
+        let (mut options, first) = (dir_options(env, settings), (self.directory_id, self.records.clone()));
+        options.engine.value_file_bytes_max = self.value_file_bytes_max;
         let disks = std::iter::once(&first).chain(&self.more).zip(1..);
         let directories = disks.map(|((id, disk), number)| {
             let mut directory = DataDir::in_memory(env, disk, *id, &options)?;

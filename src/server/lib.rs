@@ -50,8 +50,8 @@ use ottla_metadata::{
 };
 use ottla_network::{Listeners, Network, NetworkLimits, dispatch_to};
 use ottla_partitions::{
-    Arranger, Cleaner, DirectoryReports, DiskWatch, IsrChanges, Moves, Partitions, Reconciler, ReplicationContext,
-    RetentionSweep, shrink_isrs,
+    Cleaner, DirectoryReports, DiskWatch, IsrChanges, Moves, Partitions, Reconciler, ReplicationContext,
+    RetentionSweep, StorageUpkeep, shrink_isrs,
 };
 use ottla_security::listeners::OutgoingSecurity;
 use ottla_storage::dirs::{LastRegistration, NotTaken};
@@ -280,7 +280,7 @@ fn start_partition_tasks(services: &Arc<Services>) {
     env.spawn(sweep.clone().forget_producers());
     env.spawn(sweep.run());
     env.spawn(DiskWatch { env: env.clone(), partitions: partitions.clone() }.run());
-    env.spawn(Arranger { env: env.clone(), partitions: partitions.clone(), config: config.clone() }.run());
+    env.spawn(StorageUpkeep { env: env.clone(), partitions: partitions.clone(), config: config.clone() }.run());
     env.spawn(Moves { env: env.clone(), partitions: partitions.clone(), config: config.clone() }.run());
     env.spawn(shrink_isrs(env.clone(), partitions.clone()));
     env.spawn(services.share_state.clone().prune());

@@ -123,14 +123,16 @@ pub struct Rewrite {
     pub max_timestamp: i64,
     /// By ascending base offset: the rewritten batch, or `None` if the batch is removed.
     pub changes: Vec<(Offset, Option<Bytes>)>,
+    /// The other batches, by base offset. They are written again if there is any change.
+    pub unchanged: Vec<(Offset, Bytes)>,
     /// Offsets of the markers whose transactions have no records left. Their aborted-transaction rows can be deleted.
     pub spent_markers: Vec<Offset>,
 }
 
 impl Rewrite {
-    /// Bytes of the rewritten batches.
+    /// Bytes of the batches that are written.
     pub fn bytes_written(&self) -> u64 {
-        self.changes.iter().filter_map(|(_, anew)| anew.as_ref()).map(|batch| batch.len() as u64).sum()
+        if self.changes.is_empty() { 0 } else { self.bytes }
     }
 }
 
@@ -210,8 +212,8 @@ impl Pass {
 
     /// Compacts the next chunk, without writing the result. Blocking.
     pub fn rewrite(&mut self, chunk: &Chunk) -> Result<Rewrite, String> {
-        let mut rewrite =
-            Rewrite { chunk: *chunk, bytes: 0, max_timestamp: -1, changes: Vec::new(), spent_markers: Vec::new() };
+        let (changes, unchanged, spent_markers) = Default::default();
+        let mut rewrite = Rewrite { chunk: *chunk, bytes: 0, max_timestamp: -1, changes, unchanged, spent_markers };
         // A batch without a timestamp ages by the chunk's, which is the time of its arrival.
         let mut times_known = true;
         for (header, batch) in self.batches(chunk)? {
@@ -233,7 +235,7 @@ impl Pass {
                 rewrite.spent_markers.push(header.base_offset);
             }
             match cleaned {
-                Cleaned::Unchanged => {}
+                Cleaned::Unchanged => rewrite.unchanged.push((header.base_offset, batch)),
                 Cleaned::Rewritten(anew) => rewrite.changes.push((header.base_offset, Some(anew))),
                 Cleaned::Removed => rewrite.changes.push((header.base_offset, None)),
             }

@@ -16,7 +16,7 @@ use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
 use super::durable::{create_durably, write_durably};
-use super::engine::{Arrangement, Engine, EngineOptions, MemoryDisk, StorageFailure, Write};
+use super::engine::{Engine, EngineOptions, MemoryDisk, StorageFailure, UpkeepRules, Write};
 use super::idle_memory;
 use super::keys::{self, Family, LogNumber};
 use super::log::{LogHome, PartitionLog};
@@ -25,8 +25,11 @@ use super::tail::TailCache;
 use ottla_base::env::Env;
 use ottla_base::ids::{KafkaUuid, TopicIdPartition};
 
-/// Version of everything below a data directory. A newer one is refused.
-pub const FORMAT_VERSION: u16 = 2;
+/// Version of everything below a data directory. A newer one is refused. It is one more than the number of the storage
+/// format in the docs.
+pub const FORMAT_VERSION: u16 = 3;
+/// The oldest version that is opened, and converted.
+pub const FORMAT_VERSION_MIN: u16 = 2;
 
 /// The file with the random id that Linux generates at every boot.
 const BOOT_ID: &str = "/proc/sys/kernel/random/boot_id";
@@ -305,6 +308,14 @@ pub struct DataDir {
     holder: Holder,
 }
 
+/// A write of the format row, with the number that the next log gets.
+fn format_row(next_number: LogNumber) -> Write {
+    let mut write = Write::new();
+    let row = [&FORMAT_VERSION.to_be_bytes()[..], &next_number.to_be_bytes()].concat();
+    write.put(Family::State, keys::format(), row.into());
+    write
+}
+
 /// The resource behind a directory, held as long as it is open.
 enum Holder {
     Disk { lock: File },
@@ -331,9 +342,10 @@ impl DataDir {
         Ok(directory)
     }
 
-    /// The in-memory twin over a simulated disk.
+    /// Opens a directory on a simulated disk.
     pub fn in_memory(env: &Env, disk: &MemoryDisk, id: KafkaUuid, options: &DirOptions) -> Result<DataDir, String> {
-        let engine = Engine::in_memory(env, disk, &options.engine);
+        let engine = Engine::on_disk(env, disk, &options.engine)
+            .map_err(|failure| format!("log.dirs: cannot open the records on a simulated disk: {failure}"))?;
         DataDir::over(engine, id, PathBuf::from("memory"), Holder::Memory(disk.clone()), options)
     }
 
@@ -355,7 +367,13 @@ impl DataDir {
                         u16::from_be_bytes([version[0], version[1]])
                     ));
                 }
-                (Some(_), Some(number)) => u32::from_be_bytes([number[0], number[1], number[2], number[3]]),
+                (Some(version), Some(number)) => {
+                    let number = u32::from_be_bytes([number[0], number[1], number[2], number[3]]);
+                    if version != FORMAT_VERSION.to_be_bytes() {
+                        engine.submit(format_row(number)).map_err(|failure| failure.to_string())?;
+                    }
+                    number
+                }
                 _ => return Err(format!("log.dirs: {}: malformed format row", path.display())),
             },
         };
@@ -482,19 +500,21 @@ impl DataDir {
         space_of(&self.path)
     }
 
-    /// Reclaims the disk space of deleted records. Blocking.
+    /// Reclaims the disk space of deleted records now. Blocking.
     pub fn reclaim(&self) -> Result<(), StorageFailure> {
-        // Live batches are copied before their old files are deleted, which needs free space.
-        let bytes_max = self.space().map_or(u64::MAX, |space| space.usable_bytes / 2);
-        self.home.engine.reclaim(bytes_max)
+        self.home.engine.reclaim(self.space().map_or(u64::MAX, |space| space.usable_bytes / 2))
     }
 
-    /// Rewrites the next old value files sorted by partition, if there are enough of them and space for the copies.
-    /// Returns whether there were. An `idle` broker accepts fewer files if the gain for reads is large. Blocking.
-    pub fn arrange(&self, env: &Env, idle: bool) -> Result<bool, StorageFailure> {
-        let bytes_max = self.space().map_or(u64::MAX, |space| space.usable_bytes / 4);
-        let arrange = |rules: &Arrangement| self.home.engine.arrange(env, rules, bytes_max);
-        Ok(!self.is_full() && (arrange(&Arrangement::default())? || (idle && arrange(&Arrangement::of_few_files())?)))
+    /// See [`Engine::keep_up`]. What the rules say about the disk is measured here.
+    pub async fn keep_up(self: &Arc<Self>, env: &Env, mut rules: UpkeepRules) -> Result<bool, StorageFailure> {
+        let directory = self.clone();
+        if let Some(space) = env.priority_blocking(move || directory.space()).await {
+            // Live batches are copied before their old files are deleted. Only reclaiming may use the reserve for that.
+            let beyond_reserve = space.usable_bytes.saturating_sub(self.home.reserve.bytes());
+            rules.is_short_of_space = self.is_full() || beyond_reserve < 4 * self.home.engine.file_bytes();
+            rules.room_bytes = if rules.is_short_of_space { space.usable_bytes / 2 } else { beyond_reserve / 2 };
+        }
+        self.home.engine.keep_up(rules).await
     }
 
     /// Copies the directory, without the metadata store, to the folder `to`, while writes continue. Blocking.
@@ -541,14 +561,10 @@ impl DataDir {
         done: impl FnOnce(Result<(), StorageFailure>) + Send + 'static,
         create: impl FnOnce(Arc<LogHome>, LogNumber, &mut Write) -> PartitionLog,
     ) -> Result<PartitionLog, StorageFailure> {
-        let mut write = Write::new();
         let mut next = self.next_number.lock();
         let number = *next;
         *next = number.checked_add(1).ok_or_else(|| StorageFailure("log numbers are used up".into()))?;
-        let mut row = BytesMut::with_capacity(6);
-        row.put_u16(FORMAT_VERSION);
-        row.put_u32(*next);
-        write.put(Family::State, keys::format(), row.freeze());
+        let mut write = format_row(*next);
         let log = create(self.home.clone(), number, &mut write);
         // Submitted under the lock: the row with the larger number must be the later write.
         self.home.engine.submit(write.when_done(done))?;

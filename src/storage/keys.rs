@@ -13,7 +13,8 @@
 //! | State | `Siblings` | – | [`super::dirs::Siblings`] | no broker epoch was stored in all directories |
 //! | State | `Role` | log u32 | [`super::state::LogRole`] | the log is its partition's, and stays |
 //! | State | `Position` | – | file u32, byte u64 of the value log | no commit was flushed yet |
-//! | Batches | – | log u32, base offset i64 | place in the value log, or batch | compacted, expired or not written |
+//! | Batches | – | log u32, base offset i64 | place in the value log | sealed, deleted or not written |
+//! | Blocks | – | see `engine/blocks.rs`, `engine/cuts.rs` and `engine/catalog.rs` | | nothing is sealed |
 //!
 //! Invariants: integers are big-endian and non-negative, so byte order is numeric order; a log number is never given
 //! twice, so rows that outlive their log (a crash between deletion and clean-up) can never be read as another log's.
@@ -31,8 +32,10 @@ pub type LogNumber = u32;
 pub enum Family {
     /// Small rows that change with every append.
     State,
-    /// The place of each record batch in the value log.
+    /// The record batches. Those that are not sealed yet have a row each, with their place in the value log.
     Batches,
+    /// The engine's index of sealed batches and of their files. Only the engine writes it.
+    Blocks,
 }
 
 /// The kind byte of a `State` row.
@@ -62,7 +65,7 @@ pub struct Key {
 }
 
 impl Key {
-    fn of(parts: &[&[u8]]) -> Key {
+    pub(crate) fn of(parts: &[&[u8]]) -> Key {
         let mut bytes = [0u8; LONGEST];
         let mut length = 0;
         for part in parts {

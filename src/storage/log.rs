@@ -5,6 +5,7 @@
 //! An abort marker adds the row of the aborted transaction to that write. Nothing here awaits or takes a lock of its
 //! own: the owner's mutex orders appends, and the engine's lane keeps that order.
 
+pub mod chunking;
 mod cleaning;
 mod following;
 mod home;
@@ -37,7 +38,7 @@ use ottla_base::ids::{KafkaUuid, LeaderEpoch, Offset, ProducerId, TopicIdPartiti
 use ottla_base::sabotage;
 use ottla_records::{BatchHeader, Checked, EndMarker, Timestamps};
 
-/// The size at which a chunk of the time index is closed. It bounds the scan of a lookup by timestamp.
+/// The size at which a chunk of the time index is closed.
 const CHUNK_BYTES: u64 = 1 << 20;
 
 /// A validated batch that the leader is about to append. Its CRC was verified, and the checksum on disk is derived from
@@ -81,6 +82,8 @@ pub struct PartitionLog {
     cleaned_to: Offset,
     /// Compaction may have left gaps: there is a `Cleaned` row.
     compacted: bool,
+    /// The log start below which the first chunk is known to hold no batch.
+    erased_for: Offset,
     role: LogRole,
 }
 
@@ -98,6 +101,7 @@ impl PartitionLog {
             open_since: -1,
             cleaned_to: 0,
             compacted: false,
+            erased_for: 0,
             role: LogRole::Settled,
         };
         log.put_state(write);
@@ -106,6 +110,11 @@ impl PartitionLog {
 
     pub fn id(&self) -> TopicIdPartition {
         self.state.id
+    }
+
+    /// The log's number in its data directory.
+    pub fn number(&self) -> LogNumber {
+        self.number
     }
 
     /// The id of the log's data directory.

@@ -1,8 +1,10 @@
 //! Earlier names of public methods, kept for users of the library.
 
 use super::dirs::{DataDir, LastRegistration};
-use super::engine::{Engine, StorageFailure};
+use super::engine::{Arrangement, Engine, StorageFailure, UpkeepRules};
+use super::keys::Key;
 use super::reserve::{Reserve, ReserveChange, Space};
+use ottla_base::env::Env;
 
 #[doc(hidden)]
 impl DataDir {
@@ -12,6 +14,11 @@ impl DataDir {
 
     pub async fn put_broker_life(&self, registration: LastRegistration) -> Result<(), StorageFailure> {
         self.put_registration(registration).await
+    }
+
+    pub fn arrange(&self, env: &Env, _idle: bool) -> Result<bool, StorageFailure> {
+        let bytes_max = self.space().map_or(u64::MAX, |space| space.usable_bytes / 4);
+        self.engine().arrange(env, &Arrangement::default(), bytes_max)
     }
 
     pub fn look(&self) {
@@ -25,6 +32,18 @@ impl DataDir {
 
 #[doc(hidden)]
 impl Engine {
+    /// Seals everything now. Returns whether there was anything to seal.
+    pub fn arrange(&self, _env: &Env, _rules: &Arrangement, bytes_max: u64) -> Result<bool, StorageFailure> {
+        self.keep_up_blocking(&UpkeepRules { room_bytes: bytes_max, seals_all: true, ..UpkeepRules::default() })
+    }
+
+    pub fn arranged_bytes(&self) -> u64 {
+        self.figures().arranged_bytes
+    }
+
+    /// The engine notices deleted batches by itself.
+    pub fn note_garbage(&self, _range: (Key, Key)) {}
+
     pub async fn room(&self) {
         self.wait_for_capacity().await;
     }

@@ -148,6 +148,10 @@ impl ClusterChecker {
     /// Notes what a node has, because it is about to lose the rest.
     pub fn before_end(&mut self, cluster: &Cluster, node: usize) -> Verdict {
         self.check_nodes(cluster, true)?;
+        let wrong = cluster.nodes[node].services().map(|services| services.partitions.log_dirs().audit());
+        if let Some(wrong) = wrong.iter().flatten().next() {
+            return Err(format!("the storage engine of {} miscounts: {wrong}", cluster.nodes[node].name()));
+        }
         self.forget_images(node);
         Ok(())
     }

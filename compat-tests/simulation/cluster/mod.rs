@@ -358,7 +358,8 @@ impl World {
         node.forget_process();
         let (disks, share) = (node.disks(), |count: usize, kept: u8| (count * usize::from(kept)).div_ceil(255));
         let unsynced = disks.unsynced();
-        disks.crash(share(unsynced.0, records_kept), share(unsynced.1, metadata_kept));
+        let seed = self.sim.elapsed().as_micros() as u64;
+        disks.tear(share(unsynced.0, records_kept), share(unsynced.1, metadata_kept), seed);
         self.down.push_back(node.index);
         Ok(())
     }

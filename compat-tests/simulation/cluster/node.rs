@@ -71,6 +71,8 @@ impl Node {
         let id = (u128::from(lot) << 32) | ((self.index as u128 + 1) << 16) | (u128::from(self.life()) + 1_000);
         let mut disks = SimulatedDisks::new(self.cluster_id, KafkaUuid(id));
         disks.snapshot_log_bytes = self.snapshot_log_bytes;
+        // Small files and short delays: every run seals and reclaims many times.
+        disks.value_file_bytes_max = 64 << 10;
         *self.disks.borrow_mut() = Rc::new(disks);
     }
 
@@ -178,6 +180,9 @@ impl Node {
             ("group.share.min.record.lock.duration.ms", "1000".to_owned()),
             ("group.share.record.lock.duration.ms", "2000".to_owned()),
             ("share.coordinator.state.topic.num.partitions", "2".to_owned()),
+            ("ottla.seal.delay.ms", "1500".to_owned()),
+            ("ottla.reclaim.delay.max.ms", "5000".to_owned()),
+            ("log.retention.check.interval.ms", "3000".to_owned()),
             ("ottla.metrics.listener", String::new()),
             ("ottla.tail.cache.bytes", plan.tail_cache_bytes.to_string()),
         ];

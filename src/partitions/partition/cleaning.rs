@@ -45,7 +45,7 @@ pub struct Dirty {
 pub struct PassFigures {
     pub bytes_read: u64,
     pub bytes_written: u64,
-    /// Bytes on disk that can be reclaimed now.
+    /// Bytes on disk that the pass has made obsolete.
     pub bytes_freed: u64,
     /// How much of the table of keys was in use, from 0 to 1.
     pub utilization: f64,
@@ -129,6 +129,7 @@ impl Partition {
         keys: KeyOffsets,
         throttle: &CleanerThrottle,
     ) -> Result<PassFigures, CleaningError> {
+        self.split_large_chunks().await?;
         let settings = self.settings();
         let horizon = Horizon { now_ms: self.env.wall_ms(), delete_retention_ms: settings.delete_retention_ms };
         let (mut pass, log_version) = {
@@ -169,6 +170,21 @@ impl Partition {
         }
         self.finish_pass(pass.end(), log_version).await?;
         Ok(figures)
+    }
+
+    /// Undoes the joining of chunks from the time before the topic was compacted.
+    async fn split_large_chunks(&self) -> Result<(), CleaningError> {
+        let (chunks, log_version) = {
+            let core = self.core.lock();
+            let (log, stable) = core.cleanable().ok_or(CleaningError::Aborted)?;
+            (log.large_chunks(stable), core.log_version)
+        };
+        for chunk in chunks {
+            let split = self.env.blocking(move || chunk.split()).await;
+            let split = split.map_err(|failure| CleaningError::Uncleanable(failure.0))?;
+            self.core.lock().log_of_version(log_version)?.split_chunk(split).map_err(|_| CleaningError::Aborted)?;
+        }
+        Ok(())
     }
 
     /// Runs a step of a pass on a blocking thread.

@@ -8,10 +8,13 @@ use std::sync::Arc;
 use parking_lot::MutexGuard;
 
 use super::disk_write::DiskWrite;
+use super::topic_settings::chunk_span;
 use super::{Core, Partition};
 use ottla_base::env::BoxFuture;
 use ottla_base::error::ErrorCode;
-use ottla_base::ids::Offset;
+use ottla_base::ids::{KafkaUuid, Offset};
+use ottla_storage::engine::Lifetime;
+use ottla_storage::keys::LogNumber;
 use ottla_storage::log::PartitionLog;
 use ottla_storage::retention::RetentionSettings;
 
@@ -46,8 +49,39 @@ impl Partition {
         deletions.reached(low_watermark);
     }
 
-    /// Applies retention by time and size.
+    /// Applies retention by time and size, deletes the batches below the log start, and joins old chunks.
     pub async fn expire(self: &Arc<Self>) {
+        self.apply_retention().await;
+        let settings = self.settings();
+        let (deleted, log_version) = {
+            let core = &mut *self.core.lock();
+            let Some(log) = core.log.as_mut() else { return };
+            if !settings.cleanup_policy.compact {
+                let limits = (u64::try_from(settings.segment_bytes).unwrap_or(0), chunk_span(&settings));
+                // The engine reports a failure.
+                let _ = log.join_chunks(limits, core.high_watermark);
+            }
+            // The batches are read from the disk, so their deletion has to be there.
+            (log.deleted_part().filter(|_| core.durable_start == log.log_start()), core.log_version)
+        };
+        let Some(deleted) = deleted else { return };
+        // Readers of the log report a batch that cannot be read.
+        let Ok(kept) = self.env.blocking(move || deleted.first_kept()).await else { return };
+        let core = &mut *self.core.lock();
+        let _ = core.log.as_mut().filter(|_| core.log_version == log_version).map(|log| log.erase_before(kept));
+    }
+
+    /// The log's number and how long its batches live, if it is in `directory`.
+    pub(crate) fn lifetime_in(&self, directory: KafkaUuid) -> Option<(LogNumber, Lifetime)> {
+        let number = self.core.lock().log.as_ref().filter(|log| log.directory() == directory)?.number();
+        let settings = self.settings();
+        let limit = |limit: i64| if settings.cleanup_policy.delete { limit } else { -1 };
+        let (retention_ms, retention_bytes) = (limit(settings.retention_ms), limit(settings.retention_bytes));
+        let is_compacted = settings.cleanup_policy.compact;
+        Some((number, Lifetime { topic: self.id().topic, retention_ms, retention_bytes, is_compacted }))
+    }
+
+    async fn apply_retention(self: &Arc<Self>) {
         let settings = self.settings();
         let rules = RetentionSettings {
             retention_ms: settings.retention_ms,

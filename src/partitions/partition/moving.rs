@@ -104,7 +104,6 @@ impl Partition {
         if let Some(log) = core.log.as_mut().filter(|log| log.role() != LogRole::Settled) {
             let _ = log.settle(|_| {});
         }
-        self.replication.log_deleted.notify_one();
     }
 
     /// Hosts the logs that a start has found: the partition's own, and the future log or the replaced log of a move.
@@ -171,7 +170,6 @@ impl Partition {
                 "cannot delete the source log of a replica move, it stays until restart"
             );
         }
-        self.replication.log_deleted.notify_one();
     }
 
     /// The directory of the log, once its disk has the log as the partition's: what the controller may know.

@@ -4,37 +4,20 @@
 //! (docs/decisions/0007). Direct I/O needs offsets, lengths and addresses that are multiples of [`BLOCK`]; this file
 //! handles that alignment. On a file system without direct I/O the same calls go through the page cache.
 
-use std::fs::{File, OpenOptions};
 use std::io;
 use std::ops::Range;
-use std::os::unix::fs::{FileExt, OpenOptionsExt};
-use std::path::Path;
 use std::sync::Arc;
 
 use bytes::Bytes;
 use memmap2::{Advice, MmapMut};
 use parking_lot::Mutex;
 
-use super::volume::{self, BLOCK};
+use super::disk::DiskFile;
+use super::volume::BLOCK;
 
 /// `at`, rounded down to a multiple of [`BLOCK`].
 pub(super) fn block_start(at: u64) -> u64 {
     at - at % BLOCK as u64
-}
-
-/// Opens or creates `path` for reading and writing, with `O_DIRECT` if `direct` is set and the file system supports it.
-pub(super) fn open(path: &Path, direct: bool) -> io::Result<File> {
-    let mut options = OpenOptions::new();
-    options.read(true).write(true).create(true).truncate(false);
-    if direct {
-        match options.clone().custom_flags(libc::O_DIRECT).open(path) {
-            // A file system without direct I/O, such as an older tmpfs, or a disk with larger blocks.
-            Err(error) if error.raw_os_error() == Some(libc::EINVAL) => {}
-            Ok(file) if !volume::takes_blocks(&file) => {}
-            opened => return opened,
-        }
-    }
-    options.open(path)
 }
 
 /// The size of a huge page on x86-64 and most other platforms.
@@ -92,28 +75,69 @@ impl AsRef<[u8]> for Aligned {
     }
 }
 
-/// Fills `buffer` from byte `at` of `file`; both must be aligned. Returns the bytes read, fewer at the end of the file.
-pub(super) fn read_blocks(file: &File, buffer: &mut [u8], at: u64) -> io::Result<usize> {
-    let mut filled = 0;
-    while filled < buffer.len() {
-        match file.read_at(&mut buffer[filled..], at + filled as u64) {
-            Ok(0) => break,
-            Ok(count) => {
-                filled += count;
-                if count % BLOCK != 0 {
-                    // Only the end of the file causes an unaligned short read.
-                    break;
-                }
-            }
-            Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
-            Err(error) => return Err(error),
-        }
+/// The size of an [`Appender`]'s buffer until more is needed, so that a lightly loaded broker needs no huge page.
+const APPENDER_BYTES: usize = 16 << 10;
+
+/// Writes consecutive bytes to a file in whole blocks, through a buffer that is used again and again.
+pub(super) struct Appender {
+    buffer: Aligned,
+    /// The file position of `buffer`.
+    at: u64,
+    filled: usize,
+}
+
+impl Default for Appender {
+    fn default() -> Appender {
+        Appender { buffer: Aligned::zeroed(APPENDER_BYTES), at: 0, filled: 0 }
     }
-    Ok(filled)
+}
+
+impl Appender {
+    /// Goes to byte `at` of a file. `head` holds the bytes between the start of its block and `at`.
+    pub(super) fn seek(&mut self, at: u64, head: &[u8]) {
+        (self.at, self.filled) = (at - head.len() as u64, head.len());
+        self.buffer.as_mut_slice()[..head.len()].copy_from_slice(head);
+    }
+
+    /// The position of the next byte.
+    pub(super) fn end(&self) -> u64 {
+        self.at + self.filled as u64
+    }
+
+    pub(super) fn put(&mut self, file: &dyn DiskFile, mut bytes: &[u8]) -> io::Result<()> {
+        if self.filled + bytes.len() >= self.buffer.length && self.buffer.length < LARGE_PAGE {
+            // A huge page is one transfer to the disk, whereas small pages are one segment each: 50% slower.
+            let small = std::mem::replace(&mut self.buffer, Aligned::large(LARGE_PAGE));
+            self.buffer.as_mut_slice()[..self.filled].copy_from_slice(&small.as_ref()[..self.filled]);
+        }
+        while !bytes.is_empty() {
+            let free = &mut self.buffer.as_mut_slice()[self.filled..];
+            let count = free.len().min(bytes.len());
+            free[..count].copy_from_slice(&bytes[..count]);
+            bytes = &bytes[count..];
+            self.filled += count;
+            if self.filled == self.buffer.length {
+                file.write(self.buffer.as_ref(), self.at)?;
+                (self.at, self.filled) = (self.end(), 0);
+            }
+        }
+        Ok(())
+    }
+
+    /// Writes the buffer, padded with zeros to a whole block. Returns the bytes of that block before the padding.
+    pub(super) fn flush(&mut self, file: &dyn DiskFile) -> io::Result<&[u8]> {
+        let whole = self.filled.next_multiple_of(BLOCK);
+        let buffer = self.buffer.as_mut_slice();
+        buffer[self.filled..whole].fill(0);
+        if whole > 0 {
+            file.write(&buffer[..whole], self.at)?;
+        }
+        Ok(&buffer[self.filled - self.filled % BLOCK..self.filled])
+    }
 }
 
 /// The bytes `at..at + length` of `file`.
-pub(super) fn read_exact(file: &File, at: u64, length: usize) -> io::Result<Bytes> {
+pub(super) fn read_exact(file: &dyn DiskFile, at: u64, length: usize) -> io::Result<Bytes> {
     let before = (at - block_start(at)) as usize;
     let mut buffer = Aligned::zeroed((before + length).next_multiple_of(BLOCK));
     let range = read_range(file, &mut buffer, at, length)?;
@@ -121,11 +145,11 @@ pub(super) fn read_exact(file: &File, at: u64, length: usize) -> io::Result<Byte
 }
 
 /// Reads the bytes `at..at + length` of `file`, in whole blocks; returns where in `buffer` they are.
-fn read_range(file: &File, buffer: &mut Aligned, at: u64, length: usize) -> io::Result<Range<usize>> {
+fn read_range(file: &dyn DiskFile, buffer: &mut Aligned, at: u64, length: usize) -> io::Result<Range<usize>> {
     let start = block_start(at);
     let before = (at - start) as usize;
     let end = before + length;
-    if read_blocks(file, &mut buffer.as_mut_slice()[..end.next_multiple_of(BLOCK)], start)? < end {
+    if file.read(&mut buffer.as_mut_slice()[..end.next_multiple_of(BLOCK)], start)? < end {
         return Err(io::ErrorKind::UnexpectedEof.into());
     }
     Ok(before..end)
@@ -162,7 +186,7 @@ impl Pool {
 
     /// Reads the bytes `at..at + length` of `file`. They must fit into a buffer with one [`BLOCK`] to spare on each
     /// side.
-    pub(super) fn read_exact(self: &Arc<Pool>, file: &File, at: u64, length: usize) -> io::Result<Bytes> {
+    pub(super) fn read_exact(self: &Arc<Pool>, file: &dyn DiskFile, at: u64, length: usize) -> io::Result<Bytes> {
         let mut pooled = Pooled { buffer: None, pool: self.clone() };
         let range = read_range(file, pooled.buffer.insert(self.take()), at, length)?;
         Ok(Bytes::from_owner(pooled).slice(range))
@@ -197,6 +221,7 @@ impl Drop for Pooled {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::engine::disk::{Disk, KernelDisk, OpenMode};
 
     #[test]
     fn any_range_is_read_through_blocks() {
@@ -205,11 +230,11 @@ mod tests {
         let bytes: Vec<u8> = (0..20_000u32).map(|at| (at % 251) as u8).collect();
         std::fs::write(&path, &bytes).unwrap();
         for direct in [true, false] {
-            let file = open(&path, direct).unwrap();
+            let file = KernelDisk.open(&path, OpenMode::Read(direct)).unwrap();
             for (at, length) in [(0, 1), (4095, 2), (4096, 4096), (1, 19_999), (19_999, 1), (8000, 0)] {
-                assert_eq!(read_exact(&file, at as u64, length).unwrap(), bytes[at..at + length]);
+                assert_eq!(read_exact(&*file, at as u64, length).unwrap(), bytes[at..at + length]);
             }
-            assert!(read_exact(&file, 19_999, 2).is_err(), "past the end");
+            assert!(read_exact(&*file, 19_999, 2).is_err(), "past the end");
         }
     }
 

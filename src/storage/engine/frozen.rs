@@ -10,20 +10,27 @@ use std::ops::Bound;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use bytes::Bytes;
-use rocksdb::{
-    BlockBasedOptions, Cache, ColumnFamily, ColumnFamilyDescriptor, DB, InfoLogger, LogLevel, Options, ReadOptions,
-};
+use std::sync::Arc;
 
-use super::groups::{self, StoredFile, ValueGroup};
-use super::pending;
-use super::rocks_files;
+use bytes::Bytes;
+use parking_lot::Mutex;
+use rocksdb::{BlockBasedOptions, Cache, ColumnFamilyDescriptor, DB, InfoLogger, LogLevel, Options, ReadOptions};
+
+use super::batch_rows::{BatchId, BatchRow, id_of, key_of};
+use super::disk::{Disk, DiskFile, KernelDisk, OpenMode};
+use super::groups::{StoredFile, ValueGroup};
+use super::plan::{BatchSource, PlanLimits, plan};
+use super::rocks::{FAMILIES, failed, family_of, name_of_family};
 use super::row_changes::{self, RowChange};
+use super::rows::{RowView, RowVisitor};
+use super::sealed_file::examine_sealed;
 use super::small_store::KeyAndValue;
-use super::value_format::{FileNumber, Position};
+use super::value_format::{self, FileNumber, Position, SEALED, VALUES, VALUES_FOLDER, ValuePlace, path_of};
 use super::write::StorageFailure;
+use super::{audit, catalog, rocks_files};
 use crate::findings::Finding;
 use crate::keys::{self, Family, Key};
+use ottla_base::ids::WallMillis;
 
 /// The rows of one family that recovery would change: the new value, or `None` for a deletion.
 type Changes = BTreeMap<Vec<u8>, Option<Vec<u8>>>;
@@ -38,12 +45,15 @@ struct Overlay {
 
 impl Overlay {
     fn delete_range(&mut self, from: &[u8], to: &[u8]) {
+        if from >= to {
+            return;
+        }
         let (mut from, mut to) = (from.to_vec(), to.to_vec());
         let inside: Vec<Vec<u8>> = self.changes.range(from.clone()..to.clone()).map(|(key, _)| key.clone()).collect();
         for key in inside {
             self.changes.remove(&key);
         }
-        let touching = self.deleted.range(..=to.clone()).filter(|(_, end)| **end >= from);
+        let touching = self.deleted.range(..=to.clone()).rev().take_while(|(_, end)| **end >= from);
         let touching: Vec<Vec<u8>> = touching.map(|(start, _)| start.clone()).collect();
         for start in touching {
             if let Some(end) = self.deleted.remove(&start) {
@@ -64,11 +74,11 @@ impl Overlay {
 pub enum Batch<'a> {
     /// The batch is in the row.
     Inline(&'a [u8]),
-    /// File number, byte and length in the value log.
+    /// File number, byte and length in a value file or a sealed file.
     Placed(u32, u64, u32),
 }
 
-/// A row as it is stored.
+/// A row as it is stored. A sealed batch comes as the row that it would have if it had one of its own.
 pub struct Row<'a> {
     pub key: &'a [u8],
     pub value: &'a [u8],
@@ -78,8 +88,8 @@ impl Row<'_> {
     /// The row read as one of the `Batches` family; `None` if it is malformed.
     pub fn batch(&self) -> Option<Batch<'_>> {
         match self.value.split_first() {
-            Some((&pending::INLINE, batch)) => Some(Batch::Inline(batch)),
-            _ => pending::place_of(self.value).map(|place| Batch::Placed(place.file, place.at, place.length)),
+            Some((0, batch)) => Some(Batch::Inline(batch)),
+            _ => BatchRow::of(self.value)?.place().map(|place| Batch::Placed(place.file, place.at, place.length)),
         }
     }
 }
@@ -88,15 +98,11 @@ impl Row<'_> {
 pub struct Frozen {
     folder: PathBuf,
     rows: DB,
-    files: BTreeMap<FileNumber, StoredFile>,
+    /// The file that was read last.
+    open: Mutex<Option<(FileNumber, Arc<dyn DiskFile>)>>,
     groups: BTreeMap<FileNumber, Vec<ValueGroup>>,
     position: Option<Position>,
-    state: Overlay,
-    batches: Overlay,
-}
-
-fn failed(context: &str) -> impl Fn(rocksdb::Error) -> StorageFailure + '_ {
-    move |failure| StorageFailure(format!("{context}: {failure}"))
+    overlays: BTreeMap<Family, Overlay>,
 }
 
 fn quiet_options() -> Options {
@@ -128,62 +134,79 @@ impl Frozen {
         read_bytes: &AtomicU64,
     ) -> Result<Frozen, StorageFailure> {
         let options = quiet_options();
-        let families = ["default", "state", "batches"].map(|name| ColumnFamilyDescriptor::new(name, options.clone()));
+        let families = FAMILIES.map(|family| ColumnFamilyDescriptor::new(name_of_family(family), options.clone()));
         let rows = folder.join("rows");
         rocks_files::check_openable(&rows)?;
         let db = DB::open_cf_descriptors_read_only(&options, &rows, families, false);
         let db = db.map_err(|failure| StorageFailure(format!("{}: {failure}", rows.display())))?;
-        let files = groups::files(&folder.join("values")).map_err(|e| StorageFailure(format!("value log: {e}")))?;
-        let mut frozen = Frozen {
-            folder: folder.to_owned(),
-            rows: db,
-            files: BTreeMap::new(),
-            groups: BTreeMap::new(),
-            position: None,
-            state: Overlay::default(),
-            batches: Overlay::default(),
-        };
-        let row = frozen.rows.get_cf(frozen.family(Family::State)?, keys::position()).map_err(failed("read"))?;
+        let overlays = FAMILIES.map(|family| (family, Overlay::default())).into();
+        let (open, groups) = Default::default();
+        let mut frozen = Frozen { folder: folder.to_owned(), rows: db, open, groups, position: None, overlays };
+        let row = frozen.value(Family::State, &keys::position())?;
         if let Some(row) = row {
             frozen.position = Position::decode(&row);
             if frozen.position.is_none() {
                 findings.push(Finding::damage(&rows, None, "the position row is malformed"));
             }
         }
-        let read = frozen.read_groups(files, thorough, findings, read_bytes);
-        read.map_err(|e| StorageFailure(format!("value log: {e}")))?;
+        frozen.read_groups(thorough, findings, read_bytes).map_err(|e| StorageFailure(format!("value log: {e}")))?;
+        if thorough && let Err(failure) = frozen.check_blocks(findings, read_bytes) {
+            findings.push(Finding::damage(&rows, None, failure.0));
+        }
         Ok(frozen)
     }
 
-    fn family(&self, family: Family) -> Result<&ColumnFamily, StorageFailure> {
-        let name = if family == Family::State { "state" } else { "batches" };
-        self.rows.cf_handle(name).ok_or_else(|| StorageFailure(format!("column family {name} is missing")))
+    /// Checks every byte of the sealed files, and compares the counts of the catalog with the blocks.
+    fn check_blocks(&self, findings: &mut Vec<Finding>, read_bytes: &AtomicU64) -> Result<(), StorageFailure> {
+        let wrong = audit::audit(self, &|number| self.file(number).and_then(|file| file.length()).ok())?;
+        findings
+            .extend(wrong.into_iter().map(|(file, what)| Finding::damage(&path_of(&self.folder, file), None, what)));
+        let mut sealed = Vec::new();
+        catalog::visit_files(self, |number, row| {
+            sealed.extend((number & SEALED != 0 && row.live > 0).then_some(number))
+        })?;
+        for number in sealed {
+            // The audit has reported a file that is missing.
+            let (Ok(file), path) = (self.file(number), path_of(&self.folder, number)) else { continue };
+            match examine_sealed(&*file, number, &|bytes| _ = read_bytes.fetch_add(bytes, Ordering::Relaxed)) {
+                Ok(wrong) => {
+                    findings.extend(wrong.into_iter().map(|(at, what)| Finding::damage(&path, Some(at), what)))
+                }
+                Err(error) => findings.push(Finding::damage(&path, None, format!("cannot be read: {error}"))),
+            }
+        }
+        Ok(())
     }
 
-    fn read_groups(
-        &mut self,
-        files: Vec<StoredFile>,
-        thorough: bool,
-        findings: &mut Vec<Finding>,
-        read_bytes: &AtomicU64,
-    ) -> io::Result<()> {
-        let last = files.last().map(|file| file.number);
-        let flushed = self.position;
+    fn file(&self, number: FileNumber) -> io::Result<Arc<dyn DiskFile>> {
+        let mut open = self.open.lock();
+        match open.as_ref().filter(|(open, _)| *open == number) {
+            Some((_, file)) => Ok(file.clone()),
+            None => {
+                Ok(open.insert((number, KernelDisk.open(&path_of(&self.folder, number), OpenMode::Cached)?)).1.clone())
+            }
+        }
+    }
+
+    fn read_groups(&mut self, thorough: bool, findings: &mut Vec<Finding>, read_bytes: &AtomicU64) -> io::Result<()> {
+        let folder = self.folder.join(VALUES_FOLDER);
+        let numbers = value_format::list(&KernelDisk, &folder, VALUES)?;
+        let (last, flushed) = (numbers.last().copied(), self.position);
         let mut met = flushed.is_none();
-        for file in files {
+        for number in numbers.into_iter().filter(|number| thorough || flushed.is_none_or(|from| *number >= from.file)) {
+            let file = StoredFile::open(&KernelDisk, &folder, number)?;
             let begin = match flushed {
-                Some(position) if !thorough && file.number < position.file => file.length,
                 Some(position) if !thorough && file.number == position.file => position.at,
                 _ => 0,
             };
             let mut groups = Vec::new();
-            let (state, batches) = (&mut self.state, &mut self.batches);
+            let overlays = &mut self.overlays;
             let mut broken = Vec::new();
             let found = file.walk(begin, Some(file.number) == last, &mut |group, rows| {
                 let here = Position { file: file.number, at: group.at };
                 match row_changes::read(rows) {
                     Err(what) => broken.push(Finding::damage(&file.path, Some(group.values().end), what)),
-                    Ok(changes) if flushed.is_none_or(|position| here >= position) => apply(state, batches, &changes),
+                    Ok(changes) if flushed.is_none_or(|position| here >= position) => apply(overlays, &changes),
                     Ok(_) => {}
                 }
                 met |= flushed == Some(here);
@@ -194,22 +217,21 @@ impl Frozen {
             findings.extend(found);
             findings.append(&mut broken);
             self.groups.insert(file.number, groups);
-            self.files.insert(file.number, file);
         }
         if let (false, Some(position)) = (met, flushed) {
             let what = format!(
                 "the rows contain everything up to byte {} of file {}, where no whole group is",
                 position.at, position.file
             );
-            findings.push(Finding::damage(&self.folder.join("values"), None, what));
+            findings.push(Finding::damage(&folder, None, what));
         }
         Ok(())
     }
 
     /// Reads every block of every table, also those whose rows are deleted or superseded.
     pub fn check_tables(&self, findings: &mut Vec<Finding>) -> Result<(), StorageFailure> {
-        for family in [Family::State, Family::Batches] {
-            let mut rows = self.rows.raw_iterator_cf_opt(self.family(family)?, everything());
+        for family in FAMILIES {
+            let mut rows = self.rows.raw_iterator_cf_opt(family_of(&self.rows, family)?, everything());
             rows.seek_to_first();
             while rows.valid() {
                 rows.next();
@@ -229,13 +251,90 @@ impl Frozen {
         range: (Key, Key),
         visit: &mut dyn FnMut(Row<'_>) -> bool,
     ) -> Result<(), StorageFailure> {
-        let overlay = if family == Family::State { &self.state } else { &self.batches };
+        if family != Family::Batches {
+            return self.visit(family, range, &mut |key, value| visit(Row { key, value }));
+        }
+        let limits = PlanLimits { row_bytes: 4 << 20, block_bytes: 16 << 20, since: WallMillis::MIN };
+        let (mut ids, mut encoded) = (id_of(range.0.as_slice())..id_of(range.1.as_slice()), Vec::new());
+        while !ids.is_empty() {
+            let next = plan(self, ids.clone(), limits)?;
+            for (id, row) in next.located.into_iter().flat_map(|located| self.rows_of(located)) {
+                row.encode(&mut encoded);
+                if !visit(Row { key: key_of(id).as_slice(), value: &encoded }) {
+                    return Ok(());
+                }
+            }
+            ids.start = next.end;
+        }
+        Ok(())
+    }
+
+    /// The rows that batches would have if they had their own. A block that cannot be split is one row without bytes.
+    fn rows_of(&self, located: BatchSource) -> Vec<(BatchId, BatchRow)> {
+        let block = match located {
+            BatchSource::Batch(id, row) => return vec![(id, row)],
+            BatchSource::Block(block) => block,
+        };
+        let ValuePlace { file, at, length } = block.place;
+        let batches = self.read(Batch::Placed(file, at, length)).ok().and_then(|bytes| block.batches(&bytes));
+        let batches = batches.unwrap_or_else(|| vec![(block.ids.start, 0..0)]).into_iter();
+        let place = |range: std::ops::Range<usize>| ValuePlace {
+            file,
+            at: at + range.start as u64,
+            length: range.len() as u32,
+        };
+        batches
+            .filter(|(id, _)| block.ids.contains(id))
+            .map(|(id, range)| (id, BatchRow::At(place(range), None)))
+            .collect()
+    }
+
+    /// The bytes of a batch. The error says why they cannot be read.
+    pub fn read(&self, batch: Batch<'_>) -> Result<Bytes, String> {
+        match batch {
+            Batch::Inline(bytes) => Ok(Bytes::copy_from_slice(bytes)),
+            Batch::Placed(file, at, length) => {
+                let path = || path_of(&self.folder, file).display().to_string();
+                let file = self.file(file).map_err(|e| format!("{}: {e}", path()))?;
+                if at.saturating_add(u64::from(length)) > file.length().map_err(|e| e.to_string())? {
+                    return Err(format!("it lies behind the end of {}", path()));
+                }
+                let mut bytes = vec![0; length as usize];
+                file.read_exact(&mut bytes, at).map(|()| Bytes::from(bytes)).map_err(|e| e.to_string())
+            }
+        }
+    }
+
+    /// True if the batch is sealed, or within the values of an intact commit. Valid only if opened with `thorough`.
+    pub fn is_within_a_group(&self, batch: Batch<'_>) -> bool {
+        let Batch::Placed(file, at, length) = batch else { return true };
+        let Some(groups) = self.groups.get(&file) else { return file & SEALED != 0 };
+        let after = groups.partition_point(|group| group.at <= at);
+        let group = after.checked_sub(1).and_then(|index| groups.get(index));
+        group.is_some_and(|group| group.values().start <= at && at + u64::from(length) <= group.values().end)
+    }
+
+    /// The file and byte position of a batch.
+    pub fn place(&self, batch: Batch<'_>) -> (PathBuf, Option<u64>) {
+        match batch {
+            Batch::Inline(_) => (self.folder.join("rows"), None),
+            Batch::Placed(file, at, _) => (path_of(&self.folder, file), Some(at)),
+        }
+    }
+}
+
+impl RowView for Frozen {
+    fn visit(&self, family: Family, range: (Key, Key), visit: &mut RowVisitor<'_>) -> Result<(), StorageFailure> {
+        let overlay = &self.overlays[&family];
         let (from, to) = (range.0.as_slice(), range.1.as_slice());
+        if from >= to {
+            return Ok(());
+        }
         let mut options = ReadOptions::default();
         options.set_iterate_lower_bound(from);
         options.set_iterate_upper_bound(to);
         options.fill_cache(false);
-        let mut rows = self.rows.raw_iterator_cf_opt(self.family(family)?, options);
+        let mut rows = self.rows.raw_iterator_cf_opt(family_of(&self.rows, family)?, options);
         rows.seek_to_first();
         let bounds = (Bound::Included(from), Bound::Excluded(to));
         let mut changes = overlay.changes.range::<[u8], _>(bounds).peekable();
@@ -252,7 +351,7 @@ impl Frozen {
                 }
                 (Some(_), None) => unreachable!("the first arm takes every row that no change precedes"),
             };
-            if row.is_some_and(|row| !visit(row)) {
+            if row.is_some_and(|row| !visit(row.key, row.value)) {
                 return Ok(());
             }
             if next_held {
@@ -265,46 +364,18 @@ impl Frozen {
         rows.status().map_err(failed("scan"))
     }
 
-    /// The bytes of a batch. The error says why they cannot be read.
-    pub fn read(&self, batch: Batch<'_>) -> Result<Bytes, String> {
-        match batch {
-            Batch::Inline(bytes) => Ok(Bytes::copy_from_slice(bytes)),
-            Batch::Placed(file, at, length) => {
-                let file = self.files.get(&file).ok_or_else(|| format!("its value file {file} is not there"))?;
-                if at.saturating_add(u64::from(length)) > file.length {
-                    return Err(format!("it lies behind the end of {}", file.path.display()));
-                }
-                file.read(at, length as usize).map(Bytes::from).map_err(|e| e.to_string())
-            }
-        }
-    }
-
-    /// True if the batch is within the values of an intact commit. Valid only if opened with `thorough`.
-    pub fn is_within_a_group(&self, batch: Batch<'_>) -> bool {
-        let Batch::Placed(file, at, length) = batch else { return true };
-        let Some(groups) = self.groups.get(&file) else { return false };
-        let after = groups.partition_point(|group| group.at <= at);
-        let group = after.checked_sub(1).and_then(|index| groups.get(index));
-        group.is_some_and(|group| group.values().start <= at && at + u64::from(length) <= group.values().end)
-    }
-
-    /// The file and byte position of a batch.
-    pub fn place(&self, batch: Batch<'_>) -> (PathBuf, Option<u64>) {
-        match batch {
-            Batch::Inline(_) => (self.folder.join("rows"), None),
-            Batch::Placed(file, at, _) => {
-                let path = self.files.get(&file).map(|file| file.path.clone());
-                (path.unwrap_or_else(|| self.folder.join("values")), Some(at))
-            }
+    fn value(&self, family: Family, key: &Key) -> Result<Option<Vec<u8>>, StorageFailure> {
+        let overlay = &self.overlays[&family];
+        match overlay.changes.get(key.as_slice()) {
+            Some(changed) => Ok(changed.clone()),
+            None if overlay.is_deleted(key.as_slice()) => Ok(None),
+            None => self.rows.get_cf(family_of(&self.rows, family)?, key).map_err(failed("read")),
         }
     }
 }
 
-fn apply(state: &mut Overlay, batches: &mut Overlay, changes: &[RowChange<'_>]) {
-    let mut of = |family: Family, change: &dyn Fn(&mut Overlay)| match family {
-        Family::State => change(state),
-        Family::Batches => change(batches),
-    };
+fn apply(overlays: &mut BTreeMap<Family, Overlay>, changes: &[RowChange<'_>]) {
+    let mut of = |family: Family, change: &dyn Fn(&mut Overlay)| change(overlays.entry(family).or_default());
     for change in changes {
         match *change {
             RowChange::Put(family, key, value) => {

@@ -4,26 +4,29 @@
 //! group's checksum, a zero after the last group, or reported. A group that is cut off at the end of the last file is a
 //! torn write and only a note, unless changing one byte of its header makes it valid: then that byte was corrupted. A
 //! last group that was written over zeros and lacks a sector is also a note, unless one changed byte explains its
-//! checksum.
+//! checksum. So is a broken group that no later one knows to have been synced, and the old bytes behind the last group
+//! of a reused file are nothing at all.
 
-use std::fs::File;
 use std::io;
 use std::ops::Range;
-use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use bytes::Buf;
 
+use super::disk::{Disk, DiskFile, KernelDisk, OpenMode};
 use super::row_changes;
 use super::value_format::{
-    self, ARRANGED, FILE_HEADER_BYTES, FileNumber, GROUP_BYTES_MAX, GROUP_MAGIC, HEADER_BYTES, SUMMED_HEADER_BYTES,
-    SYNCED,
+    self, FILE_HEADER_BYTES, FileKind, FileNumber, GROUP_BYTES_MAX, GROUP_MAGIC, HEADER_BYTES, PADDED,
+    SUMMED_HEADER_BYTES, SYNCED, VALUES,
 };
-use super::volume::{self, BLOCK};
+use super::volume::BLOCK;
 use crate::findings::Finding;
 
 /// The smallest unit that a disk writes atomically.
 const SECTOR: usize = 512;
+/// How far behind a broken group the old bytes of a reused file are searched for a valid one.
+const SEARCHED_BYTES_MAX: u64 = 32 << 20;
 
 /// The position and size of a valid group.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -31,10 +34,9 @@ pub(super) struct ValueGroup {
     pub at: u64,
     pub values_bytes: u64,
     pub rows_bytes: u64,
-    /// The group was synced before the next one was written.
-    pub synced: bool,
-    /// The group holds copies of batches, sorted by partition.
-    pub arranged: bool,
+    /// The group was to be synced, and the bytes before this position had been when it was written.
+    pub synced_before: Option<u64>,
+    pub is_padded: bool,
 }
 
 impl ValueGroup {
@@ -43,18 +45,23 @@ impl ValueGroup {
         from..from + self.values_bytes
     }
 
-    pub(super) fn end(&self) -> u64 {
+    /// The end of the bytes that the checksum covers.
+    fn summed_end(&self) -> u64 {
         self.values().end + self.rows_bytes
+    }
+
+    pub(super) fn end(&self) -> u64 {
+        self.summed_end().next_multiple_of(if self.is_padded { BLOCK as u64 } else { 1 })
     }
 
     /// Parses the header of a group at `at`; `None` if its magic or position is wrong, or its size is impossible.
     fn of_header(header: &[u8], at: u64) -> Option<ValueGroup> {
         let mut fields = header.get(..HEADER_BYTES)?;
         let (magic, flags, place) = (fields.get_u32(), fields.get_u8(), fields.get_u64());
-        let (values_bytes, rows_bytes) = (fields.get_u64(), u64::from(fields.get_u32()));
+        let [unsynced, values_bytes, rows_bytes] = [(); 3].map(|()| u64::from(fields.get_u32()));
         let sound = magic == GROUP_MAGIC && place == at && values_bytes <= GROUP_BYTES_MAX;
-        let (synced, arranged) = (flags & SYNCED != 0, flags & ARRANGED != 0);
-        sound.then_some(ValueGroup { at, values_bytes, rows_bytes, synced, arranged })
+        let synced_before = (flags & SYNCED != 0).then(|| at.saturating_sub(unsynced));
+        sound.then_some(ValueGroup { at, values_bytes, rows_bytes, synced_before, is_padded: flags & PADDED != 0 })
     }
 }
 
@@ -63,21 +70,19 @@ pub(super) struct StoredFile {
     pub number: FileNumber,
     pub path: PathBuf,
     pub length: u64,
-    file: File,
-}
-
-/// The files of a value log, in order.
-pub(super) fn files(folder: &Path) -> io::Result<Vec<StoredFile>> {
-    value_format::list(folder)?.into_iter().map(|number| StoredFile::open(folder, number)).collect()
+    /// The kind and the salt; `None` if the header is invalid.
+    pub header: Option<(FileKind, u32)>,
+    file: Arc<dyn DiskFile>,
 }
 
 /// Checks every group in the value files of `folder`, including its row changes, and reports what is wrong. For tests;
 /// the commands that examine a data directory also need its rows, and use [`super::Frozen`].
 pub fn examine_values(folder: &Path) -> io::Result<Vec<Finding>> {
     let mut findings = Vec::new();
-    let files = files(folder)?;
-    let last = files.last().map(|file| file.number);
-    for file in files {
+    let numbers = value_format::list(&KernelDisk, folder, VALUES)?;
+    let last = numbers.last().copied();
+    for number in numbers {
+        let file = StoredFile::open(&KernelDisk, folder, number)?;
         let mut wrong = Vec::new();
         findings.extend(file.walk(0, last == Some(file.number), &mut |group, rows| {
             if let Err(what) = row_changes::read(rows) {
@@ -94,27 +99,31 @@ pub fn examine_values(folder: &Path) -> io::Result<Vec<Finding>> {
 pub(super) type VisitGroup<'a> = dyn FnMut(&ValueGroup, &[u8]) -> io::Result<()> + 'a;
 
 impl StoredFile {
-    pub(super) fn open(folder: &Path, number: FileNumber) -> io::Result<StoredFile> {
-        let path = folder.join(value_format::name_of(number));
-        let file = File::open(&path)?;
-        Ok(StoredFile { number, length: file.metadata()?.len(), path, file })
+    pub(super) fn open(disk: &dyn Disk, folder: &Path, number: FileNumber) -> io::Result<StoredFile> {
+        let path = value_format::path_in(folder, number, VALUES);
+        let file = disk.open(&path, OpenMode::Cached)?;
+        let mut stored = [0; FILE_HEADER_BYTES];
+        let is_complete = file.read(&mut stored, 0)? == stored.len();
+        let salt = u32::from_be_bytes([stored[8], stored[9], stored[10], stored[11]]);
+        let is_it = |kind: &FileKind| is_complete && stored == value_format::file_header(*kind as u32, number, salt);
+        let kind = [FileKind::New, FileKind::Reused, FileKind::OfFormat1].into_iter().find(is_it);
+        Ok(StoredFile { number, length: file.length()?, path, header: kind.map(|kind| (kind, salt)), file })
     }
 
-    /// Evicts the file from the page cache.
-    pub(super) fn forget_cached(&self) -> io::Result<()> {
-        volume::forget_cached(&self.file)
+    pub(super) fn is_reused(&self) -> bool {
+        matches!(self.header, Some((FileKind::Reused, _)))
     }
 
     pub(super) fn read(&self, at: u64, length: usize) -> io::Result<Vec<u8>> {
         let mut bytes = vec![0; length];
-        self.file.read_exact_at(&mut bytes, at)?;
+        self.file.read_exact(&mut bytes, at)?;
         Ok(bytes)
     }
 
     /// Visits every valid group from `begin` on, and reports the invalid bytes between them.
     pub(super) fn walk(&self, begin: u64, is_last: bool, visit: &mut VisitGroup<'_>) -> io::Result<Vec<Finding>> {
         let mut findings = Vec::new();
-        let Some(salt) = self.salt()? else {
+        let Some((_, salt)) = self.header else {
             // A file that was created and never written has no header.
             if !is_last || !self.is_zero_from(0)? {
                 let what = "the header of the file is damaged: none of its groups can be read";
@@ -133,40 +142,33 @@ impl StoredFile {
                 break;
             }
             let next = self.next_group(at + 1, salt, &|_| true)?;
+            if is_last && let Some(note) = self.unfinished(at, next.is_some(), salt)? {
+                findings.extend(note);
+                break;
+            }
             findings.push(self.explain(at, next, is_last, salt)?);
             at = next.unwrap_or(self.length);
         }
         Ok(findings)
     }
 
-    /// The salt in the file's header; `None` if the header is invalid.
-    pub(super) fn salt(&self) -> io::Result<Option<u32>> {
-        let header = self.read(0, self.length.min(FILE_HEADER_BYTES as u64) as usize)?;
-        let Some(salt) = header.get(8..12) else { return Ok(None) };
-        let salt = u32::from_be_bytes([salt[0], salt[1], salt[2], salt[3]]);
-        Ok((header == value_format::file_header(self.number, salt)).then_some(salt))
-    }
-
-    /// True if the file holds copies of batches, sorted by partition.
-    pub(super) fn is_arranged(&self) -> io::Result<bool> {
-        let at = FILE_HEADER_BYTES as u64;
-        let header = self.read(at, self.length.saturating_sub(at).min(HEADER_BYTES as u64) as usize)?;
-        Ok(ValueGroup::of_header(&header, at).is_some_and(|group| group.arranged))
-    }
-
-    /// Visits the row changes of every group from the first to the one that reaches `end`. Fails at a damaged group.
-    pub(super) fn visit_rows(&self, end: u64, visit: &mut dyn FnMut(&[u8]) -> io::Result<()>) -> io::Result<()> {
-        let damaged = |at| {
-            let what = format!("{} is damaged at byte {at}", self.path.display());
-            io::Error::new(io::ErrorKind::InvalidData, what)
-        };
-        let salt = self.salt()?.ok_or_else(|| damaged(0))?;
-        let end = end.min(self.length);
-        let at = self.visit_whole_groups(salt, FILE_HEADER_BYTES as u64..end, visit)?;
-        if at < end && !self.is_zero_from(at)? {
-            return Err(damaged(at));
+    /// What is to be said if the invalid bytes at `at` of the last file are no damage: groups that were written at the
+    /// same time as later ones, or the old bytes of a reused file. `None` if they need another explanation.
+    fn unfinished(&self, at: u64, has_next: bool, salt: u32) -> io::Result<Option<Option<Finding>>> {
+        let what = "a group was written in part: the next start cuts it off (a power cut does this)";
+        let note = Finding::note(&self.path, Some(at), what);
+        if has_next {
+            let was_in_flight = self.next_group(at + 1, salt, &|group| group.synced_before.is_some())?.is_some();
+            return Ok((was_in_flight && self.synced_behind(at, salt)?.is_none()).then_some(Some(note)));
         }
-        Ok(())
+        let group = ValueGroup::of_header(&self.read(at, (self.length - at).min(HEADER_BYTES as u64) as usize)?, at);
+        let has_old_bytes = self.is_reused() && group.map_or(at, |group| group.end()) + BLOCK as u64 <= self.length;
+        Ok(has_old_bytes.then(|| group.map(|_| note)))
+    }
+
+    /// The position of a valid group that was written after the byte `at` had been synced.
+    pub(super) fn synced_behind(&self, at: u64, salt: u32) -> io::Result<Option<u64>> {
+        self.next_group(at + 1, salt, &|group| group.synced_before.is_some_and(|synced| synced > at))
     }
 
     /// Visits the row changes of consecutive valid groups, until one reaches the end of `range`. Returns where the last
@@ -194,23 +196,20 @@ impl StoredFile {
             return Ok(None);
         };
         let mut bytes = self.read(at, (group.end() - at) as usize)?;
-        if !is_whole(&bytes[..HEADER_BYTES], &bytes[HEADER_BYTES..], salt) {
+        let padding = bytes.split_off((group.summed_end() - at) as usize);
+        if !is_whole(&bytes[..HEADER_BYTES], &bytes[HEADER_BYTES..], salt) || used_bytes(&padding) > 0 {
             return Ok(None);
         }
         Ok(Some((group, bytes.split_off(HEADER_BYTES + group.values_bytes as usize))))
     }
 
     /// The position of the first valid group at or after `from` that is `wanted`.
-    pub(super) fn next_group(
-        &self,
-        from: u64,
-        salt: u32,
-        wanted: &dyn Fn(&ValueGroup) -> bool,
-    ) -> io::Result<Option<u64>> {
+    fn next_group(&self, from: u64, salt: u32, wanted: &dyn Fn(&ValueGroup) -> bool) -> io::Result<Option<u64>> {
         const WINDOW: u64 = 1 << 20;
         let magic = GROUP_MAGIC.to_be_bytes();
         let mut at = from;
-        while at + (magic.len() as u64) < self.length {
+        let end = if self.is_reused() { self.length.min(from + SEARCHED_BYTES_MAX) } else { self.length };
+        while at + (magic.len() as u64) < end {
             let bytes = self.read(at, (self.length - at).min(WINDOW) as usize)?;
             for (offset, _) in bytes.windows(magic.len()).enumerate().filter(|(_, window)| *window == magic) {
                 let candidate = at + offset as u64;
@@ -281,7 +280,7 @@ impl StoredFile {
             start += sector.len();
         }
         // Records may contain sectors of zeros, so those alone do not prove a power cut.
-        let changed = group.and_then(|group| changed_byte(&bytes[..(group.end() - at) as usize], salt));
+        let changed = group.and_then(|group| changed_byte(&bytes[..(group.summed_end() - at) as usize], salt));
         Ok(zero_sectors.iter().any(|sector| changed.is_none_or(|place| sector.contains(&place))))
     }
 
@@ -294,7 +293,7 @@ impl StoredFile {
         for (place, original) in header.iter().enumerate() {
             for byte in 0..=u8::MAX {
                 mended[place] = byte;
-                let end = ValueGroup::of_header(&mended, at).map_or(0, |group| (group.end() - at) as usize);
+                let end = ValueGroup::of_header(&mended, at).map_or(0, |group| (group.summed_end() - at) as usize);
                 if (used..=bytes.len()).contains(&end) && is_whole(&mended, &bytes[HEADER_BYTES..end], salt) {
                     return Ok(true);
                 }

@@ -1,9 +1,9 @@
-//! The write queue of one data directory, from which its single writer takes group commits.
+//! The write queue of one data directory, from which its writers take group commits.
 //!
 //! Invariants: each write's callback is called once, in queue order. After a fatal error the lane has *failed* and
 //! accepts no more writes.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use std::future::poll_fn;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
@@ -15,13 +15,10 @@ use tokio::sync::Notify;
 
 use super::commit_delay::CommitDelay;
 use super::full::Fullness;
-use super::write::{Op, StorageFailure, Write};
-use crate::keys::{Family, Key};
+use super::write::{StorageFailure, Write};
 use ottla_base::env::notify_soon;
 use ottla_metrics::TimeHistogram;
 
-/// Queued bytes above which [`Lane::wait_for_capacity`] applies backpressure to producers.
-const QUEUE_BYTES_MAX: usize = 128 << 20;
 /// Most bytes that one group commit takes from the queue: bounds the latency of the writes behind it.
 const COMMIT_BYTES_MAX: usize = 8 << 20;
 /// With this many queued bytes the writer is woken at once, even if the connection has more requests to read.
@@ -33,7 +30,7 @@ struct Queue {
     closed: bool,
     /// The queue length at which the waiting writer wants to be woken. `None` while it commits.
     wanted: Option<usize>,
-    /// The waker of the in-memory engine's writer, which is a task, while it waits.
+    /// The waker of a simulated disk's writer, which is a task, while it waits.
     task: Option<Waker>,
 }
 
@@ -43,11 +40,11 @@ pub(super) struct Lane {
     queue: Mutex<Queue>,
     filled: Arc<Condvar>,
     queued_bytes: AtomicUsize,
+    /// Queued bytes above which [`Lane::wait_for_capacity`] applies backpressure to producers.
+    queue_bytes_max: usize,
     drained: Notify,
     failure: Mutex<Option<StorageFailure>>,
     failed: AtomicBool,
-    /// Ranges of batches deleted since the last reclaim: start and end. Every range of a log has the same start.
-    dead: Mutex<BTreeMap<Key, Key>>,
     /// The number of commits so far: one fsync each.
     commits: AtomicU64,
     /// The duration of each commit.
@@ -58,6 +55,10 @@ pub(super) struct Lane {
 }
 
 impl Lane {
+    pub(super) fn new(queue_bytes_max: usize) -> Lane {
+        Lane { queue_bytes_max, ..Lane::default() }
+    }
+
     fn take_commit(&self, queue: &mut Queue) -> Vec<Write> {
         queue.wanted = None;
         let mut group = Vec::with_capacity(queue.writes.len().min(256));
@@ -72,8 +73,13 @@ impl Lane {
         group
     }
 
-    /// Waits for the writes of the next commit; `None` once the engine is closed and the queue is empty.
-    pub(super) fn next_commit_blocking(&self, delay: &mut CommitDelay) -> Option<Vec<Write>> {
+    /// Waits for the writes of the next commit; `None` once the engine is closed and the queue is empty. A first write
+    /// waits for others as long as `spacing` says, or else as `delay` does.
+    pub(super) fn next_commit_blocking(
+        &self,
+        delay: &mut CommitDelay,
+        spacing: impl FnOnce() -> Option<Duration>,
+    ) -> Option<Vec<Write>> {
         let mut queue = self.queue.lock();
         queue.wanted = Some(1);
         while queue.writes.is_empty() {
@@ -81,6 +87,13 @@ impl Lane {
                 return None;
             }
             self.filled.wait(&mut queue);
+        }
+        if let Some(pause) = spacing() {
+            queue.wanted = None;
+            if !pause.is_zero() {
+                self.filled.wait_while_for(&mut queue, |queue| !queue.closed, pause);
+            }
+            return Some(self.take_commit(&mut queue));
         }
         // No commit is in progress, so `queued_bytes` counts only writes that are still in the queue.
         let (queued, bytes) = (queue.writes.len(), self.queued_bytes.load(Ordering::Acquire));
@@ -106,18 +119,6 @@ impl Lane {
         next.await
     }
 
-    /// Records that the batches between two keys are dead, so that their space can be reclaimed.
-    pub(super) fn note_dead(&self, from: Key, to: Key) {
-        let mut dead = self.dead.lock();
-        let end = dead.entry(from).or_insert(to);
-        *end = (*end).max(to);
-    }
-
-    /// The ranges noted since the last call, in the order of their starts.
-    pub(super) fn take_dead(&self) -> Vec<(Key, Key)> {
-        std::mem::take(&mut *self.dead.lock()).into_iter().collect()
-    }
-
     /// Completes a commit: calls the callback of every write in `group` with `outcome`.
     pub(super) fn finish(&self, group: Vec<Write>, outcome: Result<(), StorageFailure>) {
         if let Err(failure) = &outcome {
@@ -128,17 +129,12 @@ impl Lane {
         let mut bytes = 0;
         for write in group {
             bytes += write.bytes;
-            for op in &write.ops {
-                if let Op::DeleteRange(Family::Batches, from, to) = op {
-                    self.note_dead(*from, *to);
-                }
-            }
             if let Some(done) = write.done {
                 done(outcome.clone());
             }
         }
         let before = self.queued_bytes.fetch_sub(bytes, Ordering::AcqRel);
-        if before > QUEUE_BYTES_MAX && before - bytes <= QUEUE_BYTES_MAX {
+        if before > self.queue_bytes_max && before - bytes <= self.queue_bytes_max {
             self.drained.notify_waiters();
         }
     }
@@ -200,19 +196,18 @@ impl Lane {
         Ok(())
     }
 
-    /// Writes `ops` and waits for the commit, so that producers never queue behind more than one background write.
-    /// Blocking.
-    pub(super) fn write_alone(&self, ops: Vec<Op>) -> Result<(), StorageFailure> {
-        let (told, outcome) = std::sync::mpsc::sync_channel(1);
-        self.submit(Write { ops, ..Write::default() }.when_done(move |fate| drop(told.send(fate))))?;
-        outcome.recv().unwrap_or_else(|_| Err(StorageFailure("closed".into())))
+    /// Submits `write` and waits until it is on stable storage.
+    pub(super) async fn write(&self, write: Write) -> Result<(), StorageFailure> {
+        let (told, outcome) = tokio::sync::oneshot::channel();
+        self.submit(write.when_done(move |fate| drop(told.send(fate))))?;
+        outcome.await.unwrap_or_else(|_| Err(StorageFailure("closed".into())))
     }
 
     /// Waits until the queue is within its bound. Returns at once if the disk is full.
     pub(super) async fn wait_for_capacity(&self) {
         loop {
             let drained = self.drained.notified();
-            if self.queued_bytes() <= QUEUE_BYTES_MAX || self.is_full() {
+            if self.queued_bytes() <= self.queue_bytes_max || self.is_full() {
                 return;
             }
             drained.await;

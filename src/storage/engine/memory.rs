@@ -1,63 +1,136 @@
-//! The in-memory twin of the engine: the same contract, with a disk that can lose what was not synced.
+//! A simulated disk under the real engine. It is slow, fills up, flips bits, and tears or loses what was not synced.
 //!
-//! The disk keeps two states: `durable` survives a power cut, and `volatile` is visible to readers. They differ by the
-//! list of writes not yet synced. [`MemoryDisk::crash`] keeps a chosen prefix of that list: whole writes, in order, as
-//! a write-ahead log does. Delays come from the simulation, so that a disk can be slow.
+//! The disk keeps two states of its files: `durable` survives a power cut, and `visible` is what reads return. They
+//! differ by the list of changes not yet synced. RocksDB does not run on it: [`super::memory_rows`] stands in.
+//!
+//! Invariant: a process that ran before a power cut can do nothing to the disk after it.
 
 use std::collections::BTreeMap;
-use std::ops::Bound::{Excluded, Included};
+use std::io;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::Bytes;
-use parking_lot::Mutex;
+use parking_lot::{Mutex, MutexGuard};
 
-use super::full::Failure;
-use super::write::{Op, StorageFailure};
-use crate::keys::{Family, Key};
+use super::disk::{Disk, DiskFile, OpenMode};
+use super::memory_rows::{MemoryRows, RowMap};
 use crate::reserve::Space;
 use ottla_base::env::Env;
-use ottla_base::sabotage;
 
-type Rows = BTreeMap<(Family, Vec<u8>), Bytes>;
+/// The unit that a disk writes whole or not at all.
+const SECTOR: usize = 512;
 
-#[derive(Default)]
-struct State {
-    durable: Rows,
-    volatile: Rows,
-    unsynced: Vec<Vec<Op>>,
+type Inode = u64;
+
+#[derive(Clone)]
+enum DiskChange {
+    Write(Inode, usize, Vec<u8>),
+    Resize(Inode, usize),
+    /// Removes the first name and adds the second, at once.
+    Name(Option<PathBuf>, Option<(PathBuf, Inode)>),
+}
+
+#[derive(Clone, Default)]
+struct DiskContents {
+    names: BTreeMap<PathBuf, Inode>,
+    files: BTreeMap<Inode, Vec<u8>>,
+}
+
+#[derive(Clone, Default)]
+struct DiskState {
+    durable: DiskContents,
+    visible: DiskContents,
+    unsynced: Vec<DiskChange>,
+    rows: RowMap,
+    last_inode: Inode,
+    /// Open handles by file. A removed file keeps its bytes while it has one.
+    handles: BTreeMap<Inode, usize>,
+    power_cuts: u64,
     delay_max: Duration,
     broken: Option<String>,
     space: Option<Space>,
+    capacity: Option<u64>,
+    /// A bit is flipped in one of this many reads, or in none if it is 0.
+    flip_every: u64,
+    reads: u64,
 }
 
 /// A simulated disk. It outlives the engine that runs on it, as a disk outlives a process.
 #[derive(Clone, Default)]
-pub struct MemoryDisk(Arc<Mutex<State>>);
+pub struct MemoryDisk(Arc<Mutex<DiskState>>);
 
-fn apply(rows: &mut Rows, ops: &[Op]) {
-    for op in ops {
-        match op {
-            Op::Put(family, key, value) => {
-                rows.insert((*family, key.as_slice().to_vec()), value.clone());
+/// The disk as one process sees it.
+#[derive(Clone)]
+pub(super) struct MountedDisk {
+    disk: MemoryDisk,
+    power_cuts: u64,
+}
+
+struct MemoryFile {
+    mounted: MountedDisk,
+    inode: Inode,
+}
+
+/// The next number of a seeded sequence (SplitMix64).
+fn draw(seed: &mut u64) -> u64 {
+    *seed = seed.wrapping_add(0x9e37_79b9_7f4a_7c15);
+    let mixed = (*seed ^ (*seed >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
+    let mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
+    mixed ^ (mixed >> 31)
+}
+
+impl DiskContents {
+    fn apply(&mut self, change: &DiskChange) {
+        match change {
+            DiskChange::Write(inode, at, bytes) => self.write(*inode, *at, bytes),
+            DiskChange::Resize(inode, length) => self.files.entry(*inode).or_default().resize(*length, 0),
+            DiskChange::Name(removed, added) => {
+                removed.iter().for_each(|path| _ = self.names.remove(path));
+                self.names.extend(added.clone());
             }
-            Op::PutChecked(key, batch) => {
-                rows.insert((Family::Batches, key.as_slice().to_vec()), batch.clone());
-            }
-            Op::Delete(family, key) => {
-                rows.remove(&(*family, key.as_slice().to_vec()));
-            }
-            Op::DeleteRange(family, from, to) => {
-                let range =
-                    (Included((*family, from.as_slice().to_vec())), Excluded((*family, to.as_slice().to_vec())));
-                let doomed: Vec<_> = rows.range(range).map(|(key, _)| key.clone()).collect();
-                for key in doomed {
-                    rows.remove(&key);
-                }
-            }
-            // The in-memory engine has no value files.
-            Op::Move(..) | Op::Repoint(..) => {}
         }
+    }
+
+    fn write(&mut self, inode: Inode, at: usize, bytes: &[u8]) {
+        let file = self.files.entry(inode).or_default();
+        if file.len() < at + bytes.len() {
+            file.resize(at + bytes.len(), 0);
+        }
+        file[at..at + bytes.len()].copy_from_slice(bytes);
+    }
+
+    fn bytes_of(&self, inode: Inode) -> &[u8] {
+        self.files.get(&inode).map_or(&[], Vec::as_slice)
+    }
+
+    fn used_bytes(&self) -> u64 {
+        self.names.values().map(|inode| self.bytes_of(*inode).len() as u64).sum()
+    }
+}
+
+impl DiskState {
+    fn change(&mut self, change: DiskChange) {
+        self.visible.apply(&change);
+        self.unsynced.push(change);
+    }
+
+    fn sync(&mut self, is_synced: impl Fn(&DiskChange) -> bool) {
+        let durable = &mut self.durable;
+        self.unsynced.extract_if(.., |change| is_synced(change)).for_each(|change| durable.apply(&change));
+    }
+
+    fn space(&self) -> Option<Space> {
+        let left = |total_bytes: u64| total_bytes.saturating_sub(self.visible.used_bytes());
+        self.space.or(self.capacity.map(|total_bytes| Space { total_bytes, usable_bytes: left(total_bytes) }))
+    }
+
+    /// Drops the bytes of files that nothing can reach any more.
+    fn collect(&mut self) {
+        let named = self.visible.names.values().chain(self.durable.names.values());
+        let reached: std::collections::BTreeSet<Inode> = named.chain(self.handles.keys()).copied().collect();
+        self.visible.files.retain(|inode, _| reached.contains(inode));
+        self.durable.files.retain(|inode, _| reached.contains(inode));
     }
 }
 
@@ -81,107 +154,224 @@ impl MemoryDisk {
         self.0.lock().space = space;
     }
 
+    /// Limits the bytes of all files. A write that does not fit stores its first sectors and finds the disk full.
+    pub fn set_capacity(&self, bytes: Option<u64>) {
+        self.0.lock().capacity = bytes;
+    }
+
+    /// From now on one read in `reads` returns a flipped bit; none if it is 0. The stored bytes stay right.
+    pub fn flip_every(&self, reads: u64) {
+        self.0.lock().flip_every = reads;
+    }
+
+    /// Flips one stored bit, drawn from `seed`. Returns the file; `None` if the disk is empty.
+    pub fn flip_stored(&self, mut seed: u64) -> Option<PathBuf> {
+        let state = &mut *self.0.lock();
+        let mut at = draw(&mut seed).checked_rem(state.visible.used_bytes())? as usize;
+        let bit = 1 << (draw(&mut seed) % 8);
+        let (path, inode) =
+            state.visible.names.clone().into_iter().find(|(_, inode)| {
+                at.checked_sub(state.visible.bytes_of(*inode).len()).map(|rest| at = rest).is_none()
+            })?;
+        for contents in [&mut state.visible, &mut state.durable] {
+            contents.files.get_mut(&inode).and_then(|file| file.get_mut(at)).into_iter().for_each(|byte| *byte ^= bit);
+        }
+        Some(path)
+    }
+
     /// The free space of the disk, if it is limited.
     pub fn space(&self) -> Option<Space> {
-        self.0.lock().space
+        self.0.lock().space()
     }
 
-    /// Power cut: of the writes not yet synced, the first `kept` survive.
-    pub fn crash(&self, kept: usize) {
-        let mut state = self.0.lock();
-        let unsynced = std::mem::take(&mut state.unsynced);
-        for ops in unsynced.into_iter().take(kept) {
-            apply(&mut state.durable, &ops);
-        }
-        state.volatile = state.durable.clone();
-    }
-
-    /// An independent copy of this disk.
-    pub fn copy(&self) -> MemoryDisk {
+    /// The name and the bytes of every file.
+    pub fn files(&self) -> Vec<(PathBuf, Vec<u8>)> {
         let state = self.0.lock();
-        let (durable, volatile) = (state.durable.clone(), state.volatile.clone());
-        let unsynced = state.unsynced.clone();
-        MemoryDisk(Arc::new(Mutex::new(State { durable, volatile, unsynced, ..State::default() })))
+        state
+            .visible
+            .names
+            .iter()
+            .map(|(path, inode)| (path.clone(), state.visible.bytes_of(*inode).to_vec()))
+            .collect()
     }
 
-    /// Writes that a crash now could lose.
+    /// Power cut: of the changes not yet synced, the first `kept` survive.
+    pub fn crash(&self, kept: usize) {
+        self.cut_power(kept, || false);
+    }
+
+    /// As [`MemoryDisk::crash`]; of the other changes, any sectors and any names survive, drawn from `seed`.
+    pub fn tear(&self, kept: usize, mut seed: u64) {
+        let share = draw(&mut seed) % 10;
+        self.cut_power(kept, || draw(&mut seed) % 10 < share);
+    }
+
+    fn cut_power(&self, kept: usize, mut survives: impl FnMut() -> bool) {
+        let state = &mut *self.0.lock();
+        for (index, change) in std::mem::take(&mut state.unsynced).into_iter().enumerate() {
+            match &change {
+                DiskChange::Write(inode, at, bytes) if index >= kept => {
+                    let sectors = (*at..).step_by(SECTOR).zip(bytes.chunks(SECTOR)).filter(|_| survives());
+                    sectors.for_each(|(at, sector)| state.durable.write(*inode, at, sector));
+                }
+                _ if index < kept || survives() => state.durable.apply(&change),
+                _ => {}
+            }
+        }
+        state.visible = state.durable.clone();
+        state.power_cuts += 1;
+        state.handles.clear();
+        state.collect();
+    }
+
+    /// An independent copy of this disk, without its faults.
+    pub fn copy(&self) -> MemoryDisk {
+        let DiskState { durable, visible, unsynced, rows, last_inode, .. } = self.0.lock().clone();
+        let state = DiskState { durable, visible, unsynced, rows, last_inode, ..DiskState::default() };
+        MemoryDisk(Arc::new(Mutex::new(state)))
+    }
+
+    /// Changes that a crash now could lose.
     pub fn unsynced(&self) -> usize {
         self.0.lock().unsynced.len()
     }
 
-    pub(super) async fn write(&self, env: &Env, group: Vec<Vec<Op>>, sync: bool) -> Result<(), Failure> {
-        self.pause(env).await;
-        {
-            let mut state = self.0.lock();
-            if let Some(reason) = &state.broken {
-                return Err(StorageFailure(reason.clone()).into());
-            }
-            if state.space.is_some_and(|space| space.usable_bytes == 0) {
-                return Err(Failure::DiskFull("no bytes are left".into()));
-            }
-            for ops in group {
-                apply(&mut state.volatile, &ops);
-                state.unsynced.push(ops);
-            }
-        }
-        if sync && !sabotage::on(sabotage::AckBeforeSync) {
-            self.pause(env).await;
-            let mut state = self.0.lock();
-            let unsynced = std::mem::take(&mut state.unsynced);
-            for ops in &unsynced {
-                apply(&mut state.durable, ops);
-            }
-        }
-        Ok(())
+    /// The files and the rows of a process that starts now.
+    pub(super) fn mount(&self) -> (MountedDisk, MemoryRows) {
+        let state = self.0.lock();
+        let mounted = MountedDisk { disk: self.clone(), power_cuts: state.power_cuts };
+        let target = mounted.clone();
+        let flush =
+            move |update: &mut dyn FnMut(&mut RowMap)| target.writable().map(|mut state| update(&mut state.rows));
+        (mounted, MemoryRows::new(state.rows.clone(), Box::new(flush)))
     }
 
-    async fn pause(&self, env: &Env) {
+    /// True if writes and syncs take time.
+    pub(super) fn is_slow(&self) -> bool {
+        !self.0.lock().delay_max.is_zero()
+    }
+
+    /// Waits as long as one write or one sync takes.
+    pub(super) async fn pause(&self, env: &Env) {
         let most = self.0.lock().delay_max.as_micros() as u64;
         if most > 0 {
             env.sleep(Duration::from_micros(env.random_below(most))).await;
         }
     }
+}
 
-    pub(super) fn value(&self, family: Family, key: &Key) -> Result<Option<Bytes>, StorageFailure> {
-        Ok(self.0.lock().volatile.get(&(family, key.as_slice().to_vec())).cloned())
+impl MountedDisk {
+    fn state(&self) -> io::Result<MutexGuard<'_, DiskState>> {
+        let state = self.disk.0.lock();
+        if state.power_cuts == self.power_cuts { Ok(state) } else { Err(io::Error::other("the power was cut")) }
     }
 
-    pub(super) fn scan(
-        &self,
-        family: Family,
-        (from, to): (Key, Key),
-        visit: &mut dyn FnMut(&[u8], Bytes) -> bool,
-    ) -> Result<(), StorageFailure> {
-        if from >= to {
-            return Ok(());
-        }
-        let state = self.0.lock();
-        let range = (Included((family, from.as_slice().to_vec())), Excluded((family, to.as_slice().to_vec())));
-        for ((_, key), value) in state.volatile.range(range) {
-            if !visit(key, value.clone()) {
-                break;
+    fn writable(&self) -> io::Result<MutexGuard<'_, DiskState>> {
+        let state = self.state()?;
+        state.broken.clone().map_or(Ok(state), |reason| Err(io::Error::other(reason)))
+    }
+}
+
+impl Disk for MountedDisk {
+    fn open(&self, path: &Path, mode: OpenMode) -> io::Result<Arc<dyn DiskFile>> {
+        let mut state = self.state()?;
+        let inode = match (state.visible.names.get(path).copied(), mode) {
+            (Some(inode), _) => inode,
+            (None, OpenMode::Write(_)) => {
+                state.last_inode += 1;
+                let inode = state.last_inode;
+                state.change(DiskChange::Name(None, Some((path.to_owned(), inode))));
+                inode
             }
-        }
+            (None, _) => return Err(io::ErrorKind::NotFound.into()),
+        };
+        *state.handles.entry(inode).or_default() += 1;
+        Ok(Arc::new(MemoryFile { mounted: self.clone(), inode }))
+    }
+
+    fn list(&self, folder: &Path) -> io::Result<Vec<String>> {
+        let state = self.state()?;
+        let names = state.visible.names.keys().filter_map(|path| path.strip_prefix(folder).ok());
+        Ok(names.map(|name| name.display().to_string()).collect())
+    }
+
+    fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
+        let mut state = self.writable()?;
+        let inode = *state.visible.names.get(from).ok_or(io::ErrorKind::NotFound)?;
+        state.change(DiskChange::Name(Some(from.to_owned()), Some((to.to_owned(), inode))));
         Ok(())
     }
 
-    pub(super) fn batches_from_floor(
-        &self,
-        (from, to): (Key, Key),
-        at: Key,
-        visit: &mut dyn FnMut(&[u8], Bytes) -> bool,
-    ) -> Result<(), StorageFailure> {
-        let floor = if from > at {
-            None
-        } else {
-            let state = self.0.lock();
-            let range = (
-                Included((Family::Batches, from.as_slice().to_vec())),
-                Included((Family::Batches, at.as_slice().to_vec())),
-            );
-            state.volatile.range(range).next_back().map(|((_, key), _)| key.clone())
+    fn remove(&self, path: &Path) -> io::Result<()> {
+        let mut state = self.writable()?;
+        state.visible.names.get(path).ok_or(io::ErrorKind::NotFound)?;
+        state.change(DiskChange::Name(Some(path.to_owned()), None));
+        Ok(())
+    }
+
+    fn sync_folder(&self, folder: &Path) -> io::Result<()> {
+        let mut state = self.writable()?;
+        state.sync(|change| match change {
+            DiskChange::Name(Some(path), _) | DiskChange::Name(_, Some((path, _))) => path.starts_with(folder),
+            _ => false,
+        });
+        state.collect();
+        Ok(())
+    }
+}
+
+impl DiskFile for MemoryFile {
+    fn read(&self, buffer: &mut [u8], at: u64) -> io::Result<usize> {
+        let mut state = self.mounted.state()?;
+        let stored = state.visible.bytes_of(self.inode).get(at as usize..).unwrap_or_default();
+        let count = stored.len().min(buffer.len());
+        buffer[..count].copy_from_slice(&stored[..count]);
+        state.reads += 1;
+        if count > 0 && state.reads.is_multiple_of(state.flip_every) {
+            let mut seed = state.reads;
+            buffer[draw(&mut seed) as usize % count] ^= 1 << (draw(&mut seed) % 8);
+        }
+        Ok(count)
+    }
+
+    fn write(&self, bytes: &[u8], at: u64) -> io::Result<()> {
+        let mut state = self.mounted.writable()?;
+        let allocated = state.visible.bytes_of(self.inode).len().saturating_sub(at as usize);
+        let fits = match (state.space, state.space()) {
+            (Some(Space { usable_bytes: 0, .. }), _) => 0,
+            (None, Some(space)) => allocated + space.usable_bytes as usize / SECTOR * SECTOR,
+            _ => bytes.len(),
         };
-        let start = floor.and_then(|key| Key::from_slice(&key)).unwrap_or(at);
-        self.scan(Family::Batches, (start, to), visit)
+        if fits > 0 {
+            state.change(DiskChange::Write(self.inode, at as usize, bytes[..fits.min(bytes.len())].to_vec()));
+        }
+        if fits < bytes.len() { Err(io::Error::from_raw_os_error(libc::ENOSPC)) } else { Ok(()) }
+    }
+
+    fn length(&self) -> io::Result<u64> {
+        Ok(self.mounted.state()?.visible.bytes_of(self.inode).len() as u64)
+    }
+
+    fn set_length(&self, length: u64) -> io::Result<()> {
+        self.mounted.writable()?.change(DiskChange::Resize(self.inode, length as usize));
+        Ok(())
+    }
+
+    fn sync(&self) -> io::Result<()> {
+        self.mounted.writable()?.sync(|change| match change {
+            DiskChange::Write(inode, ..) | DiskChange::Resize(inode, _) => *inode == self.inode,
+            DiskChange::Name(..) => false,
+        });
+        Ok(())
+    }
+}
+
+impl Drop for MemoryFile {
+    fn drop(&mut self) {
+        let Ok(mut state) = self.mounted.state() else { return };
+        match state.handles.get_mut(&self.inode) {
+            Some(handles) if *handles > 1 => *handles -= 1,
+            _ => _ = state.handles.remove(&self.inode),
+        }
     }
 }

@@ -1,6 +1,9 @@
-//! One engine per data directory: ordered rows, atomic writes, one writer lane with group commit.
+//! One engine per data directory: ordered rows, atomic writes, one lane with group commit.
 //!
-//! The contract, which RocksDB and the in-memory twin both keep:
+//! Batches are written to the value log, with a row each. The upkeep later seals them: it sorts them by log into blocks
+//! with one row each, in files that die whole. Readers do not notice which of the two a batch is in.
+//!
+//! The contract:
 //! * Writes are applied in the order of [`Engine::submit`], each of them whole or not at all, also after a crash.
 //! * `done` is called exactly once per write, in order, after the write is on stable storage (with `sync`), or with a
 //!   failure.
@@ -14,87 +17,85 @@
 //!
 //! The writes of one commit are stored together in the value log, where they are called a *group*.
 
-mod arranging;
+mod audit;
+mod batch_reads;
+mod batch_rows;
+mod blocking;
+mod blocks;
+mod catalog;
 mod checked;
-mod chunk_cache;
 mod commit_delay;
-mod copy_sources;
+mod cuts;
 mod direct;
+mod disk;
+mod files;
 mod frozen;
 mod full;
 mod groups;
 mod lane;
 mod memory;
+mod memory_rows;
 mod options;
 mod pending;
-mod piece_cache;
-mod read_ahead;
+mod plan;
+mod read_cache;
 mod reads;
 mod rocks;
 mod rocks_files;
 mod row_changes;
+mod rows;
 mod scattered;
+mod sealed_file;
 mod small_store;
+mod store;
+mod upkeep;
 mod value_format;
 mod values;
 mod volume;
 mod write;
+mod writers;
 
 use std::path::Path;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::Bytes;
 use parking_lot::Mutex;
 
+use super::durable::create_durably;
 use super::keys::{Family, Key};
-use arranging::{Arranging, bytes_of};
-use commit_delay::CommitDelay;
-use full::{FULL_DISK_PAUSE, Failure};
+use batch_rows::id_of;
+use blocking::block_on;
+use disk::{KernelDisk, OpenMode};
 use lane::Lane;
 use ottla_base::env::Env;
+use ottla_base::ids::WallMillis;
 use ottla_metrics::HistogramReading;
-use value_format::FileNumber;
+use rocks::RocksRows;
+use store::{Medium, Store};
+use upkeep::schedule::Upkeep;
+use upkeep::work::Work;
+use value_format::{SEALED_FOLDER, VALUES_FOLDER};
+use writers::LaneTask;
 
-pub use arranging::Arrangement;
 pub use frozen::{Batch, Frozen, FrozenStore, Row};
 pub use groups::examine_values;
 pub use memory::MemoryDisk;
+#[doc(hidden)]
+pub use options::Arrangement;
 pub use options::{EngineOptions, VALUE_FILE_BYTES_MAX};
 pub use small_store::SmallStore;
+pub use upkeep::rules::{Lifetime, Lifetimes, StorageFigures, UpkeepRules};
 pub use write::{Op, StorageFailure, Write};
 
-enum Backend {
-    Rocks(rocks::Store),
-    Memory(MemoryDisk),
-}
-
-/// Progress of reclaiming and arranging.
-#[derive(Default)]
-struct MaintenanceState {
-    /// A reclaim has run since the engine was opened. Until then the lane's list lacks batches deleted in earlier runs.
-    reclaimed: bool,
-    /// The last file that was considered for arranging.
-    considered_to: FileNumber,
-    /// The last file of the latest set that was too small to be worth arranging.
-    too_few: FileNumber,
-    /// Bytes that had been arranged when the rows were last compacted.
-    merged_at: u64,
-}
-
 struct EngineState {
+    env: Env,
     lane: Arc<Lane>,
-    backend: Backend,
-    /// The lock is held while value files are copied or deleted.
-    maintenance: Mutex<MaintenanceState>,
-    /// Bytes of batches that were arranged.
-    arranged_bytes: AtomicU64,
-}
-
-impl EngineState {
-    fn new(lane: Arc<Lane>, backend: Backend) -> EngineState {
-        EngineState { lane, backend, maintenance: Mutex::default(), arranged_bytes: AtomicU64::new(0) }
-    }
+    store: Arc<Store>,
+    /// False on a simulated disk.
+    has_threads: bool,
+    upkeep: tokio::sync::Mutex<Upkeep>,
+    /// The figures that the upkeep counts.
+    figures: Mutex<StorageFigures>,
 }
 
 /// The engine of one data directory. Cheap to clone.
@@ -102,62 +103,40 @@ impl EngineState {
 pub struct Engine(Arc<EngineState>);
 
 impl Engine {
-    /// Opens or creates the RocksDB in `directory` and starts its lane.
+    /// Opens or creates the files in `directory` and starts its lane.
     pub fn open(env: &Env, directory: &Path, options: &EngineOptions) -> Result<Engine, StorageFailure> {
-        let store = rocks::Store::open(env, directory, options)?;
-        let lane = Arc::new(Lane::default());
-        let (worker, sync) = (store.clone(), options.sync);
-        let (lane_of_thread, env_of_thread) = (lane.clone(), env.clone());
-        env.thread("ottla-lane", move || {
-            let (lane, env, mut delay) = (lane_of_thread, env_of_thread, CommitDelay::default());
-            while let Some(mut group) = lane.next_commit_blocking(&mut delay) {
-                let (writes, begun) = (group.len(), env.now());
-                let outcome = match lane.failure() {
-                    Some(failure) => Err(failure),
-                    None => worker.write(&mut group, sync, &|why| lane.wait_for_disk_space(why)),
-                };
-                let taken = env.now() - begun;
-                delay.committed(writes, lane.queued_writes(), taken);
-                lane.commit_times.note(taken);
-                lane.finish(group, outcome);
-                if lane.failure().is_none() {
-                    worker
-                        .apply_rows_when_idle(lane.queued_bytes() == 0)
-                        .unwrap_or_else(|failure| lane.fail_with(failure));
-                }
-            }
-            if lane.failure().is_none()
-                && let Err(failure) = worker.finish()
-            {
-                tracing::warn!(%failure, "RocksDB flush failed at shutdown, the next start replays the value log");
-            }
-            // The store is dropped first: once the end is signalled, the directory may be opened again.
-            drop(worker);
-            lane.end();
-        })
-        .map_err(|failure| StorageFailure(format!("cannot start the writer thread: {failure}")))?;
-        Ok(Engine(Arc::new(EngineState::new(lane, Backend::Rocks(store)))))
+        let rows = Box::new(RocksRows::open(&directory.join("rows"))?);
+        for folder in [VALUES_FOLDER, SEALED_FOLDER].map(|name| directory.join(name)).iter().filter(|f| !f.exists()) {
+            create_durably(folder).map_err(|error| StorageFailure(format!("{}: {error}", folder.display())))?;
+        }
+        let medium = Medium { disk: Arc::new(KernelDisk), rows, folder: directory, has_threads: true };
+        let engine = Engine::over(env, medium, options)?;
+        writers::start_thread(env, engine.0.lane.clone(), engine.0.store.clone())
+            .map_err(|failure| StorageFailure(format!("cannot start the writer thread: {failure}")))?;
+        Ok(engine)
     }
 
-    /// The in-memory twin over `disk`, for simulation and tests: its lane is a task of `env`.
+    /// The engine on a simulated disk: its lane is a task of `env`.
+    pub fn on_disk(env: &Env, disk: &MemoryDisk, options: &EngineOptions) -> Result<Engine, StorageFailure> {
+        let (files, rows) = disk.mount();
+        let medium = Medium { disk: Arc::new(files), rows: Box::new(rows), folder: Path::new(""), has_threads: false };
+        let engine = Engine::over(env, medium, options)?;
+        let (lane, store) = (engine.0.lane.clone(), engine.0.store.clone());
+        env.spawn(LaneTask { env: env.clone(), disk: disk.clone(), lane, store }.run());
+        Ok(engine)
+    }
+
+    /// As [`Engine::on_disk`]; panics if what is on the disk is damaged.
     pub fn in_memory(env: &Env, disk: &MemoryDisk, options: &EngineOptions) -> Engine {
-        let lane = Arc::new(Lane::default());
-        let (disk_of_task, lane_of_task, env_of_task, sync) = (disk.clone(), lane.clone(), env.clone(), options.sync);
-        env.spawn(async move {
-            let (disk, lane, env) = (disk_of_task, lane_of_task, env_of_task);
-            while let Some(group) = lane.next_commit().await {
-                let outcome = loop {
-                    let ops = group.iter().map(|write| write.ops.clone()).collect();
-                    match disk.write(&env, ops, sync).await {
-                        Err(Failure::DiskFull(why)) if lane.note_full(&why) => env.sleep(FULL_DISK_PAUSE).await,
-                        outcome => break outcome.map_err(StorageFailure::from),
-                    }
-                };
-                lane.finish(group, outcome);
-            }
-            lane.end();
-        });
-        Engine(Arc::new(EngineState::new(lane, Backend::Memory(disk.clone()))))
+        Engine::on_disk(env, disk, options).expect("a simulated disk without damage")
+    }
+
+    fn over(env: &Env, medium: Medium<'_>, options: &EngineOptions) -> Result<Engine, StorageFailure> {
+        let (has_threads, store) = (medium.has_threads, Arc::new(Store::open(env, medium, options)?));
+        let figures = StorageFigures { is_converting: !store.first_sealing.is_converted, ..StorageFigures::default() };
+        let lane = Arc::new(Lane::new(env.memory().shares().write_queue_bytes));
+        let (env, figures, upkeep) = (env.clone(), Mutex::new(figures), Default::default());
+        Ok(Engine(Arc::new(EngineState { env, lane, store, has_threads, upkeep, figures })))
     }
 
     /// Queues `write`. Refuses, without calling `done`, if the engine has failed or is closed.
@@ -167,9 +146,7 @@ impl Engine {
 
     /// Submits `write` and waits until it is on stable storage.
     pub async fn write(&self, write: Write) -> Result<(), StorageFailure> {
-        let (told, outcome) = tokio::sync::oneshot::channel();
-        self.submit(write.when_done(move |fate| drop(told.send(fate))))?;
-        outcome.await.unwrap_or_else(|_| Err(StorageFailure("closed".into())))
+        self.0.lane.write(write).await
     }
 
     /// Waits until the lane's queue is within its bound. Returns at once if the disk is full.
@@ -199,10 +176,12 @@ impl Engine {
 
     /// Bytes that were written to the value log.
     pub fn written_bytes(&self) -> u64 {
-        match &self.0.backend {
-            Backend::Rocks(store) => store.written_bytes(),
-            Backend::Memory(_) => 0,
-        }
+        self.0.store.values.written_bytes()
+    }
+
+    /// The size at which a file is closed.
+    pub(crate) fn file_bytes(&self) -> u64 {
+        self.0.store.options.value_file_bytes_max
     }
 
     /// Bytes of writes that are not yet committed.
@@ -223,149 +202,144 @@ impl Engine {
     /// Adapts the read cache to idle memory. Call it every second. `allowed` maps a cache's current size in bytes to
     /// the size that it may have.
     pub fn fit_cache(&self, allowed: &dyn Fn(usize) -> usize) {
-        if let Backend::Rocks(store) = &self.0.backend {
-            store.fit_cache(allowed);
-        }
+        self.0.store.reader.fit_cache(&self.0.store.files, allowed);
     }
 
-    /// The value of one row.
+    /// The value of one row, or one batch.
     pub fn value(&self, family: Family, key: &Key) -> Result<Option<Bytes>, StorageFailure> {
-        match &self.0.backend {
-            Backend::Rocks(store) => store.value(family, key),
-            Backend::Memory(disk) => disk.value(family, key),
+        if family != Family::Batches {
+            return Ok(self.0.store.view()?.value(family, key)?.map(Bytes::from));
         }
+        let (id, mut found) = (id_of(key.as_slice()), None);
+        batch_reads::scan(&self.0.store, id..id + 1, WallMillis::MIN, &mut |_, batch| found.replace(batch).is_some())?;
+        Ok(found)
     }
 
-    /// Visits rows `from ≤ key < to` in order until `visit` returns false.
+    /// Visits rows or batches `from ≤ key < to` in order until `visit` returns false.
     pub fn scan(
         &self,
         family: Family,
         range: (Key, Key),
         visit: &mut dyn FnMut(&[u8], Bytes) -> bool,
     ) -> Result<(), StorageFailure> {
-        match &self.0.backend {
-            Backend::Rocks(store) => store.scan(family, range, visit),
-            Backend::Memory(disk) => disk.scan(family, range, visit),
+        match family {
+            Family::Batches => self.batches_since(range, WallMillis::MIN, visit),
+            _ => self.0.store.view()?.visit(family, range, &mut |key, row| visit(key, Bytes::copy_from_slice(row))),
         }
     }
 
+    /// As [`Engine::scan`] for batches. Most of those whose timestamps are all below `since` are passed over unread.
+    pub fn batches_since(
+        &self,
+        (from, to): (Key, Key),
+        since: WallMillis,
+        visit: &mut dyn FnMut(&[u8], Bytes) -> bool,
+    ) -> Result<(), StorageFailure> {
+        batch_reads::scan(&self.0.store, id_of(from.as_slice())..id_of(to.as_slice()), since, visit)
+    }
+
     /// Visits batches in order, from the last one with `range.0 ≤ key ≤ at` (from `at` if there is none) to `range.1`.
-    /// Stops when `visit` returns false, or when the next batch is far from the first on disk; that limit applies only
-    /// after two batches and a few tens of KB. About `bytes` bytes of batches are read at a time. If the first batch
-    /// was in the value log, returns how many bytes have been written since.
+    /// Stops when `visit` returns false. After a batch at or behind `at` it may also stop where the next read had
+    /// better begin: before a block that does not fit into `bytes`, or before a batch that is far from the first on
+    /// disk. Returns how many bytes have been written since the first batch; for a sealed one, the largest number.
     pub fn batches_from_floor(
         &self,
-        range: (Key, Key),
+        (from, to): (Key, Key),
         at: Key,
         bytes: usize,
         visit: &mut dyn FnMut(&[u8], Bytes) -> bool,
     ) -> Result<Option<u64>, StorageFailure> {
-        match &self.0.backend {
-            Backend::Rocks(store) => store.batches_from_floor(range, at, bytes, visit),
-            Backend::Memory(disk) => disk.batches_from_floor(range, at, visit).map(|()| None),
-        }
+        let ids = id_of(from.as_slice())..id_of(to.as_slice());
+        batch_reads::fetch(&self.0.store, ids, (id_of(at.as_slice()), bytes as u64), visit)
     }
 
     /// True if `is_whole` accepts a batch that was read. A cached batch that several consumers read is checked once.
     pub fn check_read(&self, batch: &[u8], is_whole: impl FnOnce(&[u8]) -> bool) -> bool {
-        match &self.0.backend {
-            Backend::Rocks(store) => store.check_read(batch, is_whole),
-            Backend::Memory(_) => is_whole(batch),
-        }
+        self.0.store.reader.check(batch, is_whole)
     }
 
-    /// Reclaims the disk space of the batches deleted since the last call; does nothing if there are none. The first
-    /// call always scans, since batches may have been deleted before the engine was opened. Live batches in files with
-    /// too much garbage are rewritten, at most `bytes_max` bytes at a time. Blocking; a concurrent caller waits and
-    /// then finds nothing to do.
-    pub fn reclaim(&self, bytes_max: u64) -> Result<(), StorageFailure> {
-        let mut maintenance = self.0.maintenance.lock();
-        let ranges = self.0.lane.take_dead();
-        let Backend::Rocks(store) = &self.0.backend else { return Ok(()) };
-        if ranges.is_empty() && maintenance.reclaimed {
-            return Ok(());
+    /// Seals and reclaims what is due, off the async workers. Call it every second, and at once if it returns true. It
+    /// takes minutes if the disk is busy; a concurrent caller waits.
+    pub async fn keep_up(&self, rules: UpkeepRules) -> Result<bool, StorageFailure> {
+        if !self.0.has_threads {
+            return self.run_upkeep(&rules).await;
         }
-        let outcome = store.compact(&ranges).and_then(|()| self.move_live(store, bytes_max));
-        match &outcome {
-            Ok(()) => maintenance.reclaimed = true,
-            // The next call tries again.
-            Err(_) => ranges.into_iter().for_each(|range| self.note_garbage(range)),
+        let engine = self.clone();
+        self.0.env.priority_blocking(move || block_on(engine.run_upkeep(&rules))).await
+    }
+
+    async fn run_upkeep(&self, rules: &UpkeepRules) -> Result<bool, StorageFailure> {
+        let EngineState { env, lane, store, has_threads, upkeep, figures } = &*self.0;
+        let mut upkeep = upkeep.lock().await;
+        if lane.is_closed() || lane.failure().is_some() {
+            return Ok(false);
         }
+        let mut work = Work { env, lane, store, rules, figures, has_thread: *has_threads, resumed: (env.now(), 0) };
+        figures.lock().is_running = true;
+        let outcome = upkeep.run(&mut work).await;
+        figures.lock().is_running = outcome == Ok(true);
         outcome
     }
 
-    /// Rewrites live batches until the share of garbage in the value files is low enough.
-    fn move_live(&self, store: &rocks::Store, bytes_max: u64) -> Result<(), StorageFailure> {
-        loop {
-            let (moves, more) = store.reclaim(bytes_max)?;
-            if moves.is_empty() {
-                return Ok(());
-            }
-            moves.iter().try_for_each(|batches| self.0.lane.write_alone(store.read_to_move(batches)?))?;
-            if !more {
-                return store.drop_dead_files();
-            }
+    /// Runs the upkeep until nothing is due, and returns whether anything was. Blocking. It does nothing on a simulated
+    /// disk, whose lane may be a task of this thread.
+    pub(crate) fn keep_up_blocking(&self, rules: &UpkeepRules) -> Result<bool, StorageFailure> {
+        let mut has_worked = false;
+        while self.0.has_threads && block_on(self.run_upkeep(rules))? {
+            has_worked = true;
+        }
+        Ok(has_worked)
+    }
+
+    /// Gives the disk space of deleted batches back now, without waiting for [`Engine::keep_up`] to find it due. Live
+    /// batches in files of which a tenth is dead are rewritten, at most `bytes_max` bytes at a time. Blocking.
+    pub fn reclaim(&self, bytes_max: u64) -> Result<(), StorageFailure> {
+        let rules = UpkeepRules { room_bytes: bytes_max, is_short_of_space: true, ..UpkeepRules::default() };
+        self.keep_up_blocking(&rules).map(drop)
+    }
+
+    pub fn figures(&self) -> StorageFigures {
+        let store = &self.0.store;
+        let (appended_bytes, value_log_bytes) = (store.appended_bytes(), store.values.disk_bytes());
+        let (index_bytes, unsealed_bytes) = (store.rows.written_bytes(), store.values.backlog().1);
+        let counted = *self.0.figures.lock();
+        // A cut is work that the next run begins with.
+        let is_running = counted.is_running || !store.cuts.lock().is_empty();
+        let read_cache_bytes = store.reader.cache_bytes() as u64;
+        StorageFigures {
+            read_cache_bytes,
+            appended_bytes,
+            value_log_bytes,
+            index_bytes,
+            unsealed_bytes,
+            is_running,
+            ..counted
         }
     }
 
-    /// Rewrites the oldest unarranged closed files sorted by partition, if that is worthwhile. Returns whether there
-    /// were enough such files, of at most `bytes_max` bytes in total. Blocking, for minutes if the disk is busy.
-    pub fn arrange(&self, env: &Env, rules: &Arrangement, bytes_max: u64) -> Result<bool, StorageFailure> {
-        let Backend::Rocks(store) = &self.0.backend else { return Ok(false) };
-        // The lock keeps reclaiming and backups away from the value files.
-        let mut maintenance = self.0.maintenance.lock();
-        let files = store.unarranged(maintenance.considered_to, (rules.files_min, rules.files));
-        let Some(&(last, _)) = files.last().filter(|_| bytes_of(&files) <= bytes_max) else { return Ok(false) };
-        // A partial set that is not worth arranging now may be so with the next file.
-        let is_part = rules.files_min < rules.files;
-        if is_part && maintenance.too_few == last {
-            return Ok(false);
-        }
-        let work = Arranging { env, lane: &self.0.lane, store, copied: &self.0.arranged_bytes };
-        match work.arrange(rules, &files) {
-            Ok(None) if is_part => {
-                maintenance.too_few = last;
-                Ok(false)
-            }
-            Ok(done) => {
-                maintenance.considered_to = done.unwrap_or(last);
-                maintenance.merged_at = work.merge_rows(maintenance.merged_at)?;
-                Ok(true)
-            }
-            Err(failure) => {
-                // These files are skipped until restart. Copies already made are garbage for the next reclaim.
-                (maintenance.considered_to, maintenance.reclaimed) = (last, false);
-                Err(failure)
-            }
-        }
-    }
-
-    /// Bytes of batches that were arranged.
-    pub fn arranged_bytes(&self) -> u64 {
-        self.0.arranged_bytes.load(Ordering::Relaxed)
-    }
-
-    /// Records that single batches in `range` were overwritten or deleted, so that the next reclaim covers the range.
-    pub fn note_garbage(&self, range: (Key, Key)) {
-        self.0.lane.note_dead(range.0, range.1);
+    /// What differs between the counts of the engine and a full pass over its rows. Blocking.
+    pub fn audit(&self) -> Result<Vec<String>, StorageFailure> {
+        let files = &self.0.store.files;
+        let length_of = |file| files.disk.open(&files.path(file), OpenMode::Cached).and_then(|file| file.length()).ok();
+        let wrong = audit::audit(&*self.0.store.view()?, &length_of)?;
+        Ok(wrong.into_iter().map(|(file, what)| format!("{}: {what}", files.path(file).display())).collect())
     }
 
     /// Copies all completed writes to the folder `to`, while writes continue. Blocking.
     pub fn back_up(&self, to: &Path) -> Result<(), StorageFailure> {
-        // The lock prevents the deletion of value files during the copy.
-        let _alone = self.0.maintenance.lock();
-        match &self.0.backend {
-            Backend::Rocks(store) => store.back_up(to),
-            Backend::Memory(_) => Err(StorageFailure("a disk in memory has no backup".into())),
+        match self.0.has_threads {
+            true => self.0.store.back_up(to),
+            false => Err(StorageFailure("a disk in memory has no backup".into())),
         }
     }
 
-    /// Writes what is queued and stops the lane; with `wait`, blocks until it has stopped.
+    /// Writes what is queued and stops the lane; with `wait`, blocks until it and the upkeep have stopped.
     pub fn close(&self, wait: bool) {
         self.0.lane.close();
-        // The in-memory lane is a task, perhaps on this thread, so it is not waited for.
-        if wait && matches!(self.0.backend, Backend::Rocks(_)) {
+        // The lane of a simulated disk is a task, perhaps on this thread, so it is not waited for.
+        if wait && self.0.has_threads {
             self.0.lane.wait_for_end();
+            drop(block_on(self.0.upkeep.lock()));
         }
     }
 }

@@ -16,5 +16,29 @@ pub struct EngineOptions {
     pub read_cache_bytes: usize,
 }
 
+impl Default for EngineOptions {
+    /// The defaults of the settings.
+    fn default() -> EngineOptions {
+        let (value_file_bytes_max, read_cache_bytes) = (VALUE_FILE_BYTES_MAX, 64 << 20);
+        EngineOptions { sync: true, value_file_bytes_max, direct: true, preallocate: true, read_cache_bytes }
+    }
+}
+
 /// The size at which a file of the value log is closed, unless the volume is small.
 pub const VALUE_FILE_BYTES_MAX: u64 = 128 << 20;
+
+/// The thresholds by which earlier releases arranged value files. They have no effect.
+#[derive(Clone, Copy, Default, Debug)]
+pub struct Arrangement {
+    pub files: u64,
+    pub files_min: u64,
+    pub partitions_min: usize,
+    pub run_bytes: u64,
+    pub gain_min: u64,
+}
+
+impl Arrangement {
+    pub fn of_few_files() -> Arrangement {
+        Arrangement::default()
+    }
+}

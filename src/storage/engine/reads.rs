@@ -1,341 +1,270 @@
-//! Reading many values at once: few large reads, shared by all readers of a region.
+//! Reading many places at once: few large reads, shared by all readers of a region.
 //!
-//! The values of one partition are interleaved with those of all others. A reader that wants a good part of a region
-//! reads all of it as one cache *block*, which is kept for the readers of the other partitions, who usually follow
-//! ([`super::chunk_cache`]). Other values are read directly: neighbours in one read, and several reads in parallel
-//! ([`super::scattered`]). In arranged files, where a partition's values are contiguous, exactly the wanted ranges are
-//! read, with read-ahead ([`super::piece_cache`]).
+//! In the value log the batches of one partition are interleaved with all others. A reader that wants a good part of a
+//! page there reads all of it, for the readers of the other partitions, who usually follow. The blocks of one partition
+//! lie side by side, and are read a page at a time, ahead of the reader. Everything else is read directly: neighbours
+//! in one read, and several reads in parallel ([`super::scattered`]).
 
-use std::collections::BTreeMap;
 use std::io;
+use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
 
-use super::checked::CheckedValues;
-use super::chunk_cache::{BlockCache, BlockKey, CACHE_BLOCK, ValueFile};
-use super::piece_cache::{PIECE_BYTES_MAX, PieceCache};
+use super::direct::{LARGE_PAGE, block_start};
+use super::disk::DiskFile;
+use super::files::DataFiles;
+use super::read_cache::{PageRead, ReadCache};
 use super::scattered::{Piece, ReadHelpers};
-use super::value_format::{FileNumber, ValuePlace};
+use super::value_format::{FileNumber, Position, ValuePlace};
+use super::volume::BLOCK;
 use ottla_base::env::Env;
 
-/// Values separated by at most this many bytes are fetched with one read.
+const PAGE: u64 = LARGE_PAGE as u64;
+/// Places separated by at most this many bytes are fetched with one read.
 const GAP_MAX: u64 = 32 << 10;
-/// Pieces shorter than `PIECE_BYTES_MIN` are not read ahead. On a miss, pieces shorter than `LONG_PIECE_BYTES` are read
-/// in parallel with others and are not cached.
-const PIECE_BYTES_MIN: usize = 64 << 10;
-const LONG_PIECE_BYTES: usize = 512 << 10;
-/// The piece cache gets one part in this many of the read cache.
-const PIECES_SHARE: usize = 4;
+/// A page of interleaved batches is never read whole if a read wants less than one part in this many of it.
+pub(super) const PAGE_SHARE: u64 = 64;
+/// A read that wants one part in this many of such a page does not speculate on other readers.
+const SURE_SHARE: u64 = 8;
+/// Fewer bytes of blocks are not worth a page of the cache.
+const BLOCKS_BYTES_MIN: u64 = 512 << 10;
+/// Pages of interleaved batches that are read ahead of a reader.
+const AHEAD_PAGES: u64 = 4;
 
-/// Reads the values of one data directory.
-pub(super) struct ValueReader {
-    blocks: BlockCache,
-    pieces: PieceCache,
+/// A place that a reader wants.
+#[derive(Clone, Copy)]
+pub(super) struct WantedPlace {
+    pub place: ValuePlace,
+    pub is_block: bool,
+}
+
+/// Reads the batches and blocks of one data directory.
+pub(super) struct PlaceReader {
+    cache: ReadCache,
     helpers: ReadHelpers,
-    checked: Arc<CheckedValues>,
     reads: AtomicU64,
-    /// `reads` at the last call of [`ValueReader::fit_cache`].
+    /// `reads` at the last call of [`PlaceReader::fit_cache`].
     reads_at_fit: AtomicU64,
 }
 
-/// A value to read: its index in the result, and its place on disk.
-struct WantedValue<'a> {
-    index: usize,
-    place: ValuePlace,
-    file: &'a Arc<ValueFile>,
+/// The part of one read that is in one file.
+struct FileRead<'a> {
+    cache: &'a ReadCache,
+    number: FileNumber,
+    file: Arc<dyn DiskFile>,
+    /// The bytes of the file that no longer change, or a larger number if it is closed.
+    readable: u64,
+    /// The cached bytes that were used last, from their position on, and how many of them were.
+    recent: Option<(u64, Bytes, usize)>,
 }
 
-/// How many bytes one read wants from a block.
-struct BlockShare {
-    key: BlockKey,
-    bytes: usize,
-    /// The block is worth reading whole.
-    is_worthwhile: bool,
-}
-
-/// The files that one read uses.
-type OpenFiles = BTreeMap<FileNumber, Arc<ValueFile>>;
-
-/// The block that was used last.
-type RecentBlock = Option<(BlockKey, Bytes)>;
-
-impl ValueReader {
-    /// Caches at most `cache_bytes_max` bytes.
-    pub(super) fn new(env: &Env, cache_bytes_max: usize) -> ValueReader {
-        let (for_pieces, checked) = (cache_bytes_max / PIECES_SHARE, Arc::default());
-        ValueReader {
-            blocks: BlockCache::new(env, cache_bytes_max - for_pieces, &checked),
-            pieces: PieceCache::new(env, for_pieces, &checked),
-            helpers: ReadHelpers::new(env),
-            checked,
-            reads: AtomicU64::new(0),
-            reads_at_fit: AtomicU64::new(0),
-        }
+impl PlaceReader {
+    /// Caches `cache_bytes` bytes, or more while memory is idle.
+    pub(super) fn new(env: &Env, cache_bytes: usize, has_threads: bool) -> PlaceReader {
+        let cache = ReadCache::new(has_threads.then(|| env.clone()), cache_bytes);
+        let (reads, reads_at_fit) = Default::default();
+        PlaceReader { cache, helpers: ReadHelpers::new(env, has_threads), reads, reads_at_fit }
     }
 
-    /// Calls of [`ValueReader::read`] so far.
+    /// Calls of [`PlaceReader::read`] so far.
     pub(super) fn reads(&self) -> u64 {
         self.reads.load(Ordering::Relaxed)
     }
 
-    /// See [`CheckedValues::check`].
-    pub(super) fn check(&self, value: &[u8], is_whole: impl FnOnce(&[u8]) -> bool) -> bool {
-        self.checked.check(value, is_whole)
+    pub(super) fn cache_bytes(&self) -> usize {
+        self.cache.bytes()
     }
 
-    /// See [`BlockCache::fit`] and [`PieceCache::fit`].
-    pub(super) fn fit_cache(&self, allowed: &dyn Fn(usize) -> usize) {
-        if !self.blocks.is_off() {
-            self.blocks.fit(allowed);
-            self.pieces.fit(allowed);
-        }
+    /// See [`ReadCache::check`].
+    pub(super) fn check(&self, value: &[u8], is_whole: impl FnOnce(&[u8]) -> bool) -> bool {
+        self.cache.check(value, is_whole)
+    }
+
+    /// See [`ReadCache::fit`]. Also frees the buffers and closes the files of a directory that is not read.
+    pub(super) fn fit_cache(&self, files: &DataFiles, allowed: &dyn Fn(usize) -> usize) {
+        self.cache.fit(allowed);
         if self.reads_at_fit.swap(self.reads(), Ordering::Relaxed) == self.reads() {
             self.helpers.clear();
+            files.close_unused();
         }
     }
 
-    /// Evicts the cached contents of a deleted file.
-    pub(super) fn forget(&self, file: FileNumber) {
-        self.blocks.forget(file);
-        self.pieces.forget(file);
-    }
-
-    /// Reads `places` in their order; `None` for a file that `file_of` does not know any more.
+    /// Reads `wanted` in its order; `None` for a file that does not exist. `later` are the blocks that the reader will
+    /// want next, and `end` is that of the value log.
     pub(super) fn read(
         &self,
-        places: &[ValuePlace],
-        file_of: impl Fn(FileNumber) -> Option<Arc<ValueFile>>,
+        (files, end): (&DataFiles, Position),
+        wanted: &[WantedPlace],
+        later: &[ValuePlace],
     ) -> io::Result<Vec<Option<Bytes>>> {
         self.reads.fetch_add(1, Ordering::Relaxed);
-        let files = files_of(places, &file_of);
-        let mut wanted = wanted_values(places, &files);
-        // A linear search from the end suffices: the values are in few blocks, mostly in the previous value's block.
-        let mut shares: Vec<BlockShare> = Vec::new();
-        for WantedValue { place, .. } in wanted.iter().filter(|value| !value.file.is_arranged()) {
-            let (key, length) = (block_of(place), place.length as usize);
-            match shares.iter_mut().rfind(|share| share.key == key) {
-                Some(share) => share.bytes += length,
-                None => shares.push(BlockShare { key, bytes: length, is_worthwhile: false }),
-            }
-        }
-        shares.iter_mut().for_each(|share| share.is_worthwhile = self.blocks.is_worthwhile(share.bytes));
-        let mut recent = None;
-        let mut found: Vec<Option<Bytes>> = vec![None; places.len()];
-        for &WantedValue { index, place, file } in wanted.iter().filter(|value| !value.file.is_arranged()) {
-            let is_worthwhile =
-                shares.iter().rfind(|share| share.key == block_of(&place)).is_some_and(|share| share.is_worthwhile);
-            let next_file = || file_of(place.file + 1);
-            found[index] = self.out_of_blocks((file, &next_file), place, is_worthwhile, &mut recent)?;
-        }
-        self.blocks.note_used(shares.iter().map(|share| (share.key, share.bytes)));
-        wanted.retain(|value| found[value.index].is_none());
-        self.read_alone(&wanted, &mut found)?;
-        Ok(found)
-    }
-
-    /// As [`ValueReader::read`], bypassing the caches.
-    pub(super) fn read_uncached(
-        &self,
-        places: &[ValuePlace],
-        file_of: impl Fn(FileNumber) -> Option<Arc<ValueFile>>,
-    ) -> io::Result<Vec<Option<Bytes>>> {
-        let files = files_of(places, file_of);
-        let wanted = wanted_values(places, &files);
-        let mut found = vec![None; places.len()];
-        self.read_runs(&near_runs(&wanted).collect::<Vec<_>>(), &mut found)?;
-        Ok(found)
-    }
-
-    /// Takes a value from the one or two blocks that hold it. Blocks that are not cached are read only if `load` is
-    /// set.
-    fn out_of_blocks(
-        &self,
-        (file, next_file): (&Arc<ValueFile>, &dyn Fn() -> Option<Arc<ValueFile>>),
-        place: ValuePlace,
-        load: bool,
-        recent: &mut RecentBlock,
-    ) -> io::Result<Option<Bytes>> {
-        let (first, offset) = (place.at / CACHE_BLOCK as u64, (place.at % CACHE_BLOCK as u64) as usize);
-        let length = place.length as usize;
-        if self.blocks.is_off() || length > CACHE_BLOCK / 2 {
-            return Ok(None);
-        }
-        let mut block = |index: u64, needed: usize| {
-            let key = (file.number, index);
-            match recent {
-                Some((other, held)) if *other == key && held.len() >= needed => Ok(Some(held.clone())),
-                _ => self.blocks.block(file, index, needed, load, next_file).inspect(|found| {
-                    *recent = found.clone().map(|found| (key, found)).or(recent.take());
-                }),
-            }
+        let open = |number: FileNumber| -> io::Result<Option<FileRead<'_>>> {
+            let readable = if number == end.file { end.at } else { u64::MAX };
+            Ok(files.get(number)?.map(|file| FileRead { cache: &self.cache, number, file, readable, recent: None }))
         };
-        let in_first = length.min(CACHE_BLOCK - offset);
-        let Some(head) = block(first, offset + in_first)? else { return Ok(None) };
-        let head = head.slice(offset..offset + in_first);
-        if in_first == length {
-            return Ok(Some(head));
+        let (mut found, mut uncached) = (Vec::with_capacity(wanted.len()), Vec::new());
+        for in_file in wanted.chunk_by(|one, next| one.place.file == next.place.file) {
+            let (first, is_last) = (found.len(), found.len() + in_file.len() == wanted.len());
+            found.resize(first + in_file.len(), None);
+            let Some(mut read) = open(in_file[0].place.file)? else { continue };
+            read.read_cached(in_file, if is_last { later } else { &[] }, &mut found[first..])?;
+            uncached
+                .extend((first..found.len()).filter(|index| found[*index].is_none()).map(|i| (i, read.file.clone())));
         }
-        let rest = length - in_first;
-        let Some(tail) = block(first + 1, rest)? else { return Ok(None) };
-        let mut value = BytesMut::with_capacity(length);
-        value.extend_from_slice(&head);
-        value.extend_from_slice(&tail[..rest]);
-        Ok(Some(value.freeze()))
+        self.read_directly(wanted, &uncached, &mut found)?;
+        if let Some(next) = later.iter().position(|place| !self.cache.has(place.file, place.at..place.end()))
+            && let Some(read) = open(later[next].file)?
+            && let Some(page) = read.page_of_blocks(later[next..].iter().copied())
+        {
+            self.cache.read_ahead(page);
+        }
+        Ok(found)
     }
 
-    /// Reads values without the block cache, merging neighbours into one piece.
-    fn read_alone(&self, wanted: &[WantedValue<'_>], found: &mut [Option<Bytes>]) -> io::Result<()> {
-        let mut runs = Vec::new();
-        for (run, is_here) in near_runs(wanted).flat_map(|run| self.by_holder(run)) {
-            let piece = piece_of(run);
-            if is_here || is_to_keep(&piece) {
-                give(run, &self.pieces.read(&piece)?, found);
-            } else {
-                runs.push(run);
+    /// Reads the places with the indexes in `uncached`, merging neighbours into one piece.
+    fn read_directly(
+        &self,
+        wanted: &[WantedPlace],
+        mut uncached: &[(usize, Arc<dyn DiskFile>)],
+        found: &mut [Option<Bytes>],
+    ) -> io::Result<()> {
+        let (mut runs, mut pieces) = (Vec::new(), Vec::new());
+        while let Some((count, range)) = neighbours(uncached.iter().map(|(index, _)| wanted[*index].place)) {
+            let (run, rest) = uncached.split_at(count);
+            pieces.push(Piece { file: run[0].1.clone(), at: range.start, length: (range.end - range.start) as usize });
+            runs.push((run, range.start));
+            uncached = rest;
+        }
+        for ((run, start), bytes) in runs.into_iter().zip(self.helpers.read(pieces)?) {
+            // A response must not keep much more memory than it has bytes.
+            let used: usize = run.iter().map(|(index, _)| wanted[*index].place.length as usize).sum();
+            let is_copied = 2 * used < bytes.len() + 2 * BLOCK;
+            for (index, _) in run {
+                let place = wanted[*index].place;
+                let value = bytes.slice((place.at - start) as usize..(place.end() - start) as usize);
+                found[*index] = Some(if is_copied { Bytes::copy_from_slice(&value) } else { value });
             }
-        }
-        self.read_runs(&runs, found)
-    }
-
-    /// Reads each run from the disk, as one piece.
-    fn read_runs(&self, runs: &[&[WantedValue<'_>]], found: &mut [Option<Bytes>]) -> io::Result<()> {
-        let pieces = runs.iter().map(|run| piece_of(run)).collect();
-        for (run, bytes) in runs.iter().zip(self.helpers.read(pieces)?) {
-            give(run, &bytes, found);
         }
         Ok(())
     }
-
-    /// Splits a run at the boundaries of cached pieces, since readers start at different offsets. Each part comes with
-    /// whether it is cached or being read.
-    fn by_holder<'a, 'b>(
-        &self,
-        mut rest: &'a [WantedValue<'b>],
-    ) -> impl Iterator<Item = (&'a [WantedValue<'b>], bool)> {
-        let mut holders = self.pieces.holders();
-        let mut holder =
-            move |value: &WantedValue<'_>| value.file.is_arranged().then(|| holders(&value.place)).flatten();
-        std::iter::from_fn(move || {
-            let first = holder(rest.first()?);
-            let count = 1 + rest[1..].iter().take_while(|value| holder(value) == first).count();
-            let (part, behind) = rest.split_at(count);
-            rest = behind;
-            Some((part, first.is_some()))
-        })
-    }
-
-    /// Reads ahead the values at `places` if they are in arranged files. For other files the block cache does the
-    /// read-ahead.
-    pub(super) fn read_ahead(
-        &self,
-        places: &mut dyn Iterator<Item = ValuePlace>,
-        file_of: impl Fn(FileNumber) -> Option<Arc<ValueFile>>,
-    ) {
-        let mut places = places.peekable();
-        let first = places.peek().and_then(|place| file_of(place.file));
-        if self.blocks.is_off() || !first.is_some_and(|file| file.is_arranged()) {
-            return;
-        }
-        let mut holders = self.pieces.holders();
-        let missing: Vec<_> = places.filter(|place| holders(place).is_none()).collect();
-        let files = files_of(&missing, file_of);
-        let mut wanted = wanted_values(&missing, &files);
-        wanted.retain(|value| value.file.is_arranged());
-        let pieces = near_runs(&wanted).map(piece_of);
-        let is_worth_it = |piece: &Piece| (PIECE_BYTES_MIN..=PIECE_BYTES_MAX as usize).contains(&piece.length);
-        self.pieces.read_ahead(pieces.filter(is_worth_it).collect());
-    }
 }
 
-/// The files that `places` refer to, except deleted ones.
-fn files_of(places: &[ValuePlace], file_of: impl Fn(FileNumber) -> Option<Arc<ValueFile>>) -> OpenFiles {
-    let numbers = places.chunk_by(|one, next| one.file == next.file).map(|same| same[0].file);
-    numbers.filter_map(|number| Some((number, file_of(number)?))).collect()
+/// How many of the first `places` one read of at most a page gets, and the range of that read. It is at least one.
+fn neighbours(mut places: impl Iterator<Item = ValuePlace>) -> Option<(usize, Range<u64>)> {
+    let first = places.next()?;
+    let mut range = first.at..first.end();
+    let is_near = |next: &ValuePlace| {
+        let is_near = next.file == first.file && (range.end..=range.end + GAP_MAX).contains(&next.at);
+        let fits = is_near && next.end() - first.at <= PAGE - 2 * BLOCK as u64;
+        range.end = if fits { next.end() } else { range.end };
+        fits
+    };
+    Some((1 + places.take_while(is_near).count(), range))
 }
 
-/// The values at those `places` that are in `files`.
-fn wanted_values<'a>(places: &[ValuePlace], files: &'a OpenFiles) -> Vec<WantedValue<'a>> {
-    let value =
-        |(index, &place): (usize, &ValuePlace)| Some(WantedValue { index, place, file: files.get(&place.file)? });
-    let mut wanted = Vec::with_capacity(places.len());
-    wanted.extend(places.iter().enumerate().filter_map(value));
-    wanted
-}
-
-/// True if a piece should be cached for other readers.
-fn is_to_keep(piece: &Piece) -> bool {
-    piece.file.is_arranged() && (LONG_PIECE_BYTES..=PIECE_BYTES_MAX as usize).contains(&piece.length)
-}
-
-/// Gives each value of a run its part of the bytes.
-fn give(run: &[WantedValue<'_>], bytes: &Bytes, found: &mut [Option<Bytes>]) {
-    for value in run {
-        let from = (value.place.at - run[0].place.at) as usize;
-        found[value.index] = Some(bytes.slice(from..from + value.place.length as usize));
-    }
-}
-
-fn block_of(place: &ValuePlace) -> BlockKey {
-    (place.file, place.at / CACHE_BLOCK as u64)
-}
-
-/// Splits values into runs of neighbours on disk.
-fn near_runs<'a, 'b>(mut rest: &'a [WantedValue<'b>]) -> impl Iterator<Item = &'a [WantedValue<'b>]> {
-    std::iter::from_fn(move || {
-        let first = rest.first()?;
-        let mut end = end_of(first);
-        let is_near = |next: &&WantedValue<'_>| {
-            let at = next.place.at;
-            let near = next.place.file == first.place.file && at >= end && at - end <= GAP_MAX;
-            end = end_of(next);
-            near && end - first.place.at <= PIECE_BYTES_MAX
-        };
-        let count = 1 + rest[1..].iter().take_while(is_near).count();
-        let (run, behind) = rest.split_at(count);
-        rest = behind;
-        Some(run)
-    })
-}
-
-fn end_of(value: &WantedValue<'_>) -> u64 {
-    value.place.at + u64::from(value.place.length)
-}
-
-fn piece_of(run: &[WantedValue<'_>]) -> Piece {
-    let (first, last) = (&run[0], &run[run.len() - 1]);
-    let at = first.place.at;
-    Piece { file: Arc::clone(first.file), at, length: (end_of(last) - at) as usize }
-}
-
-#[cfg(test)]
-mod tests {
-    use std::os::unix::fs::FileExt;
-
-    use super::*;
-
-    #[test]
-    fn a_reader_goes_on_in_the_middle_of_what_is_here() {
-        const VALUE: u32 = 16_500;
-        let bytes: Vec<u8> = (0..VALUE as usize * 250).map(|at| (at / VALUE as usize) as u8).collect();
-        let content = tempfile::tempfile().unwrap();
-        content.write_all_at(&bytes, 0).unwrap();
-        let file = Arc::new(ValueFile::new(1, content.try_clone().unwrap(), bytes.len() as u64).behind(None));
-        let file_of = |_| Some(file.clone());
-        let reader = ValueReader::new(&Env::real(), 64 << 20);
-        let place = |number: u32| ValuePlace { file: 1, at: u64::from(number * VALUE), length: VALUE };
-        let read = |from: u32| reader.read(&(from..from + 64).map(place).collect::<Vec<_>>(), file_of);
-        read(0).unwrap();
-        reader.read_ahead(&mut (64..192).map(place), file_of);
-        // Waits until it was read.
-        reader.pieces.read(&Piece { file: file.clone(), at: place(64).at, length: 1 }).unwrap();
-        content.set_len(0).unwrap();
-        for from in [63, 126] {
-            for (number, value) in (from..).zip(read(from).unwrap()) {
-                assert_eq!(value.unwrap(), vec![number as u8; VALUE as usize]);
+impl FileRead<'_> {
+    /// Takes from the cache what it holds or what is worth loading into it.
+    fn read_cached(
+        &mut self,
+        wanted: &[WantedPlace],
+        later: &[ValuePlace],
+        found: &mut [Option<Bytes>],
+    ) -> io::Result<()> {
+        let mut considered = 0..0;
+        for (index, WantedPlace { place, is_block }) in wanted.iter().enumerate() {
+            found[index] = self.find(place.at..place.end());
+            if found[index].is_some() || u64::from(place.length) > PAGE / 2 {
+                continue;
+            }
+            let rest = wanted[index..].iter().map(|wanted| wanted.place);
+            if !is_block {
+                found[index] = self.out_of_pages(place.at..place.end(), rest, &mut considered)?;
+            } else if !considered.contains(&place.at) {
+                let page = self.page_of_blocks(rest.chain(later.iter().copied()));
+                considered = page.as_ref().map_or(0..0, |page| page.range.clone());
+                let page = page.filter(|_| self.cache.may_speculate());
+                if page.map_or(Ok(false), |page| self.cache.load(&page))? {
+                    found[index] = self.find(place.at..place.end());
+                }
             }
         }
-        assert!(read(127).is_err(), "a piece ends there");
+        if let Some(last) = wanted.last().filter(|last| !last.is_block && self.recent.is_some()) {
+            self.read_pages_ahead(last.place.at / PAGE);
+        }
+        self.leave_recent();
+        Ok(())
+    }
+
+    fn find(&mut self, range: Range<u64>) -> Option<Bytes> {
+        let holds = |(at, bytes, _): &(u64, Bytes, usize)| *at <= range.start && range.end <= at + bytes.len() as u64;
+        if !self.recent.as_ref().is_some_and(holds) {
+            self.leave_recent();
+            self.recent = Some((range.start, self.cache.find(self.number, range.clone())?, 0));
+        }
+        let (at, bytes, used) = self.recent.as_mut()?;
+        *used += (range.end - range.start) as usize;
+        Some(bytes.slice((range.start - *at) as usize..(range.end - *at) as usize))
+    }
+
+    fn leave_recent(&mut self) {
+        if let Some((at, _, used)) = self.recent.take() {
+            self.cache.note_used(self.number, at, used);
+        }
+    }
+
+    /// Takes an interleaved batch from the one or two pages that hold it, if the reader wants enough of them. `rest`
+    /// are its places from this one on, and `considered` is the page that was last found not to be worth reading.
+    fn out_of_pages(
+        &mut self,
+        range: Range<u64>,
+        rest: impl Iterator<Item = ValuePlace> + Clone,
+        considered: &mut Range<u64>,
+    ) -> io::Result<Option<Bytes>> {
+        let boundary = (range.start / PAGE + 1) * PAGE;
+        let mut parts = Vec::with_capacity(2);
+        for part in [range.start..range.end.min(boundary), boundary..range.end].into_iter().filter(|p| !p.is_empty()) {
+            let mut bytes = self.find(part.clone());
+            if bytes.is_none() && !considered.contains(&part.start) {
+                let page = self.page(part.start / PAGE);
+                let in_page =
+                    rest.clone().take_while(|place| place.at < page.range.end && place.end() > page.range.start);
+                let share: u64 = in_page.map(|place| u64::from(place.length)).sum();
+                let is_worthwhile =
+                    share * SURE_SHARE >= PAGE || (share * PAGE_SHARE >= PAGE && self.cache.may_speculate());
+                match is_worthwhile && self.cache.load(&page)? {
+                    true => bytes = self.find(part),
+                    false => *considered = page.range,
+                }
+            }
+            let Some(bytes) = bytes else { return Ok(None) };
+            parts.push(bytes);
+        }
+        Ok(if parts.len() == 2 { Some(parts.concat().into()) } else { parts.pop() })
+    }
+
+    /// Has the pages after `index` read, if the reader seems to go through the file.
+    fn read_pages_ahead(&self, index: u64) {
+        let has = |index: u64| self.cache.has(self.number, index * PAGE..index * PAGE + 1);
+        if index > 0 && !has(index - 1) {
+            return;
+        }
+        let end = if self.readable == u64::MAX { self.file.length().unwrap_or(0) } else { self.readable / PAGE * PAGE };
+        let ahead = (index + 1..=index + AHEAD_PAGES).filter(|index| index * PAGE < end && !has(*index));
+        ahead.for_each(|index| self.cache.read_ahead(self.page(index)));
+    }
+
+    fn page(&self, index: u64) -> PageRead {
+        let range = index * PAGE..self.readable.min((index + 1) * PAGE);
+        PageRead { number: self.number, file: self.file.clone(), range, is_blocks: false }
+    }
+
+    /// The page that begins with the first of `blocks`, if enough of the others follow it.
+    fn page_of_blocks(&self, blocks: impl Iterator<Item = ValuePlace>) -> Option<PageRead> {
+        let (_, range) = neighbours(blocks)?;
+        let range = block_start(range.start)..range.end;
+        let is_worthwhile = (BLOCKS_BYTES_MIN..=PAGE).contains(&(range.end - range.start));
+        is_worthwhile.then(|| PageRead { number: self.number, file: self.file.clone(), range, is_blocks: true })
     }
 }

@@ -9,6 +9,7 @@ const DELETION: u8 = 0x04;
 const VALUE: u8 = 0x05;
 const RANGE_DELETION: u8 = 0x0e;
 
+const BLOCKS: u64 = 0;
 const STATE: u64 = 1;
 const BATCHES: u64 = 2;
 
@@ -63,7 +64,11 @@ impl RowChanges {
     fn begin(&mut self, tag: u8, family: Family, key: &[u8]) {
         self.count += 1;
         self.bytes.push(tag);
-        self.put_varint(if family == Family::State { STATE as usize } else { BATCHES as usize });
+        self.put_varint(match family {
+            Family::Blocks => BLOCKS,
+            Family::State => STATE,
+            Family::Batches => BATCHES,
+        } as usize);
         self.put_varint(key.len());
         self.bytes.extend_from_slice(key);
     }
@@ -85,6 +90,7 @@ pub(super) fn read(bytes: &[u8]) -> Result<Vec<RowChange<'_>>, &'static str> {
     while let Some((&tag, after)) = rest.split_first() {
         rest = after;
         let family = match varint(&mut rest)? {
+            BLOCKS => Family::Blocks,
             STATE => Family::State,
             BATCHES => Family::Batches,
             _ => return Err("a row change names an unknown family"),

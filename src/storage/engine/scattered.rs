@@ -12,8 +12,8 @@ use std::sync::{Arc, OnceLock};
 use bytes::Bytes;
 use parking_lot::{Condvar, Mutex};
 
-use super::chunk_cache::ValueFile;
 use super::direct::{self, LARGE_PAGE, Pool};
+use super::disk::DiskFile;
 use super::volume::BLOCK;
 use ottla_base::env::Env;
 
@@ -32,9 +32,9 @@ const POOL_BYTES_MAX: usize = 8 << 20;
 const LARGE_PAGE_BYTES: RangeInclusive<usize> = 128 << 10..=LARGE_PAGE - 2 * BLOCK;
 const LARGE_PAGES_MAX: usize = 8;
 
-/// A byte range of a value file.
+/// A byte range of a file.
 pub(super) struct Piece {
-    pub file: Arc<ValueFile>,
+    pub file: Arc<dyn DiskFile>,
     pub at: u64,
     pub length: usize,
 }
@@ -48,6 +48,7 @@ struct PiecePools {
 /// The helper threads. They start with the first read that needs them and end when this is dropped.
 pub(super) struct ReadHelpers {
     env: Env,
+    has_threads: bool,
     queue: OnceLock<SyncSender<Arc<SharedRead>>>,
     pools: Arc<PiecePools>,
 }
@@ -70,10 +71,11 @@ struct Progress {
 }
 
 impl ReadHelpers {
-    pub(super) fn new(env: &Env) -> ReadHelpers {
+    /// Without `has_threads` the caller reads alone.
+    pub(super) fn new(env: &Env, has_threads: bool) -> ReadHelpers {
         let small_pages = POOLED_BYTES.map(|bytes| Pool::new(bytes.end() + 2 * BLOCK, POOL_BYTES_MAX / bytes.end()));
         let pools = Arc::new(PiecePools { small_pages, large_pages: Pool::new(LARGE_PAGE, LARGE_PAGES_MAX) });
-        ReadHelpers { env: env.clone(), queue: OnceLock::new(), pools }
+        ReadHelpers { env: env.clone(), has_threads, queue: OnceLock::new(), pools }
     }
 
     /// Frees the pooled buffers.
@@ -84,7 +86,7 @@ impl ReadHelpers {
 
     /// Reads all pieces; returns them in their order.
     pub(super) fn read(&self, pieces: Vec<Piece>) -> io::Result<Vec<Bytes>> {
-        if pieces.len() < SHARED_MIN {
+        if pieces.len() < SHARED_MIN || !self.has_threads {
             return pieces.iter().map(|piece| piece.read(&self.pools)).collect();
         }
         let count = pieces.len();
@@ -126,7 +128,7 @@ fn help(calls: &Mutex<Receiver<Arc<SharedRead>>>) {
 
 impl Piece {
     fn read(&self, pools: &PiecePools) -> io::Result<Bytes> {
-        let (file, at, length) = (&self.file.file, self.at, self.length);
+        let (file, at, length) = (&*self.file, self.at, self.length);
         if LARGE_PAGE_BYTES.contains(&length) && pools.large_pages.shared() < LARGE_PAGES_MAX {
             pools.large_pages.read_exact(file, at, length)
         } else if let Some(fitting) = POOLED_BYTES.iter().position(|bytes| bytes.contains(&length)) {
@@ -192,16 +194,16 @@ mod tests {
 
     use super::*;
 
-    fn file(bytes: &[u8]) -> Arc<ValueFile> {
+    fn file(bytes: &[u8]) -> Arc<dyn DiskFile> {
         let file = tempfile::tempfile().unwrap();
         file.write_all_at(bytes, 0).unwrap();
-        Arc::new(ValueFile::new(1, file, bytes.len() as u64))
+        Arc::new(file)
     }
 
     #[test]
     fn pieces_come_in_their_order_with_and_without_helpers() {
         let bytes: Vec<u8> = (0..200_000u32).map(|at| (at / 1000) as u8).collect();
-        let (file, helpers) = (file(&bytes), ReadHelpers::new(&Env::real()));
+        let (file, helpers) = (file(&bytes), ReadHelpers::new(&Env::real(), true));
         std::thread::scope(|scope| {
             for count in [0, 1, SHARED_MIN, 199] {
                 let (file, helpers, bytes) = (&file, &helpers, &bytes);
@@ -220,7 +222,7 @@ mod tests {
     #[test]
     fn the_longest_piece_of_each_pool_fits_its_buffer_wherever_it_begins() {
         let bytes: Vec<u8> = (0..300_000u32).map(|at| (at % 251) as u8).collect();
-        let (file, helpers) = (file(&bytes), ReadHelpers::new(&Env::real()));
+        let (file, helpers) = (file(&bytes), ReadHelpers::new(&Env::real(), true));
         let read = |at: usize, length| helpers.read(vec![Piece { file: file.clone(), at: at as u64, length }]).unwrap();
         let _large_pages: Vec<_> = (0..LARGE_PAGES_MAX).map(|_| read(0, *LARGE_PAGE_BYTES.start())).collect();
         for (pool, lengths) in helpers.pools.small_pages.iter().zip(POOLED_BYTES) {
@@ -234,7 +236,7 @@ mod tests {
     #[test]
     fn few_pieces_have_a_large_page_at_a_time() {
         let bytes: Vec<u8> = (0..300_000u32).map(|at| (at % 251) as u8).collect();
-        let (file, helpers) = (file(&bytes), ReadHelpers::new(&Env::real()));
+        let (file, helpers) = (file(&bytes), ReadHelpers::new(&Env::real(), true));
         let read = |at: u64| helpers.read(vec![Piece { file: file.clone(), at, length: 200_000 }]).unwrap();
         let held: Vec<Bytes> = (0..3 * LARGE_PAGES_MAX as u64).flat_map(read).collect();
         assert_eq!(helpers.pools.large_pages.shared(), LARGE_PAGES_MAX);
@@ -244,7 +246,7 @@ mod tests {
 
     #[test]
     fn one_piece_that_cannot_be_read_fails_the_read() {
-        let (file, helpers) = (file(&[1; 10_000]), ReadHelpers::new(&Env::real()));
+        let (file, helpers) = (file(&[1; 10_000]), ReadHelpers::new(&Env::real(), true));
         let piece = |at: u64| Piece { file: file.clone(), at, length: 1000 };
         assert!(helpers.read((0..10).map(|at| piece(at * 1000)).collect()).is_ok());
         assert!(helpers.read((0..11).map(|at| piece(at * 1000)).collect()).is_err());
@@ -255,7 +257,7 @@ mod tests {
         let file = file(&[1; 10_000]);
         let pieces = (0..4).map(|at| Piece { file: file.clone(), at: at * 1000, length: 1000 }).collect();
         let (next, progress) = (AtomicUsize::new(0), Mutex::default());
-        let pools = ReadHelpers::new(&Env::real()).pools;
+        let pools = ReadHelpers::new(&Env::real(), true).pools;
         let shared = SharedRead { pieces, pools, next, progress, helper_left: Condvar::new() };
         // It takes a piece and ends without having read it.
         shared.progress.lock().helping += 1;

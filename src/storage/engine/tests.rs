@@ -1,4 +1,4 @@
-//! RocksDB and its in-memory twin are driven with the same operations, reopened together, and must agree.
+//! Engines on RocksDB and on a simulated disk are driven with the same operations, reopened together, and must agree.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -6,7 +6,7 @@ use std::sync::Arc;
 use parking_lot::Mutex as SyncMutex;
 use proptest::prelude::*;
 
-use super::arranging::tests::ALWAYS;
+use super::full::FULL_DISK_PAUSE;
 use super::*;
 use crate::keys;
 use crate::reserve::Space;
@@ -98,16 +98,26 @@ fn copy(from: &Path, to: &Path) -> std::io::Result<()> {
     Ok(())
 }
 
-/// What a process killed now would leave. A copy takes a moment, in which RocksDB may delete a file that it no longer
-/// needs: then it is taken again.
+/// What a process killed now would leave. A copy takes a moment, in which RocksDB may add or delete a file: then it is
+/// taken again.
 pub(crate) fn killed(from: &Path) -> tempfile::TempDir {
+    let names = |folder: &Path| {
+        let entries = std::fs::read_dir(folder.join("rows")).unwrap();
+        entries.map(|entry| entry.unwrap().file_name()).collect::<std::collections::BTreeSet<_>>()
+    };
     loop {
         let to = tempfile::tempdir().unwrap();
         match copy(from, to.path()) {
-            Ok(()) => return to,
+            Ok(()) if names(from) == names(to.path()) => return to,
+            Ok(()) => {}
             Err(error) => assert_eq!(error.kind(), std::io::ErrorKind::NotFound),
         }
     }
+}
+
+/// Seals everything; returns whether there was anything.
+pub(crate) fn seal_all(engine: &Engine) -> bool {
+    engine.keep_up_blocking(&UpkeepRules { seals_all: true, ..UpkeepRules::default() }).unwrap()
 }
 
 fn size(folder: &Path) -> usize {
@@ -144,17 +154,14 @@ async fn run(steps: Vec<Step>) {
                 rocks = Engine::open(&env, killed.path(), &OPTIONS).unwrap();
                 root = killed;
             }
-            Step::Arrange => while rocks.arrange(&env, &ALWAYS, u64::MAX).unwrap() {},
+            Step::Arrange => _ = seal_all(&rocks),
             Step::Reclaim => {
-                // As compaction does: it tells which batches it has overwritten or deleted.
-                rocks.note_garbage((keys::batch(0, 0), keys::batch(9, 0)));
                 rocks.reclaim(u64::MAX).unwrap();
                 let bytes: usize = everything(&rocks, Family::Batches).iter().map(|(_, value)| value.len()).sum();
-                // A tenth of what is closed may be dead. The file that was active when the look began may be so whole:
-                // it is closed by the group that moves what lives, which is at most all that lives. It holds less than
-                // two files, the last group in it being larger than what was left of it; and files end with a block.
+                // A tenth of a file may be dead, and files end with a block.
                 let bound = bytes * 2 + 4 * OPTIONS.value_file_bytes_max as usize;
-                assert!(size(&root.path().join("values")) <= bound, "space of the dead came back");
+                let found = size(&root.path().join("values")) + size(&root.path().join("sealed"));
+                assert!(found <= bound, "space of the dead came back");
             }
         }
         if !look {
@@ -164,6 +171,7 @@ async fn run(steps: Vec<Step>) {
         for family in [Family::State, Family::Batches] {
             assert_eq!(everything(&rocks, family), everything(&memory, family));
         }
+        assert_eq!(rocks.audit(), Ok(Vec::new()));
         for base in [0, 5, 19] {
             let at = keys::batch(1, base);
             assert_eq!(floor(&rocks, at), floor(&memory, at), "floor of {base}");
@@ -221,11 +229,7 @@ async fn a_reader_that_goes_on_finds_every_row() {
                 model.retain(|base, _| *base >= start);
             }
             2 => engine.reclaim(u64::MAX).unwrap(),
-            3 => {
-                // All of it lies side by side afterwards, in pieces that are read ahead.
-                let rules = Arrangement { files: 100, files_min: 10, ..ALWAYS };
-                arranged += engine.arrange(&Env::real(), &rules, u64::MAX).unwrap() as u32;
-            }
+            3 => arranged += u32::from(seal_all(&engine)),
             4..13 => {
                 for _ in 0..env.random_below(30) {
                     let bytes = if env.random_below(200) == 0 { 20 } else { 700 };
@@ -287,6 +291,7 @@ async fn a_crash_keeps_what_was_acknowledged_and_a_prefix_of_the_rest() {
     assert_eq!(everything(&reopened, Family::Batches).len(), 4);
     reopened.write(put(50)).await.unwrap();
     disk.crash(0);
+    let reopened = Engine::in_memory(&env, &disk, &OPTIONS);
     assert_eq!(everything(&reopened, Family::Batches).len(), 5, "synced before done");
 }
 
@@ -296,8 +301,8 @@ async fn a_failed_write_is_the_last_one() {
     let disk = MemoryDisk::new();
     let engine = Engine::in_memory(&env, &disk, &OPTIONS);
     disk.break_with("no space");
-    assert_eq!(engine.write(put(1)).await, Err(StorageFailure("no space".into())));
-    assert_eq!(engine.failure(), Some(StorageFailure("no space".into())));
+    assert_eq!(engine.write(put(1)).await, Err(StorageFailure("value log: no space".into())));
+    assert_eq!(engine.failure(), Some(StorageFailure("value log: no space".into())));
     assert!(engine.submit(put(2)).is_err());
 }
 

@@ -1,32 +1,59 @@
 //! The format of the value log: file names, headers and the encoding of places. A *group* is the stored form of one
 //! commit. Pure, except for listing the files.
 
-use std::fs;
 use std::io;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use bytes::{Buf, BufMut};
 
-/// Number of a file of the log; files are numbered in the order of writing.
+use super::disk::Disk;
+
+/// The number of a value file, or of a sealed file with [`SEALED`] added. Each kind is numbered in the order of
+/// writing.
 pub(super) type FileNumber = u32;
 
-/// `OVF2`: the first bytes of a file.
-const FILE_MAGIC: u32 = 0x4f56_4632;
+/// The bit that marks the number of a sealed file.
+pub(super) const SEALED: FileNumber = 1 << 31;
+
+/// The folders below `records`.
+pub(super) const VALUES_FOLDER: &str = "values";
+pub(super) const SEALED_FOLDER: &str = "sealed";
+
+/// The suffixes of a value file, and of a dead one that waits to be overwritten.
+pub(super) const VALUES: &str = "values";
+pub(super) const SPARE: &str = "spare";
+/// The suffixes of a sealed file, and of one that is being written.
+pub(super) const COMPLETE: &str = "sealed";
+pub(super) const DRAFT: &str = "draft";
+
+/// What the first four bytes of a value file say.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[repr(u32)]
+pub(super) enum FileKind {
+    /// `OVF2`: written in storage format 1. It gets no more groups.
+    OfFormat1 = 0x4f56_4632,
+    /// `OVF3`: only zeros follow the last group.
+    New = 0x4f56_4633,
+    /// `OVR3`: a dead file that is overwritten. Until it is closed, its old bytes follow the last group.
+    Reused = 0x4f56_5233,
+}
+
 /// Magic, number, salt, checksum of these.
 pub(super) const FILE_HEADER_BYTES: usize = 4 + 4 + 4 + 4;
 /// `OVG2`: the first bytes of a group.
 pub(super) const GROUP_MAGIC: u32 = 0x4f56_4732;
-/// Magic, flags, place in the file, length of the values, length of the rows; then the checksum.
-pub(super) const SUMMED_HEADER_BYTES: usize = 4 + 1 + 8 + 8 + 4;
+/// Magic, flags, place in the file, unsynced bytes before it, length of the values, length of the rows; then the
+/// checksum.
+pub(super) const SUMMED_HEADER_BYTES: usize = 4 + 1 + 8 + 4 + 4 + 4;
 pub(super) const HEADER_BYTES: usize = SUMMED_HEADER_BYTES + 4;
-/// Flag of a group that was synced before the next one was written.
+/// Flag of a group that is synced before it is acknowledged. Flag 2 marked copies in storage format 1, and is ignored.
 pub(super) const SYNCED: u8 = 1;
-/// Flag of a group of copies, sorted by partition.
-pub(super) const ARRANGED: u8 = 2;
+/// Flag of a group that zeros fill up to a whole block, so that the next one can be written at the same time.
+pub(super) const PADDED: u8 = 4;
 /// No group is ever larger; a greater length in a header means corruption.
 pub(super) const GROUP_BYTES_MAX: u64 = 1 << 31;
 
-/// The location of a value in the value log.
+/// The location of a value or a block in a file.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct ValuePlace {
     pub file: FileNumber,
@@ -36,6 +63,10 @@ pub(super) struct ValuePlace {
 
 impl ValuePlace {
     pub(super) const BYTES: usize = 16;
+
+    pub(super) fn end(&self) -> u64 {
+        self.at + u64::from(self.length)
+    }
 
     pub(super) fn put(&self, out: &mut impl BufMut) {
         out.put_u32(self.file);
@@ -76,34 +107,33 @@ impl Position {
     }
 }
 
-pub(super) fn name_of(number: FileNumber) -> String {
-    format!("{number:010}.values")
+/// The path of a file in its own `folder`.
+pub(super) fn path_in(folder: &Path, number: FileNumber, suffix: &str) -> PathBuf {
+    folder.join(format!("{:010}.{suffix}", number & !SEALED))
 }
 
-/// The name of a file that is not yet part of the log.
-pub(super) fn draft_name_of(number: FileNumber) -> String {
-    format!("{number:010}{DRAFT}")
+/// The folder below `records` that holds a file.
+pub(super) fn folder_of(records: &Path, number: FileNumber) -> PathBuf {
+    records.join(if number & SEALED == 0 { VALUES_FOLDER } else { SEALED_FOLDER })
 }
 
-/// The suffix of draft files.
-pub(super) const DRAFT: &str = ".draft";
+/// The path of a value file or a sealed file.
+pub(super) fn path_of(records: &Path, number: FileNumber) -> PathBuf {
+    path_in(&folder_of(records, number), number, if number & SEALED == 0 { VALUES } else { COMPLETE })
+}
 
-/// The files in a folder, in the order of writing.
-pub(super) fn list(folder: &Path) -> io::Result<Vec<FileNumber>> {
-    let mut numbers = Vec::new();
-    for entry in fs::read_dir(folder)? {
-        let name = entry?.file_name();
-        let number = name.to_str().and_then(|name| name.strip_suffix(".values"));
-        numbers.extend(number.and_then(|number| number.parse::<FileNumber>().ok()));
-    }
+/// The numbers in the names with `suffix` in a folder, ascending.
+pub(super) fn list(disk: &dyn Disk, folder: &Path, suffix: &str) -> io::Result<Vec<FileNumber>> {
+    let number = |name: &String| name.strip_suffix(suffix)?.strip_suffix('.')?.parse::<FileNumber>().ok();
+    let mut numbers: Vec<_> = disk.list(folder)?.iter().filter_map(number).filter(|number| *number < SEALED).collect();
     numbers.sort_unstable();
     Ok(numbers)
 }
 
-/// The header of a value file.
-pub(super) fn file_header(number: FileNumber, salt: u32) -> [u8; FILE_HEADER_BYTES] {
+/// The header of a file: its magic, its number and its salt.
+pub(super) fn file_header(magic: u32, number: FileNumber, salt: u32) -> [u8; FILE_HEADER_BYTES] {
     let mut header = [0; FILE_HEADER_BYTES];
-    header[..4].copy_from_slice(&FILE_MAGIC.to_be_bytes());
+    header[..4].copy_from_slice(&magic.to_be_bytes());
     header[4..8].copy_from_slice(&number.to_be_bytes());
     header[8..12].copy_from_slice(&salt.to_be_bytes());
     let sum = crc32c::crc32c(&header[..12]);

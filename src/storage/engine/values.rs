@@ -1,76 +1,58 @@
-//! The value log: the append-only files that hold the batches. It is also the write-ahead log of the rows that point to
-//! them.
+//! The value log: the append-only files that batches are written to. It is also the write-ahead log of all rows.
 //!
 //! A *group* is the stored form of one commit: a header, the values, then their row changes ([`super::row_changes`]).
-//! It takes one write and one fsync, and is atomic because one checksum covers all of it. RocksDB's own write-ahead log
-//! is disabled; after a crash, its memtables are rebuilt by replaying the groups from the flushed position on.
+//! It takes one write and one fsync, and is atomic because one checksum covers all of it. After a crash, the rows are
+//! rebuilt by replaying the groups from the flushed position on.
 //!
 //! Files are written in whole disk blocks, for direct I/O. The last block is padded with zeros. The next group starts
-//! directly after the previous one and rewrites that block, whose first bytes stay the same. More zeros may follow in
-//! the last file ([`preallocation`]).
+//! directly after the previous one and rewrites that block, whose first bytes stay the same. A group that may still be
+//! in flight when the next one is written keeps its last block to itself.
 //!
-//! Invariants: the lane is the only writer, except for whole files of copies ([`copies`]). A file is synced before the
-//! next one is created, so only the last file can have a torn end, which recovery truncates. A group is only ever
-//! rewritten whole. A value never changes its position, except that live values are copied and their old file is
-//! deleted. An invalid group that is followed by valid synced ones is not torn but corrupt, and the directory does not
-//! open.
+//! An fsync is faster if the file does not grow. A dead file is therefore kept as a *spare* and overwritten as a later
+//! one; without a spare, zeros are written ahead of small groups ([`preallocation`]).
+//!
+//! Invariants: a file's header is synced before its first group is written, and a file is trimmed and synced before the
+//! next one is created. So only the last file can have a torn end, which recovery truncates. An invalid group that a
+//! later one knows to have been synced is not torn but corrupt, and the directory does not open.
 
-mod copies;
 mod preallocation;
 
-use std::borrow::Cow;
 use std::collections::BTreeMap;
-use std::fs::{self, File, OpenOptions};
+use std::fs::OpenOptions;
 use std::io::{self, Write as _};
-use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use bytes::{BufMut, Bytes};
-use parking_lot::{Mutex, RwLock};
+use parking_lot::Mutex;
+use tokio::time::Instant;
 
 use self::preallocation::Preallocation;
-use super::chunk_cache::ValueFile;
-use super::direct::{self, Aligned, LARGE_PAGE};
+use super::direct::{self, Appender, LARGE_PAGE};
+use super::disk::{Disk, DiskFile, OpenMode};
 use super::full::{Failure, is_full, unless_full};
-use super::groups::{self, StoredFile};
+use super::groups::StoredFile;
 use super::options::EngineOptions;
-use super::reads::ValueReader;
 use super::value_format::{
-    FILE_HEADER_BYTES, FileNumber, GROUP_MAGIC, HEADER_BYTES, Position, SYNCED, ValuePlace, file_header, name_of,
+    self, DRAFT, FILE_HEADER_BYTES, FileKind, FileNumber, GROUP_MAGIC, HEADER_BYTES, PADDED, Position, SPARE, SYNCED,
+    VALUES, ValuePlace, file_header, path_in,
 };
-use super::volume::{self, BLOCK};
+use super::volume::BLOCK;
 use super::write::StorageFailure;
 use crate::backups;
 use ottla_base::env::Env;
+use ottla_base::sabotage;
 use ottla_records::checksum::continued_over_batch;
 
-/// The size of the write buffer until a group needs more, so that a lightly loaded broker needs no huge page.
-const WRITE_BYTES: usize = 16 << 10;
-
 /// A value to be appended.
-pub(super) struct NewValue<'a> {
-    pub bytes: Cow<'a, [u8]>,
+pub(super) struct NewValue {
+    pub bytes: Bytes,
     /// The value is a batch whose CRC has been verified since it was loaded into memory.
     pub is_checked: bool,
 }
 
-impl<'a> NewValue<'a> {
-    /// A borrowed value without a verified CRC.
-    pub(super) fn unchecked(bytes: &'a Bytes) -> NewValue<'a> {
-        NewValue { bytes: Cow::Borrowed(bytes), is_checked: false }
-    }
-
-    /// A batch whose CRC is known to be right.
-    pub(super) fn checked(batch: &'a Bytes) -> NewValue<'a> {
-        NewValue { bytes: Cow::Borrowed(batch), is_checked: true }
-    }
-
-    /// An owned value without a verified CRC.
-    pub(super) fn owned(bytes: Vec<u8>) -> NewValue<'a> {
-        NewValue { bytes: Cow::Owned(bytes), is_checked: false }
-    }
-
+impl NewValue {
     /// Extends a group's checksum over this value. For a verified batch the result is derived from its CRC: reading it
     /// again, on this core, would cost more than writing it.
     fn summed(&self, sum: u32) -> u32 {
@@ -81,37 +63,79 @@ impl<'a> NewValue<'a> {
     }
 }
 
-/// The file that is being written. Its whole blocks are on disk, and the incomplete last one is also in `buffer`.
-struct Active {
-    target: Arc<ValueFile>,
+/// A group that has its place in the log. It is written, synced and published, in this order.
+pub(super) struct NewGroup {
+    pub position: Position,
+    pub rows: Vec<u8>,
+    values: Vec<NewValue>,
+    values_bytes: u64,
+    end: u64,
+    flags: u8,
+    /// Bytes of the file before the group that were not known to be synced when it got its place.
+    unsynced: u64,
+    file: Arc<dyn DiskFile>,
     salt: u32,
-    /// The file position of `buffer`.
-    at: u64,
-    buffer: Aligned,
-    filled: usize,
-    /// The contents of `buffer` before the current group, to roll that group back if the disk is full.
-    kept: Aligned,
-    prepared: Preallocation,
+    /// The bytes of earlier groups in its first block.
+    head: Vec<u8>,
 }
 
-/// File numbers that the lane skips, to reserve them for files of copies.
-#[derive(Default)]
-struct SpareNumbers {
-    wanted: u32,
-    /// The first reserved number, once the lane has skipped them.
-    first: Option<FileNumber>,
+impl NewGroup {
+    pub(super) fn bytes(&self) -> u64 {
+        self.end - self.position.at
+    }
+}
+
+/// A value file whose batches are not sealed yet.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct UnsealedFile {
+    pub number: FileNumber,
+    /// Bytes of published groups, with the header.
+    pub bytes: u64,
+    /// Bytes of the values among them; `None` if an earlier run wrote some.
+    pub values_bytes: Option<u64>,
+    /// When the file got its first group, or when this run found it.
+    pub begun: Instant,
+    /// Bytes that this run had written to the log before this file.
+    before: u64,
+}
+
+impl UnsealedFile {
+    /// The end of its last published group.
+    pub(super) fn end(&self) -> Position {
+        Position { file: self.number, at: self.bytes }
+    }
+}
+
+/// The file that is being written.
+struct Active {
+    file: Arc<dyn DiskFile>,
+    number: FileNumber,
+    kind: FileKind,
+    salt: u32,
+    /// Where the next group begins, and where the last published one ends.
+    end: u64,
+    published: u64,
+    /// The bytes of the last block before `end`.
+    head: Vec<u8>,
+    prepared: Preallocation,
 }
 
 /// The value log of one data directory.
 pub(super) struct ValueLog {
     env: Env,
+    disk: Arc<dyn Disk>,
     folder: PathBuf,
     options: EngineOptions,
-    active: Mutex<Active>,
-    spare: Mutex<SpareNumbers>,
-    /// Every file, also the active one, for readers.
-    files: RwLock<BTreeMap<FileNumber, Arc<ValueFile>>>,
-    reader: ValueReader,
+    /// The active file, or the number that it will get.
+    active: Mutex<Result<Active, FileNumber>>,
+    /// The last one holds the last published group.
+    unsealed: Mutex<BTreeMap<FileNumber, UnsealedFile>>,
+    spares: Mutex<Vec<FileNumber>>,
+    is_roll_wanted: AtomicBool,
+    /// The active file is a reused one.
+    has_old_bytes: AtomicBool,
+    /// Bytes that went to the disk, with padding and zeros.
+    disk_bytes: AtomicU64,
 }
 
 fn failure(error: io::Error) -> Failure {
@@ -126,409 +150,352 @@ fn broken(error: io::Error) -> Failure {
     Failure::Final(StorageFailure(format!("value log: {error}")))
 }
 
-fn damaged(what: impl Into<String>) -> io::Error {
-    io::Error::new(io::ErrorKind::InvalidData, what.into())
-}
-
 impl Active {
-    /// Starts an empty file. Its header is written with the first group.
-    fn begin(target: Arc<ValueFile>, salt: u32, buffer: Aligned) -> io::Result<Active> {
-        let header = file_header(target.number, salt);
-        target.set_written(header.len() as u64);
-        let mut active = Active::resume(target, salt, 0, buffer)?;
-        active.put(&header)?;
-        Ok(active)
-    }
-
-    /// Appends one group and writes the buffer to the file. Returns the group's size.
-    fn put_group(&mut self, flags: u8, values: &[NewValue<'_>], rows: &[u8]) -> io::Result<u64> {
-        let values_bytes: usize = values.iter().map(|value| value.bytes.len()).sum();
-        if self.filled + HEADER_BYTES + values_bytes + rows.len() > WRITE_BYTES {
-            self.use_large_page();
-        }
-        let mut header = Vec::with_capacity(HEADER_BYTES);
-        header.put_u32(GROUP_MAGIC);
-        header.put_u8(flags);
-        header.put_u64(self.end());
-        header.put_u64(values_bytes as u64);
-        header.put_u32(rows.len() as u32);
-        let mut sum = crc32c::crc32c_append(self.salt, &header);
-        for value in values {
-            sum = value.summed(sum);
-        }
-        header.put_u32(crc32c::crc32c_append(sum, rows));
-        let pieces =
-            std::iter::once(header.as_slice()).chain(values.iter().map(|value| value.bytes.as_ref())).chain([rows]);
-        pieces.into_iter().try_for_each(|piece| self.put(piece)).and_then(|()| self.flush())?;
-        Ok((HEADER_BYTES + values_bytes + rows.len()) as u64)
-    }
-
-    /// Switches the buffer to a huge page. That is one contiguous transfer to the disk, whereas small pages are one
-    /// segment each, which takes 50% longer.
-    fn use_large_page(&mut self) {
-        if self.buffer.as_ref().len() < LARGE_PAGE {
-            let small = std::mem::replace(&mut self.buffer, Aligned::large(LARGE_PAGE));
-            self.buffer.as_mut_slice()[..self.filled].copy_from_slice(&small.as_ref()[..self.filled]);
-        }
-    }
-
     /// Continues a file whose valid groups end at `end`.
-    fn resume(target: Arc<ValueFile>, salt: u32, end: u64, mut buffer: Aligned) -> io::Result<Active> {
+    fn resume(file: Arc<dyn DiskFile>, number: FileNumber, header: (FileKind, u32), end: u64) -> io::Result<Active> {
         let at = direct::block_start(end);
-        let filled = (end - at) as usize;
-        if filled > 0 && direct::read_blocks(&target.file, &mut buffer.as_mut_slice()[..BLOCK], at)? < filled {
-            return Err(io::ErrorKind::UnexpectedEof.into());
-        }
-        let (kept, prepared) = (Aligned::zeroed(BLOCK), Preallocation::default());
-        Ok(Active { target, salt, at, buffer, filled, kept, prepared })
+        let head = direct::read_exact(&*file, at, (end - at) as usize)?.to_vec();
+        let ((kind, salt), prepared) = (header, Preallocation::over(file.length()?));
+        Ok(Active { file, number, kind, salt, end, published: end, head, prepared })
     }
 
-    fn end(&self) -> u64 {
-        self.at + self.filled as u64
-    }
-
-    fn put(&mut self, mut bytes: &[u8]) -> io::Result<()> {
-        while !bytes.is_empty() {
-            let free = &mut self.buffer.as_mut_slice()[self.filled..];
-            let count = free.len().min(bytes.len());
-            free[..count].copy_from_slice(&bytes[..count]);
-            bytes = &bytes[count..];
-            self.filled += count;
-            if self.filled == self.buffer.as_ref().len() {
-                self.target.file.write_all_at(self.buffer.as_ref(), self.at)?;
-                self.at += self.filled as u64;
-                self.filled = 0;
-            }
-        }
-        Ok(())
-    }
-
-    /// Writes the buffer, padded with zeros to a whole block, and keeps the incomplete last block in it.
-    fn flush(&mut self) -> io::Result<()> {
-        if self.filled == 0 {
-            return Ok(());
-        }
-        let whole = self.filled.next_multiple_of(BLOCK);
-        let kept = self.filled % BLOCK;
-        let buffer = self.buffer.as_mut_slice();
-        buffer[self.filled..whole].fill(0);
-        self.target.file.write_all_at(&buffer[..whole], self.at)?;
-        buffer.copy_within(self.filled - kept..self.filled, 0);
-        self.at += (self.filled - kept) as u64;
-        self.filled = kept;
-        Ok(())
-    }
-
-    /// Saves the state before a group, for [`Active::undo`]. The buffer holds less than a block at that point.
-    fn keep(&mut self) -> (u64, usize) {
-        let filled = self.filled;
-        self.kept.as_mut_slice()[..filled].copy_from_slice(&self.buffer.as_ref()[..filled]);
-        (self.at, filled)
-    }
-
-    /// Rolls back to the state that `keep` saved, in memory and in the file.
-    fn undo(&mut self, (at, filled): (u64, usize)) -> io::Result<()> {
-        (self.at, self.filled) = (at, filled);
-        self.buffer.as_mut_slice()[..filled].copy_from_slice(&self.kept.as_ref()[..filled]);
-        self.trim()?;
-        if self.has_group() { self.flush() } else { Ok(()) }
-    }
-
-    /// As [`Active::undo`], but tolerates a full disk: a copy-on-write file system needs space even to overwrite a
-    /// block. The partial group then stays in the file as a torn one, and the next group overwrites it.
-    fn undo_on_full_disk(&mut self, before: (u64, usize)) -> Result<(), Failure> {
-        unless_full(self.undo(before)).map_err(broken)
-    }
-
-    /// False until the first group is written. Until then the file's header may not be on disk either.
-    fn has_group(&self) -> bool {
-        self.end() > FILE_HEADER_BYTES as u64
-    }
-
-    /// Truncates the file after the last group's block, dropping preallocated zeros or a partly written group.
+    /// Truncates the file after the last group's block, dropping preallocated zeros or the old bytes of a spare.
     fn trim(&mut self) -> io::Result<()> {
         self.prepared = Preallocation::default();
-        self.target.file.set_len(if self.has_group() { self.end().next_multiple_of(BLOCK as u64) } else { 0 })
+        let length = self.published.next_multiple_of(BLOCK as u64);
+        if self.file.length()? > length { self.file.set_length(length) } else { Ok(()) }
     }
 }
 
 impl ValueLog {
     /// Opens the log in `folder` and replays it: passes the row changes of every valid group from `from` on to `apply`,
-    /// in order. A torn end of the last file is truncated.
+    /// in order. A torn end of the last file is truncated. Files before `from` are not touched.
     pub(super) fn open(
         env: &Env,
-        folder: &Path,
+        (disk, folder): (Arc<dyn Disk>, &Path),
         options: &EngineOptions,
         from: Option<Position>,
         apply: &mut dyn FnMut(&[u8]) -> io::Result<()>,
     ) -> io::Result<ValueLog> {
-        fs::create_dir_all(folder)?;
-        copies::remove_drafts(folder)?;
-        let stored = groups::files(folder)?;
-        let last = stored.last().map(|file| file.number);
-        let mut files = BTreeMap::new();
-        let (mut resumed, mut before) = (None, 0);
-        for stored in stored {
-            let (number, is_last) = (stored.number, last == Some(stored.number));
-            if is_last {
+        let numbers = value_format::list(&*disk, folder, VALUES)?;
+        let from = from.unwrap_or(Position { file: 0, at: 0 });
+        if numbers.last().is_none_or(|last| *last < from.file) && from.file > 0 {
+            let missing = path_in(folder, from.file, VALUES);
+            return Err(io::Error::other(format!("{} is missing", missing.display())));
+        }
+        let (mut active, mut unsealed) = (Err(1), BTreeMap::new());
+        for &number in numbers.iter().filter(|number| **number >= from.file) {
+            let written = match Some(&number) == numbers.last() {
+                true => Some(disk.open(&path_in(folder, number, VALUES), OpenMode::Write(options.direct))?),
+                false => None,
+            };
+            if let Some(file) = &written {
                 // A killed process may have left groups that it did not sync. They are now part of the log, and a
                 // retried batch is acknowledged as a duplicate without a write of its own, so they must be on disk
                 // before the first response. They must also be on disk before they are replayed, since RocksDB may
                 // flush at any moment.
-                let file = File::open(&stored.path)?;
-                file.sync_all()?;
-                if !options.direct {
-                    volume::forget_cached(&file)?;
-                }
+                file.sync()?;
+                file.forget_cached()?;
+                disk.sync_folder(folder)?;
             }
-            let salt = salt_of(&stored, is_last)?;
-            let end = match from {
-                Some(from) if number < from.file => stored.length,
-                Some(from) if number == from.file => replay(&stored, salt, from.at, is_last, apply)?,
-                _ => replay(&stored, salt, 0, is_last, apply)?,
+            let stored = StoredFile::open(&*disk, folder, number)?;
+            let end = replay(&stored, if number == from.file { from.at } else { 0 }, written.as_deref(), apply)?;
+            if end > FILE_HEADER_BYTES as u64 {
+                let file = UnsealedFile { number, bytes: end, values_bytes: None, begun: env.now(), before: 0 };
+                unsealed.insert(number, file);
+            }
+            active = match (written, stored.header) {
+                (Some(file), Some(header)) => Ok(Active::resume(file, number, header, end)?),
+                _ => Err(number),
             };
-            if is_last {
-                resumed = Some((salt, end));
-            }
-            let file = direct::open(&stored.path, options.direct)?;
-            let file = ValueFile::new(number, file, end).behind((!stored.is_arranged()?).then_some(before));
-            before = before.max(file.in_log(end));
-            files.insert(number, Arc::new(file));
         }
-        let number = last.unwrap_or(1);
-        let target = match files.get(&number) {
-            Some(file) => file.clone(),
-            None => {
-                let file = direct::open(&folder.join(name_of(number)), options.direct)?;
-                Arc::new(ValueFile::new(number, file, 0))
-            }
-        };
-        files.insert(number, target.clone());
-        File::open(folder)?.sync_all()?;
-        let active = match resumed {
-            Some((Some(salt), end)) => Active::resume(target, salt, end, Aligned::zeroed(WRITE_BYTES))?,
-            _ => Active::begin(target, env.random_u64() as u32, Aligned::zeroed(WRITE_BYTES))?,
-        };
         Ok(ValueLog {
             env: env.clone(),
+            spares: Mutex::default(),
+            disk,
             folder: folder.to_owned(),
-            reader: ValueReader::new(env, options.read_cache_bytes),
             options: options.clone(),
             active: Mutex::new(active),
-            spare: Mutex::default(),
-            files: RwLock::new(files),
+            unsealed: Mutex::new(unsealed),
+            is_roll_wanted: AtomicBool::new(false),
+            has_old_bytes: AtomicBool::new(false),
+            disk_bytes: AtomicU64::new(0),
         })
     }
 
-    /// The position of the next group. Rolls to a new file when the current one is full.
-    pub(super) fn next(&self) -> Result<Position, Failure> {
-        let (mut active, mut spare) = (self.active.lock(), self.spare.lock());
-        // Only a file with a group may be closed: without one it has no header.
-        let left_out = if active.has_group() { spare.wanted } else { 0 };
-        if active.end() >= self.options.value_file_bytes_max || left_out > 0 {
-            active.trim().map_err(failure)?;
-            active.target.file.sync_data().map_err(broken)?;
-            let number = active.target.number + 1 + left_out;
-            let file = direct::open(&self.folder.join(name_of(number)), self.options.direct).map_err(failure)?;
-            File::open(&self.folder).map_err(failure)?.sync_all().map_err(broken)?;
-            let before = active.target.in_log(active.end());
-            let target = Arc::new(ValueFile::new(number, file, 0).behind(Some(before)));
-            if left_out > 0 {
-                *spare = SpareNumbers { wanted: 0, first: Some(active.target.number + 1) };
-            }
-            self.files.write().insert(number, target.clone());
-            let buffer = std::mem::replace(&mut active.buffer, Aligned::zeroed(0));
-            *active = Active::begin(target, self.env.random_u64() as u32, buffer).map_err(broken)?;
-        }
-        Ok(Position { file: active.target.number, at: active.end() })
+    /// True if [`ValueLog::roll`] must come before the next group.
+    pub(super) fn must_roll(&self) -> bool {
+        self.active.lock().as_ref().map_or(true, |active| {
+            let is_wanted = self.is_roll_wanted.load(Ordering::Relaxed) && active.end > FILE_HEADER_BYTES as u64;
+            is_wanted || active.end >= self.options.value_file_bytes_max || active.kind == FileKind::OfFormat1
+        })
     }
 
-    /// Writes one group, and syncs it if `sync` is set. If the disk is full, the write is rolled back.
-    pub(super) fn append(&self, values: &[NewValue<'_>], rows: &[u8], sync: bool) -> Result<u64, Failure> {
+    /// Makes the next commit begin a new file.
+    pub(super) fn want_roll(&self) {
+        self.is_roll_wanted.store(true, Ordering::Relaxed);
+    }
+
+    /// Closes the active file and begins the next. No group may be in flight.
+    pub(super) fn roll(&self) -> Result<(), Failure> {
         let mut active = self.active.lock();
-        let before = active.keep();
-        let written = match active.put_group(if sync { SYNCED } else { 0 }, values, rows) {
-            Ok(written) => written,
-            Err(error) => {
-                if is_full(&error) {
-                    active.undo_on_full_disk(before)?;
-                }
-                return Err(failure(error));
+        let number = match &mut *active {
+            Ok(closed) => {
+                closed.trim().map_err(failure)?;
+                closed.file.sync().map_err(broken)?;
+                closed.number + 1
             }
+            Err(number) => *number,
         };
-        let end = active.end();
-        let Active { target, prepared, .. } = &mut *active;
-        if sync && self.options.preallocate {
-            prepared.extend(&target.file, end - written..end, self.options.value_file_bytes_max).map_err(broken)?;
+        *active = Err(number);
+        let path = path_in(&self.folder, number, VALUES);
+        let spare = self.spares.lock().pop().map(|spare| path_in(&self.folder, spare, SPARE));
+        let kind = if spare.is_some() { FileKind::Reused } else { FileKind::New };
+        let salt = if sabotage::on(sabotage::SaltKept) { 0 } else { self.env.random_u64() as u32 };
+        let begun = self.begin(spare.as_ref().unwrap_or(&path), &file_header(kind as u32, number, salt));
+        if let (Err(_), Some(spare)) = (&begun, &spare) {
+            // Nothing else would delete it before the next start.
+            let _ = self.disk.remove(spare);
         }
-        if sync {
-            target.file.sync_data().map_err(broken)?;
-        }
-        target.set_written(end);
-        Ok(written)
+        let file = begun?;
+        spare.map_or(Ok(()), |spare| self.disk.rename(&spare, &path)).map_err(failure)?;
+        self.disk.sync_folder(&self.folder).map_err(broken)?;
+        let (end, head) = (FILE_HEADER_BYTES as u64, file_header(kind as u32, number, salt).to_vec());
+        let prepared = Preallocation::over(file.length().map_err(broken)?);
+        *active = Ok(Active { file, number, kind, salt, end, published: end, head, prepared });
+        self.is_roll_wanted.store(false, Ordering::Relaxed);
+        self.has_old_bytes.store(kind == FileKind::Reused, Ordering::Relaxed);
+        Ok(())
     }
 
-    /// Frees the preallocated space.
+    fn begin(&self, path: &Path, header: &[u8]) -> Result<Arc<dyn DiskFile>, Failure> {
+        let file = self.disk.open(path, OpenMode::Write(self.options.direct)).map_err(failure)?;
+        let mut appender = Appender::default();
+        appender.seek(header.len() as u64, header);
+        appender.flush(&*file).map_err(failure)?;
+        file.sync().map_err(broken)?;
+        Ok(file)
+    }
+
+    /// Gives the next group its place. `compose` returns its values and row changes for that place. A group that
+    /// `is_padded` may be followed by the next one before it is written; any other must be published first.
+    pub(super) fn place(
+        &self,
+        is_padded: bool,
+        compose: impl FnOnce(Position) -> (Vec<NewValue>, Vec<u8>),
+    ) -> Result<NewGroup, Failure> {
+        let mut active = self.active.lock();
+        let active = active.as_mut().map_err(|_| StorageFailure("the value log has no file".into()))?;
+        let position = Position { file: active.number, at: active.end };
+        let (values, rows) = compose(position);
+        let values_bytes: u64 = values.iter().map(|value| value.bytes.len() as u64).sum();
+        let end = position.first_value() + values_bytes + rows.len() as u64;
+        let end = if is_padded { end.next_multiple_of(BLOCK as u64) } else { end };
+        let mut disk_bytes = end.next_multiple_of(BLOCK as u64) - direct::block_start(position.at);
+        if self.options.sync && self.options.preallocate {
+            let zeros = active.prepared.extend(&*active.file, position.at..end, self.options.value_file_bytes_max);
+            disk_bytes += zeros.map_err(broken)?;
+        }
+        self.disk_bytes.fetch_add(disk_bytes, Ordering::Relaxed);
+        let flags = if self.options.sync { SYNCED } else { 0 } | if is_padded { PADDED } else { 0 };
+        let unsynced = if self.options.sync { position.at - active.published } else { 0 };
+        let (file, salt, head) = (active.file.clone(), active.salt, std::mem::take(&mut active.head));
+        active.end = end;
+        Ok(NewGroup { position, rows, values, values_bytes, end, flags, unsynced, file, salt, head })
+    }
+
+    /// Writes a group. If the disk is full, the call is repeated: a part that was written is a torn group meanwhile.
+    pub(super) fn write(&self, group: &mut NewGroup, appender: &mut Appender) -> Result<(), Failure> {
+        let mut header = Vec::with_capacity(HEADER_BYTES);
+        header.put_u32(GROUP_MAGIC);
+        header.put_u8(group.flags);
+        header.put_u64(group.position.at);
+        for length in [group.unsynced, group.values_bytes, group.rows.len() as u64] {
+            header.put_u32(length as u32);
+        }
+        let sum = group.values.iter().fold(crc32c::crc32c_append(group.salt, &header), |sum, value| value.summed(sum));
+        header.put_u32(crc32c::crc32c_append(sum, &group.rows));
+        appender.seek(group.position.at, &group.head);
+        let values = group.values.iter().map(|value| &value.bytes[..]);
+        let mut pieces = std::iter::once(&header[..]).chain(values).chain([&group.rows[..]]);
+        pieces.try_for_each(|piece| appender.put(&*group.file, piece)).map_err(failure)?;
+        let tail = appender.flush(&*group.file).map_err(failure)?;
+        group.head.clear();
+        group.head.extend_from_slice(tail);
+        Ok(())
+    }
+
+    /// Syncs a group that was written, unless the options say otherwise.
+    pub(super) fn sync_group(&self, group: &NewGroup) -> Result<(), Failure> {
+        let is_synced = self.options.sync && !sabotage::on(sabotage::AckBeforeSync);
+        if is_synced { group.file.sync().map_err(broken) } else { Ok(()) }
+    }
+
+    /// Lets readers see a group. Groups are published in the order of their places.
+    pub(super) fn publish(&self, group: &mut NewGroup) {
+        if let Ok(active) = &mut *self.active.lock() {
+            active.published = group.end;
+            if group.flags & PADDED == 0 {
+                active.head = std::mem::take(&mut group.head);
+            }
+        }
+        let (mut unsealed, number) = (self.unsealed.lock(), group.position.file);
+        let before = unsealed.last_key_value().map_or(0, |(_, last)| last.before + last.bytes);
+        let begin = || UnsealedFile { number, bytes: 0, values_bytes: Some(0), begun: self.env.now(), before };
+        let file = unsealed.entry(number).or_insert_with(begin);
+        file.bytes = group.end;
+        file.values_bytes = file.values_bytes.map(|bytes| bytes + group.values_bytes);
+    }
+
+    /// Frees the space behind the last group.
     pub(super) fn finish(&self) -> io::Result<()> {
-        unless_full(self.active.lock().trim())
+        self.active.lock().as_mut().map_or(Ok(()), |active| unless_full(active.trim()))
     }
 
-    /// Syncs the active file, for groups that were written without `sync`.
+    /// Syncs the groups that were published without a sync.
     pub(super) fn sync(&self) -> io::Result<()> {
-        self.active.lock().target.file.sync_data()
-    }
-
-    /// Reads values; `None` for a value whose file was deleted because it had no live batches.
-    pub(super) fn read(&self, places: &[ValuePlace]) -> io::Result<Vec<Option<Bytes>>> {
-        self.reader.read(places, |number| self.files.read().get(&number).cloned())
-    }
-
-    /// As [`ValueLog::read`], bypassing the caches: for values that no consumer has asked for.
-    pub(super) fn read_uncached(&self, places: &[ValuePlace]) -> io::Result<Vec<Option<Bytes>>> {
-        self.reader.read_uncached(places, |number| self.files.read().get(&number).cloned())
-    }
-
-    /// The approximate distance between two places, in bytes.
-    pub(super) fn distance(&self, (file, at): (FileNumber, u64), (other_file, other_at): (FileNumber, u64)) -> u64 {
-        let place = |file, at| u64::from(file) * self.options.value_file_bytes_max + at;
-        place(file, at).abs_diff(place(other_file, other_at))
-    }
-
-    /// Bytes that the lane has written, minus those deleted before the log was opened. Never waits for the lane.
-    pub(super) fn written_bytes(&self) -> u64 {
-        self.files.read().last_key_value().map_or(0, |(_, file)| file.in_log(file.written()))
-    }
-
-    /// How many bytes were written since the value at `place`; copies count as the oldest. Never waits for the lane.
-    pub(super) fn written_since(&self, place: ValuePlace) -> u64 {
-        let begin = self.files.read().get(&place.file).map_or(0, |file| file.in_log(place.at));
-        self.written_bytes().saturating_sub(begin)
-    }
-
-    /// Calls of [`ValueLog::read`] so far.
-    pub(super) fn reads(&self) -> u64 {
-        self.reader.reads()
-    }
-
-    /// Reads ahead the batches that a sequential reader will want next, if they are in arranged files.
-    pub(super) fn read_ahead(&self, places: &mut dyn Iterator<Item = ValuePlace>) {
-        self.reader.read_ahead(places, |number| self.files.read().get(&number).cloned());
-    }
-
-    /// See [`Engine::check_read`](super::Engine::check_read).
-    pub(super) fn check(&self, value: &[u8], is_whole: impl FnOnce(&[u8]) -> bool) -> bool {
-        self.reader.check(value, is_whole)
-    }
-
-    /// True if a file holds copies of batches, sorted by partition.
-    pub(super) fn is_arranged(&self, file: FileNumber) -> bool {
-        self.files.read().get(&file).is_some_and(|file| file.is_arranged())
-    }
-
-    /// Adapts the read cache to idle memory. Call it every second. `allowed` maps a cache's current size in bytes to
-    /// the size that it may have.
-    pub(super) fn fit_cache(&self, allowed: &dyn Fn(usize) -> usize) {
-        self.reader.fit_cache(allowed);
-    }
-
-    /// The file that is being written. Every group in an earlier one has been applied to the rows.
-    pub(super) fn active(&self) -> FileNumber {
-        self.active.lock().target.number
-    }
-
-    /// Where the log ends: file and byte.
-    pub(super) fn end(&self) -> Position {
-        let active = self.active.lock();
-        Position { file: active.target.number, at: active.end() }
-    }
-
-    /// Number and size of every file before `limit`.
-    pub(super) fn files_before(&self, limit: FileNumber) -> io::Result<Vec<(FileNumber, u64)>> {
-        let files = self.files.read();
-        files.range(..limit).map(|(&number, file)| Ok((number, file.file.metadata()?.len()))).collect()
-    }
-
-    /// Hard-links every closed file into the folder `to`, or copies it across file systems. Copies the written part of
-    /// the active file.
-    pub(super) fn back_up(&self, to: &Path) -> io::Result<()> {
-        let end = self.end();
-        for (number, _) in self.files_before(end.file)? {
-            let name = name_of(number);
-            backups::link_or_copy(&self.folder.join(&name), &to.join(&name))?;
-        }
-        if end.at <= FILE_HEADER_BYTES as u64 {
-            // The file has no group, so even its header may not be on disk.
+        if self.options.sync {
             return Ok(());
         }
-        self.copy_active(end, &to.join(name_of(end.file)))
+        let file = self.active.lock().as_ref().map(|active| active.file.clone()).ok();
+        file.map_or(Ok(()), |file| file.sync())
     }
 
-    /// Copies the active file up to `end`. It is read through the writer's handle, because buffered and direct I/O must
-    /// not be mixed on one file.
-    fn copy_active(&self, end: Position, to: &Path) -> io::Result<()> {
-        let source = self.files.read().get(&end.file).cloned().ok_or(io::ErrorKind::NotFound)?;
-        let mut copy = OpenOptions::new().write(true).create_new(true).open(to)?;
-        let mut at = 0;
-        while at < end.at {
-            let length = (end.at - at).min(LARGE_PAGE as u64);
-            copy.write_all(&direct::read_exact(&source.file, at, length as usize)?)?;
-            at += length;
+    /// The end of the last published group. Never waits for the lane.
+    pub(super) fn end(&self) -> Position {
+        self.unsealed.lock().last_key_value().map_or(Position { file: 0, at: 0 }, |(_, file)| file.end())
+    }
+
+    /// Bytes of groups, counted from some point before this run.
+    pub(super) fn written_bytes(&self) -> u64 {
+        self.unsealed.lock().last_key_value().map_or(0, |(_, last)| last.before + last.bytes)
+    }
+
+    /// Bytes that this run has sent to the disk.
+    pub(super) fn disk_bytes(&self) -> u64 {
+        self.disk_bytes.load(Ordering::Relaxed)
+    }
+
+    /// How many bytes were written since the value at `place`; `None` if it is sealed.
+    pub(super) fn written_since(&self, place: ValuePlace) -> Option<u64> {
+        let begin = self.unsealed.lock().get(&place.file).map(|file| file.before + place.at)?;
+        Some(self.written_bytes().saturating_sub(begin))
+    }
+
+    /// The unsealed files, oldest first. All but the last are closed, and all their rows are published.
+    pub(super) fn unsealed(&self) -> Vec<UnsealedFile> {
+        self.unsealed.lock().values().copied().collect()
+    }
+
+    /// The oldest unsealed file, and the bytes of all.
+    pub(super) fn backlog(&self) -> (Option<UnsealedFile>, u64) {
+        let unsealed = self.unsealed.lock();
+        (unsealed.values().next().copied(), unsealed.values().map(|file| file.bytes).sum())
+    }
+
+    /// True if the active file may hold batches of the file that it once was.
+    pub(super) fn has_old_bytes(&self) -> bool {
+        self.has_old_bytes.load(Ordering::Relaxed)
+    }
+
+    /// Adds the closed files that recovery did not read to the unsealed ones, except those that `is_sealed`.
+    /// Deletes the spares of an earlier run, which a backup may have a link to, and the drafts of storage format 1.
+    pub(super) fn find_unsealed(&self, is_sealed: &dyn Fn(FileNumber) -> bool) -> io::Result<()> {
+        for suffix in [SPARE, DRAFT] {
+            let numbers = value_format::list(&*self.disk, &self.folder, suffix)?;
+            numbers.into_iter().try_for_each(|number| self.disk.remove(&path_in(&self.folder, number, suffix)))?;
+        }
+        let (last, begun) = (self.end().file, self.env.now());
+        for number in value_format::list(&*self.disk, &self.folder, VALUES)?.into_iter().filter(|file| *file < last) {
+            if is_sealed(number) {
+                self.forget(number);
+            } else if !self.unsealed.lock().contains_key(&number) {
+                let bytes = self.disk.open(&path_in(&self.folder, number, VALUES), OpenMode::Cached)?.length()?;
+                self.unsealed
+                    .lock()
+                    .insert(number, UnsealedFile { number, bytes, values_bytes: None, begun, before: 0 });
+            }
         }
         Ok(())
     }
 
-    /// Deletes a file without live batches. Reads in progress complete. Blocking, for a fraction of a second.
-    pub(super) fn delete(&self, number: FileNumber) -> io::Result<()> {
-        let removed = self.files.write().remove(&number);
-        self.reader.forget(number);
-        fs::remove_file(self.folder.join(name_of(number)))?;
-        if let Some(unread) = removed.and_then(Arc::into_inner)
-            && let Err(error) = volume::free_in_steps(&self.env, &unread.file, &self.folder)
-        {
-            tracing::debug!(%error, file = number, "a deleted value file is freed all at once");
+    /// Takes a closed file off the unsealed ones.
+    pub(super) fn forget(&self, number: FileNumber) {
+        self.unsealed.lock().remove(&number);
+    }
+
+    /// Offers a dead file, which has the name of a spare on stable storage, to the next roll.
+    pub(super) fn add_spare(&self, number: FileNumber) {
+        self.spares.lock().push(number);
+    }
+
+    pub(super) fn spares(&self) -> usize {
+        self.spares.lock().len()
+    }
+
+    /// Takes away the spare that has waited longest.
+    pub(super) fn take_spare(&self) -> Option<FileNumber> {
+        let mut spares = self.spares.lock();
+        (!spares.is_empty()).then(|| spares.remove(0))
+    }
+
+    /// Hard-links every closed file into the folder `to`, or copies it across file systems. Copies the published part
+    /// of the last file. No file may be deleted meanwhile.
+    pub(super) fn back_up(&self, to: &Path) -> io::Result<()> {
+        let end = self.end();
+        let numbers = value_format::list(&*self.disk, &self.folder, VALUES)?;
+        for number in numbers.into_iter().filter(|number| *number < end.file) {
+            backups::link_or_copy(&path_in(&self.folder, number, VALUES), &path_in(to, number, VALUES))?;
+        }
+        if end.at == 0 {
+            return Ok(());
+        }
+        // Buffered and direct I/O must not be mixed on a file that is written.
+        let source = self.disk.open(&path_in(&self.folder, end.file, VALUES), OpenMode::Read(self.options.direct))?;
+        let mut copy = OpenOptions::new().write(true).create_new(true).open(path_in(to, end.file, VALUES))?;
+        for at in (0..end.at).step_by(LARGE_PAGE) {
+            copy.write_all(&direct::read_exact(&*source, at, (end.at - at).min(LARGE_PAGE as u64) as usize)?)?;
         }
         Ok(())
     }
 }
 
-/// Replays the valid groups from `begin` on and returns where they end. A torn group after them is truncated.
+/// Replays the valid groups from `begin` on and returns where they end. The last file comes with a handle for writing,
+/// and is truncated there if other bytes follow.
 fn replay(
     file: &StoredFile,
-    salt: Option<u32>,
     begin: u64,
-    is_last: bool,
+    last: Option<&dyn DiskFile>,
     apply: &mut dyn FnMut(&[u8]) -> io::Result<()>,
 ) -> io::Result<u64> {
-    let name = name_of(file.number);
+    let name = file.path.file_name().unwrap_or_default().to_string_lossy();
+    let damaged = |what: String| Err(io::Error::new(io::ErrorKind::InvalidData, format!("{name}{what}")));
     if begin > file.length {
-        return Err(damaged(format!("{name} is shorter than what was flushed, {begin} bytes")));
+        return damaged(format!(" is shorter than what was flushed, {begin} bytes"));
     }
-    let Some(salt) = salt else { return Ok(0) };
+    let Some((_, salt)) = file.header else {
+        // The last file may have been created and never written.
+        let is_empty = last.is_some() && begin == 0 && file.is_zero_from(0)?;
+        return if is_empty { Ok(0) } else { damaged(": this is not the header of a value file".into()) };
+    };
     let at = file.visit_whole_groups(salt, begin.max(FILE_HEADER_BYTES as u64)..u64::MAX, apply)?;
+    if at == begin {
+        return damaged(format!(" is damaged at byte {at}: the rows were flushed with the group there"));
+    }
     if file.is_zero_from(at)? {
         return Ok(at);
     }
-    if !is_last {
-        return Err(damaged(format!("{name} is damaged at byte {at}")));
+    let Some(last) = last else { return damaged(format!(" is damaged at byte {at}")) };
+    if let Some(later) = file.synced_behind(at, salt)? {
+        return damaged(format!(" is damaged at byte {at}: the group at byte {later} is whole"));
     }
-    if let Some(later) = file.next_group(at + 1, salt, &|group| group.synced)? {
-        return Err(damaged(format!("{name} is damaged at byte {at}: the group at byte {later} is whole")));
+    if !file.is_reused() {
+        tracing::warn!(file = %name, from = at, to = file.length, "truncating a torn write in the value log");
     }
-    tracing::warn!(file = name, from = at, to = file.length, "truncating a torn write in the value log");
-    let torn = OpenOptions::new().write(true).open(&file.path)?;
-    torn.set_len(at)?;
-    torn.sync_all()?;
+    last.set_length(at)?;
+    last.sync()?;
     Ok(at)
 }
 
-/// The file's salt; `None` for the last file if not even its header was written.
-fn salt_of(file: &StoredFile, is_last: bool) -> io::Result<Option<u32>> {
-    let salt = file.salt()?;
-    if salt.is_none() && !(is_last && file.is_zero_from(0)?) {
-        return Err(damaged(format!("{}: this is not the header of a value file", name_of(file.number))));
-    }
-    Ok(salt)
-}
-
 #[cfg(test)]
-mod tests;
+pub(super) mod tests;

@@ -35,15 +35,13 @@ pub(super) fn check_quota(folder: &Path) -> io::Result<()> {
     }
 }
 
-/// Frees the blocks of a file that was deleted from `folder`, a few at a time: discarding a whole value file at once
-/// stalls every fsync for tens of milliseconds. A file that a backup has a hard link to is left alone.
-pub(super) fn free_in_steps(env: &Env, file: &File, folder: &Path) -> io::Result<()> {
+/// Frees the blocks of a file that was deleted on stable storage, a few at a time: discarding a whole value file at
+/// once stalls every fsync for tens of milliseconds. A file that a backup has a hard link to is left alone.
+pub(super) fn free_in_steps(env: &Env, file: &File) -> io::Result<()> {
     let metadata = file.metadata()?;
     if metadata.nlink() > 0 || metadata.len() <= FREED_BYTES {
         return Ok(());
     }
-    // The unlink must be durable first, or a power cut could bring back a truncated file.
-    File::open(folder)?.sync_all()?;
     let deadline = env.now() + FREEING_MAX;
     for steps_left in (1..metadata.len().div_ceil(FREED_BYTES)).rev() {
         let begun = env.now();

@@ -2,7 +2,6 @@
 
 use bytes::Bytes;
 
-use super::value_format::ValuePlace;
 use crate::keys::{Family, Key};
 
 /// The directory's engine failed and takes no more writes.
@@ -17,21 +16,27 @@ impl std::fmt::Display for StorageFailure {
 
 impl std::error::Error for StorageFailure {}
 
+/// Adds `context` to an error of the file system.
+pub(super) fn io_failed(context: &str) -> impl Fn(std::io::Error) -> StorageFailure + '_ {
+    move |failure| StorageFailure(format!("{context}: {failure}"))
+}
+
 /// One change of one row or range.
 #[derive(Clone, Debug)]
-#[allow(private_interfaces, reason = "only the engine itself moves values")]
 pub enum Op {
     Put(Family, Key, Bytes),
-    /// Puts a batch whose CRC has been verified or computed since it was loaded into memory.
+    /// Puts a batch whose CRC has been verified or computed since it was loaded into memory. It goes into a range that
+    /// the same write has deleted, or at the end of its log, which only a deletion of all later keys lowers.
     PutChecked(Key, Bytes),
     Delete(Family, Key),
     /// Deletes `from ≤ key < to`.
     DeleteRange(Family, Key, Key),
-    /// Rewrites the batch of this row if the row still points to the place that the bytes were read from. Reclaiming
-    /// empties files this way.
-    Move(Key, ValuePlace, Bytes),
-    /// Points this row to the copy in the second place, if it still points to the first.
-    Repoint(Key, ValuePlace, ValuePlace),
+    /// Deletes the rows of the batches in a range, which the same write has put into blocks. Only the engine uses it.
+    #[doc(hidden)]
+    Sealed(Key, Key),
+    /// Forgets that a range of batches was deleted, since no block is left in it. Only the engine uses it.
+    #[doc(hidden)]
+    Uncut(Key, Key),
 }
 
 /// Called once with the outcome of a write.

@@ -1,7 +1,7 @@
 //! The writing side of log compaction; [`crate::compaction`] is the reading side.
 //!
 //! Invariants: only closed chunks are rewritten, so an append never meets a rewrite; batches, chunk rows and log state
-//! change in one atomic write, in the order of the lane. A rewrite of a chunk that was deleted meanwhile is dropped.
+//! change in one atomic write, in the order of the lane. A rewrite of a chunk that has changed meanwhile is dropped.
 
 use std::collections::BTreeMap;
 
@@ -46,6 +46,9 @@ impl PartitionLog {
         let base = rewrite.chunk.base_offset;
         let Ok(at) = self.closed.binary_search_by_key(&base, |chunk| chunk.base_offset) else { return Ok(false) };
         let old = self.closed[at];
+        if old.next_offset != rewrite.chunk.next_offset {
+            return Ok(false);
+        }
         let new = Chunk { bytes: rewrite.bytes, max_timestamp: rewrite.max_timestamp, ..old };
         let joined = at.checked_sub(1).and_then(|before| joined(&self.closed[before], &new, span_ms_max));
         if rewrite.changes.is_empty() && joined.is_none() {
@@ -54,10 +57,14 @@ impl PartitionLog {
         let mut write = Write::new();
         // The log is marked as compacted with its first gap, in case this pass never finishes.
         self.put_cleaned(&mut write);
-        for (base, anew) in rewrite.changes {
-            match anew {
-                Some(batch) => write.put(Family::Batches, keys::batch(self.number, base), batch),
-                None => write.delete(Family::Batches, keys::batch(self.number, base)),
+        if !rewrite.changes.is_empty() {
+            // All of the chunk is written anew, so that it becomes one block again and its old one dies whole.
+            let range = (keys::batch(self.number, base), keys::batch(self.number, old.next_offset));
+            write.delete_range(Family::Batches, range);
+            self.erased_for = 0;
+            let changed = rewrite.changes.into_iter().filter_map(|(base, anew)| Some((base, anew?)));
+            for (base, batch) in changed.chain(rewrite.unchanged) {
+                write.put_checked(keys::batch(self.number, base), batch);
             }
         }
         for marker in rewrite.spent_markers {
@@ -83,7 +90,7 @@ impl PartitionLog {
         Ok(true)
     }
 
-    fn put_chunk(&self, chunk: &Chunk, write: &mut Write) {
+    pub(super) fn put_chunk(&self, chunk: &Chunk, write: &mut Write) {
         let key = keys::numbered(RowKind::Chunk, self.number, chunk.base_offset);
         write.put(Family::State, key, state::encode_chunk(chunk));
     }
@@ -95,7 +102,6 @@ impl PartitionLog {
         done: impl FnOnce(Result<(), StorageFailure>) + Send + 'static,
     ) -> Result<(), StorageFailure> {
         self.cleaned_to = cleaned_to;
-        self.home.engine.note_garbage((keys::batch(self.number, 0), keys::batch(self.number, cleaned_to)));
         let mut write = Write::new();
         self.put_cleaned(&mut write);
         self.home.engine.submit(write.when_done(done))

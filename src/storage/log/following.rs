@@ -199,10 +199,10 @@ impl PartitionLog {
     pub fn plan_truncation(&self, to: Offset) -> TruncationPlan {
         let (mut replay_from, mut bytes) = (to, 0);
         for chunk in self.last_chunks(to) {
-            bytes += chunk.bytes;
-            if bytes > REPLAYED_BYTES_MAX {
+            if bytes >= REPLAYED_BYTES_MAX {
                 break;
             }
+            bytes += chunk.bytes;
             replay_from = chunk.base_offset;
         }
         let last = [self.last_chunks(to).next(), self.last_chunks(to).nth(1)];
@@ -281,6 +281,7 @@ impl PartitionLog {
         (self.state.log_start, self.state.log_end, self.state.high_watermark) = (offset, offset, offset);
         (self.state.open.base_offset, self.state.open.next_offset) = (offset, offset);
         self.closed.clear();
+        self.erased_for = 0;
         self.open_since = -1;
         self.producers = Producers::default();
         self.aborted = AbortedTransactions::default();
@@ -316,7 +317,7 @@ impl TruncationPlan {
 
     /// Reads what the truncation needs. Blocking.
     pub fn prepare(self) -> Result<PreparedTruncation, StorageFailure> {
-        let to = self.batch_start()?;
+        let to = self.home.batch_start(self.number, self.to)?;
         // A batch is in one chunk, so its start is at most that chunk's.
         let found = self.last.iter().flatten().find(|chunk| chunk.base_offset < to).copied();
         let rest = found.map(|chunk| self.rest_of(chunk, to)).transpose()?;
@@ -336,23 +337,6 @@ impl TruncationPlan {
             broken.map_or(Ok(()), Err)?;
         }
         Ok(PreparedTruncation { log_end: self.log_end, to, found, rest, touched, replayed })
-    }
-
-    /// The start of the batch that holds `to`; `to` itself if that is between two batches.
-    fn batch_start(&self) -> Result<Offset, StorageFailure> {
-        let Some(before) = self.to.checked_sub(1).filter(|&before| before >= 0) else { return Ok(self.to) };
-        let (mut start, mut broken) = (self.to, None);
-        let range = (keys::batch(self.number, 0), keys::batch(self.number, self.to));
-        let at = keys::batch(self.number, before);
-        self.home.engine.batches_from_floor(range, at, 1, &mut |_, batch| {
-            match BatchHeader::parse(&batch) {
-                Ok(header) if header.next_offset() > self.to => start = header.base_offset,
-                Ok(_) => {}
-                Err(error) => broken = Some(StorageFailure(format!("log {}: {error}", self.number))),
-            }
-            false
-        })?;
-        broken.map_or(Ok(start), Err)
     }
 
     fn rest_of(&self, chunk: Chunk, to: Offset) -> Result<Chunk, StorageFailure> {

@@ -3,11 +3,13 @@
 use std::sync::Arc;
 
 use crate::append_origin::AppendOrigin;
-use crate::engine::Engine;
+use crate::engine::{Engine, StorageFailure};
+use crate::keys::{self, LogNumber};
 use crate::reserve::Reserve;
 use crate::tail::TailCache;
 use ottla_base::error::ErrorCode;
-use ottla_base::ids::KafkaUuid;
+use ottla_base::ids::{KafkaUuid, Offset};
+use ottla_records::BatchHeader;
 
 /// The resources that all logs of a data directory share.
 pub struct LogHome {
@@ -19,6 +21,22 @@ pub struct LogHome {
 }
 
 impl LogHome {
+    /// The start of the batch of a log that holds `offset`; `offset` itself if that is between two batches. Blocking.
+    pub(super) fn batch_start(&self, log: LogNumber, offset: Offset) -> Result<Offset, StorageFailure> {
+        let Some(before) = offset.checked_sub(1).filter(|&before| before >= 0) else { return Ok(offset) };
+        let mut start = Ok(offset);
+        let range = (keys::batch(log, 0), keys::batch(log, offset));
+        self.engine.batches_from_floor(range, keys::batch(log, before), 1, &mut |key, batch| {
+            match (BatchHeader::parse(&batch), keys::base_of_batch(log, key)) {
+                (Ok(header), Some(base)) if header.next_offset() > offset => start = Ok(base),
+                (Ok(_), _) => {}
+                (Err(error), _) => start = Err(StorageFailure(format!("log {log}: {error}"))),
+            }
+            false
+        })?;
+        start
+    }
+
     /// Refuses an append if the disk is full, or the reserve does not admit its origin.
     pub(super) fn check_space(&self, origin: AppendOrigin) -> Result<(), ErrorCode> {
         match !self.engine.is_full() && self.reserve.admits(origin) {

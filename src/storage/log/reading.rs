@@ -200,7 +200,7 @@ impl TimestampLookup {
     pub fn at_or_after(&self, target: WallMillis) -> Result<Option<FoundRecord>, ReadFailure> {
         for chunk in self.chunks.iter().filter(|chunk| chunk.max_timestamp >= target) {
             let mut found = None;
-            self.scan_chunk(chunk, &mut |header, batch| {
+            self.scan_chunk(chunk, target, &mut |header, batch| {
                 if header.max_timestamp >= target
                     && let Ok(Some((offset, timestamp))) = ottla_records::find_timestamp(batch, target, self.log_start)
                 {
@@ -222,13 +222,14 @@ impl TimestampLookup {
         let mut chunks: Vec<&Chunk> = self.chunks.iter().filter(|chunk| chunk.max_timestamp >= 0).collect();
         chunks.sort_by_key(|chunk| (std::cmp::Reverse(chunk.max_timestamp), chunk.base_offset));
         let mut largest: Option<FoundRecord> = None;
-        for chunk in chunks {
+        // The record with a chunk's own timestamp is looked for first, since that passes over most of its batches.
+        for (chunk, least) in chunks.into_iter().flat_map(|chunk| [(chunk, chunk.max_timestamp), (chunk, 0)]) {
             match largest {
                 Some(held) if held.timestamp > chunk.max_timestamp => break,
-                Some(held) if held.timestamp == chunk.max_timestamp && held.offset < chunk.base_offset => continue,
+                Some(held) if held.timestamp == chunk.max_timestamp && held.offset < chunk.next_offset => continue,
                 _ => {}
             }
-            self.scan_chunk(chunk, &mut |header, batch| {
+            self.scan_chunk(chunk, largest.map_or(least, |held| held.timestamp.max(least)), &mut |header, batch| {
                 if header.max_timestamp < largest.map_or(0, |held| held.timestamp) {
                     return true;
                 }
@@ -249,13 +250,14 @@ impl TimestampLookup {
     fn scan_chunk(
         &self,
         chunk: &Chunk,
+        since: WallMillis,
         visit: &mut dyn FnMut(&BatchHeader, &Bytes) -> bool,
     ) -> Result<(), ReadFailure> {
         let range = (keys::batch(self.number, chunk.base_offset), keys::batch(self.number, chunk.next_offset));
         let mut broken = None;
-        self.home.engine.scan(
-            Family::Batches,
+        self.home.engine.batches_since(
             range,
+            since,
             &mut |key, value| match sound_batch(self.number, key, &value) {
                 Ok(header) if header.next_offset() <= self.log_start => true,
                 Ok(header) => visit(&header, &value),

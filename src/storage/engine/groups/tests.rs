@@ -6,9 +6,9 @@ use bytes::Bytes;
 
 use super::*;
 use crate::engine::options::EngineOptions;
-use crate::engine::values::{NewValue, ValueLog};
+use crate::engine::values::ValueLog;
+use crate::engine::values::tests::open_with;
 use crate::findings::Severity;
-use ottla_base::env::Env;
 
 const OPTIONS: EngineOptions = EngineOptions {
     sync: true,
@@ -19,24 +19,20 @@ const OPTIONS: EngineOptions = EngineOptions {
 };
 
 fn open(root: &Path) -> ValueLog {
-    ValueLog::open(&Env::real(), root, &OPTIONS, None, &mut |_| Ok(())).unwrap()
+    open_with(root, None, &OPTIONS).unwrap().0
 }
 
 /// Writes three groups and gives the path of their file and where they end.
 fn three_groups(root: &Path) -> (PathBuf, u64) {
     let log = open(root);
     for group in 1..=3u8 {
-        log.append(&[NewValue::unchecked(&Bytes::from(vec![group; 40]))], &[group, 0], true).unwrap();
+        log.append(&[Bytes::from(vec![group; 40])], &[group, 0]);
     }
-    (root.join(value_format::name_of(1)), log.next().unwrap().at)
+    (value_format::path_in(root, 1, VALUES), log.next().at)
 }
 
 fn findings(root: &Path) -> Vec<Finding> {
-    let mut found = Vec::new();
-    for file in files(root).unwrap() {
-        found.extend(file.walk(0, true, &mut |_, _| Ok(())).unwrap());
-    }
-    found
+    StoredFile::open(&KernelDisk, root, 1).unwrap().walk(0, true, &mut |_, _| Ok(())).unwrap()
 }
 
 #[test]
@@ -69,9 +65,9 @@ fn what_a_crash_leaves_is_a_note() {
 #[test]
 fn a_group_over_zeros_that_lacks_sectors_is_a_note_and_is_cut_off() {
     let root = tempfile::tempdir().unwrap();
-    let path = root.path().join(value_format::name_of(1));
+    let path = value_format::path_in(root.path(), 1, VALUES);
     let log = open(root.path());
-    let append = || log.append(&[NewValue::unchecked(&Bytes::from(vec![7; 1500]))], &[1], true).unwrap();
+    let append = || log.append(&[Bytes::from(vec![7; 1500])], &[1]);
     (0..50).for_each(|_| _ = append());
     let (before, start) = (fs::read(&path).unwrap(), log.end().at as usize);
     let end = start + append() as usize;
@@ -101,9 +97,9 @@ fn a_group_over_zeros_that_lacks_sectors_is_a_note_and_is_cut_off() {
 #[test]
 fn a_changed_byte_beside_a_record_of_zeros_is_damage() {
     let root = tempfile::tempdir().unwrap();
-    let path = root.path().join(value_format::name_of(1));
+    let path = value_format::path_in(root.path(), 1, VALUES);
     let log = open(root.path());
-    let append = |value: Vec<u8>| log.append(&[NewValue::unchecked(&Bytes::from(value))], &[1, 1], true).unwrap();
+    let append = |value: Vec<u8>| log.append(&[Bytes::from(value)], &[1, 1]);
     (0..50).for_each(|_| _ = append(vec![7; 1500]));
     let start = log.end().at as usize;
     let end = start + append([vec![7; 100], vec![0; 3 * SECTOR], vec![7; 100]].concat()) as usize;
@@ -123,10 +119,10 @@ fn a_changed_byte_beside_a_record_of_zeros_is_damage() {
 fn without_preallocation_a_file_ends_with_the_block_of_its_last_group() {
     let root = tempfile::tempdir().unwrap();
     let options = EngineOptions { preallocate: false, ..OPTIONS };
-    let log = ValueLog::open(&Env::real(), root.path(), &options, None, &mut |_| Ok(())).unwrap();
+    let log = open_with(root.path(), None, &options).unwrap().0;
     for _ in 0..50 {
-        log.append(&[NewValue::unchecked(&Bytes::from(vec![7; 1500]))], &[1], true).unwrap();
+        log.append(&[Bytes::from(vec![7; 1500])], &[1]);
     }
-    let length = fs::metadata(root.path().join(value_format::name_of(1))).unwrap().len();
+    let length = fs::metadata(value_format::path_in(root.path(), 1, VALUES)).unwrap().len();
     assert_eq!(length, log.end().at.next_multiple_of(BLOCK as u64));
 }

@@ -7,13 +7,12 @@
 //! Invariants: no byte of a group is overwritten. At most a megabyte is written at a time. The space is released when
 //! the disk cannot hold all of it, when the file is closed, and at a clean shutdown.
 
-use std::fs::File;
 use std::io;
 use std::ops::Range;
-use std::os::unix::fs::FileExt;
 use std::sync::LazyLock;
 
 use crate::engine::direct::{Aligned, LARGE_PAGE};
+use crate::engine::disk::DiskFile;
 use crate::engine::full::{is_full, unless_full};
 use crate::engine::volume::BLOCK;
 
@@ -35,13 +34,18 @@ pub(super) struct Preallocation {
 }
 
 impl Preallocation {
-    /// Writes zeros after the `group` that was just written, if the next one needs them. Call it before the fsync. A
-    /// full disk is not an error; the next attempt is made once the groups have passed the range that failed.
-    pub(super) fn extend(&mut self, file: &File, group: Range<u64>, file_bytes_max: u64) -> io::Result<()> {
-        let Some(zeros) = self.next_zeros(group, file_bytes_max) else { return Ok(()) };
-        match file.write_all_at(&ZEROS.as_ref()[..(zeros.end - zeros.start) as usize], zeros.start) {
-            Err(error) if is_full(&error) => unless_full(file.set_len(zeros.start)),
-            written => written,
+    /// The state of a file whose first `length` bytes are allocated already.
+    pub(super) fn over(length: u64) -> Preallocation {
+        Preallocation { group_bytes: 0, zeros_end: length }
+    }
+
+    /// Writes zeros after `group`, if the next one needs them, and returns how many. Call it before the fsync. A full
+    /// disk is not an error; the next attempt is made once the groups have passed the range that failed.
+    pub(super) fn extend(&mut self, file: &dyn DiskFile, group: Range<u64>, file_bytes_max: u64) -> io::Result<u64> {
+        let Some(zeros) = self.next_zeros(group, file_bytes_max) else { return Ok(0) };
+        match file.write(&ZEROS.as_ref()[..(zeros.end - zeros.start) as usize], zeros.start) {
+            Err(error) if is_full(&error) => unless_full(file.set_length(zeros.start)).map(|()| 0),
+            written => written.map(|()| zeros.end - zeros.start),
         }
     }
 
@@ -54,7 +58,7 @@ impl Preallocation {
         }
         let start = group.end.next_multiple_of(BLOCK as u64).max(self.zeros_end);
         let end = start + (ZEROED_GROUPS * self.group_bytes).max(ZEROED_BYTES_MIN);
-        self.zeros_end = end.min(file_bytes_max).next_multiple_of(BLOCK as u64);
+        self.zeros_end = end.min(file_bytes_max).next_multiple_of(BLOCK as u64).max(self.zeros_end);
         Some(start..self.zeros_end).filter(|zeros| !zeros.is_empty())
     }
 }

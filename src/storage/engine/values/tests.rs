@@ -1,27 +1,62 @@
 //! The value log over restarts, torn ends, full disks and changed bytes.
 
-use super::*;
+use std::fs::{self, File};
 
-fn append(log: &ValueLog, values: &[Bytes], rows: &[u8], sync: bool) -> Result<u64, Failure> {
-    log.append(&values.iter().map(NewValue::unchecked).collect::<Vec<_>>(), rows, sync)
+use super::*;
+use crate::engine::disk::KernelDisk;
+use crate::engine::files::DataFiles;
+
+impl ValueLog {
+    /// The position of the next group.
+    pub(in crate::engine) fn next(&self) -> Position {
+        if self.must_roll() {
+            self.roll().unwrap();
+        }
+        self.active.lock().as_ref().map(|active| Position { file: active.number, at: active.end }).unwrap()
+    }
+
+    fn placed(&self, values: &[Bytes], rows: &[u8], is_padded: bool) -> NewGroup {
+        self.next();
+        let values = values.iter().map(|bytes| NewValue { bytes: bytes.clone(), is_checked: false });
+        self.place(is_padded, |_| (values.collect(), rows.to_vec())).unwrap()
+    }
+
+    /// Commits one group, and returns its size.
+    pub(in crate::engine) fn append(&self, values: &[Bytes], rows: &[u8]) -> u64 {
+        let mut group = self.placed(values, rows, false);
+        self.write(&mut group, &mut Appender::default()).unwrap();
+        self.sync_group(&group).unwrap();
+        self.publish(&mut group);
+        group.bytes()
+    }
+
+    fn read(&self, place: ValuePlace) -> Bytes {
+        let file = self.disk.open(&path_in(&self.folder, place.file, VALUES), OpenMode::Read(self.options.direct));
+        direct::read_exact(&*file.unwrap(), place.at, place.length as usize).unwrap()
+    }
+}
+
+pub(in crate::engine) fn open_with(
+    folder: &Path,
+    from: Option<Position>,
+    options: &EngineOptions,
+) -> io::Result<(ValueLog, Vec<Vec<u8>>)> {
+    let mut rows = Vec::new();
+    let log = ValueLog::open(&Env::real(), (Arc::new(KernelDisk), folder), options, from, &mut |group| {
+        rows.push(group.to_vec());
+        Ok(())
+    })?;
+    Ok((log, rows))
+}
+
+fn options(sync: bool, direct: bool) -> EngineOptions {
+    EngineOptions { sync, direct, value_file_bytes_max: 1 << 20, ..EngineOptions::default() }
 }
 
 const EMPTY_BLOCK_ROOM: u64 = BLOCK as u64;
 
 fn try_open(folder: &Path, from: Option<Position>, direct: bool) -> io::Result<(ValueLog, Vec<Vec<u8>>)> {
-    let mut rows = Vec::new();
-    let options = EngineOptions {
-        sync: true,
-        value_file_bytes_max: 1 << 20,
-        direct,
-        preallocate: true,
-        read_cache_bytes: 4 << 20,
-    };
-    let log = ValueLog::open(&Env::real(), folder, &options, from, &mut |group| {
-        rows.push(group.to_vec());
-        Ok(())
-    })?;
-    Ok((log, rows))
+    open_with(folder, from, &options(true, direct))
 }
 
 fn open(folder: &Path, from: Option<Position>) -> (ValueLog, Vec<Vec<u8>>) {
@@ -29,7 +64,7 @@ fn open(folder: &Path, from: Option<Position>) -> (ValueLog, Vec<Vec<u8>>) {
 }
 
 fn path(root: &Path) -> PathBuf {
-    root.join(name_of(1))
+    path_in(root, 1, VALUES)
 }
 
 fn cut(root: &Path, length: u64) {
@@ -48,25 +83,25 @@ fn groups_come_back_from_a_position_and_a_torn_end_is_cut() {
         assert!(rows.is_empty());
         let mut starts = Vec::new();
         for group in 0..5u8 {
-            let start = log.next().unwrap();
+            let start = log.next();
             starts.push(start);
-            append(&log, &values_of(group), &[group, group], group % 2 == 0).unwrap();
+            log.append(&values_of(group), &[group, group]);
             let place = ValuePlace { file: start.file, at: start.first_value() + 100, length: 7 };
-            assert_eq!(log.read(&[place]).unwrap(), [Some(Bytes::from(vec![group + 1; 7]))]);
+            assert_eq!(log.read(place), vec![group + 1; 7]);
         }
-        let end = log.next().unwrap().at;
+        let end = log.next().at;
         drop(log);
         assert_eq!(fs::metadata(path(root.path())).unwrap().len(), EMPTY_BLOCK_ROOM, "whole blocks");
         let (log, rows) = open(root.path(), Some(starts[2]));
         assert_eq!(rows, [[2, 2], [3, 3], [4, 4]]);
-        assert_eq!(log.next().unwrap().at, end, "zeros behind the last group are not torn");
+        assert_eq!(log.next().at, end, "zeros behind the last group are not torn");
         drop(log);
         for lost in [1, 30, 120] {
             cut(root.path(), end - lost);
             let (log, rows) = open(root.path(), Some(starts[2]));
             assert_eq!(rows, [[2, 2], [3, 3]], "the last group lost {lost} bytes");
-            assert_eq!(log.next().unwrap(), starts[4]);
-            append(&log, &values_of(4), &[4, 4], true).unwrap();
+            assert_eq!(log.next(), starts[4]);
+            log.append(&values_of(4), &[4, 4]);
         }
         let (_, rows) = open(root.path(), Some(starts[2]));
         assert_eq!(rows, [[2, 2], [3, 3], [4, 4]]);
@@ -79,21 +114,13 @@ fn groups_of_any_size_are_read_back() {
     let (log, _) = open(root.path(), None);
     let mut written = Vec::new();
     for (number, size) in [1usize, 4000, 4096, 5000, 1 << 20, 3 << 20, 12, 600_000, 17].into_iter().enumerate() {
-        let start = log.next().unwrap();
+        let start = log.next();
         let value = Bytes::from((0..size).map(|at| (at * 7 + number) as u8).collect::<Vec<u8>>());
-        append(&log, std::slice::from_ref(&value), &[number as u8], true).unwrap();
+        log.append(std::slice::from_ref(&value), &[number as u8]);
         let place = ValuePlace { file: start.file, at: start.first_value(), length: size as u32 };
         written.push((place, value));
     }
-    let check = |log: &ValueLog| {
-        let places: Vec<ValuePlace> = written.iter().map(|(place, _)| *place).collect();
-        for (found, (_, value)) in log.read(&places).unwrap().iter().zip(&written) {
-            assert_eq!(found.as_ref(), Some(value));
-        }
-        for (place, value) in &written {
-            assert_eq!(log.read(&[*place]).unwrap(), [Some(value.clone())]);
-        }
-    };
+    let check = |log: &ValueLog| written.iter().for_each(|(place, value)| assert_eq!(log.read(*place), value));
     check(&log);
     drop(log);
     let (log, rows) = open(root.path(), None);
@@ -102,55 +129,44 @@ fn groups_of_any_size_are_read_back() {
 }
 
 #[test]
-fn a_file_that_grows_is_read_to_its_end() {
-    let root = tempfile::tempdir().unwrap();
-    let (log, _) = open(root.path(), None);
-    for number in 0..200u8 {
-        let start = log.next().unwrap();
-        let value = Bytes::from(vec![number; 5000]);
-        append(&log, std::slice::from_ref(&value), &[], false).unwrap();
-        let at = start.first_value();
-        // The same small piece many times over: enough of the chunk is wanted for it to be read whole.
-        let places = vec![ValuePlace { file: start.file, at, length: 5000 }; 7];
-        assert!(log.read(&places).unwrap().iter().all(|found| found.as_ref() == Some(&value)));
+fn groups_in_flight_together_are_torn_together() {
+    for lost in 0..3 {
+        let root = tempfile::tempdir().unwrap();
+        let (log, _) = open(root.path(), None);
+        log.append(&values_of(9), &[9]);
+        let mut groups: Vec<_> = (0..3).map(|group| log.placed(&values_of(group), &[group], true)).collect();
+        groups.remove(lost);
+        groups.iter_mut().rev().for_each(|group| log.write(group, &mut Appender::default()).unwrap());
+        let expected: Vec<_> = [9, 0, 1].into_iter().take(1 + lost).map(|group| vec![group]).collect();
+        assert_eq!(open(root.path(), None).1, expected);
     }
 }
 
 #[test]
-fn a_group_without_room_is_undone() {
-    for groups in 0..4u8 {
-        let root = tempfile::tempdir().unwrap();
-        let (log, _) = open(root.path(), None);
-        let write = |log: &ValueLog, group: u8| {
-            let values = [Bytes::from(vec![group + 1; 1500])];
-            append(log, &values, &[group], true).unwrap();
-        };
-        (0..groups).for_each(|group| write(&log, group));
-        let end = log.next().unwrap();
-        for size in [10, BLOCK, 3 << 20] {
-            // As far as the disk has room: whole buffers, or the last one too.
-            for flushed in [false, true] {
-                let mut active = log.active.lock();
-                let before = active.keep();
-                active.put(&vec![0xEE; size]).unwrap();
-                if flushed {
-                    active.flush().unwrap();
-                }
-                active.undo(before).unwrap();
-            }
-            assert_eq!(log.next().unwrap(), end);
-            let length = fs::metadata(path(root.path())).unwrap().len();
-            let whole = if groups == 0 { 0 } else { end.at.next_multiple_of(BLOCK as u64) };
-            assert_eq!(length, whole, "the room it took is free again");
-            let copy = tempfile::tempdir().unwrap();
-            fs::copy(path(root.path()), path(copy.path())).unwrap();
-            let (_, rows) = open(copy.path(), None);
-            assert_eq!(rows, (0..groups).map(|group| vec![group]).collect::<Vec<_>>(), "a start finds the others");
-        }
-        write(&log, groups);
-        drop(log);
-        assert_eq!(open(root.path(), None).1, (0..=groups).map(|group| vec![group]).collect::<Vec<_>>());
-    }
+fn the_old_groups_of_a_spare_are_not_replayed_and_go_at_its_end() {
+    let root = tempfile::tempdir().unwrap();
+    let (log, _) = open(root.path(), None);
+    (0..20).for_each(|_| _ = log.append(&[Bytes::from(vec![1; 3000])], &[1]));
+    log.want_roll();
+    log.append(&[], &[2]);
+    fs::rename(path(root.path()), path_in(root.path(), 1, SPARE)).unwrap();
+    log.add_spare(1);
+    log.want_roll();
+    // It ends with a block, and the old groups go on from there.
+    log.append(&[Bytes::from(vec![3; BLOCK - FILE_HEADER_BYTES - HEADER_BYTES - 1])], &[3]);
+    let length = || fs::metadata(path_in(root.path(), 3, VALUES)).unwrap().len();
+    assert!(log.has_old_bytes() && length() > 60_000);
+    let stored = StoredFile::open(&KernelDisk, root.path(), 3).unwrap();
+    assert_eq!(stored.walk(0, true, &mut |_, _| Ok(())).unwrap(), []);
+    drop(log);
+    assert_eq!((open(root.path(), None).1, length()), (vec![vec![2], vec![3]], BLOCK as u64));
+}
+
+#[test]
+fn a_last_file_that_is_gone_is_told() {
+    let root = tempfile::tempdir().unwrap();
+    let refused = try_open(root.path(), Some(Position { file: 2, at: 16 }), true).err().unwrap().to_string();
+    assert!(refused.contains("0000000002.values is missing"), "{refused}");
 }
 
 #[test]
@@ -159,54 +175,59 @@ fn zeros_ahead_of_small_groups_survive_a_kill_and_go_at_the_end_of_a_file() {
         let root = tempfile::tempdir().unwrap();
         let beyond = |end: u64| fs::metadata(path(root.path())).unwrap().len() - end.next_multiple_of(BLOCK as u64);
         let mut written = Vec::new();
-        let mut write = |log: &ValueLog, count: usize, sync: bool| {
+        let mut write = |log: &ValueLog, count: usize| {
             for _ in 0..count {
                 written.push(written.len().to_be_bytes().to_vec());
-                log.next().unwrap();
-                append(log, &[Bytes::from(vec![7; 3000])], &written[written.len() - 1], sync).unwrap();
+                log.next();
+                log.append(&[Bytes::from(vec![7; 3000])], &written[written.len() - 1]);
             }
             written.clone()
         };
-        let (log, _) = try_open(root.path(), None, direct).unwrap();
-        write(&log, 30, false);
+        let (log, _) = open_with(root.path(), None, &options(false, direct)).unwrap();
+        write(&log, 30);
         assert_eq!(beyond(log.end().at), 0, "without syncs there is nothing to save");
-        let (rows, end) = (write(&log, 10, true), log.end());
+        let (log, _) = try_open(root.path(), None, direct).unwrap();
+        let (rows, end) = (write(&log, 10), log.end());
         assert!(beyond(end.at) > 0);
         drop(log);
 
         let (log, found) = try_open(root.path(), None, direct).unwrap();
         assert_eq!((found, log.end()), (rows, end), "zeros are no torn group");
-        write(&log, 10, true);
+        write(&log, 10);
         log.finish().unwrap();
         assert_eq!(beyond(log.end().at), 0);
 
-        write(&log, 1, true);
+        write(&log, 1);
         let end = log.end().at;
         assert!(beyond(end) > 0);
-        log.want_numbers(1);
-        let rows = write(&log, 1, true);
-        assert_eq!((log.active(), beyond(end)), (3, 0));
+        log.want_roll();
+        let rows = write(&log, 1);
+        assert_eq!((log.end().file, beyond(end)), (2, 0));
         drop(log);
         assert_eq!(try_open(root.path(), None, direct).unwrap().1, rows);
     }
 }
 
 #[test]
-fn a_deleted_file_is_emptied_unless_a_backup_or_a_reader_has_it() {
+fn a_deleted_file_is_emptied_or_reused_unless_a_backup_or_a_reader_has_it() {
     const BYTES: u64 = 5 << 20;
-    for (has_backup, has_reader) in [(false, false), (true, false), (false, true)] {
+    for case in 0..6 {
+        let (has_backup, has_reader, as_spare) = (case % 3 == 1, case % 3 == 2, case >= 3);
         let (root, backup) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
-        let (log, _) = open(root.path(), None);
-        append(&log, &[Bytes::from(vec![7; BYTES as usize])], &[], true).unwrap();
-        assert_eq!(log.next().unwrap().file, 2);
-        let watched = File::open(path(root.path())).unwrap();
+        let folder = root.path().join("values");
+        fs::create_dir(&folder).unwrap();
+        let (log, _) = open(&folder, None);
+        log.append(&[Bytes::from(vec![7; BYTES as usize])], &[]);
+        log.append(&[], &[]);
+        let (watched, is_used) = (File::open(path(&folder)).unwrap(), has_backup || has_reader);
         if has_backup {
             log.back_up(backup.path()).unwrap();
         }
-        let _reader = has_reader.then(|| log.files.read()[&1].clone());
-        log.delete(1).unwrap();
-        assert!(!path(root.path()).exists());
-        assert_eq!(watched.metadata().unwrap().len() > BYTES, has_backup || has_reader);
+        let files = DataFiles::new(&Env::real(), Arc::new(KernelDisk), root.path(), true);
+        let _reader = files.get(1).unwrap().filter(|_| has_reader);
+        assert_eq!(files.remove(1, as_spare).unwrap(), as_spare && !is_used);
+        assert!(!path(&folder).exists() && files.get(1).unwrap().is_none());
+        assert_eq!(watched.metadata().unwrap().len() > BYTES, is_used || as_spare);
     }
 }
 
@@ -217,10 +238,10 @@ fn flip(root: &Path, at: u64) {
 }
 
 fn three_groups(root: &Path, sync: bool) -> Vec<u64> {
-    let (log, _) = open(root, None);
+    let (log, _) = open_with(root, None, &options(sync, true)).unwrap();
     let starts = (0..3u8).map(|group| {
-        let start = log.next().unwrap().at;
-        append(&log, &[Bytes::from(vec![group; 50])], &[group], sync).unwrap();
+        let start = log.next().at;
+        log.append(&[Bytes::from(vec![group; 50])], &[group]);
         start
     });
     starts.collect()
@@ -259,7 +280,7 @@ fn a_damaged_header_of_a_file_is_told() {
     fs::write(path(root.path()), vec![0; BLOCK]).unwrap();
     let (log, rows) = open(root.path(), None);
     assert!(rows.is_empty(), "a file that was created and never written");
-    append(&log, &values_of(1), &[1], true).unwrap();
+    log.append(&values_of(1), &[1]);
     drop(log);
     assert_eq!(open(root.path(), None).1, [[1]]);
 }

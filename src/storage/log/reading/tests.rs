@@ -74,8 +74,8 @@ fn a_byte_flipped_anywhere_is_never_given_out() {
             }
         }
     }
-    let placed = written[0].len() + written[2].len();
-    assert_eq!(refused, placed, "each byte of the two batches in the value log hides its batch, and only that");
+    let placed: usize = written.iter().map(Bytes::len).sum();
+    assert_eq!(refused, placed, "each byte of a batch hides that batch, and only that");
     engine.close(true);
 }
 

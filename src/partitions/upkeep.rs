@@ -1,0 +1,65 @@
+//! The tasks that have each data directory's engine seal its value files and reclaim its disk space.
+//!
+//! Invariant: every directory has a task of its own, so a slow one holds up no other.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use arc_swap::ArcSwap;
+use futures_util::future::join_all;
+
+use super::registry::Partitions;
+use ottla_base::env::Env;
+use ottla_config::Config;
+use ottla_storage::dirs::DataDir;
+use ottla_storage::engine::UpkeepRules;
+
+/// The pause when nothing is due, and the longest one after failures.
+const PAUSE: Duration = Duration::from_secs(1);
+const FAILED_PAUSE_MAX: Duration = Duration::from_secs(30);
+/// Sorting uses the page cache, up to one part in this many of the broker's memory.
+const SORT_SHARE: u64 = 4;
+
+/// The upkeep of all data directories.
+pub struct StorageUpkeep {
+    pub env: Env,
+    pub partitions: Partitions,
+    pub config: Arc<ArcSwap<Config>>,
+}
+
+impl StorageUpkeep {
+    /// Runs for ever.
+    pub async fn run(self) {
+        join_all(self.partitions.log_dirs().open.iter().map(|directory| self.keep_up(directory))).await;
+    }
+
+    async fn keep_up(&self, directory: &Arc<DataDir>) {
+        let mut pause = PAUSE;
+        loop {
+            self.env.sleep(pause).await;
+            pause = match directory.keep_up(&self.env, self.rules(directory)).await {
+                Ok(true) => Duration::ZERO,
+                Err(failure) if !directory.engine().is_closed() => {
+                    let (directory, reason) = (directory.path.display(), failure.0);
+                    tracing::warn!(%directory, reason, "cannot seal files or reclaim disk space, retrying");
+                    (2 * pause).clamp(PAUSE, FAILED_PAUSE_MAX)
+                }
+                _ => PAUSE,
+            };
+        }
+    }
+
+    fn rules(&self, directory: &DataDir) -> UpkeepRules {
+        let (config, partitions, id) = (self.config.load(), self.partitions.clone(), directory.id);
+        let (settings, time) = (config.broker(), |ms: i64| Duration::from_millis(ms.unsigned_abs()));
+        let directories = self.partitions.log_dirs().open.len() as u64;
+        UpkeepRules {
+            seal_delay: time(settings.ottla_seal_delay_ms),
+            reclaim_delay_max: time(settings.ottla_reclaim_delay_max_ms),
+            may_arrange: settings.ottla_arrange_batches,
+            sort_bytes: self.env.memory().shares().limit_bytes as u64 / SORT_SHARE / directories,
+            lifetimes: Arc::new(move || partitions.all().iter().filter_map(|one| one.lifetime_in(id)).collect()),
+            ..UpkeepRules::default()
+        }
+    }
+}

@@ -1,0 +1,87 @@
+//! Compares every count of the engine with a full pass over its rows.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+
+use super::batch_rows::{BatchId, ID_END, log_of_id};
+use super::blocks::visit_blocks;
+use super::catalog::{self, Sealing};
+use super::plan::{PlanLimits, plan};
+use super::rows::RowView;
+use super::value_format::{FileNumber, SEALED};
+use super::write::StorageFailure;
+use ottla_base::ids::WallMillis;
+
+/// Everything that is wrong, each with the file that it concerns. `length_of` gives the size of a file that exists.
+pub(super) fn audit(
+    view: &dyn RowView,
+    length_of: &dyn Fn(FileNumber) -> Option<u64>,
+) -> Result<Vec<(FileNumber, String)>, StorageFailure> {
+    let mut wrong = Vec::new();
+    // By file: the live bytes, the end of the last block, and the range of batches in each log.
+    let mut counted: BTreeMap<FileNumber, (u64, u64, Vec<Range<BatchId>>)> = BTreeMap::new();
+    let mut end = 0;
+    visit_blocks(view, &(0..ID_END), |block| {
+        if block.ids.start < std::mem::replace(&mut end, block.ids.end) {
+            wrong.push((block.place.file, format!("{} overlaps the block before it", shown(block.ids.start))));
+        }
+        let (live, length, ranges) = counted.entry(block.place.file).or_default();
+        (*live, *length) = (*live + block.live_bytes(), block.place.end().max(*length));
+        match ranges.last_mut().filter(|last| log_of_id(last.start) == log_of_id(block.first)) {
+            Some(last) => last.end = block.ids.end,
+            None => ranges.push(block.ids),
+        }
+        true
+    })?;
+    let mut rows = Vec::new();
+    catalog::visit_files(view, |file, row| rows.push((file, row)))?;
+    let next_file = Sealing::read(view)?.next_file;
+    for (file, row) in rows {
+        let (live, length, ranges) = counted.remove(&file).unwrap_or_default();
+        let mut report = |what: String| wrong.push((file, what));
+        if live != row.live || (live < row.stored && !row.has_garbage()) {
+            report(format!("its blocks have {live} live bytes, its row says {row:?}"));
+        }
+        if live > 0 && length_of(file).is_none_or(|found| found < length) {
+            report(format!("it is missing, or shorter than the {length} bytes of its blocks"));
+        }
+        let mut known = catalog::ranges_of(view, file)?;
+        known.sort_by_key(|range| range.start);
+        let is_known = |range: &&Range<BatchId>| {
+            let before = known[..known.partition_point(|known| known.start <= range.start)].last();
+            before.is_some_and(|known| range.end <= known.end)
+        };
+        ranges.iter().filter(|range| !is_known(range)).for_each(|range| {
+            report(format!("{} is outside the ranges that its row lists", shown(range.start)));
+        });
+        if file & SEALED != 0 && file >= next_file {
+            report("its number would be given again".into());
+        }
+    }
+    wrong.extend(counted.into_keys().map(|file| (file, "blocks point to it, and it has no row".to_owned())));
+    audit_unsealed(view, &mut wrong)?;
+    Ok(wrong)
+}
+
+/// Finds the rows of batches that lie inside a block.
+fn audit_unsealed(view: &dyn RowView, wrong: &mut Vec<(FileNumber, String)>) -> Result<(), StorageFailure> {
+    let limits = PlanLimits { row_bytes: 4 << 20, block_bytes: u64::MAX, since: WallMillis::MIN };
+    let (mut from, mut end) = (0, 0);
+    while from < ID_END {
+        let next = plan(view, from..ID_END, limits)?;
+        for located in &next.located {
+            let ids = located.ids();
+            if ids.start < end {
+                let file = located.place().map_or(0, |place| place.file);
+                wrong.push((file, format!("{} is stored twice", shown(ids.start))));
+            }
+            end = end.max(ids.end);
+        }
+        from = next.end;
+    }
+    Ok(())
+}
+
+fn shown(id: BatchId) -> String {
+    format!("offset {} of log {}", id as u64, log_of_id(id))
+}

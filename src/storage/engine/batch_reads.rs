@@ -1,0 +1,216 @@
+//! Reading the batches of a range: their rows are looked up first, so that neighbours on the disk are read together.
+//!
+//! Invariants: batches come in order, and none that was there all the time is left out. A block whose batches'
+//! first bytes are damaged comes as one empty value, which no caller takes for a batch.
+
+use std::ops::Range;
+
+use bytes::Bytes;
+
+use super::batch_rows::{BatchId, BatchRow, key_of};
+use super::blocks::SealedBlock;
+use super::plan::{self, BatchSource, PlanLimits, ReadPlan};
+use super::reads::{PAGE_SHARE, WantedPlace};
+use super::store::Store;
+use super::value_format::ValuePlace;
+use super::write::{StorageFailure, io_failed};
+use ottla_base::ids::WallMillis;
+
+/// Bytes of batches that a scan reads in its first step, and that any read does in one step.
+const STEP_BYTES_MIN: u64 = 64 << 10;
+const STEP_BYTES_MAX: u64 = 4 << 20;
+/// Bytes of blocks behind a fetch that are looked up for reading ahead.
+const AHEAD_BYTES: u64 = 3 << 20;
+/// The maximum distance in the value log between the batches of one fetch, if they are read in whole pages. It keeps
+/// consumers of interleaved partitions close together, so that each finds the pages that the others have read.
+const READ_SPAN_MAX: u64 = 8 << 20;
+
+/// A visitor that gets a batch's key and bytes, and returns whether to go on.
+pub(super) type BatchVisitor<'a> = dyn FnMut(&[u8], Bytes) -> bool + 'a;
+
+/// Visits the batches in `ids`, except some whose timestamps are all below `since`.
+pub(super) fn scan(
+    store: &Store,
+    ids: Range<BatchId>,
+    since: WallMillis,
+    visit: &mut BatchVisitor<'_>,
+) -> Result<(), StorageFailure> {
+    BatchRead { store, ids, since, fetch: None, visit, held: None, bytes: 0, begin: None }.run().map(drop)
+}
+
+/// See [`super::Engine::batches_from_floor`].
+pub(super) fn fetch(
+    store: &Store,
+    ids: Range<BatchId>,
+    (at, bytes): (BatchId, u64),
+    visit: &mut BatchVisitor<'_>,
+) -> Result<Option<u64>, StorageFailure> {
+    let fetch = Some(FetchLimits { at, bytes: bytes.max(1), is_past_floor: false });
+    let read = BatchRead { store, ids, since: WallMillis::MIN, fetch, visit, held: None, bytes: 0, begin: None };
+    Ok(read.run()?.map(|first| store.values.written_since(first).unwrap_or(u64::MAX)))
+}
+
+#[derive(Clone, Copy)]
+struct FetchLimits {
+    at: BatchId,
+    bytes: u64,
+    /// A batch at or after `at` was visited, so the fetch may end early.
+    is_past_floor: bool,
+}
+
+struct BatchRead<'a, 'b> {
+    store: &'a Store,
+    /// What is left to read.
+    ids: Range<BatchId>,
+    since: WallMillis,
+    fetch: Option<FetchLimits>,
+    visit: &'a mut BatchVisitor<'b>,
+    /// The last batch so far before the fetch's offset.
+    held: Option<(BatchId, Bytes)>,
+    /// The bytes that were visited, and the place of the first.
+    bytes: u64,
+    begin: Option<ValuePlace>,
+}
+
+impl BatchRead<'_, '_> {
+    /// Returns the place of the first batch.
+    fn run(mut self) -> Result<Option<ValuePlace>, StorageFailure> {
+        let (mut is_first, mut missing) = (true, None);
+        while !self.ids.is_empty() {
+            let left = self.fetch.and_then(|fetch| fetch.bytes.checked_sub(self.bytes));
+            let step = left.map_or(self.bytes.max(STEP_BYTES_MIN), |left| left + 1).min(STEP_BYTES_MAX);
+            let ReadPlan { located, end } = self.plan(step, std::mem::take(&mut is_first))?;
+            let (now, later) = located.split_at(self.count_to_read(&located, step));
+            self.ids.start = later.first().map_or(end, |next| next.ids().start);
+            let mut read = self.read(now, later)?.into_iter();
+            for located in now {
+                let bytes = match located {
+                    BatchSource::Batch(_, BatchRow::Inline(batch)) => Some(batch.clone()),
+                    _ => read.next().flatten(),
+                };
+                let Some(bytes) = bytes else {
+                    // The file was deleted after the row was read, so the row has changed. If not, the file is lost.
+                    if let Some(place) =
+                        std::mem::replace(&mut missing, located.place()).filter(|p| missing == Some(*p))
+                    {
+                        return Err(StorageFailure(format!(
+                            "{} is missing",
+                            self.store.files.path(place.file).display()
+                        )));
+                    }
+                    self.ids.start = located.ids().start;
+                    break;
+                };
+                if !self.show(located, bytes) {
+                    return Ok(self.begin);
+                }
+            }
+            let is_past_floor = self.fetch.is_some_and(|fetch| fetch.is_past_floor);
+            if is_past_floor && later.first().is_some_and(|next| self.may_end(self.bytes, self.begin, next)) {
+                break;
+            }
+        }
+        self.release_held();
+        Ok(self.begin)
+    }
+
+    fn plan(&mut self, step: u64, is_first: bool) -> Result<ReadPlan, StorageFailure> {
+        let view = self.store.view_for_readers()?;
+        // A lookup of one batch is no consumer that goes on.
+        let ahead = if self.fetch.is_some_and(|fetch| fetch.bytes >= STEP_BYTES_MIN) { AHEAD_BYTES } else { 0 };
+        let limits = PlanLimits { row_bytes: step, block_bytes: step + ahead, since: self.since };
+        let Some(FetchLimits { at, .. }) = self.fetch.filter(|_| is_first) else {
+            return plan::plan(&*view, self.ids.clone(), limits);
+        };
+        // A consumer usually continues at the start of a batch, and then needs no search backwards.
+        let ahead = plan::plan(&*view, at.max(self.ids.start)..self.ids.end, limits)?;
+        let is_at_batch = ahead.located.first().is_some_and(|first| match first {
+            BatchSource::Batch(id, _) => *id == at,
+            BatchSource::Block(block) => block.first == at && block.ids.start == at,
+        });
+        if is_at_batch {
+            return Ok(ahead);
+        }
+        match plan::floor(&*view, self.ids.start..(at + 1).min(self.ids.end))? {
+            Some(floor) => plan::plan(&*view, floor..self.ids.end, limits),
+            None => Ok(ahead),
+        }
+    }
+
+    /// How many of `located` are read in a step of about `step` bytes.
+    fn count_to_read(&self, located: &[BatchSource], step: u64) -> usize {
+        let (mut bytes, mut begin) = (0, self.begin);
+        let is_read = |next: &&BatchSource| {
+            let is_read = bytes == 0 || (bytes < step && !self.may_end(self.bytes + bytes, begin, next));
+            (bytes, begin) = (bytes + next.bytes(), begin.or(next.place()));
+            is_read
+        };
+        located.iter().take_while(is_read).count()
+    }
+
+    /// True if a fetch that has `bytes` bytes from `begin` on had better end before `next`.
+    fn may_end(&self, bytes: u64, begin: Option<ValuePlace>, next: &BatchSource) -> bool {
+        let Some(fetch) = self.fetch else { return false };
+        match (next, begin) {
+            // The next fetch would read the same block again.
+            (BatchSource::Block(_), _) => bytes + next.bytes() > fetch.bytes && 2 * bytes >= fetch.bytes,
+            (BatchSource::Batch(_, BatchRow::At(place, _)), Some(begin)) if bytes >= STEP_BYTES_MIN => {
+                let file_bytes = self.store.options.value_file_bytes_max;
+                let position = |place: &ValuePlace| u64::from(place.file) * file_bytes + place.at;
+                let span = position(place).abs_diff(position(&begin));
+                span > READ_SPAN_MAX && bytes * PAGE_SHARE > span
+            }
+            _ => false,
+        }
+    }
+
+    fn read(&self, now: &[BatchSource], later: &[BatchSource]) -> Result<Vec<Option<Bytes>>, StorageFailure> {
+        let wanted = |located: &BatchSource| {
+            located.place().map(|place| WantedPlace { place, is_block: matches!(located, BatchSource::Block(_)) })
+        };
+        let now: Vec<_> = now.iter().filter_map(wanted).collect();
+        let later: Vec<_> =
+            later.iter().map_while(wanted).take_while(|next| next.is_block).map(|next| next.place).collect();
+        let Store { reader, files, values, .. } = self.store;
+        reader.read((files, values.end()), &now, &later).map_err(io_failed("read a batch"))
+    }
+
+    /// Visits the batches of what was read. Returns whether to go on.
+    fn show(&mut self, located: &BatchSource, bytes: Bytes) -> bool {
+        self.begin = self.begin.or(located.place());
+        match located {
+            BatchSource::Batch(id, _) => self.offer(*id, bytes),
+            BatchSource::Block(block) => self.show_block(block, &bytes),
+        }
+    }
+
+    fn show_block(&mut self, block: &SealedBlock, bytes: &Bytes) -> bool {
+        let Some(batches) = block.batches(bytes) else { return self.offer(block.ids.start, Bytes::new()) };
+        // A small response must not keep a whole block in memory.
+        let is_copied = batches.len() > 1 && self.fetch.is_some_and(|fetch| fetch.bytes < bytes.len() as u64 / 2);
+        let floor =
+            self.fetch.map_or(0, |fetch| batches.partition_point(|(id, _)| *id <= fetch.at.min(block.ids.end - 1)));
+        batches.into_iter().skip(floor.saturating_sub(1)).filter(|(id, _)| block.ids.contains(id)).all(|(id, range)| {
+            self.offer(id, if is_copied { Bytes::copy_from_slice(&bytes[range]) } else { bytes.slice(range) })
+        })
+    }
+
+    fn offer(&mut self, id: BatchId, batch: Bytes) -> bool {
+        if let Some(fetch) = &mut self.fetch {
+            if id < fetch.at {
+                self.held = Some((id, batch));
+                return true;
+            }
+            fetch.is_past_floor = true;
+            if id == fetch.at {
+                self.held = None;
+            }
+        }
+        self.bytes += batch.len() as u64;
+        self.release_held() && (self.visit)(key_of(id).as_slice(), batch)
+    }
+
+    fn release_held(&mut self) -> bool {
+        self.held.take().is_none_or(|(id, batch)| (self.visit)(key_of(id).as_slice(), batch))
+    }
+}

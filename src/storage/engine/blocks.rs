@@ -1,0 +1,191 @@
+//! Blocks: consecutive batches of one log that lie side by side in a file, verbatim, and have one row together.
+//!
+//! A block's row has the key 1, log u32, end offset i64. It names the base offsets of the block that still count, so a
+//! deletion inside a block changes only its row.
+//!
+//! Invariants: the ranges of two rows never overlap. A block of several batches is split by their own headers, whose
+//! offsets, lengths and leader epochs the row has a checksum of; the batches' CRCs cover the rest. A block of one batch
+//! may hold any bytes.
+
+use std::ops::Range;
+
+use bytes::{Buf, BufMut, Bytes};
+
+use super::batch_rows::{BatchFrame, BatchId, end_of_log, id_in, id_of, keys_after, log_of_id, tagged_key};
+use super::rows::{RowView, visit_decoded};
+use super::value_format::ValuePlace;
+use super::write::{Op, StorageFailure};
+use crate::keys::{Family, Key};
+use ottla_base::ids::WallMillis;
+
+const BLOCK_ROW: u8 = 1;
+const VERSION: u8 = 1;
+const ROW_BYTES: usize = 1 + 3 * 8 + ValuePlace::BYTES + 4 + 8;
+/// A batch begins with its base offset, the length of what follows that length, and its leader epoch.
+const FRAME_BYTES: usize = 16;
+const LENGTH_END: usize = 12;
+
+/// The size that a block of several batches does not exceed. Eight of them fit into one huge page wherever they begin,
+/// and a fetch that ends in the middle of one reads little in vain.
+pub(super) const BLOCK_BYTES_MAX: u64 = 255 << 10;
+
+/// The row of a block.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(super) struct SealedBlock {
+    /// The batches that count.
+    pub ids: Range<BatchId>,
+    /// The first and the last batch that the bytes hold.
+    pub first: BatchId,
+    pub last: BatchId,
+    pub place: ValuePlace,
+    /// The CRC-32C of the first 16 bytes of every batch.
+    pub frames: u32,
+    pub max_timestamp: WallMillis,
+}
+
+impl SealedBlock {
+    /// A block of one batch.
+    pub(super) fn of(id: BatchId, place: ValuePlace, known_frame: BatchFrame) -> SealedBlock {
+        let empty = ValuePlace { length: 0, ..place };
+        let mut block = SealedBlock { ids: id..id, first: id, last: id, place: empty, frames: 0, max_timestamp: -1 };
+        block.push(id, place.length, known_frame);
+        block
+    }
+
+    /// Adds the batch of `length` bytes that follows in the file.
+    pub(super) fn push(&mut self, id: BatchId, length: u32, known_frame: BatchFrame) {
+        let mut frame = [0; FRAME_BYTES];
+        frame[..8].copy_from_slice(&(id as u64).to_be_bytes());
+        frame[8..LENGTH_END].copy_from_slice(&length.wrapping_sub(LENGTH_END as u32).to_be_bytes());
+        frame[LENGTH_END..].copy_from_slice(&known_frame.leader_epoch.to_be_bytes());
+        self.frames = crc32c::crc32c_append(self.frames, &frame);
+        (self.last, self.ids.end) = (id, id + 1);
+        self.place.length += length;
+        self.max_timestamp = self.max_timestamp.max(known_frame.max_timestamp);
+    }
+
+    pub(super) fn key(&self) -> Key {
+        tagged_key(BLOCK_ROW, self.ids.end)
+    }
+
+    /// True if all of its batches count.
+    pub(super) fn is_whole(&self) -> bool {
+        self.ids == (self.first..self.last + 1)
+    }
+
+    /// The bytes that count. For a part of a block they are estimated by its share of the offsets.
+    pub(super) fn live_bytes(&self) -> u64 {
+        let share = u128::from(self.place.length) * (self.ids.end - self.ids.start) / (self.last + 1 - self.first);
+        (share as u64).max(1)
+    }
+
+    /// The id and the bytes of each batch in the block's `bytes`; `None` if their first bytes are damaged.
+    pub(super) fn batches(&self, bytes: &[u8]) -> Option<Vec<(BatchId, Range<usize>)>> {
+        if self.first == self.last {
+            return Some(vec![(self.first, 0..bytes.len())]);
+        }
+        self.framed_batches(bytes)
+    }
+
+    /// As [`SealedBlock::batches`], without the exception for a block of one batch.
+    pub(super) fn framed_batches(&self, bytes: &[u8]) -> Option<Vec<(BatchId, Range<usize>)>> {
+        let (mut batches, mut at, mut frames) = (Vec::new(), 0, 0);
+        while at < bytes.len() {
+            let mut frame = bytes.get(at..at + FRAME_BYTES)?;
+            frames = crc32c::crc32c_append(frames, frame);
+            let id = id_in(log_of_id(self.first), frame.get_u64());
+            let end = at + LENGTH_END + frame.get_u32() as usize;
+            batches.push((id, at..end));
+            at = end;
+        }
+        (at == bytes.len() && frames == self.frames).then_some(batches)
+    }
+
+    pub(super) fn put(&self) -> Op {
+        let mut row = Vec::with_capacity(ROW_BYTES);
+        row.put_u8(VERSION);
+        [self.ids.start, self.first, self.last].into_iter().for_each(|id| row.put_u64(id as u64));
+        self.place.put(&mut row);
+        row.put_u32(self.frames);
+        row.put_i64(self.max_timestamp);
+        Op::Put(Family::Blocks, self.key(), Bytes::from(row))
+    }
+
+    /// Reads a row; `None` if it is malformed.
+    pub(super) fn decode(key: &[u8], row: &[u8]) -> Option<SealedBlock> {
+        let mut rest = row.strip_prefix(&[VERSION]).filter(|_| row.len() == ROW_BYTES && key.len() == 13)?;
+        let end = id_of(&key[1..]);
+        let [start, first, last] = [(); 3].map(|()| id_in(log_of_id(end), rest.get_u64()));
+        let (place, mut rest) = rest.split_at(ValuePlace::BYTES);
+        let (place, frames, max_timestamp) = (ValuePlace::read(place)?, rest.get_u32(), rest.get_i64());
+        let is_sound = first <= start && start < end && end <= last + 1;
+        is_sound.then_some(SealedBlock { ids: start..end, first, last, place, frames, max_timestamp })
+    }
+}
+
+/// The keys of the rows that end after `ids.start` and not after `ids.end`.
+pub(super) fn keys_ending_in(ids: &Range<BatchId>) -> (Key, Key) {
+    keys_after(BLOCK_ROW, ids)
+}
+
+/// Visits the blocks that overlap `ids`, in order, until `visit` returns false.
+pub(super) fn visit_blocks(
+    view: &dyn RowView,
+    ids: &Range<BatchId>,
+    mut visit: impl FnMut(SealedBlock) -> bool,
+) -> Result<(), StorageFailure> {
+    let keys = keys_ending_in(&(ids.start..end_of_log(ids.end.saturating_sub(1))));
+    visit_decoded(view, (Family::Blocks, keys), SealedBlock::decode, |block| block.ids.start < ids.end && visit(block))
+}
+
+/// The last block that overlaps `ids`.
+pub(super) fn last_block(view: &dyn RowView, ids: &Range<BatchId>) -> Result<Option<SealedBlock>, StorageFailure> {
+    let mut found = None;
+    visit_blocks(view, &(ids.end - 1..ids.end), |block| found.replace(block).is_some())?;
+    if found.is_none() {
+        view.visit_last(Family::Blocks, keys_ending_in(ids), &mut |key, row| {
+            found = SealedBlock::decode(key, row);
+            false
+        })?;
+    }
+    Ok(found)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn framed(offset: u64, length: u32) -> Vec<u8> {
+        [&offset.to_be_bytes()[..], &(length - 12).to_be_bytes(), &vec![7; length as usize - 12]].concat()
+    }
+
+    fn example() -> SealedBlock {
+        let known_frame = |max_timestamp| BatchFrame { max_timestamp, leader_epoch: 0x0707_0707 };
+        let mut block = SealedBlock::of(id_in(3, 5), ValuePlace { file: 9, at: 16, length: 20 }, known_frame(1000));
+        block.push(id_in(3, 8), 30, known_frame(900));
+        block
+    }
+
+    #[test]
+    fn a_golden_row_reads_for_ever() {
+        let Op::Put(_, key, row) = example().put() else { panic!("a put") };
+        let hex = |bytes: &[u8]| bytes.iter().map(|byte| format!("{byte:02x}")).collect::<String>();
+        assert_eq!(hex(key.as_slice()), "01000000030000000000000009");
+        let frames = crc32c::crc32c(&[&framed(5, 20)[..16], &framed(8, 30)[..16]].concat());
+        let offsets = "000000000000000500000000000000050000000000000008";
+        assert_eq!(hex(&row), format!("01{offsets}00000009000000000000001000000032{frames:08x}00000000000003e8"));
+        assert_eq!(SealedBlock::decode(key.as_slice(), &row), Some(example()));
+        assert!((0..row.len()).all(|length| SealedBlock::decode(key.as_slice(), &row[..length]).is_none()));
+    }
+
+    #[test]
+    fn a_changed_offset_length_or_epoch_is_noticed() {
+        let bytes = [framed(5, 20), framed(8, 30)].concat();
+        assert_eq!(example().batches(&bytes), Some(vec![(id_in(3, 5), 0..20), (id_in(3, 8), 20..50)]));
+        for at in (0..16).chain(20..36) {
+            let mut changed = bytes.clone();
+            changed[at] ^= 2;
+            assert_eq!(example().batches(&changed), None, "byte {at}");
+        }
+    }
+}

@@ -1,0 +1,159 @@
+//! The catalog: what the `Blocks` family says about the files that hold blocks.
+//!
+//! | key | value |
+//! |---|---|
+//! | 3, file u32 | [`FileRow`] |
+//! | 4, file u32 | the ranges of batches that the file was made with: log u32, first and last base offset i64 |
+//! | 5 | [`Sealing`] |
+//!
+//! Invariants: a sealed file has its row before it is created, and until it is deleted. The counts only decide when a
+//! file is looked at: it is deleted once its ranges are found to hold no block of it.
+
+use std::ops::Range;
+
+use bytes::{Buf, BufMut, Bytes};
+
+use super::batch_rows::{BatchId, id_in, log_of_id};
+use super::blocks::SealedBlock;
+use super::rows::{RowView, visit_decoded};
+use super::value_format::{FileNumber, SEALED};
+use super::write::{Op, StorageFailure};
+use crate::keys::{Family, Key};
+use ottla_base::ids::WallMillis;
+
+const FILE_ROW: u8 = 3;
+const RANGES_ROW: u8 = 4;
+const SEALING_ROW: u8 = 5;
+const VERSION: u8 = 1;
+
+/// The counts of a file that holds blocks.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) struct FileRow {
+    /// The bytes of its batches, dead or alive.
+    pub stored: u64,
+    /// The sum of [`SealedBlock::live_bytes`] over the rows that point to it.
+    pub live: u64,
+    /// When it first held a deleted batch, or -1; and when the last one was deleted.
+    pub dead_since_ms: WallMillis,
+    pub changed_ms: WallMillis,
+    /// When retention by time should have deleted all of it.
+    pub expires_ms: WallMillis,
+}
+
+impl FileRow {
+    /// The row of a file without blocks.
+    pub(super) const EMPTY: FileRow =
+        FileRow { stored: 0, live: 0, dead_since_ms: -1, changed_ms: -1, expires_ms: WallMillis::MAX };
+
+    pub(super) fn has_garbage(&self) -> bool {
+        self.live == 0 || self.dead_since_ms >= 0
+    }
+
+    pub(super) fn dead(&self) -> u64 {
+        self.stored.saturating_sub(self.live)
+    }
+
+    pub(super) fn note_deletion(&mut self, now_ms: WallMillis) {
+        self.changed_ms = now_ms;
+        if self.dead_since_ms < 0 {
+            self.dead_since_ms = now_ms.max(0);
+        }
+    }
+
+    pub(super) fn put(&self, file: FileNumber) -> Op {
+        let mut row = vec![VERSION];
+        [self.stored, self.live].into_iter().for_each(|bytes| row.put_u64(bytes));
+        [self.dead_since_ms, self.changed_ms, self.expires_ms].into_iter().for_each(|time| row.put_i64(time));
+        Op::Put(Family::Blocks, key(FILE_ROW, file), Bytes::from(row))
+    }
+
+    fn decode(row: &[u8]) -> Option<FileRow> {
+        let mut rest = row.strip_prefix(&[VERSION]).filter(|rest| rest.len() == 40)?;
+        let (stored, live) = (rest.get_u64(), rest.get_u64());
+        let [dead_since_ms, changed_ms, expires_ms] = [(); 3].map(|()| rest.get_i64());
+        Some(FileRow { stored, live, dead_since_ms, changed_ms, expires_ms })
+    }
+
+    pub(super) fn read(view: &dyn RowView, file: FileNumber) -> Result<FileRow, StorageFailure> {
+        let row = view.value(Family::Blocks, &key(FILE_ROW, file))?;
+        row.as_deref().and_then(FileRow::decode).ok_or_else(|| malformed("row", file))
+    }
+}
+
+/// The progress of sealing in a data directory.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) struct Sealing {
+    pub next_file: FileNumber,
+    /// No batch is left in a row or in a value file of storage format 1.
+    pub is_converted: bool,
+}
+
+impl Sealing {
+    pub(super) fn first(is_converted: bool) -> Sealing {
+        Sealing { next_file: SEALED + 1, is_converted }
+    }
+
+    pub(super) fn put(&self) -> Op {
+        let row = [&[VERSION, self.is_converted.into()][..], &self.next_file.to_be_bytes()].concat();
+        Op::Put(Family::Blocks, Key::of(&[&[SEALING_ROW]]), Bytes::from(row))
+    }
+
+    /// The stored row. Without one the directory has storage format 1.
+    pub(super) fn read(view: &dyn RowView) -> Result<Sealing, StorageFailure> {
+        match view.value(Family::Blocks, &Key::of(&[&[SEALING_ROW]]))?.as_deref() {
+            None => Ok(Sealing::first(false)),
+            Some(&[VERSION, converted, a, b, c, d]) => {
+                Ok(Sealing { next_file: u32::from_be_bytes([a, b, c, d]), is_converted: converted == 1 })
+            }
+            Some(_) => Err(StorageFailure("malformed row of the progress of sealing".into())),
+        }
+    }
+}
+
+fn key(tag: u8, file: FileNumber) -> Key {
+    Key::of(&[&[tag], &file.to_be_bytes()])
+}
+
+fn malformed(what: &str, file: FileNumber) -> StorageFailure {
+    StorageFailure(format!("the {what} of file {} is missing or malformed", file & !SEALED))
+}
+
+/// Visits the row of every file, in order.
+pub(super) fn visit_files(
+    view: &dyn RowView,
+    mut visit: impl FnMut(FileNumber, FileRow),
+) -> Result<(), StorageFailure> {
+    let keys = (Key::of(&[&[FILE_ROW]]), Key::of(&[&[FILE_ROW + 1]]));
+    let decode = |key: &[u8], row: &[u8]| Some((u32::from_be_bytes(key[1..].try_into().ok()?), FileRow::decode(row)?));
+    visit_decoded(view, (Family::Blocks, keys), decode, |(file, row)| {
+        visit(file, row);
+        true
+    })
+}
+
+/// Stores where the `blocks` of a new file lie in their logs. The blocks of one log follow each other, in order.
+pub(super) fn put_ranges(file: FileNumber, blocks: &[SealedBlock]) -> Op {
+    let mut row = vec![VERSION];
+    for of_log in blocks.chunk_by(|one, next| log_of_id(one.first) == log_of_id(next.first)) {
+        row.put_u32(log_of_id(of_log[0].first));
+        row.put_u64(of_log[0].first as u64);
+        row.put_u64(of_log[of_log.len() - 1].last as u64);
+    }
+    Op::Put(Family::Blocks, key(RANGES_ROW, file), Bytes::from(row))
+}
+
+/// The ranges in which blocks may point to `file`.
+pub(super) fn ranges_of(view: &dyn RowView, file: FileNumber) -> Result<Vec<Range<BatchId>>, StorageFailure> {
+    let Some(row) = view.value(Family::Blocks, &key(RANGES_ROW, file))? else { return Ok(Vec::new()) };
+    let ranges = row.strip_prefix(&[VERSION]).filter(|rest| rest.len() % 20 == 0);
+    let decode = |mut range: &[u8]| {
+        let log = range.get_u32();
+        id_in(log, range.get_u64())..id_in(log, range.get_u64()) + 1
+    };
+    Ok(ranges.ok_or_else(|| malformed("list of ranges", file))?.chunks(20).map(decode).collect())
+}
+
+/// Deletes the rows of a file.
+pub(super) fn delete_file(file: FileNumber) -> [Op; 2] {
+    [FILE_ROW, RANGES_ROW].map(|tag| Op::Delete(Family::Blocks, key(tag, file)))
+}

@@ -1,0 +1,142 @@
+//! Cuts: ranges of batches that were deleted or overwritten, and in which blocks no longer count.
+//!
+//! The lane never reads a row. It deletes the rows of unsealed batches with a range tombstone, and stores a cut for the
+//! sealed ones; the upkeep removes the blocks under the cut later, and then the cut. A cut's row has the key 2, log
+//! u32, end offset i64, and its start as the value.
+//!
+//! Invariants: cuts do not overlap. The row of an unsealed batch lies outside every block, or under a cut. A cut stays
+//! while batches are being sealed, so it also applies to the blocks that were made from older rows meanwhile.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+
+use bytes::Bytes;
+
+use super::batch_rows::{BatchId, ID_END, end_of_log, id_of, key_of, keys_after, tagged_key};
+use super::rows::{RowView, visit_decoded};
+use super::write::{Op, StorageFailure};
+use crate::keys::{Family, Key};
+use ottla_base::sabotage;
+
+const CUT_ROW: u8 = 2;
+/// A cut over several logs has a tag of its own, so that a search for the others can end with its log.
+const WIDE_CUT_ROW: u8 = 6;
+
+/// The cuts as they will be once the lane has written all that it has taken: the start of each by its end.
+#[derive(Default)]
+pub(super) struct Cuts(BTreeMap<BatchId, BatchId>);
+
+impl Cuts {
+    pub(super) fn load(view: &dyn RowView) -> Result<Cuts, StorageFailure> {
+        Ok(Cuts(stored_cuts(view, &(0..ID_END))?.into_iter().map(|cut| (cut.end, cut.start)).collect()))
+    }
+
+    pub(super) fn all(&self) -> Vec<Range<BatchId>> {
+        self.0.iter().map(|(end, start)| *start..*end).collect()
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    /// Turns the operations of a write into plain row changes, with those of the cuts that they make and remove.
+    pub(super) fn expand(&mut self, ops: Vec<Op>) -> Vec<Op> {
+        let mut plain = Vec::with_capacity(ops.len() + 2);
+        let ids = |from: &Key, to: &Key| id_of(from.as_slice())..id_of(to.as_slice());
+        for op in ops {
+            match &op {
+                Op::Put(Family::Batches, key, _) | Op::Delete(Family::Batches, key) => {
+                    let id = id_of(key.as_slice());
+                    self.add(id..id + 1, &mut plain);
+                }
+                Op::DeleteRange(Family::Batches, from, to) => self.add(ids(from, to), &mut plain),
+                Op::Uncut(from, to) => self.remove(&ids(from, to), &mut plain),
+                Op::Sealed(from, to) => self.delete_rows(ids(from, to), &mut plain),
+                _ => {}
+            }
+            if !matches!(op, Op::Uncut(..) | Op::Sealed(..)) {
+                plain.push(op);
+            }
+        }
+        plain
+    }
+
+    fn overlapping(&self, ids: &Range<BatchId>) -> Vec<Range<BatchId>> {
+        let later = self.0.range(ids.start + 1..).map(|(end, start)| *start..*end);
+        later.take_while(|cut| cut.start < ids.end).collect()
+    }
+
+    fn add(&mut self, mut ids: Range<BatchId>, ops: &mut Vec<Op>) {
+        if ids.is_empty() {
+            return;
+        }
+        // Cuts that touch are joined, unless that is at the end of a log.
+        let step = |id: BatchId| BatchId::from(id as u64 != 0);
+        for cut in self.overlapping(&(ids.start - step(ids.start)..ids.end + step(ids.end))) {
+            ids = ids.start.min(cut.start)..ids.end.max(cut.end);
+            self.delete(&cut, ops);
+        }
+        self.put(ids, ops);
+    }
+
+    fn remove(&mut self, ids: &Range<BatchId>, ops: &mut Vec<Op>) {
+        for cut in self.overlapping(ids) {
+            self.delete(&cut, ops);
+            outside(cut, std::slice::from_ref(ids)).into_iter().for_each(|rest| self.put(rest, ops));
+        }
+    }
+
+    /// Deletes the rows in `ids`, except under cuts: rows there are newer than the blocks that replace the others.
+    fn delete_rows(&self, ids: Range<BatchId>, ops: &mut Vec<Op>) {
+        let cuts = if sabotage::on(sabotage::SealedOverCut) { Vec::new() } else { self.overlapping(&ids) };
+        ops.extend(outside(ids, &cuts).into_iter().map(|ids| match ids.end - ids.start {
+            1 => Op::Delete(Family::Batches, key_of(ids.start)),
+            _ => Op::DeleteRange(Family::Batches, key_of(ids.start), key_of(ids.end)),
+        }));
+    }
+
+    fn put(&mut self, cut: Range<BatchId>, ops: &mut Vec<Op>) {
+        self.0.insert(cut.end, cut.start);
+        if !sabotage::on(sabotage::CutNotStored) {
+            let start = Bytes::copy_from_slice(key_of(cut.start).as_slice());
+            ops.push(Op::Put(Family::Blocks, key_of_cut(&cut), start));
+        }
+    }
+
+    fn delete(&mut self, cut: &Range<BatchId>, ops: &mut Vec<Op>) {
+        self.0.remove(&cut.end);
+        ops.push(Op::Delete(Family::Blocks, key_of_cut(cut)));
+    }
+}
+
+fn key_of_cut(cut: &Range<BatchId>) -> Key {
+    tagged_key(if cut.end > end_of_log(cut.start) { WIDE_CUT_ROW } else { CUT_ROW }, cut.end)
+}
+
+/// The stored cuts that overlap `ids`, in order.
+pub(super) fn stored_cuts(view: &dyn RowView, ids: &Range<BatchId>) -> Result<Vec<Range<BatchId>>, StorageFailure> {
+    let decode = |key: &[u8], row: &[u8]| (key.len() == 13 && row.len() == 12).then(|| id_of(row)..id_of(&key[1..]));
+    let mut cuts = Vec::new();
+    for (tag, end) in [(CUT_ROW, end_of_log(ids.end.saturating_sub(1))), (WIDE_CUT_ROW, ID_END)] {
+        visit_decoded(view, (Family::Blocks, keys_after(tag, &(ids.start..end))), decode, |cut| {
+            let overlaps = cut.start < ids.end;
+            cuts.extend(overlaps.then_some(cut));
+            overlaps
+        })?;
+    }
+    cuts.sort_by_key(|cut| cut.start);
+    Ok(cuts)
+}
+
+/// The parts of `ids` that none of the ordered `cuts` covers.
+pub(super) fn outside(mut ids: Range<BatchId>, cuts: &[Range<BatchId>]) -> Vec<Range<BatchId>> {
+    let mut parts = Vec::new();
+    let (first, end) = (cuts.partition_point(|cut| cut.end <= ids.start), ids.end);
+    for cut in cuts[first..].iter().take_while(|cut| cut.start < end) {
+        parts.push(ids.start..cut.start);
+        ids.start = cut.end;
+    }
+    parts.push(ids);
+    parts.retain(|part| !part.is_empty());
+    parts
+}

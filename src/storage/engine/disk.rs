@@ -1,0 +1,154 @@
+//! The file operations of the engine. They run on the kernel's file system, or on a simulated disk.
+
+use std::fs::{self, File, OpenOptions};
+use std::io;
+use std::os::unix::fs::{FileExt, MetadataExt, OpenOptionsExt};
+use std::path::Path;
+use std::sync::Arc;
+
+use super::volume::{self, BLOCK};
+use ottla_base::env::Env;
+
+/// How a file is opened.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum OpenMode {
+    /// For reading through the page cache.
+    Cached,
+    /// For reading; with direct I/O if the flag is set and the file system supports it.
+    Read(bool),
+    /// As `Read`, and for writing. A missing file is created.
+    Write(bool),
+}
+
+/// A file system. A new, renamed or removed name survives a power cut only after [`Disk::sync_folder`].
+pub(super) trait Disk: Send + Sync {
+    fn open(&self, path: &Path, mode: OpenMode) -> io::Result<Arc<dyn DiskFile>>;
+    /// The names in a folder, in any order.
+    fn list(&self, folder: &Path) -> io::Result<Vec<String>>;
+    fn rename(&self, from: &Path, to: &Path) -> io::Result<()>;
+    fn remove(&self, path: &Path) -> io::Result<()>;
+    fn sync_folder(&self, folder: &Path) -> io::Result<()>;
+}
+
+/// An open file. Written bytes survive a power cut only after [`DiskFile::sync`].
+pub(super) trait DiskFile: Send + Sync {
+    /// Fills `buffer` from byte `at`. Returns the bytes read, fewer at the end of the file.
+    fn read(&self, buffer: &mut [u8], at: u64) -> io::Result<usize>;
+    fn write(&self, bytes: &[u8], at: u64) -> io::Result<()>;
+    fn length(&self) -> io::Result<u64>;
+    fn set_length(&self, length: u64) -> io::Result<()>;
+    fn sync(&self) -> io::Result<()>;
+
+    /// True if the file has more than one name, as when a backup has a hard link to it.
+    fn is_linked(&self) -> io::Result<bool> {
+        Ok(false)
+    }
+
+    /// Evicts the file from the page cache.
+    fn forget_cached(&self) -> io::Result<()> {
+        Ok(())
+    }
+
+    /// Frees the blocks of a file whose removal is on stable storage, without stalling the disk.
+    fn free(&self, _env: &Env) -> io::Result<()> {
+        Ok(())
+    }
+
+    /// As [`DiskFile::read`]; the end of the file is an error.
+    fn read_exact(&self, buffer: &mut [u8], at: u64) -> io::Result<()> {
+        if self.read(buffer, at)? < buffer.len() { Err(io::ErrorKind::UnexpectedEof.into()) } else { Ok(()) }
+    }
+}
+
+/// The kernel's file system.
+pub(super) struct KernelDisk;
+
+impl Disk for KernelDisk {
+    fn open(&self, path: &Path, mode: OpenMode) -> io::Result<Arc<dyn DiskFile>> {
+        let mut options = OpenOptions::new();
+        let is_written = matches!(mode, OpenMode::Write(_));
+        options.read(true).write(is_written).create(is_written).truncate(false);
+        if matches!(mode, OpenMode::Read(true) | OpenMode::Write(true)) {
+            match options.clone().custom_flags(libc::O_DIRECT).open(path) {
+                // A file system without direct I/O, such as an older tmpfs, or a disk with larger blocks.
+                Err(error) if error.raw_os_error() == Some(libc::EINVAL) => {}
+                Ok(file) if !volume::takes_blocks(&file) => {}
+                opened => return Ok(Arc::new(opened?)),
+            }
+        }
+        Ok(Arc::new(options.open(path)?))
+    }
+
+    fn list(&self, folder: &Path) -> io::Result<Vec<String>> {
+        fs::read_dir(folder)?.map(|entry| Ok(entry?.file_name().to_string_lossy().into_owned())).collect()
+    }
+
+    fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
+        fs::rename(from, to)
+    }
+
+    fn remove(&self, path: &Path) -> io::Result<()> {
+        fs::remove_file(path)
+    }
+
+    fn sync_folder(&self, folder: &Path) -> io::Result<()> {
+        File::open(folder)?.sync_all()
+    }
+}
+
+impl DiskFile for File {
+    fn read(&self, buffer: &mut [u8], at: u64) -> io::Result<usize> {
+        let mut filled = 0;
+        while filled < buffer.len() {
+            match self.read_at(&mut buffer[filled..], at + filled as u64) {
+                Ok(0) => break,
+                Ok(count) => {
+                    filled += count;
+                    // Only the end of the file causes such a short read, and direct I/O could not go on from there.
+                    if !(at + filled as u64).is_multiple_of(BLOCK as u64) {
+                        break;
+                    }
+                }
+                Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(filled)
+    }
+
+    fn write(&self, bytes: &[u8], at: u64) -> io::Result<()> {
+        self.write_all_at(bytes, at)
+    }
+
+    fn length(&self) -> io::Result<u64> {
+        Ok(self.metadata()?.len())
+    }
+
+    fn set_length(&self, length: u64) -> io::Result<()> {
+        self.set_len(length)
+    }
+
+    fn sync(&self) -> io::Result<()> {
+        self.sync_data()
+    }
+
+    fn is_linked(&self) -> io::Result<bool> {
+        Ok(self.metadata()?.nlink() > 1)
+    }
+
+    fn forget_cached(&self) -> io::Result<()> {
+        volume::forget_cached(self)
+    }
+
+    fn free(&self, env: &Env) -> io::Result<()> {
+        volume::free_in_steps(env, self)
+    }
+}
+
+/// `None` if the file does not exist.
+pub(super) fn unless_missing<T>(outcome: io::Result<T>) -> io::Result<Option<T>> {
+    match outcome {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+        outcome => outcome.map(Some),
+    }
+}

@@ -1,0 +1,163 @@
+//! The value files and sealed files of a data directory, as readers open them and as the upkeep removes them.
+//!
+//! Invariants: files are opened on demand, and at most [`OPEN_MAX`] stay open. A reader that has a file keeps its
+//! bytes: only a file without readers is truncated or overwritten.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use parking_lot::{Mutex, MutexGuard};
+
+use super::disk::{Disk, DiskFile, OpenMode, unless_missing};
+use super::value_format::{self, COMPLETE, DRAFT, FileNumber, SEALED, SPARE, folder_of, path_in, path_of};
+use crate::backups;
+use ottla_base::env::Env;
+
+/// The most files that stay open without a reader.
+const OPEN_MAX: usize = 128;
+
+#[derive(Default)]
+struct OpenFiles {
+    /// Each with the value of `uses` at its last use.
+    files: BTreeMap<FileNumber, (Arc<dyn DiskFile>, u64)>,
+    uses: u64,
+    removals: u64,
+}
+
+/// The files below one folder `records`.
+pub(super) struct DataFiles {
+    env: Env,
+    pub disk: Arc<dyn Disk>,
+    folder: PathBuf,
+    direct: bool,
+    open: Mutex<OpenFiles>,
+    /// Held while a file is added or removed, and during a backup.
+    names: Mutex<()>,
+}
+
+impl DataFiles {
+    pub(super) fn new(env: &Env, disk: Arc<dyn Disk>, folder: &Path, direct: bool) -> DataFiles {
+        let (open, names) = Default::default();
+        DataFiles { env: env.clone(), disk, folder: folder.to_owned(), direct, open, names }
+    }
+
+    pub(super) fn folder(&self) -> &Path {
+        &self.folder
+    }
+
+    pub(super) fn path(&self, number: FileNumber) -> PathBuf {
+        path_of(&self.folder, number)
+    }
+
+    fn path_as(&self, number: FileNumber, suffix: &str) -> PathBuf {
+        path_in(&folder_of(&self.folder, number), number, suffix)
+    }
+
+    /// A file for a reader; `None` if it does not exist.
+    pub(super) fn get(&self, number: FileNumber) -> io::Result<Option<Arc<dyn DiskFile>>> {
+        loop {
+            let removals = {
+                let open = &mut *self.open.lock();
+                open.uses += 1;
+                if let Some((file, used)) = open.files.get_mut(&number) {
+                    *used = open.uses;
+                    return Ok(Some(file.clone()));
+                }
+                open.removals
+            };
+            let opened = self.disk.open(&self.path(number), OpenMode::Read(self.direct));
+            let Some(file) = unless_missing(opened)? else { return Ok(None) };
+            let open = &mut *self.open.lock();
+            // The file may be the one that was removed meanwhile.
+            if open.removals == removals {
+                open.close_unused(OPEN_MAX - 1);
+                return Ok(Some(open.files.entry(number).or_insert((file, open.uses)).0.clone()));
+            }
+        }
+    }
+
+    /// Closes the files that no reader has.
+    pub(super) fn close_unused(&self) {
+        self.open.lock().close_unused(0);
+    }
+
+    /// No file is added or removed while the result is held.
+    pub(super) fn hold(&self) -> MutexGuard<'_, ()> {
+        self.names.lock()
+    }
+
+    /// Creates the draft of a sealed file.
+    pub(super) fn draft(&self, number: FileNumber) -> io::Result<Arc<dyn DiskFile>> {
+        let file = self.disk.open(&self.path_as(number, DRAFT), OpenMode::Write(self.direct))?;
+        file.set_length(0).map(|()| file)
+    }
+
+    /// Gives a complete draft its name, on stable storage.
+    pub(super) fn add(&self, number: FileNumber) -> io::Result<()> {
+        let _changing = self.hold();
+        self.disk.rename(&self.path_as(number, DRAFT), &self.path(number))?;
+        self.disk.sync_folder(&folder_of(&self.folder, number))
+    }
+
+    /// Removes a file that no row points to, or its draft. With `as_spare`, a value file that nothing else uses is kept
+    /// to be overwritten, and the result is true. Blocking, for a fraction of a second.
+    pub(super) fn remove(&self, number: FileNumber, as_spare: bool) -> io::Result<bool> {
+        let (folder, path) = (folder_of(&self.folder, number), self.path(number));
+        let removed = self.path_as(number, if number & SEALED == 0 { SPARE } else { DRAFT });
+        let renamed = {
+            let _changing = self.hold();
+            unless_missing(self.disk.rename(&path, &removed))?
+        };
+        if renamed.is_none() && number & SEALED == 0 {
+            // An earlier call has removed it, and it may be a spare by now.
+            return Ok(false);
+        }
+        let shared = {
+            let mut open = self.open.lock();
+            open.removals += 1;
+            open.files.remove(&number)
+        };
+        let is_read = shared.is_some_and(|(file, _)| Arc::strong_count(&file) > 1);
+        let Some(file) = unless_missing(self.disk.open(&removed, OpenMode::Read(false)))? else { return Ok(false) };
+        if as_spare && !is_read && !file.is_linked()? {
+            return self.disk.sync_folder(&folder).map(|()| true);
+        }
+        self.delete(&removed, &folder, is_read).map(|()| false)
+    }
+
+    /// Deletes a spare.
+    pub(super) fn remove_spare(&self, number: FileNumber) -> io::Result<()> {
+        self.delete(&self.path_as(number, SPARE), &folder_of(&self.folder, number), false)
+    }
+
+    fn delete(&self, path: &Path, folder: &Path, is_read: bool) -> io::Result<()> {
+        let file = self.disk.open(path, OpenMode::Write(false))?;
+        self.disk.remove(path)?;
+        // The file's row is deleted next, and nothing would look for a file that a power cut brought back.
+        self.disk.sync_folder(folder)?;
+        if !is_read && let Err(error) = file.free(&self.env) {
+            tracing::debug!(%error, file = %path.display(), "a deleted file is freed all at once");
+        }
+        Ok(())
+    }
+
+    /// Hard-links every sealed file into the folder `records` at `to`, or copies it across file systems.
+    pub(super) fn back_up_sealed(&self, to: &Path) -> io::Result<()> {
+        let numbers = value_format::list(&*self.disk, &folder_of(&self.folder, SEALED), COMPLETE)?;
+        let mut numbers = numbers.into_iter().map(|number| number | SEALED);
+        numbers.try_for_each(|number| backups::link_or_copy(&self.path(number), &path_of(to, number)))
+    }
+}
+
+impl OpenFiles {
+    /// Closes the files that were used least recently and have no reader, until at most `count` are open.
+    fn close_unused(&mut self, count: usize) {
+        while self.files.len() > count {
+            let unused = self.files.iter().filter(|(_, (file, _))| Arc::strong_count(file) == 1);
+            let Some(oldest) = unused.min_by_key(|(_, (_, used))| *used).map(|(number, _)| *number) else { return };
+            self.files.remove(&oldest);
+        }
+    }
+}

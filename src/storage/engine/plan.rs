@@ -1,0 +1,134 @@
+//! Where the batches of a range lie: the rows of unsealed batches, merged with the blocks that no cut hides. Pure,
+//! except for the rows that it reads.
+
+use std::ops::Range;
+
+use super::batch_rows::{BatchId, BatchRow, key_of};
+use super::blocks::{SealedBlock, last_block, visit_blocks};
+use super::cuts::{outside, stored_cuts};
+use super::rows::{RowView, visit_decoded};
+use super::value_format::ValuePlace;
+use super::write::StorageFailure;
+use crate::keys::Family;
+use ottla_base::ids::WallMillis;
+
+/// The most blocks in one plan.
+const BLOCKS_MAX: usize = 1024;
+
+/// One batch with a row of its own, or the part of a block that counts.
+#[derive(Clone, Debug)]
+pub(super) enum BatchSource {
+    Batch(BatchId, BatchRow),
+    Block(SealedBlock),
+}
+
+impl BatchSource {
+    pub(super) fn ids(&self) -> Range<BatchId> {
+        match self {
+            BatchSource::Batch(id, _) => *id..id + 1,
+            BatchSource::Block(block) => block.ids.clone(),
+        }
+    }
+
+    pub(super) fn place(&self) -> Option<ValuePlace> {
+        match self {
+            BatchSource::Batch(_, row) => row.place(),
+            BatchSource::Block(block) => Some(block.place),
+        }
+    }
+
+    /// The bytes that have to be read.
+    pub(super) fn bytes(&self) -> u64 {
+        match self {
+            BatchSource::Batch(_, row) => row.bytes(),
+            BatchSource::Block(block) => block.place.length.into(),
+        }
+    }
+}
+
+/// How much a plan covers.
+#[derive(Clone, Copy)]
+pub(super) struct PlanLimits {
+    /// Bytes of batches with rows of their own, and of blocks. The last of each goes beyond its limit.
+    pub row_bytes: u64,
+    pub block_bytes: u64,
+    /// Batches and blocks whose timestamps are known to be all lower are left out.
+    pub since: WallMillis,
+}
+
+/// The first batches of a range, in order.
+pub(super) struct ReadPlan {
+    pub located: Vec<BatchSource>,
+    /// Where the next plan begins.
+    pub end: BatchId,
+}
+
+pub(super) fn plan(view: &dyn RowView, ids: Range<BatchId>, limits: PlanLimits) -> Result<ReadPlan, StorageFailure> {
+    let (mut blocks, mut bytes, mut end) = (Vec::new(), 0, ids.end);
+    visit_blocks(view, &ids, |block| {
+        if bytes >= limits.block_bytes || blocks.len() == BLOCKS_MAX {
+            end = block.ids.start;
+            return false;
+        }
+        if block.max_timestamp >= limits.since {
+            bytes += u64::from(block.place.length).max(1);
+            blocks.push(block);
+        }
+        true
+    })?;
+    let (mut located, mut bytes) = (Vec::new(), 0);
+    visit_decoded(view, (Family::Batches, (key_of(ids.start), key_of(end))), BatchRow::decode, |(id, row)| {
+        if bytes >= limits.row_bytes {
+            end = id;
+            return false;
+        }
+        if row.frame().is_none_or(|frame| frame.max_timestamp >= limits.since) {
+            bytes += row.bytes().max(1);
+            located.push(BatchSource::Batch(id, row));
+        }
+        true
+    })?;
+    if !blocks.is_empty() {
+        let cuts = stored_cuts(view, &(ids.start..end))?;
+        for block in blocks {
+            let parts = outside(block.ids.start.max(ids.start)..block.ids.end.min(end), &cuts);
+            located.extend(parts.into_iter().map(|ids| BatchSource::Block(SealedBlock { ids, ..block.clone() })));
+        }
+        located.sort_by_key(|located| located.ids().start);
+    }
+    Ok(ReadPlan { located, end })
+}
+
+/// A place from which a plan finds the last batch in `ids`, after few others; `None` if no batch can be in it.
+pub(super) fn floor(view: &dyn RowView, mut ids: Range<BatchId>) -> Result<Option<BatchId>, StorageFailure> {
+    let mut found = None;
+    while !ids.is_empty() {
+        let block = last_block(view, &ids)?;
+        let from = block.as_ref().map_or(ids.start, |block| block.ids.start.max(ids.start));
+        let mut row = None;
+        view.visit_last(Family::Batches, (key_of(from), key_of(ids.end)), &mut |key, value| {
+            row = BatchRow::decode(key, value).map(|(id, _)| id);
+            false
+        })?;
+        let Some(block) = block.filter(|_| row.is_none()) else { return Ok(row.or(found)) };
+        let searched = from..block.ids.end.min(ids.end);
+        let cuts = stored_cuts(view, &(from..ids.end))?;
+        let parts = outside(searched, &cuts);
+        // A part may hold no batch, unless it has the first or the last of its block.
+        if parts.iter().any(|part| part.contains(&block.first) || part.contains(&block.last)) {
+            return Ok(Some(from));
+        }
+        found = parts.first().map(|part| part.start).or(found);
+        // A cut may hide very many blocks, but only a row can lie under it.
+        let hidden = cuts.first().map_or(from, |cut| cut.start.clamp(ids.start, from));
+        view.visit_last(Family::Batches, (key_of(hidden), key_of(from)), &mut |key, value| {
+            row = BatchRow::decode(key, value).map(|(id, _)| id);
+            false
+        })?;
+        if row.is_some() {
+            return Ok(row);
+        }
+        ids.end = hidden;
+    }
+    Ok(found)
+}

@@ -1,0 +1,139 @@
+//! The format of a sealed file (`docs/formats.md`): a header, blocks sorted by log, a table of the blocks, zeros, and
+//! a trailer that ends a disk block.
+//!
+//! Invariants: a sealed file is written once, from its first byte to its last. Readers find its blocks by their rows;
+//! the table lets the file be checked and moved without them.
+
+use std::io;
+use std::sync::Arc;
+
+use bytes::{Buf, BufMut};
+
+use super::batch_rows::{BatchFrame, BatchId, log_of_id};
+use super::blocks::SealedBlock;
+use super::direct::Appender;
+use super::disk::DiskFile;
+use super::value_format::{FILE_HEADER_BYTES, FileNumber, ValuePlace, file_header};
+use super::volume::BLOCK;
+
+/// `OSF1`: the first and the last bytes of a sealed file.
+const MAGIC: u32 = 0x4f53_4631;
+/// Log, first and last base offset, largest timestamp, position, length, key id, checksum of the batches' first bytes,
+/// checksum of the bytes.
+const ENTRY_BYTES: usize = 4 + 8 + 8 + 8 + 8 + 4 + 4 + 4 + 4;
+/// The position of the table, the number of its entries, the checksum of everything from there to here, the magic.
+const TRAILER_BYTES: usize = 8 + 4 + 4 + 4;
+/// The key id of a block that is not encrypted.
+const NO_KEY: u32 = 0;
+
+/// A sealed file that is being written.
+pub(super) struct SealedWriter {
+    pub number: FileNumber,
+    file: Arc<dyn DiskFile>,
+    appender: Appender,
+    pub blocks: Vec<SealedBlock>,
+    /// The CRC-32C of each block.
+    sums: Vec<u32>,
+}
+
+impl SealedWriter {
+    pub(super) fn new(number: FileNumber, file: Arc<dyn DiskFile>) -> SealedWriter {
+        let mut appender = Appender::default();
+        appender.seek(FILE_HEADER_BYTES as u64, &file_header(MAGIC, number, 0));
+        SealedWriter { number, file, appender, blocks: Vec::new(), sums: Vec::new() }
+    }
+
+    /// The size so far.
+    pub(super) fn bytes(&self) -> u64 {
+        self.appender.end()
+    }
+
+    /// Adds a batch: to the last block if `joins`, else as the first of a new one.
+    pub(super) fn push(&mut self, id: BatchId, batch: &[u8], frame: BatchFrame, joins: bool) -> io::Result<()> {
+        let place = self.place_of(batch);
+        match (self.blocks.last_mut(), self.sums.last_mut()) {
+            (Some(block), Some(sum)) if joins => {
+                block.push(id, place.length, frame);
+                *sum = crc32c::crc32c_append(*sum, batch);
+                self.appender.put(&*self.file, batch)
+            }
+            _ => self.push_block(&SealedBlock::of(id, place, frame), batch),
+        }
+    }
+
+    /// Adds a copy of a block.
+    pub(super) fn push_block(&mut self, block: &SealedBlock, bytes: &[u8]) -> io::Result<()> {
+        self.blocks.push(SealedBlock { place: self.place_of(bytes), ..block.clone() });
+        self.sums.push(crc32c::crc32c(bytes));
+        self.appender.put(&*self.file, bytes)
+    }
+
+    fn place_of(&self, bytes: &[u8]) -> ValuePlace {
+        ValuePlace { file: self.number, at: self.bytes(), length: bytes.len() as u32 }
+    }
+
+    /// Writes the table and the trailer. Returns the size of the file, which is not synced yet.
+    pub(super) fn finish(&mut self) -> io::Result<u64> {
+        let (at, mut table) = (self.bytes(), Vec::with_capacity(self.blocks.len() * ENTRY_BYTES + BLOCK));
+        for (block, sum) in self.blocks.iter().zip(&self.sums) {
+            table.put_u32(log_of_id(block.first));
+            [block.first as u64, block.last as u64].into_iter().for_each(|offset| table.put_u64(offset));
+            table.put_i64(block.max_timestamp);
+            table.put_u64(block.place.at);
+            [block.place.length, NO_KEY, block.frames, *sum].into_iter().for_each(|field| table.put_u32(field));
+        }
+        let end = (at + (table.len() + TRAILER_BYTES) as u64).next_multiple_of(BLOCK as u64);
+        table.resize((end - at) as usize - TRAILER_BYTES, 0);
+        table.put_u64(at);
+        table.put_u32(self.blocks.len() as u32);
+        table.put_u32(crc32c::crc32c(&table));
+        table.put_u32(MAGIC);
+        self.appender.put(&*self.file, &table)?;
+        self.appender.flush(&*self.file).map(|_| end)
+    }
+
+    pub(super) fn sync(&self) -> io::Result<()> {
+        self.file.sync()
+    }
+}
+
+/// Checks every byte of a sealed file. Returns the position and the description of what is wrong; `note_read` gets the
+/// bytes as they are read.
+pub(super) fn examine_sealed(
+    file: &dyn DiskFile,
+    number: FileNumber,
+    note_read: &dyn Fn(u64),
+) -> io::Result<Vec<(u64, &'static str)>> {
+    let read = |at: u64, length: usize| {
+        let mut bytes = vec![0; length];
+        note_read(length as u64);
+        file.read_exact(&mut bytes, at).map(|()| bytes)
+    };
+    let length = file.length()?;
+    if length < BLOCK as u64 || read(0, FILE_HEADER_BYTES)? != file_header(MAGIC, number, 0) {
+        return Ok(vec![(0, "this is not the header of this sealed file")]);
+    }
+    let trailer_at = length - TRAILER_BYTES as u64;
+    let trailer = read(trailer_at, TRAILER_BYTES)?;
+    let mut fields = &trailer[..];
+    let (table_at, count, sum, magic) =
+        (fields.get_u64(), fields.get_u32() as usize, fields.get_u32(), fields.get_u32());
+    let table_bytes = trailer_at.checked_sub(table_at).filter(|bytes| bytes / BLOCK as u64 <= count as u64);
+    let table = table_bytes.filter(|_| magic == MAGIC).map(|bytes| read(table_at, bytes as usize + 12)).transpose()?;
+    let Some(table) = table.filter(|table| crc32c::crc32c(table) == sum && table.len() >= count * ENTRY_BYTES) else {
+        return Ok(vec![(trailer_at, "the file is cut off, or its table of blocks is damaged")]);
+    };
+    let (mut wrong, mut next) = (Vec::new(), FILE_HEADER_BYTES as u64);
+    for entry in table.chunks(ENTRY_BYTES).take(count) {
+        let mut fields = &entry[28..];
+        let (at, bytes, key, _frames) = (fields.get_u64(), fields.get_u32(), fields.get_u32(), fields.get_u32());
+        if at != next || at + u64::from(bytes) > table_at || key != NO_KEY {
+            return Ok(vec![(table_at, "the table of blocks is not understood")]);
+        }
+        if crc32c::crc32c(&read(at, bytes as usize)?) != fields.get_u32() {
+            wrong.push((at, "the checksum of a block is wrong"));
+        }
+        next += u64::from(bytes);
+    }
+    Ok(wrong)
+}

@@ -1,0 +1,279 @@
+//! The rows and the files of one data directory, and the steps of a commit.
+//!
+//! A commit is *placed* in the value log, written, synced and *published*. Several may be between the first and the
+//! last step at once; they are placed and published in one order.
+//!
+//! Invariants: readers see only published commits. Rows are buffered before they enter the memtables
+//! ([`super::pending`]); the buffer is applied before any read. Durable rows never point to batches that are not.
+
+use std::io;
+use std::path::Path;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+
+use parking_lot::Mutex;
+
+use super::catalog::Sealing;
+use super::cuts::Cuts;
+use super::direct::Appender;
+use super::disk::Disk;
+use super::files::DataFiles;
+use super::full::Failure;
+use super::options::EngineOptions;
+use super::pending::{self, NewBatchRows, PendingRows, is_append};
+use super::reads::PlaceReader;
+use super::rocks::MEMTABLE_BYTES;
+use super::row_changes;
+use super::rows::{RowStore, RowView};
+use super::value_format::{Position, SEALED_FOLDER, VALUES_FOLDER};
+use super::values::{NewGroup, ValueLog};
+use super::write::{StorageFailure, Write, io_failed};
+use crate::keys::{self, Family};
+use ottla_base::env::Env;
+
+/// Rows are flushed after this many bytes of commits. That bounds what recovery has to replay.
+const UNFLUSHED_BYTES_MAX: u64 = 256 << 20;
+/// If commits are not synced, rows are flushed after this many bytes of rows, before RocksDB flushes a full memtable by
+/// itself: durable rows must not point to unsynced batches. A row takes two to three times its size in a memtable.
+const UNSYNCED_ROW_BYTES_MAX: u64 = MEMTABLE_BYTES as u64 / 4;
+
+/// What an engine runs on.
+pub(super) struct Medium<'a> {
+    pub disk: Arc<dyn Disk>,
+    pub rows: Box<dyn RowStore>,
+    /// The folder `records` on `disk`.
+    pub folder: &'a Path,
+    /// False on a simulated disk, where all work is done by tasks.
+    pub has_threads: bool,
+}
+
+/// One open data directory.
+pub(super) struct Store {
+    pub options: EngineOptions,
+    pub rows: Box<dyn RowStore>,
+    pub values: ValueLog,
+    pub files: DataFiles,
+    pub reader: PlaceReader,
+    pub cuts: Mutex<Cuts>,
+    /// The directory was empty, and its first commit has yet to say so.
+    is_new: AtomicBool,
+    /// The progress of sealing when the directory was opened.
+    pub first_sealing: Sealing,
+    pending: Mutex<PendingRows>,
+    unflushed: AtomicU64,
+    unflushed_rows: AtomicU64,
+    /// Bytes of the batches that this run has committed.
+    appended: AtomicU64,
+    /// A write to the value log exceeded a disk quota. RocksDB must not hit it: it would treat that as fatal.
+    lacks_quota: AtomicBool,
+}
+
+/// A commit that has its place in the value log.
+pub(super) struct PlacedCommit {
+    group: NewGroup,
+    batches: NewBatchRows,
+    is_appends: bool,
+}
+
+/// Puts encoded row changes into the memtables, all or none.
+fn apply(rows: &dyn RowStore, changes: &[u8]) -> Result<(), Failure> {
+    let changes = row_changes::read(changes).map_err(|why| StorageFailure(why.into()))?;
+    rows.apply(&mut |add| changes.iter().copied().for_each(add))
+}
+
+impl Store {
+    /// Replays the commits that the rows lack from the value log.
+    pub(super) fn open(env: &Env, medium: Medium<'_>, options: &EngineOptions) -> Result<Store, StorageFailure> {
+        let Medium { disk, rows, folder, has_threads } = medium;
+        let malformed = || StorageFailure("malformed position row".into());
+        let flushed = rows.view().value(Family::State, &keys::position())?;
+        let from = flushed.map(|row| Position::decode(&row).ok_or_else(malformed)).transpose()?;
+        let mut unflushed = 0;
+        let values = ValueLog::open(env, (disk.clone(), &folder.join(VALUES_FOLDER)), options, from, &mut |group| {
+            unflushed += group.len() as u64;
+            apply(&*rows, group).map_err(|failure| io::Error::other(StorageFailure::from(failure).0))
+        });
+        let values = values.map_err(io_failed("value log"))?;
+        let (is_new, cuts) = (unflushed == 0, Cuts::load(&*rows.view())?);
+        let first_sealing = if is_new { Sealing::first(true) } else { Sealing::read(&*rows.view())? };
+        Ok(Store {
+            options: options.clone(),
+            rows,
+            values,
+            files: DataFiles::new(env, disk, folder, options.direct),
+            reader: PlaceReader::new(env, options.read_cache_bytes, has_threads),
+            cuts: Mutex::new(cuts),
+            is_new: AtomicBool::new(is_new),
+            first_sealing,
+            pending: Mutex::default(),
+            unflushed: AtomicU64::new(unflushed),
+            unflushed_rows: AtomicU64::new(0),
+            appended: AtomicU64::new(0),
+            lacks_quota: AtomicBool::new(false),
+        })
+    }
+
+    /// Closes the active value file and begins the next. No commit may be in flight.
+    pub(super) fn roll(&self) -> Result<(), Failure> {
+        self.values.roll().inspect_err(|failure| self.note_quota(failure))
+    }
+
+    /// Gives `writes` their place. With `may_overlap`, the next commit may be placed before this one is published.
+    pub(super) fn place(&self, writes: &mut [Write], may_overlap: bool) -> Result<PlacedCommit, StorageFailure> {
+        if let (true, [first, ..]) = (self.is_new.load(Ordering::Relaxed), &mut *writes) {
+            self.is_new.store(false, Ordering::Relaxed);
+            first.ops.insert(0, self.first_sealing.put());
+        }
+        let mut is_appends = true;
+        for write in writes.iter_mut().filter(|write| !is_append(write)) {
+            is_appends = false;
+            write.ops = self.cuts.lock().expand(std::mem::take(&mut write.ops));
+        }
+        let mut batches = Vec::new();
+        let group = self.values.place(may_overlap, |position| {
+            let (values, rows);
+            (values, rows, batches) = pending::compose(position, writes);
+            (values, rows)
+        })?;
+        Ok(PlacedCommit { group, batches, is_appends })
+    }
+
+    /// Writes a commit to the value log. It may be called again if the disk is full.
+    pub(super) fn write(&self, commit: &mut PlacedCommit, appender: &mut Appender) -> Result<(), Failure> {
+        self.values.write(&mut commit.group, appender).inspect_err(|failure| self.note_quota(failure))
+    }
+
+    pub(super) fn sync(&self, commit: &PlacedCommit) -> Result<(), StorageFailure> {
+        Ok(self.values.sync_group(&commit.group)?)
+    }
+
+    /// Lets readers see a commit. It may be called again if the disk is full.
+    pub(super) fn publish(&self, commit: &mut PlacedCommit, writes: &mut [Write]) -> Result<(), Failure> {
+        let PlacedCommit { group, batches, is_appends } = commit;
+        let appended: u64 = batches.iter().map(|(_, row)| row.bytes()).sum();
+        {
+            // A reader takes this lock before it looks at the rows, so it finds the bytes that they point to.
+            let mut pending = self.pending.lock();
+            if !*is_appends || pending.is_full() {
+                self.apply_buffer(&mut pending)?;
+            }
+            match is_appends {
+                true => pending.add(writes, batches, group.position),
+                false => apply(&*self.rows, &group.rows)?,
+            }
+            self.values.publish(group);
+        }
+        self.appended.fetch_add(appended, Ordering::Relaxed);
+        let add = |total: &AtomicU64, bytes: u64| total.fetch_add(bytes, Ordering::Relaxed) + bytes;
+        let (bytes, row_bytes) =
+            (add(&self.unflushed, group.bytes()), add(&self.unflushed_rows, group.rows.len() as u64));
+        if bytes > UNFLUSHED_BYTES_MAX || (!self.options.sync && row_bytes > UNSYNCED_ROW_BYTES_MAX) {
+            match self.try_flush(false) {
+                // RocksDB retries the flush itself, and recovery needs only the value log.
+                Err(Failure::DiskFull(why)) => {
+                    tracing::warn!(why, "RocksDB flush postponed until the disk has free space")
+                }
+                flushed => flushed?,
+            }
+        }
+        Ok(())
+    }
+
+    /// Applies buffered rows after a commit was acknowledged, while clients prepare their next requests. Does so if the
+    /// buffer is full, or if it holds enough rows and the lane `is_idle`.
+    pub(super) fn apply_rows_when_idle(&self, is_idle: bool) -> Result<(), StorageFailure> {
+        let mut pending = self.pending.lock();
+        if !(pending.is_full() || (is_idle && pending.is_worth_applying())) {
+            return Ok(());
+        }
+        match self.apply_buffer(&mut pending) {
+            Err(Failure::DiskFull(_)) => Ok(()),
+            applied => Ok(applied?),
+        }
+    }
+
+    /// Records an exceeded disk quota, so that the next flush first checks for space.
+    fn note_quota(&self, failure: &Failure) {
+        if matches!(failure, Failure::DiskFull(why) if !why.contains("No space left on device")) {
+            self.lacks_quota.store(true, Ordering::Relaxed);
+        }
+    }
+
+    fn apply_buffer(&self, pending: &mut PendingRows) -> Result<(), Failure> {
+        if !pending.is_empty() {
+            self.rows.apply(&mut |add| pending.visit(add))?;
+            pending.clear();
+        }
+        Ok(())
+    }
+
+    /// The rows of all published commits.
+    pub(super) fn view(&self) -> Result<Box<dyn RowView + '_>, StorageFailure> {
+        let mut pending = self.pending.lock();
+        self.apply_buffer(&mut pending)?;
+        Ok(self.rows.view())
+    }
+
+    /// As [`Store::view`]; while RocksDB rejects writes on a full disk, it lacks the newest appends.
+    pub(super) fn view_for_readers(&self) -> Result<Box<dyn RowView + '_>, StorageFailure> {
+        let mut pending = self.pending.lock();
+        match self.apply_buffer(&mut pending) {
+            Ok(()) | Err(Failure::DiskFull(_)) => Ok(self.rows.view()),
+            Err(Failure::Final(failure)) => Err(failure),
+        }
+    }
+
+    /// Makes all published commits durable in the rows, so that recovery needs no closed value file.
+    pub(super) fn flush(&self) -> Result<(), StorageFailure> {
+        Ok(self.try_flush(true)?)
+    }
+
+    fn try_flush(&self, wait: bool) -> Result<(), Failure> {
+        if self.lacks_quota.load(Ordering::Relaxed) {
+            self.rows.check_quota()?;
+            self.lacks_quota.store(false, Ordering::Relaxed);
+        }
+        let mut pending = self.pending.lock();
+        self.apply_buffer(&mut pending)?;
+        self.unflushed.store(0, Ordering::Relaxed);
+        self.unflushed_rows.store(0, Ordering::Relaxed);
+        if self.options.sync {
+            drop(pending);
+            return self.rows.flush(wait);
+        }
+        // Rows that survive a power cut must not point to batches that do not, so no commit is published in between.
+        self.values.sync().map_err(io_failed("value log"))?;
+        self.rows.flush(wait)
+    }
+
+    /// Flushes for the last time and cancels running compactions.
+    pub(super) fn finish(&self) -> Result<(), StorageFailure> {
+        let flushed = self.flush();
+        self.rows.stop();
+        if let Err(error) = self.values.finish() {
+            tracing::warn!(%error, "cannot release the preallocated space of the last value file");
+        }
+        flushed
+    }
+
+    /// Bytes of the batches that this run has committed.
+    pub(super) fn appended_bytes(&self) -> u64 {
+        self.appended.load(Ordering::Relaxed)
+    }
+
+    /// Copies everything published so far to the folder `to`.
+    pub(super) fn back_up(&self, to: &Path) -> Result<(), StorageFailure> {
+        let _unchanged = self.files.hold();
+        // A checkpoint flushes rows, which must not point to unsynced batches.
+        let unpublished = (!self.options.sync).then(|| self.pending.lock());
+        self.values.sync().map_err(io_failed("value log"))?;
+        let folders = [VALUES_FOLDER, SEALED_FOLDER].map(|name| to.join(name));
+        folders.iter().try_for_each(std::fs::create_dir_all).map_err(io_failed("backup"))?;
+        self.rows.checkpoint(&to.join("rows"))?;
+        // A commit is in the rows a moment before it counts as published.
+        drop(unpublished.unwrap_or_else(|| self.pending.lock()));
+        // Recovery replays the commits after the checkpoint's position, so the copy may end at any later commit.
+        self.values.back_up(&folders[0]).map_err(io_failed("backup of the value log"))?;
+        self.files.back_up_sealed(to).map_err(io_failed("backup of the sealed files"))
+    }
+}

@@ -1,0 +1,92 @@
+//! What the upkeep of a data directory is told, and what it reports.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use crate::keys::LogNumber;
+use ottla_base::ids::KafkaUuid;
+
+/// How long the batches of a log live. Batches that die together are sealed together.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Lifetime {
+    pub topic: KafkaUuid,
+    /// `retention.ms` and `retention.bytes`; negative without a limit.
+    pub retention_ms: i64,
+    pub retention_bytes: i64,
+    pub is_compacted: bool,
+}
+
+/// The lifetimes of the logs of a data directory.
+pub type Lifetimes = BTreeMap<LogNumber, Lifetime>;
+
+impl Lifetime {
+    /// For a log that no partition uses.
+    pub(super) const UNKNOWN: Lifetime =
+        Lifetime { topic: KafkaUuid(0), retention_ms: -1, retention_bytes: -1, is_compacted: false };
+
+    /// Logs of one class may share a file: their retention times differ by less than a factor of two.
+    pub(super) fn class(&self) -> (bool, bool, Option<u32>) {
+        (self.is_compacted, self.retention_bytes >= 0, u64::try_from(self.retention_ms).ok().map(u64::leading_zeros))
+    }
+}
+
+/// The settings of the upkeep, and the state of its disk.
+#[derive(Clone)]
+pub struct UpkeepRules {
+    /// The age at which value files are sealed (`ottla.seal.delay.ms`).
+    pub seal_delay: Duration,
+    /// The longest time that deleted batches stay in a sealed file (`ottla.reclaim.delay.max.ms`).
+    pub reclaim_delay_max: Duration,
+    /// Whether batches are copied for the sake of their readers (`ottla.arrange.batches`).
+    pub may_arrange: bool,
+    /// The most bytes that are sorted at once. They pass through the page cache.
+    pub sort_bytes: u64,
+    /// The most bytes that copies may take before their originals are deleted.
+    pub room_bytes: u64,
+    /// The disk is nearly full: space is reclaimed at once, and nothing is copied for another reason.
+    pub is_short_of_space: bool,
+    /// Everything is sealed now, however little and young it is.
+    pub seals_all: bool,
+    /// Asked once whenever files are written.
+    pub lifetimes: Arc<dyn Fn() -> Lifetimes + Send + Sync>,
+}
+
+impl Default for UpkeepRules {
+    fn default() -> UpkeepRules {
+        UpkeepRules {
+            seal_delay: Duration::from_secs(30),
+            reclaim_delay_max: Duration::from_secs(24 * 3600),
+            may_arrange: true,
+            sort_bytes: 1 << 30,
+            room_bytes: u64::MAX,
+            is_short_of_space: false,
+            seals_all: false,
+            lifetimes: Arc::new(Lifetimes::new),
+        }
+    }
+}
+
+/// Figures of a data directory's files. Bytes and rows that were written or read count from its opening.
+#[derive(Clone, Copy, Default, PartialEq, Eq, Debug)]
+pub struct StorageFigures {
+    /// Bytes of the batches that were appended, and of those that were copied into sealed files.
+    pub appended_bytes: u64,
+    pub arranged_bytes: u64,
+    /// Bytes that went to the disk: for the value log, for sealed files, and for RocksDB.
+    pub value_log_bytes: u64,
+    pub sealed_bytes: u64,
+    pub index_bytes: u64,
+    /// Bytes of the value files that wait to be sealed.
+    pub unsealed_bytes: u64,
+    /// Bytes of deleted batches in files that hold blocks, and the number of all such files.
+    pub dead_bytes: u64,
+    pub files: u64,
+    /// Bytes of memory that the read cache holds.
+    pub read_cache_bytes: u64,
+    /// Rows that the upkeep has read.
+    pub rows_read: u64,
+    pub is_running: bool,
+    /// Batches of storage format 1 are left.
+    pub is_converting: bool,
+}

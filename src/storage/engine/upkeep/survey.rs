@@ -1,0 +1,146 @@
+//! What the unsealed value files still hold, from one pass over the rows of unsealed batches.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+
+use super::work::Work;
+use crate::engine::batch_rows::{BatchId, BatchRow, ID_END, key_of, log_of_id};
+use crate::engine::blocks::visit_blocks;
+use crate::engine::rows::{RowView, visit_decoded};
+use crate::engine::value_format::{FileNumber, Position};
+use crate::engine::write::StorageFailure;
+use crate::keys::Family;
+
+/// Stands for a file where batches lie in their rows, as storage format 1 has the small ones.
+pub(super) const IN_ROWS: FileNumber = 0;
+/// Rows that are read between two pauses.
+const STEP_ROWS: usize = 8192;
+/// A survey keeps one share for this many of the bytes that may be sorted at once. Later files wait for the next one.
+const BYTES_PER_SHARE: u64 = 1024;
+
+/// The batches of one log in one file.
+#[derive(Clone, Debug)]
+pub(super) struct LogShare {
+    /// No batch of the share is outside this range.
+    pub ids: Range<BatchId>,
+    pub bytes: u64,
+    /// The number of stretches in which they lie side by side, and where the last one ends.
+    pub runs: u64,
+    end: u64,
+    /// Each is known to be framed, so that blocks can be made of them unread.
+    pub is_framed: bool,
+}
+
+/// The result of a pass.
+#[derive(Default)]
+pub(super) struct Holdings {
+    /// The live bytes of each file that has any.
+    pub live: BTreeMap<FileNumber, u64>,
+    /// The shares of each file before `shares_end`, by log.
+    pub shares: BTreeMap<FileNumber, Vec<LogShare>>,
+    pub shares_end: FileNumber,
+}
+
+/// A batch that is to be sealed.
+pub(super) struct Sealable {
+    pub id: BatchId,
+    pub row: BatchRow,
+    /// No other row and no block lies between the previous one and it.
+    pub follows: bool,
+}
+
+pub(super) fn file_of(row: &BatchRow) -> FileNumber {
+    row.place().map_or(IN_ROWS, |place| place.file)
+}
+
+/// The first rows in `ids`, whose start is moved behind them.
+fn next_rows(view: &dyn RowView, ids: &mut Range<BatchId>) -> Result<Vec<(BatchId, BatchRow)>, StorageFailure> {
+    let mut rows = Vec::new();
+    visit_decoded(view, (Family::Batches, (key_of(ids.start), key_of(ids.end))), BatchRow::decode, |row| {
+        rows.push(row);
+        rows.len() < STEP_ROWS
+    })?;
+    ids.start = rows.get(STEP_ROWS - 1).map_or(ids.end, |(id, _)| id + 1);
+    Ok(rows)
+}
+
+/// Surveys the batches that were written before `end`. Shares are listed for closed files only.
+pub(super) async fn survey(work: &mut Work<'_>, end: Position) -> Result<Holdings, StorageFailure> {
+    let mut found = Holdings { shares_end: end.file, ..Holdings::default() };
+    let (mut ids, mut count) = (0..ID_END, 0);
+    while !ids.is_empty() {
+        let rows = next_rows(&*work.store.view()?, &mut ids)?;
+        work.note_rows(rows.len());
+        for (id, row) in rows {
+            let (file, at) = (file_of(&row), row.place().map_or(0, |place| place.at));
+            if (Position { file, at }) < end {
+                *found.live.entry(file).or_default() += row.bytes().max(1);
+            }
+            if file >= found.shares_end {
+                continue;
+            }
+            let shares = found.shares.entry(file).or_default();
+            if shares.last().is_none_or(|last| log_of_id(last.ids.start) != log_of_id(id)) {
+                shares.push(LogShare { ids: id..id, bytes: 0, runs: 0, end: 0, is_framed: true });
+                count += 1;
+            }
+            if let Some(share) = shares.last_mut() {
+                (share.runs, share.bytes) = (share.runs + u64::from(share.end != at), share.bytes + row.bytes());
+                (share.ids.end, share.end) = (id + 1, at + row.bytes());
+                share.is_framed &= row.frame().is_some();
+            }
+        }
+        while count as u64 > work.rules.sort_bytes.min(1 << 30) / BYTES_PER_SHARE
+            && found.shares.len() > 2
+            && let Some((file, shares)) = found.shares.pop_last()
+        {
+            (found.shares_end, count) = (file, count - shares.len());
+        }
+        work.pause().await?;
+    }
+    Ok(found)
+}
+
+/// The batches of one log that lie in some files, step by step.
+pub(super) struct SealableRows {
+    /// What is left.
+    pub ids: Range<BatchId>,
+    /// The last batch, if nothing was passed over since.
+    previous: Option<BatchId>,
+}
+
+impl SealableRows {
+    pub(super) fn new(ids: Range<BatchId>) -> SealableRows {
+        SealableRows { ids, previous: None }
+    }
+
+    /// The next batches of the files that are `wanted`, which may be none. `None` at the end of the range.
+    pub(super) fn next(
+        &mut self,
+        work: &Work<'_>,
+        wanted: &dyn Fn(FileNumber) -> bool,
+    ) -> Result<Option<Vec<Sealable>>, StorageFailure> {
+        if self.ids.is_empty() {
+            return Ok(None);
+        }
+        let view = work.store.view()?;
+        let rows = next_rows(&*view, &mut self.ids)?;
+        work.note_rows(rows.len());
+        // The start of the first block behind the previous batch, once it was looked up.
+        let (mut found, mut next_block) = (Vec::with_capacity(rows.len()), None);
+        for (id, row) in rows {
+            let Some(previous) = std::mem::replace(&mut self.previous, wanted(file_of(&row)).then_some(id)) else {
+                found.extend(self.previous.map(|_| Sealable { id, row, follows: false }));
+                continue;
+            };
+            if next_block.is_none_or(|start| start <= previous) {
+                next_block = Some(ID_END);
+                visit_blocks(&*view, &(previous + 1..self.ids.end), |block| {
+                    next_block.replace(block.ids.start).is_none()
+                })?;
+            }
+            found.extend(self.previous.map(|_| Sealable { id, row, follows: next_block > Some(id) }));
+        }
+        Ok(Some(found))
+    }
+}

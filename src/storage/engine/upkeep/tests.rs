@@ -1,0 +1,200 @@
+//! What sealing and reclaiming do to the files, and what they cost. The simulation tests them under faults.
+
+use std::ops::Range;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+
+use crate::engine::blocks::{SealedBlock, visit_blocks};
+use crate::engine::value_format::SEALED;
+use crate::engine::{Engine, EngineOptions, Frozen, Lifetime, MemoryDisk, UpkeepRules, Write, batch_rows};
+use crate::findings::Severity;
+use crate::keys::{self, Family, LogNumber};
+use ottla_base::env::Env;
+use ottla_base::env::memory::MemoryNetwork;
+use ottla_base::ids::KafkaUuid;
+use ottla_records::{BatchBuilder, Timestamps};
+
+const FILE_BYTES: u64 = 1 << 20;
+
+fn options() -> EngineOptions {
+    EngineOptions { value_file_bytes_max: FILE_BYTES, preallocate: false, ..EngineOptions::default() }
+}
+
+/// Each ten logs are a topic. Those from 100 on expire after a minute.
+fn rules() -> UpkeepRules {
+    let lifetime = |log: LogNumber| {
+        let retention_ms = if log < 100 { -1 } else { 60_000 };
+        (log, Lifetime { topic: KafkaUuid((log / 10).into()), retention_ms, retention_bytes: -1, is_compacted: false })
+    };
+    UpkeepRules { lifetimes: Arc::new(move || (0..200).map(lifetime).collect()), ..UpkeepRules::default() }
+}
+
+fn batch(base: i64, bytes: usize) -> Bytes {
+    let mut batch = BatchBuilder::new(base);
+    batch.push(base, None, Some(&vec![b'v'; bytes]), &[]);
+    ottla_records::stamp(batch.build(), base, 0, Timestamps::Keep)
+}
+
+struct Rig {
+    env: Env,
+    engine: Engine,
+}
+
+impl Rig {
+    fn new() -> Rig {
+        let env = Env::simulated(1, 0, MemoryNetwork::new().host("rig"));
+        Rig { engine: Engine::in_memory(&env, &MemoryDisk::new(), &options()), env }
+    }
+
+    /// One commit for each offset, with a batch for each log.
+    async fn append(&self, logs: Range<LogNumber>, offsets: Range<i64>, bytes: usize) {
+        for base in offsets {
+            let mut write = Write::new();
+            logs.clone().for_each(|log| write.put_checked(keys::batch(log, base), batch(base, bytes)));
+            self.engine.write(write).await.unwrap();
+        }
+    }
+
+    async fn delete(&self, logs: Range<LogNumber>, end: i64) {
+        let mut write = Write::new();
+        logs.for_each(|log| write.delete_range(Family::Batches, (keys::batch(log, 0), keys::batch(log, end))));
+        self.engine.write(write).await.unwrap();
+    }
+
+    /// Runs the upkeep as the broker does.
+    async fn wait(&self, seconds: u64) {
+        for _ in 0..seconds {
+            while self.engine.keep_up(rules()).await.unwrap() {}
+            self.env.sleep(Duration::from_secs(1)).await;
+        }
+        assert_eq!(self.engine.audit(), Ok(Vec::new()));
+    }
+
+    fn blocks(&self, log: LogNumber) -> Vec<SealedBlock> {
+        let (mut blocks, ids) = (Vec::new(), batch_rows::id_in(log, 0)..batch_rows::id_in(log + 1, 0));
+        visit_blocks(&*self.engine.0.store.view().unwrap(), &ids, |block| (blocks.push(block), true).1).unwrap();
+        blocks
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn batches_of_a_partition_lie_side_by_side_and_the_old_files_are_gone() {
+    let rig = Rig::new();
+    rig.append(0..20, 0..500, 130).await;
+    rig.wait(29).await;
+    assert_eq!(rig.blocks(3), []);
+    rig.wait(2).await;
+    let figures = rig.engine.figures();
+    assert_eq!((rig.blocks(3).len(), figures.arranged_bytes), (1, figures.appended_bytes));
+    assert!(figures.unsealed_bytes < 10_000, "{figures:?}");
+    assert_ne!(rig.blocks(3)[0].place.file, rig.blocks(13)[0].place.file, "large topics have their own files");
+    rig.wait(100).await;
+    assert_eq!(rig.engine.figures().arranged_bytes, figures.arranged_bytes, "a batch is copied once");
+}
+
+#[tokio::test(start_paused = true)]
+async fn what_lies_together_or_expires_soon_is_not_copied() {
+    for (logs, is_copied) in [(0..2, false), (100..120, false), (0..20, true)] {
+        let rig = Rig::new();
+        rig.append(logs.clone(), 0..900 / logs.len() as i64, 1000).await;
+        rig.wait(32).await;
+        let blocks = rig.blocks(logs.start);
+        assert!(!blocks.is_empty() && blocks.iter().all(|block| (block.place.file & SEALED != 0) == is_copied));
+        rig.delete(logs, 1000).await;
+        rig.wait(1).await;
+        assert_eq!(rig.engine.figures().files, 0);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_deletion_costs_the_same_beside_ten_times_as_much() {
+    let mut costs = Vec::new();
+    for stored in [100, 1000] {
+        let rig = Rig::new();
+        rig.append(0..30, 0..stored, 130).await;
+        rig.wait(100).await;
+        rig.append(20..40, stored..stored + 200, 130).await;
+        rig.wait(100).await;
+        let before = rig.engine.figures();
+        rig.delete(30..40, i64::MAX).await;
+        rig.wait(100).await;
+        let after = rig.engine.figures();
+        assert_eq!((after.dead_bytes, after.files < before.files), (0, true));
+        costs.push((after.rows_read - before.rows_read, after.sealed_bytes - before.sealed_bytes));
+    }
+    assert!(costs[1].0 <= costs[0].0 * 3 / 2 && costs[1].1 == 0, "{costs:?}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_few_deleted_batches_leave_within_the_allowance_or_the_longest_delay() {
+    let rig = Rig::new();
+    rig.append(0..10, 0..5000, 130).await;
+    rig.wait(100).await;
+    let sealed = rig.engine.figures().sealed_bytes;
+    rig.delete(0..10, 1).await;
+    rig.wait(40).await;
+    let figures = rig.engine.figures();
+    let copied = figures.sealed_bytes - sealed;
+    assert!(figures.dead_bytes > 0 && (1..=2 * FILE_BYTES + 8192).contains(&copied), "{copied}: {figures:?}");
+    rig.env.sleep(rules().reclaim_delay_max).await;
+    rig.wait(1).await;
+    assert_eq!(rig.engine.figures().dead_bytes, 0);
+}
+
+#[tokio::test]
+async fn any_changed_byte_of_a_sealed_file_is_found() {
+    let (root, env) = (tempfile::tempdir().unwrap(), Env::real());
+    let rig = Rig { engine: Engine::open(&env, root.path(), &options()).unwrap(), env };
+    rig.append(0..2, 0..5, 30).await;
+    assert!(crate::engine::tests::seal_all(&rig.engine));
+    rig.engine.close(true);
+    drop(rig);
+    let is_damaged = || {
+        let mut findings = Vec::new();
+        Frozen::open(root.path(), true, &mut findings).unwrap();
+        findings.iter().any(|finding| finding.severity == Severity::Damage)
+    };
+    assert!(!is_damaged());
+    let path = root.path().join("sealed/0000000001.sealed");
+    let sound = std::fs::read(&path).unwrap();
+    for at in (0..sound.len()).filter(|at| at % 41 == 0 || *at < 20 || at + 20 >= sound.len()) {
+        let mut changed = sound.clone();
+        changed[at] ^= 1 << (at % 8);
+        std::fs::write(&path, changed).unwrap();
+        assert!(is_damaged(), "byte {at}");
+    }
+    std::fs::remove_file(&path).unwrap();
+    assert!(is_damaged());
+    let engine = Engine::open(&Env::real(), root.path(), &options()).unwrap();
+    let failure = engine.scan(Family::Batches, keys::all_batches(), &mut |_, _| true).unwrap_err();
+    assert!(failure.0.ends_with("0000000001.sealed is missing"), "{failure}");
+    engine.close(true);
+}
+
+#[tokio::test]
+async fn consumers_of_large_blocks_read_each_batch_once_and_in_order() {
+    const BATCHES: i64 = 600;
+    let (root, env) = (tempfile::tempdir().unwrap(), Env::real());
+    let options = EngineOptions { value_file_bytes_max: 8 << 20, read_cache_bytes: 8 << 20, ..options() };
+    let rig = Rig { engine: Engine::open(&env, root.path(), &options).unwrap(), env };
+    rig.append(0..5, 0..BATCHES, 9000).await;
+    for is_sealed in [false, true] {
+        assert!(!is_sealed || crate::engine::tests::seal_all(&rig.engine));
+        for (log, bytes_max) in [(0, 1 << 20), (1, 100_000), (4, 3 << 20)] {
+            let mut next = 0;
+            while next < BATCHES {
+                let (range, mut bytes) = ((keys::batch(log, 0), keys::batches_end(log)), 0);
+                let read = rig.engine.batches_from_floor(range, keys::batch(log, next), bytes_max, &mut |_, found| {
+                    assert!(found == batch(next, 9000), "offset {next} of log {log}");
+                    bytes += found.len();
+                    next += i64::from(bytes <= bytes_max);
+                    bytes <= bytes_max
+                });
+                assert!(read.is_ok() && bytes > 0);
+            }
+        }
+    }
+    rig.engine.close(true);
+}

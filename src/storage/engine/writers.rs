@@ -1,0 +1,261 @@
+//! The lane's writers: threads on a real disk, one task on a simulated one.
+//!
+//! On a fast disk one thread takes a commit, writes it, syncs it and answers. On a slow one it lets another thread take
+//! the next commit as soon as its own has a place, so that a write waits for one sync and not for two.
+//!
+//! Invariants: commits are placed, published and answered in the order of the queue. Once one has failed, so do all
+//! later ones. A new value file is begun only while no commit is in flight.
+
+use std::collections::VecDeque;
+use std::sync::{Arc, mpsc};
+use std::time::Duration;
+
+use futures_util::FutureExt;
+use parking_lot::{Condvar, Mutex, MutexGuard};
+use tokio::time::Instant;
+
+use super::commit_delay::CommitDelay;
+use super::direct::Appender;
+use super::full::{FULL_DISK_PAUSE, Failure, retry_while_full};
+use super::lane::Lane;
+use super::memory::MemoryDisk;
+use super::store::{PlacedCommit, Store};
+use super::write::{StorageFailure, Write};
+use ottla_base::env::Env;
+
+/// The most commits that are in flight at once.
+const IN_FLIGHT_MAX: u32 = 5;
+/// Commits overlap while each of the last `TIMED_COMMITS` took at least `SLOW_COMMIT`. A busy machine makes some
+/// commits slow, but only a slow disk makes all of them so.
+const SLOW_COMMIT: Duration = Duration::from_micros(700);
+const TIMED_COMMITS: usize = 16;
+/// Overlapping commits begin at least this far apart, since a network volume limits the operations per second.
+const SPACING_MIN: Duration = Duration::from_micros(400);
+
+/// What the thread that takes the next commit owns.
+#[derive(Default)]
+struct Taking {
+    delay: CommitDelay,
+    /// The number of commits taken so far, and when the last one was.
+    taken: u64,
+    last_taken: Option<Instant>,
+    /// Closes when the further threads have ended. `None` until they are started.
+    others: Option<mpsc::Receiver<()>>,
+}
+
+#[derive(Default)]
+struct Finished {
+    commits: u64,
+    /// The durations of the last ones.
+    times: VecDeque<Duration>,
+}
+
+/// What the threads of a lane share.
+struct LaneThreads {
+    env: Env,
+    lane: Arc<Lane>,
+    store: Arc<Store>,
+    taking: Mutex<Taking>,
+    finished: Mutex<Finished>,
+    turn_passed: Condvar,
+}
+
+/// Starts the lane of a real disk.
+pub(super) fn start_thread(env: &Env, lane: Arc<Lane>, store: Arc<Store>) -> std::io::Result<()> {
+    let (taking, finished, turn_passed) = Default::default();
+    let threads = Arc::new(LaneThreads { env: env.clone(), lane: lane.clone(), store, taking, finished, turn_passed });
+    env.thread("ottla-lane", move || {
+        threads.run();
+        let others = threads.taking.lock().others.take();
+        // Nothing is ever sent.
+        let _ = others.map(|others| others.recv());
+        finish(&lane, &threads.store);
+        // The store is dropped first: once the end is signalled, the directory may be opened again.
+        drop(threads);
+        lane.end();
+    })
+}
+
+fn finish(lane: &Lane, store: &Store) {
+    if lane.failure().is_none()
+        && let Err(failure) = store.finish()
+    {
+        tracing::warn!(%failure, "RocksDB flush failed at shutdown, the next start replays the value log");
+    }
+}
+
+impl LaneThreads {
+    fn run(self: &Arc<Self>) {
+        let (mut appender, mut kept) = (Appender::default(), None);
+        loop {
+            let mut taking = kept.take().unwrap_or_else(|| self.taking.lock());
+            let (usual, last_taken) = (self.slow_commit_time(), taking.last_taken);
+            let spacing = || usual.map(|usual| self.time_to_next(usual, last_taken));
+            let Some(mut writes) = self.lane.next_commit_blocking(&mut taking.delay, spacing) else { return };
+            let (turn, count, begun) = (taking.taken, writes.len(), self.env.now());
+            (taking.taken, taking.last_taken) = (turn + 1, Some(begun));
+            let placed = self.place(turn, &mut writes, usual.is_some());
+            match usual {
+                Some(_) => self.hand_over(taking),
+                None => kept = Some(taking),
+            }
+            let written = placed.and_then(|mut commit| {
+                self.retry(|| self.store.write(&mut commit, &mut appender))?;
+                self.store.sync(&commit).map(|()| commit)
+            });
+            let taken = self.env.now() - begun;
+            self.finish_in_turn(turn, writes, written, taken);
+            if let Some(taking) = &mut kept {
+                taking.delay.committed(count, self.lane.queued_writes(), taken);
+            }
+            if self.lane.failure().is_none() {
+                let applied = self.store.apply_rows_when_idle(self.lane.queued_bytes() == 0);
+                applied.unwrap_or_else(|failure| self.lane.fail_with(failure));
+            }
+        }
+    }
+
+    /// The shortest of the recent commit times, if the disk is slow. The page cache reports a failed write to only one
+    /// of several syncs, so commits overlap only with direct I/O.
+    fn slow_commit_time(&self) -> Option<Duration> {
+        let finished = self.finished.lock();
+        let may_overlap = self.store.options.sync && self.store.options.direct && finished.times.len() == TIMED_COMMITS;
+        finished.times.iter().copied().min().filter(|shortest| may_overlap && *shortest >= SLOW_COMMIT)
+    }
+
+    /// How long the next commit waits, so that those in flight are spread over the time that one takes.
+    fn time_to_next(&self, usual: Duration, last_taken: Option<Instant>) -> Duration {
+        let spacing = (usual / IN_FLIGHT_MAX).clamp(SPACING_MIN, 2 * SPACING_MIN);
+        last_taken.map_or(Duration::ZERO, |last| spacing.saturating_sub(self.env.now() - last))
+    }
+
+    fn retry<T>(&self, attempt: impl FnMut() -> Result<T, Failure>) -> Result<T, StorageFailure> {
+        retry_while_full(&|why| self.lane.wait_for_disk_space(why), attempt)
+    }
+
+    fn place(&self, turn: u64, writes: &mut [Write], may_overlap: bool) -> Result<PlacedCommit, StorageFailure> {
+        let must_roll = self.store.values.must_roll();
+        if must_roll {
+            self.wait_for(turn);
+        }
+        self.lane.failure().map_or(Ok(()), Err)?;
+        if must_roll {
+            self.retry(|| self.store.roll())?;
+        }
+        self.store.place(writes, may_overlap)
+    }
+
+    /// Lets another thread take the next commit.
+    fn hand_over(self: &Arc<Self>, mut taking: MutexGuard<'_, Taking>) {
+        taking.others.get_or_insert_with(|| {
+            let (running, ended) = mpsc::channel();
+            for _ in 1..IN_FLIGHT_MAX {
+                let (threads, running) = (self.clone(), running.clone());
+                let run = move || {
+                    threads.run();
+                    drop((threads, running));
+                };
+                if let Err(error) = self.env.thread("ottla-lane", run) {
+                    tracing::warn!(%error, "cannot start a writer thread, continuing with fewer commits in flight");
+                }
+            }
+            ended
+        });
+    }
+
+    /// Waits until all commits before this one are finished.
+    fn wait_for(&self, turn: u64) {
+        self.turn_passed.wait_while(&mut self.finished.lock(), |finished| finished.commits < turn);
+    }
+
+    fn finish_in_turn(
+        &self,
+        turn: u64,
+        mut writes: Vec<Write>,
+        written: Result<PlacedCommit, StorageFailure>,
+        taken: Duration,
+    ) {
+        self.wait_for(turn);
+        let written = self.lane.failure().map_or(written, Err);
+        let outcome = written.and_then(|mut commit| self.retry(|| self.store.publish(&mut commit, &mut writes)));
+        self.lane.commit_times.note(taken);
+        self.lane.finish(writes, outcome);
+        let mut finished = self.finished.lock();
+        finished.commits += 1;
+        if finished.times.len() == TIMED_COMMITS {
+            finished.times.pop_front();
+        }
+        finished.times.push_back(taken);
+        self.turn_passed.notify_all();
+    }
+}
+
+/// The lane of a simulated disk. It takes the same steps as the threads do, in orders drawn from the seed.
+pub(super) struct LaneTask {
+    pub env: Env,
+    pub disk: MemoryDisk,
+    pub lane: Arc<Lane>,
+    pub store: Arc<Store>,
+}
+
+impl LaneTask {
+    pub(super) async fn run(self) {
+        let mut appender = Appender::default();
+        while let Some(writes) = self.lane.next_commit().await {
+            let (mut taken, mut placed) = (vec![writes], Vec::new());
+            let mut outcome = self.write(&mut taken, &mut placed, &mut appender).await;
+            let mut placed = placed.into_iter();
+            for mut writes in taken {
+                if let (Ok(()), Some(mut commit)) = (&outcome, placed.next()) {
+                    outcome = self.complete(&mut commit, &mut writes).await;
+                }
+                self.lane.finish(writes, outcome.clone());
+            }
+        }
+        finish(&self.lane, &self.store);
+        self.lane.end();
+    }
+
+    /// Places the commit in `taken`, and on a slow disk some that arrive meanwhile; then writes them in any order.
+    async fn write(
+        &self,
+        taken: &mut Vec<Vec<Write>>,
+        placed: &mut Vec<PlacedCommit>,
+        appender: &mut Appender,
+    ) -> Result<(), StorageFailure> {
+        self.lane.failure().map_or(Ok(()), Err)?;
+        if self.store.values.must_roll() {
+            self.retry(|| self.store.roll()).await?;
+        }
+        while let Some(writes) = taken.get_mut(placed.len()) {
+            let may_overlap = self.disk.is_slow() && self.store.options.sync && self.env.random_below(2) == 0;
+            placed.push(self.store.place(writes, may_overlap)?);
+            self.disk.pause(&self.env).await;
+            if may_overlap && placed.len() < IN_FLIGHT_MAX as usize && !self.store.values.must_roll() {
+                taken.extend(self.lane.next_commit().now_or_never().flatten());
+            }
+        }
+        let first = if placed.len() > 1 { self.env.random_below(placed.len() as u64) as usize } else { 0 };
+        for index in (first..placed.len()).chain(0..first) {
+            self.retry(|| self.store.write(&mut placed[index], appender)).await?;
+        }
+        Ok(())
+    }
+
+    async fn complete(&self, commit: &mut PlacedCommit, writes: &mut [Write]) -> Result<(), StorageFailure> {
+        if self.store.options.sync {
+            self.disk.pause(&self.env).await;
+        }
+        self.store.sync(commit)?;
+        self.retry(|| self.store.publish(commit, writes)).await
+    }
+
+    async fn retry(&self, mut attempt: impl FnMut() -> Result<(), Failure>) -> Result<(), StorageFailure> {
+        loop {
+            match attempt() {
+                Err(Failure::DiskFull(why)) if self.lane.note_full(&why) => self.env.sleep(FULL_DISK_PAUSE).await,
+                outcome => return Ok(outcome?),
+            }
+        }
+    }
+}
