@@ -1304,7 +1304,8 @@ settings! {
     section "Ottla" {
         "ottla.ack.from.memory" ottla_ack_from_memory: bool = "false", Any, ClusterWide, Yes,
             "Whether replicas count a record as soon as they have it in memory, as Kafka's do. A crash of all of them \
-             may lose it. Transactions, compacted topics and internal topics always wait for the sync.";
+             may lose it. Transactions, compacted topics and internal topics always wait for the sync. Turn it on \
+             only when every controller runs a version that has this setting.";
         "ottla.arrange.batches" ottla_arrange_batches: bool = "true", Any, ReadOnly, Yes,
             "Whether sealing copies batches, once, one partition after the other, so that a consumer of one of many \
              partitions reads them quickly. If not, only batches of less than 4 KiB are copied.";
@@ -1443,7 +1444,8 @@ settings! {
             from &[("min.insync.replicas", 1)];
         hidden "ottla.ack.from.memory" ottla_ack_from_memory: bool = "false", Any, PerTopic, Yes,
             "Whether replicas count a record as soon as they have it in memory, as Kafka's do. A crash of all of them \
-             may lose it. Transactions, compacted topics and internal topics always wait for the sync.",
+             may lose it. Transactions, compacted topics and internal topics always wait for the sync. Turn it on \
+             only when every controller runs a version that has this setting.",
             from &[("ottla.ack.from.memory", 1)];
         hidden "ottla.max.decompressed.batch.bytes" ottla_max_decompressed_batch_bytes: i64 = "-1", AtLeast(-1),
             PerTopic, Yes,
