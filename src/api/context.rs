@@ -19,6 +19,7 @@ use crate::translate::address;
 use ottla_base::env::{Env, ReusedTimer};
 use ottla_base::error::{ApiError, ErrorCode};
 use ottla_base::ids::{BrokerId, KafkaUuid, PartitionIndex, TopicIdPartition};
+use ottla_base::memory::ResponsePool;
 use ottla_broker::acl_authorizer::AclAuthorizer;
 use ottla_broker::admin_log::{AdminChange, AdminChanges, AdminLog};
 use ottla_broker::authorizer::{Authorizer, Question, Requester};
@@ -302,6 +303,8 @@ pub struct Connection {
     pub(super) sets_offsets_of: Mutex<Option<Arc<str>>>,
     /// Requests are not read before this time.
     pub throttled_until: ThrottledUntil,
+    /// The pool that the responses to its fetches take their memory from, once it has fetched.
+    pub response_pool: OnceLock<ResponsePool>,
     /// The timer of the last request that has waited.
     timer: Mutex<ReusedTimer>,
 }
@@ -324,6 +327,7 @@ impl Connection {
             forwarded: false,
             peer,
             client_software: OnceLock::new(),
+            response_pool: OnceLock::new(),
             client: Mutex::new(None),
             share_sessions: OnceLock::new(),
             heartbeats: OnceLock::new(),

@@ -40,9 +40,9 @@ impl MemoryBudget {
         *self.shares.lock()
     }
 
-    /// True while a fetch waits for memory.
-    pub fn is_short(&self) -> bool {
-        self.consumers.waiting() + self.followers.waiting() > 0
+    /// The pool for the responses to a follower, or to a consumer.
+    pub fn pool(&self, is_follower: bool) -> &ResponsePool {
+        if is_follower { &self.followers } else { &self.consumers }
     }
 
     pub(crate) fn divide(&self, shares: MemoryShares) {

@@ -7,7 +7,7 @@
 //! Invariants: responses are sent in the order of requests. Backpressure: if a client does not read its responses, its
 //! requests are not read either ([`ReplyQueue::wait_for_capacity`]). When the client closes its side or sends something
 //! malformed, its earlier requests are still answered. A client that does not read is disconnected when fetches wait
-//! for memory. A panic ends this connection and no other.
+//! for the pool that its own fetches use. A panic ends this connection and no other.
 
 use std::future::poll_fn;
 use std::io;
@@ -350,7 +350,9 @@ impl ResponseWriter<'_> {
             }
             if kept_up.1 - outgoing.remaining() >= WRITE_BYTES || !outgoing.has_remaining() {
                 kept_up = (written_at, outgoing.remaining());
-            } else if env.now() - kept_up.0 >= STALL_TIMEOUT && env.memory().is_short() {
+            } else if env.now() - kept_up.0 >= STALL_TIMEOUT
+                && self.connection.response_pool.get().is_some_and(|pool| pool.waiting() > 0)
+            {
                 let Connection { id, peer, .. } = self.connection;
                 let why = "the client does not read its responses, and fetches wait for memory";
                 tracing::info!(connection = id, %peer, "connection closed: {why}");

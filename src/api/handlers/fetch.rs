@@ -64,6 +64,7 @@ pub async fn handle(ctx: &Context, request: FetchRequest) -> Reply<Body> {
     let gives_durable_ends = is_follower && private_fields::durable_ends(&request).is_some();
     let received_ms = services.partitions.replication().ms_at(ctx.received);
     let reader = (FetchReader::new(&ctx.principal, &image, &params), received_ms);
+    ctx.connection.response_pool.get_or_init(|| services.env.memory().pool(is_follower).clone());
     let ctx = ctx.clone();
     Reply::Later(Box::pin(async move {
         let (fetch, (reads, memory)) =

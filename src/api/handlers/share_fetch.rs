@@ -71,6 +71,7 @@ pub async fn handle(ctx: &Context, request: ShareFetchRequest) -> Reply<Body> {
         })
         .collect();
     let named = targets.iter().filter(|_| is_first).map(|(id, _)| *id).collect();
+    ctx.connection.response_pool.get_or_init(|| ctx.services.env.memory().consumers.clone());
     let ctx = ctx.clone();
     Reply::Later(Box::pin(async move {
         let fetched = async {

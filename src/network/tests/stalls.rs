@@ -6,7 +6,7 @@ use super::*;
 async fn a_client_that_does_not_read_is_closed_only_when_fetches_wait_for_memory() {
     let world = world(limits()).await;
     let mut client = world.client().await;
-    client.send(b"big 1000000").await;
+    client.send(b"consume 1000000").await;
     world.env.sleep(Duration::from_secs(60)).await;
     assert_eq!(world.listener().open.value(), 1);
 
@@ -17,9 +17,21 @@ async fn a_client_that_does_not_read_is_closed_only_when_fetches_wait_for_memory
     assert_eq!(client.answer().await, None);
 
     let mut reading = world.client().await;
-    reading.send(b"big 1000000").await;
+    reading.send(b"consume 1000000").await;
     world.env.sleep(Duration::from_secs(4)).await;
     assert_eq!(reading.answer().await.map(|answer| answer.len()), Some(1_000_000));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_client_that_holds_nothing_of_the_pool_with_waiting_fetches_stays() {
+    let world = world(limits()).await;
+    let (mut follower, mut other) = (world.client().await, world.client().await);
+    follower.send(b"follow 1000000").await;
+    other.send(b"big 1000000").await;
+    let pool = &world.env.memory().consumers;
+    let _all = pool.reserve(1 << 30, 0, 0).await;
+    assert!(world.env.timeout(Duration::from_secs(60), pool.reserve(1 << 20, 0, 0)).await.is_none());
+    assert!(follower.answer().await.is_some() && other.answer().await.is_some());
 }
 
 #[tokio::test(start_paused = true)]
