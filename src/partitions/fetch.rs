@@ -28,6 +28,7 @@ use ottla_base::ids::{BrokerId, LeaderEpoch, Offset};
 use ottla_base::memory::Reservation;
 use ottla_config::Config;
 use ottla_metadata::ClusterImage;
+use ottla_records::BatchHeader;
 
 /// The name of the replica selector that looks at racks, without its package.
 const RACK_AWARE: &str = "RackAwareReplicaSelector";
@@ -228,15 +229,23 @@ impl Fetch {
         // An acknowledgement does not wait for memory.
         let admitted = self.admit_follower(first);
         let FetchParams { bytes_min, bytes_max, follower, .. } = self.params;
-        let pool = if follower.is_some() { &self.env.memory().followers } else { &self.env.memory().consumers };
+        let pool = self.env.memory().pool(follower.is_some());
         let read =
             |bytes_max| self.read_round(FetchRound { admitted: admitted.clone(), bytes_max, ..FetchRound::default() });
         let (round, memory) = pool.read((bytes_min, bytes_max), || self.readable_bytes(), read).await;
-        // Waiting is of no use if the records are there, and only the memory for them is not.
-        let lacks_memory = round.bytes_max < bytes_max.min(bytes_min.saturating_mul(2));
-        let is_cut_short = || round.bytes > 0 && lacks_memory && self.has_news();
+        // Waiting is of no use if the records are there, and only the room for them is not.
+        let is_cut_short = || round.bytes > 0 && self.has_left_records(&round.reads) && self.has_news();
         let is_enough = round.is_urgent || round.bytes >= bytes_min || is_cut_short();
         ((round.reads, memory), is_enough)
+    }
+
+    /// True if one of `reads` ends before the records that its partition had for this fetch.
+    fn has_left_records(&self, reads: &Reads) -> bool {
+        self.partitions.iter().zip(reads).any(|((_, wanted), read)| {
+            let Ok(read) = read else { return false };
+            let last = read.batches.last().and_then(|batch| BatchHeader::parse(batch).ok());
+            last.map_or(wanted.offset, |last| last.last_offset() + 1) < read.offsets.bound(self.params.isolation)
+        })
     }
 
     /// Takes a new round through all partitions. Returns it with its bytes.

@@ -121,3 +121,15 @@ async fn only_the_durable_end_of_a_follower_commits() {
     fetch(&cluster, of_follower(2), &[2]).note_synced();
     assert_eq!(cluster.ends(1), (2, 3));
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_fetch_does_not_wait_for_bytes_that_it_has_no_room_for() {
+    let mut cluster = TestCluster::new(1);
+    cluster.elect(1, &[1], &[1]);
+    cluster.produce(1, 1).await.unwrap();
+    let small = cluster.bytes(1).await.len();
+    cluster.produce(1, 200).await.unwrap();
+    let began = cluster.env.now();
+    let fetch = fetch(&cluster, consumer(small + 1, 4 * small), &[0]);
+    assert_eq!((counts(&fetch.run().await), cluster.env.now()), (vec![Ok(1)], began));
+}
