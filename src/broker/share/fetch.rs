@@ -82,11 +82,13 @@ impl ShareFetch {
             let wait = FetchWait::new();
             targets.iter().flat_map(|(_, hosted)| hosted).for_each(|hosted| hosted.watch(&wait));
             let left = deadline.saturating_duration_since(groups.env.now());
-            if left.is_zero() || self.has_enough(&targets) {
+            let readable = self.readable_bytes(&targets);
+            if left.is_zero() || readable >= self.bytes_min.clamp(1, self.bytes_max.max(1)) {
+                // A fetch with nothing to read does not wait for memory.
+                let bytes_max = if readable == 0 { 0 } else { self.bytes_max };
                 // Acquired records cannot be dropped and read again, so there must be room for a batch of usual size.
-                let batch_bytes = READ_BYTES.min(self.bytes_max);
-                let mut memory =
-                    groups.env.memory().consumers.reserve(batch_bytes, self.bytes_min, self.bytes_max).await;
+                let batch_bytes = READ_BYTES.min(bytes_max);
+                let mut memory = groups.env.memory().consumers.reserve(batch_bytes, self.bytes_min, bytes_max).await;
                 let shared = ShareFetch { bytes_max: memory.bytes(), ..self.clone() }.acquire(groups, &targets).await;
                 if left.is_zero() || !shared.is_empty() {
                     memory.settle(shared.iter().flat_map(|(_, records)| records).map(SharedRecords::bytes).sum());
@@ -97,8 +99,8 @@ impl ShareFetch {
         }
     }
 
-    /// True if `bytes_min` can be read now, or if a partition has an error.
-    fn has_enough(&self, targets: &[ShareTarget]) -> bool {
+    /// The bytes that can be read now; the largest number if a partition has an error.
+    fn readable_bytes(&self, targets: &[ShareTarget]) -> usize {
         let mut bytes = 0;
         for (_, hosted) in targets {
             let next = hosted.as_ref().map_err(|code| *code).and_then(|hosted| {
@@ -107,10 +109,10 @@ impl ShareFetch {
             });
             match next {
                 Ok(readable) => bytes += readable.unwrap_or(0),
-                Err(_) => return true,
+                Err(_) => return usize::MAX,
             }
         }
-        bytes >= self.bytes_min.clamp(1, self.bytes_max.max(1))
+        bytes
     }
 
     async fn acquire(&self, groups: &Arc<ShareGroups>, targets: &[ShareTarget]) -> SharedReads {
