@@ -167,11 +167,13 @@ impl Partition {
             let (end, directory) = (batches.end().unwrap_or(at.from), log.directory());
             let done = move |outcome| partition.written(directory, Some(end), &outcome);
             log.append_follower(batches, (sent.high_watermark.max(0), now_ms, chunk_ms_max), done)?;
-            (!is_empty).then(|| {
+            if !is_empty {
                 core.note_append(at.from, from_memory);
                 core.follow_high_watermark();
-                core.waiters.get_or_insert_default().syncs.register(end)
-            })
+            }
+            // The log start cannot pass the high watermark, which waits for the sync.
+            let must_sync = !is_empty || core.durable_end < sent.log_start.min(end);
+            must_sync.then(|| core.waiters.get_or_insert_default().syncs.register(end))
         };
         self.replication.figures.bytes_in.fetch_add(bytes, std::sync::atomic::Ordering::Relaxed);
         if !is_empty && self.is_throttled() {
