@@ -265,7 +265,8 @@ impl Fetcher {
                 None => ended.now_or_never(),
             };
             let Some(ended) = ended else { return };
-            self.note_written(ended);
+            // The next request acknowledges nothing of a full directory.
+            if self.writes.full().is_empty() { self.note_written(ended) } else { self.report_written(ended) }
         }
     }
 
@@ -373,6 +374,10 @@ impl Fetcher {
                     Ok(Some(truncation(partition, at, move |partition| async move {
                         partition.truncate_to_divergence(&at, diverging).await
                     })))
+                }
+                // They are fetched again when the directory has room.
+                LeaderAnswer::Records(sent) if !sent.batches.is_empty() && self.writes.is_full_for(partition) => {
+                    continue;
                 }
                 LeaderAnswer::Records(sent) => append(partition, at, sent).map_err(FetchFailure::from),
             };

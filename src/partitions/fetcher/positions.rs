@@ -96,20 +96,26 @@ impl FetchPositions {
             stale.extend(writes.partitions());
         }
         if self.full != *writes.full() {
+            stale.append(&mut self.held);
+            // Idle partitions stay in the session until records arrive for them.
+            let has_filled = |id: KafkaUuid| writes.full().contains(&id) && !self.full.contains(&id);
+            let followed = self.followed.iter().map(|followed| &followed.partition);
+            let behind = followed.filter(|one| one.directory().is_some_and(has_filled) && one.lag() > Some(0));
+            stale.extend(behind.map(|partition| partition.id()));
             self.full.clone_from(writes.full());
-            stale.extend(self.followed.iter().map(|followed| followed.partition.id()));
         }
         for &id in &stale {
             self.held.remove(&id);
             self.throttled.remove(&id);
-            let at = self.position(id, writes.of(id), now);
+            let at = self.position(id, writes, now);
             self.session.set(id, at);
         }
         stale.len()
     }
 
-    /// Where to fetch a partition whose newest unfinished write is `write`; `None` if it is left out.
-    fn position(&mut self, id: TopicIdPartition, write: Option<WriteKind>, now: Instant) -> Option<FetchPosition> {
+    /// Where to fetch a partition; `None` if it is left out.
+    fn position(&mut self, id: TopicIdPartition, writes: &FollowerWrites, now: Instant) -> Option<FetchPosition> {
+        let write = writes.of(id);
         let index = self.followed.binary_search_by_key(&id, |followed| followed.partition.id()).ok()?;
         let FollowedPartition { partition, epoch, watch } = &mut self.followed[index];
         if self.pauses.is_pausing(id, now) {
@@ -120,9 +126,8 @@ impl FetchPositions {
         }
         let at = partition.position_ahead().filter(|at| (at.leader, at.epoch) == (self.leader, *epoch));
         let is_ahead = at.is_some_and(|at| at.is_ahead());
-        let is_full = !self.full.is_empty() && partition.directory().is_some_and(|id| self.full.contains(&id));
         let must_sync = is_ahead && write.is_some() && !self.session.may_fetch_ahead();
-        if is_full || must_sync || write == Some(WriteKind::Exclusive) {
+        if writes.is_full_for(partition) || must_sync || write == Some(WriteKind::Exclusive) {
             self.held.insert(id);
             return None;
         }
@@ -229,12 +234,22 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_directory_with_too_much_to_sync_is_left_out_alone() {
+    async fn only_the_busy_partitions_of_a_directory_with_too_much_to_sync_are_left_out() {
         let mut follower = Follower::new(true).await;
+        let id = |partition| TopicIdPartition { partition, ..ID };
+        for behind in [id(2), id(3)] {
+            let sent = FetchedRecords { batches: bytes::Bytes::new(), high_watermark: 9, log_start: 0 };
+            let at = follower.positions.session.position(behind).unwrap();
+            assert!(append(&follower.assigned[&behind].0, at, sent).unwrap().is_none());
+        }
         follower.receive(1 << 30).await;
-        assert_eq!(follower.request().2, 500);
+        assert_eq!(follower.request(), (2, vec![], 2));
+        // A response names a partition of each directory.
+        follower.positions.mark_stale(id(4));
+        follower.positions.mark_stale(id(5));
+        assert_eq!(follower.request(), (2, vec![], 1));
         follower.sync().await;
-        assert_eq!(follower.request().1.len(), 500);
+        assert_eq!(follower.request(), (3, vec![(1, 1), (0, 0), (0, 0)], 0));
     }
 
     #[tokio::test(start_paused = true)]

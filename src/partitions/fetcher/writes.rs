@@ -3,7 +3,7 @@
 //! On a fast disk the next request waits for the sync and acknowledges it, as in Kafka, which takes the fewest
 //! requests. On a slow one it leaves at once.
 //!
-//! Invariant: nothing is fetched for a directory while it has more than its limit to sync, so it has at most that and
+//! Invariant: nothing is appended to a directory while it has more than its limit to sync, so it has at most that and
 //! one response.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -170,7 +170,12 @@ impl FollowerWrites {
         self.partitions.keys().copied()
     }
 
-    /// The directories whose partitions must not be fetched.
+    /// True if the directory of `partition` is full.
+    pub(super) fn is_full_for(&self, partition: &Partition) -> bool {
+        !self.full.is_empty() && partition.directory().is_some_and(|id| self.full.contains(&id))
+    }
+
+    /// The directories that take no more records.
     pub(super) fn full(&self) -> &BTreeSet<KafkaUuid> {
         &self.full
     }
