@@ -82,8 +82,8 @@ pub struct PartitionLog {
     cleaned_to: Offset,
     /// Compaction may have left gaps: there is a `Cleaned` row.
     compacted: bool,
-    /// The log start below which the first chunk is known to hold no batch.
-    erased_for: Offset,
+    /// The first chunk is known to hold no batch below the log start.
+    is_erased: bool,
     role: LogRole,
 }
 
@@ -101,7 +101,7 @@ impl PartitionLog {
             open_since: -1,
             cleaned_to: 0,
             compacted: false,
-            erased_for: 0,
+            is_erased: false,
             role: LogRole::Settled,
         };
         log.put_state(write);
@@ -421,6 +421,7 @@ impl PartitionLog {
         let mut write = Write::new();
         if offset > self.state.log_start {
             self.state.log_start = offset.min(self.state.log_end);
+            self.is_erased = false;
             self.drop_chunks(&mut write);
             self.epochs.truncate_from_start(self.state.log_start);
             self.put_epochs(&mut write);

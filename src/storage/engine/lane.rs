@@ -28,7 +28,7 @@ const DEFERRED_BYTES_MAX: usize = 512 << 10;
 struct Queue {
     writes: VecDeque<Write>,
     closed: bool,
-    /// The queue length at which the waiting writer wants to be woken. `None` while it commits.
+    /// The queue length at which the writer that takes the next commit wants to be woken. `None` while none waits.
     wanted: Option<usize>,
     /// The waker of a simulated disk's writer, which is a task, while it waits.
     task: Option<Waker>,

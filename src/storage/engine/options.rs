@@ -10,7 +10,7 @@ pub struct EngineOptions {
     pub value_file_bytes_max: u64,
     /// Whether batches are read and written with direct I/O, bypassing the page cache (`ottla.direct.io`).
     pub direct: bool,
-    /// Write zeros ahead of small writes (`ottla.log.preallocate`).
+    /// Overwrite dead value files, or else write zeros ahead of small writes (`ottla.log.preallocate`).
     pub preallocate: bool,
     /// Memory for batches read from disk (`ottla.read.cache.bytes`).
     pub read_cache_bytes: usize,

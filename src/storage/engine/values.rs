@@ -249,7 +249,7 @@ impl ValueLog {
         };
         *active = Err(number);
         let path = path_in(&self.folder, number, VALUES);
-        let spare = self.spares.lock().pop().map(|spare| path_in(&self.folder, spare, SPARE));
+        let spare = self.take_spare().map(|spare| path_in(&self.folder, spare, SPARE));
         let kind = if spare.is_some() { FileKind::Reused } else { FileKind::New };
         let salt = if sabotage::on(sabotage::SaltKept) { 0 } else { self.env.random_u64() as u32 };
         let begun = self.begin(spare.as_ref().unwrap_or(&path), &file_header(kind as u32, number, salt));

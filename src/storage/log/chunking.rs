@@ -93,7 +93,7 @@ impl PartitionLog {
     pub fn deleted_part(&self) -> Option<ChunkRead> {
         let base_offset = self.closed.front().unwrap_or(&self.state.open).base_offset;
         let part = Chunk { base_offset, next_offset: self.state.log_start, bytes: 0, max_timestamp: -1 };
-        (base_offset < part.next_offset && self.erased_for != part.next_offset).then(|| self.chunk_read(part))
+        (base_offset < part.next_offset && !self.is_erased).then(|| self.chunk_read(part))
     }
 
     /// Deletes the batches before `end`, which [`ChunkRead::first_kept`] has found for the log start `log_start`.
@@ -101,7 +101,7 @@ impl PartitionLog {
         if log_start != self.state.log_start {
             return Ok(());
         }
-        self.erased_for = log_start;
+        self.is_erased = true;
         let mut write = Write::new();
         write.delete_range(Family::Batches, (keys::batch(self.number, 0), keys::batch(self.number, end)));
         self.home.engine.submit(write)

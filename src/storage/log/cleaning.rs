@@ -61,7 +61,7 @@ impl PartitionLog {
             // All of the chunk is written anew, so that it becomes one block again and its old one dies whole.
             let range = (keys::batch(self.number, base), keys::batch(self.number, old.next_offset));
             write.delete_range(Family::Batches, range);
-            self.erased_for = 0;
+            self.is_erased = false;
             let changed = rewrite.changes.into_iter().filter_map(|(base, anew)| Some((base, anew?)));
             for (base, batch) in changed.chain(rewrite.unchanged) {
                 write.put_checked(keys::batch(self.number, base), batch);

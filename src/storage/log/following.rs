@@ -281,7 +281,7 @@ impl PartitionLog {
         (self.state.log_start, self.state.log_end, self.state.high_watermark) = (offset, offset, offset);
         (self.state.open.base_offset, self.state.open.next_offset) = (offset, offset);
         self.closed.clear();
-        self.erased_for = 0;
+        self.is_erased = false;
         self.open_since = -1;
         self.producers = Producers::default();
         self.aborted = AbortedTransactions::default();

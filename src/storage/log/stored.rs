@@ -80,7 +80,7 @@ impl LogRows {
             open_since: if state.open.bytes > 0 { state.open.max_timestamp } else { -1 },
             cleaned_to: cleaned_to.unwrap_or_default(),
             compacted: cleaned_to.is_some(),
-            erased_for: 0,
+            is_erased: false,
             role: self.roles.remove(&number).unwrap_or(LogRole::Settled),
             state,
         }

@@ -240,7 +240,8 @@ impl UpkeepSchedule {
             ledger.sealing.is_converted = true;
             work.commit(ledger, Edits { ops: vec![ledger.sealing.put()], ..Edits::default() }).await?;
             work.figures.lock().is_converting = false;
-            tracing::info!(directory = %work.store.files.folder().display(), "converted to storage format 2");
+            let directory = work.store.files.folder().parent().unwrap_or(work.store.files.folder());
+            tracing::info!(directory = %directory.display(), "converted to storage format 2");
         }
         Ok(true)
     }

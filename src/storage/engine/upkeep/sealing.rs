@@ -193,7 +193,8 @@ async fn seal_in_place(
     let row = add_blocks(&mut edits, file.number, &blocks, &ranges, expires_ms);
     if file.values_bytes != Some(row.live) {
         row.stored = row.live.max(file.values_bytes.unwrap_or(file.bytes));
-        row.note_deletion(now_ms);
+        // The deletion may be as old as the file.
+        row.note_deletion(now_ms - (work.env.now() - file.begun).as_millis() as i64);
     }
     work.commit(ledger, edits).await?;
     work.figures.lock().files += 1;
