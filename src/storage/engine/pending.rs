@@ -14,7 +14,7 @@ use std::collections::HashMap;
 use bytes::Bytes;
 use foldhash::fast::RandomState;
 
-use super::batch_rows::{BatchFrame, BatchRow, id_of};
+use super::batch_rows::{BatchFrame, BatchRow, id_of, log_of_id};
 use super::row_changes::{RowChange, RowChanges};
 use super::value_format::{Position, ValuePlace};
 use super::values::NewValue;
@@ -102,8 +102,10 @@ pub(super) fn is_append(write: &Write) -> bool {
 /// are sorted by log, so that a reader of one log needs fewer reads.
 pub(super) fn compose(position: Position, writes: &[Write]) -> (Vec<NewValue>, Vec<u8>, NewBatchRows) {
     let batch_of = |op: &Op| match op {
-        Op::Put(Family::Batches, key, value) => Some((*key, NewValue { bytes: value.clone(), is_checked: false })),
-        Op::PutChecked(key, batch) => Some((*key, NewValue { bytes: batch.clone(), is_checked: true })),
+        Op::Put(Family::Batches, key, bytes) | Op::PutChecked(key, bytes) => {
+            let (log, is_checked) = (log_of_id(id_of(key.as_slice())), matches!(op, Op::PutChecked(..)));
+            Some((*key, NewValue { log, bytes: bytes.clone(), is_checked }))
+        }
         _ => None,
     };
     let mut sorted: Vec<_> = writes.iter().flat_map(|write| &write.ops).filter_map(batch_of).enumerate().collect();

@@ -41,12 +41,14 @@ use super::value_format::{
 use super::volume::BLOCK;
 use super::write::StorageFailure;
 use crate::backups;
+use crate::keys::LogNumber;
 use ottla_base::env::Env;
 use ottla_base::sabotage;
 use ottla_records::checksum::continued_over_batch;
 
 /// A value to be appended.
 pub(super) struct NewValue {
+    pub log: LogNumber,
     pub bytes: Bytes,
     /// The value is a batch whose CRC has been verified since it was loaded into memory.
     pub is_checked: bool,
@@ -293,6 +295,7 @@ impl ValueLog {
         let end = if is_padded { end.next_multiple_of(BLOCK as u64) } else { end };
         let mut disk_bytes = end.next_multiple_of(BLOCK as u64) - direct::block_start(position.at);
         if self.options.sync && self.options.preallocate {
+            values.first().into_iter().for_each(|first| active.prepared.note_log(first.log));
             let zeros = active.prepared.extend(&*active.file, position.at..end, self.options.value_file_bytes_max);
             disk_bytes += zeros.map_err(broken)?;
         }

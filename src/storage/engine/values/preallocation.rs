@@ -15,9 +15,12 @@ use crate::engine::direct::{Aligned, LARGE_PAGE};
 use crate::engine::disk::DiskFile;
 use crate::engine::full::{is_full, unless_full};
 use crate::engine::volume::BLOCK;
+use crate::keys::LogNumber;
 
 /// Zeros are written only while the average group is at most this large, and once the file has reached this size.
 const SMALL_GROUP_BYTES: u64 = 64 << 10;
+/// The same if the groups go to changing logs. Sealing writes those batches again, and zeros would be a third time.
+const SMALL_MIXED_GROUP_BYTES: u64 = 8 << 10;
 /// Zeros are written for this many groups at a time. The number is small, because one commit waits for them.
 const ZEROED_GROUPS: u64 = 16;
 const ZEROED_BYTES_MIN: u64 = 128 << 10;
@@ -31,12 +34,21 @@ pub(super) struct Preallocation {
     /// The moving average of the group size.
     group_bytes: u64,
     zeros_end: u64,
+    /// The log of the last group, and how many of the recent ones went to another than the one before, out of 256.
+    log: Option<LogNumber>,
+    changes: u32,
 }
 
 impl Preallocation {
     /// The state of a file whose first `length` bytes are allocated already.
     pub(super) fn over(length: u64) -> Preallocation {
-        Preallocation { group_bytes: 0, zeros_end: length }
+        Preallocation { zeros_end: length, ..Preallocation::default() }
+    }
+
+    /// Records the log of the next group's first batch.
+    pub(super) fn note_log(&mut self, log: LogNumber) {
+        let has_changed = self.log.replace(log).is_some_and(|before| before != log);
+        self.changes = self.changes * 7 / 8 + 32 * u32::from(has_changed);
     }
 
     /// Writes zeros after `group`, if the next one needs them, and returns how many. Call it before the fsync. A full
@@ -52,7 +64,8 @@ impl Preallocation {
     fn next_zeros(&mut self, group: Range<u64>, file_bytes_max: u64) -> Option<Range<u64>> {
         let bytes = group.end - group.start;
         self.group_bytes = if self.group_bytes == 0 { bytes } else { (7 * self.group_bytes + bytes) / 8 };
-        let is_needed = self.group_bytes <= SMALL_GROUP_BYTES && group.end + self.group_bytes > self.zeros_end;
+        let bytes_max = if self.changes < 128 { SMALL_GROUP_BYTES } else { SMALL_MIXED_GROUP_BYTES };
+        let is_needed = self.group_bytes <= bytes_max && group.end + self.group_bytes > self.zeros_end;
         if !is_needed || group.end < SMALL_GROUP_BYTES {
             return None;
         }
@@ -98,6 +111,18 @@ mod tests {
         assert_eq!(check([100_000; 1000], 1 << 30).1, 0);
         assert_eq!(check([300_000, 200, 200].repeat(300), 1 << 30).1, 0, "with commits of offsets between them");
         assert_eq!(check([200; 300], 1 << 30).1, 0);
+    }
+
+    #[test]
+    fn groups_of_changing_logs_get_zeros_only_if_they_are_very_small() {
+        for (size, logs, gets_zeros) in [(16_000, 1, true), (16_000, 500, false), (1300, 500, true)] {
+            let mut prepared = Preallocation::default();
+            let mut zeros = (0..1000).map(|number| {
+                prepared.note_log(number % logs);
+                prepared.next_zeros(u64::from(number) * size..u64::from(number + 1) * size, 1 << 30)
+            });
+            assert_eq!(zeros.by_ref().skip(100).any(|zeros| zeros.is_some()), gets_zeros, "{size} {logs}");
+        }
     }
 
     proptest! {

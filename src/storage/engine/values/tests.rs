@@ -17,7 +17,7 @@ impl ValueLog {
 
     fn placed(&self, values: &[Bytes], rows: &[u8], is_padded: bool) -> NewGroup {
         self.next();
-        let values = values.iter().map(|bytes| NewValue { bytes: bytes.clone(), is_checked: false });
+        let values = values.iter().map(|bytes| NewValue { log: 1, bytes: bytes.clone(), is_checked: false });
         self.place(is_padded, |_| (values.collect(), rows.to_vec())).unwrap()
     }
 
