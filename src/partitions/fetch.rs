@@ -241,11 +241,13 @@ impl Fetch {
 
     /// True if one of `reads` ends before the records that its partition had for this fetch.
     fn has_left_records(&self, reads: &Reads) -> bool {
-        self.partitions.iter().zip(reads).any(|((_, wanted), read)| {
-            let Ok(read) = read else { return false };
-            let last = read.batches.last().and_then(|batch| BatchHeader::parse(batch).ok());
-            last.map_or(wanted.offset, |last| last.last_offset() + 1) < read.offsets.bound(self.params.isolation)
-        })
+        let mut reads = self.partitions.iter().zip(reads);
+        reads.any(|((_, wanted), read)| read.as_ref().is_ok_and(|read| self.ends_early(wanted, read)))
+    }
+
+    fn ends_early(&self, wanted: &PartitionFetch, read: &Read) -> bool {
+        let last = read.batches.last().and_then(|batch| BatchHeader::parse(batch).ok());
+        last.map_or(wanted.offset, |last| last.last_offset() + 1) < read.offsets.bound(self.params.isolation)
     }
 
     /// Takes a new round through all partitions. Returns it with its bytes.
@@ -296,8 +298,15 @@ impl Fetch {
             let ask = throttle.limit(self.ask(wanted, round.bytes, round.bytes_max));
             // A consumer that is sent to another replica gets no records from this one.
             let ask = if preferred_replica.is_some() { ask.without_records() } else { ask };
-            let Some(read) = read(partition, &ask) else { return false };
+            // A disk read costs a whole block, even if nothing in it fits into what is left of the response.
+            let read = match round.is_full {
+                true => partition.read_now(&ask).or_else(|| read(partition, &ask.without_records())),
+                false => read(partition, &ask),
+            };
+            let Some(read) = read else { return false };
             let read = read.map(|read| Read { preferred_replica, ..read });
+            round.is_full |= (1..wanted.bytes_max.max(0) as usize).contains(&ask.bytes_max)
+                && read.as_ref().is_ok_and(|read| self.ends_early(wanted, read));
             let bytes = read.as_ref().map_or(0, Read::bytes) as u64;
             if self.params.follower.is_none() {
                 partition.meters.fetch_requests.fetch_add(1, Ordering::Relaxed);
@@ -332,6 +341,8 @@ struct FetchRound {
     bytes: usize,
     /// The limit of the fetch, or the memory that it got if that is less.
     bytes_max: usize,
+    /// That limit has cut a read short, so later partitions get only what is in memory.
+    is_full: bool,
     /// The answer must not wait, however few bytes it has.
     is_urgent: bool,
     /// What the partitions said to the follower.

@@ -60,6 +60,21 @@ async fn an_error_ends_the_wait() {
 }
 
 #[tokio::test]
+async fn a_full_response_takes_no_more_from_the_disk() {
+    let mut cluster = TestCluster::new(1);
+    cluster.elect(1, &[1], &[1]);
+    for records in [1, 100, 1] {
+        cluster.produce(1, records).await.unwrap();
+    }
+    assert_eq!(counts(&fetch(&cluster, consumer(1, 300), &[0, 101]).run().await), [Ok(1), Ok(1)]);
+    cluster.crash(1);
+    cluster.elect(1, &[1], &[1]);
+    cluster.produce(1, 100).await.unwrap();
+    assert_eq!(counts(&fetch(&cluster, consumer(1, 300), &[0, 101]).run().await), [Ok(1), Ok(0)]);
+    assert_eq!(counts(&fetch(&cluster, consumer(1, 300), &[101, 0]).run().await), [Ok(1), Ok(0)]);
+}
+
+#[tokio::test]
 async fn only_the_first_batch_may_exceed_the_limit() {
     let mut cluster = TestCluster::new(1);
     cluster.elect(1, &[1], &[1]);

@@ -158,6 +158,10 @@ impl Partition {
                 core.waiters.get_or_insert_default().has_read_behind_disk = true;
                 Ok(Planned::Done(read))
             }
+            // No batch would fit.
+            Planned::OnDisk(read, _) if ask.bytes_max < ottla_records::HEADER_BYTES && !ask.at_least_one => {
+                Ok(Planned::Done(read))
+            }
             planned => Ok(planned),
         }
     }
