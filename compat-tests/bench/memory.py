@@ -40,7 +40,8 @@ def measure(contestants: list[Contestant], options: Namespace, work: Path, resul
         for limit in (0, options.memory_limit) if subject.name == "ottla" else (0,):
             if subject.name == "ottla":
                 # Without a limit the caches would take the idle memory, as Kafka's page cache does uncounted.
-                subject.settings.update({SETTING: str(limit or -1), "ottla.idle.memory.percent": "25" if limit else "0"})
+                subject.settings[SETTING] = str(limit or -1)
+                subject.settings["ottla.idle.memory.percent"] = "25" if limit else "0"
                 subject.prepare()
             for consumers in options.consumers:
                 lag_bytes = max(RESPONSE_BYTES, SIZES * options.size // consumers)
