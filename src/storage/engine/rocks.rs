@@ -55,19 +55,20 @@ pub(super) fn small_tables(cache: &Cache) -> BlockBasedOptions {
     tables
 }
 
-fn state_options(cache: &Cache) -> Options {
-    let mut options = Options::default();
+fn options_of(family: Family, cache: &Cache) -> Result<Options, StorageFailure> {
+    // Otherwise the end of a snapshot has the tables of the lowest level written again, for nothing.
+    let unmarked = format!("bottommost_file_compaction_delay={}", u32::MAX);
+    let mut options = Options::default().get_options_from_string(unmarked).map_err(failed("options"))?;
     options.set_write_buffer_size(MEMTABLE_BYTES);
-    options.set_compression_type(DBCompressionType::Lz4);
+    options.set_compression_type(if family == Family::Batches {
+        DBCompressionType::None
+    } else {
+        DBCompressionType::Lz4
+    });
     options.set_block_based_table_factory(&small_tables(cache));
-    options
-}
-
-fn batches_options(cache: &Cache) -> Options {
-    let mut options = Options::default();
-    options.set_write_buffer_size(MEMTABLE_BYTES);
-    options.set_compression_type(DBCompressionType::None);
-    options.set_block_based_table_factory(&small_tables(cache));
+    if family == Family::State {
+        return Ok(options);
+    }
     // Every level 0 file spans all partitions, so compacting one rewrites all of level 1. Doing that rarely limits
     // write amplification.
     options.set_level_zero_file_num_compaction_trigger(L0_FILES);
@@ -76,15 +77,7 @@ fn batches_options(cache: &Cache) -> Options {
     // For the same reason level 1 is small, and so is the step from each level to the next.
     options.set_max_bytes_for_level_base(16 << 20);
     options.set_max_bytes_for_level_multiplier(4.0);
-    options
-}
-
-fn options_of(family: Family, cache: &Cache) -> Options {
-    let mut options = if family == Family::State { state_options(cache) } else { batches_options(cache) };
-    if family == Family::Blocks {
-        options.set_compression_type(DBCompressionType::Lz4);
-    }
-    options
+    Ok(options)
 }
 
 /// The name of a family's column family.
@@ -131,9 +124,10 @@ impl RocksRows {
         settings.enable_statistics();
         settings.set_statistics_level(StatsLevel::ExceptHistogramOrTimers);
         let cache = Cache::new_lru_cache(16 << 20);
-        let describe = |family| ColumnFamilyDescriptor::new(name_of_family(family), options_of(family, &cache));
+        let describe = |family| Ok(ColumnFamilyDescriptor::new(name_of_family(family), options_of(family, &cache)?));
+        let families = FAMILIES.into_iter().map(describe).collect::<Result<Vec<_>, StorageFailure>>()?;
         rocks_files::check_openable(folder)?;
-        let rows = DB::open_cf_descriptors(&settings, folder, FAMILIES.map(describe)).map_err(failed("open"))?;
+        let rows = DB::open_cf_descriptors(&settings, folder, families).map_err(failed("open"))?;
         Ok(RocksRows { rows, settings })
     }
 
