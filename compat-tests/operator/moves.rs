@@ -25,6 +25,9 @@ fn a_move_survives_kills() {
     let to = paths.iter().find(|path| **path != from).expect("another").clone();
     assert_eq!(move_to(&mut client, &topic, 0, &to), code::NONE);
     while replicas(&mut client, &topic, 0)[1].size == 0 {}
+    // That size counts queued writes, and a move that has written nothing does not survive a kill.
+    let copied = PathBuf::from(&to).join("records/values/0000000001.values");
+    while std::fs::metadata(&copied).map_or(0, |file| file.len()) < 500_000 {}
     broker.kill();
     // It goes on by itself, and is killed again somewhere near the end.
     let broker = Broker::with(&both, &[]);
