@@ -1,0 +1,60 @@
+//! The work that one request may cause, counted in steps and in depth.
+
+use crate::terms::SchemaError;
+
+/// The stack on which [`WorkBudget::DEPTH_MAX`] levels fit, also without optimisation. Only what is used takes memory.
+pub const STACK_BYTES: usize = 256 << 20;
+
+/// What is left to one request. A step is about one node visited or 16 bytes made, a tenth of a microsecond.
+#[derive(Debug)]
+pub struct WorkBudget {
+    steps_max: u64,
+    steps: u64,
+    depth: usize,
+}
+
+impl WorkBudget {
+    /// The default of `ottla.registry.work.steps.max`.
+    pub const STEPS_DEFAULT: u64 = 20_000_000;
+    /// Most types, `$ref`s or imports that lead from one to the next.
+    pub const DEPTH_MAX: usize = 10_000;
+
+    pub fn new(steps_max: u64) -> WorkBudget {
+        WorkBudget { steps_max, steps: 0, depth: 0 }
+    }
+
+    /// Counts steps. Once it has failed, it always does.
+    pub fn spend(&mut self, steps: usize) -> Result<(), SchemaError> {
+        self.steps = self.steps.saturating_add(steps as u64);
+        if self.is_used_up() {
+            let most = self.steps_max;
+            return Err(SchemaError(format!("this takes more than {most} steps (ottla.registry.work.steps.max)")));
+        }
+        Ok(())
+    }
+
+    /// True once [`WorkBudget::spend`] has failed: the fault is then not that of the schema at hand alone.
+    pub fn is_used_up(&self) -> bool {
+        self.steps > self.steps_max
+    }
+
+    /// Goes one level down, for one step. [`WorkBudget::leave`] follows if this succeeds.
+    pub fn enter(&mut self) -> Result<(), SchemaError> {
+        self.spend(1)?;
+        if self.depth >= Self::DEPTH_MAX {
+            return Err(SchemaError(format!("types or references lead more than {} levels deep", Self::DEPTH_MAX)));
+        }
+        self.depth += 1;
+        Ok(())
+    }
+
+    pub fn leave(&mut self) {
+        self.depth -= 1;
+    }
+}
+
+impl Default for WorkBudget {
+    fn default() -> WorkBudget {
+        WorkBudget::new(WorkBudget::STEPS_DEFAULT)
+    }
+}
