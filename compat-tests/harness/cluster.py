@@ -34,6 +34,8 @@ class Node(Broker):
         self.cluster = cluster
         (self.controller_port,) = free_ports(1)
         self.controller_host = self.host
+        # Its listeners for clients, if not the one without security.
+        self.client_listeners = None
         self.settings["node.id"] = str(number)
 
 
@@ -189,7 +191,7 @@ class ClusterTarget(Target):
             return [str(Path(self.program) / "run-kafka"), "--node", str(broker.number), "--port", str(broker.port),
                     "--dir", str(broker.data), "--voters", broker.cluster.voters, "--heap", "512m", *settings]
         roles = broker.settings.setdefault("process.roles", "broker,controller")
-        listeners = {"broker": f"PLAINTEXT://{broker.host}:{broker.port}",
+        listeners = {"broker": broker.client_listeners or f"PLAINTEXT://{broker.host}:{broker.port}",
                      "controller": f"CONTROLLER://{broker.controller_host}:{broker.controller_port}"}
         broker.settings.update({
             "listeners": ",".join(listeners[role] for role in roles.split(",")),
