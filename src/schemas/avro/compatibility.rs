@@ -1,0 +1,244 @@
+//! Whether one Avro schema reads what another wrote, as Java's `SchemaCompatibility` judges and Confluent words it.
+//!
+//! Invariants: a pair of types is judged once and explained once. A pair that is under comparison counts as compatible,
+//! and as in Java, what was judged meanwhile is not judged again.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::types::{AvroEnum, AvroField, AvroId, AvroKind, AvroNode, AvroRecord, AvroTypes};
+use super::types::{clipped, name_steps, split_name};
+use crate::budget::WorkBudget;
+use crate::terms::{Incompatibility, SchemaError};
+
+/// What it costs to remember a verdict, most of it for its memory.
+const VERDICT_STEPS: usize = 8;
+/// Java compares the fields of a record with those of every record in a union. That can only matter where an alias is
+/// ambiguous, and is too much work in a union of more branches than these.
+const BRANCHES_SEARCHED_MAX: usize = 32;
+const READER: &str = Incompatibility::READER;
+const WRITER: &str = Incompatibility::WRITER;
+
+pub(super) fn compare(
+    reader: &AvroTypes,
+    writer: &AvroTypes,
+    budget: &mut WorkBudget,
+) -> Result<Vec<Incompatibility>, SchemaError> {
+    let (verdicts, path, found) = Default::default();
+    let mut comparison = AvroComparison { reader, writer, verdicts, path, is_trying: false, found, budget };
+    comparison.pair(reader.root, writer.root)?;
+    Ok(comparison.found)
+}
+
+#[derive(Clone, Copy)]
+enum AvroVerdict {
+    Fits,
+    Fails,
+    Explained,
+}
+
+/// A part of the path to a finding.
+enum AvroStep {
+    Key(&'static str),
+    Place(usize),
+}
+
+struct AvroComparison<'a> {
+    reader: &'a AvroTypes,
+    writer: &'a AvroTypes,
+    verdicts: BTreeMap<(AvroId, AvroId), AvroVerdict>,
+    path: Vec<AvroStep>,
+    /// While the branches of a union are tried, a mismatch is no finding.
+    is_trying: bool,
+    found: Vec<Incompatibility>,
+    budget: &'a mut WorkBudget,
+}
+
+impl AvroComparison<'_> {
+    fn pair(&mut self, reader: AvroId, writer: AvroId) -> Result<bool, SchemaError> {
+        use AvroKind::*;
+        self.budget.spend(1)?;
+        match (&self.reader[reader].kind, &self.writer[writer].kind) {
+            (Union(_), _) | (_, Union(_)) => self.remembered(reader, writer),
+            (Array(_), Array(_)) | (Map(_), Map(_)) | (Record(_), Record(_)) => self.nested(reader, writer),
+            (Enum(_), Enum(_)) | (Fixed(_), Fixed(_)) => self.remembered(reader, writer),
+            (Long, Int) | (Float, Int | Long) | (Double, Int | Long | Float) | (Bytes, String) | (String, Bytes) => {
+                Ok(true)
+            }
+            (ours, theirs) if ours.name() == theirs.name() => Ok(true),
+            (ours, theirs) => Ok(self.mismatch("TYPE_MISMATCH", None, |path| {
+                let [ours, theirs] = [ours, theirs].map(|kind| kind.name().to_uppercase());
+                let what = format!("The type (path '{path}') of a field in the {READER} schema");
+                let more = format!("reader type: {ours} not compatible with writer type: {theirs}");
+                (format!("{what} does not match with the {WRITER} schema"), more)
+            })),
+        }
+    }
+
+    /// Unions do not count for the depth: none is directly inside another.
+    fn nested(&mut self, reader: AvroId, writer: AvroId) -> Result<bool, SchemaError> {
+        self.budget.enter()?;
+        let fits = self.remembered(reader, writer);
+        self.budget.leave();
+        fits
+    }
+
+    fn remembered(&mut self, reader: AvroId, writer: AvroId) -> Result<bool, SchemaError> {
+        let failure = if self.is_trying { AvroVerdict::Fails } else { AvroVerdict::Explained };
+        let meanwhile = match self.verdicts.get(&(reader, writer)) {
+            Some(AvroVerdict::Fits) => return Ok(true),
+            Some(AvroVerdict::Fails) if !self.is_trying => failure,
+            Some(_) => return Ok(false),
+            None => AvroVerdict::Fits,
+        };
+        self.budget.spend(VERDICT_STEPS)?;
+        self.verdicts.insert((reader, writer), meanwhile);
+        let fits = self.judge(reader, writer)?;
+        if !fits {
+            self.verdicts.insert((reader, writer), failure);
+        }
+        Ok(fits)
+    }
+
+    fn judge(&mut self, reader: AvroId, writer: AvroId) -> Result<bool, SchemaError> {
+        let (ours, theirs) = (&self.reader[reader], &self.writer[writer]);
+        let mut fits = self.is_named_alike(ours, theirs)?
+            || self.mismatch("NAME_MISMATCH", Some("name"), |path| {
+                let more = format!("expected: {}", clipped(theirs.label()));
+                (format!("The name of the schema has changed (path '{path}')"), more)
+            });
+        match (&ours.kind, &theirs.kind) {
+            (kind, AvroKind::Union(branches)) => {
+                for (at, &branch) in branches.iter().enumerate() {
+                    fits &= self.below(AvroStep::Place(at), |this| match kind {
+                        AvroKind::Union(_) => Ok(this.tries(reader, branch)? || this.missing_branch(branch)),
+                        _ => this.pair(reader, branch),
+                    })?;
+                }
+            }
+            (AvroKind::Union(branches), _) => fits = self.some_branch(branches, writer)? || self.missing_branch(writer),
+            (AvroKind::Array(a), AvroKind::Array(b)) => fits = self.inner("items", *a, *b)?,
+            (AvroKind::Map(a), AvroKind::Map(b)) => fits = self.inner("values", *a, *b)?,
+            (AvroKind::Record(a), AvroKind::Record(b)) => {
+                self.path.push(AvroStep::Key("fields"));
+                for (at, field) in a.fields.iter().enumerate() {
+                    fits &= self.below(AvroStep::Place(at), |this| this.field(field, b, writer))?;
+                }
+                self.path.pop();
+            }
+            (AvroKind::Enum(a), AvroKind::Enum(b)) => fits &= self.symbols(a, b)?,
+            (AvroKind::Fixed(a), AvroKind::Fixed(b)) if a != b => {
+                fits = self.mismatch("FIXED_SIZE_MISMATCH", Some("size"), |path| {
+                    let what = format!("The size of FIXED type field at path '{path}' in the {READER} schema");
+                    (format!("{what} does not match with the {WRITER} schema"), format!("expected: {b}, found: {a}"))
+                });
+            }
+            _ => {}
+        }
+        Ok(fits)
+    }
+
+    /// Also true if one of the two has no name.
+    fn is_named_alike(&mut self, ours: &AvroNode, theirs: &AvroNode) -> Result<bool, SchemaError> {
+        let (Some(ours), Some(theirs)) = (&ours.naming, &theirs.naming) else { return Ok(true) };
+        self.budget.spend(ours.full_name.len() / 64 + (1 + ours.aliases.len()) * (1 + theirs.full_name.len() / 64))?;
+        Ok(split_name(&ours.full_name).1 == split_name(&theirs.full_name).1 || ours.aliases.contains(&theirs.full_name))
+    }
+
+    fn some_branch(&mut self, branches: &[AvroId], writer: AvroId) -> Result<bool, SchemaError> {
+        let (ours, theirs, is_wide) = (self.reader, &self.writer[writer], branches.len() > BRANCHES_SEARCHED_MAX);
+        for &branch in branches {
+            if (!is_wide || self.is_named_alike(&ours[branch], theirs)?) && self.tries(branch, writer)? {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
+    fn missing_branch(&mut self, writer: AvroId) -> bool {
+        let kind = self.writer[writer].kind.name();
+        self.mismatch("MISSING_UNION_BRANCH", None, |path| {
+            let what = format!("The {READER} schema is missing a type inside a union field at path '{path}'");
+            let more = format!("reader union lacking writer type: {}", kind.to_uppercase());
+            (format!("{what} in the {WRITER} schema"), more)
+        })
+    }
+
+    fn field(&mut self, field: &AvroField, written: &AvroRecord, writer: AvroId) -> Result<bool, SchemaError> {
+        let names = || [&field.name].into_iter().chain(&field.aliases);
+        self.budget.spend(names().map(|name| name_steps(name)).sum())?;
+        let mut places = names().filter_map(|name| written.places.get(name));
+        let name = clipped(&field.name);
+        match (places.next(), places.next(), &self.reader[field.type_id].kind) {
+            (Some(&at), None, _) => self.inner("type", field.type_id, written.fields[at].type_id),
+            // Java gives up the whole comparison here, also in a branch that is only tried.
+            (Some(_), Some(_), _) => Ok(self.report("AMBIGUOUS_FIELD_ALIAS", None, |path| {
+                let what = format!("The field '{name}' at path '{path}' in the {READER} schema");
+                (format!("{what} matches several fields in the {WRITER} schema by its name and aliases"), name.into())
+            })),
+            _ if field.default.is_some() => Ok(true),
+            // Java compares such an enum with the writer's record, and so finds a mismatch of types.
+            (_, _, AvroKind::Enum(symbols)) if symbols.default.is_some() => self.inner("type", field.type_id, writer),
+            _ => Ok(self.mismatch("READER_FIELD_MISSING_DEFAULT_VALUE", None, |path| {
+                let what = format!("The field '{name}' at path '{path}' in the {READER} schema");
+                (format!("{what} has no default value and is missing in the {WRITER} schema"), name.into())
+            })),
+        }
+    }
+
+    fn symbols(&mut self, ours: &AvroEnum, theirs: &AvroEnum) -> Result<bool, SchemaError> {
+        if ours.default.is_some() {
+            return Ok(true);
+        }
+        self.budget.spend(theirs.symbols.iter().map(|symbol| name_steps(symbol)).sum())?;
+        let missing = theirs.symbols.iter().filter(|symbol| !ours.places.contains_key(*symbol));
+        Ok(missing.clone().next().is_none()
+            || self.mismatch("MISSING_ENUM_SYMBOLS", Some("symbols"), |path| {
+                let sorted = Vec::from_iter(BTreeSet::from_iter(missing.map(String::as_str)));
+                let list = format!("[{}]", clipped(&sorted.join(", ")));
+                let what = format!("The {READER} schema is missing enum symbols '{list}' at path '{path}'");
+                (format!("{what} in the {WRITER} schema"), list)
+            }))
+    }
+
+    fn tries(&mut self, reader: AvroId, writer: AvroId) -> Result<bool, SchemaError> {
+        let before = std::mem::replace(&mut self.is_trying, true);
+        let fits = self.pair(reader, writer);
+        self.is_trying = before;
+        fits
+    }
+
+    fn inner(&mut self, key: &'static str, reader: AvroId, writer: AvroId) -> Result<bool, SchemaError> {
+        self.below(AvroStep::Key(key), |this| this.pair(reader, writer))
+    }
+
+    fn below<T>(&mut self, step: AvroStep, work: impl FnOnce(&mut Self) -> T) -> T {
+        self.path.push(step);
+        let result = work(self);
+        self.path.pop();
+        result
+    }
+
+    /// Reports a finding unless a branch is being tried. Returns the verdict, which is false.
+    fn mismatch(
+        &mut self,
+        name: &'static str,
+        key: Option<&str>,
+        words: impl FnOnce(&str) -> (String, String),
+    ) -> bool {
+        !self.is_trying && self.report(name, key, words)
+    }
+
+    /// `words` gives the description and the additional information for a path, which ends with `key`.
+    fn report(&mut self, name: &'static str, key: Option<&str>, words: impl FnOnce(&str) -> (String, String)) -> bool {
+        if self.found.len() < Incompatibility::COUNT_MAX {
+            let steps = self.path.iter().map(|step| match step {
+                AvroStep::Key(key) => (*key).to_owned(),
+                AvroStep::Place(at) => at.to_string(),
+            });
+            let path = Vec::from_iter(steps.chain(key.map(str::to_owned))).join("/");
+            let (description, additional) = words(&format!("/{}", clipped(&path)));
+            self.found.push(Incompatibility { error_type: name, description, additional: Some(additional) });
+        }
+        false
+    }
+}

@@ -1,0 +1,185 @@
+//! From Avro's binary encoding to its JSON one, as Java's `JsonEncoder` writes it. Bytes behind the value are ignored.
+//!
+//! Invariants: the text is no deeper than [`Json::DEPTH_MAX`], and its size is bounded by that of the payload, although
+//! nulls and empty records take no bytes. Nothing is allocated for a count or a length that the payload only claims.
+
+use std::fmt::Write;
+
+use super::types::{AvroId, AvroKind, AvroTypes};
+use crate::budget::WorkBudget;
+use crate::json::{Json, java_double, write_string};
+use crate::terms::SchemaError;
+
+/// `text ≤ TEXT_BYTES_FREE + TEXT_BYTES_PER_BYTE × payload`. One byte can be a null in a field with a long name.
+const TEXT_BYTES_FREE: usize = 1 << 20;
+const TEXT_BYTES_PER_BYTE: usize = 256;
+
+pub(super) fn decode(
+    types: &AvroTypes,
+    payload: &[u8],
+    out: &mut String,
+    budget: &mut WorkBudget,
+) -> Result<(), SchemaError> {
+    let (start, text_bytes_max) = (out.len(), TEXT_BYTES_FREE + TEXT_BYTES_PER_BYTE * payload.len());
+    let mut decoder = AvroDecoder { types, rest: payload, out, start, text_bytes_max, paid_bytes: 0, budget };
+    let result = match types[types.root].kind {
+        // Confluent's serializers write a record that is nothing but bytes without their length.
+        AvroKind::Bytes => decoder.code_points(payload.len()),
+        _ => decoder.value(types.root, 0),
+    };
+    result.map_err(|error| SchemaError(format!("at byte {}: {error}", payload.len() - decoder.rest.len())))
+}
+
+struct AvroDecoder<'a> {
+    types: &'a AvroTypes,
+    rest: &'a [u8],
+    out: &'a mut String,
+    /// Where this record's text begins in `out`.
+    start: usize,
+    text_bytes_max: usize,
+    paid_bytes: usize,
+    budget: &'a mut WorkBudget,
+}
+
+impl<'a> AvroDecoder<'a> {
+    /// `depth` counts the arrays and objects around the value.
+    fn value(&mut self, id: AvroId, depth: usize) -> Result<(), SchemaError> {
+        if depth >= Json::DEPTH_MAX {
+            return Err(SchemaError(format!("the record is {} levels deep or more", Json::DEPTH_MAX)));
+        }
+        let types = self.types;
+        match &types[id].kind {
+            AvroKind::Null => self.out.push_str("null"),
+            AvroKind::Boolean => {
+                let is_set = self.array()? == [1];
+                self.out.push_str(if is_set { "true" } else { "false" });
+            }
+            kind @ (AvroKind::Int | AvroKind::Long) => {
+                let number = self.long()?;
+                if matches!(kind, AvroKind::Int) && i32::try_from(number).is_err() {
+                    return Err(SchemaError(format!("{number} is too large for an int")));
+                }
+                _ = write!(self.out, "{number}");
+            }
+            // Java prints a float with the digits of a double, and adds a zero to make it one.
+            AvroKind::Float => self.array().map(|bytes| self.double(f64::from(f32::from_le_bytes(bytes)) + 0.0))?,
+            AvroKind::Double => self.array().map(|bytes| self.double(f64::from_le_bytes(bytes)))?,
+            AvroKind::String => self.string()?,
+            AvroKind::Bytes => self.length().and_then(|length| self.code_points(length))?,
+            AvroKind::Fixed(size) => self.code_points(*size)?,
+            AvroKind::Enum(symbols) => write_string(self.choice(&symbols.symbols, "symbol")?, self.out),
+            AvroKind::Array(item) => self.blocks(['[', ']'], |this| this.value(*item, depth + 1))?,
+            AvroKind::Map(item) => self.blocks(['{', '}'], |this| {
+                this.string()?;
+                this.out.push(':');
+                this.value(*item, depth + 1)
+            })?,
+            AvroKind::Union(branches) => match *self.choice(branches, "branch")? {
+                branch if matches!(types[branch].kind, AvroKind::Null) => self.out.push_str("null"),
+                branch => self.object([(types[branch].label(), branch)].into_iter(), depth)?,
+            },
+            AvroKind::Record(record) => {
+                self.object(record.fields.iter().map(|field| (field.name.as_str(), field.type_id)), depth)?;
+            }
+        }
+        self.pay()
+    }
+
+    fn object(&mut self, members: impl Iterator<Item = (&'a str, AvroId)>, depth: usize) -> Result<(), SchemaError> {
+        self.out.push('{');
+        for (at, (key, id)) in members.enumerate() {
+            self.out.push_str(if at > 0 { "," } else { "" });
+            write_string(key, self.out);
+            self.out.push(':');
+            self.pay()?;
+            self.value(id, depth + 1)?;
+        }
+        self.out.push('}');
+        Ok(())
+    }
+
+    fn blocks(
+        &mut self,
+        [opening, closing]: [char; 2],
+        item: impl Fn(&mut Self) -> Result<(), SchemaError>,
+    ) -> Result<(), SchemaError> {
+        self.out.push(opening);
+        let mut comma = "";
+        loop {
+            let count = self.long()?;
+            if count == 0 {
+                self.out.push(closing);
+                return Ok(());
+            }
+            // The size of the block follows a negative count.
+            if count < 0 {
+                self.long()?;
+            }
+            for _ in 0..count.unsigned_abs() {
+                self.out.push_str(std::mem::replace(&mut comma, ","));
+                item(self)?;
+            }
+        }
+    }
+
+    /// Counts one step, and those for the text since the last call.
+    fn pay(&mut self) -> Result<(), SchemaError> {
+        let text_bytes = self.out.len() - self.start;
+        if text_bytes > self.text_bytes_max {
+            return Err(SchemaError(format!("as JSON, the record has more than {} bytes", self.text_bytes_max)));
+        }
+        let unpaid = text_bytes - std::mem::replace(&mut self.paid_bytes, text_bytes);
+        self.budget.spend(1 + unpaid / 16)
+    }
+
+    fn double(&mut self, number: f64) {
+        let quote = if number.is_finite() { "" } else { "\"" };
+        self.out.push_str(quote);
+        java_double(number, self.out);
+        self.out.push_str(quote);
+    }
+
+    fn string(&mut self) -> Result<(), SchemaError> {
+        let length = self.length()?;
+        write_string(&String::from_utf8_lossy(self.take(length)?), self.out);
+        Ok(())
+    }
+
+    fn code_points(&mut self, length: usize) -> Result<(), SchemaError> {
+        let text: String = self.take(length)?.iter().map(|&byte| char::from(byte)).collect();
+        write_string(&text, self.out);
+        Ok(())
+    }
+
+    fn choice<T>(&mut self, among: &'a [T], what: &str) -> Result<&'a T, SchemaError> {
+        let at = self.long()?;
+        let chosen = usize::try_from(at).ok().and_then(|at| among.get(at));
+        chosen.ok_or_else(|| SchemaError(format!("there is no {what} {at} among {}", among.len())))
+    }
+
+    fn length(&mut self) -> Result<usize, SchemaError> {
+        let length = self.long()?;
+        usize::try_from(length).map_err(|_| SchemaError(format!("the length {length} is negative")))
+    }
+
+    fn long(&mut self) -> Result<i64, SchemaError> {
+        let mut zigzag = 0;
+        for shift in (0..64).step_by(7) {
+            let [byte] = self.array()?;
+            zigzag |= u64::from(byte & 0x7f) << shift;
+            if byte < 0x80 {
+                return Ok((zigzag >> 1) as i64 ^ -((zigzag & 1) as i64));
+            }
+        }
+        Err(SchemaError("a number has more than 10 bytes".into()))
+    }
+
+    fn array<const N: usize>(&mut self) -> Result<[u8; N], SchemaError> {
+        let bytes = self.take(N)?;
+        Ok(std::array::from_fn(|at| bytes[at]))
+    }
+
+    fn take(&mut self, length: usize) -> Result<&'a [u8], SchemaError> {
+        self.rest.split_off(..length).ok_or_else(|| SchemaError("the record ends before its schema does".into()))
+    }
+}

@@ -1,0 +1,185 @@
+//! The JSON values in an Avro schema, which are defaults and attributes: how Java reads them, which defaults are valid,
+//! and what Confluent's normalisation makes of them.
+
+use super::types::{AvroAttributes, AvroId, AvroKind, AvroNode, AvroRecord, AvroTypes, clipped, name_steps};
+use crate::budget::WorkBudget;
+use crate::json::{Json, java_double, java_order};
+use crate::terms::SchemaError;
+
+/// How Java spells the numbers that JSON lacks. It writes them as strings.
+pub(super) const NOT_FINITE: [&str; 3] = ["NaN", "Infinity", "-Infinity"];
+
+/// Spells each number as Jackson prints it again: what has a fraction or an exponent has become a `double`.
+pub(super) fn respell_numbers(json: &mut Json) {
+    match json {
+        Json::Number(text) if text == "-0" => *text = "0".into(),
+        Json::Number(text) if text.contains(['.', 'e', 'E']) => *json = double(text.parse().unwrap_or_default()),
+        Json::Array(items) => items.iter_mut().for_each(respell_numbers),
+        Json::Object(members) => members.iter_mut().for_each(|(_, value)| respell_numbers(value)),
+        _ => {}
+    }
+}
+
+/// The default of a field of this kind: that of a float or double may be written as a string.
+pub(super) fn as_read(value: &Json, kind: &AvroKind) -> Json {
+    let (Json::String(text), AvroKind::Float | AvroKind::Double) = (value, kind) else { return value.clone() };
+    let text = text.trim_matches(|one| one <= ' ');
+    let unsigned = text.strip_prefix(['+', '-']).unwrap_or(text);
+    let is_java =
+        NOT_FINITE.contains(&unsigned) || unsigned.starts_with(|one: char| one.is_ascii_digit() || one == '.');
+    let number = text.strip_suffix(['f', 'F', 'd', 'D']).unwrap_or(text).parse().ok().filter(|_| is_java);
+    number.map_or_else(|| value.clone(), double)
+}
+
+/// Refuses the first default that does not fit its field, outside the referenced schemas.
+pub(super) fn check_all(types: &AvroTypes, budget: &mut WorkBudget) -> Result<(), SchemaError> {
+    for node in &types.nodes[types.first_own..] {
+        let AvroKind::Record(record) = &node.kind else { continue };
+        for field in &record.fields {
+            let Some(default) = &field.default else { continue };
+            if !fits(types, field.type_id, default, budget)? {
+                let (value, wanted) = (default.to_string(), types[field.type_id].label());
+                let [name, value, wanted, record] = [&field.name, &value, wanted, node.label()].map(clipped);
+                return Err(SchemaError(format!(
+                    "Invalid default for field {name}: {value} not a {wanted} (in the record {record})"
+                )));
+            }
+        }
+    }
+    Ok(())
+}
+
+/// A default as Confluent normalises it: a number takes the spelling of its type, and keys are sorted. Of a union only
+/// the first branch counts, and a number or string of another type is lost.
+pub(super) fn normalized(types: &AvroTypes, id: AvroId, value: &Json) -> Option<Json> {
+    let inner =
+        |id: Option<AvroId>, value| id.and_then(|id| normalized(types, id, value)).unwrap_or_else(|| sorted(value));
+    let is_fraction = |text: &str| text.contains('.') || NOT_FINITE.contains(&text);
+    Some(match (&types[id].kind, value) {
+        (AvroKind::Union(branches), _) => return normalized(types, *branches.first()?, value),
+        (_, Json::Number(text)) if value.as_i64().is_none() && !is_fraction(text) => return None,
+        (AvroKind::Int | AvroKind::Long, Json::Number(_)) => value.as_i64().map(|_| value.clone())?,
+        (AvroKind::Double, Json::Number(_)) => double(value.as_f64()?),
+        (AvroKind::Float, Json::Number(_)) => {
+            let mut text = String::new();
+            java_double(value.as_f64()? as f32, &mut text);
+            double(text.parse().ok()?)
+        }
+        (AvroKind::Float | AvroKind::Double, Json::String(text)) if NOT_FINITE.contains(&text.as_str()) => {
+            value.clone()
+        }
+        (AvroKind::String | AvroKind::Enum(_), Json::String(_)) => value.clone(),
+        (AvroKind::Bytes | AvroKind::Fixed(_), Json::String(text)) => Json::String(text.replace(|one| one > 'ÿ', "?")),
+        (_, Json::Number(_) | Json::String(_)) => return None,
+        (AvroKind::Array(item), Json::Array(items)) => {
+            Json::Array(items.iter().map(|value| inner(Some(*item), value)).collect())
+        }
+        (kind, Json::Object(members)) => {
+            let type_of = |key: &str| match kind {
+                AvroKind::Map(values) => Some(*values),
+                AvroKind::Record(record) => record.places.get(key).map(|&at| record.fields[at].type_id),
+                _ => None,
+            };
+            let mut members: Vec<_> =
+                members.iter().map(|(key, value)| (key.clone(), inner(type_of(key), value))).collect();
+            members.sort_by(|a, b| java_order(&a.0, &b.0));
+            Json::Object(members)
+        }
+        _ => sorted(value),
+    })
+}
+
+/// The attributes that Confluent's normalisation puts first: those of a logical type that Java takes for valid.
+pub(super) fn logical_keys(node: &AvroNode) -> &'static [&'static str] {
+    let get = |key: &str| node.attributes.iter().find(|(name, _)| name == key).map(|(_, value)| value);
+    let is_text = |key| get(key).is_some_and(|value| value.as_str().is_some());
+    if ["avro.java.string", "java-class", "java-key-class", "java-element-class"].into_iter().any(is_text) {
+        return &[];
+    }
+    let name = get("logicalType").and_then(Json::as_str).unwrap_or_default();
+    let digits_max = match (name, &node.kind) {
+        ("decimal", AvroKind::Bytes) => i64::from(i32::MAX),
+        ("decimal", AvroKind::Fixed(size)) => (std::f64::consts::LOG10_2 * (8.0 * *size as f64 - 1.0)) as i64,
+        ("uuid", AvroKind::String | AvroKind::Fixed(16))
+        | ("duration", AvroKind::Fixed(12))
+        | ("big-decimal", AvroKind::Bytes)
+        | ("date" | "time-millis", AvroKind::Int)
+        | ("time-micros" | "timestamp-millis" | "timestamp-micros" | "timestamp-nanos", AvroKind::Long)
+        | ("local-timestamp-millis" | "local-timestamp-micros" | "local-timestamp-nanos", AvroKind::Long) => {
+            return &["logicalType"];
+        }
+        _ => return &[],
+    };
+    match (get("precision").and_then(Json::as_i64), get("scale").map_or(Some(0), Json::as_i64)) {
+        (Some(precision), Some(scale)) if (1..=digits_max).contains(&precision) && (0..=precision).contains(&scale) => {
+            if scale == 0 {
+                &["logicalType", "precision"]
+            } else {
+                &["logicalType", "precision", "scale"]
+            }
+        }
+        _ => &[],
+    }
+}
+
+/// Whether two lists have the same attributes, in any order.
+pub(super) fn are_equal(a: &AvroAttributes, b: &AvroAttributes) -> bool {
+    a == b || sorted(&Json::Object(a.clone())) == sorted(&Json::Object(b.clone()))
+}
+
+pub(super) fn sorted(value: &Json) -> Json {
+    let mut value = value.clone();
+    value.sort_keys();
+    value
+}
+
+fn double(value: f64) -> Json {
+    let mut text = String::new();
+    java_double(value, &mut text);
+    Json::Number(text)
+}
+
+/// Java asks for little: any string is a symbol or a fixed, and a record may have further keys.
+fn fits(types: &AvroTypes, id: AvroId, value: &Json, budget: &mut WorkBudget) -> Result<bool, SchemaError> {
+    budget.enter()?;
+    let mut fit = |id, value| fits(types, id, value, budget);
+    let verdict = match (&types[id].kind, value) {
+        (AvroKind::Null, Json::Null)
+        | (AvroKind::Boolean, Json::Bool(_))
+        | (AvroKind::Float | AvroKind::Double, Json::Number(_))
+        | (AvroKind::String | AvroKind::Bytes | AvroKind::Enum(_) | AvroKind::Fixed(_), Json::String(_)) => Ok(true),
+        (AvroKind::Int, _) => Ok(value.as_i64().is_some_and(|number| i32::try_from(number).is_ok())),
+        (AvroKind::Long, _) => Ok(value.as_i64().is_some()),
+        (AvroKind::Array(item), Json::Array(items)) => all(items.iter().map(|value| fit(*item, value))),
+        (AvroKind::Map(item), Json::Object(members)) => all(members.iter().map(|(_, value)| fit(*item, value))),
+        (AvroKind::Union(branches), _) => {
+            branches.iter().map(|&id| fit(id, value)).find(|verdict| *verdict != Ok(false)).unwrap_or(Ok(false))
+        }
+        (AvroKind::Record(record), Json::Object(members)) => fits_record(types, record, members, budget),
+        _ => Ok(false),
+    };
+    budget.leave();
+    verdict
+}
+
+fn fits_record(
+    types: &AvroTypes,
+    record: &AvroRecord,
+    members: &[(String, Json)],
+    budget: &mut WorkBudget,
+) -> Result<bool, SchemaError> {
+    budget.spend(record.fields.len())?;
+    let mut values: Vec<_> = record.fields.iter().map(|field| field.default.as_ref()).collect();
+    for (key, value) in members {
+        budget.spend(name_steps(key))?;
+        if let Some(&at) = record.places.get(key) {
+            values[at] = Some(value);
+        }
+    }
+    let pairs = record.fields.iter().zip(values);
+    all(pairs.map(|(field, value)| value.map_or(Ok(false), |value| fits(types, field.type_id, value, budget))))
+}
+
+fn all(mut verdicts: impl Iterator<Item = Result<bool, SchemaError>>) -> Result<bool, SchemaError> {
+    verdicts.find(|verdict| *verdict != Ok(true)).unwrap_or(Ok(true))
+}

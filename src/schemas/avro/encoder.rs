@@ -1,0 +1,188 @@
+//! From Avro's JSON encoding to its binary one, as Java's `JsonDecoder` reads it: a union names its branch, and every
+//! field must be there, even one with a default.
+//!
+//! Invariant: the recursion follows the nesting of the value.
+
+use std::collections::BTreeMap;
+
+use super::defaults::NOT_FINITE;
+use super::types::{AvroId, AvroKind, AvroRecord, AvroTypes, clipped, name_steps};
+use crate::budget::WorkBudget;
+use crate::json::Json;
+use crate::terms::SchemaError;
+
+pub(super) fn encode(
+    types: &AvroTypes,
+    value: &Json,
+    out: &mut Vec<u8>,
+    budget: &mut WorkBudget,
+) -> Result<(), SchemaError> {
+    let mut encoder = AvroEncoder { types, out, failed_in: Vec::new(), budget };
+    let result = match (&types[types.root].kind, value) {
+        // Confluent's serializers write a record that is nothing but bytes without their length.
+        (AvroKind::Bytes, Json::String(text)) => encoder.code_points(text),
+        _ => encoder.value(types.root, value),
+    };
+    result.map_err(|error| {
+        let path: String = encoder.failed_in.iter().rev().map(|part| format!("/{part}")).collect();
+        if path.is_empty() { error } else { SchemaError(format!("at {}: {error}", clipped(&path))) }
+    })
+}
+
+struct AvroEncoder<'a> {
+    types: &'a AvroTypes,
+    out: &'a mut Vec<u8>,
+    /// The path to the value that was refused, from its end.
+    failed_in: Vec<String>,
+    budget: &'a mut WorkBudget,
+}
+
+impl AvroEncoder<'_> {
+    fn value(&mut self, id: AvroId, value: &Json) -> Result<(), SchemaError> {
+        self.budget.spend(1)?;
+        let node = &self.types[id];
+        let misfit = || SchemaError(format!("Expected {}. Got {}", clipped(node.label()), clipped(&value.to_string())));
+        match (&node.kind, value) {
+            (AvroKind::Null, Json::Null) => {}
+            (AvroKind::Boolean, Json::Bool(flag)) => self.out.push(u8::from(*flag)),
+            (AvroKind::Int, _) => self.long(integer(value).filter(|&n| i32::try_from(n).is_ok()).ok_or_else(misfit)?),
+            (AvroKind::Long, _) => self.long(integer(value).ok_or_else(misfit)?),
+            (AvroKind::Float, _) => self.out.extend(fraction::<f32>(value).ok_or_else(misfit)?.to_le_bytes()),
+            (AvroKind::Double, _) => self.out.extend(fraction::<f64>(value).ok_or_else(misfit)?.to_le_bytes()),
+            (AvroKind::String, Json::String(text)) => self.string(text)?,
+            (AvroKind::Bytes, Json::String(text)) => {
+                self.count(text.chars().count());
+                self.code_points(text)?;
+            }
+            (AvroKind::Fixed(size), Json::String(text)) => match text.chars().count() {
+                length if length == *size => self.code_points(text)?,
+                length => return Err(SchemaError(format!("Expected fixed length {size}, but got {length}"))),
+            },
+            (AvroKind::Enum(symbols), Json::String(text)) => match symbols.places.get(text) {
+                Some(&at) => self.count(at),
+                None => return Err(SchemaError(format!("Unknown symbol in enum {}", clipped(text)))),
+            },
+            (AvroKind::Array(item), Json::Array(items)) => {
+                self.begin_block(items.len());
+                for (at, value) in items.iter().enumerate() {
+                    self.value(*item, value).inspect_err(|_| self.failed_in.push(at.to_string()))?;
+                }
+                self.count(0);
+            }
+            (AvroKind::Map(item), Json::Object(members)) => {
+                self.begin_block(members.len());
+                for (key, value) in members {
+                    self.string(key)?;
+                    self.member(key, *item, value)?;
+                }
+                self.count(0);
+            }
+            (AvroKind::Union(branches), _) => self.union(branches, value)?,
+            (AvroKind::Record(record), Json::Object(members)) => self.record(record, members)?,
+            _ => return Err(misfit()),
+        }
+        Ok(())
+    }
+
+    fn union(&mut self, branches: &[AvroId], value: &Json) -> Result<(), SchemaError> {
+        let types = self.types;
+        let labels = || branches.iter().map(|&id| types[id].label());
+        let refusal = |cause: &str| {
+            let labels = Vec::from_iter(labels().take(20).map(clipped)).join(", ");
+            SchemaError(format!("{cause}: a union is null or {{\"branch\": value}}, and this one has {labels}"))
+        };
+        let (label, inner) = match (value, value.as_object()) {
+            (Json::Null, _) => ("null", value),
+            (_, Some([(label, inner)])) => (label.as_str(), inner),
+            _ => return Err(refusal(&format!("Expected start-union. Got {}", clipped(&value.to_string())))),
+        };
+        let at = labels().position(|one| one == label);
+        let at = at.ok_or_else(|| refusal(&format!("Unknown union branch {}", clipped(label))))?;
+        self.budget.spend(at * name_steps(label) / 8)?;
+        self.count(at);
+        self.member(label, branches[at], inner)
+    }
+
+    fn record(&mut self, record: &AvroRecord, members: &[(String, Json)]) -> Result<(), SchemaError> {
+        let in_order = record.fields.iter().zip(members).take_while(|(field, (key, _))| field.name == *key).count();
+        for (field, (key, value)) in record.fields.iter().zip(&members[..in_order]) {
+            self.member(key, field.type_id, value)?;
+        }
+        if in_order == record.fields.len() {
+            return Ok(());
+        }
+        let members = &members[in_order..];
+        self.budget.spend(2 * members.len())?;
+        let mut unused: BTreeMap<_, _> = members.iter().map(|(key, _)| key).zip(0..).collect();
+        let mut last = 0;
+        for field in &record.fields[in_order..] {
+            self.budget.spend(field.aliases.len())?;
+            let at = [&field.name].into_iter().chain(&field.aliases).find_map(|name| unused.remove(name));
+            let at =
+                at.ok_or_else(|| SchemaError(format!("Expected field name not found: {}", clipped(&field.name))))?;
+            self.member(&field.name, field.type_id, &members[at].1)?;
+            last = last.max(at);
+        }
+        // Java passes over the keys that follow the last field, and refuses those before it.
+        match unused.into_iter().find(|(_, at)| *at < last) {
+            Some((key, _)) => Err(SchemaError(format!("Unknown field {}", clipped(key)))),
+            None => Ok(()),
+        }
+    }
+
+    fn member(&mut self, key: &str, id: AvroId, value: &Json) -> Result<(), SchemaError> {
+        self.value(id, value).inspect_err(|_| self.failed_in.push(clipped(key).into()))
+    }
+
+    fn string(&mut self, text: &str) -> Result<(), SchemaError> {
+        self.budget.spend(text.len() / 16)?;
+        self.count(text.len());
+        self.out.extend_from_slice(text.as_bytes());
+        Ok(())
+    }
+
+    /// Java would write a question mark for a character that is no byte.
+    fn code_points(&mut self, text: &str) -> Result<(), SchemaError> {
+        self.budget.spend(text.len() / 16)?;
+        for one in text.chars() {
+            let refusal = |_| SchemaError(format!("Expected bytes, as the characters U+0000 to U+00FF. Got {one:?}"));
+            self.out.push(u8::try_from(one).map_err(refusal)?);
+        }
+        Ok(())
+    }
+
+    /// An empty block would be the end.
+    fn begin_block(&mut self, count: usize) {
+        if count > 0 {
+            self.count(count);
+        }
+    }
+
+    fn count(&mut self, count: usize) {
+        self.long(count as i64);
+    }
+
+    fn long(&mut self, number: i64) {
+        let mut zigzag = ((number << 1) ^ (number >> 63)) as u64;
+        while zigzag >= 0x80 {
+            self.out.push(zigzag as u8 | 0x80);
+            zigzag >>= 7;
+        }
+        self.out.push(zigzag as u8);
+    }
+}
+
+/// `1.0` and `1e3` are integers too, as far as a double tells them from their neighbours.
+fn integer(value: &Json) -> Option<i64> {
+    let is_exact = |number: &f64| number.fract() == 0.0 && number.abs() <= (1u64 << 53) as f64;
+    value.as_i64().or_else(|| value.as_f64().filter(is_exact).map(|number| number as i64))
+}
+
+/// What is not finite is a string, as the decoder writes it.
+fn fraction<F: std::str::FromStr>(value: &Json) -> Option<F> {
+    match value {
+        Json::Number(text) => text.parse().ok(),
+        Json::String(text) if NOT_FINITE.contains(&text.as_str()) => text.parse().ok(),
+        _ => None,
+    }
+}
