@@ -3,7 +3,7 @@
 
 use super::types::{AvroAttributes, AvroId, AvroKind, AvroNode, AvroRecord, AvroTypes, clipped, name_steps};
 use crate::budget::WorkBudget;
-use crate::json::{Json, java_double, java_order};
+use crate::json::{Json, java_double, java_order, write_string};
 use crate::terms::SchemaError;
 
 /// How Java spells the numbers that JSON lacks. It writes them as strings.
@@ -122,12 +122,27 @@ pub(super) fn logical_keys(node: &AvroNode) -> &'static [&'static str] {
     }
 }
 
-/// Whether two lists have the same attributes, in any order.
-pub(super) fn are_equal(a: &AvroAttributes, b: &AvroAttributes) -> bool {
-    a == b || sorted(&Json::Object(a.clone())) == sorted(&Json::Object(b.clone()))
+/// Appends a value as Java writes it.
+pub(super) fn write_value(value: &Json, out: &mut String) {
+    value.write_with(out, &|text, out| match NOT_FINITE.contains(&text) {
+        true => write_string(text, out),
+        false => out.push_str(text),
+    });
 }
 
-pub(super) fn sorted(value: &Json) -> Json {
+/// A text that is equal for values that are printed alike, but for the order of their keys.
+pub(super) fn identity(value: &Json) -> String {
+    let mut text = String::new();
+    write_value(&sorted(value), &mut text);
+    text
+}
+
+/// Whether two lists have the same attributes, in any order.
+pub(super) fn are_equal(a: &AvroAttributes, b: &AvroAttributes) -> bool {
+    a == b || identity(&Json::Object(a.clone())) == identity(&Json::Object(b.clone()))
+}
+
+fn sorted(value: &Json) -> Json {
     let mut value = value.clone();
     value.sort_keys();
     value

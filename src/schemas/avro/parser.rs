@@ -34,13 +34,13 @@ pub(super) fn parse(
         let root = parser.text(text).map_err(|error| SchemaError(format!("in the reference {name}: {error}")))?;
         parser.types.referenced.push(root);
     }
+    // References may form a cycle, so only now must all their names be known.
+    check_defined(&parser.types).map_err(|error| SchemaError(format!("in a reference: {error}")))?;
     parser.is_new = strictness == Strictness::New;
     parser.types.first_own = parser.types.nodes.len();
     parser.types.root = parser.text(text)?;
     let types = parser.types;
-    if let Some((name, _)) = types.named.iter().find(|(_, id)| !is_defined(&types[**id])) {
-        return Err(refusal("Undefined schema", name));
-    }
+    check_defined(&types)?;
     if strictness == Strictness::New {
         defaults::check_all(&types, budget)?;
     }
@@ -240,7 +240,7 @@ impl AvroParser<'_> {
                 && is_same(&a.type_id, &b.type_id)
                 && defaults::are_equal(&a.attributes, &b.attributes)
                 && (!self.is_new
-                    || a.default.as_ref().map(defaults::sorted) == b.default.as_ref().map(defaults::sorted))
+                    || a.default.as_ref().map(defaults::identity) == b.default.as_ref().map(defaults::identity))
         };
         defaults::are_equal(&first.attributes, &second.attributes)
             && match (&first.kind, &second.kind) {
@@ -270,6 +270,11 @@ impl AvroParser<'_> {
         self.types.nodes.push(node);
         self.types.nodes.len() - 1
     }
+}
+
+fn check_defined(types: &AvroTypes) -> Result<(), SchemaError> {
+    let lacking = types.named.iter().find(|(_, id)| !is_defined(&types[**id]));
+    lacking.map_or(Ok(()), |(name, _)| Err(refusal("Undefined schema", name)))
 }
 
 /// Whether the node of a name has been filled: no named type is null.

@@ -5,7 +5,7 @@
 
 use std::fmt::Write;
 
-use super::defaults::{self, NOT_FINITE};
+use super::defaults;
 use super::types::{
     AvroAttributes, AvroField, AvroId, AvroKind, AvroNaming, AvroNode, AvroTypes, clipped, join_name, name_steps,
     split_name,
@@ -207,13 +207,11 @@ impl AvroPrinter<'_> {
     }
 
     fn value(&mut self, key: &str, value: &Json) {
-        let number = |text: &str, out: &mut String| match NOT_FINITE.contains(&text) {
-            true => write_string(text, out),
-            false => out.push_str(text),
-        };
         self.key(key);
-        let sorted = self.is_sorted().then(|| defaults::sorted(value));
-        sorted.as_ref().unwrap_or(value).write_with(&mut self.out, &number);
+        match self.is_sorted() {
+            true => self.out.push_str(&defaults::identity(value)),
+            false => defaults::write_value(value, &mut self.out),
+        }
     }
 
     fn text(&mut self, key: &str, text: Option<&str>) {

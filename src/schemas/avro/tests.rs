@@ -144,6 +144,10 @@ fn referenced_types_are_named_unless_resolved() {
     assert!(parse_with(&inner, &[ADDRESS], Strictness::New).is_ok());
     let cycle = [named("A", "{'name':'f','type':'B'}"), named("B", "{'name':'f','type':'A'}")];
     assert_eq!(print(&parse_with("'A'", &[&cycle[0], &cycle[1]], Strictness::Stored).unwrap(), false), "'A'");
+    check_refusal(parse_with(&cycle[1], &[&cycle[0]], Strictness::Stored), "in a reference: Undefined schema: B");
+    let odd = "[{'type':'fixed','name':'F','size':1,'z':1e999,'a':0}]";
+    let repeated = print(&parse_with("'F'", &[odd], Strictness::New).unwrap(), true);
+    assert!(parse_with(&repeated, &[odd], Strictness::New).is_ok());
     check_refusal(parse_with("'int'", &["{"], Strictness::New), "in the reference other: invalid JSON");
 }
 
