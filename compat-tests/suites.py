@@ -322,6 +322,12 @@ def _coordinators(options: Namespace) -> list[Program]:
     return [Program("coordinators", [sys.executable, HERE / "coordinators" / "suite.py"])]
 
 
+def _avro(options: Namespace) -> list[Program]:
+    env = {"OTTLA_AVRO_CLASSES": toolchain.java_classes(HERE / "avro", "1.12.1")}
+    command = [sys.executable, HERE / "avro" / "suite.py", "--pairs", "100000" if options.full else "3000"]
+    return [Program("avro", command, limit_s=3600, env=env)]
+
+
 def _kafka_tests(options):
     folder = HERE / "kafka-tests"
     classes = toolchain.java_classes(folder, KAFKA)
@@ -371,6 +377,7 @@ SUITES = [
     Suite("hostile", "malformed, oversized and slow input; nobody else may notice", _hostile),
     Suite("image", "what the container image starts with, in a scratch root; takes root", _image),
     Suite("coordinators", "the coordinators' records, expressions and limits against Kafka's own code", _coordinators),
+    Suite("avro", "generated schemas, pairs and records beside Avro's Java library: same text, same verdict", _avro),
     Suite("package", "what the Debian package and the archive hold", _package),
     Suite("retention", "expired data gives its disk space back", _retention),
     Suite("disk-full", "a small disk is filled; producers wait, nothing is lost; takes root", _disk_full),
