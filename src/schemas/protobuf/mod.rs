@@ -1,52 +1,177 @@
-//! To come.
+//! Protobuf: a `.proto` text or a descriptor in base64 becomes a tree, which is printed, compared, turned into a
+//! descriptor again, or used for records.
+
+mod built_in;
+mod codec;
+mod compare;
+mod from_descriptor;
+mod from_json;
+mod layout;
+mod names;
+mod normalize;
+mod options;
+mod parser;
+mod printer;
+mod scalar;
+mod scanner;
+#[cfg(test)]
+mod tests;
+mod to_descriptor;
+mod to_json;
+mod tree;
+mod wire;
 
 use std::sync::Arc;
 
+use base64::Engine;
+use base64::engine::general_purpose::{STANDARD, STANDARD_NO_PAD};
+
+use self::codec::RecordLayouts;
+use self::from_descriptor::from_descriptor;
+use self::names::{OWN_PATH, ProtoNames};
+use self::normalize::normalized;
+use self::printer::print;
+use self::tree::{ProtoFile, ProtoImport, joined};
 use crate::budget::WorkBudget;
 use crate::json::Json;
 use crate::terms::{Incompatibility, Referenced, SchemaError, Strictness};
 
-pub(crate) struct ProtobufSchema;
-pub(crate) struct ProtobufCodec;
+pub(crate) struct ProtobufSchema {
+    file: Arc<ProtoFile>,
+    /// What the file was read from, if that was no text.
+    descriptor: Option<Vec<u8>>,
+    /// The file whose messages the records hold.
+    of_records: Arc<ProtoFile>,
+    names: ProtoNames,
+}
+
+pub(crate) struct ProtobufCodec {
+    schema: Arc<ProtobufSchema>,
+    layouts: RecordLayouts,
+}
 
 impl ProtobufSchema {
-    pub(crate) fn parse(_: &str, _: &[Referenced<'_>], _: Strictness, _: &mut WorkBudget) -> Result<Self, SchemaError> {
-        unimplemented!()
+    pub(crate) fn parse(
+        text: &str,
+        references: &[Referenced<'_>],
+        strictness: Strictness,
+        budget: &mut WorkBudget,
+    ) -> Result<Self, SchemaError> {
+        let mut names = ProtoNames::beside(built_in::built_in);
+        for Referenced { name, text } in references.iter().filter(|reference| reference.name != OWN_PATH) {
+            add_file(name, text, Strictness::Stored, &mut names, budget)
+                .map_err(|cause| SchemaError(format!("in the reference {name}: {cause}")))?;
+        }
+        let (file, descriptor) = add_file(OWN_PATH, text, strictness, &mut names, budget)?;
+        if strictness == Strictness::New {
+            parser::check_unique(&file)?;
+            normalized(&file, &names, budget)?;
+        }
+        let of_records = passed_on(&file, &names).unwrap_or(&file).clone();
+        Ok(ProtobufSchema { file, descriptor, of_records, names })
     }
-    pub(crate) fn print(&self, _normalize: bool, _: &mut WorkBudget) -> Result<String, SchemaError> {
-        unimplemented!()
+
+    pub(crate) fn print(&self, normalize: bool, budget: &mut WorkBudget) -> Result<String, SchemaError> {
+        if normalize {
+            return print(&normalized(&self.file, &self.names, budget)?, true, budget);
+        }
+        print(&self.file, true, budget)
     }
-    pub(crate) fn formatted(&self, _: &str, _: &mut WorkBudget) -> Result<Option<String>, SchemaError> {
-        unimplemented!()
+
+    pub(crate) fn formatted(&self, format: &str, budget: &mut WorkBudget) -> Result<Option<String>, SchemaError> {
+        Ok(match format.to_ascii_lowercase().as_str() {
+            "serialized" => Some(STANDARD.encode(to_descriptor::to_descriptor(&self.file, &self.names, budget)?)),
+            "ignore_extensions" => Some(print(&self.file, false, budget)?),
+            _ => None,
+        })
     }
-    pub(crate) fn identity(&self, _: &mut WorkBudget) -> Result<String, SchemaError> {
-        unimplemented!()
+
+    /// A descriptor has the identity of the text that Confluent stored for it, without its custom options.
+    pub(crate) fn identity(&self, budget: &mut WorkBudget) -> Result<String, SchemaError> {
+        match &self.descriptor {
+            Some(bytes) => print(&from_descriptor(bytes, &self.names, true, budget)?, true, budget),
+            None => self.print(false, budget),
+        }
     }
-    pub(crate) fn reads(&self, _writer: &Self, _: &mut WorkBudget) -> Result<Vec<Incompatibility>, SchemaError> {
-        unimplemented!()
+
+    pub(crate) fn reads(&self, writer: &Self, budget: &mut WorkBudget) -> Result<Vec<Incompatibility>, SchemaError> {
+        compare::compare([&self.file, &writer.file], [&self.names, &writer.names], budget)
     }
-    pub(crate) fn record_name(&self, _indexes: &[i32]) -> Option<String> {
-        unimplemented!()
+
+    pub(crate) fn record_name(&self, indexes: &[i32]) -> Option<String> {
+        let (mut name, mut declared) = (self.of_records.package.clone(), &self.of_records.declared);
+        for index in if indexes.is_empty() { &[0] } else { indexes } {
+            let message = declared.messages.get(usize::try_from(*index).ok()?)?;
+            (name, declared) = (joined(&name, &message.name), &message.declared);
+        }
+        Some(name)
     }
-    pub(crate) fn has_field(&self, _: &str) -> bool {
-        unimplemented!()
+
+    /// As in Confluent, every outermost message counts.
+    pub(crate) fn has_field(&self, name: &str) -> bool {
+        let messages = &self.of_records.declared.messages;
+        messages.iter().flat_map(|message| message.all_fields()).any(|(_, field)| field.name == name)
     }
 }
 
 impl ProtobufCodec {
-    pub(crate) fn new(_: &Arc<ProtobufSchema>, _: &mut WorkBudget) -> Result<Self, SchemaError> {
-        unimplemented!()
+    pub(crate) fn new(schema: &Arc<ProtobufSchema>, budget: &mut WorkBudget) -> Result<Self, SchemaError> {
+        Ok(ProtobufCodec { schema: schema.clone(), layouts: RecordLayouts::new(&schema.names, budget)? })
     }
-    pub(crate) fn encode(&self, _: &Json, _: &mut Vec<u8>, _: &mut WorkBudget) -> Result<(), SchemaError> {
-        unimplemented!()
+
+    pub(crate) fn encode(&self, value: &Json, out: &mut Vec<u8>, budget: &mut WorkBudget) -> Result<(), SchemaError> {
+        let name = self.schema.record_name(&[]).ok_or_else(|| SchemaError("the schema has no message".into()))?;
+        out.extend(from_json::encode(&self.layouts, &name, value, budget)?);
+        Ok(())
     }
+
     pub(crate) fn decode(
         &self,
-        _: &[u8],
-        _indexes: &[i32],
-        _: &mut String,
-        _: &mut WorkBudget,
+        payload: &[u8],
+        indexes: &[i32],
+        out: &mut String,
+        budget: &mut WorkBudget,
     ) -> Result<(), SchemaError> {
-        unimplemented!()
+        let name = self.schema.record_name(indexes);
+        let name = name.ok_or_else(|| SchemaError("the message indexes name no message of the schema".into()))?;
+        let before = out.len();
+        to_json::decode(&self.layouts, &name, payload, out, budget).inspect_err(|_| out.truncate(before))
     }
+}
+
+/// Parses a text or a descriptor, and adds what it declares. It gives the file, and the bytes of a descriptor.
+fn add_file(
+    path: &str,
+    text: &str,
+    strictness: Strictness,
+    names: &mut ProtoNames,
+    budget: &mut WorkBudget,
+) -> Result<(Arc<ProtoFile>, Option<Vec<u8>>), SchemaError> {
+    let text = text.trim_start_matches('\u{feff}');
+    let not_text = match parser::parse(text, strictness, budget) {
+        Ok(file) => {
+            let file = Arc::new(file);
+            names.add(path, &file, budget)?;
+            return Ok((file, None));
+        }
+        Err(cause) => cause,
+    };
+    let Ok(bytes) = STANDARD_NO_PAD.decode(text.trim().trim_end_matches('=')) else { return Err(not_text) };
+    // The file may declare its own options, so it is read again once its declarations are known.
+    let mut read = || {
+        let file = from_descriptor(&bytes, names, false, budget)
+            .map_err(|cause| SchemaError(format!("neither a .proto text nor a descriptor in base64: {cause}")))?;
+        let file = Arc::new(file);
+        names.add(path, &file, budget).map(|()| file)
+    };
+    read()?;
+    Ok((read()?, Some(bytes)))
+}
+
+/// A file that holds nothing but one `import public` stands for the file that it imports.
+fn passed_on<'a>(file: &ProtoFile, names: &'a ProtoNames) -> Option<&'a Arc<ProtoFile>> {
+    let [(ProtoImport::Public, path)] = &file.imports[..] else { return None };
+    let declared = &file.declared;
+    let has_types = !declared.messages.is_empty() || !declared.enums.is_empty();
+    names.file(path).filter(|_| !has_types && declared.extends.is_empty() && file.services.is_empty())
 }

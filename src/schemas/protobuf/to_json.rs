@@ -1,0 +1,229 @@
+//! From the bytes of a record to Protobuf's JSON mapping. As in Confluent's proxy, a field that is not set shows its
+//! default, unless it is a message, in a oneof, or `optional` in proto3. Unknown fields and extensions are left out.
+
+use std::collections::BTreeMap;
+
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use prost_types::{Duration, Timestamp};
+
+use super::codec::{DURATION_SECONDS, MessageForm, MessageLayout, NULL_VALUE, RecordLayouts, TIMESTAMP_SECONDS};
+use super::layout::{FieldLayout, ProtoHeld};
+use super::names::unknown_type;
+use super::scalar::ProtoScalar;
+use super::tree::{ProtoLabel, ProtoValue, camel_case, deeper};
+use super::wire::{WireField, WireMessage, unpacked, utf8};
+use crate::budget::WorkBudget;
+use crate::json::write_string;
+use crate::terms::SchemaError;
+
+struct ProtoDecoder<'a> {
+    layouts: &'a RecordLayouts,
+    budget: &'a mut WorkBudget,
+    out: &'a mut String,
+    depth: usize,
+}
+
+/// Appends the JSON of the message with this full name.
+pub(super) fn decode(
+    layouts: &RecordLayouts,
+    name: &str,
+    payload: &[u8],
+    out: &mut String,
+    budget: &mut WorkBudget,
+) -> Result<(), SchemaError> {
+    let (message, wire) = (layouts.message(name, budget)?, WireMessage::read(payload, budget)?);
+    ProtoDecoder { layouts, budget, out, depth: 0 }.message(message, &wire)
+}
+
+impl ProtoDecoder<'_> {
+    fn message(&mut self, message: &MessageLayout, wire: &WireMessage<'_>) -> Result<(), SchemaError> {
+        self.depth = deeper(self.depth)?;
+        match message.form {
+            MessageForm::Object => {
+                self.out.push('{');
+                self.members(message, wire)?;
+                self.out.push('}');
+            }
+            MessageForm::Any => self.any(wire)?,
+            MessageForm::Wrapper => self.field(message.field(1)?, wire.all(1))?,
+            MessageForm::Value => {
+                self.budget.spend(message.fields.len())?;
+                match message.fields.values().filter_map(|field| Some((position(field, wire)?, field.number))).max() {
+                    Some((_, number)) => self.field(message.field(number)?, wire.all(number))?,
+                    None => *self.out += "null",
+                }
+            }
+            MessageForm::Timestamp | MessageForm::Duration => {
+                let text = time_text(message.form, wire.varint(1).unwrap_or(0), wire.int32(2));
+                self.string(&text.ok_or_else(|| SchemaError(format!("a {} is out of range", message.name)))?)?;
+            }
+            MessageForm::FieldMask => {
+                let paths: Result<Vec<_>, _> = wire.parts(1).map(|path| utf8(path).map(camel_case)).collect();
+                self.string(&paths?.join(","))?;
+            }
+        }
+        self.depth -= 1;
+        Ok(())
+    }
+
+    fn members(&mut self, message: &MessageLayout, wire: &WireMessage<'_>) -> Result<(), SchemaError> {
+        self.budget.spend(message.fields.len())?;
+        let mut chosen = BTreeMap::new();
+        for (oneof, field) in message.fields.values().filter_map(|field| Some((field.oneof?, field))) {
+            let last = chosen.entry(oneof).or_insert(None);
+            *last = position(field, wire).max(*last);
+        }
+        for field in message.fields.values() {
+            let at = position(field, wire);
+            let is_optional = message.is_proto3 && field.label == Some(ProtoLabel::Optional);
+            let has_default = !is_optional && matches!(field.holds, ProtoHeld::Scalar(_) | ProtoHeld::Enum(..));
+            let is_shown = match field.oneof {
+                Some(oneof) => at.is_some() && chosen.get(&oneof) == Some(&at),
+                None => at.is_some() || has_default || field.is_repeated(),
+            };
+            if is_shown {
+                self.key(&field.json_name)?;
+                self.field(field, wire.all(field.number))?;
+            }
+        }
+        Ok(())
+    }
+
+    fn any(&mut self, wire: &WireMessage<'_>) -> Result<(), SchemaError> {
+        let (url, bytes) = (wire.text(1)?, wire.bytes(2).unwrap_or_default());
+        self.out.push('{');
+        if !url.is_empty() || !bytes.is_empty() {
+            let (held, wire) = (self.layouts.addressed(url, self.budget)?, WireMessage::read(bytes, self.budget)?);
+            self.key("@type")?;
+            self.string(url)?;
+            if held.form == MessageForm::Object {
+                self.members(held, &wire)?;
+            } else {
+                self.key("value")?;
+                self.message(held, &wire)?;
+            }
+        }
+        self.out.push('}');
+        Ok(())
+    }
+
+    fn field(&mut self, field: &FieldLayout, found: &[WireField<'_>]) -> Result<(), SchemaError> {
+        let kind = field.wire_kind();
+        if !field.is_repeated() {
+            return self.value(field, &found.iter().filter(|one| one.kind == kind).copied().collect::<Vec<_>>());
+        }
+        let items = unpacked(found, kind, self.budget)?;
+        if let (Some(key), Some([_, value])) = (field.key, field.entry()) {
+            return self.map(key, &value, &items);
+        }
+        self.out.push('[');
+        for (at, item) in items.chunks(1).enumerate() {
+            *self.out += if at > 0 { "," } else { "" };
+            self.value(field, item)?;
+        }
+        self.out.push(']');
+        Ok(())
+    }
+
+    /// Of two entries with one key, the first gives the place and the last the value.
+    fn map(&mut self, key: ProtoScalar, value: &FieldLayout, items: &[WireField<'_>]) -> Result<(), SchemaError> {
+        let mut entries = BTreeMap::new();
+        for item in items {
+            self.budget.spend(8)?;
+            let entry = WireMessage::read(item.bytes, self.budget)?;
+            let bits = entry.all(1).iter().rfind(|one| one.kind == key.wire_kind()).map_or(0, |one| one.bits);
+            let name = if key == ProtoScalar::String { entry.text(1)?.to_owned() } else { key.word_of(bits) };
+            self.budget.spend(name.len() / 16)?;
+            entries.entry(name).or_insert((item.position, WireMessage::default())).1 = entry;
+        }
+        let mut entries: Vec<_> = entries.into_iter().collect();
+        entries.sort_by_key(|(_, (place, _))| *place);
+        self.out.push('{');
+        for (name, (_, entry)) in entries {
+            self.key(&name)?;
+            self.field(value, entry.all(2))?;
+        }
+        self.out.push('}');
+        Ok(())
+    }
+
+    /// The one value that these occurrences make; without any, the default.
+    fn value(&mut self, field: &FieldLayout, parts: &[WireField<'_>]) -> Result<(), SchemaError> {
+        self.budget.spend(2)?;
+        let (word, text) = match &field.default {
+            Some(ProtoValue::Word(word)) => (Some(word), &[][..]),
+            Some(ProtoValue::Text(text)) => (None, &text[..]),
+            _ => (None, &[][..]),
+        };
+        let (bits, bytes) = parts.last().map_or((None, text), |last| (Some(last.bits), last.bytes));
+        match &field.holds {
+            ProtoHeld::Scalar(ProtoScalar::String) => self.string(utf8(bytes)?),
+            ProtoHeld::Scalar(ProtoScalar::Bytes) => self.string(&STANDARD.encode(bytes)),
+            ProtoHeld::Scalar(scalar) => self.number(*scalar, bits.or_else(|| scalar.bits_of(word?)).unwrap_or(0)),
+            ProtoHeld::Enum(held, _) if held.name == NULL_VALUE => {
+                *self.out += "null";
+                Ok(())
+            }
+            ProtoHeld::Enum(held, _) => {
+                let layout = self.layouts.enumeration(&held.name, self.budget)?;
+                let number = bits.map(|bits| bits as i32).or_else(|| layout.numbers.get(word?).copied());
+                let number = number.unwrap_or(layout.default);
+                match layout.names.get(&number) {
+                    Some(name) => self.string(name),
+                    None => self.number(ProtoScalar::Int32, number as u64),
+                }
+            }
+            ProtoHeld::Message(held) => {
+                let message = self.layouts.message(&held.name, self.budget)?;
+                let wire = WireMessage::merged(parts.iter().map(|part| part.bytes), self.budget)?;
+                self.message(message, &wire)
+            }
+            ProtoHeld::Unknown(name) => Err(unknown_type(name)),
+        }
+    }
+
+    fn number(&mut self, scalar: ProtoScalar, bits: u64) -> Result<(), SchemaError> {
+        match scalar.word_of(bits).as_str() {
+            "nan" => self.string("NaN"),
+            "inf" => self.string("Infinity"),
+            "-inf" => self.string("-Infinity"),
+            digits if scalar.is_long() => self.string(digits),
+            digits => {
+                *self.out += digits;
+                Ok(())
+            }
+        }
+    }
+
+    fn key(&mut self, name: &str) -> Result<(), SchemaError> {
+        if !self.out.ends_with('{') {
+            self.out.push(',');
+        }
+        self.string(name)?;
+        self.out.push(':');
+        Ok(())
+    }
+
+    fn string(&mut self, text: &str) -> Result<(), SchemaError> {
+        let before = self.out.len();
+        write_string(text, self.out);
+        self.budget.spend(1 + (self.out.len() - before) / 16)
+    }
+}
+
+/// Where a field last occurs with the kind that its type has.
+fn position(field: &FieldLayout, wire: &WireMessage<'_>) -> Option<usize> {
+    wire.all(field.number).iter().rfind(|one| one.kind == field.wire_kind()).map(|one| one.position)
+}
+
+fn time_text(form: MessageForm, seconds: i64, nanos: i32) -> Option<String> {
+    if nanos.unsigned_abs() >= 1_000_000_000 {
+        return None;
+    }
+    if form == MessageForm::Timestamp {
+        return (TIMESTAMP_SECONDS.contains(&seconds) && nanos >= 0).then(|| Timestamp { seconds, nanos }.to_string());
+    }
+    let has_one_sign = seconds.signum() * i64::from(nanos.signum()) >= 0;
+    (DURATION_SECONDS.contains(&seconds) && has_one_sign).then(|| Duration { seconds, nanos }.to_string())
+}
