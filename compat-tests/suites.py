@@ -91,6 +91,12 @@ def _python_confluent(options):
     return [Program("python-confluent", [python, folder / "client.py"], broker=True), assigned]
 
 
+def _protobuf(options):
+    folder = HERE / "protobuf"
+    python = toolchain.python_with("protobuf", folder / "requirements.txt")
+    return [Program("protobuf", [python, folder / "suite.py", "1000" if options.full else "50"])]
+
+
 def _kafka_python(options):
     folder = HERE / "kafka-python"
     python = toolchain.python_with("kafka-python", folder / "requirements.txt")
@@ -379,6 +385,7 @@ SUITES = [
     Suite("coordinators", "the coordinators' records, expressions and limits against Kafka's own code", _coordinators),
     Suite("avro", "generated schemas, pairs and records beside Avro's Java library: same text, same verdict", _avro),
     Suite("package", "what the Debian package and the archive hold", _package),
+    Suite("protobuf", "what the schema registry prints compiles with protoc to the descriptor of its input", _protobuf),
     Suite("retention", "expired data gives its disk space back", _retention),
     Suite("disk-full", "a small disk is filled; producers wait, nothing is lost; takes root", _disk_full),
     Suite("long-life", "every kind of retention on a small disk: its usage stays flat; then it is filled; takes root",
@@ -416,6 +423,7 @@ SHORT = {
     "rdkafka": Part(),
     "kafkajs": Part(),
     "node-rdkafka": Part(),
+    "protobuf": Part(),
     "image": Part(),
     "package": Part(),
 }
