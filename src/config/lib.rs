@@ -37,6 +37,7 @@ mod providers;
 mod rules;
 #[cfg(test)]
 mod samples;
+mod schema_settings;
 #[cfg(test)]
 mod spellings;
 mod startup;
@@ -60,6 +61,7 @@ pub use listeners::{ListenerSetting, SecurityProtocol};
 pub use manual::configuration_markdown;
 pub use properties::parse as parse_properties;
 pub use providers::{KubernetesObject, Machine, ReadKubernetes, ReadText};
+pub use schema_settings::{SubjectStrategy, WebAddress};
 pub use subscriptions::{ClientAttribute, ClientSubscription};
 pub use table::{
     BROKER_ROWS, BrokerSettings, GROUP_ROWS, GroupSettings, Honoured, SUBSCRIPTION_ROWS, SettingRow, TOPIC_ROWS,

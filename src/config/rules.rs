@@ -3,6 +3,7 @@
 //! Invariants: pure. An error is Kafka's whole sentence. A value that is not of the checked type passes: its type was
 //! refused before.
 
+use super::schema_settings::{SubjectStrategy, WebAddress};
 use super::value::{SettingValue, invalid};
 use ottla_base::ids::KafkaUuid;
 
@@ -160,6 +161,29 @@ fn parts(mut text: &str, units: &str) -> Option<i64> {
         text = &text[end + 1..];
     }
     Some(sum_ms)
+}
+
+pub fn web_address(name: &str, value: &SettingValue) -> Result<(), String> {
+    match value {
+        SettingValue::Text(text) if !text.is_empty() && WebAddress::parse(text).is_none() => {
+            Err(invalid(name, value, "Expected {host}:{port}, such as localhost:8081, or nothing to turn it off"))
+        }
+        _ => Ok(()),
+    }
+}
+
+pub fn topic_name(name: &str, value: &SettingValue) -> Result<(), String> {
+    let SettingValue::Text(text) = value else { return Ok(()) };
+    ottla_base::ids::check_topic_name(text).map_err(|why| invalid(name, value, &why))
+}
+
+pub fn subject_strategy(name: &str, value: &SettingValue) -> Result<(), String> {
+    match value {
+        SettingValue::Text(text) if SubjectStrategy::named(text).is_none() => {
+            Err(invalid(name, value, "Expected TopicNameStrategy, RecordNameStrategy or TopicRecordNameStrategy"))
+        }
+        _ => Ok(()),
+    }
 }
 
 pub fn metrics_listener(name: &str, value: &SettingValue) -> Result<(), String> {

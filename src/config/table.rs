@@ -7,6 +7,7 @@
 
 use std::fmt;
 
+use super::schema_settings::SubjectStrategy;
 use super::typed::{
     ClassName, CleanupPolicy, ClientCertificates, CompressionType, Password, TimestampType, Typed, typed,
 };
@@ -225,6 +226,14 @@ const MIGRATIONS: &[&str] = &["disabled", "downgrade", "upgrade", "bidirectional
 const ISOLATIONS: &[&str] = &["read_committed", "read_uncommitted"];
 const AUTO_OFFSET_RESET: Valid =
     Custom { check: rules::auto_offset_reset, allowed: "earliest, latest or by_duration:PnDTnHnMn.nS" };
+const WEB_ADDRESS: Valid =
+    Custom { check: rules::web_address, allowed: "[http:// or https://]{host}:{port}, or empty" };
+const COMPATIBILITY_LEVELS: &[&str] =
+    &["NONE", "BACKWARD", "BACKWARD_TRANSITIVE", "FORWARD", "FORWARD_TRANSITIVE", "FULL", "FULL_TRANSITIVE"];
+const STRATEGY: Valid = Custom {
+    check: rules::subject_strategy,
+    allowed: "TopicNameStrategy, RecordNameStrategy or TopicRecordNameStrategy, with or without Confluent's package",
+};
 const THROTTLED: &str = "[partitionId]:[brokerId],... or *";
 
 // Why a setting has no effect.
@@ -1365,6 +1374,52 @@ settings! {
              its metadata. It serves what is left and deletes nothing. Otherwise the start ends with an error that \
              names what is missing.";
     }
+    section "Schema registry and REST proxy" {
+        "ottla.registry.listener" ottla_registry_listener: String = "", WEB_ADDRESS, ReadOnly, Yes,
+            "Where the schema registry listens, usually on port 8081; empty turns it off.";
+        "ottla.registry.topic" ottla_registry_topic: String = "_schemas",
+            Custom { check: rules::topic_name, allowed: "a topic's name" }, ReadOnly, Yes,
+            "The topic that holds the schemas. It is created by the first write.";
+        "ottla.registry.topic.replication.factor" ottla_registry_topic_replication_factor: i16 = "3", AtLeast(1),
+            ReadOnly, Yes,
+            "Replicas of that topic; fewer if the cluster has fewer brokers.";
+        "ottla.registry.compatibility.level" ottla_registry_compatibility_level: String = "BACKWARD",
+            OneOfAnyCase(COMPATIBILITY_LEVELS), ReadOnly, Yes,
+            "The compatibility level where none is set through /config.";
+        "ottla.registry.mode.mutability" ottla_registry_mode_mutability: bool = "true", Any, ReadOnly, Yes,
+            "Whether modes may be changed through /mode.";
+        "ottla.registry.group.id" ottla_registry_group_id: String = "schema-registry", Any, ReadOnly, Yes,
+            "The group in which another registry elects its leader. While it has members, this one only reads.";
+        "ottla.registry.timeout.ms" ottla_registry_timeout_ms: i32 = "10000", AtLeast(1), ReadOnly, Yes,
+            "How long a request waits for the leader of the topic.";
+        "ottla.registry.versions.max" ottla_registry_versions_max: i64 = "1000000", AtLeast(0), ReadOnly, Yes,
+            "Most versions of all subjects together; further ones are refused.";
+        "ottla.registry.bytes.max" ottla_registry_bytes_max: i64 = "268435456", AtLeast(0), ReadOnly, Yes,
+            "Most bytes of all schemas and configs together, which every node keeps in memory.";
+        "ottla.registry.work.steps.max" ottla_registry_work_steps_max: i64 = "20000000", AtLeast(1), ReadOnly, Yes,
+            "Most steps to parse a schema, to compare it with earlier ones, or to convert one record. Ten million \
+             take about a second.";
+        "ottla.rest.listener" ottla_rest_listener: String = "", WEB_ADDRESS, ReadOnly, Yes,
+            "Where the REST proxy listens, usually on port 8082; empty turns it off.";
+        "ottla.rest.consumer.instance.timeout.ms" ottla_rest_consumer_instance_timeout_ms: i32 = "300000", AtLeast(1),
+            ReadOnly, Yes,
+            "How long a consumer instance lives without a request.";
+        "ottla.rest.consumer.instances.max" ottla_rest_consumer_instances_max: i32 = "1000", AtLeast(0), ReadOnly, Yes,
+            "Most consumer instances on this node.";
+        "ottla.rest.consumer.request.bytes.max" ottla_rest_consumer_request_bytes_max: i32 = "67108864", AtLeast(1),
+            ReadOnly, Yes,
+            "Most bytes of keys and values in the answer to one read.";
+        "ottla.rest.consumer.request.timeout.ms" ottla_rest_consumer_request_timeout_ms: i32 = "1000", AtLeast(0),
+            ReadOnly, Yes,
+            "How long a read waits for records at most.";
+        "ottla.http.allowed.hosts" ottla_http_allowed_hosts: Vec<String> = "", Any, ReadOnly, Yes,
+            "Further names under which browsers, and programs on this machine, may reach the registry and the proxy; \
+             * for all. Addresses, advertised hosts and names that public DNS does not resolve need no entry.";
+        "ottla.http.login.listeners" ottla_http_login_listeners: Vec<String> = "", Any, ReadOnly, Yes,
+            "The Kafka listeners whose logins and TLS the registry and the proxy use; empty: all for clients.";
+        "ottla.http.request.bytes.max" ottla_http_request_bytes_max: i32 = "67108864", AtLeast(1), ReadOnly, Yes,
+            "Most bytes in the body of a request, or in one record of a stream. The registry takes 8 MiB at most.";
+    }
 }
 
 settings! {
@@ -1488,6 +1543,32 @@ settings! {
             Yes,
             "Whether a replica out of sync may lead when no other is left.",
             from &[("unclean.leader.election.enable", 1)];
+    }
+    section "Schemas of topics" {
+        hidden "confluent.key.schema.validation" confluent_key_schema_validation: bool = "false", Any,
+            PerTopic, Yes,
+            "Whether a key is refused unless it has the id of a schema that is registered under its subject.";
+        hidden "confluent.key.subject.name.strategy" confluent_key_subject_name_strategy: Option<SubjectStrategy> = null,
+            STRATEGY, PerTopic, Yes,
+            "How the subject of a key is named; TopicNameStrategy if neither this nor Redpanda's setting says.";
+        hidden "confluent.value.schema.validation" confluent_value_schema_validation: bool = "false", Any,
+            PerTopic, Yes,
+            "Whether a value is refused unless it has the id of a schema that is registered under its subject.";
+        hidden "confluent.value.subject.name.strategy" confluent_value_subject_name_strategy: Option<SubjectStrategy> = null,
+            STRATEGY, PerTopic, Yes,
+            "How the subject of a value is named; TopicNameStrategy if neither this nor Redpanda's setting says.";
+        hidden "redpanda.key.schema.id.validation" redpanda_key_schema_id_validation: bool = "false", Any,
+            PerTopic, Yes,
+            "The same as confluent.key.schema.validation.";
+        hidden "redpanda.key.subject.name.strategy" redpanda_key_subject_name_strategy: Option<SubjectStrategy> = null,
+            STRATEGY, PerTopic, Yes,
+            "The same as confluent.key.subject.name.strategy, and goes before it.";
+        hidden "redpanda.value.schema.id.validation" redpanda_value_schema_id_validation: bool = "false", Any,
+            PerTopic, Yes,
+            "The same as confluent.value.schema.validation.";
+        hidden "redpanda.value.subject.name.strategy" redpanda_value_subject_name_strategy: Option<SubjectStrategy> = null,
+            STRATEGY, PerTopic, Yes,
+            "The same as confluent.value.subject.name.strategy, and goes before it.";
     }
 }
 

@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 
 use super::describe::{Described, Synonym};
 use super::layers::{Config, SettingSource};
+use super::schema_settings::SubjectStrategy;
 use super::startup::lag_conflict;
 use super::table::{SettingRow, TOPIC_ROWS, TopicSettings, topic_row};
 use super::value::{SettingType, Valid};
@@ -83,6 +84,19 @@ impl Config {
         let inherited =
             || row.synonyms.iter().find_map(|(key, unit_ms)| Some(in_units(row, self.text_or_default(key)?, *unit_ms)));
         own(row, overrides).cloned().or_else(inherited).or_else(|| row.default.map(str::to_owned))
+    }
+}
+
+impl TopicSettings {
+    /// The strategies by which keys and values are checked against the schema registry; `None`: not checked.
+    pub fn schema_validation(&self) -> [Option<SubjectStrategy>; 2] {
+        let key = self.redpanda_key_subject_name_strategy.or(self.confluent_key_subject_name_strategy);
+        let value = self.redpanda_value_subject_name_strategy.or(self.confluent_value_subject_name_strategy);
+        [
+            (self.confluent_key_schema_validation || self.redpanda_key_schema_id_validation, key),
+            (self.confluent_value_schema_validation || self.redpanda_value_schema_id_validation, value),
+        ]
+        .map(|(is_checked, strategy)| is_checked.then(|| strategy.unwrap_or_default()))
     }
 }
 

@@ -1,0 +1,76 @@
+//! The typed values of the settings of the schema registry and the REST proxy. Pure.
+
+use super::typed::Typed;
+use super::value::{SettingType, SettingValue};
+
+/// Where an HTTP service listens.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct WebAddress {
+    /// `None` without a scheme: as the Kafka listeners.
+    pub is_encrypted: Option<bool>,
+    /// Empty for every interface.
+    pub host: String,
+    pub port: u16,
+}
+
+/// How the subject of a key or a value is named.
+#[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
+pub enum SubjectStrategy {
+    /// `{topic}-key` or `{topic}-value`.
+    #[default]
+    Topic,
+    /// The full name of the record's type.
+    Record,
+    /// `{topic}-{name}`.
+    TopicRecord,
+}
+
+impl WebAddress {
+    /// `host:port`, perhaps as a URL.
+    pub fn parse(text: &str) -> Option<WebAddress> {
+        let (is_encrypted, rest) = match text.split_once("://") {
+            None => (None, text),
+            Some((scheme, rest)) if scheme.eq_ignore_ascii_case("http") => (Some(false), rest),
+            Some((scheme, rest)) if scheme.eq_ignore_ascii_case("https") => (Some(true), rest),
+            Some(_) => return None,
+        };
+        let (host, port) = rest.trim_end_matches('/').rsplit_once(':')?;
+        let (host, port) = (host.trim_matches(['[', ']']).to_owned(), port.parse().ok()?);
+        (!host.contains([',', '/', ' '])).then_some(WebAddress { is_encrypted, host, port })
+    }
+}
+
+impl SubjectStrategy {
+    /// By Redpanda's name or Confluent's class.
+    pub fn named(name: &str) -> Option<SubjectStrategy> {
+        match name.strip_prefix("io.confluent.kafka.serializers.subject.").unwrap_or(name) {
+            "TopicNameStrategy" => Some(SubjectStrategy::Topic),
+            "RecordNameStrategy" => Some(SubjectStrategy::Record),
+            "TopicRecordNameStrategy" => Some(SubjectStrategy::TopicRecord),
+            _ => None,
+        }
+    }
+}
+
+impl Typed for SubjectStrategy {
+    const KIND: SettingType = String::KIND;
+
+    fn from_value(value: SettingValue) -> Option<Self> {
+        SubjectStrategy::named(&String::from_value(value)?)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_address_may_be_a_url() {
+        let parsed = |text| WebAddress::parse(text).map(|at| (at.is_encrypted, at.host, at.port));
+        assert_eq!(parsed(":8081"), Some((None, String::new(), 8081)));
+        assert_eq!(parsed("HTTPS://[::1]:8081/"), Some((Some(true), "::1".into(), 8081)));
+        for wrong in ["8081", "host", "ftp://host:1", "host:65536", "http://a:1,http://b:2"] {
+            assert_eq!(parsed(wrong), None, "{wrong}");
+        }
+    }
+}
