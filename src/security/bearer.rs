@@ -66,6 +66,11 @@ fn words(claim: &Value) -> Vec<&str> {
 }
 
 impl TokenRules {
+    /// The holder of a token that came without SASL; the error is for the log.
+    pub fn holder(&self, token: &str, now_ms: i64) -> Result<TokenHolder, String> {
+        self.check(token, now_ms).map_err(|refusal| refusal.why)
+    }
+
     fn check(&self, token: &str, now_ms: i64) -> Result<TokenHolder, TokenRefusal> {
         let parts: Vec<&str> = token.split('.').collect();
         let &[head, claims, signature] = parts.as_slice() else { return Err(invalid("it has not three parts")) };

@@ -12,6 +12,7 @@ use super::bearer::TokenRules;
 use super::identity_provider::{self, TokenSource};
 use super::jaas::{self, LoginEntry, LoginFile, LoginModule};
 use super::material::Surroundings;
+use super::plain;
 use super::sasl::SaslMechanism;
 use ottla_config::{BrokerSettings, Config};
 
@@ -28,6 +29,14 @@ pub struct EnabledMechanism {
     pub plain_users: Arc<BTreeMap<String, Secret>>,
     /// What OAUTHBEARER asks of tokens; `None` for other mechanisms.
     pub token_rules: Option<Arc<TokenRules>>,
+}
+
+impl EnabledMechanism {
+    /// True if this is PLAIN, and has this user with this password.
+    pub fn has_plain_user(&self, user: &str, password: &str) -> bool {
+        let message = format!("\0{user}\0{password}");
+        self.mechanism == SaslMechanism::Plain && plain::authenticate(&self.plain_users, message.as_bytes()).is_ok()
+    }
 }
 
 /// A user with a password.

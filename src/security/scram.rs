@@ -112,6 +112,36 @@ impl ScramCredential {
     }
 }
 
+/// A user and a password that came in the clear, as by HTTP's Basic, beside the credential that they must fit.
+pub struct PasswordClaim {
+    mechanism: ScramMechanism,
+    password: Secret,
+    credential: ScramCredential,
+    /// Equal for claims with the same password and credential. It tells neither without the key of this process.
+    pub fingerprint: Vec<u8>,
+}
+
+impl PasswordClaim {
+    /// A user without a `credential` takes as long to refuse as one with the wrong password.
+    pub fn new(
+        mechanism: ScramMechanism,
+        (user, password): (&str, &str),
+        credential: Option<ScramCredential>,
+        disguise: &Secret,
+    ) -> PasswordClaim {
+        let credential = credential.unwrap_or_else(|| ScramCredential::of_unknown_user(mechanism, user, disguise));
+        let fingerprint = mechanism.sign(&disguise.0, &[&credential.stored_key.0, password.as_bytes()].concat());
+        PasswordClaim { mechanism, password: Secret(password.into()), credential, fingerprint }
+    }
+
+    /// Derives the key, which takes milliseconds.
+    pub fn is_right(&self) -> bool {
+        let ScramCredential { salt, iterations, stored_key, .. } = &self.credential;
+        let salted = self.mechanism.salted_password(&self.password.0, salt, *iterations);
+        same_secret(&ScramCredential::new(self.mechanism, &salted, Vec::new(), *iterations).stored_key.0, &stored_key.0)
+    }
+}
+
 /// A salt that only depends on the name, for as long as the process lives.
 fn salt(name: &str, disguise: &Secret) -> Vec<u8> {
     hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, &disguise.0), name.as_bytes()).as_ref().to_vec()

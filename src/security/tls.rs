@@ -9,7 +9,7 @@ mod verifier;
 
 use std::fmt;
 use std::io;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use arc_swap::ArcSwap;
 use aws_lc_rs::digest;
@@ -31,7 +31,7 @@ use record_stream::{Decrypted, RecordStream};
 use verifier::{ClientVerifier, ServerVerifier};
 
 /// The first byte of a TLS handshake.
-const HANDSHAKE: u8 = 0x16;
+pub const HANDSHAKE: u8 = 0x16;
 
 /// What the settings of one listener say about TLS, with the files that they name.
 pub struct TlsMaterial {
@@ -117,6 +117,10 @@ impl TlsMaterial {
     }
 
     fn server(&self) -> Result<ServerConfig, String> {
+        self.server_demanding(self.client_certificates == ClientCertificates::Required)
+    }
+
+    fn server_demanding(&self, demands_certificate: bool) -> Result<ServerConfig, String> {
         let provider = self.provider()?;
         let identity = self.certified(&provider)?.ok_or(
             "it has no key store: set ssl.keystore.location, or ssl.keystore.key and ssl.keystore.certificate.chain",
@@ -125,10 +129,7 @@ impl TlsMaterial {
         let builder = builder.with_protocol_versions(&self.versions(&provider)?).map_err(|why| why.to_string())?;
         let builder = match self.client_certificates {
             ClientCertificates::None => builder.with_no_client_auth(),
-            wanted => {
-                let verifier = ClientVerifier::new(self.trust()?, wanted == ClientCertificates::Required);
-                builder.with_client_cert_verifier(Arc::new(verifier))
-            }
+            _ => builder.with_client_cert_verifier(Arc::new(ClientVerifier::new(self.trust()?, demands_certificate))),
         };
         let mut config = builder.with_cert_resolver(Arc::new(identity));
         if self.client_certificates != ClientCertificates::None {
@@ -156,6 +157,8 @@ impl TlsMaterial {
 /// What new connections use, and where it comes from.
 struct InUse<T> {
     config: Arc<T>,
+    /// As `config`, but a client may come without a certificate; made at the first use.
+    for_any_client: OnceLock<Result<Arc<T>, String>>,
     material: TlsMaterial,
 }
 
@@ -183,7 +186,7 @@ impl<T> fmt::Debug for TlsEnd<T> {
 impl<T> TlsEnd<T> {
     fn build(material: TlsMaterial, make: fn(&TlsMaterial) -> Result<T, String>) -> Result<TlsEnd<T>, String> {
         let config = Arc::new(make(&material)?);
-        Ok(TlsEnd(ArcSwap::from_pointee(InUse { config, material }), make))
+        Ok(TlsEnd(ArcSwap::from_pointee(InUse { config, for_any_client: OnceLock::new(), material }), make))
     }
 
     /// Refuses material that must not take the place of what is in use (`SslFactory`). At `between_brokers`, if there
@@ -278,19 +281,36 @@ impl TlsServer {
             _ => return Err("the client does not speak TLS: it may be set to PLAINTEXT".into()),
         }
         let in_use = self.0.load_full();
-        let stream = RecordStream::new(&first, stream);
-        let accepted = TlsAcceptor::from(Arc::clone(&in_use.config)).accept(stream).await;
+        in_use.accept(Arc::clone(&in_use.config), RecordStream::new(&first, stream)).await.map(Some)
+    }
+
+    /// As [`TlsServer::accept`], but the caller decides what a client without a certificate may do.
+    pub async fn accept_any_client(&self, stream: Box<dyn Duplex>) -> Result<EncryptedConnection, String> {
+        let in_use = self.0.load_full();
+        let config = in_use.for_any_client.get_or_init(|| in_use.material.server_demanding(false).map(Arc::new));
+        in_use.accept(config.clone()?, RecordStream::new(&[], stream)).await
+    }
+
+    /// `ssl.client.auth`.
+    pub fn client_certificates(&self) -> ClientCertificates {
+        self.0.load().material.client_certificates
+    }
+}
+
+impl InUse<ServerConfig> {
+    async fn accept(&self, config: Arc<ServerConfig>, stream: RecordStream) -> Result<EncryptedConnection, String> {
+        let accepted = TlsAcceptor::from(config).accept(stream).await;
         let stream = accepted.map_err(|why| format!("TLS handshake failed: {why}"))?;
         let shown = stream.get_ref().1.peer_certificates().and_then(|chain| chain.first());
         let name = match shown {
             None => None,
             Some(certificate) => {
                 let full = distinguished_name(certificate)?;
-                let name = in_use.material.mapping.name(&full);
+                let name = self.material.mapping.name(&full);
                 Some(name.ok_or_else(|| format!("no rule of ssl.principal.mapping.rules fits {full:?}"))?)
             }
         };
-        Ok(Some((Box::new(Decrypted(stream)), name)))
+        Ok((Box::new(Decrypted(stream)), name))
     }
 }
 

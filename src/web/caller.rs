@@ -1,0 +1,98 @@
+//! The sender of a request: its rights, and a Kafka client that has them.
+//!
+//! Invariant: a caller's requests share one client while the caller is active, so that its throttle time holds.
+
+use std::collections::BTreeMap;
+use std::net::{IpAddr, SocketAddr};
+use std::sync::Arc;
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use tokio::time::Instant;
+
+use ottla_api::{Services, in_process_client};
+use ottla_broker::authorizer::{Question, Requester};
+use ottla_broker::principal::Principal;
+use ottla_client::KafkaClient;
+use ottla_security::acl::{Operation, ResourceType};
+
+const CLIENTS_MAX: usize = 256;
+const CLIENT_IDLE_MAX: Duration = Duration::from_secs(300);
+
+/// Who sent a request. Cheap to clone.
+#[derive(Clone)]
+pub struct Caller {
+    requester: Requester,
+    callers: Arc<Callers>,
+}
+
+/// What the callers of one service share.
+pub(crate) struct Callers {
+    services: Arc<Services>,
+    /// The client id, and the name of the request in the audit log.
+    service: &'static str,
+    /// By principal and address, with the time of the last use.
+    clients: Mutex<BTreeMap<(String, IpAddr), (KafkaClient, Instant)>>,
+}
+
+impl Callers {
+    pub(crate) fn new(services: &Arc<Services>, service: &'static str) -> Arc<Callers> {
+        Arc::new(Callers { services: Arc::clone(services), service, clients: Mutex::default() })
+    }
+
+    /// The caller that has logged in as `principal`.
+    pub(crate) fn admit(self: &Arc<Self>, principal: Principal, peer: SocketAddr) -> Caller {
+        let host = peer.ip().to_canonical();
+        Caller {
+            requester: Requester { principal: principal.into(), host, request: self.service },
+            callers: self.clone(),
+        }
+    }
+}
+
+impl Caller {
+    /// The principal, such as `User:alice`.
+    pub fn name(&self) -> String {
+        self.requester.principal.to_string()
+    }
+
+    /// True if the authorizer allows it, or there is none. A denial goes to the audit log.
+    pub fn may(&self, operation: Operation, resource_type: ResourceType, name: &str) -> bool {
+        self.ask(Question { operation, resource_type, name, is_explicit: true })
+    }
+
+    /// As [`Caller::may`], to choose what an answer shows: not for the audit log.
+    pub fn may_see(&self, operation: Operation, resource_type: ResourceType, name: &str) -> bool {
+        self.ask(Question { operation, resource_type, name, is_explicit: false })
+    }
+
+    /// A client with this caller's rights and quotas, which its other requests use too.
+    pub fn client(&self) -> KafkaClient {
+        let now = self.callers.services.env.now();
+        let key = (self.name(), self.requester.host);
+        let mut clients = self.callers.clients.lock();
+        if let Some((client, used)) = clients.get_mut(&key) {
+            *used = now;
+            return client.clone();
+        }
+        clients.retain(|_, (_, used)| now < *used + CLIENT_IDLE_MAX);
+        if clients.len() >= CLIENTS_MAX
+            && let Some(oldest) = clients.iter().min_by_key(|(_, (_, used))| *used).map(|(key, _)| key.clone())
+        {
+            clients.remove(&oldest);
+        }
+        let client = self.own_client(self.callers.service);
+        clients.insert(key, (client.clone(), now));
+        client
+    }
+
+    /// As [`Caller::client`], but not shared: its waiting fetches and joins delay no other request.
+    pub fn own_client(&self, client_id: &str) -> KafkaClient {
+        let (principal, address) = (Principal::clone(&self.requester.principal), (self.requester.host, 0).into());
+        in_process_client(&self.callers.services, principal, address, client_id)
+    }
+
+    fn ask(&self, question: Question<'_>) -> bool {
+        self.callers.services.authorizer.get().is_none_or(|authorizer| authorizer.authorize(&self.requester, question))
+    }
+}

@@ -1,0 +1,155 @@
+//! The connections of one port. Clients that hang, idle or read nothing never keep others out.
+//!
+//! Invariants: at most [`CONNECTIONS_MAX`] connections. A further one takes the place of one that has no request in
+//! progress, if there is any, and of these the one whose last request is the oldest.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::task::{Context, Poll, ready};
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::sync::Notify;
+use tokio::time::Instant;
+
+use ottla_base::env::{Duplex, Env};
+
+pub(crate) const CONNECTIONS_MAX: usize = 1024;
+/// A connection on which no byte has moved for this long, or at most twice as long, is closed.
+const IDLE_MAX: Duration = Duration::from_secs(120);
+
+/// The open connections, by their number.
+#[derive(Default)]
+pub(crate) struct WebConnections(Mutex<BTreeMap<u64, Arc<WebConnection>>>);
+
+pub(crate) struct WebConnection {
+    last_request: Mutex<Instant>,
+    /// Has a further owner while a request is in progress.
+    in_progress: Arc<()>,
+    has_moved: AtomicBool,
+    replaced: Notify,
+}
+
+/// A stream that notes when bytes move, and gives the byte again that was read to tell TLS from HTTP.
+pub(crate) struct WatchedStream {
+    pub first: Option<u8>,
+    pub stream: Box<dyn Duplex>,
+    pub connection: Arc<WebConnection>,
+}
+
+impl WebConnections {
+    pub(crate) fn admit(&self, number: u64, now: Instant) -> Arc<WebConnection> {
+        let mut open = self.0.lock();
+        if open.len() >= CONNECTIONS_MAX {
+            let rank = |one: &WebConnection| (Arc::strong_count(&one.in_progress) > 1, *one.last_request.lock());
+            let least = open.iter().min_by_key(|(_, one)| rank(one)).map(|(number, _)| *number);
+            least.and_then(|number| open.remove(&number)).inspect(|least| least.replaced.notify_one());
+        }
+        let (in_progress, has_moved, replaced) = Default::default();
+        let connection = Arc::new(WebConnection { last_request: Mutex::new(now), in_progress, has_moved, replaced });
+        open.insert(number, Arc::clone(&connection));
+        connection
+    }
+
+    pub(crate) fn forget(&self, number: u64) {
+        self.0.lock().remove(&number);
+    }
+
+    pub(crate) fn count(&self) -> usize {
+        self.0.lock().len()
+    }
+}
+
+impl WebConnection {
+    /// A request is in progress for as long as the result is kept.
+    pub(crate) fn begin_request(&self, now: Instant) -> Arc<()> {
+        *self.last_request.lock() = now;
+        Arc::clone(&self.in_progress)
+    }
+
+    /// Waits until the connection has to go, and says why.
+    pub(crate) async fn expired(&self, env: &Env) -> &'static str {
+        loop {
+            if env.timeout(IDLE_MAX, self.replaced.notified()).await.is_some() {
+                return "too many connections";
+            }
+            if !self.has_moved.swap(false, Ordering::Relaxed) {
+                return "idle for too long";
+            }
+        }
+    }
+}
+
+impl WatchedStream {
+    fn noted<T>(&self, outcome: T) -> Poll<T> {
+        self.connection.has_moved.store(true, Ordering::Relaxed);
+        Poll::Ready(outcome)
+    }
+}
+
+impl Duplex for WatchedStream {}
+
+impl AsyncRead for WatchedStream {
+    fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, into: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
+        if let Some(first) = self.first.take_if(|_| into.remaining() > 0) {
+            into.put_slice(&[first]);
+            return Poll::Ready(Ok(()));
+        }
+        let read = ready!(Pin::new(&mut self.stream).poll_read(cx, into));
+        self.noted(read)
+    }
+}
+
+impl AsyncWrite for WatchedStream {
+    fn poll_write(self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
+        self.poll_write_vectored(cx, &[io::IoSlice::new(bytes)])
+    }
+
+    fn poll_write_vectored(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        slices: &[io::IoSlice<'_>],
+    ) -> Poll<io::Result<usize>> {
+        let written = ready!(Pin::new(&mut self.stream).poll_write_vectored(cx, slices));
+        self.noted(written)
+    }
+
+    fn is_write_vectored(&self) -> bool {
+        self.stream.is_write_vectored()
+    }
+
+    fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.stream).poll_flush(cx)
+    }
+
+    fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.stream).poll_shutdown(cx)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use futures_util::FutureExt;
+
+    use super::*;
+    use ottla_base::env::memory::MemoryNetwork;
+
+    #[tokio::test(start_paused = true)]
+    async fn idle_connections_make_room_and_end() {
+        let env = Env::simulated(1, 0, MemoryNetwork::new().host("node"));
+        let (open, began) = (WebConnections::default(), env.now());
+        let admit = |number| open.admit(number, began + Duration::from_millis(number));
+        let (busy, idle) = (admit(0), admit(1));
+        let _request = busy.begin_request(began);
+        (2..=CONNECTIONS_MAX as u64).for_each(|number| drop(admit(number)));
+        assert_eq!(open.count(), CONNECTIONS_MAX);
+        assert_eq!(idle.expired(&env).now_or_never(), Some("too many connections"));
+        busy.has_moved.store(true, Ordering::Relaxed);
+        assert_eq!(busy.expired(&env).await, "idle for too long");
+        assert_eq!(env.now() - began, 2 * IDLE_MAX);
+    }
+}

@@ -1,0 +1,214 @@
+//! Who sent a request, by the logins of the Kafka listeners: Basic for PLAIN and SCRAM, Bearer for OAUTHBEARER, or a
+//! client certificate.
+//!
+//! Invariants: a login counts only on a connection that has what its listener demands: TLS, and a certificate. Nobody
+//! is anonymous if any of the listeners asks for a login. Every request is checked against the users of that moment.
+
+use std::collections::BTreeSet;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD_NO_PAD as BASE64;
+use parking_lot::Mutex;
+use tokio::sync::Semaphore;
+
+use crate::response::WebError;
+use ottla_api::Services;
+use ottla_broker::principal::Principal;
+use ottla_config::ClientCertificates;
+use ottla_security::listeners::EnabledMechanism;
+use ottla_security::sasl::SaslMechanism;
+use ottla_security::scram::{PasswordClaim, ScramMechanism};
+use ottla_security::tls::TlsServer;
+
+const KEY: &str = "ottla.http.login.listeners";
+/// Most passwords that are remembered as right.
+const PROVEN_MAX: usize = 4096;
+/// A name that fails is logged.
+const USER_BYTES_MAX: usize = 1024;
+
+/// What a connection has shown.
+#[derive(Clone, Default, Debug)]
+pub(crate) struct Channel {
+    pub is_encrypted: bool,
+    /// The user of its certificate.
+    pub certified: Option<String>,
+}
+
+/// A Kafka listener whose logins count.
+struct LendingListener {
+    name: String,
+    tls: Option<Arc<TlsServer>>,
+    certificates: ClientCertificates,
+    has_sasl: bool,
+}
+
+/// The logins of one port.
+pub(crate) struct WebLogins {
+    services: Arc<Services>,
+    /// The first with TLS lends its certificate and its trust store.
+    listeners: Vec<LendingListener>,
+    believes_unsigned: bool,
+    /// Fingerprints of the SCRAM passwords that were right: to derive a key takes milliseconds.
+    proven: Mutex<BTreeSet<Vec<u8>>>,
+    /// One key is derived at a time, so that wrong passwords take one core at most.
+    deriving: Semaphore,
+}
+
+impl LendingListener {
+    fn needs_login(&self) -> bool {
+        self.has_sasl || self.certificates == ClientCertificates::Required
+    }
+}
+
+impl WebLogins {
+    /// The error is a sentence for the operator.
+    pub(crate) fn new(services: &Arc<Services>) -> Result<WebLogins, String> {
+        let (config, security) = (services.config.load(), &services.logins.settings);
+        let named: Vec<_> = config.broker().ottla_http_login_listeners.iter().map(|name| name.to_uppercase()).collect();
+        let of_clients = || config.listeners().iter().filter(|listener| !listener.controller);
+        if let Some(name) = named.iter().find(|name| !of_clients().any(|listener| listener.name == **name)) {
+            return Err(format!("{KEY}: {name} is not one of this node's listeners for clients"));
+        }
+        let chosen = of_clients().filter(|listener| named.is_empty() || named.contains(&listener.name));
+        let lending = chosen.map(|listener| {
+            let tls = security.listeners.get(&listener.name).and_then(|of| of.tls.clone());
+            let certificates = tls.as_ref().map_or(ClientCertificates::None, |tls| tls.client_certificates());
+            LendingListener { name: listener.name.clone(), tls, certificates, has_sasl: listener.protocol.has_sasl() }
+        });
+        let mut listeners: Vec<_> = lending.collect();
+        if listeners.iter().any(LendingListener::needs_login) {
+            listeners.retain(|one| one.has_sasl || one.certificates != ClientCertificates::None);
+        }
+        // The certificate between brokers is seldom the one that clients trust.
+        let between_brokers = config.inter_broker_listener();
+        listeners.sort_by_key(|one| (one.name == between_brokers, one.certificates == ClientCertificates::None));
+        let is_unsigned = |one: &EnabledMechanism| one.token_rules.as_ref().is_some_and(|rules| rules.keys.is_none());
+        let believes =
+            |one: &LendingListener| security.mechanisms(&one.name).is_some_and(|all| all.iter().any(is_unsigned));
+        // Such a listener may be hidden from the network, and lets everybody be any user.
+        let believes_unsigned = !named.is_empty() || listeners.iter().all(believes);
+        let (proven, deriving) = (Mutex::default(), Semaphore::new(1));
+        Ok(WebLogins { services: Arc::clone(services), listeners, believes_unsigned, proven, deriving })
+    }
+
+    pub(crate) fn needs_login(&self) -> bool {
+        self.listeners.iter().any(LendingListener::needs_login)
+    }
+
+    /// True if one of the listeners does without TLS.
+    pub(crate) fn allows_plain(&self) -> bool {
+        self.listeners.iter().any(|listener| listener.tls.is_none())
+    }
+
+    /// The TLS of the port.
+    pub(crate) fn tls(&self) -> Option<&Arc<TlsServer>> {
+        self.listeners.iter().find_map(|listener| listener.tls.as_ref())
+    }
+
+    /// The principal of a request with this `Authorization`. A refusal comes after a pause.
+    pub(crate) async fn principal(
+        &self,
+        channel: &Channel,
+        peer: SocketAddr,
+        header: Option<&[u8]>,
+    ) -> Result<Principal, WebError> {
+        let (with_sasl, without): (Vec<_>, Vec<_>) = self.met_by(channel).partition(|listener| listener.has_sasl);
+        if let Some(header) = header.filter(|_| !with_sasl.is_empty()) {
+            return match self.user(&with_sasl, header).await {
+                Ok(user) => Ok(Principal::user(&user)),
+                Err(why) => Err(self.refuse(&with_sasl[0].name, peer, &why).await),
+            };
+        }
+        match &channel.certified {
+            Some(user) if without.iter().any(|listener| self.lends_tls(listener)) => Ok(Principal::user(user)),
+            _ if !self.needs_login() => Ok(Principal::anonymous()),
+            _ if with_sasl.is_empty() => Err(WebError::new(40101, "Unauthorized: a client certificate is needed")),
+            _ => Err(WebError::new(40101, "Unauthorized: log in as a user of the broker, by Basic or Bearer")),
+        }
+    }
+
+    /// The listeners whose demands a connection meets.
+    fn met_by(&self, channel: &Channel) -> impl Iterator<Item = &LendingListener> {
+        self.listeners.iter().filter(move |listener| {
+            let has_certificate = channel.certified.is_some() && self.lends_tls(listener);
+            (listener.tls.is_none() || channel.is_encrypted)
+                && (listener.certificates != ClientCertificates::Required || has_certificate)
+        })
+    }
+
+    fn lends_tls(&self, listener: &LendingListener) -> bool {
+        listener.tls.as_ref().zip(self.tls()).is_some_and(|(its, used)| Arc::ptr_eq(its, used))
+    }
+
+    /// The user that a header proves; the error is for the log.
+    async fn user(&self, listeners: &[&LendingListener], header: &[u8]) -> Result<String, String> {
+        let offered = listeners.iter().filter_map(|listener| self.services.logins.settings.mechanisms(&listener.name));
+        let offered: Vec<EnabledMechanism> = offered.flat_map(|mechanisms| mechanisms.to_vec()).collect();
+        let header = std::str::from_utf8(header).unwrap_or_default();
+        match header.split_once(' ').map(|(scheme, proof)| (scheme.to_ascii_lowercase(), proof.trim())) {
+            Some((scheme, proof)) if scheme == "basic" => {
+                let (user, password) = basic(proof).ok_or("Basic is not followed by user:password in base64")?;
+                let is_right = self.has_password(&offered, &user, &password).await;
+                if is_right { Ok(user) } else { Err(format!("invalid user name or password for {user:?}")) }
+            }
+            Some((scheme, token)) if scheme == "bearer" => {
+                let rules = offered.iter().filter_map(|mechanism| mechanism.token_rules.as_ref());
+                let rules = rules.filter(|rules| rules.keys.is_some() || self.believes_unsigned);
+                let holders = rules.map(|rules| rules.holder(token, self.services.env.wall_ms()));
+                let none = || Err(format!("no listener of {KEY} checks tokens"));
+                holders.reduce(Result::or).map_or_else(none, |holder| holder.map(|holder| holder.user))
+            }
+            _ => Err("Authorization is neither Basic nor Bearer".into()),
+        }
+    }
+
+    async fn has_password(&self, offered: &[EnabledMechanism], user: &str, password: &str) -> bool {
+        if offered.iter().any(|one| one.has_plain_user(user, password)) {
+            return true;
+        }
+        let (image, key) = (self.services.metadata.image(), &self.services.logins.fake_salt_key);
+        let is_offered =
+            |scram: &ScramMechanism| offered.iter().any(|one| one.mechanism == SaslMechanism::Scram(*scram));
+        let claims = [ScramMechanism::Sha256, ScramMechanism::Sha512].into_iter().filter(is_offered).map(|scram| {
+            PasswordClaim::new(scram, (user, password), image.scram_credentials.get(user, scram).cloned(), key)
+        });
+        let claims: Vec<PasswordClaim> = claims.collect();
+        let is_proven = || claims.iter().any(|claim| self.proven.lock().contains(&claim.fingerprint));
+        if claims.is_empty() || is_proven() {
+            return !claims.is_empty();
+        }
+        let _turn = self.deriving.acquire().await;
+        if is_proven() {
+            return true;
+        }
+        let right = self.services.env.blocking(move || claims.into_iter().find(PasswordClaim::is_right)).await;
+        let Some(right) = right else { return false };
+        let mut proven = self.proven.lock();
+        if proven.len() >= PROVEN_MAX {
+            proven.pop_first();
+        }
+        proven.insert(right.fingerprint);
+        true
+    }
+
+    async fn refuse(&self, listener: &str, peer: SocketAddr, why: &str) -> WebError {
+        let Services { env, config, logins, .. } = &*self.services;
+        logins.failures.note(listener);
+        tracing::info!(%peer, "HTTP request refused: authentication failed: {why}");
+        let delay_ms = config.load().broker().connection_failed_authentication_delay_ms;
+        env.sleep(Duration::from_millis(u64::try_from(delay_ms).unwrap_or(0))).await;
+        WebError::new(40101, "Unauthorized: invalid credentials")
+    }
+}
+
+/// User and password of Basic. Some clients send them in Latin-1.
+fn basic(proof: &str) -> Option<(String, String)> {
+    let bytes = BASE64.decode(proof.trim_end_matches('=')).ok()?;
+    let text =
+        String::from_utf8(bytes).unwrap_or_else(|other| other.as_bytes().iter().map(|b| char::from(*b)).collect());
+    let (user, password) = text.split_once(':')?;
+    (user.len() <= USER_BYTES_MAX).then(|| (user.to_owned(), password.to_owned()))
+}
