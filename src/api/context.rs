@@ -13,6 +13,7 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use crate::sasl_session::SaslSession;
+use crate::schema_check::SchemaCheck;
 use crate::stats::ApiStats;
 use crate::throttling::{RequestTime, ThrottledUntil};
 use crate::translate::address;
@@ -58,6 +59,8 @@ pub struct Services {
     pub logins: LoginState,
     /// Set once, when the broker starts; without one everything is allowed.
     pub authorizer: OnceLock<Arc<dyn Authorizer>>,
+    /// Set once, when the broker starts.
+    pub schema_check: OnceLock<SchemaCheck>,
     pub quotas: Arc<Quotas>,
     pub topics: Arc<TopicCreator>,
     pub fetch_sessions: FetchSessions,
@@ -105,6 +108,7 @@ impl Services {
         Services {
             logins: LoginState::new(&handles.env, security, settings.broker()),
             authorizer,
+            schema_check: OnceLock::new(),
             quotas: Quotas::new(&handles.env, settings.broker()),
             fetch_sessions: FetchSessions::new(usize::try_from(sessions_max).unwrap_or(0)),
             transactions: Arc::new(TransactionManager::new(&handles, parts.transactions)),
@@ -162,6 +166,11 @@ impl Services {
         let cluster = image.settings.of(ResourceKind::Broker, "");
         let broker = image.settings.of(ResourceKind::Broker, &self.node.to_string());
         self.config.load().with_dynamic(&cluster, &broker)
+    }
+
+    /// True if other brokers may lead the partitions that this one believes to lead.
+    pub fn may_be_replaced(&self) -> bool {
+        self.metadata.may_be_replaced(deadlines::millis(self.config.load().broker().broker_session_timeout_ms))
     }
 
     /// True if the client of a connection may act as a node of the cluster.

@@ -39,6 +39,7 @@ pub mod redirects;
 mod reply;
 mod request_rights;
 mod sasl_session;
+mod schema_check;
 mod settings_check;
 pub mod share;
 pub mod stats;

@@ -302,6 +302,24 @@ impl Env {
         Ok(())
     }
 
+    /// Starts a thread with a stack of `stack_bytes` that gets less of a busy CPU than the others, and that nothing
+    /// waits for. Never used in simulation.
+    pub fn humble_thread(
+        &self,
+        name: &str,
+        stack_bytes: usize,
+        body: impl FnOnce() + Send + 'static,
+    ) -> io::Result<()> {
+        assert!(!self.0.simulated, "a simulated broker has no threads");
+        let work = move || {
+            // Elsewhere the priority is that of the whole process. A thread that keeps its priority works as well.
+            #[cfg(target_os = "linux")]
+            let _ = rustix::process::nice(5);
+            body();
+        };
+        std::thread::Builder::new().name(name.to_owned()).stack_size(stack_bytes).spawn(work).map(drop)
+    }
+
     /// Waits until every thread has ended, but no longer than `timeout`.
     pub fn join_threads(&self, timeout: Duration) {
         let deadline = self.now() + timeout;

@@ -58,6 +58,8 @@ sabotages! {
         LossyStaysEligible
         ProducersNotFollowed
         MetadataUnsynced
+        SchemasReadBehind
+        SchemasWrittenBlindly
         VoteNotStored
         StampUnchecked
         ReassignedTooEarly

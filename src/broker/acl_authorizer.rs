@@ -101,7 +101,7 @@ fn is_about(rule: &AclRule, requester: &Requester) -> bool {
 }
 
 fn decide(settings: &AuthorizerSettings, acls: &Acls, requester: &Requester, question: &Question<'_>) -> MatchingRule {
-    if settings.super_users.contains(&requester.principal.to_string()) {
+    if requester.principal.is_service() || settings.super_users.contains(&requester.principal.to_string()) {
         return MatchingRule::SuperUser;
     }
     let (mut allowed, mut is_closed) = (None, false);

@@ -12,6 +12,8 @@ use ottla_wire::primitives::{Cursor, put_string_length, put_unsigned_varint};
 /// The version of the bytes (`DefaultPrincipalData`).
 const VERSION: i16 = 0;
 
+const SERVICE: &str = "OttlaService";
+
 /// A type and a name, such as `User:alice`.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Principal {
@@ -26,6 +28,16 @@ impl Principal {
     /// A client that has not authenticated itself (`KafkaPrincipal.ANONYMOUS`).
     pub fn anonymous() -> Principal {
         Principal::user("ANONYMOUS")
+    }
+
+    /// A service of the broker that acts for itself, such as the schema registry on its topic. It is allowed
+    /// everything. No login gives this type, and a token that names it is not it.
+    pub fn of_service(name: &str) -> Principal {
+        Principal::new(SERVICE, name)
+    }
+
+    pub fn is_service(&self) -> bool {
+        *self.principal_type == *SERVICE && !self.is_by_token
     }
 
     /// The user called `name`.
@@ -91,6 +103,14 @@ mod tests {
         assert!(other.is_by_token && other.encode().ends_with(b"\x01\0"));
         assert_eq!(other.to_string(), "Robot:żółw");
         assert_eq!(Principal::decode(&other.encode()), Some(other));
+    }
+
+    #[test]
+    fn no_client_can_be_a_service() {
+        let service = Principal::of_service("registry");
+        assert!(Principal::decode(&service.encode()).unwrap().is_service());
+        assert!(!Principal::by_token(&service.to_string()).is_service());
+        assert!(!Principal::user(&service.to_string()).is_service());
     }
 
     #[test]

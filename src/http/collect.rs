@@ -1,8 +1,8 @@
 //! Collects the values of all metrics in `ottla_metrics` for a scrape.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
 
 use metrics::with_local_recorder;
 use metrics_exporter_prometheus::PrometheusBuilder;
@@ -44,7 +44,16 @@ pub struct Collector {
     /// True from the moment that the listeners serve clients.
     pub has_started: AtomicBool,
     pub health: Health,
+    /// The series of the services above the broker; set once, when it starts.
+    pub further: OnceLock<Box<dyn Fn() -> Vec<Reading> + Send + Sync>>,
     quorum: QuorumWindow,
+}
+
+/// One series of a service that this crate does not know.
+pub struct Reading {
+    pub metric: &'static table::Metric,
+    pub labels: Vec<String>,
+    pub value: u64,
 }
 
 /// Sums of one topic or of the broker.
@@ -70,6 +79,7 @@ impl Collector {
             state,
             has_started: AtomicBool::new(false),
             health,
+            further: OnceLock::new(),
             quorum: QuorumWindow::default(),
         }
     }
@@ -107,6 +117,9 @@ impl Collector {
             self.clients();
             self.process();
             memory_series::collect(&self.services, &self.network);
+            for Reading { metric, labels, value } in self.further.get().into_iter().flat_map(|read| read()) {
+                set(metric, &labels.iter().map(String::as_str).collect::<Vec<_>>(), value as f64);
+            }
         });
         let pushed = self.services.telemetry.page(self.services.env.wall_ms());
         recorder.handle().render() + &self.histograms() + &pushed

@@ -287,6 +287,21 @@ metrics! {
     STORAGE_FORMAT Gauge "ottla_storage_format" []
         "The oldest storage format in a data directory: 1 until its conversion has ended, then 2.";
     BUILD Gauge "ottla_build_info" ["version"] "1, with the version of the program.";
+    HTTP_REQUESTS Counter "ottla_http_requests_total" ["service" "status"]
+        "Answers of the schema registry (`registry`) and the REST proxy (`rest`).";
+    HTTP_CONNECTIONS Gauge "ottla_http_connections" ["service"] "Open connections to the registry and the proxy.";
+    REGISTRY_SUBJECTS Gauge "ottla_registry_subjects" [] "Subjects, with the soft-deleted ones.";
+    REGISTRY_VERSIONS Gauge "ottla_registry_versions" []
+        "Versions of all subjects, with the soft-deleted ones; `ottla.registry.versions.max` bounds them.";
+    REGISTRY_BYTES Gauge "ottla_registry_schema_bytes" []
+        "Bytes of all schemas and configs; `ottla.registry.bytes.max` bounds them.";
+    REGISTRY_SKIPPED Counter "ottla_registry_skipped_records_total" []
+        "Records of the registry's topic that could not be read; the log names the first hundred.";
+    REGISTRY_REFUSED Counter "ottla_registry_refused_records_total" []
+        "Produced records that schema validation has refused; at most a hundred of each batch are counted.";
+    REST_INSTANCES Gauge "ottla_rest_consumer_instances" [] "Consumer instances of the REST proxy on this node.";
+    REST_RECORDS Counter "ottla_rest_records_total" ["outcome"]
+        "Records that the REST proxy has `produced`, `failed` to produce, or handed to a reader (`consumed`).";
 }
 
 /// `docs/metrics.md`.

@@ -33,6 +33,11 @@ impl WorkBudget {
         Ok(())
     }
 
+    /// The steps that were counted.
+    pub fn spent(&self) -> u64 {
+        self.steps
+    }
+
     /// True once [`WorkBudget::spend`] has failed: the fault is then not that of the schema at hand alone.
     pub fn is_used_up(&self) -> bool {
         self.steps > self.steps_max

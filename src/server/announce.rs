@@ -46,6 +46,7 @@ pub(super) fn announce(server: &Server, warnings: &[String], data: &[PathBuf], c
         }
         None => tracing::info!("metrics are disabled (ottla.metrics.listener)"),
     }
+    server.web.announce();
     if config.broker().ottla_sync_before_ack {
         tracing::info!("an acknowledged record (acks=1 or all) is on disk, synced");
     } else {

@@ -21,6 +21,7 @@ mod quorum;
 mod restored;
 mod security;
 mod token_keys;
+mod web_services;
 
 use std::collections::BTreeMap;
 use std::future::pending;
@@ -60,6 +61,7 @@ pub use security::check_security;
 use disks::{Disks, NewNode};
 use follow::ImageFollower;
 use lifecycle::{Lifecycle, LifecycleHandle, LifecycleState};
+use web_services::WebServices;
 
 /// How long a shutdown waits for requests in flight.
 const GRACE: Duration = Duration::from_secs(2);
@@ -90,6 +92,7 @@ pub struct Server {
     collector: Arc<Collector>,
     addresses: Vec<(String, SocketAddr)>,
     metrics_address: Option<SocketAddr>,
+    web: Arc<WebServices>,
 }
 
 impl Server {
@@ -132,9 +135,8 @@ impl Server {
         let source = backup::BackupSource::of(&disks, &config);
         let node = BrokerId(config.broker().node_id);
         let shared_config = Arc::new(ArcSwap::from_pointee(config));
-        let lag_ms_max = shared_config.load().broker().replica_lag_time_max_ms.max(0) as u64;
-        let replication = ReplicationContext::new(&env, node, Duration::from_millis(lag_ms_max));
-        let partitions = Partitions::new(replication, disks.directories, disks.lost);
+        let lag_max = Duration::from_millis(shared_config.load().broker().replica_lag_time_max_ms.max(0) as u64);
+        let partitions = Partitions::new(ReplicationContext::new(&env, node, lag_max), disks.directories, disks.lost);
         let quorum_disk = QuorumDisk {
             store: disks.metadata.clone(),
             id: disks.directory_id,
@@ -165,8 +167,9 @@ impl Server {
         env.spawn(follower.run(metadata.watch()));
         start_partition_tasks(&services);
         let health = health(&services, disks.metadata, &addresses).await?;
+        let web = Box::pin(WebServices::bind(&services, &cluster_id)).await?;
         let network = serve(&services, listeners, settings.clone());
-        let (collector, metrics_address) = observe(&services, &network, health, start.announce).await?;
+        let (collector, metrics_address) = observe(&services, (&network, &web), health, start.announce).await?;
         let lifecycle = is_broker.then(|| Lifecycle::of(&services, settings).start());
         match &lifecycle {
             Some(lifecycle) => {
@@ -178,9 +181,10 @@ impl Server {
         // No client may get in by a static setting that a dynamic one replaces.
         security::renew(&services).await;
         network.open();
+        web.open(&services);
         collector.has_started.store(true, Ordering::Relaxed);
         admin::serve(&env, source, &services.partitions);
-        let server = Server { env, network, lifecycle, services, collector, addresses, metrics_address };
+        let server = Server { env, network, lifecycle, services, collector, addresses, metrics_address, web };
         if start.announce {
             let took = server.env.now().duration_since(began);
             announce::announce(&server, &start.loaded.warnings, &data_paths, &cluster_id, took);
@@ -196,6 +200,16 @@ impl Server {
     /// Where metrics are served.
     pub fn metrics_address(&self) -> Option<SocketAddr> {
         self.metrics_address
+    }
+
+    /// Where the schema registry is served.
+    pub fn registry_address(&self) -> Option<SocketAddr> {
+        self.web.registry_address()
+    }
+
+    /// Where the REST proxy is served.
+    pub fn rest_address(&self) -> Option<SocketAddr> {
+        self.web.rest_address()
     }
 
     /// A client inside this process with the rights and quotas of `principal` at `address`, on every broker of the
@@ -233,6 +247,7 @@ impl Server {
     /// Moves leaderships to other brokers, answers requests in flight, writes what is queued, closes the disks.
     pub async fn stop(self) {
         self.collector.state.store(broker_state::SHUTTING_DOWN, Ordering::Relaxed);
+        self.web.stop().await;
         if let Some(lifecycle) = self.lifecycle.as_ref().filter(|_| self.is_shutdown_controlled()) {
             lifecycle.shut_down().await;
         }
@@ -501,12 +516,14 @@ async fn health(
 /// that `announces` itself.
 async fn observe(
     services: &Arc<Services>,
-    network: &Network,
+    (network, web): (&Network, &Arc<WebServices>),
     health: Health,
     announces: bool,
 ) -> Result<(Arc<Collector>, Option<SocketAddr>), String> {
     let (env, config) = (&services.env, services.config.load_full());
     let collector = Arc::new(Collector::new(services.clone(), network.stats(), health));
+    let web = Arc::clone(web);
+    collector.further.get_or_init(|| Box::new(move || web.readings()));
     let address = serve_metrics(env, &config, &collector).await?;
     if announces || address.is_some() {
         env.spawn(collector.clone().watch());

@@ -93,6 +93,10 @@ impl OffsetLookups<'_> {
         if !is_known(asked.timestamp, self.ctx.request.version) {
             return Err(ErrorCode::UnsupportedVersion);
         }
+        // A service takes the answer for the end of all that was acknowledged, which a deposed leader does not know.
+        if self.ctx.principal.is_service() && self.ctx.services.may_be_replaced() {
+            return Err(ErrorCode::NotLeaderOrFollower);
+        }
         let partition = self.ctx.services.hosted_by_name(self.image, topic, asked.partition_index)?;
         let (isolation, leader_only) = (self.isolation, self.leader_only);
         let reader = OffsetReader { isolation, leader_epoch: asked.current_leader_epoch, leader_only };

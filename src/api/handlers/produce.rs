@@ -15,6 +15,7 @@
 //!   TRANSACTION_ABORTABLE replaces INVALID_TXN_STATE.
 //! * A message is sent only where records are at fault; for the rest clients have a text of their own.
 //! * Not in Kafka: the client id of `ottla restore-topic` sends [`restored`] batches, and needs Alter on the topic.
+//!   A topic may demand that keys or values name a registered schema (INVALID_RECORD), as Confluent's and Redpanda's do.
 
 use std::collections::BTreeMap;
 
@@ -127,6 +128,11 @@ async fn append(
     let codec = || BatchHeader::parse(&records).ok().and_then(|header| header.codec().ok());
     if ctx.request.version < ZSTD_SINCE && codec() == Some(Codec::Zstd) {
         return Err(ErrorCode::UnsupportedCompressionType.into());
+    }
+    if let Some(strategies) = partition.schema_validation() {
+        let check_schemas = ctx.services.schema_check.get().ok_or(ErrorCode::NotEnoughReplicas)?;
+        Box::pin(partition.check_format(&records)).await?;
+        check_schemas(topic.name.to_string(), strategies, records.clone()).await?;
     }
     partition.append_produced(records, acks, verified?).await
 }

@@ -17,10 +17,10 @@ use ottla_base::error::ErrorCode;
 use ottla_base::ids::{LeaderEpoch, Offset, WallMillis};
 use ottla_base::sabotage;
 use ottla_base::verified::Verified;
-use ottla_config::CompressionType;
+use ottla_config::{CompressionType, SubjectStrategy};
 use ottla_records::compression::DECODED_BYTES_MAX;
 use ottla_records::restored::RestoredBatch;
-use ottla_records::{BatchHeader, Checked, ProduceRefused};
+use ottla_records::{BatchHeader, Checked, Codec, ProduceRefused};
 use ottla_storage::append_origin::AppendOrigin;
 use ottla_storage::engine::StorageFailure;
 use ottla_storage::log::{Appended, Incoming, PartitionLog};
@@ -209,6 +209,23 @@ impl Partition {
         Ok(Produced { partition: self, appended, wait })
     }
 
+    /// How the topic has keys and values checked against the schema registry; `None` if neither is.
+    pub fn schema_validation(&self) -> Option<[Option<SubjectStrategy>; 2]> {
+        Some(self.settings.load().schema_validation()).filter(|strategies| *strategies != [None; 2])
+    }
+
+    /// Refuses a producer's batch that an append would refuse for its format or its size, and appends nothing.
+    pub async fn check_format(self: &Arc<Self>, batch: &Bytes) -> Result<(), ProduceRefused> {
+        let (partition, batch) = (self.clone(), batch.clone());
+        let is_quick = BatchHeader::parse(&batch).is_ok_and(|header| header.codec() == Ok(Codec::None));
+        let check = move || {
+            let (now_ms, settings) = (partition.env.wall_ms(), partition.settings());
+            let rules = produce_rules((partition.topic(), partition.index()), &settings, now_ms);
+            ottla_records::check_produced(&batch, &rules).map(drop)
+        };
+        if is_quick { check() } else { self.env.blocking(check).await }
+    }
+
     /// Appends batches from a backup, each only if the log ends where it begins (`OffsetOutOfRange`). The producer's
     /// answer is that for the last one.
     pub async fn append_restored(self: Arc<Self>, batches: Bytes, acks: Acks) -> Result<Produced, AppendRefused> {
@@ -283,7 +300,9 @@ impl Partition {
         let epoch = self.check_append(core, origin, acks)?;
         let high_watermark = core.high_watermark;
         let log = core.log.as_mut().ok_or(ErrorCode::UnknownTopicOrPartition)?;
-        if restored_at.is_some_and(|base_offset| base_offset != log.log_end()) {
+        if restored_at.is_some_and(|base_offset| base_offset != log.log_end())
+            && !sabotage::on(sabotage::SchemasWrittenBlindly)
+        {
             return Err(ErrorCode::OffsetOutOfRange.into());
         }
         let done = self.when_written(log, i64::from(checked.header.last_offset_delta) + 1);

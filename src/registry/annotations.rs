@@ -1,0 +1,190 @@
+//! What is stored beside a schema for clients: metadata and rule sets. Clients run the rules; the registry keeps them.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use md5::{Digest, Md5};
+use serde::{Deserialize, Deserializer, Serialize};
+
+use ottla_web::WebError;
+
+/// The property that pins a schema to its version.
+pub(crate) const VERSION_PROPERTY: &str = "confluent:version";
+
+#[derive(Clone, PartialEq, Eq, Default, Debug, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct SchemaMetadata {
+    #[serde(deserialize_with = "or_default", skip_serializing_if = "BTreeMap::is_empty")]
+    pub tags: BTreeMap<String, BTreeSet<String>>,
+    #[serde(deserialize_with = "texts", skip_serializing_if = "BTreeMap::is_empty")]
+    pub properties: BTreeMap<String, String>,
+    #[serde(deserialize_with = "or_default", skip_serializing_if = "BTreeSet::is_empty")]
+    pub sensitive: BTreeSet<String>,
+}
+
+#[derive(Clone, PartialEq, Eq, Default, Debug, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub(crate) struct RuleSet {
+    #[serde(deserialize_with = "or_default", skip_serializing_if = "Vec::is_empty")]
+    migration_rules: Vec<SchemaRule>,
+    #[serde(deserialize_with = "or_default", skip_serializing_if = "Vec::is_empty")]
+    domain_rules: Vec<SchemaRule>,
+    #[serde(deserialize_with = "or_default", skip_serializing_if = "Vec::is_empty")]
+    encoding_rules: Vec<SchemaRule>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    enable_at: Option<String>,
+}
+
+#[derive(Clone, PartialEq, Eq, Default, Debug, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+struct SchemaRule {
+    #[serde(deserialize_with = "or_default")]
+    name: String,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    doc: Option<String>,
+    #[serde(deserialize_with = "or_default")]
+    kind: RuleKind,
+    #[serde(deserialize_with = "or_default")]
+    mode: RuleMode,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    r#type: Option<String>,
+    #[serde(deserialize_with = "or_default", skip_serializing_if = "BTreeSet::is_empty")]
+    tags: BTreeSet<String>,
+    #[serde(deserialize_with = "texts", skip_serializing_if = "BTreeMap::is_empty")]
+    params: BTreeMap<String, String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    expr: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    on_success: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    on_failure: Option<String>,
+    #[serde(deserialize_with = "or_default")]
+    disabled: bool,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Default, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "UPPERCASE")]
+enum RuleKind {
+    #[default]
+    Transform,
+    Condition,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Default, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "UPPERCASE")]
+enum RuleMode {
+    Upgrade,
+    Downgrade,
+    UpDown,
+    Write,
+    Read,
+    #[default]
+    WriteRead,
+}
+
+/// Reads `null` as if the field were absent.
+pub(crate) fn or_default<'de, D: Deserializer<'de>, T: Deserialize<'de> + Default>(from: D) -> Result<T, D::Error> {
+    Ok(Option::deserialize(from)?.unwrap_or_default())
+}
+
+/// Reads a map of texts, for which numbers and booleans may stand.
+fn texts<'de, D: Deserializer<'de>>(from: D) -> Result<BTreeMap<String, String>, D::Error> {
+    let values: BTreeMap<String, serde_json::Value> = or_default(from)?;
+    let text = |value: serde_json::Value| value.as_str().map_or_else(|| value.to_string(), str::to_owned);
+    Ok(values.into_iter().filter(|(_, value)| !value.is_null()).map(|(key, value)| (key, text(value))).collect())
+}
+
+impl SchemaMetadata {
+    /// Later layers go over earlier ones; `None` if there is none.
+    pub(crate) fn merged(layers: [Option<&SchemaMetadata>; 3]) -> Option<SchemaMetadata> {
+        layers.into_iter().flatten().cloned().reduce(|mut below, above| {
+            below.tags.extend(above.tags);
+            below.properties.extend(above.properties);
+            below.sensitive.extend(above.sensitive);
+            below
+        })
+    }
+
+    /// The fields that `validateFields` protects.
+    pub(crate) fn reserved(&self) -> BTreeSet<&str> {
+        let names = self.properties.get("confluent:reserved").into_iter().flat_map(|names| names.split(','));
+        names.map(str::trim).filter(|name| !name.is_empty()).collect()
+    }
+
+    pub(crate) fn hash(&self, md5: &mut Md5) {
+        let tags = self.tags.iter().flat_map(|(path, tags)| [path].into_iter().chain(tags));
+        let properties = self.properties.iter().flat_map(|(key, value)| [key, value]);
+        tags.chain(properties).chain(&self.sensitive).for_each(|text| md5.update(text));
+    }
+}
+
+impl RuleSet {
+    /// Later layers go over earlier ones, rule by rule; `None` if there is none.
+    pub(crate) fn merged(layers: [Option<&RuleSet>; 3]) -> Option<RuleSet> {
+        let merge = |mut below: Vec<SchemaRule>, above: Vec<SchemaRule>| {
+            let names: BTreeSet<&str> = above.iter().map(|rule| rule.name.as_str()).collect();
+            below.retain(|rule| !names.contains(rule.name.as_str()));
+            [below, above].concat()
+        };
+        layers.into_iter().flatten().cloned().reduce(|below, above| RuleSet {
+            migration_rules: merge(below.migration_rules, above.migration_rules),
+            domain_rules: merge(below.domain_rules, above.domain_rules),
+            encoding_rules: merge(below.encoding_rules, above.encoding_rules),
+            enable_at: above.enable_at.or(below.enable_at),
+        })
+    }
+
+    pub(crate) fn check(&self) -> Result<(), WebError> {
+        let mut names = BTreeSet::new();
+        for (index, rule) in self.rules().enumerate() {
+            let is_migration = matches!(rule.mode, RuleMode::Upgrade | RuleMode::Downgrade | RuleMode::UpDown);
+            let why = match index < self.migration_rules.len() {
+                _ if !rule.has_legal_name() => {
+                    "A rule's name is 1 to 64 letters, digits, _ and -, and begins with a letter or _"
+                }
+                _ if !names.insert(&rule.name) => "Found rule with duplicate name",
+                _ if rule.r#type.is_none() => "Missing rule type",
+                true if !is_migration => "Migration rules can only be UPGRADE, DOWNGRADE, UPDOWN",
+                false if is_migration => "Domain and encoding rules can only be WRITE, READ, WRITEREAD",
+                _ if !rule.has_legal_actions() => "Only WRITEREAD and UPDOWN have two actions, and no mode has more",
+                _ => continue,
+            };
+            return Err(WebError::new(42210, format!("Invalid ruleSet: rule '{:.64}': {why}", rule.name)));
+        }
+        Ok(())
+    }
+
+    pub(crate) fn has_type(&self, rule_type: &str) -> bool {
+        self.rules().any(|rule| rule.r#type.as_deref() == Some(rule_type))
+    }
+
+    pub(crate) fn hash(&self, md5: &mut Md5) {
+        for rule in self.rules() {
+            let kind_and_mode = Some(format!("{:?}{:?}", rule.kind, rule.mode).to_uppercase());
+            let front = [&rule.name].into_iter().chain(&rule.doc).chain(&kind_and_mode).chain(&rule.r#type);
+            let params = rule.params.iter().flat_map(|(key, value)| [key, value]);
+            let back = rule.expr.iter().chain(&rule.on_success).chain(&rule.on_failure);
+            front.chain(&rule.tags).chain(params).chain(back).for_each(|text| md5.update(text));
+            if rule.disabled {
+                md5.update([1]);
+            }
+        }
+        self.enable_at.iter().for_each(|text| md5.update(text));
+    }
+
+    fn rules(&self) -> impl Iterator<Item = &SchemaRule> {
+        self.migration_rules.iter().chain(&self.domain_rules).chain(&self.encoding_rules)
+    }
+}
+
+impl SchemaRule {
+    fn has_legal_name(&self) -> bool {
+        self.name.starts_with(|first: char| first.is_alphabetic() || first == '_')
+            && self.name.chars().count() <= 64
+            && self.name.chars().all(|one| one.is_alphanumeric() || matches!(one, '_' | '-'))
+    }
+
+    fn has_legal_actions(&self) -> bool {
+        let most = if matches!(self.mode, RuleMode::WriteRead | RuleMode::UpDown) { 2 } else { 1 };
+        self.on_success.iter().chain(&self.on_failure).all(|actions| actions.split(',').count() <= most)
+    }
+}

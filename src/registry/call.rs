@@ -1,0 +1,88 @@
+//! One request, apart from HTTP, and what it leads to.
+
+use serde::de::DeserializeOwned;
+
+use crate::content::LATEST;
+use crate::errors;
+use crate::record::RawRecord;
+use crate::state::RegistryState;
+use crate::subject::{self, SubjectRights};
+use ottla_web::{Operation, WebError, WebQuery};
+
+/// What a request asks.
+pub(crate) struct RegistryCall {
+    pub rights: SubjectRights,
+    /// The subject or the scope in its path, as it is kept; empty if there is none.
+    pub subject: String,
+    /// What the caller has to be allowed on the subject.
+    pub operation: Option<Operation>,
+    /// The other parameter of its path: a version, an id or a guid.
+    pub parameter: String,
+    pub query: WebQuery,
+    pub body: bytes::Bytes,
+}
+
+/// The records that a request causes, and its answer once they are committed.
+pub(crate) struct RegistryDecision<T> {
+    pub records: Vec<RawRecord>,
+    pub answer: T,
+}
+
+impl RegistryCall {
+    /// The subject that this request goes to. An alias gives no right that the caller does not have.
+    pub(crate) fn target(&self, state: &RegistryState) -> Result<String, WebError> {
+        let target = state.aliased(&self.subject);
+        match self.operation.filter(|_| target != self.subject) {
+            Some(operation) => self.rights.demand(operation, &target).map(|()| target),
+            None => Ok(target),
+        }
+    }
+
+    /// The version in the path; [`LATEST`] for `latest`.
+    pub(crate) fn version(&self) -> Result<i32, WebError> {
+        let text = self.parameter.trim();
+        let number = if text.eq_ignore_ascii_case("latest") { Some(LATEST) } else { text.parse().ok() };
+        number.filter(|number| *number > 0 || *number == LATEST).ok_or_else(|| errors::invalid_version(text))
+    }
+
+    /// The parameter `subject`, as it is kept.
+    pub(crate) fn queried_subject(&self) -> String {
+        subject::normalized(self.query.get("subject").unwrap_or_default())
+    }
+
+    pub(crate) fn format(&self) -> Option<&str> {
+        self.query.get("format").map(str::trim).filter(|format| !format.is_empty())
+    }
+
+    /// The part of a list that `offset` and `limit` ask for.
+    pub(crate) fn page<T>(&self, all: impl Iterator<Item = T>, limit_max: usize) -> Result<Vec<T>, WebError> {
+        let number = |name| self.query.number(name).map(|number| number.and_then(|n| usize::try_from(n).ok()));
+        let limit = number("limit")?.filter(|limit| (1..=limit_max).contains(limit)).unwrap_or(limit_max);
+        Ok(all.skip(number("offset")?.unwrap_or(0)).take(limit).collect())
+    }
+
+    /// The body, which is a JSON object.
+    pub(crate) fn json<T: DeserializeOwned>(&self) -> Result<T, WebError> {
+        let body = self.body.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&self.body).trim_ascii();
+        if matches!(body, b"" | b"null") {
+            return Err(WebError::new(422, "The request has no body"));
+        }
+        let refused = |why: String| WebError::new(400, format!("The request's body is not understood: {why:.1000}"));
+        if !body.starts_with(b"{") {
+            return Err(refused("it must be a JSON object".into()));
+        }
+        serde_json::from_slice(body).map_err(|why| refused(why.to_string()))
+    }
+}
+
+impl<T> RegistryDecision<T> {
+    /// An answer that changes nothing.
+    pub(crate) fn only(answer: T) -> RegistryDecision<T> {
+        RegistryDecision { records: Vec::new(), answer }
+    }
+}
+
+/// The body of an answer.
+pub(crate) fn json(value: &impl serde::Serialize) -> Vec<u8> {
+    serde_json::to_vec(value).expect("an answer has only text as keys")
+}

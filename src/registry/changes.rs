@@ -1,0 +1,222 @@
+//! The decisions of the requests that delete, or change a config or a mode. Pure.
+
+use std::collections::BTreeSet;
+
+use serde_json::{Map, Value, json};
+
+use crate::annotations::RuleSet;
+use crate::call::{RegistryCall, RegistryDecision, json};
+use crate::content::{SchemaVersion, json_bytes};
+use crate::errors;
+use crate::reads::missing;
+use crate::record::{RawRecord, RegistryKey, RegistryValue};
+use crate::scope::{CompatibilityLevel, RegistryMode, ScopeConfig};
+use crate::state::{RegistryState, Stored};
+use crate::subject::{self, GLOBAL_CONTEXT, RESERVED_NAME, context_of};
+use ottla_web::{Operation, WebError};
+
+type Decided = Result<RegistryDecision<Vec<u8>>, WebError>;
+
+/// What a request calls the level, and what a record does.
+const LEVEL_NAMES: (&str, &str) = ("compatibility", "compatibilityLevel");
+
+pub(crate) fn delete_version(call: &RegistryCall, state: &RegistryState) -> Decided {
+    let (subject, version, is_permanent) = (call.target(state)?, call.version()?, call.query.flag("permanent"));
+    let one = state.version(&subject, version, true);
+    let one = one.ok_or_else(|| missing(state, &subject, true, errors::version_not_found(version)))?;
+    let what = format_args!("Subject '{subject}' Version {}", one.version);
+    if one.is_deleted && !is_permanent {
+        return Err(errors::soft_deleted(40406, what));
+    }
+    check_writable(state, &subject)?;
+    check_unreferred(state, one, |referrer| is_permanent || !referrer.is_deleted)?;
+    let records = if !is_permanent {
+        let deleted = RegistryValue::Schema(SchemaVersion { is_deleted: true, ..SchemaVersion::clone(one) });
+        vec![RegistryKey::Schema(subject, one.version).with(&deleted)]
+    } else if !one.is_deleted {
+        return Err(errors::not_soft_deleted(40407, what));
+    } else {
+        let is_last = state.versions(&subject).nth(1).is_none();
+        [erasure(state, &[one]), if is_last { forgetting(state, &subject) } else { Vec::new() }].concat()
+    };
+    Ok(RegistryDecision { records, answer: json(&one.version) })
+}
+
+pub(crate) fn delete_subject(call: &RegistryCall, state: &RegistryState) -> Decided {
+    let (subject, is_permanent) = (call.target(state)?, call.query.flag("permanent"));
+    let highest = state.versions(&subject).next_back().ok_or_else(|| errors::subject_not_found(&subject))?.version;
+    let due: Vec<&Stored> = state.versions(&subject).filter(|one| is_permanent || !one.is_deleted).collect();
+    if due.is_empty() {
+        return Err(errors::soft_deleted(40404, format_args!("Subject '{subject}'")));
+    }
+    check_writable(state, &subject)?;
+    for one in &due {
+        check_unreferred(state, one, |referrer| {
+            referrer.subject != one.subject && (is_permanent || !referrer.is_deleted)
+        })?;
+        if is_permanent && !one.is_deleted {
+            return Err(errors::not_soft_deleted(40405, format_args!("Subject '{subject}'")));
+        }
+    }
+    let records = match is_permanent {
+        true => [erasure(state, &due), forgetting(state, &subject)].concat(),
+        false => vec![
+            RegistryKey::DeleteSubject(subject).with(&RegistryValue::DeleteSubject { version: highest, max_id: None }),
+        ],
+    };
+    Ok(RegistryDecision { records, answer: json(&due.iter().map(|one| one.version).collect::<Vec<_>>()) })
+}
+
+/// Changes the fields that the request names; `null` removes one.
+pub(crate) fn put_config(call: &RegistryCall, state: &RegistryState) -> Decided {
+    let (scope, sent) = (&call.subject, call.json::<Map<String, Value>>()?);
+    subject::check(scope, true)?;
+    let mut fields = fields_of(&state.own_config(scope).cloned().unwrap_or_default());
+    for (name, value) in sent.into_iter().filter(|(name, _)| name != LEVEL_NAMES.1) {
+        let name = if name == LEVEL_NAMES.0 { LEVEL_NAMES.1.to_owned() } else { name };
+        let value = checked_field(&name, value)?;
+        let alone = serde_json::from_value::<ScopeConfig>(json!({ &name: value }));
+        let alone =
+            alone.map_err(|why| WebError::new(400, format!("The field {name} is not understood: {why:.1000}")))?;
+        alone.default_rule_set.iter().chain(&alone.override_rule_set).try_for_each(RuleSet::check)?;
+        fields.insert(name, value);
+    }
+    check_writable(state, scope)?;
+    let config: ScopeConfig = serde_json::from_value(fields.into()).expect("each field was read alone");
+    state.check_room(scope.len() + json_bytes(&config))?;
+    let mut answer = fields_of(&config);
+    answer.remove(LEVEL_NAMES.1).map(|level| answer.insert(LEVEL_NAMES.0.into(), level));
+    let record = RegistryKey::Config(scope.clone()).with(&RegistryValue::Config(config.into()));
+    Ok(RegistryDecision { records: vec![record], answer: json(&answer) })
+}
+
+pub(crate) fn delete_config(call: &RegistryCall, state: &RegistryState) -> Decided {
+    let (scope, own) = (call.subject.as_str(), state.own_config(&call.subject));
+    let old = own.cloned().or_else(|| is_top(scope).then(ScopeConfig::default));
+    let mut old = old.ok_or_else(|| errors::subject_not_found(scope))?;
+    old.compatibility_level = state.config(scope).compatibility_level;
+    check_writable(state, scope)?;
+    let records = own.map(|_| state.tombstones(RegistryKey::Config(scope.into()))).unwrap_or_default();
+    Ok(RegistryDecision { records, answer: json(&old) })
+}
+
+pub(crate) fn put_mode(call: &RegistryCall, state: &RegistryState) -> Decided {
+    let (scope, sent) = (&call.subject, call.json::<Map<String, Value>>()?);
+    subject::check(scope, true)?;
+    let name = sent.get("mode").and_then(Value::as_str).unwrap_or_default();
+    let invalid = || WebError::new(42204, "Invalid mode. Valid values are READWRITE, READONLY, and IMPORT.");
+    let mode = RegistryMode::named(name).ok_or_else(invalid)?;
+    check_modes_may_change(state)?;
+    let mut records = Vec::new();
+    if mode == RegistryMode::Import && state.mode(scope) != mode && !call.query.flag("force") {
+        let due: Vec<&Stored> = state.in_scope(scope).collect();
+        if due.iter().any(|one| !one.is_deleted) {
+            return Err(errors::not_permitted("Cannot import since found existing subjects"));
+        }
+        for one in &due {
+            call.rights.demand(Operation::Delete, &one.subject)?;
+            check_unreferred(state, one, |_| true)?;
+        }
+        records = erasure(state, &due);
+        records.push(RegistryKey::ClearSubject(scope.clone()).with(&RegistryValue::Present));
+    }
+    if state.own_mode(scope).is_none() && !is_top(scope) {
+        state.check_room(scope.len())?;
+    }
+    records.push(RegistryKey::Mode(scope.clone()).with(&RegistryValue::Mode(mode)));
+    Ok(RegistryDecision { records, answer: json(&json!({ "mode": name })) })
+}
+
+pub(crate) fn delete_mode(call: &RegistryCall, state: &RegistryState) -> Decided {
+    let (scope, is_recursive) = (call.subject.as_str(), call.query.flag("recursive"));
+    let old = state.own_mode(scope).or(is_top(scope).then_some(RegistryMode::ReadWrite));
+    if old.is_none() && !is_recursive {
+        return Err(errors::subject_not_found(scope));
+    }
+    check_modes_may_change(state)?;
+    let below = state.with_mode_in(scope).take_while(|_| is_recursive && context_of(scope) == scope);
+    let due: Vec<&str> = state.own_mode(scope).map(|_| scope).into_iter().chain(below).collect();
+    due.iter().try_for_each(|scope| call.rights.demand(Operation::AlterConfigs, scope))?;
+    let records = due.into_iter().flat_map(|scope| state.tombstones(RegistryKey::Mode(scope.into()))).collect();
+    Ok(RegistryDecision { records, answer: json(&old.map_or(json!({}), |mode| json!({ "mode": mode }))) })
+}
+
+/// The answer is empty.
+pub(crate) fn delete_context(call: &RegistryCall, state: &RegistryState) -> Decided {
+    let context = subject::context_named(&call.parameter)?;
+    if state.in_scope(&context).any(|one| context_of(&one.subject) == context) {
+        return Err(WebError::new(42211, format!("The specified context '{}' is not empty.", call.parameter)));
+    }
+    let is_listed = !context.is_empty() && state.has_context(&context);
+    let records = if is_listed { state.tombstones(RegistryKey::Context(context)) } else { Vec::new() };
+    Ok(RegistryDecision { records, answer: Vec::new() })
+}
+
+/// The records that delete versions for good, but keep the highest id of their contexts.
+fn erasure(state: &RegistryState, versions: &[&Stored]) -> Vec<RawRecord> {
+    let highest = versions.iter().map(|one| (context_of(&one.subject), one.id));
+    let highest: BTreeSet<_> = highest.filter(|(context, id)| state.max_id(context) == *id).collect();
+    let kept = highest.into_iter().map(|(context, id)| {
+        let value = RegistryValue::DeleteSubject { version: 0, max_id: Some(id) };
+        RegistryKey::DeleteSubject(format!("{context}{RESERVED_NAME}")).with(&value)
+    });
+    let keys = versions.iter().rev().map(|one| RegistryKey::Schema(one.subject.to_string(), one.version));
+    kept.chain(keys.flat_map(|key| state.tombstones(key))).collect()
+}
+
+/// The records that delete the mode and the config of a subject.
+fn forgetting(state: &RegistryState, subject: &str) -> Vec<RawRecord> {
+    let mode = state.own_mode(subject).map(|_| RegistryKey::Mode(subject.into()));
+    let config = state.own_config(subject).map(|_| RegistryKey::Config(subject.into()));
+    mode.into_iter().chain(config).flat_map(|key| state.tombstones(key)).collect()
+}
+
+/// A field of a config as it is stored.
+fn checked_field(name: &str, value: Value) -> Result<Value, WebError> {
+    let text = value.as_str().unwrap_or_default().to_uppercase();
+    let why = match name {
+        _ if value.is_null() => return Ok(value),
+        "compatibilityLevel" if CompatibilityLevel::named(&text).is_none() => {
+            "Invalid compatibility level. Valid values are none, backward, forward, full, backward_transitive, \
+             forward_transitive, and full_transitive"
+        }
+        "compatibilityPolicy" if !matches!(text.as_str(), "STRICT" | "LENIENT") => {
+            "Invalid compatibility policy. Valid values are strict and lenient"
+        }
+        "compatibilityLevel" | "compatibilityPolicy" => return Ok(text.into()),
+        "normalize" | "validateFields" | "validateNewSchemas" | "validateRules"
+            if matches!(&*text, "TRUE" | "FALSE") =>
+        {
+            return Ok((text == "TRUE").into());
+        }
+        _ => return Ok(value),
+    };
+    Err(WebError::new(42203, why))
+}
+
+fn fields_of(config: &ScopeConfig) -> Map<String, Value> {
+    json!(config).as_object().cloned().unwrap_or_default()
+}
+
+/// True for the scopes that always have a config and a mode.
+fn is_top(scope: &str) -> bool {
+    matches!(scope, "" | GLOBAL_CONTEXT)
+}
+
+fn check_writable(state: &RegistryState, scope: &str) -> Result<(), WebError> {
+    let what = if scope.is_empty() { "The registry".to_owned() } else { format!("Subject {scope}") };
+    if state.mode(scope).is_read_only() {
+        Err(errors::not_permitted(format!("{what} is in read-only mode")))
+    } else {
+        Ok(())
+    }
+}
+
+fn check_modes_may_change(state: &RegistryState) -> Result<(), WebError> {
+    let why = "Mode changes are not allowed (ottla.registry.mode.mutability)";
+    if state.settings.modes_may_change { Ok(()) } else { Err(errors::not_permitted(why)) }
+}
+
+fn check_unreferred(state: &RegistryState, one: &Stored, counts: impl Fn(&Stored) -> bool) -> Result<(), WebError> {
+    if state.referrers(one).any(counts) { Err(errors::still_referred_to(&one.subject, one.version)) } else { Ok(()) }
+}

@@ -1,0 +1,156 @@
+//! The registry as the REST proxy uses it: schemas by id, version or text, and records by those schemas.
+
+use std::sync::Arc;
+
+use crate::call::RegistryDecision;
+use crate::content::{LATEST, SchemaContent};
+use crate::framing::{Framed, prefix};
+use crate::reads::{find_id, find_version, is_id_settled, readable};
+use crate::registering::{SchemaRequest, SentSchema, SubjectView};
+use crate::registry::{Freshness, SchemaRegistry};
+use crate::state::{RegistryState, Stored};
+use crate::subject::{self, SubjectRights};
+use crate::worker::{LinkedSchema, SchemaWorker};
+use ottla_schemas::json::Json;
+use ottla_schemas::{SchemaError, SchemaType, Strictness};
+use ottla_web::{Caller, Operation, WebError};
+
+/// How a request names a schema.
+#[derive(Clone, Copy, Debug)]
+pub enum WantedSchema<'a> {
+    /// The subject only picks the context.
+    Id {
+        id: i32,
+        subject: &'a str,
+    },
+    Guid([u8; 16]),
+    /// `None`: the latest.
+    Version {
+        subject: &'a str,
+        version: Option<i32>,
+    },
+    /// It is registered if it is new.
+    Text {
+        subject: &'a str,
+        schema_type: SchemaType,
+        text: &'a str,
+    },
+}
+
+/// A version of a subject, with all that is needed to convert its records.
+#[derive(Clone, Debug)]
+pub struct FoundSchema {
+    pub id: i32,
+    pub subject: String,
+    pub version: i32,
+    pub schema_type: SchemaType,
+    linked: Arc<LinkedSchema>,
+}
+
+impl SchemaRegistry {
+    /// A schema that the caller may read. The errors are those of the registry's routes.
+    pub async fn find(&self, caller: &Caller, wanted: WantedSchema<'_>) -> Result<FoundSchema, WebError> {
+        let rights = &SubjectRights(Some(caller.clone()));
+        match wanted {
+            WantedSchema::Id { id, subject } => {
+                let subject = subject::normalized(subject);
+                let is_settled = self.0.follower.loaded().is_some_and(|state| is_id_settled(&state, &subject, id));
+                let freshness = if is_settled { Freshness::Any } else { Freshness::Preferred };
+                self.found(freshness, |state| find_id(rights, state, (&state.aliased(&subject), id))).await
+            }
+            WantedSchema::Guid(guid) => {
+                self.found(Freshness::Any, |state| {
+                    readable(rights, state.with_guid(guid), crate::SchemaRef::Guid(guid))
+                })
+                .await
+            }
+            WantedSchema::Version { subject, version } => {
+                let (subject, version) = (subject::normalized(subject), version.unwrap_or(LATEST));
+                rights.demand(Operation::Read, &subject)?;
+                let freshness = if version == LATEST { Freshness::Needed } else { Freshness::Preferred };
+                self.found(freshness, |state| find_version(rights, state, (&state.aliased(&subject), version), false))
+                    .await
+            }
+            WantedSchema::Text { subject, schema_type, text } => {
+                Box::pin(self.register(rights.clone(), subject::normalized(subject), bare(schema_type, text))).await
+            }
+        }
+    }
+
+    /// The version that has an id in this very subject.
+    pub async fn version_in(&self, caller: &Caller, subject: &str, id: i32) -> Result<FoundSchema, WebError> {
+        let (rights, subject) = (SubjectRights(Some(caller.clone())), subject::normalized(subject));
+        rights.demand(Operation::Read, &subject)?;
+        self.found(Freshness::Any, |state| {
+            readable(&rights, state.with_id_in(&state.aliased(&subject), id).into_iter(), id)
+        })
+        .await
+    }
+
+    /// The name that RecordNameStrategy gives to a schema without references.
+    pub async fn record_name(&self, schema_type: SchemaType, text: &str) -> Result<Option<String>, WebError> {
+        let linked = LinkedSchema { content: Arc::new(bare(schema_type, text)), referenced: Vec::new() };
+        self.work(move |worker| Ok(worker.parse(&linked, Strictness::Stored)?.record_name(&[]))).await
+    }
+
+    /// The name that RecordNameStrategy gives to a schema that is registered.
+    pub async fn record_name_of(&self, schema: &FoundSchema) -> Result<Option<String>, WebError> {
+        let linked = Arc::clone(&schema.linked);
+        self.work(move |worker| Ok(worker.cached(&linked)?.parsed.record_name(&[]))).await
+    }
+
+    async fn found(
+        &self,
+        freshness: Freshness,
+        find: impl for<'a> Fn(&'a RegistryState) -> Result<&'a Stored, WebError>,
+    ) -> Result<FoundSchema, WebError> {
+        self.read(freshness, |state| std::future::ready(find(&state).and_then(|one| FoundSchema::of(&state, one))))
+            .await
+    }
+
+    async fn register(
+        &self,
+        rights: SubjectRights,
+        subject: String,
+        content: SchemaContent,
+    ) -> Result<FoundSchema, WebError> {
+        rights.demand(Operation::Write, &subject)?;
+        let mut sent = SentSchema::new(SchemaRequest { content, ..SchemaRequest::default() }, rights.clone(), false);
+        let decide = move |state: &RegistryState, worker: &mut SchemaWorker| {
+            let target = state.aliased(&subject);
+            rights.demand(Operation::Write, &target)?;
+            let RegistryDecision { records, answer } = sent.register(&SubjectView::new(state, &target), worker)?;
+            Ok(RegistryDecision { records, answer: FoundSchema::of(state, &answer)? })
+        };
+        self.write_if_new(decide).await
+    }
+}
+
+impl FoundSchema {
+    fn of(state: &RegistryState, one: &Stored) -> Result<FoundSchema, WebError> {
+        let (linked, schema_type) =
+            (LinkedSchema::of(state, &one.subject, &one.content)?.into(), one.content.known_type()?);
+        Ok(FoundSchema { id: one.id, subject: one.subject.to_string(), version: one.version, schema_type, linked })
+    }
+}
+
+impl SchemaWorker {
+    /// A key or a value with the id of its schema in front. Each record has a budget of its own.
+    pub fn encode(&mut self, schema: &FoundSchema, value: &Json) -> Result<Vec<u8>, SchemaError> {
+        let cached = self.cached(&schema.linked).map_err(|why| SchemaError(why.message))?;
+        let mut framed = prefix(schema.id, schema.schema_type);
+        cached.codec(&mut self.budget())?.encode(value, &mut framed, &mut self.budget())?;
+        Ok(framed)
+    }
+
+    /// Appends a key or a value as JSON.
+    pub fn decode(&mut self, schema: &FoundSchema, framed: &Framed<'_>, out: &mut String) -> Result<(), SchemaError> {
+        let cached = self.cached(&schema.linked).map_err(|why| SchemaError(why.message))?;
+        let (indexes, payload) = framed.open(schema.schema_type)?;
+        cached.codec(&mut self.budget())?.decode(payload, &indexes, out, &mut self.budget())
+    }
+}
+
+fn bare(schema_type: SchemaType, text: &str) -> SchemaContent {
+    SchemaContent { schema_type: schema_type.name().into(), schema: text.into(), ..SchemaContent::default() }
+}

@@ -1,0 +1,274 @@
+//! Follows the registry's topic as a consumer does, and knows when its state has caught up with the leader.
+//!
+//! Invariants: nothing runs before the first request or [`TopicFollower::start`]. The state holds committed records
+//! only. It begins anew when the topic is replaced or cut back. No request is answered from a state that has never
+//! caught up.
+
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Once};
+use std::time::Duration;
+
+use arc_swap::ArcSwap;
+use bytes::Bytes;
+use parking_lot::Mutex;
+use tokio::sync::watch;
+use tokio::time::Instant;
+
+use crate::record::RawRecord;
+use crate::scope::RegistrySettings;
+use crate::state::RegistryState;
+use crate::{errors, queries};
+use ottla_base::env::Env;
+use ottla_base::error::ErrorCode;
+use ottla_base::ids::{Offset, TopicId};
+use ottla_base::sabotage;
+use ottla_client::{ClientError, KafkaClient, RetryPolicy, Visible};
+use ottla_config::Config;
+use ottla_image::ClusterImage;
+use ottla_records::{BatchHeader, records};
+use ottla_web::WebError;
+
+/// The pause before a failed request is sent again.
+pub(crate) const PAUSE: Duration = Duration::from_millis(50);
+/// After this time a request is sent again, perhaps to a new leader.
+pub(crate) const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
+/// More than this is replayed on a blocking thread.
+const INLINE_BYTES_MAX: usize = 16 << 10;
+/// Most warnings about records that are skipped.
+const WARNINGS_MAX: u64 = 100;
+
+type ClientMaker = Box<dyn Fn(&str) -> Option<KafkaClient> + Send + Sync>;
+
+/// What the registry needs of its broker.
+pub struct RegistryParts {
+    pub env: Env,
+    pub config: Arc<ArcSwap<Config>>,
+    pub images: watch::Receiver<Arc<ClusterImage>>,
+    pub cluster_id: String,
+    /// Makes a client with this id that is allowed everything; `None` once the broker has stopped.
+    pub client: ClientMaker,
+}
+
+/// What has been replayed.
+#[derive(Clone)]
+pub(crate) struct Replayed {
+    /// `None` while there is no topic.
+    pub topic: Option<TopicId>,
+    pub state: Arc<RegistryState>,
+    /// True once this node has caught up with this topic.
+    is_loaded: bool,
+}
+
+/// Where the topic ended, as its leader said.
+type LeaderEnd = (Option<TopicId>, Offset);
+
+pub(crate) struct TopicFollower {
+    pub parts: RegistryParts,
+    pub topic: String,
+    pub skipped: AtomicU64,
+    replayed: watch::Sender<Replayed>,
+    started: Once,
+    /// How many questions to the leader have been begun.
+    questions: AtomicU64,
+    /// Held while the leader is asked.
+    asking: tokio::sync::Mutex<LeaderQuestion>,
+    last_failure: Mutex<String>,
+}
+
+/// The last question that the leader has answered.
+#[derive(Default)]
+struct LeaderQuestion {
+    client: Option<KafkaClient>,
+    number: u64,
+    end: LeaderEnd,
+}
+
+impl TopicFollower {
+    pub(crate) fn new(parts: RegistryParts) -> Arc<TopicFollower> {
+        let config = parts.config.load_full();
+        let state = Arc::new(RegistryState::new(Arc::new(RegistrySettings::of(config.broker()))));
+        Arc::new(TopicFollower {
+            parts,
+            topic: config.broker().ottla_registry_topic.clone(),
+            skipped: AtomicU64::new(0),
+            replayed: watch::Sender::new(Replayed { topic: None, state, is_loaded: false }),
+            started: Once::new(),
+            questions: AtomicU64::new(0),
+            asking: Default::default(),
+            last_failure: Mutex::default(),
+        })
+    }
+
+    pub(crate) fn start(self: &Arc<Self>) {
+        self.started.call_once(|| drop(self.parts.env.spawn(Arc::clone(self).follow())));
+    }
+
+    /// The state as it is, which may be behind; `None` if it has never caught up.
+    pub(crate) fn loaded(&self) -> Option<Arc<RegistryState>> {
+        let replayed = self.replayed.borrow();
+        replayed.is_loaded.then(|| Arc::clone(&replayed.state))
+    }
+
+    /// A state with everything that was acknowledged before this call.
+    pub(crate) async fn caught_up(self: &Arc<Self>, deadline: Instant) -> Result<Replayed, WebError> {
+        self.start();
+        let env = &self.parts.env;
+        let caught_up = env.timeout(deadline.saturating_duration_since(env.now()), Box::pin(self.catch_up())).await;
+        caught_up.ok_or_else(|| errors::no_leader(&self.topic, &*self.last_failure.lock()))
+    }
+
+    /// Waits until the state has reached `end`, for `patience` at most.
+    pub(crate) async fn reached(&self, (topic, end): LeaderEnd, patience: Duration) -> Option<Replayed> {
+        let mut replayed = self.replayed.subscribe();
+        let reached =
+            async { Some(replayed.wait_for(|now| now.topic == topic && now.state.end >= end).await.ok()?.clone()) };
+        self.parts.env.timeout(patience, reached).await.flatten()
+    }
+
+    /// A client that sends each request once.
+    pub(crate) async fn client(&self, id: &str) -> KafkaClient {
+        match (self.parts.client)(id) {
+            Some(client) => client.with_retries(RetryPolicy::NEVER).with_request_timeout(REQUEST_TIMEOUT),
+            None => std::future::pending().await,
+        }
+    }
+
+    pub(crate) fn image(&self) -> Arc<ClusterImage> {
+        Arc::clone(&self.parts.images.borrow())
+    }
+
+    fn topic_id(&self) -> Option<TopicId> {
+        self.image().topics.by_name(&self.topic).map(|topic| topic.id)
+    }
+
+    async fn catch_up(&self) -> Replayed {
+        if sabotage::on(sabotage::SchemasReadBehind) && self.loaded().is_some() && self.topic_id().is_some() {
+            return self.replayed.borrow().clone();
+        }
+        loop {
+            let end = self.leader_end().await;
+            if let Some(reached) = self.reached(end, REQUEST_TIMEOUT).await {
+                self.replayed.send_if_modified(|now| {
+                    now.is_loaded |= now.topic == end.0 && now.state.end >= end.1;
+                    false
+                });
+                return reached;
+            }
+            *self.last_failure.lock() =
+                format!("it is still loading, at offset {} of {}", self.replayed.borrow().state.end, end.1);
+        }
+    }
+
+    /// The answer to a question that was begun after this call. Calls that wait together share one.
+    async fn leader_end(&self) -> LeaderEnd {
+        let begun_before = self.questions.load(Ordering::SeqCst);
+        let mut last = self.asking.lock().await;
+        while last.number <= begun_before {
+            let client = match last.client.clone() {
+                Some(client) => client,
+                None => last.client.insert(self.client("ottla-registry").await).clone(),
+            };
+            let number = self.questions.fetch_add(1, Ordering::SeqCst) + 1;
+            match self.ask(&client).await {
+                Ok(end) => (last.number, last.end) = (number, end),
+                Err(why) => {
+                    *self.last_failure.lock() = why.to_string();
+                    self.parts.env.sleep(PAUSE).await;
+                }
+            }
+        }
+        last.end
+    }
+
+    async fn ask(&self, client: &KafkaClient) -> Result<LeaderEnd, ClientError> {
+        match self.topic_id() {
+            Some(id) => Ok((Some(id), queries::stable_end(client, &self.topic).await?)),
+            // This node may not have heard of the topic yet; the controller has.
+            None => queries::check_absent(client, &self.topic).await.map(|()| (None, 0)),
+        }
+    }
+
+    /// Never returns while the broker runs.
+    async fn follow(self: Arc<Self>) {
+        let (client, mut images) = (self.client("ottla-registry-follower").await, self.parts.images.clone());
+        loop {
+            images.mark_unchanged();
+            let (topic, now) = (self.topic_id(), self.replayed.borrow().clone());
+            if topic != now.topic {
+                self.begin_anew(topic);
+            } else if topic.is_none() {
+                if images.changed().await.is_err() {
+                    return;
+                }
+            } else if let Err(why) = self.fetch(&client, now).await {
+                tracing::debug!(topic = self.topic, "the schema registry cannot read its topic: {why}");
+                self.parts.env.sleep(PAUSE).await;
+            }
+        }
+    }
+
+    fn begin_anew(&self, topic: Option<TopicId>) {
+        self.replayed.send_modify(|now| {
+            if now.state.end > 0 {
+                tracing::warn!(
+                    topic = self.topic,
+                    "the topic of the schema registry was deleted or truncated: loading it again"
+                );
+            }
+            *now =
+                Replayed { topic, state: Arc::new(RegistryState::new(now.state.settings.clone())), is_loaded: false };
+        });
+    }
+
+    async fn fetch(self: &Arc<Self>, client: &KafkaClient, now: Replayed) -> Result<(), ClientError> {
+        let from = now.state.end;
+        let (batches, next) = match client.fetch(&self.topic, 0, from, Visible::Committed).await? {
+            Some(fetched) => {
+                let corrupt = |why| ClientError::Unavailable { code: ErrorCode::CorruptMessage, why };
+                fetched.data(from).map_err(corrupt)?
+            }
+            None => match client.ends(&self.topic, 0).await? {
+                (start, _) if from < start => (Vec::new(), start),
+                (_, end) => {
+                    if from > end {
+                        self.begin_anew(now.topic);
+                    }
+                    return Ok(());
+                }
+            },
+        };
+        if next == from || self.topic_id() != now.topic {
+            return Ok(());
+        }
+        let is_small = batches.iter().map(|(_, batch)| batch.len()).sum::<usize>() <= INLINE_BYTES_MAX;
+        let (follower, mut state) = (Arc::clone(self), RegistryState::clone(&now.state));
+        let replay = move || {
+            batches.iter().for_each(|(header, batch)| follower.replay(&mut state, header, batch));
+            state.end = next;
+            follower.replayed.send_modify(|now| now.state = Arc::new(state));
+        };
+        if is_small {
+            replay()
+        } else {
+            self.parts.env.blocking(replay).await
+        }
+        Ok(())
+    }
+
+    fn replay(&self, state: &mut RegistryState, header: &BatchHeader, batch: &Bytes) {
+        let all = records(batch).inspect_err(|why| self.skip(header.base_offset, &why.to_string()));
+        for record in all.unwrap_or_default() {
+            let (offset, at_ms) = (record.offset(header), record.timestamp(header));
+            let raw = RawRecord { key: record.key.unwrap_or_default(), value: record.value };
+            if offset >= state.end {
+                state.replay(&raw, offset, at_ms).unwrap_or_else(|why| self.skip(offset, &why));
+            }
+        }
+    }
+
+    fn skip(&self, offset: Offset, why: &str) {
+        if self.skipped.fetch_add(1, Ordering::Relaxed) < WARNINGS_MAX {
+            tracing::warn!(topic = self.topic, offset, "the schema registry skips a record: {}", why.escape_debug());
+        }
+    }
+}

@@ -1,0 +1,108 @@
+//! How a key or a value names its schema: by a prefix, or by a header of its record. Pure.
+
+use crate::content::Guid;
+use ottla_schemas::{SchemaError, SchemaType};
+
+/// Most messages inside each other that indexes name.
+const INDEXES_MAX: i64 = 1000;
+
+/// The name of a schema in a record.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub enum SchemaRef {
+    Id(i32),
+    Guid(Guid),
+}
+
+/// A key or a value whose schema is named.
+pub struct Framed<'a> {
+    pub schema: SchemaRef,
+    /// What follows the id.
+    rest: &'a [u8],
+    /// The payload, if the id was in a header.
+    bare: Option<&'a [u8]>,
+}
+
+impl<'a> Framed<'a> {
+    /// The headers that name the schema of a key and of a value. The last of a name counts.
+    pub const HEADERS: [&'static str; 2] = ["__key_schema_id", "__value_schema_id"];
+
+    /// Reads the id from `header`, or else from the front of `data`.
+    pub fn parse(data: &'a [u8], header: Option<&'a [u8]>) -> Result<Framed<'a>, SchemaError> {
+        let named = match header.unwrap_or(data) {
+            [0, rest @ ..] => rest.split_first_chunk().map(|(id, rest)| (SchemaRef::Id(i32::from_be_bytes(*id)), rest)),
+            [1, rest @ ..] => rest.split_first_chunk().map(|(guid, rest)| (SchemaRef::Guid(*guid), rest)),
+            _ => None,
+        };
+        let unknown = || SchemaError("Unknown magic byte: it does not begin with the id of a schema".into());
+        named.map(|(schema, rest)| Framed { schema, rest, bare: header.map(|_| data) }).ok_or_else(unknown)
+    }
+
+    /// The message indexes, which only Protobuf has, and the payload.
+    pub(crate) fn open(&self, schema_type: SchemaType) -> Result<(Vec<i32>, &'a [u8]), SchemaError> {
+        let mut rest = self.rest;
+        let mut read = || {
+            let count = zigzag(&mut rest).filter(|count| (0..=INDEXES_MAX).contains(count))?;
+            (0..count).map(|_| i32::try_from(zigzag(&mut rest)?).ok().filter(|index| *index >= 0)).collect()
+        };
+        let has_indexes = schema_type == SchemaType::Protobuf && !(self.bare.is_some() && self.rest.is_empty());
+        let indexes = if has_indexes { read() } else { Some(Vec::new()) };
+        let indexes = indexes.ok_or_else(|| SchemaError("its message indexes are malformed".into()))?;
+        Ok((indexes, self.bare.unwrap_or(rest)))
+    }
+}
+
+/// What goes before the payload; for Protobuf, that of the first message.
+pub(crate) fn prefix(id: i32, schema_type: SchemaType) -> Vec<u8> {
+    let first_message = (schema_type == SchemaType::Protobuf).then_some(0);
+    [0].into_iter().chain(id.to_be_bytes()).chain(first_message).collect()
+}
+
+fn zigzag(bytes: &mut &[u8]) -> Option<i64> {
+    let length = bytes.iter().take(5).position(|byte| byte & 0x80 == 0)? + 1;
+    let digits = bytes.split_off(..length)?;
+    let raw = digits.iter().rev().fold(0, |raw, byte| raw << 7 | i64::from(byte & 0x7f));
+    Some((raw >> 1) ^ -(raw & 1))
+}
+
+impl std::fmt::Display for SchemaRef {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        match self {
+            SchemaRef::Id(id) => id.fmt(f),
+            SchemaRef::Guid(guid) => uuid::Uuid::from_bytes(*guid).fmt(f),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn opened(data: &[u8], header: Option<&[u8]>) -> Option<(String, Vec<i32>, Vec<u8>)> {
+        let framed = Framed::parse(data, header).ok()?;
+        let (indexes, payload) = framed.open(SchemaType::Protobuf).ok()?;
+        Some((framed.schema.to_string(), indexes, payload.to_vec()))
+    }
+
+    #[test]
+    fn an_id_and_its_indexes_are_read_from_either_place() {
+        assert_eq!(opened(b"\0\0\0\x01\x02\0x", None), Some(("258".into(), vec![], b"x".into())));
+        assert_eq!(opened(b"\0\0\0\0\x07\x04\x80\x01\0x", None), Some(("7".into(), vec![64, 0], b"x".into())));
+        let header = [&[1][..], &[0xab; 16], &[2, 2]].concat();
+        let guid = "abababab-abab-abab-abab-abababababab".to_owned();
+        assert_eq!(opened(b"\0x", Some(&header)), Some((guid, vec![1], b"\0x".into())));
+    }
+
+    #[test]
+    fn what_is_cut_off_or_huge_is_refused() {
+        let wrong: [&[u8]; 7] = [
+            b"",
+            b"{}",
+            b"\0\0\0\0",
+            b"\0\0\0\0\x01",
+            b"\0\0\0\0\x01\x01",
+            b"\0\0\0\0\x01\xfe\xff\xff\xff\x0f",
+            b"\x01short",
+        ];
+        assert_eq!(wrong.map(|data| opened(data, None)), [const { None }; 7]);
+    }
+}

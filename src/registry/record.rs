@@ -1,0 +1,205 @@
+//! The records of `_schemas`. They are written as Confluent writes them, and read as Confluent, Karapace and Redpanda
+//! have ever written them.
+//!
+//! Invariants: a key is written with Confluent's bytes, because compaction goes by them. No kind of key is written
+//! that Confluent does not know: one would end its reader.
+
+use std::sync::Arc;
+
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD as BASE64;
+use bytes::Bytes;
+use serde::{Deserialize, Serialize};
+use serde_json::{Map, Value, json};
+
+use crate::annotations::or_default;
+use crate::content::{SchemaContent, SchemaVersion};
+use crate::scope::{RegistryMode, ScopeConfig};
+use crate::subject;
+use ottla_base::ids::{Offset, WallMillis};
+
+/// What a key means, however it is spelt. A scope is empty for the whole registry.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub(crate) enum RegistryKey {
+    Schema(String, i32),
+    DeleteSubject(String),
+    Config(String),
+    Mode(String),
+    ClearSubject(String),
+    /// With its colons.
+    Context(String),
+}
+
+/// What a value says.
+#[derive(Clone, Debug)]
+pub(crate) enum RegistryValue {
+    Schema(SchemaVersion),
+    /// Soft-deletes the versions up to `version`. Under [`subject::RESERVED_NAME`] it deletes nothing, and `max_id`
+    /// keeps the highest id of the context for the time when compaction has removed that schema.
+    DeleteSubject {
+        version: i32,
+        max_id: Option<i32>,
+    },
+    Config(Box<ScopeConfig>),
+    Mode(RegistryMode),
+    /// The key says everything.
+    Present,
+}
+
+/// A record as the topic has it; without a value it is a tombstone.
+#[derive(Clone, Debug)]
+pub(crate) struct RawRecord {
+    pub key: Bytes,
+    pub value: Option<Bytes>,
+}
+
+/// A record that was read.
+pub(crate) struct RegistryRecord {
+    pub key: RegistryKey,
+    /// Redpanda's: the offset at which its writer expected it.
+    pub sequence: Option<Offset>,
+    pub value: Option<RegistryValue>,
+}
+
+#[derive(Deserialize)]
+struct KeyFields {
+    keytype: String,
+    subject: Option<String>,
+    version: Option<i32>,
+    context: Option<String>,
+    seq: Option<Offset>,
+}
+
+#[derive(Serialize, Deserialize)]
+struct SchemaFields<Content> {
+    subject: Option<String>,
+    version: Option<i32>,
+    id: i32,
+    #[serde(flatten)]
+    content: Content,
+    #[serde(default, deserialize_with = "or_default")]
+    deleted: bool,
+    #[serde(flatten)]
+    unknown: Map<String, Value>,
+}
+
+/// A value that begins with its subject, if it has one.
+#[derive(Serialize)]
+struct ScopedValue<'a, T> {
+    #[serde(skip_serializing_if = "str::is_empty")]
+    subject: &'a str,
+    #[serde(flatten)]
+    rest: T,
+}
+
+impl RegistryKey {
+    /// Confluent's bytes.
+    pub(crate) fn bytes(&self) -> Bytes {
+        let scoped = |kind: &str, scope: &str| match scope {
+            "" => format!(r#"{{"keytype":"{kind}","magic":0}}"#),
+            _ => format!(r#"{{"keytype":"{kind}","subject":{},"magic":0}}"#, json!(scope)),
+        };
+        Bytes::from(match self {
+            RegistryKey::Schema(subject, version) => {
+                format!(r#"{{"keytype":"SCHEMA","subject":{},"version":{version},"magic":1}}"#, json!(subject))
+            }
+            RegistryKey::DeleteSubject(subject) => scoped("DELETE_SUBJECT", subject),
+            RegistryKey::Config(scope) => scoped("CONFIG", scope),
+            RegistryKey::Mode(scope) => scoped("MODE", scope),
+            RegistryKey::ClearSubject(scope) => scoped("CLEAR_SUBJECT", scope),
+            RegistryKey::Context(context) => {
+                let context = json!(subject::context_name(context));
+                format!(r#"{{"keytype":"CONTEXT","tenant":"default","context":{context},"magic":0}}"#)
+            }
+        })
+    }
+
+    /// The record that gives this key a value.
+    pub(crate) fn with(&self, value: &RegistryValue) -> RawRecord {
+        use RegistryKey::{ClearSubject, Config, Context, DeleteSubject, Mode, Schema};
+        let (Schema(subject, _)
+        | DeleteSubject(subject)
+        | Config(subject)
+        | Mode(subject)
+        | ClearSubject(subject)
+        | Context(subject)) = self;
+        let scoped = |rest: Value| serde_json::to_vec(&ScopedValue { subject, rest });
+        let value = match value {
+            RegistryValue::Schema(one) => serde_json::to_vec(&SchemaFields {
+                subject: Some(subject.clone()),
+                version: Some(one.version),
+                id: one.id,
+                content: &*one.content,
+                deleted: one.is_deleted,
+                unknown: one.unknown.clone(),
+            }),
+            RegistryValue::DeleteSubject { version, max_id: None } => scoped(json!({ "version": version })),
+            RegistryValue::DeleteSubject { version, max_id } => scoped(json!({ "version": version, "maxId": max_id })),
+            RegistryValue::Config(rest) => serde_json::to_vec(&ScopedValue { subject, rest }),
+            RegistryValue::Mode(mode) => scoped(json!({ "mode": mode })),
+            RegistryValue::Present if matches!(self, Context(_)) => {
+                Ok(format!(r#"{{"tenant":"default","context":{}}}"#, json!(subject::context_name(subject))).into())
+            }
+            RegistryValue::Present => scoped(json!({})),
+        };
+        RawRecord { key: self.bytes(), value: Some(value.expect("a value has only text as keys").into()) }
+    }
+}
+
+impl RawRecord {
+    /// What this record says; `None` for a kind that holds no state here. `at_ms` is its timestamp.
+    pub(crate) fn read(&self, at_ms: WallMillis) -> Result<Option<RegistryRecord>, String> {
+        let fields: KeyFields = serde_json::from_slice(&self.key).map_err(|why| format!("its key: {why}"))?;
+        let subject = subject::normalized(&fields.subject.unwrap_or_default());
+        let key = match fields.keytype.as_str() {
+            "SCHEMA" => RegistryKey::Schema(subject, fields.version.ok_or("its key has no version")?),
+            "DELETE_SUBJECT" => RegistryKey::DeleteSubject(subject),
+            "CONFIG" => RegistryKey::Config(subject),
+            "MODE" => RegistryKey::Mode(subject),
+            "CLEAR_SUBJECT" => RegistryKey::ClearSubject(subject),
+            "CONTEXT" => {
+                let name = fields.context.ok_or("its key has no context")?;
+                RegistryKey::Context(subject::context_named(&name).map_err(|why| why.message)?)
+            }
+            "NOOP" | "ASSOC" => return Ok(None),
+            other => return Err(format!("its keytype {other:.64?} is unknown")),
+        };
+        // Karapace's tombstones are empty.
+        let value = self.value.as_deref().filter(|value| !matches!(*value, b"" | b"null"));
+        let value = value.map(|value| read_value(&key, value, at_ms)).transpose();
+        Ok(Some(RegistryRecord { key, sequence: fields.seq, value: value.map_err(|why| format!("its value: {why}"))? }))
+    }
+}
+
+fn read_value(key: &RegistryKey, value: &[u8], at_ms: WallMillis) -> serde_json::Result<RegistryValue> {
+    let field = |name| serde_json::from_slice::<Map<_, _>>(value).map(|mut all| all.remove(name).unwrap_or_default());
+    Ok(match key {
+        RegistryKey::Schema(subject, version) => {
+            let SchemaFields::<SchemaContent> { id, mut content, deleted, mut unknown, .. } =
+                serde_json::from_slice(value)?;
+            content.schema_type = content.type_name().to_owned();
+            // A map that was emptied keeps its node.
+            unknown = unknown.into_iter().filter(|(name, _)| !matches!(name.as_str(), "offset" | "ts")).collect();
+            let stored = unknown.get("md5").and_then(|md5| BASE64.decode(md5.as_str()?).ok()?.try_into().ok());
+            let (subject, guid) = (subject.as_str().into(), stored.unwrap_or_else(|| content.guid()));
+            let (version, content) = (*version, Arc::new(content));
+            RegistryValue::Schema(SchemaVersion {
+                subject,
+                version,
+                id,
+                guid,
+                content,
+                is_deleted: deleted,
+                at_ms,
+                unknown,
+            })
+        }
+        RegistryKey::DeleteSubject(_) => RegistryValue::DeleteSubject {
+            version: serde_json::from_value(field("version")?)?,
+            max_id: serde_json::from_value(field("maxId")?)?,
+        },
+        RegistryKey::Config(_) => RegistryValue::Config(serde_json::from_slice(value)?),
+        RegistryKey::Mode(_) => RegistryValue::Mode(serde_json::from_value(field("mode")?)?),
+        RegistryKey::ClearSubject(_) | RegistryKey::Context(_) => RegistryValue::Present,
+    })
+}

@@ -1,0 +1,151 @@
+//! The registry of one node: how fresh a state each kind of request needs, and on which thread it is answered.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use parking_lot::Mutex;
+
+use crate::follower::{RegistryParts, TopicFollower};
+use crate::state::RegistryState;
+use crate::threads::SchemaThreads;
+use crate::worker::{ParsedSchemas, SchemaWorker};
+use crate::writer::{Decide, TopicWriter};
+use ottla_web::WebError;
+
+/// How long a request waits for the leader before it is answered with what this node knows, if that is enough.
+const PATIENCE: Duration = Duration::from_secs(1);
+
+/// The schema registry of one node. Cheap to clone. It does nothing until it is asked or started.
+#[derive(Clone)]
+pub struct SchemaRegistry(pub(crate) Arc<RegistryCore>);
+
+pub(crate) struct RegistryCore {
+    pub follower: Arc<TopicFollower>,
+    writer: TopicWriter,
+    threads: SchemaThreads,
+    cache: Arc<Mutex<ParsedSchemas>>,
+    steps_max: u64,
+    timeout: Duration,
+    pub refused_records: AtomicU64,
+}
+
+/// What a node's registry holds, and has done.
+#[derive(Default)]
+pub struct RegistryFigures {
+    pub subjects: usize,
+    pub versions: usize,
+    pub bytes: usize,
+    /// Records of its topic that could not be read.
+    pub skipped_records: u64,
+    /// Produced records that validation has named as faulty.
+    pub refused_records: u64,
+}
+
+/// Which state may answer a request. An error always comes from one that has caught up.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Freshness {
+    /// Any that has the answer, because it never changes.
+    Any,
+    /// One that has caught up; without a leader, any that has the answer.
+    Preferred,
+    /// Only one that has caught up.
+    Needed,
+}
+
+impl SchemaRegistry {
+    pub fn new(parts: RegistryParts) -> SchemaRegistry {
+        let (config, env) = (parts.config.load_full(), parts.env.clone());
+        let follower = TopicFollower::new(parts);
+        SchemaRegistry(Arc::new(RegistryCore {
+            writer: TopicWriter::new(&follower),
+            follower,
+            threads: SchemaThreads::new(&env, (env.memory().shares().blocking_threads / 8).clamp(2, 8)),
+            cache: Arc::default(),
+            steps_max: config.broker().ottla_registry_work_steps_max.unsigned_abs(),
+            timeout: Duration::from_millis(config.broker().ottla_registry_timeout_ms.unsigned_abs().into()),
+            refused_records: AtomicU64::new(0),
+        }))
+    }
+
+    /// Loads the topic in the background, so that the first request need not wait.
+    pub fn start(&self) {
+        let registry = self.clone();
+        self.0.follower.parts.env.spawn(async move { while registry.caught_up().await.is_err() {} });
+    }
+
+    /// `None` until the topic is loaded.
+    pub fn figures(&self) -> Option<RegistryFigures> {
+        self.0.follower.loaded().map(|state| RegistryFigures {
+            subjects: state.subject_count,
+            versions: state.version_count(),
+            bytes: state.bytes,
+            skipped_records: self.0.follower.skipped.load(Ordering::Relaxed),
+            refused_records: self.0.refused_records.load(Ordering::Relaxed),
+        })
+    }
+
+    /// Runs `job` off the async threads, on a large stack, a few at once.
+    pub async fn work<T: Send + 'static>(&self, job: impl FnOnce(&mut SchemaWorker) -> T + Send + 'static) -> T {
+        let mut worker = self.worker();
+        self.0.threads.run(move || job(&mut worker)).await
+    }
+
+    /// A worker for this thread, whose stack is too small to parse a schema.
+    pub(crate) fn worker(&self) -> SchemaWorker {
+        SchemaWorker::new(&self.0.cache, self.0.steps_max)
+    }
+
+    pub(crate) async fn caught_up(&self) -> Result<Arc<RegistryState>, WebError> {
+        self.caught_up_within(self.0.timeout).await
+    }
+
+    /// Answers a request that changes nothing.
+    pub(crate) async fn read<T, F>(
+        &self,
+        freshness: Freshness,
+        answer: impl Fn(Arc<RegistryState>) -> F,
+    ) -> Result<T, WebError>
+    where
+        F: Future<Output = Result<T, WebError>>,
+    {
+        if freshness == Freshness::Preferred
+            && let Ok(state) = self.caught_up_within(PATIENCE.min(self.0.timeout)).await
+        {
+            return answer(state).await;
+        }
+        if let Some(state) = self.0.follower.loaded().filter(|_| freshness != Freshness::Needed)
+            && let Ok(known) = answer(state).await
+        {
+            return Ok(known);
+        }
+        answer(self.caught_up().await?).await
+    }
+
+    /// Answers a request once its records are committed.
+    pub(crate) async fn write<T: Send + 'static>(&self, decide: impl Decide<T>) -> Result<T, WebError> {
+        let (cache, steps_max) = (Arc::clone(&self.0.cache), self.0.steps_max);
+        self.0.writer.write(move || SchemaWorker::new(&cache, steps_max), self.0.timeout, decide).await
+    }
+
+    /// As [`SchemaRegistry::write`], for a request that takes long to decide and mostly changes nothing. It is decided
+    /// beside the others first, so that it holds up no round and needs no leader if it is known.
+    pub(crate) async fn write_if_new<T: Send + 'static>(&self, mut decide: impl Decide<T>) -> Result<T, WebError> {
+        let fresh = self.caught_up_within(PATIENCE.min(self.0.timeout)).await.ok();
+        let is_fresh = fresh.is_some();
+        let state = match fresh.or_else(|| self.0.follower.loaded()) {
+            Some(state) => state,
+            None => self.caught_up().await?,
+        };
+        match self.work(move |worker| (decide(&state, worker), decide)).await {
+            (Ok(decision), _) if decision.records.is_empty() => Ok(decision.answer),
+            (Err(refused), _) if is_fresh => Err(refused),
+            (_, decide) => self.write(decide).await,
+        }
+    }
+
+    async fn caught_up_within(&self, patience: Duration) -> Result<Arc<RegistryState>, WebError> {
+        let follower = &self.0.follower;
+        Ok(follower.caught_up(follower.parts.env.now() + patience).await?.state)
+    }
+}

@@ -1,0 +1,228 @@
+//! The table of routes: the right that each demands, the state that it needs, and the function that answers it.
+//!
+//! Invariant: the right on the subject in the path is asked for before anything is read, the request's body too.
+
+use std::sync::Arc;
+
+use serde_json::json;
+
+use crate::call::{RegistryCall, RegistryDecision, json};
+use crate::content::LATEST;
+use crate::entry::SchemaEntry;
+use crate::registering::{self, SentSchema, SubjectView};
+use crate::registry::Freshness::{self, Any, Needed, Preferred};
+use crate::registry::SchemaRegistry;
+use crate::state::RegistryState;
+use crate::subject::{self, ANY_CONTEXT, SubjectRights};
+use crate::worker::SchemaWorker;
+use crate::{changes, errors, reads};
+use ottla_base::env::BoxFuture;
+use ottla_schemas::SchemaType;
+use ottla_web::Operation::{self, AlterConfigs, Delete, Describe, DescribeConfigs, Read, Write};
+use ottla_web::{Route, WebError, WebRequest, WebResponse, WebService, route};
+
+const TYPES: [&str; 3] =
+    ["application/vnd.schemaregistry.v1+json", "application/vnd.schemaregistry+json", "application/json"];
+const BODY_BYTES_MAX: usize = 8 << 20;
+/// The release of Confluent's registry whose API this is.
+const VERSION: &str = "8.3.1";
+
+type Reading = fn(&RegistryCall, &RegistryState, &mut SchemaWorker) -> Result<Vec<u8>, WebError>;
+type Changing = fn(&RegistryCall, &RegistryState) -> Result<RegistryDecision<Vec<u8>>, WebError>;
+
+#[derive(Clone, Copy)]
+enum Handling {
+    /// From the id of the cluster alone.
+    Fixed(fn(&str) -> serde_json::Value),
+    /// On the thread of the connection, unless a `format` is asked for.
+    Quick(Freshness, Reading),
+    /// On a thread for schemas.
+    Slow(Freshness, Reading),
+    Change(Changing),
+    Register,
+}
+use Handling::{Change, Fixed, Quick, Register, Slow};
+
+/// The right on the subject in the path, or on the cluster; `None` where the answer shows only what is allowed.
+type RegistryRoute = Route<(Option<Operation>, Handling)>;
+
+const fn row(method: &'static str, path: &'static str, right: Option<Operation>, handling: Handling) -> RegistryRoute {
+    Route { method, path, handler: (right, handling) }
+}
+
+#[rustfmt::skip]
+const ROUTES: &[RegistryRoute] = &[
+    row("GET", "/schemas/ids/{id}", None, Quick(Any, reads::schema)),
+    row("GET", "/schemas/ids/{id}/schema", None, Quick(Any, reads::schema_text)),
+    row("GET", "/schemas/ids/{id}/subjects", None, Slow(Needed, reads::subjects_of_id)),
+    row("GET", "/schemas/ids/{id}/versions", None, Slow(Needed, reads::versions_of_id)),
+    row("GET", "/schemas/guids/{guid}", None, Quick(Any, reads::schema_of_guid)),
+    row("GET", "/schemas/guids/{guid}/ids", None, Slow(Needed, reads::ids_of_guid)),
+    row("GET", "/schemas", None, Slow(Needed, reads::schemas)),
+    row("GET", "/schemas/types", None, Fixed(|_| json!(SchemaType::ALL.map(SchemaType::name)))),
+    row("GET", "/subjects", None, Slow(Needed, reads::subjects)),
+    row("POST", "/subjects/{subject}", Some(Read), Slow(Preferred, registering::look_up)),
+    row("DELETE", "/subjects/{subject}", Some(Delete), Change(changes::delete_subject)),
+    row("GET", "/subjects/{subject}/metadata", Some(Read), Quick(Needed, reads::latest_with_metadata)),
+    row("GET", "/subjects/{subject}/versions", Some(Describe), Quick(Needed, reads::versions)),
+    row("POST", "/subjects/{subject}/versions", Some(Write), Register),
+    row("GET", "/subjects/{subject}/versions/{version}", Some(Read), Quick(Preferred, reads::version)),
+    row("DELETE", "/subjects/{subject}/versions/{version}", Some(Delete), Change(changes::delete_version)),
+    row("GET", "/subjects/{subject}/versions/{version}/schema", Some(Read), Quick(Preferred, reads::version_text)),
+    row("GET", "/subjects/{subject}/versions/{version}/referencedby", Some(Read), Slow(Needed, reads::referrers)),
+    row("POST", "/compatibility/subjects/{subject}/versions", Some(Read), Slow(Needed, registering::check)),
+    row("POST", "/compatibility/subjects/{subject}/versions/{version}", Some(Read), Slow(Needed, registering::check)),
+    row("GET", "/config", Some(DescribeConfigs), Quick(Needed, reads::config)),
+    row("PUT", "/config", Some(AlterConfigs), Change(changes::put_config)),
+    row("DELETE", "/config", Some(AlterConfigs), Change(changes::delete_config)),
+    row("GET", "/config/{subject}", Some(DescribeConfigs), Quick(Needed, reads::config)),
+    row("PUT", "/config/{subject}", Some(AlterConfigs), Change(changes::put_config)),
+    row("DELETE", "/config/{subject}", Some(AlterConfigs), Change(changes::delete_config)),
+    row("GET", "/mode", Some(DescribeConfigs), Quick(Needed, reads::mode)),
+    row("PUT", "/mode", Some(AlterConfigs), Change(changes::put_mode)),
+    row("DELETE", "/mode", Some(AlterConfigs), Change(changes::delete_mode)),
+    row("GET", "/mode/{subject}", Some(DescribeConfigs), Quick(Needed, reads::mode)),
+    row("PUT", "/mode/{subject}", Some(AlterConfigs), Change(changes::put_mode)),
+    row("DELETE", "/mode/{subject}", Some(AlterConfigs), Change(changes::delete_mode)),
+    row("GET", "/contexts", None, Slow(Needed, reads::contexts)),
+    row("DELETE", "/contexts/{context}", Some(AlterConfigs), Change(changes::delete_context)),
+    row("GET", "/associations/resources/{namespace}/{name}", None, Fixed(|_| json!([]))),
+    row("GET", "/", None, Fixed(|_| json!({}))),
+    row("POST", "/", None, Fixed(|_| json!({}))),
+    row("GET", "/v1/metadata/id", None, Fixed(scope)),
+    row("GET", "/v1/metadata/version", None, Fixed(|_| json!({ "version": VERSION, "commitId": "ottla" }))),
+];
+
+impl WebService for SchemaRegistry {
+    fn answer(self: Arc<Self>, mut request: WebRequest) -> BoxFuture<'static, Result<WebResponse, WebError>> {
+        Box::pin(async move {
+            let context = take_context(&mut request.path)?;
+            let (found, parameters) = route(ROUTES, &request)?;
+            let content_type = request.accepted(&TYPES)?;
+            let rights = SubjectRights(Some(request.caller.clone()));
+            let mut call = call_of(found, parameters, (context, std::mem::take(&mut request.query)), rights);
+            call.operation.map_or(Ok(()), |operation| call.rights.demand(operation, &call.subject))?;
+            if matches!(found.method, "POST" | "PUT") {
+                let is_known = |sent: String| TYPES.contains(&sent.as_str()) || sent == "application/octet-stream";
+                if !request.content_type().is_none_or(is_known) {
+                    return Err(WebError::new(415, format!("HTTP 415 Unsupported Media Type: use {}", TYPES[0])));
+                }
+                request.body.limit(BODY_BYTES_MAX);
+                call.body = request.body.whole().await?;
+            }
+            let body = self.handle(found.handler.1, call).await?;
+            Ok(if body.is_empty() { WebResponse::empty(204) } else { WebResponse::new(200, content_type, body) })
+        })
+    }
+
+    fn error_type(&self, _: &str) -> &'static str {
+        TYPES[0]
+    }
+}
+
+impl SchemaRegistry {
+    async fn handle(&self, handling: Handling, call: RegistryCall) -> Result<Vec<u8>, WebError> {
+        let (freshness, reading) = match handling {
+            Fixed(answer) => return Ok(json(&answer(&self.0.follower.parts.cluster_id))),
+            Change(decide) => {
+                return self.write(move |state: &RegistryState, _: &mut SchemaWorker| decide(&call, state)).await;
+            }
+            Register => return Box::pin(self.write_if_new(registration(call))).await,
+            Quick(freshness, reading) | Slow(freshness, reading) => (self.freshness(freshness, &call), reading),
+        };
+        let (is_quick, call) = (matches!(handling, Quick(..)) && call.format().is_none(), &Arc::new(call));
+        let answer = |state: Arc<RegistryState>| async move {
+            if is_quick {
+                return reading(call, &state, &mut self.worker());
+            }
+            let call = Arc::clone(call);
+            self.work(move |worker| reading(&call, &state, worker)).await
+        };
+        self.read(freshness, answer).await
+    }
+
+    /// Some parameters ask for more than their route does.
+    fn freshness(&self, of_route: Freshness, call: &RegistryCall) -> Freshness {
+        let is_settled = |id| {
+            self.0.follower.loaded().is_some_and(|state| reads::is_id_settled(&state, &call.queried_subject(), id))
+        };
+        match of_route {
+            Any if call.query.flag("fetchMaxId") || !call.parameter.parse().map_or(true, is_settled) => Preferred,
+            Preferred if call.version() == Ok(LATEST) => Needed,
+            other => other,
+        }
+    }
+}
+
+/// Decides a registration, and makes its answer.
+fn registration(call: RegistryCall) -> impl crate::writer::Decide<Vec<u8>> {
+    let mut sent = None;
+    move |state: &RegistryState, worker: &mut SchemaWorker| {
+        let sent = match &mut sent {
+            Some(sent) => sent,
+            none => none.insert(SentSchema::of(&call)?),
+        };
+        let RegistryDecision { records, answer } =
+            sent.register(&SubjectView::new(state, &call.target(state)?), worker)?;
+        let mut entry = SchemaEntry::asked(&call, state, worker, &answer)?;
+        (entry.subject, entry.ts, entry.deleted) = (None, None, None);
+        Ok(RegistryDecision { records, answer: json(&entry) })
+    }
+}
+
+/// Takes `/contexts/{name}` from the front of a longer path.
+fn take_context(path: &mut Vec<String>) -> Result<Option<String>, WebError> {
+    if path.len() < 3 || path[0] != "contexts" {
+        return Ok(None);
+    }
+    let context =
+        subject::context_named(&path[1]).map_err(|why| WebError::new(400, errors::shortened(&why.message)))?;
+    path.drain(..2);
+    Ok(Some(context))
+}
+
+/// The call for a route. A context in front of the path holds for every subject that names none.
+fn call_of(
+    found: &RegistryRoute,
+    mut parameters: Vec<String>,
+    (context, mut query): (Option<String>, ottla_web::WebQuery),
+    rights: SubjectRights,
+) -> RegistryCall {
+    let has_subject = found.path.contains("{subject}");
+    let named = if has_subject { parameters.remove(0) } else { String::new() };
+    if let Some(context) = &context {
+        for name in ["subject", "subjectPrefix"] {
+            let given = query.get(name).unwrap_or_default();
+            query.set(name, subject::beside(context, given.strip_prefix(ANY_CONTEXT).unwrap_or(given)));
+        }
+    }
+    let subject = subject::beside(&context.unwrap_or_default(), &named);
+    let (operation, parameter) = (found.handler.0, parameters.pop().unwrap_or_default());
+    RegistryCall { rights, subject, operation, parameter, query, body: bytes::Bytes::new() }
+}
+
+fn scope(cluster_id: &str) -> serde_json::Value {
+    let clusters = json!({ "kafka-cluster": cluster_id, "schema-registry-cluster": "schema-registry" });
+    json!({ "scope": { "path": [], "clusters": clusters } })
+}
+
+/// Answers `METHOD /path?query` from a state, and applies its records to it; for scripts.
+#[cfg(test)]
+pub(crate) fn answer_at_once(
+    state: &RegistryState,
+    worker: &mut SchemaWorker,
+    (method, target, body): (&str, &str, &str),
+) -> Result<RegistryDecision<Vec<u8>>, WebError> {
+    let (path, query) = target.split_once('?').unwrap_or((target, ""));
+    let mut path: Vec<String> = path.split('/').skip(1).map(str::to_owned).collect();
+    let context = take_context(&mut path)?;
+    let (found, parameters) = ottla_web::route_of(ROUTES, method, &path)?;
+    let mut call = call_of(found, parameters, (context, ottla_web::WebQuery::parse(query)), SubjectRights(None));
+    call.body = body.to_owned().into();
+    match found.handler.1 {
+        Fixed(answer) => Ok(RegistryDecision::only(json(&answer("cluster")))),
+        Quick(_, reading) | Slow(_, reading) => reading(&call, state, worker).map(RegistryDecision::only),
+        Change(decide) => decide(&call, state),
+        Register => registration(call)(state, worker),
+    }
+}

@@ -1,0 +1,352 @@
+//! The registry at one offset of its topic, and the replay that leads there. Pure.
+//!
+//! Invariants: a clone shares everything, so it costs the same for any number of schemas. Replay skips what it cannot
+//! read, and never parses a schema. The highest id of a context never falls.
+
+use std::ops::Bound::{Excluded, Included, Unbounded};
+use std::sync::Arc;
+
+use bytes::Bytes;
+use imbl::{OrdMap, OrdSet};
+
+use crate::content::{Guid, LATEST, SchemaContent, SchemaVersion, json_bytes};
+use crate::errors;
+use crate::record::{RawRecord, RegistryKey, RegistryRecord, RegistryValue};
+use crate::scope::{RegistryMode, RegistrySettings, ScopeConfig};
+use crate::subject::{self, GLOBAL_CONTEXT, context_of};
+use ottla_base::ids::{Offset, WallMillis};
+use ottla_web::WebError;
+
+/// A subject and a version.
+type Place = (Arc<str>, i32);
+pub(crate) type Stored = Arc<SchemaVersion>;
+
+#[derive(Clone)]
+pub(crate) struct RegistryState {
+    pub settings: Arc<RegistrySettings>,
+    /// The offset of the next record.
+    pub end: Offset,
+    versions: OrdMap<Place, Stored>,
+    /// By context and id; undeleted versions come first.
+    by_id: OrdMap<(Arc<str>, i32, bool, Place), Stored>,
+    /// By guid and context.
+    by_guid: OrdMap<(Guid, Arc<str>, Place), Stored>,
+    /// What is referred to, and by which version.
+    referrers: OrdMap<(Place, Place), Stored>,
+    max_ids: OrdMap<Arc<str>, i32>,
+    contexts: OrdSet<String>,
+    configs: OrdMap<String, Arc<ScopeConfig>>,
+    modes: OrdMap<String, RegistryMode>,
+    /// The bytes of keys that are not Confluent's of today. Each needs a tombstone of its own.
+    spellings: OrdSet<(RegistryKey, Bytes)>,
+    /// The last of Redpanda's records that counted: its sequence, and whether that was its offset.
+    last_sequence: Option<(Offset, bool)>,
+    /// Subjects with a version, deleted or not.
+    pub subject_count: usize,
+    /// Of all schemas, configs and modes.
+    pub bytes: usize,
+}
+
+fn first_place() -> Place {
+    (Arc::default(), i32::MIN)
+}
+
+impl RegistryState {
+    pub(crate) fn new(settings: Arc<RegistrySettings>) -> RegistryState {
+        let (versions, by_id, by_guid, referrers, max_ids, contexts, configs, modes, spellings) = Default::default();
+        RegistryState {
+            settings,
+            end: 0,
+            versions,
+            by_id,
+            by_guid,
+            referrers,
+            max_ids,
+            contexts,
+            configs,
+            modes,
+            spellings,
+            last_sequence: None,
+            subject_count: 0,
+            bytes: 0,
+        }
+    }
+
+    /// Applies the record at `offset`. The error says why it was skipped.
+    pub(crate) fn replay(&mut self, raw: &RawRecord, offset: Offset, at_ms: WallMillis) -> Result<(), String> {
+        self.end = offset + 1;
+        let Some(RegistryRecord { key, sequence, value }) = raw.read(at_ms)? else { return Ok(()) };
+        if raw.key != key.bytes() {
+            let spelling = (key.clone(), Bytes::copy_from_slice(&raw.key));
+            if value.is_some() {
+                self.spellings.insert(spelling)
+            } else {
+                self.spellings.remove(&spelling)
+            };
+        }
+        if value.is_some() && sequence.is_some_and(|sequence| !self.has_won(sequence, offset)) {
+            return Ok(());
+        }
+        match (key, value) {
+            (_, Some(RegistryValue::Schema(version))) => return self.put(version),
+            (RegistryKey::Schema(subject, version), _) => self.remove(&(subject.into(), version)),
+            (RegistryKey::DeleteSubject(subject), Some(RegistryValue::DeleteSubject { version, max_id })) => {
+                self.note_id(context_of(&subject), max_id.unwrap_or(0));
+                let due = self.versions(&subject).filter(|one| !one.is_deleted && one.version <= version);
+                for one in due.cloned().collect::<Vec<_>>() {
+                    self.put(SchemaVersion { is_deleted: true, ..(*one).clone() })?;
+                }
+            }
+            (RegistryKey::ClearSubject(scope), Some(_)) => {
+                for one in self.in_scope(&scope).filter(|one| one.is_deleted).cloned().collect::<Vec<_>>() {
+                    self.remove(&(one.subject.clone(), one.version));
+                }
+            }
+            (RegistryKey::Config(scope), value) => self.configure(scope, value),
+            (RegistryKey::Mode(scope), value) => {
+                self.bytes -= self.modes.remove(&scope).map_or(0, |_| scope.len());
+                if let Some(RegistryValue::Mode(mode)) = value {
+                    self.bytes += scope.len();
+                    self.modes.insert(scope, mode);
+                }
+            }
+            (RegistryKey::Context(context), Some(_)) => self.note_context(&context),
+            (RegistryKey::Context(context), None) => drop(self.contexts.remove(&context)),
+            (RegistryKey::DeleteSubject(_) | RegistryKey::ClearSubject(_), _) => {}
+        }
+        Ok(())
+    }
+
+    /// Every node of Redpanda writes, and a record counts if it got the offset that its writer expected. In a copy of
+    /// the topic the offsets are others; there the first record with a sequence counts.
+    fn has_won(&mut self, sequence: Offset, offset: Offset) -> bool {
+        let is_next = |(last, was_in_place): (Offset, bool)| sequence > last && (sequence > offset || !was_in_place);
+        let has_won = sequence == offset || self.last_sequence.is_none_or(is_next);
+        if has_won {
+            self.last_sequence = Some((sequence, sequence == offset));
+        }
+        has_won
+    }
+
+    fn put(&mut self, mut new: SchemaVersion) -> Result<(), String> {
+        let context = self.note_id(context_of(&new.subject), new.id);
+        if let Some(holder) = self.with_id(&context, new.id).next() {
+            if holder.content.schema != new.content.schema {
+                return Err(format!("id {} is that of another schema, in subject {:?}", new.id, holder.subject));
+            }
+            if holder.content.is_same(&new.content) {
+                new.content = Arc::clone(&holder.content);
+            }
+        }
+        self.remove(&(new.subject.clone(), new.version));
+        let sibling = self.versions(&new.subject).next().map(|one| one.subject.clone());
+        self.subject_count += usize::from(sibling.is_none());
+        new.subject = sibling.unwrap_or(new.subject);
+        self.note_context(&context);
+        self.bytes += self.own_bytes(&new);
+        let (place, new) = ((new.subject.clone(), new.version), Arc::new(new));
+        self.by_id.insert((context.clone(), new.id, new.is_deleted, place.clone()), new.clone());
+        self.by_guid.insert((new.guid, context, place.clone()), new.clone());
+        self.referrers.extend(referred(&new).map(|target| ((target, place.clone()), new.clone())));
+        self.versions.insert(place, new);
+        Ok(())
+    }
+
+    fn remove(&mut self, place: &Place) {
+        let Some(old) = self.versions.remove(place) else { return };
+        let context: Arc<str> = context_of(&old.subject).into();
+        self.by_id.remove(&(context.clone(), old.id, old.is_deleted, place.clone()));
+        self.by_guid.remove(&(old.guid, context, place.clone()));
+        referred(&old).for_each(|target| drop(self.referrers.remove(&(target, place.clone()))));
+        self.subject_count -= usize::from(!self.has_subject(&old.subject, true));
+        self.bytes = self.bytes.saturating_sub(self.own_bytes(&old));
+    }
+
+    /// What a version that is not in the state adds to it.
+    fn own_bytes(&self, one: &SchemaVersion) -> usize {
+        let is_shared = self.with_id(context_of(&one.subject), one.id).next().is_some();
+        one.subject.len() + if is_shared { 0 } else { one.content.bytes() }
+    }
+
+    fn configure(&mut self, scope: String, value: Option<RegistryValue>) {
+        self.bytes -= self.configs.remove(&scope).map_or(0, |old| scope.len() + json_bytes(&*old));
+        if let Some(RegistryValue::Config(config)) = value {
+            self.bytes += scope.len() + json_bytes(&config);
+            self.configs.insert(scope, config.into());
+        }
+    }
+
+    /// Returns the context, shared.
+    fn note_id(&mut self, context: &str, id: i32) -> Arc<str> {
+        let known = self.max_ids.get_key_value(context).map(|(context, max_id)| (context.clone(), *max_id));
+        let (context, max_id) = known.unwrap_or_else(|| (context.into(), 0));
+        self.max_ids.insert(context.clone(), max_id.max(id));
+        context
+    }
+
+    fn note_context(&mut self, context: &str) {
+        if !context.is_empty() && !self.contexts.contains(context) {
+            self.contexts.insert(context.to_owned());
+        }
+    }
+}
+
+/// What a version refers to.
+fn referred(one: &SchemaVersion) -> impl Iterator<Item = Place> {
+    one.content.references.iter().map(|to| (subject::beside(&one.subject, &to.subject).into(), to.version))
+}
+
+/// The questions. Unless they say otherwise, they include soft-deleted versions.
+impl RegistryState {
+    pub(crate) fn version_count(&self) -> usize {
+        self.versions.len()
+    }
+
+    /// Refuses to store `bytes` more than the limit allows.
+    pub(crate) fn check_room(&self, bytes: usize) -> Result<(), WebError> {
+        let why = format!("The registry holds {} bytes, and is full (ottla.registry.bytes.max)", self.bytes);
+        if self.bytes + bytes > self.settings.bytes_max { Err(errors::not_permitted(why)) } else { Ok(()) }
+    }
+
+    /// The versions of a subject, ascending.
+    pub(crate) fn versions(&self, subject: &str) -> impl DoubleEndedIterator<Item = &Stored> + use<'_> {
+        let subject: Arc<str> = subject.into();
+        self.versions.range((subject.clone(), i32::MIN)..=(subject, i32::MAX)).map(|(_, one)| one)
+    }
+
+    pub(crate) fn has_subject(&self, subject: &str, with_deleted: bool) -> bool {
+        self.versions(subject).rev().any(|one| with_deleted || !one.is_deleted)
+    }
+
+    /// One version; [`LATEST`] is never a deleted one.
+    pub(crate) fn version(&self, subject: &str, version: i32, with_deleted: bool) -> Option<&Stored> {
+        match version {
+            LATEST => self.versions(subject).rev().find(|one| !one.is_deleted),
+            _ => self.versions.get(&(subject.into(), version)).filter(|one| with_deleted || !one.is_deleted),
+        }
+    }
+
+    /// The versions of the subjects that begin with `prefix`, by subject and version.
+    pub(crate) fn with_prefix<'a>(&'a self, prefix: &'a str) -> impl Iterator<Item = &'a Stored> {
+        let from = self.versions.range((prefix.into(), i32::MIN)..).map(|(_, one)| one);
+        from.take_while(move |one| one.subject.starts_with(prefix))
+    }
+
+    /// The versions of a subject, of a context, or of the whole registry.
+    pub(crate) fn in_scope<'a>(&'a self, scope: &'a str) -> impl Iterator<Item = &'a Stored> {
+        let is_subject = !subject::split(scope).1.is_empty();
+        self.with_prefix(scope).take_while(move |one| !is_subject || *one.subject == *scope)
+    }
+
+    /// The versions that have an id; undeleted ones first.
+    pub(crate) fn with_id(&self, context: &str, id: i32) -> impl Iterator<Item = &Stored> + use<'_> {
+        let context: Arc<str> = context.into();
+        let from = self.by_id.range((context.clone(), id, false, first_place())..);
+        from.take_while(move |((of, other, ..), _)| *of == context && *other == id).map(|(_, one)| one)
+    }
+
+    /// The newest version of a subject that has an id; an undeleted one if there is any.
+    pub(crate) fn with_id_in(&self, subject: &str, id: i32) -> Option<&Stored> {
+        let (context, subject): (Arc<str>, Arc<str>) = (context_of(subject).into(), subject.into());
+        [false, true].into_iter().find_map(|is_deleted| {
+            let key = |version| (context.clone(), id, is_deleted, (subject.clone(), version));
+            self.by_id.range(key(i32::MIN)..=key(i32::MAX)).next_back().map(|(_, one)| one)
+        })
+    }
+
+    /// The versions that have a guid, by context.
+    pub(crate) fn with_guid(&self, guid: Guid) -> impl Iterator<Item = &Stored> {
+        let from = self.by_guid.range((guid, Arc::default(), first_place())..);
+        from.take_while(move |((other, ..), _)| *other == guid).map(|(_, one)| one)
+    }
+
+    /// The versions of a subject that have a guid, ascending.
+    pub(crate) fn with_guid_in(&self, subject: &str, guid: Guid) -> impl DoubleEndedIterator<Item = &Stored> + use<'_> {
+        let key = |version| (guid, context_of(subject).into(), (subject.into(), version));
+        self.by_guid.range(key(i32::MIN)..=key(i32::MAX)).map(|(_, one)| one)
+    }
+
+    /// The id that a context has given to this schema.
+    pub(crate) fn id_of(&self, context: &str, content: &SchemaContent) -> Option<i32> {
+        let guid = content.guid();
+        let from = self.by_guid.range((guid, context.into(), first_place())..);
+        let mut alike = from.take_while(|((other, of, _), _)| *other == guid && **of == *context);
+        alike.find(|(_, one)| one.content.is_same(content)).map(|(_, one)| one.id)
+    }
+
+    pub(crate) fn max_id(&self, context: &str) -> i32 {
+        self.max_ids.get(context).copied().unwrap_or(0)
+    }
+
+    /// The versions that refer to one.
+    pub(crate) fn referrers(&self, to: &SchemaVersion) -> impl Iterator<Item = &Stored> + use<'_> {
+        let place = (to.subject.clone(), to.version);
+        let from = self.referrers.range((place.clone(), first_place())..);
+        from.take_while(move |((target, _), _)| *target == place).map(|(_, one)| one)
+    }
+
+    /// The named contexts.
+    pub(crate) fn contexts(&self) -> impl Iterator<Item = &str> {
+        self.contexts.iter().map(String::as_str)
+    }
+
+    pub(crate) fn has_context(&self, context: &str) -> bool {
+        context.is_empty() || self.contexts.contains(context)
+    }
+
+    /// A subject, and if it names no context its namesakes in the other contexts.
+    pub(crate) fn namesakes<'a>(&'a self, subject: &'a str) -> impl Iterator<Item = String> {
+        let others = self.contexts().take_while(|_| context_of(subject).is_empty());
+        [""].into_iter().chain(others).map(move |context| format!("{context}{subject}"))
+    }
+
+    pub(crate) fn own_config(&self, scope: &str) -> Option<&ScopeConfig> {
+        self.configs.get(scope).map(Arc::as_ref)
+    }
+
+    /// The config in force: each field from the nearest scope that sets it. An alias is not inherited.
+    pub(crate) fn config(&self, scope: &str) -> ScopeConfig {
+        let nearest = scopes(scope).into_iter().filter_map(|scope| self.own_config(scope));
+        let mut config = nearest.fold(ScopeConfig::default(), ScopeConfig::over);
+        config.compatibility_level.get_or_insert_with(|| self.settings.level.clone());
+        ScopeConfig { alias: self.own_config(scope).and_then(|own| own.alias.clone()), ..config }
+    }
+
+    /// The subject that requests for this one go to.
+    pub(crate) fn aliased(&self, subject: &str) -> String {
+        let alias = self.own_config(subject).and_then(|config| config.alias.as_deref());
+        alias.filter(|alias| !alias.is_empty()).map_or_else(|| subject.to_owned(), |to| subject::beside(subject, to))
+    }
+
+    /// The subjects that have an alias.
+    pub(crate) fn aliases(&self) -> impl Iterator<Item = &str> {
+        self.configs.keys().map(String::as_str).filter(|subject| self.aliased(subject) != *subject)
+    }
+
+    pub(crate) fn own_mode(&self, scope: &str) -> Option<RegistryMode> {
+        self.modes.get(scope).copied()
+    }
+
+    /// The mode in force.
+    pub(crate) fn mode(&self, scope: &str) -> RegistryMode {
+        scopes(scope).into_iter().find_map(|scope| self.own_mode(scope)).unwrap_or(RegistryMode::ReadWrite)
+    }
+
+    /// The subjects of a context that have a mode of their own.
+    pub(crate) fn with_mode_in<'a>(&'a self, context: &'a str) -> impl Iterator<Item = &'a str> {
+        let behind = self.modes.range::<_, str>((Excluded(context), Unbounded)).map(|(scope, _)| scope.as_str());
+        behind.take_while(move |scope| scope.starts_with(context)).filter(move |scope| context_of(scope) == context)
+    }
+
+    /// The records that delete a key in every spelling that the topic has.
+    pub(crate) fn tombstones(&self, key: RegistryKey) -> Vec<RawRecord> {
+        let from = self.spellings.range((Included((key.clone(), Bytes::new())), Unbounded));
+        let others = from.take_while(|(other, _)| *other == key).map(|(_, bytes)| bytes.clone());
+        others.chain([key.bytes()]).map(|key| RawRecord { key, value: None }).collect()
+    }
+}
+
+/// A scope and those that it inherits from. The scope of the default context is that of the whole registry.
+fn scopes(scope: &str) -> [&str; 3] {
+    [scope, context_of(scope), GLOBAL_CONTEXT]
+}

@@ -1,0 +1,122 @@
+//! The names of subjects and contexts, and the rights that a caller has on them.
+//!
+//! A subject is kept as `:.context:name`, or as its bare name in the default context.
+
+use crate::errors;
+use ottla_web::{CLUSTER_NAME, Caller, Operation, ResourceType, WebError};
+
+/// The context whose config and mode all others inherit.
+pub(crate) const GLOBAL_CONTEXT: &str = ":.__GLOBAL:";
+/// A name that no registry lets a client register.
+pub(crate) const RESERVED_NAME: &str = "__EMPTY";
+/// In front of a prefix: in every context.
+pub(crate) const ANY_CONTEXT: &str = ":*:";
+const BYTES_MAX: usize = 1024;
+
+/// The context of a subject with its colons, empty for the default one; and the rest.
+pub(crate) fn split(subject: &str) -> (&str, &str) {
+    let end = subject.strip_prefix(":.").and_then(|rest| rest.find(':'));
+    subject.split_at(end.map_or(0, |end| end + 3))
+}
+
+pub(crate) fn context_of(subject: &str) -> &str {
+    split(subject).0
+}
+
+/// A subject as it is kept.
+pub(crate) fn normalized(subject: &str) -> String {
+    let is_open_context = subject.starts_with(":.") && context_of(subject).is_empty();
+    let whole = if is_open_context { format!("{subject}:") } else { subject.to_owned() };
+    whole.strip_prefix(":.:").map_or_else(|| whole.clone(), str::to_owned)
+}
+
+/// A subject without a context is in that of `parent`; `:.:` says that the default one is meant.
+pub(crate) fn beside(parent: &str, subject: &str) -> String {
+    if subject.starts_with(":.") { normalized(subject) } else { format!("{}{subject}", context_of(parent)) }
+}
+
+/// The context called `.name`, `name` or `:.name:`, with its colons.
+pub(crate) fn context_named(name: &str) -> Result<String, WebError> {
+    let bare = name.trim_matches(':');
+    match bare.contains(':') {
+        true => Err(errors::invalid_subject(name, "a context has no colon in its name")),
+        false => Ok(normalized(&format!(":.{}:", bare.strip_prefix('.').unwrap_or(bare)))),
+    }
+}
+
+/// A context as answers and records name it: `.` or `.name`.
+pub(crate) fn context_name(context: &str) -> &str {
+    if context.is_empty() { "." } else { context.trim_matches(':') }
+}
+
+/// Refuses a name under which nothing may be stored. A config or a mode may also be that of a context.
+pub(crate) fn check(subject: &str, is_scope: bool) -> Result<(), WebError> {
+    let (context, name) = split(subject);
+    let why = if subject.len() > BYTES_MAX {
+        "it is longer than 1024 bytes"
+    } else if subject.chars().any(char::is_control) {
+        "it has a control character"
+    } else if matches!(name, "__GLOBAL" | RESERVED_NAME) || !is_scope && context == GLOBAL_CONTEXT {
+        "the name is reserved"
+    } else if !is_scope && name.is_empty() {
+        "it is empty"
+    } else {
+        return Ok(());
+    };
+    Err(errors::invalid_subject(subject, why))
+}
+
+/// What a caller may do with subjects. Without a caller, as when the broker checks records, everything.
+#[derive(Clone)]
+pub(crate) struct SubjectRights(pub Option<Caller>);
+
+impl SubjectRights {
+    /// True if an answer may show this subject.
+    pub(crate) fn allow(&self, operation: Operation, subject: &str) -> bool {
+        let Some(caller) = &self.0 else { return true };
+        let (resource_type, name) = resource(subject);
+        // A producer has to find its schema, and a refusal to register would show the schema to it anyway.
+        caller.may_see(operation, resource_type, name)
+            || operation == Operation::Read && caller.may_see(Operation::Write, resource_type, name)
+    }
+
+    /// Refuses the request unless the caller has this right; the audit log is told.
+    pub(crate) fn demand(&self, operation: Operation, subject: &str) -> Result<(), WebError> {
+        let Some(caller) = &self.0 else { return Ok(()) };
+        let (resource_type, name) = resource(subject);
+        let may_write = || operation == Operation::Read && caller.may_see(Operation::Write, resource_type, name);
+        if may_write() || caller.may(operation, resource_type, name) {
+            return Ok(());
+        }
+        let on = if resource_type == ResourceType::Cluster { "the cluster".into() } else { format!("topic '{name}'") };
+        Err(WebError::new(40301, format!("{} is denied this: it needs {operation:?} on {on}", caller.name())))
+    }
+}
+
+/// The resource whose ACLs hold for a subject: its topic, or the cluster for a context and for the whole registry.
+fn resource(subject: &str) -> (ResourceType, &str) {
+    match split(subject) {
+        (_, "") => (ResourceType::Cluster, CLUSTER_NAME),
+        _ => (ResourceType::Topic, subject.strip_suffix("-value").or(subject.strip_suffix("-key")).unwrap_or(subject)),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_subject_has_one_spelling() {
+        let spellings = [":.:a", "a", ":.c:a:b", ":.c", ":.", ":x:a"];
+        assert_eq!(spellings.map(normalized), ["a", "a", ":.c:a:b", ":.c:", "", ":x:a"]);
+        assert_eq!([split(":.c:a:b"), split(":x:a")], [(":.c:", "a:b"), ("", ":x:a")]);
+        assert_eq!(["b", ":.:b", ":.d:b"].map(|subject| beside(":.c:a", subject)), [":.c:b", "b", ":.d:b"]);
+        assert_eq!(["c", ".c", ":.c:", "."].map(|name| context_named(name).unwrap()), [":.c:", ":.c:", ":.c:", ""]);
+    }
+
+    #[test]
+    fn a_subject_has_the_rights_of_its_topic() {
+        let names = ["t-key", "t-key-value", "a/b.proto", ":.c:t-value", ":.c:", ""].map(|one| resource(one).1);
+        assert_eq!(names, ["t", "t-key", "a/b.proto", ":.c:t", CLUSTER_NAME, CLUSTER_NAME]);
+    }
+}

@@ -1,0 +1,53 @@
+//! The threads that work on schemas. They have the large stack that deep schemas need, and yield to the broker's own.
+//!
+//! Invariants: a thread starts when it is first needed. There are never more than jobs that run at once.
+
+use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
+use std::sync::Arc;
+use std::sync::mpsc::{SyncSender, sync_channel};
+
+use parking_lot::Mutex;
+use tokio::sync::{Semaphore, oneshot};
+
+use ottla_base::env::Env;
+use ottla_schemas::STACK_BYTES;
+
+type SchemaJob = Box<dyn FnOnce() + Send>;
+
+pub(crate) struct SchemaThreads {
+    env: Env,
+    turns: Arc<Semaphore>,
+    idle: Arc<Mutex<Vec<SyncSender<SchemaJob>>>>,
+}
+
+impl SchemaThreads {
+    pub(crate) fn new(env: &Env, jobs_max: usize) -> SchemaThreads {
+        SchemaThreads { env: env.clone(), turns: Arc::new(Semaphore::new(jobs_max)), idle: Arc::default() }
+    }
+
+    /// Runs a job when its turn has come; inline in the simulation. It keeps its turn if the caller stops waiting.
+    pub(crate) async fn run<T: Send + 'static>(&self, job: impl FnOnce() -> T + Send + 'static) -> T {
+        if self.env.is_simulated() {
+            return job();
+        }
+        let turn = Arc::clone(&self.turns).acquire_owned().await;
+        let thread = self.idle.lock().pop().unwrap_or_else(|| self.start());
+        let (idle, same_thread, (done, outcome)) = (Arc::clone(&self.idle), thread.clone(), oneshot::channel());
+        let sent = thread.send(Box::new(move || {
+            let outcome = catch_unwind(AssertUnwindSafe(job));
+            idle.lock().push(same_thread);
+            drop(turn);
+            // The caller may have gone.
+            let _ = done.send(outcome);
+        }));
+        assert!(sent.is_ok(), "a thread ends only when nothing can send to it");
+        outcome.await.expect("every job is answered").unwrap_or_else(|panic| resume_unwind(panic))
+    }
+
+    fn start(&self) -> SyncSender<SchemaJob> {
+        let (thread, jobs) = sync_channel::<SchemaJob>(1);
+        let started = self.env.humble_thread("ottla-schemas", STACK_BYTES, move || jobs.iter().for_each(|job| job()));
+        started.expect("the system starts a thread");
+        thread
+    }
+}

@@ -1,0 +1,149 @@
+//! Validation in the broker: every key or value of a batch must name a schema that is registered under its subject.
+//!
+//! Invariants: the payload is never read, and null passes. A batch is refused for an unknown schema only from a state
+//! that has caught up; if there is none, the error is one that producers retry.
+
+use std::collections::BTreeMap;
+use std::ops::ControlFlow;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use bytes::Bytes;
+
+use crate::framing::{Framed, SchemaRef};
+use crate::registry::SchemaRegistry;
+use crate::state::{RegistryState, Stored};
+use crate::worker::SchemaWorker;
+use ottla_base::error::ErrorCode;
+use ottla_config::SubjectStrategy;
+use ottla_records::{BatchHeader, Codec, ProduceRefused, Record, RecordChoice, visit_records};
+use ottla_schemas::SchemaType;
+
+/// A larger batch is not read on the thread of its connection.
+const INLINE_BYTES_MAX: usize = 128 << 10;
+/// Most records that a refusal names.
+const FAULTS_MAX: usize = 100;
+const PARTS: [&str; 2] = ["key", "value"];
+
+/// One batch and what its topic demands.
+struct BatchCheck {
+    topic: String,
+    /// Of keys and of values.
+    strategies: [Option<SubjectStrategy>; 2],
+    batch: Bytes,
+}
+
+/// What was said of a key (0) or a value (1) with a schema and message indexes.
+type Verdicts = BTreeMap<(usize, SchemaRef, Vec<i32>), Result<(), String>>;
+
+impl SchemaRegistry {
+    /// Checks a batch that has passed the checks of its format, so that it decodes within the topic's limits.
+    pub async fn check_batch(
+        self,
+        topic: String,
+        strategies: [Option<SubjectStrategy>; 2],
+        batch: Bytes,
+    ) -> Result<(), ProduceRefused> {
+        let check = Arc::new(BatchCheck { topic, strategies, batch });
+        if let Some(state) = self.0.follower.loaded()
+            && self.faults(&check, state).await?.is_empty()
+        {
+            return Ok(());
+        }
+        let unavailable = |message| ProduceRefused { code: ErrorCode::NotEnoughReplicas, message, records: Vec::new() };
+        let state = self.caught_up().await.map_err(|why| unavailable(why.message))?;
+        let records = self.faults(&check, state).await?;
+        let Some((_, first)) = records.first() else { return Ok(()) };
+        self.0.refused_records.fetch_add(records.len() as u64, Ordering::Relaxed);
+        let message = format!("Records were rejected by schema validation. {}", first.as_deref().unwrap_or_default());
+        Err(ProduceRefused { code: ErrorCode::InvalidRecord, message, records })
+    }
+
+    async fn faults(
+        &self,
+        check: &Arc<BatchCheck>,
+        state: Arc<RegistryState>,
+    ) -> Result<Vec<(i32, Option<String>)>, ProduceRefused> {
+        let is_plain = BatchHeader::parse(&check.batch).is_ok_and(|header| header.codec() == Ok(Codec::None));
+        let parses = check.strategies.iter().flatten().any(|strategy| *strategy != SubjectStrategy::Topic);
+        let (is_quick, check, mut worker) =
+            (is_plain && check.batch.len() <= INLINE_BYTES_MAX, Arc::clone(check), self.worker());
+        if parses {
+            self.work(move |worker| check.faults(&state, worker)).await
+        } else if is_quick {
+            check.faults(&state, &mut worker)
+        } else {
+            self.0.follower.parts.env.blocking(move || check.faults(&state, &mut worker)).await
+        }
+    }
+}
+
+impl BatchCheck {
+    /// The records at fault, by their index in the batch.
+    fn faults(
+        &self,
+        state: &RegistryState,
+        worker: &mut SchemaWorker,
+    ) -> Result<Vec<(i32, Option<String>)>, ProduceRefused> {
+        let (mut faults, mut verdicts, mut index) = (Vec::new(), Verdicts::new(), 0);
+        visit_records(&self.batch, &RecordChoice::since(i64::MIN), |record| {
+            let checked =
+                |part: usize| self.check(state, worker, &mut verdicts, (&record, part)).map_err(|why| (part, why));
+            if let Err((part, why)) = (0..2).try_for_each(checked) {
+                faults.push((index, Some(format!("The {} of record {index} is refused: {why}", PARTS[part]))));
+            }
+            index += 1;
+            if faults.len() < FAULTS_MAX { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
+        })?;
+        Ok(faults)
+    }
+
+    fn check(
+        &self,
+        state: &RegistryState,
+        worker: &mut SchemaWorker,
+        verdicts: &mut Verdicts,
+        (record, part): (&Record, usize),
+    ) -> Result<(), String> {
+        let (Some(strategy), Some(data)) = (self.strategies[part], [&record.key, &record.value][part]) else {
+            return Ok(());
+        };
+        let header = record.headers.iter().rfind(|header| header.key == Framed::HEADERS[part]);
+        let framed = Framed::parse(data, header.and_then(|header| header.value.as_deref())).map_err(|why| why.0)?;
+        let known = || match framed.schema {
+            SchemaRef::Id(id) => state.with_id("", id).next(),
+            SchemaRef::Guid(guid) => state.with_guid(guid).next(),
+        };
+        let mut indexes = Vec::new();
+        if strategy != SubjectStrategy::Topic
+            && known().is_some_and(|one| one.content.known_type() == Ok(SchemaType::Protobuf))
+        {
+            indexes = framed.open(SchemaType::Protobuf).map_err(|why| why.0)?.0;
+        }
+        let verdict = verdicts.entry((part, framed.schema, indexes)).or_insert_with_key(|(_, schema, indexes)| {
+            let one = known().ok_or_else(|| format!("schema {schema} is not registered"))?;
+            let subject = match strategy {
+                SubjectStrategy::Topic => format!("{}-{}", self.topic, PARTS[part]),
+                SubjectStrategy::Record => record_name(state, worker, one, indexes)?,
+                SubjectStrategy::TopicRecord => format!("{}-{}", self.topic, record_name(state, worker, one, indexes)?),
+            };
+            let target = state.aliased(&subject);
+            let is_there = match *schema {
+                SchemaRef::Id(id) => state.with_id_in(&target, id).is_some(),
+                SchemaRef::Guid(guid) => state.with_guid_in(&target, guid).next().is_some(),
+            };
+            is_there.then_some(()).ok_or_else(|| format!("schema {schema} is not registered under subject {subject}"))
+        });
+        verdict.clone()
+    }
+}
+
+fn record_name(
+    state: &RegistryState,
+    worker: &mut SchemaWorker,
+    one: &Stored,
+    indexes: &[i32],
+) -> Result<String, String> {
+    let name = worker.stored(state, one).ok().and_then(|parsed| parsed.record_name(indexes));
+    name.ok_or_else(|| format!("schema {} gives no record's name for it", one.id))
+}

@@ -1,0 +1,195 @@
+//! Parses schemas with all that they refer to, and keeps the last ones.
+//!
+//! Invariants: the cache is bounded by the bytes of the texts in it. Each job on a schema has a budget of its own, and
+//! all jobs of one request together have [`BUDGETS_MAX`] of them.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, OnceLock};
+
+use md5::{Digest, Md5};
+use parking_lot::Mutex;
+
+use crate::content::{Guid, SchemaContent, SchemaVersion};
+use crate::errors;
+use crate::state::{RegistryState, Stored};
+use crate::subject;
+use ottla_schemas::{ParsedSchema, RecordCodec, Referenced, SchemaError, Strictness, WorkBudget};
+use ottla_web::WebError;
+
+/// Most schemas that one refers to, directly or not, and their bytes.
+const REFERENCED_MAX: usize = 1000;
+const REFERENCED_BYTES_MAX: usize = 16 << 20;
+const CACHED_BYTES_MAX: usize = 1 << 20;
+/// So many stay in the cache whatever their size: a key and a value, or an old and a new schema.
+const CACHED_MIN: usize = 4;
+const BUDGETS_MAX: u64 = 10;
+
+/// A schema and the versions that it refers to, by the names of their references; each after those that it needs.
+#[derive(Clone, Debug)]
+pub(crate) struct LinkedSchema {
+    pub content: Arc<SchemaContent>,
+    pub referenced: Vec<(String, Stored)>,
+}
+
+/// The schemas that were parsed last.
+#[derive(Default)]
+pub(crate) struct ParsedSchemas {
+    /// By [`LinkedSchema::key`], with the time of the last use.
+    entries: BTreeMap<Vec<usize>, (Arc<CachedSchema>, u64)>,
+    by_use: BTreeMap<u64, Vec<usize>>,
+    uses: u64,
+    bytes: usize,
+}
+
+pub(crate) struct CachedSchema {
+    /// Keeps the addresses in the key from being used again.
+    linked: LinkedSchema,
+    pub parsed: ParsedSchema,
+    codec: OnceLock<Result<RecordCodec, SchemaError>>,
+}
+
+/// Does the work on schemas for one request.
+pub struct SchemaWorker {
+    cache: Arc<Mutex<ParsedSchemas>>,
+    steps_max: u64,
+    steps: u64,
+}
+
+impl LinkedSchema {
+    /// Finds what a schema of `subject` refers to. Of two references with one name the first counts.
+    pub(crate) fn of(state: &RegistryState, subject: &str, content: &Arc<SchemaContent>) -> Result<Self, WebError> {
+        let (mut referenced, mut names, mut bytes) = (Vec::new(), BTreeSet::new(), 0);
+        let mut path = vec![(subject, content.references.iter(), None)];
+        while let Some((parent, references, _)) = path.last_mut() {
+            let Some(reference) = references.find(|reference| names.insert(&reference.name)) else {
+                referenced.extend(path.pop().and_then(|(.., finished)| finished));
+                continue;
+            };
+            let (name, to, version) = (&reference.name, subject::beside(parent, &reference.subject), reference.version);
+            let missing = || format!("No schema reference found for subject \"{to}\" and version {version}");
+            let found = state.version(&to, version, true).ok_or_else(|| errors::invalid_schema(missing()))?;
+            bytes += found.content.schema.len();
+            if names.len() > REFERENCED_MAX || bytes > REFERENCED_BYTES_MAX {
+                let why = format!("its references lead to more than {REFERENCED_MAX} schemas or 16 MiB");
+                return Err(errors::invalid_schema(why));
+            }
+            path.push((&found.subject, found.content.references.iter(), Some((name.clone(), Arc::clone(found)))));
+        }
+        Ok(LinkedSchema { content: Arc::clone(content), referenced })
+    }
+
+    /// Equal for two that are alive only if they have the very same contents.
+    pub(crate) fn key(&self) -> Vec<usize> {
+        self.contents().map(|content| Arc::as_ptr(content).addr()).collect()
+    }
+
+    fn bytes(&self) -> usize {
+        // Even the smallest schema has a tree and a table of names.
+        self.contents().map(|content| content.schema.len() + 256).sum()
+    }
+
+    fn contents(&self) -> impl Iterator<Item = &Arc<SchemaContent>> {
+        [&self.content].into_iter().chain(self.referenced.iter().map(|(_, one)| &one.content))
+    }
+}
+
+impl ParsedSchemas {
+    fn find(&mut self, key: &[usize]) -> Option<Arc<CachedSchema>> {
+        let (found, used) = self.entries.get_mut(key)?;
+        self.uses += 1;
+        let key = self.by_use.remove(&std::mem::replace(used, self.uses))?;
+        self.by_use.insert(self.uses, key);
+        Some(Arc::clone(found))
+    }
+
+    fn keep(&mut self, key: Vec<usize>, new: &Arc<CachedSchema>) {
+        if self.find(&key).is_some() {
+            return;
+        }
+        self.uses += 1;
+        self.bytes += new.linked.bytes();
+        self.entries.insert(key.clone(), (Arc::clone(new), self.uses));
+        self.by_use.insert(self.uses, key);
+        while self.bytes > CACHED_BYTES_MAX && self.entries.len() > CACHED_MIN {
+            let oldest = self.by_use.pop_first().and_then(|(_, key)| self.entries.remove(&key));
+            self.bytes -= oldest.map_or(0, |(oldest, _)| oldest.linked.bytes());
+        }
+    }
+}
+
+impl CachedSchema {
+    pub(crate) fn codec(&self, budget: &mut WorkBudget) -> Result<&RecordCodec, SchemaError> {
+        self.codec.get_or_init(|| self.parsed.codec(budget)).as_ref().map_err(SchemaError::clone)
+    }
+}
+
+impl SchemaWorker {
+    pub(crate) fn new(cache: &Arc<Mutex<ParsedSchemas>>, steps_max: u64) -> SchemaWorker {
+        SchemaWorker { cache: Arc::clone(cache), steps_max, steps: 0 }
+    }
+
+    pub(crate) fn budget(&self) -> WorkBudget {
+        WorkBudget::new(self.steps_max)
+    }
+
+    /// Runs one job within its budget.
+    pub(crate) fn run<T>(
+        &mut self,
+        job: impl FnOnce(&mut WorkBudget) -> Result<T, SchemaError>,
+    ) -> Result<T, WebError> {
+        self.check_steps()?;
+        let mut budget = self.budget();
+        let done = job(&mut budget);
+        self.steps = self.steps.saturating_add(budget.spent());
+        done.map_err(errors::invalid_schema)
+    }
+
+    pub(crate) fn parse(&mut self, linked: &LinkedSchema, strictness: Strictness) -> Result<ParsedSchema, WebError> {
+        let (schema_type, text) = (linked.content.known_type()?, &linked.content.schema);
+        let referenced = linked.referenced.iter().map(|(name, one)| Referenced { name, text: &one.content.schema });
+        let referenced: Vec<Referenced<'_>> = referenced.collect();
+        self.run(|budget| ParsedSchema::parse(schema_type, text, &referenced, strictness, budget))
+    }
+
+    /// A schema that is stored, from the cache if it is there.
+    pub(crate) fn cached(&mut self, linked: &LinkedSchema) -> Result<Arc<CachedSchema>, WebError> {
+        let key = linked.key();
+        if let Some(found) = self.cache.lock().find(&key) {
+            return Ok(found);
+        }
+        let parsed = self.parse(linked, Strictness::Stored)?;
+        let new = Arc::new(CachedSchema { linked: linked.clone(), parsed, codec: OnceLock::new() });
+        self.cache.lock().keep(key, &new);
+        Ok(new)
+    }
+
+    pub(crate) fn stored(&mut self, state: &RegistryState, one: &SchemaVersion) -> Result<ParsedSchema, WebError> {
+        let cached = LinkedSchema::of(state, &one.subject, &one.content).and_then(|linked| self.cached(&linked));
+        let about = |why: &str| {
+            format!("Version {} of subject '{}' is stored, and cannot be used: {why}", one.version, one.subject)
+        };
+        cached.map(|cached| cached.parsed.clone()).map_err(|why| WebError { message: about(&why.message), ..why })
+    }
+
+    /// The MD5 of a schema's identity.
+    pub(crate) fn identity(&mut self, parsed: &ParsedSchema) -> Result<Guid, WebError> {
+        Ok(Md5::digest(self.run(|budget| parsed.identity(budget))?).into())
+    }
+
+    /// As [`SchemaWorker::identity`], computed once for each content; `None` if it does not parse.
+    pub(crate) fn stored_identity(&mut self, state: &RegistryState, one: &Stored) -> Result<Option<Guid>, WebError> {
+        if let Some(known) = one.content.identity.get() {
+            return Ok(*known);
+        }
+        // During an import, what it refers to may come later.
+        let Ok(linked) = LinkedSchema::of(state, &one.subject, &one.content) else { return Ok(None) };
+        let identity = self.parse(&linked, Strictness::Stored).and_then(|parsed| self.identity(&parsed)).ok();
+        self.check_steps()?;
+        Ok(*one.content.identity.get_or_init(|| identity))
+    }
+
+    fn check_steps(&self) -> Result<(), WebError> {
+        let why = "the subject's versions together take more than ten times ottla.registry.work.steps.max";
+        if self.steps / BUDGETS_MAX > self.steps_max { Err(errors::invalid_schema(why)) } else { Ok(()) }
+    }
+}

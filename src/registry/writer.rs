@@ -1,0 +1,281 @@
+//! Writes to the registry's topic. All requests that wait are decided as one round, on a state that has caught up, and
+//! their records are appended as one batch, only if the log still ends where that state does. If another node was
+//! faster, the round is decided again.
+//!
+//! Invariants: no outcome of a round is told before its batch is committed. A batch whose fate is unknown is sent
+//! again as it is, never decided again. Nothing is written while another registry has the topic.
+
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+use tokio::sync::{mpsc, oneshot};
+use tokio::time::Instant;
+
+use crate::call::RegistryDecision;
+use crate::follower::{PAUSE, REQUEST_TIMEOUT, Replayed, TopicFollower};
+use crate::record::RawRecord;
+use crate::state::RegistryState;
+use crate::threads::SchemaThreads;
+use crate::worker::SchemaWorker;
+use crate::{errors, queries};
+use ottla_base::error::ErrorCode;
+use ottla_base::ids::{Offset, WallMillis, internal_topics};
+use ottla_client::{ClientError, KafkaClient, TopicPlan, Visible};
+use ottla_image::ResourceKind;
+use ottla_records::restored::{self, RestoredBatch};
+use ottla_records::{BatchBuilder, BatchHeader};
+use ottla_web::WebError;
+
+const WAITING_MAX: usize = 1024;
+const ROUND_WRITES_MAX: usize = 64;
+/// A round takes no further request once its batch has this size.
+const ROUND_BYTES: usize = 512 << 10;
+/// What a batch adds to the key and the value of its only record.
+const RECORD_OVERHEAD_BYTES: usize = 80;
+
+/// Decides one request; it is called again if the log has moved.
+pub(crate) trait Decide<T>:
+    FnMut(&RegistryState, &mut SchemaWorker) -> Result<RegistryDecision<T>, WebError> + Send + 'static
+{
+}
+impl<T, F: FnMut(&RegistryState, &mut SchemaWorker) -> Result<RegistryDecision<T>, WebError> + Send + 'static> Decide<T>
+    for F
+{
+}
+
+/// A request in a round, whatever its answer is.
+trait QueuedWrite: Send {
+    /// Its records; the outcome is kept for [`QueuedWrite::finish`].
+    fn decide(&mut self, state: &RegistryState, worker: &mut SchemaWorker, bytes_max: usize) -> Vec<RawRecord>;
+    fn is_abandoned(&self) -> bool;
+    fn finish(self: Box<Self>, committed: Result<(), WebError>);
+}
+
+struct WaitingWrite<T, D> {
+    decide: D,
+    outcome: Option<Result<T, WebError>>,
+    caller: oneshot::Sender<Result<T, WebError>>,
+}
+
+/// The queue of a node's writes.
+pub(crate) struct TopicWriter {
+    follower: Arc<TopicFollower>,
+    queue: OnceLock<mpsc::Sender<Box<dyn QueuedWrite>>>,
+}
+
+/// The task that writes.
+struct WriteRounds {
+    follower: Arc<TopicFollower>,
+    client: KafkaClient,
+    thread: SchemaThreads,
+    worker: Box<dyn Fn() -> SchemaWorker + Send + Sync>,
+    timeout: Duration,
+}
+
+impl<T: Send, D: Decide<T>> QueuedWrite for WaitingWrite<T, D> {
+    fn decide(&mut self, state: &RegistryState, worker: &mut SchemaWorker, bytes_max: usize) -> Vec<RawRecord> {
+        let bytes =
+            |one: &RawRecord| one.key.len() + one.value.as_ref().map_or(0, |value| value.len()) + RECORD_OVERHEAD_BYTES;
+        let decided =
+            (self.decide)(state, worker).and_then(|decision| match decision.records.iter().map(bytes).max() {
+                Some(bytes) if bytes > bytes_max => Err(errors::too_large(format!(
+                    "its record has {bytes} bytes; max.message.bytes of the topic is {bytes_max}"
+                ))),
+                _ => Ok(decision),
+            });
+        let (records, outcome) = decided.map_or_else(|why| (Vec::new(), Err(why)), |one| (one.records, Ok(one.answer)));
+        self.outcome = Some(outcome);
+        records
+    }
+
+    fn is_abandoned(&self) -> bool {
+        self.caller.is_closed()
+    }
+
+    fn finish(self: Box<Self>, committed: Result<(), WebError>) {
+        let WaitingWrite { outcome, caller, .. } = *self;
+        // The caller may have gone.
+        let _ = caller.send(committed.and_then(|()| outcome.expect("a round decides before it commits")));
+    }
+}
+
+impl TopicWriter {
+    pub(crate) fn new(follower: &Arc<TopicFollower>) -> TopicWriter {
+        TopicWriter { follower: Arc::clone(follower), queue: OnceLock::new() }
+    }
+
+    /// Decides a request until its records are committed. `worker` serves every later write too.
+    pub(crate) async fn write<T: Send + 'static>(
+        &self,
+        worker: impl Fn() -> SchemaWorker + Send + Sync + 'static,
+        timeout: Duration,
+        decide: impl Decide<T>,
+    ) -> Result<T, WebError> {
+        let env = &self.follower.parts.env;
+        let queue = self.queue.get_or_init(|| {
+            let ((queue, waiting), follower) = (mpsc::channel(WAITING_MAX), Arc::clone(&self.follower));
+            let (thread, worker) = (SchemaThreads::new(env, 1), Box::new(worker));
+            env.spawn(async move {
+                let client = follower.client(restored::CLIENT_ID).await;
+                Arc::new(WriteRounds { follower, client, thread, worker, timeout }).run(waiting).await;
+            });
+            queue
+        });
+        let (caller, outcome) = oneshot::channel();
+        let queued = queue.try_send(Box::new(WaitingWrite { decide, outcome: None, caller }));
+        queued.map_err(|_| WebError::new(42901, "Too many writes are waiting; try again"))?;
+        let outcome = env.timeout(timeout + REQUEST_TIMEOUT, outcome).await;
+        let outcome = outcome.ok_or_else(|| errors::timed_out("other writes came first"))?;
+        outcome.unwrap_or_else(|_| Err(WebError::new(50001, "The write has failed; the broker's log says why")))
+    }
+}
+
+impl WriteRounds {
+    async fn run(self: Arc<Self>, mut waiting: mpsc::Receiver<Box<dyn QueuedWrite>>) {
+        let (env, mut writes) = (self.follower.parts.env.clone(), Vec::new());
+        loop {
+            if writes.is_empty() {
+                let Some(first) = waiting.recv().await else { return };
+                writes.push(first);
+            }
+            let room = ROUND_WRITES_MAX - writes.len();
+            writes.extend(std::iter::from_fn(|| waiting.try_recv().ok()).take(room));
+            let began = env.now();
+            // A task of its own, so that a panic ends one round only.
+            writes = env.spawn(Arc::clone(&self).round(writes)).await.unwrap_or_default();
+            if self.follower.image().brokers.len() > 1 {
+                // The node nearest to the leader would else win every race.
+                env.sleep((env.now() - began).min(PAUSE).mul_f64(env.random_below(200) as f64 / 100.0)).await;
+            }
+        }
+    }
+
+    /// Answers the first of `writes`, and returns those that did not fit.
+    async fn round(self: Arc<Self>, mut writes: Vec<Box<dyn QueuedWrite>>) -> Vec<Box<dyn QueuedWrite>> {
+        let deadline = self.follower.parts.env.now() + self.timeout;
+        let (count, committed) = loop {
+            writes.retain(|write| !write.is_abandoned());
+            let replayed = match self.follower.caught_up(deadline).await {
+                Ok(replayed) => replayed,
+                Err(why) => break (writes.len(), Err(why)),
+            };
+            let (rounds, state) = (Arc::clone(&self), Arc::clone(&replayed.state));
+            let (count, batch);
+            (count, batch, writes) = self
+                .thread
+                .run(move || {
+                    let (count, batch) = rounds.decide(&state, &mut writes);
+                    (count, batch, writes)
+                })
+                .await;
+            let Some(batch) = batch else { break (count, Ok(())) };
+            match self.commit(&replayed, &batch, deadline).await {
+                Ok(false) => {}
+                committed => break (count, committed.map(drop)),
+            }
+        };
+        writes.drain(..count).for_each(|write| write.finish(committed.clone()));
+        writes
+    }
+
+    /// How many of `writes` are decided, each on the state that those before it leave, and their batch.
+    fn decide(&self, state: &RegistryState, writes: &mut [Box<dyn QueuedWrite>]) -> (usize, Option<RestoredBatch>) {
+        let (now_ms, bytes_max): (WallMillis, _) =
+            (self.follower.parts.env.wall_ms(), self.topic_settings().max_message_bytes);
+        let (mut working, mut batch, mut count) = (state.clone(), BatchBuilder::new(now_ms), 0);
+        while count < writes.len() && batch.size_bytes() < ROUND_BYTES {
+            for record in writes[count].decide(&working, &mut (self.worker)(), usize::try_from(bytes_max).unwrap_or(0))
+            {
+                working.replay(&record, working.end, now_ms).expect("a record that was decided can be replayed");
+                batch.push(now_ms, Some(&record.key), record.value.as_deref(), &[]);
+            }
+            count += 1;
+        }
+        let placed = |batch: bytes::Bytes| {
+            let header = BatchHeader::parse(&batch).expect("a batch that was built has a header");
+            RestoredBatch::of(&BatchHeader { base_offset: state.end, ..header }, &batch, working.end)
+        };
+        (count, (!batch.is_empty()).then(|| placed(batch.build())))
+    }
+
+    /// True if the batch is committed and replayed; false if it never will be.
+    async fn commit(&self, on: &Replayed, batch: &RestoredBatch, deadline: Instant) -> Result<bool, WebError> {
+        let (env, topic, at) = (&self.follower.parts.env, &self.follower.topic, batch.header.base_offset);
+        let mut is_in_doubt = false;
+        loop {
+            let failure = match self.prepare(on).await {
+                Ok(Some(refused)) if !is_in_doubt => return Err(refused),
+                Ok(Some(refused)) => refused.message,
+                Ok(None) if on.topic.is_none() => return Ok(false),
+                Ok(None) => match self.client.produce(topic, 0, batch.bytes.clone()).await {
+                    Ok(_) => {
+                        // Then this node's next answer has it, even if the leader is gone by then.
+                        self.follower.reached((on.topic, at + 1), REQUEST_TIMEOUT).await;
+                        return Ok(true);
+                    }
+                    Err(why) => {
+                        is_in_doubt |= why.code() != ErrorCode::OffsetOutOfRange;
+                        why.to_string()
+                    }
+                },
+                Err(why) => why.to_string(),
+            };
+            if self.follower.reached((on.topic, at + 1), PAUSE).await.is_some() {
+                match if is_in_doubt { self.is_stored(batch, at).await } else { Some(false) } {
+                    Some(is_stored) => return Ok(is_stored),
+                    None => env.sleep(PAUSE).await,
+                }
+            }
+            if env.now() >= deadline {
+                return Err(errors::timed_out(failure));
+            }
+        }
+    }
+
+    /// True if the log has this batch at `at`; `None` if the leader does not say.
+    async fn is_stored(&self, batch: &RestoredBatch, at: Offset) -> Option<bool> {
+        let fetched = self.client.fetch(&self.follower.topic, 0, at, Visible::Everything).await.ok()??;
+        let first = BatchHeader::parse(&fetched.records).ok()?;
+        Some(first.base_offset == at && first.crc == batch.header.crc)
+    }
+
+    /// Creates the topic if there is none. Returns why nothing may be written, if that is so.
+    async fn prepare(&self, on: &Replayed) -> Result<Option<WebError>, ClientError> {
+        let (topic, config) = (&self.follower.topic, self.follower.parts.config.load_full());
+        let group = &config.broker().ottla_registry_group_id;
+        // To ask for a coordinator would create the topic of the offsets.
+        let has_groups = self.follower.image().topics.by_name(internal_topics::CONSUMER_OFFSETS).is_some();
+        if has_groups && queries::has_members(&self.client, group).await? {
+            let why =
+                format!("Another schema registry owns {topic}: the group {group} has members. Write there, or stop it");
+            return Ok(Some(errors::not_permitted(why)));
+        }
+        if on.topic.is_none() {
+            let live = self.follower.image().brokers.iter().filter(|broker| !broker.fenced).count();
+            let replicas = config.broker().ottla_registry_topic_replication_factor.min(live.clamp(1, 1000) as i16);
+            let settings = [("cleanup.policy", "compact"), ("unclean.leader.election.enable", "false")];
+            let settings = settings.map(|(key, value)| (key.to_owned(), value.to_owned())).into();
+            let plan = TopicPlan {
+                name: topic.clone(),
+                partitions: Some(1),
+                replicas: Some(replicas),
+                settings,
+                ..TopicPlan::default()
+            };
+            return match self.client.create_topic(&plan).await {
+                Err(why) if why.code() != ErrorCode::TopicAlreadyExists => Err(why),
+                _ => Ok(None),
+            };
+        }
+        let why = format!(
+            "Retention would delete the schemas in {topic}. Run: kafka-configs --alter --topic {topic} --add-config \
+             cleanup.policy=compact"
+        );
+        Ok(self.topic_settings().cleanup_policy.delete.then(|| errors::not_permitted(why)))
+    }
+
+    fn topic_settings(&self) -> ottla_config::TopicSettings {
+        let own = self.follower.image().settings.of(ResourceKind::Topic, &self.follower.topic);
+        self.follower.parts.config.load().topic(&own)
+    }
+}

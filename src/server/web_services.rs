@@ -1,0 +1,145 @@
+//! The schema registry and the REST proxy: binds their ports, and gives them what they need of the broker.
+//!
+//! Invariant: a service whose listener is not set opens no port and starts no task. The registry also answers for the
+//! proxy and for topics with validation, and begins to follow its topic when one of them first asks.
+
+use std::net::{Ipv4Addr, SocketAddr};
+use std::sync::Arc;
+
+use ottla_api::{Services, in_process_client};
+use ottla_broker::deadlines::millis;
+use ottla_broker::principal::Principal;
+use ottla_config::WebAddress;
+use ottla_http::Reading;
+use ottla_metrics as table;
+use ottla_registry::{RegistryParts, SchemaRegistry};
+use ottla_rest::{RestProxy, RestSettings};
+use ottla_web::WebListener;
+
+pub(super) struct WebServices {
+    registry: SchemaRegistry,
+    registry_listener: Option<Arc<WebListener>>,
+    proxy: Option<(Arc<WebListener>, Arc<RestProxy>)>,
+}
+
+impl WebServices {
+    /// Clients wait in the kernel's queue until [`WebServices::open`]. The error is a sentence for the operator.
+    pub(super) async fn bind(services: &Arc<Services>, cluster_id: &str) -> Result<Arc<WebServices>, String> {
+        let (registry, config) = (registry(services, cluster_id), services.config.load_full());
+        let broker = config.broker();
+        let registry_listener = listener(services, "registry", &broker.ottla_registry_listener).await?;
+        let proxy = listener(services, "rest", &broker.ottla_rest_listener).await?.map(|listener| {
+            let settings = RestSettings {
+                instance_timeout: millis(broker.ottla_rest_consumer_instance_timeout_ms),
+                request_timeout: millis(broker.ottla_rest_consumer_request_timeout_ms),
+                instances_max: broker.ottla_rest_consumer_instances_max.unsigned_abs() as usize,
+                response_bytes_max: broker.ottla_rest_consumer_request_bytes_max.unsigned_abs() as usize,
+            };
+            (listener, RestProxy::new(&services.env, cluster_id.to_owned(), registry.clone(), settings))
+        });
+        Ok(Arc::new(WebServices { registry, registry_listener, proxy }))
+    }
+
+    pub(super) fn open(&self, services: &Services) {
+        if let Some(listener) = &self.registry_listener {
+            self.registry.start();
+            services.env.spawn(Arc::clone(listener).serve(Arc::new(self.registry.clone())));
+        }
+        if let Some((listener, proxy)) = &self.proxy {
+            services.env.spawn(Arc::clone(listener).serve(proxy.clone()));
+        }
+    }
+
+    /// The consumers of the proxy leave their groups.
+    pub(super) async fn stop(&self) {
+        if let Some((_, proxy)) = &self.proxy {
+            proxy.stop().await;
+        }
+    }
+
+    pub(super) fn registry_address(&self) -> Option<SocketAddr> {
+        self.registry_listener.as_ref().map(|listener| listener.address())
+    }
+
+    pub(super) fn rest_address(&self) -> Option<SocketAddr> {
+        self.proxy.as_ref().map(|(listener, _)| listener.address())
+    }
+
+    /// Logs where the services listen.
+    pub(super) fn announce(&self) {
+        for (_, name, listener) in self.listeners() {
+            tracing::info!("{name}: {}", listener.describe());
+        }
+    }
+
+    /// The series of the services that are in use.
+    pub(super) fn readings(&self) -> Vec<Reading> {
+        let mut readings = Vec::new();
+        let mut note = |metric, labels: &[&str], value: u64| {
+            readings.push(Reading { metric, labels: labels.iter().map(|label| (*label).to_owned()).collect(), value });
+        };
+        for (service, _, listener) in self.listeners() {
+            let figures = listener.figures();
+            note(&table::HTTP_CONNECTIONS, &[service], figures.connections as u64);
+            figures
+                .answers
+                .iter()
+                .for_each(|(status, n)| note(&table::HTTP_REQUESTS, &[service, &status.to_string()], *n));
+        }
+        if let Some(figures) = self.registry.figures() {
+            note(&table::REGISTRY_SUBJECTS, &[], figures.subjects as u64);
+            note(&table::REGISTRY_VERSIONS, &[], figures.versions as u64);
+            note(&table::REGISTRY_BYTES, &[], figures.bytes as u64);
+            note(&table::REGISTRY_SKIPPED, &[], figures.skipped_records);
+            note(&table::REGISTRY_REFUSED, &[], figures.refused_records);
+        }
+        if let Some(figures) = self.proxy.as_ref().map(|(_, proxy)| proxy.figures()) {
+            note(&table::REST_INSTANCES, &[], figures.instances);
+            note(&table::REST_RECORDS, &["produced"], figures.produced_records);
+            note(&table::REST_RECORDS, &["failed"], figures.failed_records);
+            note(&table::REST_RECORDS, &["consumed"], figures.consumed_records);
+        }
+        readings
+    }
+
+    /// With their names in metrics and in the log.
+    fn listeners(&self) -> impl Iterator<Item = (&'static str, &'static str, &WebListener)> {
+        let registry = self.registry_listener.iter().map(|listener| ("registry", "schema registry", &**listener));
+        registry.chain(self.proxy.iter().map(|(listener, _)| ("rest", "REST proxy", &**listener)))
+    }
+}
+
+/// The registry of this node, which Produce asks from now on.
+fn registry(services: &Arc<Services>, cluster_id: &str) -> SchemaRegistry {
+    let (running, here) = (Arc::downgrade(services), (Ipv4Addr::LOCALHOST, 0).into());
+    let client =
+        move |id: &str| Some(in_process_client(&running.upgrade()?, Principal::of_service("registry"), here, id));
+    let registry = SchemaRegistry::new(RegistryParts {
+        env: services.env.clone(),
+        config: Arc::clone(&services.config),
+        images: services.metadata.watch(),
+        cluster_id: cluster_id.to_owned(),
+        client: Box::new(client),
+    });
+    let of_check = registry.clone();
+    services.schema_check.get_or_init(|| {
+        Box::new(move |topic, strategies, batch| Box::pin(of_check.clone().check_batch(topic, strategies, batch)))
+    });
+    registry
+}
+
+/// The port that `ottla.{service}.listener` names. Nodes share their settings, so a controller passes over it.
+async fn listener(
+    services: &Arc<Services>,
+    service: &'static str,
+    wanted: &str,
+) -> Result<Option<Arc<WebListener>>, String> {
+    let Some(address) = WebAddress::parse(wanted) else { return Ok(None) };
+    if !services.config.load().has_role("broker") {
+        tracing::warn!("ottla.{service}.listener has no effect: this node is no broker");
+        return Ok(None);
+    }
+    let client_id = if service == "rest" { "ottla-rest" } else { "ottla-registry" };
+    let bound = WebListener::bind(services, &address, client_id).await;
+    bound.map(|listener| Some(Arc::new(listener))).map_err(|why| format!("ottla.{service}.listener={wanted}: {why}"))
+}
