@@ -1,57 +1,102 @@
-//! To come.
+//! JSON Schema, from draft 4 to 2020-12.
+//!
+//! `documents` finds what a `$ref` means, `loader` makes the graph of `nodes`, and `comparison` applies the `rules` to
+//! two graphs. Records are validated by the crate `jsonschema`, which sees only what `flattening` hands to it.
 
-use std::sync::Arc;
+mod codec;
+mod comparison;
+mod documents;
+mod findings;
+mod flattening;
+mod loader;
+mod matching;
+mod nodes;
+mod pattern;
+mod pattern_syntax;
+mod probes;
+mod rules;
+mod survey;
+#[cfg(test)]
+mod tests;
+mod uris;
+
+use std::collections::BTreeSet;
+
+pub(crate) use codec::JsonCodec;
 
 use crate::budget::WorkBudget;
-use crate::json::Json;
-use crate::terms::{Incompatibility, Referenced, SchemaError, Strictness};
+use crate::json::{Json, java_number};
+use crate::terms::{ComparisonPolicy, Incompatibility, Referenced, SchemaError, Strictness};
+use documents::{JsonDocuments, parse_counted};
+use nodes::JsonGraph;
 
-pub(crate) struct JsonSchema;
-pub(crate) struct JsonCodec;
+/// A JSON Schema with all that it refers to. It keeps texts, which are much smaller than their trees.
+pub(crate) struct JsonSchema {
+    printed: String,
+    /// The name and the text of each reference.
+    references: Vec<(String, String)>,
+    graph: JsonGraph,
+    title: Option<String>,
+    fields: BTreeSet<String>,
+}
 
 impl JsonSchema {
-    pub(crate) fn parse(_: &str, _: &[Referenced<'_>], _: Strictness, _: &mut WorkBudget) -> Result<Self, SchemaError> {
-        unimplemented!()
+    pub(crate) fn parse(
+        text: &str,
+        references: &[Referenced<'_>],
+        strictness: Strictness,
+        budget: &mut WorkBudget,
+    ) -> Result<Self, SchemaError> {
+        let root = parse_counted(text, budget)?;
+        let references: Vec<_> = references.iter().map(|one| (one.name.to_owned(), one.text.to_owned())).collect();
+        let referenced = documents::parse_references(&references, budget)?;
+        let graph = loader::load(JsonDocuments::new(&root, &referenced, budget)?, strictness, budget)?;
+        let title = root.get("title").and_then(Json::as_str).map(str::to_owned);
+        let properties = root.get("properties").and_then(Json::as_object).unwrap_or_default();
+        let fields = properties.iter().map(|(name, _)| name.clone()).collect();
+        Ok(JsonSchema { printed: printed(&root), references, graph, title, fields })
     }
-    pub(crate) fn print(&self, _normalize: bool, _: &mut WorkBudget) -> Result<String, SchemaError> {
-        unimplemented!()
+
+    pub(crate) fn print(&self, normalize: bool, budget: &mut WorkBudget) -> Result<String, SchemaError> {
+        budget.spend(self.printed.len() / 16)?;
+        if !normalize {
+            return Ok(self.printed.clone());
+        }
+        let mut root = parse_counted(&self.printed, budget)?;
+        root.sort_keys();
+        Ok(printed(&root))
     }
-    pub(crate) fn formatted(&self, _: &str, _: &mut WorkBudget) -> Result<Option<String>, SchemaError> {
-        unimplemented!()
+
+    pub(crate) fn formatted(&self, _format: &str, _: &mut WorkBudget) -> Result<Option<String>, SchemaError> {
+        Ok(None)
     }
-    pub(crate) fn identity(&self, _: &mut WorkBudget) -> Result<String, SchemaError> {
-        unimplemented!()
+
+    /// The printed text: as in Confluent's registry, the order of keys counts unless schemas are normalised.
+    pub(crate) fn identity(&self, budget: &mut WorkBudget) -> Result<String, SchemaError> {
+        self.print(false, budget)
     }
+
     pub(crate) fn reads(
         &self,
-        _writer: &Self,
-        _: crate::terms::ComparisonPolicy,
-        _: &mut WorkBudget,
+        writer: &Self,
+        policy: ComparisonPolicy,
+        budget: &mut WorkBudget,
     ) -> Result<Vec<Incompatibility>, SchemaError> {
-        unimplemented!()
+        comparison::compare(&writer.graph, &self.graph, policy, budget)
     }
+
     pub(crate) fn record_name(&self, _indexes: &[i32]) -> Option<String> {
-        unimplemented!()
+        self.title.clone()
     }
-    pub(crate) fn has_field(&self, _: &str) -> bool {
-        unimplemented!()
+
+    pub(crate) fn has_field(&self, name: &str) -> bool {
+        self.fields.contains(name)
     }
 }
 
-impl JsonCodec {
-    pub(crate) fn new(_: &Arc<JsonSchema>, _: &mut WorkBudget) -> Result<Self, SchemaError> {
-        unimplemented!()
-    }
-    pub(crate) fn encode(&self, _: &Json, _: &mut Vec<u8>, _: &mut WorkBudget) -> Result<(), SchemaError> {
-        unimplemented!()
-    }
-    pub(crate) fn decode(
-        &self,
-        _: &[u8],
-        _indexes: &[i32],
-        _: &mut String,
-        _: &mut WorkBudget,
-    ) -> Result<(), SchemaError> {
-        unimplemented!()
-    }
+fn printed(json: &Json) -> String {
+    let mut text = String::new();
+    json.write_with(&mut text, &java_number);
+    text.shrink_to_fit();
+    text
 }

@@ -1,0 +1,208 @@
+//! The walk through two graphs. It first only decides whether each pair of nodes fits, and stops at a pair's first
+//! fault; then it goes through the pairs that do not fit, to say why.
+//!
+//! Invariants: a pair that is under comparison is assumed to fit. What relied on that is kept only if it does fit.
+//! A pair that does not fit under such assumptions fits under none, so that verdict is final.
+
+use std::collections::{HashMap, HashSet};
+
+use super::findings::{LENIENT_CHANGES, clipped, finding};
+use super::nodes::{JsonGraph, JsonNode, JsonNodeId};
+use super::pattern::SchemaPattern;
+use super::rules;
+use crate::budget::WorkBudget;
+use crate::terms::{ComparisonPolicy, Incompatibility, SchemaError};
+
+/// Why the rules go no further with a pair.
+pub(super) enum JsonStop {
+    /// It does not fit, and no more reasons are wanted.
+    Misfit,
+    Failed(SchemaError),
+}
+
+pub(super) type JsonCheck<T = ()> = Result<T, JsonStop>;
+
+/// The indexes of the writer's node and the reader's, and whether `not` has swapped the graphs.
+type JsonPair = (usize, usize, bool);
+
+#[derive(Clone, Copy)]
+enum JsonVerdict {
+    Final(bool),
+    /// It fits if the pairs under comparison do. The number is its place in the trail.
+    Assumed(usize),
+}
+
+/// The second walk.
+#[derive(Default)]
+struct JsonReport {
+    findings: Vec<Incompatibility>,
+    /// Each segment is followed by a slash.
+    path: String,
+    /// The pairs on the path, and those that had nothing to add.
+    closed: HashSet<JsonPair>,
+}
+
+pub(super) struct JsonComparison<'a> {
+    pub writer: &'a JsonGraph,
+    pub reader: &'a JsonGraph,
+    pub budget: &'a mut WorkBudget,
+    is_swapped: bool,
+    policy: ComparisonPolicy,
+    verdicts: HashMap<JsonPair, JsonVerdict>,
+    /// The pairs without a final verdict, oldest first, and whether another has relied on each.
+    trail: Vec<(JsonPair, bool)>,
+    /// The oldest place in the trail on which the pair at hand has relied.
+    oldest_relied: usize,
+    report: Option<Box<JsonReport>>,
+    patterns: HashMap<&'a str, SchemaPattern>,
+}
+
+pub(super) fn compare(
+    writer: &JsonGraph,
+    reader: &JsonGraph,
+    policy: ComparisonPolicy,
+    budget: &mut WorkBudget,
+) -> Result<Vec<Incompatibility>, SchemaError> {
+    let mut comparison = JsonComparison {
+        writer,
+        reader,
+        budget,
+        is_swapped: false,
+        policy,
+        verdicts: HashMap::new(),
+        trail: Vec::new(),
+        oldest_relied: usize::MAX,
+        report: Some(Box::default()),
+        patterns: HashMap::new(),
+    };
+    match comparison.descend(&[], writer.root, reader.root) {
+        Err(JsonStop::Failed(error)) => Err(error),
+        Ok(_) | Err(JsonStop::Misfit) => Ok(comparison.report.unwrap_or_default().findings),
+    }
+}
+
+impl From<SchemaError> for JsonStop {
+    fn from(error: SchemaError) -> JsonStop {
+        JsonStop::Failed(error)
+    }
+}
+
+impl<'a> JsonComparison<'a> {
+    pub fn nodes(&self, old: JsonNodeId, new: JsonNodeId) -> (&'a JsonNode, &'a JsonNode) {
+        (self.writer.node(old), self.reader.node(new))
+    }
+
+    /// Notes a change at a place below the pair at hand.
+    pub fn differ(&mut self, at: &[&str], error_type: &'static str) -> JsonCheck {
+        if self.policy == ComparisonPolicy::Lenient && LENIENT_CHANGES.contains(&error_type) {
+            return Ok(());
+        }
+        let Some(report) = &mut self.report else { return Err(JsonStop::Misfit) };
+        let path = report.path.clone() + &segments(at);
+        self.budget.spend(16 + path.len() / 16)?;
+        report.findings.push(finding(error_type, path.strip_suffix('/').unwrap_or_default()));
+        if report.findings.len() < Incompatibility::COUNT_MAX { Ok(()) } else { Err(JsonStop::Misfit) }
+    }
+
+    /// Demands that a pair below the one at hand fits, and says whether it does.
+    pub fn descend(&mut self, at: &[&str], old: JsonNodeId, new: JsonNodeId) -> JsonCheck<bool> {
+        if self.fits(old, new)? {
+            return Ok(true);
+        }
+        let (old, new) = (self.writer.followed(old), self.reader.followed(new));
+        let pair = (old.index, new.index, self.is_swapped);
+        let Some(report) = &mut self.report else { return Err(JsonStop::Misfit) };
+        if !report.closed.insert(pair) {
+            return Ok(false);
+        }
+        let (path_bytes, count) = (report.path.len(), report.findings.len());
+        report.path += &segments(at);
+        self.apply_rules(old, new)?;
+        if let Some(report) = &mut self.report {
+            report.path.truncate(path_bytes);
+            if report.findings.len() > count {
+                report.closed.remove(&pair);
+            }
+        }
+        Ok(false)
+    }
+
+    /// Whether a pair fits. It reports nothing.
+    pub fn fits(&mut self, old: JsonNodeId, new: JsonNodeId) -> Result<bool, SchemaError> {
+        self.budget.spend(1)?;
+        let (old, new) = (self.writer.followed(old), self.reader.followed(new));
+        let pair = (old.index, new.index, self.is_swapped);
+        match self.verdicts.get(&pair) {
+            Some(&JsonVerdict::Final(fits)) => return Ok(fits),
+            Some(&JsonVerdict::Assumed(place)) => {
+                self.trail[place].1 = true;
+                self.oldest_relied = self.oldest_relied.min(place);
+                return Ok(true);
+            }
+            None => self.budget.spend(4)?,
+        }
+        let place = self.trail.len();
+        self.trail.push((pair, false));
+        self.verdicts.insert(pair, JsonVerdict::Assumed(place));
+        let (relied_before, report) = (std::mem::replace(&mut self.oldest_relied, usize::MAX), self.report.take());
+        let outcome = self.apply_rules(old, new);
+        self.report = report;
+        if let Err(JsonStop::Failed(error)) = outcome {
+            return Err(error);
+        }
+        self.settle(place, outcome.is_ok());
+        self.oldest_relied = self.oldest_relied.min(relied_before);
+        Ok(outcome.is_ok())
+    }
+
+    /// Whether the writer's node reads what the reader's node allows.
+    pub fn fits_swapped(&mut self, old: JsonNodeId, new: JsonNodeId) -> Result<bool, SchemaError> {
+        self.swap();
+        let fits = self.fits(new, old);
+        self.swap();
+        fits
+    }
+
+    pub fn is_found(&mut self, pattern: &'a str, name: &str) -> Result<bool, SchemaError> {
+        self.budget.spend(1 + pattern.len() / 16)?;
+        if !self.patterns.contains_key(pattern) {
+            self.patterns.insert(pattern, SchemaPattern::new(pattern, self.budget)?);
+        }
+        self.patterns[pattern].is_found(name, self.budget)
+    }
+
+    fn apply_rules(&mut self, old: JsonNodeId, new: JsonNodeId) -> JsonCheck {
+        self.budget.enter()?;
+        let outcome = rules::check(self, old, new);
+        self.budget.leave();
+        outcome
+    }
+
+    /// Takes the verdict for the pair at this place of the trail, and decides on those that came after it.
+    fn settle(&mut self, place: usize, fits: bool) {
+        let (pair, is_relied_on) = self.trail[place];
+        let is_refuted = is_relied_on && !fits;
+        if is_refuted || self.oldest_relied >= place {
+            for (later, _) in self.trail.drain(place..) {
+                match self.verdicts.get(&later) {
+                    Some(JsonVerdict::Assumed(_)) if is_refuted => self.verdicts.remove(&later),
+                    Some(JsonVerdict::Assumed(_)) => self.verdicts.insert(later, JsonVerdict::Final(true)),
+                    _ => None,
+                };
+            }
+            self.oldest_relied = usize::MAX;
+        }
+        if !fits {
+            self.verdicts.insert(pair, JsonVerdict::Final(false));
+        }
+    }
+
+    fn swap(&mut self) {
+        std::mem::swap(&mut self.writer, &mut self.reader);
+        self.is_swapped = !self.is_swapped;
+    }
+}
+
+fn segments(at: &[&str]) -> String {
+    at.iter().map(|segment| clipped(segment).into_owned() + "/").collect()
+}

@@ -1,0 +1,318 @@
+//! A schema and its references, rewritten for the crate `jsonschema` as one document of draft 2020-12 in which each
+//! subschema is a numbered definition.
+//!
+//! Invariants: the crate sees no `$id`, no `$schema` and no `$ref` but to these definitions, so it resolves names as
+//! the registry did and has nothing to fetch. It enters no definition without paying a [`JsonToll`]. No definition
+//! leads back to itself without going into the value.
+
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::sync::Arc;
+
+use serde_json::{Map, Value, json};
+
+use super::documents::{JsonDocuments, JsonDraft, JsonPlace};
+use super::findings::clipped;
+use super::pattern::SchemaPattern;
+use super::probes::{JsonProbe, JsonToll, PROBE_KEYWORD};
+use super::survey::{DEFINITION_STEPS, JsonOutline, survey};
+use crate::budget::WorkBudget;
+use crate::json::Json;
+use crate::terms::SchemaError;
+
+/// The formats that Confluent checks, with the draft from which it does. After draft 7 it checks none.
+const FORMATS: [(&str, JsonDraft); 12] = [
+    ("date-time", JsonDraft::V4),
+    ("email", JsonDraft::V4),
+    ("hostname", JsonDraft::V4),
+    ("ipv4", JsonDraft::V4),
+    ("ipv6", JsonDraft::V4),
+    ("uri", JsonDraft::V4),
+    ("json-pointer", JsonDraft::V6),
+    ("uri-reference", JsonDraft::V6),
+    ("uri-template", JsonDraft::V6),
+    ("date", JsonDraft::V7),
+    ("relative-json-pointer", JsonDraft::V7),
+    ("time", JsonDraft::V7),
+];
+
+pub(super) struct FlatJsonSchema {
+    pub document: Value,
+    pub probes: Vec<JsonProbe>,
+    /// Most definitions that lead from one to the next on the same value.
+    pub chain_max: usize,
+}
+
+/// One subschema while it is rewritten.
+#[derive(Default)]
+struct JsonDefinition {
+    keywords: Map<String, Value>,
+    all_of: Vec<Value>,
+    toll: JsonToll,
+    outline: JsonOutline,
+}
+
+struct JsonFlattener<'a, 'b> {
+    documents: JsonDocuments<'a>,
+    budget: &'b mut WorkBudget,
+    /// The subschemas by number, with those that are still to be rewritten.
+    places: Vec<JsonPlace<'a>>,
+    numbers_by_address: HashMap<usize, usize>,
+    patterns: HashMap<&'a str, Arc<SchemaPattern>>,
+    probes: Vec<JsonProbe>,
+    definition: JsonDefinition,
+}
+
+pub(super) fn flatten(documents: JsonDocuments<'_>, budget: &mut WorkBudget) -> Result<FlatJsonSchema, SchemaError> {
+    let mut flattener = JsonFlattener {
+        documents,
+        budget,
+        places: Vec::new(),
+        numbers_by_address: HashMap::new(),
+        patterns: HashMap::new(),
+        probes: Vec::new(),
+        definition: JsonDefinition::default(),
+    };
+    let root = flattener.link(flattener.documents.root(), false)?;
+    let (mut definitions, mut outlines) = (Map::new(), Vec::new());
+    while let Some(&place) = flattener.places.get(outlines.len()) {
+        flattener.definition = JsonDefinition::default();
+        flattener.rewrite(place)?;
+        let JsonDefinition { mut keywords, all_of, toll, mut outline } = std::mem::take(&mut flattener.definition);
+        keywords.extend((!all_of.is_empty()).then(|| ("allOf".to_owned(), all_of.into())));
+        outline.has_unevaluated = keywords.keys().any(|keyword| keyword.starts_with("unevaluated"));
+        outline.patterns = toll.patterns.len();
+        let toll = flattener.probe(JsonProbe::Toll(toll));
+        let definition = object([("if", toll), ("then", keywords.into()), ("else", false.into())]);
+        definitions.insert(outlines.len().to_string(), definition);
+        outlines.push(outline);
+    }
+    let chain_max = survey(&outlines, flattener.budget)?;
+    let document = object([("allOf", vec![root].into()), ("$defs", definitions.into())]);
+    Ok(FlatJsonSchema { document, probes: flattener.probes, chain_max })
+}
+
+/// As `json!`, which would copy the values.
+fn object<const N: usize>(members: [(&str, Value); N]) -> Value {
+    members.into_iter().collect()
+}
+
+impl<'a> JsonFlattener<'a, '_> {
+    fn rewrite(&mut self, place: JsonPlace<'a>) -> Result<(), SchemaError> {
+        let is_only_reference = place.draft < JsonDraft::Modern && place.get("$ref").is_some();
+        self.definition.toll.steps = 2;
+        for (keyword, json) in place.json.as_object().unwrap_or_default() {
+            self.budget.spend(4)?;
+            if keyword == "$ref" || !is_only_reference {
+                self.assertion(place, keyword, json)?;
+                self.applicator(place, keyword, json)?;
+                self.applicator_in_place(place, keyword, json)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// The keywords without subschemas.
+    fn assertion(&mut self, place: JsonPlace<'a>, keyword: &str, json: &'a Json) -> Result<(), SchemaError> {
+        let is_modern = place.draft == JsonDraft::Modern;
+        let is_exclusive = |keyword| place.get(keyword) == Some(&Json::Bool(true));
+        let keyword = match (keyword, json) {
+            ("maximum", _) if is_exclusive("exclusiveMaximum") => "exclusiveMaximum",
+            ("minimum", _) if is_exclusive("exclusiveMinimum") => "exclusiveMinimum",
+            ("maximum" | "minimum" | "enum" | "type" | "required", _) => keyword,
+            ("exclusiveMaximum" | "exclusiveMinimum" | "multipleOf", Json::Number(_)) => keyword,
+            ("maxLength" | "minLength" | "maxItems" | "minItems" | "maxProperties" | "minProperties", _) => keyword,
+            ("maxContains" | "minContains" | "dependentRequired", _) if is_modern => keyword,
+            ("const", _) if place.draft > JsonDraft::V4 => keyword,
+            ("uniqueItems", Json::Bool(true)) => return self.demand(JsonProbe::Unique),
+            ("format", Json::String(format))
+                if !is_modern && FORMATS.iter().any(|(known, since)| known == format && *since <= place.draft) =>
+            {
+                keyword
+            }
+            ("pattern", Json::String(pattern)) => {
+                let pattern = self.pattern(pattern)?;
+                return self.demand(JsonProbe::Pattern(pattern));
+            }
+            _ => return Ok(()),
+        };
+        self.definition.toll.steps += if matches!(keyword, "multipleOf" | "format") { 10 } else { 0 };
+        let value = self.copy(json, matches!(keyword, "type" | "required"))?;
+        self.set(keyword, value);
+        Ok(())
+    }
+
+    /// The keywords whose subschemas apply to properties and items.
+    fn applicator(&mut self, place: JsonPlace<'a>, keyword: &str, json: &'a Json) -> Result<(), SchemaError> {
+        let is_modern = place.draft == JsonDraft::Modern;
+        let keyword = match (keyword, json) {
+            ("properties", Json::Object(members)) => {
+                let mut properties = Map::new();
+                for (name, json) in members.iter().filter(|(_, json)| matches!(json, Json::Object(_) | Json::Bool(_))) {
+                    self.definition.toll.steps += 1 + name.len() / 32;
+                    properties.insert(name.clone(), self.child(place, json, false)?);
+                }
+                self.set(keyword, properties.into());
+                return Ok(());
+            }
+            ("patternProperties", Json::Object(members)) => return self.pattern_properties(place, members),
+            ("items" | "prefixItems", Json::Array(items)) if !items.is_empty() && (is_modern || keyword == "items") => {
+                let tuple = self.children(place, items, false)?;
+                self.set("prefixItems", tuple.into());
+                return Ok(());
+            }
+            (_, Json::Array(_)) => return Ok(()),
+            ("items" | "additionalProperties", _) => keyword,
+            ("additionalItems", _) if matches!(place.get("items"), Some(Json::Array(_))) => "items",
+            ("contains" | "propertyNames", _) if place.draft > JsonDraft::V4 => keyword,
+            ("unevaluatedItems" | "unevaluatedProperties", _) if is_modern => keyword,
+            _ => return Ok(()),
+        };
+        let link = self.child(place, json, false)?;
+        self.set(keyword, link);
+        Ok(())
+    }
+
+    /// The keywords whose subschemas apply to the value itself.
+    fn applicator_in_place(&mut self, place: JsonPlace<'a>, keyword: &str, json: &'a Json) -> Result<(), SchemaError> {
+        let is_modern = place.draft == JsonDraft::Modern;
+        match (keyword, json) {
+            ("$ref" | "$dynamicRef" | "$recursiveRef", Json::String(reference)) if is_modern || keyword == "$ref" => {
+                let link = self.reference(place, keyword, reference)?;
+                self.definition.all_of.push(link);
+            }
+            ("allOf", Json::Array(members)) => {
+                let links = self.children(place, members, true)?;
+                self.definition.all_of.extend(links);
+            }
+            // The crate would explain such a failure with a copy of the value for each member.
+            ("anyOf" | "oneOf", Json::Array(members)) => {
+                let links = self.children(place, members, true)?;
+                let test = if links.is_empty() { false.into() } else { object([(keyword, links.into())]) };
+                let refusal = self.probe(JsonProbe::Refusal(match keyword {
+                    "anyOf" => "the value fits no schema of anyOf",
+                    _ => "the value fits no schema of oneOf, or more than one",
+                }));
+                self.definition.all_of.push(object([("if", test), ("else", refusal)]));
+            }
+            ("not", _) => {
+                let test = object([("not", self.child(place, json, true)?)]);
+                let refusal = self.probe(JsonProbe::Refusal("the value fits the schema of not"));
+                self.definition.all_of.push(object([("if", test), ("else", refusal)]));
+            }
+            ("if" | "then" | "else", _) if place.draft >= JsonDraft::V7 && place.get("if").is_some() => {
+                let link = self.child(place, json, true)?;
+                self.set(keyword, link);
+            }
+            ("dependencies" | "dependentSchemas", Json::Object(members))
+                if is_modern == (keyword != "dependencies") =>
+            {
+                for (name, json) in members {
+                    let (keyword, value) = match json {
+                        Json::Array(_) => ("dependentRequired", self.copy(json, true)?),
+                        _ => ("dependentSchemas", self.child(place, json, true)?),
+                    };
+                    self.budget.spend(DEFINITION_STEPS / 4)?;
+                    self.definition.toll.steps += 1 + name.len() / 32;
+                    self.definition.all_of.push(object([(keyword, object([(name, value)]))]));
+                }
+            }
+            _ => {}
+        }
+        Ok(())
+    }
+
+    /// A dynamic reference leads to the schema's own document if that has the anchor, and else where `$ref` would.
+    fn reference(&mut self, place: JsonPlace<'a>, keyword: &str, reference: &str) -> Result<Value, SchemaError> {
+        let Some(target) = self.documents.resolve(place, reference, self.budget)? else {
+            return Err(SchemaError(format!(
+                "{keyword} \"{}\" is not in the schema or its references",
+                clipped(reference)
+            )));
+        };
+        let outermost = match keyword {
+            "$dynamicRef" => self.documents.outermost(target, "$dynamicAnchor", reference, self.budget)?,
+            "$recursiveRef" => self.documents.outermost(target, "$recursiveAnchor", "#", self.budget)?,
+            _ => None,
+        };
+        self.link(outermost.unwrap_or(target), true)
+    }
+
+    fn pattern_properties(&mut self, place: JsonPlace<'a>, members: &'a [(String, Json)]) -> Result<(), SchemaError> {
+        let mut by_pattern: BTreeMap<String, Vec<Value>> = BTreeMap::new();
+        for (pattern, json) in members {
+            let pattern = self.pattern(pattern)?;
+            // The crate compiles it again.
+            self.budget.spend(pattern.compile_steps())?;
+            let link = self.child(place, json, false)?;
+            by_pattern.entry(pattern.translated.text.clone()).or_default().push(link);
+            self.definition.toll.patterns.push(pattern);
+        }
+        let patterns = by_pattern.into_iter().map(|(pattern, links)| (pattern, object([("allOf", links.into())])));
+        self.set("patternProperties", patterns.collect());
+        Ok(())
+    }
+
+    fn pattern(&mut self, text: &'a str) -> Result<Arc<SchemaPattern>, SchemaError> {
+        if !self.patterns.contains_key(text) {
+            self.patterns.insert(text, SchemaPattern::new(text, self.budget)?.into());
+        }
+        Ok(self.patterns[text].clone())
+    }
+
+    /// The value of a keyword. Confluent accepts a name twice in a list of names, and the crate does not.
+    fn copy(&mut self, json: &Json, holds_names: bool) -> Result<Value, SchemaError> {
+        let bytes = json.to_string().len();
+        self.budget.spend(bytes)?;
+        self.definition.toll.steps += bytes / if holds_names { 8 } else { 64 };
+        match json {
+            Json::Array(names) if holds_names => {
+                Ok(names.iter().filter_map(Json::as_str).collect::<BTreeSet<_>>().into_iter().collect())
+            }
+            _ => json.to_serde(),
+        }
+    }
+
+    fn children(
+        &mut self,
+        place: JsonPlace<'a>,
+        items: &'a [Json],
+        is_applied: bool,
+    ) -> Result<Vec<Value>, SchemaError> {
+        self.definition.toll.steps += items.len();
+        items.iter().map(|json| self.child(place, json, is_applied)).collect()
+    }
+
+    fn child(&mut self, parent: JsonPlace<'a>, json: &'a Json, is_applied: bool) -> Result<Value, SchemaError> {
+        self.link(self.documents.child(parent, json), is_applied)
+    }
+
+    /// What stands for a subschema. `is_applied` if the definition at hand applies it to the same value.
+    fn link(&mut self, place: JsonPlace<'a>, is_applied: bool) -> Result<Value, SchemaError> {
+        if let Json::Bool(allows) = place.json {
+            return self.budget.spend(DEFINITION_STEPS / 4).map(|()| (*allows).into());
+        }
+        let number = *self.numbers_by_address.entry(place.address()).or_insert(self.places.len());
+        if number == self.places.len() {
+            self.budget.spend(DEFINITION_STEPS)?;
+            self.places.push(place);
+        }
+        self.definition.outline.links.push(number);
+        self.definition.outline.applied.extend(is_applied.then_some(number));
+        Ok(json!({"$ref": format!("#/$defs/{number}")}))
+    }
+
+    fn demand(&mut self, probe: JsonProbe) -> Result<(), SchemaError> {
+        let probe = self.probe(probe);
+        self.definition.all_of.push(probe);
+        self.budget.spend(DEFINITION_STEPS / 4)
+    }
+
+    fn probe(&mut self, probe: JsonProbe) -> Value {
+        self.probes.push(probe);
+        json!({PROBE_KEYWORD: self.probes.len() - 1})
+    }
+
+    fn set(&mut self, keyword: &str, value: Value) {
+        self.definition.keywords.insert(keyword.to_owned(), value);
+    }
+}

@@ -1,0 +1,134 @@
+//! A keyword of our own, through which the validator of the crate `jsonschema` spends the budget of a record.
+//!
+//! Invariants: the crate passes no context to a keyword, so the thread holds the budget while [`metered`] runs. After
+//! the first fault every probe fails at once.
+
+use std::cell::RefCell;
+use std::collections::HashSet;
+use std::fmt::Write;
+use std::sync::Arc;
+
+use jsonschema::{Keyword, ValidationError};
+use serde_json::Value;
+
+use super::pattern::SchemaPattern;
+use crate::budget::WorkBudget;
+use crate::terms::SchemaError;
+
+/// Its value is the index of a [`JsonProbe`].
+pub(super) const PROBE_KEYWORD: &str = "probe";
+
+thread_local! {
+    /// The budget, and why the validation was given up.
+    static METER: RefCell<(WorkBudget, Option<SchemaError>)> = RefCell::default();
+}
+
+#[derive(Clone)]
+pub(super) enum JsonProbe {
+    /// Passes if the budget covers one subschema on the value at hand.
+    Toll(JsonToll),
+    /// The keyword `pattern`.
+    Pattern(Arc<SchemaPattern>),
+    /// The keyword `uniqueItems`. The crate gives all nestings of empty arrays one hash, and takes quadratic time.
+    Unique,
+    /// Fails with this message.
+    Refusal(&'static str),
+}
+
+/// What a subschema costs, without the subschemas in it.
+#[derive(Clone, Default)]
+pub(super) struct JsonToll {
+    pub steps: usize,
+    /// Those of `patternProperties`. The validator runs them only on names on which they have ended here.
+    pub patterns: Vec<Arc<SchemaPattern>>,
+}
+
+/// Runs a validation on a budget. If that did not suffice, its outcome means nothing.
+pub(super) fn metered<T>(budget: &mut WorkBudget, validate: impl FnOnce() -> T) -> Result<T, SchemaError> {
+    METER.set((std::mem::take(budget), None));
+    let outcome = validate();
+    let fault;
+    (*budget, fault) = METER.take();
+    fault.map_or(Ok(outcome), Err)
+}
+
+impl<'i> Keyword<'i> for JsonProbe {
+    fn validate(&self, value: &'i Value) -> Result<(), ValidationError<'i>> {
+        match self {
+            _ if self.is_valid(value) => Ok(()),
+            JsonProbe::Toll(_) => Err(ValidationError::custom("the budget is used up")),
+            JsonProbe::Pattern(pattern) => {
+                Err(ValidationError::custom(format!("the value does not match \"{}\"", pattern.shown)))
+            }
+            JsonProbe::Unique => Err(ValidationError::custom("the array has an item twice")),
+            JsonProbe::Refusal(message) => Err(ValidationError::custom(*message)),
+        }
+    }
+
+    fn is_valid(&self, value: &'i Value) -> bool {
+        METER.with_borrow_mut(|(budget, fault)| {
+            fault.is_none() && self.passes(value, budget).map_err(|error| *fault = Some(error)).unwrap_or(false)
+        })
+    }
+}
+
+impl JsonProbe {
+    fn passes(&self, value: &Value, budget: &mut WorkBudget) -> Result<bool, SchemaError> {
+        match self {
+            JsonProbe::Toll(toll) => {
+                budget.spend(toll.steps + width(value))?;
+                for pattern in &toll.patterns {
+                    for name in value.as_object().into_iter().flat_map(|members| members.keys()) {
+                        pattern.is_found(name, budget)?;
+                    }
+                }
+                Ok(true)
+            }
+            JsonProbe::Pattern(pattern) => value.as_str().map_or(Ok(true), |text| pattern.is_found(text, budget)),
+            JsonProbe::Unique => {
+                let mut seen = HashSet::new();
+                for item in value.as_array().into_iter().flatten() {
+                    let mut key = String::new();
+                    write_key(item, &mut key);
+                    budget.spend(2 + key.len() / 4)?;
+                    if !seen.insert(key) {
+                        return Ok(false);
+                    }
+                }
+                Ok(true)
+            }
+            JsonProbe::Refusal(_) => Ok(false),
+        }
+    }
+}
+
+/// The steps to look at a value, without what is in its properties and items.
+fn width(value: &Value) -> usize {
+    match value {
+        Value::String(text) => text.len() / 32,
+        Value::Array(items) => items.len(),
+        Value::Object(members) => members.keys().map(|name| 1 + name.len() / 32).sum(),
+        _ => 0,
+    }
+}
+
+/// Appends a text that is the same for equal values, such as `1` and `1.0`. The keys of a [`Value`] are sorted.
+fn write_key(value: &Value, out: &mut String) {
+    match value {
+        Value::Array(items) => {
+            _ = write!(out, "[{},", items.len());
+            items.iter().for_each(|item| write_key(item, out));
+        }
+        Value::Object(members) => {
+            _ = write!(out, "{{{},", members.len());
+            for (name, value) in members {
+                _ = write!(out, "{name:?}");
+                write_key(value, out);
+            }
+        }
+        _ => match value.as_f64().filter(|number| value.is_f64() && number.fract() == 0.0 && number.abs() < 1e20) {
+            Some(whole) => _ = write!(out, "{},", whole as i128),
+            None => _ = write!(out, "{value},"),
+        },
+    }
+}
