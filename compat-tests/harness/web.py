@@ -270,6 +270,9 @@ class Site:
             "listener.security.protocol.map": f"CLIENTS:{self._protocol()},CERTIFIED:SSL,CONTROLLER:SASL_PLAINTEXT",
             "inter.broker.listener.name": "CLIENTS",
             "sasl.mechanism.inter.broker.protocol": "PLAIN",
+            "sasl.mechanism.controller.protocol": "PLAIN",
+            "listener.name.controller.sasl.enabled.mechanisms": "PLAIN",
+            "listener.name.controller.plain.sasl.jaas.config": plain,
             "sasl.enabled.mechanisms": "PLAIN,SCRAM-SHA-256,OAUTHBEARER",
             "listener.name.clients.plain.sasl.jaas.config": plain,
             "listener.name.clients.scram-sha-256.sasl.jaas.config": f"{MODULE.format('scram.ScramLoginModule')};",
@@ -277,16 +280,14 @@ class Site:
             "authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
             "super.users": "User:admin",
         })
-        if self.cluster:
-            node.settings.update({"sasl.mechanism.controller.protocol": "PLAIN",
-                                  "listener.name.controller.sasl.enabled.mechanisms": "PLAIN",
-                                  "listener.name.controller.plain.sasl.jaas.config": plain})
         if self.has_tls:
             node.client_listeners += f",CERTIFIED://{node.host}:{free_ports(1)[0]}"
             node.settings.update({
                 "ssl.keystore.type": "PEM", "ssl.keystore.location": str(self.identity("localhost")),
                 "ssl.truststore.type": "PEM", "ssl.truststore.location": str(self.authority),
                 "listener.name.certified.ssl.client.auth": "required",
+                # Unsigned tokens count only for a listener that is named here.
+                "ottla.http.login.listeners": "CLIENTS,CERTIFIED",
                 "ssl.principal.mapping.rules": "RULE:^CN=(.*)$/$1/",
             })
         node.settings["listeners"] = node.client_listeners
