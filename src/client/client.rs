@@ -23,10 +23,10 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 /// A client of one Kafka cluster. Cheap to clone; clones share their connections and their metadata.
 #[derive(Clone)]
 pub struct KafkaClient {
-    negotiator: Arc<Negotiator>,
-    routes: Arc<dyn Routes>,
-    retries: RetryPolicy,
-    request_timeout: Duration,
+    pub(crate) negotiator: Arc<Negotiator>,
+    pub(crate) routes: Arc<dyn Routes>,
+    pub(crate) retries: RetryPolicy,
+    pub(crate) request_timeout: Duration,
 }
 
 impl KafkaClient {

@@ -1,26 +1,32 @@
 //! Reading a partition: its offsets, and its batches as they are stored or as a consumer sees them.
 
-use std::ops::Range;
+use std::collections::BTreeMap;
+use std::fmt;
+use std::ops::{Range, RangeInclusive};
 
 use bytes::Bytes;
 use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
+use kafka_protocol::messages::fetch_response::PartitionData;
 use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use kafka_protocol::messages::{BrokerId, FetchRequest, ListOffsetsRequest};
 
 use crate::client::KafkaClient;
 use crate::error::{ClientError, Refusal};
+use crate::leaders::{PartitionName, by_topic};
 use crate::routes::Destination;
 use crate::text::text;
 use ottla_base::error::ErrorCode;
 use ottla_base::ids::{Offset, PartitionIndex, ProducerId, WallMillis};
 use ottla_records::{BatchError, BatchHeader, CommittedBatches, batches};
 
-const FETCH_BYTES: i32 = 1 << 20;
+/// From version 11 on, a former leader answers as a follower, and the client would never look for the new one.
+pub(crate) const FETCH_VERSIONS: RangeInclusive<i16> = 4..=10;
+pub(crate) const FETCH_BYTES: i32 = 1 << 20;
 /// How long the leader waits for records at the end of a partition.
 const FETCH_WAIT_MS: i32 = 500;
-const CONSUMER: BrokerId = BrokerId(-1);
-const EARLIEST: i64 = -2;
-const LATEST: i64 = -1;
+pub(crate) const CONSUMER: BrokerId = BrokerId(-1);
+pub(crate) const EARLIEST: i64 = -2;
+pub(crate) const LATEST: i64 = -1;
 
 /// What a fetch returns, by the number of its isolation level.
 #[derive(Clone, Copy, Debug)]
@@ -43,6 +49,18 @@ pub struct FetchedBatches {
 }
 
 impl FetchedBatches {
+    /// What a response has for one partition; `None` if the offset is out of range.
+    pub(crate) fn of(found: PartitionData, subject: impl fmt::Display) -> Result<Option<FetchedBatches>, Refusal> {
+        if found.error_code == ErrorCode::OffsetOutOfRange.code() {
+            return Ok(None);
+        }
+        Refusal::check(found.error_code, subject)?;
+        let aborted = found.aborted_transactions.unwrap_or_default();
+        let aborted = aborted.iter().map(|one| (one.producer_id.0, one.first_offset)).collect();
+        let unstable = found.last_stable_offset..found.high_watermark;
+        Ok(Some(FetchedBatches { records: found.records.unwrap_or_default(), aborted, unstable }))
+    }
+
     /// The batches that a consumer sees, which leaves out markers and aborted transactions, and the offset of the next
     /// fetch. `from` is the offset of this fetch; the first batch may begin before it. The error names an offset.
     pub fn data(self, from: Offset) -> Result<(Vec<(BatchHeader, Bytes)>, Offset), String> {
@@ -85,20 +103,12 @@ impl KafkaClient {
             .with_isolation_level(visible as i8)
             .with_session_epoch(-1)
             .with_topics(vec![asked]);
-        // From version 11 on, a former leader answers as a follower, and the client would never look for the new one.
-        let fetched = self.call(Destination::Leader(topic, partition), 4..=10, &request, |response| {
+        let fetched = self.call(Destination::Leader(topic, partition), FETCH_VERSIONS, &request, |response| {
             let subject = format_args!("{topic}-{partition}");
             Refusal::check(response.error_code, subject)?;
             let found = response.responses.into_iter().flat_map(|topic| topic.partitions).next();
             let found = found.ok_or_else(|| Refusal::missing(subject))?;
-            if found.error_code == ErrorCode::OffsetOutOfRange.code() {
-                return Ok(None);
-            }
-            Refusal::check(found.error_code, subject)?;
-            let aborted = found.aborted_transactions.unwrap_or_default();
-            let aborted = aborted.iter().map(|one| (one.producer_id.0, one.first_offset)).collect();
-            let unstable = found.last_stable_offset..found.high_watermark;
-            Ok(Some(FetchedBatches { records: found.records.unwrap_or_default(), aborted, unstable }))
+            FetchedBatches::of(found, subject)
         });
         fetched.await
     }
@@ -116,6 +126,37 @@ impl KafkaClient {
         at_ms: WallMillis,
     ) -> Result<Option<(Offset, WallMillis)>, ClientError> {
         Ok(Some(self.list_offset(topic, partition, at_ms.max(0)).await?).filter(|(_, found_ms)| *found_ms >= 0))
+    }
+
+    /// For each partition the first offset at or after a time, or -1 if there is none; with one request to each leader.
+    /// The time -2 stands for the log start, and -1 for the end of what is visible.
+    pub async fn offsets_at(
+        &self,
+        times: &BTreeMap<PartitionName, WallMillis>,
+        visible: Visible,
+    ) -> BTreeMap<PartitionName, Result<Offset, ClientError>> {
+        let request = |names: &[PartitionName]| {
+            let partition = |name: &PartitionName| {
+                ListOffsetsPartition::default().with_partition_index(name.partition).with_timestamp(times[name])
+            };
+            let topics = by_topic(names).map(|(topic, names)| {
+                let asked = ListOffsetsTopic::default().with_name(text(topic).into());
+                asked.with_partitions(names.iter().map(partition).collect())
+            });
+            let request = ListOffsetsRequest::default().with_replica_id(CONSUMER);
+            request.with_isolation_level(visible as i8).with_topics(topics.collect())
+        };
+        let listed = self.ask_leaders(times.keys().cloned().collect(), 2..=9, request, |response| {
+            let mut found = BTreeMap::new();
+            for topic in response.topics {
+                for one in topic.partitions {
+                    let name = PartitionName::new(&topic.name, one.partition_index);
+                    found.insert(name.clone(), Refusal::check(one.error_code, name).map(|()| one.offset));
+                }
+            }
+            found
+        });
+        listed.await.into_iter().map(|(name, outcome)| (name, outcome.result)).collect()
     }
 
     async fn list_offset(&self, topic: &str, partition: PartitionIndex, at: i64) -> Result<(Offset, i64), ClientError> {

@@ -2,7 +2,9 @@
 //! works with Apache Kafka 2.4 and later as well as with Ottla.
 //!
 //! ```text
+//!  consumer                              a member of a group, with its positions
 //!  producer  fetcher  offsets  admin     the calls
+//!  leaders   placement                   one request to each leader of many partitions; the partition of a key
 //!  client                                sends a request to a destination, and retries by one policy (retry)
 //!  routes    metadata                    which broker that is: from Metadata requests, or from a broker's own image
 //!  versions                              which version that broker serves
@@ -10,16 +12,19 @@
 //! ```
 //!
 //! Invariants: every request has a timeout. Time and randomness come from `Env`, and no hash map is iterated, so the
-//! client runs in the simulation. It never joins a group.
+//! client runs in the simulation. Only a [`GroupConsumer`] joins a group or has tasks.
 
 mod admin;
 mod client;
+mod consumer;
 mod error;
 mod fetcher;
+mod leaders;
 mod login;
 mod metadata;
 mod network;
 mod offsets;
+mod placement;
 mod producer;
 mod retry;
 mod routes;
@@ -31,13 +36,21 @@ mod versions;
 
 pub use admin::{NewPartitions, TopicPlan, TopicSetting};
 pub use client::KafkaClient;
+pub use consumer::{
+    ConsumedRecord, ConsumerReading, GroupConsumer, GroupConsumerSettings, GroupPosition, ResetPolicy, SeekTarget,
+    TopicInterest,
+};
 pub use error::{BrokerAddress, ClientError, Refusal};
 pub use fetcher::{FetchedBatches, Visible};
+pub use leaders::PartitionName;
 pub use login::connector;
 pub use network::NetworkTransport;
 pub use offsets::CommittedOffset;
 pub use ottla_peer::{Address, Connector, PeerFailed};
-pub use producer::{IdempotentProducer, is_fault_of_records, produce_request, produced_offset};
+pub use placement::partition_of;
+pub use producer::{
+    AcknowledgedBatch, IdempotentProducer, ProducerNumbering, is_fault_of_records, produce_request, produced_offset,
+};
 pub use retry::{Backoff, RetryPolicy, is_retriable};
 pub use routes::{CoordinatorType, Destination, Routes};
 pub use text::text;

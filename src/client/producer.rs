@@ -1,7 +1,7 @@
 //! Producing: batches as the caller has them, or with the sequence numbers of an idempotent producer.
 //!
 //! Invariants: every batch is acknowledged by all in-sync replicas. Records are never decoded or compressed again.
-//! An [`IdempotentProducer`] never uses a sequence number of one epoch for two batches that may both be stored.
+//! A [`ProducerNumbering`] never uses a sequence number of one epoch for two batches that may both be stored.
 
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
@@ -13,26 +13,44 @@ use kafka_protocol::messages::{InitProducerIdRequest, ProduceRequest, ProduceRes
 
 use crate::client::KafkaClient;
 use crate::error::{ClientError, Refusal};
+use crate::leaders::{ByPartition, LeaderOutcome, PartitionName};
 use crate::routes::Destination;
 use crate::text::text;
 use ottla_base::error::ErrorCode;
-use ottla_base::ids::{Offset, PartitionIndex, ProducerIdentity};
+use ottla_base::ids::{Offset, PartitionIndex, ProducerIdentity, WallMillis};
 use ottla_records::{BatchHeader, checksum, layout};
 
 /// From the first version with record batches to the last that names topics.
 const VERSIONS: RangeInclusive<i16> = 3..=12;
+/// Partitions whose sequence numbers are kept; beyond that the next batch begins a new epoch.
+const SEQUENCES_MAX: usize = 10_000;
 
 /// A producer whose batches are stored once, however often they are sent. One batch is in flight at a time.
 pub struct IdempotentProducer {
     client: KafkaClient,
+    numbering: ProducerNumbering,
+}
+
+/// What an idempotent producer keeps between its batches. It holds no connection, so any client may go on with it.
+#[derive(Default)]
+pub struct ProducerNumbering {
     /// `None` before the first batch.
     session: Option<ProducerSession>,
+}
+
+/// Where a batch is stored.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct AcknowledgedBatch {
+    /// Of the first record; -1 if the batch was stored before and the leader no longer knows where.
+    pub offset: Offset,
+    /// The timestamp of all its records, if the topic has `LogAppendTime`.
+    pub append_time_ms: Option<WallMillis>,
 }
 
 /// A producer id, and the next sequence number of each partition.
 struct ProducerSession {
     identity: ProducerIdentity,
-    sequences: BTreeMap<(String, PartitionIndex), i32>,
+    sequences: BTreeMap<PartitionName, i32>,
     /// The leader may count other sequence numbers, so the next batch needs a new epoch.
     is_in_doubt: bool,
 }
@@ -50,78 +68,97 @@ impl KafkaClient {
 impl IdempotentProducer {
     /// A producer that asks for its id when it sends its first batch.
     pub fn new(client: KafkaClient) -> IdempotentProducer {
-        IdempotentProducer { client, session: None }
+        IdempotentProducer { client, numbering: ProducerNumbering::default() }
     }
 
     /// Stores one batch, and returns its offset; -1 if it was stored before and the leader no longer knows where. After
     /// an error the batch may be stored or not, and the producer can go on.
     pub async fn send(&mut self, topic: &str, partition: PartitionIndex, batch: &[u8]) -> Result<Offset, ClientError> {
-        let header = BatchHeader::parse(batch).ok().filter(|header| header.size_bytes() == batch.len());
-        let header = header.ok_or_else(|| ClientError::Invalid(format!("{topic}-{partition}: expected one batch")))?;
-        let (stored, is_refused) = self.send_once(topic, partition, batch, header.records_count).await;
-        match stored {
-            Err(error) if is_refused && is_fault_of_sequence(error.code()) => {
-                self.send_once(topic, partition, batch, header.records_count).await.0
+        let batches = BTreeMap::from([(partition, Bytes::copy_from_slice(batch))]);
+        let stored = self.numbering.send(&self.client, topic, &batches).await?.remove(&partition);
+        stored.expect("every batch has an outcome").map(|stored| stored.offset)
+    }
+}
+
+impl ProducerNumbering {
+    /// Stores one batch in each of some partitions, with one request to each leader. Every batch gets an outcome; after
+    /// an error it may be stored or not, and the producer can go on. With the outer error no batch is stored.
+    pub async fn send(
+        &mut self,
+        client: &KafkaClient,
+        topic: &str,
+        batches: &BTreeMap<PartitionIndex, Bytes>,
+    ) -> Result<BTreeMap<PartitionIndex, Result<AcknowledgedBatch, ClientError>>, ClientError> {
+        let (mut outcomes, mut unknown) = (BTreeMap::new(), BTreeMap::new());
+        for (name, outcome) in self.send_once(client, topic, batches).await? {
+            if !outcome.is_repeated && outcome.result.as_ref().is_err_and(|error| is_fault_of_sequence(error.code())) {
+                unknown.insert(name.partition, batches[&name.partition].clone());
             }
-            stored => stored,
+            outcomes.insert(name.partition, outcome.result);
         }
+        if !unknown.is_empty() {
+            match self.send_once(client, topic, &unknown).await {
+                Ok(again) => outcomes.extend(again.into_iter().map(|(name, outcome)| (name.partition, outcome.result))),
+                Err(error) => outcomes.extend(unknown.into_keys().map(|partition| (partition, Err(error.clone())))),
+            }
+        }
+        Ok(outcomes)
     }
 
-    /// Sends a batch under one sequence number, with retries. The flag is true if it is certainly not stored.
+    /// Sends each batch under one sequence number, with retries.
     async fn send_once(
         &mut self,
+        client: &KafkaClient,
         topic: &str,
-        partition: PartitionIndex,
-        batch: &[u8],
-        records: i32,
-    ) -> (Result<Offset, ClientError>, bool) {
+        batches: &BTreeMap<PartitionIndex, Bytes>,
+    ) -> Result<BTreeMap<PartitionName, LeaderOutcome<AcknowledgedBatch>>, ClientError> {
+        let mut counts = BTreeMap::new();
+        for (partition, batch) in batches {
+            let name = PartitionName::new(topic, *partition);
+            let header = BatchHeader::parse(batch).ok().filter(|header| header.size_bytes() == batch.len());
+            let header = header.ok_or_else(|| ClientError::Invalid(format!("{name}: expected one batch")))?;
+            counts.insert(name, header.records_count);
+        }
         let session = match self.session.take().and_then(ProducerSession::continued) {
             Some(session) => session,
-            None => match self.begin_session().await {
-                Ok(session) => session,
-                Err(error) => return (Err(error), true),
-            },
+            None => ProducerSession::begin(client).await?,
         };
         // The doubt ends only with a known outcome, so a caller may drop this future.
         let session = self.session.insert(ProducerSession { is_in_doubt: true, ..session });
-        let key = (topic.to_owned(), partition);
-        let sequence = session.sequences.get(&key).copied().unwrap_or(0);
-        let (client, to) = (&self.client, Destination::Leader(topic, partition));
-        let batch = with_producer(batch, session.identity, sequence);
-        let request = produce_request(topic, partition, batch, client.broker_timeout());
-        let mut attempts = 0;
-        let stored = client.retry(|| {
-            attempts += 1;
-            client.attempt(to, VERSIONS, &request, |response| produced_offset(&response, topic, partition))
-        });
-        let stored = stored.await;
-        let Err(error) = &stored else {
-            // After `i32::MAX` comes 0.
-            session.sequences.insert(key, sequence.wrapping_add(records) & i32::MAX);
-            session.is_in_doubt = false;
-            return (stored, false);
+        let request = |names: &[PartitionName]| {
+            let numbered = names.iter().map(|name| {
+                let sequence = session.sequences.get(name).copied().unwrap_or(0);
+                (name.partition, with_producer(&batches[&name.partition], session.identity, sequence))
+            });
+            request_of(topic, numbered, client.broker_timeout())
         };
-        let code = error.code();
-        let is_final = matches!(error, ClientError::NoSuchPartition { .. })
-            || code == ErrorCode::TopicAuthorizationFailed
-            || is_fault_of_records(code)
-            || is_fault_of_sequence(code);
-        let is_refused = attempts == 1 && is_final;
-        session.is_in_doubt = !is_refused || is_fault_of_sequence(code);
-        (stored, is_refused)
+        let names = counts.keys().cloned().collect();
+        let outcomes = client.ask_leaders(names, VERSIONS, request, |response| acknowledged(response, topic)).await;
+        session.is_in_doubt = session.sequences.len() > SEQUENCES_MAX;
+        for (name, outcome) in &outcomes {
+            match &outcome.result {
+                Ok(_) => {
+                    let sequence = session.sequences.entry(name.clone()).or_default();
+                    // After `i32::MAX` comes 0.
+                    *sequence = sequence.wrapping_add(counts[name]) & i32::MAX;
+                }
+                Err(error) => session.is_in_doubt |= outcome.is_repeated || !leaves_sequence(error),
+            }
+        }
+        Ok(outcomes)
     }
+}
 
-    async fn begin_session(&self) -> Result<ProducerSession, ClientError> {
+impl ProducerSession {
+    async fn begin(client: &KafkaClient) -> Result<ProducerSession, ClientError> {
         let request = InitProducerIdRequest::default().with_transactional_id(None);
-        let begun = self.client.call(Destination::Any, 0..=4, &request, |response| {
+        let begun = client.call(Destination::Any, 0..=4, &request, |response| {
             Refusal::check(response.error_code, "a producer id")?;
             Ok(ProducerSession::new(ProducerIdentity { id: response.producer_id.0, epoch: response.producer_epoch }))
         });
         begun.await
     }
-}
 
-impl ProducerSession {
     fn new(identity: ProducerIdentity) -> ProducerSession {
         ProducerSession { identity, sequences: BTreeMap::new(), is_in_doubt: false }
     }
@@ -135,6 +172,13 @@ impl ProducerSession {
         let epoch = self.identity.epoch.checked_add(1)?;
         Some(ProducerSession::new(ProducerIdentity { epoch, ..self.identity }))
     }
+}
+
+/// True if a batch with this error is not stored, and the leader expects its sequence number still.
+fn leaves_sequence(error: &ClientError) -> bool {
+    matches!(error, ClientError::NoSuchPartition { .. })
+        || error.code() == ErrorCode::TopicAuthorizationFailed
+        || is_fault_of_records(error.code())
 }
 
 /// True if the leader does not know the producer's last batch, for example because retention has deleted it.
@@ -155,8 +199,17 @@ pub fn is_fault_of_records(code: ErrorCode) -> bool {
 
 /// The request that stores batches in one partition, with `acks=all`.
 pub fn produce_request(topic: &str, partition: PartitionIndex, batches: Bytes, timeout: Duration) -> ProduceRequest {
-    let data = PartitionProduceData::default().with_index(partition).with_records(Some(batches));
-    let data = TopicProduceData::default().with_name(text(topic).into()).with_partition_data(vec![data]);
+    request_of(topic, [(partition, batches)].into_iter(), timeout)
+}
+
+fn request_of(
+    topic: &str,
+    batches: impl Iterator<Item = (PartitionIndex, Bytes)>,
+    timeout: Duration,
+) -> ProduceRequest {
+    let data =
+        batches.map(|(index, batches)| PartitionProduceData::default().with_index(index).with_records(Some(batches)));
+    let data = TopicProduceData::default().with_name(text(topic).into()).with_partition_data(data.collect());
     ProduceRequest::default()
         .with_transactional_id(None)
         .with_acks(-1)
@@ -172,6 +225,25 @@ pub fn produced_offset(response: &ProduceResponse, topic: &str, partition: Parti
         return Ok(-1);
     }
     Refusal::check(found.error_code, format_args!("{topic}-{partition}")).map(|()| found.base_offset)
+}
+
+/// What a response says of each partition of `topic`. Only a refused record needs more words than its code.
+fn acknowledged(response: ProduceResponse, topic: &str) -> ByPartition<AcknowledgedBatch> {
+    let found = response.responses.into_iter().flat_map(|topic| topic.partition_responses).map(|found| {
+        let name = PartitionName::new(topic, found.index);
+        let append_time_ms = Some(found.log_append_time_ms).filter(|at_ms| *at_ms >= 0);
+        let of_record = found.record_errors.first().and_then(|record| record.batch_index_error_message.as_ref());
+        let checked = match ErrorCode::from_code(found.error_code) {
+            ErrorCode::DuplicateSequenceNumber => Ok(-1),
+            ErrorCode::InvalidRecord => {
+                let message = of_record.or(found.error_message.as_ref());
+                Refusal::check_with(found.error_code, &name, message).map(|()| found.base_offset)
+            }
+            _ => Refusal::check(found.error_code, &name).map(|()| found.base_offset),
+        };
+        (name, checked.map(|offset| AcknowledgedBatch { offset, append_time_ms }))
+    });
+    found.collect()
 }
 
 /// A copy of a whole batch with another producer and base sequence, and with the CRC that follows from them.

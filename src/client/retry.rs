@@ -58,11 +58,7 @@ impl RetryPolicy {
                 outcome => return outcome,
             };
             if !backoff.wait().await {
-                let has_attempts_left = backoff.attempts < self.attempts_max;
-                return Err(match has_attempts_left {
-                    true => ClientError::TimedOut { after: self.timeout, last: Box::new(error) },
-                    false => error,
-                });
+                return Err(backoff.given_up(error));
             }
         }
     }
@@ -72,7 +68,7 @@ impl RetryPolicy {
         Backoff { env, policy: self, began: env.now(), next: self.backoff_min.min(self.backoff_max), attempts: 1 }
     }
 
-    fn retries(&self, error: &ClientError) -> bool {
+    pub(crate) fn retries(&self, error: &ClientError) -> bool {
         let is_final = matches!(error, ClientError::NoSuchPartition { .. } | ClientError::TimedOut { .. });
         !is_final && (self.is_retriable)(error.code())
     }
@@ -91,6 +87,14 @@ impl Backoff<'_> {
         self.next = self.next.saturating_mul(2).min(backoff_max);
         self.attempts += 1;
         true
+    }
+
+    /// The error of a call whose `last` attempt may not be repeated.
+    pub(crate) fn given_up(&self, last: ClientError) -> ClientError {
+        match self.attempts < self.policy.attempts_max {
+            true => ClientError::TimedOut { after: self.policy.timeout, last: Box::new(last) },
+            false => last,
+        }
     }
 }
 

@@ -11,7 +11,6 @@ mod letters;
 mod memory;
 mod origin;
 mod originals;
-mod placement;
 mod report;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -324,7 +323,7 @@ impl Run<'_> {
         record.headers = LetterOrigin { attempts, ..origin.clone() }.headers(&record.headers);
         let count = PartitionIndex::try_from(count).unwrap_or(PartitionIndex::MAX);
         let own = origin.partition.filter(|own| *to == origin.topic && (0..count).contains(own));
-        let by_key = || record.key.as_deref().map(|key| placement::partition_of(key, count));
+        let by_key = || record.key.as_deref().map(|key| ottla_client::partition_of(key, count));
         let partition = own.or_else(by_key).unwrap_or(origin.partition.unwrap_or(lies_in).rem_euclid(count));
         let parcel = Parcel { offset: letter.offset, from: origin.topic.clone(), record };
         Ok(Some(Ok(((to.clone(), partition), parcel))))

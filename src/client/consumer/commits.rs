@@ -1,0 +1,133 @@
+//! The committed offsets of a consumer's group.
+
+use std::collections::BTreeMap;
+
+use kafka_protocol::messages::offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
+use kafka_protocol::messages::offset_fetch_request::OffsetFetchRequestTopic;
+use kafka_protocol::messages::{OffsetCommitRequest, OffsetFetchRequest};
+
+use super::state::{ConsumerCore, CursorPosition, PartitionCursor};
+use crate::client::KafkaClient;
+use crate::error::{ClientError, Refusal};
+use crate::leaders::{PartitionName, by_topic};
+use crate::routes::{CoordinatorType, Destination};
+use crate::text::text;
+use ottla_base::error::ErrorCode;
+use ottla_base::ids::Offset;
+
+/// The next offset that a group is to read in a partition.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct GroupPosition {
+    pub offset: Offset,
+    pub metadata: String,
+}
+
+impl ConsumerCore {
+    pub fn coordinator(&self) -> Destination<'_> {
+        Destination::Coordinator(CoordinatorType::Group, &self.settings.group)
+    }
+
+    /// Commits the positions that have moved, if the consumer commits itself. What fails stays owed.
+    pub async fn auto_commit(&self, client: &KafkaClient) {
+        if self.settings.commits_itself {
+            let _turn = self.turn.lock().await;
+            _ = self.commit(client, &positions(self, PartitionCursor::owes_commit)).await;
+        }
+    }
+
+    /// Commits as the member that the consumer is, or as none. The caller has the turn.
+    pub async fn commit(
+        &self,
+        client: &KafkaClient,
+        offsets: &BTreeMap<PartitionName, GroupPosition>,
+    ) -> Result<(), ClientError> {
+        if offsets.is_empty() {
+            return Ok(());
+        }
+        let (group, names) = (&self.settings.group, offsets.keys().cloned().collect::<Vec<_>>());
+        let partition = |name: &PartitionName| {
+            OffsetCommitRequestPartition::default()
+                .with_partition_index(name.partition)
+                .with_committed_offset(offsets[name].offset)
+                .with_committed_metadata(Some(text(&offsets[name].metadata)))
+        };
+        let topics = by_topic(&names).map(|(topic, names)| {
+            let asked = OffsetCommitRequestTopic::default().with_name(text(topic).into());
+            asked.with_partitions(names.iter().map(partition).collect())
+        });
+        let mut request =
+            OffsetCommitRequest::default().with_group_id(text(group).into()).with_topics(topics.collect());
+        {
+            let state = self.state.lock();
+            request.generation_id_or_member_epoch = state.generation.unwrap_or(-1);
+            request.member_id = text(if state.generation.is_some() { &state.member_id } else { "" });
+        }
+        let committed = client.call(self.coordinator(), 2..=8, &request, |response| {
+            // A partition that does not exist is no reason to try again: a deleted topic would hold up every rebalance.
+            let mut unknown = Ok(());
+            for topic in &response.topics {
+                for result in &topic.partitions {
+                    let name = PartitionName::new(&topic.name, result.partition_index);
+                    match Refusal::check(result.error_code, format_args!("group {group}: {name}")) {
+                        Err(refusal) if refusal.code == ErrorCode::UnknownTopicOrPartition => unknown = Err(name),
+                        checked => checked?,
+                    }
+                }
+            }
+            Ok(unknown)
+        });
+        let unknown = committed.await?;
+        unknown.map_err(|PartitionName { topic, partition }| ClientError::NoSuchPartition { topic, partition })?;
+        self.change(|state| {
+            for (name, position) in offsets {
+                state.cursors.entry(name.clone()).and_modify(|cursor| cursor.committed = Some(position.offset));
+            }
+        });
+        Ok(())
+    }
+
+    /// What the group has committed; partitions without an offset are left out.
+    pub async fn committed(
+        &self,
+        partitions: &[PartitionName],
+    ) -> Result<BTreeMap<PartitionName, GroupPosition>, ClientError> {
+        let group = &self.settings.group;
+        let topics = by_topic(partitions).map(|(topic, names)| {
+            let asked = OffsetFetchRequestTopic::default().with_name(text(topic).into());
+            asked.with_partition_indexes(names.iter().map(|name| name.partition).collect())
+        });
+        let request =
+            OffsetFetchRequest::default().with_group_id(text(group).into()).with_topics(Some(topics.collect()));
+        let committed = self.for_records.call(self.coordinator(), 2..=7, &request, |response| {
+            Refusal::check(response.error_code, format_args!("group {group}"))?;
+            let mut found = BTreeMap::new();
+            for topic in &response.topics {
+                for one in &topic.partitions {
+                    let name = PartitionName::new(&topic.name, one.partition_index);
+                    Refusal::check(one.error_code, format_args!("group {group}: {name}"))?;
+                    if one.committed_offset >= 0 {
+                        let metadata = one.metadata.as_deref().unwrap_or_default().to_owned();
+                        found.insert(name, GroupPosition { offset: one.committed_offset, metadata });
+                    }
+                }
+            }
+            Ok(found)
+        });
+        committed.await
+    }
+}
+
+/// The known positions of the chosen partitions.
+pub(super) fn positions(
+    core: &ConsumerCore,
+    is_chosen: impl Fn(&PartitionCursor) -> bool,
+) -> BTreeMap<PartitionName, GroupPosition> {
+    let state = core.state.lock();
+    let known = state.cursors.iter().filter_map(|(name, cursor)| match cursor.position {
+        CursorPosition::At(offset) if is_chosen(cursor) => {
+            Some((name.clone(), GroupPosition { offset, metadata: String::new() }))
+        }
+        _ => None,
+    });
+    known.collect()
+}

@@ -1,0 +1,182 @@
+//! The task that looks up positions and starts fetches, whenever a read waits for records.
+//!
+//! Invariants: a leader has one fetch of this consumer at a time, and delays no other leader. A response is taken in
+//! only for a partition that still stands where it was asked for. Nothing is retried here: a partition that failed
+//! rests for a moment, and is then asked for again by the read that waits.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
+use kafka_protocol::messages::{FetchRequest, FetchResponse};
+
+use super::state::{ConsumerCore, ConsumerStanding, CursorBuffer, CursorPosition, PartitionCursor, ResetPolicy};
+use crate::error::{BrokerAddress, ClientError};
+use crate::fetcher::{CONSUMER, EARLIEST, FETCH_BYTES, FETCH_VERSIONS, FetchedBatches, LATEST};
+use crate::leaders::{ByPartition, PartitionName, by_topic};
+use crate::retry::{RetryPolicy, is_retriable};
+use crate::text::text;
+use ottla_base::error::ErrorCode;
+use ottla_base::ids::Offset;
+
+/// Of one response, for all its partitions.
+const RESPONSE_BYTES: i32 = 2 << 20;
+/// Short, because a request for offsets may wait behind the fetch.
+const FETCH_WAIT_MS: i32 = 200;
+/// How long a partition rests after an error.
+pub(super) const REST: Duration = Duration::from_millis(200);
+
+pub(super) async fn run(core: Arc<ConsumerCore>) {
+    loop {
+        core.hunger.notified().await;
+        let unlocated = due(&core, |cursor| !matches!(cursor.position, CursorPosition::At(_)));
+        if !unlocated.is_empty() && !std::mem::replace(&mut core.state.lock().is_locating, true) {
+            core.env().spawn(locate(Arc::clone(&core), unlocated));
+        }
+        let (led, leaderless) = core.for_records.leaders_of::<()>(due(&core, |cursor| cursor.wanted().is_some())).await;
+        for (name, error) in leaderless.into_iter().filter_map(|(name, result)| Some((name, result.err()?))) {
+            core.change(|state| fail(&core, state, &name, error));
+        }
+        for (leader, names) in led {
+            let mut state = core.state.lock();
+            let wanted = |name: PartitionName| state.cursors.get(&name)?.wanted().map(|offset| (name, offset));
+            let offsets: BTreeMap<_, _> = names.into_iter().filter_map(wanted).collect();
+            if !offsets.is_empty() && state.fetching.insert(leader.clone()) {
+                core.env().spawn(fetch(Arc::clone(&core), leader, offsets));
+            }
+        }
+    }
+}
+
+/// The chosen partitions that are not resting; none during a rebalance.
+fn due(core: &ConsumerCore, is_chosen: impl Fn(&PartitionCursor) -> bool) -> Vec<PartitionName> {
+    let (state, now) = (core.state.lock(), core.env().now());
+    let is_due = |cursor: &PartitionCursor| !state.is_paused() && cursor.retry_at.is_none_or(|at| at <= now);
+    state.cursors.iter().filter(|(_, it)| is_due(it) && is_chosen(it)).map(|(name, _)| name.clone()).collect()
+}
+
+/// Lets a partition rest. An error that will not pass is kept for the read.
+fn fail(core: &ConsumerCore, state: &mut ConsumerStanding, name: &PartitionName, error: ClientError) {
+    let Some(cursor) = state.cursors.get_mut(name) else { return };
+    cursor.retry_at = Some(core.env().now() + REST);
+    if !is_retriable(error.code()) {
+        state.failure = Some(error);
+    }
+}
+
+/// Finds the positions of partitions: the committed ones, or else those of the reset policy.
+async fn locate(core: Arc<ConsumerCore>, names: Vec<PartitionName>) {
+    let standing = |position: CursorPosition| -> Vec<PartitionName> {
+        let state = core.state.lock();
+        let stands = |name: &&PartitionName| state.cursors.get(*name).is_some_and(|it| it.position == position);
+        names.iter().filter(stands).cloned().collect()
+    };
+    let unasked = standing(CursorPosition::Committed);
+    let committed = if unasked.is_empty() { Ok(BTreeMap::new()) } else { core.committed(&unasked).await };
+    core.change(|state| {
+        for name in &unasked {
+            let cursor = state.cursors.get_mut(name).filter(|cursor| cursor.position == CursorPosition::Committed);
+            let Some(cursor) = cursor else { continue };
+            match committed.as_ref().map(|found| found.get(name)) {
+                Ok(Some(found)) => {
+                    cursor.committed = Some(found.offset);
+                    cursor.seek(found.offset);
+                }
+                Ok(None) => cursor.position = CursorPosition::Reset,
+                Err(error) => fail(&core, state, name, error.clone()),
+            }
+        }
+    });
+    let found = reset_offsets(&core, standing(CursorPosition::Reset)).await;
+    core.change(|state| {
+        for (name, offset) in found {
+            let cursor = state.cursors.get_mut(&name).filter(|cursor| cursor.position == CursorPosition::Reset);
+            match (cursor, offset) {
+                (Some(cursor), Ok(offset)) => cursor.seek(offset),
+                (Some(_), Err(error)) => fail(&core, state, &name, error),
+                (None, _) => {}
+            }
+        }
+        state.is_locating = false;
+    });
+}
+
+async fn reset_offsets(
+    core: &ConsumerCore,
+    names: Vec<PartitionName>,
+) -> BTreeMap<PartitionName, Result<Offset, ClientError>> {
+    let time = match core.settings.reset {
+        ResetPolicy::Earliest => EARLIEST,
+        ResetPolicy::Latest => LATEST,
+        ResetPolicy::Fail => {
+            let refused = |name: PartitionName| {
+                let why = format!("{name} has no valid offset, and auto.offset.reset is none");
+                (name, Err(ClientError::Unavailable { code: ErrorCode::OffsetOutOfRange, why }))
+            };
+            return names.into_iter().map(refused).collect();
+        }
+    };
+    let times = names.into_iter().map(|name| (name, time)).collect();
+    core.for_records.with_retries(RetryPolicy::NEVER).offsets_at(&times, core.settings.visible).await
+}
+
+async fn fetch(core: Arc<ConsumerCore>, leader: BrokerAddress, offsets: BTreeMap<PartitionName, Offset>) {
+    let mut names: Vec<_> = offsets.keys().cloned().collect();
+    // The leader fills the response in this order, so each partition must be first at times.
+    names.rotate_left(core.env().random_below(offsets.len() as u64) as usize);
+    let request = fetch_request(&names, &offsets).with_isolation_level(core.settings.visible as i8);
+    let results = core.for_records.ask_leader(leader.clone(), request, names, FETCH_VERSIONS, fetched).await;
+    let bytes: usize = results.iter().filter_map(|(_, it)| Some(it.as_ref().ok()?.as_ref()?.records.len())).sum();
+    let room = Arc::clone(&core.settings.memory).try_acquire_many_owned(bytes as u32).ok().map(Arc::new);
+    core.change(|state| {
+        state.fetching.remove(&leader);
+        let is_kept = room.is_some() || state.is_reading;
+        for (name, result) in results {
+            let from = offsets[&name];
+            let Some(cursor) = state.cursors.get_mut(&name).filter(|it| it.wanted() == Some(from)) else { continue };
+            let unreadable = |why| ClientError::Unavailable { code: ErrorCode::CorruptMessage, why };
+            let data = |found: FetchedBatches| found.data(from).map_err(|why| unreadable(format!("{name}, {why}")));
+            match result.and_then(|found| found.map(data).transpose()) {
+                Ok(Some((batches, end))) if end > from && is_kept => {
+                    cursor.buffer = Some(CursorBuffer { batches: batches.into(), end, room: room.clone() });
+                }
+                Ok(Some(_)) => {}
+                // What the read under way has taken is handed out first; the next fetch meets the same error.
+                Ok(None) if cursor.position != CursorPosition::At(from) => {
+                    cursor.retry_at = Some(core.env().now() + REST);
+                }
+                Ok(None) => cursor.position = CursorPosition::Reset,
+                Err(error) => fail(&core, state, &name, error),
+            }
+        }
+    });
+}
+
+fn fetch_request(names: &[PartitionName], offsets: &BTreeMap<PartitionName, Offset>) -> FetchRequest {
+    let partition = |name: &PartitionName| {
+        let asked = FetchPartition::default().with_partition(name.partition);
+        asked.with_fetch_offset(offsets[name]).with_partition_max_bytes(FETCH_BYTES)
+    };
+    let topics = by_topic(names).map(|(topic, names)| {
+        FetchTopic::default().with_topic(text(topic).into()).with_partitions(names.iter().map(partition).collect())
+    });
+    FetchRequest::default()
+        .with_replica_id(CONSUMER)
+        .with_max_wait_ms(FETCH_WAIT_MS)
+        .with_min_bytes(1)
+        .with_max_bytes(RESPONSE_BYTES)
+        .with_session_epoch(-1)
+        .with_topics(topics.collect())
+}
+
+fn fetched(response: FetchResponse) -> ByPartition<Option<FetchedBatches>> {
+    let mut found = BTreeMap::new();
+    for topic in response.responses {
+        for one in topic.partitions {
+            let name = PartitionName::new(&topic.topic, one.partition_index);
+            found.insert(name.clone(), FetchedBatches::of(one, name));
+        }
+    }
+    found
+}

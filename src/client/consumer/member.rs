@@ -1,0 +1,288 @@
+//! The task that keeps a consumer in its group: it joins, heartbeats, watches the topics, and auto-commits.
+//!
+//! Invariant: before a rebalance takes the partitions, the read under way has ended, and what was handed out is
+//! committed, or the consumer had [`COMMIT_GRACE`] to do so. An error that a retry does not mend ends the task; the
+//! next read starts it again.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use kafka_protocol::messages::join_group_request::JoinGroupRequestProtocol;
+use kafka_protocol::messages::metadata_response::MetadataResponseTopic;
+use kafka_protocol::messages::sync_group_request::SyncGroupRequestAssignment;
+use kafka_protocol::messages::{
+    HeartbeatRequest, JoinGroupRequest, JoinGroupResponse, LeaveGroupRequest, SyncGroupRequest,
+};
+use tokio::time::Instant;
+
+use super::embedded;
+use super::state::{ConsumerCore, ConsumerStanding, PartitionCursor, TopicInterest};
+use crate::client::KafkaClient;
+use crate::error::{ClientError, Refusal};
+use crate::leaders::PartitionName;
+use crate::text::text;
+use ottla_base::error::ErrorCode;
+
+/// The defaults of Java's consumer: `session.timeout.ms`, `max.poll.interval.ms`, `auto.commit.interval.ms`.
+const SESSION_TIMEOUT_MS: i32 = 45_000;
+const REBALANCE_TIMEOUT_MS: i32 = 300_000;
+const COMMIT_INTERVAL: Duration = Duration::from_secs(5);
+const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(2);
+/// How often the topics are looked at. Each partition that this lists adds a millisecond.
+const WATCH_INTERVAL: Duration = Duration::from_secs(4);
+const COMMIT_GRACE: Duration = Duration::from_secs(30);
+const REJOIN_BACKOFF: Duration = Duration::from_millis(100);
+/// For the last commit and for LeaveGroup, each.
+const LEAVE_TIMEOUT: Duration = Duration::from_secs(5);
+
+struct MemberTask {
+    core: Arc<ConsumerCore>,
+    /// If this member made the assignment: the topics of all members, and the partitions that they had.
+    assigned_from: Option<(BTreeSet<String>, BTreeMap<String, usize>)>,
+    watch_at: Instant,
+}
+
+pub(super) async fn run(core: Arc<ConsumerCore>) {
+    let mut membership = MemberTask { watch_at: core.env().now(), core: Arc::clone(&core), assigned_from: None };
+    // An earlier task may have been stopped in a join.
+    core.change(|state| state.must_rejoin |= state.is_joining);
+    let mut commit_at = core.env().now() + COMMIT_INTERVAL;
+    loop {
+        if let Err(error) = membership.step().await {
+            leave(&core).await;
+            return core.change(|state| state.failure = Some(error));
+        }
+        if core.env().now() >= commit_at {
+            core.auto_commit(&core.for_group).await;
+            commit_at = core.env().now() + COMMIT_INTERVAL;
+        }
+    }
+}
+
+/// Commits what auto-commit owes, leaves the group and gives up all partitions. No join may be awaited meanwhile.
+pub(super) async fn leave(core: &ConsumerCore) {
+    // A join that was given up may still hold the connection to the coordinator.
+    let client = if core.state.lock().is_joining { &core.for_records } else { &core.for_group };
+    core.env().timeout(LEAVE_TIMEOUT, core.auto_commit(client)).await;
+    let member_id = core.change(|state| {
+        state.resign();
+        state.joined_topics.clear();
+        state.is_joining = false;
+        std::mem::take(&mut state.member_id)
+    });
+    if !member_id.is_empty() {
+        let group = &core.settings.group;
+        let request = LeaveGroupRequest::default().with_group_id(text(group).into()).with_member_id(text(&member_id));
+        let left = client.call(core.coordinator(), 0..=2, &request, |it| Refusal::check(it.error_code, group));
+        core.env().timeout(LEAVE_TIMEOUT, left).await;
+    }
+}
+
+impl MemberTask {
+    /// Waits for the next heartbeat or for a reason to join, and does that.
+    async fn step(&mut self) -> Result<(), ClientError> {
+        let core = Arc::clone(&self.core);
+        let beat_at = core.env().now() + HEARTBEAT_INTERVAL;
+        if core.wait(beat_at, |state| state.must_rejoin.then_some(())).await.is_some() {
+            self.hand_over().await?;
+            return self.rejoin().await;
+        }
+        self.heartbeat().await?;
+        let interest = core.state.lock().interest.clone();
+        if let Some(interest) = interest.filter(|_| core.env().now() >= self.watch_at)
+            && self.have_topics_changed(&interest).await?
+        {
+            core.change(|state| state.must_rejoin = true);
+        }
+        Ok(())
+    }
+
+    async fn heartbeat(&self) -> Result<(), ClientError> {
+        let (core, group) = (&self.core, &self.core.settings.group);
+        let request = {
+            let state = core.state.lock();
+            let Some(generation) = state.generation else { return Ok(()) };
+            HeartbeatRequest::default().with_generation_id(generation).with_member_id(text(&state.member_id))
+        };
+        let request = request.with_group_id(text(group).into());
+        let beaten = core.for_group.call(core.coordinator(), 0..=4, &request, |response| {
+            Refusal::check(response.error_code, format_args!("group {group}"))
+        });
+        beaten.await.or_else(|error| self.recover(error))
+    }
+
+    /// Has the member join again, if that mends the error.
+    fn recover(&self, error: ClientError) -> Result<(), ClientError> {
+        self.core.change(|state| {
+            match error.code() {
+                ErrorCode::RebalanceInProgress | ErrorCode::MemberIdRequired => state.must_rejoin = true,
+                ErrorCode::IllegalGeneration => state.resign(),
+                ErrorCode::UnknownMemberId => {
+                    state.resign();
+                    state.member_id.clear();
+                }
+                _ => return Err(error),
+            }
+            Ok(())
+        })
+    }
+
+    /// Lets what was handed out be committed while this generation still holds.
+    async fn hand_over(&self) -> Result<(), ClientError> {
+        let core = &self.core;
+        let is_ready = |state: &mut ConsumerStanding| {
+            let is_owed = state.is_processing && state.cursors.values().any(PartitionCursor::owes_commit);
+            let is_busy = state.has_taken || (is_owed && !core.settings.commits_itself);
+            (!is_busy).then_some(())
+        };
+        let deadline = core.env().now() + COMMIT_GRACE;
+        while core.wait(core.env().now() + HEARTBEAT_INTERVAL, is_ready).await.is_none() && core.env().now() < deadline
+        {
+            self.heartbeat().await?;
+        }
+        core.auto_commit(&core.for_group).await;
+        Ok(())
+    }
+
+    async fn rejoin(&mut self) -> Result<(), ClientError> {
+        let core = Arc::clone(&self.core);
+        let _turn = core.turn.lock().await;
+        let interest = core.change(|state| {
+            (state.must_rejoin, state.is_joining) = (false, state.interest.is_some());
+            state.interest.clone()
+        });
+        let Some(interest) = interest else { return Ok(()) };
+        match self.join_and_sync(&interest).await {
+            Ok((generation, partitions)) => core.change(|state| {
+                // In a generation between the two, another member may have read on.
+                if state.generation != Some(generation.wrapping_sub(1)) {
+                    state.cursors.clear();
+                }
+                state.assign(partitions);
+                (state.generation, state.is_joining) = (Some(generation), false);
+            }),
+            Err(error) => {
+                let is_expected = error.code() == ErrorCode::MemberIdRequired;
+                self.recover(error)?;
+                if !is_expected {
+                    core.env().sleep(REJOIN_BACKOFF).await;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the new generation, and the partitions of this member in it.
+    async fn join_and_sync(&mut self, interest: &TopicInterest) -> Result<(i32, BTreeSet<PartitionName>), ClientError> {
+        let core = Arc::clone(&self.core);
+        let group = &core.settings.group;
+        let topics = self.own_topics(interest).await?;
+        let protocol = JoinGroupRequestProtocol::default().with_name(text("range"));
+        let request = JoinGroupRequest::default()
+            .with_group_id(text(group).into())
+            .with_session_timeout_ms(SESSION_TIMEOUT_MS)
+            .with_rebalance_timeout_ms(REBALANCE_TIMEOUT_MS)
+            .with_member_id(text(&core.state.lock().member_id))
+            .with_protocol_type(text("consumer"))
+            .with_protocols(vec![protocol.with_metadata(embedded::subscription(&topics))]);
+        core.state.lock().joined_topics = topics;
+        let patient = core.for_group.with_request_timeout(Duration::from_millis(REBALANCE_TIMEOUT_MS as u64 + 5000));
+        let joined = patient.call(core.coordinator(), 4..=7, &request, |response| {
+            if !response.member_id.is_empty() {
+                core.state.lock().member_id = response.member_id.to_string();
+            }
+            Refusal::check(response.error_code, format_args!("group {group}")).map(|()| response)
+        });
+        let joined = joined.await?;
+        self.assigned_from = None;
+        let assignments = if joined.leader == joined.member_id { self.assign(&joined).await? } else { Vec::new() };
+        let request = SyncGroupRequest::default()
+            .with_group_id(text(group).into())
+            .with_generation_id(joined.generation_id)
+            .with_member_id(joined.member_id)
+            .with_assignments(assignments);
+        let synced = patient.call(core.coordinator(), 2..=4, &request, |response| {
+            Refusal::check(response.error_code, format_args!("group {group}")).map(|()| response.assignment)
+        });
+        let malformed = || ClientError::Invalid(format!("the leader of group {group} sent a malformed assignment"));
+        Ok((joined.generation_id, embedded::assigned(&synced.await?).ok_or_else(malformed)?))
+    }
+
+    /// The leader's part. A member whose subscription cannot be read gets nothing.
+    async fn assign(&mut self, joined: &JoinGroupResponse) -> Result<Vec<SyncGroupRequestAssignment>, ClientError> {
+        let mut members = BTreeMap::new();
+        for member in &joined.members {
+            members.insert(member.member_id.to_string(), embedded::subscribed(&member.metadata).unwrap_or_default());
+        }
+        let topics: BTreeSet<String> = members.values().flatten().cloned().collect();
+        let counts = partition_counts(&self.core.for_group, &topics).await?;
+        let shares = embedded::assign_ranges(&members, &counts).into_iter().map(|(member_id, partitions)| {
+            let share = SyncGroupRequestAssignment::default().with_member_id(text(&member_id));
+            share.with_assignment(embedded::assignment(&partitions))
+        });
+        let shares = shares.collect();
+        self.assigned_from = Some((topics, counts));
+        Ok(shares)
+    }
+
+    async fn have_topics_changed(&mut self, interest: &TopicInterest) -> Result<bool, ClientError> {
+        let topics = self.own_topics(interest).await?;
+        if topics != self.core.state.lock().joined_topics {
+            return Ok(true);
+        }
+        let Some((topics, counts)) = &self.assigned_from else { return Ok(false) };
+        Ok(partition_counts(&self.core.for_group, topics).await? != *counts)
+    }
+
+    /// The topics to subscribe to. A listed topic that the consumer may not see is an error.
+    async fn own_topics(&mut self, interest: &TopicInterest) -> Result<BTreeSet<String>, ClientError> {
+        let listed = match interest {
+            TopicInterest::Listed(topics) => Some(topics),
+            TopicInterest::Matching(..) => None,
+        };
+        let found = described(&self.core.for_group, listed).await?;
+        let partitions: usize = found.values().map(|topic| topic.partitions.len()).sum();
+        self.watch_at = self.core.env().now() + WATCH_INTERVAL + Duration::from_millis(partitions as u64);
+        match interest.clone() {
+            TopicInterest::Listed(topics) => {
+                let code = ErrorCode::TopicAuthorizationFailed;
+                match found.iter().find(|(_, topic)| topic.error_code == code.code()) {
+                    Some((name, _)) => Err(ClientError::Unavailable { code, why: format!("{name}: {code}") }),
+                    None => Ok(topics),
+                }
+            }
+            TopicInterest::Matching(text, pattern) => {
+                let matched = self.core.env().blocking(move || {
+                    let mut topics = BTreeSet::new();
+                    for (name, topic) in found {
+                        if !topic.is_internal && pattern.matches(&name)? {
+                            topics.insert(name);
+                        }
+                    }
+                    Some(topics)
+                });
+                matched.await.ok_or_else(|| ClientError::Invalid(format!("the pattern {text} takes too long to match")))
+            }
+        }
+    }
+}
+
+/// Of those topics that exist, and that the client may see.
+async fn partition_counts(
+    client: &KafkaClient,
+    topics: &BTreeSet<String>,
+) -> Result<BTreeMap<String, usize>, ClientError> {
+    let found = described(client, Some(topics)).await?.into_iter();
+    Ok(found.map(|(name, topic)| (name, topic.partitions.len())).filter(|(_, count)| *count > 0).collect())
+}
+
+/// Some topics by their name; `None`: all.
+async fn described(
+    client: &KafkaClient,
+    topics: Option<&BTreeSet<String>>,
+) -> Result<BTreeMap<String, MetadataResponseTopic>, ClientError> {
+    let names: Option<Vec<&str>> = topics.map(|topics| topics.iter().map(String::as_str).collect());
+    let found = client.metadata(names.as_deref()).await?.topics.into_iter();
+    Ok(found.filter_map(|topic| Some((topic.name.as_ref()?.to_string(), topic))).collect())
+}

@@ -1,0 +1,184 @@
+//! A consumer in a group, by the classic protocol and the range assignor, which Java and librdkafka offer too.
+//!
+//! ```text
+//!  mod  reading        the calls; one read, whose records count as handed out only when it is finished
+//!  member  fetching    the tasks: one joins, heartbeats and auto-commits; one starts fetches while a read waits
+//!  state  commits      what they share, with the position in each partition; committed offsets
+//!  embedded            what members tell each other, and the assignor
+//! ```
+//!
+//! Invariants: only the position behind records that were handed out is committed. Every call may be dropped at any
+//! await. The consumer joins its group with its first read, and from then on follows rebalances by itself.
+
+mod commits;
+mod embedded;
+mod fetching;
+mod member;
+mod reading;
+mod state;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::task::JoinHandle;
+
+use crate::client::KafkaClient;
+use crate::error::ClientError;
+use crate::fetcher::{EARLIEST, LATEST};
+use crate::leaders::PartitionName;
+use ottla_base::error::ErrorCode;
+use ottla_base::ids::{Offset, WallMillis};
+use state::{ConsumerCore, PartitionCursor};
+
+pub use commits::GroupPosition;
+pub use reading::{ConsumedRecord, ConsumerReading};
+pub use state::{GroupConsumerSettings, ResetPolicy, TopicInterest};
+
+/// How long a commit waits for a join to end.
+const COMMIT_WAIT: Duration = Duration::from_secs(10);
+
+/// A consumer. If it is dropped without [`GroupConsumer::unsubscribe`], its group waits for the session timeout.
+pub struct GroupConsumer {
+    core: Arc<ConsumerCore>,
+    member: Option<JoinHandle<()>>,
+    fetcher: Option<JoinHandle<()>>,
+}
+
+/// Where a consumer is to go on in a partition.
+#[derive(Clone, Copy, Debug)]
+pub enum SeekTarget {
+    Offset(Offset),
+    Beginning,
+    End,
+    /// The first record with this timestamp or a later one; the end if there is none.
+    Time(WallMillis),
+}
+
+impl GroupConsumer {
+    /// A consumer that reads nothing yet. Joins and fetches both wait at the broker, so the two clients must share no
+    /// connection.
+    pub fn new(for_group: KafkaClient, for_records: KafkaClient, settings: GroupConsumerSettings) -> GroupConsumer {
+        let core = Arc::new(ConsumerCore::new(for_group, for_records, settings));
+        GroupConsumer { core, member: None, fetcher: None }
+    }
+
+    /// What the consumer has subscribed to; `None` with a manual assignment, or with neither.
+    pub fn interest(&self) -> Option<TopicInterest> {
+        self.core.state.lock().interest.clone()
+    }
+
+    /// The topics of the subscription. Those of a pattern are known once the consumer has joined.
+    pub fn topics(&self) -> BTreeSet<String> {
+        let state = self.core.state.lock();
+        match &state.interest {
+            Some(TopicInterest::Listed(topics)) => topics.clone(),
+            _ => state.joined_topics.clone(),
+        }
+    }
+
+    /// The partitions that the consumer reads.
+    pub fn assignment(&self) -> Vec<PartitionName> {
+        self.core.state.lock().cursors.keys().cloned().collect()
+    }
+
+    /// Has the group assign partitions of these topics, in place of any earlier ones or of a manual assignment.
+    pub fn subscribe(&mut self, interest: TopicInterest) {
+        self.core.change(|state| {
+            if state.interest.is_none() {
+                state.cursors.clear();
+            }
+            if state.interest.as_ref() != Some(&interest) {
+                (state.interest, state.must_rejoin, state.failure) = (Some(interest), true, None);
+            }
+        });
+    }
+
+    /// Reads these partitions outside of the group, in place of any subscription. Those that stay keep their place.
+    pub async fn assign(&mut self, partitions: BTreeSet<PartitionName>) {
+        match self.interest() {
+            Some(_) => self.unsubscribe().await,
+            None => drop(self.core.env().timeout(COMMIT_WAIT, self.core.auto_commit(&self.core.for_group)).await),
+        }
+        self.core.change(|state| {
+            state.assign(partitions);
+            state.failure = None;
+        });
+    }
+
+    /// Commits what auto-commit owes, leaves the group, and gives up all partitions. Errors are ignored: the group goes
+    /// on from its last commit.
+    pub async fn unsubscribe(&mut self) {
+        if let Some(member) = self.member.take() {
+            member.abort();
+            _ = member.await;
+        }
+        member::leave(&self.core).await;
+        self.core.change(|state| (state.interest, state.must_rejoin, state.failure) = (None, false, None));
+    }
+
+    /// Begins a read. It says that the records of the last one have been dealt with.
+    pub fn read(&mut self) -> ConsumerReading<'_> {
+        let core = &self.core;
+        if self.member.as_ref().is_none_or(JoinHandle::is_finished) {
+            self.member = Some(core.env().spawn(member::run(Arc::clone(core))));
+        }
+        self.fetcher.get_or_insert_with(|| core.env().spawn(fetching::run(Arc::clone(core))));
+        ConsumerReading::begin(core)
+    }
+
+    /// Moves positions. Partitions that are not assigned are passed over.
+    pub async fn seek(&mut self, targets: BTreeMap<PartitionName, SeekTarget>) -> Result<(), ClientError> {
+        let (mut offsets, mut times) = (BTreeMap::new(), BTreeMap::new());
+        for (name, target) in targets {
+            match target {
+                SeekTarget::Offset(offset) => offsets.insert(name, offset),
+                SeekTarget::Beginning => times.insert(name, EARLIEST),
+                SeekTarget::End => times.insert(name, LATEST),
+                SeekTarget::Time(at_ms) => times.insert(name, at_ms.max(0)),
+            };
+        }
+        // The second turn is for the times that no record has reached.
+        for _ in 0..2 {
+            let found = self.core.for_records.offsets_at(&times, self.core.settings.visible).await;
+            times.clear();
+            for (name, offset) in found {
+                match offset? {
+                    ..0 => times.insert(name, LATEST),
+                    offset => offsets.insert(name, offset),
+                };
+            }
+        }
+        self.core.change(|state| {
+            for (name, offset) in offsets {
+                state.cursors.entry(name).and_modify(|cursor| cursor.seek(offset));
+            }
+        });
+        Ok(())
+    }
+
+    /// Commits offsets; `None`: the position in each assigned partition. The positions stay as they are.
+    pub async fn commit(&mut self, offsets: Option<BTreeMap<PartitionName, GroupPosition>>) -> Result<(), ClientError> {
+        let core = &self.core;
+        let Some(_turn) = core.env().timeout(COMMIT_WAIT, core.turn.lock()).await else {
+            let why = format!("group {} is rebalancing", core.settings.group);
+            return Err(ClientError::Unavailable { code: ErrorCode::RebalanceInProgress, why });
+        };
+        let offsets = offsets.unwrap_or_else(|| commits::positions(core, |_: &PartitionCursor| true));
+        core.commit(&core.for_group, &offsets).await
+    }
+
+    /// What the group has committed; partitions without an offset are left out.
+    pub async fn committed(
+        &self,
+        partitions: &[PartitionName],
+    ) -> Result<BTreeMap<PartitionName, GroupPosition>, ClientError> {
+        self.core.committed(partitions).await
+    }
+}
+
+impl Drop for GroupConsumer {
+    fn drop(&mut self) {
+        self.member.iter().chain(&self.fetcher).for_each(JoinHandle::abort);
+    }
+}

@@ -1,0 +1,249 @@
+//! One read of a consumer: it takes records, perhaps several times, and then hands them out or not.
+//!
+//! Invariant: positions move only in [`ConsumerReading::finish`]. After a read that is dropped, the next one gets the
+//! same records.
+
+use std::ops::ControlFlow;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use tokio::time::Instant;
+
+use super::fetching::REST;
+use super::state::{ConsumerCore, ConsumerStanding, CursorPosition};
+use crate::error::ClientError;
+use crate::leaders::PartitionName;
+use ottla_base::error::ErrorCode;
+use ottla_base::ids::{Offset, WallMillis};
+use ottla_records::compression::DECODED_BYTES_MAX;
+use ottla_records::{
+    BatchError, BatchHeader, Codec, HEADER_BYTES, Header, RecordChoice, crc_matches, decompress, layout, visit_records,
+};
+
+/// About the most memory that the records of one [`ConsumerReading::take`] hold.
+const HELD_BYTES_MAX: usize = 4 << 20;
+/// Uncompressed batches up to this size are read on the async thread.
+const INLINE_BYTES_MAX: usize = 32 << 10;
+
+/// A record as a consumer gets it.
+#[derive(Clone, Debug)]
+pub struct ConsumedRecord {
+    pub source: Arc<PartitionName>,
+    pub offset: Offset,
+    pub timestamp_ms: WallMillis,
+    pub key: Option<Bytes>,
+    pub value: Option<Bytes>,
+    pub headers: Vec<Header>,
+}
+
+/// A read under way.
+pub struct ConsumerReading<'a> {
+    core: &'a ConsumerCore,
+    /// Bytes of the keys and values so far; `None` before the first record.
+    taken_bytes: Option<usize>,
+}
+
+/// The buffer of one partition, while its records are read outside the lock.
+struct BufferedRun {
+    source: Arc<PartitionName>,
+    batches: Arc<[(BatchHeader, Bytes)]>,
+    from: Offset,
+    end: Offset,
+}
+
+/// The records of one [`ConsumerReading::take`].
+#[derive(Default)]
+struct TakenRecords {
+    records: Vec<ConsumedRecord>,
+    taken_bytes: Option<usize>,
+    bytes_max: usize,
+    held_bytes: usize,
+    /// Each run that was begun, and the next offset in it.
+    reached: Vec<(BufferedRun, Offset)>,
+    failure: Option<ClientError>,
+}
+
+impl ConsumedRecord {
+    /// Of the key and the value.
+    pub fn data_bytes(&self) -> usize {
+        self.key.iter().chain(&self.value).map(Bytes::len).sum()
+    }
+}
+
+impl<'a> ConsumerReading<'a> {
+    pub(super) fn begin(core: &'a ConsumerCore) -> ConsumerReading<'a> {
+        core.change(|state| (state.is_reading, state.is_processing) = (true, false));
+        ConsumerReading { core, taken_bytes: None }
+    }
+
+    /// The next records, in the order of each partition. There are none if the read should end: at the deadline, for a
+    /// rebalance, or because keys and values would exceed `bytes_max` in this read. Its first record may be larger.
+    /// Only a read without records fails.
+    pub async fn take(&mut self, deadline: Instant, bytes_max: usize) -> Result<Vec<ConsumedRecord>, ClientError> {
+        loop {
+            let runs = self.buffered(deadline).await?;
+            let mut taken = TakenRecords { taken_bytes: self.taken_bytes, bytes_max, ..TakenRecords::default() };
+            let cost = |(header, batch): &(BatchHeader, Bytes)| match header.codec() {
+                Ok(Codec::None) => batch.len(),
+                _ => INLINE_BYTES_MAX + 1,
+            };
+            let is_small = runs.iter().flat_map(|run| run.batches.iter()).map(cost).sum::<usize>() <= INLINE_BYTES_MAX;
+            let work = move || {
+                _ = runs.into_iter().try_for_each(|run| taken.read_run(run));
+                taken
+            };
+            let taken = if is_small { work() } else { self.core.env().blocking(work).await };
+            self.taken_bytes = taken.taken_bytes;
+            let has_moved = self.core.change(|state| {
+                state.has_taken = self.taken_bytes.is_some();
+                taken.reached.iter().fold(false, |has_moved, (run, next)| advance(state, run, *next) || has_moved)
+            });
+            match taken.failure {
+                Some(error) if self.taken_bytes.is_none() => return Err(error),
+                // Markers alone move a partition on, too.
+                None if taken.records.is_empty() && has_moved && self.core.env().now() < deadline => {}
+                _ => return Ok(taken.records),
+            }
+        }
+    }
+
+    /// Gives back the last records that were taken, so that a later read gets them again.
+    pub fn put_back(&mut self, records: &[ConsumedRecord]) {
+        let mut state = self.core.state.lock();
+        for record in records {
+            if let Some(cursor) = state.cursors.get_mut(&record.source).filter(|it| it.taken_to > record.offset) {
+                (cursor.taken_to, cursor.buffer) = (record.offset, None);
+            }
+        }
+    }
+
+    /// Ends the read: what it has taken counts as handed out.
+    pub fn finish(self) {
+        let mut state = self.core.state.lock();
+        state.is_processing = state.has_taken;
+        for cursor in state.cursors.values_mut() {
+            if let CursorPosition::At(position) = &mut cursor.position {
+                *position = cursor.taken_to;
+            }
+        }
+    }
+
+    /// Waits for buffers, and has them fetched. There are none if the read should end.
+    async fn buffered(&self, deadline: Instant) -> Result<Vec<BufferedRun>, ClientError> {
+        let (core, has_records) = (self.core, self.taken_bytes.is_some());
+        let look = |state: &mut ConsumerStanding| {
+            let runs = if state.is_paused() { Vec::new() } else { runs_of(state) };
+            if !runs.is_empty() {
+                state.has_taken = true;
+                return Some(Ok(runs));
+            }
+            if has_records && (state.is_paused() || state.failure.is_some()) {
+                return Some(Ok(runs));
+            }
+            core.hunger.notify_one();
+            state.failure.take().map(Err)
+        };
+        loop {
+            // The end of a partition's rest changes nothing in the state, so it wakes nobody.
+            match core.wait(deadline.min(core.env().now() + REST / 2), look).await {
+                Some(found) => return found,
+                None if core.env().now() >= deadline => return Ok(Vec::new()),
+                None => {}
+            }
+        }
+    }
+}
+
+impl Drop for ConsumerReading<'_> {
+    fn drop(&mut self) {
+        self.core.change(|state| {
+            (state.is_reading, state.has_taken) = (false, false);
+            for cursor in state.cursors.values_mut() {
+                match cursor.position {
+                    CursorPosition::At(position) if position != cursor.taken_to => cursor.seek(position),
+                    _ => drop(cursor.buffer.take_if(|buffer| buffer.room.is_none())),
+                }
+            }
+        });
+    }
+}
+
+impl TakenRecords {
+    /// Breaks off when no more records are to be taken.
+    fn read_run(&mut self, run: BufferedRun) -> ControlFlow<()> {
+        let (mut next, mut stopped) = (run.end, ControlFlow::Continue(()));
+        for (header, batch) in run.batches.iter().filter(|(header, _)| header.next_offset() > run.from) {
+            let before = (self.records.len(), self.taken_bytes);
+            match self.read_batch(&run, header, batch) {
+                Ok(None) => continue,
+                Ok(Some(offset)) => next = offset,
+                Err(error) => {
+                    self.records.truncate(before.0);
+                    (self.taken_bytes, next) = (before.1, header.base_offset.max(run.from));
+                    let why = format!("{}, offset {next}: {error}", run.source);
+                    self.failure = Some(ClientError::Unavailable { code: ErrorCode::CorruptMessage, why });
+                }
+            }
+            stopped = ControlFlow::Break(());
+            break;
+        }
+        self.reached.push((run, next));
+        stopped
+    }
+
+    /// Returns the offset of the first record that had no room.
+    fn read_batch(
+        &mut self,
+        run: &BufferedRun,
+        header: &BatchHeader,
+        batch: &Bytes,
+    ) -> Result<Option<Offset>, BatchError> {
+        if !crc_matches(batch) {
+            return Err(BatchError::Record("the checksum of the batch is wrong"));
+        }
+        visit_records(&uncompressed(header, batch)?, &RecordChoice::since(run.from), |record| {
+            let (offset, timestamp_ms, held_bytes) =
+                (record.offset(header), record.timestamp(header), record.held_bytes());
+            let (source, key, value, headers) = (Arc::clone(&run.source), record.key, record.value, record.headers);
+            let record = ConsumedRecord { source, offset, timestamp_ms, key, value, headers };
+            let bytes = self.taken_bytes.unwrap_or(0) + record.data_bytes();
+            if self.held_bytes >= HELD_BYTES_MAX || (self.taken_bytes.is_some() && bytes > self.bytes_max) {
+                return ControlFlow::Break(offset);
+            }
+            (self.taken_bytes, self.held_bytes) = (Some(bytes), self.held_bytes + held_bytes);
+            self.records.push(record);
+            ControlFlow::Continue(())
+        })
+    }
+}
+
+fn runs_of(state: &ConsumerStanding) -> Vec<BufferedRun> {
+    let runs = state.cursors.iter().filter_map(|(name, cursor)| {
+        let buffer = cursor.buffer.as_ref()?;
+        let (source, batches) = (Arc::new(name.clone()), Arc::clone(&buffer.batches));
+        Some(BufferedRun { source, batches, from: cursor.taken_to, end: buffer.end })
+    });
+    runs.collect()
+}
+
+/// Notes that the records of a run are taken up to `next`. Returns true if that is any further.
+fn advance(state: &mut ConsumerStanding, run: &BufferedRun, next: Offset) -> bool {
+    let Some(cursor) = state.cursors.get_mut(&run.source).filter(|it| it.taken_to == run.from) else { return false };
+    cursor.taken_to = next;
+    cursor.buffer.take_if(|buffer| buffer.end <= next);
+    next > run.from
+}
+
+/// The batch with plain records, but with its old CRC. Reading it as a stream would not bound the size of one record.
+fn uncompressed(header: &BatchHeader, batch: &Bytes) -> Result<Bytes, BatchError> {
+    let codec = header.codec()?;
+    if codec == Codec::None {
+        return Ok(batch.clone());
+    }
+    let mut plain = [&batch[..HEADER_BYTES], &decompress(codec, &batch[HEADER_BYTES..], DECODED_BYTES_MAX)?].concat();
+    let length = (plain.len() - layout::LEADER_EPOCH) as i32;
+    plain[layout::BATCH_LENGTH..layout::LEADER_EPOCH].copy_from_slice(&length.to_be_bytes());
+    let attributes = header.attributes & !ottla_records::attributes::CODEC;
+    plain[layout::ATTRIBUTES..layout::LAST_OFFSET_DELTA].copy_from_slice(&attributes.to_be_bytes());
+    Ok(plain.into())
+}
