@@ -1,42 +1,24 @@
-//! The REST proxy.
+//! Confluent's REST proxy: Kafka over HTTP.
+//!
+//! ```text
+//!  service                      hands a request to its version of the API
+//!  v2         v3                the routes of each version
+//!  proxy                        what is kept between requests:
+//!  producing  instances         idempotent producers, and the consumers of version 2
+//!  errors  format  timestamps   pure: Kafka's errors as those of HTTP; media types; times as text
+//! ```
+//!
+//! Invariant: the proxy reaches the broker only as a client with the rights and quotas of the caller.
 
-use std::sync::Arc;
-use std::time::Duration;
+mod errors;
+mod format;
+mod instances;
+mod producing;
+mod proxy;
+mod service;
+mod timestamps;
+mod v2;
+mod v3;
 
-use ottla_base::env::{BoxFuture, Env};
-use ottla_registry::SchemaRegistry;
-use ottla_web::{WebError, WebRequest, WebResponse, WebService};
-
-pub struct RestProxy;
-pub struct RestSettings {
-    pub instance_timeout: Duration,
-    pub request_timeout: Duration,
-    pub instances_max: usize,
-    pub response_bytes_max: usize,
-}
-#[derive(Default)]
-pub struct RestFigures {
-    pub instances: u64,
-    pub produced_records: u64,
-    pub failed_records: u64,
-    pub consumed_records: u64,
-}
-
-impl RestProxy {
-    pub fn new(_: &Env, _: String, _: SchemaRegistry, _: RestSettings) -> Arc<RestProxy> {
-        Arc::new(RestProxy)
-    }
-    pub fn figures(&self) -> RestFigures {
-        RestFigures::default()
-    }
-    pub async fn stop(&self) {}
-}
-
-impl WebService for RestProxy {
-    fn answer(self: Arc<Self>, _: WebRequest) -> BoxFuture<'static, Result<WebResponse, WebError>> {
-        Box::pin(async { Err(WebError::new(404, "HTTP 404 Not Found")) })
-    }
-    fn error_type(&self, _: &str) -> &'static str {
-        "application/json"
-    }
-}
+pub use instances::RestSettings;
+pub use proxy::{RestFigures, RestProxy};

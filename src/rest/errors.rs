@@ -1,0 +1,36 @@
+//! Kafka's errors with the codes that Confluent's proxy gives them. Pure.
+
+use ottla_base::error::ErrorCode;
+use ottla_client::{ClientError, is_retriable};
+use ottla_web::WebError;
+
+/// The answer to a request whose call failed. What the caller did wrong is a 4xx; 50003 may be tried again.
+pub(crate) fn kafka_error(error: ClientError) -> WebError {
+    let code = match error.code() {
+        ErrorCode::TopicAuthorizationFailed
+        | ErrorCode::GroupAuthorizationFailed
+        | ErrorCode::ClusterAuthorizationFailed
+        | ErrorCode::TransactionalIdAuthorizationFailed => 40301,
+        ErrorCode::SaslAuthenticationFailed => 40101,
+        ErrorCode::UnknownTopicOrPartition | ErrorCode::UnknownTopicId | ErrorCode::GroupIdNotFound => 40403,
+        ErrorCode::MessageTooLarge | ErrorCode::RecordListTooLarge => 413,
+        ErrorCode::ThrottlingQuotaExceeded => 42901,
+        ErrorCode::BrokerNotAvailable => 50302,
+        code if is_retriable(code) => 50003,
+        ErrorCode::UnknownServerError
+        | ErrorCode::CorruptMessage
+        | ErrorCode::UnknownProducerId
+        | ErrorCode::OutOfOrderSequenceNumber
+        | ErrorCode::InvalidProducerEpoch => 50002,
+        _ => 40002,
+    };
+    WebError::new(code, String::from(error))
+}
+
+pub(crate) fn topic_not_found(topic: &str) -> WebError {
+    WebError::new(40401, format!("Topic {topic} not found."))
+}
+
+pub(crate) fn partition_not_found(topic: &str, partition: i32) -> WebError {
+    WebError::new(40402, format!("Partition {partition} of topic {topic} not found."))
+}

@@ -1,0 +1,195 @@
+//! The consumer instances of version 2 on this node.
+//!
+//! Invariants: an instance exists only for the principal that made it, and serves one request at a time. It ends when
+//! it has been idle for the timeout, never during a request. All instances share one pool of memory for the records
+//! that they have fetched ahead and for large answers.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use parking_lot::Mutex;
+use tokio::sync::{OwnedMutexGuard, Semaphore, watch};
+use tokio::time::Instant;
+
+use crate::format::EmbeddedFormat;
+use ottla_base::env::Env;
+use ottla_client::GroupConsumer;
+use ottla_web::WebError;
+
+const STOP_TIMEOUT: Duration = Duration::from_secs(2);
+const SWEEP_INTERVAL: Duration = Duration::from_secs(1);
+const MEMORY_BYTES_MIN: usize = 16 << 20;
+const MEMORY_BYTES_MAX: usize = 256 << 20;
+
+/// The limits of consumer instances.
+#[derive(Clone, Copy, Debug)]
+pub struct RestSettings {
+    /// An instance ends after so long without a request.
+    pub instance_timeout: Duration,
+    /// The longest wait of a read, unless its instance names another.
+    pub request_timeout: Duration,
+    pub instances_max: usize,
+    /// Most bytes of keys and values that a read returns.
+    pub response_bytes_max: usize,
+}
+
+pub(crate) struct RestInstances {
+    env: Env,
+    pub(crate) settings: RestSettings,
+    /// One permit for each byte.
+    pub(crate) memory: Arc<Semaphore>,
+    table: Arc<Mutex<InstanceTable>>,
+    pub consumed_records: AtomicU64,
+}
+
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct InstanceKey {
+    pub principal: String,
+    pub group: String,
+    pub name: String,
+}
+
+/// How an instance answers reads.
+#[derive(Clone, Copy)]
+pub(crate) struct ReadHabits {
+    pub format: EmbeddedFormat,
+    /// `fetch.min.bytes`: a read ends early with more than this. `None`: it waits for its whole timeout.
+    pub bytes_min: Option<usize>,
+    /// `consumer.request.timeout.ms`.
+    pub timeout: Duration,
+}
+
+pub(crate) struct RestInstance {
+    pub habits: ReadHabits,
+    consumer: Arc<tokio::sync::Mutex<GroupConsumer>>,
+    used_at: Mutex<Instant>,
+    has_ended: watch::Sender<bool>,
+}
+
+/// The consumer of an instance, for one request.
+pub(crate) struct InstanceTurn {
+    pub consumer: OwnedMutexGuard<GroupConsumer>,
+    instance: Arc<RestInstance>,
+    env: Env,
+}
+
+#[derive(Default)]
+struct InstanceTable {
+    instances: BTreeMap<InstanceKey, Arc<RestInstance>>,
+    /// A task looks for idle instances, as long as there are any.
+    is_swept: bool,
+    has_stopped: bool,
+}
+
+impl RestInstances {
+    pub(crate) fn new(env: &Env, settings: RestSettings) -> RestInstances {
+        let bytes = env.memory().shares().consumer_response_bytes.clamp(MEMORY_BYTES_MIN, MEMORY_BYTES_MAX);
+        let (memory, table, consumed_records) = (Arc::new(Semaphore::new(bytes)), Arc::default(), AtomicU64::new(0));
+        RestInstances { env: env.clone(), settings, memory, table, consumed_records }
+    }
+
+    pub(crate) fn count(&self) -> usize {
+        self.table.lock().instances.len()
+    }
+
+    /// Ends all instances, and takes no new ones.
+    pub(crate) async fn stop(&self) {
+        let instances = {
+            let mut table = self.table.lock();
+            table.has_stopped = true;
+            std::mem::take(&mut table.instances)
+        };
+        let ends: Vec<_> = instances.into_values().map(RestInstance::end).collect();
+        self.env.timeout(STOP_TIMEOUT, join_all(ends)).await;
+    }
+
+    pub(crate) fn add(&self, key: InstanceKey, habits: ReadHabits, consumer: GroupConsumer) -> Result<(), WebError> {
+        let (mut table, most) = (self.table.lock(), self.settings.instances_max);
+        if table.has_stopped {
+            return Err(WebError::new(50302, "This node is stopping."));
+        }
+        if table.instances.contains_key(&key) {
+            let InstanceKey { group, name, .. } = key;
+            return Err(WebError::new(40902, format!("A consumer instance {name} already exists in group {group}.")));
+        }
+        if table.instances.len() >= most {
+            let why = format!("This node has {most} consumer instances (ottla.rest.consumer.instances.max).");
+            return Err(WebError::new(42901, why));
+        }
+        let (consumer, used_at) = (Arc::new(consumer.into()), Mutex::new(self.env.now()));
+        let instance = RestInstance { habits, consumer, used_at, has_ended: watch::Sender::new(false) };
+        table.instances.insert(key, Arc::new(instance));
+        if !std::mem::replace(&mut table.is_swept, true) {
+            self.env.spawn(sweep(self.env.clone(), Arc::clone(&self.table), self.settings.instance_timeout));
+        }
+        Ok(())
+    }
+
+    pub(crate) fn find(&self, key: &InstanceKey) -> Result<Arc<RestInstance>, WebError> {
+        let table = self.table.lock();
+        let instance = table.instances.get(key).ok_or_else(not_found)?;
+        *instance.used_at.lock() = self.env.now();
+        Ok(Arc::clone(instance))
+    }
+
+    /// Returns when the instance has left its group. It does so also if the caller stops waiting.
+    pub(crate) async fn remove(&self, key: &InstanceKey) -> Result<(), WebError> {
+        let instance = self.table.lock().instances.remove(key).ok_or_else(not_found)?;
+        _ = self.env.spawn(instance.end()).await;
+        Ok(())
+    }
+}
+
+impl RestInstance {
+    /// Waits for the requests that came earlier.
+    pub async fn turn(self: &Arc<Self>, env: &Env) -> Result<InstanceTurn, WebError> {
+        let consumer = Arc::clone(&self.consumer).lock_owned().await;
+        if *self.has_ended.borrow() {
+            return Err(not_found());
+        }
+        Ok(InstanceTurn { consumer, instance: Arc::clone(self), env: env.clone() })
+    }
+
+    /// Returns when the instance is told to end, with the error for a read that this cuts short.
+    pub async fn ended(&self) -> WebError {
+        _ = self.has_ended.subscribe().wait_for(|has_ended| *has_ended).await;
+        not_found()
+    }
+
+    async fn end(self: Arc<Self>) {
+        self.has_ended.send_replace(true);
+        self.consumer.lock().await.unsubscribe().await;
+    }
+}
+
+impl Drop for InstanceTurn {
+    fn drop(&mut self) {
+        *self.instance.used_at.lock() = self.env.now();
+    }
+}
+
+async fn sweep(env: Env, table: Arc<Mutex<InstanceTable>>, timeout: Duration) {
+    loop {
+        env.sleep(SWEEP_INTERVAL).await;
+        let mut table = table.lock();
+        table.instances.retain(|key, instance| {
+            let is_idle = env.now() - *instance.used_at.lock() >= timeout && instance.consumer.try_lock().is_ok();
+            if is_idle {
+                tracing::info!("REST consumer {:?} of group {:?} had no request for {timeout:?}", key.name, key.group);
+                env.spawn(Arc::clone(instance).end());
+            }
+            !is_idle
+        });
+        if table.instances.is_empty() {
+            table.is_swept = false;
+            return;
+        }
+    }
+}
+
+fn not_found() -> WebError {
+    WebError::new(40403, "Consumer instance not found.")
+}

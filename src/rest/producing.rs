@@ -1,0 +1,258 @@
+//! Producing many records to one topic, with an outcome for each.
+//!
+//! Records go out in rounds. A round has one batch for each partition, and one request for each leader. A batch that is
+//! refused for its size or for a record is halved until that record stands alone, so the proxy needs no right to read
+//! the topic's settings.
+//!
+//! Invariants: the records of one call reach a partition in their order. A retry stores no record twice. A producer id
+//! serves one call at a time, and one principal for ever.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use bytes::Bytes;
+use kafka_protocol::messages::MetadataRequest;
+use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
+use parking_lot::Mutex;
+
+use crate::errors::{kafka_error, partition_not_found, topic_not_found};
+use ottla_base::error::ErrorCode;
+use ottla_base::ids::{Offset, PartitionIndex, WallMillis};
+use ottla_client::{
+    AcknowledgedBatch, ClientError, Destination, KafkaClient, ProducerNumbering, Refusal, RetryPolicy,
+    is_fault_of_records, partition_of, text,
+};
+use ottla_records::{BatchBuilder, Header};
+use ottla_web::{Caller, WebError};
+
+/// Below the default of `max.message.bytes`.
+const BATCH_BYTES_MAX: usize = 1_000_000;
+/// A round takes no further batch beyond this.
+const ROUND_BYTES_MAX: usize = 8 << 20;
+/// Records without a key stay with one partition for so many bytes.
+const STICKY_BYTES: usize = 256 << 10;
+/// Producer ids that are kept for later calls, of all callers together.
+const IDLE_MAX: usize = 1024;
+const RETRIES: RetryPolicy =
+    RetryPolicy { backoff_min: Duration::from_millis(20), timeout: Duration::from_secs(30), ..RetryPolicy::DEFAULT };
+/// Metadata does not say whether an unknown topic is being created, so the proxy asks for this long.
+const CREATION: RetryPolicy =
+    RetryPolicy { backoff_max: Duration::from_millis(200), timeout: Duration::from_secs(5), ..RETRIES };
+
+/// A record that is to be produced.
+#[derive(Clone, Default, Debug)]
+pub(crate) struct ProxyRecord {
+    /// `None`: by the key, or any without one.
+    pub partition: Option<PartitionIndex>,
+    pub key: Option<Bytes>,
+    pub value: Option<Bytes>,
+    pub headers: Vec<Header>,
+    /// `None`: now.
+    pub timestamp_ms: Option<WallMillis>,
+}
+
+/// Where a record is stored.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) struct StoredRecord {
+    pub partition: PartitionIndex,
+    pub offset: Offset,
+    pub timestamp_ms: WallMillis,
+}
+
+/// The idempotent producers of all callers.
+#[derive(Default)]
+pub(crate) struct ProxyProducers {
+    /// With the name of their principal; the one that was used last is at the back.
+    idle: Mutex<VecDeque<(String, ProducerNumbering)>>,
+    /// Counts the runs of records without a key, to give the partitions their turns.
+    turns: AtomicU64,
+    pub produced_records: AtomicU64,
+    pub failed_records: AtomicU64,
+}
+
+/// The records of one call on their way.
+struct RecordDelivery {
+    records: Vec<ProxyRecord>,
+    now_ms: WallMillis,
+    backlogs: BTreeMap<PartitionIndex, PartitionBacklog>,
+    /// By the place of the record.
+    outcomes: Vec<Option<Result<StoredRecord, WebError>>>,
+}
+
+/// The records that one partition has still to get.
+struct PartitionBacklog {
+    places: VecDeque<usize>,
+    /// Records and bytes of the batch that is on its way.
+    sent: (usize, usize),
+    records_max: usize,
+    bytes_max: usize,
+}
+
+impl ProxyProducers {
+    /// Stores records as the caller, and returns the outcome of each in their order. The outer error is about the
+    /// topic, and no record is stored then. A topic that does not exist is created if the broker allows it.
+    pub(crate) async fn produce(
+        &self,
+        caller: &Caller,
+        topic: &str,
+        records: Vec<ProxyRecord>,
+    ) -> Result<Vec<Result<StoredRecord, WebError>>, WebError> {
+        let (client, count) = (caller.client().with_retries(RETRIES), records.len() as u64);
+        let partitions = partitions_of(&client, topic).await.inspect_err(|_| {
+            self.failed_records.fetch_add(count, Ordering::Relaxed);
+        })?;
+        let mut delivery = RecordDelivery::new(records, client.env().wall_ms());
+        delivery.place(topic, &partitions, || self.turns.fetch_add(1, Ordering::Relaxed));
+        let name = caller.name();
+        let mut numbering = self.take_idle(&name);
+        while !delivery.backlogs.is_empty() {
+            let batches = delivery.next_round();
+            match numbering.send(&client, topic, &batches).await {
+                Ok(outcomes) => outcomes.into_iter().for_each(|(partition, it)| delivery.settle(partition, it)),
+                Err(error) => batches.keys().for_each(|partition| delivery.settle(*partition, Err(error.clone()))),
+            }
+        }
+        self.keep_idle(name, numbering);
+        let outcomes: Vec<_> = delivery.outcomes.into_iter().flatten().collect();
+        let stored = outcomes.iter().filter(|outcome| outcome.is_ok()).count() as u64;
+        self.produced_records.fetch_add(stored, Ordering::Relaxed);
+        self.failed_records.fetch_add(count - stored, Ordering::Relaxed);
+        Ok(outcomes)
+    }
+
+    fn take_idle(&self, name: &str) -> ProducerNumbering {
+        let mut idle = self.idle.lock();
+        let found = idle.iter().rposition(|(owner, _)| owner == name).and_then(|place| idle.remove(place));
+        found.map(|(_, numbering)| numbering).unwrap_or_default()
+    }
+
+    fn keep_idle(&self, name: String, numbering: ProducerNumbering) {
+        let mut idle = self.idle.lock();
+        if idle.len() >= IDLE_MAX {
+            idle.pop_front();
+        }
+        idle.push_back((name, numbering));
+    }
+}
+
+impl ProxyRecord {
+    /// No less than the record takes in a batch.
+    fn bytes_max(&self) -> usize {
+        let of = |field: &Option<Bytes>| 5 + field.as_ref().map_or(0, Bytes::len);
+        let headers: usize = self.headers.iter().map(|header| 5 + header.key.len() + of(&header.value)).sum();
+        26 + of(&self.key) + of(&self.value) + headers
+    }
+}
+
+impl RecordDelivery {
+    fn new(records: Vec<ProxyRecord>, now_ms: WallMillis) -> RecordDelivery {
+        let outcomes = records.iter().map(|_| None).collect();
+        RecordDelivery { records, now_ms, backlogs: BTreeMap::new(), outcomes }
+    }
+
+    /// Gives each record a partition. `has_leader` has an entry for each partition, and is not empty.
+    fn place(&mut self, topic: &str, has_leader: &[bool], mut next_turn: impl FnMut() -> u64) {
+        let count = has_leader.len() as PartitionIndex;
+        let is_any_led = has_leader.contains(&true);
+        let open: Vec<_> = (0..count).filter(|partition| has_leader[*partition as usize] || !is_any_led).collect();
+        let (mut sticky, mut sticky_bytes) = (0, STICKY_BYTES);
+        for (place, record) in self.records.iter().enumerate() {
+            let partition = match (record.partition, &record.key) {
+                (Some(partition), _) => partition,
+                (None, Some(key)) => partition_of(key, count),
+                (None, None) => {
+                    if sticky_bytes >= STICKY_BYTES {
+                        (sticky, sticky_bytes) = (open[(next_turn() % open.len() as u64) as usize], 0);
+                    }
+                    sticky_bytes += record.bytes_max();
+                    sticky
+                }
+            };
+            match (0..count).contains(&partition) {
+                true => self.backlogs.entry(partition).or_insert_with(PartitionBacklog::new).places.push_back(place),
+                false => self.outcomes[place] = Some(Err(partition_not_found(topic, partition))),
+            }
+        }
+    }
+
+    /// The next batch of each partition, as far as a round has room.
+    fn next_round(&mut self) -> BTreeMap<PartitionIndex, Bytes> {
+        let (mut batches, mut round_bytes) = (BTreeMap::new(), 0);
+        for (partition, backlog) in &mut self.backlogs {
+            let timestamp_ms = |record: &ProxyRecord| record.timestamp_ms.unwrap_or(self.now_ms);
+            let mut batch = BatchBuilder::new(timestamp_ms(&self.records[backlog.places[0]]));
+            for record in backlog.places.iter().take(backlog.records_max).map(|place| &self.records[*place]) {
+                if !batch.is_empty() && batch.size_bytes() + record.bytes_max() > backlog.bytes_max {
+                    break;
+                }
+                batch.push(timestamp_ms(record), record.key.as_deref(), record.value.as_deref(), &record.headers);
+            }
+            backlog.sent = (batch.count() as usize, batch.size_bytes());
+            round_bytes += batch.size_bytes();
+            batches.insert(*partition, batch.build());
+            if round_bytes >= ROUND_BYTES_MAX {
+                break;
+            }
+        }
+        batches
+    }
+
+    /// Takes in what became of the batch that [`RecordDelivery::next_round`] made for a partition.
+    fn settle(&mut self, partition: PartitionIndex, outcome: Result<AcknowledgedBatch, ClientError>) {
+        let Some(backlog) = self.backlogs.get_mut(&partition) else { return };
+        let (records, bytes) = backlog.sent;
+        match outcome {
+            Ok(AcknowledgedBatch { offset: first, append_time_ms }) => {
+                for (place, delta) in backlog.places.drain(..records).zip(0..) {
+                    let timestamp_ms = append_time_ms.or(self.records[place].timestamp_ms).unwrap_or(self.now_ms);
+                    let offset = if first < 0 { first } else { first + delta };
+                    self.outcomes[place] = Some(Ok(StoredRecord { partition, offset, timestamp_ms }));
+                }
+                backlog.records_max = backlog.records_max.saturating_mul(2);
+            }
+            Err(error) if records > 1 && is_fault_of_records(error.code()) => match error.code() {
+                ErrorCode::MessageTooLarge | ErrorCode::RecordListTooLarge => backlog.bytes_max = bytes / 2,
+                _ => backlog.records_max = records / 2,
+            },
+            Err(error) => {
+                // Any other error would meet the next batch too, perhaps after as long a wait.
+                let failed = if is_fault_of_records(error.code()) { records } else { backlog.places.len() };
+                let error = kafka_error(error);
+                backlog.places.drain(..failed).for_each(|place| self.outcomes[place] = Some(Err(error.clone())));
+                backlog.bytes_max = BATCH_BYTES_MAX;
+            }
+        }
+        if backlog.places.is_empty() {
+            self.backlogs.remove(&partition);
+        }
+    }
+}
+
+impl PartitionBacklog {
+    fn new() -> PartitionBacklog {
+        PartitionBacklog { places: VecDeque::new(), sent: (0, 0), records_max: usize::MAX, bytes_max: BATCH_BYTES_MAX }
+    }
+}
+
+/// Whether each partition of a topic has a leader. Asking for the topic creates it, if the broker allows that.
+async fn partitions_of(client: &KafkaClient, topic: &str) -> Result<Vec<bool>, WebError> {
+    let asked = MetadataRequestTopic::default().with_name(Some(text(topic).into()));
+    let request = MetadataRequest::default().with_topics(Some(vec![asked])).with_allow_auto_topic_creation(true);
+    let client = client.with_retries(CREATION);
+    let found = client.call(Destination::Any, 4..=12, &request, |response| {
+        let found = response.topics.first().ok_or_else(|| Refusal::missing(topic))?;
+        Refusal::check(found.error_code, topic)?;
+        let mut leaders = vec![false; found.partitions.len()];
+        for partition in found.partitions.iter().filter(|partition| partition.leader_id.0 >= 0) {
+            if let Some(has_leader) = leaders.get_mut(partition.partition_index as usize) {
+                *has_leader = true;
+            }
+        }
+        if leaders.is_empty() { Err(Refusal::missing(topic)) } else { Ok(leaders) }
+    });
+    found.await.map_err(|error| match error.code() {
+        ErrorCode::UnknownTopicOrPartition => topic_not_found(topic),
+        _ => kafka_error(error),
+    })
+}

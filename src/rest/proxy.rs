@@ -1,0 +1,60 @@
+//! The proxy itself: what it keeps between requests.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use crate::instances::{RestInstances, RestSettings};
+use crate::producing::ProxyProducers;
+use ottla_base::env::Env;
+use ottla_registry::SchemaRegistry;
+
+/// Bytes of JSON or of records up to which the work on them is shorter than a change of threads.
+const INLINE_BYTES_MAX: usize = 32 << 10;
+
+/// What the proxy holds now, and what it has done since the start.
+#[derive(Clone, Copy, Default, Debug)]
+pub struct RestFigures {
+    pub instances: u64,
+    pub produced_records: u64,
+    pub failed_records: u64,
+    pub consumed_records: u64,
+}
+
+/// The REST proxy of one node.
+pub struct RestProxy {
+    pub(crate) env: Env,
+    pub(crate) cluster_id: String,
+    pub(crate) registry: SchemaRegistry,
+    pub(crate) producers: ProxyProducers,
+    pub(crate) instances: RestInstances,
+}
+
+impl RestProxy {
+    pub fn new(env: &Env, cluster_id: String, registry: SchemaRegistry, settings: RestSettings) -> Arc<RestProxy> {
+        let (producers, instances) = (ProxyProducers::default(), RestInstances::new(env, settings));
+        Arc::new(RestProxy { env: env.clone(), cluster_id, registry, producers, instances })
+    }
+
+    pub fn figures(&self) -> RestFigures {
+        RestFigures {
+            instances: self.instances.count() as u64,
+            produced_records: self.producers.produced_records.load(Ordering::Relaxed),
+            failed_records: self.producers.failed_records.load(Ordering::Relaxed),
+            consumed_records: self.instances.consumed_records.load(Ordering::Relaxed),
+        }
+    }
+
+    /// Has the instances commit what auto-commit owes and leave their groups. Returns within 2 seconds.
+    pub async fn stop(&self) {
+        self.instances.stop().await;
+    }
+
+    /// Runs `work` on so many bytes: here if they are few, else off the async threads.
+    pub(crate) async fn compute<T: Send + 'static>(
+        &self,
+        bytes: usize,
+        work: impl FnOnce() -> T + Send + 'static,
+    ) -> T {
+        if bytes <= INLINE_BYTES_MAX { work() } else { self.env.blocking(work).await }
+    }
+}

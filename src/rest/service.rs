@@ -1,0 +1,22 @@
+//! Hands a request to its version of the API.
+
+use std::sync::Arc;
+
+use crate::format::PLAIN;
+use crate::proxy::RestProxy;
+use crate::{v2, v3};
+use ottla_base::env::BoxFuture;
+use ottla_web::{WebError, WebRequest, WebResponse, WebService};
+
+impl WebService for RestProxy {
+    fn answer(self: Arc<Self>, request: WebRequest) -> BoxFuture<'static, Result<WebResponse, WebError>> {
+        match request.path.first().is_some_and(|first| first == "v3") {
+            true => Box::pin(v3::answer(self, request)),
+            false => Box::pin(v2::answer(self, request)),
+        }
+    }
+
+    fn error_type(&self, path: &str) -> &'static str {
+        if path.split('/').find(|segment| !segment.is_empty()) == Some("v3") { "application/json" } else { PLAIN }
+    }
+}

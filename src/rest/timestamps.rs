@@ -1,0 +1,133 @@
+//! The timestamps of records as text (RFC 3339), from 1970 to 9999. Pure.
+
+use std::ops::Range;
+
+use ottla_base::ids::WallMillis;
+
+const DAY_MS: i64 = 86_400_000;
+/// Up to the first day of the year 10000.
+const KNOWN: Range<WallMillis> = 0..253_402_300_800_000;
+
+/// A time such as `2026-02-05T19:14:42.5+01:00`, or seconds since 1970 such as `1770315282.5`, as Jackson reads them.
+/// What is finer than a millisecond is cut off.
+pub(crate) fn parse_timestamp(text: &str) -> Option<WallMillis> {
+    let found = if text.contains(':') { date_and_time(text) } else { milliseconds(text) };
+    found.filter(|ms| KNOWN.contains(ms))
+}
+
+/// In UTC, as Java's `Instant` prints it: with milliseconds only if there are any.
+pub(crate) fn timestamp_text(ms: WallMillis) -> String {
+    let (days, of_day) = (ms.div_euclid(DAY_MS), ms.rem_euclid(DAY_MS));
+    let mut year = 1970 + days / 366;
+    while days_before(year + 1) <= days {
+        year += 1;
+    }
+    let (mut month, mut day) = (1, days - days_before(year));
+    while day >= days_in(year, month) {
+        (month, day) = (month + 1, day - days_in(year, month));
+    }
+    let (day, hour, minute, second) = (day + 1, of_day / 3_600_000, of_day / 60_000 % 60, of_day / 1000 % 60);
+    let fraction = if of_day % 1000 == 0 { String::new() } else { format!(".{:03}", of_day % 1000) };
+    format!("{year:04}-{month:02}-{day:02}T{hour:02}:{minute:02}:{second:02}{fraction}Z")
+}
+
+fn date_and_time(text: &str) -> Option<WallMillis> {
+    let (date, rest) = text.split_once(['T', 't'])?;
+    let (time, zone) = rest.split_at(rest.find(['Z', 'z', '+', '-'])?);
+    let ([year, month, day], [hour, minute, second]) = (three(date, '-')?, three(time, ':')?);
+    let (year, month) = (digits(year, 0..10_000)?, digits(month, 1..13)?);
+    let day = digits(day, 1..days_in(year, month) + 1)?;
+    let days = days_before(year) + (1..month).map(|month| days_in(year, month)).sum::<i64>() + day - 1;
+    let minutes = digits(hour, 0..24)? * 60 + digits(minute, 0..60)? - zone_minutes(zone)?;
+    Some(days * DAY_MS + minutes * 60_000 + milliseconds(second).filter(|ms| *ms < 61_000)?)
+}
+
+/// `Z`, `+01:30`, `+0130` or `+01`.
+fn zone_minutes(zone: &str) -> Option<i64> {
+    let (sign, rest) = zone.split_at_checked(1)?;
+    if sign.eq_ignore_ascii_case("z") {
+        return rest.is_empty().then_some(0);
+    }
+    let (hours, minutes) = rest.split_at_checked(2)?;
+    let minutes = if minutes.is_empty() { 0 } else { digits(minutes.strip_prefix(':').unwrap_or(minutes), 0..60)? };
+    Some((digits(hours, 0..24)? * 60 + minutes) * if sign == "-" { -1 } else { 1 })
+}
+
+/// Seconds, perhaps with a fraction.
+fn milliseconds(seconds: &str) -> Option<i64> {
+    let (whole, fraction) = seconds.split_once('.').unwrap_or((seconds, "0"));
+    let is_decimal = !fraction.is_empty() && fraction.bytes().all(|byte| byte.is_ascii_digit());
+    let thousandths = digits(&format!("{fraction:0<3.3}"), 0..1000).filter(|_| is_decimal)?;
+    Some(digits(whole, 0..KNOWN.end / 1000)? * 1000 + thousandths)
+}
+
+fn three(text: &str, separator: char) -> Option<[&str; 3]> {
+    let mut parts = text.splitn(3, separator);
+    Some([parts.next()?, parts.next()?, parts.next()?])
+}
+
+fn digits(text: &str, range: Range<i64>) -> Option<i64> {
+    text.parse().ok().filter(|number| range.contains(number) && text.bytes().all(|byte| byte.is_ascii_digit()))
+}
+
+/// Days from the start of 1970 to that of `year`.
+fn days_before(year: i64) -> i64 {
+    let leap_years_to = |year: i64| year / 4 - year / 100 + year / 400;
+    (year - 1970) * 365 + leap_years_to(year - 1) - leap_years_to(1969)
+}
+
+fn days_in(year: i64, month: i64) -> i64 {
+    match month {
+        2 => 28 + days_before(year + 1) - days_before(year) - 365,
+        4 | 6 | 9 | 11 => 30,
+        _ => 31,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn known_times_are_read_and_written() {
+        for (text, ms) in [
+            ("1970-01-01T00:00:00Z", 0),
+            ("2000-02-29T23:59:59.007Z", 951_868_799_007),
+            ("2100-03-01T00:00:00Z", 4_107_542_400_000),
+            ("9999-12-31T23:59:59.999Z", KNOWN.end - 1),
+        ] {
+            assert_eq!((parse_timestamp(text), timestamp_text(ms).as_str()), (Some(ms), text));
+        }
+        assert!((0..200_000).map(|day| day * DAY_MS).all(|ms| parse_timestamp(&timestamp_text(ms)) == Some(ms)));
+    }
+
+    #[test]
+    fn zones_fractions_and_seconds_are_understood() {
+        for text in
+            ["1970-01-01T01:30:01.5+01:30", "1969-12-31t23:00:01.500999-0100", "1970-01-01T02:00:01.50+02", "1.5"]
+        {
+            assert_eq!(parse_timestamp(text), Some(1500), "{text}");
+        }
+    }
+
+    #[test]
+    fn other_text_is_refused() {
+        for text in [
+            "",
+            "-1",
+            "1e3",
+            "1.",
+            "1.500x",
+            "1770315282000",
+            "2026-02-05",
+            "2026-02-05T19:14:42",
+            "2026-02-29T00:00:00Z",
+            "2026-01-01T24:00:00Z",
+            "2026-01-01T00:00:00Z1",
+            "2026-01-01T00:00:00+1é",
+            "1969-12-31T23:59:59Z",
+        ] {
+            assert_eq!(parse_timestamp(text), None, "{text}");
+        }
+    }
+}

@@ -1,0 +1,66 @@
+//! One request to version 2, as its handler sees it.
+
+use std::sync::Arc;
+
+use serde::Serialize;
+
+use crate::format::{EmbeddedFormat, PLAIN};
+use crate::proxy::RestProxy;
+use ottla_schemas::json::Json;
+use ottla_web::{WebError, WebRequest, WebResponse};
+
+/// Most bytes of a body that has no records.
+const BODY_BYTES_MAX: usize = 1 << 20;
+const JSON: &str = "application/json";
+
+pub(super) type V2Answer = Result<WebResponse, WebError>;
+
+pub(super) struct V2Call {
+    pub proxy: Arc<RestProxy>,
+    pub request: WebRequest,
+    /// Of the route: topic and partition, or group and instance.
+    pub parameters: Vec<String>,
+    answer_type: &'static str,
+}
+
+impl V2Call {
+    /// Refuses a request whose answer the client would not take, before anything is done for it.
+    pub fn new(proxy: Arc<RestProxy>, request: WebRequest, parameters: Vec<String>) -> Result<V2Call, WebError> {
+        let answer_type = request.accepted(&media_types())?;
+        Ok(V2Call { proxy, request, parameters, answer_type })
+    }
+
+    /// Status 200 with a value that holds no records.
+    pub fn json(&self, value: &impl Serialize) -> V2Answer {
+        Ok(WebResponse::json(self.answer_type, value))
+    }
+
+    /// A body without records; null if there is none.
+    pub async fn body(&mut self) -> Result<Json, WebError> {
+        self.request.body.limit(BODY_BYTES_MAX);
+        let body = self.request.body.whole().await?;
+        if !body.is_empty() && self.request.content_type().is_some_and(|sent| !media_types().contains(&&*sent)) {
+            return Err(WebError::new(415, format!("HTTP 415 Unsupported Media Type: Content-Type must be {PLAIN}")));
+        }
+        self.proxy.compute(body.len(), move || parse(&body)).await
+    }
+
+    /// The partition in the path, if the route has one.
+    pub fn partition(&self) -> Result<Option<i32>, WebError> {
+        let refused = |text| WebError::new(40402, format!("Partition {text} not found: a partition is a number."));
+        self.parameters.get(1).map(|text| text.parse().map_err(|_| refused(text))).transpose()
+    }
+}
+
+/// The JSON of a body; null if it is blank.
+pub(super) fn parse(body: &[u8]) -> Result<Json, WebError> {
+    let text = str::from_utf8(body).map_err(|why| WebError::new(400, format!("The body is not UTF-8: {why}")))?;
+    if text.trim_ascii_start().is_empty() {
+        return Ok(Json::Null);
+    }
+    Json::parse(text).map_err(|why| WebError::new(400, format!("The body cannot be read: {why}")))
+}
+
+fn media_types() -> Vec<&'static str> {
+    [PLAIN, JSON].into_iter().chain(EmbeddedFormat::ALL.map(EmbeddedFormat::media_type)).collect()
+}

@@ -1,0 +1,187 @@
+//! Consumer instances: making and deleting one, its subscription, and its assignment.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use serde_json::json;
+
+use super::call::{V2Answer, V2Call};
+use super::fields::{self, BodyFields};
+use crate::format::EmbeddedFormat;
+use crate::instances::{InstanceKey, InstanceTurn, ReadHabits, RestInstance};
+use ottla_base::ids::check_topic_name;
+use ottla_client::{GroupConsumer, GroupConsumerSettings, ResetPolicy, TopicInterest, Visible};
+use ottla_schemas::json::Json;
+use ottla_web::{Operation, ResourceType, WebError, WebResponse, encode_segment};
+
+/// Of the name of a group or of an instance, and of a pattern.
+const NAME_BYTES_MAX: usize = 1000;
+/// Most topics of a subscription, and most partitions of a manual assignment.
+const LISTED_MAX: usize = 10_000;
+const BYTES_MIN: [&str; 2] = ["fetch.min.bytes", "responseMinBytes"];
+const TIMEOUT: [&str; 2] = ["consumer.request.timeout.ms", "requestWaitMs"];
+const SETTINGS: &[&str] = &[
+    "id",
+    "name",
+    "format",
+    "auto.offset.reset",
+    "auto.commit.enable",
+    BYTES_MIN[0],
+    BYTES_MIN[1],
+    TIMEOUT[0],
+    TIMEOUT[1],
+];
+
+pub(super) async fn create(mut call: V2Call) -> V2Answer {
+    let body = call.body().await?;
+    let (instances, caller, group) = (&call.proxy.instances, &call.request.caller, &call.parameters[0]);
+    if group.len() > NAME_BYTES_MAX {
+        return Err(WebError::new(422, format!("The name of the group must not exceed {NAME_BYTES_MAX} bytes")));
+    }
+    may_consume(&call)?;
+    let fields = BodyFields::of(&body, SETTINGS)?;
+    let name = match fields.text("id")?.or(fields.text("name")?) {
+        Some(name) if (1..=NAME_BYTES_MAX).contains(&name.len()) => name.to_owned(),
+        Some(_) => return Err(fields.wrong("name", format_args!("have 1 to {NAME_BYTES_MAX} bytes"))),
+        None => format!("rest-consumer-{}", call.proxy.env.random_text()),
+    };
+    let resets = [("latest", ResetPolicy::Latest), ("earliest", ResetPolicy::Earliest), ("none", ResetPolicy::Fail)];
+    let settings = GroupConsumerSettings {
+        group: group.clone(),
+        reset: choice(&fields, "auto.offset.reset", &resets)?,
+        commits_itself: choice(&fields, "auto.commit.enable", &[("true", true), ("false", false)])?,
+        visible: Visible::Everything,
+        memory: Arc::clone(&instances.memory),
+    };
+    let habits = habits(&fields, instances.settings.request_timeout)?;
+    let [for_group, for_records] = [(); 2].map(|()| caller.own_client("ottla-rest-consumer"));
+    let key = InstanceKey { principal: caller.name(), group: group.clone(), name: name.clone() };
+    instances.add(key, habits, GroupConsumer::new(for_group, for_records, settings))?;
+    let path = format!("consumers/{}/instances/{}", encode_segment(group), encode_segment(&name));
+    call.json(&json!({ "instance_id": name, "base_uri": format!("{}/{path}", call.request.base_url()) }))
+}
+
+/// It needs no right, so that an instance which has lost its rights can be ended.
+pub(super) async fn delete(call: V2Call) -> V2Answer {
+    call.proxy.instances.remove(&key_of(&call)).await?;
+    Ok(WebResponse::empty(204))
+}
+
+pub(super) async fn subscribe(mut call: V2Call) -> V2Answer {
+    let (instance, body) = (instance_of(&call)?, call.body().await?);
+    // A short pattern can take long to compile.
+    let interest = call.proxy.env.blocking(move || interest_of(&body)).await?;
+    let mut turn = instance.turn(&call.proxy.env).await?;
+    match (turn.consumer.interest(), interest) {
+        (_, TopicInterest::Listed(topics)) if topics.is_empty() => turn.consumer.unsubscribe().await,
+        (None, _) if !turn.consumer.assignment().is_empty() => return Err(exclusive()),
+        (Some(TopicInterest::Listed(_)), TopicInterest::Matching(..))
+        | (Some(TopicInterest::Matching(..)), TopicInterest::Listed(_)) => return Err(exclusive()),
+        (_, interest) => turn.consumer.subscribe(interest),
+    }
+    Ok(WebResponse::empty(204))
+}
+
+pub(super) async fn subscription(call: V2Call) -> V2Answer {
+    let topics = turn_of(&call).await?.consumer.topics();
+    call.json(&json!({ "topics": topics }))
+}
+
+pub(super) async fn unsubscribe(call: V2Call) -> V2Answer {
+    turn_of(&call).await?.consumer.unsubscribe().await;
+    Ok(WebResponse::empty(204))
+}
+
+pub(super) async fn assign(mut call: V2Call) -> V2Answer {
+    let (instance, body) = (instance_of(&call)?, call.body().await?);
+    let partitions = fields::partitions(&body)?;
+    if partitions.len() > LISTED_MAX {
+        return Err(WebError::new(422, format!("partitions must not have more than {LISTED_MAX} entries")));
+    }
+    let mut turn = instance.turn(&call.proxy.env).await?;
+    if turn.consumer.interest().is_some() && !partitions.is_empty() {
+        return Err(exclusive());
+    }
+    turn.consumer.assign(partitions.into_iter().collect()).await;
+    Ok(WebResponse::empty(204))
+}
+
+pub(super) async fn assignment(call: V2Call) -> V2Answer {
+    let names = turn_of(&call).await?.consumer.assignment();
+    let partitions = names.iter().map(|name| json!({ "topic": name.topic, "partition": name.partition }));
+    call.json(&json!({ "partitions": partitions.collect::<Vec<_>>() }))
+}
+
+/// The instance in the path. Its clients have the address of the request that made it, so this one is checked too.
+pub(super) fn instance_of(call: &V2Call) -> Result<Arc<RestInstance>, WebError> {
+    let instance = call.proxy.instances.find(&key_of(call))?;
+    may_consume(call).map(|()| instance)
+}
+
+/// The error for a request that the instance cannot serve as it is.
+pub(super) fn illegal_state(why: &str) -> WebError {
+    WebError::new(40903, format!("Illegal state: {why}"))
+}
+
+async fn turn_of(call: &V2Call) -> Result<InstanceTurn, WebError> {
+    instance_of(call)?.turn(&call.proxy.env).await
+}
+
+fn key_of(call: &V2Call) -> InstanceKey {
+    let (group, name) = (call.parameters[0].clone(), call.parameters[1].clone());
+    InstanceKey { principal: call.request.caller.name(), group, name }
+}
+
+fn may_consume(call: &V2Call) -> Result<(), WebError> {
+    let group = &call.parameters[0];
+    match call.request.caller.may(Operation::Read, ResourceType::Group, group) {
+        true => Ok(()),
+        false => Err(WebError::new(40301, format!("Not authorized to read group {group}"))),
+    }
+}
+
+fn exclusive() -> WebError {
+    illegal_state("topics, topic_pattern and partitions are mutually exclusive; delete the subscription first")
+}
+
+/// The meaning of a setting's word; the first is the default.
+fn choice<T: Copy>(fields: &BodyFields<'_>, name: &str, words: &[(&str, T)]) -> Result<T, WebError> {
+    let given = fields.text(name)?.unwrap_or(words[0].0).trim();
+    words.iter().find(|(word, _)| word.eq_ignore_ascii_case(given)).map(|(_, meant)| *meant).ok_or_else(|| {
+        let known = words.iter().map(|(word, _)| *word).collect::<Vec<_>>().join(", ");
+        WebError::new(42204, format!("Invalid consumer configuration: {name} must be one of {known}"))
+    })
+}
+
+fn habits(fields: &BodyFields<'_>, timeout: Duration) -> Result<ReadHabits, WebError> {
+    let formats = EmbeddedFormat::ALL.map(|format| (format.name(), format));
+    let number = |[name, alias]: [&str; 2]| Ok::<_, WebError>(fields.number::<i32>(name)?.or(fields.number(alias)?));
+    let given = number(TIMEOUT)?.map(|timeout_ms| Duration::from_millis(timeout_ms.max(0) as u64));
+    Ok(ReadHabits {
+        format: choice(fields, "format", &formats).map_err(|error| WebError::new(422, error.message))?,
+        bytes_min: number(BYTES_MIN)?.and_then(|bytes| usize::try_from(bytes).ok()),
+        timeout: given.unwrap_or(timeout),
+    })
+}
+
+fn interest_of(body: &Json) -> Result<TopicInterest, WebError> {
+    let fields = BodyFields::of(body, &["topics", "topic_pattern"])?;
+    match (fields.list("topics")?, fields.text("topic_pattern")?) {
+        (Some(topics), _) if topics.len() > LISTED_MAX => {
+            Err(fields.wrong("topics", format_args!("not have more than {LISTED_MAX} entries")))
+        }
+        (Some(topics), _) => {
+            let named = topics.iter().map(|topic| {
+                let name = topic.as_str().ok_or_else(|| fields.wrong("topics", "be a list of strings"))?;
+                check_topic_name(name).map_err(|why| fields.wrong("topics", format_args!("name topics: {why}")))?;
+                Ok(name.to_owned())
+            });
+            Ok(TopicInterest::Listed(named.collect::<Result<BTreeSet<_>, WebError>>()?))
+        }
+        (None, Some(pattern)) if (1..=NAME_BYTES_MAX).contains(&pattern.len()) => TopicInterest::matching(pattern)
+            .map_err(|why| fields.wrong("topic_pattern", format_args!("be a regular expression: {why}"))),
+        (None, Some(_)) => Err(fields.wrong("topic_pattern", format_args!("have 1 to {NAME_BYTES_MAX} bytes"))),
+        (None, None) => Err(fields.wrong("topics", "be given, or topic_pattern")),
+    }
+}

@@ -1,0 +1,109 @@
+//! The fields of a request's JSON, with errors that name them. Pure.
+//!
+//! As at Confluent, null is the same as absent, an unknown field is refused, and a number may come as a string.
+
+use std::fmt;
+
+use ottla_base::ids::check_topic_name;
+use ottla_client::PartitionName;
+use ottla_schemas::json::Json;
+use ottla_web::WebError;
+
+/// An object of a body.
+#[derive(Clone, Copy)]
+pub(super) struct BodyFields<'a> {
+    json: &'a Json,
+    /// The list that it is in, and its place there.
+    place: Option<(&'a str, usize)>,
+}
+
+/// The path to a field, such as `records[3].value`.
+pub(super) struct FieldPath<'a>(Option<(&'a str, usize)>, &'a str);
+
+impl<'a> BodyFields<'a> {
+    /// A whole body, which has no other fields than the `known` ones. No body is as one without fields.
+    pub fn of(body: &'a Json, known: &[&str]) -> Result<BodyFields<'a>, WebError> {
+        match body {
+            Json::Null | Json::Object(_) => BodyFields { json: body, place: None }.only(known),
+            _ => Err(WebError::new(422, "The body must be a JSON object")),
+        }
+    }
+
+    pub fn get(&self, name: &str) -> Option<&'a Json> {
+        self.json.get(name).filter(|value| **value != Json::Null)
+    }
+
+    pub fn path(&self, name: &'a str) -> FieldPath<'a> {
+        FieldPath(self.place, name)
+    }
+
+    /// The error for a field that is not as it must be.
+    pub fn wrong(&self, name: &str, must: impl fmt::Display) -> WebError {
+        WebError::new(422, format!("{} must {must}", FieldPath(self.place, name)))
+    }
+
+    /// A string; a number or a boolean as its text.
+    pub fn text(&self, name: &str) -> Result<Option<&'a str>, WebError> {
+        match self.get(name) {
+            None => Ok(None),
+            Some(Json::String(text) | Json::Number(text)) => Ok(Some(text)),
+            Some(Json::Bool(is_set)) => Ok(Some(if *is_set { "true" } else { "false" })),
+            Some(_) => Err(self.wrong(name, "be a string")),
+        }
+    }
+
+    pub fn number<T: std::str::FromStr>(&self, name: &str) -> Result<Option<T>, WebError> {
+        let wrong = || self.wrong(name, format_args!("be a whole number of {} bits", 8 * size_of::<T>()));
+        self.text(name).map_err(|_| wrong())?.map(|text| text.trim().parse().map_err(|_| wrong())).transpose()
+    }
+
+    /// A number that must be there, and not below zero.
+    pub fn natural<T: std::str::FromStr + Default + PartialOrd>(&self, name: &str) -> Result<T, WebError> {
+        self.number(name)?.filter(|number| *number >= T::default()).ok_or_else(|| self.wrong(name, "be 0 or more"))
+    }
+
+    pub fn list(&self, name: &str) -> Result<Option<&'a [Json]>, WebError> {
+        self.get(name).map(|value| value.as_array().ok_or_else(|| self.wrong(name, "be a list"))).transpose()
+    }
+
+    /// A list of objects that have no other fields than the `known` ones.
+    pub fn objects(&self, name: &'a str, known: &[&str]) -> Result<Option<Vec<BodyFields<'a>>>, WebError> {
+        let object = |(at, json): (usize, &'a Json)| match json {
+            Json::Object(_) => BodyFields { json, place: Some((name, at)) }.only(known),
+            _ => Err(WebError::new(422, format!("{name}[{at}] must be an object"))),
+        };
+        self.list(name)?.map(|items| items.iter().enumerate().map(object).collect()).transpose()
+    }
+
+    /// The fields `topic` and `partition`.
+    pub fn partition_name(&self) -> Result<PartitionName, WebError> {
+        let topic = self.text("topic")?.unwrap_or_default();
+        check_topic_name(topic).map_err(|why| self.wrong("topic", format_args!("be the name of a topic: {why}")))?;
+        Ok(PartitionName::new(topic, self.natural("partition")?))
+    }
+
+    fn only(self, known: &[&str]) -> Result<BodyFields<'a>, WebError> {
+        match self.json.as_object().unwrap_or_default().iter().find(|(name, _)| !known.contains(&name.as_str())) {
+            Some((name, _)) => {
+                Err(WebError::new(422, format!("Unrecognized field: {:.200}", self.path(name).to_string())))
+            }
+            None => Ok(self),
+        }
+    }
+}
+
+impl fmt::Display for FieldPath<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.0 {
+            Some((list, at)) => write!(f, "{list}[{at}].{}", self.1),
+            None => f.write_str(self.1),
+        }
+    }
+}
+
+/// The partitions of a body that has nothing else, and must have them.
+pub(super) fn partitions(body: &Json) -> Result<Vec<PartitionName>, WebError> {
+    let fields = BodyFields::of(body, &["partitions"])?;
+    let listed = fields.objects("partitions", &["topic", "partition"])?;
+    listed.ok_or_else(|| fields.wrong("partitions", "be given"))?.iter().map(BodyFields::partition_name).collect()
+}
