@@ -223,6 +223,13 @@ def _with_cases(name: str, options: Namespace) -> list[Program]:
     return [Program(name, command, limit_s=3600)]
 
 
+def _rest(options: Namespace) -> list[Program]:
+    toolchain.need("curl")
+    python = toolchain.python_with("rest", HERE / "rest" / "requirements.txt")
+    words = [*(["--full"] if options.full else []), *(options.cases or "").split()]
+    return [Program("rest", [python, HERE / "rest" / "suite.py", *words], limit_s=3600)]
+
+
 def _chaos(options):
     python = toolchain.python_with("confluent", HERE / "python-confluent" / "requirements.txt")
     command = [python, HERE / "chaos" / "suite.py", "--rounds", options.rounds or "1"]
@@ -379,6 +386,7 @@ SUITES = [
           partial(_with_cases, "backups")),
     Suite("monitoring", "health pages, and a real Prometheus with the dashboard and the alerts on three nodes",
           partial(_with_cases, "monitoring")),
+    Suite("rest", "the REST proxy beside confluent-kafka: formats, groups, rights, three nodes, its manual", _rest),
     Suite("chaos", "three nodes: processes, networks, disks and clocks fail in forty ways; most of them take root", _chaos),
     Suite("hostile", "malformed, oversized and slow input; nobody else may notice", _hostile),
     Suite("image", "what the container image starts with, in a scratch root; takes root", _image),
@@ -407,6 +415,7 @@ SHORT = {
     "security": Part(cases="beyond logins setups"),
     "runbooks": Part(cases="lost_majority_static old_voters_are_refused deleted_topic copy_served_alone"),
     "monitoring": Part(cases="single_node catching_up separate_roles wrong_trust prometheus alert_rules admin_clients"),
+    "rest": Part(),
     "streams": Part(),
     "share": Part(programs="share"),
     "tools": Part(cases="verifiable versions"),

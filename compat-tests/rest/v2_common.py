@@ -1,0 +1,153 @@
+"""What the cases of version 2 share: producing, consumer instances, and the same topics through librdkafka."""
+
+import base64
+import time
+from typing import Any
+
+from confluent_kafka import Consumer, Message, Producer, TopicPartition
+from confluent_kafka.admin import NewTopic
+
+from harness.cases import LIMIT_S, until
+from harness.web import Answer, Site, Web
+
+PLAIN = "application/vnd.kafka.v2+json"
+Body = dict[str, Any]
+
+
+def same(found: object, expected: object) -> None:
+    """Fails, with both values, unless they are equal."""
+    assert found == expected, f"{str(found)[:1000]} instead of {str(expected)[:1000]}"
+
+
+def kind(form: str) -> str:
+    """The media type of a format."""
+    return f"application/vnd.kafka.{form}.v2+json"
+
+
+def b64(data: bytes) -> str:
+    """Bytes in the binary format."""
+    return base64.b64encode(data).decode()
+
+
+def send(web: Web, topic: str, records: list[Body], form: str = "json", **more: object) -> Answer:
+    """Posts records."""
+    return web.post(f"/topics/{topic}", {"records": records, **more}, kind=kind(form))
+
+
+def store(web: Web, topic: str, values: Any, partitions: int = 1) -> None:
+    """Stores JSON values, in the partitions by turns."""
+    records = [{"value": value, "partition": place % partitions} for place, value in enumerate(values)]
+    same([one for one in send(web, topic, records).ok()["offsets"] if one["error"]], [])
+
+
+def create(site: Site, topic: str, partitions: int = 1, **settings: str) -> None:
+    """Creates a topic, and waits until every node knows it. In `settings`, `_` stands for a dot."""
+    config = {name.replace("_", "."): value for name, value in settings.items()}
+    site.admin().create_topics([NewTopic(topic, partitions, config=config)])[topic].result(LIMIT_S)
+    for node in range(1, len(site.nodes) + 1):
+        web = site.rest(node)
+        until(f"{topic} on node {node}", lambda: web.get(f"/topics/{topic}/partitions").status == 200)
+
+
+def write(site: Site, topic: str, records: list[Body], **settings: object) -> list[Message]:
+    """Produces with librdkafka; each record has the arguments of `produce`."""
+    producer = Producer({**site.kafka(), **{name.replace("_", "."): value for name, value in settings.items()}})
+    done: list[Message] = []
+    for record in records:
+        producer.produce(topic, on_delivery=lambda _, message: done.append(message), **record)
+    producer.flush(LIMIT_S)
+    same([message.error() for message in done], [None] * len(records))
+    return done
+
+
+def stored(site: Site, topic: str, partitions: int = 1) -> list[Message]:
+    """All records of a topic, read with librdkafka."""
+    consumer = Consumer({**site.kafka(), "group.id": "unused", "enable.partition.eof": True, "check.crcs": True,
+                         "enable.auto.commit": False, "fetch.wait.max.ms": 10})
+    consumer.assign([TopicPartition(topic, partition, 0) for partition in range(partitions)])
+    ended: set[int] = set()
+    found, deadline = [], time.monotonic() + LIMIT_S
+    while len(ended) < partitions:
+        assert time.monotonic() < deadline, f"{topic} does not end"
+        for message in consumer.consume(1000, 0.05):
+            if message.error():
+                ended.add(message.partition())
+            else:
+                found.append(message)
+    consumer.close()
+    return found
+
+
+def committed(site: Site, group: str, topic: str, partitions: int = 1) -> list[int]:
+    """What a group has committed, as librdkafka sees it; -1 for nothing."""
+    consumer = Consumer({**site.kafka(), "group.id": group})
+    found = consumer.committed([TopicPartition(topic, partition) for partition in range(partitions)], LIMIT_S)
+    consumer.close()
+    return [max(one.offset, -1) for one in found]
+
+
+class Instance:
+    """A consumer instance that begins at the earliest offset. In `settings`, `_` stands for a dot."""
+
+    def __init__(self, web: Web, group: str, form: str = "json", **settings: object) -> None:
+        wanted = {"format": form, "auto_offset_reset": "earliest", **settings}
+        body = {name.replace("_", "."): value for name, value in wanted.items()}
+        made = web.post(f"/consumers/{group}", body, kind=PLAIN).ok()
+        assert made["base_uri"].startswith(f"{web.url}/consumers/{group}/instances/"), made
+        self.web, self.form, self.path = web, form, made["base_uri"].removeprefix(web.url)
+
+    def call(self, method: str, part: str = "", body: object = None) -> Answer:
+        """A request without records."""
+        return self.web.call(method, self.path + part, body, kind=PLAIN)
+
+    def subscribe(self, *topics: str) -> "Instance":
+        """Subscribes to a list of topics."""
+        self.call("POST", "/subscription", {"topics": topics}).ok(204)
+        return self
+
+    def assign(self, topic: str, *partitions: int) -> "Instance":
+        """Takes partitions outside of the group."""
+        self.call("POST", "/assignments", named(topic, *partitions)).ok(204)
+        return self
+
+    def partitions(self) -> list[int]:
+        """The numbers of the assigned partitions."""
+        return [one["partition"] for one in self.call("GET", "/assignments").ok()["partitions"]]
+
+    def ask(self, query: str = "timeout=200") -> Answer:
+        """One read."""
+        return self.web.get(f"{self.path}/records?{query}", headers={"Accept": kind(self.form)})
+
+    def read(self, count: int, query: str = "timeout=200") -> list[Body]:
+        """Reads until it has `count` records, and fails if it gets more."""
+        found: list[Body] = []
+
+        def has_all() -> bool:
+            found.extend(self.ask(query).ok())
+            return len(found) >= count
+
+        until(f"{count} records", has_all)
+        same(len(found), count)
+        return found
+
+    def values(self, count: int, query: str = "timeout=200") -> list[Any]:
+        """The values of `read`."""
+        return [record["value"] for record in self.read(count, query)]
+
+    def refusal(self) -> Answer:
+        """Reads until the answer is not the empty list."""
+        return until("an error", lambda: None if (answer := self.ask()).json == [] else answer)
+
+    def close(self) -> None:
+        """Deletes the instance."""
+        self.call("DELETE").ok(204)
+
+
+def named(topic: str, *partitions: int) -> Body:
+    """A body with partitions."""
+    return {"partitions": [{"topic": topic, "partition": partition} for partition in partitions]}
+
+
+def at(topic: str, offset: int, **more: object) -> Body:
+    """A body with an offset of partition 0."""
+    return {"offsets": [{"topic": topic, "partition": 0, "offset": offset, **more}]}
