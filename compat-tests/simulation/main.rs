@@ -26,6 +26,7 @@ use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use cluster::lost_majority::run_lost_majority;
+use cluster::schemas::run_registry;
 use cluster::{run_broker, run_cluster};
 #[cfg(feature = "sabotage")]
 use ottla::sabotage;
@@ -35,6 +36,8 @@ use report::{BrokenInvariant, Report};
 const SEEDS: u64 = 60;
 const CLUSTER_SEEDS: u64 = 6;
 const LOST_MAJORITY_SEEDS: u64 = 24;
+/// Of a cluster with a schema registry.
+const REGISTRY_SEEDS: u64 = 6;
 /// And of the storage engine alone.
 const ENGINE_SEEDS: u64 = 300;
 /// Begins the line in which one process reports to another what came of a run.
@@ -108,6 +111,11 @@ fn lost_majority_seeds_elect_no_empty_log() {
 }
 
 #[test]
+fn registry_seeds_give_no_id_twice() {
+    play_seeds("registry_seeds_give_no_id_twice", REGISTRY_SEEDS, run_registry);
+}
+
+#[test]
 fn engine_seeds_keep_every_invariant() {
     let seeds =
         number_in("OTTLA_SEED").map_or(1..=number_in("OTTLA_SEEDS").unwrap_or(ENGINE_SEEDS), |seed| seed..=seed);
@@ -159,11 +167,16 @@ fn the_same_seed_gives_the_same_trace() {
     for seed in [1, 2] {
         compare_traces("cluster_seeds_keep_every_invariant", seed);
     }
+    compare_traces("registry_seeds_give_no_id_twice", 1);
 }
 
 fn compare_traces(test: &str, seed: u64) {
     let (first, second) = (trace_of(test, seed), trace_of(test, seed));
-    assert!(first.len() > 500, "seed {seed}: a run that does nothing proves nothing:\n{}", first.join("\n"));
+    assert!(
+        first.len() > if test.starts_with("registry") { 100 } else { 500 },
+        "seed {seed}: a run that does nothing proves nothing:\n{}",
+        first.join("\n")
+    );
     let differs = first.iter().zip(&second).find(|(one, other)| one != other);
     assert!(differs.is_none(), "{test}, seed {seed}: {differs:?}");
     assert_eq!(first.len(), second.len(), "{test}, seed {seed}");
@@ -192,6 +205,12 @@ fn every_sabotage_of_a_cluster_is_found() {
 #[test]
 fn every_sabotage_of_a_lost_majority_is_found() {
     find(sabotage::OF_LOST_MAJORITIES, 40, run_lost_majority);
+}
+
+#[cfg(feature = "sabotage")]
+#[test]
+fn every_sabotage_of_the_registry_is_found() {
+    find(sabotage::OF_REGISTRIES, 10, run_registry);
 }
 
 #[cfg(feature = "sabotage")]
@@ -235,9 +254,14 @@ fn selected(faults: &[sabotage::Sabotage]) -> Vec<sabotage::Sabotage> {
             faults.choose_multiple(&mut random, faults.len().div_ceil(5)).copied().collect()
         }
         name => {
-            let every =
-                [sabotage::OF_BROKERS, sabotage::OF_CLUSTERS, sabotage::OF_LOST_MAJORITIES, sabotage::OF_ENGINES]
-                    .concat();
+            let every = [
+                sabotage::OF_BROKERS,
+                sabotage::OF_CLUSTERS,
+                sabotage::OF_LOST_MAJORITIES,
+                sabotage::OF_ENGINES,
+                sabotage::OF_REGISTRIES,
+            ]
+            .concat();
             let named = every.iter().find(|fault| format!("{fault:?}") == name);
             let named = named.unwrap_or_else(|| panic!("OTTLA_SABOTAGE={name} is not all, sample or one of {every:?}"));
             faults.iter().copied().filter(|fault| fault == named).collect()

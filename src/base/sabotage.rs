@@ -58,8 +58,6 @@ sabotages! {
         LossyStaysEligible
         ProducersNotFollowed
         MetadataUnsynced
-        SchemasReadBehind
-        SchemasWrittenBlindly
         VoteNotStored
         StampUnchecked
         ReassignedTooEarly
@@ -79,6 +77,11 @@ sabotages! {
     OF_LOST_MAJORITIES:
         FoundedUnasked
         HistoryUnchecked;
+    /// The faults of the schema registry; each must be found by its simulation within 10 seeds.
+    OF_REGISTRIES:
+        SchemasReadBehind
+        SchemasWrittenBlindly
+        DeposedLeaderBelieved;
 }
 
 #[cfg(feature = "sabotage")]

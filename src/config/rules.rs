@@ -3,7 +3,7 @@
 //! Invariants: pure. An error is Kafka's whole sentence. A value that is not of the checked type passes: its type was
 //! refused before.
 
-use super::schema_settings::{SubjectStrategy, WebAddress};
+use super::schema_settings::{HttpAddress, SubjectStrategy};
 use super::value::{SettingValue, invalid};
 use ottla_base::ids::KafkaUuid;
 
@@ -165,7 +165,7 @@ fn parts(mut text: &str, units: &str) -> Option<i64> {
 
 pub fn web_address(name: &str, value: &SettingValue) -> Result<(), String> {
     match value {
-        SettingValue::Text(text) if !text.is_empty() && WebAddress::parse(text).is_none() => {
+        SettingValue::Text(text) if !text.is_empty() && HttpAddress::parse(text).is_none() => {
             Err(invalid(name, value, "Expected {host}:{port}, such as localhost:8081, or nothing to turn it off"))
         }
         _ => Ok(()),

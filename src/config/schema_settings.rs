@@ -5,7 +5,7 @@ use super::value::{SettingType, SettingValue};
 
 /// Where an HTTP service listens.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct WebAddress {
+pub struct HttpAddress {
     /// `None` without a scheme: as the Kafka listeners.
     pub is_encrypted: Option<bool>,
     /// Empty for every interface.
@@ -25,9 +25,9 @@ pub enum SubjectStrategy {
     TopicRecord,
 }
 
-impl WebAddress {
+impl HttpAddress {
     /// `host:port`, perhaps as a URL.
-    pub fn parse(text: &str) -> Option<WebAddress> {
+    pub fn parse(text: &str) -> Option<HttpAddress> {
         let (is_encrypted, rest) = match text.split_once("://") {
             None => (None, text),
             Some((scheme, rest)) if scheme.eq_ignore_ascii_case("http") => (Some(false), rest),
@@ -36,7 +36,7 @@ impl WebAddress {
         };
         let (host, port) = rest.trim_end_matches('/').rsplit_once(':')?;
         let (host, port) = (host.trim_matches(['[', ']']).to_owned(), port.parse().ok()?);
-        (!host.contains([',', '/', ' '])).then_some(WebAddress { is_encrypted, host, port })
+        (!host.contains([',', '/', ' '])).then_some(HttpAddress { is_encrypted, host, port })
     }
 }
 
@@ -66,7 +66,7 @@ mod tests {
 
     #[test]
     fn an_address_may_be_a_url() {
-        let parsed = |text| WebAddress::parse(text).map(|at| (at.is_encrypted, at.host, at.port));
+        let parsed = |text| HttpAddress::parse(text).map(|at| (at.is_encrypted, at.host, at.port));
         assert_eq!(parsed(":8081"), Some((None, String::new(), 8081)));
         assert_eq!(parsed("HTTPS://[::1]:8081/"), Some((Some(true), "::1".into(), 8081)));
         for wrong in ["8081", "host", "ftp://host:1", "host:65536", "http://a:1,http://b:2"] {

@@ -1548,26 +1548,26 @@ settings! {
         hidden "confluent.key.schema.validation" confluent_key_schema_validation: bool = "false", Any,
             PerTopic, Yes,
             "Whether a key is refused unless it has the id of a schema that is registered under its subject.";
-        hidden "confluent.key.subject.name.strategy" confluent_key_subject_name_strategy: Option<SubjectStrategy> = null,
-            STRATEGY, PerTopic, Yes,
+        hidden "confluent.key.subject.name.strategy"
+            confluent_key_subject_name_strategy: Option<SubjectStrategy> = null, STRATEGY, PerTopic, Yes,
             "How the subject of a key is named; TopicNameStrategy if neither this nor Redpanda's setting says.";
         hidden "confluent.value.schema.validation" confluent_value_schema_validation: bool = "false", Any,
             PerTopic, Yes,
             "Whether a value is refused unless it has the id of a schema that is registered under its subject.";
-        hidden "confluent.value.subject.name.strategy" confluent_value_subject_name_strategy: Option<SubjectStrategy> = null,
-            STRATEGY, PerTopic, Yes,
+        hidden "confluent.value.subject.name.strategy"
+            confluent_value_subject_name_strategy: Option<SubjectStrategy> = null, STRATEGY, PerTopic, Yes,
             "How the subject of a value is named; TopicNameStrategy if neither this nor Redpanda's setting says.";
         hidden "redpanda.key.schema.id.validation" redpanda_key_schema_id_validation: bool = "false", Any,
             PerTopic, Yes,
             "The same as confluent.key.schema.validation.";
-        hidden "redpanda.key.subject.name.strategy" redpanda_key_subject_name_strategy: Option<SubjectStrategy> = null,
-            STRATEGY, PerTopic, Yes,
+        hidden "redpanda.key.subject.name.strategy"
+            redpanda_key_subject_name_strategy: Option<SubjectStrategy> = null, STRATEGY, PerTopic, Yes,
             "The same as confluent.key.subject.name.strategy, and goes before it.";
         hidden "redpanda.value.schema.id.validation" redpanda_value_schema_id_validation: bool = "false", Any,
             PerTopic, Yes,
             "The same as confluent.value.schema.validation.";
-        hidden "redpanda.value.subject.name.strategy" redpanda_value_subject_name_strategy: Option<SubjectStrategy> = null,
-            STRATEGY, PerTopic, Yes,
+        hidden "redpanda.value.subject.name.strategy"
+            redpanda_value_subject_name_strategy: Option<SubjectStrategy> = null, STRATEGY, PerTopic, Yes,
             "The same as confluent.value.subject.name.strategy, and goes before it.";
     }
 }

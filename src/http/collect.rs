@@ -45,12 +45,12 @@ pub struct Collector {
     pub has_started: AtomicBool,
     pub health: Health,
     /// The series of the services above the broker; set once, when it starts.
-    pub further: OnceLock<Box<dyn Fn() -> Vec<Reading> + Send + Sync>>,
+    pub further: OnceLock<Box<dyn Fn() -> Vec<ServiceSeries> + Send + Sync>>,
     quorum: QuorumWindow,
 }
 
 /// One series of a service that this crate does not know.
-pub struct Reading {
+pub struct ServiceSeries {
     pub metric: &'static table::Metric,
     pub labels: Vec<String>,
     pub value: u64,
@@ -117,7 +117,7 @@ impl Collector {
             self.clients();
             self.process();
             memory_series::collect(&self.services, &self.network);
-            for Reading { metric, labels, value } in self.further.get().into_iter().flat_map(|read| read()) {
+            for ServiceSeries { metric, labels, value } in self.further.get().into_iter().flat_map(|read| read()) {
                 set(metric, &labels.iter().map(String::as_str).collect::<Vec<_>>(), value as f64);
             }
         });

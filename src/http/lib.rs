@@ -15,7 +15,7 @@ mod share_groups;
 
 use std::sync::Arc;
 
-pub use collect::{Collector, Reading, broker_state};
+pub use collect::{Collector, ServiceSeries, broker_state};
 pub use health::Health;
 
 use ottla_base::env::{Env, Listener};

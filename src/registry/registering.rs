@@ -466,7 +466,9 @@ fn reserved_fields(parsed: &ParsedSchema, content: &SchemaContent, latest: Optio
     let reserved = content.metadata.as_deref().map(SchemaMetadata::reserved).unwrap_or_default();
     let before =
         latest.and_then(|one| one.content.metadata.as_deref()).map(SchemaMetadata::reserved).unwrap_or_default();
-    let removed = before.difference(&reserved).map(|field| format!("The new schema has reserved field {field} removed from its metadata which is present in the old schema's metadata."));
+    let from = "from its metadata which is present in the old schema's metadata";
+    let removed =
+        before.difference(&reserved).map(|field| format!("The new schema has reserved field {field} removed {from}."));
     let used = reserved.iter().filter(|field| parsed.has_field(field));
     let used = used.map(|field| format!("The new schema has field that conflicts with the reserved field {field}."));
     removed.chain(used).take(ottla_schemas::Incompatibility::COUNT_MAX).collect()

@@ -27,7 +27,7 @@ const BODY_BYTES_MAX: usize = 8 << 20;
 /// The release of Confluent's registry whose API this is.
 const VERSION: &str = "8.3.1";
 
-type Reading = fn(&RegistryCall, &RegistryState, &mut SchemaWorker) -> Result<Vec<u8>, WebError>;
+type Answering = fn(&RegistryCall, &RegistryState, &mut SchemaWorker) -> Result<Vec<u8>, WebError>;
 type Changing = fn(&RegistryCall, &RegistryState) -> Result<RegistryDecision<Vec<u8>>, WebError>;
 
 #[derive(Clone, Copy)]
@@ -35,9 +35,9 @@ enum Handling {
     /// From the id of the cluster alone.
     Fixed(fn(&str) -> serde_json::Value),
     /// On the thread of the connection, unless a `format` is asked for.
-    Quick(Freshness, Reading),
+    Quick(Freshness, Answering),
     /// On a thread for schemas.
-    Slow(Freshness, Reading),
+    Slow(Freshness, Answering),
     Change(Changing),
     Register,
 }

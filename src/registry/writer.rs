@@ -251,8 +251,8 @@ impl WriteRounds {
             return Ok(Some(errors::not_permitted(why)));
         }
         if on.topic.is_none() {
-            let live = self.follower.image().brokers.iter().filter(|broker| !broker.fenced).count();
-            let replicas = config.broker().ottla_registry_topic_replication_factor.min(live.clamp(1, 1000) as i16);
+            let brokers = self.follower.image().brokers.len();
+            let replicas = config.broker().ottla_registry_topic_replication_factor.min(brokers.clamp(1, 1000) as i16);
             let settings = [("cleanup.policy", "compact"), ("unclean.leader.election.enable", "false")];
             let settings = settings.map(|(key, value)| (key.to_owned(), value.to_owned())).into();
             let plan = TopicPlan {

@@ -60,8 +60,8 @@ pub enum ComparisonPolicy {
 pub struct Incompatibility {
     /// Confluent's `errorType`, such as `TYPE_MISMATCH`.
     pub error_type: &'static str,
-    /// A sentence with the path. It has [`Incompatibility::READER`] and [`Incompatibility::WRITER`] where "new" or "old"
-    /// belongs, because only the caller knows the direction.
+    /// A sentence with the path. It has [`Incompatibility::READER`] and [`Incompatibility::WRITER`] where "new" or
+    /// "old" belongs, because only the caller knows the direction.
     pub description: String,
     /// Avro's `additionalInfo`.
     pub additional: Option<String>,

@@ -9,8 +9,8 @@ use std::sync::Arc;
 use ottla_api::{Services, in_process_client};
 use ottla_broker::deadlines::millis;
 use ottla_broker::principal::Principal;
-use ottla_config::WebAddress;
-use ottla_http::Reading;
+use ottla_config::HttpAddress;
+use ottla_http::ServiceSeries;
 use ottla_metrics as table;
 use ottla_registry::{RegistryParts, SchemaRegistry};
 use ottla_rest::{RestProxy, RestSettings};
@@ -73,10 +73,14 @@ impl WebServices {
     }
 
     /// The series of the services that are in use.
-    pub(super) fn readings(&self) -> Vec<Reading> {
+    pub(super) fn readings(&self) -> Vec<ServiceSeries> {
         let mut readings = Vec::new();
         let mut note = |metric, labels: &[&str], value: u64| {
-            readings.push(Reading { metric, labels: labels.iter().map(|label| (*label).to_owned()).collect(), value });
+            readings.push(ServiceSeries {
+                metric,
+                labels: labels.iter().map(|label| (*label).to_owned()).collect(),
+                value,
+            });
         };
         for (service, _, listener) in self.listeners() {
             let figures = listener.figures();
@@ -134,7 +138,7 @@ async fn listener(
     service: &'static str,
     wanted: &str,
 ) -> Result<Option<Arc<WebListener>>, String> {
-    let Some(address) = WebAddress::parse(wanted) else { return Ok(None) };
+    let Some(address) = HttpAddress::parse(wanted) else { return Ok(None) };
     if !services.config.load().has_role("broker") {
         tracing::warn!("ottla.{service}.listener has no effect: this node is no broker");
         return Ok(None);

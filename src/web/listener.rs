@@ -22,7 +22,7 @@ use crate::request::{BodyPool, WebQuery, WebRequest, segments};
 use crate::response::{ResponseBody, WebError, WebResponse};
 use ottla_api::Services;
 use ottla_base::env::{BoxFuture, Duplex, Env, Listener};
-use ottla_config::WebAddress;
+use ottla_config::HttpAddress;
 use ottla_security::tls::HANDSHAKE;
 
 /// Pause after an accept that failed: the process may have no file descriptor left.
@@ -71,7 +71,11 @@ struct WebClient {
 
 impl WebListener {
     /// Binds a port; `service` is the client id of its callers. The error is a sentence for the operator.
-    pub async fn bind(services: &Arc<Services>, at: &WebAddress, service: &'static str) -> Result<WebListener, String> {
+    pub async fn bind(
+        services: &Arc<Services>,
+        at: &HttpAddress,
+        service: &'static str,
+    ) -> Result<WebListener, String> {
         let (env, config, logins) = (&services.env, services.config.load_full(), WebLogins::new(services)?);
         match at.is_encrypted {
             Some(true) if logins.tls().is_none() => {

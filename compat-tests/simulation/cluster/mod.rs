@@ -12,6 +12,7 @@ pub mod checker;
 pub mod lost_majority;
 mod node;
 pub mod plan;
+pub mod schemas;
 
 use std::cell::RefCell;
 use std::collections::VecDeque;
@@ -43,6 +44,7 @@ const HEAL_MS: u64 = 60_000;
 const STOP_MS: u64 = 10_000;
 /// Until no session of a group's member is left.
 const CALM_MS: u64 = 12_000;
+const SCHEMAS: &str = "_schemas";
 /// How often the logs are checked.
 const CHECK_LOGS_MS: u64 = 20;
 
@@ -284,7 +286,12 @@ impl World {
         let leads = |node: &&Rc<Node>| {
             let services = node.services();
             let partition = services.and_then(|services| {
-                let topic = services.metadata.image().topics.by_name(TOPICS[0].0)?.id;
+                let topic = services
+                    .metadata
+                    .image()
+                    .topics
+                    .by_name(if self.cluster.plan.has_registry { SCHEMAS } else { TOPICS[0].0 })?
+                    .id;
                 services.partitions.of_topic(topic).first().cloned()
             });
             partition.is_some_and(|partition| partition.leader_epoch().is_some())
@@ -390,7 +397,11 @@ impl World {
 
     /// Cuts the leader of a partition off from the other nodes.
     fn isolate(&mut self, index: usize) {
-        let Some((topic, partition)) = topic_partitions().nth(index) else { return };
+        let Some((topic, partition)) =
+            self.cluster.plan.has_registry.then_some((SCHEMAS, 0)).or(topic_partitions().nth(index))
+        else {
+            return;
+        };
         let leads = |node: &&Rc<Node>| {
             let services = node.services();
             let hosted = services.and_then(|services| {

@@ -206,6 +206,10 @@ impl Node {
                 ("share.coordinator.state.topic.replication.factor", "3".to_owned()),
             ]);
         }
+        if plan.has_registry {
+            settings.push(("ottla.registry.listener", format!("0.0.0.0:{}", super::schemas::PORT)));
+            settings.push(("ottla.registry.timeout.ms", "3000".to_owned()));
+        }
         if roles.broker {
             settings.push(("advertised.listeners", format!("PLAINTEXT://{name}:9092")));
         }

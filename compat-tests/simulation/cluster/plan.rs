@@ -115,6 +115,8 @@ pub struct Plan {
     pub is_quiet: bool,
     /// At the end all nodes are told to stop at once, instead of a power cut.
     pub stops_at_once: bool,
+    /// The brokers serve the schema registry, and its topic takes the place of the others.
+    pub has_registry: bool,
     /// What happens at which millisecond, in order.
     pub faults: Vec<(u64, Fault)>,
 }
@@ -199,6 +201,18 @@ impl Plan {
         plan.heal()
     }
 
+    /// A cluster whose only topic is the registry's. Beside the usual faults, its leader is killed or cut off often.
+    pub fn draw_registry(rng: &mut ChaCha12Rng) -> Plan {
+        let mut plan = Plan { has_registry: true, load_ends_ms: 36_000, is_quiet: false, ..Plan::draw_cluster(rng) };
+        plan.faults.retain(|(_, fault)| !matches!(fault, Fault::Wipe(_)));
+        for at in [9_000, 25_000] {
+            let down_ms = pick(rng, &[20, 300, 1_500, 5_000]);
+            plan.crash(rng, at, Target::Leader, down_ms);
+        }
+        plan.faults.extend([(16_000, Fault::Isolate(0)), (rng.random_range(17_000..24_000), Fault::Rejoin)]);
+        plan.heal()
+    }
+
     /// Three nodes with both roles, and no faults yet.
     pub fn draw_three(rng: &mut ChaCha12Rng) -> Plan {
         Plan { is_quiet: false, ..Plan::draw_world(rng, vec![BOTH; 3]) }
@@ -221,6 +235,7 @@ impl Plan {
             silence: rng.random_bool(0.5).then(|| (rng.random_range(0..3), rng.random_range(12_000..44_000))),
             is_quiet: rng.random_bool(0.05),
             stops_at_once: rng.random(),
+            has_registry: false,
             faults: Vec::new(),
         }
     }

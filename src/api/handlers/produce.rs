@@ -15,7 +15,7 @@
 //!   TRANSACTION_ABORTABLE replaces INVALID_TXN_STATE.
 //! * A message is sent only where records are at fault; for the rest clients have a text of their own.
 //! * Not in Kafka: the client id of `ottla restore-topic` sends [`restored`] batches, and needs Alter on the topic.
-//!   A topic may demand that keys or values name a registered schema (INVALID_RECORD), as Confluent's and Redpanda's do.
+//!   A topic may demand that keys or values name a registered schema (INVALID_RECORD).
 
 use std::collections::BTreeMap;
 
