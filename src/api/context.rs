@@ -168,11 +168,6 @@ impl Services {
         self.config.load().with_dynamic(&cluster, &broker)
     }
 
-    /// True if other brokers may lead the partitions that this one believes to lead.
-    pub fn may_be_replaced(&self) -> bool {
-        self.metadata.may_be_replaced(deadlines::millis(self.config.load().broker().broker_session_timeout_ms))
-    }
-
     /// True if the client of a connection may act as a node of the cluster.
     pub fn may_act_as_node(&self, connection: &Connection) -> bool {
         let (principal, host) = (connection.principal(), connection.peer.ip().to_canonical());

@@ -104,6 +104,14 @@ impl SchemaMetadata {
         })
     }
 
+    /// True if both are equal but for [`VERSION_PROPERTY`]; none is like an empty one.
+    pub(crate) fn are_alike_unpinned(one: Option<&SchemaMetadata>, other: Option<&SchemaMetadata>) -> bool {
+        let empty = SchemaMetadata::default();
+        let [one, other] = [one, other].map(|metadata| metadata.unwrap_or(&empty));
+        let [mine, its] = [one, other].map(|of| of.properties.iter().filter(|(key, _)| *key != VERSION_PROPERTY));
+        (&one.tags, &one.sensitive) == (&other.tags, &other.sensitive) && mine.eq(its)
+    }
+
     /// The fields that `validateFields` protects.
     pub(crate) fn reserved(&self) -> BTreeSet<&str> {
         let names = self.properties.get("confluent:reserved").into_iter().flat_map(|names| names.split(','));

@@ -103,13 +103,21 @@ pub(crate) fn delete_config(call: &RegistryCall, state: &RegistryState) -> Decid
 pub(crate) fn put_mode(call: &RegistryCall, state: &RegistryState) -> Decided {
     let (scope, sent) = (&call.subject, call.json::<Map<String, Value>>()?);
     subject::check(scope, true)?;
+    check_modes_may_change(state)?;
+    if sent.get("mode") == Some(&Value::Null) {
+        let records = state.own_mode(scope).map(|_| state.tombstones(RegistryKey::Mode(scope.clone())));
+        return Ok(RegistryDecision { records: records.unwrap_or_default(), answer: json(&json!({ "mode": null })) });
+    }
     let name = sent.get("mode").and_then(Value::as_str).unwrap_or_default();
     let invalid = || WebError::new(42204, "Invalid mode. Valid values are READWRITE, READONLY, and IMPORT.");
     let mode = RegistryMode::named(name).ok_or_else(invalid)?;
-    check_modes_may_change(state)?;
+    if mode == RegistryMode::Import {
+        // An import chooses ids, which all subjects of its context share.
+        call.rights.demand(Operation::AlterConfigs, "")?;
+    }
     let mut records = Vec::new();
     if mode == RegistryMode::Import && state.mode(scope) != mode && !call.query.flag("force") {
-        let due: Vec<&Stored> = state.in_scope(scope).collect();
+        let due: Vec<&Stored> = state.in_scope(if is_top(scope) { "" } else { scope }).collect();
         if due.iter().any(|one| !one.is_deleted) {
             return Err(errors::not_permitted("Cannot import since found existing subjects"));
         }

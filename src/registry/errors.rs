@@ -47,6 +47,10 @@ pub(crate) fn invalid_schema(why: impl Display) -> WebError {
     WebError::new(INVALID_SCHEMA, format!("Invalid schema: {}", shortened(&why.to_string())))
 }
 
+pub(crate) fn no_such_reference(subject: &str, version: i32) -> WebError {
+    invalid_schema(format!("No schema reference found for subject \"{subject}\" and version {version}"))
+}
+
 pub(crate) fn invalid_version(version: &str) -> WebError {
     let allowed = "Allowed values are between [1, 2^31-1] and the string \"latest\"";
     WebError::new(42202, format!("The specified version '{version}' is not a valid version id. {allowed}"))

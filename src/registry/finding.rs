@@ -137,17 +137,15 @@ impl FoundSchema {
 impl SchemaWorker {
     /// A key or a value with the id of its schema in front. Each record has a budget of its own.
     pub fn encode(&mut self, schema: &FoundSchema, value: &Json) -> Result<Vec<u8>, SchemaError> {
-        let cached = self.cached(&schema.linked).map_err(|why| SchemaError(why.message))?;
         let mut framed = prefix(schema.id, schema.schema_type);
-        cached.codec(&mut self.budget())?.encode(value, &mut framed, &mut self.budget())?;
+        self.convert(&schema.linked, |codec, budget| codec.encode(value, &mut framed, budget))?;
         Ok(framed)
     }
 
     /// Appends a key or a value as JSON.
     pub fn decode(&mut self, schema: &FoundSchema, framed: &Framed<'_>, out: &mut String) -> Result<(), SchemaError> {
-        let cached = self.cached(&schema.linked).map_err(|why| SchemaError(why.message))?;
         let (indexes, payload) = framed.open(schema.schema_type)?;
-        cached.codec(&mut self.budget())?.decode(payload, &indexes, out, &mut self.budget())
+        self.convert(&schema.linked, |codec, budget| codec.decode(payload, &indexes, out, budget))
     }
 }
 

@@ -14,15 +14,16 @@ use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
+use crate::errors;
 use crate::record::RawRecord;
 use crate::scope::RegistrySettings;
 use crate::state::RegistryState;
-use crate::{errors, queries};
+use crate::topic_client::{ClientMaker, REQUEST_TIMEOUT, TopicClient};
 use ottla_base::env::Env;
 use ottla_base::error::ErrorCode;
 use ottla_base::ids::{Offset, TopicId};
 use ottla_base::sabotage;
-use ottla_client::{ClientError, KafkaClient, RetryPolicy, Visible};
+use ottla_client::{ClientError, KafkaClient, Visible};
 use ottla_config::Config;
 use ottla_image::ClusterImage;
 use ottla_records::{BatchHeader, records};
@@ -30,14 +31,10 @@ use ottla_web::WebError;
 
 /// The pause before a failed request is sent again.
 pub(crate) const PAUSE: Duration = Duration::from_millis(50);
-/// After this time a request is sent again, perhaps to a new leader.
-pub(crate) const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
 /// More than this is replayed on a blocking thread.
 const INLINE_BYTES_MAX: usize = 16 << 10;
 /// Most warnings about records that are skipped.
 const WARNINGS_MAX: u64 = 100;
-
-type ClientMaker = Box<dyn Fn(&str) -> Option<KafkaClient> + Send + Sync>;
 
 /// What the registry needs of its broker.
 pub struct RegistryParts {
@@ -59,6 +56,7 @@ pub(crate) struct Replayed {
     is_loaded: bool,
 }
 
+type Batches = Vec<(BatchHeader, Bytes)>;
 /// Where the topic ended, as its leader said.
 type LeaderEnd = (Option<TopicId>, Offset);
 
@@ -72,15 +70,22 @@ pub(crate) struct TopicFollower {
     questions: AtomicU64,
     /// Held while the leader is asked.
     asking: tokio::sync::Mutex<LeaderQuestion>,
+    asker: TopicClient,
     last_failure: Mutex<String>,
 }
 
 /// The last question that the leader has answered.
 #[derive(Default)]
 struct LeaderQuestion {
-    client: Option<KafkaClient>,
     number: u64,
     end: LeaderEnd,
+}
+
+impl RegistryParts {
+    pub(crate) fn client(&self, id: &'static str) -> TopicClient {
+        let (make, topic) = (Arc::clone(&self.client), self.config.load().broker().ottla_registry_topic.clone());
+        TopicClient { make, id, topic, images: self.images.clone(), current: Mutex::default() }
+    }
 }
 
 impl TopicFollower {
@@ -88,6 +93,7 @@ impl TopicFollower {
         let config = parts.config.load_full();
         let state = Arc::new(RegistryState::new(Arc::new(RegistrySettings::of(config.broker()))));
         Arc::new(TopicFollower {
+            asker: parts.client("ottla-registry"),
             parts,
             topic: config.broker().ottla_registry_topic.clone(),
             skipped: AtomicU64::new(0),
@@ -125,14 +131,6 @@ impl TopicFollower {
         self.parts.env.timeout(patience, reached).await.flatten()
     }
 
-    /// A client that sends each request once.
-    pub(crate) async fn client(&self, id: &str) -> KafkaClient {
-        match (self.parts.client)(id) {
-            Some(client) => client.with_retries(RetryPolicy::NEVER).with_request_timeout(REQUEST_TIMEOUT),
-            None => std::future::pending().await,
-        }
-    }
-
     pub(crate) fn image(&self) -> Arc<ClusterImage> {
         Arc::clone(&self.parts.images.borrow())
     }
@@ -164,12 +162,8 @@ impl TopicFollower {
         let begun_before = self.questions.load(Ordering::SeqCst);
         let mut last = self.asking.lock().await;
         while last.number <= begun_before {
-            let client = match last.client.clone() {
-                Some(client) => client,
-                None => last.client.insert(self.client("ottla-registry").await).clone(),
-            };
             let number = self.questions.fetch_add(1, Ordering::SeqCst) + 1;
-            match self.ask(&client).await {
+            match self.ask().await {
                 Ok(end) => (last.number, last.end) = (number, end),
                 Err(why) => {
                     *self.last_failure.lock() = why.to_string();
@@ -180,17 +174,18 @@ impl TopicFollower {
         last.end
     }
 
-    async fn ask(&self, client: &KafkaClient) -> Result<LeaderEnd, ClientError> {
-        match self.topic_id() {
-            Some(id) => Ok((Some(id), queries::stable_end(client, &self.topic).await?)),
+    async fn ask(&self) -> Result<LeaderEnd, ClientError> {
+        let image = self.image();
+        match image.topics.by_name(&self.topic).and_then(|topic| Some((topic.id, topic.partition(0)?))) {
+            Some((id, partition)) => Ok((Some(id), self.asker.acknowledged_end(partition).await?)),
             // This node may not have heard of the topic yet; the controller has.
-            None => queries::check_absent(client, &self.topic).await.map(|()| (None, 0)),
+            None => self.asker.check_absent().await.map(|()| (None, 0)),
         }
     }
 
     /// Never returns while the broker runs.
     async fn follow(self: Arc<Self>) {
-        let (client, mut images) = (self.client("ottla-registry-follower").await, self.parts.images.clone());
+        let (client, mut images) = (self.parts.client("ottla-registry-follower"), self.parts.images.clone());
         loop {
             images.mark_unchanged();
             let (topic, now) = (self.topic_id(), self.replayed.borrow().clone());
@@ -200,9 +195,16 @@ impl TopicFollower {
                 if images.changed().await.is_err() {
                     return;
                 }
-            } else if let Err(why) = self.fetch(&client, now).await {
-                tracing::debug!(topic = self.topic, "the schema registry cannot read its topic: {why}");
-                self.parts.env.sleep(PAUSE).await;
+            } else {
+                match client.call(|client| self.fetch(client, now.state.end)).await {
+                    _ if self.topic_id() != topic => {}
+                    Ok(Some((batches, next))) => self.take(&now.state, batches, next).await,
+                    Ok(None) => self.begin_anew(topic),
+                    Err(why) => {
+                        tracing::debug!(topic = self.topic, "the schema registry cannot read its topic: {why}");
+                        self.parts.env.sleep(PAUSE).await;
+                    }
+                }
             }
         }
     }
@@ -220,39 +222,30 @@ impl TopicFollower {
         });
     }
 
-    async fn fetch(self: &Arc<Self>, client: &KafkaClient, now: Replayed) -> Result<(), ClientError> {
-        let from = now.state.end;
-        let (batches, next) = match client.fetch(&self.topic, 0, from, Visible::Committed).await? {
-            Some(fetched) => {
-                let corrupt = |why| ClientError::Unavailable { code: ErrorCode::CorruptMessage, why };
-                fetched.data(from).map_err(corrupt)?
-            }
-            None => match client.ends(&self.topic, 0).await? {
-                (start, _) if from < start => (Vec::new(), start),
-                (_, end) => {
-                    if from > end {
-                        self.begin_anew(now.topic);
-                    }
-                    return Ok(());
-                }
-            },
-        };
-        if next == from || self.topic_id() != now.topic {
-            return Ok(());
+    /// The batches from an offset on, and the offset behind them; `None` if the log ends before that offset.
+    async fn fetch(&self, client: KafkaClient, from: Offset) -> Result<Option<(Batches, Offset)>, ClientError> {
+        let corrupt = |why| ClientError::Unavailable { code: ErrorCode::CorruptMessage, why };
+        match client.fetch(&self.topic, 0, from, Visible::Committed).await? {
+            Some(fetched) => fetched.data(from).map(Some).map_err(corrupt),
+            None => client
+                .ends(&self.topic, 0)
+                .await
+                .map(|(start, end)| (from <= end).then(|| (Vec::new(), from.max(start)))),
+        }
+    }
+
+    async fn take(self: &Arc<Self>, state: &RegistryState, batches: Batches, next: Offset) {
+        if next == state.end {
+            return;
         }
         let is_small = batches.iter().map(|(_, batch)| batch.len()).sum::<usize>() <= INLINE_BYTES_MAX;
-        let (follower, mut state) = (Arc::clone(self), RegistryState::clone(&now.state));
+        let (follower, mut state) = (Arc::clone(self), state.clone());
         let replay = move || {
             batches.iter().for_each(|(header, batch)| follower.replay(&mut state, header, batch));
             state.end = next;
             follower.replayed.send_modify(|now| now.state = Arc::new(state));
         };
-        if is_small {
-            replay()
-        } else {
-            self.parts.env.blocking(replay).await
-        }
-        Ok(())
+        if is_small { replay() } else { self.parts.env.blocking(replay).await }
     }
 
     fn replay(&self, state: &mut RegistryState, header: &BatchHeader, batch: &Bytes) {

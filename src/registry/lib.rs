@@ -23,7 +23,6 @@ mod errors;
 mod finding;
 mod follower;
 mod framing;
-mod queries;
 mod reads;
 mod record;
 mod registering;
@@ -35,6 +34,7 @@ mod subject;
 #[cfg(test)]
 mod tests;
 mod threads;
+mod topic_client;
 mod validation;
 mod worker;
 mod writer;

@@ -19,6 +19,7 @@ type Answered = Result<Vec<u8>, WebError>;
 
 /// Most entries in a page of schemas or of referrers.
 const SCHEMAS_A_PAGE: usize = 1000;
+const PAGE_BYTES_MAX: usize = 64 << 20;
 
 #[derive(Serialize)]
 struct SubjectAndVersion<'a> {
@@ -137,7 +138,11 @@ pub(crate) fn schemas(call: &RegistryCall, state: &RegistryState, _: &mut Schema
     let has_rule =
         |one: &Stored| rule_type.is_none_or(|name| one.content.rule_set.iter().any(|set| set.has_type(name)));
     let listed = listed.filter(|one| has_rule(one) && call.rights.allow(Operation::Read, &one.subject));
-    let entries = call.page(listed, SCHEMAS_A_PAGE)?.into_iter().map(|one| {
+    let page = call.page(listed, SCHEMAS_A_PAGE)?;
+    if page.iter().map(|one| one.content.bytes()).sum::<usize>() > PAGE_BYTES_MAX {
+        return Err(WebError::new(422, "These schemas have more than 64 MiB: ask for fewer, by limit and offset"));
+    }
+    let entries = page.into_iter().map(|one| {
         let mut entry = SchemaEntry::of(one);
         entry.aliases = aliases.get(&*one.subject).cloned().unwrap_or_default();
         entry

@@ -171,6 +171,16 @@ impl RawRecord {
     }
 }
 
+/// The subject and the id of a schema whose record cannot be read otherwise.
+pub(crate) fn claimed_id(raw: &RawRecord) -> Option<(String, i32)> {
+    #[derive(Deserialize)]
+    struct ClaimedId {
+        id: i32,
+    }
+    let subject = serde_json::from_slice::<KeyFields>(&raw.key).ok()?.subject?;
+    Some((subject::normalized(&subject), serde_json::from_slice::<ClaimedId>(raw.value.as_ref()?).ok()?.id))
+}
+
 fn read_value(key: &RegistryKey, value: &[u8], at_ms: WallMillis) -> serde_json::Result<RegistryValue> {
     let field = |name| serde_json::from_slice::<Map<_, _>>(value).map(|mut all| all.remove(name).unwrap_or_default());
     Ok(match key {
@@ -195,7 +205,8 @@ fn read_value(key: &RegistryKey, value: &[u8], at_ms: WallMillis) -> serde_json:
             })
         }
         RegistryKey::DeleteSubject(_) => RegistryValue::DeleteSubject {
-            version: serde_json::from_value(field("version")?)?,
+            // Redpanda names none.
+            version: serde_json::from_value::<Option<_>>(field("version")?)?.unwrap_or(i32::MAX),
             max_id: serde_json::from_value(field("maxId")?)?,
         },
         RegistryKey::Config(_) => RegistryValue::Config(serde_json::from_slice(value)?),

@@ -100,7 +100,11 @@ pub(crate) fn check(
         },
     };
     let (mut sent, subject) = (SentSchema::of(call)?, SubjectView::new(state, &name));
-    let findings = sent.print(&subject, worker, subject.strictness()).and_then(|printed| {
+    let printed = match sent.request.content.schema.trim() {
+        "" => Err(errors::invalid_schema("Empty schema: the body must have the field \"schema\"")),
+        _ => sent.print(&subject, worker, subject.strictness()),
+    };
+    let findings = printed.and_then(|printed| {
         let content = sent.completed(&subject, &printed, None);
         sent.findings(&subject, worker, (&printed.parsed, &content), earlier.into_iter())
     });
@@ -238,6 +242,9 @@ impl SentSchema {
         printed: &PrintedSchema,
     ) -> Result<Option<Stored>, WebError> {
         let SchemaRequest { id, version, content: sent } = &self.request;
+        if *version > 0 && id.is_none() {
+            return Ok(None);
+        }
         let version = if *version == LATEST { subject.latest.map_or(LATEST, |one| one.version) } else { *version };
         let is_wanted =
             |one: &Stored| !one.is_deleted && id.is_none_or(|id| id == one.id) && [0, one.version].contains(&version);
@@ -253,7 +260,7 @@ impl SentSchema {
         {
             return Ok(Some(found));
         }
-        if is_import {
+        if is_import || version != 0 {
             Ok(None)
         } else {
             printed.find(subject, worker, &self.completed(subject, printed, None), &is_wanted)
@@ -320,8 +327,8 @@ impl SentSchema {
         for reference in &mut content.references {
             let to = subject::beside(subject.name, &reference.subject);
             self.rights.demand(Operation::Read, &to)?;
-            reference.version =
-                subject.state.version(&to, reference.version, true).map_or(reference.version, |one| one.version);
+            let found = subject.state.version(&to, reference.version, true);
+            reference.version = found.ok_or_else(|| errors::no_such_reference(&to, reference.version))?.version;
         }
         let linked = LinkedSchema::of(subject.state, subject.name, &Arc::new(content))?;
         linked.referenced.iter().try_for_each(|(_, one)| self.rights.demand(Operation::Read, &one.subject))?;
@@ -422,15 +429,11 @@ impl PrintedSchema {
 /// client need not know the version that a schema was pinned to.
 fn may_stand_for(content: &SchemaContent, one: &SchemaVersion) -> bool {
     let stored = &*one.content;
-    let unpinned = |of: &SchemaContent| {
-        let mut metadata = of.metadata.as_deref().cloned().unwrap_or_default();
-        metadata.properties.remove(VERSION_PROPERTY);
-        metadata
-    };
+    let (sent, has) = (content.metadata.as_deref(), stored.metadata.as_deref());
     let has_metadata = || match (content.property(VERSION_PROPERTY), stored.property(VERSION_PROPERTY)) {
-        (Some(pinned), None) => pinned == one.version.to_string() && unpinned(content) == unpinned(stored),
-        (None, Some(_)) => unpinned(content) == unpinned(stored),
-        _ => content.metadata == stored.metadata,
+        (Some(pinned), None) => pinned == one.version.to_string() && SchemaMetadata::are_alike_unpinned(sent, has),
+        (None, Some(_)) => SchemaMetadata::are_alike_unpinned(sent, has),
+        _ => sent == has,
     };
     content.type_name() == stored.type_name()
         && (content.references.is_empty() || content.references == stored.references)

@@ -11,7 +11,7 @@ use imbl::{OrdMap, OrdSet};
 
 use crate::content::{Guid, LATEST, SchemaContent, SchemaVersion, json_bytes};
 use crate::errors;
-use crate::record::{RawRecord, RegistryKey, RegistryRecord, RegistryValue};
+use crate::record::{RawRecord, RegistryKey, RegistryRecord, RegistryValue, claimed_id};
 use crate::scope::{RegistryMode, RegistrySettings, ScopeConfig};
 use crate::subject::{self, GLOBAL_CONTEXT, context_of};
 use ottla_base::ids::{Offset, WallMillis};
@@ -75,7 +75,11 @@ impl RegistryState {
     /// Applies the record at `offset`. The error says why it was skipped.
     pub(crate) fn replay(&mut self, raw: &RawRecord, offset: Offset, at_ms: WallMillis) -> Result<(), String> {
         self.end = offset + 1;
-        let Some(RegistryRecord { key, sequence, value }) = raw.read(at_ms)? else { return Ok(()) };
+        // Records may have been written with the id of a schema that is skipped.
+        let keep_id = |_: &String| drop(claimed_id(raw).map(|(subject, id)| self.note_id(context_of(&subject), id)));
+        let Some(RegistryRecord { key, sequence, value }) = raw.read(at_ms).inspect_err(keep_id)? else {
+            return Ok(());
+        };
         if raw.key != key.bytes() {
             let spelling = (key.clone(), Bytes::copy_from_slice(&raw.key));
             if value.is_some() {

@@ -58,6 +58,8 @@ pub(crate) fn check(subject: &str, is_scope: bool) -> Result<(), WebError> {
         "it has a control character"
     } else if matches!(name, "__GLOBAL" | RESERVED_NAME) || !is_scope && context == GLOBAL_CONTEXT {
         "the name is reserved"
+    } else if normalized(subject) != subject {
+        "it names two contexts"
     } else if !is_scope && name.is_empty() {
         "it is empty"
     } else {
@@ -112,6 +114,13 @@ mod tests {
         assert_eq!([split(":.c:a:b"), split(":x:a")], [(":.c:", "a:b"), ("", ":x:a")]);
         assert_eq!(["b", ":.:b", ":.d:b"].map(|subject| beside(":.c:a", subject)), [":.c:b", "b", ":.d:b"]);
         assert_eq!(["c", ".c", ":.c:", "."].map(|name| context_named(name).unwrap()), [":.c:", ":.c:", ":.c:", ""]);
+    }
+
+    #[test]
+    fn a_name_that_replay_would_read_as_another_is_refused() {
+        for sent in [":.::.:x", ":.::.__GLOBAL", ":.::."] {
+            assert_eq!(check(&normalized(sent), true).unwrap_err().code, 42208, "{sent}");
+        }
     }
 
     #[test]

@@ -53,7 +53,8 @@ impl RegistryStage {
             Ok(decision) => decision,
             Err(refused) => return vec![format!("{} {}", refused.code, refused.message)],
         };
-        let mut lines = vec![String::from_utf8(decision.answer).unwrap()];
+        let answer = Some(String::from_utf8(decision.answer).unwrap()).filter(|answer| !answer.is_empty());
+        let mut lines = vec![answer.unwrap_or("204".into())];
         for record in decision.records {
             let value = record.value.as_deref().map_or("tombstone".into(), String::from_utf8_lossy);
             lines.push(format!("+ {} {value}", String::from_utf8_lossy(&record.key)));
@@ -91,7 +92,7 @@ fn run(name: &str) {
     for line in script.lines().filter(|line| !line.starts_with(' ')) {
         played += &format!("{line}\n");
         if !line.is_empty() && !line.starts_with('#') {
-            played.extend(stage.play(line).iter().map(|told| format!("    {told}").trim_end().to_owned() + "\n"));
+            played.extend(stage.play(line).iter().map(|told| format!("    {told}\n")));
         }
     }
     let live = stage.summary();

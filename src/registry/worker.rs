@@ -1,7 +1,7 @@
 //! Parses schemas with all that they refer to, and keeps the last ones.
 //!
-//! Invariants: the cache is bounded by the bytes of the texts in it. Each job on a schema has a budget of its own, and
-//! all jobs of one request together have [`BUDGETS_MAX`] of them.
+//! Invariants: the cache is bounded by the bytes of its texts and the steps that made its trees and codecs. Each job on
+//! a schema has a budget of its own, and all jobs of one request together have [`BUDGETS_MAX`] of them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, OnceLock};
@@ -19,9 +19,9 @@ use ottla_web::WebError;
 /// Most schemas that one refers to, directly or not, and their bytes.
 const REFERENCED_MAX: usize = 1000;
 const REFERENCED_BYTES_MAX: usize = 16 << 20;
-const CACHED_BYTES_MAX: usize = 1 << 20;
+const CACHED_WEIGHT_MAX: usize = 2 << 20;
 /// So many stay in the cache whatever their size: a key and a value, or an old and a new schema.
-const CACHED_MIN: usize = 4;
+const CACHED_MIN: usize = 2;
 const BUDGETS_MAX: u64 = 10;
 
 /// A schema and the versions that it refers to, by the names of their references; each after those that it needs.
@@ -34,11 +34,11 @@ pub(crate) struct LinkedSchema {
 /// The schemas that were parsed last.
 #[derive(Default)]
 pub(crate) struct ParsedSchemas {
-    /// By [`LinkedSchema::key`], with the time of the last use.
-    entries: BTreeMap<Vec<usize>, (Arc<CachedSchema>, u64)>,
+    /// By [`LinkedSchema::key`], with the time of the last use and the weight.
+    entries: BTreeMap<Vec<usize>, (Arc<CachedSchema>, u64, usize)>,
     by_use: BTreeMap<u64, Vec<usize>>,
     uses: u64,
-    bytes: usize,
+    weight: usize,
 }
 
 pub(crate) struct CachedSchema {
@@ -66,8 +66,7 @@ impl LinkedSchema {
                 continue;
             };
             let (name, to, version) = (&reference.name, subject::beside(parent, &reference.subject), reference.version);
-            let missing = || format!("No schema reference found for subject \"{to}\" and version {version}");
-            let found = state.version(&to, version, true).ok_or_else(|| errors::invalid_schema(missing()))?;
+            let found = state.version(&to, version, true).ok_or_else(|| errors::no_such_reference(&to, version))?;
             bytes += found.content.schema.len();
             if names.len() > REFERENCED_MAX || bytes > REFERENCED_BYTES_MAX {
                 let why = format!("its references lead to more than {REFERENCED_MAX} schemas or 16 MiB");
@@ -95,31 +94,27 @@ impl LinkedSchema {
 
 impl ParsedSchemas {
     fn find(&mut self, key: &[usize]) -> Option<Arc<CachedSchema>> {
-        let (found, used) = self.entries.get_mut(key)?;
+        let (found, used, _) = self.entries.get_mut(key)?;
         self.uses += 1;
         let key = self.by_use.remove(&std::mem::replace(used, self.uses))?;
         self.by_use.insert(self.uses, key);
         Some(Arc::clone(found))
     }
 
-    fn keep(&mut self, key: Vec<usize>, new: &Arc<CachedSchema>) {
-        if self.find(&key).is_some() {
-            return;
+    /// Keeps a schema, and counts `steps` more for it.
+    fn keep(&mut self, new: &Arc<CachedSchema>, steps: u64) {
+        let (key, mut added) = (new.linked.key(), usize::try_from(steps).unwrap_or(usize::MAX).min(CACHED_WEIGHT_MAX));
+        if self.find(&key).is_none() {
+            self.uses += 1;
+            self.by_use.insert(self.uses, key.clone());
+            added += new.linked.bytes();
         }
-        self.uses += 1;
-        self.bytes += new.linked.bytes();
-        self.entries.insert(key.clone(), (Arc::clone(new), self.uses));
-        self.by_use.insert(self.uses, key);
-        while self.bytes > CACHED_BYTES_MAX && self.entries.len() > CACHED_MIN {
+        self.entries.entry(key).or_insert_with(|| (Arc::clone(new), self.uses, 0)).2 += added;
+        self.weight += added;
+        while self.weight > CACHED_WEIGHT_MAX && self.entries.len() > CACHED_MIN {
             let oldest = self.by_use.pop_first().and_then(|(_, key)| self.entries.remove(&key));
-            self.bytes -= oldest.map_or(0, |(oldest, _)| oldest.linked.bytes());
+            self.weight -= oldest.map_or(0, |(.., weight)| weight);
         }
-    }
-}
-
-impl CachedSchema {
-    pub(crate) fn codec(&self, budget: &mut WorkBudget) -> Result<&RecordCodec, SchemaError> {
-        self.codec.get_or_init(|| self.parsed.codec(budget)).as_ref().map_err(SchemaError::clone)
     }
 }
 
@@ -128,17 +123,13 @@ impl SchemaWorker {
         SchemaWorker { cache: Arc::clone(cache), steps_max, steps: 0 }
     }
 
-    pub(crate) fn budget(&self) -> WorkBudget {
-        WorkBudget::new(self.steps_max)
-    }
-
     /// Runs one job within its budget.
     pub(crate) fn run<T>(
         &mut self,
         job: impl FnOnce(&mut WorkBudget) -> Result<T, SchemaError>,
     ) -> Result<T, WebError> {
         self.check_steps()?;
-        let mut budget = self.budget();
+        let mut budget = WorkBudget::new(self.steps_max);
         let done = job(&mut budget);
         self.steps = self.steps.saturating_add(budget.spent());
         done.map_err(errors::invalid_schema)
@@ -153,14 +144,29 @@ impl SchemaWorker {
 
     /// A schema that is stored, from the cache if it is there.
     pub(crate) fn cached(&mut self, linked: &LinkedSchema) -> Result<Arc<CachedSchema>, WebError> {
-        let key = linked.key();
-        if let Some(found) = self.cache.lock().find(&key) {
+        if let Some(found) = self.cache.lock().find(&linked.key()) {
             return Ok(found);
         }
-        let parsed = self.parse(linked, Strictness::Stored)?;
+        let (steps_before, parsed) = (self.steps, self.parse(linked, Strictness::Stored)?);
         let new = Arc::new(CachedSchema { linked: linked.clone(), parsed, codec: OnceLock::new() });
-        self.cache.lock().keep(key, &new);
+        self.cache.lock().keep(&new, self.steps - steps_before);
         Ok(new)
+    }
+
+    /// Converts one record by the codec of a stored schema, within a budget of its own.
+    pub(crate) fn convert(
+        &mut self,
+        linked: &LinkedSchema,
+        convert: impl FnOnce(&RecordCodec, &mut WorkBudget) -> Result<(), SchemaError>,
+    ) -> Result<(), SchemaError> {
+        let cached = self.cached(linked).map_err(|why| SchemaError(why.message))?;
+        let codec = cached.codec.get_or_init(|| {
+            let mut budget = WorkBudget::new(self.steps_max);
+            let codec = cached.parsed.codec(&mut budget);
+            self.cache.lock().keep(&cached, budget.spent());
+            codec
+        });
+        convert(codec.as_ref().map_err(SchemaError::clone)?, &mut WorkBudget::new(self.steps_max))
     }
 
     pub(crate) fn stored(&mut self, state: &RegistryState, one: &SchemaVersion) -> Result<ParsedSchema, WebError> {

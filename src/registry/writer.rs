@@ -12,12 +12,13 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::time::Instant;
 
 use crate::call::RegistryDecision;
-use crate::follower::{PAUSE, REQUEST_TIMEOUT, Replayed, TopicFollower};
+use crate::errors;
+use crate::follower::{PAUSE, Replayed, TopicFollower};
 use crate::record::RawRecord;
 use crate::state::RegistryState;
 use crate::threads::SchemaThreads;
+use crate::topic_client::{REQUEST_TIMEOUT, TopicClient};
 use crate::worker::SchemaWorker;
-use crate::{errors, queries};
 use ottla_base::error::ErrorCode;
 use ottla_base::ids::{Offset, WallMillis, internal_topics};
 use ottla_client::{ClientError, KafkaClient, TopicPlan, Visible};
@@ -66,7 +67,7 @@ pub(crate) struct TopicWriter {
 /// The task that writes.
 struct WriteRounds {
     follower: Arc<TopicFollower>,
-    client: KafkaClient,
+    client: TopicClient,
     thread: SchemaThreads,
     worker: Box<dyn Fn() -> SchemaWorker + Send + Sync>,
     timeout: Duration,
@@ -116,7 +117,7 @@ impl TopicWriter {
             let ((queue, waiting), follower) = (mpsc::channel(WAITING_MAX), Arc::clone(&self.follower));
             let (thread, worker) = (SchemaThreads::new(env, 1), Box::new(worker));
             env.spawn(async move {
-                let client = follower.client(restored::CLIENT_ID).await;
+                let client = follower.parts.client(restored::CLIENT_ID);
                 Arc::new(WriteRounds { follower, client, thread, worker, timeout }).run(waiting).await;
             });
             queue
@@ -201,13 +202,14 @@ impl WriteRounds {
     /// True if the batch is committed and replayed; false if it never will be.
     async fn commit(&self, on: &Replayed, batch: &RestoredBatch, deadline: Instant) -> Result<bool, WebError> {
         let (env, topic, at) = (&self.follower.parts.env, &self.follower.topic, batch.header.base_offset);
+        let produce = |client: KafkaClient| async move { client.produce(topic, 0, batch.bytes.clone()).await };
         let mut is_in_doubt = false;
         loop {
             let failure = match self.prepare(on).await {
                 Ok(Some(refused)) if !is_in_doubt => return Err(refused),
                 Ok(Some(refused)) => refused.message,
                 Ok(None) if on.topic.is_none() => return Ok(false),
-                Ok(None) => match self.client.produce(topic, 0, batch.bytes.clone()).await {
+                Ok(None) => match self.client.call(produce).await {
                     Ok(_) => {
                         // Then this node's next answer has it, even if the leader is gone by then.
                         self.follower.reached((on.topic, at + 1), REQUEST_TIMEOUT).await;
@@ -234,7 +236,9 @@ impl WriteRounds {
 
     /// True if the log has this batch at `at`; `None` if the leader does not say.
     async fn is_stored(&self, batch: &RestoredBatch, at: Offset) -> Option<bool> {
-        let fetched = self.client.fetch(&self.follower.topic, 0, at, Visible::Everything).await.ok()??;
+        let fetch =
+            |client: KafkaClient| async move { client.fetch(&self.follower.topic, 0, at, Visible::Everything).await };
+        let fetched = self.client.call(fetch).await.ok()??;
         let first = BatchHeader::parse(&fetched.records).ok()?;
         Some(first.base_offset == at && first.crc == batch.header.crc)
     }
@@ -245,7 +249,7 @@ impl WriteRounds {
         let group = &config.broker().ottla_registry_group_id;
         // To ask for a coordinator would create the topic of the offsets.
         let has_groups = self.follower.image().topics.by_name(internal_topics::CONSUMER_OFFSETS).is_some();
-        if has_groups && queries::has_members(&self.client, group).await? {
+        if has_groups && self.client.has_members(group).await? {
             let why =
                 format!("Another schema registry owns {topic}: the group {group} has members. Write there, or stop it");
             return Ok(Some(errors::not_permitted(why)));
@@ -262,7 +266,7 @@ impl WriteRounds {
                 settings,
                 ..TopicPlan::default()
             };
-            return match self.client.create_topic(&plan).await {
+            return match self.client.call(|client| async move { client.create_topic(&plan).await }).await {
                 Err(why) if why.code() != ErrorCode::TopicAlreadyExists => Err(why),
                 _ => Ok(None),
             };

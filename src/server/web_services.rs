@@ -123,7 +123,7 @@ fn registry(services: &Arc<Services>, cluster_id: &str) -> SchemaRegistry {
         config: Arc::clone(&services.config),
         images: services.metadata.watch(),
         cluster_id: cluster_id.to_owned(),
-        client: Box::new(client),
+        client: Arc::new(client),
     });
     let of_check = registry.clone();
     services.schema_check.get_or_init(|| {

@@ -54,10 +54,15 @@ pub(crate) struct WebLogins {
     /// Fingerprints of the SCRAM passwords that were right: to derive a key takes milliseconds.
     proven: Mutex<BTreeSet<Vec<u8>>>,
     /// One key is derived at a time, so that wrong passwords take one core at most.
-    deriving: Semaphore,
+    deriving: Arc<Semaphore>,
 }
 
 impl LendingListener {
+    /// What a login needs beside itself: TLS, and a certificate.
+    fn demands(&self) -> (bool, bool) {
+        (self.needs_login() && self.tls.is_some(), self.has_sasl && self.certificates == ClientCertificates::Required)
+    }
+
     fn needs_login(&self) -> bool {
         self.has_sasl || self.certificates == ClientCertificates::Required
     }
@@ -82,15 +87,18 @@ impl WebLogins {
         if listeners.iter().any(LendingListener::needs_login) {
             listeners.retain(|one| one.has_sasl || one.certificates != ClientCertificates::None);
         }
-        // The certificate between brokers is seldom the one that clients trust.
+        // The listener between brokers is often hidden from the network, and demands less than those of clients.
         let between_brokers = config.inter_broker_listener();
+        let of_others = listeners.iter().filter(|one| one.name != between_brokers).map(LendingListener::demands).min();
+        listeners.retain(|one| !named.is_empty() || of_others.is_none_or(|least| one.demands() >= least));
+        // Its certificate is seldom the one that clients trust.
         listeners.sort_by_key(|one| (one.name == between_brokers, one.certificates == ClientCertificates::None));
         let is_unsigned = |one: &EnabledMechanism| one.token_rules.as_ref().is_some_and(|rules| rules.keys.is_none());
         let believes =
             |one: &LendingListener| security.mechanisms(&one.name).is_some_and(|all| all.iter().any(is_unsigned));
         // Such a listener may be hidden from the network, and lets everybody be any user.
         let believes_unsigned = !named.is_empty() || listeners.iter().all(believes);
-        let (proven, deriving) = (Mutex::default(), Semaphore::new(1));
+        let (proven, deriving) = (Mutex::default(), Arc::new(Semaphore::new(1)));
         Ok(WebLogins { services: Arc::clone(services), listeners, believes_unsigned, proven, deriving })
     }
 
@@ -180,11 +188,13 @@ impl WebLogins {
         if claims.is_empty() || is_proven() {
             return !claims.is_empty();
         }
-        let _turn = self.deriving.acquire().await;
+        let turn = Arc::clone(&self.deriving).acquire_owned().await;
         if is_proven() {
             return true;
         }
-        let right = self.services.env.blocking(move || claims.into_iter().find(PasswordClaim::is_right)).await;
+        // The work keeps its turn, also if the client has gone.
+        let derive = move || (claims.into_iter().find(PasswordClaim::is_right), turn);
+        let (right, _turn) = self.services.env.blocking(derive).await;
         let Some(right) = right else { return false };
         let mut proven = self.proven.lock();
         if proven.len() >= PROVEN_MAX {

@@ -2,6 +2,7 @@
 //!
 //! v1-2: the same. v3+: TOPIC_DELETION_DISABLED replaces INVALID_REQUEST where deletion is switched off. v4: flexible.
 //! v5: error messages, quota errors. v6: topics by name or by id (KIP-516).
+//! Not in Kafka: a controller with `ottla.registry.listener` keeps the registry's topic (POLICY_VIOLATION).
 
 use std::collections::BTreeMap;
 
@@ -25,7 +26,15 @@ pub async fn handle(ctx: &Context, request: DeleteTopicsRequest) -> Reply<Delete
     if !services.config.load().broker().delete_topic_enable {
         return Reply::Now(switched_off(ctx.request.version, &request));
     }
-    let Targets { chosen, refused: mut results } = targets(&services.metadata.image(), &request);
+    let Targets { mut chosen, refused: mut results } = targets(&services.metadata.image(), &request);
+    let config = services.config.load_full();
+    let is_registry = |_: &TopicId, name: &mut String| {
+        !config.broker().ottla_registry_listener.is_empty() && *name == config.broker().ottla_registry_topic
+    };
+    for (id, name) in chosen.extract_if(.., is_registry) {
+        let why = "It holds the schemas of the registry, whose ids would be given again. Unset ottla.registry.listener first.";
+        results.push(result(Some(&name), id, Some(&ApiError::new(ErrorCode::PolicyViolation, why))));
+    }
     let mutations = ctx.mutations(STRICT_SINCE);
     if !chosen.is_empty() {
         let (topics, quota) = (chosen.clone(), mutations.quota());

@@ -15,7 +15,6 @@ use crate::context::Context;
 use crate::reply::Reply;
 use ottla_base::error::ErrorCode;
 use ottla_base::ids::PartitionIndex;
-use ottla_base::sabotage;
 use ottla_broker::offset_lookups::{Located, Lookup, is_known, locate};
 use ottla_metadata::ClusterImage;
 use ottla_partitions::{Isolation, OffsetReader};
@@ -93,13 +92,6 @@ impl OffsetLookups<'_> {
         }
         if !is_known(asked.timestamp, self.ctx.request.version) {
             return Err(ErrorCode::UnsupportedVersion);
-        }
-        // A service takes the answer for the end of all that was acknowledged, which a deposed leader does not know.
-        if self.ctx.principal.is_service()
-            && self.ctx.services.may_be_replaced()
-            && !sabotage::on(sabotage::DeposedLeaderBelieved)
-        {
-            return Err(ErrorCode::NotLeaderOrFollower);
         }
         let partition = self.ctx.services.hosted_by_name(self.image, topic, asked.partition_index)?;
         let (isolation, leader_only) = (self.isolation, self.leader_only);
