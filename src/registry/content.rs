@@ -17,11 +17,15 @@ pub(crate) type Guid = [u8; 16];
 /// The version that stands for the latest.
 pub(crate) const LATEST: i32 = -1;
 
-#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Default, Debug, Serialize, Deserialize)]
+#[serde(default)]
 pub(crate) struct SchemaReference {
+    #[serde(deserialize_with = "or_default")]
     pub name: String,
     /// Without a context: in that of the schema that refers to it.
+    #[serde(deserialize_with = "or_default")]
     pub subject: String,
+    #[serde(deserialize_with = "or_default")]
     pub version: i32,
 }
 

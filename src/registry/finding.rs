@@ -72,6 +72,7 @@ impl SchemaRegistry {
                     .await
             }
             WantedSchema::Text { subject, schema_type, text } => {
+                self.check_size(text.as_bytes())?;
                 Box::pin(self.register(rights.clone(), subject::normalized(subject), bare(schema_type, text))).await
             }
         }
@@ -89,6 +90,7 @@ impl SchemaRegistry {
 
     /// The name that RecordNameStrategy gives to a schema without references.
     pub async fn record_name(&self, schema_type: SchemaType, text: &str) -> Result<Option<String>, WebError> {
+        self.check_size(text.as_bytes())?;
         let linked = LinkedSchema { content: Arc::new(bare(schema_type, text)), referenced: Vec::new() };
         self.work(move |worker| Ok(worker.parse(&linked, Strictness::Stored)?.record_name(&[]))).await
     }

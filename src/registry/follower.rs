@@ -24,8 +24,8 @@ use ottla_base::error::ErrorCode;
 use ottla_base::ids::{Offset, TopicId};
 use ottla_base::sabotage;
 use ottla_client::{ClientError, KafkaClient, Visible};
-use ottla_config::Config;
-use ottla_image::ClusterImage;
+use ottla_config::{Config, TopicSettings};
+use ottla_image::{ClusterImage, ResourceKind};
 use ottla_records::{BatchHeader, records};
 use ottla_web::WebError;
 
@@ -133,6 +133,10 @@ impl TopicFollower {
 
     pub(crate) fn image(&self) -> Arc<ClusterImage> {
         Arc::clone(&self.parts.images.borrow())
+    }
+
+    pub(crate) fn topic_settings(&self) -> TopicSettings {
+        self.parts.config.load().topic(&self.image().settings.of(ResourceKind::Topic, &self.topic))
     }
 
     fn topic_id(&self) -> Option<TopicId> {

@@ -325,6 +325,9 @@ impl SentSchema {
             None => return Err(errors::invalid_schema("Empty schema")),
         };
         for reference in &mut content.references {
+            if reference.name.is_empty() || reference.subject.is_empty() || reference.version == 0 {
+                return Err(errors::invalid_schema("a reference needs a name, a subject and a version"));
+            }
             let to = subject::beside(subject.name, &reference.subject);
             self.rights.demand(Operation::Read, &to)?;
             let found = subject.state.version(&to, reference.version, true);

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 
+use crate::errors;
 use crate::follower::{RegistryParts, TopicFollower};
 use crate::state::RegistryState;
 use crate::threads::SchemaThreads;
@@ -15,6 +16,9 @@ use ottla_web::WebError;
 
 /// How long a request waits for the leader before it is answered with what this node knows, if that is enough.
 const PATIENCE: Duration = Duration::from_secs(1);
+
+/// A text that is parsed whatever the topic takes.
+const SMALL_BYTES: usize = 256 << 10;
 
 /// The schema registry of one node. Cheap to clone. It does nothing until it is asked or started.
 #[derive(Clone)]
@@ -89,6 +93,17 @@ impl SchemaRegistry {
     pub async fn work<T: Send + 'static>(&self, job: impl FnOnce(&mut SchemaWorker) -> T + Send + 'static) -> T {
         let mut worker = self.worker();
         self.0.threads.run(move || job(&mut worker)).await
+    }
+
+    /// Refuses a text that no record could hold, before its tree takes fifty times its size. Printing drops white
+    /// space and comments, so there is room for those.
+    pub(crate) fn check_size(&self, text: &[u8]) -> Result<(), WebError> {
+        let bytes = text.iter().filter(|byte| !byte.is_ascii_whitespace()).count();
+        let record_bytes_max = || self.0.follower.topic_settings().max_message_bytes.unsigned_abs() as usize;
+        match bytes > SMALL_BYTES && bytes / 2 > record_bytes_max() {
+            true => Err(errors::too_large(format!("{bytes} bytes are more than twice max.message.bytes of the topic"))),
+            false => Ok(()),
+        }
     }
 
     /// A worker for this thread, whose stack is too small to parse a schema.

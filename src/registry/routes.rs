@@ -109,6 +109,7 @@ impl WebService for SchemaRegistry {
                 }
                 request.body.limit(BODY_BYTES_MAX);
                 call.body = request.body.whole().await?;
+                self.check_size(&call.body)?;
             }
             let body = self.handle(found.handler.1, call).await?;
             Ok(if body.is_empty() { WebResponse::empty(204) } else { WebResponse::new(200, content_type, body) })

@@ -39,6 +39,8 @@ pub(crate) struct RegistryState {
     modes: OrdMap<String, RegistryMode>,
     /// The bytes of keys that are not Confluent's of today. Each needs a tombstone of its own.
     spellings: OrdSet<(RegistryKey, Bytes)>,
+    /// The keys of schemas that Karapace has deleted by an empty value, which Confluent takes for no deletion.
+    emptied: OrdMap<Bytes, Place>,
     /// The last of Redpanda's records that counted: its sequence, and whether that was its offset.
     last_sequence: Option<(Offset, bool)>,
     /// Subjects with a version, deleted or not.
@@ -66,6 +68,7 @@ impl RegistryState {
             configs,
             modes,
             spellings,
+            emptied: OrdMap::new(),
             last_sequence: None,
             subject_count: 0,
             bytes: 0,
@@ -88,6 +91,12 @@ impl RegistryState {
                 self.spellings.remove(&spelling)
             };
         }
+        match &key {
+            RegistryKey::Schema(subject, version) if value.is_none() && raw.value.is_some() => {
+                self.emptied.insert(Bytes::copy_from_slice(&raw.key), (subject.as_str().into(), *version))
+            }
+            _ => self.emptied.remove(&raw.key),
+        };
         if value.is_some() && sequence.is_some_and(|sequence| !self.has_won(sequence, offset)) {
             return Ok(());
         }
@@ -340,6 +349,12 @@ impl RegistryState {
     pub(crate) fn with_mode_in<'a>(&'a self, context: &'a str) -> impl Iterator<Item = &'a str> {
         let behind = self.modes.range::<_, str>((Excluded(context), Unbounded)).map(|(scope, _)| scope.as_str());
         behind.take_while(move |scope| scope.starts_with(context)).filter(move |scope| context_of(scope) == context)
+    }
+
+    /// Real tombstones in the place of Karapace's, unless the version has come back under another spelling.
+    pub(crate) fn overdue_tombstones(&self) -> impl Iterator<Item = RawRecord> {
+        let gone = self.emptied.iter().filter(|(_, place)| !self.versions.contains_key(*place));
+        gone.map(|(key, _)| RawRecord { key: key.clone(), value: None })
     }
 
     /// The records that delete a key in every spelling that the topic has.

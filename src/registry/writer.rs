@@ -22,7 +22,6 @@ use crate::worker::SchemaWorker;
 use ottla_base::error::ErrorCode;
 use ottla_base::ids::{Offset, WallMillis, internal_topics};
 use ottla_client::{ClientError, KafkaClient, TopicPlan, Visible};
-use ottla_image::ResourceKind;
 use ottla_records::restored::{self, RestoredBatch};
 use ottla_records::{BatchBuilder, BatchHeader};
 use ottla_web::WebError;
@@ -31,6 +30,8 @@ const WAITING_MAX: usize = 1024;
 const ROUND_WRITES_MAX: usize = 64;
 /// A round takes no further request once its batch has this size.
 const ROUND_BYTES: usize = 512 << 10;
+/// Most tombstones of others that a round makes up for.
+const OVERDUE_MAX: usize = 1000;
 /// What a batch adds to the key and the value of its only record.
 const RECORD_OVERHEAD_BYTES: usize = 80;
 
@@ -182,7 +183,7 @@ impl WriteRounds {
     /// How many of `writes` are decided, each on the state that those before it leave, and their batch.
     fn decide(&self, state: &RegistryState, writes: &mut [Box<dyn QueuedWrite>]) -> (usize, Option<RestoredBatch>) {
         let (now_ms, bytes_max): (WallMillis, _) =
-            (self.follower.parts.env.wall_ms(), self.topic_settings().max_message_bytes);
+            (self.follower.parts.env.wall_ms(), self.follower.topic_settings().max_message_bytes);
         let (mut working, mut batch, mut count) = (state.clone(), BatchBuilder::new(now_ms), 0);
         while count < writes.len() && batch.size_bytes() < ROUND_BYTES {
             for record in writes[count].decide(&working, &mut (self.worker)(), usize::try_from(bytes_max).unwrap_or(0))
@@ -192,9 +193,12 @@ impl WriteRounds {
             }
             count += 1;
         }
+        let overdue =
+            if batch.is_empty() { Vec::new() } else { working.overdue_tombstones().take(OVERDUE_MAX).collect() };
+        overdue.iter().for_each(|record| batch.push(now_ms, Some(&record.key), None, &[]));
         let placed = |batch: bytes::Bytes| {
             let header = BatchHeader::parse(&batch).expect("a batch that was built has a header");
-            RestoredBatch::of(&BatchHeader { base_offset: state.end, ..header }, &batch, working.end)
+            RestoredBatch::of(&BatchHeader { base_offset: state.end, ..header }, &batch, state.end)
         };
         (count, (!batch.is_empty()).then(|| placed(batch.build())))
     }
@@ -275,11 +279,6 @@ impl WriteRounds {
             "Retention would delete the schemas in {topic}. Run: kafka-configs --alter --topic {topic} --add-config \
              cleanup.policy=compact"
         );
-        Ok(self.topic_settings().cleanup_policy.delete.then(|| errors::not_permitted(why)))
-    }
-
-    fn topic_settings(&self) -> ottla_config::TopicSettings {
-        let own = self.follower.image().settings.of(ResourceKind::Topic, &self.follower.topic);
-        self.follower.parts.config.load().topic(&own)
+        Ok(self.follower.topic_settings().cleanup_policy.delete.then(|| errors::not_permitted(why)))
     }
 }
