@@ -61,6 +61,11 @@ impl KafkaClient {
         KafkaClient { request_timeout, ..self.clone() }
     }
 
+    /// True if both have the same connections, because one was made from the other.
+    pub fn shares_connections(&self, other: &KafkaClient) -> bool {
+        Arc::ptr_eq(&self.negotiator, &other.negotiator)
+    }
+
     /// Time and randomness of this process.
     pub fn env(&self) -> &Env {
         self.negotiator.env()

@@ -4,7 +4,8 @@
 //!  service                      hands a request to its version of the API
 //!  v2         v3                the routes of each version
 //!  proxy                        what is kept between requests:
-//!  producing  instances         idempotent producers, and the consumers of version 2
+//!  producing  producer_pool     many records into one topic, by idempotent producers
+//!  instances                    the consumers of version 2
 //!  errors  format  timestamps   pure: Kafka's errors as those of HTTP; media types; times as text
 //! ```
 //!
@@ -13,6 +14,7 @@
 mod errors;
 mod format;
 mod instances;
+mod producer_pool;
 mod producing;
 mod proxy;
 mod service;

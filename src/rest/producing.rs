@@ -4,8 +4,7 @@
 //! refused for its size or for a record is halved until that record stands alone, so the proxy needs no right to read
 //! the topic's settings.
 //!
-//! Invariants: the records of one call reach a partition in their order. A retry stores no record twice. A producer id
-//! serves one call at a time, and one principal for ever.
+//! Invariants: the records of one call reach a partition in their order. A retry stores no record twice.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -14,14 +13,14 @@ use std::time::Duration;
 use bytes::Bytes;
 use kafka_protocol::messages::MetadataRequest;
 use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
-use parking_lot::Mutex;
 
 use crate::errors::{kafka_error, partition_not_found, topic_not_found};
+use crate::producer_pool::ProducerPool;
 use ottla_base::error::ErrorCode;
 use ottla_base::ids::{Offset, PartitionIndex, WallMillis};
 use ottla_client::{
-    AcknowledgedBatch, ClientError, Destination, KafkaClient, ProducerNumbering, Refusal, RetryPolicy,
-    is_fault_of_records, partition_of, text,
+    AcknowledgedBatch, ClientError, Destination, KafkaClient, Refusal, RetryPolicy, is_fault_of_records, partition_of,
+    text,
 };
 use ottla_records::{BatchBuilder, Header};
 use ottla_web::{Caller, WebError};
@@ -32,8 +31,6 @@ const BATCH_BYTES_MAX: usize = 1_000_000;
 const ROUND_BYTES_MAX: usize = 8 << 20;
 /// Records without a key stay with one partition for so many bytes.
 const STICKY_BYTES: usize = 256 << 10;
-/// Producer ids that are kept for later calls, of all callers together.
-const IDLE_MAX: usize = 1024;
 const RETRIES: RetryPolicy =
     RetryPolicy { backoff_min: Duration::from_millis(20), timeout: Duration::from_secs(30), ..RetryPolicy::DEFAULT };
 /// Metadata does not say whether an unknown topic is being created, so the proxy asks for this long.
@@ -63,8 +60,7 @@ pub(crate) struct StoredRecord {
 /// The idempotent producers of all callers.
 #[derive(Default)]
 pub(crate) struct ProxyProducers {
-    /// With the name of their principal; the one that was used last is at the back.
-    idle: Mutex<VecDeque<(String, ProducerNumbering)>>,
+    pool: ProducerPool,
     /// Counts the runs of records without a key, to give the partitions their turns.
     turns: AtomicU64,
     pub produced_records: AtomicU64,
@@ -98,41 +94,25 @@ impl ProxyProducers {
         topic: &str,
         records: Vec<ProxyRecord>,
     ) -> Result<Vec<Result<StoredRecord, WebError>>, WebError> {
-        let (client, count) = (caller.client().with_retries(RETRIES), records.len() as u64);
+        let mut producer = self.pool.lend(caller);
+        let (client, count) = (producer.client().with_retries(RETRIES), records.len() as u64);
         let partitions = partitions_of(&client, topic).await.inspect_err(|_| {
             self.failed_records.fetch_add(count, Ordering::Relaxed);
         })?;
         let mut delivery = RecordDelivery::new(records, client.env().wall_ms());
         delivery.place(topic, &partitions, || self.turns.fetch_add(1, Ordering::Relaxed));
-        let name = caller.name();
-        let mut numbering = self.take_idle(&name);
         while !delivery.backlogs.is_empty() {
             let batches = delivery.next_round();
-            match numbering.send(&client, topic, &batches).await {
+            match producer.numbering.send(&client, topic, &batches).await {
                 Ok(outcomes) => outcomes.into_iter().for_each(|(partition, it)| delivery.settle(partition, it)),
                 Err(error) => batches.keys().for_each(|partition| delivery.settle(*partition, Err(error.clone()))),
             }
         }
-        self.keep_idle(name, numbering);
         let outcomes: Vec<_> = delivery.outcomes.into_iter().flatten().collect();
         let stored = outcomes.iter().filter(|outcome| outcome.is_ok()).count() as u64;
         self.produced_records.fetch_add(stored, Ordering::Relaxed);
         self.failed_records.fetch_add(count - stored, Ordering::Relaxed);
         Ok(outcomes)
-    }
-
-    fn take_idle(&self, name: &str) -> ProducerNumbering {
-        let mut idle = self.idle.lock();
-        let found = idle.iter().rposition(|(owner, _)| owner == name).and_then(|place| idle.remove(place));
-        found.map(|(_, numbering)| numbering).unwrap_or_default()
-    }
-
-    fn keep_idle(&self, name: String, numbering: ProducerNumbering) {
-        let mut idle = self.idle.lock();
-        if idle.len() >= IDLE_MAX {
-            idle.pop_front();
-        }
-        idle.push_back((name, numbering));
     }
 }
 

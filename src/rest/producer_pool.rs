@@ -1,0 +1,88 @@
+//! The idempotent producers that are kept between requests.
+//!
+//! A client has one request at a time on its way to another broker, so a producer gets a client of its own while there
+//! are few: else the requests of a caller would wait for each other's replication.
+//!
+//! Invariants: a producer serves one call at a time, and one principal at one address for ever. It comes back also from
+//! a call that is dropped, so that the throttle time of its client holds.
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::time::Instant;
+
+use ottla_client::{KafkaClient, ProducerNumbering};
+use ottla_web::Caller;
+
+/// Of all callers together.
+const IDLE_MAX: usize = 1024;
+const IDLE_TIMEOUT: Duration = Duration::from_secs(300);
+/// Each may have a connection to every other broker.
+const OWN_CLIENTS_MAX: usize = 128;
+/// That of [`Caller::client`], so that the same quotas hold.
+const CLIENT_ID: &str = "ottla-rest";
+
+pub(crate) struct ProducerPool {
+    /// With the time of their return; the latest is at the back.
+    idle: Mutex<VecDeque<(Instant, ProducerClients, ProducerNumbering)>>,
+    own_clients: Arc<Semaphore>,
+}
+
+/// A producer for one call.
+pub(crate) struct LentProducer<'a> {
+    pub numbering: ProducerNumbering,
+    clients: ProducerClients,
+    pool: &'a ProducerPool,
+}
+
+#[derive(Clone)]
+struct ProducerClients {
+    /// The caller's, by which the caller is recognised.
+    shared: KafkaClient,
+    own: Option<Arc<(KafkaClient, OwnedSemaphorePermit)>>,
+}
+
+impl Default for ProducerPool {
+    fn default() -> ProducerPool {
+        ProducerPool { idle: Mutex::default(), own_clients: Arc::new(Semaphore::new(OWN_CLIENTS_MAX)) }
+    }
+}
+
+impl ProducerPool {
+    /// The idle producer that the caller used last, or a new one.
+    pub fn lend(&self, caller: &Caller) -> LentProducer<'_> {
+        let shared = caller.client();
+        let found = {
+            let (mut idle, now) = (self.idle.lock(), shared.env().now());
+            let expired = idle.partition_point(|(since, ..)| *since + IDLE_TIMEOUT <= now);
+            idle.drain(..expired);
+            let place = idle.iter().rposition(|(_, clients, _)| clients.shared.shares_connections(&shared));
+            place.and_then(|place| idle.remove(place))
+        };
+        let (own, numbering) = found.map(|(_, clients, numbering)| (clients.own, numbering)).unwrap_or_default();
+        let own = own.or_else(|| {
+            let permit = Arc::clone(&self.own_clients).try_acquire_owned().ok()?;
+            Some(Arc::new((caller.own_client(CLIENT_ID), permit)))
+        });
+        LentProducer { numbering, clients: ProducerClients { shared, own }, pool: self }
+    }
+}
+
+impl LentProducer<'_> {
+    pub fn client(&self) -> &KafkaClient {
+        self.clients.own.as_ref().map_or(&self.clients.shared, |own| &own.0)
+    }
+}
+
+impl Drop for LentProducer<'_> {
+    fn drop(&mut self) {
+        let mut idle = self.pool.idle.lock();
+        if idle.len() >= IDLE_MAX {
+            idle.pop_front();
+        }
+        idle.push_back((self.client().env().now(), self.clients.clone(), std::mem::take(&mut self.numbering)));
+    }
+}
