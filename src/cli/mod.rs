@@ -20,7 +20,9 @@ mod logging;
 mod progress;
 mod recover;
 mod redrive;
+mod registry_access;
 mod restore_topic;
+mod schemas;
 mod signals;
 mod storage;
 mod topics;
@@ -91,6 +93,7 @@ enum Command {
     Recover(recover::Recover),
     Doctor(doctor::Doctor),
     Redrive(redrive::Redrive),
+    Schemas(Box<schemas::SchemasArgs>),
 }
 
 /// Runs the program.
@@ -113,6 +116,7 @@ pub fn main() -> ExitCode {
         Some(Command::RestoreTopic(restore)) => return restore.run(),
         Some(Command::Doctor(doctor)) => return doctor.run(),
         Some(Command::Redrive(redrive)) => return redrive.run(),
+        Some(Command::Schemas(schemas)) => return schemas.run(),
         Some(Command::Storage(storage)) if !storage.needs_settings() => return storage.run_alone(),
         Some(Command::Start | Command::Config | Command::Backup(_) | Command::Recover(_) | Command::Storage(_))
         | None => {}
@@ -256,7 +260,7 @@ fn start(loaded: Loaded, cluster_id: Option<String>, signals: Signals) -> ExitCo
     };
     let env = Env::real();
     let ended = runtime.block_on(async {
-        let server = Server::start(env.clone(), Start { loaded, cluster_id, announce: true }).await?;
+        let server = Box::pin(Server::start(env.clone(), Start { loaded, cluster_id, announce: true })).await?;
         server.services().loggers.attach(&filter, apply);
         let outcome = tokio::select! {
             biased;

@@ -1,4 +1,4 @@
-//! Requests to web servers: identity providers, and the API of Kubernetes.
+//! Requests to web servers: identity providers, the API of Kubernetes, and schema registries.
 //!
 //! Invariants: a redirect never leads from `https:` to `http:`, and a request with credentials never to another server.
 //! Errors show no header and no body of a request.
@@ -25,7 +25,10 @@ use ottla_security::web_access::WebAccess;
 
 /// The largest document that is taken. A Secret of Kubernetes has up to 1 MiB, and comes in base64.
 const BYTES_MAX: usize = 4 << 20;
+/// The largest answer of [`send_json`]: a list of a million subjects.
+const JSON_BYTES_MAX: usize = 256 << 20;
 const REDIRECTS_MAX: usize = 10;
+const FORM_TYPE: &str = "application/x-www-form-urlencoded";
 const USER_AGENT: &str = concat!("ottla/", env!("CARGO_PKG_VERSION"));
 
 /// What a web server is asked.
@@ -56,8 +59,9 @@ fn lasting(why: impl Display) -> WebFailure {
 /// The body of the answer. Failures that may pass are tried again, as `access` says.
 pub async fn send(env: &Env, access: &WebAccess, request: &WebRequest<'_>) -> Result<Bytes, String> {
     let (deadline, mut pause) = (env.now() + access.backoff_max, access.backoff);
+    let exchange = Exchange { env, access, request, form_type: FORM_TYPE, bytes_max: BYTES_MAX };
     loop {
-        match Box::pin(Exchange { env, access, request }.follow()).await {
+        match Box::pin(exchange.follow()).await.and_then(judged) {
             Ok(body) => return Ok(body),
             Err(failure) if !failure.may_pass || env.now() >= deadline => return Err(failure.why),
             Err(_) => env.sleep_until(deadline.min(env.now() + pause)).await,
@@ -66,23 +70,32 @@ pub async fn send(env: &Env, access: &WebAccess, request: &WebRequest<'_>) -> Re
     }
 }
 
+/// The status and the body of the answer, also of a refusal. The `form` of the request is JSON. One attempt is made.
+pub async fn send_json(env: &Env, access: &WebAccess, request: &WebRequest<'_>) -> Result<(u16, Bytes), String> {
+    let exchange = Exchange { env, access, request, form_type: "application/json", bytes_max: JSON_BYTES_MAX };
+    let answer = Box::pin(exchange.follow()).await.map_err(|failure| failure.why)?;
+    Ok((answer.status().as_u16(), answer.into_body()))
+}
+
 /// One attempt, with its redirects.
 struct Exchange<'a> {
     env: &'a Env,
     access: &'a WebAccess,
     request: &'a WebRequest<'a>,
+    form_type: &'static str,
+    bytes_max: usize,
 }
 
 impl Exchange<'_> {
-    async fn follow(&self) -> Result<Bytes, WebFailure> {
-        let mut target = WebAddress::of(self.request.url)?;
+    async fn follow(&self) -> Result<Response<Bytes>, WebFailure> {
+        let mut target = WebTarget::of(self.request.url)?;
         for _ in 0..=REDIRECTS_MAX {
             let answer = self.by_any_way(&target).await?;
             let location = answer.headers().get(header::LOCATION).and_then(|location| location.to_str().ok());
             let Some(location) = location.filter(|_| answer.status().is_redirection()) else {
-                return judged(answer);
+                return Ok(answer);
             };
-            let next = WebAddress::of(&target.joined(location))?;
+            let next = WebTarget::of(&target.joined(location))?;
             let has_credentials = self.request.authorization.is_some() || self.request.form.is_some();
             if (target.is_encrypted && !next.is_encrypted) || (has_credentials && next.host != target.host) {
                 return Err(lasting(format!("the redirect to {} is not followed, because it is less safe", next.uri)));
@@ -92,7 +105,7 @@ impl Exchange<'_> {
         Err(lasting("it redirects too often"))
     }
 
-    async fn by_any_way(&self, target: &WebAddress) -> Result<Response<Bytes>, WebFailure> {
+    async fn by_any_way(&self, target: &WebTarget) -> Result<Response<Bytes>, WebFailure> {
         let Some(proxy) = self.access.java.proxy_for(target.scheme(), &target.host) else {
             return self.in_time(target, None).await;
         };
@@ -107,12 +120,12 @@ impl Exchange<'_> {
         answer.map_err(|failure| WebFailure { why: format!("through the proxy: {}", failure.why), ..failure })
     }
 
-    async fn in_time(&self, target: &WebAddress, proxy: Option<&Proxy>) -> Result<Response<Bytes>, WebFailure> {
+    async fn in_time(&self, target: &WebTarget, proxy: Option<&Proxy>) -> Result<Response<Bytes>, WebFailure> {
         let answer = self.env.timeout(self.access.timeout, self.once(target, proxy)).await;
         answer.unwrap_or_else(|| Err(passing("no answer in time")))
     }
 
-    async fn once(&self, target: &WebAddress, proxy: Option<&Proxy>) -> Result<Response<Bytes>, WebFailure> {
+    async fn once(&self, target: &WebTarget, proxy: Option<&Proxy>) -> Result<Response<Bytes>, WebFailure> {
         let path = target.uri.path_and_query().map_or("/", |path| path.as_str());
         let mut request = Request::builder().uri(path);
         let mut stream = match proxy {
@@ -139,10 +152,11 @@ impl Exchange<'_> {
             request = request.header(header::AUTHORIZATION, &authorization.0[..]);
         }
         if self.request.form.is_some() {
-            request = request.method(Method::POST).header(header::CONTENT_TYPE, "application/x-www-form-urlencoded");
+            request = request.method(Method::POST).header(header::CONTENT_TYPE, self.form_type);
         }
         let (head, body) = self.ask(stream, request, self.request.form.unwrap_or_default()).await?.into_parts();
-        Ok(Response::from_parts(head, Limited::new(body, BYTES_MAX).collect().await.map_err(passing)?.to_bytes()))
+        let body = Limited::new(body, self.bytes_max).collect().await.map_err(passing)?;
+        Ok(Response::from_parts(head, body.to_bytes()))
     }
 
     /// A connection to the proxy, and the beginning of a request to it.
@@ -163,7 +177,7 @@ impl Exchange<'_> {
         &self,
         stream: Box<dyn Duplex>,
         request: Builder,
-        target: &WebAddress,
+        target: &WebTarget,
     ) -> Result<Box<dyn Duplex>, WebFailure> {
         let address = format!("{}:{}", target.uri.host().unwrap_or_default(), target.port);
         let answer =
@@ -224,7 +238,7 @@ fn percent_decoded(text: &str) -> Vec<u8> {
 }
 
 /// An address, taken apart.
-struct WebAddress {
+struct WebTarget {
     uri: Uri,
     is_encrypted: bool,
     /// Host and port as they are written.
@@ -233,8 +247,8 @@ struct WebAddress {
     port: u16,
 }
 
-impl WebAddress {
-    fn of(url: &str) -> Result<WebAddress, WebFailure> {
+impl WebTarget {
+    fn of(url: &str) -> Result<WebTarget, WebFailure> {
         let uri: Uri = url.parse().map_err(lasting)?;
         let is_encrypted = match uri.scheme_str().map(str::to_lowercase).as_deref() {
             Some("https") => true,
@@ -247,7 +261,7 @@ impl WebAddress {
             written.trim_matches(['[', ']']).to_owned(),
             uri.port_u16().unwrap_or(if is_encrypted { 443 } else { 80 }),
         );
-        Ok(WebAddress { uri, is_encrypted, authority, host, port })
+        Ok(WebTarget { uri, is_encrypted, authority, host, port })
     }
 
     fn scheme(&self) -> &'static str {
@@ -273,13 +287,13 @@ mod tests {
 
     #[test]
     fn a_redirect_may_be_relative() {
-        let from = WebAddress::of("https://u@a:1/b/c?d").ok().unwrap();
+        let from = WebTarget::of("https://u@a:1/b/c?d").ok().unwrap();
         let joined = ["http://x/y", "//x/y", "/y?z=a://", "y", "?y"].map(|location| from.joined(location));
         assert_eq!(
             joined,
             ["http://x/y", "https://x/y", "https://a:1/y?z=a://", "https://a:1/b/y", "https://a:1/b/c?y"]
         );
-        assert!(WebAddress::of("file://a/b").is_err());
+        assert!(WebTarget::of("file://a/b").is_err());
         assert_eq!(percent_decoded("u%40x:5%"), b"u@x:5%");
     }
 }

@@ -1,11 +1,13 @@
-//! The commands that are clients of a cluster, Ottla's or any other. All of them use `ottla_client`.
+//! The commands that are clients of a cluster, Ottla's or any other. Kafka's requests go through `ottla_client`.
 //!
 //! * [`doctor`]: which APIs and behaviours a broker has;
 //! * [`kafka_tools`]: what health checks and start scripts ask of Kafka's tools;
 //! * [`redrive`]: dead letters go back to their topics;
+//! * [`remote_registry`]: the subjects and schemas of a schema registry;
 //! * [`topic_restore`]: one topic from backups into a live cluster.
 
 pub mod doctor;
 pub mod kafka_tools;
 pub mod redrive;
+pub mod remote_registry;
 pub mod topic_restore;

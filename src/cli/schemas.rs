@@ -1,0 +1,314 @@
+//! `ottla schemas`: list, show, register and check the schemas of any registry.
+//!
+//! Invariant: no text from a registry reaches the terminal with a character that a terminal would act on.
+
+use std::io::Read;
+use std::path::{Path, PathBuf};
+use std::process::ExitCode;
+
+use clap::{Args, Subcommand, ValueEnum};
+use serde_json::Value;
+
+use super::client::run_client;
+use super::registry_access::RegistryAccessArgs;
+use super::{print_error, print_line, read_text, refuse};
+use ottla_tools::remote_registry::{DraftReference, RemoteFailure, RemoteRegistry, SchemaDraft};
+
+/// List, show, register and check schemas, in Ottla's registry or any other with Confluent's API.
+///
+/// A subject is a name with a history of schemas, its versions. Serializers use TOPIC-value for the values of a topic,
+/// and TOPIC-key for its keys. Records name their schema by its id. A new version must be compatible with the earlier
+/// ones; by default it must be able to read what the latest one wrote.
+///
+/// Exit code: 0 done, or compatible; 1 the schema is incompatible or invalid; 2 the command line or a file is wrong;
+/// 3 the registry cannot be reached, refuses the user, or does not have what was asked for.
+#[derive(Args)]
+#[command(after_help = EXAMPLES)]
+pub(super) struct SchemasArgs {
+    #[command(subcommand)]
+    action: SchemasAction,
+
+    /// Print the answer of the registry, as one line of JSON.
+    #[arg(long, global = true)]
+    json: bool,
+
+    #[command(flatten)]
+    access: RegistryAccessArgs,
+}
+
+const EXAMPLES: &str = "\
+Examples:
+  ottla schemas register orders-value order.avsc
+  ottla schemas check orders-value order.avsc
+  ottla schemas register orders-value order.proto --reference common/money.proto
+  ottla schemas show orders-value > order.avsc
+  ottla schemas list --url https://registry.example:8081 --user alice --password-file secret";
+
+#[derive(Subcommand)]
+enum SchemasAction {
+    /// Print the subjects, or the versions of one.
+    List {
+        /// Print the versions of this subject.
+        subject: Option<String>,
+
+        /// Only subjects that begin like this.
+        #[arg(long, conflicts_with = "subject")]
+        prefix: Option<String>,
+
+        /// Also what is soft-deleted.
+        #[arg(long)]
+        deleted: bool,
+    },
+    /// Print a schema.
+    ///
+    /// Its id, version, type and references go to standard error, so that the output can be saved as a file.
+    Show {
+        /// Such as orders-value. With --id it only chooses the context.
+        #[arg(required_unless_present = "id")]
+        subject: Option<String>,
+
+        /// A number, or latest.
+        #[arg(value_name = "VERSION", default_value = "latest", value_parser = version, conflicts_with = "id")]
+        number: VersionArg,
+
+        /// The schema with this id, as in bytes 2 to 5 of a record.
+        #[arg(long)]
+        id: Option<u32>,
+
+        /// Also a version that is soft-deleted.
+        #[arg(long)]
+        deleted: bool,
+    },
+    /// Add a schema to a subject as its next version, and print its id.
+    ///
+    /// If the subject has this schema already, nothing changes and the id is the same.
+    Register(DraftArgs),
+    /// Say whether a schema could be the next version of a subject, and why not. Nothing changes.
+    Check {
+        #[command(flatten)]
+        draft: DraftArgs,
+
+        /// Compare with this version only, and not with those that the subject's compatibility level demands.
+        #[arg(long, value_name = "VERSION")]
+        against: Option<u32>,
+    },
+}
+
+#[derive(Args)]
+struct DraftArgs {
+    /// Such as orders-value.
+    subject: String,
+
+    /// The schema, in UTF-8, Latin-1 or UTF-16; - is standard input.
+    file: PathBuf,
+
+    /// Its format [default: avro for .avsc and .avro, protobuf for .proto, json for .json]
+    #[arg(long = "type", value_name = "TYPE", ignore_case = true)]
+    format: Option<DraftFormat>,
+
+    /// A registered schema that this one uses; may be given often.
+    ///
+    /// NAME is Avro's full name of the type, Protobuf's import path, or JSON Schema's $ref. Without SUBJECT, the
+    /// subject has that name; without VERSION it is the latest. Example: shop.Address=address@2
+    #[arg(long = "reference", value_name = "NAME[=SUBJECT][@VERSION]", value_parser = reference)]
+    references: Vec<DraftReference>,
+
+    /// Have the registry sort what has no order, so that two spellings of a schema get one id.
+    #[arg(long)]
+    normalize: bool,
+}
+
+#[derive(Clone, Copy, ValueEnum)]
+enum DraftFormat {
+    Avro,
+    Protobuf,
+    Json,
+}
+
+/// A number; `None` is the latest.
+#[derive(Clone, Copy)]
+struct VersionArg(Option<u32>);
+
+/// The exit code of a command that failed, and the reason.
+struct SchemasFailure(u8, String);
+
+impl From<RemoteFailure> for SchemasFailure {
+    fn from(failure: RemoteFailure) -> SchemasFailure {
+        let advice = if failure.status == 401 { "; log in with --user, --token or --cert-file" } else { "" };
+        SchemasFailure(if failure.is_about_the_schema() { 1 } else { 3 }, failure.message + advice)
+    }
+}
+
+impl From<String> for SchemasFailure {
+    fn from(why: String) -> SchemasFailure {
+        SchemasFailure(2, why)
+    }
+}
+
+impl SchemasArgs {
+    pub(super) fn run(&self) -> ExitCode {
+        run_client(async |env| {
+            let ended = async { self.act(&self.access.registry(&env)?).await };
+            ended.await.unwrap_or_else(|SchemasFailure(code, why)| refuse(&format!("schemas: {}", shown(&why)), code))
+        })
+    }
+
+    async fn act(&self, registry: &RemoteRegistry) -> Result<ExitCode, SchemasFailure> {
+        let (answer, print): (Value, fn(&Value)) = match &self.action {
+            SchemasAction::List { subject: None, prefix, deleted } => {
+                (registry.subjects(prefix.as_deref(), *deleted).await?, print_list)
+            }
+            SchemasAction::List { subject: Some(subject), deleted, .. } => {
+                (registry.versions(subject, *deleted).await?, print_list)
+            }
+            SchemasAction::Show { subject, id: Some(id), .. } => {
+                (registry.by_id(*id, subject.as_deref()).await?, print_schema)
+            }
+            SchemasAction::Show { subject, number, deleted, .. } => {
+                (registry.version(subject.as_deref().unwrap_or_default(), number.0, *deleted).await?, print_schema)
+            }
+            SchemasAction::Register(draft) => {
+                (registry.register(&draft.subject, &draft.read()?).await?, |answer| print_line(facts(answer)))
+            }
+            SchemasAction::Check { draft, against } => {
+                let verdict = registry.check(&draft.subject, &draft.read()?, *against).await?;
+                // A misspelt subject takes every schema.
+                if is_compatible(&verdict) && registry.lacks(&draft.subject).await {
+                    print_error(&format!("the subject {} has no version to compare with", shown(&draft.subject)));
+                }
+                (verdict, print_verdict)
+            }
+        };
+        if self.json {
+            print_line(shown(&answer.to_string()));
+        } else {
+            print(&answer);
+        }
+        Ok(ExitCode::from(u8::from(matches!(self.action, SchemasAction::Check { .. }) && !is_compatible(&answer))))
+    }
+}
+
+impl DraftArgs {
+    fn read(&self) -> Result<SchemaDraft, String> {
+        let extension = self.file.extension().unwrap_or_default().to_string_lossy().to_lowercase();
+        let schema_type = match (self.format, extension.as_str()) {
+            (Some(DraftFormat::Avro), _) | (None, "avsc" | "avro") => "AVRO",
+            (Some(DraftFormat::Protobuf), _) | (None, "proto") => "PROTOBUF",
+            (Some(DraftFormat::Json), _) | (None, "json") => "JSON",
+            (None, _) => {
+                return Err(format!("{}: give its format: --type avro, protobuf or json", self.file.display()));
+            }
+        };
+        let text = if self.file == Path::new("-") { read_input()? } else { read_text(&self.file)? };
+        // A registry takes an empty text for the latest version.
+        if text.trim().is_empty() {
+            return Err(format!("{} is empty", self.file.display()));
+        }
+        let (text, references) = (text.replace("\r\n", "\n"), self.references.clone());
+        Ok(SchemaDraft { schema_type, text, references, normalize: self.normalize })
+    }
+}
+
+fn read_input() -> Result<String, String> {
+    let mut bytes = Vec::new();
+    std::io::stdin().read_to_end(&mut bytes).map_err(|why| format!("standard input: {why}"))?;
+    ottla_config::decode(&bytes).map_err(|why| format!("standard input: {why}"))
+}
+
+fn version(text: &str) -> Result<VersionArg, &'static str> {
+    match text {
+        "latest" => Ok(VersionArg(None)),
+        _ => text.parse().map(|number| VersionArg(Some(number))).map_err(|_| "expected a number, or latest"),
+    }
+}
+
+fn reference(text: &str) -> Result<DraftReference, &'static str> {
+    let with_version = text.rsplit_once('@').and_then(|(rest, number)| Some((rest, version(number).ok()?.0)));
+    let (rest, version) = with_version.unwrap_or((text, None));
+    let (name, subject) = rest.rsplit_once('=').unwrap_or((rest, rest));
+    if name.is_empty() || subject.is_empty() {
+        return Err("expected a name and a subject, as in shop.Address=address@2");
+    }
+    Ok(DraftReference { name: name.to_owned(), subject: subject.to_owned(), version })
+}
+
+fn is_compatible(verdict: &Value) -> bool {
+    verdict["is_compatible"] == true
+}
+
+fn entries(list: &Value) -> impl Iterator<Item = &Value> {
+    list.as_array().into_iter().flatten()
+}
+
+fn print_list(list: &Value) {
+    entries(list).map(plain).for_each(print_line);
+}
+
+fn print_schema(entry: &Value) {
+    let facts = facts(entry);
+    if !facts.is_empty() {
+        print_error(&facts);
+    }
+    for one in entries(&entry["references"]) {
+        let [name, subject, version] = ["name", "subject", "version"].map(|field| plain(&one[field]));
+        print_error(&format!("reference {name}={subject}@{version}"));
+    }
+    let with_tabs = |line: &str| line.split('\t').map(shown).collect::<Vec<_>>().join("\t");
+    entry["schema"].as_str().unwrap_or_default().lines().map(with_tabs).for_each(print_line);
+}
+
+fn print_verdict(verdict: &Value) {
+    print_line(if is_compatible(verdict) { "compatible" } else { "incompatible" });
+    entries(&verdict["messages"]).for_each(|message| print_line(format!("  {}", plain(message))));
+}
+
+/// What an answer says of a schema, such as `id 7, version 2, type AVRO`.
+fn facts(entry: &Value) -> String {
+    let labels = [("id", "id"), ("subject", "subject"), ("version", "version"), ("type", "schemaType")];
+    let fact = |(label, field): (&str, &str)| Some(format!("{label} {}", plain(entry.get(field)?)));
+    labels.into_iter().filter_map(fact).collect::<Vec<_>>().join(", ")
+}
+
+fn plain(value: &Value) -> String {
+    value.as_str().map_or_else(|| shown(&value.to_string()), shown)
+}
+
+/// The text with escapes for control characters and for those that turn a line around. In a string of JSON or
+/// Protobuf, these escapes mean the same characters.
+fn shown(text: &str) -> String {
+    let mut line = String::with_capacity(text.len());
+    for character in text.chars() {
+        match character {
+            '\n' => line.push_str("\\n"),
+            '\0'..='\u{1f}' | '\u{7f}'..='\u{9f}' | '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}' => {
+                line.push_str(&format!("\\u{:04x}", u32::from(character)));
+            }
+            _ => line.push(character),
+        }
+    }
+    line
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_reference_may_leave_out_subject_and_version() {
+        let check = |text: &str, name: &str, subject: &str, version: Option<u32>| {
+            assert_eq!(reference(text), Ok(DraftReference { name: name.into(), subject: subject.into(), version }));
+        };
+        check("a/b.proto", "a/b.proto", "a/b.proto", None);
+        check("a/b.proto@3", "a/b.proto", "a/b.proto", Some(3));
+        check("shop.A=:.test:a@latest", "shop.A", ":.test:a", None);
+        check("urn:a?v=1=team@shop", "urn:a?v=1", "team@shop", None);
+        assert!(reference("a=@1").is_err());
+    }
+
+    #[test]
+    fn escaped_json_means_the_same() {
+        let value = Value::from("ä\u{1b}[2J\u{9b}\u{202e}\n");
+        assert_eq!(plain(&value), r"ä\u001b[2J\u009b\u202e\n");
+        assert_eq!(serde_json::from_str::<Value>(&shown(&value.to_string())).unwrap(), value);
+    }
+}

@@ -1,0 +1,172 @@
+//! A client of any schema registry that has Confluent's API.
+//!
+//! Invariants: a request has only the fields that it needs, because older registries refuse others. Errors show no
+//! password and no token.
+
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD as BASE64;
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, PercentEncode, utf8_percent_encode};
+use serde_json::{Value, json};
+
+use ottla_base::env::Env;
+use ottla_peer::web::{self, WebRequest};
+use ottla_security::Secret;
+use ottla_security::web_access::WebAccess;
+
+const RESERVED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.');
+const SUBJECT_NOT_FOUND: u64 = 40401;
+
+/// Where a registry is, and how it is reached.
+pub struct RemoteRegistry {
+    pub env: Env,
+    /// Without a closing slash.
+    pub url: String,
+    pub access: WebAccess,
+    /// The value of the header `Authorization`: see [`basic_login`] and [`bearer_login`].
+    pub authorization: Option<Secret>,
+}
+
+/// A schema that is sent to a registry.
+pub struct SchemaDraft {
+    /// `AVRO`, `JSON` or `PROTOBUF`.
+    pub schema_type: &'static str,
+    pub text: String,
+    pub references: Vec<DraftReference>,
+    pub normalize: bool,
+}
+
+/// A registered schema that a draft refers to.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct DraftReference {
+    pub name: String,
+    pub subject: String,
+    /// `None`: the latest.
+    pub version: Option<u32>,
+}
+
+/// Why a request failed.
+#[derive(Debug)]
+pub struct RemoteFailure {
+    /// The status of the answer; 0 without an answer.
+    pub status: u16,
+    /// The `error_code` of the answer, else its status.
+    pub code: u64,
+    pub message: String,
+}
+
+impl RemoteFailure {
+    /// True if the registry has looked at the schema, and found it incompatible or invalid.
+    pub fn is_about_the_schema(&self) -> bool {
+        self.status == 409 || self.code == 42201
+    }
+}
+
+/// Logs in with a password.
+pub fn basic_login(user: &str, password: &str) -> Secret {
+    Secret(format!("Basic {}", BASE64.encode(format!("{user}:{password}"))).into_bytes())
+}
+
+/// Logs in with a token.
+pub fn bearer_login(token: &str) -> Secret {
+    Secret(format!("Bearer {token}").into_bytes())
+}
+
+impl RemoteRegistry {
+    /// The names of the subjects.
+    pub async fn subjects(&self, prefix: Option<&str>, with_deleted: bool) -> Result<Value, RemoteFailure> {
+        let prefix = prefix.map(|prefix| format!("&subjectPrefix={}", encoded(prefix))).unwrap_or_default();
+        self.ask(&format!("/subjects?deleted={with_deleted}{prefix}"), None).await
+    }
+
+    /// The numbers of a subject's versions.
+    pub async fn versions(&self, subject: &str, with_deleted: bool) -> Result<Value, RemoteFailure> {
+        self.ask(&format!("/subjects/{}/versions?deleted={with_deleted}", encoded(subject)), None).await
+    }
+
+    /// One version of a subject; the latest for `None`.
+    pub async fn version(&self, subject: &str, version: Option<u32>, deleted: bool) -> Result<Value, RemoteFailure> {
+        let version = version.map_or("latest".into(), |number| number.to_string());
+        self.ask(&format!("/subjects/{}/versions/{version}?deleted={deleted}", encoded(subject)), None).await
+    }
+
+    /// The schema with this id, in the context of `subject`.
+    pub async fn by_id(&self, id: u32, subject: Option<&str>) -> Result<Value, RemoteFailure> {
+        let subject = subject.map(|subject| format!("?subject={}", encoded(subject))).unwrap_or_default();
+        self.ask(&format!("/schemas/ids/{id}{subject}"), None).await
+    }
+
+    /// Adds a version unless the subject has this schema. The answer has its `id`; in newer registries its `version`.
+    pub async fn register(&self, subject: &str, draft: &SchemaDraft) -> Result<Value, RemoteFailure> {
+        let path = format!("/subjects/{}/versions?normalize={}", encoded(subject), draft.normalize);
+        self.ask(&path, Some(&self.body(draft).await?)).await
+    }
+
+    /// `is_compatible` and `messages`: against one version, or else against those that the subject's level demands.
+    pub async fn check(
+        &self,
+        subject: &str,
+        draft: &SchemaDraft,
+        against: Option<u32>,
+    ) -> Result<Value, RemoteFailure> {
+        let (body, query) = (self.body(draft).await?, format!("verbose=true&normalize={}", draft.normalize));
+        let path = |version: &str| format!("/compatibility/subjects/{}/versions{version}?{query}", encoded(subject));
+        if let Some(version) = against {
+            return self.ask(&path(&format!("/{version}")), Some(&body)).await;
+        }
+        let answer = match self.ask(&path(""), Some(&body)).await {
+            // Older registries compare with one version only.
+            Err(RemoteFailure { code: 404 | 405, .. }) => self.ask(&path("/latest"), Some(&body)).await,
+            answer => answer,
+        };
+        match answer {
+            Err(RemoteFailure { code: SUBJECT_NOT_FOUND, .. }) => Ok(json!({"is_compatible": true})),
+            answer => answer,
+        }
+    }
+
+    /// True if the registry says that it has no such subject.
+    pub async fn lacks(&self, subject: &str) -> bool {
+        self.versions(subject, false).await.is_err_and(|failure| failure.code == SUBJECT_NOT_FOUND)
+    }
+
+    async fn body(&self, draft: &SchemaDraft) -> Result<String, RemoteFailure> {
+        let mut references = Vec::new();
+        for DraftReference { name, subject, version } in &draft.references {
+            // Not every registry takes -1 for the latest.
+            let version = match version {
+                Some(number) => json!(number),
+                None => self.version(subject, None, false).await?["version"].clone(),
+            };
+            references.push(json!({"name": name, "subject": subject, "version": version}));
+        }
+        let mut body = json!({"schema": draft.text});
+        if draft.schema_type != "AVRO" {
+            body["schemaType"] = draft.schema_type.into();
+        }
+        if !references.is_empty() {
+            body["references"] = references.into();
+        }
+        Ok(body.to_string())
+    }
+
+    async fn ask(&self, path: &str, body: Option<&str>) -> Result<Value, RemoteFailure> {
+        let url = format!("{}{path}", self.url);
+        let request = WebRequest { url: &url, authorization: self.authorization.as_ref(), form: body };
+        let unanswered = |why| RemoteFailure { status: 0, code: 0, message: format!("{}: {why}", self.url) };
+        let (status, body) = web::send_json(&self.env, &self.access, &request).await.map_err(unanswered)?;
+        let json: Value = serde_json::from_slice(&body).unwrap_or_default();
+        if status == 200 && (json.is_object() || json.is_array()) {
+            return Ok(json);
+        }
+        let code = json["error_code"].as_u64().unwrap_or(status.into());
+        let message = match json["message"].as_str() {
+            Some(message) => format!("{message} (error {code})"),
+            None => format!("{}: the answer has status {status}, and is not that of a schema registry", self.url),
+        };
+        Err(RemoteFailure { status, code, message })
+    }
+}
+
+fn encoded(text: &str) -> PercentEncode<'_> {
+    utf8_percent_encode(text, RESERVED)
+}
