@@ -3,6 +3,7 @@
 #
 #   docker build -f docker/Dockerfile -t ottla .
 #   docker run -p 9092:9092 ottla
+#   docker run -p 9092:9092 -p 8081:8081 -e SCHEMA_REGISTRY_LISTENERS=http://0.0.0.0:8081 ottla
 #   docker run -p 9092:9092 -v ottla:/var/lib/kafka/data -e KAFKA_LOG_DIRS=/var/lib/kafka/data ... ottla
 #
 # As in Kafka's image, one single KAFKA_* variable drops all its defaults (docker/kafka-docker/server.properties). With
@@ -39,7 +40,8 @@ RUN image-layout /
 ENV PATH=/opt/kafka/bin:$PATH
 USER appuser
 WORKDIR /opt/kafka
-EXPOSE 9092
+# The schema registry and the REST proxy listen only if they are switched on.
+EXPOSE 9092 8081 8082
 VOLUME ["/etc/kafka/secrets", "/var/lib/kafka/data", "/mnt/shared/config"]
 # SIGTERM is a clean shutdown: `run` becomes the broker.
 CMD ["/opt/kafka/docker/run"]

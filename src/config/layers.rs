@@ -15,6 +15,7 @@ use super::java_options::JavaOptions;
 use super::listeners::{self, ListenerSetting, SecurityProtocol};
 use super::origins::Origins;
 use super::providers::{Machine, Providers, ReadText, is_provider_key};
+use super::registry_variables::{Protection, RegistryVariables};
 use super::rules::{self, Voter};
 use super::table::{BROKER_ROWS, BrokerSettings, Honoured, SettingRow, broker_row, listener_key};
 use super::typed::ClientCertificates;
@@ -165,8 +166,9 @@ impl Config {
     /// As [`Config::load`], and `machine` reads what the settings and variables name.
     pub fn load_on(sources: Sources, machine: Machine) -> Result<Loaded, ConfigError> {
         let environment = sources.env.clone();
-        let (mut layers, origins) = static_layers(sources)?;
+        let (mut layers, origins, of_registry) = static_layers(sources)?;
         let mut warnings = env_vars::dropped_backslashes(&environment);
+        warnings.extend(of_registry.warnings.clone());
         let found = FoundAtStart::resolve(&mut layers, &environment, machine, &mut warnings)?;
         warnings.extend(drop_repetitions(&mut layers, &origins));
         let (problems, without_effect) = review(&layers, &origins);
@@ -180,7 +182,10 @@ impl Config {
         let mut problems = startup::refusals(&config.broker);
         let listeners = listeners::resolve(&config.broker, &|key: &str| config.is_set(key));
         match listeners {
-            Ok(listeners) => config.listeners = listeners.into(),
+            Ok(listeners) => {
+                config.listeners = listeners.into();
+                problems.extend(of_registry.refusals(|protection| config.gives_registry(protection)));
+            }
             Err(problem) => problems.push(problem),
         }
         if problems.is_empty() {
@@ -323,6 +328,21 @@ impl Config {
         Config { broker: typed_settings(&layers), layers, listeners, found }
     }
 
+    /// True if the schema registry gets this kind of security from the broker.
+    fn gives_registry(&self, protection: Protection) -> bool {
+        let named = &self.broker.ottla_http_login_listeners;
+        let is_named = |name: &str| named.is_empty() || named.iter().any(|one| one.eq_ignore_ascii_case(name));
+        let mut lending = self.listeners.iter().filter(|one| !one.controller && is_named(&one.name));
+        let wants_certificate = |name| self.on_listener(name, None).ssl_client_auth == ClientCertificates::Required;
+        match protection {
+            Protection::Tls => lending.any(|one| one.protocol.has_tls()),
+            Protection::Login => {
+                lending.any(|one| one.protocol.has_sasl() || (one.protocol.has_tls() && wants_certificate(&one.name)))
+            }
+            Protection::Authorizer => self.text("authorizer.class.name").is_some_and(|name| !trim(name).is_empty()),
+        }
+    }
+
     /// One line for each listener of SASL_SSL to which `ssl.client.auth` seems to apply, and does not.
     fn without_certificates(&self) -> impl Iterator<Item = String> {
         const KEY: &str = "ssl.client.auth";
@@ -436,7 +456,7 @@ fn text_in<'a>(layers: &'a [Layer], name: &str) -> Option<&'a str> {
     layers.iter().rev().find_map(|layer| layer.values.get(name)).map(String::as_str)
 }
 
-fn static_layers(sources: Sources) -> Result<(Vec<Layer>, Origins), ConfigError> {
+fn static_layers(sources: Sources) -> Result<(Vec<Layer>, Origins, RegistryVariables), ConfigError> {
     let (path, entries) = match sources.file {
         Some((path, text)) => {
             let entries = properties::parse_settings(&text).map_err(|why| format!("{}: {why}", path.display()))?;
@@ -444,16 +464,22 @@ fn static_layers(sources: Sources) -> Result<(Vec<Layer>, Origins), ConfigError>
         }
         None => (None, BTreeMap::new()),
     };
-    let variables = env_vars::settings(&sources.env)?;
+    let mut variables = env_vars::settings(&sources.env)?;
+    let overrides: BTreeMap<String, String> = sources.overrides.into_iter().collect();
+    let of_registry = RegistryVariables::of(&sources.env, |key| {
+        let stronger = overrides.get(key).or(variables.get(key).map(|variable| &variable.value));
+        stronger.or(entries.get(key).map(|entry| &entry.value)).map(String::as_str)
+    });
+    variables.extend(of_registry.settings.clone());
     let origins = Origins::new(path.as_deref(), &entries, &variables);
     let file = entries.into_iter().map(|(key, entry)| (key, entry.value)).collect();
     let environment = variables.into_iter().map(|(key, variable)| (key, variable.value)).collect();
     let layers = vec![
         Layer { source: SettingSource::File, values: file },
         Layer { source: SettingSource::Environment, values: environment },
-        Layer { source: SettingSource::Override, values: sources.overrides.into_iter().collect() },
+        Layer { source: SettingSource::Override, values: overrides },
     ];
-    Ok((layers, origins))
+    Ok((layers, origins, of_registry))
 }
 
 /// Leaves repeated entries out of lists, as Kafka does; says so once for each list.

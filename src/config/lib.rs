@@ -7,7 +7,8 @@
 //! * `table` has one row per key and makes [`BrokerSettings`] and [`TopicSettings`] from it; `rules` are the checks
 //!   that need a function, `value` and `typed` the types.
 //! * `encoding`, `properties` and `env_vars` read the static sources; `layers` puts them over each other;
-//!   `origins` remembers where each was written. `providers`, `bitnami` and `java_options` add what stands elsewhere.
+//!   `origins` remembers where each was written. `providers`, `bitnami`, `registry_variables` and `java_options` add
+//!   what stands elsewhere.
 //! * `startup`, `group_limits` and `listeners` refuse what does not fit together, `honoured_values` what only Java
 //!   could do.
 //! * `client` is the file of a command; `java_pattern` reads regular expressions as Java does.
@@ -34,6 +35,7 @@ mod manual;
 mod origins;
 mod properties;
 mod providers;
+mod registry_variables;
 mod rules;
 #[cfg(test)]
 mod samples;
