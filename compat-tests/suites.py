@@ -230,6 +230,21 @@ def _rest(options: Namespace) -> list[Program]:
     return [Program("rest", [python, HERE / "rest" / "suite.py", *words], limit_s=3600)]
 
 
+def _registry(options: Namespace) -> list[Program]:
+    folder, cases, env = HERE / "registry", (options.cases or "").split(), {"KAFKAJS_NO_PARTITIONER_WARNING": "1"}
+    toolchain.need("openssl")
+    if not cases or "javascript" in cases:
+        env["NODE_PATH"] = str(toolchain.node_modules(folder / "js"))
+    if not cases or "go" in cases:
+        env["OTTLA_GO_CLIENT"] = str(toolchain.go_program(folder / "go", HERE / "harness" / "go"))
+    if not cases or "java" in cases:
+        report = HERE / "java" / "src" / "ottla" / "compat" / "Report.java"
+        env["OTTLA_JAVA_CLIENT"] = toolchain.java_classes(folder / "java", KAFKA, report)
+    python = toolchain.python_with("registry", folder / "requirements.txt")
+    command = [python, folder / "suite.py", *(["--full"] if options.full else []), *cases]
+    return [Program("registry", command, limit_s=3600, env=env)]
+
+
 def _chaos(options):
     python = toolchain.python_with("confluent", HERE / "python-confluent" / "requirements.txt")
     command = [python, HERE / "chaos" / "suite.py", "--rounds", options.rounds or "1"]
@@ -387,6 +402,7 @@ SUITES = [
     Suite("monitoring", "health pages, and a real Prometheus with the dashboard and the alerts on three nodes",
           partial(_with_cases, "monitoring")),
     Suite("rest", "the REST proxy beside confluent-kafka: formats, groups, rights, three nodes, its manual", _rest),
+    Suite("registry", "the schema registry: its API, its topic, rights, limits, kills, and real clients", _registry),
     Suite("chaos", "three nodes: processes, networks, disks and clocks fail in forty ways; most of them take root", _chaos),
     Suite("hostile", "malformed, oversized and slow input; nobody else may notice", _hostile),
     Suite("image", "what the container image starts with, in a scratch root; takes root", _image),
@@ -421,6 +437,7 @@ SHORT = {
     "tools": Part(cases="verifiable versions"),
     "backups": Part(cases="verify-static verify-dynamic deleted-topic"),
     "restarts": Part(cases="killed moved twins"),
+    "registry": Part(cases="routes policies stored validation access commands python"),
     "coordinators": Part(),
     "java": Part(),
     "python-confluent": Part(),

@@ -191,7 +191,7 @@ class Site:
             return Web(url, None, self.authority)
         if login == "certificate":
             return Web(url, None, self.authority, self.identity(user))
-        return Web(url, {"basic": basic, "bearer": bearer}[login](user), self.authority)
+        return Web(url, bearer(user) if login == "bearer" else basic(user), self.authority)
 
     def registry(self, node: int = 1, user: str | None = "admin", login: str = "basic") -> Web:
         """`web` for the schema registry."""
