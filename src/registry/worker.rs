@@ -159,14 +159,17 @@ impl SchemaWorker {
         linked: &LinkedSchema,
         convert: impl FnOnce(&RecordCodec, &mut WorkBudget) -> Result<(), SchemaError>,
     ) -> Result<(), SchemaError> {
-        let cached = self.cached(linked).map_err(|why| SchemaError(why.message))?;
+        let cached = self.check_steps().and_then(|()| self.cached(linked)).map_err(|why| SchemaError(why.message))?;
         let codec = cached.codec.get_or_init(|| {
             let mut budget = WorkBudget::new(self.steps_max);
             let codec = cached.parsed.codec(&mut budget);
             self.cache.lock().keep(&cached, budget.spent());
             codec
         });
-        convert(codec.as_ref().map_err(SchemaError::clone)?, &mut WorkBudget::new(self.steps_max))
+        let mut budget = WorkBudget::new(self.steps_max);
+        let converted = convert(codec.as_ref().map_err(SchemaError::clone)?, &mut budget);
+        self.steps = self.steps.saturating_add(budget.spent());
+        converted
     }
 
     pub(crate) fn stored(&mut self, state: &RegistryState, one: &SchemaVersion) -> Result<ParsedSchema, WebError> {
@@ -195,7 +198,8 @@ impl SchemaWorker {
     }
 
     fn check_steps(&self) -> Result<(), WebError> {
-        let why = "the subject's versions together take more than ten times ottla.registry.work.steps.max";
+        let why =
+            "the versions or records of this request together take more than ten times ottla.registry.work.steps.max";
         if self.steps / BUDGETS_MAX > self.steps_max { Err(errors::invalid_schema(why)) } else { Ok(()) }
     }
 }
