@@ -7,7 +7,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use http_body_util::BodyExt;
-use hyper::body::Incoming;
+use hyper::body::{Body, Incoming};
+use hyper::header::{CONNECTION, HeaderValue};
+use hyper::http::request::Parts;
 use hyper::service::service_fn;
 use hyper::{Request, Response};
 use hyper_util::rt::TokioIo;
@@ -18,7 +20,7 @@ use crate::browsers::OwnNames;
 use crate::caller::Callers;
 use crate::connection::{WatchedStream, WebConnection, WebConnections};
 use crate::logins::{Channel, WebLogins};
-use crate::request::{BodyPool, WebQuery, WebRequest, segments};
+use crate::request::{BodyPool, RequestBody, WebQuery, WebRequest, segments};
 use crate::response::{ResponseBody, WebError, WebResponse};
 use ottla_api::Services;
 use ottla_base::env::{BoxFuture, Duplex, Env, Listener};
@@ -177,11 +179,13 @@ impl WebClient {
     async fn answer(self: Arc<Self>, request: Request<Incoming>) -> Result<Response<ResponseBody>, Infallible> {
         let in_progress = self.connection.begin_request(self.listener.env.now());
         let error_type = self.service.error_type(request.uri().path());
-        let answered = match self.admit(request).await {
+        let (head, body) = request.into_parts();
+        let body = Arc::new(Mutex::new(body));
+        let answered = match self.admit(head, self.listener.bodies.body(&body)).await {
             Ok(request) => Arc::clone(&self.service).answer(request).await,
             Err(refused) => Err(refused),
         };
-        let WebResponse(response) = answered.unwrap_or_else(|error| {
+        let WebResponse(mut response) = answered.unwrap_or_else(|error| {
             let response = WebResponse::json(error_type, &error).with_status(error.status);
             match error.status {
                 401 => response.with_header("www-authenticate", "Basic realm=\"Ottla\", charset=\"UTF-8\""),
@@ -189,15 +193,20 @@ impl WebClient {
             }
         });
         *self.listener.answers.lock().entry(response.status().as_u16()).or_default() += 1;
-        if hyper::body::Body::size_hint(response.body()).exact().is_some() {
+        if response.body().size_hint().exact().is_some() {
+            let is_read = body.lock().is_end_stream();
+            if !is_read && !self.listener.bodies.body(&body).discard().await {
+                // Else the client would send its next request into a connection that is closing.
+                response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
+            }
             return Ok(response);
         }
         // A stream is a request in progress for as long as it lasts.
         Ok(response.map(|body| body.map_frame(move |frame| (frame, &in_progress).0).boxed_unsync()))
     }
 
-    async fn admit(&self, request: Request<Incoming>) -> Result<WebRequest, WebError> {
-        let (listener, (head, body)) = (&self.listener, request.into_parts());
+    async fn admit(&self, head: Parts, body: RequestBody) -> Result<WebRequest, WebError> {
+        let listener = &self.listener;
         if !self.channel.is_encrypted && !listener.allows_plain {
             return Err(WebError::new(400, "This port speaks only TLS: use https"));
         }
@@ -209,7 +218,7 @@ impl WebClient {
             path: segments(head.uri.path())?,
             query: WebQuery::parse(head.uri.query().unwrap_or_default()),
             caller: listener.callers.admit(principal, self.peer),
-            body: listener.bodies.body(body),
+            body,
             headers: head.headers,
             is_encrypted: self.channel.is_encrypted,
         })

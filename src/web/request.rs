@@ -3,13 +3,15 @@
 //! Invariant: the bodies that are held whole share one pool of bytes, but for small ones, which the number of
 //! connections bounds.
 
+use std::future::poll_fn;
+use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
-use http_body_util::BodyExt;
 use hyper::body::{Body, Incoming};
 use hyper::{HeaderMap, Method};
+use parking_lot::Mutex;
 use percent_encoding::percent_decode_str;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
@@ -21,6 +23,9 @@ use ottla_base::env::Env;
 const SMALL_BYTES: usize = 64 << 10;
 /// How long a body that is read whole may take, with the wait for the pool.
 const WHOLE_TIMEOUT: Duration = Duration::from_secs(30);
+/// The same for a body that its service has not read.
+const DISCARD_TIMEOUT: Duration = Duration::from_secs(1);
+const DISCARDED_BYTES_MAX: usize = 1 << 20;
 
 /// A request whose caller has logged in.
 pub struct WebRequest {
@@ -40,7 +45,8 @@ pub struct WebQuery(Vec<(String, String)>);
 
 /// The body of a request; nothing of it is read before a service asks.
 pub struct RequestBody {
-    incoming: Incoming,
+    /// Shared with the connection, which reads what the service has left.
+    incoming: Arc<Mutex<Incoming>>,
     pool: BodyPool,
     bytes_max: usize,
     held: Option<OwnedSemaphorePermit>,
@@ -122,8 +128,13 @@ impl BodyPool {
         BodyPool { env: env.clone(), bytes: Arc::new(Semaphore::new(bytes)), request_bytes_max }
     }
 
-    pub(crate) fn body(&self, incoming: Incoming) -> RequestBody {
-        RequestBody { incoming, pool: self.clone(), bytes_max: self.request_bytes_max, held: None }
+    pub(crate) fn body(&self, incoming: &Arc<Mutex<Incoming>>) -> RequestBody {
+        RequestBody {
+            incoming: Arc::clone(incoming),
+            pool: self.clone(),
+            bytes_max: self.request_bytes_max,
+            held: None,
+        }
     }
 }
 
@@ -137,7 +148,7 @@ impl RequestBody {
 
     /// The next piece of a body of any length; `None` at its end.
     pub async fn chunk(&mut self) -> Result<Option<Bytes>, WebError> {
-        while let Some(frame) = self.incoming.frame().await {
+        while let Some(frame) = poll_fn(|cx| Pin::new(&mut *self.incoming.lock()).poll_frame(cx)).await {
             let frame = frame.map_err(|why| WebError::new(400, format!("The request's body is broken: {why}")))?;
             if let Ok(data) = frame.into_data() {
                 return Ok(Some(data));
@@ -156,8 +167,21 @@ impl RequestBody {
         self.bytes_max = self.bytes_max.min(bytes_max);
     }
 
+    /// Reads and drops the rest, so that the connection can take another request; false if that is much or slow.
+    pub(crate) async fn discard(mut self) -> bool {
+        let (env, announced) = (self.pool.env.clone(), self.incoming.lock().size_hint().lower());
+        let discarded = async {
+            let mut left = DISCARDED_BYTES_MAX;
+            while let Some(chunk) = self.chunk().await.ok()? {
+                left = left.checked_sub(chunk.len())?;
+            }
+            Some(())
+        };
+        announced <= DISCARDED_BYTES_MAX as u64 && env.timeout(DISCARD_TIMEOUT, discarded).await.flatten().is_some()
+    }
+
     async fn collect(&mut self) -> Result<Bytes, WebError> {
-        let announced = usize::try_from(self.incoming.size_hint().lower()).unwrap_or(usize::MAX);
+        let announced = usize::try_from(self.incoming.lock().size_hint().lower()).unwrap_or(usize::MAX);
         self.check_size(announced)?;
         if announced > SMALL_BYTES {
             self.held = Arc::clone(&self.pool.bytes).acquire_many_owned(announced as u32).await.ok();
