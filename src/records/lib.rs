@@ -49,5 +49,5 @@ pub use committed::CommittedBatches;
 pub use compression::{Codec, decompress};
 pub use constants::{HEADER_BYTES, MAGIC, NO_SEQUENCE, NO_TIMESTAMP, attributes, layout};
 pub use record::{Header, Record, find_disorder, find_timestamp, max_timestamp_record, records};
-pub use stream::{RecordChoice, visit_records};
+pub use stream::{RecordChoice, visit_bounded, visit_records};
 pub use validate::{Checked, Compression, ProduceRefused, ProduceRules, check_produced, conform};

@@ -247,6 +247,14 @@ impl Front {
     }
 }
 
+/// The number of headers that a record claims, of which `rest` has the bytes from its key on.
+pub(super) fn headers_in(rest: &[u8]) -> Result<usize, BatchError> {
+    let mut source = Slice { bytes: rest, at: 0 };
+    skip_field(&mut source)?;
+    skip_field(&mut source)?;
+    header_count(&mut source)
+}
+
 #[inline(always)]
 pub(super) fn front(source: &mut impl Source) -> Result<Front, BatchError> {
     let record_bytes = length(source)?;

@@ -35,19 +35,36 @@ pub fn visit_records<T>(
     choice: &RecordChoice,
     mut visit: impl FnMut(Record) -> ControlFlow<T>,
 ) -> Result<Option<T>, BatchError> {
+    visit_bounded(batch, choice, usize::MAX, |record| record.map_or(ControlFlow::Continue(()), &mut visit))
+}
+
+/// As [`visit_records`], for a reader that must miss no record: of one that is too large, or has more than
+/// `headers_max` headers, `visit` is shown the offset as an error.
+pub fn visit_bounded<T>(
+    batch: &[u8],
+    choice: &RecordChoice,
+    headers_max: usize,
+    mut visit: impl FnMut(Result<Record, Offset>) -> ControlFlow<T>,
+) -> Result<Option<T>, BatchError> {
     let header = record::header_v2(batch)?;
     record::streamed(&header, batch, usize::MAX, |mut source| {
         for _ in 0..header.records_count {
             let front = record::front(&mut source)?;
             let offset = header.base_offset.saturating_add(i64::from(front.offset_delta));
             let rest_bytes = front.rest_bytes(&source)?;
-            if !choice.offsets.contains(&offset) || front.record_bytes > choice.record_bytes_max {
+            if !choice.offsets.contains(&offset) {
                 source.skip(rest_bytes)?;
                 continue;
             }
-            let mut rest = Vec::new();
-            hold(&mut source, rest_bytes, &mut rest)?;
-            if let ControlFlow::Break(outcome) = visit(front.with_rest(&Bytes::from(rest))?) {
+            let shown = if front.record_bytes > choice.record_bytes_max {
+                source.skip(rest_bytes)?;
+                Err(offset)
+            } else {
+                let mut rest = Vec::new();
+                hold(&mut source, rest_bytes, &mut rest)?;
+                if record::headers_in(&rest)? > headers_max { Err(offset) } else { Ok(front.with_rest(&rest.into())?) }
+            };
+            if let ControlFlow::Break(outcome) = visit(shown) {
                 return Ok(Some(outcome));
             }
         }
