@@ -60,8 +60,9 @@ def handed_out(work: Path, _: Report) -> None:
         store(web, "t", range(10))
         one = Instance(web, "g").subscribe("t")
         same(one.values(3, "timeout=200&max_bytes=3"), [0, 1, 2])
-        until("an auto-commit", lambda: committed(site, "g", "t") == [3])
         same(one.values(1, "timeout=200&max_bytes=1"), [3])
+        until("an auto-commit", lambda: committed(site, "g", "t") != [-1])
+        same(committed(site, "g", "t"), [3])
         one.close()
         same(committed(site, "g", "t"), [4])
 
@@ -97,9 +98,13 @@ def handed_out(work: Path, _: Report) -> None:
         writer.commit_transaction()
         same(patient.values(1), [13])
         same(patient.ask().ok(), [])
+        write(site, "t", [{"value": b"14"}, {"value": b"15", "headers": [("", None)] * 100_001}], linger_ms=50,
+              compression_type="zstd", message_max_bytes=10**7)
+        same(patient.values(1), [14])
+        patient.refusal().refused(40801, "offset 16", "headers")
         same(site.node().stop(), 0)
         site.node().start()
-        same(committed(site, "g", "t"), [15])
+        same(committed(site, "g", "t"), [16])
         patient.ask().refused(40403)
 
 
@@ -221,8 +226,23 @@ def slow_committer(work: Path, _: Report) -> None:
         same(second.partitions(), [])
         first.call("POST", "/offsets").ok()
         until("one partition each", lambda: [len(one.partitions()) for one in (first, second)] == [1, 1])
+        lost = {"topic": "t", "partition": second.partitions()[0], "offset": 0}
+        first.call("POST", "/offsets", {"offsets": [lost]}).refused(40903, "rebalance")
         store(web, "t", [10, 11], 2)
         same(sorted(first.values(1) + second.values(1)), [10, 11])
+
+
+def short_of_memory(work: Path, _: Report) -> None:
+    """Idle instances hold more than the memory for records that are fetched ahead; each still gets all records."""
+    with Site(work, settings={"ottla.memory.bytes": str(256 << 20)}) as site:
+        web = site.rest()
+        create(site, "t", 2)
+        store(web, "t", ["x" * 10_000] * 200, 2)
+        members = [Instance(web, f"g{number}", fetch_min_bytes=0).assign("t", 0, 1) for number in range(20)]
+        firsts = [one.read(1, "max_bytes=1") for one in members]
+        for one, first in reversed(list(zip(members, firsts))):
+            places = [(record["partition"], record["offset"]) for record in first + one.read(199)]
+            same(sorted(places), [(partition, offset) for partition in (0, 1) for offset in range(100)])
 
 
 def three_nodes(work: Path, _: Report) -> None:
@@ -273,4 +293,4 @@ def three_nodes(work: Path, _: Report) -> None:
         same(sum(committed(site, "g", "t", 6)), len(seen))
 
 
-CASES = [positions, handed_out, instances, following, shared_group, slow_committer, three_nodes]
+CASES = [positions, handed_out, instances, following, shared_group, slow_committer, short_of_memory, three_nodes]

@@ -65,7 +65,7 @@ def rights(work: Path, _: Report) -> None:
         admin.delete(theirs.path).refused(40403)
         site.allow("nobody", "READ", "GROUP", "own")
         until("the ACL", lambda: nobody.post("/consumers/own").status == 200)
-        Instance(nobody, "own").subscribe("t").refusal().refused(40301, "t")
+        Instance(nobody, "own").subscribe("t").refusal().refused(40301, "Not authorized to access topics")
         manual = Instance(nobody, "own").assign("t", 0)
         manual.call("POST", "/positions", at("t", 0)).ok(204)
         manual.refusal().refused(40301)

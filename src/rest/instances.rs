@@ -2,7 +2,7 @@
 //!
 //! Invariants: an instance exists only for the principal that made it, and serves one request at a time. It ends when
 //! it has been idle for the timeout, never during a request. All instances share one pool of memory for the records
-//! that they have fetched ahead and for large answers.
+//! that they have fetched ahead and for answers; only the few reads that are at work hold more.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -23,6 +23,8 @@ const STOP_TIMEOUT: Duration = Duration::from_secs(2);
 const SWEEP_INTERVAL: Duration = Duration::from_secs(1);
 const MEMORY_BYTES_MIN: usize = 16 << 20;
 const MEMORY_BYTES_MAX: usize = 256 << 20;
+/// One more read may be at work for so much of that memory.
+const WORK_BYTES: usize = 8 << 20;
 
 /// The limits of consumer instances.
 #[derive(Clone, Copy, Debug)]
@@ -41,6 +43,8 @@ pub(crate) struct RestInstances {
     pub(crate) settings: RestSettings,
     /// One permit for each byte.
     pub(crate) memory: Arc<Semaphore>,
+    /// One permit for each read that turns records into JSON, or whose answer has no room in `memory`.
+    pub(crate) at_work: Arc<Semaphore>,
     table: Arc<Mutex<InstanceTable>>,
     pub consumed_records: AtomicU64,
 }
@@ -88,7 +92,8 @@ impl RestInstances {
     pub(crate) fn new(env: &Env, settings: RestSettings) -> RestInstances {
         let bytes = env.memory().shares().consumer_response_bytes.clamp(MEMORY_BYTES_MIN, MEMORY_BYTES_MAX);
         let (memory, table, consumed_records) = (Arc::new(Semaphore::new(bytes)), Arc::default(), AtomicU64::new(0));
-        RestInstances { env: env.clone(), settings, memory, table, consumed_records }
+        let at_work = Arc::new(Semaphore::new(bytes / WORK_BYTES));
+        RestInstances { env: env.clone(), settings, memory, at_work, table, consumed_records }
     }
 
     pub(crate) fn count(&self) -> usize {

@@ -200,7 +200,8 @@ impl RecordDelivery {
                 let failed = if is_fault_of_records(error.code()) { records } else { backlog.places.len() };
                 let error = kafka_error(error);
                 backlog.places.drain(..failed).for_each(|place| self.outcomes[place] = Some(Err(error.clone())));
-                backlog.bytes_max = BATCH_BYTES_MAX;
+                // The next record may be as bad; each batch that is stored doubles this again.
+                (backlog.records_max, backlog.bytes_max) = (1, BATCH_BYTES_MAX);
             }
         }
         if backlog.places.is_empty() {

@@ -6,7 +6,7 @@ use kafka_protocol::messages::offset_commit_request::{OffsetCommitRequestPartiti
 use kafka_protocol::messages::offset_fetch_request::OffsetFetchRequestTopic;
 use kafka_protocol::messages::{OffsetCommitRequest, OffsetFetchRequest};
 
-use super::state::{ConsumerCore, CursorPosition, PartitionCursor};
+use super::state::{ConsumerCore, PartitionCursor};
 use crate::client::KafkaClient;
 use crate::error::{ClientError, Refusal};
 use crate::leaders::{PartitionName, by_topic};
@@ -27,11 +27,11 @@ impl ConsumerCore {
         Destination::Coordinator(CoordinatorType::Group, &self.settings.group)
     }
 
-    /// Commits the positions that have moved, if the consumer commits itself. What fails stays owed.
-    pub async fn auto_commit(&self, client: &KafkaClient) {
+    /// Commits the offsets that `due` names, if the consumer commits itself. What fails stays owed.
+    pub async fn auto_commit(&self, client: &KafkaClient, due: fn(&PartitionCursor) -> Option<Offset>) {
         if self.settings.commits_itself {
             let _turn = self.turn.lock().await;
-            _ = self.commit(client, &positions(self, PartitionCursor::owes_commit)).await;
+            _ = self.commit(client, &positions(self, due)).await;
         }
     }
 
@@ -80,7 +80,10 @@ impl ConsumerCore {
         unknown.map_err(|PartitionName { topic, partition }| ClientError::NoSuchPartition { topic, partition })?;
         self.change(|state| {
             for (name, position) in offsets {
-                state.cursors.entry(name.clone()).and_modify(|cursor| cursor.committed = Some(position.offset));
+                state
+                    .cursors
+                    .entry(name.clone())
+                    .and_modify(|it| (it.committed, it.dealt_with) = (Some(position.offset), None));
             }
         });
         Ok(())
@@ -117,17 +120,12 @@ impl ConsumerCore {
     }
 }
 
-/// The known positions of the chosen partitions.
+/// The offset that `chosen` names in each partition.
 pub(super) fn positions(
     core: &ConsumerCore,
-    is_chosen: impl Fn(&PartitionCursor) -> bool,
+    chosen: fn(&PartitionCursor) -> Option<Offset>,
 ) -> BTreeMap<PartitionName, GroupPosition> {
     let state = core.state.lock();
-    let known = state.cursors.iter().filter_map(|(name, cursor)| match cursor.position {
-        CursorPosition::At(offset) if is_chosen(cursor) => {
-            Some((name.clone(), GroupPosition { offset, metadata: String::new() }))
-        }
-        _ => None,
-    });
-    known.collect()
+    let known = state.cursors.iter().filter_map(|(name, cursor)| Some((name.clone(), chosen(cursor)?)));
+    known.map(|(name, offset)| (name, GroupPosition { offset, metadata: String::new() })).collect()
 }

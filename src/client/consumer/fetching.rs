@@ -131,7 +131,7 @@ async fn fetch(core: Arc<ConsumerCore>, leader: BrokerAddress, offsets: BTreeMap
     let room = Arc::clone(&core.settings.memory).try_acquire_many_owned(bytes as u32).ok().map(Arc::new);
     core.change(|state| {
         state.fetching.remove(&leader);
-        let is_kept = room.is_some() || state.is_reading;
+        let is_kept = room.is_some() || state.is_taking;
         for (name, result) in results {
             let from = offsets[&name];
             let Some(cursor) = state.cursors.get_mut(&name).filter(|it| it.wanted() == Some(from)) else { continue };
@@ -141,7 +141,7 @@ async fn fetch(core: Arc<ConsumerCore>, leader: BrokerAddress, offsets: BTreeMap
                 Ok(Some((batches, end))) if end > from && is_kept => {
                     cursor.buffer = Some(CursorBuffer { batches: batches.into(), end, room: room.clone() });
                 }
-                Ok(Some(_)) => {}
+                Ok(Some((_, end))) => state.is_starved |= end > from,
                 // What the read under way has taken is handed out first; the next fetch meets the same error.
                 Ok(None) if cursor.position != CursorPosition::At(from) => {
                     cursor.retry_at = Some(core.env().now() + REST);

@@ -1,8 +1,8 @@
 //! The task that keeps a consumer in its group: it joins, heartbeats, watches the topics, and auto-commits.
 //!
 //! Invariant: before a rebalance takes the partitions, the read under way has ended, and what was handed out is
-//! committed, or the consumer had [`COMMIT_GRACE`] to do so. An error that a retry does not mend ends the task; the
-//! next read starts it again.
+//! committed, or the consumer had [`COMMIT_GRACE`] to do so. While the coordinator cannot be reached, the consumer
+//! keeps its positions and reads nothing. An error that no retry mends ends the task; the next read starts it again.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -21,6 +21,7 @@ use super::state::{ConsumerCore, ConsumerStanding, PartitionCursor, TopicInteres
 use crate::client::KafkaClient;
 use crate::error::{ClientError, Refusal};
 use crate::leaders::PartitionName;
+use crate::retry::is_retriable;
 use crate::text::text;
 use ottla_base::error::ErrorCode;
 
@@ -49,12 +50,19 @@ pub(super) async fn run(core: Arc<ConsumerCore>) {
     core.change(|state| state.must_rejoin |= state.is_joining);
     let mut commit_at = core.env().now() + COMMIT_INTERVAL;
     loop {
-        if let Err(error) = membership.step().await {
-            leave(&core).await;
-            return core.change(|state| state.failure = Some(error));
+        match membership.step().await {
+            Ok(()) => {}
+            Err(error) if is_retriable(error.code()) => {
+                core.change(|state| state.must_rejoin = state.interest.is_some());
+                core.env().sleep(REJOIN_BACKOFF).await;
+            }
+            Err(error) => {
+                leave(&core).await;
+                return core.change(|state| state.failure = Some(error));
+            }
         }
         if core.env().now() >= commit_at {
-            core.auto_commit(&core.for_group).await;
+            core.auto_commit(&core.for_group, PartitionCursor::overdue).await;
             commit_at = core.env().now() + COMMIT_INTERVAL;
         }
     }
@@ -64,7 +72,7 @@ pub(super) async fn run(core: Arc<ConsumerCore>) {
 pub(super) async fn leave(core: &ConsumerCore) {
     // A join that was given up may still hold the connection to the coordinator.
     let client = if core.state.lock().is_joining { &core.for_records } else { &core.for_group };
-    core.env().timeout(LEAVE_TIMEOUT, core.auto_commit(client)).await;
+    core.env().timeout(LEAVE_TIMEOUT, core.auto_commit(client, PartitionCursor::owed)).await;
     let member_id = core.change(|state| {
         state.resign();
         state.joined_topics.clear();
@@ -132,7 +140,7 @@ impl MemberTask {
     async fn hand_over(&self) -> Result<(), ClientError> {
         let core = &self.core;
         let is_ready = |state: &mut ConsumerStanding| {
-            let is_owed = state.is_processing && state.cursors.values().any(PartitionCursor::owes_commit);
+            let is_owed = state.is_processing && state.cursors.values().any(|cursor| cursor.owed().is_some());
             let is_busy = state.has_taken || (is_owed && !core.settings.commits_itself);
             (!is_busy).then_some(())
         };
@@ -141,7 +149,7 @@ impl MemberTask {
         {
             self.heartbeat().await?;
         }
-        core.auto_commit(&core.for_group).await;
+        core.auto_commit(&core.for_group, PartitionCursor::owed).await;
         Ok(())
     }
 
@@ -156,9 +164,8 @@ impl MemberTask {
         match self.join_and_sync(&interest).await {
             Ok((generation, partitions)) => core.change(|state| {
                 // In a generation between the two, another member may have read on.
-                if state.generation != Some(generation.wrapping_sub(1)) {
-                    state.cursors.clear();
-                }
+                let is_unbroken = state.generation.is_some_and(|last| matches!(generation.wrapping_sub(last), 0 | 1));
+                state.revoke_but(if is_unbroken { &partitions } else { const { &BTreeSet::new() } });
                 state.assign(partitions);
                 (state.generation, state.is_joining) = (Some(generation), false);
             }),

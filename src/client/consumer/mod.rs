@@ -96,10 +96,11 @@ impl GroupConsumer {
 
     /// Reads these partitions outside of the group, in place of any subscription. Those that stay keep their place.
     pub async fn assign(&mut self, partitions: BTreeSet<PartitionName>) {
-        match self.interest() {
-            Some(_) => self.unsubscribe().await,
-            None => drop(self.core.env().timeout(COMMIT_WAIT, self.core.auto_commit(&self.core.for_group)).await),
+        let core = Arc::clone(&self.core);
+        if self.interest().is_some() {
+            self.unsubscribe().await;
         }
+        core.env().timeout(COMMIT_WAIT, core.auto_commit(&core.for_group, PartitionCursor::owed)).await;
         self.core.change(|state| {
             state.assign(partitions);
             state.failure = None;
@@ -114,7 +115,10 @@ impl GroupConsumer {
             _ = member.await;
         }
         member::leave(&self.core).await;
-        self.core.change(|state| (state.interest, state.must_rejoin, state.failure) = (None, false, None));
+        self.core.change(|state| {
+            (state.interest, state.must_rejoin, state.failure) = (None, false, None);
+            state.revoked.clear();
+        });
     }
 
     /// Begins a read. It says that the records of the last one have been dealt with.
@@ -164,7 +168,13 @@ impl GroupConsumer {
             let why = format!("group {} is rebalancing", core.settings.group);
             return Err(ClientError::Unavailable { code: ErrorCode::RebalanceInProgress, why });
         };
-        let offsets = offsets.unwrap_or_else(|| commits::positions(core, |_: &PartitionCursor| true));
+        let is_listed = offsets.is_some();
+        let offsets = offsets.unwrap_or_else(|| commits::positions(core, PartitionCursor::handed_out));
+        // The coordinator checks only the generation, so it would let this rewind the partition's new owner.
+        if let Some(name) = core.state.lock().revoked.iter().find(|name| is_listed && offsets.contains_key(name)) {
+            let why = format!("a rebalance has taken {name} from this member since its last read");
+            return Err(ClientError::Unavailable { code: ErrorCode::IllegalGeneration, why });
+        }
         core.commit(&core.for_group, &offsets).await
     }
 

@@ -5,6 +5,7 @@
 
 use std::ops::ControlFlow;
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use tokio::time::Instant;
@@ -15,13 +16,15 @@ use crate::error::ClientError;
 use crate::leaders::PartitionName;
 use ottla_base::error::ErrorCode;
 use ottla_base::ids::{Offset, WallMillis};
-use ottla_records::compression::DECODED_BYTES_MAX;
-use ottla_records::{
-    BatchError, BatchHeader, Codec, HEADER_BYTES, Header, RecordChoice, crc_matches, decompress, layout, visit_records,
-};
+use ottla_records::{BatchError, BatchHeader, Codec, Header, RecordChoice, crc_matches, visit_bounded};
 
 /// About the most memory that the records of one [`ConsumerReading::take`] hold.
 const HELD_BYTES_MAX: usize = 4 << 20;
+/// A record beyond either is an error. A header of two bytes takes 64 in memory.
+const RECORD_BYTES_MAX: usize = 32 << 20;
+const HEADERS_MAX: usize = 100_000;
+/// How long a `take` waits for records that had been dropped for lack of memory.
+const REFETCH_WAIT: Duration = Duration::from_millis(500);
 /// Uncompressed batches up to this size are read on the async thread.
 const INLINE_BYTES_MAX: usize = 32 << 10;
 
@@ -72,38 +75,63 @@ impl ConsumedRecord {
 
 impl<'a> ConsumerReading<'a> {
     pub(super) fn begin(core: &'a ConsumerCore) -> ConsumerReading<'a> {
-        core.change(|state| (state.is_reading, state.is_processing) = (true, false));
+        core.change(|state| {
+            state.is_processing = false;
+            state.revoked.clear();
+            state.cursors.values_mut().for_each(|cursor| cursor.dealt_with = cursor.handed_out());
+        });
         ConsumerReading { core, taken_bytes: None }
     }
 
-    /// The next records, in the order of each partition. There are none if the read should end: at the deadline, for a
-    /// rebalance, or because keys and values would exceed `bytes_max` in this read. Its first record may be larger.
-    /// Only a read without records fails.
-    pub async fn take(&mut self, deadline: Instant, bytes_max: usize) -> Result<Vec<ConsumedRecord>, ClientError> {
-        loop {
-            let runs = self.buffered(deadline).await?;
-            let mut taken = TakenRecords { taken_bytes: self.taken_bytes, bytes_max, ..TakenRecords::default() };
-            let cost = |(header, batch): &(BatchHeader, Bytes)| match header.codec() {
-                Ok(Codec::None) => batch.len(),
-                _ => INLINE_BYTES_MAX + 1,
-            };
-            let is_small = runs.iter().flat_map(|run| run.batches.iter()).map(cost).sum::<usize>() <= INLINE_BYTES_MAX;
-            let work = move || {
-                _ = runs.into_iter().try_for_each(|run| taken.read_run(run));
-                taken
-            };
-            let taken = if is_small { work() } else { self.core.env().blocking(work).await };
-            self.taken_bytes = taken.taken_bytes;
-            let has_moved = self.core.change(|state| {
-                state.has_taken = self.taken_bytes.is_some();
-                taken.reached.iter().fold(false, |has_moved, (run, next)| advance(state, run, *next) || has_moved)
-            });
-            match taken.failure {
-                Some(error) if self.taken_bytes.is_none() => return Err(error),
-                // Markers alone move a partition on, too.
-                None if taken.records.is_empty() && has_moved && self.core.env().now() < deadline => {}
-                _ => return Ok(taken.records),
+    /// Waits until there is something to [`take`](ConsumerReading::take), and holds no memory beyond the shared one
+    /// meanwhile. False if the read should end: at the deadline, or for a rebalance. Only a read without records fails.
+    pub async fn wait(&mut self, deadline: Instant) -> Result<bool, ClientError> {
+        let (core, has_records) = (self.core, self.taken_bytes.is_some());
+        let look = |state: &mut ConsumerStanding| {
+            if !state.is_paused() && (state.is_starved || state.cursors.values().any(|it| it.buffer.is_some())) {
+                return Some(Ok(true));
             }
+            if has_records && (state.is_paused() || state.failure.is_some()) {
+                return Some(Ok(false));
+            }
+            core.hunger.notify_one();
+            state.failure.take().map(Err)
+        };
+        loop {
+            // The end of a partition's rest changes nothing in the state, so it wakes nobody.
+            match core.wait(deadline.min(core.env().now() + REST / 2), look).await {
+                Some(found) => return found,
+                None if core.env().now() >= deadline => return Ok(false),
+                None => {}
+            }
+        }
+    }
+
+    /// The next records, in the order of each partition; perhaps none. `None` if the read should end, because keys and
+    /// values would exceed `bytes_max` in it, or a record cannot be read. Its first record may be larger, and only a
+    /// read without records fails. The caller answers for about 4 MiB, and 2 MiB for each leader.
+    pub async fn take(&mut self, bytes_max: usize) -> Result<Option<Vec<ConsumedRecord>>, ClientError> {
+        let runs = self.buffered().await;
+        let mut taken = TakenRecords { taken_bytes: self.taken_bytes, bytes_max, ..TakenRecords::default() };
+        let cost = |(header, batch): &(BatchHeader, Bytes)| match header.codec() {
+            Ok(Codec::None) => batch.len(),
+            _ => INLINE_BYTES_MAX + 1,
+        };
+        let is_small = runs.iter().flat_map(|run| run.batches.iter()).map(cost).sum::<usize>() <= INLINE_BYTES_MAX;
+        let work = move || {
+            let is_cut = runs.into_iter().try_for_each(|run| taken.read_run(run)).is_break();
+            (taken, is_cut)
+        };
+        let (taken, is_cut) = if is_small { work() } else { self.core.env().blocking(work).await };
+        self.taken_bytes = taken.taken_bytes;
+        self.core.change(|state| {
+            state.has_taken = self.taken_bytes.is_some();
+            taken.reached.iter().for_each(|(run, next)| advance(state, run, *next));
+            end_take(state);
+        });
+        match taken.failure {
+            Some(error) if self.taken_bytes.is_none() => Err(error),
+            _ => Ok(Some(taken.records).filter(|records| !(is_cut && records.is_empty()))),
         }
     }
 
@@ -128,40 +156,34 @@ impl<'a> ConsumerReading<'a> {
         }
     }
 
-    /// Waits for buffers, and has them fetched. There are none if the read should end.
-    async fn buffered(&self, deadline: Instant) -> Result<Vec<BufferedRun>, ClientError> {
-        let (core, has_records) = (self.core, self.taken_bytes.is_some());
+    /// The buffers; what was dropped for lack of memory is fetched again first.
+    async fn buffered(&self) -> Vec<BufferedRun> {
+        let core = self.core;
+        let was_starved = core.change(|state| {
+            state.is_taking = true;
+            std::mem::take(&mut state.is_starved)
+        });
         let look = |state: &mut ConsumerStanding| {
             let runs = if state.is_paused() { Vec::new() } else { runs_of(state) };
-            if !runs.is_empty() {
-                state.has_taken = true;
-                return Some(Ok(runs));
+            state.has_taken |= !runs.is_empty();
+            if runs.is_empty() && was_starved && !state.is_paused() {
+                core.hunger.notify_one();
+                return None;
             }
-            if has_records && (state.is_paused() || state.failure.is_some()) {
-                return Some(Ok(runs));
-            }
-            core.hunger.notify_one();
-            state.failure.take().map(Err)
+            Some(runs)
         };
-        loop {
-            // The end of a partition's rest changes nothing in the state, so it wakes nobody.
-            match core.wait(deadline.min(core.env().now() + REST / 2), look).await {
-                Some(found) => return found,
-                None if core.env().now() >= deadline => return Ok(Vec::new()),
-                None => {}
-            }
-        }
+        core.wait(core.env().now() + REFETCH_WAIT, look).await.unwrap_or_default()
     }
 }
 
 impl Drop for ConsumerReading<'_> {
     fn drop(&mut self) {
         self.core.change(|state| {
-            (state.is_reading, state.has_taken) = (false, false);
+            state.has_taken = false;
+            end_take(state);
             for cursor in state.cursors.values_mut() {
-                match cursor.position {
-                    CursorPosition::At(position) if position != cursor.taken_to => cursor.seek(position),
-                    _ => drop(cursor.buffer.take_if(|buffer| buffer.room.is_none())),
+                if let Some(position) = cursor.handed_out().filter(|position| *position != cursor.taken_to) {
+                    (cursor.taken_to, cursor.buffer) = (position, None);
                 }
             }
         });
@@ -191,7 +213,7 @@ impl TakenRecords {
         stopped
     }
 
-    /// Returns the offset of the first record that had no room.
+    /// Returns the offset of the first record that was not taken.
     fn read_batch(
         &mut self,
         run: &BufferedRun,
@@ -201,7 +223,17 @@ impl TakenRecords {
         if !crc_matches(batch) {
             return Err(BatchError::Record("the checksum of the batch is wrong"));
         }
-        visit_records(&uncompressed(header, batch)?, &RecordChoice::since(run.from), |record| {
+        let choice = RecordChoice { record_bytes_max: RECORD_BYTES_MAX, ..RecordChoice::since(run.from) };
+        visit_bounded(batch, &choice, HEADERS_MAX, |record| {
+            let record = match record {
+                Ok(record) => record,
+                Err(offset) => {
+                    let most = format_args!("{RECORD_BYTES_MAX} bytes or {HEADERS_MAX} headers");
+                    let why = format!("{}, offset {offset}: the record has more than {most}", run.source);
+                    self.failure = Some(ClientError::Unavailable { code: ErrorCode::MessageTooLarge, why });
+                    return ControlFlow::Break(offset);
+                }
+            };
             let (offset, timestamp_ms, held_bytes) =
                 (record.offset(header), record.timestamp(header), record.held_bytes());
             let (source, key, value, headers) = (Arc::clone(&run.source), record.key, record.value, record.headers);
@@ -226,24 +258,16 @@ fn runs_of(state: &ConsumerStanding) -> Vec<BufferedRun> {
     runs.collect()
 }
 
-/// Notes that the records of a run are taken up to `next`. Returns true if that is any further.
-fn advance(state: &mut ConsumerStanding, run: &BufferedRun, next: Offset) -> bool {
-    let Some(cursor) = state.cursors.get_mut(&run.source).filter(|it| it.taken_to == run.from) else { return false };
-    cursor.taken_to = next;
-    cursor.buffer.take_if(|buffer| buffer.end <= next);
-    next > run.from
+/// Notes that the records of a run are taken up to `next`.
+fn advance(state: &mut ConsumerStanding, run: &BufferedRun, next: Offset) {
+    if let Some(cursor) = state.cursors.get_mut(&run.source).filter(|it| it.taken_to == run.from) {
+        cursor.taken_to = next;
+        cursor.buffer.take_if(|buffer| buffer.end <= next);
+    }
 }
 
-/// The batch with plain records, but with its old CRC. Reading it as a stream would not bound the size of one record.
-fn uncompressed(header: &BatchHeader, batch: &Bytes) -> Result<Bytes, BatchError> {
-    let codec = header.codec()?;
-    if codec == Codec::None {
-        return Ok(batch.clone());
-    }
-    let mut plain = [&batch[..HEADER_BYTES], &decompress(codec, &batch[HEADER_BYTES..], DECODED_BYTES_MAX)?].concat();
-    let length = (plain.len() - layout::LEADER_EPOCH) as i32;
-    plain[layout::BATCH_LENGTH..layout::LEADER_EPOCH].copy_from_slice(&length.to_be_bytes());
-    let attributes = header.attributes & !ottla_records::attributes::CODEC;
-    plain[layout::ATTRIBUTES..layout::LAST_OFFSET_DELTA].copy_from_slice(&attributes.to_be_bytes());
-    Ok(plain.into())
+/// Drops the buffers that have no room in the shared memory.
+fn end_take(state: &mut ConsumerStanding) {
+    state.is_taking = false;
+    state.cursors.values_mut().for_each(|cursor| drop(cursor.buffer.take_if(|buffer| buffer.room.is_none())));
 }

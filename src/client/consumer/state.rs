@@ -1,7 +1,7 @@
 //! What the calls of a consumer and its tasks share.
 //!
 //! Invariants: in each partition `position ≤ taken_to ≤ the end of the buffer`, and outside a read
-//! `position = taken_to`. A buffer outlives a read only if it has room in the shared memory.
+//! `position = taken_to`. A buffer outlives a `take` only if it has room in the shared memory.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::pin::pin;
@@ -32,10 +32,11 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(20);
 pub struct GroupConsumerSettings {
     pub group: String,
     pub reset: ResetPolicy,
-    /// `enable.auto.commit`: positions are committed every 5 seconds, and before partitions are given up.
+    /// `enable.auto.commit`: what was handed out before the latest read is committed every 5 seconds, and all of it
+    /// before partitions are given up.
     pub commits_itself: bool,
     pub visible: Visible,
-    /// One permit for each byte that may stay fetched between reads. Many consumers may share it.
+    /// One permit for each byte that is fetched and not yet taken. Many consumers may share it.
     pub memory: Arc<Semaphore>,
 }
 
@@ -81,7 +82,12 @@ pub(super) struct ConsumerStanding {
     pub cursors: BTreeMap<PartitionName, PartitionCursor>,
     /// What the next read that has no records fails with.
     pub failure: Option<ClientError>,
-    pub is_reading: bool,
+    /// A `take` is under way, whose caller answers for the memory of what is fetched meanwhile.
+    pub is_taking: bool,
+    /// Records were fetched, and dropped for lack of memory.
+    pub is_starved: bool,
+    /// The partitions that the group has taken away since the last read began.
+    pub revoked: BTreeSet<PartitionName>,
     /// The read under way holds records.
     pub has_taken: bool,
     /// The last read handed out records, and no other has begun.
@@ -99,6 +105,8 @@ pub(super) struct PartitionCursor {
     /// The next offset that the read under way gets.
     pub taken_to: Offset,
     pub committed: Option<Offset>,
+    /// The position when the latest read began, unless a commit or a seek came since.
+    pub dealt_with: Option<Offset>,
     pub buffer: Option<CursorBuffer>,
     /// After an error the partition is left alone until then.
     pub retry_at: Option<Instant>,
@@ -192,9 +200,15 @@ impl ConsumerStanding {
         }
     }
 
+    /// Gives up the partitions that are not `kept`.
+    pub fn revoke_but(&mut self, kept: &BTreeSet<PartitionName>) {
+        self.revoked.extend(self.cursors.keys().filter(|name| !kept.contains(name)).cloned());
+        self.cursors.retain(|name, _| kept.contains(name));
+    }
+
     /// Gives up the generation and its partitions.
     pub fn resign(&mut self) {
-        self.cursors.clear();
+        self.revoke_but(&BTreeSet::new());
         (self.generation, self.must_rejoin) = (None, self.interest.is_some());
     }
 }
@@ -209,9 +223,22 @@ impl PartitionCursor {
         };
     }
 
-    /// True if the position is known, and is not what the group has committed.
-    pub fn owes_commit(&self) -> bool {
-        matches!(self.position, CursorPosition::At(offset) if self.committed != Some(offset))
+    /// The position, if it is known.
+    pub fn handed_out(&self) -> Option<Offset> {
+        match self.position {
+            CursorPosition::At(offset) => Some(offset),
+            _ => None,
+        }
+    }
+
+    /// The position, if it is known and is not what the group has committed.
+    pub fn owed(&self) -> Option<Offset> {
+        self.handed_out().filter(|offset| self.committed != Some(*offset))
+    }
+
+    /// As [`PartitionCursor::owed`], without the records of the latest read, which may still be on their way.
+    pub fn overdue(&self) -> Option<Offset> {
+        self.dealt_with.filter(|offset| self.committed != Some(*offset))
     }
 
     /// The offset to fetch from, if the position is known and nothing is buffered.

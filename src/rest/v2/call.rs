@@ -5,12 +5,14 @@ use std::sync::Arc;
 use serde::Serialize;
 
 use crate::format::{EmbeddedFormat, PLAIN};
-use crate::proxy::RestProxy;
+use crate::proxy::{RestProxy, parsed_bytes};
 use ottla_schemas::json::Json;
 use ottla_web::{WebError, WebRequest, WebResponse};
 
 /// Most bytes of a body that has no records.
 const BODY_BYTES_MAX: usize = 1 << 20;
+/// The same when it is parsed: enough for 10,000 offsets.
+const PARSED_BYTES_MAX: usize = 8 << 20;
 const JSON: &str = "application/json";
 
 pub(super) type V2Answer = Result<WebResponse, WebError>;
@@ -41,6 +43,9 @@ impl V2Call {
         let body = self.request.body.whole().await?;
         if !body.is_empty() && self.request.content_type().is_some_and(|sent| !media_types().contains(&&*sent)) {
             return Err(WebError::new(415, format!("HTTP 415 Unsupported Media Type: Content-Type must be {PLAIN}")));
+        }
+        if parsed_bytes(&body) > PARSED_BYTES_MAX {
+            return Err(WebError::new(413, "The request's body has too many values"));
         }
         self.proxy.compute(body.len(), move || parse(&body)).await
     }

@@ -81,6 +81,12 @@ pub(super) fn instance_error(error: ClientError) -> WebError {
         ErrorCode::RebalanceInProgress | ErrorCode::IllegalGeneration | ErrorCode::UnknownMemberId => {
             illegal_state(&format!("the instance is not a current member of its group; read, and try again ({error})"))
         }
+        ErrorCode::TopicAuthorizationFailed => {
+            WebError::new(40301, format!("Not authorized to access topics: {}", String::from(error)))
+        }
+        ErrorCode::MessageTooLarge | ErrorCode::CorruptMessage => {
+            WebError::new(40801, format!("Error deserializing {}. Seek past the record to go on.", String::from(error)))
+        }
         // 40403 would say that the instance is gone.
         ErrorCode::UnknownTopicOrPartition => WebError::new(40402, String::from(error)),
         ErrorCode::GroupIdNotFound => WebError::new(40002, String::from(error)),

@@ -53,6 +53,7 @@ pub(super) async fn produce(mut call: V2Call) -> V2Answer {
     let body = call.request.body.whole().await?;
     let (proxy, topic, bytes) = (&call.proxy, &call.parameters[0], body.len());
     check_topic_name(topic).map_err(|why| WebError::new(40002, format!("Topic name is invalid: {why}")))?;
+    let room = proxy.room_to_parse(&body).await;
     let (records, schemas) = match format {
         EmbeddedFormat::Schema(schema_type) => {
             let body = proxy.compute(bytes, move || call::parse(&body).and_then(with_records)).await?;
@@ -63,6 +64,7 @@ pub(super) async fn produce(mut call: V2Call) -> V2Answer {
             (proxy.compute(bytes, work).await?, [None, None])
         }
     };
+    drop(room);
     let count = records.len();
     let outcomes = match proxy.producers.produce(&call.request.caller, topic, records).await {
         Err(denied) if denied.status == 403 => vec![Err(denied); count],

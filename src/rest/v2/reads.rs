@@ -1,8 +1,8 @@
 //! A read: the records that arrive until its timeout, or until it has enough.
 //!
-//! Invariants: no wait goes beyond the timeout, but that for a schema by [`SCHEMA_GRACE`]. Records count as handed out
-//! only once the answer is whole, so a request that is abandoned before loses none. An error is the answer only if no
-//! record came before it; else the next read meets it.
+//! Invariants: a read waits for records and for memory until its timeout, and for the schema registry a second longer
+//! at most. Records count as handed out only once the answer is whole, so a request that is abandoned before loses
+//! none. An error is the answer only if no record came before it; else the next read meets it.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -23,7 +23,7 @@ use ottla_client::{ConsumedRecord, ConsumerReading};
 use ottla_registry::{SchemaRef, WantedSchema};
 use ottla_web::{Operation, ResourceType, WebError, WebResponse};
 
-/// Without it, reads with a short timeout would never get a schema that this node has to ask for.
+/// Without it, reads with a short timeout would never get a schema that this node has to ask for, nor decode.
 const SCHEMA_GRACE: Duration = Duration::from_millis(500);
 
 /// The limits of one read.
@@ -84,10 +84,12 @@ async fn gather(call: &V2Call, instance: &Arc<RestInstance>, bounds: &ReadBounds
     }
     let (mut reading, mut count, mut data_bytes) = (turn.consumer.read(), 0, 0);
     loop {
-        let records = reading.take(bounds.deadline, bounds.bytes_max).await.map_err(instance_error)?;
-        if records.is_empty() {
+        if !reading.wait(bounds.deadline).await.map_err(instance_error)? {
             break;
         }
+        let at_work = env.timeout(bounds.deadline - env.now(), Arc::clone(&instances.at_work).acquire_owned());
+        let Some(Ok(at_work)) = at_work.await else { break };
+        let Some(records) = reading.take(bounds.bytes_max).await.map_err(instance_error)? else { break };
         data_bytes += records.iter().map(ConsumedRecord::data_bytes).sum::<usize>();
         let (rendered, is_whole) = render(call, bounds, &mut reading, records).await;
         count += rendered.count;
@@ -96,7 +98,7 @@ async fn gather(call: &V2Call, instance: &Arc<RestInstance>, bounds: &ReadBounds
         }
         let room = Arc::clone(&instances.memory).try_acquire_many_owned(rendered.text.len() as u32).ok();
         let has_enough = room.is_none() || bounds.habits.bytes_min.is_some_and(|bytes_min| data_bytes > bytes_min);
-        body.room.extend(room);
+        body.room.push(room.unwrap_or(at_work));
         body.text.push_str(&rendered.text);
         if has_enough || !is_whole || env.now() >= bounds.deadline {
             break;
@@ -127,14 +129,19 @@ async fn render(
     let shared = Arc::clone(&records);
     let mut rendered = match format {
         EmbeddedFormat::Schema(_) => {
-            call.proxy.registry.work(move |worker| rendering::by_schemas(&shared[..ready], &schemas, worker)).await
+            let (env, end) = (call.proxy.env.clone(), bounds.deadline + SCHEMA_GRACE);
+            let is_late = move || env.now() >= end;
+            let job =
+                call.proxy.registry.work(move |it| rendering::by_schemas(&shared[..ready], &schemas, it, is_late));
+            let env = &call.proxy.env;
+            env.timeout(end + SCHEMA_GRACE - env.now(), job).await.unwrap_or_default()
         }
         _ => {
             let bytes = records.iter().map(|record| record.data_bytes() + 100).sum();
             call.proxy.compute(bytes, move || rendering::plain(&shared[..ready], format)).await
         }
     };
-    rendered.failure = rendered.failure.or(failure);
+    rendered.failure = rendered.failure.or(failure.filter(|_| rendered.count == ready));
     reading.put_back(&records[rendered.count..]);
     let is_whole = rendered.count == records.len();
     (rendered, is_whole)
@@ -151,7 +158,7 @@ async fn prepare<'r>(
 ) -> Result<(), WebError> {
     let (topic, caller, env) = (&record.source.topic, &call.request.caller, &call.proxy.env);
     if topics.insert(topic) && !caller.may(Operation::Read, ResourceType::Topic, topic) {
-        return Err(WebError::new(40301, format!("Not authorized to read topic {topic}")));
+        return Err(WebError::new(40301, format!("Not authorized to access topics: [{topic}]")));
     }
     let EmbeddedFormat::Schema(schema_type) = bounds.habits.format else { return Ok(()) };
     for part in rendering::PARTS {

@@ -25,27 +25,31 @@ pub(super) struct RenderedRecords {
     /// A comma and an object for each.
     pub text: String,
     pub count: usize,
-    /// Why the next one is not among them, unless that is for lack of room.
+    /// Why the next one is not among them, unless that is for lack of room or time.
     pub failure: Option<WebError>,
 }
 
 /// Records in a format without a schema.
 pub(super) fn plain(records: &[ConsumedRecord], format: EmbeddedFormat) -> RenderedRecords {
-    render(records, |record, part, out| {
-        match data(record, part) {
-            None => out.push_str("null"),
-            Some(data) if format == EmbeddedFormat::Binary => {
-                out.push('"');
-                STANDARD.encode_string(data, out);
-                out.push('"');
+    render(
+        records,
+        || false,
+        |record, part, out| {
+            match data(record, part) {
+                None => out.push_str("null"),
+                Some(data) if format == EmbeddedFormat::Binary => {
+                    out.push('"');
+                    STANDARD.encode_string(data, out);
+                    out.push('"');
+                }
+                Some(data) => {
+                    let text = str::from_utf8(data).map_err(|why| undecodable(record, part, why))?;
+                    Json::parse(text).map_err(|why| undecodable(record, part, why))?.write(out);
+                }
             }
-            Some(data) => {
-                let text = str::from_utf8(data).map_err(|why| undecodable(record, part, why))?;
-                Json::parse(text).map_err(|why| undecodable(record, part, why))?.write(out);
-            }
-        }
-        Ok(())
-    })
+            Ok(())
+        },
+    )
 }
 
 /// Records whose schemas are all in `schemas`.
@@ -53,8 +57,9 @@ pub(super) fn by_schemas(
     records: &[ConsumedRecord],
     schemas: &RecordSchemas,
     worker: &mut SchemaWorker,
+    is_late: impl Fn() -> bool,
 ) -> RenderedRecords {
-    render(records, |record, part, out| {
+    render(records, is_late, |record, part, out| {
         let Some(framed) = framed(record, part)? else {
             out.push_str("null");
             return Ok(());
@@ -89,10 +94,11 @@ fn data<'a>(record: &'a ConsumedRecord, part: &str) -> Option<&'a [u8]> {
 /// `write` appends the JSON of the key or of the value.
 fn render(
     records: &[ConsumedRecord],
+    is_late: impl Fn() -> bool,
     mut write: impl FnMut(&ConsumedRecord, &str, &mut String) -> Result<(), WebError>,
 ) -> RenderedRecords {
     let RenderedRecords { mut text, mut count, mut failure } = RenderedRecords::default();
-    while count < records.len() && text.len() < TEXT_BYTES_MAX {
+    while count < records.len() && text.len() < TEXT_BYTES_MAX && (count == 0 || !is_late()) {
         let (record, start) = (&records[count], text.len());
         text.push_str(",{\"topic\":");
         write_string(&record.source.topic, &mut text);
