@@ -309,7 +309,7 @@ impl ProtoParser<'_> {
         }
         let (mut path, mut depth) = (Vec::new(), 0);
         while !self.scanner.take(b'=') {
-            if self.scanner.take(b'(') {
+            if is_custom && self.scanner.take(b'(') {
                 path.push(format!("[{}]", self.scanner.name()?));
                 self.scanner.expect(b')')?;
             } else if self.scanner.peek() == Some(b'.') || !path.is_empty() {
