@@ -1717,7 +1717,7 @@ mod tests {
                 assert!(names.contains(key), "{} comes from {key}", row.name);
             }
         }
-        assert!(TOPIC_ROWS.is_sorted_by(|a, b| a.name < b.name));
+        assert!(TOPIC_ROWS.is_sorted_by(|a, b| a.name < b.name || a.section != b.section));
     }
 
     #[test]

@@ -56,7 +56,7 @@ pub(crate) struct Replayed {
     is_loaded: bool,
 }
 
-type Batches = Vec<(BatchHeader, Bytes)>;
+type DataBatches = Vec<(BatchHeader, Bytes)>;
 /// Where the topic ended, as its leader said.
 type LeaderEnd = (Option<TopicId>, Offset);
 
@@ -227,7 +227,7 @@ impl TopicFollower {
     }
 
     /// The batches from an offset on, and the offset behind them; `None` if the log ends before that offset.
-    async fn fetch(&self, client: KafkaClient, from: Offset) -> Result<Option<(Batches, Offset)>, ClientError> {
+    async fn fetch(&self, client: KafkaClient, from: Offset) -> Result<Option<(DataBatches, Offset)>, ClientError> {
         let corrupt = |why| ClientError::Unavailable { code: ErrorCode::CorruptMessage, why };
         match client.fetch(&self.topic, 0, from, Visible::Committed).await? {
             Some(fetched) => fetched.data(from).map(Some).map_err(corrupt),
@@ -238,7 +238,7 @@ impl TopicFollower {
         }
     }
 
-    async fn take(self: &Arc<Self>, state: &RegistryState, batches: Batches, next: Offset) {
+    async fn take(self: &Arc<Self>, state: &RegistryState, batches: DataBatches, next: Offset) {
         if next == state.end {
             return;
         }

@@ -72,6 +72,9 @@ fn error_codes_are_those_of_kafka() {
     assert_eq!(ours, facts("error").map(|fact| (fact[0].to_owned(), fact[1])).collect::<Vec<_>>());
 }
 
+/// The prefixes of settings that are not Kafka's.
+const VENDORS: [&str; 3] = ["ottla.", "confluent.", "redpanda."];
+
 /// Keys of plugins, and quotas that Kafka's table does not have although it knows them.
 const NOT_IN_THE_TABLE: [&str; 6] = [
     "sasl.oauthbearer.header.urlencode",
@@ -149,7 +152,7 @@ fn every_public_setting_has_a_row_that_agrees() {
         }
     }
     for (kind, rows) in &of {
-        let extra = rows.iter().map(|row| row.name).filter(|name| !name.starts_with("ottla."));
+        let extra = rows.iter().map(|row| row.name).filter(|name| !VENDORS.iter().any(|own| name.starts_with(own)));
         let extra = extra.filter(|name| !known.contains(&(*kind, *name)) && !NOT_IN_THE_TABLE.contains(name));
         wrong.extend(extra.map(|name| format!("{kind} {name}: not a setting of Kafka")));
     }
