@@ -1,7 +1,13 @@
-//! Administration of topics. Any broker takes these requests, and forwards to the controller what that decides.
+//! Administration: of topics here, of the rest in the modules below. Any broker takes the requests of this file, and
+//! forwards to the controller what that decides.
 //!
 //! A change that had no response is retried like any request, and may then be refused because it was made. A caller
 //! that must tell the two apart uses [`crate::RetryPolicy::NEVER`].
+
+mod acls;
+mod cluster;
+mod configs;
+mod groups;
 
 use std::collections::BTreeMap;
 
@@ -30,6 +36,10 @@ use crate::text::text;
 use ottla_base::error::ErrorCode;
 use ottla_base::ids::{Offset, PartitionIndex};
 
+pub use cluster::{BrokerDescription, ClusterDescription, PartitionDescription, TopicDescription};
+pub use configs::{ConfigChange, ConfigDescription, ConfigResource, ConfigSource, ConfigValue};
+pub use groups::{GroupListing, GroupMembership, MemberDescription};
+
 const PARTITIONS_A_PAGE: i32 = 2000;
 /// Of DescribeConfigs and AlterConfigs: the resource is a topic; nothing sets the value.
 const TOPIC: i8 = 2;
@@ -45,6 +55,13 @@ pub struct TopicPlan {
     /// The brokers of each partition; empty: the controller chooses.
     pub assignment: Vec<Vec<i32>>,
     pub settings: Vec<(String, String)>,
+}
+
+/// The size of a new topic. The controller tells it from Kafka 2.4 on, to a client that may see the topic's settings.
+#[derive(Clone, Copy, Debug)]
+pub struct TopicSize {
+    pub partitions: i32,
+    pub replicas: i16,
 }
 
 /// More partitions for a topic.
@@ -88,6 +105,11 @@ impl KafkaClient {
 
     /// Creates a topic. Other brokers learn of it a moment later.
     pub async fn create_topic(&self, plan: &TopicPlan) -> Result<(), ClientError> {
+        self.propose_topic(plan, false).await.map(drop)
+    }
+
+    /// Creates a topic, or only has the controller check that it could. Returns its size, if the controller tells it.
+    pub async fn propose_topic(&self, plan: &TopicPlan, validate_only: bool) -> Result<Option<TopicSize>, ClientError> {
         let assignment = plan.assignment.iter().zip(0..).map(|(brokers, partition)| {
             CreatableReplicaAssignment::default().with_partition_index(partition).with_broker_ids(ids(brokers))
         });
@@ -102,10 +124,13 @@ impl KafkaClient {
             .with_assignments(assignment.collect())
             .with_configs(settings.collect());
         let request = CreateTopicsRequest::default().with_topics(vec![topic]).with_timeout_ms(self.timeout_ms());
+        let request = request.with_validate_only(validate_only);
         // From version 6 on, a client above its quota is refused instead of throttled.
         let created = self.call(Destination::Any, 4..=5, &request, |response| {
-            let mut topics = response.topics.iter();
-            topics.try_for_each(|it| Refusal::check_with(it.error_code, &plan.name, it.error_message.as_ref()))
+            let topic = response.topics.first().ok_or_else(|| Refusal::missing(&plan.name))?;
+            Refusal::check_with(topic.error_code, &plan.name, topic.error_message.as_ref())?;
+            let size = TopicSize { partitions: topic.num_partitions, replicas: topic.replication_factor };
+            Ok(Some(size).filter(|size| size.partitions > 0))
         });
         created.await
     }

@@ -34,7 +34,11 @@ mod text;
 mod transport;
 mod versions;
 
-pub use admin::{NewPartitions, TopicPlan, TopicSetting};
+pub use admin::{
+    BrokerDescription, ClusterDescription, ConfigChange, ConfigDescription, ConfigResource, ConfigSource, ConfigValue,
+    GroupListing, GroupMembership, MemberDescription, NewPartitions, PartitionDescription, TopicDescription, TopicPlan,
+    TopicSetting, TopicSize,
+};
 pub use client::KafkaClient;
 pub use consumer::{
     ConsumedRecord, ConsumerReading, GroupConsumer, GroupConsumerSettings, GroupPosition, ResetPolicy, SeekTarget,

@@ -1,0 +1,131 @@
+//! The brokers and topics of a cluster, as Metadata tells them.
+//!
+//! Invariant: every list is sorted, so an answer does not depend on the broker that gave it.
+
+use kafka_protocol::messages::metadata_response::{MetadataResponsePartition, MetadataResponseTopic};
+use kafka_protocol::messages::{BrokerId as WireBrokerId, MetadataResponse};
+
+use crate::client::KafkaClient;
+use crate::error::{ClientError, Refusal};
+use crate::metadata::{METADATA_VERSIONS, metadata_request};
+use crate::routes::Destination;
+use ottla_base::error::ErrorCode;
+use ottla_base::ids::{BrokerId, PartitionIndex};
+use ottla_security::acl::Operation;
+
+/// A cluster and its live brokers.
+#[derive(Clone, Debug)]
+pub struct ClusterDescription {
+    pub id: String,
+    /// The broker that takes requests for the controller. With a quorum of controllers it may be any broker.
+    pub controller: Option<BrokerId>,
+    pub brokers: Vec<BrokerDescription>,
+}
+
+/// A live broker, with its address on the listener of this client.
+#[derive(Clone, Debug)]
+pub struct BrokerDescription {
+    pub id: BrokerId,
+    pub host: String,
+    pub port: i32,
+    pub rack: Option<String>,
+}
+
+/// A topic with its partitions.
+#[derive(Clone, Debug)]
+pub struct TopicDescription {
+    pub name: String,
+    pub is_internal: bool,
+    pub partitions: Vec<PartitionDescription>,
+    /// What this client may do with the topic; empty unless it asked.
+    pub operations: Vec<Operation>,
+}
+
+/// Where a partition is stored.
+#[derive(Clone, Debug)]
+pub struct PartitionDescription {
+    pub index: PartitionIndex,
+    pub leader: Option<BrokerId>,
+    /// The preferred leader comes first.
+    pub replicas: Vec<BrokerId>,
+    pub isr: Vec<BrokerId>,
+}
+
+impl KafkaClient {
+    /// The cluster's id and its live brokers. It needs no ACL.
+    pub async fn describe_cluster(&self) -> Result<ClusterDescription, ClientError> {
+        let MetadataResponse { cluster_id, controller_id, brokers, .. } = self.metadata(Some(&[])).await?;
+        let brokers = brokers.into_iter().map(|broker| BrokerDescription {
+            id: BrokerId(broker.node_id.0),
+            host: broker.host.to_string(),
+            port: broker.port,
+            rack: broker.rack.map(|rack| rack.to_string()),
+        });
+        let mut brokers: Vec<_> = brokers.collect();
+        brokers.sort_by_key(|broker| broker.id);
+        Ok(ClusterDescription {
+            id: cluster_id.unwrap_or_default().to_string(),
+            controller: node(controller_id),
+            brokers,
+        })
+    }
+
+    /// Those of the named topics that exist; `None`: all that this client may describe.
+    pub async fn describe_topics(
+        &self,
+        names: Option<&[&str]>,
+        with_operations: bool,
+    ) -> Result<Vec<TopicDescription>, ClientError> {
+        let request = metadata_request(names).with_include_topic_authorized_operations(with_operations);
+        let described = self.call(Destination::Any, METADATA_VERSIONS, &request, |response| {
+            let mut topics = Vec::with_capacity(response.topics.len());
+            for found in response.topics {
+                let (code, found) = (found.error_code, topic(found));
+                match ErrorCode::from_code(code) {
+                    ErrorCode::UnknownTopicOrPartition => continue,
+                    ErrorCode::ReplicaNotAvailable => {}
+                    _ => Refusal::check(code, &found.name)?,
+                }
+                topics.push(found);
+            }
+            topics.sort_by(|a, b| a.name.cmp(&b.name));
+            Ok(topics)
+        });
+        described.await
+    }
+}
+
+impl TopicDescription {
+    /// The partition with this number.
+    pub fn partition(&self, index: PartitionIndex) -> Option<&PartitionDescription> {
+        self.partitions.get(self.partitions.binary_search_by_key(&index, |partition| partition.index).ok()?)
+    }
+}
+
+fn topic(found: MetadataResponseTopic) -> TopicDescription {
+    let mut partitions: Vec<_> = found.partitions.iter().map(partition).collect();
+    partitions.sort_by_key(|partition| partition.index);
+    // Each operation has the bit of its number. A broker that was not asked sets the highest bit alone.
+    let is_allowed = |operation: &Operation| found.topic_authorized_operations & (1 << operation.code()) != 0;
+    TopicDescription {
+        operations: Operation::ALL_VALUES.iter().copied().filter(is_allowed).collect(),
+        name: found.name.as_ref().map(|name| name.to_string()).unwrap_or_default(),
+        is_internal: found.is_internal,
+        partitions,
+    }
+}
+
+fn partition(found: &MetadataResponsePartition) -> PartitionDescription {
+    let ids = |ids: &[WireBrokerId]| ids.iter().map(|id| BrokerId(id.0)).collect();
+    PartitionDescription {
+        index: found.partition_index,
+        leader: node(found.leader_id),
+        replicas: ids(&found.replica_nodes),
+        isr: ids(&found.isr_nodes),
+    }
+}
+
+/// The protocol writes -1 for no broker.
+fn node(id: WireBrokerId) -> Option<BrokerId> {
+    (id.0 >= 0).then_some(BrokerId(id.0))
+}
