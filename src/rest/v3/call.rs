@@ -1,0 +1,157 @@
+//! One request to v3 as its handler sees it: the names in its path, its body, and a client with the caller's rights.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::sync::OwnedSemaphorePermit;
+
+use super::fields::{ObjectFields, TEXT_BYTES_MAX};
+use super::resources::{JSON, ResourceJson, ResourceLink};
+use crate::errors::kafka_error;
+use crate::proxy::RestProxy;
+use ottla_base::error::ErrorCode;
+use ottla_client::{ClientError, KafkaClient, RetryPolicy, TopicDescription, is_retriable};
+use ottla_schemas::json::Json;
+use ottla_web::{WebError, WebRequest, WebResponse};
+
+/// Of a body that holds no records.
+const BODY_BYTES_MAX: usize = 4 << 20;
+
+/// A topic that does not exist is an answer here, and no reason to ask again.
+const RETRIES: RetryPolicy = RetryPolicy {
+    is_retriable: |code| code != ErrorCode::UnknownTopicOrPartition && is_retriable(code),
+    timeout: Duration::from_secs(30),
+    ..RetryPolicy::DEFAULT
+};
+
+pub(super) type CallOutcome = Result<WebResponse, WebError>;
+
+/// A request for this cluster.
+pub(super) struct ClusterCall {
+    pub proxy: Arc<RestProxy>,
+    pub request: WebRequest,
+    pub client: KafkaClient,
+    pub cluster: ResourceLink,
+    /// Counts the memory of the parsed body.
+    pub room: Option<OwnedSemaphorePermit>,
+    /// The parameters of the path, by the names in its row.
+    parameters: Vec<(&'static str, String)>,
+}
+
+impl ClusterCall {
+    /// Refuses a request for another cluster, and one that accepts no JSON. `values` are the parameters of `path`.
+    pub fn new(
+        proxy: Arc<RestProxy>,
+        request: WebRequest,
+        path: &'static str,
+        values: Vec<String>,
+    ) -> Result<ClusterCall, WebError> {
+        request.accepted(&[JSON])?;
+        if values.iter().any(|value| value.len() > TEXT_BYTES_MAX) {
+            return Err(not_found());
+        }
+        let names = path.split('/').filter_map(|segment| segment.strip_prefix('{')?.strip_suffix('}'));
+        let call = ClusterCall {
+            client: request.caller.client().with_retries(RETRIES),
+            cluster: ResourceLink::of_cluster(&request.base_url(), &proxy.cluster_id),
+            parameters: names.zip(values).collect(),
+            room: None,
+            proxy,
+            request,
+        };
+        match call.parameter("cluster").filter(|id| *id != call.proxy.cluster_id) {
+            Some(other) => Err(WebError::new(404, format!("Cluster {other} cannot be found."))),
+            None => Ok(call),
+        }
+    }
+
+    /// A parameter of the path, if the row has it.
+    pub fn parameter(&self, name: &str) -> Option<&str> {
+        self.parameters.iter().find(|(other, _)| *other == name).map(|(_, value)| value.as_str())
+    }
+
+    /// A parameter that the row is known to have.
+    pub fn name(&self, name: &str) -> &str {
+        self.parameter(name).unwrap_or_default()
+    }
+
+    /// A parameter that is the number of a broker or a partition. Any other text names nothing.
+    pub fn number(&self, name: &str) -> Result<i32, WebError> {
+        self.name(name).parse().map_err(|_| not_found())
+    }
+
+    /// The topic of the path.
+    pub async fn topic(&self, with_operations: bool) -> Result<TopicDescription, WebError> {
+        let names = [self.name("topic")];
+        self.client
+            .describe_topics(Some(&names), with_operations)
+            .await
+            .map_err(refused)?
+            .pop()
+            .ok_or_else(unknown_topic)
+    }
+
+    /// Refuses a body that is declared to be anything but JSON.
+    pub fn check_content_type(&self) -> Result<(), WebError> {
+        match self.request.content_type() {
+            Some(other) if other != JSON => Err(WebError::new(415, "HTTP 415 Unsupported Media Type")),
+            _ => Ok(()),
+        }
+    }
+
+    /// The body of a request for administration: an object with none but the `known` fields.
+    pub async fn fields(&mut self, known: &[&str]) -> Result<ObjectFields, WebError> {
+        self.request.body.limit(BODY_BYTES_MAX);
+        let body = self.json().await?.ok_or_else(empty_body)?;
+        ObjectFields::new(String::new(), body, known)
+    }
+
+    /// The whole body; `None` if it is empty or null.
+    pub async fn json(&mut self) -> Result<Option<Json>, WebError> {
+        self.check_content_type()?;
+        let body = self.request.body.whole().await?;
+        if body.trim_ascii().is_empty() {
+            return Ok(None);
+        }
+        self.room = self.proxy.room_to_parse(&body).await;
+        let json = self.proxy.compute(body.len(), move || parse(&body)).await?;
+        Ok(Some(json).filter(|json| *json != Json::Null))
+    }
+
+    /// An object of an answer, with the fields that all have.
+    pub fn resource(&self, kind: &str, link: &ResourceLink) -> ResourceJson {
+        ResourceJson::new(kind, link, &self.proxy.cluster_id)
+    }
+}
+
+/// The JSON value in a body, or in one record of a stream.
+pub(super) fn parse(text: &[u8]) -> Result<Json, WebError> {
+    let text = std::str::from_utf8(text).map_err(|why| bad_request(format!("the JSON is not UTF-8: {why}")))?;
+    Json::parse(text).map_err(bad_request)
+}
+
+/// The answer to a call that failed, with the broker's own sentence if it sent one.
+pub(super) fn refused(error: ClientError) -> WebError {
+    match &error {
+        ClientError::Refused { refusal, .. } if !refusal.message.is_empty() => {
+            WebError { message: refusal.message.clone(), ..kafka_error(error) }
+        }
+        _ => kafka_error(error),
+    }
+}
+
+pub(super) fn bad_request(why: impl std::fmt::Display) -> WebError {
+    WebError::new(400, format!("Bad Request: {why}"))
+}
+
+pub(super) fn empty_body() -> WebError {
+    WebError::new(42206, "Payload error. Request body is empty. Data is required.")
+}
+
+pub(super) fn not_found() -> WebError {
+    WebError::new(404, "HTTP 404 Not Found")
+}
+
+pub(super) fn unknown_topic() -> WebError {
+    WebError::new(40403, "This server does not host this topic-partition.")
+}

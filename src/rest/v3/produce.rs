@@ -1,0 +1,259 @@
+//! The two routes that produce: a stream of records, and a batch.
+//!
+//! A stream is stored window by window. While one window is stored the next is read, so a lone record does not wait,
+//! and a fast sender gets large batches.
+//!
+//! Invariants: answers leave in the order of the records. A stream holds two windows, and reads no further while its
+//! client does not take the answers.
+
+use std::collections::BTreeSet;
+use std::ops::Range;
+use std::pin::pin;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures_util::{FutureExt, stream};
+use serde::Serialize;
+use tokio::time::Instant;
+
+use super::call::{CallOutcome, ClusterCall, bad_request, empty_body, parse};
+use super::fields::ObjectFields;
+use super::record_input::{ENTRY_FIELDS, RecordInput};
+use super::records::{ProduceTarget, RecordReceipt};
+use super::resources::{JSON, write_json};
+use super::splitter::JsonSplitter;
+use ottla_base::env::Env;
+use ottla_base::ids::check_topic_name;
+use ottla_schemas::json::Json;
+use ottla_web::{RequestBody, WebError, WebResponse};
+
+/// A window takes no further record beyond either.
+const WINDOW_BYTES: usize = 1 << 20;
+const WINDOW_RECORDS: usize = 10_000;
+const BATCH_ENTRIES_MAX: usize = 10_000;
+/// A stream has one login, which must not hold for ever.
+const STREAM_DURATION_MAX: Duration = Duration::from_secs(24 * 3600);
+/// How long a body is read after its stream has ended. To close a socket with unread bytes may lose the last answer.
+const LINGER: Duration = Duration::from_secs(2);
+
+/// How a stream ends after some records; `None` if it goes on.
+type StreamEnd = Option<Result<(), WebError>>;
+
+/// The reading side of a stream.
+struct RecordFeed {
+    env: Env,
+    body: RequestBody,
+    deadline: Instant,
+    splitter: JsonSplitter,
+    window: TextWindow,
+}
+
+/// Records that are stored together.
+#[derive(Default)]
+struct TextWindow {
+    text: Vec<u8>,
+    /// Where each record is in `text`.
+    records: Vec<Range<usize>>,
+    end: StreamEnd,
+}
+
+#[derive(Serialize)]
+struct StreamSuccess<'a> {
+    error_code: u32,
+    #[serde(flatten)]
+    receipt: RecordReceipt<'a>,
+}
+
+#[derive(Serialize)]
+struct BatchEntryOutcome<T> {
+    id: String,
+    #[serde(flatten)]
+    outcome: T,
+}
+
+#[derive(Default, Serialize)]
+struct BatchOutcomes<'a> {
+    successes: Vec<BatchEntryOutcome<RecordReceipt<'a>>>,
+    failures: Vec<BatchEntryOutcome<WebError>>,
+}
+
+pub(super) async fn stream(call: ClusterCall) -> CallOutcome {
+    call.check_content_type()?;
+    let (target, request) = (target(&call)?, call.request);
+    if request.header("transfer-encoding").is_none() && request.header("content-length").is_none_or(|it| it == "0") {
+        return Err(WebError { code: 422, ..empty_body() });
+    }
+    let (env, awaits_consent) = (target.proxy.env.clone(), request.header("expect").is_some());
+    let (deadline, splitter, window) = (env.now() + STREAM_DURATION_MAX, Default::default(), Default::default());
+    let mut feed = RecordFeed { env, body: request.body, deadline, splitter, window };
+    // The first read sends "100 Continue", which must come before the status.
+    if awaits_consent {
+        feed.read().await;
+    }
+    let answers = stream::unfold(Some((target, feed)), |open| async move {
+        let (target, mut feed) = open?;
+        let (answers, has_ended) = answer_window(&target, &mut feed).await;
+        if has_ended {
+            feed.linger();
+            return Some((answers, None));
+        }
+        Some((answers, Some((target, feed))))
+    });
+    Ok(WebResponse::stream(JSON, answers))
+}
+
+pub(super) async fn batch(mut call: ClusterCall) -> CallOutcome {
+    let target = target(&call)?;
+    let bytes = call.request.header("content-length").and_then(|length| length.parse().ok()).unwrap_or(usize::MAX);
+    let body = call.json().await?.ok_or_else(|| WebError::new(42208, "Request body is empty. Data is required."))?;
+    let (ids, inputs) = call.proxy.compute(bytes, move || read_batch(body)).await?;
+    let mut outcomes = BatchOutcomes::default();
+    let stored = target.store(inputs.into_iter().map(Ok).collect(), bytes, call.room.take()).await;
+    for (id, outcome) in ids.into_iter().zip(stored) {
+        match outcome {
+            Ok(outcome) => outcomes.successes.push(BatchEntryOutcome { id, outcome }),
+            Err(outcome) => outcomes.failures.push(BatchEntryOutcome { id, outcome }),
+        }
+    }
+    Ok(WebResponse::json(JSON, &outcomes).with_status(207))
+}
+
+impl RecordFeed {
+    /// Reads until the window is full or the stream ends. Safe to cancel.
+    async fn fill(&mut self) {
+        while self.window.end.is_none()
+            && self.window.text.len() < WINDOW_BYTES
+            && self.window.records.len() < WINDOW_RECORDS
+        {
+            self.read().await;
+        }
+    }
+
+    /// Adds a record to the window, or takes a piece of the body, or notes the end. Safe to cancel.
+    async fn read(&mut self) {
+        if let Some(text) = self.splitter.next_text() {
+            return self.window.push(text);
+        }
+        if let Err(error) = self.read_piece().await {
+            self.window.end = Some(Err(error));
+        }
+    }
+
+    async fn read_piece(&mut self) -> Result<(), WebError> {
+        let (pending, most) = (self.splitter.pending_bytes(), self.body.bytes_max());
+        if pending > most {
+            return Err(bad_request(format_args!(
+                "a record is larger than {most} bytes (ottla.http.request.bytes.max)"
+            )));
+        }
+        self.body.hold(pending.saturating_sub(WINDOW_BYTES))?;
+        match self.body.chunk().await? {
+            Some(_) if self.env.now() > self.deadline => {
+                return Err(WebError::new(408, "Streaming connection open for longer than allowed"));
+            }
+            Some(piece) => self.splitter.push(&piece),
+            None => {
+                self.splitter.finish().into_iter().for_each(|rest| self.window.push(rest));
+                self.window.end = Some(Ok(()));
+            }
+        }
+        Ok(())
+    }
+
+    fn linger(self) {
+        let (env, mut body) = (self.env.clone(), self.body);
+        self.env
+            .spawn(async move { env.timeout(LINGER, async { while let Ok(Some(_)) = body.chunk().await {} }).await });
+    }
+}
+
+impl TextWindow {
+    fn push(&mut self, text: Bytes) {
+        self.records.push(self.text.len()..self.text.len() + text.len());
+        self.text.extend_from_slice(&text);
+    }
+
+    /// The records up to the first text that is no JSON, and the end of the stream if it is in this window.
+    fn read(self) -> (Vec<Result<RecordInput, WebError>>, StreamEnd) {
+        let mut inputs = Vec::with_capacity(self.records.len());
+        for text in self.records.into_iter().map(|record| &self.text[record]) {
+            let json = match text.first() {
+                Some(b'{') => parse(text),
+                _ => Err(bad_request("expected a JSON object: records follow each other without commas or brackets")),
+            };
+            let Ok(json) = json else { return (inputs, Some(json.map(drop))) };
+            let input = ObjectFields::new(String::new(), json, &ENTRY_FIELDS[1..]);
+            let input = input.and_then(|mut fields| RecordInput::read(&mut fields));
+            // In a stream, an unknown field has the code of every other malformed record.
+            inputs.push(input.map_err(|error| WebError::new(400, error.message)));
+        }
+        (inputs, self.end)
+    }
+}
+
+fn target(call: &ClusterCall) -> Result<ProduceTarget, WebError> {
+    let topic = call.name("topic").to_owned();
+    check_topic_name(&topic).map_err(|why| WebError::new(40002, format!("Topic name is invalid: {why}")))?;
+    Ok(ProduceTarget { proxy: call.proxy.clone(), caller: call.request.caller.clone(), topic })
+}
+
+/// Waits for a record, and stores all that have come. Returns their answers, and whether these are the last.
+async fn answer_window(target: &ProduceTarget, feed: &mut RecordFeed) -> (Bytes, bool) {
+    while feed.window.records.is_empty() && feed.window.end.is_none() {
+        feed.read().await;
+    }
+    feed.fill().now_or_never();
+    let window = std::mem::take(&mut feed.window);
+    let is_open = window.end.is_none();
+    let mut storing = pin!(store_window(target, window));
+    tokio::select! {
+        biased;
+        answers = &mut storing => answers,
+        () = feed.fill(), if is_open => storing.await,
+    }
+}
+
+async fn store_window(target: &ProduceTarget, window: TextWindow) -> (Bytes, bool) {
+    let (bytes, room) = (window.text.len(), target.proxy.room_to_parse(&window.text).await);
+    let (inputs, end) = target.proxy.compute(bytes, move || window.read()).await;
+    let (has_ended, mut answers) = (end.is_some(), Vec::new());
+    for outcome in target.store(inputs, bytes, room).await.into_iter().chain(end.and_then(Result::err).map(Err)) {
+        match outcome {
+            Ok(receipt) => write_json(&mut answers, &StreamSuccess { error_code: 200, receipt }),
+            Err(error) => write_json(&mut answers, &error),
+        }
+        answers.extend_from_slice(b"\r\n");
+    }
+    (answers.into(), has_ended)
+}
+
+/// The ids and the records of a batch. An entry that is malformed refuses all.
+fn read_batch(body: Json) -> Result<(Vec<String>, Vec<RecordInput>), WebError> {
+    let mut fields = ObjectFields::new(String::new(), body, &["entries"])?;
+    let entries = fields.required("entries", |fields, name| fields.objects(name, ENTRY_FIELDS))?;
+    if entries.is_empty() {
+        return Err(WebError::new(42208, "Empty batch."));
+    }
+    if entries.len() > BATCH_ENTRIES_MAX {
+        return Err(WebError::new(
+            42208,
+            format!("Too many entries in batch. At most {BATCH_ENTRIES_MAX} are allowed."),
+        ));
+    }
+    let is_legal = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_');
+    let (mut ids, mut inputs) = (Vec::new(), Vec::new());
+    for mut entry in entries {
+        match entry.take("id") {
+            Some(Json::String(id)) if (1..=80).contains(&id.len()) && id.bytes().all(is_legal) => ids.push(id),
+            _ => {
+                let why = entry.invalid("id", "must have 1 to 80 letters, digits, '-' and '_'").message;
+                return Err(WebError::new(42208, format!("Batch entry identifier is not a valid string. {why}")));
+            }
+        }
+        inputs.push(RecordInput::read(&mut entry)?);
+    }
+    if ids.iter().collect::<BTreeSet<_>>().len() < ids.len() {
+        return Err(WebError::new(42208, "Batch entry IDs are not distinct."));
+    }
+    Ok((ids, inputs))
+}
