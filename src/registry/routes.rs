@@ -19,7 +19,7 @@ use crate::{changes, errors, reads};
 use ottla_base::env::BoxFuture;
 use ottla_schemas::SchemaType;
 use ottla_web::Operation::{self, AlterConfigs, Delete, Describe, DescribeConfigs, Read, Write};
-use ottla_web::{Route, WebError, WebRequest, WebResponse, WebService, route};
+use ottla_web::{ServedRequest, WebError, WebResponse, WebRoute, WebService, route};
 
 const TYPES: [&str; 3] =
     ["application/vnd.schemaregistry.v1+json", "application/vnd.schemaregistry+json", "application/json"];
@@ -44,10 +44,10 @@ enum Handling {
 use Handling::{Change, Fixed, Quick, Register, Slow};
 
 /// The right on the subject in the path, or on the cluster; `None` where the answer shows only what is allowed.
-type RegistryRoute = Route<(Option<Operation>, Handling)>;
+type RegistryRoute = WebRoute<(Option<Operation>, Handling)>;
 
 const fn row(method: &'static str, path: &'static str, right: Option<Operation>, handling: Handling) -> RegistryRoute {
-    Route { method, path, handler: (right, handling) }
+    WebRoute { method, path, handler: (right, handling) }
 }
 
 #[rustfmt::skip]
@@ -94,7 +94,7 @@ const ROUTES: &[RegistryRoute] = &[
 ];
 
 impl WebService for SchemaRegistry {
-    fn answer(self: Arc<Self>, mut request: WebRequest) -> BoxFuture<'static, Result<WebResponse, WebError>> {
+    fn answer(self: Arc<Self>, mut request: ServedRequest) -> BoxFuture<'static, Result<WebResponse, WebError>> {
         Box::pin(async move {
             let context = take_context(&mut request.path)?;
             let (found, parameters) = route(ROUTES, &request)?;

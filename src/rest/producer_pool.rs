@@ -22,8 +22,6 @@ const IDLE_MAX: usize = 1024;
 const IDLE_TIMEOUT: Duration = Duration::from_secs(300);
 /// Each may have a connection to every other broker.
 const OWN_CLIENTS_MAX: usize = 128;
-/// That of [`Caller::client`], so that the same quotas hold.
-const CLIENT_ID: &str = "ottla-rest";
 
 pub(crate) struct ProducerPool {
     /// With the time of their return; the latest is at the back.
@@ -65,7 +63,7 @@ impl ProducerPool {
         let (own, numbering) = found.map(|(_, clients, numbering)| (clients.own, numbering)).unwrap_or_default();
         let own = own.or_else(|| {
             let permit = Arc::clone(&self.own_clients).try_acquire_owned().ok()?;
-            Some(Arc::new((caller.own_client(CLIENT_ID), permit)))
+            Some(Arc::new((caller.own_client(caller.client_id()), permit)))
         });
         LentProducer { numbering, clients: ProducerClients { shared, own }, pool: self }
     }

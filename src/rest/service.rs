@@ -6,10 +6,10 @@ use crate::format::PLAIN;
 use crate::proxy::RestProxy;
 use crate::{v2, v3};
 use ottla_base::env::BoxFuture;
-use ottla_web::{WebError, WebRequest, WebResponse, WebService};
+use ottla_web::{ServedRequest, WebError, WebResponse, WebService};
 
 impl WebService for RestProxy {
-    fn answer(self: Arc<Self>, request: WebRequest) -> BoxFuture<'static, Result<WebResponse, WebError>> {
+    fn answer(self: Arc<Self>, request: ServedRequest) -> BoxFuture<'static, Result<WebResponse, WebError>> {
         match request.path.first().is_some_and(|first| first == "v3") {
             true => Box::pin(v3::answer(self, request)),
             false => Box::pin(v2::answer(self, request)),

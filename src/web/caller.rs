@@ -86,6 +86,11 @@ impl Caller {
         client
     }
 
+    /// The client id of [`Caller::client`], by which quotas go.
+    pub fn client_id(&self) -> &'static str {
+        self.callers.service
+    }
+
     /// As [`Caller::client`], but not shared: its waiting fetches and joins delay no other request.
     pub fn own_client(&self, client_id: &str) -> KafkaClient {
         let (principal, address) = (Principal::clone(&self.requester.principal), (self.requester.host, 0).into());

@@ -24,6 +24,6 @@ pub use caller::Caller;
 pub use hyper::Method;
 pub use listener::{WebFigures, WebListener, WebService};
 pub use ottla_security::acl::{CLUSTER_NAME, Operation, ResourceType};
-pub use request::{RequestBody, WebQuery, WebRequest};
+pub use request::{RequestBody, ServedRequest, WebQuery};
 pub use response::{WebError, WebResponse};
-pub use routes::{Route, encode_segment, route, route_of};
+pub use routes::{WebRoute, encode_segment, route, route_of};

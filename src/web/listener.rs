@@ -20,7 +20,7 @@ use crate::browsers::OwnNames;
 use crate::caller::Callers;
 use crate::connection::{WatchedStream, WebConnection, WebConnections};
 use crate::logins::{Channel, WebLogins};
-use crate::request::{BodyPool, RequestBody, WebQuery, WebRequest, segments};
+use crate::request::{BodyPool, RequestBody, ServedRequest, WebQuery, segments};
 use crate::response::{ResponseBody, WebError, WebResponse};
 use ottla_api::Services;
 use ottla_base::env::{BoxFuture, Duplex, Env, Listener};
@@ -35,7 +35,7 @@ const LINGER: Duration = Duration::from_secs(2);
 
 /// What answers the requests of a port.
 pub trait WebService: Send + Sync + 'static {
-    fn answer(self: Arc<Self>, request: WebRequest) -> BoxFuture<'static, Result<WebResponse, WebError>>;
+    fn answer(self: Arc<Self>, request: ServedRequest) -> BoxFuture<'static, Result<WebResponse, WebError>>;
 
     /// The content type of errors.
     fn error_type(&self, path: &str) -> &'static str;
@@ -205,7 +205,7 @@ impl WebClient {
         Ok(response.map(|body| body.map_frame(move |frame| (frame, &in_progress).0).boxed_unsync()))
     }
 
-    async fn admit(&self, head: Parts, body: RequestBody) -> Result<WebRequest, WebError> {
+    async fn admit(&self, head: Parts, body: RequestBody) -> Result<ServedRequest, WebError> {
         let listener = &self.listener;
         if !self.channel.is_encrypted && !listener.allows_plain {
             return Err(WebError::new(400, "This port speaks only TLS: use https"));
@@ -213,7 +213,7 @@ impl WebClient {
         listener.names.check(&head.headers, self.peer.ip())?;
         let authorization = head.headers.get("authorization").map(|value| value.as_bytes());
         let principal = listener.logins.principal(&self.channel, self.peer, authorization).await?;
-        Ok(WebRequest {
+        Ok(ServedRequest {
             method: head.method,
             path: segments(head.uri.path())?,
             query: WebQuery::parse(head.uri.query().unwrap_or_default()),

@@ -28,7 +28,7 @@ const DISCARD_TIMEOUT: Duration = Duration::from_secs(1);
 const DISCARDED_BYTES_MAX: usize = 1 << 20;
 
 /// A request whose caller has logged in.
-pub struct WebRequest {
+pub struct ServedRequest {
     pub method: Method,
     /// The segments, each decoded after the path was split; a closing slash adds none.
     pub path: Vec<String>,
@@ -60,7 +60,7 @@ pub(crate) struct BodyPool {
     request_bytes_max: usize,
 }
 
-impl WebRequest {
+impl ServedRequest {
     /// The first header of this name, if it is ASCII.
     pub fn header(&self, name: &str) -> Option<&str> {
         self.headers.get(name)?.to_str().ok()

@@ -2,11 +2,11 @@
 
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 
-use crate::request::WebRequest;
+use crate::request::ServedRequest;
 use crate::response::WebError;
 
 /// One row of a service's table.
-pub struct Route<H> {
+pub struct WebRoute<H> {
     pub method: &'static str,
     /// Such as `/topics/{topic}/partitions`. A parameter is a whole segment, and never empty.
     pub path: &'static str,
@@ -14,16 +14,19 @@ pub struct Route<H> {
 }
 
 /// The first row that fits a request, and its parameters. HEAD is not served, because some GETs move a consumer.
-pub fn route<'r, H>(routes: &'r [Route<H>], request: &WebRequest) -> Result<(&'r Route<H>, Vec<String>), WebError> {
+pub fn route<'r, H>(
+    routes: &'r [WebRoute<H>],
+    request: &ServedRequest,
+) -> Result<(&'r WebRoute<H>, Vec<String>), WebError> {
     route_of(routes, request.method.as_str(), &request.path)
 }
 
 /// As [`route`], for a method and the segments of a path.
 pub fn route_of<'r, H>(
-    routes: &'r [Route<H>],
+    routes: &'r [WebRoute<H>],
     method: &str,
     path: &[String],
-) -> Result<(&'r Route<H>, Vec<String>), WebError> {
+) -> Result<(&'r WebRoute<H>, Vec<String>), WebError> {
     let mut fitting = routes.iter().filter(|route| fits(route.path, path)).peekable();
     if fitting.peek().is_none() {
         return Err(WebError::new(404, "HTTP 404 Not Found"));

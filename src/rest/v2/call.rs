@@ -7,7 +7,7 @@ use serde::Serialize;
 use crate::format::{EmbeddedFormat, PLAIN};
 use crate::proxy::{RestProxy, parsed_bytes};
 use ottla_schemas::json::Json;
-use ottla_web::{WebError, WebRequest, WebResponse};
+use ottla_web::{ServedRequest, WebError, WebResponse};
 
 /// Most bytes of a body that has no records.
 const BODY_BYTES_MAX: usize = 1 << 20;
@@ -19,7 +19,7 @@ pub(super) type V2Answer = Result<WebResponse, WebError>;
 
 pub(super) struct V2Call {
     pub proxy: Arc<RestProxy>,
-    pub request: WebRequest,
+    pub request: ServedRequest,
     /// Of the route: topic and partition, or group and instance.
     pub parameters: Vec<String>,
     answer_type: &'static str,
@@ -27,7 +27,7 @@ pub(super) struct V2Call {
 
 impl V2Call {
     /// Refuses a request whose answer the client would not take, before anything is done for it.
-    pub fn new(proxy: Arc<RestProxy>, request: WebRequest, parameters: Vec<String>) -> Result<V2Call, WebError> {
+    pub fn new(proxy: Arc<RestProxy>, request: ServedRequest, parameters: Vec<String>) -> Result<V2Call, WebError> {
         let answer_type = request.accepted(&media_types())?;
         Ok(V2Call { proxy, request, parameters, answer_type })
     }

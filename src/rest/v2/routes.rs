@@ -6,17 +6,17 @@ use super::call::{V2Answer, V2Call};
 use super::{consumers, metadata, positions, produce, reads};
 use crate::proxy::RestProxy;
 use ottla_base::env::BoxFuture;
-use ottla_web::{Route, WebRequest, route};
+use ottla_web::{ServedRequest, WebRoute, route};
 
 type V2Handler = fn(V2Call) -> BoxFuture<'static, V2Answer>;
 
 macro_rules! routes {
     ($($method:ident $path:literal $handler:path,)*) => {
-        &[$(Route { method: stringify!($method), path: $path, handler: |call| Box::pin($handler(call)) },)*]
+        &[$(WebRoute { method: stringify!($method), path: $path, handler: |call| Box::pin($handler(call)) },)*]
     };
 }
 
-const ROUTES: &[Route<V2Handler>] = routes! {
+const ROUTES: &[WebRoute<V2Handler>] = routes! {
     GET    "/"                                                            metadata::root,
     POST   "/"                                                            metadata::root,
     GET    "/brokers"                                                     metadata::brokers,
@@ -42,7 +42,7 @@ const ROUTES: &[Route<V2Handler>] = routes! {
     POST   "/consumers/{group}/instances/{instance}/positions/end"        positions::seek_to_end,
 };
 
-pub(crate) async fn answer(proxy: Arc<RestProxy>, request: WebRequest) -> V2Answer {
+pub(crate) async fn answer(proxy: Arc<RestProxy>, request: ServedRequest) -> V2Answer {
     let (row, parameters) = route(ROUTES, &request)?;
     (row.handler)(V2Call::new(proxy, request, parameters)?).await
 }

@@ -12,7 +12,7 @@ use crate::proxy::RestProxy;
 use ottla_base::error::ErrorCode;
 use ottla_client::{ClientError, KafkaClient, RetryPolicy, TopicDescription, is_retriable};
 use ottla_schemas::json::Json;
-use ottla_web::{WebError, WebRequest, WebResponse};
+use ottla_web::{ServedRequest, WebError, WebResponse};
 
 /// Of a body that holds no records.
 const BODY_BYTES_MAX: usize = 4 << 20;
@@ -29,7 +29,7 @@ pub(super) type CallOutcome = Result<WebResponse, WebError>;
 /// A request for this cluster.
 pub(super) struct ClusterCall {
     pub proxy: Arc<RestProxy>,
-    pub request: WebRequest,
+    pub request: ServedRequest,
     pub client: KafkaClient,
     pub cluster: ResourceLink,
     /// Counts the memory of the parsed body.
@@ -42,7 +42,7 @@ impl ClusterCall {
     /// Refuses a request for another cluster, and one that accepts no JSON. `values` are the parameters of `path`.
     pub fn new(
         proxy: Arc<RestProxy>,
-        request: WebRequest,
+        request: ServedRequest,
         path: &'static str,
         values: Vec<String>,
     ) -> Result<ClusterCall, WebError> {

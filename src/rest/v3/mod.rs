@@ -28,13 +28,13 @@ use std::sync::Arc;
 use crate::proxy::RestProxy;
 use call::{CallOutcome, ClusterCall};
 use ottla_base::env::BoxFuture;
-use ottla_web::{Route, WebRequest, route};
+use ottla_web::{ServedRequest, WebRoute, route};
 
 type CallHandler = fn(ClusterCall) -> BoxFuture<'static, CallOutcome>;
 
 macro_rules! routes {
     ($($method:literal $path:literal $handler:path;)*) => {
-        &[$(Route::<CallHandler> {
+        &[$(WebRoute::<CallHandler> {
             method: $method,
             path: concat!("/v3/clusters", $path),
             handler: |call| Box::pin($handler(call)),
@@ -43,7 +43,7 @@ macro_rules! routes {
 }
 
 /// The first row that fits is taken, so a row with `-` comes before the one with a name in its place.
-const ROUTES: &[Route<CallHandler>] = routes! {
+const ROUTES: &[WebRoute<CallHandler>] = routes! {
     "GET" "" clusters::list;
     "GET" "/{cluster}" clusters::describe;
     "GET" "/{cluster}/acls" acls::search;
@@ -98,7 +98,7 @@ const ROUTES: &[Route<CallHandler>] = routes! {
 };
 
 /// Answers a request whose path begins with `/v3`.
-pub(crate) async fn answer(proxy: Arc<RestProxy>, request: WebRequest) -> CallOutcome {
+pub(crate) async fn answer(proxy: Arc<RestProxy>, request: ServedRequest) -> CallOutcome {
     let (row, values) = route(ROUTES, &request)?;
     let call = ClusterCall::new(proxy, request, row.path, values)?;
     (row.handler)(call).await
