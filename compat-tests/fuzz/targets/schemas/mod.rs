@@ -19,9 +19,14 @@ pub fn exercise(schema_type: SchemaType, input: &[u8]) {
     let work = || {
         let accepted =
             [&first, &second].map(|text| parse(text, Strictness::New).or_else(|_| parse(text, Strictness::Stored)));
-        for schema in accepted.iter().flatten() {
+        for (schema, text) in
+            accepted.iter().zip([&first, &second]).filter_map(|(it, text)| Some((it.as_ref().ok()?, text)))
+        {
             check_printing(schema, schema_type, &references);
-            check_reads_itself(schema);
+            // A stored Protobuf file may have two messages with one name.
+            if schema_type != SchemaType::Protobuf || parse(text, Strictness::New).is_ok() {
+                check_reads_itself(schema);
+            }
             check_records(schema, record);
         }
         if let [Ok(first), Ok(second)] = &accepted {
