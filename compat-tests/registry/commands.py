@@ -201,4 +201,4 @@ def manual(work: Path, _: Report) -> None:
         (site.work / "admin.properties").write_text("security.protocol=SASL_PLAINTEXT\nsasl.mechanism=PLAIN\n"
                                                     f"sasl.jaas.config={users};\n")
         assert "refused, as it should be" in follow(script_of("Logins and rights", site), site)
-        same(Registry(site).read("/subjects"), ["orders-value"])
+        same(Registry(site).read("/subjects"), ["notes-value"])

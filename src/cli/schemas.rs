@@ -134,7 +134,7 @@ struct SchemasFailure(u8, String);
 
 impl From<RemoteFailure> for SchemasFailure {
     fn from(failure: RemoteFailure) -> SchemasFailure {
-        let advice = if failure.status == 401 { "; log in with --user, --token or --cert-file" } else { "" };
+        let advice = advice(&failure);
         SchemasFailure(if failure.is_about_the_schema() { 1 } else { 3 }, failure.message + advice)
     }
 }
@@ -206,6 +206,20 @@ impl DraftArgs {
         }
         let (text, references) = (text.replace("\r\n", "\n"), self.references.clone());
         Ok(SchemaDraft { schema_type, text, references, normalize: self.normalize })
+    }
+}
+
+/// What to do about a failure, where the registry cannot know this command's options.
+fn advice(failure: &RemoteFailure) -> &'static str {
+    let says = |words: &str| failure.message.contains(words);
+    match failure.code {
+        _ if failure.status == 401 && !says("invalid credentials") => "; log in with --user, --token or --cert-file",
+        0 if says("UnknownIssuer") => "; name the authority of its certificate with --ca-file",
+        0 if says("https:") && says("reset") => "; the port may speak http",
+        404 => "; is --url that of a schema registry?",
+        42201 if says("Undefined schema") || says("Could not resolve") => "; name what it uses with --reference",
+        42201 if says("no type \"record\"") => "; for Avro, say --type avro",
+        _ => "",
     }
 }
 

@@ -47,6 +47,10 @@ pub(crate) fn invalid_schema(why: impl Display) -> WebError {
     WebError::new(INVALID_SCHEMA, format!("Invalid schema: {}", shortened(&why.to_string())))
 }
 
+pub(crate) fn empty_schema() -> WebError {
+    invalid_schema("Empty schema: the body must have the field \"schema\"")
+}
+
 pub(crate) fn no_such_reference(subject: &str, version: i32) -> WebError {
     invalid_schema(format!("No schema reference found for subject \"{subject}\" and version {version}"))
 }
@@ -78,7 +82,10 @@ pub(crate) fn timed_out(why: impl Display) -> WebError {
 }
 
 pub(crate) fn no_leader(topic: &str, why: impl Display) -> WebError {
-    WebError::new(50004, format!("This node cannot catch up with the leader of {topic}-0: {why}"))
+    WebError::new(
+        50004,
+        format!("This node cannot catch up with {topic}-0, which needs its leader and min.insync.replicas: {why}"),
+    )
 }
 
 /// The front of a long text.

@@ -101,7 +101,7 @@ pub(crate) fn check(
     };
     let (mut sent, subject) = (SentSchema::of(call)?, SubjectView::new(state, &name));
     let printed = match sent.request.content.schema.trim() {
-        "" => Err(errors::invalid_schema("Empty schema: the body must have the field \"schema\"")),
+        "" => Err(errors::empty_schema()),
         _ => sent.print(&subject, worker, subject.strictness()),
     };
     let findings = printed.and_then(|printed| {
@@ -184,6 +184,10 @@ impl SentSchema {
         let strict = self.print(subject, worker, subject.strictness());
         let printed = strict.clone().or_else(|why| self.print(subject, worker, Strictness::Stored).map_err(|_| why))?;
         if let Some(known) = self.registered(subject, worker, &printed)? {
+            let SchemaContent { schema, metadata, rule_set, .. } = &self.request.content;
+            if schema.trim().is_empty() && metadata.is_none() && rule_set.is_none() {
+                return Err(errors::empty_schema());
+            }
             return Ok(RegistryDecision::only(known));
         }
         subject.check_mode(self.request.id.is_some())?;
@@ -322,7 +326,7 @@ impl SentSchema {
         let mut content = match subject.latest {
             _ if !self.request.content.schema.trim().is_empty() => self.request.content.clone(),
             Some(latest) => SchemaContent::clone(&latest.content),
-            None => return Err(errors::invalid_schema("Empty schema")),
+            None => return Err(errors::empty_schema()),
         };
         for reference in &mut content.references {
             if reference.name.is_empty() || reference.subject.is_empty() || reference.version == 0 {

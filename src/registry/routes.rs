@@ -111,7 +111,13 @@ impl WebService for SchemaRegistry {
                 call.body = request.body.whole().await?;
                 self.check_size(&call.body)?;
             }
+            let change =
+                matches!(found.handler.1, Change(_)).then(|| (call.subject.clone(), call.query.flag("permanent")));
             let body = self.handle(found.handler.1, call).await?;
+            if let Some((subject, permanent)) = change {
+                let (principal, path) = (request.caller.name(), request.path.join("/"));
+                tracing::info!(?principal, ?subject, ?path, permanent, "schema registry changed: {}", found.method);
+            }
             Ok(if body.is_empty() { WebResponse::empty(204) } else { WebResponse::new(200, content_type, body) })
         })
     }

@@ -62,7 +62,9 @@ impl TopicClient {
     /// A leader that was deposed and has not heard of it would name an earlier one. Its successor is one of the
     /// replicas that were eligible, and refuses the old epoch; so each of them is asked too.
     pub(crate) async fn acknowledged_end(&self, partition: &PartitionRegistration) -> Result<Offset, ClientError> {
-        let eligible = partition.isr.iter().chain(&partition.elr).filter(|id| Some(**id) != partition.leader);
+        // A successor from the ELR commits only with more replicas than the ISR has: perhaps not without one of them.
+        let outside = if partition.replicas.len() > 2 * partition.isr.len() { &partition.elr[..] } else { &[] };
+        let eligible = partition.isr.iter().chain(outside).filter(|id| Some(**id) != partition.leader);
         let witnesses = eligible.filter(|_| !sabotage::on(sabotage::DeposedLeaderBelieved));
         let witnesses = witnesses.map(|id| (Destination::Node(*id), DEBUGGER));
         let asked = [(Destination::Leader(&self.topic, 0), CONSUMER)].into_iter().chain(witnesses).collect::<Vec<_>>();

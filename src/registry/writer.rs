@@ -261,6 +261,13 @@ impl WriteRounds {
         if on.topic.is_none() {
             let brokers = self.follower.image().brokers.len();
             let replicas = config.broker().ottla_registry_topic_replication_factor.min(brokers.clamp(1, 1000) as i16);
+            if replicas < config.broker().ottla_registry_topic_replication_factor {
+                tracing::info!(
+                    topic,
+                    replicas,
+                    "the registry's topic gets one replica for each broker that has joined"
+                );
+            }
             let settings = [("cleanup.policy", "compact"), ("unclean.leader.election.enable", "false")];
             let settings = settings.map(|(key, value)| (key.to_owned(), value.to_owned())).into();
             let plan = TopicPlan {

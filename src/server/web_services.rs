@@ -117,7 +117,7 @@ impl WebServices {
 fn registry(services: &Arc<Services>, cluster_id: &str) -> SchemaRegistry {
     let (running, here) = (Arc::downgrade(services), (Ipv4Addr::LOCALHOST, 0).into());
     let client =
-        move |id: &str| Some(in_process_client(&running.upgrade()?, Principal::of_service("registry"), here, id));
+        move |id: &str| Some(in_process_client(&running.upgrade()?, Principal::of_service("ottla-registry"), here, id));
     let registry = SchemaRegistry::new(RegistryParts {
         env: services.env.clone(),
         config: Arc::clone(&services.config),
@@ -140,7 +140,7 @@ async fn listener(
 ) -> Result<Option<Arc<WebListener>>, String> {
     let Some(address) = HttpAddress::parse(wanted) else { return Ok(None) };
     if !services.config.load().has_role("broker") {
-        tracing::warn!("ottla.{service}.listener has no effect: this node is no broker");
+        tracing::info!("ottla.{service}.listener opens no port: this node is no broker");
         return Ok(None);
     }
     let client_id = if service == "rest" { "ottla-rest" } else { "ottla-registry" };

@@ -26,7 +26,7 @@ impl<'a> ProtoScanner<'a> {
             let rest = &self.text[self.at..];
             self.at += match rest.as_bytes() {
                 [b' ' | b'\t'..=b'\r', ..] => 1,
-                [b'/', b'/', ..] => rest.find('\n').unwrap_or(rest.len()),
+                [b'/', b'/', ..] => rest.find(['\n', '\r']).unwrap_or(rest.len()),
                 [b'/', b'*', ..] => match rest[2..].find("*/") {
                     Some(length) => length + 4,
                     None => return Some(b'/'),
