@@ -145,6 +145,11 @@ def switched_off(work: Path, report: Report) -> None:
     if "OTTLA_OLD_BIN" not in os.environ:
         raise Skipped("OTTLA_OLD_BIN is not set")
     brokers = [Broker(Target("ottla", os.environ[f"OTTLA_{name}"]), work, name=name) for name in ("OLD_BIN", "BIN")]
+    for name in ("OLD_BIN", "BIN"):
+        # A program that was just copied lies in larger pages of the cache, and has an eighth more of itself resident.
+        with open(os.environ[f"OTTLA_{name}"], "rb") as program:
+            os.fsync(program.fileno())
+            os.posix_fadvise(program.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
     found: list[list[tuple[float, float]]] = [[], []]
     for _ in range(41 if IS_FULL else 21):
         for broker, own in zip(brokers, found):

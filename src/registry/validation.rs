@@ -14,6 +14,7 @@ use crate::framing::{Framed, SchemaRef};
 use crate::registry::SchemaRegistry;
 use crate::state::{RegistryState, Stored};
 use crate::worker::SchemaWorker;
+use ottla_base::env::BoxFuture;
 use ottla_base::error::ErrorCode;
 use ottla_config::SubjectStrategy;
 use ottla_records::{BatchHeader, Codec, ProduceRefused, Record, RecordChoice, visit_records};
@@ -38,13 +39,16 @@ type Verdicts = BTreeMap<(usize, SchemaRef, Vec<i32>), Result<(), String>>;
 
 impl SchemaRegistry {
     /// Checks a batch that has passed the checks of its format, so that it decodes within the topic's limits.
-    pub async fn check_batch(
-        self,
+    pub fn check_batch(
+        &self,
         topic: String,
         strategies: [Option<SubjectStrategy>; 2],
         batch: Bytes,
-    ) -> Result<(), ProduceRefused> {
-        let check = Arc::new(BatchCheck { topic, strategies, batch });
+    ) -> BoxFuture<'static, Result<(), ProduceRefused>> {
+        Box::pin(self.clone().check(Arc::new(BatchCheck { topic, strategies, batch })))
+    }
+
+    async fn check(self, check: Arc<BatchCheck>) -> Result<(), ProduceRefused> {
         if let Some(state) = self.0.follower.loaded()
             && self.faults(&check, state).await?.is_empty()
         {

@@ -7,7 +7,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use crate::instances::{RestInstances, RestSettings};
 use crate::producing::ProxyProducers;
-use ottla_base::env::Env;
+use ottla_base::env::{BoxFuture, Env};
 use ottla_registry::SchemaRegistry;
 
 /// Bytes of JSON or of records up to which the work on them is shorter than a change of threads.
@@ -56,8 +56,8 @@ impl RestProxy {
     }
 
     /// Has the instances commit what auto-commit owes and leave their groups. Returns within 2 seconds.
-    pub async fn stop(&self) {
-        self.instances.stop().await;
+    pub fn stop(&self) -> BoxFuture<'_, ()> {
+        Box::pin(self.instances.stop())
     }
 
     /// Waits for the memory that `json` takes when it is parsed, up to forty times its size. Keep it until the parsed

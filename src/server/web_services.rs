@@ -1,10 +1,10 @@
 //! The schema registry and the REST proxy: binds their ports, and gives them what they need of the broker.
 //!
-//! Invariant: a service whose listener is not set opens no port and starts no task. The registry also answers for the
-//! proxy and for topics with validation, and begins to follow its topic when one of them first asks.
+//! Invariant: a service whose listener is not set opens no port and runs no code. The registry also answers for the
+//! proxy and for topics with validation, and is made when one of them first needs it.
 
 use std::net::{Ipv4Addr, SocketAddr};
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 
 use ottla_api::{Services, in_process_client};
 use ottla_broker::deadlines::millis;
@@ -16,8 +16,10 @@ use ottla_registry::{RegistryParts, SchemaRegistry};
 use ottla_rest::{RestProxy, RestSettings};
 use ottla_web::WebListener;
 
+type LazyRegistry = LazyLock<SchemaRegistry, Box<dyn FnOnce() -> SchemaRegistry + Send>>;
+
 pub(super) struct WebServices {
-    registry: SchemaRegistry,
+    registry: Arc<LazyRegistry>,
     registry_listener: Option<Arc<WebListener>>,
     proxy: Option<(Arc<WebListener>, Arc<RestProxy>)>,
 }
@@ -35,7 +37,7 @@ impl WebServices {
                 instances_max: broker.ottla_rest_consumer_instances_max.unsigned_abs() as usize,
                 response_bytes_max: broker.ottla_rest_consumer_request_bytes_max.unsigned_abs() as usize,
             };
-            (listener, RestProxy::new(&services.env, cluster_id.to_owned(), registry.clone(), settings))
+            (listener, RestProxy::new(&services.env, cluster_id.to_owned(), SchemaRegistry::clone(&registry), settings))
         });
         Ok(Arc::new(WebServices { registry, registry_listener, proxy }))
     }
@@ -43,7 +45,7 @@ impl WebServices {
     pub(super) fn open(&self, services: &Services) {
         if let Some(listener) = &self.registry_listener {
             self.registry.start();
-            services.env.spawn(Arc::clone(listener).serve(Arc::new(self.registry.clone())));
+            services.env.spawn(Arc::clone(listener).serve(Arc::new(SchemaRegistry::clone(&self.registry))));
         }
         if let Some((listener, proxy)) = &self.proxy {
             services.env.spawn(Arc::clone(listener).serve(proxy.clone()));
@@ -90,7 +92,7 @@ impl WebServices {
                 .iter()
                 .for_each(|(status, n)| note(&table::HTTP_REQUESTS, &[service, &status.to_string()], *n));
         }
-        if let Some(figures) = self.registry.figures() {
+        if let Some(figures) = LazyLock::get(&self.registry).and_then(SchemaRegistry::figures) {
             note(&table::REGISTRY_SUBJECTS, &[], figures.subjects as u64);
             note(&table::REGISTRY_VERSIONS, &[], figures.versions as u64);
             note(&table::REGISTRY_BYTES, &[], figures.bytes as u64);
@@ -114,21 +116,22 @@ impl WebServices {
 }
 
 /// The registry of this node, which Produce asks from now on.
-fn registry(services: &Arc<Services>, cluster_id: &str) -> SchemaRegistry {
+fn registry(services: &Arc<Services>, cluster_id: &str) -> Arc<LazyRegistry> {
     let (running, here) = (Arc::downgrade(services), (Ipv4Addr::LOCALHOST, 0).into());
     let client =
         move |id: &str| Some(in_process_client(&running.upgrade()?, Principal::of_service("ottla-registry"), here, id));
-    let registry = SchemaRegistry::new(RegistryParts {
+    let parts = RegistryParts {
         env: services.env.clone(),
         config: Arc::clone(&services.config),
         images: services.metadata.watch(),
         cluster_id: cluster_id.to_owned(),
         client: Arc::new(client),
-    });
+    };
+    let registry: Arc<LazyRegistry> = Arc::new(LazyLock::new(Box::new(|| SchemaRegistry::new(parts))));
     let of_check = registry.clone();
-    services.schema_check.get_or_init(|| {
-        Box::new(move |topic, strategies, batch| Box::pin(of_check.clone().check_batch(topic, strategies, batch)))
-    });
+    services
+        .schema_check
+        .get_or_init(|| Box::new(move |topic, strategies, batch| of_check.check_batch(topic, strategies, batch)));
     registry
 }
 

@@ -1,4 +1,7 @@
 //! One port: accepts connections, speaks HTTP or HTTPS as the Kafka listeners do, and hands requests to its service.
+//!
+//! Futures leave this crate boxed. Else their code would be compiled into the server's, and its pages would be resident
+//! in a broker that opens no port.
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
@@ -73,11 +76,20 @@ struct WebClient {
 
 impl WebListener {
     /// Binds a port; `service` is the client id of its callers. The error is a sentence for the operator.
-    pub async fn bind(
-        services: &Arc<Services>,
-        at: &HttpAddress,
+    pub fn bind<'a>(
+        services: &'a Arc<Services>,
+        at: &'a HttpAddress,
         service: &'static str,
-    ) -> Result<WebListener, String> {
+    ) -> BoxFuture<'a, Result<WebListener, String>> {
+        Box::pin(WebListener::bound(services, at, service))
+    }
+
+    /// Serves connections; never returns.
+    pub fn serve(self: Arc<Self>, service: Arc<dyn WebService>) -> BoxFuture<'static, ()> {
+        Box::pin(self.accept(service))
+    }
+
+    async fn bound(services: &Arc<Services>, at: &HttpAddress, service: &'static str) -> Result<WebListener, String> {
         let (env, config, logins) = (&services.env, services.config.load_full(), WebLogins::new(services)?);
         match at.is_encrypted {
             Some(true) if logins.tls().is_none() => {
@@ -124,8 +136,7 @@ impl WebListener {
         WebFigures { connections: self.connections.count(), answers: self.answers.lock().clone() }
     }
 
-    /// Serves connections; never returns.
-    pub async fn serve(self: Arc<Self>, service: Arc<dyn WebService>) {
+    async fn accept(self: Arc<Self>, service: Arc<dyn WebService>) {
         for number in 0.. {
             let (stream, peer) = match self.socket.accept().await {
                 Ok(accepted) => accepted,

@@ -96,7 +96,7 @@ fn one_line(text: &str) -> String {
 #[test]
 fn a_file_is_printed_in_confluents_layout() {
     let expected = SHOP_PRINTED.replace('~', "");
-    for text in [SHOP, &format!("\u{feff}{}", SHOP.replace('\n', "\r\n")), &expected] {
+    for text in [SHOP, &format!("\u{feff}{}", SHOP.replace('\n', "\r\n")), &SHOP.replace('\n', "\r"), &expected] {
         assert_eq!(printed(&parse(text), false), expected);
     }
 }
