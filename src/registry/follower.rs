@@ -31,6 +31,8 @@ use ottla_web::WebError;
 
 /// The pause before a failed request is sent again.
 pub(crate) const PAUSE: Duration = Duration::from_millis(50);
+/// Each new state copies the parts of its maps that change, so a long log is loaded in steps of many mebibytes.
+const FETCHES_A_STEP: usize = 8;
 /// More than this is replayed on a blocking thread.
 const INLINE_BYTES_MAX: usize = 16 << 10;
 /// Most warnings about records that are skipped.
@@ -229,13 +231,20 @@ impl TopicFollower {
     /// The batches from an offset on, and the offset behind them; `None` if the log ends before that offset.
     async fn fetch(&self, client: KafkaClient, from: Offset) -> Result<Option<(DataBatches, Offset)>, ClientError> {
         let corrupt = |why| ClientError::Unavailable { code: ErrorCode::CorruptMessage, why };
-        match client.fetch(&self.topic, 0, from, Visible::Committed).await? {
-            Some(fetched) => fetched.data(from).map(Some).map_err(corrupt),
-            None => client
-                .ends(&self.topic, 0)
-                .await
-                .map(|(start, end)| (from <= end).then(|| (Vec::new(), from.max(start)))),
+        let (mut all, mut next) = (Vec::new(), from);
+        for _ in 0..FETCHES_A_STEP {
+            let Some(fetched) = client.fetch(&self.topic, 0, next, Visible::Committed).await? else {
+                let (start, end) = client.ends(&self.topic, 0).await?;
+                return Ok((next <= end).then(|| (all, next.max(start))));
+            };
+            let (end, batches);
+            (end, (batches, next)) = (fetched.unstable.start, fetched.data(next).map_err(corrupt)?);
+            all.extend(batches);
+            if next >= end {
+                break;
+            }
         }
+        Ok(Some((all, next)))
     }
 
     async fn take(self: &Arc<Self>, state: &RegistryState, batches: DataBatches, next: Offset) {
