@@ -80,8 +80,8 @@ def recompiled(printed: str, path: str, folders: list[Path], work: Path) -> Any:
 def assert_same(expected: Any, found: Any, what: str) -> None:
     """Shows the lines that differ."""
     if expected != found:
-        lines = (json.dumps(one, indent=1, sort_keys=True).splitlines() for one in (expected, found))
-        raise AssertionError("\n".join([what, *difflib.unified_diff(*lines, lineterm="")][:40]))
+        old, new = (json.dumps(one, indent=1, sort_keys=True).splitlines() for one in (expected, found))
+        raise AssertionError("\n".join([what, *difflib.unified_diff(old, new, lineterm="")][:40]))
 
 
 def run(registry: Registry, count: int, work: Path) -> int:
