@@ -247,7 +247,7 @@ impl ProtoPrinter<'_> {
         self.depth -= indent;
     }
 
-    /// Confluent indents empty lines too. Once the budget is used up nothing is added, and [`print`] fails.
+    /// Confluent indents empty lines too. Once the budget is used up nothing is added, and `print` fails.
     fn put(&mut self, parts: &[&str]) {
         let indent = if self.out.ends_with('\n') { 2 * self.depth } else { 0 };
         let bytes = indent + parts.iter().map(|part| part.len()).sum::<usize>();
