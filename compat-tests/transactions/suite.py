@@ -137,7 +137,13 @@ def copy(cluster, chaos, options, target, is_group):
     for worker in copiers:
         worker.start()
     until, deadline = chaos.kills + options.rounds, time.monotonic() + LIMIT_S
-    while not all(worker.is_done for worker in copiers):
+    # A copier ends when its share is done, or empty, while a killed member may still hold a partition. So one more
+    # runs at the end, alone.
+    last = [copier(cluster.bootstrap, 0, "input", target, is_group)] if is_group else []
+    while last or not all(worker.is_done for worker in copiers):
+        if all(worker.is_done for worker in copiers):
+            copiers, until = [last.pop()], chaos.kills
+            copiers[0].start()
         if time.monotonic() > deadline:
             raise TimeoutError(f"{target}: not copied after {LIMIT_S} s")
         if chaos.kills < until:
