@@ -202,16 +202,6 @@ impl Server {
         self.metrics_address
     }
 
-    /// Where the schema registry is served.
-    pub fn registry_address(&self) -> Option<SocketAddr> {
-        self.web.registry_address()
-    }
-
-    /// Where the REST proxy is served.
-    pub fn rest_address(&self) -> Option<SocketAddr> {
-        self.web.rest_address()
-    }
-
     /// A client inside this process with the rights and quotas of `principal` at `address`, on every broker of the
     /// cluster. The caller has authenticated it. `None` on a node that is no broker.
     pub fn client(&self, principal: Principal, address: SocketAddr, client_id: &str) -> Option<KafkaClient> {

@@ -3,7 +3,7 @@
 //! Invariant: a service whose listener is not set opens no port and runs no code. The registry also answers for the
 //! proxy and for topics with validation, and is made when one of them first needs it.
 
-use std::net::{Ipv4Addr, SocketAddr};
+use std::net::Ipv4Addr;
 use std::sync::{Arc, LazyLock};
 
 use ottla_api::{Services, in_process_client};
@@ -57,14 +57,6 @@ impl WebServices {
         if let Some((_, proxy)) = &self.proxy {
             proxy.stop().await;
         }
-    }
-
-    pub(super) fn registry_address(&self) -> Option<SocketAddr> {
-        self.registry_listener.as_ref().map(|listener| listener.address())
-    }
-
-    pub(super) fn rest_address(&self) -> Option<SocketAddr> {
-        self.proxy.as_ref().map(|(listener, _)| listener.address())
     }
 
     /// Logs where the services listen.

@@ -119,11 +119,6 @@ impl WebListener {
         })
     }
 
-    /// The address, with the port that was bound.
-    pub fn address(&self) -> SocketAddr {
-        self.address
-    }
-
     /// The URL and who may use it, for the log.
     pub fn describe(&self) -> String {
         let scheme = if self.allows_plain { "http" } else { "https" };
