@@ -5,7 +5,7 @@ use std::sync::Arc;
 use crate::call::RegistryDecision;
 use crate::content::{LATEST, SchemaContent};
 use crate::framing::{Framed, prefix};
-use crate::reads::{find_id, find_version, is_id_settled, readable};
+use crate::reads::{find_id, find_version, readable};
 use crate::registering::{SchemaRequest, SentSchema, SubjectView};
 use crate::registry::{Freshness, SchemaRegistry};
 use crate::state::{RegistryState, Stored};
@@ -54,8 +54,7 @@ impl SchemaRegistry {
         match wanted {
             WantedSchema::Id { id, subject } => {
                 let subject = subject::normalized(subject);
-                let is_settled = self.0.follower.loaded().is_some_and(|state| is_id_settled(&state, &subject, id));
-                let freshness = if is_settled { Freshness::Any } else { Freshness::Preferred };
+                let freshness = self.freshness_of_id(&subject, id);
                 self.found(freshness, |state| find_id(rights, state, (&state.aliased(&subject), id))).await
             }
             WantedSchema::Guid(guid) => {

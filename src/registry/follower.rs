@@ -1,6 +1,6 @@
 //! Follows the registry's topic as a consumer does, and knows when its state has caught up with the leader.
 //!
-//! Invariants: nothing runs before the first request or [`TopicFollower::start`]. The state holds committed records
+//! Invariants: nothing runs before the first wait for a caught-up state. The state holds committed records
 //! only. It begins anew when the topic is replaced or cut back. No request is answered from a state that has never
 //! caught up.
 
@@ -107,10 +107,6 @@ impl TopicFollower {
         })
     }
 
-    pub(crate) fn start(self: &Arc<Self>) {
-        self.started.call_once(|| drop(self.parts.env.spawn(Arc::clone(self).follow())));
-    }
-
     /// The state as it is, which may be behind; `None` if it has never caught up.
     pub(crate) fn loaded(&self) -> Option<Arc<RegistryState>> {
         let replayed = self.replayed.borrow();
@@ -119,18 +115,18 @@ impl TopicFollower {
 
     /// A state with everything that was acknowledged before this call.
     pub(crate) async fn caught_up(self: &Arc<Self>, deadline: Instant) -> Result<Replayed, WebError> {
-        self.start();
+        self.started.call_once(|| drop(self.parts.env.spawn(Arc::clone(self).follow())));
         let env = &self.parts.env;
         let caught_up = env.timeout(deadline.saturating_duration_since(env.now()), Box::pin(self.catch_up())).await;
         caught_up.ok_or_else(|| errors::no_leader(&self.topic, &*self.last_failure.lock()))
     }
 
-    /// Waits until the state has reached `end`, for `patience` at most.
-    pub(crate) async fn reached(&self, (topic, end): LeaderEnd, patience: Duration) -> Option<Replayed> {
+    /// Waits until the state has reached `end`, for `timeout` at most.
+    pub(crate) async fn reached(&self, (topic, end): LeaderEnd, timeout: Duration) -> Option<Replayed> {
         let mut replayed = self.replayed.subscribe();
         let reached =
             async { Some(replayed.wait_for(|now| now.topic == topic && now.state.end >= end).await.ok()?.clone()) };
-        self.parts.env.timeout(patience, reached).await.flatten()
+        self.parts.env.timeout(timeout, reached).await.flatten()
     }
 
     pub(crate) fn image(&self) -> Arc<ClusterImage> {

@@ -8,6 +8,7 @@ use parking_lot::Mutex;
 
 use crate::errors;
 use crate::follower::{RegistryParts, TopicFollower};
+use crate::reads::is_id_settled;
 use crate::state::RegistryState;
 use crate::threads::SchemaThreads;
 use crate::worker::{ParsedSchemas, SchemaWorker};
@@ -15,7 +16,7 @@ use crate::writer::{Decide, TopicWriter};
 use ottla_web::WebError;
 
 /// How long a request waits for the leader before it is answered with what this node knows, if that is enough.
-const PATIENCE: Duration = Duration::from_secs(1);
+const LEADER_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// A text that is parsed whatever the topic takes.
 const SMALL_BYTES: usize = 256 << 10;
@@ -115,6 +116,12 @@ impl SchemaRegistry {
         self.caught_up_within(self.0.timeout).await
     }
 
+    /// How fresh a state has to be to find an id for a subject, which may name it in another context.
+    pub(crate) fn freshness_of_id(&self, subject: &str, id: i32) -> Freshness {
+        let is_settled = self.0.follower.loaded().is_some_and(|state| is_id_settled(&state, subject, id));
+        if is_settled { Freshness::Any } else { Freshness::Preferred }
+    }
+
     /// Answers a request that changes nothing.
     pub(crate) async fn read<T, F>(
         &self,
@@ -125,7 +132,7 @@ impl SchemaRegistry {
         F: Future<Output = Result<T, WebError>>,
     {
         if freshness == Freshness::Preferred
-            && let Ok(state) = self.caught_up_within(PATIENCE.min(self.0.timeout)).await
+            && let Some(state) = self.caught_up_soon().await
         {
             return answer(state).await;
         }
@@ -146,7 +153,7 @@ impl SchemaRegistry {
     /// As [`SchemaRegistry::write`], for a request that takes long to decide and mostly changes nothing. It is decided
     /// beside the others first, so that it holds up no round and needs no leader if it is known.
     pub(crate) async fn write_if_new<T: Send + 'static>(&self, mut decide: impl Decide<T>) -> Result<T, WebError> {
-        let fresh = self.caught_up_within(PATIENCE.min(self.0.timeout)).await.ok();
+        let fresh = self.caught_up_soon().await;
         let is_fresh = fresh.is_some();
         let state = match fresh.or_else(|| self.0.follower.loaded()) {
             Some(state) => state,
@@ -159,8 +166,13 @@ impl SchemaRegistry {
         }
     }
 
-    async fn caught_up_within(&self, patience: Duration) -> Result<Arc<RegistryState>, WebError> {
+    /// `None` if the leader does not answer within [`LEADER_TIMEOUT`].
+    async fn caught_up_soon(&self) -> Option<Arc<RegistryState>> {
+        self.caught_up_within(LEADER_TIMEOUT.min(self.0.timeout)).await.ok()
+    }
+
+    async fn caught_up_within(&self, timeout: Duration) -> Result<Arc<RegistryState>, WebError> {
         let follower = &self.0.follower;
-        Ok(follower.caught_up(follower.parts.env.now() + patience).await?.state)
+        Ok(follower.caught_up(follower.parts.env.now() + timeout).await?.state)
     }
 }

@@ -150,11 +150,9 @@ impl SchemaRegistry {
 
     /// Some parameters ask for more than their route does.
     fn freshness(&self, of_route: Freshness, call: &RegistryCall) -> Freshness {
-        let is_settled = |id| {
-            self.0.follower.loaded().is_some_and(|state| reads::is_id_settled(&state, &call.queried_subject(), id))
-        };
         match of_route {
-            Any if call.query.flag("fetchMaxId") || !call.parameter.parse().map_or(true, is_settled) => Preferred,
+            Any if call.query.flag("fetchMaxId") => Preferred,
+            Any => call.parameter.parse().map_or(Any, |id| self.freshness_of_id(&call.queried_subject(), id)),
             Preferred if call.version() == Ok(LATEST) => Needed,
             other => other,
         }

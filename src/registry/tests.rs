@@ -1,6 +1,6 @@
 //! Scripts of requests, in `scripts/`. Below each request stand its answer and its records; `UPDATE=1` writes them.
 //!
-//! In a body, text between backticks is put into quotes. `record KEY VALUE` is a record that somebody else has
+//! In a body, text between backticks is put into quotes. `record KEY VALUE` is a record that another client has
 //! produced; `compact` keeps the last record of each key, drops tombstones, and loads what is left. After every script
 //! the state that a compacted log gives must answer as the live one does.
 
