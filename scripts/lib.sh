@@ -84,6 +84,9 @@ need_client_tools() {
   have node || missing+=(nodejs)
   have npm || missing+=(npm)
   have go || missing+=(golang-go)
+  # The commands of the manual use these.
+  have curl || missing+=(curl)
+  have jq || missing+=(jq)
   # node-rdkafka compiles its librdkafka, with gzip if it finds this.
   [ -e /usr/include/zlib.h ] || missing+=(zlib1g-dev)
   have ip || [ -x /usr/sbin/ip ] || missing+=(iproute2)
