@@ -21,6 +21,10 @@ pub fn from_env() -> impl Iterator<Item = Flag> {
         write_program(&wrapper, include_str!("c++")).expect("the compiler wrapper cannot be written");
         env::set_var("HOST_CXX", wrapper);
     }
+    // Without it RocksDB calls fsync, which on macOS leaves the data in the cache of the drive.
+    if env::var("CARGO_CFG_TARGET_VENDOR").is_ok_and(|vendor| vendor == "apple") {
+        env::set_var("CXXFLAGS", env::var("CXXFLAGS").unwrap_or_default() + " -DHAVE_FULLFSYNC");
+    }
     let flags = env::var("CARGO_ENCODED_RUSTFLAGS").unwrap_or_default();
     target_cpu(&flags).map(|cpu| Flag::Codegen { opt: "target-cpu".into(), value: Some(cpu) }).into_iter()
 }
