@@ -17,7 +17,6 @@ mod timer;
 use std::future::Future;
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
-use std::os::fd::AsRawFd;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::pin::Pin;
@@ -29,13 +28,14 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use rand::{Rng, RngCore, SeedableRng};
 use rand_chacha::ChaCha12Rng;
-use socket2::{Domain, Protocol, SockRef, Socket, Type};
+use socket2::{Domain, Protocol, Socket, Type};
 use tokio::sync::Semaphore;
 use tokio::task::{AbortHandle, JoinHandle};
 use tokio::time::Instant;
 
 use crate::ids::{KafkaUuid, WallMillis};
 use crate::memory::{MemoryBudget, MemoryShares};
+use crate::system;
 
 pub use deferred::{deferring, notify_soon};
 pub use duplex::Duplex;
@@ -315,9 +315,7 @@ impl Env {
     ) -> io::Result<()> {
         assert!(!self.0.simulated, "a simulated broker has no threads");
         let work = move || {
-            // Elsewhere the priority is that of the whole process. A thread that keeps its priority works as well.
-            #[cfg(target_os = "linux")]
-            let _ = rustix::process::nice(5);
+            system::lower_thread_priority();
             body();
         };
         std::thread::Builder::new().name(name.to_owned()).stack_size(stack_bytes).spawn(work).map(drop)
@@ -374,13 +372,13 @@ impl Env {
             Err(failure) if failure.kind() != io::ErrorKind::NotFound => return Err(failure),
             _ => {}
         }
-        let listener = with_short_path(path, |path| tokio::net::UnixListener::bind(path))?;
+        let listener = system::with_short_path(path, |path| tokio::net::UnixListener::bind(path))?;
         Ok(LocalListener { listener, owner: std::fs::metadata(path)?.uid() })
     }
 
     /// Connects to a Unix socket.
     pub fn connect_local(&self, path: &Path) -> io::Result<std::os::unix::net::UnixStream> {
-        with_short_path(path, |path| std::os::unix::net::UnixStream::connect(path))
+        system::with_short_path(path, |path| std::os::unix::net::UnixStream::connect(path))
     }
 
     /// The network.
@@ -405,18 +403,6 @@ impl LocalListener {
                 return Ok(Box::new(stream));
             }
         }
-    }
-}
-
-/// Socket paths are limited to 107 bytes, so a longer one is opened through a descriptor of its folder.
-fn with_short_path<T>(path: &Path, open: impl FnOnce(&Path) -> io::Result<T>) -> io::Result<T> {
-    const SOCKET_PATH_BYTES_MAX: usize = 107;
-    match (path.parent(), path.file_name()) {
-        (Some(folder), Some(name)) if path.as_os_str().len() > SOCKET_PATH_BYTES_MAX => {
-            let folder = std::fs::File::open(folder)?;
-            open(&Path::new("/proc/self/fd").join(folder.as_raw_fd().to_string()).join(name))
-        }
-        _ => open(path),
     }
 }
 
@@ -496,8 +482,7 @@ impl Listener for KernelListener {
             });
             let (stream, peer) = accepted.await?;
             stream.set_nodelay(true)?;
-            // A kernel without this option only buffers more.
-            let _ = SockRef::from(&stream).set_tcp_notsent_lowat(UNSENT_BYTES_MAX);
+            system::limit_unsent_bytes(&stream, UNSENT_BYTES_MAX);
             Ok((Box::new(stream) as Box<dyn Duplex>, peer))
         })
     }

@@ -12,5 +12,6 @@ pub mod meta_store;
 pub mod phrases;
 pub mod sabotage;
 pub mod spans;
+pub mod system;
 pub mod timestamps;
 pub mod verified;

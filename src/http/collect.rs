@@ -17,6 +17,7 @@ use crate::{cluster_series, group_series, memory_series, share_groups};
 use ottla_api::Services;
 use ottla_api::table::APIS;
 use ottla_base::ids::{BrokerId, Offset, PartitionIndex, TopicIdPartition};
+use ottla_base::system;
 use ottla_broker::quotas::Resource;
 use ottla_coordinator::group::{GroupSummary, SummarizeGroups};
 use ottla_coordinator::transaction::{CountTransactions, TransactionCounts, TransactionState};
@@ -420,40 +421,25 @@ impl Collector {
 
     fn process(&self) {
         set(&table::BUILD, &[env!("CARGO_PKG_VERSION")], 1.0);
-        if let Some(bytes) = resident_bytes() {
-            set(&table::MEMORY, &[], bytes as f64);
-        }
-        if let Ok(stat) = std::fs::read_to_string("/proc/self/stat") {
-            // Fields 14 and 15 (utime, stime), counted after the parenthesised name, in clock ticks of 10 ms.
-            let after = stat.rsplit(')').next().unwrap_or("");
-            let ticks: f64 = after.split_whitespace().skip(11).take(2).filter_map(|n| n.parse::<f64>().ok()).sum();
-            set(&table::CPU, &[], ticks / 100.0);
-        }
-        let moved = std::fs::read_to_string("/proc/self/io").unwrap_or_default();
-        for (field, metric) in [("read_bytes: ", &table::DISK_READ), ("write_bytes: ", &table::DISK_WRITTEN)] {
-            if let Some(bytes) = moved.lines().find_map(|line| line.strip_prefix(field)?.parse().ok()) {
-                set(metric, &[], bytes);
+        let traffic = system::disk_traffic();
+        for (metric, value) in [
+            (&table::MEMORY, system::resident_bytes().map(|bytes| bytes as f64)),
+            (&table::CPU, system::cpu_seconds()),
+            (&table::DISK_READ, traffic.map(|traffic| traffic.read_bytes as f64)),
+            (&table::DISK_WRITTEN, traffic.map(|traffic| traffic.written_bytes as f64)),
+            (&table::OPEN_FILES, system::open_files().map(|count| count as f64)),
+            (&table::OPEN_FILES_MAX, system::open_files_limit().map(|limit| limit as f64)),
+        ] {
+            // What the system does not tell has no series.
+            if let Some(value) = value {
+                set(metric, &[], value);
             }
-        }
-        if let Ok(open) = std::fs::read_dir("/proc/self/fd") {
-            set(&table::OPEN_FILES, &[], open.count() as f64);
-        }
-        let limits = std::fs::read_to_string("/proc/self/limits").unwrap_or_default();
-        let soft_limit = limits.lines().find_map(|line| line.strip_prefix("Max open files")?.split_whitespace().next());
-        if let Some(limit) = soft_limit.and_then(|limit| limit.parse().ok()) {
-            set(&table::OPEN_FILES_MAX, &[], limit);
         }
     }
 }
 
 fn id_of(image: &ClusterImage, topic: &str, partition: PartitionIndex) -> Option<TopicIdPartition> {
     Some(TopicIdPartition { topic: image.topics.by_name(topic)?.id, partition })
-}
-
-/// The resident memory of this process, where the system tells it.
-pub(crate) fn resident_bytes() -> Option<u64> {
-    let pages: u64 = std::fs::read_to_string("/proc/self/statm").ok()?.split_whitespace().nth(1)?.parse().ok()?;
-    Some(pages * 4096)
 }
 
 fn add(sums: &mut Sums, partition: &Partition) {

@@ -5,9 +5,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::collect::{Collector, resident_bytes};
+use crate::collect::Collector;
 use crate::history::NodeCounters;
 use ottla_api::table::APIS;
+use ottla_base::system;
 use ottla_facts::nodes::{DiskFacts, HISTORY_STEP_MS, NodeCondition, NodeFacts, NodeReport, NodeStatusInquiry};
 
 const PRODUCE: i16 = 0;
@@ -78,7 +79,7 @@ impl Collector {
             seems_safe_to_restart: restart.is_ok(),
             restart_notes: restart.unwrap_or_else(|objections| objections),
             connections: self.network.listeners.iter().map(|listener| listener.open.value()).sum(),
-            memory_bytes: resident_bytes(),
+            memory_bytes: system::resident_bytes(),
             disks,
         }
     }

@@ -17,22 +17,19 @@ use tokio::sync::oneshot;
 
 use super::durable::{create_durably, write_durably};
 use super::engine::{Engine, EngineOptions, MemoryDisk, StorageFailure, UpkeepRules, Write};
-use super::idle_memory;
 use super::keys::{self, Family, LogNumber};
 use super::log::{LogHome, PartitionLog};
 use super::reserve::{Reserve, ReserveChange, Space};
 use super::tail::TailCache;
 use ottla_base::env::Env;
 use ottla_base::ids::{KafkaUuid, TopicIdPartition};
+use ottla_base::system::{self, VolumeSpace};
 
 /// Version of everything below a data directory. A newer one is refused. It is one more than the number of the storage
 /// format in the docs.
 pub const FORMAT_VERSION: u16 = 3;
 /// The oldest version that is opened, and converted.
 pub const FORMAT_VERSION_MIN: u16 = 2;
-
-/// The file with the random id that Linux generates at every boot.
-const BOOT_ID: &str = "/proc/sys/kernel/random/boot_id";
 
 /// A marker file in a directory that was restored from a backup. It is deleted once a broker has registered.
 pub const RESTORED: &str = "restored";
@@ -222,9 +219,8 @@ pub struct DirOptions {
 }
 
 fn space_of(path: &Path) -> Option<Space> {
-    let volume = rustix::fs::statvfs(path).ok()?;
-    let bytes = |blocks: u64| blocks.saturating_mul(volume.f_frsize);
-    Some(Space { total_bytes: bytes(volume.f_blocks), usable_bytes: bytes(volume.f_bavail) })
+    let VolumeSpace { total_bytes, usable_bytes } = system::volume_space(path)?;
+    Some(Space { total_bytes, usable_bytes })
 }
 
 #[doc(hidden)]
@@ -393,6 +389,11 @@ impl DataDir {
         &self.home.engine
     }
 
+    /// The last part of the disk, which producers may not fill.
+    pub fn reserve(&self) -> &Reserve {
+        &self.home.reserve
+    }
+
     /// An id of the lock that this process holds. Every process that takes the same lock gets the same id until the
     /// machine reboots; a copy of the directory, here or elsewhere, has another. `None` if the system has no boot id.
     pub fn lock_id(&self) -> Option<u64> {
@@ -400,7 +401,7 @@ impl DataDir {
             Holder::Memory(_) => String::new(),
             Holder::Disk { lock } => {
                 let file = lock.metadata().ok()?;
-                let boot = fs::read_to_string(BOOT_ID).ok().filter(|boot| !boot.trim().is_empty())?;
+                let boot = system::boot_id()?;
                 format!("{boot} {} {}", file.dev(), file.ino())
             }
         };
@@ -455,7 +456,7 @@ impl DataDir {
     pub fn fit_caches(&self) {
         let percent = u64::from(self.idle_memory_percent);
         let allowed = |held: usize| {
-            let idle = if percent == 0 { 0 } else { idle_memory::idle_bytes() };
+            let idle = if percent == 0 { 0 } else { system::idle_bytes() };
             usize::try_from((idle + held as u64) / 100 * percent).unwrap_or(0).min(self.grown_cache_bytes)
         };
         self.home.tail.fit(allowed);

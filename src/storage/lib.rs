@@ -21,7 +21,6 @@ mod durable;
 pub mod engine;
 pub mod epochs;
 pub mod findings;
-pub mod idle_memory;
 pub mod key_offsets;
 pub mod keys;
 pub mod log;
@@ -33,3 +32,8 @@ pub mod retention;
 pub mod state;
 pub mod survey;
 pub mod tail;
+
+/// The memory limit of this process.
+pub mod idle_memory {
+    pub use ottla_base::system::{MemoryLimit, memory_limit as limit};
+}

@@ -14,5 +14,7 @@ mod rules;
 mod sources;
 #[cfg(test)]
 mod structure;
+#[cfg(test)]
+mod systems;
 
 pub use sources::{pages, root, sources};

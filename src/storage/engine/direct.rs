@@ -9,18 +9,19 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use memmap2::{Advice, MmapMut};
+use memmap2::MmapMut;
 use parking_lot::Mutex;
 
 use super::disk::DiskFile;
 use super::volume::BLOCK;
+use ottla_base::system;
 
 /// `at`, rounded down to a multiple of [`BLOCK`].
 pub(super) fn block_start(at: u64) -> u64 {
     at - at % BLOCK as u64
 }
 
-/// The size of a huge page on x86-64 and most other platforms.
+/// The size of large buffers: one huge page where pages have 4 KiB. Where huge pages are larger, they get usual pages.
 pub(super) const LARGE_PAGE: usize = 2 << 20;
 
 /// A buffer whose address is a multiple of [`BLOCK`].
@@ -50,8 +51,7 @@ impl Aligned {
     /// page resident.
     pub(super) fn large(length: usize) -> Aligned {
         let Ok(bytes) = MmapMut::map_anon(length + LARGE_PAGE) else { return Aligned::zeroed(length) };
-        // Huge pages are only an optimisation.
-        let _ = bytes.advise(Advice::HugePage);
+        system::advise_huge_pages(&bytes);
         let start = bytes.as_ptr().align_offset(LARGE_PAGE);
         Aligned { bytes: Memory::Large(bytes), start, length }
     }

@@ -2,12 +2,13 @@
 
 use std::fs::{self, File, OpenOptions};
 use std::io;
-use std::os::unix::fs::{FileExt, MetadataExt, OpenOptionsExt};
+use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::Path;
 use std::sync::Arc;
 
 use super::volume::{self, BLOCK};
 use ottla_base::env::Env;
+use ottla_base::system;
 
 /// How a file is opened.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -68,13 +69,10 @@ impl Disk for KernelDisk {
         let mut options = OpenOptions::new();
         let is_written = matches!(mode, OpenMode::Write(_));
         options.read(true).write(is_written).create(is_written).truncate(false);
-        if matches!(mode, OpenMode::Read(true) | OpenMode::Write(true)) {
-            match options.clone().custom_flags(libc::O_DIRECT).open(path) {
-                // A file system without direct I/O, such as an older tmpfs, or a disk with larger blocks.
-                Err(error) if error.raw_os_error() == Some(libc::EINVAL) => {}
-                Ok(file) if !volume::takes_blocks(&file) => {}
-                opened => return Ok(Arc::new(opened?)),
-            }
+        if matches!(mode, OpenMode::Read(true) | OpenMode::Write(true))
+            && let Some(file) = system::open_direct(&options, path, BLOCK)?
+        {
+            return Ok(Arc::new(file));
         }
         Ok(Arc::new(options.open(path)?))
     }
@@ -137,7 +135,7 @@ impl DiskFile for File {
     }
 
     fn forget_cached(&self) -> io::Result<()> {
-        volume::forget_cached(self)
+        system::forget_cached(self)
     }
 
     fn free(&self, env: &Env) -> io::Result<()> {

@@ -1,4 +1,4 @@
-//! File system calls of the engine: quotas, freeing blocks, alignment for direct I/O and the page cache.
+//! File system calls of the engine: quotas and freeing blocks; and the size of a block.
 
 use std::fs::{self, File};
 use std::io;
@@ -6,11 +6,11 @@ use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::time::Duration;
 
-use rustix::fs::{Advice, AtFlags, FallocateFlags, StatxFlags, fadvise, fallocate, statx};
-
 use ottla_base::env::Env;
+use ottla_base::system;
 
-/// The alignment for direct I/O, in bytes, that all common disks and file systems accept.
+/// The alignment of direct I/O, in bytes. Files are padded to it, so it is part of their format and the same on every
+/// machine. Where a file system needs a larger alignment, files go through the page cache.
 pub(super) const BLOCK: usize = 4096;
 
 /// An upper bound for the bytes that one flush and the following compaction write.
@@ -27,7 +27,7 @@ const FREEING_MAX: Duration = Duration::from_millis(250);
 pub(super) fn check_quota(folder: &Path) -> io::Result<()> {
     let path = folder.join("quota.probe");
     let allocated = File::create(&path)
-        .and_then(|probe| Ok(fallocate(&probe, FallocateFlags::empty(), 0, FLUSH_BYTES)?))
+        .and_then(|probe| system::allocate(&probe, FLUSH_BYTES))
         .or_else(|error| if error.kind() == io::ErrorKind::QuotaExceeded { Err(error) } else { Ok(()) });
     match fs::remove_file(&path) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
@@ -53,23 +53,6 @@ pub(super) fn free_in_steps(env: &Env, file: &File) -> io::Result<()> {
         env.sleep_blocking(pause);
     }
     Ok(())
-}
-
-/// True if direct I/O works on `file` in units of [`BLOCK`]. Older kernels do not report it, and it is assumed.
-pub(super) fn takes_blocks(file: &File) -> bool {
-    match statx(file, "", AtFlags::EMPTY_PATH, StatxFlags::DIOALIGN) {
-        Ok(told) if told.stx_mask & StatxFlags::DIOALIGN.bits() != 0 => {
-            let unit = told.stx_dio_offset_align as usize;
-            unit != 0 && unit <= BLOCK && told.stx_dio_mem_align as usize <= BLOCK
-        }
-        _ => true,
-    }
-}
-
-/// Evicts `file` from the page cache, so that it is next read from disk. After a failed write the page cache may hold
-/// pages that are marked clean but never reached the disk.
-pub(super) fn forget_cached(file: &File) -> io::Result<()> {
-    Ok(fadvise(file, 0, None, Advice::DontNeed)?)
 }
 
 #[cfg(test)]

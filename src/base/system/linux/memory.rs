@@ -6,13 +6,8 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-/// A limit on the memory of this process.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct MemoryLimit {
-    pub bytes: u64,
-    /// The name of the file, field or setting that it comes from.
-    pub source: &'static str,
-}
+use super::field;
+use crate::system::figures::MemoryLimit;
 
 /// The folder of a cgroup that this process is in, directly or not.
 struct Cgroup {
@@ -21,16 +16,16 @@ struct Cgroup {
 }
 
 /// The lowest limit of the machine and the cgroups; `None` if none can be read.
-pub fn limit() -> Option<MemoryLimit> {
+pub fn memory_limit() -> Option<MemoryLimit> {
     limit_under(Path::new("/"))
 }
 
 /// Bytes that this process could allocate without much pressure on other processes or on the page cache.
-pub(super) fn idle_bytes() -> u64 {
+pub fn idle_bytes() -> u64 {
     idle_under(Path::new("/"))
 }
 
-/// [`limit`] for a system whose `/proc` and `/sys` are under `root`.
+/// [`memory_limit`] for a system whose `/proc` and `/sys` are under `root`.
 fn limit_under(root: &Path) -> Option<MemoryLimit> {
     let machine = of_machine(root, "MemTotal:").map(|bytes| MemoryLimit { bytes, source: "MemTotal" });
     machine.into_iter().chain(cgroups(root).iter().filter_map(Cgroup::limit)).min_by_key(|limit| limit.bytes)
@@ -44,12 +39,6 @@ fn idle_under(root: &Path) -> u64 {
 
 fn of_machine(root: &Path, name: &str) -> Option<u64> {
     field(&fs::read_to_string(root.join("proc/meminfo")).ok()?, name)?.checked_mul(1024)
-}
-
-/// The number after `name` in a text with one name and number per line.
-fn field(text: &str, name: &str) -> Option<u64> {
-    let rest = text.lines().find_map(|line| line.strip_prefix(name))?;
-    rest.split_whitespace().next()?.parse().ok()
 }
 
 /// The cgroups of this process that may limit memory, and their ancestors.

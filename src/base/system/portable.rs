@@ -1,0 +1,109 @@
+//! The portable form of `system`: only calls that macOS and Linux both have. Where macOS lacks something, the function
+//! says what the broker does without it.
+
+use std::collections::BTreeSet;
+use std::fs::{self, File, OpenOptions};
+use std::io;
+use std::path::Path;
+
+use memmap2::MmapMut;
+use parking_lot::Mutex;
+use tokio::net::TcpStream;
+
+use super::figures::{DiskTraffic, MemoryLimit, VolumeSpace};
+use super::port::{ReservedPort, bind_free_port};
+
+/// The folder with one entry for each open file of this process.
+pub(super) const DESCRIPTORS: &str = "/dev/fd";
+/// `OPEN_MAX` of macOS. Its hard limit of open files is "unlimited", which `setrlimit` may refuse as a soft limit.
+pub(super) const OPEN_FILES_MAX: u64 = 10_240;
+
+/// The limit of macOS, which is lower than that of Linux.
+const SOCKET_PATH_BYTES_MAX: usize = 103;
+
+/// There is no direct I/O: all files go through the page cache.
+pub fn open_direct(_options: &OpenOptions, _path: &Path, _block_bytes: usize) -> io::Result<Option<File>> {
+    Ok(None)
+}
+
+/// Does nothing: macOS has no call that evicts a file from the page cache.
+pub fn forget_cached(_file: &File) -> io::Result<()> {
+    Ok(())
+}
+
+/// The space of the file system that holds `path`; `None` if it does not report it.
+pub fn volume_space(path: &Path) -> Option<VolumeSpace> {
+    // On macOS `statvfs` counts blocks in 32 bits, and `statfs` in 64.
+    let volume = rustix::fs::statfs(path).ok()?;
+    let bytes = |blocks: u64| blocks.saturating_mul(volume.f_bsize as u64);
+    Some(VolumeSpace { total_bytes: bytes(volume.f_blocks), usable_bytes: bytes(volume.f_bavail) })
+}
+
+/// Does nothing: the memory has pages of the usual size.
+pub fn advise_huge_pages(_memory: &MmapMut) {}
+
+/// Unknown, so a broker that was killed cannot prove that its last process has ended (docs/decisions/0017).
+pub fn boot_id() -> Option<String> {
+    None
+}
+
+/// Unknown, so the broker divides `ottla.memory.bytes`, or else an assumed limit.
+pub fn memory_limit() -> Option<MemoryLimit> {
+    None
+}
+
+/// Unknown, which counts as zero: no cache grows beyond its share.
+pub fn idle_bytes() -> u64 {
+    0
+}
+
+/// Unknown: `getrusage` tells only the peak.
+pub fn resident_bytes() -> Option<u64> {
+    None
+}
+
+/// Unknown: on macOS `getrusage` counts operations, not bytes.
+pub fn disk_traffic() -> Option<DiskTraffic> {
+    None
+}
+
+/// Finds a free port that this process was not given before. Another process may take it, because on macOS a socket
+/// that held the port would keep our own listener out, too.
+pub fn reserve_port() -> io::Result<ReservedPort> {
+    static GIVEN: Mutex<BTreeSet<u16>> = Mutex::new(BTreeSet::new());
+    // While these stay bound, the system has to choose other ports.
+    let mut repeated = Vec::new();
+    loop {
+        let (socket, port) = bind_free_port()?;
+        if GIVEN.lock().insert(port) {
+            return Ok(ReservedPort { port, _socket: None });
+        }
+        repeated.push(socket);
+    }
+}
+
+/// Does nothing: `nice` would lower the priority of the whole process.
+pub(crate) fn lower_thread_priority() {}
+
+/// Unsupported, so a reader is woken for every segment.
+pub(crate) fn set_low_water_mark(_stream: &TcpStream, _bytes: usize) -> io::Result<()> {
+    Err(io::ErrorKind::Unsupported.into())
+}
+
+/// Does nothing: the socket buffers as much as its send buffer holds.
+pub(crate) fn limit_unsent_bytes(_stream: &TcpStream, _bytes: u32) {}
+
+/// Calls `open` with a path to the socket `path` that fits into an address: a longer one leads through a symbolic link
+/// to its folder, which exists during the call.
+pub(crate) fn with_short_path<T>(path: &Path, open: impl FnOnce(&Path) -> io::Result<T>) -> io::Result<T> {
+    match (path.parent(), path.file_name()) {
+        (Some(folder), Some(name)) if path.as_os_str().len() > SOCKET_PATH_BYTES_MAX => {
+            // TMPDIR may be what made the path long. In /tmp no other user can replace the link.
+            let link = Path::new("/tmp").join(format!("ottla-link-{}", uuid::Uuid::new_v4().simple()));
+            std::os::unix::fs::symlink(std::path::absolute(folder)?, &link)?;
+            let opened = open(&link.join(name));
+            fs::remove_file(&link).and(opened)
+        }
+        _ => open(path),
+    }
+}
