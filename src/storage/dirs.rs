@@ -100,18 +100,17 @@ pub struct LockedDir {
 impl LockedDir {
     /// Creates `path` if needed, takes its lock and reads its identity.
     pub fn take(path: &Path) -> Result<LockedDir, NotTaken> {
-        let failed = |what: String| NotTaken::Unreadable(format!("log.dirs: {what}"));
         let shown = path.display();
-        create_durably(path).map_err(|e| failed(format!("cannot create {shown}: {e}")))?;
+        create_durably(path).map_err(|e| unwritable(path, &format!("create {shown}"), &e))?;
         let lock = OpenOptions::new().create(true).truncate(false).write(true).open(path.join(".lock"));
-        let lock = lock.map_err(|e| failed(format!("cannot open {shown}/.lock: {e}")))?;
+        let lock = lock.map_err(|e| unwritable(path, &format!("open {shown}/.lock"), &e))?;
         match lock.try_lock() {
             Ok(()) => {}
             Err(fs::TryLockError::WouldBlock) => {
                 let why = format!("log.dirs: {shown} is in use by another process (its lock is taken)");
                 return Err(NotTaken::InUse(why));
             }
-            Err(fs::TryLockError::Error(e)) => return Err(failed(format!("cannot lock {shown}: {e}"))),
+            Err(fs::TryLockError::Error(e)) => return Err(unwritable(path, &format!("lock {shown}"), &e)),
         }
         let identity = read_identity(&path.join("meta.properties"))?;
         Ok(LockedDir { path: path.to_owned(), identity, lock })
@@ -154,20 +153,32 @@ impl LockedDir {
     /// Durably creates each of the subfolders `names` that is missing.
     pub fn create_folders(&self, names: &[&str]) -> Result<(), NotTaken> {
         let mut missing = names.iter().map(|name| self.path.join(name)).filter(|folder| !folder.exists());
-        missing.try_for_each(|folder| create_durably(&folder)).map_err(|e| {
-            NotTaken::Unreadable(format!("log.dirs: cannot create a folder in {}: {e}", self.path.display()))
-        })
+        missing
+            .try_for_each(|folder| create_durably(&folder))
+            .map_err(|e| unwritable(&self.path, &format!("create a folder in {}", self.path.display()), &e))
     }
 
     /// Writes `identity` durably into an empty directory.
     pub fn identify(&mut self, identity: Identity) -> Result<(), NotTaken> {
-        write_durably(&self.path, "meta.properties", identity.text().as_bytes()).map_err(|e| {
-            let shown = self.path.display();
-            NotTaken::Unreadable(format!("log.dirs: cannot write meta.properties in {shown}: {e}"))
-        })?;
+        write_durably(&self.path, "meta.properties", identity.text().as_bytes())
+            .map_err(|e| unwritable(&self.path, &format!("write meta.properties in {}", self.path.display()), &e))?;
         self.identity = Some(identity);
         Ok(())
     }
+}
+
+/// The failure of `action` in the data directory `path`, with the cure if this process lacks the permission.
+fn unwritable(path: &Path, action: &str, error: &io::Error) -> NotTaken {
+    let mut why = format!("log.dirs: cannot {action}: {error}");
+    if error.kind() == io::ErrorKind::PermissionDenied {
+        let (user, shown) = (rustix::process::geteuid().as_raw(), path.display());
+        let create = if path.exists() { String::new() } else { format!("mkdir -p {shown} && ") };
+        why += &format!(
+            ". This process runs as user {user}. Give that user the directory, or the one that is mounted there: \
+             {create}chown -R {user} {shown}"
+        );
+    }
+    NotTaken::Unreadable(why)
 }
 
 /// Removes the backslash escapes of a Java `.properties` value, as far as ids need: Kafka's tools write `:` as `\:`.
@@ -590,6 +601,19 @@ mod tests {
         first.identify(identity.clone()).unwrap();
         drop(first);
         assert_eq!(LockedDir::take(&path).unwrap().identity, Some(identity));
+    }
+
+    #[test]
+    fn a_denied_permission_names_the_user_and_the_cure() {
+        let root = tempfile::tempdir().unwrap();
+        let (user, shown) = (fs::metadata(root.path()).unwrap().uid(), root.path().display());
+        let why = |path: &Path, code| unwritable(path, "open it", &io::Error::from_raw_os_error(code)).why();
+        let denied = why(root.path(), libc::EACCES);
+        assert!(denied.contains(&format!("runs as user {user}.")), "{denied}");
+        assert!(denied.ends_with(&format!(": chown -R {user} {shown}")), "{denied}");
+        let missing = why(&root.path().join("new"), libc::EACCES);
+        assert!(missing.ends_with(&format!(": mkdir -p {shown}/new && chown -R {user} {shown}/new")), "{missing}");
+        assert!(!why(root.path(), libc::EROFS).contains("chown"));
     }
 
     #[tokio::test]
