@@ -1,0 +1,8 @@
+// The one error of this package.
+"use strict";
+
+class OttlaError extends Error {
+  name = "OttlaError";
+}
+
+module.exports = { OttlaError };

@@ -1,0 +1,76 @@
+"""A running broker and its addresses."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Mapping
+from dataclasses import dataclass
+from typing import Any
+
+from ._faults import Faults
+from ._process import Process
+
+
+def start(*topics: str, nodes: int = 1, settings: Mapping[str, str | int | float | bool] | None = None,
+          config: str | os.PathLike[str] | None = None, timeout_s: float = 30) -> Broker:
+    """Starts a broker on free ports, and returns when it is ready. Raises `OttlaError` if it does not start.
+
+    `topics` are created, each given as "NAME" or "NAME:PARTITIONS". `settings` are those of server.properties, and
+    `config` is such a file.
+    """
+    arguments = [f"--nodes={nodes}"]
+    if config is not None:
+        arguments.append(f"--config={os.fspath(config)}")
+    for key, value in (settings or {}).items():
+        arguments.append(f"--override={key}={str(value).lower() if isinstance(value, bool) else value}")
+    for topic in topics:
+        if not isinstance(topic, str):
+            raise TypeError(f'each topic is an argument of its own, as in start("orders:3", "payments"), not {topic!r}')
+    process = Process([*arguments, "--", *topics])
+    try:
+        return Broker(process, process.wait_until_ready(timeout_s))
+    except BaseException:
+        process.stop()
+        raise
+
+
+@dataclass(frozen=True)
+class Node:
+    """A node of the cluster, with the HOST:PORT at which it serves Kafka clients."""
+
+    id: int
+    address: str
+
+
+class Broker:
+    """One node or a cluster, as `start` returns it. `stop`, the end of a `with` block or of this process ends it."""
+
+    def __init__(self, process: Process, addresses: Mapping[str, Any]) -> None:
+        self._process = process
+        self.bootstrap_servers: str = addresses["bootstrap_servers"]
+        self.registry_url: str = addresses["registry_url"]
+        self.rest_url: str = addresses["rest_url"]
+        self.console_url: str = addresses["console_url"]
+        self.metrics_url: str = addresses["metrics_url"]
+        self.faults_url: str = addresses["faults_url"]
+        self.data_dir: str = addresses["data_dir"]
+        self.pid: int = addresses["pid"]
+        self.nodes: list[Node] = [Node(**node) for node in addresses["nodes"]]
+        self.faults: Faults = Faults(self.faults_url)
+
+    def log(self) -> str:
+        """What the broker has logged, also after its end: warnings and errors, or what OTTLA_LOG asks for."""
+        return self._process.log()
+
+    def stop(self) -> None:
+        """Ends the broker and removes its data. A second call does nothing, nor does one in a forked child."""
+        self._process.stop()
+
+    def __enter__(self) -> Broker:
+        return self
+
+    def __exit__(self, *exception: object) -> None:
+        self.stop()
+
+    def __repr__(self) -> str:
+        return f"<ottla.Broker at {self.bootstrap_servers}>"
