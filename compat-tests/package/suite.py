@@ -1,4 +1,4 @@
-"""What the Debian package and the archive of scripts/package hold. scripts/debian/test installs one."""
+"""What the Debian package and the archive of scripts/package hold. The suite `install` installs them."""
 
 import gzip
 import hashlib
@@ -16,6 +16,8 @@ SETTINGS = "./etc/ottla/server.properties"
 DOCUMENTS = "./usr/share/doc/ottla"
 # One line of the notices of RocksDB, AWS-LC, OpenSSL and jemalloc, and one crate.
 NOTICED = ["rocksdb/LICENSE.Apache", "aws-lc/LICENSE", "openssl/LICENSE.txt", "Jason Evans", "\ntokio "]
+# And of what no crate has a file for: GCC's runtime, the tables in Rust's library, and xxHash in RocksDB.
+NOTICED += ["libstdc++", "GCC RUNTIME LIBRARY EXCEPTION", "UNICODE LICENSE V3", "Copyright (C) 2012-2021 Yann Collet"]
 
 
 def output(*command: str | Path) -> bytes:
