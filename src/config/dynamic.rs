@@ -40,7 +40,8 @@ impl Config {
     /// This configuration with the dynamic settings of the cluster and of this broker in place of those it had. What
     /// may not be set there, or does not parse, is left out.
     pub fn with_dynamic(&self, cluster: &BTreeMap<String, String>, broker: &BTreeMap<String, String>) -> Config {
-        let mut layers: Vec<Layer> = self.layers().iter().filter(|layer| layer.source.is_static()).cloned().collect();
+        let of_start = self.layers().iter().filter(|layer| layer.source < SettingSource::ClusterDynamic);
+        let mut layers: Vec<Layer> = of_start.cloned().collect();
         layers.push(Layer { source: SettingSource::ClusterDynamic, values: usable(cluster, DynamicScope::Cluster) });
         layers.push(Layer { source: SettingSource::BrokerDynamic, values: usable(broker, DynamicScope::Broker) });
         self.with_layers(layers)

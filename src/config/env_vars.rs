@@ -49,13 +49,20 @@ pub fn cluster_id(environment: &[(String, String)]) -> Option<String> {
     CLUSTER_IDS.into_iter().find_map(value).map(|(_, value)| value.clone())
 }
 
+/// The defaults that differ in a container, which the image announces with `OTTLA_IN_CONTAINER=true`: no probe and no
+/// Prometheus reaches its 127.0.0.1. They stay defaults, so a port that is taken does not end the start.
+pub fn defaults(environment: &[(String, String)]) -> BTreeMap<String, String> {
+    let in_container = environment.iter().any(|(name, value)| name == "OTTLA_IN_CONTAINER" && value == "true");
+    in_container.then(|| ("ottla.metrics.listener".to_owned(), "0.0.0.0:9404".to_owned())).into_iter().collect()
+}
+
 /// The settings that `environment` contains. If it says what to advertise and not where to listen, the broker listens
 /// on the advertised ports of every interface.
 pub fn settings(environment: &[(String, String)]) -> Result<BTreeMap<String, Variable>, String> {
     let mut settings: BTreeMap<String, Variable> = BTreeMap::new();
     let (synonyms, own): (Vec<_>, Vec<_>) = environment.iter().partition(|(name, _)| name.starts_with(SYNONYM));
     for (name, value) in synonyms.into_iter().chain(own) {
-        if let Some(key) = setting_name(name) {
+        if let Some(key) = setting_name(name).filter(|_| !is_of_a_service(name, value)) {
             let value =
                 properties::value_of(value).map_err(|why| format!("{name}: {why} (write two backslashes for one)"))?;
             settings.insert(key, Variable { name: name.clone(), value });
@@ -97,6 +104,15 @@ fn setting_name(variable: &str) -> Option<String> {
     Some(if variable.starts_with(SYNONYM) && broker_row(&joined).is_some() { joined } else { key })
 }
 
+/// True for what Kubernetes tells every pod of a Service whose name begins with `kafka`.
+fn is_of_a_service(variable: &str, value: &str) -> bool {
+    let is_numbered = |(_, rest): (&str, &str)| rest.starts_with(|next: char| next.is_ascii_digit());
+    variable.ends_with("_SERVICE_HOST")
+        || variable.contains("_SERVICE_PORT")
+        || (variable.contains("_TCP") && variable.rsplit_once("_PORT_").is_some_and(is_numbered))
+        || (variable.ends_with("_PORT") && value.starts_with("tcp://"))
+}
+
 /// The same listeners with `0.0.0.0` for every host.
 fn on_every_interface(listeners: &str) -> String {
     let replaced = |listener: &str| match (listener.split_once("://"), listener.rsplit_once(':')) {
@@ -109,6 +125,7 @@ fn on_every_interface(listeners: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::{Config, Sources};
 
     fn environment(pairs: &[(&str, &str)]) -> Vec<(String, String)> {
         pairs.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect()
@@ -134,6 +151,31 @@ mod tests {
         assert_eq!(setting_name("KAFKA_HEAP_OPTS"), None);
         assert_eq!(setting_name("KAFKA_LOG4J_LOGGERS"), None);
         assert_eq!(setting_name("KAFKA_JMX_PORT").as_deref(), Some("jmx.port"));
+    }
+
+    #[test]
+    fn variables_of_a_kubernetes_service_are_no_settings() {
+        let of_service = [
+            ("KAFKA_SERVICE_HOST", "10.0.0.1"),
+            ("KAFKA_UI_SERVICE_PORT_HTTP", "80"),
+            ("KAFKA_PORT", "tcp://10.0.0.1:9092"),
+            ("KAFKA_PORT_9092_TCP_PORT", "9092"),
+            ("KAFKA_JMX_PORT", "9101"),
+        ];
+        assert_eq!(settings(&environment(&of_service)).unwrap().into_keys().collect::<Vec<_>>(), ["jmx.port"]);
+    }
+
+    #[test]
+    fn in_a_container_metrics_are_on_every_interface_by_default() {
+        let listener = |pairs: &[(&str, &str)]| {
+            let loaded = Config::load(Sources { env: environment(pairs), ..Sources::default() }).unwrap();
+            let config = loaded.config.with_dynamic(&BTreeMap::new(), &BTreeMap::new());
+            (config.broker().ottla_metrics_listener.clone(), config.is_set("ottla.metrics.listener"))
+        };
+        let container = ("OTTLA_IN_CONTAINER", "true");
+        assert_eq!(listener(&[]), ("127.0.0.1:9404".into(), false));
+        assert_eq!(listener(&[container]), ("0.0.0.0:9404".into(), false));
+        assert_eq!(listener(&[container, ("KAFKA_OTTLA_METRICS_LISTENER", "")]), (String::new(), true));
     }
 
     #[test]

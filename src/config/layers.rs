@@ -17,10 +17,10 @@ use super::origins::Origins;
 use super::providers::{Machine, Providers, ReadText, is_provider_key};
 use super::registry_variables::{Protection, RegistryVariables};
 use super::rules::{self, Voter};
-use super::table::{BROKER_ROWS, BrokerSettings, Honoured, SettingRow, broker_row, listener_key};
+use super::table::{BrokerSettings, Honoured, SettingRow, broker_row, listener_key};
 use super::typed::ClientCertificates;
 use super::value::trim;
-use super::{env_vars, properties, startup};
+use super::{env_vars, properties, startup, unknown};
 
 /// The source of a value, in ascending order of precedence.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -475,6 +475,7 @@ fn static_layers(sources: Sources) -> Result<(Vec<Layer>, Origins, RegistryVaria
     let file = entries.into_iter().map(|(key, entry)| (key, entry.value)).collect();
     let environment = variables.into_iter().map(|(key, variable)| (key, variable.value)).collect();
     let layers = vec![
+        Layer { source: SettingSource::Default, values: env_vars::defaults(&sources.env) },
         Layer { source: SettingSource::File, values: file },
         Layer { source: SettingSource::Environment, values: environment },
         Layer { source: SettingSource::Override, values: overrides },
@@ -528,7 +529,7 @@ fn review(layers: &[Layer], origins: &Origins) -> (Vec<String>, Vec<String>) {
             if is_provider_key(name) {
                 continue;
             }
-            warnings.push(unknown(name, &origins.place(name, source)));
+            warnings.push(unknown::warning(name, &origins.place(name, source)));
             continue;
         };
         if let Err(problem) = row.parse(name, text) {
@@ -584,17 +585,6 @@ fn allowed(row: &SettingRow) -> String {
     let kind = row.kind.name().to_lowercase();
     let valid = row.valid.allowed();
     if valid.is_empty() { kind } else { format!("{kind} {valid}") }
-}
-
-fn unknown(name: &str, place: &str) -> String {
-    let guess = nearest(name).map(|known| format!("; did you mean `{known}`?")).unwrap_or_default();
-    format!("`{name}`, set {place}, is not a setting known here and has no effect{guess}")
-}
-
-/// The key that differs from `name` in at most a quarter of its letters, and least of all.
-fn nearest(name: &str) -> Option<&'static str> {
-    let distances = BROKER_ROWS.iter().map(|row| (strsim::damerau_levenshtein(name, row.name), row.name));
-    distances.min().filter(|(distance, _)| distance * 4 <= name.len()).map(|(_, known)| known)
 }
 
 #[cfg(test)]
@@ -675,14 +665,13 @@ mod tests {
 
     #[test]
     fn unknown_keys_are_tolerated_with_a_guess() {
-        let warnings = from_file("num.partitons=3\nzookeeper.connect=zk:2181").unwrap().warnings;
+        let warnings = from_file("num.partitons=3\ntopics.wanted=a:1:1").unwrap().warnings;
         assert_eq!(
             warnings,
             [
                 "`num.partitons`, set in line 1 of server.properties, is not a setting known here and has no effect; \
                  did you mean `num.partitions`?",
-                "`zookeeper.connect`, set in line 2 of server.properties, is not a setting known here and has no \
-                 effect",
+                "`topics.wanted`, set in line 2 of server.properties, is not a setting known here and has no effect",
             ]
         );
     }

@@ -8,7 +8,7 @@
 //!   that need a function, `value` and `typed` the types.
 //! * `encoding`, `properties` and `env_vars` read the static sources; `layers` puts them over each other;
 //!   `origins` remembers where each was written. `providers`, `bitnami`, `registry_variables` and `java_options` add
-//!   what stands elsewhere.
+//!   what stands elsewhere. `unknown` warns of keys that are not in the table.
 //! * `startup`, `group_limits` and `listeners` refuse what does not fit together, `honoured_values` what only Java
 //!   could do.
 //! * `client` is the file of a command; `java_pattern` reads regular expressions as Java does.
@@ -47,6 +47,7 @@ mod subscriptions;
 mod table;
 mod topics;
 mod typed;
+mod unknown;
 mod value;
 
 pub use bitnami::FirstUser;

@@ -1,0 +1,48 @@
+//! The warning about a key that is not in the table: why it has no effect, or which key may have been meant.
+//!
+//! Invariants: pure.
+
+use super::table::BROKER_ROWS;
+
+const OLD_ADDRESS: &str = "Kafka 3.0 removed it; use listeners and advertised.listeners";
+
+/// Keys that are no typing mistakes, with why they have no effect. One that ends with a dot is a prefix.
+const FOREIGN: [(&str, &str); 9] = [
+    ("zookeeper.", "ZooKeeper is not used; several nodes form one cluster through controller.quorum.voters"),
+    ("jmx.", "there is no JVM; metrics are served over HTTP, see ottla.metrics.listener"),
+    ("log4j.", "there is no JVM; the variable OTTLA_LOG says what is logged"),
+    ("security.protocol", "it is a setting of clients; a broker has listener.security.protocol.map"),
+    ("cluster.id", "the id of a new cluster comes from the variable CLUSTER_ID, or from `ottla storage format`"),
+    ("advertised.host.name", OLD_ADDRESS),
+    ("advertised.port", OLD_ADDRESS),
+    ("host.name", OLD_ADDRESS),
+    ("port", OLD_ADDRESS),
+];
+
+/// The warning about the key `name`; `place` says where it is set.
+pub fn warning(name: &str, place: &str) -> String {
+    let fits = |key: &str| name == key || (key.ends_with('.') && name.starts_with(key));
+    if let Some((_, reason)) = FOREIGN.iter().find(|(key, _)| fits(key)) {
+        return format!("`{name}`, set {place}, has no effect: {reason}");
+    }
+    let guess = nearest(name).map(|known| format!("; did you mean `{known}`?")).unwrap_or_default();
+    format!("`{name}`, set {place}, is not a setting known here and has no effect{guess}")
+}
+
+/// The key that differs from `name` in at most a quarter of its letters, and least of all.
+fn nearest(name: &str) -> Option<&'static str> {
+    let distances = BROKER_ROWS.iter().map(|row| (strsim::damerau_levenshtein(name, row.name), row.name));
+    distances.min().filter(|(distance, _)| distance * 4 <= name.len()).map(|(_, known)| known)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn keys_of_other_programs_are_explained() {
+        let is_explained = |name| warning(name, "here").contains("set here, has no effect: ");
+        assert_eq!(["zookeeper.connect", "jmx.port", "port"].map(is_explained), [true; 3]);
+        assert_eq!(["zookeeper", "ports", "num.partitons"].map(is_explained), [false; 3]);
+    }
+}
