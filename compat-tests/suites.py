@@ -427,6 +427,8 @@ SUITES = [
     Suite("chaos", "three nodes: processes, networks, disks and clocks fail in forty ways; most of them take root", _chaos),
     Suite("hostile", "malformed, oversized and slow input; nobody else may notice", _hostile),
     Suite("image", "what the container image starts with, in a scratch root; takes root", _image),
+    Suite("image-run", "the container image is built, and serves compose files; takes root",
+          partial(_with_cases, "image-run")),
     Suite("coordinators", "the coordinators' records, expressions and limits against Kafka's own code", _coordinators),
     Suite("avro", "generated schemas, pairs and records beside Avro's Java library: same text, same verdict", _avro),
     Suite("package", "what the Debian package and the archive hold", _package),
