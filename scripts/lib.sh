@@ -12,6 +12,7 @@ binary=$CARGO_TARGET_DIR/release/ottla
 say() { printf '%s\n' "$*" >&2; }
 die() { say "$*"; exit 1; }
 have() { command -v "$1" >/dev/null 2>&1; }
+sha256() { if have sha256sum; then sha256sum "$@"; else shasum -a 256 "$@"; fi; }
 
 # Runs a step under a heading and says how long it took.
 step() {
@@ -47,6 +48,11 @@ install_packages() {
 # What a build needs: a C++ compiler, make (jemalloc), Perl (OpenSSL), libclang, and Rust.
 need_build_tools() {
   local missing=()
+  if [ "$(uname -s)" = Darwin ]; then
+    xcode-select -p >/dev/null 2>&1 || die "please install Apple's compilers, then run this again: xcode-select --install"
+    need_rust
+    return
+  fi
   if ! have cc || ! have c++ || ! have make; then missing+=(build-essential); fi
   # The Perl that every Debian has lacks modules.
   perl -MFindBin -MIPC::Cmd -e '' 2>/dev/null || missing+=(perl)
@@ -120,9 +126,9 @@ need_prometheus() {
 # new. An old date hides no change: the version of the crate contains the checksum of its files.
 keep_rocksdb() {
   local crate=$root/scripts/rocksdb sum
-  sum=$(cat "$crate/lib.rs" "$crate/c++" | sha256sum | head -c 8)
+  sum=$(cat "$crate/lib.rs" "$crate/c++" | sha256 | head -c 8)
   if grep -q "^version = \".*+$sum\"" "$crate/Cargo.toml"; then
-    touch -d 2000-01-01 "$crate"/* || say "RocksDB is compiled again, because $crate cannot be written"
+    touch -t 200001010000 "$crate"/* || say "RocksDB is compiled again, because $crate cannot be written"
   else
     say "$crate has changed: give it a version that ends with +$sum"
   fi
