@@ -3,25 +3,21 @@
 //! The soft limit of a service is 1,024 by default. Invariant: connections leave the descriptors that data files need,
 //! so that a new client waits and a write does not.
 
-use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+use ottla_base::system;
 
 /// Descriptors that are left to files, at least; a quarter of all if that is more.
 const FILES_MIN: u64 = 100;
 
-/// Raises the soft limit to the hard one.
+/// Raises the soft limit as far as the system allows.
 pub(super) fn raise_limit() {
-    let limit = getrlimit(Resource::Nofile);
-    if limit.current == limit.maximum {
-        return;
-    }
-    if let Err(failure) = setrlimit(Resource::Nofile, Rlimit { current: limit.maximum, maximum: limit.maximum }) {
+    if let Err(failure) = system::raise_open_files_limit() {
         tracing::warn!(%failure, "cannot raise the limit of open files (ulimit -n)");
     }
 }
 
 /// The most connections that leave enough descriptors to files.
 pub(super) fn connections_max() -> usize {
-    match getrlimit(Resource::Nofile).current {
+    match system::open_files_limit() {
         None => usize::MAX,
         Some(limit) => usize::try_from(of_limit(limit)).unwrap_or(usize::MAX),
     }
