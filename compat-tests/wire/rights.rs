@@ -3,6 +3,7 @@
 //! `rights.golden` holds the answers of Kafka 4.4. To record them again, start a Kafka with the settings that
 //! [`SETTINGS`] has, and run this with its address in `OTTLA_RIGHTS_AT` and with `UPDATE=1`.
 
+mod faults;
 mod sweep;
 
 use std::fmt::Write;

@@ -11,6 +11,7 @@
 use std::sync::Arc;
 
 use crate::context::{Connection, Services};
+use crate::faults::FaultTarget;
 use crate::refusals::acls::{DeniedClient, denied};
 use ottla_base::error::ErrorCode;
 use ottla_base::ids::TopicId;
@@ -33,6 +34,7 @@ pub struct Access {
     pub to_controller: bool,
     pub(super) is_audited: bool,
     pub(super) keeps_refusals: bool,
+    pub(super) fault: Option<Arc<FaultTarget>>,
 }
 
 /// How a request is concerned with a resource.
@@ -48,12 +50,23 @@ enum Concern {
 impl Access {
     /// Refuses a resource with which the requester may not do what the API requires; the error is Kafka's.
     pub fn check(&self, resource_type: ResourceType, name: &str) -> Result<(), ErrorCode> {
+        self.check_fault((resource_type == ResourceType::Topic).then_some(name))?;
         self.meets(resource_type, name, Concern::Named).then_some(()).ok_or(denied(resource_type))
+    }
+
+    /// Refuses the request, or its part for `topic`, with the error of a fault.
+    pub(crate) fn check_fault(&self, topic: Option<&str>) -> Result<(), ErrorCode> {
+        self.fault.as_ref().map_or(Ok(()), |fault| fault.check(topic))
+    }
+
+    /// For a trial whose only effect is that the request meets its faults.
+    pub(crate) fn for_faults_only(self) -> Access {
+        Access { is_audited: false, keeps_refusals: false, ..self }
     }
 
     /// The same rights for a list that the client has not named: a denial is logged, but is no refusal.
     pub(crate) fn filtering(&self) -> Access {
-        Access { keeps_refusals: false, ..self.clone() }
+        Access { keeps_refusals: false, fault: None, ..self.clone() }
     }
 
     /// The same rights for a request that the controller has judged and logged already.
@@ -103,6 +116,7 @@ impl Access {
 
     /// Refuses a requester that may not produce at all: neither as an idempotent producer, nor to any topic.
     pub fn idempotent_producer(&self) -> Result<(), ErrorCode> {
+        self.check_fault(None)?;
         let Some(authorizer) = self.services.authorizer.get() else { return Ok(()) };
         let may_write =
             || authorizer.authorize_by_resource_type(&self.requester, Operation::Write, ResourceType::Topic);
@@ -148,6 +162,7 @@ impl Access {
     }
 
     fn found_topic(&self, name: &str) -> Result<(), ErrorCode> {
+        self.check_fault(Some(name))?;
         self.meets(ResourceType::Topic, name, Concern::ById).then_some(()).ok_or(denied(ResourceType::Topic))
     }
 }

@@ -98,7 +98,7 @@ impl Context {
     }
 
     /// True for a broker's client id with a broker's rights, on the listener between brokers.
-    fn is_of_broker(&self) -> bool {
+    pub(crate) fn is_of_broker(&self) -> bool {
         let id = &*self.request.client_id;
         (BROKERS_IDS.contains(&id) || id.starts_with("broker-") && id.ends_with("-fetcher"))
             && *self.connection.listener == *self.services.config.load().inter_broker_listener()

@@ -12,6 +12,7 @@ use arc_swap::ArcSwap;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
+use crate::faults::{FaultTarget, RequestFaults};
 use crate::node_reporter::NodeReporter;
 use crate::sasl_session::SaslSession;
 use crate::schema_check::SchemaCheck;
@@ -71,6 +72,8 @@ pub struct Services {
     pub schema_check: OnceLock<SchemaCheck>,
     /// Set once, when the broker starts.
     pub node_reporter: OnceLock<NodeReporter>,
+    /// Set by `ottla dev` only.
+    pub faults: OnceLock<Arc<RequestFaults>>,
     pub quotas: Arc<Quotas>,
     pub refusals: Arc<Refusals>,
     pub clients: Arc<ClientRegistry>,
@@ -124,6 +127,7 @@ impl Services {
             authorizer,
             schema_check: OnceLock::new(),
             node_reporter: OnceLock::new(),
+            faults: OnceLock::new(),
             quotas: Quotas::new(&handles.env, settings.broker()),
             refusals: Arc::new(Refusals::new(&handles.env)),
             clients: Arc::default(),
@@ -228,6 +232,8 @@ pub struct Context {
     pub spent: Option<Arc<RequestTime>>,
     /// True once a change was refused with `NOT_CONTROLLER`; `None` for requests that no controller decides.
     pub(super) not_controller: Option<Arc<AtomicBool>>,
+    /// Set if a fault waits for this request.
+    pub(super) fault: Option<Arc<FaultTarget>>,
 }
 
 impl Context {
@@ -239,8 +245,8 @@ impl Context {
         request_bytes: usize,
         received: Instant,
     ) -> Context {
-        let principal = connection.principal();
-        Context { services, request, connection, principal, received, request_bytes, spent: None, not_controller: None }
+        let (principal, spent, not_controller, fault) = (connection.principal(), None, None, None);
+        Context { services, request, connection, principal, received, request_bytes, spent, not_controller, fault }
     }
 
     /// The outcome of a change of the metadata, or `RequestTimedOut`. Remembers a refusal with `NOT_CONTROLLER`.

@@ -165,20 +165,24 @@ macro_rules! refused_at_the_top {
 }
 
 allowed! {
-    ApiVersionsRequest => ApiVersionsResponse,
-    CreateDelegationTokenRequest => CreateDelegationTokenResponse,
-    DescribeDelegationTokenRequest => DescribeDelegationTokenResponse,
     DescribeTopicPartitionsRequest => DescribeTopicPartitionsResponse,
-    ExpireDelegationTokenRequest => ExpireDelegationTokenResponse,
     FetchRequest => Body,
-    GetTelemetrySubscriptionsRequest => GetTelemetrySubscriptionsResponse,
     MetadataRequest => MetadataResponse,
-    PushTelemetryRequest => PushTelemetryResponse,
-    RenewDelegationTokenRequest => RenewDelegationTokenResponse,
     SaslAuthenticateRequest => SaslAuthenticateResponse,
     SaslHandshakeRequest => SaslHandshakeResponse,
     ShareAcknowledgeRequest => ShareAcknowledgeResponse,
     ShareFetchRequest => Body,
+}
+
+// As those above, but their handlers make no check that a fault could refuse.
+refused_at_the_top! { |_request, access| access.check_fault(None),
+    ApiVersionsRequest => ApiVersionsResponse,
+    CreateDelegationTokenRequest => CreateDelegationTokenResponse,
+    DescribeDelegationTokenRequest => DescribeDelegationTokenResponse,
+    ExpireDelegationTokenRequest => ExpireDelegationTokenResponse,
+    GetTelemetrySubscriptionsRequest => GetTelemetrySubscriptionsResponse,
+    PushTelemetryRequest => PushTelemetryResponse,
+    RenewDelegationTokenRequest => RenewDelegationTokenResponse,
 }
 
 refused_at_the_top! { |_request, access| access.cluster(),
@@ -211,7 +215,7 @@ refused_at_the_top! { |request, access| access.group(&request.group_id),
 }
 
 // Every client may ask a broker; on a listener of controllers it is a request of an administrator.
-refused_at_the_top! { |_request, access| if access.to_controller { access.cluster() } else { Ok(()) },
+refused_at_the_top! { |_request, access| if access.to_controller { access.cluster() } else { access.check_fault(None) },
     DescribeClusterRequest => DescribeClusterResponse message,
 }
 
@@ -334,6 +338,9 @@ authorized!(DescribeTransactionsRequest => DescribeTransactionsResponse, |reques
 });
 
 authorized!(ListTransactionsRequest => ListTransactionsResponse, |_request, access| {
+    if let Err(code) = access.check_fault(None) {
+        return Verdict::Denied(ListTransactionsResponse::default().with_error_code(code.code()));
+    }
     let access = access.clone();
     Verdict::Partly(Box::new(move |answer: &mut ListTransactionsResponse| {
         let may_see = |id: &str| access.may_see(ResourceType::TransactionalId, id);
@@ -476,6 +483,9 @@ authorized!(DeleteGroupsRequest => DeleteGroupsResponse, |request, access| {
 });
 
 authorized!(ListGroupsRequest => ListGroupsResponse, |_request, access| {
+    if let Err(code) = access.check_fault(None) {
+        return Verdict::Denied(ListGroupsResponse::default().with_error_code(code.code()));
+    }
     let access = access.clone();
     Verdict::Partly(Box::new(move |answer: &mut ListGroupsResponse| {
         answer.groups.retain(|group| access.may_see(ResourceType::Group, &group.group_id));
@@ -692,7 +702,10 @@ authorized!(DeleteTopicsRequest => DeleteTopicsResponse, |request, access| {
         let is_known_missing = id.is_zero() && !access.exists(name);
         let may_know = || access.may(Operation::Describe, ResourceType::Topic, name);
         // It is answered here: the handler would delete a topic that has been made meanwhile.
-        let told = |code| if is_known_missing && may_know() { ErrorCode::UnknownTopicOrPartition } else { code };
+        let told = |code| match code {
+            ErrorCode::TopicAuthorizationFailed if is_known_missing && may_know() => ErrorCode::UnknownTopicOrPartition,
+            code => code,
+        };
         access.topic_or_id(name, id).map_err(told)
     };
     let by_name = take(&mut request.topic_names, |name| check(name, TopicId::ZERO));

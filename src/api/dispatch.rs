@@ -3,6 +3,7 @@
 //! Invariants: nothing is decoded that the guard has not walked. A refusal is logged once and closes the connection.
 
 pub(crate) mod codec;
+mod with_faults;
 
 use std::sync::Arc;
 
@@ -113,9 +114,10 @@ async fn dispatch_admitted(
                 ..Context::new(services, connection, request, request_bytes, received)
             };
             ctx.note_request();
-            match api.route == Route::Controller && !ctx.connection.controller {
-                true => Box::pin(run_on_controller(ctx, api, frame, body)).await,
-                false => run(ctx, api, body).await,
+            match with_faults::target(&ctx) {
+                Some(target) => Box::pin(with_faults::handle(ctx, target, api, (frame, body))).await,
+                None if is_for_controller(&ctx, api) => Box::pin(run_on_controller(ctx, api, frame, body)).await,
+                None => run(ctx, api, body).await,
             }
         }
         Admitted::Question { request, body } => {
@@ -125,6 +127,10 @@ async fn dispatch_admitted(
         }
         Admitted::UnknownApiVersions { correlation_id } => api_versions::answer_unknown_version(correlation_id),
     }
+}
+
+fn is_for_controller(ctx: &Context, api: &Api) -> bool {
+    api.route == Route::Controller && !ctx.connection.controller
 }
 
 /// Runs the handler, and counts its time for the quota of the client.

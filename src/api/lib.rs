@@ -27,6 +27,7 @@ mod delegation_tokens;
 mod denials;
 mod departures;
 pub mod dispatch;
+pub mod faults;
 pub mod features;
 pub mod fetch_body;
 pub mod forward;

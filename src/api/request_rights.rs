@@ -13,9 +13,11 @@ use ottla_base::ids::TopicId;
 use ottla_broker::authorizer::Requester;
 
 impl Context {
-    /// What this request is allowed; `None` without an authorizer: everything.
+    /// What this request is allowed; `None` without an authorizer and a fault: everything.
     pub fn access(&self) -> Option<Access> {
-        self.services.authorizer.get()?;
+        if self.services.authorizer.get().is_none() && self.fault.is_none() {
+            return None;
+        }
         let host = self.connection.peer.ip().to_canonical();
         let api = table::find(self.request.api_key);
         let request = api.map_or("", |api| api.name);
@@ -29,6 +31,7 @@ impl Context {
             version: self.request.version,
             to_controller: self.connection.controller,
             is_audited: true,
+            fault: self.fault.clone(),
             // The list of tokens is only ever filtered.
             keeps_refusals: !self.connection.forwarded && self.request.api_key != DescribeDelegationTokenRequest::KEY,
         })

@@ -108,7 +108,7 @@ fn when_coordinated(ask: impl FnMut() -> String) -> String {
 }
 
 /// Shows the answer to a sample request.
-fn ask_sample(client: &mut Client, api: &Api, version: i16, topic_id: Uuid) -> String {
+pub(super) fn ask_sample(client: &mut Client, api: &Api, version: i16, topic_id: Uuid) -> String {
     let request = schema::request(api.key, version).unwrap();
     let mut body = SampleBody { api: api.name, topic_id, bytes: BytesMut::new() };
     body.put_struct(&request.body);

@@ -32,9 +32,12 @@ pub async fn handle(ctx: &Context, request: DescribeTopicPartitionsRequest) -> R
     let limit = usize::try_from(allowed.min(request.response_partition_limit)).unwrap_or(0).max(1);
     let page = Page { image: &image, listener: &ctx.connection.listener, all };
     let rights = ctx.rights();
-    let is_denied = |name: &&str| if all { !rights.may_see_topic(name) } else { rights.authorize_topic(name).is_err() };
-    let denied: Vec<&str> = names.iter().copied().filter(is_denied).collect();
-    for name in &denied {
+    let denial = |name: &str| match all {
+        true => (!rights.may_see_topic(name)).then_some(ErrorCode::TopicAuthorizationFailed),
+        false => rights.authorize_topic(name).err(),
+    };
+    let denied: Vec<(&str, ErrorCode)> = names.iter().filter_map(|name| Some((*name, denial(name)?))).collect();
+    for (name, _) in &denied {
         names.remove(name);
     }
     let mut response = page.response(&names, start, limit);
@@ -43,8 +46,8 @@ pub async fn handle(ctx: &Context, request: DescribeTopicPartitionsRequest) -> R
         topic.topic_authorized_operations = rights.allowed_operations(ResourceType::Topic, name);
     }
     if !all {
-        let denied = denied.into_iter().filter(|name| *name >= start.topic);
-        response.topics.extend(denied.map(|name| refusal(name, ErrorCode::TopicAuthorizationFailed)));
+        let denied = denied.into_iter().filter(|(name, _)| *name >= start.topic);
+        response.topics.extend(denied.map(|(name, code)| refusal(name, code)));
     }
     Reply::Now(response)
 }

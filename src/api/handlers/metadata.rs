@@ -51,12 +51,18 @@ pub async fn handle(ctx: &Context, request: MetadataRequest) -> Reply<MetadataRe
         RequestedTopics::Names(names) => {
             let creates = request.allow_auto_topic_creation && creates_topics(ctx);
             let is_missing = |name: &&str| image.topics.by_name(name).is_none();
-            let is_denied = |name: &&str| {
-                rights.authorize_topic(name).is_err() || creates && is_missing(name) && !rights.may_create_topic(name)
+            let denial = |name: &&str| {
+                let may_not_create = || creates && is_missing(name) && !rights.may_create_topic(name);
+                let of_creation = || may_not_create().then_some(ErrorCode::TopicAuthorizationFailed);
+                rights.authorize_topic(name).err().or_else(of_creation)
             };
-            let (denied, allowed): (Vec<&str>, Vec<&str>) = names.iter().copied().partition(is_denied);
-            let code = ErrorCode::TopicAuthorizationFailed;
-            failed.extend(denied.into_iter().map(|name| refusal(Some(name), TopicId::ZERO, code)));
+            let mut allowed = Vec::new();
+            for name in names {
+                match denial(name) {
+                    Some(code) => failed.push(refusal(Some(name), TopicId::ZERO, code)),
+                    None => allowed.push(*name),
+                }
+            }
             if creates {
                 create(ctx, allowed.iter().copied().filter(is_missing));
             }

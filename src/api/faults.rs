@@ -1,0 +1,202 @@
+//! Faults that a test orders for the next requests of an API: an error, a late answer, or none.
+//!
+//! An error takes the way of a denial by the authorizer (`denials`), which knows where each answer has room for one. It
+//! counts when a check first returns it, so a request that does not name the fault's topic leaves the fault alone.
+//!
+//! Invariants: only the nodes of `ottla dev` have a table of faults. Requests of brokers and of their services never
+//! meet a fault. A request that gets an error is not carried out, as far as the error goes; any other request is.
+
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use tokio::sync::watch;
+
+use ottla_base::error::ErrorCode;
+use ottla_base::ids::BrokerId;
+use ottla_wire::header::RequestHead;
+
+/// The most faults in a table. Spent ones make room for new ones.
+pub const REQUEST_FAULTS_MAX: usize = 1000;
+
+/// What happens to a request.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum FaultEffect {
+    /// It is refused: as a whole, or for this topic only.
+    Error { code: ErrorCode, topic: Option<String> },
+    /// Its answer leaves this long after its arrival, at the earliest.
+    Delay(Duration),
+    /// Its connection closes instead of the answer.
+    Drop,
+}
+
+/// An effect, and the requests that it is for.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct RequestFault {
+    pub api_key: i16,
+    pub effect: FaultEffect,
+    pub node: Option<BrokerId>,
+    pub client_id: Option<String>,
+    /// How many more requests it is for; `None`: all, until the table is cleared.
+    pub left: Option<u32>,
+}
+
+/// A fault in the table.
+#[derive(Clone, Debug)]
+pub struct OrderedFault {
+    pub id: u64,
+    pub fault: RequestFault,
+    /// The requests that have met it.
+    pub hits: u64,
+}
+
+/// The faults of a cluster, in the order in which they were added and in which they apply.
+#[derive(Default)]
+pub struct RequestFaults {
+    /// The last id, and the faults.
+    table: Mutex<(u64, Vec<OrderedFault>)>,
+    /// Changes when the table is cleared, which ends the delays.
+    cleared: watch::Sender<()>,
+}
+
+impl RequestFaults {
+    /// Adds a fault; `None` if the table is full of faults that are not spent.
+    pub fn add(&self, fault: RequestFault) -> Option<OrderedFault> {
+        let (last_id, faults) = &mut *self.table.lock();
+        if faults.len() >= REQUEST_FAULTS_MAX {
+            faults.remove(faults.iter().position(|ordered| ordered.fault.left == Some(0))?);
+        }
+        *last_id += 1;
+        faults.push(OrderedFault { id: *last_id, fault, hits: 0 });
+        faults.last().cloned()
+    }
+
+    /// All faults, also the spent ones.
+    pub fn list(&self) -> Vec<OrderedFault> {
+        self.table.lock().1.clone()
+    }
+
+    /// Removes all faults, and lets delayed answers go.
+    pub fn clear(&self) {
+        self.table.lock().1.clear();
+        self.cleared.send_replace(());
+    }
+}
+
+/// A request of a client, on a node with a table of faults.
+pub(crate) struct FaultTarget {
+    faults: Arc<RequestFaults>,
+    api_key: i16,
+    node: BrokerId,
+    client_id: Arc<str>,
+    /// The error that this request has met, and the topic that it is limited to.
+    error: OnceLock<(ErrorCode, Option<String>)>,
+}
+
+impl FaultTarget {
+    /// `None` if no fault waits for this request.
+    pub(crate) fn of(faults: &Arc<RequestFaults>, node: BrokerId, request: &RequestHead) -> Option<FaultTarget> {
+        let (faults, client_id) = (Arc::clone(faults), Arc::clone(&request.client_id));
+        let target = FaultTarget { faults, api_key: request.api_key, node, client_id, error: OnceLock::new() };
+        let is_awaited = target.faults.table.lock().1.iter().any(|ordered| target.meets(&ordered.fault));
+        is_awaited.then_some(target)
+    }
+
+    /// Refuses the request, or its part for `topic`, if a fault says so.
+    pub(crate) fn check(&self, topic: Option<&str>) -> Result<(), ErrorCode> {
+        let covers = |limit: &Option<String>| limit.is_none() || limit.as_deref() == topic;
+        let fits = |effect: &FaultEffect| matches!(effect, FaultEffect::Error { topic, .. } if covers(topic));
+        if self.error.get().is_none()
+            && let Some(FaultEffect::Error { code, topic }) = self.take(fits)
+        {
+            self.error.get_or_init(|| (code, topic));
+        }
+        self.error.get().filter(|(_, limit)| covers(limit)).map_or(Ok(()), |(code, _)| Err(*code))
+    }
+
+    /// The same request with its error for all topics; `None` if it has met no error.
+    pub(crate) fn refused_whole(&self) -> Option<Arc<FaultTarget>> {
+        let (faults, client_id) = (Arc::clone(&self.faults), Arc::clone(&self.client_id));
+        let error = OnceLock::from((self.error.get()?.0, None));
+        Some(Arc::new(FaultTarget { faults, client_id, error, ..*self }))
+    }
+
+    /// The delay or the drop that the answer meets, and what changes when the table is cleared.
+    pub(crate) fn take_for_answer(&self) -> Option<(FaultEffect, watch::Receiver<()>)> {
+        let cleared = self.faults.cleared.subscribe();
+        Some((self.take(|effect| !matches!(effect, FaultEffect::Error { .. }))?, cleared))
+    }
+
+    /// Counts this request for the first fault that it meets and whose effect `fits`.
+    fn take(&self, fits: impl Fn(&FaultEffect) -> bool) -> Option<FaultEffect> {
+        let (_, faults) = &mut *self.faults.table.lock();
+        let ordered = faults.iter_mut().find(|ordered| self.meets(&ordered.fault) && fits(&ordered.fault.effect))?;
+        ordered.hits += 1;
+        ordered.fault.left = ordered.fault.left.map(|left| left - 1);
+        Some(ordered.fault.effect.clone())
+    }
+
+    fn meets(&self, fault: &RequestFault) -> bool {
+        fault.api_key == self.api_key
+            && fault.left != Some(0)
+            && fault.node.is_none_or(|node| node == self.node)
+            && fault.client_id.as_deref().is_none_or(|id| id == &*self.client_id)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const FULL: ErrorCode = ErrorCode::KafkaStorageError;
+
+    fn error(topic: Option<&str>, left: Option<u32>) -> RequestFault {
+        let effect = FaultEffect::Error { code: FULL, topic: topic.map(str::to_owned) };
+        RequestFault { api_key: 0, effect, node: None, client_id: None, left }
+    }
+
+    fn request(faults: &Arc<RequestFaults>) -> FaultTarget {
+        let (faults, error) = (Arc::clone(faults), OnceLock::new());
+        FaultTarget { faults, api_key: 0, node: BrokerId(1), client_id: "app".into(), error }
+    }
+
+    #[test]
+    fn an_error_counts_once_for_each_request_that_names_its_topic() {
+        let faults = Arc::new(RequestFaults::default());
+        faults.add(error(Some("orders"), Some(2)));
+        let checked = |topics: &[&str]| {
+            let request = request(&faults);
+            topics.iter().map(|topic| request.check(Some(topic)).is_err()).collect::<Vec<_>>()
+        };
+        assert_eq!(checked(&["other"]), [false]);
+        assert_eq!(checked(&["other", "orders", "orders", "other"]), [false, true, true, false]);
+        assert_eq!(checked(&["orders"]), [true]);
+        assert_eq!(checked(&["orders"]), [false]);
+        assert_eq!(faults.list()[0].hits, 2);
+    }
+
+    #[test]
+    fn a_fault_is_for_its_api_node_and_client_only() {
+        let any = error(None, None);
+        for (fault, expected) in [
+            (RequestFault { api_key: 1, ..any.clone() }, Ok(())),
+            (RequestFault { node: Some(BrokerId(2)), ..any.clone() }, Ok(())),
+            (RequestFault { client_id: Some("other".into()), ..any.clone() }, Ok(())),
+            (RequestFault { node: Some(BrokerId(1)), client_id: Some("app".into()), ..any }, Err(FULL)),
+        ] {
+            let faults = Arc::new(RequestFaults::default());
+            faults.add(fault);
+            assert_eq!(request(&faults).check(None), expected);
+        }
+    }
+
+    #[test]
+    fn only_spent_faults_make_room_in_a_full_table() {
+        let faults = Arc::new(RequestFaults::default());
+        (0..REQUEST_FAULTS_MAX).for_each(|_| assert!(faults.add(error(None, Some(1))).is_some()));
+        assert!(faults.add(error(None, None)).is_none());
+        assert_eq!(request(&faults).check(None), Err(FULL));
+        assert!(faults.add(error(None, None)).is_some());
+        assert_eq!((faults.list().len(), faults.list()[0].id), (REQUEST_FAULTS_MAX, 2));
+    }
+}
