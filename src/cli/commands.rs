@@ -26,6 +26,7 @@ pub(super) enum ClientCommand {
     Clients(super::clients::ClientsArgs),
     Refusals(super::refusals::RefusalsArgs),
     Transactions(super::transactions::TransactionsArgs),
+    Fault(super::fault::FaultArgs),
     ApiVersions(super::topics::ApiVersionsArgs),
     ClusterId(super::topics::ClusterIdArgs),
     #[command(hide = true)]
@@ -53,6 +54,7 @@ impl ClientCommand {
             ClientCommand::Clients(command) => command.run(),
             ClientCommand::Refusals(command) => command.run(),
             ClientCommand::Transactions(command) => command.run(),
+            ClientCommand::Fault(command) => command.run(),
             ClientCommand::Produce(command) => command.run(signals),
             ClientCommand::Consume(command) => command.run(signals),
             ClientCommand::Acls(command) => command.run(),

@@ -15,6 +15,7 @@ const OTHER_CLIENTS: [&str; 4] = ["schemas", "redrive", "restore-topic", "doctor
 const FOOTNOTE: &str = "\
 Examples:
   ottla                                          # a broker on localhost:9092
+  ottla dev                                      # the same for a test: nothing is kept
   ottla topics create orders --partitions 3
   echo hello | ottla produce orders
   ottla consume orders --from-beginning

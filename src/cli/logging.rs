@@ -15,8 +15,7 @@ const TARGETS: &[(&str, &str)] =
 
 /// Starts the log with the filter in `OTTLA_LOG`; returns that filter, and how to put another one in its place.
 pub(super) fn start() -> (String, ApplyFilter) {
-    let filter = std::env::var_os("OTTLA_LOG").and_then(|filter| filter.into_string().ok());
-    let filter = filter.unwrap_or_else(|| "info,openraft=error".to_owned());
+    let filter = filter_or("info,openraft=error");
     let (layer, handle) = reload::Layer::new(for_crates(&filter));
     let lines = tracing_subscriber::fmt::layer().with_target(false).with_ansi(false);
     tracing_subscriber::registry().with(layer).with(lines).init();
@@ -26,6 +25,18 @@ pub(super) fn start() -> (String, ApplyFilter) {
         }
     };
     (filter, Box::new(apply))
+}
+
+/// Starts a log of warnings and errors on standard error, unless `OTTLA_LOG` has another filter. Returns what ends it.
+pub(super) fn start_on_stderr() -> impl FnOnce() {
+    let (layer, handle) = reload::Layer::new(for_crates(&filter_or("warn,openraft=off")));
+    let lines = tracing_subscriber::fmt::layer().with_target(false).with_ansi(false).with_writer(std::io::stderr);
+    tracing_subscriber::registry().with(layer).with(lines).init();
+    move || drop(handle.reload(EnvFilter::new("off")))
+}
+
+fn filter_or(default: &str) -> String {
+    std::env::var_os("OTTLA_LOG").and_then(|filter| filter.into_string().ok()).unwrap_or_else(|| default.to_owned())
 }
 
 /// The filter with each directive repeated for the crates that its target stands for.

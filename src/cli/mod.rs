@@ -22,8 +22,10 @@ mod console_consumer;
 mod console_producer;
 mod console_properties;
 mod consume;
+mod dev;
 mod doctor;
 mod dump;
+mod fault;
 mod group_tables;
 mod groups;
 mod help;
@@ -96,6 +98,7 @@ struct Cli {
 enum Command {
     /// Run the broker (the default).
     Start,
+    Dev(dev::DevArgs),
     /// Print every setting with its value in force and where it comes from, then exit.
     ///
     /// First it does what a start does with the settings, without listening and without touching the data: it opens key
@@ -141,6 +144,15 @@ fn run_with_broker_flags() -> ExitCode {
         Err(wrong) => return explain(&wrong, std::env::args_os().any(|word| word == "storage")),
     };
     let is_broker = matches!(cli.command, None | Some(Command::Start));
+    if let Some(Command::Dev(dev)) = &cli.command {
+        return match sources(&cli, Vec::new()) {
+            _ if cli.data_dir.is_some() => {
+                refuse("--data-dir: `ottla dev` keeps no data; TMPDIR says where it works", 2)
+            }
+            Ok(sources) => dev.run(sources),
+            Err(refusal) => refuse(&refusal, 2),
+        };
+    }
     let signals = Signals::end_the_process(is_broker);
     match &cli.command {
         Some(Command::Docs { document }) => return print_document(document),
@@ -154,8 +166,8 @@ fn run_with_broker_flags() -> ExitCode {
         Some(Command::Schemas(schemas)) => return schemas.run(),
         Some(Command::Completion(completion)) => return completion.run(Cli::command()),
         Some(Command::Storage(storage)) if !storage.needs_settings() => return storage.run_alone(),
-        Some(Command::Start | Command::Config | Command::Backup(_) | Command::Recover(_) | Command::Storage(_))
-        | None => {}
+        Some(Command::Start | Command::Dev(_) | Command::Config) | None => {}
+        Some(Command::Backup(_) | Command::Recover(_) | Command::Storage(_)) => {}
     }
     let environment = environment();
     let cluster_id = ottla_config::cluster_id(&environment);

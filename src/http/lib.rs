@@ -19,6 +19,7 @@ mod share_groups;
 use std::sync::Arc;
 
 pub use collect::{Collector, ServiceSeries, broker_state};
+pub use connections::serve as serve_router;
 pub use health::Health;
 
 use ottla_base::env::{Env, Listener};

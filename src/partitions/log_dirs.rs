@@ -110,6 +110,11 @@ impl LogDirs {
         failed.map(|directory| directory.id).collect()
     }
 
+    /// Makes every directory refuse records as if its disk were full, or stops that.
+    pub fn pretend_full(&self, is_full: bool) {
+        self.open.iter().for_each(|directory| directory.reserve().pretend_reached(is_full));
+    }
+
     /// Directories in which records are refused for want of space.
     pub fn full(&self) -> Vec<&Path> {
         self.online().filter(|directory| directory.is_full()).map(|directory| directory.path.as_path()).collect()

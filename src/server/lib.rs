@@ -22,6 +22,7 @@ mod quorum;
 mod restored;
 mod security;
 mod token_keys;
+mod unsynced;
 mod web_services;
 
 use std::collections::BTreeMap;
@@ -39,7 +40,7 @@ pub use admin::{AdminCommand, AdminResponse, SOCKET};
 pub use disks::SimulatedDisks;
 
 use ottla_api::{ServiceParts, Services, supported_features};
-use ottla_base::env::Env;
+use ottla_base::env::{BoxFuture, Env};
 use ottla_base::ids::{BrokerId, ClusterId, KafkaUuid, internal_topics};
 use ottla_broker::principal::Principal;
 use ottla_client::KafkaClient;
@@ -62,6 +63,7 @@ pub use security::check_security;
 use disks::{Disks, NewNode};
 use follow::ImageFollower;
 use lifecycle::{Lifecycle, LifecycleHandle, LifecycleState};
+use unsynced::UnsyncedStore;
 use web_services::WebServices;
 
 /// How long a shutdown waits for requests in flight.
@@ -99,13 +101,33 @@ pub struct Server {
 impl Server {
     /// Starts a broker on the disks its settings name. The error is a sentence for the operator.
     pub async fn start(env: Env, start: Start) -> Result<Server, String> {
+        Server::start_on_disks(env, start, |store| store, Box::pin(pending())).await
+    }
+
+    /// Starts a broker whose data is thrown away: its metadata is never synced. The start fails as soon as `given_up`
+    /// is ready, since it may wait for ever for other nodes.
+    pub async fn start_throwaway(env: Env, start: Start, given_up: BoxFuture<'_, ()>) -> Result<Server, String> {
+        Server::start_on_disks(env, start, |store| Arc::new(UnsyncedStore(store)), given_up).await
+    }
+
+    async fn start_on_disks(
+        env: Env,
+        start: Start,
+        wrap: fn(Arc<dyn MetaStore>) -> Arc<dyn MetaStore>,
+        given_up: BoxFuture<'_, ()>,
+    ) -> Result<Server, String> {
         descriptors::raise_limit();
         let config = &start.loaded.config;
         memory::divide(&env, config, ottla_storage::idle_memory::limit());
         let new = NewNode { cluster_id: start.cluster_id.clone(), has_peers: quorum::is_one_of_several(config) };
         let disks = Box::pin(open_disks(&env, config.broker().clone(), new)).await?;
-        let directories = disks.directories.clone();
-        Server::start_on((env, start), disks, |_| {}).await.inspect_err(|_| disks::close(&directories))
+        let (directories, disks) = (disks.directories.clone(), Disks { metadata: wrap(disks.metadata), ..disks });
+        let started = tokio::select! {
+            biased;
+            started = Box::pin(Server::start_on((env, start), disks, |_| {})) => started,
+            () = given_up => Err("the start was given up".into()),
+        };
+        started.inspect_err(|_| disks::close(&directories))
     }
 
     /// Starts a broker on simulated disks. `seen` gets to see what is inside as soon as there is anything: long before
@@ -247,6 +269,12 @@ impl Server {
         let log_dirs = self.services.partitions.log_dirs().clone();
         self.env.blocking(move || log_dirs.close(true)).await;
         self.env.abort_all();
+    }
+
+    /// Ends as if its process were killed: no leadership moves, and no request is answered.
+    pub fn crash(self) {
+        self.env.abort_all();
+        self.services.partitions.log_dirs().close(false);
     }
 }
 

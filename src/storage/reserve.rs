@@ -49,6 +49,8 @@ pub struct Reserve {
     /// Bytes written since then.
     since: AtomicU64,
     low: AtomicBool,
+    /// See [`Reserve::pretend_reached`].
+    is_pretended: AtomicBool,
     check_due: Notify,
 }
 
@@ -56,7 +58,13 @@ impl Reserve {
     /// A reserve as set by `ottla.disk.reserve.bytes`. It admits everything until the first check.
     pub fn new(setting: i64) -> Reserve {
         let (bytes, since, check_due) = (AtomicU64::new(0), AtomicU64::new(0), Notify::new());
-        Reserve { setting, bytes, free: AtomicU64::new(u64::MAX), since, low: AtomicBool::new(false), check_due }
+        let (low, is_pretended) = (AtomicBool::new(false), AtomicBool::new(false));
+        Reserve { setting, bytes, free: AtomicU64::new(u64::MAX), since, low, is_pretended, check_due }
+    }
+
+    /// Refuses records as on a full disk, whatever space is free, or stops that. A fault of `ottla dev`.
+    pub fn pretend_reached(&self, is_reached: bool) {
+        self.is_pretended.store(is_reached, Ordering::Relaxed);
     }
 
     /// Records a measurement of free space, taken while `queued_bytes` were still to be written.
@@ -95,13 +103,13 @@ impl Reserve {
         let bytes = self.bytes.load(Ordering::Relaxed);
         match origin {
             AppendOrigin::Coordinator => self.left() >= bytes / 2,
-            AppendOrigin::Client | AppendOrigin::Replication => bytes == 0 || (!self.is_low() && self.left() >= bytes),
+            AppendOrigin::Client | AppendOrigin::Replication => !self.is_low() && self.left() >= bytes,
         }
     }
 
     /// Whether records are refused, as of the last check.
     pub fn is_low(&self) -> bool {
-        self.low.load(Ordering::Relaxed)
+        self.low.load(Ordering::Relaxed) || self.is_pretended.load(Ordering::Relaxed)
     }
 
     /// The size of the reserve.

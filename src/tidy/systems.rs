@@ -26,7 +26,7 @@ const ONLY_LINUX: &[&str] = &[
     "death_signal",
 ];
 /// What only the file that selects the form may name, beside the Linux form.
-const ONLY_SYSTEM: &[&str] = &["target_os", "target_vendor", "feature = \"portable\"", "fallocate"];
+const ONLY_SYSTEM: &[&str] = &["target_os", "target_vendor", "feature = \"portable\"", "fallocate", "setrlimit"];
 /// On macOS these leave the data in the cache of the drive. `File::sync_all` and `File::sync_data` do not.
 const WEAK_SYNCS: &[&str] = &["fsync(", "fdatasync(", "O_SYNC", "O_DSYNC"];
 

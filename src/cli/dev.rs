@@ -1,0 +1,132 @@
+//! `ottla dev`: its flags, what it prints, and what ends it.
+//!
+//! Invariant: standard output has the addresses and nothing else. The log goes to standard error.
+
+use std::future::pending;
+use std::process::ExitCode;
+
+use clap::{Args, value_parser};
+use tokio::signal::unix::{SignalKind, signal};
+
+use super::client::run_client;
+use super::output::print_json;
+use super::{MACHINE, logging, print_line, refuse};
+use ottla_base::env::Env;
+use ottla_config::Sources;
+use ottla_dev::{DevAddresses, DevFailure, DevOptions, FAULTS_PORT, NODES_MAX, TopicWish, WatchedProcess};
+
+/// Run a throw-away broker for tests, with schema registry, REST proxy and console.
+///
+/// Its data is in a temporary directory that is removed at the end. It listens on 127.0.0.1 only, does not sync, and
+/// does not wait at a group's first rebalance. `ottla fault` makes it misbehave. Settings come from --config and
+/// --override, not from variables. Ctrl-C, SIGTERM and SIGHUP end it.
+#[derive(Args)]
+#[command(after_help = "\
+Examples:
+  ottla dev orders payments:6                          # localhost:9092, with two topics
+  ottla dev --nodes 3 -o auto.create.topics.enable=false
+  ottla dev --free-ports --json --exit-with-parent     # for a test that reads the first line")]
+pub(super) struct DevArgs {
+    /// Topics that exist when it is ready.
+    #[arg(value_name = "TOPIC[:PARTITIONS]", value_delimiter = ',')]
+    topics: Vec<TopicWish>,
+
+    /// The same, as other commands spell it.
+    #[arg(long, alias = "topics", value_delimiter = ',', hide = true)]
+    topic: Vec<TopicWish>,
+
+    /// Run a cluster of so many nodes. From 3 on, topics have three replicas and survive the loss of a node.
+    #[arg(long, value_name = "N", default_value_t = 1)]
+    #[arg(value_parser = value_parser!(u16).range(1..=i64::from(NODES_MAX)))]
+    nodes: u16,
+
+    /// Take free ports, not 9092, 8081 (registry), 8082 (proxy), 9480 (console), 9404 (metrics) and 9490 (faults).
+    #[arg(long)]
+    free_ports: bool,
+
+    /// The port for Kafka clients, also with --free-ports. Further nodes take the ports after it.
+    #[arg(long, value_parser = value_parser!(u16).range(1..))]
+    port: Option<u16>,
+
+    /// Print the addresses as one line of JSON: bootstrap_servers, registry_url, rest_url, console_url, faults_url, …
+    #[arg(long)]
+    json: bool,
+
+    /// End when the parent process ends, however that happens; or when the process with this id does.
+    #[arg(long, value_name = "PID", require_equals = true, value_parser = value_parser!(i32).range(1..))]
+    exit_with_parent: Option<Option<i32>>,
+}
+
+impl DevArgs {
+    pub(super) fn run(&self, sources: Sources) -> ExitCode {
+        let watched = self.exit_with_parent.map(WatchedProcess::new);
+        let end_log = logging::start_on_stderr();
+        let mut topics = Vec::new();
+        for wish in self.topics.iter().chain(&self.topic) {
+            if !topics.contains(wish) {
+                topics.push(wish.clone());
+            }
+        }
+        let (nodes, port, free_ports) = (self.nodes, self.port, self.free_ports);
+        let options = DevOptions { nodes, port, free_ports, topics, sources, machine: MACHINE };
+        run_client(async |env| {
+            let end = match end(&env, watched) {
+                // Each node would warn that the others are gone.
+                Ok(end) => {
+                    async {
+                        end.await;
+                        end_log();
+                    }
+                }
+                Err(failure) => return refuse(&format!("cannot handle signals: {failure}"), 1),
+            };
+            let ready = |addresses: &DevAddresses| if self.json { print_json(addresses) } else { print(addresses) };
+            match Box::pin(ottla_dev::run(&env, options, ready, end)).await {
+                Ok(()) => ExitCode::SUCCESS,
+                Err(DevFailure::Usage(why)) => refuse(&why, 2),
+                Err(DevFailure::Failed(why)) if why.contains("Address already in use") && !free_ports => {
+                    refuse(&format!("{why}. --free-ports takes other ports"), 1)
+                }
+                Err(DevFailure::Failed(why)) => refuse(&why, 1),
+            }
+        })
+    }
+}
+
+/// Handles the signals from now on. The future is ready at the first of them, or when the watched process has ended.
+fn end(env: &Env, watched: Option<WatchedProcess>) -> std::io::Result<impl Future<Output = ()>> {
+    let (mut term, mut int) = (signal(SignalKind::terminate())?, signal(SignalKind::interrupt())?);
+    let mut hangup = signal(SignalKind::hangup())?;
+    Ok(async move {
+        let orphaned = async {
+            match watched {
+                Some(process) => process.ended(env).await,
+                None => pending().await,
+            }
+        };
+        tokio::select! {
+            _ = term.recv() => {}
+            _ = int.recv() => {}
+            _ = hangup.recv() => {}
+            () = orphaned => {}
+        }
+    })
+}
+
+fn print(addresses: &DevAddresses) {
+    let DevAddresses { bootstrap_servers, registry_url, rest_url, console_url, metrics_url, faults_url, .. } =
+        addresses;
+    let is_usual = faults_url.ends_with(&format!(":{FAULTS_PORT}"));
+    let url = if is_usual { String::new() } else { format!(" --url {faults_url}") };
+    print_line(format!(
+        "\
+Bootstrap servers  {bootstrap_servers}
+Schema registry    {registry_url}
+REST proxy         {rest_url}
+Console            {console_url}
+Metrics            {metrics_url}
+Faults             {faults_url} (ottla fault{url} --help)
+Ready. Ctrl-C ends it and removes {}",
+        addresses.data_dir.display()
+    ));
+}

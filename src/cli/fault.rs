@@ -1,0 +1,214 @@
+//! `ottla fault`: sends one order to the port of faults of `ottla dev`, and prints the answer.
+
+use std::process::ExitCode;
+use std::time::Duration;
+
+use clap::{Args, Subcommand, value_parser};
+use serde_json::{Value, json};
+
+use super::client::run_client;
+use super::output::{print_json, print_table};
+use super::{environment, print_line, refuse};
+use ottla_base::phrases::printable;
+use ottla_dev::FAULTS_PORT;
+use ottla_peer::web::{WebRequest, send_json};
+use ottla_security::web_access::WebAccess;
+
+/// Longer than `ottla dev` waits for the effects of an order, so that its reason arrives.
+const TIMEOUT: Duration = Duration::from_secs(300);
+
+/// Make the broker of `ottla dev` misbehave, to test an application.
+///
+/// Each command returns when its fault is in force. An ordinary broker takes no faults. Exit codes: 1 it did not work,
+/// 2 the order is wrong.
+#[derive(Args)]
+#[command(after_help = "\
+Examples:
+  ottla fault error Produce NOT_ENOUGH_REPLICAS --count 3 --topic orders
+  ottla fault delay Fetch 2000 --until-cleared
+  ottla fault stop-node 2 --abrupt
+  ottla fault clear")]
+pub(super) struct FaultArgs {
+    /// The address for faults that `ottla dev` has printed. Default: OTTLA_FAULTS_URL, or else http://127.0.0.1:9490.
+    #[arg(long, global = true)]
+    url: Option<String>,
+
+    /// Print the answer as one line of JSON.
+    #[arg(long, global = true)]
+    json: bool,
+
+    #[command(subcommand)]
+    order: FaultVerb,
+}
+
+#[derive(Subcommand)]
+enum FaultVerb {
+    /// Answer the next requests of an API with an error, and do not carry them out.
+    Error {
+        #[command(flatten)]
+        requests: FaultyRequests,
+        /// Kafka's name of the error, such as NOT_LEADER_OR_FOLLOWER, or its number.
+        #[arg(allow_negative_numbers = true)]
+        error: String,
+        /// Only for this topic, and only requests that name it.
+        #[arg(long)]
+        topic: Option<String>,
+    },
+    /// Carry out the next requests of an API, and answer them late.
+    Delay {
+        #[command(flatten)]
+        requests: FaultyRequests,
+        /// Milliseconds from the arrival of a request until its answer.
+        ms: u32,
+    },
+    /// Carry out the next requests of an API, and close their connections without an answer.
+    Drop(FaultyRequests),
+    /// Make another replica the leader of a partition.
+    MoveLeader {
+        topic: String,
+        #[arg(long, default_value_t = 0)]
+        partition: i32,
+        /// The new leader. Default: the next in-sync replica.
+        #[arg(long)]
+        node: Option<i32>,
+    },
+    /// Stop a node. It keeps its data and its ports.
+    StopNode {
+        node: i32,
+        /// As a crash: without controlled shutdown.
+        #[arg(long)]
+        abrupt: bool,
+    },
+    /// Start a stopped node, or all, and wait until it is in sync.
+    StartNode { node: Option<i32> },
+    /// Make a node, or all, refuse records as on a full disk. No disk is really filled.
+    FillDisk { node: Option<i32> },
+    /// End fill-disk for a node, or for all.
+    FreeDisk { node: Option<i32> },
+    /// Show the nodes, the faults, and how many requests have met each.
+    List,
+    /// Remove all faults, free all disks and start all nodes.
+    Clear,
+}
+
+#[derive(Args)]
+struct FaultyRequests {
+    /// Kafka's name of the API, such as Produce, Fetch or OffsetCommit.
+    api: String,
+    /// For so many requests.
+    #[arg(long, value_name = "N", default_value_t = 1, value_parser = value_parser!(u32).range(1..))]
+    count: u32,
+    /// For all requests, until `ottla fault clear`.
+    #[arg(long, conflicts_with = "count")]
+    until_cleared: bool,
+    /// Only requests to this node.
+    #[arg(long)]
+    node: Option<i32>,
+    /// Only requests with this client.id.
+    #[arg(long, value_name = "ID")]
+    client_id: Option<String>,
+}
+
+impl FaultArgs {
+    pub(super) fn run(&self) -> ExitCode {
+        let of_variable =
+            || environment().into_iter().find(|(name, url)| name == "OTTLA_FAULTS_URL" && !url.is_empty());
+        let base = self.url.clone().or_else(|| Some(of_variable()?.1));
+        let base = base.unwrap_or_else(|| format!("http://127.0.0.1:{FAULTS_PORT}"));
+        let (route, body) = self.order.request();
+        let (url, body) =
+            (format!("{}/faults{route}", base.trim().trim_end_matches('/')), body.map(|it| it.to_string()));
+        run_client(async |env| {
+            let request = WebRequest { url: &url, authorization: None, form: body.as_deref() };
+            let answer = send_json(&env, &WebAccess { timeout: TIMEOUT, ..WebAccess::default() }, &request).await;
+            let read = |(status, body): (u16, _)| match serde_json::from_slice::<Value>(AsRef::as_ref(&body)) {
+                Ok(answer) if status != 404 => Ok((status, answer)),
+                _ => Err(format!("another server answers, with status {status}")),
+            };
+            match answer.and_then(read) {
+                Ok((200, answer)) if self.json => print_json(&answer),
+                Ok((200, answer)) => print(&answer),
+                Ok((status, answer)) => {
+                    return refuse(&printable(&cell(&answer["message"])), if status == 400 { 2 } else { 1 });
+                }
+                Err(why) => {
+                    let advice = "Only `ottla dev` takes faults; give its address for them with --url";
+                    return refuse(&format!("{base}: {why}. {advice}"), 1);
+                }
+            }
+            ExitCode::SUCCESS
+        })
+    }
+}
+
+impl FaultVerb {
+    /// The route below `/faults`, and the body of a POST.
+    fn request(&self) -> (&'static str, Option<Value>) {
+        let (route, body) = match self {
+            FaultVerb::Error { requests, error, topic } => {
+                ("/error", requests.with(json!({ "error": error, "topic": topic })))
+            }
+            FaultVerb::Delay { requests, ms } => ("/delay", requests.with(json!({ "ms": ms }))),
+            FaultVerb::Drop(requests) => ("/drop", requests.with(json!({}))),
+            FaultVerb::MoveLeader { topic, partition, node } => {
+                ("/move-leader", json!({ "topic": topic, "partition": partition, "node": node }))
+            }
+            FaultVerb::StopNode { node, abrupt } => ("/stop-node", json!({ "node": node, "abrupt": abrupt })),
+            FaultVerb::StartNode { node } => ("/start-node", json!({ "node": node })),
+            FaultVerb::FillDisk { node } => ("/fill-disk", json!({ "node": node })),
+            FaultVerb::FreeDisk { node } => ("/free-disk", json!({ "node": node })),
+            FaultVerb::Clear => ("/clear", json!({})),
+            FaultVerb::List => return ("", None),
+        };
+        (route, Some(body))
+    }
+}
+
+impl FaultyRequests {
+    fn with(&self, mut body: Value) -> Value {
+        (body["api"], body["count"]) = (json!(self.api), json!((!self.until_cleared).then_some(self.count)));
+        (body["node"], body["client_id"]) = (json!(self.node), json!(self.client_id));
+        body
+    }
+}
+
+/// Prints a leader, one fault, or the nodes and all faults.
+fn print(answer: &Value) {
+    if let Some(leader) = answer.get("leader") {
+        return print_line(format!("Node {leader} is the leader."));
+    }
+    let Some((nodes, faults)) = answer["nodes"].as_array().zip(answer["faults"].as_array()) else {
+        return print_faults(std::slice::from_ref(answer));
+    };
+    let row = |node: &Value| {
+        let state = if node["running"] == true { "running" } else { "stopped" };
+        let disk = if node["disk_full"] == true { "full" } else { "free" };
+        vec![cell(&node["id"]), cell(&node["address"]), state.into(), disk.into()]
+    };
+    print_table(&["NODE", "ADDRESS", "STATE", "DISK"], nodes.iter().map(row));
+    if !faults.is_empty() {
+        print_line("");
+        print_faults(faults);
+    }
+}
+
+fn print_faults(faults: &[Value]) {
+    let row = |fault: &Value| {
+        let effect = match fault["kind"].as_str() {
+            Some("error") => cell(&fault["error"]),
+            Some("delay") => format!("delay of {} ms", fault["ms"]),
+            _ => cell(&fault["kind"]),
+        };
+        let rest = ["topic", "node", "client_id", "left", "hits"].map(|field| cell(&fault[field]));
+        [cell(&fault["id"]), cell(&fault["api"]), effect].into_iter().chain(rest).collect()
+    };
+    print_table(&["FAULT", "API", "EFFECT", "TOPIC", "NODE", "CLIENT", "LEFT", "HITS"], faults.iter().map(row));
+}
+
+fn cell(value: &Value) -> String {
+    match value {
+        Value::Null => "all".into(),
+        Value::String(text) => text.clone(),
+        other => other.to_string(),
+    }
+}

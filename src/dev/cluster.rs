@@ -1,0 +1,337 @@
+//! The nodes of a throw-away cluster, and the faults that concern a whole node or a leader.
+//!
+//! Invariants: one order is carried out at a time. It returns when every running node shows its effect, as far as the
+//! cluster has a majority to agree on it, so that a test needs no wait of its own.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use serde::Serialize;
+use tokio::sync::{Mutex, MutexGuard};
+
+use crate::node::{NodeCommons, NodeEnding, NodeRun};
+use crate::plan::{DevPlan, TopicWish};
+use ottla_api::Services;
+use ottla_api::faults::RequestFaults;
+use ottla_base::env::Env;
+use ottla_base::ids::{BrokerId, PartitionIndex, internal_topics};
+use ottla_config::{Config, Loaded};
+use ottla_metadata::{ClusterImage, Election, MutationQuota, NewTopic, PartitionRegistration, Reassignment};
+use ottla_server::Start;
+
+/// How long an effect may take to show.
+const TIMEOUT: Duration = Duration::from_secs(60);
+/// The pause between two looks is a tenth of the time waited so far, and at least this.
+const PAUSE_MIN: Duration = Duration::from_millis(1);
+
+pub(crate) struct DevCluster {
+    env: Env,
+    commons: NodeCommons,
+    size: usize,
+    nodes: Mutex<DevNodes>,
+}
+
+/// The nodes, in the order of their ids.
+pub(crate) struct DevNodes {
+    env: Env,
+    commons: NodeCommons,
+    cluster_id: String,
+    nodes: Vec<DevNode>,
+}
+
+struct DevNode {
+    id: BrokerId,
+    address: String,
+    config: Config,
+    run: Option<NodeRun>,
+    is_disk_full: bool,
+}
+
+/// What the port of faults shows of a node.
+#[derive(Serialize)]
+pub(crate) struct DevNodeState {
+    id: i32,
+    address: String,
+    running: bool,
+    disk_full: bool,
+}
+
+/// Why an order has no effect; a sentence for the user.
+#[derive(Debug)]
+pub(crate) enum OrderRefusal {
+    /// It is wrong, or impossible as the cluster is.
+    Invalid(String),
+    Failed(String),
+}
+
+impl From<OrderRefusal> for String {
+    fn from(refusal: OrderRefusal) -> String {
+        match refusal {
+            OrderRefusal::Invalid(why) | OrderRefusal::Failed(why) => why,
+        }
+    }
+}
+
+impl DevCluster {
+    /// No node runs yet.
+    pub(crate) fn new(env: &Env, plan: &DevPlan) -> DevCluster {
+        let nodes = plan.addresses.nodes.iter().zip(&plan.configs).map(|(node, config)| DevNode {
+            id: BrokerId(node.id),
+            address: node.address.clone(),
+            config: config.clone(),
+            run: None,
+            is_disk_full: false,
+        });
+        let (commons, cluster_id) = (NodeCommons::default(), plan.cluster_id.clone());
+        let nodes = DevNodes { env: env.clone(), commons: commons.clone(), cluster_id, nodes: nodes.collect() };
+        DevCluster { env: env.clone(), commons, size: plan.configs.len(), nodes: Mutex::new(nodes) }
+    }
+
+    pub(crate) fn faults(&self) -> &RequestFaults {
+        &self.commons.faults
+    }
+
+    /// The id of a node of this cluster.
+    pub(crate) fn node(&self, id: i32) -> Result<BrokerId, OrderRefusal> {
+        match usize::try_from(id) {
+            Ok(number) if (1..=self.size).contains(&number) => Ok(BrokerId(id)),
+            _ if self.size == 1 => Err(OrderRefusal::Invalid(format!("node {id}: the only node is 1"))),
+            _ => Err(OrderRefusal::Invalid(format!("node {id}: the nodes are 1 to {}", self.size))),
+        }
+    }
+
+    /// Waits for the order before.
+    pub(crate) async fn nodes(&self) -> MutexGuard<'_, DevNodes> {
+        self.nodes.lock().await
+    }
+
+    /// Starts all nodes, and creates the topics.
+    pub(crate) async fn found(&self, topics: &[TopicWish]) -> Result<(), String> {
+        let mut nodes = self.nodes().await;
+        nodes.start(None).await?;
+        let controller = nodes.controller().await?;
+        let new = |wish: &TopicWish| NewTopic {
+            name: wish.name.clone(),
+            partitions: wish.partitions.unwrap_or(-1),
+            replication_factor: -1,
+            ..NewTopic::default()
+        };
+        let asked =
+            controller.metadata.create_topics(topics.iter().map(new).collect(), false, MutationQuota::default());
+        let created = self.env.timeout(TIMEOUT, asked).await.ok_or("the topics were not created in time")?;
+        for (wish, created) in topics.iter().zip(created.map_err(|refused| format!("the topics: {refused}"))?) {
+            created.map_err(|refused| format!("the topic {}: {refused}", wish.name))?;
+        }
+        // Else the first consumer waits for it. If the user's settings do not allow it, the log says so.
+        let _ = controller.topics.ensure_internal_topic(internal_topics::CONSUMER_OFFSETS).await;
+        Ok(nodes.catch_up_with(&controller).await?)
+    }
+
+    /// Waits until a node that was ready ends by itself; returns the reason.
+    pub(crate) async fn failed(&self) -> String {
+        let mut failure = self.commons.failure.subscribe();
+        failure.wait_for(Option::is_some).await.ok().and_then(|why| why.clone()).unwrap_or_default()
+    }
+
+    /// Ends all nodes at once.
+    pub(crate) async fn end(&self) {
+        let nodes = self.nodes().await;
+        nodes.runs().for_each(|run| run.end(NodeEnding::Abrupt));
+        for run in nodes.runs() {
+            run.ended().await;
+        }
+    }
+}
+
+impl DevNodes {
+    pub(crate) fn states(&self) -> Vec<DevNodeState> {
+        let state = |node: &DevNode| DevNodeState {
+            id: node.id.0,
+            address: node.address.clone(),
+            running: node.is_running(),
+            disk_full: node.is_disk_full,
+        };
+        self.nodes.iter().map(state).collect()
+    }
+
+    /// Starts this node or all, unless they run. Returns when they are in sync, or at once if no majority runs.
+    pub(crate) async fn start(&mut self, only: Option<BrokerId>) -> Result<(), OrderRefusal> {
+        for node in self.nodes.iter_mut().filter(|node| node.is_meant(only) && !node.is_running()) {
+            let loaded = Loaded { config: node.config.clone(), warnings: Vec::new() };
+            let start = Start { loaded, cluster_id: Some(self.cluster_id.clone()), announce: false };
+            node.run = Some(NodeRun::begin(&self.env, start, self.commons.clone()).map_err(OrderRefusal::Failed)?);
+        }
+        if !self.has_majority() {
+            return Ok(());
+        }
+        let failure = || self.nodes.iter().find_map(|node| Some((node.id, node.run.as_ref()?.failure()?)));
+        let are_ready = || self.runs().all(|run| run.services().is_some());
+        self.until("the nodes are ready", || (failure().is_some() || are_ready()).then_some(())).await?;
+        if let Some((id, why)) = failure() {
+            return Err(OrderRefusal::Failed(format!("node {id}: {why}")));
+        }
+        self.nodes.iter().for_each(DevNode::show_disk);
+        // A node with a full disk copies no records.
+        let healthy = self.nodes.iter().filter(|node| node.is_running() && !node.is_disk_full);
+        let healthy: Vec<BrokerId> = healthy.map(|node| node.id).collect();
+        self.until_shown("the nodes are in sync", |image| are_in_sync(image, &healthy)).await
+    }
+
+    /// Stops a node, if it runs. Returns when its partitions have other leaders, or at once if no majority is left.
+    pub(crate) async fn stop(&mut self, id: BrokerId, ending: NodeEnding) -> Result<(), OrderRefusal> {
+        for node in self.nodes.iter_mut().filter(|node| node.id == id) {
+            if let Some(run) = &node.run {
+                run.end(ending);
+                run.ended().await;
+            }
+            node.run = None;
+        }
+        if !self.has_majority() {
+            return Ok(());
+        }
+        let is_fenced = |image: &ClusterImage| image.brokers.by_id(id).is_none_or(|broker| broker.fenced);
+        self.until_shown(&format!("node {id} is fenced"), is_fenced).await
+    }
+
+    /// Fills or frees the disk of this node, or of all.
+    pub(crate) fn fill_disks(&mut self, only: Option<BrokerId>, is_full: bool) {
+        for node in self.nodes.iter_mut().filter(|node| node.is_meant(only)) {
+            node.is_disk_full = is_full;
+            node.show_disk();
+        }
+    }
+
+    /// Makes `to`, or the next replica in sync, the preferred leader of a partition, and elects it.
+    pub(crate) async fn move_leader(
+        &self,
+        topic: &str,
+        index: PartitionIndex,
+        to: Option<BrokerId>,
+    ) -> Result<BrokerId, OrderRefusal> {
+        if !self.has_majority() {
+            return Err(OrderRefusal::Invalid("no leader can move while most nodes are stopped".into()));
+        }
+        let controller = self.controller().await?;
+        let (metadata, name) = (&controller.metadata, format!("{topic}-{index}"));
+        let registered = |image: &ClusterImage| image.topics.by_name(topic)?.partition(index).cloned();
+        let partition = registered(&metadata.image());
+        let partition = partition.ok_or_else(|| OrderRefusal::Invalid(format!("there is no partition {name}")))?;
+        let leader = next_leader(&partition, to).map_err(|why| OrderRefusal::Invalid(format!("{name}: {why}")))?;
+        let others = partition.replicas.iter().copied().filter(|id| *id != leader);
+        let target = Some(std::iter::once(leader).chain(others).collect());
+        let moved = async {
+            let reassignment = Reassignment { topic: topic.to_owned(), index, target };
+            metadata.reassign(vec![reassignment], false).await?.into_iter().collect::<Result<(), _>>()?;
+            metadata.elect_leaders(Election::Preferred, Some(vec![(topic.to_owned(), index)])).await
+        };
+        let moved = self.env.timeout(TIMEOUT, moved).await.ok_or_else(|| late(&format!("{name} has moved")))?;
+        moved.map_err(|refused| OrderRefusal::Failed(format!("{name}: {refused}")))?;
+        if registered(&metadata.image()).and_then(|partition| partition.leader) != Some(leader) {
+            return Err(OrderRefusal::Failed(format!("{name}: the controller has not elected node {leader}")));
+        }
+        self.catch_up_with(&controller).await.map(|()| leader)
+    }
+
+    fn runs(&self) -> impl Iterator<Item = &NodeRun> {
+        self.nodes.iter().filter_map(|node| node.run.as_ref())
+    }
+
+    fn has_majority(&self) -> bool {
+        2 * self.runs().count() > self.nodes.len()
+    }
+
+    /// The services of the active controller.
+    async fn controller(&self) -> Result<Arc<Services>, OrderRefusal> {
+        let active = || self.runs().filter_map(NodeRun::services).find(|services| services.metadata.is_active());
+        self.until("a controller is elected", active).await
+    }
+
+    /// Waits until every running node acts on what `controller` has decided so far.
+    async fn catch_up_with(&self, controller: &Services) -> Result<(), OrderRefusal> {
+        let decided = controller.metadata.image().index.next_offset;
+        self.until_shown("all nodes have the metadata", |image| image.index.next_offset >= decided).await
+    }
+
+    /// Waits until the metadata of every running node `shows` something, and its partitions have their roles.
+    async fn until_shown(&self, what: &str, shows: impl Fn(&ClusterImage) -> bool) -> Result<(), OrderRefusal> {
+        let has_shown = |services: Arc<Services>| {
+            let image = services.metadata.image();
+            services.partitions.reconciled() >= image.index.next_offset && shows(&image)
+        };
+        self.until(what, || self.runs().filter_map(NodeRun::services).all(&has_shown).then_some(())).await
+    }
+
+    async fn until<T>(&self, what: &str, look: impl Fn() -> Option<T>) -> Result<T, OrderRefusal> {
+        let began = self.env.now();
+        loop {
+            match (look(), self.env.now() - began) {
+                (Some(found), _) => return Ok(found),
+                (None, waited) if waited > TIMEOUT => return Err(late(what)),
+                (None, waited) => self.env.sleep(PAUSE_MIN.max(waited / 10)).await,
+            }
+        }
+    }
+}
+
+impl DevNode {
+    fn is_running(&self) -> bool {
+        self.run.as_ref().is_some_and(NodeRun::is_alive)
+    }
+
+    fn is_meant(&self, only: Option<BrokerId>) -> bool {
+        only.is_none_or(|id| id == self.id)
+    }
+
+    /// Tells a node that is ready whether its disk is full.
+    fn show_disk(&self) {
+        if let Some(services) = self.run.as_ref().and_then(NodeRun::services) {
+            services.partitions.log_dirs().pretend_full(self.is_disk_full);
+        }
+    }
+}
+
+fn late(what: &str) -> OrderRefusal {
+    OrderRefusal::Failed(format!("gave up after {} s of waiting until {what}", TIMEOUT.as_secs()))
+}
+
+/// True if `nodes` are unfenced, and in the ISR of each of their partitions that has a leader.
+fn are_in_sync(image: &ClusterImage, nodes: &[BrokerId]) -> bool {
+    let mut led =
+        image.topics.iter().flat_map(|topic| &topic.partitions).filter(|partition| partition.leader.is_some());
+    nodes.iter().all(|id| image.brokers.is_active(*id))
+        && led.all(|led| led.replicas.iter().all(|id| led.isr.contains(id) || !nodes.contains(id)))
+}
+
+/// `wanted` if it can lead, or else the replica in sync with the next id after the leader's.
+fn next_leader(partition: &PartitionRegistration, wanted: Option<BrokerId>) -> Result<BrokerId, String> {
+    let mut in_sync = partition.isr.clone();
+    in_sync.sort_by_key(|id| (Some(*id) <= partition.leader, *id));
+    let listed = || partition.isr.iter().map(BrokerId::to_string).collect::<Vec<_>>().join(", ");
+    match wanted {
+        Some(id) if in_sync.contains(&id) => Ok(id),
+        Some(id) => Err(format!("node {id} is not among its in-sync replicas ({})", listed())),
+        None if partition.replicas.len() == 1 => Err("it has one replica; start with --nodes 3".into()),
+        None => {
+            let other = in_sync.into_iter().find(|id| Some(*id) != partition.leader);
+            other.ok_or_else(|| "no other replica is in sync".into())
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn leadership_goes_round_the_replicas_in_sync() {
+        let next = |leader: i32, isr: &[i32], wanted: Option<i32>| {
+            let (replicas, isr) = ([3, 1, 2].map(BrokerId).to_vec(), isr.iter().copied().map(BrokerId).collect());
+            let partition =
+                PartitionRegistration { replicas, isr, leader: Some(BrokerId(leader)), ..Default::default() };
+            next_leader(&partition, wanted.map(BrokerId)).ok().map(|id| id.0)
+        };
+        assert_eq!([1, 2, 3].map(|leader| next(leader, &[3, 1, 2], None)), [Some(2), Some(3), Some(1)]);
+        assert_eq!([next(1, &[1, 3], None), next(1, &[1], None)], [Some(3), None]);
+        assert_eq!([next(1, &[1, 3], Some(2)), next(1, &[1, 3], Some(1))], [None, Some(1)]);
+    }
+}

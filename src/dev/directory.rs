@@ -1,0 +1,96 @@
+//! The temporary directory of a throw-away cluster, and the sweep of those whose process was killed.
+//!
+//! Invariants: a process holds the lock of its directory from before the directory has its mark. The sweep removes only
+//! marked directories of this user whose lock is free, and follows no link.
+
+use std::fs::{self, DirBuilder, File};
+use std::io;
+use std::os::unix::fs::{DirBuilderExt, MetadataExt};
+use std::path::{Path, PathBuf};
+
+use ottla_base::env::Env;
+
+const PREFIX: &str = "ottla-dev-";
+const MARK: &str = "throw-away";
+
+/// Removed when it is dropped, at the latest.
+pub(crate) struct ThrowawayDir {
+    path: PathBuf,
+    _lock: File,
+}
+
+impl ThrowawayDir {
+    /// Creates one in `parent`, for this user only.
+    pub(crate) fn create(env: &Env, parent: &Path) -> Result<ThrowawayDir, String> {
+        let create = || {
+            let path = std::path::absolute(parent)?.join(format!("{PREFIX}{:016x}", env.random_u64()));
+            DirBuilder::new().mode(0o700).create(&path)?;
+            let lock = File::open(&path)?;
+            // Where directories cannot be locked, as on NFS, the sweep must leave this one alone.
+            if lock.try_lock().is_ok() {
+                File::create(path.join(MARK))?;
+            }
+            io::Result::Ok(ThrowawayDir { path, _lock: lock })
+        };
+        create().map_err(|failure| format!("TMPDIR: cannot create a directory in {}: {failure}", parent.display()))
+    }
+
+    pub(crate) fn path(&self) -> &Path {
+        &self.path
+    }
+
+    pub(crate) fn remove(&self) -> Result<(), String> {
+        match fs::remove_dir_all(&self.path) {
+            Err(failure) if failure.kind() != io::ErrorKind::NotFound => {
+                Err(format!("cannot remove {}: {failure}", self.path.display()))
+            }
+            _ => Ok(()),
+        }
+    }
+}
+
+impl Drop for ThrowawayDir {
+    fn drop(&mut self) {
+        // Another failure is being reported, or this one was.
+        let _ = self.remove();
+    }
+}
+
+/// Removes the directories in `parent` that killed processes have left. Blocking.
+pub(crate) fn sweep(parent: &Path) {
+    let user = rustix::process::geteuid().as_raw();
+    for entry in fs::read_dir(parent).into_iter().flatten().flatten() {
+        let path = entry.path();
+        if entry.file_name().as_encoded_bytes().starts_with(PREFIX.as_bytes())
+            && entry.metadata().is_ok_and(|found| found.is_dir() && found.uid() == user)
+            && path.join(MARK).exists()
+            && File::open(&path).is_ok_and(|lock| lock.try_lock().is_ok())
+            && let Err(failure) = fs::remove_dir_all(&path)
+        {
+            tracing::debug!(path = %path.display(), %failure, "cannot remove the directory of a killed `ottla dev`");
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_sweep_takes_only_what_a_killed_process_has_left() {
+        let parent = tempfile::tempdir().unwrap();
+        let at = |name: &str| parent.path().join(name);
+        let in_use = ThrowawayDir::create(&Env::real(), parent.path()).unwrap();
+        for (name, file) in [("ottla-dev-killed", MARK), ("ottla-dev-notes", "notes"), ("other", MARK)] {
+            fs::create_dir(at(name)).unwrap();
+            File::create(at(name).join(file)).unwrap();
+        }
+        std::os::unix::fs::symlink(at("other"), at("ottla-dev-link")).unwrap();
+        sweep(parent.path());
+        assert!(!at("ottla-dev-killed").exists());
+        assert!(in_use.path().join(MARK).exists() && at("ottla-dev-notes").exists() && at("ottla-dev-link").exists());
+        let path = in_use.path().to_owned();
+        drop(in_use);
+        assert!(!path.exists());
+    }
+}

@@ -1,0 +1,91 @@
+//! `ottla dev`: a throw-away cluster in one process, and the faults that a test can order for it.
+//!
+//! Invariants: everything listens on 127.0.0.1. The nodes are ordinary brokers; no other broker has the port of faults.
+//! The data directory is removed after the last node has ended, however the start or the run ends.
+
+mod cluster;
+mod directory;
+mod node;
+mod orders;
+mod parent;
+mod plan;
+mod routes;
+
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use serde::Serialize;
+
+pub use parent::WatchedProcess;
+pub use plan::{DevOptions, FAULTS_PORT, NODES_MAX, TopicWish};
+
+use cluster::DevCluster;
+use directory::ThrowawayDir;
+use ottla_base::env::Env;
+use plan::{DevPlan, HOST};
+
+/// Where a throw-away cluster is reached. The services are those of node 1.
+#[derive(Clone, Debug, Serialize)]
+pub struct DevAddresses {
+    pub bootstrap_servers: String,
+    pub registry_url: String,
+    pub rest_url: String,
+    pub console_url: String,
+    pub metrics_url: String,
+    pub faults_url: String,
+    pub data_dir: PathBuf,
+    pub pid: u32,
+    pub nodes: Vec<NodeAddress>,
+}
+
+/// Where clients reach one node.
+#[derive(Clone, Debug, Serialize)]
+pub struct NodeAddress {
+    pub id: i32,
+    pub address: String,
+}
+
+/// Why a throw-away cluster has not run until it was told to end; a sentence for the user.
+#[derive(Debug)]
+pub enum DevFailure {
+    /// An argument or a setting is wrong.
+    Usage(String),
+    Failed(String),
+}
+
+/// Runs a cluster until `end` is ready, and removes it. `ready` is called when everything answers.
+pub async fn run(
+    env: &Env,
+    options: DevOptions,
+    ready: impl FnOnce(&DevAddresses),
+    end: impl Future<Output = ()>,
+) -> Result<(), DevFailure> {
+    let directory = ThrowawayDir::create(env, &std::env::temp_dir()).map_err(DevFailure::Failed)?;
+    let plan = DevPlan::of(env, options, directory.path())?;
+    let cluster = Arc::new(DevCluster::new(env, &plan));
+    let outcome = tokio::select! {
+        biased;
+        () = end => Ok(()),
+        why = cluster.failed() => Err(why),
+        Err(why) = start(env, &plan, &cluster, ready) => Err(why),
+    };
+    // An order that is being carried out holds the nodes.
+    env.abort_all();
+    cluster.end().await;
+    outcome.and(directory.remove()).map_err(DevFailure::Failed)
+}
+
+async fn start(
+    env: &Env,
+    plan: &DevPlan,
+    cluster: &Arc<DevCluster>,
+    ready: impl FnOnce(&DevAddresses),
+) -> Result<(), String> {
+    let listener = env.net().bind(HOST, plan.faults_port).await;
+    let listener = listener.map_err(|failure| format!("cannot listen on {HOST}:{}: {failure}", plan.faults_port))?;
+    cluster.found(&plan.topics).await?;
+    env.spawn(ottla_http::serve_router(env.clone(), listener, routes::router(env, cluster)));
+    ready(&plan.addresses);
+    env.blocking(|| directory::sweep(&std::env::temp_dir())).await;
+    Ok(())
+}

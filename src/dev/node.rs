@@ -1,0 +1,142 @@
+//! One run of a node, from its start to its end.
+//!
+//! A run has a runtime of its own, as if it were a process: when that ends, so do all its tasks and sockets.
+//! Invariant: the phase is [`RunPhase::Ended`] only after the node has let go of its directory.
+
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use tokio::sync::watch;
+
+use ottla_api::Services;
+use ottla_api::faults::RequestFaults;
+use ottla_base::env::Env;
+use ottla_server::{Server, Start};
+
+/// How long the end of a run waits for work on the disks.
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Tests run many clusters at once, and none of them needs all cores of a large machine.
+const WORKERS_MAX: usize = 4;
+
+/// How a node is told to end.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum NodeEnding {
+    Controlled,
+    Abrupt,
+}
+
+#[derive(Clone)]
+enum RunPhase {
+    Starting,
+    Ready(Weak<Services>),
+    /// With the reason, unless it was told to end.
+    Ended(Option<String>),
+}
+
+/// A handle on a run.
+pub(crate) struct NodeRun {
+    phase: watch::Receiver<RunPhase>,
+    ending: watch::Sender<Option<NodeEnding>>,
+}
+
+/// What the nodes of a cluster share.
+#[derive(Clone, Default)]
+pub(crate) struct NodeCommons {
+    pub faults: Arc<RequestFaults>,
+    /// Why a node that was ready has ended by itself.
+    pub failure: watch::Sender<Option<String>>,
+}
+
+impl NodeRun {
+    /// Begins the start of a node.
+    pub(crate) fn begin(env: &Env, start: Start, commons: NodeCommons) -> Result<NodeRun, String> {
+        let (show, phase) = watch::channel(RunPhase::Starting);
+        let (ending, told) = watch::channel(None);
+        let body = move || {
+            let ended = run(start, &commons, &show, told);
+            show.send_replace(RunPhase::Ended(ended.err()));
+        };
+        env.thread("ottla-node", body).map_err(|failure| format!("cannot start a thread: {failure}"))?;
+        Ok(NodeRun { phase, ending })
+    }
+
+    /// `None` unless the node is ready. It cannot be started again while they are held.
+    pub(crate) fn services(&self) -> Option<Arc<Services>> {
+        match &*self.phase.borrow() {
+            RunPhase::Ready(services) => services.upgrade(),
+            RunPhase::Starting | RunPhase::Ended(_) => None,
+        }
+    }
+
+    /// Why the node has ended by itself.
+    pub(crate) fn failure(&self) -> Option<String> {
+        match &*self.phase.borrow() {
+            RunPhase::Ended(why) => why.clone(),
+            _ => self.phase.has_changed().is_err().then(|| "it has panicked".to_owned()),
+        }
+    }
+
+    /// True from the beginning of the start until the end.
+    pub(crate) fn is_alive(&self) -> bool {
+        !matches!(*self.phase.borrow(), RunPhase::Ended(_))
+    }
+
+    /// Tells the node to end.
+    pub(crate) fn end(&self, ending: NodeEnding) {
+        self.ending.send_replace(Some(ending));
+    }
+
+    pub(crate) async fn ended(&self) {
+        // An error means that the thread is gone.
+        let _ = self.phase.clone().wait_for(|phase| matches!(phase, RunPhase::Ended(_))).await;
+    }
+}
+
+/// The body of a node's thread.
+fn run(
+    start: Start,
+    commons: &NodeCommons,
+    show: &watch::Sender<RunPhase>,
+    told: watch::Receiver<Option<NodeEnding>>,
+) -> Result<(), String> {
+    let workers = std::thread::available_parallelism().map_or(1, usize::from).min(WORKERS_MAX);
+    let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(workers).enable_all().build();
+    let runtime = runtime.map_err(|failure| format!("cannot start the runtime: {failure}"))?;
+    let env = Env::real();
+    let ended = runtime.block_on(Box::pin(serve(&env, start, commons, show, told)));
+    env.abort_all();
+    runtime.shutdown_timeout(CLOSE_TIMEOUT);
+    env.join_threads(CLOSE_TIMEOUT);
+    ended
+}
+
+async fn serve(
+    env: &Env,
+    start: Start,
+    commons: &NodeCommons,
+    show: &watch::Sender<RunPhase>,
+    told: watch::Receiver<Option<NodeEnding>>,
+) -> Result<(), String> {
+    let ending = async || told.clone().wait_for(Option::is_some).await.ok().and_then(|ending| *ending);
+    let given_up = Box::pin(async { _ = ending().await });
+    let server = match Server::start_throwaway(env.clone(), start, given_up).await {
+        Ok(server) => server,
+        Err(why) => return if told.borrow().is_some() { Ok(()) } else { Err(why) },
+    };
+    server.services().faults.get_or_init(|| Arc::clone(&commons.faults));
+    show.send_replace(RunPhase::Ready(Arc::downgrade(server.services())));
+    let outcome = tokio::select! {
+        biased;
+        ending = ending() => Ok(ending),
+        why = server.failed() => Err(why),
+    };
+    if let Err(why) = &outcome {
+        commons.failure.send_replace(Some(format!("node {}: {why}", server.services().node)));
+    }
+    match outcome {
+        Ok(Some(NodeEnding::Controlled)) => server.stop().await,
+        _ => server.crash(),
+    }
+    outcome.map(drop)
+}

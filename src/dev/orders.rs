@@ -1,0 +1,163 @@
+//! The JSON of the port of faults: the bodies of orders, and how a fault is shown.
+//!
+//! Invariant: a field that is unknown, or that means nothing for its order, is refused.
+
+use std::time::Duration;
+
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+
+use crate::cluster::{DevCluster, OrderRefusal};
+use ottla_api::faults::{FaultEffect, OrderedFault, RequestFault};
+use ottla_api::table::APIS;
+use ottla_base::error::ErrorCode;
+use ottla_base::ids::{PartitionIndex, check_topic_name};
+
+/// A login is over before a request meets a fault.
+const LOGIN_APIS: [&str; 2] = ["SaslHandshake", "SaslAuthenticate"];
+
+/// The body of `error`, `delay` and `drop`.
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct RequestOrder {
+    api: String,
+    /// A name or a number.
+    error: Option<serde_json::Value>,
+    ms: Option<u32>,
+    /// `None`: until the faults are cleared.
+    #[serde(default = "once")]
+    count: Option<u32>,
+    topic: Option<String>,
+    node: Option<i32>,
+    client_id: Option<String>,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct LeaderOrder {
+    pub topic: String,
+    pub partition: Option<PartitionIndex>,
+    pub node: Option<i32>,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct StopOrder {
+    pub node: i32,
+    pub abrupt: Option<bool>,
+}
+
+/// For one node, or for all.
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct NodeOrder {
+    pub node: Option<i32>,
+}
+
+#[derive(Serialize)]
+pub(crate) struct ShownFault {
+    id: u64,
+    kind: &'static str,
+    api: &'static str,
+    error: Option<&'static str>,
+    ms: Option<u128>,
+    topic: Option<String>,
+    node: Option<i32>,
+    client_id: Option<String>,
+    left: Option<u32>,
+    hits: u64,
+}
+
+/// An empty body is an object without fields.
+pub(crate) fn parse<T: DeserializeOwned>(body: &[u8]) -> Result<T, OrderRefusal> {
+    let body = if body.trim_ascii().is_empty() { b"{}" } else { body };
+    serde_json::from_slice(body).map_err(|wrong| OrderRefusal::Invalid(format!("the body: {wrong}")))
+}
+
+impl RequestOrder {
+    /// `kind` is the last part of its route.
+    pub(crate) fn fault(self, kind: &str, cluster: &DevCluster) -> Result<RequestFault, OrderRefusal> {
+        let node = self.node.map(|id| cluster.node(id)).transpose()?;
+        let checked = || match self.count {
+            Some(0) => Err("count: expected 1 or more, or null for all requests until the faults are cleared".into()),
+            _ => Ok((api_key(&self.api)?, self.effect(kind)?)),
+        };
+        let (api_key, effect) = checked().map_err(OrderRefusal::Invalid)?;
+        Ok(RequestFault { api_key, effect, node, client_id: self.client_id, left: self.count })
+    }
+
+    fn effect(&self, kind: &str) -> Result<FaultEffect, String> {
+        match (kind, &self.error, self.ms, &self.topic) {
+            ("error", Some(error), None, topic) => {
+                topic.as_deref().map_or(Ok(()), check_topic_name).map_err(|why| format!("topic: {why}"))?;
+                let code = error_code(&error.as_str().map_or_else(|| error.to_string(), str::to_owned))?;
+                Ok(FaultEffect::Error { code, topic: topic.clone() })
+            }
+            ("delay", None, Some(ms), None) => Ok(FaultEffect::Delay(Duration::from_millis(ms.into()))),
+            ("drop", None, None, None) => Ok(FaultEffect::Drop),
+            ("error", ..) => Err("an error needs the field `error`, and takes no `ms`".into()),
+            ("delay", ..) => Err("a delay needs the field `ms`, and takes no `error` or `topic`".into()),
+            _ => Err("a drop takes no `error`, `ms` or `topic`".into()),
+        }
+    }
+}
+
+impl From<OrderedFault> for ShownFault {
+    fn from(OrderedFault { id, fault, hits }: OrderedFault) -> ShownFault {
+        let RequestFault { api_key, effect, node, client_id, left } = fault;
+        let (kind, error, ms, topic) = match effect {
+            FaultEffect::Error { code, topic } => ("error", Some(code.name()), None, topic),
+            FaultEffect::Delay(delay) => ("delay", None, Some(delay.as_millis()), None),
+            FaultEffect::Drop => ("drop", None, None, None),
+        };
+        let api = APIS.iter().find(|api| api.key == api_key).map_or("", |api| api.name);
+        ShownFault { id, kind, api, error, ms, topic, node: node.map(|node| node.0), client_id, left, hits }
+    }
+}
+
+fn once() -> Option<u32> {
+    Some(1)
+}
+
+fn api_key(given: &str) -> Result<i16, String> {
+    let of_clients = APIS.iter().filter(|api| api.scope.covers(false) && !LOGIN_APIS.contains(&api.name));
+    let found = look_up(given, of_clients.map(|api| (api.name, api.key)));
+    found.map_err(|nearest| format!("api: {given:?} is no API that faults apply to; the nearest is {nearest}"))
+}
+
+fn error_code(given: &str) -> Result<ErrorCode, String> {
+    let errors = ErrorCode::ALL.iter().filter(|code| code.is_error());
+    let found = look_up(given, errors.map(|code| (code.name(), code.code()))).map(ErrorCode::from_code);
+    found.map_err(|nearest| format!("error: {given:?} is no error of Kafka's protocol; the nearest is {nearest}"))
+}
+
+/// The number of a row, by that number or by its name in any case, with or without `_` and `-`; else the nearest name.
+fn look_up(given: &str, rows: impl Iterator<Item = (&'static str, i16)> + Clone) -> Result<i16, &'static str> {
+    let plain = |name: &str| name.trim().replace(['_', '-'], "").to_ascii_lowercase();
+    let (by_number, by_name) = (given.trim().parse().ok(), plain(given));
+    let found = rows.clone().find(|(name, number)| Some(*number) == by_number || plain(name) == by_name);
+    let nearest = || rows.map(|(name, _)| name).min_by_key(|name| strsim::damerau_levenshtein(&plain(name), &by_name));
+    found.map(|(_, number)| number).ok_or_else(|| nearest().unwrap_or_default())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn names_are_found_as_each_client_spells_them() {
+        for name in ["NOT_LEADER_OR_FOLLOWER", "NotLeaderOrFollower", "not-leader-or-follower ", "6"] {
+            assert_eq!(error_code(name), Ok(ErrorCode::NotLeaderOrFollower));
+        }
+        assert_eq!(error_code("-1"), Ok(ErrorCode::UnknownServerError));
+        assert_eq!(["OffsetCommit", "offset_commit", "8"].map(api_key), [const { Ok(8) }; 3]);
+    }
+
+    #[test]
+    fn a_wrong_name_is_refused_with_the_nearest() {
+        assert!(api_key("Prodce").unwrap_err().ends_with("the nearest is Produce"));
+        assert!(error_code("REQUEST_TIMEOUT").unwrap_err().ends_with("the nearest is REQUEST_TIMED_OUT"));
+        assert!(["NONE", "0", "9999"].iter().all(|name| error_code(name).is_err()));
+        assert!(["SaslHandshake", "BrokerHeartbeat"].iter().all(|name| api_key(name).is_err()));
+    }
+}

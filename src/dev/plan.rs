@@ -1,0 +1,273 @@
+//! From the options of `ottla dev` to the ports and the settings of each node.
+//!
+//! Settings come, the later winning, from [`DEFAULTS`], `--config`, `--override`, and what the plan itself decides: the
+//! addresses, ids and directories. Variables of the environment are no settings here.
+
+use std::path::Path;
+use std::str::FromStr;
+
+use crate::{DevAddresses, DevFailure, NodeAddress};
+use ottla_base::env::Env;
+use ottla_base::ids::check_topic_name;
+use ottla_base::system::{ReservedPort, reserve_port};
+use ottla_config::{Config, Machine, Sources, parse_properties};
+
+pub(crate) const HOST: &str = "127.0.0.1";
+pub const NODES_MAX: u16 = 9;
+pub const FAULTS_PORT: u16 = 9490;
+const KAFKA_PORT: u16 = 9092;
+
+/// The listeners of node 1 beside Kafka's, with their usual ports.
+const SERVICES: [(&str, u16); 4] = [
+    ("ottla.registry.listener", 8081),
+    ("ottla.rest.listener", 8082),
+    ("ottla.console.listener", 9480),
+    ("ottla.metrics.listener", 9404),
+];
+
+/// Settings that say the same as one that the plan decides, or contradict it.
+const RIVALS: [&str; 4] = ["broker.id", "log.dir", "controller.quorum.bootstrap.servers", "ottla.initial.controllers"];
+
+/// What a test should not wait for.
+const DEFAULTS: [(&str, &str); 16] = [
+    ("ottla.sync.before.ack", "false"),
+    ("ottla.direct.io", "false"),
+    ("ottla.log.preallocate", "false"),
+    // A laptop with a few hundred megabytes left has room for a test.
+    ("ottla.disk.reserve.bytes", "16777216"),
+    ("group.initial.rebalance.delay.ms", "0"),
+    ("group.streams.initial.rebalance.delay.ms", "0"),
+    ("group.consumer.assignment.interval.ms", "0"),
+    ("group.share.assignment.interval.ms", "0"),
+    ("group.streams.assignment.interval.ms", "0"),
+    // Members of these groups learn of their partitions by heartbeats.
+    ("group.consumer.heartbeat.interval.ms", "200"),
+    ("group.consumer.min.heartbeat.interval.ms", "100"),
+    ("group.share.heartbeat.interval.ms", "200"),
+    ("group.share.min.heartbeat.interval.ms", "100"),
+    ("group.streams.heartbeat.interval.ms", "200"),
+    ("group.streams.min.heartbeat.interval.ms", "100"),
+    // A node that is started before a majority waits for it.
+    ("initial.broker.registration.timeout.ms", "2147483647"),
+];
+
+const REPLICATION_FACTORS: [&str; 5] = [
+    "default.replication.factor",
+    "offsets.topic.replication.factor",
+    "transaction.state.log.replication.factor",
+    "share.coordinator.state.topic.replication.factor",
+    "ottla.registry.topic.replication.factor",
+];
+const MIN_ISRS: [&str; 3] =
+    ["min.insync.replicas", "transaction.state.log.min.isr", "share.coordinator.state.topic.min.isr"];
+const PARTITION_COUNTS: [&str; 3] = [
+    "offsets.topic.num.partitions",
+    "transaction.state.log.num.partitions",
+    "share.coordinator.state.topic.num.partitions",
+];
+
+/// What the user has asked for.
+pub struct DevOptions {
+    /// From 1 to [`NODES_MAX`].
+    pub nodes: u16,
+    /// The port of node 1; the other nodes follow it.
+    pub port: Option<u16>,
+    pub free_ports: bool,
+    pub topics: Vec<TopicWish>,
+    /// `--config` and `--override`.
+    pub sources: Sources,
+    pub machine: Machine,
+}
+
+/// `NAME` or `NAME:PARTITIONS`.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct TopicWish {
+    pub name: String,
+    pub partitions: Option<i32>,
+}
+
+impl FromStr for TopicWish {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<TopicWish, String> {
+        let (name, count) = text.split_once(':').map_or((text, None), |(name, count)| (name, Some(count.trim())));
+        check_topic_name(name.trim()).map_err(|why| format!("the name of a topic: {why}"))?;
+        let parse =
+            |count: &str| count.parse().ok().filter(|count| *count > 0).ok_or("expected NAME or NAME:PARTITIONS");
+        Ok(TopicWish { name: name.trim().to_owned(), partitions: count.map(parse).transpose()? })
+    }
+}
+
+/// Everything that is decided before a node starts.
+pub(crate) struct DevPlan {
+    pub addresses: DevAddresses,
+    pub cluster_id: String,
+    /// The settings of the nodes, in the order of their ids.
+    pub configs: Vec<Config>,
+    pub topics: Vec<TopicWish>,
+    pub faults_port: u16,
+    /// Held to the end, so that a stopped node gets its ports back.
+    _reserved: Vec<ReservedPort>,
+}
+
+/// The ports of a cluster.
+struct DevPorts {
+    clients: Vec<u16>,
+    controllers: Vec<u16>,
+    /// In the order of [`SERVICES`].
+    services: Vec<u16>,
+    faults: u16,
+    reserved: Vec<ReservedPort>,
+}
+
+impl DevPlan {
+    pub(crate) fn of(env: &Env, options: DevOptions, directory: &Path) -> Result<DevPlan, DevFailure> {
+        let data = directory
+            .to_str()
+            .filter(|path| !path.contains(','))
+            .ok_or_else(|| DevFailure::Usage(format!("TMPDIR: {} has a comma or is not UTF-8", directory.display())))?;
+        let ports = DevPorts::of(&options)?;
+        let mut configs = Vec::new();
+        for id in 1..=usize::from(options.nodes) {
+            let (config, warnings) = config(&options, decided(id, &ports, data)).map_err(DevFailure::Usage)?;
+            warnings.iter().filter(|_| id == 1).for_each(|warning| tracing::warn!("{warning}"));
+            configs.push(config);
+        }
+        let node = |(port, id): (&u16, i32)| NodeAddress { id, address: format!("{HOST}:{port}") };
+        let nodes: Vec<NodeAddress> = ports.clients.iter().zip(1..).map(node).collect();
+        let url = |port: u16| format!("http://{HOST}:{port}");
+        let addresses = DevAddresses {
+            bootstrap_servers: nodes.iter().map(|node| &*node.address).collect::<Vec<_>>().join(","),
+            registry_url: url(ports.services[0]),
+            rest_url: url(ports.services[1]),
+            console_url: url(ports.services[2]),
+            metrics_url: url(ports.services[3]) + "/metrics",
+            faults_url: url(ports.faults),
+            data_dir: directory.to_owned(),
+            pid: std::process::id(),
+            nodes,
+        };
+        let (cluster_id, topics) = (env.random_uuid().to_string(), options.topics);
+        Ok(DevPlan { addresses, cluster_id, configs, topics, faults_port: ports.faults, _reserved: ports.reserved })
+    }
+}
+
+impl DevPorts {
+    fn of(options: &DevOptions) -> Result<DevPorts, DevFailure> {
+        let first = options.port.or((!options.free_ports).then_some(KAFKA_PORT));
+        if let Some(first) = first.filter(|first| first.checked_add(options.nodes - 1).is_none()) {
+            return Err(DevFailure::Usage(format!("--port {first}: {} nodes do not fit below 65536", options.nodes)));
+        }
+        let mut reserved = Vec::new();
+        let mut port = |fixed: Option<u16>| match fixed {
+            Some(port) => Ok(port),
+            None => {
+                let free =
+                    reserve_port().map_err(|failure| DevFailure::Failed(format!("no port is free: {failure}")))?;
+                let port = free.port();
+                reserved.push(free);
+                Ok(port)
+            }
+        };
+        let usual = |port: u16| (!options.free_ports).then_some(port);
+        Ok(DevPorts {
+            clients: (0..options.nodes).map(|n| port(first.map(|first| first + n))).collect::<Result<_, _>>()?,
+            controllers: (0..options.nodes).map(|_| port(None)).collect::<Result<_, _>>()?,
+            services: SERVICES.iter().map(|(_, number)| port(usual(*number))).collect::<Result<_, _>>()?,
+            faults: port(usual(FAULTS_PORT))?,
+            reserved,
+        })
+    }
+}
+
+/// The settings of node `id` that the user cannot change.
+fn decided(id: usize, ports: &DevPorts, data: &str) -> Vec<(&'static str, String)> {
+    let (client, controller) = (ports.clients[id - 1], ports.controllers[id - 1]);
+    let voters: Vec<String> =
+        ports.controllers.iter().zip(1..).map(|(port, id)| format!("{id}@{HOST}:{port}")).collect();
+    let mut settings = vec![
+        ("node.id", id.to_string()),
+        ("process.roles", "broker,controller".into()),
+        ("listeners", format!("PLAINTEXT://{HOST}:{client},CONTROLLER://{HOST}:{controller}")),
+        ("advertised.listeners", format!("PLAINTEXT://{HOST}:{client}")),
+        ("listener.security.protocol.map", "PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT".into()),
+        ("inter.broker.listener.name", "PLAINTEXT".into()),
+        ("controller.listener.names", "CONTROLLER".into()),
+        ("controller.quorum.voters", voters.join(",")),
+        ("ottla.confirmed.directory.id", "any".into()),
+        ("log.dirs", format!("{data}/node-{id}")),
+    ];
+    for ((key, _), port) in SERVICES.iter().zip(&ports.services) {
+        settings.push((key, if id == 1 { format!("{HOST}:{port}") } else { String::new() }));
+    }
+    settings
+}
+
+/// The settings of a node, and the warnings about them.
+fn config(options: &DevOptions, decided: Vec<(&'static str, String)>) -> Result<(Config, Vec<String>), String> {
+    let Sources { file, overrides, read_text, .. } = &options.sources;
+    let of_file = file.as_ref().and_then(|(_, text)| parse_properties(text).ok()).unwrap_or_default();
+    let is_decided = |key: &&String| RIVALS.contains(&key.as_str()) || decided.iter().any(|(own, _)| own == key);
+    let given = || overrides.iter().map(|(key, _)| key).chain(of_file.keys());
+    let refused: Vec<&str> = given().filter(is_decided).map(String::as_str).collect();
+    if !refused.is_empty() {
+        return Err(format!(
+            "{}: `ottla dev` chooses listeners, node ids and directories itself. Leave that out and use --port, \
+             --free-ports or TMPDIR, or start an ordinary broker with `ottla`",
+            refused.join(", ")
+        ));
+    }
+    let defaults = defaults(options.nodes).filter(|(key, _)| given().all(|given| given != key));
+    let own = defaults.chain(decided).map(|(key, value)| (key.to_owned(), value));
+    let overrides = overrides.iter().cloned().chain(own).collect();
+    let sources = Sources { file: file.clone(), env: Vec::new(), overrides, read_text: *read_text };
+    let loaded = Config::load_on(sources, options.machine).map_err(|refusal| refusal.to_string())?;
+    Ok((loaded.config, loaded.warnings))
+}
+
+/// With three nodes or more, topics survive the loss of one. Every node coordinates some groups.
+fn defaults(nodes: u16) -> impl Iterator<Item = (&'static str, String)> {
+    let all = |keys: &'static [&'static str], value: u16| keys.iter().map(move |key| (*key, value.to_string()));
+    let replicas = nodes.min(3);
+    let fixed = DEFAULTS.into_iter().map(|(key, value)| (key, value.to_owned()));
+    let by_size = all(&REPLICATION_FACTORS, replicas).chain(all(&MIN_ISRS, replicas.div_ceil(2)));
+    fixed.chain(by_size).chain(all(&PARTITION_COUNTS, nodes))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn planned(file: &str, overrides: &[(&str, &str)]) -> Result<DevPlan, DevFailure> {
+        let overrides = overrides.iter().map(|(key, value)| (key.to_string(), value.to_string())).collect();
+        let sources = Sources { file: Some(("file".into(), file.into())), overrides, ..Sources::default() };
+        let machine = Machine { read_text: None, is_file: |_| false, read_kubernetes: None };
+        let options = DevOptions { nodes: 3, port: None, free_ports: false, topics: Vec::new(), sources, machine };
+        DevPlan::of(&Env::real(), options, Path::new("/data"))
+    }
+
+    #[test]
+    fn the_file_wins_over_the_defaults_and_an_override_over_the_file() {
+        let file = "min.insync.replicas=3\ngroup.initial.rebalance.delay.ms=5";
+        let plan = planned(file, &[("group.initial.rebalance.delay.ms", "7")]).unwrap();
+        let settings = plan.configs[2].broker();
+        assert_eq!((settings.min_insync_replicas, settings.group_initial_rebalance_delay_ms), (3, 7));
+        assert_eq!((settings.node_id, settings.default_replication_factor), (3, 3));
+        assert_eq!(plan.addresses.bootstrap_servers, "127.0.0.1:9092,127.0.0.1:9093,127.0.0.1:9094");
+    }
+
+    #[test]
+    fn a_directory_of_the_user_is_never_taken() {
+        for refused in [planned("log.dirs=/var/lib/kafka", &[]), planned("", &[("log.dir", "/var/lib/kafka")])] {
+            assert!(matches!(refused, Err(DevFailure::Usage(why)) if why.starts_with("log.dir")));
+        }
+    }
+
+    #[test]
+    fn topics_are_named_with_or_without_their_partitions() {
+        let parsed = |text: &str| text.parse::<TopicWish>().ok().map(|wish| (wish.name, wish.partitions));
+        assert_eq!(parsed("orders"), Some(("orders".into(), None)));
+        assert_eq!(parsed(" orders:12 "), Some(("orders".into(), Some(12))));
+        assert_eq!(["", "a b", "a:", "a:0", "a:-1", "a:3:1"].map(parsed), [const { None }; 6]);
+    }
+}
