@@ -63,10 +63,12 @@ need_build_tools() {
   need_rust
 }
 
+rust_version() { sed -n 's/^rust-version = "\(.*\)"/\1/p' "$root/Cargo.toml"; }
+
 # Explains a missing or old Rust instead of installing one: a toolchain is the user's own business.
 need_rust() {
   local wanted have_now
-  wanted=$(sed -n 's/^rust-version = "\(.*\)"/\1/p' "$root/Cargo.toml")
+  wanted=$(rust_version)
   if ! have cargo && [ -x "$HOME/.cargo/bin/cargo" ]; then PATH=$HOME/.cargo/bin:$PATH; fi
   if ! have cargo || ! have rustc; then
     die "Rust $wanted or newer is needed and was not found.
