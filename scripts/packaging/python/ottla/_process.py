@@ -40,12 +40,13 @@ class Process:
 
     def wait_until_ready(self, timeout_s: float) -> dict[str, Any]:
         """Returns the addresses that the broker prints."""
-        assert self._child.stdout
-        with self._child.stdout as stdout, selectors.DefaultSelector() as selector:
+        stdout = self._child.stdout
+        assert stdout
+        with selectors.DefaultSelector() as selector:
             selector.register(stdout, selectors.EVENT_READ)
             if not selector.select(timeout_s):
                 raise OttlaError(f"ottla dev was not ready within timeout_s={timeout_s}\n{self.log()}".strip())
-            line = stdout.readline()
+        line = stdout.readline()
         if not line:
             self._child.wait()
             raise OttlaError(f"ottla dev did not start: {self.log().strip()}")
@@ -65,10 +66,11 @@ class Process:
                 return
             self._child.terminate()
             try:
-                self._child.wait(STOP_TIMEOUT_S)
+                # The end of stdout shows the broker's end at once; `wait` with a timeout looks only every 50 ms.
+                self._child.communicate(timeout=STOP_TIMEOUT_S)
             except subprocess.TimeoutExpired:
                 self._child.kill()
-                self._child.wait()
+                self._child.communicate()
             # A broker that was killed has left its directory.
             if self._data_dir:
                 shutil.rmtree(self._data_dir, ignore_errors=True)
