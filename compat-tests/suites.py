@@ -247,6 +247,12 @@ def _console(options: Namespace) -> list[Program]:
     return [replace(program, env={"OTTLA_AXE": str(axe)}) for program in _with_packages("console", options)]
 
 
+def _fixtures(options: Namespace) -> list[Program]:
+    toolchain.need("cc", "objdump")
+    env = {"OTTLA_NODE_MODULES": str(toolchain.node_modules(HERE / "fixtures"))}
+    return [replace(program, env=env) for program in _with_packages("fixtures", options)]
+
+
 def _registry(options: Namespace) -> list[Program]:
     folder, cases, env = HERE / "registry", (options.cases or "").split(), {"KAFKAJS_NO_PARTITIONER_WARNING": "1"}
     toolchain.need("openssl")
@@ -434,6 +440,7 @@ SUITES = [
     Suite("coordinators", "the coordinators' records, expressions and limits against Kafka's own code", _coordinators),
     Suite("avro", "generated schemas, pairs and records beside Avro's Java library: same text, same verdict", _avro),
     Suite("package", "what the Debian package and the archive hold", _package),
+    Suite("fixtures", "the wheel and the npm package: their fixtures, the examples, tests that are killed", _fixtures),
     Suite("protobuf", "what the schema registry prints compiles with protoc to the descriptor of its input", _protobuf),
     Suite("retention", "expired data gives its disk space back", _retention),
     Suite("disk-full", "a small disk is filled; producers wait, nothing is lost; takes root", _disk_full),
@@ -477,6 +484,8 @@ SHORT = {
     "rdkafka": Part(),
     "kafkajs": Part(),
     "node-rdkafka": Part(),
+    "fixtures": Part(cases="wheel_contents npm_contents python_api pytest_plugin node_api typescript python_crashes "
+                           "node_crashes page example_libraries"),
     "protobuf": Part(),
     "image": Part(),
     "package": Part(),
