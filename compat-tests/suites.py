@@ -4,6 +4,7 @@ A suite is prepared (libraries fetched, programs built) and then gives its progr
 one of its own, with the address in `OTTLA_BOOTSTRAP` and the control line in `OTTLA_CONTROL`; the others start theirs.
 """
 
+import os
 import sys
 from argparse import Namespace
 from dataclasses import dataclass, field, replace
@@ -291,6 +292,15 @@ def _package(options: Namespace) -> list[Program]:
     return [Program("package", [sys.executable, HERE / "package" / "suite.py"])]
 
 
+def _install(options: Namespace) -> list[Program]:
+    release = os.environ.get("OTTLA_RELEASE")
+    if not release:
+        toolchain.need("cargo", "dpkg-deb", "dpkg-shlibdeps")
+    command = [sys.executable, HERE / "install" / "suite.py", *(options.cases or "").split()]
+    env = {"OTTLA_RELEASE": os.path.abspath(release)} if release else {}
+    return [Program("install", command, limit_s=3600, env=env)]
+
+
 def _retention(options):
     python = toolchain.python_with("confluent", HERE / "python-confluent" / "requirements.txt")
     size, slack = ("5G", "0") if options.full else ("1G", "300M")
@@ -441,6 +451,7 @@ SUITES = [
     Suite("avro", "generated schemas, pairs and records beside Avro's Java library: same text, same verdict", _avro),
     Suite("package", "what the Debian package and the archive hold", _package),
     Suite("fixtures", "the wheel and the npm package: their fixtures, the examples, tests that are killed", _fixtures),
+    Suite("install", "every file of a release is installed and used in a bare Debian 12 and 13; takes root", _install),
     Suite("protobuf", "what the schema registry prints compiles with protoc to the descriptor of its input", _protobuf),
     Suite("retention", "expired data gives its disk space back", _retention),
     Suite("disk-full", "a small disk is filled; producers wait, nothing is lost; takes root", _disk_full),
