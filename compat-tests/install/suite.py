@@ -49,7 +49,11 @@ def folder(work: Path, _: Report) -> None:
     script.write_text("#!/bin/sh\necho ottla 0.0.2\n")
     script.chmod(0o755)
     output.mkdir()
-    (output / "ottla-0.0.1.tgz").write_text("old")
+    (output / "other.tgz").write_text("old")
+    (output / "SHA256SUMS").write_text(f"{hashlib.sha256(b'old').hexdigest()}  other.tgz\n")
+    refused = make_release(small, output)
+    assert refused.returncode == 1 and "other.tgz is no part of an earlier release" in refused.stderr, refused
+    (output / "other.tgz").rename(output / "ottla-0.0.1.tgz")
     refused = make_release(small, output)
     assert refused.returncode == 1 and "ottla-0.0.1.tgz is no part of an earlier release" in refused.stderr, refused
     (output / "SHA256SUMS").write_text(f"{hashlib.sha256(b'old').hexdigest()}  ottla-0.0.1.tgz\n")
