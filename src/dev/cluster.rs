@@ -168,13 +168,17 @@ impl DevNodes {
         let are_ready = || self.runs().all(|run| run.services().is_some());
         self.until("the nodes are ready", || (failure().is_some() || are_ready()).then_some(())).await?;
         if let Some((id, why)) = failure() {
+            self.nodes.iter_mut().filter(|node| !node.is_running()).for_each(|node| node.run = None);
             return Err(OrderRefusal::Failed(format!("node {id}: {why}")));
         }
         self.nodes.iter().for_each(DevNode::show_disk);
         // A node with a full disk copies no records.
         let healthy = self.nodes.iter().filter(|node| node.is_running() && !node.is_disk_full);
         let healthy: Vec<BrokerId> = healthy.map(|node| node.id).collect();
-        self.until_shown("the nodes are in sync", |image| are_in_sync(image, &healthy)).await
+        self.until_shown("the nodes are in sync", |image| {
+            self.are_stopped_fenced(image) && are_in_sync(image, &healthy)
+        })
+        .await
     }
 
     /// Stops a node, if it runs. Returns when its partitions have other leaders, or at once if no majority is left.
@@ -189,8 +193,7 @@ impl DevNodes {
         if !self.has_majority() {
             return Ok(());
         }
-        let is_fenced = |image: &ClusterImage| image.brokers.by_id(id).is_none_or(|broker| broker.fenced);
-        self.until_shown(&format!("node {id} is fenced"), is_fenced).await
+        self.until_shown(&format!("node {id} is fenced"), |image| self.are_stopped_fenced(image)).await
     }
 
     /// Fills or frees the disk of this node, or of all.
@@ -238,6 +241,11 @@ impl DevNodes {
 
     fn has_majority(&self) -> bool {
         2 * self.runs().count() > self.nodes.len()
+    }
+
+    fn are_stopped_fenced(&self, image: &ClusterImage) -> bool {
+        let mut stopped = self.nodes.iter().filter(|node| !node.is_running());
+        stopped.all(|node| image.brokers.by_id(node.id).is_none_or(|broker| broker.fenced))
     }
 
     /// The services of the active controller.

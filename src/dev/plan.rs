@@ -29,7 +29,7 @@ const SERVICES: [(&str, u16); 4] = [
 const RIVALS: [&str; 4] = ["broker.id", "log.dir", "controller.quorum.bootstrap.servers", "ottla.initial.controllers"];
 
 /// What a test should not wait for.
-const DEFAULTS: [(&str, &str); 16] = [
+const DEFAULTS: [(&str, &str); 17] = [
     ("ottla.sync.before.ack", "false"),
     ("ottla.direct.io", "false"),
     ("ottla.log.preallocate", "false"),
@@ -47,6 +47,8 @@ const DEFAULTS: [(&str, &str); 16] = [
     ("group.share.min.heartbeat.interval.ms", "100"),
     ("group.streams.heartbeat.interval.ms", "200"),
     ("group.streams.min.heartbeat.interval.ms", "100"),
+    // A controlled shutdown waits for a heartbeat of every other node.
+    ("broker.heartbeat.interval.ms", "250"),
     // A node that is started before a majority waits for it.
     ("initial.broker.registration.timeout.ms", "2147483647"),
 ];
