@@ -45,6 +45,12 @@ def endings(work: Path, _: Report) -> None:
     assert not list(work.iterdir())
     too_late = ottla(work, "dev", "--free-ports", "--nodes", "3", f"--exit-with-parent={parent.pid}")
     assert (too_late.returncode, too_late.stdout, list(work.iterdir())) == (0, "", [])
+    reading, writing = os.pipe()
+    os.close(reading)
+    unread = subprocess.run([PROGRAM, "dev", "--free-ports"], env={**os.environ, "TMPDIR": str(work)}, stdout=writing,
+                            timeout=LIMIT_S, check=False)
+    os.close(writing)
+    assert (unread.returncode, list(work.iterdir())) == (1, [])
     with dev(work) as living:
         killed = Dev(work)
         killed.process.kill()

@@ -3,14 +3,14 @@
 //! Invariant: standard output has the addresses and nothing else. The log goes to standard error.
 
 use std::future::pending;
+use std::io::Write;
 use std::process::ExitCode;
 
 use clap::{Args, value_parser};
 use tokio::signal::unix::{SignalKind, signal};
 
 use super::client::run_client;
-use super::output::print_json;
-use super::{MACHINE, logging, print_line, refuse};
+use super::{MACHINE, logging, refuse};
 use ottla_base::env::Env;
 use ottla_config::Sources;
 use ottla_dev::{DevAddresses, DevFailure, DevOptions, FAULTS_PORT, NODES_MAX, TopicWish, WatchedProcess};
@@ -80,7 +80,7 @@ impl DevArgs {
                 }
                 Err(failure) => return refuse(&format!("cannot handle signals: {failure}"), 1),
             };
-            let ready = |addresses: &DevAddresses| if self.json { print_json(addresses) } else { print(addresses) };
+            let ready = |addresses: &DevAddresses| print(addresses, self.json);
             match Box::pin(ottla_dev::run(&env, options, ready, end)).await {
                 Ok(()) => ExitCode::SUCCESS,
                 Err(DevFailure::Usage(why)) => refuse(&why, 2),
@@ -113,12 +113,21 @@ fn end(env: &Env, watched: Option<WatchedProcess>) -> std::io::Result<impl Futur
     })
 }
 
-fn print(addresses: &DevAddresses) {
+/// A closed pipe is an error here: the test that waited for the addresses has ended, perhaps before it was watched.
+fn print(addresses: &DevAddresses, as_json: bool) -> Result<(), String> {
+    let text =
+        if as_json { serde_json::to_string(addresses).map_err(|e| e.to_string())? } else { described(addresses) };
+    std::io::stdout()
+        .write_all((text + "\n").as_bytes())
+        .map_err(|failure| format!("cannot print the addresses: {failure}"))
+}
+
+fn described(addresses: &DevAddresses) -> String {
     let DevAddresses { bootstrap_servers, registry_url, rest_url, console_url, metrics_url, faults_url, .. } =
         addresses;
     let is_usual = faults_url.ends_with(&format!(":{FAULTS_PORT}"));
     let url = if is_usual { String::new() } else { format!(" --url {faults_url}") };
-    print_line(format!(
+    format!(
         "\
 Bootstrap servers  {bootstrap_servers}
 Schema registry    {registry_url}
@@ -128,5 +137,5 @@ Metrics            {metrics_url}
 Faults             {faults_url} (ottla fault{url} --help)
 Ready. Ctrl-C ends it and removes {}",
         addresses.data_dir.display()
-    ));
+    )
 }

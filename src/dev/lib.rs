@@ -53,11 +53,12 @@ pub enum DevFailure {
     Failed(String),
 }
 
-/// Runs a cluster until `end` is ready, and removes it. `ready` is called when everything answers.
+/// Runs a cluster until `end` is ready, and removes it. `ready` is called when everything answers; its error ends
+/// the cluster, too.
 pub async fn run(
     env: &Env,
     options: DevOptions,
-    ready: impl FnOnce(&DevAddresses),
+    ready: impl FnOnce(&DevAddresses) -> Result<(), String>,
     end: impl Future<Output = ()>,
 ) -> Result<(), DevFailure> {
     let directory = ThrowawayDir::create(env, &std::env::temp_dir()).map_err(DevFailure::Failed)?;
@@ -79,13 +80,13 @@ async fn start(
     env: &Env,
     plan: &DevPlan,
     cluster: &Arc<DevCluster>,
-    ready: impl FnOnce(&DevAddresses),
+    ready: impl FnOnce(&DevAddresses) -> Result<(), String>,
 ) -> Result<(), String> {
     let listener = env.net().bind(HOST, plan.faults_port).await;
     let listener = listener.map_err(|failure| format!("cannot listen on {HOST}:{}: {failure}", plan.faults_port))?;
     cluster.found(&plan.topics).await?;
     env.spawn(ottla_http::serve_router(env.clone(), listener, routes::router(env, cluster)));
-    ready(&plan.addresses);
+    ready(&plan.addresses)?;
     env.blocking(|| directory::sweep(&std::env::temp_dir())).await;
     Ok(())
 }
