@@ -70,13 +70,7 @@ impl RaftNode {
     /// Founds a quorum of `members` together with the voters at `others`, unless the cluster has been founded.
     pub(super) async fn found_or_join(&self, members: BTreeMap<VoterId, Member>, others: Vec<Address>) {
         match self.await_founding(&others).await {
-            Some(founding) => {
-                // Voters that stand at the same moment split the vote, and wait for an election timeout.
-                *self.sender.founding.lock() = founding;
-                let before_me = members.keys().take_while(|id| **id != self.sender.me).count();
-                self.env.sleep(2 * ASK_PAUSE * before_me as u32).await;
-                self.found(members, founding).await;
-            }
+            Some(founding) => self.found(members, founding).await,
             None if self.has_empty_log() => self.join_founded().await,
             None => {}
         }
