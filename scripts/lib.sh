@@ -128,7 +128,7 @@ need_prometheus() {
 # new. An old date hides no change: the version of the crate contains the checksum of its files.
 keep_rocksdb() {
   local crate=$root/scripts/rocksdb sum
-  sum=$(cat "$crate/lib.rs" "$crate/c++" | sha256 | head -c 8)
+  sum=$(cat "$crate/lib.rs" "$crate/c++" | sha256 - | head -c 8)
   if grep -q "^version = \".*+$sum\"" "$crate/Cargo.toml"; then
     touch -t 200001010000 "$crate"/* || say "RocksDB is compiled again, because $crate cannot be written"
   else

@@ -4,7 +4,7 @@
 //! counts when a check first returns it, so a request that does not name the fault's topic leaves the fault alone.
 //!
 //! Invariants: only the nodes of `ottla dev` have a table of faults. Requests of brokers and of their services never
-//! meet a fault. A request that gets an error is not carried out, as far as the error goes; any other request is.
+//! meet a fault. A request meets one fault at most. With an error it is not carried out, as far as the error goes.
 
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -104,10 +104,16 @@ impl FaultTarget {
 
     /// Refuses the request, or its part for `topic`, if a fault says so.
     pub(crate) fn check(&self, topic: Option<&str>) -> Result<(), ErrorCode> {
+        self.check_for(topic, |_| true)
+    }
+
+    /// As [`FaultTarget::check`] for the whole request, but only with an error that is `wanted`.
+    pub(crate) fn check_for(&self, topic: Option<&str>, wanted: impl Fn(ErrorCode) -> bool) -> Result<(), ErrorCode> {
         let covers = |limit: &Option<String>| limit.is_none() || limit.as_deref() == topic;
-        let fits = |effect: &FaultEffect| matches!(effect, FaultEffect::Error { topic, .. } if covers(topic));
+        let applies = |effect: &FaultEffect| !matches!(effect, FaultEffect::Error { topic, .. } if !covers(topic));
+        let is_wanted = |effect: &FaultEffect| matches!(effect, FaultEffect::Error { code, .. } if wanted(*code));
         if self.error.get().is_none()
-            && let Some(FaultEffect::Error { code, topic }) = self.take(fits)
+            && let Some(FaultEffect::Error { code, topic }) = self.take(applies, is_wanted)
         {
             self.error.get_or_init(|| (code, topic));
         }
@@ -121,16 +127,22 @@ impl FaultTarget {
         Some(Arc::new(FaultTarget { faults, client_id, error, ..*self }))
     }
 
-    /// The delay or the drop that the answer meets, and what changes when the table is cleared.
+    /// The delay or the drop that a finished answer meets, and what changes when the table is cleared.
     pub(crate) fn take_for_answer(&self) -> Option<(FaultEffect, watch::Receiver<()>)> {
         let cleared = self.faults.cleared.subscribe();
-        Some((self.take(|effect| !matches!(effect, FaultEffect::Error { .. }))?, cleared))
+        let applies = |effect: &FaultEffect| !matches!(effect, FaultEffect::Error { .. });
+        Some((self.take(applies, |_| self.error.get().is_none())?, cleared))
     }
 
-    /// Counts this request for the first fault that it meets and whose effect `fits`.
-    fn take(&self, fits: impl Fn(&FaultEffect) -> bool) -> Option<FaultEffect> {
+    /// Counts this request for the first fault that it meets and that `applies`, if that one `is_wanted`.
+    fn take(
+        &self,
+        applies: impl Fn(&FaultEffect) -> bool,
+        is_wanted: impl Fn(&FaultEffect) -> bool,
+    ) -> Option<FaultEffect> {
         let (_, faults) = &mut *self.faults.table.lock();
-        let ordered = faults.iter_mut().find(|ordered| self.meets(&ordered.fault) && fits(&ordered.fault.effect))?;
+        let first = faults.iter_mut().find(|ordered| self.meets(&ordered.fault) && applies(&ordered.fault.effect));
+        let ordered = first.filter(|ordered| is_wanted(&ordered.fault.effect))?;
         ordered.hits += 1;
         ordered.fault.left = ordered.fault.left.map(|left| left - 1);
         Some(ordered.fault.effect.clone())
@@ -188,6 +200,20 @@ mod tests {
             faults.add(fault);
             assert_eq!(request(&faults).check(None), expected);
         }
+    }
+
+    #[test]
+    fn each_request_meets_the_next_fault_only() {
+        let faults = Arc::new(RequestFaults::default());
+        let drop = RequestFault { effect: FaultEffect::Drop, ..error(None, Some(1)) };
+        for fault in [drop.clone(), error(None, Some(1)), drop] {
+            faults.add(fault);
+        }
+        let met = [(); 4].map(|()| {
+            let request = request(&faults);
+            (request.check(None).is_err(), request.take_for_answer().is_some())
+        });
+        assert_eq!(met, [(false, true), (true, false), (false, true), (false, false)]);
     }
 
     #[test]

@@ -37,6 +37,11 @@ impl Context {
         })
     }
 
+    /// The error of a fault, if it is one of `codes`: those that an answer has at its top, and not in its topics.
+    pub(crate) fn fault_among(&self, codes: &[ErrorCode]) -> Option<ErrorCode> {
+        self.fault.as_ref()?.check_for(None, |code| codes.contains(&code)).err()
+    }
+
     /// As [`Context::access`], for handlers that ask about many resources.
     pub fn rights(&self) -> Rights {
         Rights(self.access())

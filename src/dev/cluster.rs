@@ -7,9 +7,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use serde::Serialize;
-use tokio::sync::{Mutex, MutexGuard};
+use tokio::sync::{Mutex, MutexGuard, watch};
 
-use crate::node::{NodeCommons, NodeEnding, NodeRun};
+use crate::node::{NodeEnding, NodeLinks, NodeRun};
 use crate::plan::{DevPlan, TopicWish};
 use ottla_api::Services;
 use ottla_api::faults::RequestFaults;
@@ -26,7 +26,8 @@ const PAUSE_MIN: Duration = Duration::from_millis(1);
 
 pub(crate) struct DevCluster {
     env: Env,
-    commons: NodeCommons,
+    faults: Arc<RequestFaults>,
+    failure: watch::Sender<Option<String>>,
     size: usize,
     nodes: Mutex<DevNodes>,
 }
@@ -34,7 +35,6 @@ pub(crate) struct DevCluster {
 /// The nodes, in the order of their ids.
 pub(crate) struct DevNodes {
     env: Env,
-    commons: NodeCommons,
     cluster_id: String,
     nodes: Vec<DevNode>,
 }
@@ -44,7 +44,7 @@ struct DevNode {
     address: String,
     config: Config,
     run: Option<NodeRun>,
-    is_disk_full: bool,
+    links: NodeLinks,
 }
 
 /// What the port of faults shows of a node.
@@ -75,20 +75,20 @@ impl From<OrderRefusal> for String {
 impl DevCluster {
     /// No node runs yet.
     pub(crate) fn new(env: &Env, plan: &DevPlan) -> DevCluster {
+        let (faults, failure) = (Arc::default(), watch::Sender::default());
         let nodes = plan.addresses.nodes.iter().zip(&plan.configs).map(|(node, config)| DevNode {
             id: BrokerId(node.id),
             address: node.address.clone(),
             config: config.clone(),
             run: None,
-            is_disk_full: false,
+            links: NodeLinks { faults: Arc::clone(&faults), disk: Arc::default(), failure: failure.clone() },
         });
-        let (commons, cluster_id) = (NodeCommons::default(), plan.cluster_id.clone());
-        let nodes = DevNodes { env: env.clone(), commons: commons.clone(), cluster_id, nodes: nodes.collect() };
-        DevCluster { env: env.clone(), commons, size: plan.configs.len(), nodes: Mutex::new(nodes) }
+        let nodes = DevNodes { env: env.clone(), cluster_id: plan.cluster_id.clone(), nodes: nodes.collect() };
+        DevCluster { env: env.clone(), faults, failure, size: plan.configs.len(), nodes: Mutex::new(nodes) }
     }
 
     pub(crate) fn faults(&self) -> &RequestFaults {
-        &self.commons.faults
+        &self.faults
     }
 
     /// The id of a node of this cluster.
@@ -129,7 +129,7 @@ impl DevCluster {
 
     /// Waits until a node that was ready ends by itself; returns the reason.
     pub(crate) async fn failed(&self) -> String {
-        let mut failure = self.commons.failure.subscribe();
+        let mut failure = self.failure.subscribe();
         failure.wait_for(Option::is_some).await.ok().and_then(|why| why.clone()).unwrap_or_default()
     }
 
@@ -149,7 +149,7 @@ impl DevNodes {
             id: node.id.0,
             address: node.address.clone(),
             running: node.is_running(),
-            disk_full: node.is_disk_full,
+            disk_full: node.is_disk_full(),
         };
         self.nodes.iter().map(state).collect()
     }
@@ -159,7 +159,7 @@ impl DevNodes {
         for node in self.nodes.iter_mut().filter(|node| node.is_meant(only) && !node.is_running()) {
             let loaded = Loaded { config: node.config.clone(), warnings: Vec::new() };
             let start = Start { loaded, cluster_id: Some(self.cluster_id.clone()), announce: false };
-            node.run = Some(NodeRun::begin(&self.env, start, self.commons.clone()).map_err(OrderRefusal::Failed)?);
+            node.run = Some(NodeRun::begin(&self.env, start, node.links.clone()).map_err(OrderRefusal::Failed)?);
         }
         if !self.has_majority() {
             return Ok(());
@@ -171,9 +171,8 @@ impl DevNodes {
             self.nodes.iter_mut().filter(|node| !node.is_running()).for_each(|node| node.run = None);
             return Err(OrderRefusal::Failed(format!("node {id}: {why}")));
         }
-        self.nodes.iter().for_each(DevNode::show_disk);
         // A node with a full disk copies no records.
-        let healthy = self.nodes.iter().filter(|node| node.is_running() && !node.is_disk_full);
+        let healthy = self.nodes.iter().filter(|node| node.is_running() && !node.is_disk_full());
         let healthy: Vec<BrokerId> = healthy.map(|node| node.id).collect();
         self.until_shown("the nodes are in sync", |image| {
             self.are_stopped_fenced(image) && are_in_sync(image, &healthy)
@@ -197,10 +196,9 @@ impl DevNodes {
     }
 
     /// Fills or frees the disk of this node, or of all.
-    pub(crate) fn fill_disks(&mut self, only: Option<BrokerId>, is_full: bool) {
-        for node in self.nodes.iter_mut().filter(|node| node.is_meant(only)) {
-            node.is_disk_full = is_full;
-            node.show_disk();
+    pub(crate) fn fill_disks(&self, only: Option<BrokerId>, is_full: bool) {
+        for node in self.nodes.iter().filter(|node| node.is_meant(only)) {
+            node.links.disk.lock().fill(is_full);
         }
     }
 
@@ -290,11 +288,8 @@ impl DevNode {
         only.is_none_or(|id| id == self.id)
     }
 
-    /// Tells a node that is ready whether its disk is full.
-    fn show_disk(&self) {
-        if let Some(services) = self.run.as_ref().and_then(NodeRun::services) {
-            services.partitions.log_dirs().pretend_full(self.is_disk_full);
-        }
+    fn is_disk_full(&self) -> bool {
+        self.links.disk.lock().is_full()
     }
 }
 

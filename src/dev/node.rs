@@ -6,6 +6,7 @@
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use tokio::sync::watch;
 
 use ottla_api::Services;
@@ -40,21 +41,45 @@ pub(crate) struct NodeRun {
     ending: watch::Sender<Option<NodeEnding>>,
 }
 
-/// What the nodes of a cluster share.
-#[derive(Clone, Default)]
-pub(crate) struct NodeCommons {
+/// What outlives the runs of a node.
+#[derive(Clone)]
+pub(crate) struct NodeLinks {
     pub faults: Arc<RequestFaults>,
-    /// Why a node that was ready has ended by itself.
+    pub disk: Arc<Mutex<PretendedDisk>>,
+    /// Why a node of the cluster that was ready has ended by itself.
     pub failure: watch::Sender<Option<String>>,
+}
+
+/// Whether the disk of a node counts as full, and the run that is told so.
+#[derive(Default)]
+pub(crate) struct PretendedDisk {
+    is_full: bool,
+    of: Weak<Services>,
+}
+
+impl PretendedDisk {
+    pub(crate) fn is_full(&self) -> bool {
+        self.is_full
+    }
+
+    pub(crate) fn fill(&mut self, is_full: bool) {
+        self.is_full = is_full;
+        self.of.upgrade().inspect(|services| services.partitions.log_dirs().pretend_full(is_full));
+    }
+
+    fn attach(&mut self, services: &Arc<Services>) {
+        self.of = Arc::downgrade(services);
+        self.fill(self.is_full);
+    }
 }
 
 impl NodeRun {
     /// Begins the start of a node.
-    pub(crate) fn begin(env: &Env, start: Start, commons: NodeCommons) -> Result<NodeRun, String> {
+    pub(crate) fn begin(env: &Env, start: Start, links: NodeLinks) -> Result<NodeRun, String> {
         let (show, phase) = watch::channel(RunPhase::Starting);
         let (ending, told) = watch::channel(None);
         let body = move || {
-            let ended = run(start, &commons, &show, told);
+            let ended = run(start, &links, &show, told);
             show.send_replace(RunPhase::Ended(ended.err()));
         };
         env.thread("ottla-node", body).map_err(|failure| format!("cannot start a thread: {failure}"))?;
@@ -96,7 +121,7 @@ impl NodeRun {
 /// The body of a node's thread.
 fn run(
     start: Start,
-    commons: &NodeCommons,
+    links: &NodeLinks,
     show: &watch::Sender<RunPhase>,
     told: watch::Receiver<Option<NodeEnding>>,
 ) -> Result<(), String> {
@@ -104,7 +129,7 @@ fn run(
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(workers).enable_all().build();
     let runtime = runtime.map_err(|failure| format!("cannot start the runtime: {failure}"))?;
     let env = Env::real();
-    let ended = runtime.block_on(Box::pin(serve(&env, start, commons, show, told)));
+    let ended = runtime.block_on(Box::pin(serve(&env, start, links, show, told)));
     env.abort_all();
     runtime.shutdown_timeout(CLOSE_TIMEOUT);
     env.join_threads(CLOSE_TIMEOUT);
@@ -114,17 +139,20 @@ fn run(
 async fn serve(
     env: &Env,
     start: Start,
-    commons: &NodeCommons,
+    links: &NodeLinks,
     show: &watch::Sender<RunPhase>,
     told: watch::Receiver<Option<NodeEnding>>,
 ) -> Result<(), String> {
     let ending = async || told.clone().wait_for(Option::is_some).await.ok().and_then(|ending| *ending);
     let given_up = Box::pin(async { _ = ending().await });
-    let server = match Server::start_throwaway(env.clone(), start, given_up).await {
+    let link = |services: &Arc<Services>| {
+        services.faults.get_or_init(|| Arc::clone(&links.faults));
+        links.disk.lock().attach(services);
+    };
+    let server = match Server::start_throwaway(env.clone(), start, &link, given_up).await {
         Ok(server) => server,
         Err(why) => return if told.borrow().is_some() { Ok(()) } else { Err(why) },
     };
-    server.services().faults.get_or_init(|| Arc::clone(&commons.faults));
     show.send_replace(RunPhase::Ready(Arc::downgrade(server.services())));
     let outcome = tokio::select! {
         biased;
@@ -132,7 +160,7 @@ async fn serve(
         why = server.failed() => Err(why),
     };
     if let Err(why) = &outcome {
-        commons.failure.send_replace(Some(format!("node {}: {why}", server.services().node)));
+        links.failure.send_replace(Some(format!("node {}: {why}", server.services().node)));
     }
     match outcome {
         Ok(Some(NodeEnding::Controlled)) => server.stop().await,

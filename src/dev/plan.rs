@@ -29,7 +29,7 @@ const SERVICES: [(&str, u16); 4] = [
 const RIVALS: [&str; 4] = ["broker.id", "log.dir", "controller.quorum.bootstrap.servers", "ottla.initial.controllers"];
 
 /// What a test should not wait for.
-const DEFAULTS: [(&str, &str); 17] = [
+const DEFAULTS: [(&str, &str); 18] = [
     ("ottla.sync.before.ack", "false"),
     ("ottla.direct.io", "false"),
     ("ottla.log.preallocate", "false"),
@@ -49,6 +49,8 @@ const DEFAULTS: [(&str, &str); 17] = [
     ("group.streams.min.heartbeat.interval.ms", "100"),
     // A controlled shutdown waits for a heartbeat of every other node.
     ("broker.heartbeat.interval.ms", "250"),
+    // Nodes that start together may split their first vote, and then wait for an election timeout.
+    ("controller.quorum.fetch.timeout.ms", "1000"),
     // A node that is started before a majority waits for it.
     ("initial.broker.registration.timeout.ms", "2147483647"),
 ];

@@ -101,19 +101,24 @@ pub struct Server {
 impl Server {
     /// Starts a broker on the disks its settings name. The error is a sentence for the operator.
     pub async fn start(env: Env, start: Start) -> Result<Server, String> {
-        Server::start_on_disks(env, start, |store| store, Box::pin(pending())).await
+        Server::start_on_disks((env, start), |store| store, &|_| {}, Box::pin(pending())).await
     }
 
-    /// Starts a broker whose data is thrown away: its metadata is never synced. The start fails as soon as `given_up`
-    /// is ready, since it may wait for ever for other nodes.
-    pub async fn start_throwaway(env: Env, start: Start, given_up: BoxFuture<'_, ()>) -> Result<Server, String> {
-        Server::start_on_disks(env, start, |store| Arc::new(UnsyncedStore(store)), given_up).await
+    /// Starts a broker whose data is thrown away: its metadata is never synced. `seen` is called before any request is
+    /// served. The start fails as soon as `given_up` is ready, since it may wait for ever for other nodes.
+    pub async fn start_throwaway(
+        env: Env,
+        start: Start,
+        seen: &(dyn Fn(&Arc<Services>) + Sync),
+        given_up: BoxFuture<'_, ()>,
+    ) -> Result<Server, String> {
+        Server::start_on_disks((env, start), |store| Arc::new(UnsyncedStore(store)), seen, given_up).await
     }
 
     async fn start_on_disks(
-        env: Env,
-        start: Start,
+        (env, start): (Env, Start),
         wrap: fn(Arc<dyn MetaStore>) -> Arc<dyn MetaStore>,
+        seen: &(dyn Fn(&Arc<Services>) + Sync),
         given_up: BoxFuture<'_, ()>,
     ) -> Result<Server, String> {
         descriptors::raise_limit();
@@ -124,7 +129,7 @@ impl Server {
         let (directories, disks) = (disks.directories.clone(), Disks { metadata: wrap(disks.metadata), ..disks });
         let started = tokio::select! {
             biased;
-            started = Box::pin(Server::start_on((env, start), disks, |_| {})) => started,
+            started = Box::pin(Server::start_on((env, start), disks, seen)) => started,
             () = given_up => Err("the start was given up".into()),
         };
         started.inspect_err(|_| disks::close(&directories))

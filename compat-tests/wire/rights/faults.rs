@@ -54,3 +54,24 @@ fn every_api_is_answered_with_the_error_of_a_fault() {
     let listed = broker.client().call(7, &asks::list_offsets(&named(OPEN), 0, -1));
     assert_eq!(listed.topics[0].partitions[0].offset, 0, "no request was carried out");
 }
+
+#[test]
+fn errors_of_a_whole_answer_stand_at_its_top() {
+    let (broker, faults) = (Broker::start(), Arc::new(RequestFaults::default()));
+    broker.services().faults.get_or_init(|| Arc::clone(&faults));
+    let mut client = broker.client();
+    let order = |api_key, code: ErrorCode| {
+        let effect = FaultEffect::Error { code, topic: None };
+        faults.add(RequestFault { api_key, effect, node: None, client_id: None, left: Some(1) });
+        code.code()
+    };
+    let code = order(FetchRequest::KEY, ErrorCode::FetchSessionIdNotFound);
+    let fetched = client.call(12, &asks::fetch(12, &named(OPEN), &[(0, 0)]));
+    assert_eq!((fetched.error_code, fetched.responses.len()), (code, 0));
+    let code = order(MetadataRequest::KEY, ErrorCode::RebootstrapRequired);
+    assert_eq!(client.call(13, &MetadataRequest::default().with_topics(None)).error_code, code);
+    // Version 0 is the one that a client can read, whichever it has sent.
+    let code = order(ApiVersionsRequest::KEY, ErrorCode::UnsupportedVersion);
+    let frame = client.frame(3, &ApiVersionsRequest::default());
+    assert_eq!(show_response(&mut client, &frame, ApiVersionsRequest::KEY, 0), code.to_string());
+}

@@ -8,7 +8,9 @@ use super::codec::DispatchOutcome;
 use super::{is_for_controller, run, run_on_controller};
 use crate::context::Context;
 use crate::faults::{FaultEffect, FaultTarget};
-use crate::table::Api;
+use crate::handlers::api_versions;
+use crate::table::{API_VERSIONS, Api};
+use ottla_base::error::ErrorCode;
 
 /// `None` unless this is the request of a client, and a fault waits for it.
 pub(super) fn target(ctx: &Context) -> Option<Arc<FaultTarget>> {
@@ -26,8 +28,11 @@ pub(super) async fn handle(
     (frame, body): (Bytes, Bytes),
 ) -> DispatchOutcome {
     let faulty = Context { fault: Some(Arc::clone(&target)), ..ctx.clone() };
+    if api.key == API_VERSIONS && faulty.fault_among(&[ErrorCode::UnsupportedVersion]).is_some() {
+        return api_versions::answer_unknown_version(ctx.request.correlation_id);
+    }
     if !is_for_controller(&ctx, api) {
-        return disturb(&ctx, &target, run(faulty, api, body).await);
+        return disturb(&ctx, target, run(faulty, api, body).await);
     }
     // The controller would get the request as it came. So an error for one topic is the error of all, given here.
     if let Some(access) = faulty.access() {
@@ -37,22 +42,24 @@ pub(super) async fn handle(
         Some(whole) => run(Context { fault: Some(whole), ..faulty }, api, body).await,
         None => run_on_controller(ctx.clone(), api, frame, body).await,
     };
-    disturb(&ctx, &target, outcome)
+    disturb(&ctx, target, outcome)
 }
 
-/// Delays or drops the answer, if a fault says so.
-fn disturb(ctx: &Context, target: &FaultTarget, outcome: DispatchOutcome) -> DispatchOutcome {
-    let is_answered = matches!(outcome, DispatchOutcome::Now(_) | DispatchOutcome::Later(_));
-    match is_answered.then(|| target.take_for_answer()).flatten() {
-        Some((FaultEffect::Delay(delay), mut cleared)) => {
-            let (env, due) = (ctx.services.env.clone(), ctx.received + delay);
-            DispatchOutcome::Later(Box::pin(async move {
-                let response = outcome.response().await;
-                env.timeout(due.saturating_duration_since(env.now()), cleared.changed()).await;
-                response
-            }))
-        }
-        Some(_) => DispatchOutcome::Later(Box::pin(async move { outcome.response().await.and(None) })),
-        None => outcome,
+/// Delays or drops the answer, if a fault says so. That is decided when it is there: until then an error may come.
+fn disturb(ctx: &Context, target: Arc<FaultTarget>, outcome: DispatchOutcome) -> DispatchOutcome {
+    if !matches!(outcome, DispatchOutcome::Now(_) | DispatchOutcome::Later(_)) {
+        return outcome;
     }
+    let (env, received) = (ctx.services.env.clone(), ctx.received);
+    DispatchOutcome::Later(Box::pin(async move {
+        let response = outcome.response().await?;
+        match target.take_for_answer() {
+            Some((FaultEffect::Delay(delay), mut cleared)) => {
+                env.timeout((received + delay).saturating_duration_since(env.now()), cleared.changed()).await;
+            }
+            Some(_) => return None,
+            None => {}
+        }
+        Some(response)
+    }))
 }

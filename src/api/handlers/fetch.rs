@@ -33,6 +33,10 @@ const DEBUGGING_CONSUMER: i32 = -2;
 const FROM_FOLLOWERS_SINCE: i16 = 11;
 /// From this version on clients know the error of a failed disk.
 const KNOWS_STORAGE_ERRORS_SINCE: i16 = 6;
+/// From this version on there are sessions, and the response has a field for their errors.
+const SESSIONS_SINCE: i16 = 7;
+const SESSION_ERRORS: [ErrorCode; 3] =
+    [ErrorCode::FetchSessionIdNotFound, ErrorCode::InvalidFetchSessionEpoch, ErrorCode::FetchSessionTopicIdError];
 /// Bytes of a response without partitions, and of a partition without records.
 const RESPONSE_BYTES: usize = 20;
 const PARTITION_BYTES: usize = 40;
@@ -50,9 +54,10 @@ pub async fn handle(ctx: &Context, request: FetchRequest) -> Reply<Body> {
         Fetch::new(&services.env, params, find(ctx, is_follower, &asked.wanted)).note_synced();
         return Reply::Now(empty(version, ErrorCode::None, 0, 0));
     }
-    let plan = match replica < DEBUGGING_CONSUMER {
-        true => Err(ErrorCode::InvalidRequest),
-        false => services.fetch_sessions.begin(asked),
+    let plan = match ctx.fault_among(if version >= SESSIONS_SINCE { &SESSION_ERRORS } else { &[] }) {
+        Some(error) => Err(error),
+        None if replica < DEBUGGING_CONSUMER => Err(ErrorCode::InvalidRequest),
+        None => services.fetch_sessions.begin(asked),
     };
     let mut plan = match plan {
         Ok(plan) => plan,

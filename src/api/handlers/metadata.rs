@@ -35,7 +35,8 @@ enum RequestedTopics<'a> {
 /// `UnknownTopicOrPartition` and looks again.
 pub async fn handle(ctx: &Context, request: MetadataRequest) -> Reply<MetadataResponse> {
     let version = ctx.request.version;
-    let asked = match asked(version, &request) {
+    let fault = ctx.fault_among(if version >= 13 { &[ErrorCode::RebootstrapRequired] } else { &[] });
+    let asked = match fault.map_or_else(|| asked(version, &request), Err) {
         Ok(asked) => asked,
         Err(code) => return Reply::Now(refused(&request, code)),
     };
