@@ -55,6 +55,7 @@ fn pages_name_metrics_and_log_lines_that_exist() {
     let code = sources().into_values().collect::<Vec<_>>().join("\n");
     // A literal may be broken over two lines.
     let code = code.split('\\').map(str::trim_start).collect::<String>();
+    let fixtures = std::fs::read_to_string(root().join("scripts/packaging/python/ottla/pytest_plugin.py")).unwrap();
     let mut wrong = Vec::new();
     for (page, text) in pages() {
         let name = page.rsplit('/').next().unwrap();
@@ -64,6 +65,7 @@ fn pages_name_metrics_and_log_lines_that_exist() {
             // Clients name the metrics that they push, and `ottla_storage` is a crate.
             let known = |word: &str| {
                 word.starts_with("kafka_client_")
+                    || fixtures.contains(&format!("def {word}("))
                     || word.strip_prefix("ottla_").is_some_and(|name| root().join("src").join(name).is_dir())
                     || ottla_metrics::METRICS.iter().any(|metric| metric.name.starts_with(word))
             };
