@@ -97,7 +97,7 @@ impl Storage {
                     if text.is_err() {
                         return print(text);
                     }
-                    print(text);
+                    _ = print(text);
                 }
                 ExitCode::SUCCESS
             }
@@ -110,7 +110,7 @@ impl Storage {
         match &self.command {
             StorageCommand::Info => {
                 let (text, problems) = ottla_offline::info(&log_dirs);
-                print(Ok(text));
+                text.lines().for_each(print_line);
                 ExitCode::from(u8::from(problems))
             }
             StorageCommand::Format(format) => print(format.run(loaded, log_dirs)),

@@ -83,7 +83,7 @@ async fn start(
     ready: impl FnOnce(&DevAddresses) -> Result<(), String>,
 ) -> Result<(), String> {
     let listener = env.net().bind(HOST, plan.faults_port).await;
-    let listener = listener.map_err(|failure| format!("cannot listen on {HOST}:{}: {failure}", plan.faults_port))?;
+    let listener = listener.map_err(|failure| format!("the port for faults: cannot bind {failure}"))?;
     cluster.found(&plan.topics).await?;
     env.spawn(ottla_http::serve_router(env.clone(), listener, routes::router(env, cluster)));
     ready(&plan.addresses)?;

@@ -77,7 +77,7 @@ impl Charge {
             }
             let grown = inner
                 .used
-                .fetch_update(Ordering::AcqRel, Ordering::Acquire, |used| (used < inner.limit).then_some(used + more));
+                .try_update(Ordering::AcqRel, Ordering::Acquire, |used| (used < inner.limit).then_some(used + more));
             if grown.is_ok() {
                 self.bytes += more;
                 return;
