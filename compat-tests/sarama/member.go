@@ -155,7 +155,7 @@ func (m *member) Close() error {
 	m.stop()
 	<-m.stopped
 	err := m.group.Close()
-	if errors.Is(err, sarama.ErrNotCoordinatorForConsumer) {
+	if errors.Is(err, sarama.ErrNotCoordinatorForConsumer) || errors.Is(err, sarama.ErrOffsetsLoadInProgress) {
 		return nil // a broker that has just started need not know the group yet; the session ends by itself
 	}
 	return err
