@@ -107,7 +107,7 @@ impl FaultTarget {
         self.check_for(topic, |_| true)
     }
 
-    /// As [`FaultTarget::check`] for the whole request, but only with an error that is `wanted`.
+    /// As [`FaultTarget::check`], but only with an error that is `wanted`.
     pub(crate) fn check_for(&self, topic: Option<&str>, wanted: impl Fn(ErrorCode) -> bool) -> Result<(), ErrorCode> {
         let covers = |limit: &Option<String>| limit.is_none() || limit.as_deref() == topic;
         let applies = |effect: &FaultEffect| !matches!(effect, FaultEffect::Error { topic, .. } if !covers(topic));
