@@ -6,6 +6,7 @@
 //! Invariants: nodes of different releases understand each other, so a field is never renamed, and one that is added
 //! has a default. A question changes nothing. Every answer is bounded.
 
+pub mod balancing;
 pub mod clients;
 pub mod framing;
 pub mod groups;
