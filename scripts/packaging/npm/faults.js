@@ -10,24 +10,30 @@ const REQUEST_TIMEOUT_MS = 120_000;
 /** @type {(url: string) => import("./index.js").Faults} */
 function faultsAt(url) {
   // An option that does not exist goes to the broker too, which refuses it by name.
-  /** @type {(route: string, fields: Record<string, unknown>) => Promise<any>} */
-  const post = (route, { clientId, ...fields }) =>
-    ask("POST", `${url}/faults/${route}`, JSON.stringify({ ...fields, client_id: clientId }));
+  /** @type {(route: string, fields: object, options?: Record<string, any>) => Promise<any>} */
+  const post = async (route, fields, options = {}) => {
+    if (typeof options !== "object") {
+      throw new TypeError(`options are an object, such as { count: 2 } or { abrupt: true }, not ${options}`);
+    }
+    const { clientId, ...others } = options ?? {};
+    return ask("POST", `${url}/faults/${route}`, JSON.stringify({ client_id: clientId, ...others, ...fields }));
+  };
   /** @type {() => Promise<import("./index.js").State>} */
   const state = () => ask("GET", `${url}/faults`);
   return {
-    error: (api, error, options) => post("error", { ...options, api, error }),
-    delay: (api, ms, options) => post("delay", { ...options, api, ms }),
-    drop: (api, options) => post("drop", { ...options, api }),
+    error: (api, error, options) => post("error", { api, error }, options),
+    delay: (api, ms, options) => post("delay", { api, ms }, options),
+    drop: (api, options) => post("drop", { api }, options),
     moveLeader: async (topic, partition, options) =>
-      (await post("move-leader", { ...options, topic, partition })).leader,
-    stopNode: (node, options) => post("stop-node", { ...options, node }),
+      (await post("move-leader", { topic, partition }, options)).leader,
+    stopNode: (node, options) => post("stop-node", { node }, options),
     startNode: (node) => post("start-node", { node }),
     fillDisk: (node) => post("fill-disk", { node }),
     freeDisk: (node) => post("free-disk", { node }),
     clear: () => ask("DELETE", `${url}/faults`),
     state,
     async hits(fault) {
+      if (fault?.id === undefined) throw new TypeError("hits() takes a fault, as `await faults.error(…)` gives it");
       const current = (await state()).faults.find(({ id }) => id === fault.id);
       if (!current) throw new OttlaError(`fault ${fault.id} was cleared; ask for its hits before clear()`);
       return current.hits;

@@ -89,9 +89,13 @@ class Process {
 /** A file without a name never fills up as a pipe does, and no crash leaves it behind. */
 function openLogFile() {
   const name = path.join(tmpdir(), `ottla-log-${randomUUID()}`);
-  const file = fs.openSync(name, "ax+", 0o600);
-  fs.unlinkSync(name);
-  return file;
+  try {
+    const file = fs.openSync(name, "ax+", 0o600);
+    fs.unlinkSync(name);
+    return file;
+  } catch (error) {
+    throw new OttlaError(`ottla dev did not start: TMPDIR: cannot create a file in ${tmpdir()}: ${error}`);
+  }
 }
 
 module.exports = { Process };
