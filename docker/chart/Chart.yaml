@@ -1,0 +1,9 @@
+# The Helm chart of Ottla: docs/kubernetes.md. Both versions are that of Cargo.toml, which scripts/lint checks.
+apiVersion: v2
+name: ottla
+description: A durable, drop-in Apache Kafka broker, with console and schema registry
+type: application
+version: 0.1.0
+appVersion: "0.1.0"
+kubeVersion: ">=1.28.0-0"
+keywords: [kafka, streaming, schema-registry]

@@ -1,0 +1,1 @@
+../../../docs/prometheus/alerts.yml

@@ -1,0 +1,28 @@
+{{- /* Who may connect to the pods. Only those of the release reach the ports between nodes. */ -}}
+{{- if .Values.networkPolicy.enabled -}}
+{{- $release := include "ottla.selector" . | fromYaml -}}
+apiVersion: networking.k8s.io/v1
+kind: NetworkPolicy
+metadata: {{- include "ottla.metadata" (list . "") | nindent 2 }}
+spec:
+  podSelector:
+    matchLabels: {{ toJson $release }}
+  policyTypes: [Ingress]
+  ingress:
+    - from:
+        - podSelector:
+            matchLabels: {{ toJson $release }}
+    - ports:
+        - port: 9092
+        {{- range include "ottla.httpPorts" . | fromYaml }}
+        - port: {{ . }}
+        {{- end }}
+      {{- with .Values.networkPolicy.clients }}
+      from: {{ toJson . }}
+      {{- end }}
+    - ports:
+        - port: 9404
+        {{- if .Values.external.enabled }}
+        - port: 9095
+        {{- end }}
+{{- end }}
