@@ -25,7 +25,7 @@ controllers:
   volumeSize: 4Gi
 
 # Replicas of new topics, internal ones too. 0 means 3, or 1 if controllers.count is 1.
-# From 3 on, min.insync.replicas is 2.
+# From 3 on, a new cluster has min.insync.replicas=2.
 replicationFactor: 0
 
 # The controller fills new brokers and keeps replicas and leaders even. `config` takes the other ottla.balance.* keys.

@@ -12,7 +12,7 @@ if ((NODE_ID < VOTERS_BELOW)); then settings=/etc/ottla/controller.properties; f
 if [ -n "${EXTERNAL_HOST:-}" ]; then
   [[ $NODE_IP != *:* ]] || NODE_IP=[$NODE_IP]
   host=${EXTERNAL_HOST//'{id}'/$NODE_ID}
-  export EXTERNAL_ADDRESS=${host//'{nodeIP}'/$NODE_IP}:$((EXTERNAL_PORT + EXTERNAL_PORT_STEP * NODE_ID))
+  export EXTERNAL_ADDRESS=${host//'{nodeIP}'/$NODE_IP}:$((${EXTERNAL_PORT:?} + EXTERNAL_PORT_STEP * NODE_ID))
 fi
 
 if [[ -v ZONE && -z $ZONE ]]; then

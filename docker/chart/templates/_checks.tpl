@@ -21,8 +21,8 @@
   ¶ The name {{ $name }} must begin with a letter, and have no dot and at most 40 characters: set fullnameOverride.
 {{- end }}
 {{- if and (not .Values.controllers.separate) (lt $replicas $voters) }}
-  ¶ replicas={{ $replicas }} is less than controllers.count={{ $voters }}, and the controllers run in the brokers' pods.
-  For one node, set both to 1.
+  ¶ replicas={{ $replicas }} is less than controllers.count={{ $voters }}, and the controllers run in the brokers'
+  pods. For one node, set both to 1.
 {{- else if lt $replicas $factor }}
   ¶ replicas={{ $replicas }} is too few brokers for replicationFactor={{ $factor }}: change one of them.
 {{- end }}

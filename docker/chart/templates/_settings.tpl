@@ -167,7 +167,8 @@ listener.name.{{ $listener }}.{{ lower . }}.sasl.jaas.config: >-
 {{- end }}
 {{- if .Values.acls.enabled }}
 authorizer.class.name: org.apache.kafka.metadata.authorizer.StandardAuthorizer
-super.users: {{ print "User:" (concat (list "ottla-node") (.Values.acls.superUsers | default list) | join ";User:") | quote }}
+super.users: >-
+  User:ottla-node{{ range .Values.acls.superUsers }};User:{{ . }}{{ end }}
 {{- end }}
 {{- end }}
 
@@ -190,10 +191,12 @@ reads every number of a file as a float, which it would print as 1e+06.
     {{- fail (print "config has " $key " twice, as one key and nested. With --set, write \\. for each of its dots.") -}}
   {{- else if and (kindIs "float64" $value) (or (gt $value 9e15) (lt $value -9e15)) -}}
     {{- fail (print "config has a number for " $key " that Helm would round: put it in quotes.") -}}
-  {{- else if kindIs "slice" $value -}}
-    {{- $_ := set $flat $key (join "," $value) -}}
   {{- else if not (kindIs "invalid" $value) -}}
-    {{- $_ := set $flat $key (kindIs "string" $value | ternary $value (toJson $value)) -}}
+    {{- $texts := list -}}
+    {{- range kindIs "slice" $value | ternary $value (list $value) -}}
+      {{- $texts = append $texts (kindIs "string" . | ternary . (toJson .)) -}}
+    {{- end -}}
+    {{- $_ := set $flat $key (join "," $texts) -}}
   {{- end -}}
 {{- end -}}
 {{- end }}

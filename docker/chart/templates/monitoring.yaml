@@ -4,7 +4,7 @@ Scraping, alerts and the dashboard. files/alerts.yml and files/dashboard.json ar
 */ -}}
 {{- $monitoring := .Values.monitoring -}}
 {{- $job := include "ottla.job" . -}}
-{{- $noLink := " of the chart is no link to the file in docs/: clone with core.symlinks=true, or use a packaged chart." -}}
+{{- $noLink := " is no link to the file in docs/: clone with core.symlinks=true, or use a packaged chart." -}}
 
 {{- if $monitoring.podMonitor.enabled }}
 ---
@@ -39,7 +39,9 @@ spec:
   {{- if not (has .alert $unknown) }}{{ $rules = append $rules . }}{{ end }}
   {{- $unknown = without $unknown .alert }}
 {{- end }}
-{{- with $unknown }}{{ fail (print "monitoring.rules.without has " (join ", " .) ", and there is no such alert.") }}{{ end }}
+{{- with $unknown }}
+  {{- fail (print "monitoring.rules.without has " (join ", " .) ", and there is no such alert.") }}
+{{- end }}
 ---
 apiVersion: monitoring.coreos.com/v1
 kind: PrometheusRule

@@ -1,4 +1,4 @@
-{{- /* The StatefulSet of brokers and that of separate controllers, each with its headless Service and its budget. */ -}}
+{{- /* The StatefulSets of brokers and of separate controllers, each with its headless Service and its budget. */ -}}
 {{- include "ottla.check" . -}}
 {{- $name := include "ottla.name" . -}}
 {{- range $component, $set := include "ottla.sets" . | fromYaml }}
@@ -8,11 +8,12 @@
 
 {{- /* All that a node reads only at its start. Certificates are not among it. */}}
 {{- $roles := $isBroker | ternary "broker,controller" "controller" }}
-{{- $read := list (include "ottla.serverProperties" (list $ $roles)) ($hasPlainUsers | ternary $.Values.sasl.users "") }}
+{{- $read := list (include "ottla.serverProperties" (list $ $roles)) (and $hasPlainUsers $.Values.sasl.users) }}
 {{- $annotations := dict "checksum/settings" (toJson $read | sha256sum) }}
 
 {{- $apart := dict "topologyKey" "kubernetes.io/hostname" "labelSelector" (dict "matchLabels" $selector) }}
-{{- $avoid := dict "preferredDuringSchedulingIgnoredDuringExecution" (list (dict "weight" 100 "podAffinityTerm" $apart)) }}
+{{- $preference := dict "weight" 100 "podAffinityTerm" $apart }}
+{{- $avoid := dict "preferredDuringSchedulingIgnoredDuringExecution" (list $preference) }}
 {{- if $.Values.onePodPerMachine }}
   {{- $avoid = dict "requiredDuringSchedulingIgnoredDuringExecution" (list $apart) }}
 {{- end }}
