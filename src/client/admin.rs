@@ -9,6 +9,7 @@ mod cluster;
 mod configs;
 mod group_offsets;
 mod groups;
+mod nodes;
 mod quotas;
 mod share_groups;
 mod streams_groups;
@@ -43,9 +44,10 @@ use ottla_base::error::ErrorCode;
 use ottla_base::ids::{Offset, PartitionIndex};
 
 pub use cluster::{BrokerDescription, ClusterDescription, PartitionDescription, ReplicationHealth, TopicDescription};
-pub use configs::{ConfigChange, ConfigDescription, ConfigResource, ConfigSource, ConfigValue};
+pub use configs::{ConfigChange, ConfigDescription, ConfigResource, ConfigSource, ConfigValue, ListChange};
 pub use group_offsets::{KeptOffset, PartitionCodes};
 pub use groups::{GroupFamily, GroupListing, GroupMembership, MemberDescription};
+pub use nodes::QuorumDescription;
 pub use quotas::{QuotaKind, QuotaOwner, QuotaRates};
 pub use users::{UserChange, UserDescription};
 

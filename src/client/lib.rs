@@ -7,7 +7,7 @@
 //!  producer  fetcher  offsets  admin     the calls
 //!  leaders   placement                   one request to each leader of many partitions; the partition of a key
 //!  client                                sends a request to a destination, and retries by one policy (retry)
-//!  routes    metadata                    which broker that is: from Metadata requests, or from a broker's own image
+//!  routes    metadata  rotation          which broker that is: from Metadata requests, or from a broker's own image
 //!  versions                              which version that broker serves
 //!  transport network  login              how the bytes get there: over a connection, or through a broker's dispatch
 //! ```
@@ -31,6 +31,7 @@ mod offsets;
 mod placement;
 mod producer;
 mod retry;
+mod rotation;
 mod routes;
 #[cfg(test)]
 mod tests;
@@ -44,7 +45,7 @@ pub use admin::{
     GroupListing, GroupMembership, MemberDescription, NewPartitions, PartitionDescription, TopicDescription, TopicPlan,
     TopicSetting, TopicSize, UserChange, UserDescription,
 };
-pub use admin::{GroupFamily, KeptOffset, PartitionCodes};
+pub use admin::{GroupFamily, KeptOffset, ListChange, PartitionCodes, QuorumDescription};
 pub use admin::{QuotaKind, QuotaOwner, QuotaRates, ReplicationHealth};
 pub use client::KafkaClient;
 pub use consumer::{

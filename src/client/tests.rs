@@ -17,7 +17,8 @@ use parking_lot::Mutex;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use crate::{
-    Address, ClientError, CommittedOffset, Connector, Destination, IdempotentProducer, KafkaClient, RetryPolicy, text,
+    Address, ClientError, CommittedOffset, Connector, Destination, IdempotentProducer, KafkaClient, Refusal,
+    RetryPolicy, text,
 };
 use ottla_base::env::memory::MemoryNetwork;
 use ottla_base::env::{Duplex, Env};
@@ -186,6 +187,20 @@ async fn the_highest_common_version_is_used() {
     client.send(Destination::Any, 0..=i16::MAX, &request).await.unwrap();
     client.send(Destination::Node(ottla_base::ids::BrokerId(2)), 7, &request).await.unwrap();
     assert_eq!(requests(&cluster), "b1 ApiVersions 3, b1 Metadata 13, b1 Metadata 12, b2 Metadata 7");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_rotating_client_leaves_a_broker_that_answers_with_errors() {
+    let (cluster, client, _) = start().await;
+    let client = client.rotating().await.unwrap();
+    cluster.lock().leader = 2;
+    requests(&cluster);
+    let request = OffsetCommitRequest::default();
+    let read = |response: OffsetCommitResponse| Refusal::check(response.topics[0].partitions[0].error_code, "t");
+    for _ in 0..2 {
+        client.call(Destination::Any, 8, &request, read).await.unwrap();
+    }
+    assert_eq!(requests(&cluster), "b1 OffsetCommit 8, b1 OffsetCommit 8, b2 OffsetCommit 8, b2 OffsetCommit 8");
 }
 
 #[tokio::test(start_paused = true)]

@@ -3,7 +3,7 @@
 //! Invariant: every list is sorted, so an answer does not depend on the broker that gave it.
 
 use kafka_protocol::messages::metadata_response::{MetadataResponsePartition, MetadataResponseTopic};
-use kafka_protocol::messages::{BrokerId as WireBrokerId, MetadataResponse};
+use kafka_protocol::messages::{BrokerId as WireBrokerId, DescribeClusterRequest, MetadataResponse};
 
 use crate::client::KafkaClient;
 use crate::error::{ClientError, Refusal};
@@ -78,6 +78,17 @@ impl KafkaClient {
             controller: node(controller_id),
             brokers,
         })
+    }
+
+    /// Whether this client may do something with the cluster. The broker notes no refusal for a no. Without
+    /// Describe on the cluster the answer is always no.
+    pub async fn may_on_cluster(&self, operation: Operation) -> Result<bool, ClientError> {
+        let request = DescribeClusterRequest::default().with_include_cluster_authorized_operations(true);
+        let allowed = self.call(Destination::Any, 0..=1, &request, |response| {
+            Refusal::check_with(response.error_code, "the cluster", response.error_message.as_ref())?;
+            Ok(response.cluster_authorized_operations & (1 << operation.code()) != 0)
+        });
+        allowed.await
     }
 
     /// Those of the named topics that exist; `None`: all that this client may describe.

@@ -73,6 +73,13 @@ pub struct ConfigChange {
     pub value: Option<String>,
 }
 
+/// A change of a setting that is a list. Neither does anything when it is repeated.
+#[derive(Clone, Copy, Debug)]
+pub enum ListChange {
+    Append = 2,
+    Subtract = 3,
+}
+
 impl KafkaClient {
     /// The settings of a resource, sorted by name; `None` for a topic that does not exist.
     pub async fn describe_configs(&self, of: &ConfigResource) -> Result<Option<Vec<ConfigDescription>>, ClientError> {
@@ -132,10 +139,31 @@ impl KafkaClient {
                 .with_config_operation(if change.value.is_some() { SET } else { DELETE })
                 .with_value(change.value.as_deref().map(text))
         });
+        self.alter(of, changes.collect(), validate_only).await
+    }
+
+    /// Adds `items`, with commas between them, to the list `name`, or takes them out. Its other items stay.
+    pub async fn alter_list(
+        &self,
+        of: &ConfigResource,
+        name: &str,
+        change: ListChange,
+        items: &str,
+    ) -> Result<(), ClientError> {
+        let change = AlterableConfig::default().with_name(text(name)).with_config_operation(change as i8);
+        self.alter(of, vec![change.with_value(Some(text(items)))], false).await
+    }
+
+    async fn alter(
+        &self,
+        of: &ConfigResource,
+        changes: Vec<AlterableConfig>,
+        validate_only: bool,
+    ) -> Result<(), ClientError> {
         let resource = AlterConfigsResource::default()
             .with_resource_type(of.code())
             .with_resource_name(text(&of.name()))
-            .with_configs(changes.collect());
+            .with_configs(changes);
         let request = IncrementalAlterConfigsRequest::default().with_resources(vec![resource]);
         let request = request.with_validate_only(validate_only);
         let altered = self.call(of.destination(), 0..=1, &request, |response| {

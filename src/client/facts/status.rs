@@ -7,24 +7,19 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use futures_util::future::{join, join_all};
-use kafka_protocol::messages::describe_quorum_request::{PartitionData, TopicData};
-use kafka_protocol::messages::describe_quorum_response::ReplicaState;
-use kafka_protocol::messages::{DescribeLogDirsRequest, DescribeQuorumRequest};
+use kafka_protocol::messages::DescribeLogDirsRequest;
 
 use super::verdict::{ClusterFindings, ClusterStatus, NodeReply, StatusSource};
 use crate::admin::{BrokerDescription, TopicDescription};
 use crate::client::KafkaClient;
-use crate::error::{ClientError, Refusal};
+use crate::error::ClientError;
 use crate::retry::{RetryPolicy, is_retriable};
 use crate::routes::Destination;
-use crate::text::text;
 use ottla_base::error::ErrorCode;
 use ottla_base::ids::BrokerId;
-use ottla_facts::nodes::{ClusterSurvey, DiskFacts, NodeStatusInquiry, QuorumFacts, QuorumMemberFacts, SurveyedBroker};
+use ottla_facts::nodes::{ClusterSurvey, DiskFacts, NodeStatusInquiry, SurveyedBroker};
 
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(3);
-/// A member of Kafka's quorum fetches twice a second.
-const MEMBER_SILENCE_MS: i64 = 5000;
 
 impl KafkaClient {
     /// Whether the cluster is well, with its nodes, disks and quorum. An error only if no broker answers Metadata.
@@ -42,10 +37,11 @@ impl KafkaClient {
             let answering = found.replies.iter().filter(|(_, reply)| matches!(reply, NodeReply::WithoutFacts));
             let answering: Vec<_> = answering.map(|(node, _)| BrokerId(*node)).collect();
             let disks = join_all(answering.iter().map(|node| once.disks_of(*node)));
-            let (disks, quorum) = join(disks, once.quorum_from(answering.first().copied())).await;
+            let through = answering.first().copied().map_or(Destination::Any, Destination::Node);
+            let (disks, quorum) = join(disks, once.describe_quorum(through)).await;
             found.disks = answering.iter().map(|node| node.0).zip(disks).collect();
             match quorum {
-                Ok(quorum) => found.quorum = Some(quorum),
+                Ok(quorum) => found.quorum = Some(quorum.facts),
                 Err(error) => found.lost_quorum = is_retriable(error.code()).then(|| error.into()),
             }
         }
@@ -83,32 +79,6 @@ impl KafkaClient {
             }
         });
         disks.collect()
-    }
-
-    async fn quorum_from(&self, node: Option<BrokerId>) -> Result<QuorumFacts, ClientError> {
-        const SUBJECT: &str = "the quorum";
-        let topic = TopicData::default().with_topic_name(text("__cluster_metadata").into());
-        let request = vec![topic.with_partitions(vec![PartitionData::default()])];
-        let request = DescribeQuorumRequest::default().with_topics(request);
-        let described = self.attempt(node.map_or(Destination::Any, Destination::Node), 1..=2, &request, |response| {
-            Refusal::check(response.error_code, SUBJECT)?;
-            let quorum = response.topics.into_iter().flat_map(|topic| topic.partitions).next();
-            let quorum = quorum.ok_or_else(|| Refusal::missing(SUBJECT))?;
-            Refusal::check(quorum.error_code, SUBJECT).map(|()| quorum)
-        });
-        let quorum = described.await?;
-        let now_ms = quorum.current_voters.iter().map(|voter| voter.last_fetch_timestamp).max().unwrap_or(0);
-        let member = |replica: &ReplicaState, is_voter| {
-            let (fetched_ms, end) = (replica.last_fetch_timestamp, replica.log_end_offset);
-            let heard_ms = (fetched_ms >= 0).then(|| now_ms.saturating_sub(fetched_ms).max(0));
-            let behind = (end >= 0).then(|| quorum.high_watermark.saturating_sub(end).max(0));
-            let answers = replica.replica_id == quorum.leader_id || heard_ms.is_some_and(|ms| ms < MEMBER_SILENCE_MS);
-            QuorumMemberFacts { node: replica.replica_id.0, is_voter, address: None, answers, heard_ms, behind }
-        };
-        let voters = quorum.current_voters.iter().map(|voter| member(voter, true));
-        let members = voters.chain(quorum.observers.iter().map(|observer| member(observer, false))).collect();
-        let (leader, epoch, high_watermark) = (quorum.leader_id.0, quorum.leader_epoch, quorum.high_watermark);
-        Ok(QuorumFacts { leader, epoch, high_watermark, members })
     }
 }
 

@@ -1,0 +1,48 @@
+//! Routes for requests that brokers pass on to the active controller, while brokers leave or die.
+//!
+//! A broker that is removed or cut off may still answer, with an error. So every retriable error moves
+//! [`Destination::Any`] on: from the broker of the client to each broker that was live at the start, and round again.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Duration;
+
+use crate::client::KafkaClient;
+use crate::error::{BrokerAddress, ClientError};
+use crate::metadata::advertised;
+use crate::routes::{Destination, Routes};
+use ottla_base::env::BoxFuture;
+
+struct BrokerRotation {
+    usual: Arc<dyn Routes>,
+    /// `None` is the broker that `usual` chooses.
+    turns: Vec<Option<BrokerAddress>>,
+    failures: AtomicUsize,
+}
+
+impl KafkaClient {
+    /// The same client, but after each retriable error it turns to another of the brokers that are live now. It begins
+    /// with its bootstrap address, so it also works where the advertised addresses cannot be reached.
+    pub async fn rotating(&self) -> Result<KafkaClient, ClientError> {
+        let live = self.metadata(Some(&[])).await?.brokers;
+        let live = live.iter().map(|broker| Some(advertised(broker.node_id.0, &broker.host, broker.port)));
+        let (usual, turns) = (Arc::clone(&self.routes), std::iter::once(None).chain(live).collect());
+        Ok(KafkaClient { routes: Arc::new(BrokerRotation { usual, turns, failures: 0.into() }), ..self.clone() })
+    }
+}
+
+impl Routes for BrokerRotation {
+    fn find<'a>(&'a self, to: Destination<'a>, timeout: Duration) -> BoxFuture<'a, Result<BrokerAddress, ClientError>> {
+        Box::pin(async move {
+            match (to, &self.turns[self.failures.load(Ordering::Relaxed) % self.turns.len()]) {
+                (Destination::Any, Some(broker)) => Ok(broker.clone()),
+                _ => self.usual.find(to, timeout).await.inspect_err(|error| self.invalidate(to, error)),
+            }
+        })
+    }
+
+    fn invalidate(&self, to: Destination<'_>, error: &ClientError) {
+        self.failures.fetch_add(usize::from(matches!(to, Destination::Any)), Ordering::Relaxed);
+        self.usual.invalidate(to, error);
+    }
+}
