@@ -14,6 +14,8 @@ use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 
 mod acls;
 mod backup;
+mod balance;
+mod balancing_view;
 mod client;
 mod clients;
 mod commands;
@@ -24,6 +26,7 @@ mod console_properties;
 mod consume;
 mod dev;
 mod doctor;
+mod drain;
 mod dump;
 mod fault;
 mod group_tables;

@@ -1,11 +1,15 @@
 //! How far a long command is, on stderr.
 //!
-//! Invariants: nothing is printed for work that ends within [`QUIET`]. A terminal has one line, which is erased at the
-//! end; anything else gets a line every [`LOG_PAUSE`].
+//! Invariants: no figure is printed for work that ends within [`QUIET`]. A terminal has one line, which is erased at
+//! the end; anything else gets a line every [`LOG_PAUSE`].
 
 use std::io::{IsTerminal, Write};
 use std::sync::mpsc::{self, RecvTimeoutError};
 use std::time::Duration;
+
+use tokio::time::Instant;
+
+use ottla_base::phrases::printable;
 
 const QUIET: Duration = Duration::from_secs(2);
 const TERMINAL_PAUSE: Duration = Duration::from_millis(500);
@@ -13,6 +17,46 @@ const LOG_PAUSE: Duration = Duration::from_secs(10);
 
 /// Erases the line of a terminal.
 const ERASE: &str = "\r\x1b[K";
+
+/// Progress that its command reports whenever it has learnt something. Dropping it erases the line of a terminal.
+pub(super) struct ProgressLine {
+    command: &'static str,
+    is_terminal: bool,
+    due: Instant,
+    is_on_terminal: bool,
+    /// The notes that were printed last.
+    notes: Vec<String>,
+}
+
+impl ProgressLine {
+    pub(super) fn new(command: &'static str, now: Instant) -> ProgressLine {
+        let is_terminal = std::io::stderr().is_terminal();
+        ProgressLine { command, is_terminal, due: now + QUIET, is_on_terminal: false, notes: Vec::new() }
+    }
+
+    /// Shows `figures`, which must fit on a line. Each of the `notes` is printed once, at once, and stays.
+    pub(super) fn show(&mut self, now: Instant, figures: &str, notes: Vec<String>) {
+        let (command, before) = (self.command, if self.is_terminal { ERASE } else { "" });
+        // The pipe may be closed.
+        for note in notes.iter().filter(|note| !self.notes.contains(note)) {
+            let _ = writeln!(std::io::stderr(), "{before}{command}: {}", printable(note));
+        }
+        self.notes = notes;
+        if now >= self.due {
+            let (after, pause) = if self.is_terminal { ("", Duration::ZERO) } else { ("\n", LOG_PAUSE) };
+            let _ = write!(std::io::stderr(), "{before}{command}: {figures}{after}");
+            (self.due, self.is_on_terminal) = (now + pause, self.is_terminal);
+        }
+    }
+}
+
+impl Drop for ProgressLine {
+    fn drop(&mut self) {
+        if self.is_on_terminal {
+            let _ = write!(std::io::stderr(), "{ERASE}");
+        }
+    }
+}
 
 /// Does `work`, and meanwhile shows under the name of the `command` what `measure` says: the bytes that are done, and
 /// about how many there are in all.

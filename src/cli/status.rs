@@ -3,6 +3,7 @@
 use std::process::ExitCode;
 
 use clap::Args;
+use serde::Serialize;
 
 use super::client::{ClientArgs, run_command};
 use super::output::{print_json, print_table};
@@ -10,6 +11,7 @@ use super::print_line;
 use ottla_base::phrases::{byte_size, counted, grouped, printable, time_span};
 use ottla_client::facts::{ClusterGrade, ClusterStatus, NodeOverview, StatusSource, disk_state};
 use ottla_facts::nodes::QuorumFacts;
+use ottla_tools::balancing::BalancingOrders;
 
 /// Say whether the cluster is well, and show its nodes, disks and quorum.
 ///
@@ -40,15 +42,28 @@ pub(super) struct StatusArgs {
     client: ClientArgs,
 }
 
+#[derive(Serialize)]
+struct StatusWithOrders<'a> {
+    #[serde(flatten)]
+    status: &'a ClusterStatus,
+    /// `None` if the client may not see the settings of the cluster.
+    balancing: Option<BalancingOrders>,
+}
+
 impl StatusArgs {
     pub(super) fn run(self) -> ExitCode {
         let mut grade = ClusterGrade::Well;
         let code = run_command(async |env| {
-            let status = self.client.connect(&env).await?.cluster_status(self.history).await?;
+            let client = self.client.connect(&env).await?;
+            let status = client.cluster_status(self.history).await?;
+            let orders = match status.source {
+                StatusSource::Facts => BalancingOrders::of_settings(&client).await,
+                _ => None,
+            };
             if self.json {
-                print_json(&status)
+                print_json(&StatusWithOrders { status: &status, balancing: orders })
             } else {
-                print_status(&status)
+                print_status(&status, orders)
             }
             grade = status.grade;
             Ok(())
@@ -61,7 +76,7 @@ impl StatusArgs {
     }
 }
 
-fn print_status(status: &ClusterStatus) {
+fn print_status(status: &ClusterStatus, orders: Option<BalancingOrders>) {
     if status.problems.is_empty() {
         print_line(format_args!("{}.", status.sentence));
     }
@@ -71,6 +86,9 @@ fn print_status(status: &ClusterStatus) {
         for line in problem.details.iter().cloned().chain(partitions).chain([format!("{}.", problem.advice)]) {
             print_line(format_args!("  {}", printable(&line)));
         }
+    }
+    if let Some(sentence) = orders.and_then(|orders| orders.sentence()) {
+        print_line(format_args!("{sentence}: `ottla balance --status` shows the progress."));
     }
     let (topics, partitions) = (counted(status.topics, "topic"), counted(status.partitions, "partition"));
     let traffic = status

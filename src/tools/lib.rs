@@ -1,6 +1,7 @@
 //! The commands that are clients of a cluster, Ottla's or any other. Kafka's requests go through `ottla_client`.
 //!
 //! * [`access`]: users, roles and ACLs;
+//! * [`balancing`]: draining and removing brokers, and balancing their replicas;
 //! * [`doctor`]: which APIs and behaviours a broker has;
 //! * [`groups`]: how groups are doing, resetting their offsets, deleting them;
 //! * [`kafka_tools`]: what health checks and start scripts ask of Kafka's tools;
@@ -10,6 +11,7 @@
 //! * [`topic_restore`]: one topic from backups into a live cluster.
 
 pub mod access;
+pub mod balancing;
 pub mod doctor;
 pub mod groups;
 pub mod kafka_tools;

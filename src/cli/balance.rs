@@ -1,0 +1,147 @@
+//! `ottla balance`: the plan that makes the brokers even, and one run of it.
+
+use std::process::ExitCode;
+
+use clap::Args;
+
+use super::balancing_view::{BalancingArgs, reasons, unless_interrupted, wait_until};
+use super::signals::Signals;
+use super::streaming::run_stream;
+use ottla_base::phrases::counted;
+use ottla_client::KafkaClient;
+use ottla_facts::balancing::{BALANCE_ENABLE, BalancingInquiry, BalancingReport};
+use ottla_tools::balancing::{self, BalancingError, BalancingOrders};
+
+const GOES_ON: &str = "The run goes on. `ottla balance --status` shows it, and `ottla balance --cancel` ends it.";
+
+/// Spread replicas and leaders evenly over the brokers, once.
+///
+/// It prints the plan, and has the active controller carry it out, a few partitions at a time and throttled: racks
+/// first, then full disks, equal numbers of replicas for each topic, and leaders. With ottla.balance.enable=true the
+/// controller does this whenever it is needed.
+///
+/// It needs Describe and AlterConfigs on the cluster.
+#[derive(Args)]
+#[command(after_help = "\
+Exit codes:
+  0  the run has started; with --wait it is done
+  1  it was refused; with --wait also if it was cancelled, or could not do everything
+  2  the command line is wrong
+
+Examples:
+  ottla balance --dry-run                        # what would move, and how long it takes
+  ottla balance --wait                           # after brokers were added
+  ottla balance --wait --replication-factor 3    # after one node has grown into three
+  ottla balance --status
+  ottla configs set --cluster ottla.balance.enable=true")]
+pub(super) struct BalanceArgs {
+    /// Show the progress until the run ends. Ctrl-C leaves it running
+    #[arg(long)]
+    wait: bool,
+
+    /// Give every partition at least this many replicas, those of internal topics too
+    #[arg(long, value_name = "N", allow_negative_numbers = true)]
+    #[arg(value_parser = clap::value_parser!(u16).range(1..=i64::from(i16::MAX)))]
+    replication_factor: Option<u16>,
+
+    /// Show what is under way, and start nothing
+    #[arg(long, conflicts_with_all = ["wait", "replication_factor", "dry_run", "throttle", "cancel"])]
+    status: bool,
+
+    /// End the run and its moves. What has moved stays where it is
+    #[arg(long, conflicts_with_all = ["wait", "replication_factor", "dry_run", "throttle"])]
+    cancel: bool,
+
+    #[command(flatten)]
+    shared: BalancingArgs,
+}
+
+impl BalanceArgs {
+    pub(super) fn run(self, signals: &Signals) -> ExitCode {
+        run_stream(async |env| {
+            let client = self.shared.connect(&env).await?;
+            match (self.status, self.cancel) {
+                (true, _) => self.show(&client).await.map(|()| ExitCode::SUCCESS),
+                (_, true) => self.cancel(&client).await.map(|()| ExitCode::SUCCESS),
+                _ => self.balance(&client, signals).await,
+            }
+        })
+    }
+
+    async fn show(&self, client: &KafkaClient) -> Result<(), String> {
+        let report = self.in_force(client).await?;
+        let continuous = report.is_continuous.then(|| format!("Balancing is continuous ({BALANCE_ENABLE})"));
+        let sentences = Vec::from_iter(BalancingOrders::of_report(&report).sentence().into_iter().chain(continuous));
+        if sentences.is_empty() {
+            self.shared.say("No run and no drain is under way. `ottla balance --dry-run` shows what a run would move");
+            self.shared.print_if_json(&report);
+        } else {
+            self.shared.print_plan(&report, false);
+            self.shared.say(sentences.join(". "));
+        }
+        Ok(())
+    }
+
+    async fn cancel(&self, client: &KafkaClient) -> Result<(), String> {
+        let report = self.in_force(client).await?;
+        let continuous = match report.is_continuous {
+            true => format!(". Balancing is continuous until `ottla configs set --cluster {BALANCE_ENABLE}=false`"),
+            false => String::new(),
+        };
+        if !report.is_running_once {
+            return Err(format!("No run is under way, so nothing was changed{continuous}"));
+        }
+        balancing::cancel_run(client).await?;
+        self.shared.say(format!("The run is cancelled{continuous}"));
+        self.shared.print_if_json(&self.in_force(client).await?);
+        Ok(())
+    }
+
+    async fn balance(&self, client: &KafkaClient, signals: &Signals) -> Result<ExitCode, String> {
+        let plan = self.plan(client).await?;
+        self.shared.print_plan(&plan, self.wait && !self.shared.dry_run);
+        if self.shared.dry_run {
+            self.shared.say("Nothing was changed");
+            return Ok(ExitCode::SUCCESS);
+        }
+        self.shared.set_throttle(client).await?;
+        balancing::start_run(client, self.replication_factor).await?;
+        if self.wait {
+            return unless_interrupted(signals, GOES_ON, Box::pin(self.finish(client))).await;
+        }
+        if plan.partitions_left > 0 {
+            self.shared.say("The run has started. `ottla balance --status` shows the progress");
+        }
+        Ok(ExitCode::SUCCESS)
+    }
+
+    async fn finish(&self, client: &KafkaClient) -> Result<(), String> {
+        self.shared.say("The run has started");
+        let ended = wait_until("balance", client, |report| !report.is_running_once).await;
+        ended.map_err(|why| format!("{why}\n{GOES_ON}"))?;
+        // A run that was cancelled has ended like any other, so only the plan of the next tells them apart.
+        let next = self.plan(client).await?;
+        self.shared.print_if_json(&next);
+        if next.partitions_left > 0 {
+            return Err(format!(
+                "The run has ended with {} still to move: it was cancelled, or the cluster has changed meanwhile. \
+                 `ottla balance` starts another.",
+                counted(next.partitions_left, "partition")
+            ));
+        }
+        if !next.obstacles.is_empty() {
+            return Err(format!("The run has done what it can.{}", reasons(&next.obstacles)));
+        }
+        self.shared.say("The cluster is balanced");
+        Ok(())
+    }
+
+    async fn plan(&self, client: &KafkaClient) -> Result<BalancingReport, BalancingError> {
+        balancing::plan_run(client, self.replication_factor, self.shared.moves_named()).await
+    }
+
+    async fn in_force(&self, client: &KafkaClient) -> Result<BalancingReport, BalancingError> {
+        let inquiry = BalancingInquiry { moves_named: self.shared.moves_named(), ..BalancingInquiry::default() };
+        balancing::report(client, &inquiry).await
+    }
+}

@@ -1,0 +1,184 @@
+//! What `ottla drain` and `ottla balance` share: their flags, the plan as tables or JSON, and the wait.
+//!
+//! Invariant: with `--json`, standard output has one line, and the sentences go to standard error.
+
+use std::process::ExitCode;
+use std::time::Duration;
+
+use clap::Args;
+use serde::Serialize;
+use signal_hook::consts::{SIGINT, SIGTERM};
+
+use super::client::ClientArgs;
+use super::output::{print_json, print_table};
+use super::progress::ProgressLine;
+use super::signals::Signals;
+use super::{print_error, print_line, refuse};
+use ottla_base::env::Env;
+use ottla_base::phrases::{byte_size, counted, grouped, printable};
+use ottla_client::KafkaClient;
+use ottla_facts::balancing::{
+    BALANCE_THROTTLE, BalancingReport, BrokerBalance, MOVES_NAMED_MAX, Obstacle, PartitionMove,
+};
+use ottla_tools::balancing::{self, words};
+
+/// The planned moves that are printed without `--all-moves`.
+const MOVES_SHOWN: usize = 10;
+/// After so long a broker that hangs is left for the next.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(15);
+
+// A doc comment would become the help of the command.
+#[derive(Args)]
+pub(super) struct BalancingArgs {
+    /// Print the plan, and change nothing
+    #[arg(long)]
+    pub dry_run: bool,
+
+    /// What one broker sends, and receives, for moves in a second, such as 20MB or 1GiB. It is a setting of the
+    /// cluster, and stays for later moves
+    #[arg(long, value_name = "RATE", value_parser = balancing::parse_rate, allow_negative_numbers = true)]
+    throttle: Option<u64>,
+
+    /// Print all moves, not only the first ten
+    #[arg(long)]
+    all_moves: bool,
+
+    /// Print one line of JSON: the plan with all its moves, or after a wait the last state
+    #[arg(long)]
+    json: bool,
+
+    #[command(flatten)]
+    client: ClientArgs,
+}
+
+#[derive(Serialize)]
+struct TimedReport<'a> {
+    #[serde(flatten)]
+    report: &'a BalancingReport,
+    least_time_ms: i64,
+}
+
+impl BalancingArgs {
+    /// A client that outlasts its bootstrap broker.
+    pub(super) async fn connect(&self, env: &Env) -> Result<KafkaClient, String> {
+        Ok(self.client.connect(env).await?.with_request_timeout(REQUEST_TIMEOUT).rotating().await?)
+    }
+
+    pub(super) fn moves_named(&self) -> usize {
+        if self.all_moves || self.json { MOVES_NAMED_MAX } else { MOVES_SHOWN }
+    }
+
+    /// Prints a sentence, and adds its full stop.
+    pub(super) fn say(&self, sentence: impl AsRef<str>) {
+        let line = format!("{}.", printable(sentence.as_ref()));
+        if self.json { print_error(&line) } else { print_line(line) }
+    }
+
+    /// Prints a plan with its time at `--throttle`. As JSON, one that `is_followed` gives way to the last state.
+    pub(super) fn print_plan(&self, plan: &BalancingReport, is_followed: bool) {
+        let throttle_bytes_per_second = self.throttle.unwrap_or(plan.throttle_bytes_per_second);
+        let plan = &BalancingReport { throttle_bytes_per_second, ..plan.clone() };
+        if !self.json {
+            print_tables(plan);
+        } else if !is_followed {
+            self.print_if_json(plan);
+        }
+    }
+
+    pub(super) fn print_if_json(&self, report: &BalancingReport) {
+        if self.json {
+            print_json(&TimedReport { report, least_time_ms: balancing::least_time_ms(report) });
+        }
+    }
+
+    /// Sets `--throttle`, if it is given.
+    pub(super) async fn set_throttle(&self, client: &KafkaClient) -> Result<(), String> {
+        if let Some(rate) = self.throttle {
+            balancing::set_throttle(client, rate).await?;
+            self.say(format!("The throttle is {}/s from now on ({BALANCE_THROTTLE})", byte_size(rate)));
+        }
+        Ok(())
+    }
+}
+
+/// Shows the progress under the name of the `command`, and returns the first report for which `is_over` holds.
+pub(super) async fn wait_until(
+    command: &'static str,
+    client: &KafkaClient,
+    is_over: impl Fn(&BalancingReport) -> bool,
+) -> Result<BalancingReport, String> {
+    let env = client.env();
+    let mut line = ProgressLine::new(command, env.now());
+    let last = balancing::follow(client, is_over, |news| match news {
+        Ok(report) => {
+            // While something moves, the figures of the obstacles change with every report.
+            let obstacles = report.obstacles.iter().filter(|_| report.partitions_left == 0).map(words::obstacle);
+            let notes = words::rest(report).into_iter().chain(obstacles).map(|note| note + ".");
+            line.show(env.now(), &words::progress(report), notes.collect());
+        }
+        Err(error) => line.show(env.now(), "waiting for the controller", vec![error.clone().into()]),
+    });
+    Ok(last.await?)
+}
+
+/// Runs `work` until SIGINT or SIGTERM, after which it prints `parting` and gives the exit code of shells for them.
+pub(super) async fn unless_interrupted(
+    signals: &Signals,
+    parting: &str,
+    work: impl Future<Output = Result<(), String>>,
+) -> Result<ExitCode, String> {
+    let signal = tokio::select! {
+        biased;
+        name = signals.next() => if name == "SIGINT" { SIGINT } else { SIGTERM },
+        outcome = work => return outcome.map(|()| ExitCode::SUCCESS),
+    };
+    Ok(refuse(parting, 128 + signal as u8))
+}
+
+/// Each obstacle on a new line, for an error.
+pub(super) fn reasons(obstacles: &[Obstacle]) -> String {
+    String::from_iter(obstacles.iter().map(|obstacle| format!("\n  {}.", words::obstacle(obstacle))))
+}
+
+fn print_tables(plan: &BalancingReport) {
+    print_table(&["BROKER", "RACK", "STATE", "REPLICAS", "LEADERS", "STORED", "DISK"], plan.brokers.iter().map(row));
+    let under_way = plan.under_way.iter().map(|it| move_row(it, format!("{} copied", byte_size(it.copied_bytes))));
+    let moves = Vec::from_iter(under_way.chain(plan.planned.iter().map(|it| move_row(it, "planned".into()))));
+    let unnamed = plan.partitions_left.saturating_sub(moves.len());
+    if !moves.is_empty() {
+        print_line("");
+        print_table(&["TOPIC", "PARTITION", "FROM", "TO", "SIZE", "STATE"], moves);
+        if unnamed > 0 {
+            let hint = if plan.planned.len() == MOVES_SHOWN { " (--all-moves)" } else { "" };
+            print_line(format_args!("and {}{hint}", counted(unnamed, "other partition")));
+        }
+    }
+    print_line(format_args!("\n{}.", words::work_left(plan)));
+    let pinned = Some(plan.pinned_topics.join(", ")).filter(|topics| !topics.is_empty());
+    let pinned = pinned.map(|topics| format!("A user has reassigned {topics}, which only a new run balances again"));
+    for sentence in words::rest(plan).into_iter().chain(plan.obstacles.iter().map(words::obstacle)).chain(pinned) {
+        print_line(format_args!("{}.", printable(&sentence)));
+    }
+}
+
+fn row(broker: &BrokerBalance) -> Vec<String> {
+    let change = |now: usize, planned: usize| match now == planned {
+        true => grouped(now as u64),
+        false => format!("{} -> {}", grouped(now as u64), grouped(planned as u64)),
+    };
+    let cells = [
+        Some(broker.id.to_string()),
+        broker.rack.clone(),
+        Some(words::broker_state(broker)),
+        Some(change(broker.replicas, broker.planned_replicas)),
+        Some(change(broker.leaders, broker.planned_leaders)),
+        broker.log_bytes.map(byte_size),
+        broker.disk_percent.map(|percent| format!("{percent} %")),
+    ];
+    cells.map(|cell| cell.unwrap_or_else(|| "-".into())).into()
+}
+
+fn move_row(moved: &PartitionMove, state: String) -> Vec<String> {
+    let [from, to] = [&moved.from, &moved.to].map(|ids| words::id_list(ids, ","));
+    vec![moved.topic.clone(), moved.partition.to_string(), from, to, byte_size(moved.bytes), state]
+}

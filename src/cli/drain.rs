@@ -1,0 +1,186 @@
+//! `ottla drain`: brokers give up their replicas and leaderships, and may then leave the cluster.
+
+use std::process::ExitCode;
+
+use clap::{ArgGroup, Args};
+
+use super::balancing_view::{BalancingArgs, reasons, unless_interrupted, wait_until};
+use super::signals::Signals;
+use super::streaming::run_stream;
+use ottla_client::{Destination, KafkaClient};
+use ottla_facts::balancing::{BalancingInquiry, BalancingReport, Obstacle};
+use ottla_tools::balancing::words::{id_list, named, subject};
+use ottla_tools::balancing::{self, BalancingError, BalancingOrders, DrainStanding, Leavers};
+
+/// The flags that need an id.
+const FLAGS_OF_ORDERS: [&str; 5] = ["wait", "remove", "cancel", "dry_run", "throttle"];
+
+/// Move all replicas and leaderships off brokers, and remove them if asked.
+///
+/// The active controller does the work, a few partitions at a time and throttled, whether or not this command waits. A
+/// drained broker takes no new replicas until it is removed or its drain is cancelled. Without an id, the command shows
+/// the drains that are in force.
+///
+/// It needs Describe and AlterConfigs on the cluster, and for --remove also Alter.
+#[derive(Args)]
+#[command(group(ArgGroup::new("order").args(FLAGS_OF_ORDERS).multiple(true).requires("ids")))]
+#[command(after_help = "\
+Exit codes:
+  0  the drain is ordered; with --wait it is done
+  1  it was refused or cancelled, or it is stuck until you act; a stuck drain stays in force
+  2  the command line is wrong
+
+Examples:
+  ottla drain 4 --dry-run                # what would move, and how long it takes
+  ottla drain 4 --wait --throttle 100MB
+  ottla drain 4 5 --remove               # afterwards, stop their processes
+  ottla drain                            # how far it is
+  ottla drain 4 --cancel")]
+pub(super) struct DrainArgs {
+    /// The node.id of each broker
+    #[arg(value_name = "ID", value_delimiter = ',', allow_negative_numbers = true)]
+    #[arg(value_parser = clap::value_parser!(i32).range(0..))]
+    ids: Vec<i32>,
+
+    /// Show the progress until the brokers are empty. Ctrl-C leaves the drain running
+    #[arg(long)]
+    wait: bool,
+
+    /// Wait, then remove each node from the voters and unregister its broker. It can be repeated after an interruption
+    #[arg(long)]
+    remove: bool,
+
+    /// End the drain and its moves. What has moved stays where it is
+    #[arg(long, conflicts_with_all = ["wait", "remove", "dry_run", "throttle"])]
+    cancel: bool,
+
+    #[command(flatten)]
+    shared: BalancingArgs,
+}
+
+impl DrainArgs {
+    pub(super) fn run(self, signals: &Signals) -> ExitCode {
+        run_stream(async |env| {
+            let client = self.shared.connect(&env).await?;
+            match self.ids.as_slice() {
+                [] => self.show(&client).await.map(|()| ExitCode::SUCCESS),
+                _ if self.cancel => self.cancel(&client).await.map(|()| ExitCode::SUCCESS),
+                _ => self.drain(&client, signals).await,
+            }
+        })
+    }
+
+    async fn show(&self, client: &KafkaClient) -> Result<(), String> {
+        let report = self.plan(client, &[]).await?;
+        match BalancingOrders::of_report(&report).draining.as_slice() {
+            [] => {
+                self.shared.say("No broker is draining");
+                self.shared.print_if_json(&report);
+            }
+            draining => {
+                self.shared.print_plan(&report, false);
+                self.shared.say(format!("{} draining", subject(draining)));
+            }
+        }
+        Ok(())
+    }
+
+    async fn cancel(&self, client: &KafkaClient) -> Result<(), String> {
+        let draining = BalancingOrders::of_report(&self.plan(client, &[]).await?).draining;
+        let ended = Vec::from_iter(draining.iter().copied().filter(|id| self.ids.contains(id)));
+        if ended.is_empty() {
+            let (asked, draining) = (subject(&self.ids), named("broker", &draining));
+            return Err(format!("{asked} not draining, so nothing was changed. A drain is in force for {draining}"));
+        }
+        balancing::cancel_drain(client, &ended).await?;
+        self.shared.say(format!("{} not draining any more. `ottla balance` moves replicas back", subject(&ended)));
+        self.shared.print_if_json(&self.plan(client, &[]).await?);
+        Ok(())
+    }
+
+    async fn drain(&self, client: &KafkaClient, signals: &Signals) -> Result<ExitCode, String> {
+        let plan = self.plan(client, &self.ids).await?;
+        let leavers = self.leavers(client, &plan).await?;
+        let (brokers, obstacles) = (&leavers.brokers, leavers.lasting_obstacles(&plan));
+        if !leavers.absent.is_empty() {
+            self.shared.say(format!("{} removed already", subject(&leavers.absent)));
+        }
+        let waits = (self.wait || self.remove) && !self.shared.dry_run && obstacles.is_empty();
+        match brokers.is_empty() {
+            true => self.shared.print_if_json(&plan),
+            false => self.shared.print_plan(&plan, waits),
+        }
+        if self.shared.dry_run {
+            return self.tell_of_dry_run(&leavers, &obstacles).map(|()| ExitCode::SUCCESS);
+        }
+        if !brokers.is_empty() {
+            self.shared.set_throttle(client).await?;
+            balancing::start_drain(client, brokers).await?;
+        }
+        if !obstacles.is_empty() {
+            return Err(stuck(brokers, &obstacles));
+        }
+        if !waits {
+            self.shared.say(format!("{} draining. `ottla drain` shows the progress", subject(brokers)));
+            return Ok(ExitCode::SUCCESS);
+        }
+        let again = if self.remove { "finishes the removal" } else { "waits again" };
+        let goes_on = format!("The drain goes on. The same command {again}, and --cancel ends the drain.");
+        unless_interrupted(signals, &goes_on, Box::pin(self.finish(client, &leavers, &goes_on))).await
+    }
+
+    async fn plan(&self, client: &KafkaClient, drain: &[i32]) -> Result<BalancingReport, BalancingError> {
+        let (drain, moves_named) = (drain.to_vec(), self.shared.moves_named());
+        balancing::report(client, &BalancingInquiry { drain, moves_named, ..BalancingInquiry::default() }).await
+    }
+
+    async fn leavers(&self, client: &KafkaClient, plan: &BalancingReport) -> Result<Leavers, BalancingError> {
+        match self.remove {
+            true => Leavers::to_remove(&self.ids, plan, &client.describe_quorum(Destination::Any).await?),
+            false => Leavers::to_drain(&self.ids, plan),
+        }
+    }
+
+    fn tell_of_dry_run(&self, leavers: &Leavers, obstacles: &[Obstacle]) -> Result<(), String> {
+        if !obstacles.is_empty() {
+            return Err(format!("The drain would be stuck. Nothing was changed.{}", reasons(obstacles)));
+        }
+        if self.remove {
+            let (voters, brokers) = (named("voter", &leavers.voters), named("broker", &leavers.brokers));
+            self.shared.say(format!("At the end, {voters} and {brokers} would be removed"));
+        }
+        self.shared.say("Nothing was changed");
+        Ok(())
+    }
+
+    /// Waits until the brokers are empty, and removes the nodes if asked.
+    async fn finish(&self, client: &KafkaClient, leavers: &Leavers, goes_on: &str) -> Result<(), String> {
+        let (brokers, interrupted) = (&leavers.brokers, |why: String| format!("{why}\n{goes_on}"));
+        if !brokers.is_empty() {
+            self.shared.say(format!("{} draining", subject(brokers)));
+            let is_over = |report: &BalancingReport| leavers.standing(report) != DrainStanding::Moving;
+            let last = wait_until("drain", client, is_over).await.map_err(interrupted)?;
+            self.shared.print_if_json(&last);
+            match leavers.standing(&last) {
+                DrainStanding::Stuck(obstacles) => return Err(stuck(brokers, &obstacles)),
+                DrainStanding::Cancelled(ids) => {
+                    return Err(format!("The drain of {} was cancelled", named("broker", &ids)));
+                }
+                DrainStanding::Empty | DrainStanding::Moving => self.shared.say(format!("{} empty", subject(brokers))),
+            }
+        }
+        if self.remove {
+            let removed = balancing::remove_nodes(client, leavers, |step| self.shared.say(step)).await;
+            removed.map_err(|why| interrupted(why.into()))?;
+        }
+        Ok(())
+    }
+}
+
+fn stuck(brokers: &[i32], obstacles: &[Obstacle]) -> String {
+    let (reasons, ids) = (reasons(obstacles), id_list(brokers, " "));
+    format!(
+        "The drain is stuck.{reasons}\nIt stays in force: it moves what it can, and goes on by itself when that \
+         changes. `ottla drain {ids} --cancel` ends it."
+    )
+}

@@ -1,0 +1,160 @@
+//! What a report says of the brokers that are to leave: whether they can, and how far they are. Pure.
+
+use std::collections::BTreeSet;
+
+use super::error::BalancingError;
+use super::words::{named, subject};
+use ottla_client::QuorumDescription;
+use ottla_facts::balancing::{BalancingReport, BrokerBalance, Obstacle};
+
+/// The nodes that a user has named, each once and by id.
+#[derive(Clone, Default, PartialEq, Eq, Debug)]
+pub struct Leavers {
+    /// Those that are registered, or have replicas.
+    pub brokers: Vec<i32>,
+    /// Those that vote, if they are to be removed. A controller without a broker is only here.
+    pub voters: Vec<i32>,
+    /// Those that are neither.
+    pub absent: Vec<i32>,
+}
+
+/// How far the drain of some brokers is.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum DrainStanding {
+    /// Something moves, or waits for what ends by itself.
+    Moving,
+    /// The brokers have no replicas, and the rest of the plan is done too.
+    Empty,
+    /// All that can be done is done, and these obstacles stay.
+    Stuck(Vec<Obstacle>),
+    /// These brokers are not draining any more.
+    Cancelled(Vec<i32>),
+}
+
+impl Leavers {
+    /// The brokers of a drain. An id that is no broker is refused.
+    pub fn to_drain(ids: &[i32], report: &BalancingReport) -> Result<Leavers, BalancingError> {
+        let leavers = Leavers::sorted(ids, report, &[]);
+        if leavers.absent.is_empty() {
+            return Ok(leavers);
+        }
+        let (absent, known) = (subject(&leavers.absent), Vec::from_iter(report.brokers.iter().map(|it| it.id)));
+        Err(BalancingError::NotFound(format!("{absent} not in this cluster, which has {}", named("broker", &known))))
+    }
+
+    /// The nodes of a drain that ends with their removal. A voter that the quorum cannot lose is refused.
+    pub fn to_remove(
+        ids: &[i32],
+        report: &BalancingReport,
+        quorum: &QuorumDescription,
+    ) -> Result<Leavers, BalancingError> {
+        let voters = Vec::from_iter(quorum.facts.members.iter().filter(|it| it.is_voter).map(|it| it.node));
+        let leavers = Leavers::sorted(ids, report, &voters);
+        if leavers.voters.len() == voters.len() {
+            let last = named("node", &leavers.voters);
+            return Err(BalancingError::Invalid(format!(
+                "Without {last} the quorum would have no voter, so nothing was changed. Add another controller first"
+            )));
+        }
+        match leavers.voters.iter().find(|id| !quorum.directories.contains_key(id)) {
+            None => Ok(leavers),
+            Some(id) => Err(BalancingError::Invalid(format!(
+                "Node {id} is a voter of a static quorum (controller.quorum.voters) and cannot be removed, so nothing \
+                 was changed. Drain it without removing it, or follow \"Static quorum made dynamic\" in \
+                 docs/operations.md"
+            ))),
+        }
+    }
+
+    /// The obstacles that keep replicas on the brokers until a user acts.
+    pub fn lasting_obstacles(&self, report: &BalancingReport) -> Vec<Obstacle> {
+        let is_own = |obstacle: &Obstacle| obstacle.broker.is_some_and(|id| self.brokers.contains(&id));
+        report.obstacles.iter().filter(|obstacle| is_own(obstacle) && !obstacle.is_passing).cloned().collect()
+    }
+
+    /// `report` is from after the order. A broker that it lacks is unregistered and empty.
+    pub fn standing(&self, report: &BalancingReport) -> DrainStanding {
+        let own = || report.brokers.iter().filter(|broker| self.brokers.contains(&broker.id) && is_present(broker));
+        let cancelled = Vec::from_iter(own().filter(|broker| !broker.is_draining).map(|broker| broker.id));
+        let obstacles = self.lasting_obstacles(report);
+        match report.partitions_left {
+            _ if !cancelled.is_empty() => DrainStanding::Cancelled(cancelled),
+            0 if own().all(|broker| broker.replicas == 0) => DrainStanding::Empty,
+            0 if !obstacles.is_empty() => DrainStanding::Stuck(obstacles),
+            _ => DrainStanding::Moving,
+        }
+    }
+
+    fn sorted(ids: &[i32], report: &BalancingReport, voters: &[i32]) -> Leavers {
+        let is_broker = |id: &i32| report.brokers.iter().any(|broker| broker.id == *id && is_present(broker));
+        let ids = BTreeSet::from_iter(ids.iter().copied());
+        Leavers {
+            brokers: ids.iter().copied().filter(is_broker).collect(),
+            voters: ids.iter().copied().filter(|id| voters.contains(id)).collect(),
+            absent: ids.iter().copied().filter(|id| !is_broker(id) && !voters.contains(id)).collect(),
+        }
+    }
+}
+
+fn is_present(broker: &BrokerBalance) -> bool {
+    broker.is_registered || broker.replicas > 0
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use ottla_base::ids::KafkaUuid;
+    use ottla_facts::nodes::{QuorumFacts, QuorumMemberFacts};
+
+    /// Brokers 1 to 3 with a replica each; 2 and 3 are draining.
+    fn report() -> BalancingReport {
+        let broker =
+            |id| BrokerBalance { id, is_registered: true, is_draining: id > 1, replicas: 1, ..Default::default() };
+        BalancingReport { brokers: (1..=3).map(broker).collect(), ..BalancingReport::default() }
+    }
+
+    /// The voters are 1 and 9; 2 observes.
+    fn removal(ids: &[i32], is_dynamic: bool) -> Result<Leavers, String> {
+        let members = [1, 9, 2].map(|node| QuorumMemberFacts { node, is_voter: node != 2, ..Default::default() });
+        let directories = [1, 9].into_iter().filter(|_| is_dynamic).map(|id| (id, KafkaUuid(7))).collect();
+        let facts = QuorumFacts { members: members.into(), ..QuorumFacts::default() };
+        Ok(Leavers::to_remove(ids, &report(), &QuorumDescription { facts, directories })?)
+    }
+
+    #[test]
+    fn a_drain_takes_each_broker_once_and_no_other_id() {
+        assert_eq!(Leavers::to_drain(&[3, 2, 3], &report()).unwrap().brokers, [2, 3]);
+        let refusal = String::from(Leavers::to_drain(&[2, 7], &report()).unwrap_err());
+        assert_eq!(refusal, "Broker 7 is not in this cluster, which has brokers 1, 2 and 3");
+    }
+
+    #[test]
+    fn a_removal_takes_what_is_left_of_each_node_and_spares_the_quorum() {
+        assert_eq!(removal(&[9, 7, 2], true), Ok(Leavers { brokers: vec![2], voters: vec![9], absent: vec![7] }));
+        assert_eq!(removal(&[2], false), Ok(Leavers { brokers: vec![2], ..Leavers::default() }));
+        assert!(removal(&[2, 1], false).unwrap_err().starts_with("Node 1 is a voter of a static quorum"));
+        assert!(removal(&[9, 1], true).unwrap_err().starts_with("Without nodes 1 and 9 the quorum would have no"));
+    }
+
+    #[test]
+    fn a_drain_ends_when_nothing_more_can_be_done() {
+        use DrainStanding::*;
+        let standing = |change: &dyn Fn(&mut BalancingReport)| {
+            let mut report = report();
+            change(&mut report);
+            Leavers { brokers: vec![3], ..Leavers::default() }.standing(&report)
+        };
+        let obstacle = |broker, is_passing| vec![Obstacle { broker: Some(broker), is_passing, ..Obstacle::default() }];
+        assert_eq!(standing(&|it| it.brokers[2].replicas = 0), Empty);
+        assert_eq!(standing(&|it| it.brokers.truncate(2)), Empty);
+        assert_eq!(standing(&|it| (it.brokers[2].replicas, it.partitions_left) = (0, 1)), Moving);
+        assert_eq!(standing(&|it| it.obstacles = obstacle(3, false)), Stuck(obstacle(3, false)));
+        assert_eq!(standing(&|it| (it.obstacles, it.partitions_left) = (obstacle(3, false), 1)), Moving);
+        assert_eq!(standing(&|it| it.obstacles = obstacle(3, true)), Moving);
+        assert_eq!(standing(&|it| it.obstacles = obstacle(2, false)), Moving);
+        assert_eq!(
+            standing(&|it| (it.brokers[2].replicas, it.brokers[2].is_draining) = (0, false)),
+            Cancelled(vec![3])
+        );
+    }
+}

@@ -1,0 +1,106 @@
+//! The orders to the controller, which are settings of the cluster. Each change needs AlterConfigs on the cluster.
+
+use std::time::Duration;
+
+use serde::Serialize;
+
+use super::error::BalancingError;
+use super::following::report;
+use super::words::{id_list, subject};
+use ottla_base::phrases::counted;
+use ottla_client::{ConfigChange, ConfigResource, KafkaClient, ListChange, RetryPolicy};
+use ottla_facts::balancing::{
+    BALANCE_ONCE, BALANCE_ONCE_FACTOR, BALANCE_THROTTLE, BalancingInquiry, BalancingReport, DRAIN_BROKERS,
+};
+use ottla_security::acl::Operation;
+
+const CLUSTER: &ConfigResource = &ConfigResource::BrokerDefaults;
+/// As long as a status waits for a node.
+const SETTINGS_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// The orders that are in force.
+#[derive(Clone, Default, Debug, Serialize)]
+pub struct BalancingOrders {
+    pub draining: Vec<i32>,
+    pub is_running_once: bool,
+}
+
+impl BalancingOrders {
+    pub fn of_report(report: &BalancingReport) -> BalancingOrders {
+        let draining = report.brokers.iter().filter(|broker| broker.is_draining).map(|broker| broker.id).collect();
+        BalancingOrders { draining, is_running_once: report.is_running_once }
+    }
+
+    /// As one broker knows them, which costs the controller nothing. `None` if it does not tell this client at once.
+    pub async fn of_settings(client: &KafkaClient) -> Option<BalancingOrders> {
+        let client = client.with_retries(RetryPolicy::NEVER).with_request_timeout(SETTINGS_TIMEOUT);
+        client.may_on_cluster(Operation::DescribeConfigs).await.ok()?.then_some(())?;
+        let settings = client.describe_configs(CLUSTER).await.ok()??;
+        let value = |key: &str| settings.iter().find(|it| it.effective.name == key)?.effective.value.as_deref();
+        let draining = value(DRAIN_BROKERS).unwrap_or_default().split(',').filter_map(|id| id.trim().parse().ok());
+        let is_running_once = value(BALANCE_ONCE).is_some_and(|value| value.trim().eq_ignore_ascii_case("true"));
+        Some(BalancingOrders { draining: draining.collect(), is_running_once })
+    }
+
+    /// `Broker 4 is draining`; `None` if there is no order.
+    pub fn sentence(&self) -> Option<String> {
+        match (self.draining.as_slice(), self.is_running_once) {
+            ([], false) => None,
+            ([], true) => Some("A run of balancing is under way".into()),
+            (ids, false) => Some(format!("{} draining", subject(ids))),
+            (ids, true) => Some(format!("{} draining, and a run of balancing is under way", subject(ids))),
+        }
+    }
+}
+
+/// The plan of a run that gives every partition at least `factor` replicas. A factor that the brokers cannot hold is
+/// refused: it may be mistyped, and no run takes replicas away again.
+pub async fn plan_run(
+    client: &KafkaClient,
+    factor: Option<u16>,
+    moves_named: usize,
+) -> Result<BalancingReport, BalancingError> {
+    let replication_factor = factor.map_or(0, usize::from);
+    let inquiry = BalancingInquiry { balance: true, replication_factor, moves_named, drain: Vec::new() };
+    let plan = report(client, &inquiry).await?;
+    let staying = plan.brokers.iter().filter(|it| it.is_registered && !it.is_draining && !it.is_gone).count();
+    if replication_factor > staying {
+        return Err(BalancingError::Invalid(format!(
+            "A replication factor of {replication_factor} needs as many brokers, and the cluster has {} to put \
+             replicas on. Start more brokers, or choose a lower factor",
+            counted(staying, "broker")
+        )));
+    }
+    Ok(plan)
+}
+
+/// Starts one run. Without a `factor`, that of a run which is under way stays.
+pub async fn start_run(client: &KafkaClient, factor: Option<u16>) -> Result<(), BalancingError> {
+    let changes = [Some(set(BALANCE_ONCE, true)), factor.map(|factor| set(BALANCE_ONCE_FACTOR, factor))];
+    Ok(client.alter_configs(CLUSTER, &Vec::from_iter(changes.into_iter().flatten()), false).await?)
+}
+
+/// Ends the run and its moves.
+pub async fn cancel_run(client: &KafkaClient) -> Result<(), BalancingError> {
+    let changes = [BALANCE_ONCE, BALANCE_ONCE_FACTOR].map(|name| ConfigChange { name: name.into(), value: None });
+    Ok(client.alter_configs(CLUSTER, &changes, false).await?)
+}
+
+/// Has these brokers, at least one, drain beside those that do.
+pub async fn start_drain(client: &KafkaClient, brokers: &[i32]) -> Result<(), BalancingError> {
+    Ok(client.alter_list(CLUSTER, DRAIN_BROKERS, ListChange::Append, &id_list(brokers, ",")).await?)
+}
+
+/// Ends the drain of these brokers, and its moves.
+pub async fn cancel_drain(client: &KafkaClient, brokers: &[i32]) -> Result<(), BalancingError> {
+    Ok(client.alter_list(CLUSTER, DRAIN_BROKERS, ListChange::Subtract, &id_list(brokers, ",")).await?)
+}
+
+/// Sets the throttle of all moves of the controller, those of later orders too.
+pub async fn set_throttle(client: &KafkaClient, bytes_per_second: u64) -> Result<(), BalancingError> {
+    Ok(client.alter_configs(CLUSTER, &[set(BALANCE_THROTTLE, bytes_per_second)], false).await?)
+}
+
+fn set(name: &str, value: impl ToString) -> ConfigChange {
+    ConfigChange { name: name.into(), value: Some(value.to_string()) }
+}

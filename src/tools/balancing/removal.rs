@@ -1,0 +1,75 @@
+//! Takes drained nodes out of the cluster.
+//!
+//! Invariants: a voter goes only while most of the voters that stay answer. All voters go before any broker, so that a
+//! removal that was interrupted is finished by the next.
+
+use super::drain::Leavers;
+use super::error::BalancingError;
+use super::words::named;
+use ottla_base::error::ErrorCode;
+use ottla_base::ids::{BrokerId, KafkaUuid};
+use ottla_client::{ClientError, Destination, KafkaClient, QuorumDescription};
+use ottla_facts::nodes::QuorumMemberFacts;
+
+/// Removes the voters, and unregisters the brokers, which must be draining and empty. `tell` gets a sentence for each
+/// step that is done.
+pub async fn remove_nodes(
+    client: &KafkaClient,
+    leavers: &Leavers,
+    mut tell: impl FnMut(String),
+) -> Result<(), BalancingError> {
+    for _ in &leavers.voters {
+        // A new leader has not heard of every voter yet, so a refusal is retried.
+        let chosen =
+            client.retry(|| async { next_voter(&leavers.voters, &client.describe_quorum(Destination::Any).await?) });
+        if let Some((id, directory)) = chosen.await? {
+            client.remove_voter(BrokerId(id), directory).await?;
+            tell(format!("Node {id} is no voter any more"));
+        }
+    }
+    for &id in &leavers.brokers {
+        client.unregister_broker(BrokerId(id)).await?;
+        tell(format!("Broker {id} is removed, and its process can be stopped"));
+    }
+    Ok(())
+}
+
+/// Which of the `leaving` voters goes next: silent ones first, and the leader last, which saves elections. Pure.
+fn next_voter(leaving: &[i32], quorum: &QuorumDescription) -> Result<Option<(i32, KafkaUuid)>, ClientError> {
+    let voters = quorum.facts.members.iter().filter(|member| member.is_voter);
+    let (going, staying): (Vec<&QuorumMemberFacts>, Vec<_>) = voters.partition(|voter| leaving.contains(&voter.node));
+    let Some(next) = going.iter().min_by_key(|voter| (voter.answers, voter.node == quorum.facts.leader)) else {
+        return Ok(None);
+    };
+    let silent = Vec::from_iter(staying.iter().filter(|voter| !voter.answers).map(|voter| voter.node));
+    if silent.len() * 2 >= staying.len() {
+        let (id, silent) = (next.node, named("voter", &silent));
+        let why = format!("Node {id} stays a voter, because the quorum would be lost while {silent} cannot be reached");
+        return Err(ClientError::Unavailable { code: ErrorCode::BrokerNotAvailable, why });
+    }
+    Ok(Some((next.node, quorum.directories.get(&next.node).copied().unwrap_or_default())))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use ottla_facts::nodes::QuorumFacts;
+
+    /// Of the voters 1 to 5, which 1 leads.
+    fn next(leaving: &[i32], silent: &[i32]) -> Result<Option<i32>, String> {
+        let voter =
+            |node| QuorumMemberFacts { node, is_voter: true, answers: !silent.contains(&node), ..Default::default() };
+        let facts = QuorumFacts { leader: 1, members: (1..=5).map(voter).collect(), ..QuorumFacts::default() };
+        Ok(next_voter(leaving, &QuorumDescription { facts, ..Default::default() })?.map(|(id, _)| id))
+    }
+
+    #[test]
+    fn voters_go_in_an_order_that_keeps_the_quorum() {
+        assert_eq!(next(&[1, 4], &[]), Ok(Some(4)));
+        assert_eq!(next(&[1, 4, 5], &[5]), Ok(Some(5)));
+        assert_eq!(next(&[4, 5], &[2]), Ok(Some(4)));
+        assert_eq!(next(&[9], &[2, 3]), Ok(None));
+        let refusal = "Node 5 stays a voter, because the quorum would be lost while voters 2 and 3 cannot be reached";
+        assert_eq!(next(&[5], &[2, 3]), Err(refusal.into()));
+    }
+}

@@ -1,0 +1,116 @@
+//! What commands and pages say of a report, in sentences without their last full stop. Pure.
+
+use super::rate::least_time_ms;
+use ottla_base::phrases::{byte_size, counted, time_span};
+use ottla_facts::balancing::{BalancingReport, BrokerBalance, Obstacle};
+
+/// `1, 2, 3`, with the separator `", "`.
+pub fn id_list(ids: &[i32], separator: &str) -> String {
+    Vec::from_iter(ids.iter().map(i32::to_string)).join(separator)
+}
+
+/// `broker 4`, `brokers 3, 4 and 5`, `no broker`.
+pub fn named(noun: &str, ids: &[i32]) -> String {
+    match ids {
+        [] => format!("no {noun}"),
+        [id] => format!("{noun} {id}"),
+        [first @ .., last] => format!("{noun}s {} and {last}", id_list(first, ", ")),
+    }
+}
+
+/// `Broker 4 is`, `Brokers 4 and 5 are`.
+pub fn subject(ids: &[i32]) -> String {
+    format!("{} {}", named("Broker", ids), if ids.len() == 1 { "is" } else { "are" })
+}
+
+/// `up`, `draining`, `down, drained`.
+pub fn broker_state(broker: &BrokerBalance) -> String {
+    let absence = match broker {
+        BrokerBalance { is_registered: false, .. } => Some("unregistered"),
+        BrokerBalance { is_gone: true, .. } => Some("gone"),
+        BrokerBalance { is_active, .. } => (!is_active).then_some("down"),
+    };
+    let drain = broker.is_draining.then_some(if broker.replicas == 0 { "drained" } else { "draining" });
+    let words = Vec::from_iter([absence, drain, broker.is_cordoned.then_some("cordoned")].into_iter().flatten());
+    if words.is_empty() { "up".into() } else { words.join(", ") }
+}
+
+/// What the plan still moves, and how long that takes.
+pub fn work_left(report: &BalancingReport) -> String {
+    let partitions = counted(report.partitions_left, "partition");
+    let (replicas, bytes) = (counted(report.replicas_left, "replica"), byte_size(report.bytes_left));
+    let time = match least_time_ms(report) {
+        ..1000 => String::new(),
+        ms => format!(", which takes at least {} at {}/s", time_span(ms), byte_size(report.throttle_bytes_per_second)),
+    };
+    match (report.partitions_left, report.replicas_left) {
+        (0, _) if report.obstacles.is_empty() => "Nothing has to move".into(),
+        (0, _) => "Nothing can move".into(),
+        (_, 0) => format!("The plan changes {partitions} and copies nothing"),
+        _ => format!("The plan changes {partitions} and copies {replicas} with about {bytes}{time}"),
+    }
+}
+
+/// [`work_left`] for one line of a terminal.
+pub fn progress(report: &BalancingReport) -> String {
+    let (left, moving) = (counted(report.partitions_left, "partition"), report.under_way.len());
+    let time = Some(least_time_ms(report)).filter(|ms| *ms >= 1000).map(|ms| format!(", {} or more", time_span(ms)));
+    format!("{left} left, {moving} moving, {} to copy{}", byte_size(report.bytes_left), time.unwrap_or_default())
+}
+
+/// Why no move starts for now.
+pub fn rest(report: &BalancingReport) -> Option<String> {
+    report.resting.as_ref().map(|why| format!("The controller rests: {why}"))
+}
+
+/// Which partitions an obstacle holds.
+pub fn held(obstacle: &Obstacle) -> String {
+    let partitions = match (&obstacle.example, obstacle.partitions.saturating_sub(1)) {
+        (Some((topic, index)), 0) => format!("{topic}-{index}"),
+        (Some((topic, index)), others) => format!("{topic}-{index} and {}", counted(others, "other partition")),
+        (None, _) => counted(obstacle.partitions, "partition"),
+    };
+    let time = if obstacle.is_passing { " for now" } else { "" };
+    match obstacle.broker {
+        Some(id) => format!("Broker {id} keeps {partitions}{time}"),
+        None => format!("No replica can be added to {partitions}{time}"),
+    }
+}
+
+/// Which partitions an obstacle holds, why, and what helps.
+pub fn obstacle(obstacle: &Obstacle) -> String {
+    format!("{}. {}", held(obstacle), obstacle.text.trim_end_matches('.'))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_plan_is_told_in_one_sentence() {
+        let plan = |partitions_left, replicas_left, bytes_left| {
+            let report = BalancingReport { partitions_left, replicas_left, bytes_left, ..BalancingReport::default() };
+            work_left(&BalancingReport { throttle_bytes_per_second: 1 << 20, ..report })
+        };
+        assert_eq!(plan(0, 0, 0), "Nothing has to move");
+        assert_eq!(plan(1, 0, 0), "The plan changes 1 partition and copies nothing");
+        assert_eq!(plan(2, 1, 10), "The plan changes 2 partitions and copies 1 replica with about 10 B");
+        assert!(plan(2, 2, 90 << 20).ends_with("about 90.0 MiB, which takes at least 1 min 30 s at 1.0 MiB/s"));
+    }
+
+    #[test]
+    fn an_obstacle_names_a_topic_only_if_the_report_does() {
+        let racks = Obstacle { broker: Some(4), partitions: 3, text: "Add a broker.".into(), ..Obstacle::default() };
+        assert_eq!(obstacle(&racks), "Broker 4 keeps 3 partitions. Add a broker");
+        let passing = Obstacle { broker: None, example: Some(("t".into(), 0)), is_passing: true, ..racks };
+        assert_eq!(held(&passing), "No replica can be added to t-0 and 2 other partitions for now");
+    }
+
+    #[test]
+    fn a_broker_has_every_state_that_holds() {
+        let up = BrokerBalance { is_registered: true, is_active: true, ..BrokerBalance::default() };
+        let dead = BrokerBalance { is_active: false, is_draining: true, replicas: 1, ..up.clone() };
+        let drained = BrokerBalance { is_draining: true, ..up.clone() };
+        assert_eq!([&up, &dead, &drained].map(broker_state), ["up", "down, draining", "drained"]);
+    }
+}
