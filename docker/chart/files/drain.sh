@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Runs before an upgrade or a rollback. It drains and removes the brokers whose pods will go, and refuses a change
+# Runs before an upgrade or a rollback. It drains and removes the nodes whose pods will go, and refuses a change
 # that would split the cluster. If no pod goes, it does not connect to the cluster, which may be down.
 #
 # The variables have the values to come. /etc/ottla is still the ConfigMap of the release that runs, so the hook needs
@@ -17,9 +17,9 @@ running() { cat "/etc/ottla/$1"; }
 [ "$(running protocol)" = "$PROTOCOL" ] ||
   refuse "tls.enabled, tls.clientAuth and sasl.enabled change $(running protocol) to $PROTOCOL, and a restarted" \
     "node could not talk to the others. Uninstall the release and install it with the new values. The data stays."
-if ((VOTERS < $(running controllers.count))) && [[ $SEPARATE = true || $REPLICAS != "$VOTERS" ]]; then
+if ((VOTERS < $(running controllers.count))) && [[ $SEPARATE = false && $REPLICAS != "$VOTERS" ]]; then
   refuse "controllers.count can be lowered from $(running controllers.count) to $VOTERS only together with" \
-    "replicas=$VOTERS, and not for separate controllers: a voter is removed with its broker."
+    "replicas=$VOTERS: a voter is removed with its broker."
 fi
 
 # DNS also knows the pods that `kubectl scale` has added.
@@ -28,10 +28,14 @@ for ((id = REPLICAS; id < 1000; id++)); do
   ((id < $(running replicas))) || getent hosts "${BROKER_HOST//'{id}'/$id}." >/dev/null || break
   leaving+=("$id")
 done
-[ ${#leaving[@]} -gt 0 ] || { echo "No broker leaves."; exit 0; }
+if [ "$SEPARATE" = true ]; then
+  for ((id = VOTERS; id < $(running controllers.count); id++)); do leaving+=("$((1000 + id))"); done
+fi
+[ ${#leaving[@]} -gt 0 ] || { echo "No node leaves."; exit 0; }
 
 # shellcheck source=passwords.sh
 source /etc/ottla/passwords.sh
 ottla drain "${leaving[@]}" --remove --dry-run ||
-  refuse "replicas=$REPLICAS would stop brokers that cannot be drained now: ${leaving[*]}. Nothing was changed."
+  refuse "replicas=$REPLICAS and controllers.count=$VOTERS would stop nodes that cannot be drained now:" \
+    "${leaving[*]}. Nothing was changed."
 exec ottla drain "${leaving[@]}" --remove
