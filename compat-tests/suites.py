@@ -242,6 +242,11 @@ def _rest(options: Namespace) -> list[Program]:
     return _with_packages("rest", options)
 
 
+def _kubernetes(options: Namespace) -> list[Program]:
+    toolchain.need("curl", "openssl")
+    return _with_cases("kubernetes", options)
+
+
 def _console(options: Namespace) -> list[Program]:
     toolchain.need("chromium")
     axe = toolchain.node_modules(HERE / "console") / "axe-core" / "axe.min.js"
@@ -447,6 +452,8 @@ SUITES = [
     Suite("image", "what the container image starts with, in a scratch root; takes root", _image),
     Suite("image-run", "the container image is built, and serves compose files; takes root",
           partial(_with_cases, "image-run")),
+    Suite("kubernetes", "the Helm chart on a real control plane, from install to uninstall, under load; takes root",
+          _kubernetes),
     Suite("coordinators", "the coordinators' records, expressions and limits against Kafka's own code", _coordinators),
     Suite("avro", "generated schemas, pairs and records beside Avro's Java library: same text, same verdict", _avro),
     Suite("package", "what the Debian package and the archive hold", _package),

@@ -169,18 +169,18 @@ class Ledger:
             raise TimeoutError(f"{self.topic}: the producer does not finish")
 
 
-def verify(bootstrap, ledger, exactly_once):
+def verify(bootstrap, ledger, exactly_once, login=None):
     """Reads the whole topic and compares it with the ledger: nothing acknowledged is missing, nothing is reordered.
 
-    Returns what lies where: for each partition {number: its offsets}."""
+    `login` has the client's settings for TLS and SASL. Returns for each partition {number: its offsets}."""
     if ledger.failed:
         raise AssertionError(f"{len(ledger.failed)} deliveries failed, first: {ledger.failed[0]}")
-    ranges = watermarks(bootstrap, ledger.topic, ledger.partitions)
+    ranges = watermarks(bootstrap, ledger.topic, ledger.partitions, login)
     expected_offset = [0] * ledger.partitions
     last = [-1] * ledger.partitions
     # found[partition][number] = every offset at which the record lies
     found = [{} for _ in range(ledger.partitions)]
-    for partition, offset, data in scan(bootstrap, ledger.topic, ranges):
+    for partition, offset, data in scan(bootstrap, ledger.topic, ranges, login):
         where = f"{ledger.topic}-{partition}@{offset}"
         if offset != expected_offset[partition]:
             raise AssertionError(f"{where}: the offset before it was {expected_offset[partition] - 1}")
@@ -205,9 +205,9 @@ def verify(bootstrap, ledger, exactly_once):
     return found
 
 
-def watermarks(bootstrap, topic, partitions):
+def watermarks(bootstrap, topic, partitions, login=None):
     """[(first offset, end offset)] of the partitions."""
-    consumer = Consumer({"bootstrap.servers": bootstrap, "group.id": "watermarks"})
+    consumer = Consumer({"bootstrap.servers": bootstrap, "group.id": "watermarks", **(login or {})})
     try:
         return [_watermarks_of(consumer, TopicPartition(topic, p)) for p in range(partitions)]
     finally:
@@ -228,16 +228,17 @@ def _watermarks_of(consumer, place):
             consumer.poll(0.1)  # lets librdkafka work; there is nothing to read
 
 
-def scan(bootstrap, topic, ranges):
+def scan(bootstrap, topic, ranges, login=None):
     """Yields (partition, offset, value) of everything between the given first and end offsets, in the order read."""
-    for message in scan_messages(bootstrap, topic, ranges):
+    for message in scan_messages(bootstrap, topic, ranges, login):
         yield message.partition(), message.offset(), message.value()
 
 
-def scan_messages(bootstrap, topic, ranges):
+def scan_messages(bootstrap, topic, ranges, login=None):
     """Yields every message between the given first and end offsets, in the order read."""
     consumer = Consumer({"bootstrap.servers": bootstrap, "group.id": "scan", "enable.auto.commit": False,
-                         "check.crcs": True, "auto.offset.reset": "error", "queued.max.messages.kbytes": 65536})
+                         "check.crcs": True, "auto.offset.reset": "error", "queued.max.messages.kbytes": 65536,
+                         **(login or {})})
     left = {p: end - low for p, (low, end) in enumerate(ranges) if end > low}
     consumer.assign([TopicPartition(topic, p, ranges[p][0]) for p in left])
     deadline = time.monotonic() + TIMEOUT_S

@@ -14,6 +14,8 @@ import sys
 from contextlib import contextmanager
 from pathlib import Path
 
+from harness.report import Skipped
+
 FETCH_LIMIT_S = 1200
 
 
@@ -71,6 +73,18 @@ def python_with(name, requirements):
                 raise Missing(f"python3-venv is not installed: {error}")
             run([python, "-m", "pip", "install", "--quiet", "--disable-pip-version-check", "-r", requirements], folder)
     return python
+
+
+def conda_programs(name: str, *packages: str) -> Path:
+    """The folder with the programs of these packages of conda-forge."""
+    with entry(name, extra=" ".join(packages)) as (folder, fresh):
+        if fresh:
+            if not shutil.which("micromamba"):
+                raise Skipped(f"micromamba is not installed, which fetches {' '.join(packages)}")
+            shutil.rmtree(folder / "env", ignore_errors=True)
+            run(["micromamba", "create", "--yes", "--quiet", "--prefix", folder / "env", "--override-channels",
+                 "--channel", "conda-forge", *packages], folder)
+    return folder / "env" / "bin"
 
 
 def node_modules(source):

@@ -45,21 +45,10 @@ def prepare(report: Report) -> None:
         raise Skipped("it takes root and namespaces")
     missing = [package for program, package in PACKAGES.items() if not shutil.which(program)]
     toolchain.run(["bash", "-c", '. scripts/lib.sh && install_packages "$@"', "install", *missing], ROOT)
-    os.environ["OTTLA_COMPOSE_BIN"] = compose_program()
+    os.environ["OTTLA_COMPOSE_BIN"] = str(toolchain.conda_programs("docker-compose", COMPOSE) / "docker-compose")
     archive = Path(os.environ.get("OTTLA_IMAGE") or build(Path(os.environ["OTTLA_WORK"])))
     report.figure("archive", archive.stat().st_size // 1_000_000, "MB")
     containers.unpack(archive)
-
-
-def compose_program() -> str:
-    """Docker's own reader of compose files, from conda-forge."""
-    with toolchain.entry("docker-compose", extra=COMPOSE) as (folder, fresh):
-        if fresh:
-            if not shutil.which("micromamba"):
-                raise Skipped("micromamba is not installed, which fetches docker-compose")
-            toolchain.run(["micromamba", "create", "--yes", "--quiet", "--prefix", folder / "env",
-                           "--override-channels", "--channel", "conda-forge", COMPOSE], folder)
-    return str(folder / "env" / "bin" / "docker-compose")
 
 
 def build(work: Path) -> str:
