@@ -77,6 +77,14 @@ sabotages! {
     OF_LOST_MAJORITIES:
         FoundedUnasked
         HistoryUnchecked;
+    /// The faults of the balancer; each must be found by its simulation.
+    OF_BALANCERS:
+        BalancedForEver
+        RacksIgnored
+        MovedBack
+        RemovedBeforeAdded
+        UserMoveOverridden
+        MovedDuringRestart;
     /// The faults of the schema registry; each must be found by its simulation within 10 seeds.
     OF_REGISTRIES:
         SchemasReadBehind

@@ -76,6 +76,9 @@ impl Config {
             let why = "Cannot update these configs at default cluster level, broker id must be specified";
             refuse_any(values, &of_one_broker, why)?;
         }
+        if scope == DynamicScope::Broker {
+            startup::misplaced_orders(|key| values.contains_key(key)).into_iter().next().map_or(Ok(()), Err)?;
+        }
         self.check_listeners(values)?;
         let next = match scope {
             DynamicScope::Cluster => self.with_dynamic(values, &self.values_of(SettingSource::BrokerDynamic)),

@@ -180,6 +180,7 @@ impl Config {
         let broker = typed_settings(&layers);
         let mut config = Config { layers, broker, listeners: Arc::from([]), found: Arc::new(found) };
         let mut problems = startup::refusals(&config.broker);
+        problems.extend(startup::misplaced_orders(|key| config.is_set(key)));
         let listeners = listeners::resolve(&config.broker, &|key: &str| config.is_set(key));
         match listeners {
             Ok(listeners) => {

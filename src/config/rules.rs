@@ -54,6 +54,12 @@ pub fn voters(_name: &str, value: &SettingValue) -> Result<(), String> {
     if let SettingValue::List(entries) = value { voter_ids(entries).map(drop) } else { Ok(()) }
 }
 
+pub fn broker_ids(name: &str, value: &SettingValue) -> Result<(), String> {
+    let SettingValue::List(entries) = value else { return Ok(()) };
+    let wrong = entries.iter().find(|entry| !entry.parse::<i32>().is_ok_and(|id| id >= 0));
+    wrong.map_or(Ok(()), |entry| Err(format!("{name} is a list of broker ids, and {entry:?} is none")))
+}
+
 pub fn confirmed_directory(name: &str, value: &SettingValue) -> Result<(), String> {
     match value {
         SettingValue::Text(text) if !["any", "none"].contains(&&**text) && KafkaUuid::parse(text).is_none() => {

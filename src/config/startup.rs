@@ -21,6 +21,17 @@ pub fn refusals(broker: &BrokerSettings) -> Vec<String> {
         .collect()
 }
 
+/// Refuses those of the `given` settings that are orders to the controller: it reads only the cluster's own settings.
+pub fn misplaced_orders(given: impl Fn(&str) -> bool) -> Vec<String> {
+    let orders = [
+        ("ottla.drain.brokers", "drain"),
+        ("ottla.balance.once", "balance"),
+        ("ottla.balance.once.replication.factor", "balance"),
+    ];
+    let why = |(key, command)| format!("{key} counts only as a dynamic setting of all brokers: run `ottla {command}`");
+    orders.into_iter().filter(|(key, _)| given(key)).map(why).collect()
+}
+
 /// What must hold, and what to say if it does not.
 type Demand = (bool, String);
 

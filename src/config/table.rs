@@ -1378,6 +1378,30 @@ settings! {
              its metadata. It serves what is left and deletes nothing. Otherwise the start ends with an error that \
              names what is missing.";
     }
+    section "Draining and balancing" {
+        "ottla.drain.brokers" ottla_drain_brokers: Vec<String> = "",
+            Custom { check: rules::broker_ids, allowed: "ids of brokers" }, ClusterWide, Yes,
+            "The brokers that take no new replica and give up theirs. `ottla drain` sets it; a file cannot.";
+        "ottla.balance.enable" ottla_balance_enable: bool = "false", Any, ClusterWide, Yes,
+            "Whether the controller balances replicas and leaders all the time: it fills new brokers, relieves full \
+             disks, and replaces the replicas of brokers that are gone.";
+        "ottla.balance.once" ottla_balance_once: bool = "false", Any, ClusterWide, Yes,
+            "Starts one run of balancing, at whose end it is deleted. `ottla balance` sets it; a file cannot.";
+        "ottla.balance.once.replication.factor" ottla_balance_once_replication_factor: i16 = "1", AtLeast(1),
+            ClusterWide, Yes,
+            "That run gives every partition at least so many replicas. It is deleted at the end too.";
+        "ottla.balance.moves.max" ottla_balance_moves_max: i32 = "10", Between(1, 1000), ClusterWide, Yes,
+            "Most reassignments that the controller has under way in the whole cluster.";
+        "ottla.balance.throttle.bytes.per.second" ottla_balance_throttle_bytes_per_second: i64 = "52428800",
+            AtLeast(1), ClusterWide, Yes,
+            "What one broker sends for these reassignments, and what one receives. What is produced to a moving \
+             partition is copied on top.";
+        "ottla.balance.disk.percent.max" ottla_balance_disk_percent_max: i32 = "85", Between(10, 100), ClusterWide, Yes,
+            "How much of its space, which is its replicas and what is free, a broker may use. No move takes it above \
+             that, and balancing moves replicas off a broker that is.";
+        "ottla.balance.broker.gone.ms" ottla_balance_broker_gone_ms: i64 = "1800000", AtLeast(0), ClusterWide, Yes,
+            "How long moves wait for a broker that is down. After that, balancing replaces its replicas.";
+    }
     section "Console" {
         "ottla.console.listener" ottla_console_listener: String = "127.0.0.1:9480", WEB_ADDRESS, ReadOnly, Yes,
             "Where the console listens; empty turns it off. If the default port is taken, the broker starts without \

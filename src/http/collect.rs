@@ -21,6 +21,7 @@ use ottla_base::system;
 use ottla_broker::quotas::Resource;
 use ottla_coordinator::group::{GroupSummary, SummarizeGroups};
 use ottla_coordinator::transaction::{CountTransactions, TransactionCounts, TransactionState};
+use ottla_metadata::removed_incarnation;
 use ottla_metadata::{ClusterImage, PartitionRegistration, Topic};
 use ottla_metrics::{self as table, Condition};
 use ottla_network::Stats;
@@ -143,6 +144,9 @@ impl Collector {
             _ => return Some("starting: no controller has registered this broker yet".into()),
         }
         let services = &self.services;
+        if removed_incarnation(&services.metadata.image(), services.node) == Some(services.metadata.incarnation()) {
+            return Some("removed: this broker was drained and unregistered; stop it, or restart it to join".into());
+        }
         let is_fenced = || services.metadata.image().brokers.by_id(services.node).is_none_or(|broker| broker.fenced);
         if services.config.load().has_role("broker") && is_fenced() {
             return Some("fenced: the controller has not heard of this broker for broker.session.timeout.ms".into());

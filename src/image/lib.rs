@@ -6,6 +6,7 @@
 //! by which the controller decides. Pure.
 
 pub mod acls;
+pub mod balancing;
 pub mod brokers;
 pub mod client_quotas;
 pub mod credentials;

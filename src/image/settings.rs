@@ -69,6 +69,12 @@ impl Settings {
         self.kinds.get(&kind).into_iter().flat_map(|resources| resources.keys()).map(|name| &**name)
     }
 
+    /// The resources of a kind whose names begin with `prefix`, in order.
+    pub fn with_prefix(&self, kind: ResourceKind, prefix: &'static str) -> impl Iterator<Item = (&str, &SettingMap)> {
+        let from = self.kinds.get(&kind).into_iter().flat_map(move |all| all.range(Arc::<str>::from(prefix)..));
+        from.map(|(name, settings)| (&**name, &**settings)).take_while(move |(name, _)| name.starts_with(prefix))
+    }
+
     pub(super) fn set(&mut self, kind: ResourceKind, name: &str, key: &str, value: Option<&str>) {
         let mut settings = self.of(kind, name);
         let map = Arc::make_mut(&mut settings);

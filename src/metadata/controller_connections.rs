@@ -20,9 +20,11 @@ impl ControllerConnection {
 }
 
 /// The connections to the active controller. Heartbeats have their own: they must not wait behind other requests.
+/// Nor must these wait behind a plan of the balancer.
 #[derive(Default)]
 pub struct ControllerConnections {
     pub heartbeats: ControllerConnection,
+    pub balancer: ControllerConnection,
     pub others: ControllerConnection,
 }
 

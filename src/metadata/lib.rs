@@ -4,6 +4,7 @@
 //! *controller* decides about requests (`controller`): the waiting requests form a *round*, which is one entry of the
 //! Raft log (`quorum`). `node` puts them together.
 
+mod balancing;
 #[cfg(test)]
 mod cluster_tests;
 mod controller;
@@ -19,6 +20,8 @@ mod tests;
 mod voters;
 
 pub use controller::acls::DeletedAcls;
+pub use controller::balancing::orders::BalancePolicy;
+pub use controller::balancing::usage::BrokerUsage;
 pub use controller::client_quotas::{QuotaAlteration, duplicate as duplicate_quota_entity};
 pub use controller::credentials::{ScramAlterations, ScramUpsertion};
 pub use controller::directories::DirectoryAssignment;
@@ -39,6 +42,7 @@ pub use inquiry::{QuorumInquiry, Unreached};
 pub use node::{BrokerProfile, Metadata, MetadataOptions, SNAPSHOT_LOG_BYTES};
 pub use ottla_base::meta_store::{MemoryStore, MetaStore, StoreWrite};
 pub use ottla_image::acls::Acls;
+pub use ottla_image::balancing::{is_own_move, own_moves, removed_incarnation};
 pub use ottla_image::brokers::{Broker, BrokerChange, Brokers, Endpoint};
 pub use ottla_image::client_quotas::{
     CONNECTION_CREATION_RATE, CONSUMER_BYTE_RATE, CONTROLLER_MUTATION_RATE, ClientQuotas, PRODUCER_BYTE_RATE,

@@ -11,6 +11,7 @@ use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
+use crate::controller::balancing::{self, MESSAGE_MARK};
 use crate::controller::queue::not_controller;
 use crate::controller::registrations::Registration;
 use crate::controller::round_loop::Controller;
@@ -186,6 +187,7 @@ impl Metadata {
             published: published.clone(),
             sessions,
             settings,
+            balancer: Arc::default(),
         };
         if quorum.is_only_voter()
             && let Err(why) = active(&tasks, ended.clone()).await
@@ -194,6 +196,7 @@ impl Metadata {
             return Err(StartError::Quorum(why));
         }
         env.spawn(tasks.clone().run_periodic_tasks());
+        env.spawn(balancing::task::run(tasks.clone()));
         env.spawn(tasks.clone().probe_suspect_brokers());
         let role = NodeRole::Controller { quorum, tasks, listener };
         let (env, connections, last_heartbeat) = (env.clone(), Arc::default(), Arc::default());
@@ -260,6 +263,7 @@ impl Metadata {
     /// controller.
     pub async fn peer_message(&self, body: Bytes) -> Result<Bytes, ApiError> {
         match &self.role {
+            _ if body.first() == Some(&MESSAGE_MARK) => Ok(self.answer_balancer_message(&body).await),
             NodeRole::Controller { quorum, .. } => Ok(quorum.answer(body).await),
             NodeRole::Observer { .. } => Err(not_controller()),
         }

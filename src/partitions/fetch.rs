@@ -150,8 +150,10 @@ impl Fetch {
         for ((partition, _), read) in self.partitions.iter().zip(reads) {
             if let (Ok(partition), Ok(read)) = (partition, read) {
                 partition.count_sent(read.bytes() as u64, self.params.follower.is_some());
-                if self.params.follower.is_none() && !read.batches.is_empty() {
-                    partition.count_consumed(&read.batches);
+                match self.params.follower {
+                    _ if read.batches.is_empty() => {}
+                    Some((follower, _)) => partition.count_moved(follower, read.bytes() as u64),
+                    None => partition.count_consumed(&read.batches),
                 }
             }
         }

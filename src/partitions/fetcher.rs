@@ -95,6 +95,8 @@ impl Fetchers {
         let replication = self.partitions.replication();
         replication.quotas.leader.set_rate(self.config.load().broker().leader_replication_throttled_rate);
         replication.quotas.follower.set_rate(self.config.load().broker().follower_replication_throttled_rate);
+        let move_rate = self.config.load().broker().ottla_balance_throttle_bytes_per_second.unsigned_abs();
+        replication.move_throttle.follow(image, replication.node, move_rate);
         let mut wanted = self.assignments(image);
         self.running.retain(|id, running| {
             let stays = wanted.contains_key(id);

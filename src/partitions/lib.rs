@@ -18,6 +18,7 @@ mod isr_changes;
 mod log_dir_contents;
 mod log_dirs;
 mod memory_use;
+mod move_throttle;
 mod moves;
 mod news;
 mod partition;

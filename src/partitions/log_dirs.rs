@@ -2,7 +2,8 @@
 //!
 //! Invariant: clients and operators know a directory by its absolute path.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize};
@@ -91,6 +92,17 @@ impl LogDirs {
     /// Id and path of every directory that was opened at the start.
     pub fn paths(&self) -> impl Iterator<Item = (KafkaUuid, &Path)> {
         self.open.iter().map(|directory| (directory.id, directory.path.as_path()))
+    }
+
+    /// What the directories that are online may still take, above their reserves; `None` if none tells. Blocking.
+    pub fn free_bytes(&self) -> Option<u64> {
+        let online = self.open.iter().filter(|directory| directory.engine().failure().is_none());
+        let free = online.filter_map(|directory| {
+            let device = std::fs::metadata(&directory.path).map_or(directory.id.0, |found| found.dev().into());
+            Some((device, directory.space()?.usable_bytes.saturating_sub(directory.reserve().bytes())))
+        });
+        // Directories on one file system share its space.
+        free.collect::<BTreeMap<_, _>>().into_values().reduce(u64::saturating_add)
     }
 
     /// The ids of the directories that take no new partitions.

@@ -140,6 +140,8 @@ pub struct Replicas {
     isr: Vec<BrokerId>,
     /// The controller still records that this leader was elected uncleanly and has not recovered.
     recovering: bool,
+    /// A reassignment adds one replica, and ends when that is in sync.
+    adds_one: bool,
     proposed: Option<IsrProposal>,
     proposals: u64,
     /// Boxed, because there are one or two followers and a map node has space for eleven.
@@ -156,6 +158,7 @@ impl Replicas {
             partition_epoch: registration.partition_epoch,
             isr: registration.isr.clone(),
             recovering: registration.recovering,
+            adds_one: false,
             proposed: None,
             proposals: 0,
             followers: BTreeMap::new(),
@@ -169,6 +172,7 @@ impl Replicas {
     }
 
     fn update_followers(&mut self, registration: &PartitionRegistration) {
+        self.adds_one = registration.adding.len() == 1;
         self.followers.retain(|id, _| registration.replicas.contains(id));
         for &id in registration.replicas.iter().filter(|&&id| id != self.me) {
             self.followers.entry(id).or_default();
@@ -214,7 +218,8 @@ impl Replicas {
     }
 
     fn min_isr(&self, rules: &IsrRules<'_>) -> usize {
-        rules.min_isr.clamp(1, self.followers.len() + 1)
+        // Unlike in Kafka, a partition with fewer replicas than the minimum stays writable while it is moved.
+        rules.min_isr.min(self.followers.len() + usize::from(!self.adds_one)).max(1)
     }
 
     /// True if the ISR has `min.insync.replicas` members, so that acks=all can be promised.

@@ -8,6 +8,7 @@ use std::time::Duration;
 use arc_swap::ArcSwap;
 use tokio::time::Instant;
 
+use super::move_throttle::MoveThrottle;
 use super::partition_queue::PartitionQueue;
 use super::replicas::ActiveBrokers;
 use super::replication_quota::ReplicationQuota;
@@ -61,6 +62,7 @@ pub struct ReplicationContext {
     pub figures: ReplicationFigures,
     pub quotas: ReplicationQuotas,
     pub queues: PartitionQueues,
+    pub(super) move_throttle: MoveThrottle,
     pub(super) traffic: RecentTraffic,
     active: ArcSwap<ActiveBrokers>,
 }
@@ -75,6 +77,7 @@ impl ReplicationContext {
             figures: ReplicationFigures::default(),
             quotas: ReplicationQuotas::default(),
             queues: PartitionQueues::default(),
+            move_throttle: MoveThrottle::default(),
             traffic: RecentTraffic::default(),
             active: ArcSwap::default(),
         })

@@ -9,6 +9,7 @@ mod announce;
 #[cfg(test)]
 mod authorizer_tests;
 mod backup;
+mod balancing;
 mod console_port;
 mod descriptors;
 mod disks;
@@ -325,6 +326,7 @@ fn start_partition_tasks(services: &Arc<Services>) {
     env.spawn(services.share_state.clone().prune());
     env.spawn(services.share_groups.clone().follow_connections());
     env.spawn(report_to_controller(env.clone(), partitions.clone(), services.metadata.clone()));
+    balancing::start(services);
     if config.load().broker().log_cleaner_enable {
         env.spawn(Cleaner { env: env.clone(), partitions: partitions.clone(), config: config.clone() }.run());
     }
@@ -336,8 +338,8 @@ async fn show_state(mut states: watch::Receiver<LifecycleState>, collector: Arc<
         let state = match &*states.borrow_and_update() {
             LifecycleState::Registering => broker_state::STARTING,
             LifecycleState::Recovering => broker_state::RECOVERY,
-            // Kafka has no state for a fenced broker; `/health/ready` shows it.
-            LifecycleState::Running | LifecycleState::Fenced => broker_state::RUNNING,
+            // Kafka has no state for a broker that is fenced or removed; `/health/ready` shows it.
+            LifecycleState::Running | LifecycleState::Fenced | LifecycleState::Removed => broker_state::RUNNING,
             LifecycleState::ShuttingDown => broker_state::PENDING_CONTROLLED_SHUTDOWN,
             LifecycleState::ShutDown | LifecycleState::Failed(_) => broker_state::SHUTTING_DOWN,
         };

@@ -47,6 +47,8 @@ pub(super) enum LifecycleState {
     Running,
     /// Fenced by the controller after it had been running.
     Fenced,
+    /// Drained and unregistered: this process does not register again.
+    Removed,
     ShuttingDown,
     /// The controlled shutdown is complete, or no controller answers.
     ShutDown,
@@ -76,11 +78,13 @@ impl LifecycleHandle {
     pub(super) async fn running(&self) -> Result<(), String> {
         let mut state = self.state.clone();
         let is_decided = |state: &LifecycleState| {
-            matches!(state, LifecycleState::Running | LifecycleState::Failed(_) | LifecycleState::ShutDown)
+            use LifecycleState::{Failed, Removed, Running, ShutDown};
+            matches!(state, Running | Removed | Failed(_) | ShutDown)
         };
         match state.wait_for(is_decided).await.as_deref() {
             Ok(LifecycleState::Running) => Ok(()),
             Ok(LifecycleState::Failed(why)) => Err(why.clone()),
+            Ok(LifecycleState::Removed) => Err("the broker was drained and removed while it started".into()),
             Ok(_) | Err(_) => Err("the broker was stopped before it was part of its cluster".into()),
         }
     }
@@ -145,6 +149,7 @@ struct LifecycleTask {
 enum EpochEnd {
     /// The controller does not know this epoch: the broker has to register again.
     StaleEpoch,
+    Removed,
     ShutDown,
     Failed(String),
 }
@@ -160,6 +165,14 @@ impl LifecycleTask {
                 EpochEnd::StaleEpoch => {
                     tracing::warn!("stale broker epoch, registering again with the controller");
                     self.state.send_replace(LifecycleState::Registering);
+                }
+                EpochEnd::Removed => {
+                    tracing::info!("this broker was drained and removed from the cluster; it can be stopped");
+                    self.state.send_replace(LifecycleState::Removed);
+                    // Without a sender the node is ending too.
+                    let _ = self.shutting_down.wait_for(|is_stopping| *is_stopping).await;
+                    self.state.send_replace(LifecycleState::ShutDown);
+                    return;
                 }
                 EpochEnd::ShutDown => {
                     self.state.send_replace(LifecycleState::ShutDown);
@@ -197,6 +210,9 @@ impl LifecycleTask {
                 }
                 Err(refused) => refused,
             };
+            if refused.code == ErrorCode::BrokerIdNotRegistered {
+                return Err(EpochEnd::Removed);
+            }
             if is_final(refused.code) {
                 return Err(EpochEnd::Failed(format!("the controller refuses this broker: {refused}")));
             }

@@ -7,6 +7,7 @@
 //! The questions of one connection are answered one after the other. A handler never runs on a worker of the runtime,
 //! so it may walk all groups or partitions.
 
+mod balancing;
 mod clients;
 mod groups;
 mod loads;
@@ -22,6 +23,7 @@ use crate::dispatch::codec::{DispatchOutcome, encode};
 use crate::throttling::timed;
 use ottla_base::error::{ApiError, ErrorCode};
 use ottla_facts::Inquiry;
+use ottla_facts::balancing::BalancingInquiry;
 use ottla_facts::clients::ClientsInquiry;
 use ottla_facts::framing::{ANSWER_BYTES_MAX, AnswerHead, INQUIRY_API, QUESTION_BYTES_MAX, split_question};
 use ottla_facts::groups::{FindUnread, InspectGroup, ListGroupOverviews};
@@ -47,6 +49,7 @@ async fn route(ctx: &Context, name: &str, json: &[u8]) -> Result<Vec<u8>, ApiErr
         RolesInquiry::NAME => run(ctx, json, roles::answer).await,
         ClientsInquiry::NAME => run(ctx, json, clients::answer).await,
         RefusalsInquiry::NAME => run(ctx, json, refusals::answer).await,
+        BalancingInquiry::NAME => run(ctx, json, balancing::answer).await,
         _ => Err(ApiError::new(ErrorCode::UnsupportedVersion, "the broker runs a release that does not keep them")),
     }
 }

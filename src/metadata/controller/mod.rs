@@ -4,6 +4,7 @@
 //! `round_loop` decides it as part of a `round`.
 
 pub mod acls;
+pub mod balancing;
 pub mod client_quotas;
 pub mod credentials;
 pub mod directories;

@@ -6,10 +6,12 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use crate::controller::balancing::orders::draining;
 use crate::controller::placement;
 use crate::controller::round::{ControllerRequest, Round};
 use ottla_base::error::{ApiError, ErrorCode};
 use ottla_base::ids::{BrokerId, PartitionIndex, TopicId};
+use ottla_facts::balancing::DRAIN_BROKERS;
 use ottla_image::ClusterImage;
 use ottla_image::partitions::PartitionRegistration;
 use ottla_image::partitions::directory::UNASSIGNED;
@@ -105,10 +107,11 @@ fn grow(round: &mut Round, growth: &Growth, seed: u64, quota: &MutationQuota) ->
         );
         return Err(ApiError::new(ErrorCode::InvalidPartitions, message));
     }
-    let factor = topic.partitions.first().map_or(1, |partition| partition.replicas.len());
+    // A partition that is being moved has its old and its new replicas.
+    let factor = topic.partitions.first().map_or(1, |first| first.replicas.len() - first.removing.len());
     let replicas = match &growth.assignments {
         Some(assignments) => assigned_growth(image, assignments, growth.count - current, factor)?,
-        None => placement::place(&image.brokers, current..growth.count, factor as i16, seed)
+        None => placement::place_in(image, current..growth.count, factor as i16, seed)
             .map_err(|why| ApiError::new(ErrorCode::InvalidReplicationFactor, why))?,
     };
     let assigned = growth.assignments.is_some();
@@ -166,6 +169,12 @@ pub fn check_assignment(image: &ClusterImage, replicas: &[BrokerId], factor: Opt
     }
 }
 
+/// Refuses new replicas that a client chose on brokers that are being emptied.
+pub fn check_not_draining(image: &ClusterImage, replicas: &[BrokerId]) -> Result<(), ApiError> {
+    let Some(id) = draining(image).into_iter().find(|id| replicas.contains(id)) else { return Ok(()) };
+    Err(bad_assignment(format!("The manual partition assignment includes broker {id}, but it is in {DRAIN_BROKERS}.")))
+}
+
 /// The refusal of replicas that a client chose.
 pub fn bad_assignment(message: String) -> ApiError {
     ApiError::new(ErrorCode::InvalidReplicaAssignment, message)
@@ -180,6 +189,9 @@ pub fn new_partition(
     replicas: Vec<BrokerId>,
     assigned: bool,
 ) -> Result<MetadataRecord, ApiError> {
+    if assigned {
+        check_not_draining(image, &replicas)?;
+    }
     let isr: Vec<BrokerId> = replicas.iter().copied().filter(|id| image.brokers.is_active(*id)).collect();
     let Some(leader) = isr.first().copied() else {
         return Err(if assigned {

@@ -4,19 +4,38 @@
 //! followers are the next brokers on it, first those of racks that the partition has the fewest replicas in, and each
 //! time every broker has led once the followers start one place further on, so that the partitions of one leader have
 //! different followers and brokers in racks of one size the same number of replicas. Brokers that are shutting down,
-//! and those that take no partitions, are passed over; fenced ones come last.
+//! and those that drain or take no partitions, are passed over; fenced ones come last.
 //! Invariants: the same arguments give the same answer; no broker twice in a partition; no fenced leader. Pure.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
+use std::sync::Arc;
 
+use crate::controller::balancing::orders::draining;
 use ottla_base::ids::{BrokerId, PartitionIndex};
-use ottla_image::brokers::{Broker, Brokers};
+use ottla_facts::balancing::DRAIN_BROKERS;
+use ottla_image::ClusterImage;
+use ottla_image::balancing::join_brokers;
+use ottla_image::brokers::Broker;
 
 /// Chooses `factor` replicas for each of `partitions`, preferred leader first. The error is Kafka's sentence
 /// (`StripedReplicaPlacer`).
-pub fn place(
-    brokers: &Brokers,
+pub fn place_in(
+    image: &ClusterImage,
+    partitions: Range<PartitionIndex>,
+    factor: i16,
+    seed: u64,
+) -> Result<Vec<Vec<BrokerId>>, String> {
+    let draining = draining(image);
+    let staying = image.brokers.iter().filter(|broker| !draining.contains(&broker.id));
+    place(&staying.cloned().collect::<Vec<_>>(), partitions, factor, seed).map_err(|why| match draining.is_empty() {
+        true => why,
+        false => format!("{why} The brokers in {DRAIN_BROKERS} do not count: {}.", join_brokers(&draining)),
+    })
+}
+
+fn place(
+    brokers: &[Arc<Broker>],
     partitions: Range<PartitionIndex>,
     factor: i16,
     seed: u64,
@@ -88,15 +107,12 @@ mod tests {
     use std::collections::BTreeSet;
 
     use super::*;
-    use ottla_image::ClusterImage;
-    use ottla_image::record::MetadataRecord;
 
-    fn registered(brokers: impl IntoIterator<Item = Broker>) -> Brokers {
-        let records: Vec<_> = brokers.into_iter().map(MetadataRecord::RegisterBroker).collect();
-        ClusterImage::default().replay(&records).brokers
+    fn registered(brokers: impl IntoIterator<Item = Broker>) -> Vec<Arc<Broker>> {
+        brokers.into_iter().map(Arc::new).collect()
     }
 
-    fn cluster(rows: &[(i32, &str, bool)]) -> Brokers {
+    fn cluster(rows: &[(i32, &str, bool)]) -> Vec<Arc<Broker>> {
         registered(rows.iter().map(|(id, rack, fenced)| {
             let rack = (!rack.is_empty()).then(|| (*rack).to_owned());
             Broker { rack, fenced: *fenced, ..Broker::plain(*id) }
@@ -126,7 +142,7 @@ mod tests {
             (5, "c", false),
             (6, "c", false),
         ]);
-        let rack_of = |id: &BrokerId| brokers.by_id(*id).unwrap().rack.clone();
+        let rack_of = |id: &BrokerId| brokers.iter().find(|broker| broker.id == *id).unwrap().rack.clone();
         for replicas in place(&brokers, 0..60, 3, 17).unwrap() {
             assert_eq!(replicas.iter().map(rack_of).collect::<BTreeSet<_>>().len(), 3, "{replicas:?}");
         }

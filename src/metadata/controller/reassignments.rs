@@ -4,8 +4,9 @@
 //! apart. It is complete once every replica that it adds is in sync. Invariants: no reassignment empties an ISR; a
 //! partition whose target is what it has does not change. Sentences are Kafka's (`ReplicationControlManager`).
 
+use crate::controller::balancing::orders::on_reassignment;
 use crate::controller::partition_change::{Election, Plan, without};
-use crate::controller::partitions::check_assignment;
+use crate::controller::partitions::{check_assignment, check_not_draining};
 use crate::controller::round::{ControllerRequest, Round};
 use ottla_base::error::{ApiError, ErrorCode};
 use ottla_base::ids::{BrokerId, PartitionIndex};
@@ -32,7 +33,15 @@ impl ControllerRequest for ReassignPartitions {
     type Answer = Vec<Result<(), ApiError>>;
 
     fn decide(self, round: &mut Round) -> Self::Answer {
-        round.each(self.reassignments, false, |round, request| reassign(round, &request, self.factor_may_change))
+        let requests = self.reassignments.iter().collect();
+        let outcomes = round.each(requests, false, |round, request| reassign(round, request, self.factor_may_change));
+        // The notes of the balancer do not count against the records that a request may have.
+        for (request, _) in self.reassignments.iter().zip(&outcomes).filter(|(_, outcome)| outcome.is_ok()) {
+            if let Some(topic) = round.image().topics.by_name(&request.topic).map(|topic| topic.id) {
+                on_reassignment(round, topic, request.index, request.target.is_none());
+            }
+        }
+        outcomes
     }
 }
 
@@ -52,6 +61,7 @@ fn reassign(round: &mut Round, request: &Reassignment, factor_may_change: bool) 
         None => cancel(&mut plan)?,
         Some(target) => {
             check_assignment(image, target, None)?;
+            check_not_draining(image, &without(target, &partition.replicas))?;
             if !factor_may_change {
                 check_factor(partition, target)?;
             }
@@ -73,7 +83,7 @@ fn check_factor(partition: &PartitionRegistration, target: &[BrokerId]) -> Resul
 }
 
 /// Plans the way to `target`, which ends at once if no record has to be copied for it.
-fn move_to(plan: &mut Plan<'_>, target: &[BrokerId]) {
+pub fn move_to(plan: &mut Plan<'_>, target: &[BrokerId]) {
     let partition = plan.before;
     let held = without(&partition.replicas, &partition.adding);
     plan.adding = without(target, &held);
@@ -85,7 +95,7 @@ fn move_to(plan: &mut Plan<'_>, target: &[BrokerId]) {
 }
 
 /// Plans the way back: replicas that were to be added go, replicas that were to be removed stay.
-fn cancel(plan: &mut Plan<'_>) -> Result<(), ApiError> {
+pub fn cancel(plan: &mut Plan<'_>) -> Result<(), ApiError> {
     let partition = plan.before;
     if !partition.is_reassigning() {
         return Err(ErrorCode::NoReassignmentInProgress.into());

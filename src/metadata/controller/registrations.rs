@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use tokio::time::Instant;
 
+use crate::controller::balancing::orders::{draining, end_drains};
 use crate::controller::elections;
 use crate::controller::heartbeats::decide_heartbeat;
 use crate::controller::round::{ControllerRequest, Round};
@@ -15,6 +16,7 @@ use crate::controller::sessions::{Heartbeat, Sessions};
 use ottla_base::error::{ApiError, ErrorCode};
 use ottla_base::ids::{BrokerId, KafkaUuid};
 use ottla_image::ClusterImage;
+use ottla_image::balancing::{removal_record, removed_incarnation};
 use ottla_image::brokers::{Broker, Endpoint};
 use ottla_image::features::METADATA_VERSION;
 use ottla_image::partitions::directory;
@@ -103,6 +105,7 @@ impl ControllerRequest for JoinCluster {
 }
 
 /// Take a broker out of the cluster. Partitions that only it can lead have no leader until it registers again.
+/// The process of one that was drained cannot do that.
 pub struct UnregisterBroker {
     pub id: BrokerId,
     /// The same broker, if it is alive: it registers again in the same round, so that no image lacks it.
@@ -114,12 +117,17 @@ impl ControllerRequest for UnregisterBroker {
 
     fn decide(self, round: &mut Round) -> Self::Answer {
         let id = self.id;
-        let Some(epoch) = round.image().brokers.by_id(id).map(|broker| broker.epoch) else {
+        let Some((epoch, incarnation)) = round.image().brokers.by_id(id).map(|it| (it.epoch, it.incarnation)) else {
             let message = format!("Broker ID {id} is not currently registered");
             return Err(ApiError::new(ErrorCode::BrokerIdNotRegistered, message));
         };
         elections::remove_from_isrs(round, id);
         round.accept(vec![MetadataRecord::UnregisterBroker { id, epoch }]);
+        if draining(round.image()).contains(&id) {
+            let ended = end_drains(round.image());
+            round.accept(ended.into_iter().chain([removal_record(id, Some(incarnation))]).collect());
+            return Ok(());
+        }
         match self.returning {
             Some(registration) => JoinCluster { registration, clean: true }.decide(round).map(drop),
             None => Ok(()),
@@ -135,6 +143,14 @@ fn register(round: &mut Round, registration: Registration, clean: bool) -> Resul
     check_directories(round.image(), &registration)?;
     check_features(round.image(), &registration)?;
     let Registration { id, incarnation, rack, endpoints, features, log_dirs, previous_epoch: _ } = registration;
+    match removed_incarnation(round.image(), id) {
+        Some(removed) if removed == incarnation => {
+            let why = format!("Broker {id} was drained and removed. It joins the cluster again with its next start.");
+            return Err(ApiError::new(ErrorCode::BrokerIdNotRegistered, why));
+        }
+        Some(_) => round.accept(vec![removal_record(id, None)]),
+        None => {}
+    }
     let known = round.image().brokers.by_id(id).filter(|broker| broker.incarnation == incarnation).cloned();
     let broker = match known {
         // The directories of a running broker only fail, and heartbeats report that.

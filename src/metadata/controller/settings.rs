@@ -3,6 +3,7 @@
 //! Invariant: what a key means and whether a value is legal is decided by the rules given at start, because this module
 //! does not know the table of settings.
 
+use crate::controller::balancing::orders::on_settings;
 use crate::controller::round::{ControllerRequest, Round};
 use crate::controller::rules::MIN_ISR;
 use ottla_base::error::{ApiError, ErrorCode};
@@ -101,6 +102,9 @@ fn alter(round: &mut Round, request: &SettingAlteration) -> Result<(), ApiError>
     };
     let mut records: Vec<MetadataRecord> = differences.map(record).collect();
     records.extend(forgotten_elr(image, request, &records));
+    if *kind == ResourceKind::Broker && name.is_empty() {
+        records.extend(on_settings(image, &next, |key| alteration.names(key, &current))?);
+    }
     round.accept(records);
     Ok(())
 }

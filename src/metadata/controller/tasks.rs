@@ -5,6 +5,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use crate::controller::balancing::state::BalancerState;
 use crate::controller::elections::{BalanceLeaders, ELECTIONS_PER_PASS_MAX, ElectUncleanly};
 use crate::controller::heartbeats::{BrokerHeartbeat, FenceExpired, HeartbeatAnswer};
 use crate::controller::queue::RequestQueue;
@@ -33,6 +34,7 @@ pub struct ControllerTasks {
     pub published: Arc<Published>,
     pub sessions: Sessions,
     pub settings: Arc<ControllerSettings>,
+    pub balancer: Arc<BalancerState>,
 }
 
 impl ControllerTasks {
@@ -80,8 +82,7 @@ impl ControllerTasks {
             self.fence_expired_brokers().await;
             let due = |since, interval| self.env().now().duration_since(since) >= interval;
             if self.settings.rebalance_interval.is_some_and(|interval| due(balanced, interval)) {
-                self.elect(|| BalanceLeaders, |elected| tracing::info!(elected, "preferred leader election completed"))
-                    .await;
+                self.elect_preferred_leaders().await;
                 balanced = self.env().now();
             }
             if due(elected, UNCLEAN_INTERVAL) {
@@ -95,6 +96,11 @@ impl ControllerTasks {
                 swept = self.env().now();
             }
         }
+    }
+
+    /// Makes preferred replicas the leaders wherever they are in sync.
+    pub async fn elect_preferred_leaders(&self) {
+        self.elect(|| BalanceLeaders, |elected| tracing::info!(elected, "preferred leader election completed")).await;
     }
 
     /// Removes the delegation tokens that have expired.

@@ -180,7 +180,7 @@ fn placed_replicas(
     }
     let partitions = if topic.partitions == -1 { defaults.partitions } else { topic.partitions };
     let factor = if topic.replication_factor == -1 { defaults.replication_factor } else { topic.replication_factor };
-    placement::place(&image.brokers, 0..partitions, factor, seed).map_err(|why| {
+    placement::place_in(image, 0..partitions, factor, seed).map_err(|why| {
         let message = format!("Unable to replicate the partition {factor} time(s): {why}");
         ApiError::new(ErrorCode::InvalidReplicationFactor, message)
     })

@@ -144,6 +144,10 @@ impl Partition {
         if first && !diverges(core.plan_read(&ask.without_records())?) {
             self.note_fetch(&mut core, fetch);
         }
+        let produced = self.meters.bytes_in.load(Ordering::Relaxed);
+        if !in_sync && self.replication.move_throttle.is_exceeded(self.id, fetch.id, produced, self.now_ms()) {
+            return Ok(FollowerThrottle::Exceeded);
+        }
         Ok(match throttled {
             false => FollowerThrottle::Unlimited,
             true if !in_sync && self.replication.quotas.leader.is_exceeded(self.env.wall_ms() as u64) => {
@@ -172,6 +176,11 @@ impl Partition {
     /// Counts bytes against the quota of throttled replicas.
     pub fn count_copied(&self, bytes: u64) {
         self.replication.quotas.leader.record(bytes, self.env.wall_ms() as u64);
+    }
+
+    /// Counts bytes that are sent to a follower against the throttle of the controller's moves.
+    pub(crate) fn count_moved(&self, follower: BrokerId, bytes: u64) {
+        self.replication.move_throttle.record(self.id, follower, bytes);
     }
 
     fn note_fetch(&self, core: &mut Core, fetch: &FollowerFetch) {

@@ -1,0 +1,170 @@
+//! Evens out what the open brokers hold, until none could pass anything to one that has two less.
+//!
+//! The fullest broker passes to the emptiest that may take something of it. If none may, a search finds a chain of
+//! passes through other brokers. Without a chain, all brokers that the search reached are as even as the rules allow.
+//! Every pass or chain lowers the sum of the squares of the counts, so it ends. Pure.
+
+use std::cmp::Reverse;
+use std::collections::VecDeque;
+
+use super::layout::{ClusterLayout, Holding, PartitionRow};
+
+/// What may be passed on.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum EveningReach {
+    /// What costs no further move: replicas that are copied anyway, and the leaderships of their partitions.
+    Moving,
+    All,
+}
+
+/// Evens out the holdings of one topic. Without one it evens out the totals, and makes no topic less even.
+pub fn even_out(layout: &mut ClusterLayout, what: Holding, topic: Option<usize>, reach: EveningReach) {
+    let unsettled = layout.open();
+    let mut evening = Evening { layout, what, topic, reach, unsettled, held: Vec::new(), cursors: Vec::new() };
+    if evening.widest_gap().is_none() {
+        return;
+    }
+    evening.list_holdings();
+    while let Some((from, lower)) = evening.widest_gap() {
+        match lower.iter().find_map(|to| Some((evening.next_to_pass(from, *to)?, *to))) {
+            Some((row, to)) => evening.pass(ChainLink { row, from, to }),
+            None => evening.pass_along_chain(from, &lower),
+        }
+    }
+}
+
+/// One pass.
+#[derive(Clone, Copy)]
+struct ChainLink {
+    row: usize,
+    from: usize,
+    to: usize,
+}
+
+struct Evening<'a> {
+    layout: &'a mut ClusterLayout,
+    what: Holding,
+    topic: Option<usize>,
+    reach: EveningReach,
+    unsettled: Vec<usize>,
+    /// The rows of each broker, the cheapest first; also those that it has passed on since.
+    held: Vec<Vec<usize>>,
+    /// At `from * brokers + to`: how many of `held[from]` were found not to fit `to`. A search looks at all again.
+    cursors: Vec<u32>,
+}
+
+impl Evening<'_> {
+    /// The count of a broker, and its total, which decides between equals.
+    fn level(&self, host: usize) -> (u32, u32) {
+        let total = self.layout.total(self.what, host);
+        (self.topic.map_or(total, |topic| self.layout.count(self.what, topic, host)), total)
+    }
+
+    /// The fullest broker, and those that have at least two less, the emptiest first.
+    fn widest_gap(&self) -> Option<(usize, Vec<usize>)> {
+        let from = self.unsettled.iter().copied().max_by_key(|host| (self.level(*host), Reverse(*host)))?;
+        let most = self.level(from).0;
+        let mut lower: Vec<usize> = self.unsettled.iter().copied().filter(|to| self.level(*to).0 + 2 <= most).collect();
+        lower.sort_by_key(|to| self.level(*to));
+        (!lower.is_empty()).then_some((from, lower))
+    }
+
+    fn list_holdings(&mut self) {
+        let ClusterLayout { hosts, topics, rows, .. } = &*self.layout;
+        (self.held, self.cursors) = (vec![Vec::new(); hosts.len()], vec![0; hosts.len() * hosts.len()]);
+        for place in self.topic.map_or(0..rows.len(), |topic| topics[topic].1.clone()) {
+            for host in &rows[place].now {
+                if self.holds(&rows[place], *host) {
+                    self.held[*host].push(place);
+                }
+            }
+        }
+        for (host, held) in self.held.iter_mut().enumerate() {
+            // Any partitions of a topic will do, so that sizes stay mixed. For the totals, the smallest are copied.
+            let bytes = |row: &PartitionRow| if self.topic.is_none() { row.bytes } else { 0 };
+            held.sort_by_cached_key(|row| (!is_moving(self.what, &rows[*row], host), bytes(&rows[*row])));
+        }
+    }
+
+    /// True if the broker has something of this partition that it may pass on.
+    fn holds(&self, row: &PartitionRow, host: usize) -> bool {
+        let has = match self.what {
+            Holding::Replica => row.now.contains(&host),
+            Holding::Leadership => row.now.first() == Some(&host),
+        };
+        has && ((self.reach == EveningReach::All && row.is_free()) || is_moving(self.what, row, host))
+    }
+
+    /// True if what `from` holds of the partition may go to `to`.
+    fn fits(&self, row: &PartitionRow, from: usize, to: usize) -> bool {
+        let count = |host| self.layout.count(self.what, row.topic, host);
+        let is_allowed = match self.what {
+            Holding::Replica => self.layout.may_move(row, from, to),
+            Holding::Leadership => row.now.contains(&to),
+        };
+        is_allowed && (self.topic.is_some() || count(from) > count(to))
+    }
+
+    fn may_pass(&self, ChainLink { row, from, to }: ChainLink) -> bool {
+        let row = &self.layout.rows[row];
+        self.fits(row, from, to) && self.holds(row, from)
+    }
+
+    fn next_to_pass(&mut self, from: usize, to: usize) -> Option<usize> {
+        let cursor = from * self.held.len() + to;
+        let rest = &self.held[from][self.cursors[cursor] as usize..];
+        let at = rest.iter().position(|row| self.may_pass(ChainLink { row: *row, from, to }));
+        self.cursors[cursor] += at.unwrap_or(rest.len()) as u32;
+        Some(rest[at?])
+    }
+
+    fn pass(&mut self, ChainLink { row, from, to }: ChainLink) {
+        match self.what {
+            Holding::Replica => self.layout.move_replica(row, Some(from), to),
+            Holding::Leadership => self.layout.prefer(row, to),
+        }
+        self.held[to].push(row);
+    }
+
+    /// Passes one from `from` to one of `lower` through other brokers, or else settles all that it can reach.
+    fn pass_along_chain(&mut self, from: usize, lower: &[usize]) {
+        let chain = match self.search(from, lower) {
+            Ok(chain) => chain,
+            Err(unreached) => return self.unsettled = unreached,
+        };
+        for (done, link) in chain.iter().enumerate() {
+            if !self.may_pass(*link) {
+                // Two links concern one partition or topic, and exclude each other.
+                chain[..done].iter().rev().for_each(|it| self.pass(ChainLink { from: it.to, to: it.from, ..*it }));
+                return self.unsettled.retain(|host| *host != from);
+            }
+            self.pass(*link);
+        }
+    }
+
+    /// The shortest chain, its last link first; or the brokers that no chain reaches.
+    fn search(&self, start: usize, lower: &[usize]) -> Result<Vec<ChainLink>, Vec<usize>> {
+        let mut unreached: Vec<usize> = self.unsettled.iter().copied().filter(|host| *host != start).collect();
+        let (mut reached_by, mut queue) = (vec![None; self.held.len()], VecDeque::from([start]));
+        while let Some(from) = queue.pop_front() {
+            for row in self.held[from].iter().copied().filter(|row| self.holds(&self.layout.rows[*row], from)) {
+                while let Some(at) = unreached.iter().position(|to| self.fits(&self.layout.rows[row], from, *to)) {
+                    let to = unreached.remove(at);
+                    reached_by[to] = Some(ChainLink { row, from, to });
+                    if lower.contains(&to) {
+                        return Ok(std::iter::successors(reached_by[to], |link| reached_by[link.from]).collect());
+                    }
+                    queue.push_back(to);
+                }
+            }
+        }
+        Err(unreached)
+    }
+}
+
+fn is_moving(what: Holding, row: &PartitionRow, host: usize) -> bool {
+    match what {
+        Holding::Replica => !row.before.contains(&host),
+        Holding::Leadership => row.now != row.before,
+    }
+}

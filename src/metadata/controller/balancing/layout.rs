@@ -1,0 +1,261 @@
+//! The cluster as the planner changes it: where each replica is, what each broker holds, and which moves are allowed.
+//!
+//! Brokers, topics and partitions are known by their places in the lists here. A reassignment that is under way counts
+//! as done. Invariant: the tallies and the room of the brokers always agree with the rows. Pure.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
+use std::sync::Arc;
+
+use super::orders::Goals;
+use super::usage::ClusterUsage;
+use crate::controller::partition_change::without;
+use ottla_base::ids::{BrokerId, PartitionIndex, TopicId};
+use ottla_base::sabotage;
+use ottla_image::ClusterImage;
+use ottla_image::balancing::{PartitionNote, is_own_move, parse_brokers};
+use ottla_image::topics::Topic;
+
+/// Balancing fills a disk only up to so many points below its limit, and relieves it down to there. Otherwise the next
+/// records would send a replica on.
+const DISK_MARGIN_PERCENT: i128 = 5;
+
+/// What a broker does in a plan.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum HostRole {
+    /// It takes replicas and gives them up.
+    Open,
+    /// It keeps what it has: it is cordoned, or down and not to be replaced.
+    Fixed,
+    Leaving,
+}
+
+/// A broker.
+pub struct ReplicaHost {
+    pub id: BrokerId,
+    pub role: HostRole,
+    /// `None` for a broker that is not registered. Brokers without a rack are one rack.
+    pub rack: Option<usize>,
+    /// Bytes up to its limit, less what arrives. What leaves makes no room: it may leave last.
+    pub room: i128,
+    pub margin: i128,
+    /// Bytes that leave by reassignments that are under way.
+    pub outgoing: i128,
+}
+
+/// Why a partition cannot be moved now.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Immobility {
+    Offline,
+    Reassigning,
+}
+
+/// A partition.
+pub struct PartitionRow {
+    pub topic: usize,
+    pub index: PartitionIndex,
+    pub bytes: u64,
+    /// Its brokers before the plan, and in it; the first is the preferred leader.
+    pub before: Vec<usize>,
+    pub now: Vec<usize>,
+    /// [`PartitionNote::Had`].
+    pub had: Vec<usize>,
+    pub is_pinned: bool,
+    pub frozen: Option<Immobility>,
+}
+
+/// What is counted and evened out.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Holding {
+    Replica,
+    Leadership,
+}
+
+struct HoldingTally {
+    /// At `topic * brokers + broker`.
+    by_topic: Vec<u32>,
+    totals: Vec<u32>,
+}
+
+/// All brokers and partitions.
+pub struct ClusterLayout {
+    /// In the order of ids.
+    pub hosts: Vec<ReplicaHost>,
+    /// Each with the places of its rows.
+    pub topics: Vec<(Arc<Topic>, Range<usize>)>,
+    pub rows: Vec<PartitionRow>,
+    /// By [`Holding`].
+    tallies: [HoldingTally; 2],
+}
+
+impl ClusterLayout {
+    pub fn new(image: &ClusterImage, goals: &Goals, usage: &ClusterUsage) -> ClusterLayout {
+        let hosts = hosts(image, goals, usage);
+        let tally =
+            || HoldingTally { by_topic: vec![0; image.topics.len() * hosts.len()], totals: vec![0; hosts.len()] };
+        let (tallies, rows) = ([tally(), tally()], Vec::with_capacity(image.topics.partition_count()));
+        let mut layout = ClusterLayout { hosts, topics: Vec::new(), rows, tallies };
+        for topic in image.topics.iter() {
+            layout.add_topic(image, topic, usage);
+        }
+        if goals.remembers {
+            layout.add_notes(image);
+        }
+        layout
+    }
+
+    /// The brokers that take replicas.
+    pub fn open(&self) -> Vec<usize> {
+        (0..self.hosts.len()).filter(|host| self.hosts[*host].role == HostRole::Open).collect()
+    }
+
+    pub fn count(&self, what: Holding, topic: usize, host: usize) -> u32 {
+        self.tallies[what as usize].by_topic[topic * self.hosts.len() + host]
+    }
+
+    pub fn total(&self, what: Holding, host: usize) -> u32 {
+        self.tallies[what as usize].totals[host]
+    }
+
+    /// The replicas of a partition in the rack of `host`, but for the one on `apart`.
+    pub fn in_rack(&self, row: &PartitionRow, host: usize, apart: Option<usize>) -> usize {
+        let rack = self.hosts[host].rack;
+        row.now.iter().filter(|other| Some(**other) != apart && self.hosts[**other].rack == rack).count()
+    }
+
+    /// The rack rule: a replica never goes to a rack that has more of the others than the one it leaves.
+    pub fn keeps_racks(&self, row: &PartitionRow, from: usize, to: usize) -> bool {
+        self.hosts[from].rack.is_none() || self.in_rack(row, to, Some(from)) <= self.in_rack(row, from, Some(from))
+    }
+
+    /// True if the broker stays below its limit with this replica.
+    pub fn has_room(&self, row: &PartitionRow, to: usize) -> bool {
+        self.hosts[to].room >= i128::from(row.bytes)
+    }
+
+    /// True if a replica that could stay may go to the open broker `to`.
+    pub fn may_move(&self, row: &PartitionRow, from: usize, to: usize) -> bool {
+        if row.now.contains(&to) || !self.keeps_racks(row, from, to) {
+            return false;
+        }
+        let spare = self.hosts[to].room - self.hosts[to].margin;
+        if row.before.contains(&to) { spare >= 0 } else { spare >= i128::from(row.bytes) && !row.had.contains(&to) }
+    }
+
+    /// Puts the replica of `from` on `to`; without `from`, a further one.
+    pub fn move_replica(&mut self, row: usize, from: Option<usize>, to: usize) {
+        self.change(row, |replicas| match replicas.iter_mut().find(|host| Some(**host) == from) {
+            Some(place) => *place = to,
+            None => replicas.push(to),
+        });
+        let PartitionRow { before, bytes, .. } = &self.rows[row];
+        if let Some(from) = from.filter(|from| !before.contains(from)) {
+            self.hosts[from].room += i128::from(*bytes);
+        }
+        if !before.contains(&to) {
+            self.hosts[to].room -= i128::from(*bytes);
+        }
+    }
+
+    /// Makes one of its replicas the preferred leader of a partition.
+    pub fn prefer(&mut self, row: usize, leader: usize) {
+        self.change(row, |replicas| replicas.sort_by_key(|host| *host != leader));
+    }
+
+    fn change(&mut self, row: usize, change: impl FnOnce(&mut Vec<usize>)) {
+        self.tally(row, -1);
+        change(&mut self.rows[row].now);
+        self.tally(row, 1);
+    }
+
+    fn tally(&mut self, row: usize, by: i32) {
+        let PartitionRow { topic, now, .. } = &self.rows[row];
+        for (tally, hosts) in self.tallies.iter_mut().zip([now.len(), 1]) {
+            for host in now.iter().take(hosts) {
+                for count in [&mut tally.by_topic[topic * self.hosts.len() + host], &mut tally.totals[*host]] {
+                    *count = count.wrapping_add_signed(by);
+                }
+            }
+        }
+    }
+
+    fn place_of(&self, id: BrokerId) -> Option<usize> {
+        self.hosts.binary_search_by_key(&id, |host| host.id).ok()
+    }
+
+    fn add_topic(&mut self, image: &ClusterImage, topic: &Arc<Topic>, usage: &ClusterUsage) {
+        let (place, first) = (self.topics.len(), self.rows.len());
+        self.topics.push((topic.clone(), first..first + topic.partitions.len()));
+        for (index, partition) in (0..).zip(&topic.partitions) {
+            let bytes = usage.partition_bytes(topic.id, index, partition);
+            for id in partition.adding.iter().chain(&partition.removing) {
+                let Some(host) = self.place_of(*id).map(|host| &mut self.hosts[host]) else { continue };
+                match partition.adding.contains(id) {
+                    true => host.room -= i128::from(bytes.saturating_sub(usage.copied_bytes(topic.id, index, *id))),
+                    false => host.outgoing += i128::from(bytes),
+                }
+            }
+            let is_users = partition.is_reassigning()
+                && !is_own_move(image, topic.id, index)
+                && !sabotage::on(sabotage::UserMoveOverridden);
+            let frozen = is_users.then_some(Immobility::Reassigning);
+            let frozen = partition.leader.map_or(Some(Immobility::Offline), |_| frozen);
+            let target = without(&partition.replicas, &partition.removing);
+            let before: Vec<usize> = target.into_iter().filter_map(|id| self.place_of(id)).collect();
+            let (now, had) = (before.clone(), Vec::new());
+            self.rows.push(PartitionRow { topic: place, index, bytes, before, now, had, is_pinned: false, frozen });
+            self.tally(self.rows.len() - 1, 1);
+        }
+    }
+
+    fn add_notes(&mut self, image: &ClusterImage) {
+        let rows: BTreeMap<TopicId, _> = self.topics.iter().map(|(topic, rows)| (topic.id, rows.clone())).collect();
+        let row_of = |topic, index| rows.get(&topic)?.clone().nth(usize::try_from(index).ok()?);
+        for (topic, index, text) in PartitionNote::Had.all(image) {
+            let Some(row) = row_of(topic, index) else { continue };
+            self.rows[row].had = parse_brokers(text).filter_map(|id| self.place_of(id)).collect();
+        }
+        for row in PartitionNote::Pinned.all(image).filter_map(|(topic, index, _)| row_of(topic, index)) {
+            self.rows[row].is_pinned = !sabotage::on(sabotage::UserMoveOverridden);
+        }
+    }
+}
+
+impl PartitionRow {
+    /// True if balancing may change it. Emptying a broker also changes a pinned one.
+    pub fn is_free(&self) -> bool {
+        self.frozen.is_none() && !self.is_pinned
+    }
+
+    /// The brokers that get a copy.
+    pub fn arrivals(&self) -> impl Iterator<Item = usize> {
+        self.now.iter().copied().filter(|host| !self.before.contains(host))
+    }
+}
+
+/// The brokers that are registered or have replicas.
+fn hosts(image: &ClusterImage, goals: &Goals, usage: &ClusterUsage) -> Vec<ReplicaHost> {
+    let mut hosting = BTreeSet::new();
+    for partition in image.topics.iter().flat_map(|topic| &topic.partitions) {
+        hosting.extend(partition.replicas.iter().copied());
+    }
+    let ids: BTreeSet<BrokerId> = image.brokers.iter().map(|broker| broker.id).chain(hosting.clone()).collect();
+    let racks: Vec<_> = image.brokers.iter().map(|broker| &broker.rack).collect();
+    let members = goals.members(image);
+    let host = |id: BrokerId| {
+        // A broker that restarts keeps its place in the plan, which waits for it. One without replicas is not missed.
+        let is_open = members.contains(&id) && (image.brokers.is_active(id) || hosting.contains(&id));
+        let role = match goals.is_leaving(image, id) {
+            true => HostRole::Leaving,
+            false if is_open => HostRole::Open,
+            false => HostRole::Fixed,
+        };
+        let rack = image.brokers.by_id(id).and_then(|broker| racks.iter().position(|rack| **rack == broker.rack));
+        let rack = if sabotage::on(sabotage::RacksIgnored) { Some(0) } else { rack };
+        let disk = usage.of(id).and_then(|usage| Some((usage.capacity()?, usage.log_bytes())));
+        let (capacity, used) = disk.map_or((u64::MAX.into(), 0), |(all, used)| (i128::from(all), i128::from(used)));
+        let room = capacity * i128::from(goals.disk_percent_max) / 100 - used;
+        ReplicaHost { id, role, rack, room, margin: capacity * DISK_MARGIN_PERCENT / 100, outgoing: 0 }
+    };
+    ids.into_iter().map(host).collect()
+}

@@ -1,0 +1,25 @@
+//! Draining and balancing: the controller moves replicas by itself, as ordinary reassignments (decision 27).
+//!
+//! ```text
+//! orders (settings) ─┐
+//! presence ──────────┼─> goals ─> planner (layout, evening) ─> steps: a few reassignments at a time
+//! usage of disks ────┘                 └─> report
+//! ```
+//!
+//! `task` drives it, and shares `state` with the questions of brokers (`crate::balancing`). All other files are pure.
+
+mod evening;
+mod layout;
+pub mod orders;
+mod planner;
+mod presence;
+pub mod report;
+pub mod state;
+mod steps;
+pub mod task;
+#[cfg(test)]
+mod tests;
+pub mod usage;
+
+/// The first byte of a message of the private API to the balancer, and of its answer.
+pub const MESSAGE_MARK: u8 = b'B';

@@ -1,0 +1,282 @@
+//! The plan: which partitions get which replicas.
+//!
+//! Its goals, the most important first: empty the leaving brokers, add missing replicas, spread over racks, relieve
+//! full disks, equal replicas of each topic, equal totals, equal preferred leaders. No goal undoes an earlier one.
+//!
+//! Invariants: the same arguments give the same plan. No move breaks the rack rule, fills a disk beyond its limit, or
+//! concerns a partition that a user is reassigning. Only a replica that must go somewhere returns to a broker that it
+//! has left. Pure.
+
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+
+use super::evening::{EveningReach, even_out};
+use super::layout::{ClusterLayout, Holding, HostRole, Immobility, PartitionRow};
+use super::orders::Goals;
+use super::usage::ClusterUsage;
+use ottla_base::ids::{BrokerId, PartitionIndex, TopicId, TopicIdPartition};
+use ottla_base::sabotage;
+use ottla_image::ClusterImage;
+
+/// The replicas that a partition has, or gets by the reassignment under way, and those that it shall have.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct PlannedMove {
+    pub topic: TopicId,
+    pub index: PartitionIndex,
+    pub from: Vec<BrokerId>,
+    pub to: Vec<BrokerId>,
+    /// Of one replica.
+    pub bytes: u64,
+}
+
+/// Why a replica cannot leave its broker, or be added.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub enum Hindrance {
+    Brokers,
+    Racks,
+    Room,
+    Offline,
+    Reassigning,
+}
+
+/// What the planner decides.
+#[derive(Clone, Default, PartialEq, Eq, Debug)]
+pub struct MovePlan {
+    /// In the order in which they start.
+    pub moves: Vec<PlannedMove>,
+    /// The partitions that stay as they are, by the reason and the broker that should give them up.
+    pub hindered: BTreeMap<(Hindrance, Option<BrokerId>), Vec<TopicIdPartition>>,
+    /// The replicas and preferred leaders of each broker at the end.
+    pub outcome: BTreeMap<BrokerId, (usize, usize)>,
+    /// The brokers that it gives replicas to, or might.
+    pub open: Vec<BrokerId>,
+}
+
+impl PlannedMove {
+    /// The replicas that have to be copied.
+    pub fn copies(&self) -> usize {
+        self.to.iter().filter(|id| !self.from.contains(id)).count()
+    }
+}
+
+/// Plans the way from `image` to `goals`.
+pub fn plan(image: &ClusterImage, goals: &Goals, usage: &ClusterUsage) -> MovePlan {
+    let layout = ClusterLayout::new(image, goals, usage);
+    let mut planner = ReplicaPlanner { open: layout.open(), layout, plan: MovePlan::default() };
+    if goals.is_empty() {
+        return planner.finish();
+    }
+    let reach = |topic| if goals.balance || planner.was_even(topic) { EveningReach::All } else { EveningReach::Moving };
+    let reaches: Vec<EveningReach> = (0..image.topics.len()).map(reach).collect();
+    for row in 0..planner.layout.rows.len() {
+        planner.place_homeless(row, goals.factor);
+    }
+    if goals.balance {
+        let has_rack =
+            |host: &usize| image.brokers.by_id(planner.layout.hosts[*host].id).is_some_and(|it| it.rack.is_some());
+        // While racks are being introduced, what looks like one rack may be several.
+        if planner.open.iter().all(has_rack) {
+            (0..planner.layout.rows.len()).for_each(|row| planner.spread_over_racks(row));
+        }
+        planner.open.clone().into_iter().for_each(|host| planner.relieve(host));
+    }
+    planner.even_out(Holding::Replica, &reaches, goals.balance);
+    (0..planner.layout.rows.len()).for_each(|row| planner.choose_leader(row));
+    planner.even_out(Holding::Leadership, &reaches, goals.balance);
+    planner.sabotage();
+    planner.finish()
+}
+
+struct ReplicaPlanner {
+    layout: ClusterLayout,
+    open: Vec<usize>,
+    plan: MovePlan,
+}
+
+impl ReplicaPlanner {
+    fn is_leaving(&self, host: usize) -> bool {
+        self.layout.hosts[host].role == HostRole::Leaving
+    }
+
+    /// True for a topic that loses replicas by a drain, and was even before its first move.
+    fn was_even(&self, topic: usize) -> bool {
+        let mut counts = vec![0; self.layout.hosts.len()];
+        for row in &self.layout.rows[self.layout.topics[topic].1.clone()] {
+            row.had.get(..row.before.len()).unwrap_or(&row.before).iter().for_each(|host| counts[*host] += 1);
+        }
+        let leaving = (0..counts.len()).filter(|host| self.is_leaving(*host) && counts[*host] > 0);
+        let counted: Vec<u32> = self.open.iter().copied().chain(leaving).map(|host| counts[host]).collect();
+        let (least, most) = (counted.iter().min(), counted.iter().max());
+        counted.len() > self.open.len() && least.zip(most).is_some_and(|(least, most)| most - least <= 1)
+    }
+
+    /// Finds brokers for the replicas of a partition that are on leaving ones, and for those that it lacks.
+    fn place_homeless(&mut self, row: usize, factor: usize) {
+        let before = &self.layout.rows[row].before;
+        let leaving = before.iter().copied().filter(|host| self.is_leaving(*host)).map(Some);
+        // One more than can ever be placed is enough to say so.
+        let missing = (before.len()..factor.min(self.layout.hosts.len() + 1)).map(|_| None);
+        for from in leaving.chain(missing).collect::<Vec<_>>() {
+            match self.new_home(&self.layout.rows[row], from) {
+                Ok(to) => self.layout.move_replica(row, from, to),
+                Err(why) => self.hinder(why, from, row),
+            }
+        }
+    }
+
+    /// The best broker for a replica that has to leave `from`, or that is new.
+    fn new_home(&self, row: &PartitionRow, from: Option<usize>) -> Result<usize, Hindrance> {
+        match row.frozen {
+            Some(Immobility::Offline) => return Err(Hindrance::Offline),
+            Some(Immobility::Reassigning) => return Err(Hindrance::Reassigning),
+            None => {}
+        }
+        let layout = &self.layout;
+        let others = || self.open.iter().copied().filter(|to| !row.now.contains(to));
+        let fewest = others().map(|to| layout.in_rack(row, to, from)).min().ok_or(Hindrance::Brokers)?;
+        let keeps_racks = |to: &usize| match from {
+            Some(from) => layout.keeps_racks(row, from, *to),
+            None => layout.in_rack(row, *to, None) == fewest,
+        };
+        others().find(keeps_racks).ok_or(Hindrance::Racks)?;
+        let homes = others().filter(keeps_racks).filter(|to| layout.has_room(row, *to));
+        homes.min_by_key(|to| (layout.in_rack(row, *to, from), self.load(row, *to))).ok_or(Hindrance::Room)
+    }
+
+    /// Orders the brokers that could take a replica of this partition.
+    fn load(&self, row: &PartitionRow, host: usize) -> (bool, u32, u32) {
+        let layout = &self.layout;
+        (row.had.contains(&host), layout.count(Holding::Replica, row.topic, host), layout.total(Holding::Replica, host))
+    }
+
+    /// Moves replicas that share a rack to racks with fewer, as long as there are such.
+    fn spread_over_racks(&mut self, place: usize) {
+        loop {
+            let (layout, row) = (&self.layout, &self.layout.rows[place]);
+            let crowded = |from: &&usize| layout.in_rack(row, **from, None) > 1 && self.open.contains(from);
+            let moves = row.now.iter().filter(crowded).flat_map(|from| self.open.iter().map(|to| (*from, *to)));
+            let gain = |(from, to): (usize, usize)| {
+                layout.in_rack(row, from, Some(from)).saturating_sub(layout.in_rack(row, to, Some(from)))
+            };
+            let best =
+                moves.filter(|it| row.is_free() && gain(*it) > 0 && layout.may_move(row, it.0, it.1)).min_by_key(
+                    |(from, to)| (Reverse(gain((*from, *to))), Reverse(self.load(row, *from)), self.load(row, *to)),
+                );
+            let Some((from, to)) = best else { return };
+            self.layout.move_replica(place, Some(from), to);
+        }
+    }
+
+    /// Moves the largest replicas off a broker that is above its limit, until it is below by the margin.
+    fn relieve(&mut self, from: usize) {
+        let host = &self.layout.hosts[from];
+        if host.room >= 0 {
+            return;
+        }
+        let rows = &self.layout.rows;
+        let left = rows.iter().filter(|row| row.before.contains(&from) && !row.now.contains(&from));
+        let (margin, mut room) = (host.margin, host.room + host.outgoing);
+        room += left.map(|row| i128::from(row.bytes)).sum::<i128>();
+        let mut held: Vec<usize> = (0..rows.len()).filter(|row| rows[*row].now.contains(&from)).collect();
+        held.retain(|row| rows[*row].bytes > 0);
+        held.sort_by_key(|row| Reverse(rows[*row].bytes));
+        let mut staying = Vec::new();
+        for place in held {
+            if room >= margin {
+                break;
+            }
+            let row = &self.layout.rows[place];
+            let homes = self.open.iter().copied().filter(|to| row.is_free() && self.layout.may_move(row, from, *to));
+            match homes.min_by_key(|to| (self.load(row, *to).1, Reverse(self.layout.hosts[*to].room))) {
+                Some(to) => {
+                    room += i128::from(row.bytes);
+                    self.layout.move_replica(place, Some(from), to);
+                }
+                None => staying.push(place),
+            }
+        }
+        if room < 0 {
+            staying.into_iter().for_each(|row| self.hinder(Hindrance::Room, Some(from), row));
+        }
+    }
+
+    /// Evens out each topic and then the totals, first by what moves anyway.
+    fn even_out(&mut self, what: Holding, reaches: &[EveningReach], balance: bool) {
+        for (topic, reach) in reaches.iter().enumerate() {
+            even_out(&mut self.layout, what, Some(topic), EveningReach::Moving);
+            if *reach == EveningReach::All {
+                even_out(&mut self.layout, what, Some(topic), EveningReach::All);
+            }
+        }
+        even_out(&mut self.layout, what, None, EveningReach::Moving);
+        if balance {
+            even_out(&mut self.layout, what, None, EveningReach::All);
+        }
+    }
+
+    /// A preferred leader that keeps its replica stays, unless it is leaving.
+    fn choose_leader(&mut self, place: usize) {
+        let row = &self.layout.rows[place];
+        let kept = row.before.first().filter(|host| row.now.contains(host));
+        let leader = kept.into_iter().chain(&row.now).find(|host| !self.is_leaving(**host));
+        if let Some(leader) = leader.filter(|leader| row.frozen.is_none() && row.now.first() != Some(leader)) {
+            self.layout.prefer(place, *leader);
+        }
+    }
+
+    fn hinder(&mut self, why: Hindrance, host: Option<usize>, row: usize) {
+        let row = &self.layout.rows[row];
+        let partition = TopicIdPartition { topic: self.layout.topics[row.topic].0.id, partition: row.index };
+        let partitions = self.plan.hindered.entry((why, host.map(|host| self.layout.hosts[host].id))).or_default();
+        if partitions.last() != Some(&partition) {
+            partitions.push(partition);
+        }
+    }
+
+    fn sabotage(&mut self) {
+        let rows = || self.layout.rows.iter().enumerate().filter(|(_, row)| row.is_free() && row.now == row.before);
+        if sabotage::on(sabotage::BalancedForEver) {
+            let second = rows().find_map(|(place, row)| Some((place, *row.now.get(1)?)));
+            second.into_iter().for_each(|(row, host)| self.layout.prefer(row, host));
+        } else if sabotage::on(sabotage::MovedBack) {
+            let back = rows().find_map(|(place, row)| {
+                let to = *row.had.iter().find(|host| !row.now.contains(host) && self.open.contains(host))?;
+                Some((place, *row.now.iter().find(|from| self.layout.keeps_racks(row, **from, to))?, to))
+            });
+            back.into_iter().for_each(|(row, from, to)| self.layout.move_replica(row, Some(from), to));
+        }
+    }
+
+    /// Lists the moves: first the leaderships of leaving brokers that keep a replica, then their replicas, then the
+    /// other replicas, then the other leaderships. The brokers that get copies take turns.
+    fn finish(mut self) -> MovePlan {
+        let ClusterLayout { hosts, topics, rows, .. } = &self.layout;
+        let (mut turns, mut moves) = (vec![[0_usize; 2]; hosts.len()], Vec::new());
+        for row in rows {
+            let arrival = row.arrivals().next();
+            // The order of the followers means nothing.
+            if arrival.is_none() && row.now.first() == row.before.first() {
+                continue;
+            }
+            let can_wait = usize::from(!row.before.iter().any(|host| self.is_leaving(*host)));
+            let order = match arrival {
+                Some(to) => {
+                    turns[to][can_wait] += 1;
+                    (1 + can_wait, turns[to][can_wait])
+                }
+                None => (3 * can_wait, 0),
+            };
+            let [from, to] = [&row.before, &row.now].map(|list| list.iter().map(|host| hosts[*host].id).collect());
+            let (topic, index, bytes) = (topics[row.topic].0.id, row.index, row.bytes);
+            moves.push((order, PlannedMove { topic, index, from, to, bytes }));
+        }
+        moves.sort_by_key(|(order, _)| *order);
+        self.plan.moves = moves.into_iter().map(|(_, planned)| planned).collect();
+        for (place, host) in hosts.iter().enumerate() {
+            let total = |what| self.layout.total(what, place) as usize;
+            self.plan.outcome.insert(host.id, (total(Holding::Replica), total(Holding::Leadership)));
+        }
+        self.plan.open = self.open.iter().map(|host| hosts[*host].id).collect();
+        self.plan
+    }
+}

@@ -1,0 +1,99 @@
+//! Which brokers are down, since when, and which have not caught up since they returned.
+//!
+//! A new controller knows none of it: it counts from its own start, and takes every broker for one that has just
+//! returned. Only that a broker is gone is in the log. Pure: time is an argument.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use tokio::time::Instant;
+
+use super::orders::{Goals, has_replicas};
+use ottla_base::ids::BrokerId;
+use ottla_image::ClusterImage;
+use ottla_image::balancing::{BalancerNote, parse_brokers};
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum BrokerPresence {
+    Down { since: Instant },
+    CatchingUp,
+    InSync,
+}
+
+/// What one controller has seen of the brokers.
+#[derive(Clone, Default, Debug)]
+pub struct Presences {
+    /// With the broker epoch that it belongs to.
+    brokers: BTreeMap<BrokerId, (i64, BrokerPresence)>,
+    /// When a broker last came, went or caught up.
+    changed: Option<Instant>,
+}
+
+impl Presences {
+    /// Follows an image. True if a broker has caught up with it.
+    pub fn observe(&mut self, image: &ClusterImage, now: Instant) -> bool {
+        let (mut brokers, mut has_returned) = (BTreeMap::new(), false);
+        for broker in image.brokers.iter() {
+            let presence = match (self.brokers.get(&broker.id), image.brokers.is_active(broker.id)) {
+                (Some((_, down @ BrokerPresence::Down { .. })), false) => *down,
+                (_, false) => BrokerPresence::Down { since: now },
+                (Some((epoch, BrokerPresence::InSync)), true) if *epoch == broker.epoch => BrokerPresence::InSync,
+                (_, true) => BrokerPresence::CatchingUp,
+            };
+            brokers.insert(broker.id, (broker.epoch, presence));
+        }
+        if brokers.values().any(|(_, presence)| *presence == BrokerPresence::CatchingUp) {
+            let behind = behind(image);
+            for (id, (_, presence)) in &mut brokers {
+                if *presence == BrokerPresence::CatchingUp && !behind.contains(id) {
+                    (*presence, has_returned) = (BrokerPresence::InSync, true);
+                }
+            }
+        }
+        if brokers != self.brokers {
+            (self.brokers, self.changed) = (brokers, Some(now));
+        }
+        has_returned
+    }
+
+    /// The registered brokers that have been down for `after`.
+    pub fn gone(&self, image: &ClusterImage, after: Duration, now: Instant) -> BTreeSet<BrokerId> {
+        let noted: Vec<BrokerId> = parse_brokers(&BalancerNote::Gone.of(image).unwrap_or_default()).collect();
+        let is_gone = |id: &BrokerId| match self.brokers.get(id) {
+            Some((_, BrokerPresence::Down { since })) => noted.contains(id) || now.duration_since(*since) >= after,
+            _ => false,
+        };
+        self.brokers.keys().copied().filter(is_gone).collect()
+    }
+
+    /// How long no broker has come or gone.
+    pub fn steady_for(&self, now: Instant) -> Duration {
+        self.changed.map_or(Duration::ZERO, |changed| now.duration_since(changed))
+    }
+
+    /// Which restart the moves have to wait for, as a sentence.
+    pub fn restart(&self, image: &ClusterImage, goals: &Goals) -> Option<String> {
+        let mut staying =
+            self.brokers.iter().filter(|(id, _)| !goals.draining.contains(id) && !goals.gone.contains(id));
+        staying.find_map(|(id, (_, presence))| match presence {
+            BrokerPresence::Down { .. } if has_replicas(image, *id) => {
+                Some(format!("broker {id} is down; if it will not return, drain it"))
+            }
+            BrokerPresence::CatchingUp => Some(format!("broker {id} is catching up after its start")),
+            BrokerPresence::Down { .. } | BrokerPresence::InSync => None,
+        })
+    }
+}
+
+/// The brokers with a replica that could be in its ISR and is not. One that is being added was never in it.
+fn behind(image: &ClusterImage) -> BTreeSet<BrokerId> {
+    let mut behind = BTreeSet::new();
+    let partitions = image.topics.iter().flat_map(|topic| &topic.partitions);
+    for partition in partitions.filter(|it| it.leader.is_some() && it.isr.len() < it.replicas.len()) {
+        let has_log =
+            |id: &BrokerId| image.brokers.by_id(*id).is_some_and(|it| it.has_online(partition.directory(*id)));
+        let missing = |id: &BrokerId| !partition.isr.contains(id) && !partition.adding.contains(id);
+        behind.extend(partition.replicas.iter().copied().filter(missing).filter(has_log));
+    }
+    behind
+}

@@ -1,0 +1,151 @@
+//! The plan and the moves under way, as users are told of them. Pure.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::orders::{BalancePolicy, Goals, draining, run_factor};
+use super::planner::{Hindrance, MovePlan, PlannedMove, plan};
+use super::usage::ClusterUsage;
+use crate::controller::partition_change::without;
+use ottla_base::ids::{BrokerId, TopicId, TopicIdPartition};
+use ottla_facts::balancing::{BalancingReport, BrokerBalance, Obstacle, PartitionMove};
+use ottla_image::ClusterImage;
+use ottla_image::balancing::{PartitionNote, own_moves};
+
+/// Plans, and reports with the first `moves_named` moves. It does not know whether the balancer rests.
+pub fn report(
+    image: &ClusterImage,
+    (goals, policy): (&Goals, &BalancePolicy),
+    usage: &ClusterUsage,
+    moves_named: usize,
+) -> BalancingReport {
+    let (plan, under_way) = (plan(image, goals, usage), under_way(image, usage));
+    let all = || plan.moves.iter().chain(under_way.iter().map(|(begun, _)| begun));
+    let bytes = all().fold(0_u64, |sum, it| sum.saturating_add(it.bytes.saturating_mul(it.copies() as u64)));
+    let pinned = PartitionNote::Pinned.all(image).filter(|_| goals.remembers).map(|(topic, _, _)| topic);
+    let pinned = pinned.collect::<BTreeSet<_>>().into_iter().filter_map(|topic| image.topics.by_id(topic));
+    BalancingReport {
+        is_continuous: policy.is_continuous,
+        is_running_once: run_factor(image).is_some(),
+        throttle_bytes_per_second: policy.throttle_bytes_per_second,
+        resting: None,
+        brokers: brokers(image, goals, usage, &plan),
+        under_way: under_way.iter().map(|(begun, copied)| told(image, begun, *copied)).collect(),
+        planned: plan.moves.iter().take(moves_named).map(|planned| told(image, planned, 0)).collect(),
+        partitions_left: all().map(|it| (it.topic, it.index)).collect::<BTreeSet<_>>().len(),
+        replicas_left: all().map(PlannedMove::copies).sum(),
+        bytes_left: under_way.iter().fold(bytes, |left, (_, copied)| left.saturating_sub(*copied)),
+        obstacles: plan.hindered.iter().map(|(key, partitions)| obstacle(image, goals, *key, partitions)).collect(),
+        pinned_topics: pinned.map(|topic| topic.name.to_string()).collect(),
+    }
+}
+
+/// The controller's reassignments, each with the bytes that it has copied.
+fn under_way(image: &ClusterImage, usage: &ClusterUsage) -> Vec<(PlannedMove, u64)> {
+    let begun = |(topic, index, _)| {
+        let partition = image.topics.by_id(topic)?.partition(index)?;
+        let [from, to] = [&partition.adding, &partition.removing].map(|apart| without(&partition.replicas, apart));
+        let bytes = usage.partition_bytes(topic, index, partition);
+        let copied = partition.adding.first().map_or(bytes, |id| usage.copied_bytes(topic, index, *id).min(bytes));
+        // One that has ended counts until its leader is elected.
+        Some((PlannedMove { topic, index, from, to, bytes }, if partition.is_reassigning() { copied } else { 0 }))
+    };
+    own_moves(image).into_iter().filter_map(begun).collect()
+}
+
+fn told(image: &ClusterImage, planned: &PlannedMove, copied_bytes: u64) -> PartitionMove {
+    let [from, to] = [&planned.from, &planned.to].map(|ids| ids.iter().map(|id| id.0).collect());
+    let (topic, partition, bytes) = (topic_name(image, planned.topic), planned.index, planned.bytes);
+    PartitionMove { topic, partition, from, to, bytes, copied_bytes }
+}
+
+fn topic_name(image: &ClusterImage, topic: TopicId) -> String {
+    image.topics.by_id(topic).map(|topic| topic.name.to_string()).unwrap_or_default()
+}
+
+fn brokers(image: &ClusterImage, goals: &Goals, usage: &ClusterUsage, plan: &MovePlan) -> Vec<BrokerBalance> {
+    let mut held: BTreeMap<BrokerId, (usize, usize)> = BTreeMap::new();
+    for partition in image.topics.iter().flat_map(|topic| &topic.partitions) {
+        for id in &partition.replicas {
+            let (replicas, leaders) = held.entry(*id).or_default();
+            *replicas += 1;
+            *leaders += usize::from(partition.leader == Some(*id));
+        }
+    }
+    let draining = draining(image);
+    let broker = |(id, (planned_replicas, planned_leaders)): (&BrokerId, &(usize, usize))| {
+        let (registered, usage) = (image.brokers.by_id(*id), usage.of(*id));
+        let (replicas, leaders) = held.get(id).copied().unwrap_or_default();
+        let percent = |(used, all): (u64, u64)| (u128::from(used) * 100).checked_div(all.into()).unwrap_or(100) as u8;
+        BrokerBalance {
+            id: id.0,
+            rack: registered.and_then(|broker| broker.rack.clone()),
+            is_registered: registered.is_some(),
+            is_active: image.brokers.is_active(*id),
+            is_draining: draining.contains(id),
+            is_gone: goals.is_gone(image, *id),
+            is_cordoned: registered.is_some_and(|broker| !broker.takes_partitions()),
+            replicas,
+            leaders,
+            planned_replicas: *planned_replicas,
+            planned_leaders: *planned_leaders,
+            log_bytes: usage.map(|usage| usage.log_bytes()),
+            disk_percent: usage.and_then(|usage| Some((usage.log_bytes(), usage.capacity()?))).map(percent),
+        }
+    };
+    plan.outcome.iter().map(broker).collect()
+}
+
+fn obstacle(
+    image: &ClusterImage,
+    goals: &Goals,
+    (why, broker): (Hindrance, Option<BrokerId>),
+    partitions: &[TopicIdPartition],
+) -> Obstacle {
+    let percent = goals.disk_percent_max;
+    let (kind, text) = match why {
+        Hindrance::Brokers => (
+            "brokers",
+            "There are too few brokers: every broker that takes replicas has one of them already. Add a broker, or \
+             choose a lower replication factor."
+                .to_owned(),
+        ),
+        Hindrance::Racks => (
+            "racks",
+            "They would be spread over fewer racks, or less evenly. Add a broker to this rack or to a new one, or \
+             reassign them by hand."
+                .to_owned(),
+        ),
+        Hindrance::Room => (
+            "room",
+            format!(
+                "No broker that could take them has room below {percent} % of its disk. Add a broker or disk space, \
+                 shorten the retention, or raise ottla.balance.disk.percent.max."
+            ),
+        ),
+        Hindrance::Offline => (
+            "offline",
+            "They have no leader to copy from. Start a broker that has their records, or give these up by an unclean \
+             election."
+                .to_owned(),
+        ),
+        Hindrance::Reassigning => ("reassigning", "A user is reassigning them. They are moved afterwards.".to_owned()),
+    };
+    let is_coming = |id: &BrokerId| !image.brokers.is_active(*id) && image.brokers.by_id(*id).is_some();
+    let waits_for_restart = |id: &TopicIdPartition| {
+        let partition = image.topics.by_id(id.topic).and_then(|topic| topic.partition(id.partition));
+        let mut may_lead = partition.into_iter().flat_map(|it| it.isr.iter().chain(&it.elr).chain(&it.last_known_elr));
+        may_lead.any(|id| is_coming(id) && !goals.gone.contains(id))
+    };
+    Obstacle {
+        kind: kind.to_owned(),
+        broker: broker.map(|id| id.0),
+        partitions: partitions.len(),
+        example: partitions.first().map(|id| (topic_name(image, id.topic), id.partition)),
+        text,
+        is_passing: match why {
+            Hindrance::Reassigning => true,
+            Hindrance::Offline => partitions.iter().all(waits_for_restart),
+            Hindrance::Brokers | Hindrance::Racks | Hindrance::Room => false,
+        },
+    }
+}

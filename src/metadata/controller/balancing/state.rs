@@ -1,0 +1,61 @@
+//! What the balancer's task shares with the questions of brokers, and when it has to rest.
+
+use std::sync::OnceLock;
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use tokio::time::Instant;
+
+use super::orders::{BalancePolicy, Goals, run_factor};
+use super::presence::Presences;
+use super::usage::ClusterUsage;
+use ottla_base::ids::BrokerId;
+use ottla_base::sabotage;
+use ottla_image::ClusterImage;
+use ottla_image::balancing::BalancerNote;
+
+/// How long continuous balancing waits after a broker has come or gone: others may follow.
+const SETTLING: Duration = Duration::from_secs(10);
+/// How long a new controller waits for the usage of brokers. Those of older releases report none.
+const USAGE_TIMEOUT: Duration = Duration::from_secs(5);
+/// How long nothing starts after a user has cancelled a move.
+pub const CANCEL_PAUSE: Duration = Duration::from_secs(600);
+
+/// Gives the settings that are in force.
+pub type BalancePolicySource = Box<dyn Fn() -> BalancePolicy + Send + Sync>;
+
+/// The balancer of one node.
+#[derive(Default)]
+pub struct BalancerState {
+    pub policy: OnceLock<BalancePolicySource>,
+    pub seen: Mutex<BalancerSight>,
+    /// Held while a plan is made for a question.
+    pub answering: tokio::sync::Mutex<()>,
+}
+
+/// What this controller has seen since it became active.
+#[derive(Clone, Default)]
+pub struct BalancerSight {
+    pub presences: Presences,
+    pub usage: ClusterUsage,
+}
+
+impl BalancerSight {
+    /// Why no move may start, as a sentence.
+    pub fn resting(&self, image: &ClusterImage, goals: &Goals, now: Instant) -> Option<String> {
+        if BalancerNote::Paused.of(image).is_some() {
+            let minutes = CANCEL_PAUSE.as_secs() / 60;
+            return Some(format!("a user has cancelled a move; moves go on after {minutes} minutes, or a new order"));
+        }
+        let restart = self.presences.restart(image, goals).filter(|_| !sabotage::on(sabotage::MovedDuringRestart));
+        let steady = self.presences.steady_for(now);
+        let is_silent = |id: &BrokerId| image.brokers.is_active(*id) && self.usage.of(*id).is_none();
+        let silent = goals.members(image).into_iter().find(is_silent);
+        let silent = silent.filter(|_| steady < USAGE_TIMEOUT && image.brokers.len() > 1);
+        let is_ordered = run_factor(image).is_some() || !goals.draining.is_empty() || !goals.remembers;
+        let settles = goals.balance && !is_ordered && steady < SETTLING && !sabotage::on(sabotage::MovedDuringRestart);
+        restart
+            .or_else(|| silent.map(|id| format!("broker {id} has not reported its disks yet")))
+            .or_else(|| settles.then(|| "a broker has just come or gone, and others may follow".to_owned()))
+    }
+}

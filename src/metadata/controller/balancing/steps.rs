@@ -1,0 +1,220 @@
+//! The requests by which the balancer carries out a plan, and keeps its notes.
+//!
+//! Invariants: a reassignment of the balancer adds one replica, and removes at most one once that is in sync. So
+//! neither its end nor its cancelling makes an ISR smaller. A move starts only if the orders, the brokers and its
+//! partition are still as they were when it was planned. Pure.
+
+use super::orders::{BalancePolicy, Goals, end_drains, end_run, pin};
+use super::planner::PlannedMove;
+use crate::controller::partition_change::{Election, Plan, without};
+use crate::controller::reassignments::{cancel, move_to};
+use crate::controller::round::{ControllerRequest, Round};
+use ottla_base::ids::{BrokerId, PartitionIndex, TopicId};
+use ottla_base::sabotage;
+use ottla_image::ClusterImage;
+use ottla_image::balancing::{
+    BalancerNote, MoveReason, PartitionNote, is_own_move, join_brokers, own_move_record, own_moves, parse_brokers,
+};
+
+/// Notes of partitions that one request deletes.
+const FORGOTTEN_MAX: usize = 5000;
+
+/// End the moves that are done or no longer wanted, and bring the notes up to date.
+pub struct KeepNotes {
+    pub goals: Goals,
+    pub policy: BalancePolicy,
+    pub is_pause_over: bool,
+    /// Nothing has moved for so long that a replica may return to where it was.
+    pub forgets: bool,
+}
+
+impl ControllerRequest for KeepNotes {
+    /// False if the orders have changed, or more is to be deleted: ask again.
+    type Answer = bool;
+
+    fn decide(self, round: &mut Round) -> bool {
+        let goals = &self.goals;
+        if *goals != Goals::of(round.image(), &self.policy, goals.gone.clone()) {
+            return false;
+        }
+        for (topic, index, reason) in own_moves(round.image()) {
+            end_move(round, goals, (topic, index), reason);
+        }
+        let image = round.image();
+        let gone = (!goals.is_empty() && !goals.gone.is_empty()).then(|| join_brokers(&goals.gone));
+        let mut records = Vec::from_iter(BalancerNote::Gone.change(image, gone));
+        records.extend(BalancerNote::Paused.change(image, None).filter(|_| self.is_pause_over));
+        records.extend(end_drains(image));
+        round.accept(records);
+        keep_pins(round, goals.balance) && keep_members(round, goals, self.forgets)
+    }
+}
+
+/// Start the next reassignment of each of these moves.
+pub struct StartMoves {
+    pub goals: Goals,
+    pub policy: BalancePolicy,
+    /// The brokers that the plan counts on.
+    pub open: Vec<BrokerId>,
+    pub moves: Vec<PlannedMove>,
+}
+
+impl ControllerRequest for StartMoves {
+    /// For each move that was started, what is left of it. `None` if the plan is out of date.
+    type Answer = Option<Vec<PlannedMove>>;
+
+    fn decide(self, round: &mut Round) -> Self::Answer {
+        let image = round.image();
+        let are_up = self.open.iter().all(|id| image.brokers.is_active(*id));
+        let may_start = self.goals.fits(image, &self.policy)
+            && BalancerNote::Paused.of(image).is_none()
+            && (are_up || sabotage::on(sabotage::MovedDuringRestart));
+        may_start.then(|| self.moves.into_iter().filter_map(|planned| start(round, &self.goals, planned)).collect())
+    }
+}
+
+/// End the run, which has nothing left to move.
+pub struct EndRun {
+    pub goals: Goals,
+    pub policy: BalancePolicy,
+}
+
+impl ControllerRequest for EndRun {
+    /// False if another run was ordered meanwhile.
+    type Answer = bool;
+
+    fn decide(self, round: &mut Round) -> bool {
+        let is_same = self.goals.fits(round.image(), &self.policy);
+        round.accept(if is_same { end_run(round.image()) } else { Vec::new() });
+        is_same
+    }
+}
+
+/// A move that is done gets its preferred leader. One whose reason has ended is cancelled.
+fn end_move(round: &mut Round, goals: &Goals, (topic, index): (TopicId, PartitionIndex), reason: MoveReason) {
+    let image = round.image();
+    let mut change = None;
+    if let Ok(mut plan) = round.plan(topic, index) {
+        let partition = plan.before;
+        let is_wanted = match reason {
+            MoveReason::Evacuation => partition.removing.iter().any(|id| goals.is_leaving(image, *id)),
+            MoveReason::Drain => !goals.draining.is_empty(),
+            MoveReason::Balancing => goals.balance,
+        };
+        let is_in_vain = partition.adding.iter().any(|id| goals.draining.contains(id) || goals.is_gone(image, *id));
+        if !partition.is_reassigning() {
+            plan.election = if plan.before.leader.is_some() { Election::Preferred } else { plan.election };
+        } else if (is_wanted && !is_in_vain) || cancel(&mut plan).is_err() {
+            return;
+        }
+        change = plan.decide(&image.brokers);
+    }
+    round.accept(change.into_iter().chain([own_move_record(topic, index, None)]).collect());
+}
+
+/// Pins last while balancing is on. It begins with those of the reassignments that users have under way.
+fn keep_pins(round: &mut Round, is_on: bool) -> bool {
+    if is_on && BalancerNote::On.of(round.image()).is_some() {
+        return true;
+    }
+    round.accept(Vec::from_iter(BalancerNote::On.change(round.image(), None)));
+    if !forget(round, PartitionNote::Pinned, |_| true) {
+        return false;
+    }
+    if is_on {
+        let (image, mut records) = (round.image(), Vec::new());
+        for topic in image.topics.iter() {
+            let moving = (0..).zip(&topic.partitions).filter(|(_, partition)| partition.is_reassigning());
+            let of_users = moving.filter(|(index, _)| !is_own_move(image, topic.id, *index));
+            records.extend(of_users.filter_map(|(index, _)| pin(image, topic.id, index)));
+        }
+        records.extend(BalancerNote::On.change(image, Some(String::new())));
+        round.accept(records);
+    }
+    true
+}
+
+/// Where replicas were counts only as long as the same brokers take replicas.
+fn keep_members(round: &mut Round, goals: &Goals, forgets: bool) -> bool {
+    let members = (!goals.is_empty()).then(|| join_brokers(&goals.members(round.image())));
+    if !forgets && (members.is_none() || members == BalancerNote::Members.of(round.image())) {
+        return true;
+    }
+    let topics = round.image().topics.clone();
+    let is_done = forget(round, PartitionNote::Had, |_| true)
+        && forget(round, PartitionNote::Pinned, |topic| topics.by_id(topic).is_none());
+    round.accept(Vec::from_iter(BalancerNote::Members.change(round.image(), members.filter(|_| is_done))));
+    is_done
+}
+
+/// Deletes a note of the partitions of some topics. False if more are left.
+fn forget(round: &mut Round, note: PartitionNote, is_meant: impl Fn(TopicId) -> bool) -> bool {
+    let meant = note.all(round.image()).filter(|(topic, _, _)| is_meant(*topic)).take(FORGOTTEN_MAX);
+    let records: Vec<_> = meant.map(|(topic, index, _)| note.record(topic, index, None)).collect();
+    let is_done = records.len() < FORGOTTEN_MAX;
+    round.accept(records);
+    is_done
+}
+
+/// Starts the next reassignment of a move, and returns the rest. `None` if its partition has changed.
+fn start(round: &mut Round, goals: &Goals, planned: PlannedMove) -> Option<PlannedMove> {
+    let (image, PlannedMove { topic, index, .. }) = (round.image(), &planned);
+    let mut plan = round.plan(*topic, *index).ok()?;
+    let is_urgent = planned.from.iter().any(|id| goals.is_leaving(image, *id)) || planned.from.len() < planned.to.len();
+    let is_pinned = !is_urgent && PartitionNote::Pinned.of(image, *topic, *index).is_some();
+    let is_as_planned = plan.before.replicas == planned.from && !plan.before.is_reassigning() && !is_pinned;
+    if plan.before.leader.is_none() || !(is_as_planned || sabotage::on(sabotage::UserMoveOverridden)) {
+        return None;
+    }
+    let target = next_replicas(image, &planned);
+    move_to(&mut plan, &target);
+    let mut records = Vec::new();
+    if plan.adding.is_empty() {
+        plan.election = Election::Preferred;
+    } else {
+        let had = PartitionNote::Had.of(image, *topic, *index);
+        let mut had = had.map_or_else(|| planned.from.clone(), |text| parse_brokers(&text).collect());
+        had.extend(without(&[&planned.from[..], &plan.adding].concat(), &had));
+        records.push(PartitionNote::Had.record(*topic, *index, Some(join_brokers(&had))));
+        records.push(own_move_record(*topic, *index, Some(reason(image, goals, &plan))));
+    }
+    if sabotage::on(sabotage::RemovedBeforeAdded) && plan.isr.len() > 1 {
+        plan.isr = without(&plan.isr, &plan.removing);
+    }
+    records.extend(plan.decide(&image.brokers));
+    round.accept(records);
+    Some(PlannedMove { from: target, ..planned })
+}
+
+fn reason(image: &ClusterImage, goals: &Goals, plan: &Plan<'_>) -> MoveReason {
+    match plan.removing.iter().any(|id| goals.is_leaving(image, *id)) {
+        true => MoveReason::Evacuation,
+        false if goals.balance => MoveReason::Balancing,
+        false => MoveReason::Drain,
+    }
+}
+
+/// The replicas after the next reassignment. Of several exchanges, the one that is best for the racks comes first.
+fn next_replicas(image: &ClusterImage, PlannedMove { from, to, .. }: &PlannedMove) -> Vec<BrokerId> {
+    let (arriving, departing) = (without(to, from), without(from, to));
+    if arriving.len() <= 1 {
+        return to.clone();
+    }
+    let rack = |id: &BrokerId| image.brokers.by_id(*id).map(|broker| &broker.rack);
+    let in_rack = |id: &BrokerId, apart: Option<&BrokerId>| {
+        from.iter().filter(|other| Some(*other) != apart && rack(other) == rack(id)).count() as i64
+    };
+    let departures = departing.iter().map(Some).chain((arriving.len() > departing.len()).then_some(None));
+    let exchanges = departures.flat_map(|old| arriving.iter().map(move |new| (old, new)));
+    let crowding = |(old, new): &(Option<&BrokerId>, &BrokerId)| {
+        let worse = old.map_or(0, |old| in_rack(new, Some(old)) - in_rack(old, Some(old)));
+        (worse.max(0), old.is_none(), worse, in_rack(new, *old))
+    };
+    let Some((old, new)) = exchanges.min_by_key(crowding) else { return to.clone() };
+    let mut next = from.clone();
+    match next.iter_mut().find(|id| Some(&**id) == old) {
+        Some(place) => *place = *new,
+        None => next.push(*new),
+    }
+    next
+}

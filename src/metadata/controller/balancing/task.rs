@@ -1,0 +1,185 @@
+//! The task of the active controller that follows the brokers, plans, and starts the next moves. It also returns the
+//! leaderships to a broker that has caught up.
+//!
+//! Invariant: a plan is only a cache. The next controller makes its own from the image, and the notes keep it from
+//! undoing what this one did.
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::time::Instant;
+
+use super::orders::{BalancePolicy, Goals, run_factor};
+use super::planner::{MovePlan, PlannedMove, plan};
+use super::state::{BalancerSight, CANCEL_PAUSE};
+use super::steps::{EndRun, KeepNotes, StartMoves};
+use super::usage::ClusterUsage;
+use crate::controller::tasks::ControllerTasks;
+use ottla_base::error::ApiError;
+use ottla_base::ids::BrokerId;
+use ottla_image::ClusterImage;
+use ottla_image::balancing::{BalancerNote, is_own_move, own_moves};
+
+/// The longest pause between two looks at a cluster of several brokers.
+const LOOK_INTERVAL: Duration = Duration::from_secs(1);
+/// Where replicas were is forgotten when nothing has moved for so long.
+const MEMORY: Duration = Duration::from_secs(3600);
+/// A plan is made anew at this age, since disks fill meanwhile.
+const PLAN_AGE_MAX: Duration = Duration::from_secs(60);
+/// Changes of preferred leaders that one request makes.
+const REORDERS_MAX: usize = 200;
+
+/// Runs for ever.
+pub async fn run(tasks: ControllerTasks) {
+    let (mut active, mut images) = (tasks.requests.active.clone(), tasks.published.watch());
+    loop {
+        let Ok(epoch) = active.wait_for(Option::is_some).await.map(|epoch| *epoch) else { return };
+        let now = tasks.env().now();
+        let mut balancer = ReplicaBalancer { tasks: &tasks, queue: None, paused: None, last_move: now };
+        while *active.borrow() == epoch {
+            let image = images.borrow_and_update().clone();
+            if let Err(refused) = balancer.look(&image).await {
+                tracing::debug!(%refused, "replicas cannot be balanced now");
+            }
+            // A look may walk all partitions.
+            tasks.env().sleep(Duration::from_millis(20 + image.topics.partition_count() as u64 / 500)).await;
+            let pause = if image.brokers.len() > 1 { LOOK_INTERVAL } else { MEMORY };
+            tasks.env().timeout(pause, images.changed()).await;
+        }
+        *tasks.balancer.seen.lock() = BalancerSight::default();
+    }
+}
+
+/// What is left of a plan.
+struct MoveQueue {
+    goals: Goals,
+    members: Vec<BrokerId>,
+    open: Vec<BrokerId>,
+    moves: VecDeque<PlannedMove>,
+    made: Instant,
+    has_started: bool,
+}
+
+struct ReplicaBalancer<'a> {
+    tasks: &'a ControllerTasks,
+    queue: Option<MoveQueue>,
+    /// Since when this controller knows of the pause.
+    paused: Option<Instant>,
+    last_move: Instant,
+}
+
+impl ReplicaBalancer<'_> {
+    async fn look(&mut self, image: &Arc<ClusterImage>) -> Result<(), ApiError> {
+        let (tasks, now) = (self.tasks, self.tasks.env().now());
+        let has_returned = tasks.balancer.seen.lock().presences.observe(image, now);
+        if has_returned && tasks.settings.rebalance_interval.is_some() {
+            tasks.elect_preferred_leaders().await;
+        }
+        let Some(policy) = tasks.balancer.policy.get().map(|policy| policy()) else { return Ok(()) };
+        let seen = tasks.balancer.seen.lock().clone();
+        let goals = Goals::of(image, &policy, seen.presences.gone(image, policy.gone_after, now));
+        if goals.is_empty() && BalancerNote::Members.of(image).is_none() && !has_open_notes(image) {
+            return Ok(());
+        }
+        self.paused = BalancerNote::Paused.of(image).map(|_| self.paused.unwrap_or(now));
+        if !own_moves(image).is_empty() {
+            self.last_move = now;
+        }
+        let is_pause_over = self.paused.is_some_and(|since| now.duration_since(since) >= CANCEL_PAUSE);
+        let forgets = now.duration_since(self.last_move) >= MEMORY;
+        let is_new_order = !goals.fits(image, &policy);
+        let are_kept =
+            tasks.requests.request(KeepNotes { goals: goals.clone(), policy, is_pause_over, forgets }).await?;
+        if forgets && are_kept {
+            self.last_move = now;
+        }
+        let image = tasks.published.image();
+        if is_new_order || goals.is_empty() || !are_kept || seen.resting(&image, &goals, now).is_some() {
+            self.queue = None;
+            return Ok(());
+        }
+        let queue = match self.queue.take().filter(|queue| queue.is_current(&image, &goals, now)) {
+            Some(queue) => queue,
+            None => self.plan(&image, goals, seen.usage).await,
+        };
+        self.queue = self.go_on(&image, queue, policy).await?;
+        Ok(())
+    }
+
+    async fn plan(&self, image: &Arc<ClusterImage>, goals: Goals, usage: ClusterUsage) -> MoveQueue {
+        let (of_image, of_goals) = (image.clone(), goals.clone());
+        let MovePlan { moves, open, .. } = self.tasks.env().blocking(move || plan(&of_image, &of_goals, &usage)).await;
+        if !moves.is_empty() {
+            let copies: usize = moves.iter().map(PlannedMove::copies).sum();
+            tracing::info!(partitions = moves.len(), copies, "the controller plans to reassign partitions");
+        }
+        let (members, made) = (goals.members(image), self.tasks.env().now());
+        MoveQueue { goals, members, open, moves: moves.into(), made, has_started: false }
+    }
+
+    /// Starts as many moves as may run, or ends the run. `None` if the plan is out of date.
+    async fn go_on(
+        &self,
+        image: &ClusterImage,
+        mut queue: MoveQueue,
+        policy: BalancePolicy,
+    ) -> Result<Option<MoveQueue>, ApiError> {
+        let (requests, goals, under_way) = (&self.tasks.requests, queue.goals.clone(), own_moves(image).len());
+        if queue.moves.is_empty() && under_way == 0 && run_factor(image).is_some() {
+            if requests.request(EndRun { goals, policy }).await? {
+                tracing::info!("the balancing run has ended");
+            }
+            return Ok(None);
+        }
+        let moves = queue.take_next(image, policy.moves_max.saturating_sub(under_way));
+        if moves.is_empty() {
+            return Ok(Some(queue));
+        }
+        let open = queue.open.clone();
+        let Some(started) = requests.request(StartMoves { goals, policy, open, moves }).await? else { return Ok(None) };
+        queue.has_started |= !started.is_empty();
+        started.into_iter().filter(|rest| rest.from != rest.to).for_each(|rest| queue.moves.push_front(rest));
+        Ok(Some(queue))
+    }
+}
+
+impl MoveQueue {
+    fn is_current(&self, image: &ClusterImage, goals: &Goals, now: Instant) -> bool {
+        let is_done = self.moves.is_empty() && own_moves(image).is_empty();
+        // A run ends only on a new plan that is empty.
+        let must_confirm = is_done && (self.has_started || run_factor(image).is_some());
+        let at_rest = Duration::from_secs(2 + image.topics.partition_count() as u64 / 2000);
+        let age_max = if self.moves.is_empty() { at_rest } else { PLAN_AGE_MAX };
+        let is_counted = |id: &BrokerId| self.open.contains(id) || !image.brokers.is_active(*id);
+        (&self.goals, &self.members) == (goals, &goals.members(image))
+            && self.members.iter().all(is_counted)
+            && !must_confirm
+            && now.duration_since(self.made) < age_max
+    }
+
+    /// Takes the first moves, up to `copies_max` that copy. One whose partition is still on its way waits.
+    fn take_next(&mut self, image: &ClusterImage, copies_max: usize) -> Vec<PlannedMove> {
+        let (mut next, mut waiting, mut copies) = (Vec::new(), Vec::new(), 0);
+        while let Some(planned) = self.moves.pop_front() {
+            let does_copy = planned.copies() > 0;
+            if is_own_move(image, planned.topic, planned.index) {
+                waiting.push(planned);
+            } else if (does_copy && copies == copies_max) || next.len() - copies == REORDERS_MAX {
+                waiting.push(planned);
+                break;
+            } else {
+                copies += usize::from(does_copy);
+                next.push(planned);
+            }
+        }
+        waiting.into_iter().rev().for_each(|planned| self.moves.push_front(planned));
+        next
+    }
+}
+
+/// True if work that has ended has left notes that [`KeepNotes`] deletes at once.
+fn has_open_notes(image: &ClusterImage) -> bool {
+    let notes = [BalancerNote::On, BalancerNote::Paused, BalancerNote::Gone];
+    notes.iter().any(|note| note.of(image).is_some()) || !own_moves(image).is_empty()
+}

@@ -1,0 +1,387 @@
+//! The planner and its steps on made-up clusters: examples, and random ones that are planned anew after every few
+//! moves, as by a controller that changes all the time.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use proptest::prelude::*;
+use proptest::test_runner::RngSeed;
+
+use super::orders::{BalancePolicy, Goals, run_factor};
+use super::planner::{Hindrance, MovePlan, PlannedMove, plan};
+use super::presence::Presences;
+use super::steps::{EndRun, KeepNotes, StartMoves};
+use super::usage::{BrokerUsage, ClusterUsage};
+use crate::controller::placement::place_in;
+use crate::controller::reassignments::{ReassignPartitions, Reassignment};
+use crate::controller::round::{ControllerRequest, Round};
+use crate::controller::rules::Rules;
+use crate::controller::settings::{AlterConfigs, Alteration, SettingAlteration, SettingChange};
+use ottla_base::env::Env;
+use ottla_base::ids::{BrokerId, KafkaUuid, TopicId};
+use ottla_facts::balancing::{BALANCE_ONCE, BALANCE_ONCE_FACTOR, DRAIN_BROKERS};
+use ottla_image::balancing::{BalancerNote, own_moves};
+use ottla_image::brokers::{Broker, BrokerChange};
+use ottla_image::{ClusterImage, MetadataRecord, PartitionRegistration, ResourceKind};
+
+const POLICY: BalancePolicy = BalancePolicy {
+    is_continuous: false,
+    moves_max: 10,
+    throttle_bytes_per_second: 1,
+    disk_percent_max: 85,
+    gone_after: Duration::from_secs(60),
+};
+
+#[derive(Default)]
+struct MadeUpCluster {
+    image: ClusterImage,
+    usage: ClusterUsage,
+}
+
+impl MadeUpCluster {
+    /// One broker for each letter, which is its rack; `-` is none. Ids begin at 1.
+    fn with(racks: &str) -> MadeUpCluster {
+        let mut cluster = MadeUpCluster::default();
+        cluster.add_brokers(racks);
+        cluster
+    }
+
+    fn add_brokers(&mut self, racks: &str) {
+        for rack in racks.chars() {
+            let (id, rack) = (self.image.brokers.len() as i32 + 1, (rack != '-').then(|| rack.to_string()));
+            self.image.absorb(&[MetadataRecord::RegisterBroker(Broker { rack, ..Broker::plain(id) })]);
+        }
+    }
+
+    /// A topic as the controller places it.
+    fn create(&mut self, partitions: i32, factor: i16, seed: u64) {
+        self.assign(place_in(&self.image, 0..partitions, factor, seed).unwrap());
+    }
+
+    /// A topic with a word for each partition, and a digit for each replica.
+    fn topic(mut self, partitions: &str) -> MadeUpCluster {
+        self.assign(partitions.split(' ').map(ids).collect());
+        self
+    }
+
+    fn assign(&mut self, partitions: Vec<Vec<BrokerId>>) {
+        let number = self.image.topics.len();
+        let topic = KafkaUuid(1000 + number as u128);
+        self.image.absorb(&[MetadataRecord::Topic { id: topic, name: format!("t{number}") }]);
+        for (index, replicas) in (0..).zip(partitions) {
+            let (isr, leader) = (replicas.clone(), Some(replicas[0]));
+            let registration = PartitionRegistration { replicas, isr, leader, ..PartitionRegistration::default() };
+            self.image.absorb(&[MetadataRecord::Partition { topic, index, registration }]);
+        }
+    }
+
+    /// Every broker has so much space, and the partitions of the first topic have these sizes.
+    fn measure(&mut self, spaces: &[u64], sizes: &[u64]) {
+        let topic = self.image.topics.by_name("t0").unwrap();
+        for (id, space) in (1..).map(BrokerId).zip(spaces) {
+            let held = (0..).zip(&topic.partitions).filter(|(_, partition)| partition.replicas.contains(&id));
+            let held: Vec<_> = held.map(|(index, _)| (topic.id, index, sizes[index as usize])).collect();
+            let free = space - held.iter().map(|(_, _, bytes)| bytes).sum::<u64>();
+            self.usage.note(id, BrokerUsage::new(held, Some(free)));
+        }
+    }
+
+    fn decide<R: ControllerRequest>(&mut self, request: R) -> R::Answer {
+        let mut round = Round::new(self.image.clone(), Rules::plain());
+        let answer = request.decide(&mut round);
+        self.image = round.image().clone();
+        answer
+    }
+
+    fn order(&mut self, key: &str, value: &str) {
+        let alteration = Alteration::Change(vec![(key.to_owned(), SettingChange::Set(value.to_owned()))]);
+        let alterations = vec![SettingAlteration { kind: ResourceKind::Broker, name: String::new(), alteration }];
+        assert_eq!(self.decide(AlterConfigs { alterations, validate: false }), [Ok(())]);
+        self.keep_notes();
+    }
+
+    fn reassign(&mut self, index: i32, target: Option<&str>) {
+        let reassignments = vec![Reassignment { topic: "t0".into(), index, target: target.map(ids) }];
+        assert_eq!(self.decide(ReassignPartitions { reassignments, factor_may_change: true }), [Ok(())]);
+    }
+
+    fn fence(&mut self, id: i32, fenced: bool) {
+        let change = BrokerChange { fenced: Some(fenced), ..BrokerChange::of(BrokerId(id), 0) };
+        self.image.absorb(&[MetadataRecord::BrokerChange(change)]);
+    }
+
+    fn goals(&self) -> Goals {
+        Goals::of(&self.image, &POLICY, BTreeSet::new())
+    }
+
+    fn keep_notes(&mut self) {
+        assert!(self.decide(KeepNotes { goals: self.goals(), policy: POLICY, is_pause_over: false, forgets: false }));
+    }
+
+    fn plan(&self) -> MovePlan {
+        plan(&self.image, &self.goals(), &self.usage)
+    }
+
+    /// Starts the first moves of a new plan; `None` if the controller refuses.
+    fn start(&mut self, most: usize) -> Option<Vec<PlannedMove>> {
+        let MovePlan { mut moves, open, .. } = self.plan();
+        moves.truncate(most);
+        self.decide(StartMoves { goals: self.goals(), policy: POLICY, open, moves })
+    }
+
+    /// The replicas that are being added catch up.
+    fn catch_up(&mut self) {
+        let mut round = Round::new(self.image.clone(), Rules::plain());
+        for ((topic, index), _) in self.partitions().into_iter().filter(|(_, it)| it.is_reassigning()) {
+            let mut plan = round.plan(topic, index).unwrap();
+            plan.isr.clone_from(&plan.replicas);
+            round.accept(Vec::from_iter(plan.decide(&self.image.brokers)));
+        }
+        self.image = round.image().clone();
+        self.keep_notes();
+    }
+
+    fn partitions(&self) -> BTreeMap<(TopicId, i32), PartitionRegistration> {
+        let topics = self.image.topics.iter();
+        topics.flat_map(|it| (0..).zip(&it.partitions).map(|(index, one)| ((it.id, index), one.clone()))).collect()
+    }
+
+    /// The replicas that share a rack, as pairs.
+    fn crowding(&self, replicas: &[BrokerId]) -> usize {
+        let rack = |id: &BrokerId| &self.image.brokers.by_id(*id).unwrap().rack;
+        replicas
+            .iter()
+            .map(|one| replicas.iter().filter(|other| *other < one && rack(other) == rack(one)).count())
+            .sum()
+    }
+
+    /// Moves `at_once` partitions and plans again, until nothing is left. Checks every step, and counts the copies.
+    fn run(&mut self, at_once: usize) -> usize {
+        let (mut left, mut copies) = (BTreeSet::new(), 0);
+        for _ in 0..2000 {
+            let before = self.partitions();
+            if self.start(at_once).unwrap().is_empty() {
+                assert_eq!(self.plan().moves, []);
+                return copies;
+            }
+            self.catch_up();
+            for (id, now) in self.partitions() {
+                let was = &before[&id];
+                assert!(now.isr.len() >= was.isr.len() && now.leader == Some(now.replicas[0]), "{was:?} {now:?}");
+                let is_raised = now.replicas.len() > was.replicas.len();
+                assert!(is_raised || self.crowding(&now.replicas) <= self.crowding(&was.replicas), "{was:?} {now:?}");
+                assert!(now.replicas.iter().all(|broker| !left.contains(&(id, *broker))), "{was:?} back to {now:?}");
+                left.extend(was.replicas.iter().filter(|it| !now.replicas.contains(it)).map(|broker| (id, *broker)));
+                copies += now.replicas.iter().filter(|it| !was.replicas.contains(it)).count();
+            }
+        }
+        panic!("it does not come to rest");
+    }
+
+    /// The widest gap between the replicas of a topic on two of these brokers.
+    fn gap(&self, brokers: &[BrokerId]) -> usize {
+        let of_topic = |partitions: &[PartitionRegistration]| {
+            let counts = brokers.iter().map(|id| partitions.iter().filter(|it| it.replicas.contains(id)).count());
+            counts.clone().max().unwrap() - counts.min().unwrap()
+        };
+        self.image.topics.iter().map(|topic| of_topic(&topic.partitions)).max().unwrap()
+    }
+
+    fn replicas(&self) -> String {
+        let word = |it: &PartitionRegistration| it.replicas.iter().map(BrokerId::to_string).collect::<String>();
+        self.partitions().values().map(word).collect::<Vec<_>>().join(" ")
+    }
+
+    fn hindrances(&self) -> Vec<Hindrance> {
+        self.plan().hindered.keys().map(|(why, _)| *why).collect()
+    }
+}
+
+fn ids(digits: &str) -> Vec<BrokerId> {
+    digits.chars().map(|digit| BrokerId(digit.to_digit(10).unwrap() as i32)).collect()
+}
+
+#[test]
+fn a_drain_moves_only_the_replicas_of_its_broker() {
+    let mut cluster = MadeUpCluster::with("-----").topic("12 12 12 31");
+    cluster.order(DRAIN_BROKERS, "3");
+    assert_eq!((cluster.run(1), cluster.replicas().as_str()), (1, "12 12 12 41"));
+    assert!(place_in(&cluster.image, 0..1, 5, 0).unwrap_err().ends_with("ottla.drain.brokers do not count: 3."));
+}
+
+#[test]
+fn a_drain_that_is_stuck_says_why_and_moves_the_leaders() {
+    let mut few = MadeUpCluster::with("---").topic("312");
+    few.order(DRAIN_BROKERS, "3");
+    assert_eq!((few.run(1), few.replicas().as_str(), few.hindrances()), (0, "132", vec![Hindrance::Brokers]));
+    few.add_brokers("-");
+    few.keep_notes();
+    assert_eq!((few.run(1), few.replicas().as_str(), few.hindrances()), (1, "142", vec![]));
+    let mut racks = MadeUpCluster::with("abca").topic("123");
+    racks.order(DRAIN_BROKERS, "3");
+    assert_eq!(racks.hindrances(), [Hindrance::Racks]);
+    let mut room = MadeUpCluster::with("--").topic("1 2 2");
+    room.measure(&[100, 100], &[50, 30, 30]);
+    room.order(DRAIN_BROKERS, "2");
+    assert_eq!((room.plan().moves.len(), room.hindrances()), (1, vec![Hindrance::Room]), "one of the two fits");
+}
+
+#[test]
+fn a_run_raises_the_factor_and_ends() {
+    let mut cluster = MadeUpCluster::with("---").topic("1 1 1");
+    cluster.order(BALANCE_ONCE_FACTOR, "3");
+    cluster.order(BALANCE_ONCE, "true");
+    assert_eq!(cluster.run(2), 6);
+    assert_eq!(cluster.plan().outcome.into_values().collect::<Vec<_>>(), [(3, 1); 3]);
+    assert!(cluster.decide(EndRun { goals: cluster.goals(), policy: POLICY }));
+    assert_eq!(run_factor(&cluster.image), None);
+}
+
+#[test]
+fn a_full_disk_is_relieved_and_not_filled_again() {
+    let (mut cluster, sizes) = (MadeUpCluster::with("--").topic("1 1 2 2"), [60, 30, 20, 20]);
+    cluster.order(BALANCE_ONCE, "true");
+    for expected in ["2 1 2 2", "2 1 1 2", "2 1 1 2"] {
+        cluster.measure(&[100, 1000], &sizes);
+        cluster.start(1);
+        cluster.catch_up();
+        assert_eq!(cluster.replicas(), expected);
+    }
+}
+
+#[test]
+fn users_keep_their_reassignments_and_may_cancel_the_others() {
+    let mut cluster = MadeUpCluster::with("---").topic("1 2 2 2");
+    cluster.reassign(0, Some("2"));
+    cluster.order(BALANCE_ONCE, "true");
+    cluster.reassign(1, Some("2"));
+    cluster.catch_up();
+    assert_eq!(cluster.plan().moves.iter().map(|it| it.index).collect::<Vec<_>>(), [2, 3]);
+    cluster.start(2);
+    cluster.reassign(2, None);
+    cluster.keep_notes();
+    assert_eq!((cluster.replicas().as_str(), run_factor(&cluster.image)), ("2 2 2 2", None), "the run has ended");
+    assert!(BalancerNote::Paused.of(&cluster.image).is_some() && own_moves(&cluster.image).is_empty());
+    cluster.order(BALANCE_ONCE, "true");
+    assert_eq!(cluster.plan().moves[0].index, 0, "a new run has no pins");
+}
+
+#[test]
+fn moves_wait_for_a_broker_until_it_is_gone() {
+    let mut cluster = MadeUpCluster::with("----").topic("12 12");
+    let (mut presences, start) = (Presences::default(), Env::real().now());
+    assert!(presences.observe(&cluster.image, start) && !presences.observe(&cluster.image, start));
+    cluster.order(BALANCE_ONCE, "true");
+    cluster.fence(2, true);
+    assert!(!presences.observe(&cluster.image, start));
+    assert!(presences.restart(&cluster.image, &cluster.goals()).unwrap().starts_with("broker 2 is down"));
+    assert_eq!(cluster.start(1), None);
+    let gone = |after| presences.gone(&cluster.image, POLICY.gone_after, start + Duration::from_secs(after));
+    assert_eq!((gone(59), gone(60)), ([].into(), [BrokerId(2)].into()));
+    let goals = Goals::of(&cluster.image, &POLICY, gone(60));
+    assert_eq!(plan(&cluster.image, &goals, &cluster.usage).outcome[&BrokerId(2)], (0, 0));
+    cluster.fence(2, false);
+    assert!(presences.observe(&cluster.image, start), "its leaderships return");
+}
+
+/// Topics of `partitions` each on `old` brokers in `racks` racks, which are joined by `new` ones.
+fn grown((old, new, racks): (usize, usize, usize), topics: u64, partitions: i32) -> MadeUpCluster {
+    let letters = |from: usize, count| (from..from + count).map(|at| b"abcde"[at % racks] as char).collect::<String>();
+    let mut cluster = MadeUpCluster::with(&letters(0, old));
+    (0..topics).for_each(|seed| cluster.create(partitions, 3, seed.wrapping_mul(0x9e37_79b9) >> 8));
+    cluster.add_brokers(&letters(old, new));
+    cluster.order(BALANCE_ONCE, "true");
+    cluster
+}
+
+/// The copies of a plan, and the fewest that reach its counts: what each broker gains of each topic or in all.
+fn copies_and_fewest(cluster: &MadeUpCluster, plan: &MovePlan) -> (usize, usize) {
+    let mut totals: BTreeMap<BrokerId, usize> = BTreeMap::new();
+    cluster.partitions().values().flat_map(|it| &it.replicas).for_each(|id| *totals.entry(*id).or_default() += 1);
+    let gains = plan.outcome.iter().map(|(id, (after, _))| after.saturating_sub(totals.get(id).copied().unwrap_or(0)));
+    (plan.moves.iter().map(PlannedMove::copies).sum(), gains.sum())
+}
+
+#[test]
+fn growing_copies_hardly_more_than_the_new_brokers_get() {
+    for (brokers, topics, partitions) in [((3, 2, 1), 20, 12), ((9, 3, 3), 30, 10), ((10, 5, 5), 3, 100)] {
+        let cluster = grown(brokers, topics, partitions);
+        let (copies, fewest) = copies_and_fewest(&cluster, &cluster.plan());
+        assert!(fewest > 0 && copies * 10 <= fewest * 11, "{brokers:?}: {copies} copies where {fewest} would do");
+    }
+}
+
+#[test]
+#[ignore = "a benchmark: docs/balancing.md"]
+#[expect(clippy::print_stdout, reason = "the figures are its result")]
+fn plans_for_100_000_partitions() {
+    for brokers in [(40, 10, 1), (40, 10, 5), (39, 12, 3)] {
+        for (topics, partitions) in [(1, 100_000), (1000, 100), (10_000, 10), (100_000, 1)] {
+            let (cluster, env) = (grown(brokers, topics, partitions), Env::real());
+            let began = env.now();
+            let plan = cluster.plan();
+            let (took, (copies, fewest)) = (env.now() - began, copies_and_fewest(&cluster, &plan));
+            println!("{brokers:?}, {topics} topics: {took:.0?}, {copies} copies, at least {fewest}");
+            assert!(copies * 10 <= fewest * 11);
+        }
+    }
+}
+
+/// Partitions and replication factor of topics, and a seed for where their replicas are.
+fn topics() -> impl Strategy<Value = Vec<(i32, i16, u64)>> {
+    prop::collection::vec((1..14, 1..4_i16, any::<u64>()), 1..5)
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig {
+        cases: 150, rng_seed: RngSeed::Fixed(1), failure_persistence: None, ..ProptestConfig::default()
+    })]
+
+    #[test]
+    fn growing_and_shrinking_end_even(topics in topics(), at_once in 1..6_usize, first in 1..6, step in 1..5) {
+        let mut cluster = MadeUpCluster::with("---");
+        topics.into_iter().for_each(|(partitions, factor, seed)| cluster.create(partitions, factor, seed));
+        cluster.add_brokers("--");
+        cluster.order(BALANCE_ONCE, "true");
+        cluster.run(at_once);
+        let totals = cluster.plan().outcome.into_values().map(|(replicas, _)| replicas).collect::<BTreeSet<_>>();
+        prop_assert!(cluster.gap(&ids("12345")) <= 1, "{}", cluster.replicas());
+        prop_assert!(totals.last().unwrap() - totals.first().unwrap() <= 1, "{}", cluster.replicas());
+        let ended = cluster.decide(EndRun { goals: cluster.goals(), policy: POLICY });
+        let drained = [first, (first + step - 1) % 5 + 1];
+        cluster.order(DRAIN_BROKERS, &format!("{},{}", drained[0], drained[1]));
+        cluster.run(at_once);
+        let staying: Vec<BrokerId> = (1..6).filter(|id| !drained.contains(id)).map(BrokerId).collect();
+        prop_assert!(ended && cluster.gap(&staying) <= 1, "{}", cluster.replicas());
+        prop_assert!(cluster.partitions().values().flat_map(|it| &it.replicas).all(|id| staying.contains(id)));
+    }
+
+    #[test]
+    fn any_start_ends_spread_over_racks_and_even_within_each(
+        racks in "[abc]{4,8}", topics in topics(), at_once in 1..6_usize, factor in 1..5_usize, is_draining: bool,
+    ) {
+        let mut cluster = MadeUpCluster::with(&racks);
+        for (partitions, factor, seed) in topics {
+            let replicas = |index: i32| {
+                let mut all: Vec<BrokerId> = (1..=racks.len() as i32).map(BrokerId).collect();
+                all.sort_by_key(|id| (seed ^ (index * 31 + id.0) as u64).wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 62);
+                all[..factor as usize].to_vec()
+            };
+            cluster.assign((0..partitions).map(replicas).collect());
+        }
+        cluster.order(DRAIN_BROKERS, if is_draining { "1" } else { "" });
+        cluster.order(BALANCE_ONCE_FACTOR, &factor.to_string());
+        cluster.order(BALANCE_ONCE, "true");
+        cluster.run(at_once);
+        let mut by_rack: BTreeMap<char, Vec<BrokerId>> = BTreeMap::new();
+        for (id, rack) in (1..).zip(racks.chars()).skip(usize::from(is_draining)) {
+            by_rack.entry(rack).or_default().push(BrokerId(id));
+        }
+        prop_assert!(by_rack.values().all(|rack| cluster.gap(rack) <= 1), "{}", cluster.replicas());
+        for partition in cluster.partitions().values() {
+            let used = by_rack.values().filter(|rack| rack.iter().any(|id| partition.replicas.contains(id))).count();
+            let staying = partition.replicas.iter().filter(|id| !is_draining || id.0 != 1).count();
+            prop_assert!(used >= staying.min(by_rack.len()), "{partition:?}");
+        }
+    }
+}

@@ -1,0 +1,77 @@
+//! How full the brokers are, and how large their partitions, as they last reported it. None of it is in the log. Pure.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+
+use ottla_base::ids::{BrokerId, PartitionIndex, TopicId};
+use ottla_image::partitions::PartitionRegistration;
+
+/// The largest replicas of a broker are reported one by one, the others as their mean.
+const REPLICAS_NAMED_MAX: usize = 500;
+
+/// What one broker reports.
+#[derive(Clone, Default, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(default)]
+pub struct BrokerUsage {
+    log_bytes: u64,
+    /// What the broker may still write; `None` if its disks do not tell.
+    free_bytes: Option<u64>,
+    /// Topic id, partition and bytes, in this order.
+    largest: Vec<(u128, PartitionIndex, u64)>,
+    mean_of_others: u64,
+}
+
+/// The newest report of each broker. Cheap to clone.
+#[derive(Clone, Default, Debug)]
+pub struct ClusterUsage(BTreeMap<BrokerId, Arc<BrokerUsage>>);
+
+impl BrokerUsage {
+    /// The report of a broker with replicas of these sizes.
+    pub fn new(mut replicas: Vec<(TopicId, PartitionIndex, u64)>, free_bytes: Option<u64>) -> BrokerUsage {
+        let log_bytes = replicas.iter().map(|(_, _, bytes)| bytes).sum();
+        replicas.sort_unstable_by_key(|(topic, index, bytes)| (std::cmp::Reverse(*bytes), *topic, *index));
+        let named = replicas.iter().take(REPLICAS_NAMED_MAX).take_while(|(_, _, bytes)| *bytes > 0);
+        let mut largest: Vec<_> = named.map(|(topic, index, bytes)| (topic.0, *index, *bytes)).collect();
+        largest.sort_unstable();
+        let others: u64 = replicas[largest.len()..].iter().map(|(_, _, bytes)| bytes).sum();
+        let mean_of_others = others.checked_div((replicas.len() - largest.len()) as u64).unwrap_or(0);
+        BrokerUsage { log_bytes, free_bytes, largest, mean_of_others }
+    }
+
+    pub fn log_bytes(&self) -> u64 {
+        self.log_bytes
+    }
+
+    /// What the replicas could take. Other files on the same disk are not the broker's to move, so they do not count.
+    pub fn capacity(&self) -> Option<u64> {
+        Some(self.free_bytes?.saturating_add(self.log_bytes))
+    }
+
+    fn named(&self, topic: TopicId, index: PartitionIndex) -> Option<u64> {
+        let at = self.largest.binary_search_by_key(&(topic.0, index), |(topic, index, _)| (*topic, *index));
+        Some(self.largest[at.ok()?].2)
+    }
+}
+
+impl ClusterUsage {
+    pub fn note(&mut self, broker: BrokerId, usage: BrokerUsage) {
+        self.0.insert(broker, Arc::new(usage));
+    }
+
+    pub fn of(&self, broker: BrokerId) -> Option<&BrokerUsage> {
+        self.0.get(&broker).map(|usage| &**usage)
+    }
+
+    /// The estimated size of one replica of a partition.
+    pub fn partition_bytes(&self, topic: TopicId, index: PartitionIndex, partition: &PartitionRegistration) -> u64 {
+        let named = partition.isr.iter().filter_map(|id| self.of(*id)?.named(topic, index)).max();
+        named.or_else(|| Some(self.of(partition.leader?)?.mean_of_others)).unwrap_or(0)
+    }
+
+    /// What a replica that is being added is known to have.
+    pub fn copied_bytes(&self, topic: TopicId, index: PartitionIndex, broker: BrokerId) -> u64 {
+        self.of(broker).and_then(|usage| usage.named(topic, index)).unwrap_or(0)
+    }
+}

@@ -1,0 +1,129 @@
+//! How fast this broker, as a leader, feeds the replicas that the controller adds
+//! (`ottla.balance.throttle.bytes.per.second`).
+//!
+//! Every leader sees all moves in the image, and takes its share of the rate: so the limit holds for what a broker
+//! sends and for what one receives. What is produced to a moving partition may be copied on top, or a partition that
+//! is written faster than the throttle would never catch up. Pure but for its mutex: time is an argument.
+
+use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use parking_lot::Mutex;
+
+use ottla_base::ids::{BrokerId, TopicIdPartition};
+use ottla_metadata::{ClusterImage, own_moves};
+
+/// What was produced during a longer pause of the follower is backlog like any other.
+const CREDIT_PAUSE_MAX_MS: u64 = 5000;
+
+/// The throttle of one leader.
+#[derive(Default)]
+pub struct MoveThrottle {
+    /// Spares other fetches the lock.
+    has_moves: AtomicBool,
+    feeds: Mutex<BTreeMap<BrokerId, MoveFeed>>,
+}
+
+/// The moves to one broker. A debt outlasts its move, so that many small partitions are throttled too.
+#[derive(Default)]
+struct MoveFeed {
+    bytes_per_second: u64,
+    /// Thousandths of a byte that may be sent; below zero after a fetch that was larger.
+    allowance: i128,
+    at_ms: u64,
+    /// When each partition was last fetched, and how many bytes had been produced to it then.
+    partitions: BTreeMap<TopicIdPartition, Option<(u64, u64)>>,
+}
+
+impl MoveThrottle {
+    /// Takes the moves of an image that `node` leads.
+    pub fn follow(&self, image: &ClusterImage, node: BrokerId, bytes_per_second: u64) {
+        let moves = own_moves(image).into_iter().filter_map(|(topic, index, _)| {
+            let partition = image.topics.by_id(topic)?.partition(index)?;
+            Some((TopicIdPartition { topic, partition: index }, partition.leader?, *partition.adding.first()?))
+        });
+        self.share(&moves.collect::<Vec<_>>(), node, bytes_per_second);
+    }
+
+    /// True if `follower` gets no records of the partition for now. `produced` counts the bytes that it has taken.
+    pub fn is_exceeded(&self, id: TopicIdPartition, follower: BrokerId, produced: u64, now_ms: u64) -> bool {
+        self.with_feed(id, follower, |feed| {
+            let rate = i128::from(feed.bytes_per_second);
+            // A follower that got nothing asks again within a second.
+            let earned = feed.allowance + rate * i128::from(now_ms.saturating_sub(feed.at_ms));
+            (feed.allowance, feed.at_ms) = (earned.min(feed.allowance.max(rate * 1000)), now_ms);
+            let last = feed.partitions.insert(id, Some((now_ms, produced))).flatten();
+            if let Some((_, before)) = last.filter(|(at_ms, _)| now_ms.saturating_sub(*at_ms) <= CREDIT_PAUSE_MAX_MS) {
+                feed.allowance += i128::from(produced.saturating_sub(before)) * 1000;
+            }
+            feed.allowance < 0
+        })
+        .unwrap_or(false)
+    }
+
+    /// Counts what was sent to a follower.
+    pub fn record(&self, id: TopicIdPartition, follower: BrokerId, bytes: u64) {
+        self.with_feed(id, follower, |feed| feed.allowance -= i128::from(bytes) * 1000);
+    }
+
+    /// `moves` are those of the whole cluster, each with its leader and the broker that it adds.
+    fn share(&self, moves: &[(TopicIdPartition, BrokerId, BrokerId)], node: BrokerId, bytes_per_second: u64) {
+        let led = || moves.iter().filter(|(_, leader, _)| *leader == node);
+        let mut feeds = self.feeds.lock();
+        led().for_each(|(_, _, to)| _ = feeds.entry(*to).or_default());
+        for (follower, feed) in feeds.iter_mut() {
+            let own = led().filter(|(_, _, to)| to == follower);
+            feed.partitions = own.map(|(id, _, _)| (*id, feed.partitions.get(id).copied().flatten())).collect();
+            if !feed.partitions.is_empty() {
+                let shares = led().count().max(moves.iter().filter(|(_, _, to)| to == follower).count());
+                feed.bytes_per_second = (bytes_per_second / shares as u64 * feed.partitions.len() as u64).max(1);
+            }
+        }
+        self.has_moves.store(led().next().is_some(), Ordering::Relaxed);
+    }
+
+    fn with_feed<T>(&self, id: TopicIdPartition, to: BrokerId, act: impl FnOnce(&mut MoveFeed) -> T) -> Option<T> {
+        if !self.has_moves.load(Ordering::Relaxed) {
+            return None;
+        }
+        self.feeds.lock().get_mut(&to).filter(|feed| feed.partitions.contains_key(&id)).map(act)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use ottla_base::ids::KafkaUuid;
+
+    fn id(partition: i32) -> TopicIdPartition {
+        TopicIdPartition { topic: KafkaUuid(7), partition }
+    }
+
+    /// The bytes that broker 1 sends of partition 0 to broker 4 in 100 seconds, at 1000 a second for all `moves`.
+    fn sent(moves: &[(i32, i32, i32)], produced_per_second: u64) -> u64 {
+        let moves: Vec<_> =
+            moves.iter().map(|(index, from, to)| (id(*index), BrokerId(*from), BrokerId(*to))).collect();
+        let throttle = MoveThrottle::default();
+        throttle.share(&moves, BrokerId(1), 1000);
+        let fetch = |ms: &u64| {
+            let is_served = !throttle.is_exceeded(id(0), BrokerId(4), produced_per_second * ms / 1000, *ms);
+            throttle.record(id(0), BrokerId(4), if is_served { 100 } else { 0 });
+            is_served
+        };
+        (0..100_000).step_by(10).filter(fetch).count() as u64 * 100
+    }
+
+    #[test]
+    fn the_rate_holds_for_the_sender_and_for_the_receiver() {
+        assert_eq!(sent(&[(0, 1, 4)], 0), 100_000);
+        assert_eq!(sent(&[(0, 1, 4), (1, 1, 5)], 0), 50_000, "this broker also feeds another");
+        assert_eq!(sent(&[(0, 1, 4), (1, 2, 4)], 0), 50_000, "another leader feeds the same broker");
+        assert_eq!(sent(&[(0, 1, 4), (1, 2, 5)], 0), 100_000);
+        assert_eq!(sent(&[(1, 1, 4)], 0), 1_000_000, "this partition does not move");
+    }
+
+    #[test]
+    fn what_is_produced_meanwhile_comes_on_top() {
+        assert_eq!(sent(&[(0, 1, 4)], 3000), 400_000);
+    }
+}

@@ -1,0 +1,52 @@
+//! Gives the balancer of the controller its settings, and this broker's usage of its disks.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use ottla_api::Services;
+use ottla_config::BrokerSettings;
+use ottla_metadata::{BalancePolicy, BrokerUsage};
+
+/// The time between two reports. It grows by a millisecond for each replica, since a report looks at all.
+const REPORT_INTERVAL: Duration = Duration::from_secs(2);
+const REPORT_RETRY: Duration = Duration::from_millis(250);
+
+pub(super) fn start(services: &Arc<Services>) {
+    let config = services.config.clone();
+    services.metadata.balance_by(move || policy(config.load().broker()));
+    if services.config.load().has_role("broker") {
+        services.env.spawn(report_usage(services.clone()));
+    }
+}
+
+fn policy(settings: &BrokerSettings) -> BalancePolicy {
+    BalancePolicy {
+        is_continuous: settings.ottla_balance_enable,
+        moves_max: settings.ottla_balance_moves_max.unsigned_abs() as usize,
+        throttle_bytes_per_second: settings.ottla_balance_throttle_bytes_per_second.unsigned_abs(),
+        disk_percent_max: u8::try_from(settings.ottla_balance_disk_percent_max).unwrap_or(100),
+        gone_after: Duration::from_millis(settings.ottla_balance_broker_gone_ms.unsigned_abs()),
+    }
+}
+
+/// Reports for ever, while there is another broker to move something to.
+async fn report_usage(services: Arc<Services>) {
+    let (env, mut images) = (&services.env, services.metadata.watch());
+    while let Ok(controller) = images.wait_for(|image| image.brokers.len() > 1).await.map(|image| image.controller) {
+        let partitions = services.partitions.clone();
+        let measure = move || {
+            let hosted = partitions.all();
+            let sizes = hosted.iter().map(|partition| (partition.topic_id(), partition.index(), partition.size().0));
+            (BrokerUsage::new(sizes.collect(), partitions.log_dirs().free_bytes()), hosted.len())
+        };
+        let (usage, replicas) = env.blocking(measure).await;
+        let pause = REPORT_INTERVAL + Duration::from_millis(replicas as u64);
+        if let Err(why) = services.metadata.report_usage(usage).await {
+            tracing::debug!(%why, "the usage of the disks cannot be reported");
+        }
+        // A new controller knows nothing yet.
+        if env.timeout(pause, images.wait_for(|image| image.controller != controller)).await.is_some() {
+            env.sleep(REPORT_RETRY).await;
+        }
+    }
+}
