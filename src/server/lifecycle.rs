@@ -20,7 +20,7 @@ use ottla_base::env::Env;
 use ottla_base::error::ErrorCode;
 use ottla_base::ids::KafkaUuid;
 use ottla_config::Config;
-use ottla_metadata::{Heartbeat, Metadata, Registration, incarnation_under, lock_of};
+use ottla_metadata::{Heartbeat, Metadata, Registration, incarnation_under, lock_of, removed_incarnation};
 use ottla_partitions::Partitions;
 use ottla_storage::dirs::LastRegistration;
 
@@ -128,6 +128,13 @@ impl Lifecycle {
         self.settings.borrow().clone()
     }
 
+    /// True if this broker is being drained, or was until it was removed.
+    fn is_draining(&self) -> bool {
+        let id = self.registration.id;
+        self.config().broker().ottla_drain_brokers.contains(&id.to_string())
+            || removed_incarnation(&self.metadata.image(), id).is_some()
+    }
+
     /// Starts the task.
     pub(super) fn start(self) -> LifecycleHandle {
         let (shut_down, shutting_down) = watch::channel(false);
@@ -163,7 +170,9 @@ impl LifecycleTask {
             };
             match end {
                 EpochEnd::StaleEpoch => {
-                    tracing::warn!("stale broker epoch, registering again with the controller");
+                    if !self.of.is_draining() {
+                        tracing::warn!("stale broker epoch, registering again with the controller");
+                    }
                     self.state.send_replace(LifecycleState::Registering);
                 }
                 EpochEnd::Removed => {
