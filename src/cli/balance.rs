@@ -76,7 +76,7 @@ impl BalanceArgs {
             self.shared.say("No run and no drain is under way. `ottla balance --dry-run` shows what a run would move");
             self.shared.print_if_json(&report);
         } else {
-            self.shared.print_plan(&report, false);
+            self.shared.print_plan(&report, false, &[]);
             self.shared.say(sentences.join(". "));
         }
         Ok(())
@@ -99,7 +99,7 @@ impl BalanceArgs {
 
     async fn balance(&self, client: &KafkaClient, signals: &Signals) -> Result<ExitCode, String> {
         let plan = self.plan(client).await?;
-        self.shared.print_plan(&plan, self.wait && !self.shared.dry_run);
+        self.shared.print_plan(&plan, self.wait && !self.shared.dry_run, &[]);
         if self.shared.dry_run {
             self.shared.say("Nothing was changed");
             return Ok(ExitCode::SUCCESS);

@@ -74,12 +74,13 @@ impl BalancingArgs {
         if self.json { print_error(&line) } else { print_line(line) }
     }
 
-    /// Prints a plan with its time at `--throttle`. As JSON, one that `is_followed` gives way to the last state.
-    pub(super) fn print_plan(&self, plan: &BalancingReport, is_followed: bool) {
+    /// Prints a plan with its time at `--throttle`. As JSON, one that `is_followed` gives way to the last state. The
+    /// tables leave out the obstacles `in_error`, which the error of the command names.
+    pub(super) fn print_plan(&self, plan: &BalancingReport, is_followed: bool, in_error: &[Obstacle]) {
         let throttle_bytes_per_second = self.throttle.unwrap_or(plan.throttle_bytes_per_second);
         let plan = &BalancingReport { throttle_bytes_per_second, ..plan.clone() };
         if !self.json {
-            print_tables(plan);
+            print_tables(plan, in_error);
         } else if !is_followed {
             self.print_if_json(plan);
         }
@@ -140,7 +141,7 @@ pub(super) fn reasons(obstacles: &[Obstacle]) -> String {
     String::from_iter(obstacles.iter().map(|obstacle| format!("\n  {}.", words::obstacle(obstacle))))
 }
 
-fn print_tables(plan: &BalancingReport) {
+fn print_tables(plan: &BalancingReport, in_error: &[Obstacle]) {
     print_table(&["BROKER", "RACK", "STATE", "REPLICAS", "LEADERS", "STORED", "DISK"], plan.brokers.iter().map(row));
     let under_way = plan.under_way.iter().map(|it| move_row(it, format!("{} copied", byte_size(it.copied_bytes))));
     let moves = Vec::from_iter(under_way.chain(plan.planned.iter().map(|it| move_row(it, "planned".into()))));
@@ -156,7 +157,8 @@ fn print_tables(plan: &BalancingReport) {
     print_line(format_args!("\n{}.", words::work_left(plan)));
     let pinned = Some(plan.pinned_topics.join(", ")).filter(|topics| !topics.is_empty());
     let pinned = pinned.map(|topics| format!("A user has reassigned {topics}, which only a new run balances again"));
-    for sentence in words::rest(plan).into_iter().chain(plan.obstacles.iter().map(words::obstacle)).chain(pinned) {
+    let obstacles = plan.obstacles.iter().filter(|obstacle| !in_error.contains(obstacle)).map(words::obstacle);
+    for sentence in words::rest(plan).into_iter().chain(obstacles).chain(pinned) {
         print_line(format_args!("{}.", printable(&sentence)));
     }
 }
@@ -180,5 +182,6 @@ fn row(broker: &BrokerBalance) -> Vec<String> {
 
 fn move_row(moved: &PartitionMove, state: String) -> Vec<String> {
     let [from, to] = [&moved.from, &moved.to].map(|ids| words::id_list(ids, ","));
-    vec![moved.topic.clone(), moved.partition.to_string(), from, to, byte_size(moved.bytes), state]
+    let size = words::size(moved).map_or("-".into(), byte_size);
+    vec![moved.topic.clone(), moved.partition.to_string(), from, to, size, state]
 }

@@ -78,7 +78,7 @@ impl DrainArgs {
                 self.shared.print_if_json(&report);
             }
             draining => {
-                self.shared.print_plan(&report, false);
+                self.shared.print_plan(&report, false, &[]);
                 self.shared.say(format!("{} draining", subject(draining)));
             }
         }
@@ -108,7 +108,7 @@ impl DrainArgs {
         let waits = (self.wait || self.remove) && !self.shared.dry_run && obstacles.is_empty();
         match brokers.is_empty() {
             true => self.shared.print_if_json(&plan),
-            false => self.shared.print_plan(&plan, waits),
+            false => self.shared.print_plan(&plan, waits, &obstacles),
         }
         if self.shared.dry_run {
             return self.tell_of_dry_run(&leavers, &obstacles).map(|()| ExitCode::SUCCESS);
@@ -147,7 +147,7 @@ impl DrainArgs {
         }
         if self.remove {
             let (voters, brokers) = (named("voter", &leavers.voters), named("broker", &leavers.brokers));
-            self.shared.say(format!("At the end, {voters} and {brokers} would be removed"));
+            self.shared.say(format!("At the end it would remove {voters}, and unregister {brokers}"));
         }
         self.shared.say("Nothing was changed");
         Ok(())

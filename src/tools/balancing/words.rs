@@ -2,7 +2,7 @@
 
 use super::rate::least_time_ms;
 use ottla_base::phrases::{byte_size, counted, time_span};
-use ottla_facts::balancing::{BalancingReport, BrokerBalance, Obstacle};
+use ottla_facts::balancing::{BalancingReport, BrokerBalance, Obstacle, PartitionMove};
 
 /// `1, 2, 3`, with the separator `", "`.
 pub fn id_list(ids: &[i32], separator: &str) -> String {
@@ -33,6 +33,11 @@ pub fn broker_state(broker: &BrokerBalance) -> String {
     let drain = broker.is_draining.then_some(if broker.replicas == 0 { "drained" } else { "draining" });
     let words = Vec::from_iter([absence, drain, broker.is_cordoned.then_some("cordoned")].into_iter().flatten());
     if words.is_empty() { "up".into() } else { words.join(", ") }
+}
+
+/// The bytes of one new replica; `None` for a move that only changes the preferred leader.
+pub fn size(moved: &PartitionMove) -> Option<u64> {
+    moved.to.iter().any(|id| !moved.from.contains(id)).then_some(moved.bytes)
 }
 
 /// What the plan still moves, and how long that takes.
