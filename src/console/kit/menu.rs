@@ -15,6 +15,8 @@ const fn entry(name: &'static str, path: &'static str, icon: &'static str) -> Me
 
 impl MenuEntry {
     pub(crate) const OVERVIEW: MenuEntry = entry("Overview", "", "M2 10h3.5l2-5.5 4.5 11 2.2-5.5H18");
+    pub(crate) const BALANCING: MenuEntry =
+        entry("Balancing", "balancing", "M10 3v14m-3 0h6M5 5.5h10M5 5.5 2.5 12h5zm10 0L12.5 12h5z");
     pub(crate) const TOPICS: MenuEntry = entry("Topics", "topics", "M3 5h9m3 0h2M3 10h4m3 0h7M3 15h7m3 0h4");
     pub(crate) const GROUPS: MenuEntry = entry(
         "Groups",
@@ -37,7 +39,7 @@ impl MenuEntry {
 
     /// The entries below their headings.
     pub(super) const ALL: [(&str, &[MenuEntry]); 4] = [
-        ("", &[Self::OVERVIEW]),
+        ("", &[Self::OVERVIEW, Self::BALANCING]),
         ("Data", &[Self::TOPICS, Self::GROUPS, Self::SCHEMAS, Self::DEAD_LETTERS]),
         ("Activity", &[Self::CLIENTS, Self::REFUSALS, Self::TRANSACTIONS]),
         ("Access", &[Self::USERS, Self::ROLES, Self::ACLS, Self::QUOTAS]),

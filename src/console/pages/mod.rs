@@ -19,6 +19,7 @@ macro_rules! routes {
 }
 
 mod access;
+mod balancing;
 mod clients;
 mod dead_letters;
 mod groups;
@@ -35,6 +36,7 @@ mod transactions;
 pub(crate) fn routes() -> PageRoutes {
     let parts = [
         overview::routes(),
+        balancing::routes(),
         topics::routes(),
         records::routes(),
         groups::routes(),

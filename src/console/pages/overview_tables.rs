@@ -33,6 +33,7 @@ pub(super) fn tone(grade: ClusterGrade) -> Tone {
 
 fn nodes(visit: &Visit, nodes: &[NodeOverview]) -> Markup {
     let may_see_settings = visit.caller.may_see(Operation::DescribeConfigs, ResourceType::Cluster, CLUSTER_NAME);
+    let balancing = html! { a.button.small href=(visit.link(&["balancing"])) { "Balance or drain" } };
     let listing = Listing::titled("Nodes", nodes)
         .column("Node", |node| {
             let rack = node.broker.as_ref().and_then(|broker| broker.rack.as_deref());
@@ -77,6 +78,7 @@ fn nodes(visit: &Visit, nodes: &[NodeOverview]) -> Markup {
         return listing.render(visit);
     }
     listing
+        .tools(html! { @if nodes.len() > 1 { (balancing) } })
         .number("Connections", |node| Some(node.facts.as_ref()?.connections), grouped)
         .number("Memory", |node| node.facts.as_ref()?.memory_bytes, byte_size)
         .render(visit)

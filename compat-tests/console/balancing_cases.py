@@ -1,0 +1,64 @@
+"""The page of draining and balancing."""
+
+from pathlib import Path
+
+from harness.report import Report
+from harness.web import Site
+from playwright.sync_api import expect
+from stage import Tab
+from status_cases import opens_with
+
+THROTTLE = "ottla.balance.throttle.bytes.per.second"
+
+
+def _drain(tab: Tab, broker: int) -> None:
+    """Opens the preview of a drain from the row of its broker."""
+    tab.go("balancing")
+    tab.row(f"Broker {broker}").get_by_role("link", name="Drain…").press("Enter")
+    expect(tab.page.get_by_role("heading", name=f"Drain broker {broker}")).to_be_visible()
+
+
+def drain_and_run(work: Path, _report: Report) -> None:
+    """A drain empties a broker and a run fills it again. Each shows its plan first, and can be cancelled."""
+    with Site(work, 3) as own, Tab(None, own.url("console") + "/") as tab:
+        own.ottla("topics", "--create", "--topic", "orders", "--replica-assignment", "1:2,2:3,3:1,1:3,2:1,3:2")
+        for partition in range(6):
+            own.ottla("produce", "orders", "--partition", str(partition), given=(b"x" * 999 + b"\n") * 3000)
+        tab.go("")
+        tab.press("Balance or drain")
+        tab.shows("The cluster is balanced.")
+        _drain(tab, 3)
+        expect(tab.row("Broker 3")).to_contain_text("4 → 0")
+        tab.press("Start the drain")
+        tab.shows("The drain of broker 3 has started")
+        opens_with(tab, "balancing", "ottla drain 3 --remove")
+
+        _drain(tab, 2)
+        tab.shows("Broker 2 keeps orders-")
+        tab.audit("balancing-stuck")
+        tab.press("Cancel")
+        tab.press("Cancel the drain")
+        tab.shows("Broker 3 is not draining any more", "The cluster is not balanced, and no run is under way.")
+        tab.audit("balancing-idle")
+
+        # At this rate the run does not end before it is cancelled.
+        own.ottla("configs", "set", "--cluster", f"{THROTTLE}=1024")
+        tab.press("Start a run…")
+        tab.fill({"Least replication factor": "4"})
+        with tab.refused(400):
+            tab.press("Show the plan")
+        tab.shows("A replication factor of 4 needs as many brokers")
+        tab.fill({"Least replication factor": "3"})
+        tab.press("Show the plan")
+        expect(tab.row("Broker 3")).to_contain_text("0 → 6")
+        tab.audit("balancing-run")
+        tab.press("Start the run")
+        tab.shows("The run has started")
+        opens_with(tab, "balancing", "Moves under way")
+        tab.shows("A run of balancing is under way.", "6 replicas")
+        tab.audit("balancing-moving")
+        tab.press("Cancel the run")
+        tab.shows("No run is under way any more", "The cluster is not balanced")
+
+
+CASES = [drain_and_run]

@@ -1,0 +1,103 @@
+//! Starting a run or a drain after a preview of its plan, and cancelling them.
+
+use std::num::NonZeroU16;
+
+use maud::{Markup, html};
+
+use super::plan::{self, MOVES_LISTED, may_order};
+use crate::kit::forms::{field, hidden};
+use crate::kit::parts::card;
+use crate::kit::{ConsolePage, MenuEntry, PageAnswer, PageFailure, PageOutcome, Visit};
+use ottla_facts::balancing::{BalancingInquiry, BalancingReport};
+use ottla_tools::balancing::{self, Leavers, words};
+
+const FACTOR_LABEL: &str = "Least replication factor";
+
+pub(super) async fn preview_run(visit: Visit) -> PageOutcome {
+    let planned = async { Ok(balancing::plan_run(&visit.client(), factor(&visit)?, MOVES_LISTED).await?) };
+    let planned: Result<_, PageFailure> = planned.await;
+    let hint = "Partitions with fewer replicas get more, those of internal topics too. Empty: each keeps its number.";
+    let choice = html! {
+        form.stack method="get" {
+            (field(&visit, "factor", FACTOR_LABEL).hint(hint).number())
+            div.row { button { "Show the plan" } }
+        }
+    };
+    let page = ConsolePage::new(MenuEntry::BALANCING, "Start a run");
+    match planned {
+        Err(failure) if failure.status == 400 => page.body(card("Replicas", choice)).failed(&failure).show(),
+        planned => {
+            let (report, effect) = (planned?, "The controller spreads replicas and leaders evenly over the brokers.");
+            let order = order_card(&visit, &report, ("run", "factor"), effect);
+            page.body(html! { div.columns { (order) (card("Replicas", choice)) } (whole_plan(&visit, &report)) }).show()
+        }
+    }
+}
+
+pub(super) async fn start_run(visit: Visit) -> PageOutcome {
+    let (client, factor) = (visit.client(), factor(&visit)?);
+    balancing::plan_run(&client, factor, 0).await?;
+    balancing::start_run(&client, factor).await?;
+    done(&visit, "The run has started".into())
+}
+
+pub(super) async fn cancel_run(visit: Visit) -> PageOutcome {
+    balancing::cancel_run(&visit.client()).await?;
+    done(&visit, "No run is under way any more. What has moved stays where it is".into())
+}
+
+pub(super) async fn preview_drain(visit: Visit) -> PageOutcome {
+    let id = broker(&visit)?;
+    let inquiry = BalancingInquiry { drain: vec![id], moves_named: MOVES_LISTED, ..BalancingInquiry::default() };
+    let report = balancing::report(&visit.client(), &inquiry).await?;
+    Leavers::to_drain(&[id], &report)?;
+    let effect =
+        "The broker gives up its leaderships and replicas, and takes no new ones until the drain is cancelled.";
+    let body = html! { (order_card(&visit, &report, ("drain", "broker"), effect)) (whole_plan(&visit, &report)) };
+    ConsolePage::new(MenuEntry::BALANCING, format!("Drain broker {id}")).body(body).show()
+}
+
+pub(super) async fn start_drain(visit: Visit) -> PageOutcome {
+    let id = broker(&visit)?;
+    balancing::start_drain(&visit.client(), &[id]).await?;
+    done(&visit, format!("The drain of broker {id} has started"))
+}
+
+pub(super) async fn cancel_drain(visit: Visit) -> PageOutcome {
+    let id = broker(&visit)?;
+    balancing::cancel_drain(&visit.client(), &[id]).await?;
+    done(&visit, format!("Broker {id} is not draining any more. What has moved stays where it is"))
+}
+
+/// The button that starts the `work`, which is `run` or `drain`, with the `parameter` of the plan that is shown.
+fn order_card(visit: &Visit, report: &BalancingReport, (work, parameter): (&str, &str), effect: &str) -> Markup {
+    let body = html! {
+        p { (effect) " " (words::work_left(report)) "." }
+        @if may_order(visit) {
+            form.row method="post" action=(visit.link(&["balancing", work])) {
+                (hidden(parameter, visit.text(parameter)))
+                button.primary { "Start the " (work) }
+                a.button href=(visit.link(&["balancing"])) { "Cancel" }
+            }
+        } @else {
+            p.muted { "For this you need AlterConfigs on the cluster." }
+        }
+    };
+    card("What will happen", body)
+}
+
+fn whole_plan(visit: &Visit, report: &BalancingReport) -> Markup {
+    html! { (plan::hindrances(report)) (plan::brokers(report).render(visit)) (plan::moves(visit, report)) }
+}
+
+fn done(visit: &Visit, notice: String) -> PageOutcome {
+    PageAnswer::done(visit.link(&["balancing"]), notice)
+}
+
+fn factor(visit: &Visit) -> Result<Option<u16>, PageFailure> {
+    Ok(visit.number("factor", FACTOR_LABEL)?.map(NonZeroU16::get))
+}
+
+fn broker(visit: &Visit) -> Result<i32, PageFailure> {
+    visit.number("broker", "Broker")?.ok_or_else(|| PageFailure::invalid("No broker is named"))
+}

@@ -1,0 +1,120 @@
+//! A report of the controller as parts of a page: figures, obstacles, brokers and moves. Pure.
+
+use maud::{Markup, html};
+
+use crate::kit::charts::meter;
+use crate::kit::parts::{Tone, badge, banner, name, none, stat};
+use crate::kit::{Listing, Visit};
+use ottla_base::phrases::{byte_size, counted, grouped, time_span};
+use ottla_facts::balancing::{BalancingReport, BrokerBalance, PartitionMove};
+use ottla_security::acl::{CLUSTER_NAME, Operation, ResourceType};
+use ottla_tools::balancing::{least_time_ms, words};
+
+/// The planned moves that a page lists.
+pub(super) const MOVES_LISTED: usize = 500;
+
+/// True if the caller may start and cancel.
+pub(super) fn may_order(visit: &Visit) -> bool {
+    visit.caller.may_see(Operation::AlterConfigs, ResourceType::Cluster, CLUSTER_NAME)
+}
+
+/// Why the work waits, or cannot be finished.
+pub(super) fn hindrances(report: &BalancingReport) -> Markup {
+    html! {
+        div.stack {
+            @if let Some(rest) = words::rest(report) { (banner(Tone::Warn, &rest, html! {})) }
+            @for obstacle in &report.obstacles {
+                @let tone = if obstacle.is_passing { Tone::Plain } else { Tone::Warn };
+                (banner(tone, &words::held(obstacle), html! { p { (name(&obstacle.text)) } }))
+            }
+            @if !report.pinned_topics.is_empty() {
+                (banner(Tone::Plain, "Topics that a user has reassigned stay as they are until the next run", html! {
+                    p { (name(&report.pinned_topics.join(", "))) }
+                }))
+            }
+        }
+    }
+}
+
+pub(super) fn figures(report: &BalancingReport) -> Markup {
+    let (moving, throttle) = (report.under_way.len(), byte_size(report.throttle_bytes_per_second));
+    html! {
+        div {
+            @if report.partitions_left > 0 {
+                div.stats {
+                    (stat("Partitions to change", grouped(report.partitions_left as u64), format!("{moving} moving")))
+                    (stat("To copy", byte_size(report.bytes_left), counted(report.replicas_left, "replica")))
+                    (stat("Takes at least", time_span(least_time_ms(report)), format!("at {throttle}/s for a broker")))
+                }
+            }
+        }
+    }
+}
+
+/// Each broker now and at the end of the plan.
+pub(super) fn brokers(report: &BalancingReport) -> Listing<'_, BrokerBalance> {
+    Listing::titled("Brokers", &report.brokers)
+        .column("Broker", |broker| {
+            html! {
+                strong.nowrap { "Broker " (broker.id) }
+                @if let Some(rack) = &broker.rack { small { (name(rack)) } }
+            }
+        })
+        .column("State", |broker| {
+            let is_usual = !broker.is_draining && !broker.is_cordoned;
+            let tone = if !broker.is_active {
+                Tone::Bad
+            } else if is_usual {
+                Tone::Good
+            } else {
+                Tone::Warn
+            };
+            badge(tone, &words::broker_state(broker))
+        })
+        .number("Replicas", |broker| Some((broker.replicas, broker.planned_replicas)), change)
+        .number("Leaders", |broker| Some((broker.leaders, broker.planned_leaders)), change)
+        .number("Stored", |broker| broker.log_bytes, byte_size)
+        .number(
+            "Disk",
+            |broker| broker.disk_percent,
+            |used| meter(f64::from(used) / 100.0, Tone::Plain, &format!("{used} %")),
+        )
+}
+
+/// The moves under way, and the first of the planned ones.
+pub(super) fn moves(visit: &Visit, report: &BalancingReport) -> Markup {
+    let copied = |moved: &PartitionMove| match moved.bytes {
+        0 => none(),
+        all => meter(moved.copied_bytes as f64 / all as f64, Tone::Plain, &byte_size(moved.copied_bytes)),
+    };
+    let all = report.partitions_left.saturating_sub(report.under_way.len());
+    let part =
+        html! { @if all > report.planned.len() { small { (report.planned.len()) " of " (grouped(all as u64)) } } };
+    html! {
+        div {
+            @if !report.under_way.is_empty() {
+                (move_list(visit, "Moves under way", &report.under_way).column("Copied", copied).render(visit))
+            }
+        }
+        div {
+            @if !report.planned.is_empty() {
+                (move_list(visit, "Planned moves", &report.planned).tools(part).render(visit))
+            }
+        }
+    }
+}
+
+fn move_list<'a>(visit: &'a Visit, title: &'a str, moves: &'a [PartitionMove]) -> Listing<'a, PartitionMove> {
+    Listing::titled(title, moves)
+        .column(
+            "Partition",
+            |it| html! { a href=(visit.topic_link(&it.topic)) { (name(&it.topic)) "-" (it.partition) } },
+        )
+        .column("From", |it| html! { span.nowrap { (words::id_list(&it.from, ", ")) } })
+        .column("To", |it| html! { span.nowrap { (words::id_list(&it.to, ", ")) } })
+        .number("Size", words::size, byte_size)
+}
+
+fn change((now, planned): (usize, usize)) -> Markup {
+    html! { (grouped(now as u64)) @if planned != now { " → " strong { (grouped(planned as u64)) } } }
+}

@@ -1,0 +1,74 @@
+//! The page of what is in force and how far it is; while nothing is, of what a run would move.
+
+use maud::{Markup, html};
+
+use super::plan::{self, MOVES_LISTED, may_order};
+use crate::kit::forms::hidden;
+use crate::kit::parts::{Tone, banner, command};
+use crate::kit::{ConsolePage, MenuEntry, PageOutcome, Visit};
+use ottla_facts::balancing::{BALANCE_ENABLE, BalancingInquiry, BalancingReport, BrokerBalance};
+use ottla_tools::balancing::{self, BalancingOrders, words};
+
+pub(super) async fn show(visit: Visit) -> PageOutcome {
+    let (client, inquiry) = (visit.client(), BalancingInquiry { moves_named: MOVES_LISTED, ..Default::default() });
+    let in_force = balancing::report(&client, &inquiry).await?;
+    let is_draining = in_force.brokers.iter().any(|broker| broker.is_draining && broker.replicas > 0);
+    let is_idle = !(in_force.is_continuous || in_force.is_running_once || is_draining || in_force.partitions_left > 0);
+    let report = if is_idle { balancing::plan_run(&client, None, MOVES_LISTED).await? } else { in_force };
+    let brokers = plan::brokers(&report);
+    let brokers = if may_order(&visit) { brokers.column("", |broker| action(&visit, broker)) } else { brokers };
+    let body = html! {
+        div.verdict { (verdict(&visit, &report, is_idle)) }
+        (plan::hindrances(&report))
+        (plan::figures(&report))
+        (brokers.render(&visit))
+        (plan::moves(&visit, &report))
+    };
+    let summary = html! {
+        "Continuous balancing is " (if report.is_continuous { "on" } else { "off" }) " (" code { (BALANCE_ENABLE) } ")"
+    };
+    ConsolePage::new(MenuEntry::BALANCING, "Balancing").summary(summary).body(body).live().show()
+}
+
+/// With `is_idle`, the plan is that of a run which is not ordered. The buttons are here because they change with it.
+fn verdict(visit: &Visit, report: &BalancingReport, is_idle: bool) -> Markup {
+    let (has_work, has_obstacles) = (report.partitions_left > 0, !report.obstacles.is_empty());
+    let (tone, sentence) = match BalancingOrders::of_report(report).sentence().filter(|_| !is_idle) {
+        Some(orders) => (Tone::Plain, orders),
+        None if has_work && is_idle => (Tone::Plain, "The cluster is not balanced, and no run is under way".into()),
+        None if has_work => (Tone::Plain, "The controller is balancing the cluster".into()),
+        None if has_obstacles => (Tone::Plain, "The cluster is as balanced as it can be".into()),
+        None => (Tone::Good, "The cluster is balanced".into()),
+    };
+    let is_drained = |broker: &&BrokerBalance| broker.is_draining && broker.replicas == 0;
+    let drained = Vec::from_iter(report.brokers.iter().filter(is_drained).map(|broker| broker.id));
+    let details = html! {
+        p { @if is_idle && has_work { "This page shows what a run would do. " } (words::work_left(report)) "." }
+        @if !drained.is_empty() {
+            p { (words::subject(&drained)) " empty, and can be removed:" }
+            (command(&format!("ottla drain {} --remove", words::id_list(&drained, " "))))
+        }
+        @if may_order(visit) && report.is_running_once {
+            form method="post" action=(visit.link(&["balancing", "run", "cancel"])) { button { "Cancel the run" } }
+        } @else if may_order(visit) {
+            @let preview = visit.link(&["balancing", "run"]);
+            div.row { a.button.primary[is_idle && has_work] href=(preview) { "Start a run…" } }
+        }
+    };
+    banner(tone, &format!("{sentence}."), details)
+}
+
+fn action(visit: &Visit, broker: &BrokerBalance) -> Markup {
+    html! {
+        div.tools {
+            @if broker.is_draining {
+                form method="post" action=(visit.link(&["balancing", "drain", "cancel"])) {
+                    (hidden("broker", &broker.id.to_string()))
+                    button.small { "Cancel the drain" }
+                }
+            } @else {
+                a.button.small href=(visit.link(&["balancing", "drain"]).with("broker", broker.id)) { "Drain…" }
+            }
+        }
+    }
+}
