@@ -145,9 +145,11 @@ impl DrainArgs {
         if !obstacles.is_empty() {
             return Err(format!("The drain would be stuck. Nothing was changed.{}", reasons(obstacles)));
         }
-        if self.remove {
-            let (voters, brokers) = (named("voter", &leavers.voters), named("broker", &leavers.brokers));
-            self.shared.say(format!("At the end it would remove {voters}, and unregister {brokers}"));
+        if !leavers.voters.is_empty() {
+            self.shared.say(format!("At the end, {} would leave the quorum", named("voter", &leavers.voters)));
+        }
+        if self.remove && !leavers.brokers.is_empty() {
+            self.shared.say(format!("At the end, {} would be unregistered", named("broker", &leavers.brokers)));
         }
         self.shared.say("Nothing was changed");
         Ok(())
