@@ -73,7 +73,9 @@ impl Metadata {
             BalancerMessage::Usage { broker, usage } => {
                 let tasks = self.active_tasks()?;
                 if self.image().brokers.by_id(BrokerId(broker)).is_some() {
-                    tasks.balancer.seen.lock().usage.note(BrokerId(broker), usage);
+                    let mut seen = tasks.balancer.seen.lock();
+                    seen.usage.note(BrokerId(broker), usage);
+                    seen.reported.insert(BrokerId(broker), self.env.now());
                 }
                 Ok(None)
             }

@@ -279,6 +279,11 @@ impl Partition {
         self.core.lock().go_offline(ErrorCode::KafkaStorageError);
     }
 
+    /// Sends the requests that wait to another broker, because the replica has moved.
+    pub(super) fn refuse_as_moved(&self) {
+        self.core.lock().go_offline(ErrorCode::NotLeaderOrFollower);
+    }
+
     /// Stops serving the partition and returns its logs: the current one, and those of a move.
     pub(super) fn release(&self) -> Vec<PartitionLog> {
         let mut core = self.core.lock();

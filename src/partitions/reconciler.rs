@@ -152,6 +152,7 @@ impl Reconciler {
             let hosted = self.partitions.of_topic(topic.id).into_iter();
             obsolete.extend(hosted.filter(|partition| !wanted.contains(&partition.id())));
         }
+        obsolete.iter().for_each(|partition| partition.refuse_as_moved());
         self.delete_partitions(obsolete);
         if topics_changed || !self.has_checked_unclaimed {
             self.delete_obsolete_logs(image);

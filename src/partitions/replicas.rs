@@ -182,6 +182,10 @@ impl Replicas {
     /// Applies a registration of the same leader epoch. One that is older than the controller's last answer is ignored;
     /// a newer one ends the proposal that is under way.
     pub fn apply_registration(&mut self, registration: &PartitionRegistration) {
+        if registration.partition_epoch == self.partition_epoch {
+            // The controller's answer came first, and does not tell that it has ended a reassignment.
+            self.adds_one = registration.adding.len() == 1;
+        }
         if registration.partition_epoch <= self.partition_epoch {
             return;
         }

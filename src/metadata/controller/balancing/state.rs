@@ -1,5 +1,6 @@
 //! What the balancer's task shares with the questions of brokers, and when it has to rest.
 
+use std::collections::BTreeMap;
 use std::sync::OnceLock;
 use std::time::Duration;
 
@@ -18,6 +19,8 @@ use ottla_image::balancing::BalancerNote;
 const SETTLING: Duration = Duration::from_secs(10);
 /// How long a new controller waits for the usage of brokers. Those of older releases report none.
 const USAGE_TIMEOUT: Duration = Duration::from_secs(5);
+/// How long a new plan waits for reports that know of the last moves.
+const REPORT_TIMEOUT: Duration = Duration::from_secs(30);
 /// How long nothing starts after a user has cancelled a move.
 pub const CANCEL_PAUSE: Duration = Duration::from_secs(600);
 
@@ -38,9 +41,17 @@ pub struct BalancerState {
 pub struct BalancerSight {
     pub presences: Presences,
     pub usage: ClusterUsage,
+    /// When each broker last reported it.
+    pub reported: BTreeMap<BrokerId, Instant>,
 }
 
 impl BalancerSight {
+    /// True if an active broker has not reported since moves ended at `ended`: its disk is not what it has said.
+    pub fn is_outdated(&self, image: &ClusterImage, ended: Instant, now: Instant) -> bool {
+        let is_old = |(id, at): (&BrokerId, &Instant)| image.brokers.is_active(*id) && *at < ended;
+        now.duration_since(ended) < REPORT_TIMEOUT && self.reported.iter().any(is_old)
+    }
+
     /// Why no move may start, as a sentence.
     pub fn resting(&self, image: &ClusterImage, goals: &Goals, now: Instant) -> Option<String> {
         if BalancerNote::Paused.of(image).is_some() {

@@ -23,6 +23,8 @@ const FORGOTTEN_MAX: usize = 5000;
 pub struct KeepNotes {
     pub goals: Goals,
     pub policy: BalancePolicy,
+    /// The brokers to which nothing more may be copied.
+    pub overfull: Vec<BrokerId>,
     pub is_pause_over: bool,
     /// Nothing has moved for so long that a replica may return to where it was.
     pub forgets: bool,
@@ -38,7 +40,7 @@ impl ControllerRequest for KeepNotes {
             return false;
         }
         for (topic, index, reason) in own_moves(round.image()) {
-            end_move(round, goals, (topic, index), reason);
+            end_move(round, &self, (topic, index), reason);
         }
         let image = round.image();
         let gone = (!goals.is_empty() && !goals.gone.is_empty()).then(|| join_brokers(&goals.gone));
@@ -90,9 +92,9 @@ impl ControllerRequest for EndRun {
     }
 }
 
-/// A move that is done gets its preferred leader. One whose reason has ended is cancelled.
-fn end_move(round: &mut Round, goals: &Goals, (topic, index): (TopicId, PartitionIndex), reason: MoveReason) {
-    let image = round.image();
+/// Cancels a move whose reason has ended, or whose new broker cannot take it. At its end the preferred replica leads.
+fn end_move(round: &mut Round, asked: &KeepNotes, (topic, index): (TopicId, PartitionIndex), reason: MoveReason) {
+    let (image, goals) = (round.image(), &asked.goals);
     let mut change = None;
     if let Ok(mut plan) = round.plan(topic, index) {
         let partition = plan.before;
@@ -101,11 +103,14 @@ fn end_move(round: &mut Round, goals: &Goals, (topic, index): (TopicId, Partitio
             MoveReason::Drain => !goals.draining.is_empty(),
             MoveReason::Balancing => goals.balance,
         };
-        let is_in_vain = partition.adding.iter().any(|id| goals.draining.contains(id) || goals.is_gone(image, *id));
-        if !partition.is_reassigning() {
-            plan.election = if plan.before.leader.is_some() { Election::Preferred } else { plan.election };
-        } else if (is_wanted && !is_in_vain) || cancel(&mut plan).is_err() {
+        let cannot_take =
+            |id: &BrokerId| goals.draining.contains(id) || goals.is_gone(image, *id) || asked.overfull.contains(id);
+        let goes_on = is_wanted && !partition.adding.iter().any(cannot_take);
+        if partition.is_reassigning() && (goes_on || cancel(&mut plan).is_err()) {
             return;
+        }
+        if partition.leader.is_some() {
+            plan.election = Election::Preferred;
         }
         change = plan.decide(&image.brokers);
     }

@@ -89,8 +89,9 @@ impl ReplicaBalancer<'_> {
         let is_pause_over = self.paused.is_some_and(|since| now.duration_since(since) >= CANCEL_PAUSE);
         let forgets = now.duration_since(self.last_move) >= MEMORY;
         let is_new_order = !goals.fits(image, &policy);
-        let are_kept =
-            tasks.requests.request(KeepNotes { goals: goals.clone(), policy, is_pause_over, forgets }).await?;
+        let overfull = seen.usage.overfull(policy.disk_percent_max);
+        let keep = KeepNotes { goals: goals.clone(), policy, overfull, is_pause_over, forgets };
+        let are_kept = tasks.requests.request(keep).await?;
         if forgets && are_kept {
             self.last_move = now;
         }
@@ -101,6 +102,7 @@ impl ReplicaBalancer<'_> {
         }
         let queue = match self.queue.take().filter(|queue| queue.is_current(&image, &goals, now)) {
             Some(queue) => queue,
+            None if own_moves(&image).is_empty() && seen.is_outdated(&image, self.last_move, now) => return Ok(()),
             None => self.plan(&image, goals, seen.usage).await,
         };
         self.queue = self.go_on(&image, queue, policy).await?;
@@ -128,6 +130,7 @@ impl ReplicaBalancer<'_> {
         let (requests, goals, under_way) = (&self.tasks.requests, queue.goals.clone(), own_moves(image).len());
         if queue.moves.is_empty() && under_way == 0 && run_factor(image).is_some() {
             if requests.request(EndRun { goals, policy }).await? {
+                self.tasks.elect_preferred_leaders().await;
                 tracing::info!("the balancing run has ended");
             }
             return Ok(None);

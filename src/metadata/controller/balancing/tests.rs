@@ -115,7 +115,13 @@ impl MadeUpCluster {
     }
 
     fn keep_notes(&mut self) {
-        assert!(self.decide(KeepNotes { goals: self.goals(), policy: POLICY, is_pause_over: false, forgets: false }));
+        assert!(self.decide(KeepNotes {
+            goals: self.goals(),
+            policy: POLICY,
+            overfull: vec![],
+            is_pause_over: false,
+            forgets: false
+        }));
     }
 
     fn plan(&self) -> MovePlan {

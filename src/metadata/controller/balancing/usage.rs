@@ -64,6 +64,15 @@ impl ClusterUsage {
         self.0.get(&broker).map(|usage| &**usage)
     }
 
+    /// The brokers that are nearer to a full disk than to their limit. A partition may grow while it is copied.
+    pub fn overfull(&self, percent_max: u8) -> Vec<BrokerId> {
+        let is_overfull = |usage: &BrokerUsage| {
+            let limit = |capacity| u128::from(capacity) * (100 + u128::from(percent_max));
+            usage.capacity().is_some_and(|capacity| u128::from(usage.log_bytes) * 200 >= limit(capacity))
+        };
+        self.0.iter().filter(|(_, usage)| is_overfull(usage)).map(|(id, _)| *id).collect()
+    }
+
     /// The estimated size of one replica of a partition.
     pub fn partition_bytes(&self, topic: TopicId, index: PartitionIndex, partition: &PartitionRegistration) -> u64 {
         let named = partition.isr.iter().filter_map(|id| self.of(*id)?.named(topic, index)).max();
