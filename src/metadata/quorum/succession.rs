@@ -42,7 +42,8 @@ pub(super) async fn watch(quorum: RaftNode) {
 }
 
 impl RaftNode {
-    fn is_voter(&self) -> bool {
+    /// True if the newest membership in this node's own log has it as a voter.
+    pub(super) fn is_voter(&self) -> bool {
         self.raft.voter_ids().any(|voter| voter == self.sender.me)
     }
 

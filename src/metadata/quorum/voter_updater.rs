@@ -4,6 +4,8 @@
 //! It sends requests to the leader until that is so; the leader decides. A voter that lost its disk returns with
 //! another directory: it has its earlier entry removed first (KIP-1186). A static voter that starts without
 //! `controller.quorum.voters` does the same with its entry, which has no directory.
+//!
+//! Invariant: a process that has been a voter does not join again. Its removal was an operator's decision.
 
 use std::time::Duration;
 
@@ -20,17 +22,27 @@ const TIMEOUT: Duration = Duration::from_secs(40);
 pub(super) struct VoterUpdater {
     pub quorum: RaftNode,
     pub member: Member,
+    /// This controller is to join the voters, and has not been one since its start.
     pub auto_join: bool,
 }
 
 impl VoterUpdater {
     /// Runs for ever.
-    pub(super) async fn run(self) {
+    pub(super) async fn run(mut self) {
+        let at_start = *self.quorum.leader_contact.lock();
         loop {
             self.quorum.env.sleep(PAUSE).await;
+            // The log alone proves nothing: that of a voter which was removed before this start still lists it.
+            let is_in_quorum = self.quorum.leads() || *self.quorum.leader_contact.lock() != at_start;
+            if is_in_quorum && self.quorum.is_voter() {
+                self.auto_join = false;
+            }
             let Some((id, change)) = self.next_change() else { continue };
             match self.request_change(id, &change).await {
-                Ok(()) => tracing::info!(voter = %id, ?change, "quorum voter entry of this node updated"),
+                Ok(()) => {
+                    tracing::info!(voter = %id, ?change, "quorum voter entry of this node updated");
+                    self.auto_join &= !matches!(change, VoterChange::Add(_));
+                }
                 Err(why) => tracing::debug!(voter = %id, ?change, why, "quorum voter update failed, retrying"),
             }
         }
