@@ -476,6 +476,7 @@ SUITES = [
 # The run of scripts/test and of CI: every client, and of the rest what fits into some minutes. Nothing here judges a
 # speed, so that programs can run side by side. The longest come first, so that none is left to run alone at the end.
 SHORT = {
+    "kubernetes": Part(cases="life_cycle forms_of_values bad_values"),
     "console": Part(),
     "connect": Part(),
     "mirror": Part(),

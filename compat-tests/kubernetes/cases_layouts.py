@@ -47,8 +47,7 @@ def grown(work: Path, report: Report) -> None:
 
 
 def separate_controllers(work: Path, report: Report) -> None:
-    """Both StatefulSets are updated at once. Then a broker comes and goes."""
-    voters = [1000, 1001, 1002]
+    """Both StatefulSets are updated at once. Then a broker and two controllers come and go."""
     with Release(work) as release:
         release.install(controllers={"separate": True})
         with Traffic(release.bootstrap, report) as traffic:
@@ -58,10 +57,10 @@ def separate_controllers(work: Path, report: Report) -> None:
                 release.upgrade(podAnnotations={"restart": "1"})
             assert all(pod.ended.is_set() for pod in old) and len(old) == 6
             assert "controllers.separate cannot be changed" in release.refused_upgrade(controllers={"separate": False})
-            for replicas in (4, 3):
-                release.upgrade(replicas=replicas)
+            for replicas, voters in ((4, 5), (3, 3)):
+                release.upgrade(replicas=replicas, controllers={"separate": True, "count": voters})
                 traffic.await_even(range(replicas))
-                release.await_well(voters)
+                release.await_well(list(range(1000, 1000 + voters)))
 
 
 def rolled_back(work: Path, report: Report) -> None:
@@ -89,8 +88,8 @@ def cluster_down(work: Path, report: Report) -> None:
         succeeded(release.helm("install", NAME, CHART, values=release.values))
         assert "cannot be drained" in release.refused_upgrade(replicas=3, nodeSelector={})
         release.upgrade(waits=False, nodeSelector={})
-        # A rolling update waits for ever for pods that have never been ready.
-        release.kubectl("delete", "pods", "--selector=app.kubernetes.io/component=broker")
+        # The update replaces the last pod and waits for it, and that one waits for the voters.
+        release.kubectl("delete", "pods", *(f"{NAME}-{voter}" for voter in range(3)))
         release.await_rollout()
         release.await_well([0, 1, 2])
 

@@ -63,6 +63,7 @@ def rolling_update(release: Release, traffic: Traffic) -> None:
         with release.cordoned():
             release.kubectl("delete", "pod", old[2].name)
             load.fill(release.bootstrap, "backlog", 1, BACKLOG_BYTES, 10_000)
+        until("the broker is back", lambda: release.pod(2) is not old[2] and may_lead(release.pod(2)))
         release.upgrade(waits=False, config={"num.partitions": 4})
         until("the update has begun", lambda: revision_of(release.pod(2)) != revision_of(old[2]))
         behind = release.pod(2)
@@ -92,7 +93,8 @@ def scale_down_refused(release: Release, traffic: Traffic) -> None:
     until("the topic is known", lambda: ("wide", 0) in traffic.replicas())
     said = release.refused_upgrade(replicas=3)
     assert "cannot be drained" in said and "wide" in said, said
-    assert not load.broker_setting(release.bootstrap, 0, "ottla.drain.brokers"), "a drain has been ordered"
+    _, drains = release.ottla("drain")
+    assert "No broker is draining" in drains, drains
     traffic.admin.delete_topics(["wide"])["wide"].result(LIMIT_S)
     traffic.await_even(range(5))
 

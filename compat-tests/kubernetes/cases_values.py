@@ -1,6 +1,7 @@
 """Values that are not installed: the API server judges what the chart makes of them, or the chart refuses them."""
 
 import json
+from collections.abc import Callable
 from pathlib import Path
 
 from control_plane import Object
@@ -71,12 +72,10 @@ def forms_of_values(work: Path, report: Report) -> None:
     release.kubectl("wait", "--for=condition=Established", "customresourcedefinitions", "--all")
     for values, made in FORMS:
         assert f"{made} created" in dry_run(release, values), f"{values} makes no {made}"
-    try:
-        dry_run(release, {"securityContext": {"allowPrivilegeEscalation": True}})
-    except AssertionError as warning:
-        assert "would violate PodSecurity" in str(warning), warning
-    else:
-        raise AssertionError("a pod below the security level goes unnoticed")
+    lax = {"securityContext": {"allowPrivilegeEscalation": True}}
+    assert_warns(lambda: dry_run(release, lax))
+    assert_warns(lambda: release.helm("install", NAME, CHART, values=lax))
+    release.uninstall()
 
 
 def bad_values(work: Path, report: Report) -> None:
@@ -85,6 +84,16 @@ def bad_values(work: Path, report: Report) -> None:
         done = release.helm("install", NAME, CHART, values=values)
         assert done.returncode != 0 and words in done.stderr, f"{values}: {done.stderr}"
     assert not release.kubectl("get", "all,configmaps,secrets", "--output=name")
+
+
+def assert_warns(command: Callable[[], object]) -> None:
+    """The other cases rely on it that a pod below the security level fails a command."""
+    try:
+        command()
+    except AssertionError as warning:
+        assert "would violate PodSecurity" in str(warning), warning
+    else:
+        raise AssertionError("a pod below the security level goes unnoticed")
 
 
 def dry_run(release: Release, values: Object) -> str:

@@ -64,6 +64,9 @@ class Kubelet:
                 self.end_headers()
                 self.wfile.write(runs[-1].log().encode() if runs else b"")
 
+            def log_message(self, *_: object) -> None:
+                pass
+
         tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
         tls.load_cert_chain(self.api.certificate, self.api.key)
         server = ThreadingHTTPServer(("0.0.0.0", LOG_PORT), Logs)

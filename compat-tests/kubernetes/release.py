@@ -56,9 +56,7 @@ class Release:
 
     def __exit__(self, failure: type[BaseException] | None, *_: object) -> None:
         if failure:
-            for pod in {pod.name: pod for pod in self.kubelet.pods_in(self.namespace) if pod.runs}.values():
-                for line in pod.runs[-1].log().splitlines()[-5:]:
-                    log(f"{pod.name}: {line[:300]}")
+            self._show_logs()
         self.uninstall()
         for pod in [] if failure else self.nodes():
             runs = [run for run in pod.runs if run not in self.killed]
@@ -168,6 +166,12 @@ class Release:
             log(said)
             raise
 
+    def _show_logs(self) -> None:
+        for pod in self.kubelet.pods_in(self.namespace):
+            if pod.runs and pod.runs[-1].exit_code() != 0:
+                for line in pod.runs[-1].log().splitlines()[-4:]:
+                    log(f"{pod.name}: {line[:300]}")
+
     def _count_ready(self, pod: Object) -> None:
         states = {condition["type"]: condition["status"] for condition in pod["status"].get("conditions", [])}
         is_ready = _is_node(pod) and states.get("Ready") == "True" and "deletionTimestamp" not in pod["metadata"]
@@ -177,7 +181,8 @@ class Release:
 
 def succeeded(done: subprocess.CompletedProcess[str]) -> str:
     """The output of a command that must have succeeded."""
-    assert done.returncode == 0, f"{Path(done.args[0]).name} {done.args[2]}: {done.stderr[-1500:]}"
+    said = [line for line in done.stderr.splitlines() if not line.startswith("level=INFO")]
+    assert done.returncode == 0, f"{Path(done.args[0]).name} {done.args[2]}: {' '.join(said)}"
     return done.stdout
 
 
