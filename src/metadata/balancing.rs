@@ -21,6 +21,8 @@ use ottla_facts::balancing::{BalancingInquiry, BalancingReport, MOVES_NAMED_MAX}
 use ottla_wire::PRIVATE_API;
 
 const TIMEOUT: Duration = Duration::from_secs(15);
+/// A partition whose only replica has been down for longer counts as an obstacle that does not pass by itself.
+const RESTART_MAX: Duration = Duration::from_secs(30);
 
 #[derive(Serialize, Deserialize)]
 enum BalancerMessage {
@@ -95,7 +97,9 @@ impl Metadata {
             if inquiry.balance {
                 goals = Goals { balance: true, factor: inquiry.replication_factor, remembers: false, ..goals };
             }
-            let report = report(&image, (&goals, &policy), &seen.usage, inquiry.moves_named.min(MOVES_NAMED_MAX));
+            let absent = seen.presences.gone(&image, RESTART_MAX.min(policy.gone_after), now);
+            let report =
+                report(&image, (&goals, &policy), &seen.usage, &absent, inquiry.moves_named.min(MOVES_NAMED_MAX));
             BalancingReport { resting: seen.resting(&image, &goals, now).filter(|_| !goals.is_empty()), ..report }
         });
         Ok(planned.await)

@@ -11,11 +11,13 @@ use ottla_facts::balancing::{BalancingReport, BrokerBalance, Obstacle, Partition
 use ottla_image::ClusterImage;
 use ottla_image::balancing::{PartitionNote, own_moves};
 
-/// Plans, and reports with the first `moves_named` moves. It does not know whether the balancer rests.
+/// Plans, and reports with the first `moves_named` moves. It does not know whether the balancer rests. The `absent`
+/// brokers are down for longer than a restart takes.
 pub fn report(
     image: &ClusterImage,
     (goals, policy): (&Goals, &BalancePolicy),
     usage: &ClusterUsage,
+    absent: &BTreeSet<BrokerId>,
     moves_named: usize,
 ) -> BalancingReport {
     let (plan, under_way) = (plan(image, goals, usage), under_way(image, usage));
@@ -34,7 +36,11 @@ pub fn report(
         partitions_left: all().map(|it| (it.topic, it.index)).collect::<BTreeSet<_>>().len(),
         replicas_left: all().map(PlannedMove::copies).sum(),
         bytes_left: under_way.iter().fold(bytes, |left, (_, copied)| left.saturating_sub(*copied)),
-        obstacles: plan.hindered.iter().map(|(key, partitions)| obstacle(image, goals, *key, partitions)).collect(),
+        obstacles: plan
+            .hindered
+            .iter()
+            .map(|(key, partitions)| obstacle(image, (goals, absent), *key, partitions))
+            .collect(),
         pinned_topics: pinned.map(|topic| topic.name.to_string()).collect(),
     }
 }
@@ -97,7 +103,7 @@ fn brokers(image: &ClusterImage, goals: &Goals, usage: &ClusterUsage, plan: &Mov
 
 fn obstacle(
     image: &ClusterImage,
-    goals: &Goals,
+    (goals, absent): (&Goals, &BTreeSet<BrokerId>),
     (why, broker): (Hindrance, Option<BrokerId>),
     partitions: &[TopicIdPartition],
 ) -> Obstacle {
@@ -134,7 +140,7 @@ fn obstacle(
     let waits_for_restart = |id: &TopicIdPartition| {
         let partition = image.topics.by_id(id.topic).and_then(|topic| topic.partition(id.partition));
         let mut may_lead = partition.into_iter().flat_map(|it| it.isr.iter().chain(&it.elr).chain(&it.last_known_elr));
-        may_lead.any(|id| is_coming(id) && !goals.gone.contains(id))
+        may_lead.any(|id| is_coming(id) && !absent.contains(id))
     };
     Obstacle {
         kind: kind.to_owned(),

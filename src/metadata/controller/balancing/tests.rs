@@ -318,7 +318,7 @@ fn growing_copies_hardly_more_than_the_new_brokers_get() {
 }
 
 #[test]
-#[ignore = "a benchmark: docs/balancing.md"]
+#[ignore = "a benchmark"]
 #[expect(clippy::print_stdout, reason = "the figures are its result")]
 fn plans_for_100_000_partitions() {
     for brokers in [(40, 10, 1), (40, 10, 5), (39, 12, 3)] {
