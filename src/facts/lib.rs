@@ -4,13 +4,14 @@
 //! commands and the console ask every node through `ottla_client`, and join the answers.
 //!
 //! Invariants: nodes of different releases understand each other, so a field is never renamed, and one that is added
-//! has a default. A question changes nothing. Every answer is bounded.
+//! has a default. A question changes nothing, but for the orders of `mirrors`. Every answer is bounded.
 
 pub mod balancing;
 pub mod clients;
 pub mod framing;
 pub mod groups;
 pub mod loads;
+pub mod mirrors;
 pub mod nodes;
 pub mod refusals;
 pub mod roles;
