@@ -6,10 +6,12 @@
 
 mod acls;
 mod cluster;
+mod commits;
 mod configs;
 mod group_offsets;
 mod groups;
 mod nodes;
+mod producers;
 mod quotas;
 mod share_groups;
 mod streams_groups;
@@ -44,10 +46,12 @@ use ottla_base::error::ErrorCode;
 use ottla_base::ids::{Offset, PartitionIndex};
 
 pub use cluster::{BrokerDescription, ClusterDescription, PartitionDescription, ReplicationHealth, TopicDescription};
+pub use commits::{StoredCommit, StoredCommits};
 pub use configs::{ConfigChange, ConfigDescription, ConfigResource, ConfigSource, ConfigValue, ListChange};
 pub use group_offsets::{KeptOffset, PartitionCodes};
 pub use groups::{GroupFamily, GroupListing, GroupMembership, MemberDescription};
 pub use nodes::QuorumDescription;
+pub use producers::{CoordinatedTransaction, PartitionProducer};
 pub use quotas::{QuotaKind, QuotaOwner, QuotaRates};
 pub use users::{UserChange, UserDescription};
 

@@ -8,8 +8,8 @@ use kafka_protocol::messages::{DescribeConfigsRequest, FetchRequest};
 
 use crate::client::KafkaClient;
 use crate::error::{ClientError, Refusal};
-use crate::fetcher::{CONSUMER, FETCH_BYTES, FETCH_VERSIONS, FetchedBatches, Visible};
-use crate::leaders::PartitionName;
+use crate::fetcher::{CONSUMER, FETCH_BYTES, FETCH_VERSIONS, FetchedBatches, Visible, fetched};
+use crate::leaders::{PartitionName, by_topic};
 use crate::routes::Destination;
 use crate::text::text;
 use ottla_base::ids::{Offset, PartitionIndex};
@@ -28,28 +28,37 @@ impl KafkaClient {
         topic: &str,
         wanted: &BTreeMap<PartitionIndex, (Offset, i32)>,
     ) -> BTreeMap<PartitionIndex, Result<Option<FetchedBatches>, ClientError>> {
+        let wanted = wanted.iter().map(|(partition, from)| (PartitionName::new(topic, *partition), *from)).collect();
+        let fetched = self.fetch_many(&wanted, Visible::Committed, RESPONSE_BYTES).await;
+        fetched.into_iter().map(|(name, result)| (name.partition, result)).collect()
+    }
+
+    /// As [`KafkaClient::fetch_stored`], for partitions of any topics, and up to `response_bytes` from each leader. The
+    /// bytes are as the leader has them, also those of the formats v0 and v1.
+    pub async fn fetch_many(
+        &self,
+        wanted: &BTreeMap<PartitionName, (Offset, i32)>,
+        visible: Visible,
+        response_bytes: i32,
+    ) -> BTreeMap<PartitionName, Result<Option<FetchedBatches>, ClientError>> {
         let request = |names: &[PartitionName]| {
-            let partitions = names.iter().map(|name| {
-                let (asked, (offset, bytes)) = (FetchPartition::default(), wanted[&name.partition]);
+            let partition = |name: &PartitionName| {
+                let (asked, (offset, bytes)) = (FetchPartition::default(), wanted[name]);
                 asked.with_partition(name.partition).with_fetch_offset(offset).with_partition_max_bytes(bytes)
+            };
+            let topics = by_topic(names).map(|(topic, names)| {
+                let asked = FetchTopic::default().with_topic(text(topic).into());
+                asked.with_partitions(names.iter().map(partition).collect())
             });
-            let asked = FetchTopic::default().with_topic(text(topic).into()).with_partitions(partitions.collect());
             FetchRequest::default()
                 .with_replica_id(CONSUMER)
-                .with_max_bytes(RESPONSE_BYTES)
-                .with_isolation_level(Visible::Committed as i8)
+                .with_max_bytes(response_bytes)
+                .with_isolation_level(visible as i8)
                 .with_session_epoch(-1)
-                .with_topics(vec![asked])
+                .with_topics(topics.collect())
         };
-        let names = wanted.keys().map(|partition| PartitionName::new(topic, *partition)).collect();
-        let fetched = self.ask_leaders(names, FETCH_VERSIONS, request, |response| {
-            let found = response.responses.into_iter().flat_map(|topic| topic.partitions).map(|one| {
-                let name = PartitionName::new(topic, one.partition_index);
-                (name.clone(), FetchedBatches::of(one, name))
-            });
-            found.collect()
-        });
-        fetched.await.into_iter().map(|(name, outcome)| (name.partition, outcome.result)).collect()
+        let outcomes = self.ask_leaders(wanted.keys().cloned().collect(), FETCH_VERSIONS, request, fetched).await;
+        outcomes.into_iter().map(|(name, outcome)| (name, outcome.result)).collect()
     }
 
     /// The topics that share groups name for their dead letters, each with its groups. A group is left out if this

@@ -207,7 +207,7 @@ impl KafkaClient {
     }
 }
 
-fn fetched(response: FetchResponse) -> ByPartition<Option<FetchedBatches>> {
+pub(crate) fn fetched(response: FetchResponse) -> ByPartition<Option<FetchedBatches>> {
     let mut found = BTreeMap::new();
     for topic in response.responses {
         for one in topic.partitions {

@@ -45,6 +45,7 @@ pub use admin::{
     GroupListing, GroupMembership, MemberDescription, NewPartitions, PartitionDescription, TopicDescription, TopicPlan,
     TopicSetting, TopicSize, UserChange, UserDescription,
 };
+pub use admin::{CoordinatedTransaction, PartitionProducer, StoredCommit, StoredCommits};
 pub use admin::{GroupFamily, KeptOffset, ListChange, PartitionCodes, QuorumDescription};
 pub use admin::{QuotaKind, QuotaOwner, QuotaRates, ReplicationHealth};
 pub use client::KafkaClient;

@@ -2,11 +2,16 @@
 //!
 //! Invariant: every list is sorted, so an answer does not depend on the broker that gave it.
 
+use std::collections::BTreeMap;
+
 use kafka_protocol::messages::metadata_response::{MetadataResponsePartition, MetadataResponseTopic};
-use kafka_protocol::messages::{BrokerId as WireBrokerId, DescribeClusterRequest, MetadataResponse};
+use kafka_protocol::messages::{
+    BrokerId as WireBrokerId, DescribeClusterRequest, DescribeLogDirsRequest, MetadataResponse,
+};
 
 use crate::client::KafkaClient;
 use crate::error::{ClientError, Refusal};
+use crate::leaders::PartitionName;
 use crate::metadata::{METADATA_VERSIONS, metadata_request};
 use crate::routes::Destination;
 use ottla_base::error::ErrorCode;
@@ -89,6 +94,27 @@ impl KafkaClient {
             Ok(response.cluster_authorized_operations & (1 << operation.code()) != 0)
         });
         allowed.await
+    }
+
+    /// The bytes of each replica on the disks of a broker. Needs Describe on the cluster.
+    pub async fn replica_sizes(&self, broker: BrokerId) -> Result<BTreeMap<PartitionName, u64>, ClientError> {
+        let request = DescribeLogDirsRequest::default().with_topics(None);
+        let described = self.call(Destination::Node(broker), 1..=4, &request, |response| {
+            let subject = format_args!("the log directories of broker {broker}");
+            // Before version 3, a client that is denied is told of no directory.
+            let is_denied = response.error_code == 0 && response.results.is_empty();
+            let code = if is_denied { ErrorCode::ClusterAuthorizationFailed.code() } else { response.error_code };
+            Refusal::check(code, subject)?;
+            let mut sizes = BTreeMap::new();
+            for topic in response.results.iter().flat_map(|directory| &directory.topics) {
+                for log in topic.partitions.iter().filter(|log| !log.is_future_key) {
+                    let bytes = log.partition_size.max(0).unsigned_abs();
+                    sizes.insert(PartitionName::new(&topic.name, log.partition_index), bytes);
+                }
+            }
+            Ok(sizes)
+        });
+        described.await
     }
 
     /// Those of the named topics that exist; `None`: all that this client may describe.

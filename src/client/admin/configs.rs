@@ -1,5 +1,6 @@
 //! The settings of topics, brokers and groups: their values, where each comes from, and changes of single settings.
 
+use std::collections::BTreeMap;
 use std::fmt;
 
 use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
@@ -14,6 +15,9 @@ use crate::text::text;
 use ottla_base::error::ErrorCode;
 use ottla_base::ids::BrokerId;
 use ottla_base::phrases::{byte_size, time_span};
+
+/// A broker limits its response.
+const RESOURCES_A_REQUEST: usize = 500;
 
 /// Something that has settings.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -112,6 +116,26 @@ impl KafkaClient {
             Ok(found)
         });
         described.await
+    }
+
+    /// The settings of many topics or groups, in the order of `resources`. Each has an outcome of its own, so that one
+    /// which is denied or gone can be told from one without settings.
+    pub async fn describe_many_configs(
+        &self,
+        resources: &[ConfigResource],
+    ) -> Result<Vec<Result<Vec<ConfigDescription>, Refusal>>, ClientError> {
+        let mut found = Vec::with_capacity(resources.len());
+        for resources in resources.chunks(RESOURCES_A_REQUEST) {
+            let response = self.call(Destination::Any, 1..=4, &describe_request(resources), Ok).await?;
+            let results = response.results.into_iter().map(|it| ((it.resource_type, it.resource_name.to_string()), it));
+            let mut results: BTreeMap<_, _> = results.collect();
+            for of in resources {
+                found.push(
+                    results.remove(&(of.code(), of.name())).ok_or_else(|| Refusal::missing(of)).and_then(configs),
+                );
+            }
+        }
+        Ok(found)
     }
 
     /// The names of the resources of the same type as `like`; of groups, those that have settings. Needs Kafka 4.1.

@@ -6,6 +6,7 @@ use kafka_protocol::messages::offset_commit_request::{OffsetCommitRequestPartiti
 use kafka_protocol::messages::offset_delete_request::{OffsetDeleteRequestPartition, OffsetDeleteRequestTopic};
 use kafka_protocol::messages::{OffsetCommitRequest, OffsetDeleteRequest, OffsetFetchRequest};
 
+use super::commits::{StoredCommit, stored_commits};
 use crate::client::KafkaClient;
 use crate::error::{ClientError, Refusal};
 use crate::leaders::{PartitionName, by_topic};
@@ -38,23 +39,9 @@ impl KafkaClient {
     pub async fn committed_offsets(&self, group: &str) -> Result<BTreeMap<PartitionName, KeptOffset>, ClientError> {
         let request = OffsetFetchRequest::default().with_group_id(text(group).into()).with_topics(None);
         // From version 8 on, groups come in a list.
-        let fetched = self.call(coordinator(group), 2..=7, &request, |response| {
-            Refusal::check(response.error_code, format_args!("group {group}"))?;
-            let mut offsets = BTreeMap::new();
-            for topic in &response.topics {
-                for found in &topic.partitions {
-                    let partition = PartitionName::new(&topic.name, found.partition_index);
-                    Refusal::check(found.error_code, format_args!("group {group}: {partition}"))?;
-                    let (offset, epoch) = (found.committed_offset, found.committed_leader_epoch);
-                    if offset >= 0 {
-                        let leader_epoch = (epoch >= 0).then_some(epoch);
-                        offsets.insert(partition, KeptOffset { offset, leader_epoch, share_lag: None });
-                    }
-                }
-            }
-            Ok(offsets)
-        });
-        fetched.await
+        let commits = self.call(coordinator(group), 2..=7, &request, |response| stored_commits(group, &response));
+        let kept = |it: StoredCommit| KeptOffset { offset: it.offset, leader_epoch: it.leader_epoch, share_lag: None };
+        Ok(commits.await?.into_iter().map(|(name, commit)| (name, kept(commit))).collect())
     }
 
     /// Commits offsets in one request, for a group without members. A group that does not exist is created.

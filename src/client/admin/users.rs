@@ -7,7 +7,9 @@ use kafka_protocol::messages::alter_user_scram_credentials_request::{
     ScramCredentialDeletion, ScramCredentialUpsertion,
 };
 use kafka_protocol::messages::describe_user_scram_credentials_request::UserName;
-use kafka_protocol::messages::{AlterUserScramCredentialsRequest, DescribeUserScramCredentialsRequest};
+use kafka_protocol::messages::{
+    AlterUserScramCredentialsRequest, DescribeDelegationTokenRequest, DescribeUserScramCredentialsRequest,
+};
 
 use crate::client::KafkaClient;
 use crate::error::{ClientError, Refusal};
@@ -53,6 +55,16 @@ impl KafkaClient {
             }
             users.sort_by(|one, other| one.name.cmp(&other.name));
             Ok(users)
+        });
+        described.await
+    }
+
+    /// The owner of each delegation token that this client may describe, such as `User:alice`.
+    pub async fn token_owners(&self) -> Result<Vec<String>, ClientError> {
+        let request = DescribeDelegationTokenRequest::default().with_owners(None);
+        let described = self.call(Destination::Any, 1..=3, &request, |response| {
+            Refusal::check(response.error_code, "delegation tokens")?;
+            Ok(response.tokens.iter().map(|it| format!("{}:{}", it.principal_type, it.principal_name)).collect())
         });
         described.await
     }
