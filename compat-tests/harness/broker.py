@@ -137,6 +137,8 @@ class Broker:
         self.host = "127.0.0.1"
         # What the program is started by, such as `ip netns exec`, and what it finds in its environment besides.
         self.prefix, self.env = [], {}
+        # The line by which the program says that it is ready.
+        self.ready = READY
         self.process = None
         self.panics = 0
         self.starts = 0
@@ -187,7 +189,7 @@ class Broker:
                 text = line.decode(errors="replace")
                 if PANIC.search(text):
                     self.panics += 1
-                if READY.search(text):
+                if self.ready.search(text):
                     ready.set()
         process.wait()  # the output ended, and so does the process: whoever waits looks at the exit code
         ready.set()
