@@ -478,6 +478,18 @@ fn lz4_framing(rest: &mut &[u8]) -> io::Result<Framing> {
     Ok(Framing::Lz4 { block_bytes_max, block_checksums, content_checksum })
 }
 
+/// A copy of an LZ4 frame with the right checksum in its header. Clients of format v0 computed it over the wrong bytes,
+/// so Kafka does not look at it there (KIP-57).
+pub(super) fn with_lz4_header_mended(frame: &[u8]) -> Vec<u8> {
+    let mut mended = frame.to_vec();
+    let has_size = frame.get(LZ4_MAGIC.len()).is_some_and(|flags| flags & 0b0000_1000 != 0);
+    let at = LZ4_MAGIC.len() + if has_size { 10 } else { 2 };
+    if let Some(checksum) = mended.get_mut(at) {
+        *checksum = (xxh32(&frame[LZ4_MAGIC.len()..at]) >> 8) as u8;
+    }
+    mended
+}
+
 /// XXH32 with seed 0.
 fn xxh32(bytes: &[u8]) -> u32 {
     const PRIMES: [u32; 5] = [2_654_435_761, 2_246_822_519, 3_266_489_917, 668_265_263, 374_761_393];
