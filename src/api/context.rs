@@ -13,6 +13,7 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use crate::faults::{FaultTarget, RequestFaults};
+use crate::mirror_desk::MirrorDesk;
 use crate::node_reporter::NodeReporter;
 use crate::sasl_session::SaslSession;
 use crate::schema_check::SchemaCheck;
@@ -72,6 +73,8 @@ pub struct Services {
     pub schema_check: OnceLock<SchemaCheck>,
     /// Set once, when the broker starts.
     pub node_reporter: OnceLock<NodeReporter>,
+    /// Set once, when the broker starts.
+    pub mirrors: OnceLock<MirrorDesk>,
     /// Set by `ottla dev` only.
     pub faults: OnceLock<Arc<RequestFaults>>,
     pub quotas: Arc<Quotas>,
@@ -127,6 +130,7 @@ impl Services {
             authorizer,
             schema_check: OnceLock::new(),
             node_reporter: OnceLock::new(),
+            mirrors: OnceLock::new(),
             faults: OnceLock::new(),
             quotas: Quotas::new(&handles.env, settings.broker()),
             refusals: Arc::new(Refusals::new(&handles.env)),

@@ -85,6 +85,16 @@ sabotages! {
         RemovedBeforeAdded
         UserMoveOverridden
         MovedDuringRestart;
+    /// The faults of mirrors; each must be found by the simulation of two clusters.
+    OF_MIRRORS:
+        MirrorEpochBehind
+        ProducerIdsCollide
+        MirrorWritable
+        MirrorSkipsSilently
+        SourceDivergenceIgnored
+        StoppedUndrained
+        StoppedOneByOne
+        LastOffsetsUncopied;
     /// The faults of the schema registry; each must be found by its simulation within 10 seeds.
     OF_REGISTRIES:
         SchemasReadBehind

@@ -60,11 +60,13 @@ pub async fn locate(partition: &Partition, lookup: Lookup) -> Result<Option<Loca
     let Lookup { timestamp, reader } = lookup;
     let offsets = partition.offsets_for(reader)?;
     let epoch = partition.epoch().ok_or(ErrorCode::NotLeaderOrFollower)?;
-    let lagging = reader.isolation != Isolation::LogEnd && {
+    let (epoch_start, epoch) = match partition.mirrored_epoch() {
+        Some(mirrored) => mirrored,
+        None if reader.isolation == Isolation::LogEnd => (-1, epoch),
         // The newest epoch starts where the ones before it end.
-        let (_, epoch_start) = partition.offset_for_epoch(epoch - 1, reader.leader_epoch)?;
-        epoch_start > offsets.high_watermark
+        None => (partition.offset_for_epoch(epoch - 1, reader.leader_epoch)?.1, epoch),
     };
+    let lagging = reader.isolation != Isolation::LogEnd && epoch_start > offsets.high_watermark;
     let found = match timestamp {
         special::LATEST if lagging => return Err(ErrorCode::OffsetNotAvailable),
         special::LATEST => return Ok(Some(Located { offset: offsets.bound(reader.isolation), timestamp: -1, epoch })),

@@ -26,23 +26,48 @@ pub struct ClientSettings {
 impl ClientSettings {
     /// Reads the text of a file. The error names the setting.
     pub fn load(text: &str, environment: &[(String, String)], machine: Machine) -> Result<ClientSettings, String> {
-        let mut values: BTreeMap<String, String> =
-            properties::parse_settings(text)?.into_iter().map(|(key, entry)| (key, entry.value)).collect();
-        let providers = Providers::new(&values, environment, machine)?;
-        values.retain(|key, _| is_about_security(key));
-        providers.resolve(&mut values)?;
+        let values = resolve(text, environment, machine, is_about_security)?;
+        Ok(ClientSettings { java: JavaOptions::of(environment), ..ClientSettings::of(&values)? })
+    }
+
+    /// All settings in the text of a file, with their placeholders resolved, and without those of the providers.
+    pub fn resolved(
+        text: &str,
+        environment: &[(String, String)],
+        machine: Machine,
+    ) -> Result<BTreeMap<String, String>, String> {
+        resolve(text, environment, machine, |key| !key.starts_with("config.providers"))
+    }
+
+    /// True for a key that these settings read.
+    pub fn takes(key: &str) -> bool {
+        is_about_security(key)
+    }
+
+    /// Takes values as they are: no placeholder is resolved, and no option of Java counts.
+    pub fn of(values: &BTreeMap<String, String>) -> Result<ClientSettings, String> {
         let word = |key: &str, default: &str| values.get(key).map_or(default, |text| trim(text)).to_uppercase();
         let (protocol, mechanism) = (word("security.protocol", "PLAINTEXT"), word("sasl.mechanism", "GSSAPI"));
         let protocol = SecurityProtocol::from_name(&protocol).ok_or_else(|| {
             format!("security.protocol={protocol}: expected PLAINTEXT, SSL, SASL_PLAINTEXT or SASL_SSL")
         })?;
-        Ok(ClientSettings {
-            protocol,
-            mechanism,
-            security: security_settings(&values)?,
-            java: JavaOptions::of(environment),
-        })
+        Ok(ClientSettings { protocol, mechanism, security: security_settings(values)?, java: JavaOptions::default() })
     }
+}
+
+/// The settings of a file that are `wanted`.
+fn resolve(
+    text: &str,
+    environment: &[(String, String)],
+    machine: Machine,
+    wanted: fn(&str) -> bool,
+) -> Result<BTreeMap<String, String>, String> {
+    let mut values: BTreeMap<String, String> =
+        properties::parse_settings(text)?.into_iter().map(|(key, entry)| (key, entry.value)).collect();
+    let providers = Providers::new(&values, environment, machine)?;
+    values.retain(|key, _| wanted(key));
+    providers.resolve(&mut values)?;
+    Ok(values)
 }
 
 fn is_about_security(key: &str) -> bool {

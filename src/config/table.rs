@@ -1402,6 +1402,19 @@ settings! {
         "ottla.balance.broker.gone.ms" ottla_balance_broker_gone_ms: i64 = "1800000", AtLeast(0), ClusterWide, Yes,
             "How long moves wait for a broker that is down. After that, balancing replaces its replicas.";
     }
+    section "Mirrors" {
+        hidden "mirror.metadata.refresh.interval.ms" mirror_metadata_refresh_interval_ms: i64 = "5000", AtLeast(100),
+            ClusterWide, Yes,
+            "How often a mirror copies topics, settings, ACLs, quotas and group offsets; less often if that takes more \
+             than a tenth of the time.";
+        hidden "mirror.num.replica.fetchers" mirror_num_replica_fetchers: i32 = "1", Between(1, 64), ClusterWide, Yes,
+            "The connections on which a broker fetches from each broker of a source.";
+        hidden "mirror.replication.throttled.rate" mirror_replication_throttled_rate: i64 = "9223372036854775807",
+            AtLeast(1), ClusterWide, Yes,
+            "The bytes per second that a broker fetches for each mirror.";
+        "ottla.mirror.stop.quiet.ms" ottla_mirror_stop_quiet_ms: i64 = "1000", AtLeast(0), ClusterWide, Yes,
+            "How long the ends of the source must stay the same before a stop takes it for drained.";
+    }
     section "Console" {
         "ottla.console.listener" ottla_console_listener: String = "127.0.0.1:9480", WEB_ADDRESS, ReadOnly, Yes,
             "Where the console listens; empty turns it off. If the default port is taken, the broker starts without \
@@ -1550,6 +1563,12 @@ settings! {
         "min.insync.replicas" min_insync_replicas: i32 = "1", AtLeast(1), PerTopic, Yes,
             "In-sync replicas needed to accept a record sent with acks=all; never more than the replicas there are.",
             from &[("min.insync.replicas", 1)];
+        hidden "mirror.replication.throttled.replicas" mirror_replication_throttled_replicas: Vec<String> = "", Any,
+            PerTopic, Ignored("mirror.replication.throttled.rate holds for every partition"),
+            "The replicas of a mirror that are throttled.";
+        hidden "mirror.unclean.leader.election.enable" mirror_unclean_leader_election_enable: bool = "false", Any,
+            PerTopic, Yes,
+            "Whether a mirror drops the records that its source has lost. Otherwise their partition fails.";
         hidden "ottla.ack.from.memory" ottla_ack_from_memory: bool = "false", Any, PerTopic, Yes,
             "Whether replicas count a record as soon as they have it in memory, as Kafka's do. A crash of all of them \
              may lose it. Transactions, compacted topics and internal topics always wait for the sync. Turn it on \

@@ -4,6 +4,9 @@ use parking_lot::Mutex;
 
 use ottla_peer::{Address, Connector, Peer};
 
+/// The first byte of a message of the private API that is not the quorum's, and of its answer.
+pub const MESSAGE_MARK: u8 = b'B';
+
 /// A connection to the active controller, kept as long as the controller is the same.
 #[derive(Default)]
 pub struct ControllerConnection(Mutex<Option<Peer>>);
@@ -24,7 +27,7 @@ impl ControllerConnection {
 #[derive(Default)]
 pub struct ControllerConnections {
     pub heartbeats: ControllerConnection,
-    pub balancer: ControllerConnection,
+    pub private: ControllerConnection,
     pub others: ControllerConnection,
 }
 

@@ -4,13 +4,14 @@
 //! *controller* decides about requests (`controller`): the waiting requests form a *round*, which is one entry of the
 //! Raft log (`quorum`). `node` puts them together.
 
-mod balancing;
 #[cfg(test)]
 mod cluster_tests;
 mod controller;
 mod controller_connections;
 mod inquiry;
+mod mirror_notes;
 mod node;
+mod private_requests;
 mod quorum;
 mod recovery;
 mod remote;
@@ -29,6 +30,7 @@ pub use controller::elections::Elected;
 pub use controller::features::{FeatureUpdate, UpgradeType};
 pub use controller::heartbeats::HeartbeatAnswer;
 pub use controller::isr::{AlterPartition, Altered, AlteredPartition};
+pub use controller::mirrors::{MIRROR_EPOCH_LEAD, MirrorChange, MirrorOutcome, SourceTopic};
 pub use controller::partition_change::Election;
 pub use controller::partitions::{Growth, MutationQuota};
 pub use controller::reassignments::{Reassignment, is_under_way};
@@ -39,6 +41,10 @@ pub use controller::settings::{Alteration, CORDONED_DIRS, SettingAlteration, Set
 pub use controller::tokens::TokenChange;
 pub use controller::topics::{CreatedTopic, NewTopic};
 pub use inquiry::{QuorumInquiry, Unreached};
+pub use mirror_notes::{
+    MirrorCure, MirrorDefinition, MirrorFailure, MirroredTopic, PartitionStop, ProducerIdSpace, WHOLE_TOPIC,
+    mirrored_copies,
+};
 pub use node::{BrokerProfile, Metadata, MetadataOptions, SNAPSHOT_LOG_BYTES};
 pub use ottla_base::meta_store::{MemoryStore, MetaStore, StoreWrite};
 pub use ottla_image::acls::Acls;

@@ -11,14 +11,14 @@ use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-use crate::controller::balancing::{self, MESSAGE_MARK};
+use crate::controller::balancing;
 use crate::controller::queue::not_controller;
 use crate::controller::registrations::Registration;
 use crate::controller::round_loop::Controller;
 use crate::controller::rules::Rules;
 use crate::controller::sessions::Sessions;
 use crate::controller::tasks::ControllerTasks;
-use crate::controller_connections::ControllerConnections;
+use crate::controller_connections::{ControllerConnections, MESSAGE_MARK};
 use crate::quorum::observer::Observer;
 use crate::quorum::published::Published;
 use crate::quorum::raft_node::RaftNode;
@@ -263,7 +263,7 @@ impl Metadata {
     /// controller.
     pub async fn peer_message(&self, body: Bytes) -> Result<Bytes, ApiError> {
         match &self.role {
-            _ if body.first() == Some(&MESSAGE_MARK) => Ok(self.answer_balancer_message(&body).await),
+            _ if body.first() == Some(&MESSAGE_MARK) => Ok(self.answer_private_request(&body).await),
             NodeRole::Controller { quorum, .. } => Ok(quorum.answer(body).await),
             NodeRole::Observer { .. } => Err(not_controller()),
         }

@@ -1,5 +1,5 @@
 //! One hosted partition: its role, its log, its high watermark, and the requests that wait for them. The files of the
-//! folder add what a partition does: append, read, lead, follow, delete, compact, move.
+//! folder add what a partition does: append, read, lead, follow, mirror, delete, compact, move.
 //!
 //! Invariants: `log_start ≤ last_stable ≤ high_watermark ≤ durable_end ≤ log_end`. The high watermark never passes what
 //! is on stable storage here, so no consumer sees a record that a power cut can take away; only with
@@ -15,6 +15,7 @@ mod disk_write;
 pub(super) mod following;
 pub(super) mod leading;
 mod log_move;
+pub(super) mod mirroring;
 pub(super) mod moving;
 pub(super) mod reading;
 #[cfg(test)]
@@ -55,6 +56,15 @@ enum Role {
     Offline(ErrorCode),
 }
 
+/// Whether the leader copies the partition from another cluster, and so refuses clients that write.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum MirrorMode {
+    Off,
+    Copying,
+    /// It will soon take them, so they should try again.
+    Stopping,
+}
+
 /// The state of a partition, under its mutex.
 struct Core {
     role: Role,
@@ -82,7 +92,8 @@ struct Core {
     /// Raised by every truncation and every move: what was read from the log before is out of date.
     log_version: u64,
     /// Truncations that are not on disk yet: a crash would bring the truncated records back.
-    truncations_under_way: u32,
+    truncations_under_way: u16,
+    mirror: MirrorMode,
     moving: LogMove,
     /// Transactions that may begin here, of a leader.
     verifications: Verifications,
@@ -345,6 +356,7 @@ impl Core {
             leader_high_watermark: 0,
             log_version: 0,
             truncations_under_way: 0,
+            mirror: MirrorMode::Off,
             moving: LogMove::default(),
             verifications: Verifications::default(),
         }
@@ -356,6 +368,15 @@ impl Core {
             Role::Leading(epoch) => Ok(epoch),
             Role::Following(_) => Err(ErrorCode::NotLeaderOrFollower),
             Role::Offline(code) => Err(code),
+        }
+    }
+
+    /// Refuses a client's change of a log that only its mirror changes.
+    fn check_unmirrored(&self) -> Result<(), ErrorCode> {
+        match self.mirror {
+            MirrorMode::Copying if !sabotage::on(sabotage::MirrorWritable) => Err(ErrorCode::PolicyViolation),
+            MirrorMode::Stopping => Err(ErrorCode::NotEnoughReplicas),
+            MirrorMode::Copying | MirrorMode::Off => Ok(()),
         }
     }
 

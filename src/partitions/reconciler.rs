@@ -16,6 +16,7 @@
 //! * A topic that has not changed since the last image, settings included, is skipped.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 use std::sync::Arc;
 
 use arc_swap::ArcSwap;
@@ -23,14 +24,18 @@ use arc_swap::ArcSwap;
 use super::log_dirs::{LogDirs, absolute, is_cordoned};
 use super::partition::Partition;
 use super::partition::leading::NewRole;
+use super::partition::mirroring::MirrorStanding;
 use super::registry::Partitions;
 use super::replicas::ActiveBrokers;
 use super::stored_logs::{KnownDirs, StoredLogs};
 use super::unclaimed;
 use ottla_base::env::Env;
-use ottla_base::ids::{KafkaUuid, LeaderEpoch, PartitionIndex, TopicId, TopicIdPartition, TopicName};
+use ottla_base::ids::{KafkaUuid, LeaderEpoch, PartitionIndex, ProducerId, TopicId, TopicIdPartition, TopicName};
 use ottla_config::{Config, TopicSettings};
-use ottla_metadata::{ClusterImage, PartitionRegistration, ResourceKind, Settings, TopicChanges, Topics, directory};
+use ottla_metadata::{
+    ClusterImage, MirroredTopic, PartitionRegistration, ProducerIdSpace, ResourceKind, Settings, Topic, TopicChanges,
+    Topics, directory,
+};
 use ottla_storage::dirs::DataDir;
 use ottla_storage::log::PartitionLog;
 
@@ -44,8 +49,8 @@ pub enum PartitionEvent {
     Gone(Arc<Partition>),
 }
 
-/// The overrides of a topic, and the settings that result from them and the broker's.
-type Configured = (Arc<BTreeMap<String, String>>, Arc<TopicSettings>);
+/// The overrides of a topic and whether it is a mirror, and the settings that result from them and the broker's.
+type Configured = ((Arc<BTreeMap<String, String>>, bool), Arc<TopicSettings>);
 
 /// The reconciling task's state.
 pub struct Reconciler {
@@ -139,7 +144,10 @@ impl Reconciler {
         let active = ActiveBrokers::new(active.map(|broker| (broker.id, broker.epoch)));
         self.partitions.replication().set_active(active);
         for topic in changed {
-            let settings = self.settings_of(image, &defaults, topic.id, &topic.name);
+            let mirrored = MirroredTopic::of(image, &topic);
+            let given = mirrored.as_ref().map(|_| ProducerIdSpace::of(image).given).unwrap_or_default();
+            let settings =
+                self.settings_of(image, &defaults, &topic, mirrored.as_ref().is_some_and(|it| it.is_closed()));
             let mut wanted = BTreeSet::new();
             for (index, registration) in topic.partitions.iter().enumerate() {
                 if !registration.replicas.contains(&self.partitions.node()) {
@@ -147,7 +155,12 @@ impl Reconciler {
                 }
                 let id = TopicIdPartition { topic: topic.id, partition: index as i32 };
                 wanted.insert(id);
-                self.host(id, &topic.name, registration, &settings);
+                let partition = self.host(id, &topic.name, registration, &settings);
+                self.give_role(
+                    partition,
+                    registration,
+                    mirrored.as_ref().and_then(|note| standing(note, index, &given)),
+                );
             }
             let hosted = self.partitions.of_topic(topic.id).into_iter();
             obsolete.extend(hosted.filter(|partition| !wanted.contains(&partition.id())));
@@ -168,9 +181,11 @@ impl Reconciler {
         let mut changes = image.topics.changes_since(&self.topics);
         if self.defaults.as_ref().is_some_and(|held| Arc::ptr_eq(held, defaults)) {
             let names = image.settings.changed_since(&self.settings, ResourceKind::Topic);
-            let configured = names.iter().filter_map(|name| image.topics.by_name(name));
-            let known: BTreeSet<TopicId> = changes.changed.iter().map(|topic| topic.id).collect();
-            changes.changed.extend(configured.filter(|topic| !known.contains(&topic.id)).cloned());
+            let mirrored = MirroredTopic::changed(&image.settings, &self.settings);
+            let names = names.iter().map(|name| &**name).chain(mirrored.iter().map(String::as_str));
+            let configured = names.filter_map(|name| image.topics.by_name(name));
+            let mut known: BTreeSet<TopicId> = changes.changed.iter().map(|topic| topic.id).collect();
+            changes.changed.extend(configured.filter(|topic| known.insert(topic.id)).cloned());
         } else {
             self.configured.clear();
             self.defaults = Some(defaults.clone());
@@ -186,17 +201,23 @@ impl Reconciler {
         &mut self,
         image: &ClusterImage,
         defaults: &Config,
-        id: TopicId,
-        name: &TopicName,
+        topic: &Topic,
+        is_mirror: bool,
     ) -> (Arc<TopicSettings>, bool) {
-        let overrides = image.settings.of(ResourceKind::Topic, name);
-        if let Some((held, settings)) = self.configured.get(&id)
-            && *held == overrides
+        let made_of = (image.settings.of(ResourceKind::Topic, &topic.name), is_mirror);
+        if let Some((held, settings)) = self.configured.get(&topic.id)
+            && *held == made_of
         {
             return (settings.clone(), false);
         }
-        let settings = Arc::new(defaults.topic(&overrides));
-        self.configured.insert(id, (overrides, settings.clone()));
+        let mut settings = defaults.topic(&made_of.0);
+        if is_mirror {
+            // It deletes what its source has deleted, and nothing else.
+            (settings.cleanup_policy.compact, settings.cleanup_policy.delete) = (false, false);
+            settings.ottla_ack_from_memory = false;
+        }
+        let settings = Arc::new(settings);
+        self.configured.insert(topic.id, (made_of, settings.clone()));
         (settings, true)
     }
 
@@ -206,7 +227,7 @@ impl Reconciler {
         topic: &TopicName,
         registration: &PartitionRegistration,
         (settings, changed): &(Arc<TopicSettings>, bool),
-    ) {
+    ) -> Arc<Partition> {
         let hosted = self.partitions.hosted(id).ok();
         let gets_log = |held: &Partition| self.is_replaced(registration) || self.begins_anew(held, registration);
         let partition = match hosted.filter(|held| held.directory().is_some() || !gets_log(held)) {
@@ -227,7 +248,20 @@ impl Reconciler {
         if partition.directory().is_some_and(|here| here != assigned) {
             self.partitions.replication().queues.misplaced.add(id);
         }
-        match partition.apply_registration(registration) {
+        partition
+    }
+
+    fn give_role(
+        &mut self,
+        partition: Arc<Partition>,
+        registration: &PartitionRegistration,
+        mirror: Option<MirrorStanding<'_>>,
+    ) {
+        let role = match mirror {
+            Some(standing) => partition.apply_mirrored(registration, standing),
+            None => partition.apply_registration(registration),
+        };
+        match role {
             Some(NewRole::Leading(epoch)) => self.events.push(PartitionEvent::Leading(partition, epoch)),
             Some(NewRole::Following(epoch)) => self.events.push(PartitionEvent::Following(partition, epoch)),
             None => {}
@@ -377,6 +411,14 @@ fn no_directory_left(log_dirs: &LogDirs) -> Option<String> {
         failures.push(format!("{}: {}", directory.path.display(), directory.engine().failure()?));
     }
     Some(failures.join("; "))
+}
+
+/// `None` for a partition that was added after the stop.
+fn standing<'a>(note: &MirroredTopic, index: usize, given: &'a [Range<ProducerId>]) -> Option<MirrorStanding<'a>> {
+    match note.is_closed() {
+        true => Some(MirrorStanding::Copying { is_stopping: note.is_stopping() }),
+        false => note.stops.get(index).map(|stop| MirrorStanding::Stopped { epoch: stop.epoch, given }),
+    }
 }
 
 #[cfg(test)]

@@ -196,6 +196,24 @@ impl Replicas {
         self.update_followers(registration);
     }
 
+    /// Forgets what the followers have, because the leader of a mirror has truncated its own log to `log_end`.
+    pub fn start_over(&mut self, log_end: Offset, now_ms: u64) {
+        self.epoch_start = log_end;
+        for (id, follower) in &mut self.followers {
+            let caught_up_ms = self.isr.contains(id).then_some(now_ms);
+            **follower = FollowerState { caught_up_ms, broker_epoch: follower.broker_epoch, ..Default::default() };
+        }
+    }
+
+    pub fn leader(&self) -> BrokerId {
+        self.me
+    }
+
+    /// The end of the leader's log when it took the epoch.
+    pub fn epoch_start(&self) -> Offset {
+        self.epoch_start
+    }
+
     /// True if there is no follower, so that everything on the leader's disk is committed.
     pub fn is_only_replica(&self) -> bool {
         self.followers.is_empty()

@@ -208,6 +208,30 @@ pub struct AclFilter {
 }
 
 impl AclFilter {
+    /// Finds every ACL.
+    pub const ALL: AclFilter = AclFilter {
+        resource_type: None,
+        name: None,
+        name_match: NameMatch::Any,
+        principal: None,
+        host: None,
+        operation: None,
+        permission: None,
+    };
+
+    /// Finds this ACL alone.
+    pub fn exactly(Acl { pattern, rule }: &Acl) -> AclFilter {
+        AclFilter {
+            resource_type: Some(pattern.resource_type),
+            name: Some(pattern.name.clone()),
+            name_match: NameMatch::Exactly(pattern.pattern_type),
+            principal: Some(rule.principal.clone()),
+            host: Some(rule.host.clone()),
+            operation: Some(rule.operation),
+            permission: Some(rule.permission),
+        }
+    }
+
     /// True if the filter finds the ACL.
     pub fn matches(&self, pattern: &ResourcePattern, rule: &AclRule) -> bool {
         fn is<T: PartialEq>(wanted: Option<&T>, found: &T) -> bool {

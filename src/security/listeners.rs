@@ -10,6 +10,7 @@ use std::sync::Arc;
 use arc_swap::{ArcSwap, ArcSwapOption};
 
 use super::Secret;
+use super::identity_provider::{ClientProof, TokenOrigin};
 use super::logins::LoginReader;
 pub use super::logins::{Credentials, EnabledMechanism, Login};
 use super::material::{self, End, ReadFile, Surroundings};
@@ -56,6 +57,16 @@ impl OutgoingSecurity {
         let credentials = client.protocol.has_sasl().then(login).transpose()?;
         let tls = || TlsClient::new(material::read(&client.security, End::Outgoing, around)?);
         Ok(OutgoingSecurity::new("", client.protocol.has_tls().then(tls).transpose()?, credentials))
+    }
+
+    /// True if a login reads a token or an assertion from a file.
+    pub fn reads_files(&self) -> bool {
+        let Some(Credentials::Token(source)) = self.credentials().as_deref().cloned() else { return false };
+        match &source.origin {
+            TokenOrigin::Unsigned(_) => false,
+            TokenOrigin::File(_) => true,
+            TokenOrigin::Endpoint(endpoint) => matches!(endpoint.proof, ClientProof::AssertionFile(_)),
+        }
     }
 
     /// What a new connection logs in with; `None` without SASL.

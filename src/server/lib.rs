@@ -19,6 +19,7 @@ mod full_disk;
 mod intact;
 mod lifecycle;
 mod memory;
+mod mirrors;
 mod quorum;
 mod restored;
 mod security;
@@ -327,6 +328,9 @@ fn start_partition_tasks(services: &Arc<Services>) {
     env.spawn(services.share_groups.clone().follow_connections());
     env.spawn(report_to_controller(env.clone(), partitions.clone(), services.metadata.clone()));
     balancing::start(services);
+    if config.load().has_role("broker") {
+        mirrors::start(services);
+    }
     if config.load().broker().log_cleaner_enable {
         env.spawn(Cleaner { env: env.clone(), partitions: partitions.clone(), config: config.clone() }.run());
     }

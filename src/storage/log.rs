@@ -479,6 +479,22 @@ impl PartitionLog {
         self.home.engine.submit(write)
     }
 
+    /// See [`Producers::forget_before`].
+    pub fn forget_producers_before(
+        &mut self,
+        offset: Offset,
+        is_chosen: impl Fn(ProducerId) -> bool,
+    ) -> Result<(), StorageFailure> {
+        let (changed, mut write) = (self.producers.forget_before(offset, is_chosen), Write::new());
+        for producer in &changed {
+            match self.producers.encode_one(*producer) {
+                Some(row) => write.put(Family::State, keys::producer(self.number, *producer), row),
+                None => write.delete(Family::State, keys::producer(self.number, *producer)),
+            }
+        }
+        if changed.is_empty() { Ok(()) } else { self.home.engine.submit(write) }
+    }
+
     /// Deletes the log. Its number is never used again.
     pub fn destroy(self) -> Result<(), StorageFailure> {
         self.destroy_and_tell(|_| {})

@@ -338,6 +338,28 @@ impl Producers {
         expired
     }
 
+    /// Forgets what the chosen producers wrote below `offset`, and those of whom nothing else is known. Returns the ids
+    /// that have changed.
+    pub fn forget_before(&mut self, offset: Offset, is_chosen: impl Fn(ProducerId) -> bool) -> Vec<ProducerId> {
+        let mut changed = Vec::new();
+        self.producers.retain(|&id, producer| {
+            let known = producer.batches.len();
+            if !is_chosen(id) {
+                return true;
+            }
+            producer.batches.retain(|batch| batch.last_offset >= offset);
+            let has_ended_later = producer.ended.is_some_and(|ended| ended.first_offset >= offset);
+            let keep = !producer.batches.is_empty() || producer.txn_first_offset.is_some() || has_ended_later;
+            if keep && !has_ended_later {
+                // The last marker is one of another cluster's coordinator.
+                producer.coordinator_epoch = -1;
+            }
+            changed.extend((!keep || producer.batches.len() < known).then_some(id));
+            keep
+        });
+        changed
+    }
+
     /// The row of one producer for the store; `None` if it is not known.
     pub fn encode_one(&self, id: ProducerId) -> Option<Bytes> {
         let producer = self.by_id(id)?;

@@ -3,14 +3,15 @@
 //! A handler is an `async fn(&Context, I) -> Result<I::Answer, ApiError>`. It leaves out of its answer what
 //! [`Context::may`] does not allow the client.
 //!
-//! Invariants: a question changes nothing, and is read only after the login. Its time counts for the request quota.
-//! The questions of one connection are answered one after the other. A handler never runs on a worker of the runtime,
-//! so it may walk all groups or partitions.
+//! Invariants: only an order to a mirror changes anything. A question is read only after the login, and its time
+//! counts for the request quota. The questions of one connection are answered one after the other. A handler never runs
+//! on a worker of the runtime, so it may walk all groups or partitions.
 
 mod balancing;
 mod clients;
 mod groups;
 mod loads;
+mod mirrors;
 mod nodes;
 mod refusals;
 mod roles;
@@ -28,6 +29,7 @@ use ottla_facts::clients::ClientsInquiry;
 use ottla_facts::framing::{ANSWER_BYTES_MAX, AnswerHead, INQUIRY_API, QUESTION_BYTES_MAX, split_question};
 use ottla_facts::groups::{FindUnread, InspectGroup, ListGroupOverviews};
 use ottla_facts::loads::{PartitionLoadsInquiry, TopicLoadsInquiry};
+use ottla_facts::mirrors::{MirrorOrder, MirrorsInquiry};
 use ottla_facts::nodes::NodeStatusInquiry;
 use ottla_facts::refusals::RefusalsInquiry;
 use ottla_facts::roles::RolesInquiry;
@@ -50,6 +52,8 @@ async fn route(ctx: &Context, name: &str, json: &[u8]) -> Result<Vec<u8>, ApiErr
         ClientsInquiry::NAME => run(ctx, json, clients::answer).await,
         RefusalsInquiry::NAME => run(ctx, json, refusals::answer).await,
         BalancingInquiry::NAME => run(ctx, json, balancing::answer).await,
+        MirrorsInquiry::NAME => run(ctx, json, mirrors::report).await,
+        MirrorOrder::NAME => run(ctx, json, mirrors::order).await,
         _ => Err(ApiError::new(ErrorCode::UnsupportedVersion, "the broker runs a release that does not keep them")),
     }
 }

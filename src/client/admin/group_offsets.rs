@@ -6,7 +6,7 @@ use kafka_protocol::messages::offset_commit_request::{OffsetCommitRequestPartiti
 use kafka_protocol::messages::offset_delete_request::{OffsetDeleteRequestPartition, OffsetDeleteRequestTopic};
 use kafka_protocol::messages::{OffsetCommitRequest, OffsetDeleteRequest, OffsetFetchRequest};
 
-use super::commits::{StoredCommit, stored_commits};
+use super::commits::{StoredCommit, StoredCommits, stored_commits};
 use crate::client::KafkaClient;
 use crate::error::{ClientError, Refusal};
 use crate::leaders::{PartitionName, by_topic};
@@ -50,10 +50,21 @@ impl KafkaClient {
         group: &str,
         offsets: &BTreeMap<PartitionName, Offset>,
     ) -> Result<PartitionCodes, ClientError> {
-        let names: Vec<_> = offsets.keys().cloned().collect();
+        let commit = |(name, offset): (&PartitionName, &Offset)| {
+            (name.clone(), StoredCommit { offset: *offset, ..StoredCommit::default() })
+        };
+        self.alter_commits(group, &offsets.iter().map(commit).collect()).await
+    }
+
+    /// As [`KafkaClient::alter_offsets`], with leader epochs and metadata.
+    pub async fn alter_commits(&self, group: &str, commits: &StoredCommits) -> Result<PartitionCodes, ClientError> {
+        let names: Vec<_> = commits.keys().cloned().collect();
         let partition = |name: &PartitionName| {
-            let asked = OffsetCommitRequestPartition::default().with_partition_index(name.partition);
-            asked.with_committed_offset(offsets[name])
+            OffsetCommitRequestPartition::default()
+                .with_partition_index(name.partition)
+                .with_committed_offset(commits[name].offset)
+                .with_committed_leader_epoch(commits[name].leader_epoch.unwrap_or(-1))
+                .with_committed_metadata(Some(text(&commits[name].metadata)))
         };
         let topics = by_topic(&names).map(|(topic, names)| {
             let asked = OffsetCommitRequestTopic::default().with_name(text(topic).into());

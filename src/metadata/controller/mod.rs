@@ -12,6 +12,8 @@ pub mod elections;
 pub mod features;
 pub mod heartbeats;
 pub mod isr;
+pub mod mirrored;
+pub mod mirrors;
 pub mod partition_change;
 pub mod partitions;
 pub mod placement;

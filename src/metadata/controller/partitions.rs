@@ -7,6 +7,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use crate::controller::balancing::orders::draining;
+use crate::controller::mirrored::check_not_mirrored;
 use crate::controller::placement;
 use crate::controller::round::{ControllerRequest, Round};
 use ottla_base::error::{ApiError, ErrorCode};
@@ -95,6 +96,7 @@ fn grow(round: &mut Round, growth: &Growth, seed: u64, quota: &MutationQuota) ->
         let message = "This server does not host this topic-partition.";
         return Err(ApiError::new(ErrorCode::UnknownTopicOrPartition, message));
     };
+    check_not_mirrored(round, topic)?;
     let current = topic.partitions.len() as i32;
     if growth.count == current {
         let message = format!("Topic already has {current} partition(s).");

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use crate::controller::mirrored::on_deletion;
 use crate::controller::partitions::{MutationQuota, bad_assignment, check_assignment, check_count, new_partition};
 use crate::controller::placement;
 use crate::controller::round::{ControllerRequest, Round};
@@ -81,7 +82,8 @@ impl ControllerRequest for DeleteTopics {
                 return Err(ApiError::new(ErrorCode::UnknownTopicId, "This server does not host this topic ID."));
             };
             self.quota.take(topic.partitions.len())?;
-            round.accept(vec![MetadataRecord::RemoveTopic { id }]);
+            let mirrored = on_deletion(round, topic);
+            round.accept(mirrored.into_iter().chain([MetadataRecord::RemoveTopic { id }]).collect());
             Ok(())
         })
     }
@@ -98,7 +100,7 @@ fn check_total<'a>(topics: impl Iterator<Item = &'a NewTopic>, defaults: TopicDe
 }
 
 /// The records of a new topic; `seed` chooses its first leader.
-fn create(
+pub fn create(
     round: &Round,
     topic: &NewTopic,
     id: TopicId,

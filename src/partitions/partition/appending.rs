@@ -11,7 +11,7 @@ use std::sync::atomic::Ordering;
 use bytes::Bytes;
 
 use super::topic_settings::{chunk_span, produce_rules};
-use super::{Core, Partition, Role};
+use super::{Core, MirrorMode, Partition, Role};
 use crate::waiters::OffsetWait;
 use ottla_base::error::ErrorCode;
 use ottla_base::ids::{LeaderEpoch, Offset, WallMillis};
@@ -28,6 +28,9 @@ use ottla_storage::producers::TransactionMarker;
 
 /// Largest batch that an async worker recompresses itself.
 const COMPRESSED_AT_ONCE_BYTES: usize = 64 * 1024;
+
+/// The one policy that refuses a batch.
+const MIRRORED: &str = "The topic is a mirror of another cluster, and read-only until `ottla cluster-mirrors --stop`.";
 
 /// Where a batch comes from (Kafka's `AppendOrigin`).
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -72,7 +75,8 @@ pub struct AppendRefused {
 
 impl From<ErrorCode> for AppendRefused {
     fn from(code: ErrorCode) -> AppendRefused {
-        AppendRefused { code, message: String::new(), records: Vec::new() }
+        let message = if code == ErrorCode::PolicyViolation { MIRRORED } else { "" };
+        AppendRefused { code, message: message.to_owned(), records: Vec::new() }
     }
 }
 
@@ -339,6 +343,12 @@ impl Partition {
         let (now_ms, chunk_ms_max) = (self.env.wall_ms(), chunk_span(&self.settings.load()));
         let mut core = self.core.lock();
         let core = &mut *core;
+        let is_open = |log: &PartitionLog| log.producers().has_open_txn(marker.producer_id, marker.producer_epoch);
+        if core.mirror != MirrorMode::Off && !core.log.as_ref().is_some_and(is_open) {
+            // A transaction that has added this partition could write nothing to it, and must still be able to end.
+            let (end, append_time_ms, epoch) = (core.high_watermark, ottla_records::NO_TIMESTAMP, core.leading()?);
+            return Ok(Appended { base_offset: end, end_offset: end, append_time_ms, duplicate: true, epoch });
+        }
         let epoch = self.check_append(core, origin, Acks::All)?;
         let high_watermark = core.high_watermark;
         let log = core.log.as_mut().ok_or(ErrorCode::UnknownTopicOrPartition)?;
@@ -350,7 +360,7 @@ impl Partition {
     }
 
     /// What the engine calls when the next `records` of `log` are on disk.
-    fn when_written(
+    pub(super) fn when_written(
         self: &Arc<Self>,
         log: &PartitionLog,
         records: i64,
@@ -362,6 +372,7 @@ impl Partition {
     /// Returns the epoch to append in. Fails if this broker does not lead, or if the ISR is too small for `acks`.
     fn check_append(&self, core: &Core, origin: Origin, acks: Acks) -> Result<LeaderEpoch, ErrorCode> {
         let epoch = core.leading()?;
+        core.check_unmirrored()?;
         match origin {
             Origin::Coordinator(since) if since != epoch => Err(ErrorCode::NotLeaderOrFollower),
             _ if acks == Acks::All && !self.isr_meets_minimum(core) => Err(ErrorCode::NotEnoughReplicas),

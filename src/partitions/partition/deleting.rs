@@ -25,6 +25,7 @@ impl Partition {
         let (done, reached, low_watermark) = {
             let mut core = self.core.lock();
             core.leading()?;
+            core.check_unmirrored()?;
             let high_watermark = core.high_watermark;
             let before = if before == -1 { high_watermark } else { before };
             if before < 0 || before > high_watermark {

@@ -13,7 +13,7 @@ use super::disk_write::DiskWrite;
 use super::leading::NewRole;
 use super::reading::Divergence;
 use super::topic_settings::chunk_span;
-use super::{Core, Partition, Role};
+use super::{Core, MirrorMode, Partition, Role};
 use crate::replication_quota::is_throttled;
 use ottla_base::error::ErrorCode;
 use ottla_base::ids::{BrokerId, LeaderEpoch, Offset};
@@ -188,13 +188,13 @@ impl Partition {
         })
     }
 
-    /// Deletes what the leader has deleted.
-    async fn follow_log_start(self: &Arc<Self>, log_start: Offset) -> Result<(), FollowerError> {
+    /// Deletes what the leader has deleted, or the source of a mirror.
+    pub async fn follow_log_start(self: &Arc<Self>, log_start: Offset) -> Result<(), FollowerError> {
         let done = {
             let mut core = self.core.lock();
             let own = core.log.as_ref().map_or(0, PartitionLog::log_start);
             let to = log_start.min(core.high_watermark);
-            if to <= own || !matches!(core.role, Role::Following(_)) {
+            if to <= own || !(matches!(core.role, Role::Following(_)) || core.mirror_position().is_some()) {
                 return Ok(());
             }
             self.delete_before(&mut core, to).map_err(FollowerError::Storage)?
@@ -289,10 +289,13 @@ impl Partition {
             core.check_position(at)?;
             let Some(log) = core.log.as_mut() else { return Err(FollowerError::Outdated) };
             log.restart_at(offset, done).map_err(|_| OFFLINE)?;
-            tracing::warn!(
-                partition = %self.name(), at.from, offset,
-                "truncating the log fully and starting at the leader's log start offset"
-            );
+            if at.from > 0 {
+                tracing::warn!(
+                    partition = %self.name(), at.from, offset,
+                    "truncating the log fully and starting at the leader's log start offset"
+                );
+            }
+            core.replicas.iter_mut().for_each(|replicas| replicas.start_over(offset, self.now_ms()));
             core.durable_start = core.durable_start.min(offset);
             (core.durable_end, core.from_memory_since) = (offset, Offset::MAX);
             core.high_watermark = offset;
@@ -314,6 +317,7 @@ impl Partition {
         } else {
             tracing::info!(partition = %self.name(), end, "truncating the log where it diverges from the leader");
         }
+        core.replicas.iter_mut().for_each(|replicas| replicas.start_over(end, self.now_ms()));
         (core.durable_end, core.from_memory_since) = (core.durable_end.min(end), Offset::MAX);
         core.log_version += 1;
         core.truncations_under_way += 1;
@@ -366,9 +370,23 @@ impl Core {
         })
     }
 
+    /// The same for the leader of a mirror, which follows its source.
+    pub(super) fn mirror_position(&self) -> Option<FetchPosition> {
+        let (log, replicas, epoch) = (self.log.as_ref()?, self.replicas.as_ref()?, self.leading().ok()?);
+        (self.mirror != MirrorMode::Off && self.truncations_under_way == 0).then(|| FetchPosition {
+            leader: replicas.leader(),
+            epoch,
+            from: log.log_end(),
+            durable_end: self.durable_end,
+            last_epoch: log.epochs().latest().unwrap_or(-1),
+            log_start: log.log_start(),
+            high_watermark: self.high_watermark,
+        })
+    }
+
     /// Fails unless the log is where it was at the fetch `at`.
     fn check_append_position(&self, at: &FetchPosition) -> Result<(), FollowerError> {
-        let now = self.fetch_position();
+        let now = self.fetch_position().or_else(|| self.mirror_position());
         let is_there =
             now.is_some_and(|now| (now.epoch, now.from, now.last_epoch) == (at.epoch, at.from, at.last_epoch));
         if is_there { Ok(()) } else { Err(FollowerError::Outdated) }

@@ -10,7 +10,7 @@ use std::sync::atomic::Ordering;
 use bytes::Bytes;
 
 use super::reading::{Planned, Read, ReadRequest};
-use super::{Core, Partition, Role};
+use super::{Core, MirrorMode, Partition, Role};
 use crate::replicas::{FollowerFetch, IsrProposal, IsrRules, ProposalOutcome, Replicas};
 use crate::replication_quota::is_throttled;
 use crate::verifications::Verifications;
@@ -51,7 +51,10 @@ impl Partition {
     /// Applies the partition's registration in an image. Returns the role if it is new. A registration that is older
     /// than the last one is ignored.
     pub fn apply_registration(self: &Arc<Self>, registration: &PartitionRegistration) -> Option<NewRole> {
-        let mut core = self.core.lock();
+        self.register(&mut self.core.lock(), registration)
+    }
+
+    pub(super) fn register(self: &Arc<Self>, core: &mut Core, registration: &PartitionRegistration) -> Option<NewRole> {
         let offline = core.log.as_ref().is_none_or(|log| log.is_offline());
         if offline || registration.partition_epoch < core.partition_epoch {
             return None;
@@ -65,17 +68,17 @@ impl Partition {
                 if let Some(replicas) = &mut core.replicas {
                     replicas.apply_registration(registration);
                 }
-                self.propose_recovered(&mut core);
-                self.update_high_watermark(&mut core);
+                self.propose_recovered(core);
+                self.update_high_watermark(core);
                 if is_newer {
                     // A follower that has left the ISR joins it again with a fetch that visits the partition.
                     core.wake_fetches();
                 }
                 None
             }
-            (Some(leader), _) if leader == self.replication.node => self.lead(&mut core, registration),
+            (Some(leader), _) if leader == self.replication.node => self.lead(core, registration),
             (leader, Role::Following(held)) if held == registration.leader_epoch && leader == core.leader => None,
-            _ => self.follow(&mut core, registration),
+            _ => self.follow(core, registration),
         }
     }
 
@@ -84,7 +87,9 @@ impl Partition {
         let partition = self.clone();
         let log = core.log.as_mut()?;
         let (log_end, directory) = (log.log_end(), log.directory());
-        if !sabotage::on(sabotage::EpochNotBegun)
+        // The epochs in the log of a mirror are those of its source.
+        if core.mirror == MirrorMode::Off
+            && !sabotage::on(sabotage::EpochNotBegun)
             && log.begin_epoch(epoch, move |outcome| partition.written(directory, None, &outcome)).is_err()
         {
             core.go_offline(ErrorCode::KafkaStorageError);
@@ -283,6 +288,8 @@ impl Partition {
                 );
                 core.wake_end_fetches();
             }
+            // The change has completed a reassignment that leaves this broker out.
+            (_, Err(ErrorCode::NewLeaderElected)) => {}
             (ProposalOutcome::Dropped | ProposalOutcome::Unknown, Err(code)) => {
                 figures.failed_isr_updates.fetch_add(1, Ordering::Relaxed);
                 tracing::info!(partition = %self.name(), %code, ?proposal, "failed to alter ISR");

@@ -9,7 +9,7 @@ use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
 
-use super::{Core, Partition};
+use super::{Core, MirrorMode, Partition};
 use crate::active_producer::ActiveProducer;
 use crate::news::{NewsList, NewsWatch};
 use crate::waiters::FetchWait;
@@ -321,6 +321,11 @@ impl Partition {
         let core = self.core.lock();
         core.check_epoch(current, true)?;
         let log = core.log.as_ref().ok_or(ErrorCode::UnknownTopicOrPartition)?;
+        // A mirror's own epoch is in no log, nor is one of its source in which nothing was written yet.
+        let is_beyond = log.epochs().latest() < Some(epoch) && core.leading().is_ok_and(|own| epoch <= own);
+        if core.mirror != MirrorMode::Off && epoch >= 0 && is_beyond {
+            return Ok((epoch, log.log_end()));
+        }
         Ok(log.epochs().end_offset_for(epoch, log.log_end()))
     }
 }

@@ -130,6 +130,10 @@ impl PartitionLog {
         self.home.check_space(AppendOrigin::Replication).map_err(FollowerRefused::Storage)?;
         let (mut write, mut producers, mut epochs_changed) = (Write::new(), BTreeSet::new(), false);
         for (header, batch, marker) in batches.0 {
+            if header.base_offset > self.state.log_end && !self.compacted {
+                // The gap is the work of a compaction elsewhere, and no damage.
+                self.put_cleaned(&mut write);
+            }
             epochs_changed |= self.epochs.assign(header.leader_epoch, header.base_offset.max(self.state.log_start));
             self.put_batch(&header, batch, (now_ms, chunk_ms_max), &mut write);
             if !sabotage::on(sabotage::ProducersNotFollowed) {

@@ -93,14 +93,8 @@ pub fn pattern_filter(pattern: &ResourcePattern) -> AclFilter {
 }
 
 /// Finds this ACL alone.
-pub fn exact_filter(Acl { pattern, rule }: &Acl) -> AclFilter {
-    AclFilter {
-        principal: Some(rule.principal.clone()),
-        host: Some(rule.host.clone()),
-        operation: Some(rule.operation),
-        permission: Some(rule.permission),
-        ..pattern_filter(pattern)
-    }
+pub fn exact_filter(acl: &Acl) -> AclFilter {
+    AclFilter::exactly(acl)
 }
 
 pub fn cluster_pattern() -> ResourcePattern {

@@ -6,20 +6,17 @@
 //! usage of disks ────┘                 └─> report
 //! ```
 //!
-//! `task` drives it, and shares `state` with the questions of brokers (`crate::balancing`). All other files are pure.
+//! `task` drives it, and shares `state` with the questions of brokers. All other files are pure.
 
 mod evening;
 mod layout;
 pub mod orders;
 mod planner;
 mod presence;
-pub mod report;
+mod report;
 pub mod state;
 mod steps;
 pub mod task;
 #[cfg(test)]
 mod tests;
 pub mod usage;
-
-/// The first byte of a message of the private API to the balancer, and of its answer.
-pub const MESSAGE_MARK: u8 = b'B';

@@ -1,7 +1,7 @@
 //! What the balancer's task shares with the questions of brokers, and when it has to rest.
 
 use std::collections::BTreeMap;
-use std::sync::OnceLock;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use parking_lot::Mutex;
@@ -9,9 +9,12 @@ use tokio::time::Instant;
 
 use super::orders::{BalancePolicy, Goals, run_factor};
 use super::presence::Presences;
+use super::report::report;
 use super::usage::ClusterUsage;
+use ottla_base::env::Env;
 use ottla_base::ids::BrokerId;
 use ottla_base::sabotage;
+use ottla_facts::balancing::{BalancingInquiry, BalancingReport, MOVES_NAMED_MAX};
 use ottla_image::ClusterImage;
 use ottla_image::balancing::BalancerNote;
 
@@ -21,6 +24,8 @@ const SETTLING: Duration = Duration::from_secs(10);
 const USAGE_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long a new plan waits for reports that know of the last moves.
 const REPORT_TIMEOUT: Duration = Duration::from_secs(30);
+/// A partition whose only replica has been down for longer counts as an obstacle that does not pass by itself.
+const RESTART_MAX: Duration = Duration::from_secs(30);
 /// How long nothing starts after a user has cancelled a move.
 pub const CANCEL_PAUSE: Duration = Duration::from_secs(600);
 
@@ -33,7 +38,7 @@ pub struct BalancerState {
     pub policy: OnceLock<BalancePolicySource>,
     pub seen: Mutex<BalancerSight>,
     /// Held while a plan is made for a question.
-    pub answering: tokio::sync::Mutex<()>,
+    answering: tokio::sync::Mutex<()>,
 }
 
 /// What this controller has seen since it became active.
@@ -43,6 +48,32 @@ pub struct BalancerSight {
     pub usage: ClusterUsage,
     /// When each broker last reported it.
     pub reported: BTreeMap<BrokerId, Instant>,
+}
+
+impl BalancerState {
+    /// Plans for a question, on the image that is the newest when its turn comes. `None` while the node starts.
+    pub async fn answer(
+        &self,
+        env: &Env,
+        image: impl FnOnce() -> Arc<ClusterImage>,
+        inquiry: BalancingInquiry,
+    ) -> Option<BalancingReport> {
+        let _turn = self.answering.lock().await;
+        let (policy, image, now, mut seen) = (self.policy.get()?(), image(), env.now(), self.seen.lock().clone());
+        let planned = env.blocking(move || {
+            seen.presences.observe(&image, now);
+            let mut goals = Goals::of(&image, &policy, seen.presences.gone(&image, policy.gone_after, now));
+            goals.draining.extend(inquiry.drain.iter().map(|id| BrokerId(*id)));
+            if inquiry.balance {
+                goals = Goals { balance: true, factor: inquiry.replication_factor, remembers: false, ..goals };
+            }
+            let absent = seen.presences.gone(&image, RESTART_MAX.min(policy.gone_after), now);
+            let named = inquiry.moves_named.min(MOVES_NAMED_MAX);
+            let report = report(&image, (&goals, &policy), &seen.usage, &absent, named);
+            BalancingReport { resting: seen.resting(&image, &goals, now).filter(|_| !goals.is_empty()), ..report }
+        });
+        Some(planned.await)
+    }
 }
 
 impl BalancerSight {

@@ -1,0 +1,14 @@
+//! The mirrors of this broker, as their inquiries see them. They run above this crate, so the server hands them in.
+
+use ottla_base::env::BoxFuture;
+use ottla_base::error::ApiError;
+use ottla_facts::mirrors::{MirrorOrder, MirrorsReport};
+
+/// Carries out an order, and gives the topics that it concerns.
+type OrderTaker = Box<dyn Fn(MirrorOrder) -> BoxFuture<'static, Result<Vec<String>, ApiError>> + Send + Sync>;
+
+/// Neither of these asks what the client may do.
+pub struct MirrorDesk {
+    pub order: OrderTaker,
+    pub report: Box<dyn Fn() -> MirrorsReport + Send + Sync>,
+}

@@ -1,0 +1,388 @@
+//! Changes of mirrors: the orders of users, and what brokers have learnt of a source (decision 28).
+//!
+//! ```text
+//! MIRRORING <─> PAUSED ──stop──> STOPPING ──all together, under a new leader epoch──> STOPPED
+//!     ^─────────────resume──────────┘
+//! ```
+//!
+//! Invariants: a topic is a mirror from its creation on, and never again after its stop. Its leader epochs begin above
+//! the source's, and the producer ids of this cluster far above. Every change may be repeated. Pure.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+
+use crate::controller::balancing::orders::draining;
+use crate::controller::partitions::new_partition;
+use crate::controller::placement::place_in;
+use crate::controller::round::{ControllerRequest, REQUEST_RECORDS_MAX, Round};
+use crate::controller::topics::{NewTopic, create};
+use crate::mirror_notes::{
+    MirrorCure, MirrorDefinition, MirrorFailure, MirroredTopic, PartitionStop, ProducerIdSpace, copies_record,
+};
+use ottla_base::error::{ApiError, ErrorCode};
+use ottla_base::ids::{KafkaUuid, LeaderEpoch, Offset, PartitionIndex, ProducerId, TopicId, WallMillis};
+use ottla_base::sabotage;
+use ottla_facts::mirrors::{MirrorSource, MirrorState, TopicPatterns};
+use ottla_image::partitions::PartitionChange;
+use ottla_image::record::MetadataRecord;
+use ottla_image::topics::Topic;
+
+/// How far a leader epoch is put above the source's. It stays close, since Kafka has to pass it on a way back.
+pub const MIRROR_EPOCH_LEAD: LeaderEpoch = 10;
+
+/// A change of one mirror. Topics are known by name, and `None` is all of them.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub enum MirrorChange {
+    Define {
+        source: MirrorSource,
+        cluster_id: String,
+        is_new: bool,
+    },
+    Start(TopicPatterns),
+    /// `state` is neither `Stopped` nor `Failed`.
+    Order {
+        topics: Option<Vec<String>>,
+        state: MirrorState,
+        is_forced: bool,
+    },
+    Recover(Option<Vec<String>>),
+    Delete,
+    /// Creates these topics, or adds the partitions that they lack. The answer names those that it refuses.
+    Adopt(Vec<SourceTopic>),
+    /// Puts leader epochs of partitions at this one or above.
+    RaiseEpochs(Vec<(String, PartitionIndex, LeaderEpoch)>),
+    /// A batch of this producer is to be stored.
+    AvoidProducer(ProducerId),
+    /// Notes failures of the topic with this id, or ends them.
+    Fail {
+        topic: u128,
+        failures: BTreeMap<PartitionIndex, Option<MirrorFailure>>,
+    },
+    CaughtUp(Vec<(String, WallMillis)>),
+    /// Makes all stopping topics writable. Each has the ends of its partitions.
+    Promote {
+        ends: BTreeMap<String, Vec<Offset>>,
+        is_forced: bool,
+    },
+    Late(Vec<(String, BTreeMap<PartitionIndex, Offset>)>),
+    /// See `mirrored_copies`.
+    Copies(Vec<String>),
+}
+
+/// A topic as the source has it.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct SourceTopic {
+    pub name: String,
+    pub id: u128,
+    /// Of each partition.
+    pub epochs: Vec<LeaderEpoch>,
+    pub factor: usize,
+    /// Only for a new topic.
+    pub settings: BTreeMap<String, String>,
+}
+
+/// A [`MirrorChange`], with what is drawn and read from the clock for it.
+pub struct ChangeMirror {
+    pub mirror: String,
+    pub change: MirrorChange,
+    /// Topics that cannot have the id of their source get ids from this one on.
+    pub fresh_id: TopicId,
+    pub now_ms: WallMillis,
+}
+
+/// Topics, each with a sentence if it was refused.
+pub type MirrorOutcome = Vec<(String, Option<String>)>;
+
+impl ControllerRequest for ChangeMirror {
+    type Answer = Result<MirrorOutcome, ApiError>;
+
+    fn decide(self, round: &mut Round) -> Self::Answer {
+        let ChangeMirror { mirror, change, fresh_id, now_ms } = self;
+        let known = MirrorDefinition::of(round.image(), &mirror);
+        let is_new = matches!(change, MirrorChange::Define { is_new: true, .. });
+        if known.is_none() && !is_new {
+            return Err(ApiError::new(ErrorCode::ResourceNotFound, format!("there is no mirror {mirror:?}")));
+        }
+        let mut of = MirrorRound { round, name: &mirror, definition: known.clone().unwrap_or_default() };
+        match change {
+            MirrorChange::Define { source, cluster_id, is_new } => of.define(known, source, cluster_id, is_new)?,
+            MirrorChange::Start(patterns) => of.start(patterns)?,
+            MirrorChange::Order { topics, state, is_forced } => return of.order(topics, state, is_forced),
+            MirrorChange::Recover(topics) => return Ok(of.recover(topics)),
+            MirrorChange::Delete => of.delete()?,
+            MirrorChange::Adopt(topics) => return Ok(of.adopt(topics, fresh_id, now_ms)),
+            MirrorChange::RaiseEpochs(epochs) => of.raise_epochs(epochs),
+            MirrorChange::AvoidProducer(id) => avoid_producer(of.round, id),
+            MirrorChange::Fail { topic, failures } => of.fail(KafkaUuid(topic), failures),
+            MirrorChange::CaughtUp(times) => {
+                times.into_iter().for_each(|(name, at_ms)| of.amend(&name, |note| note.caught_up_ms = at_ms));
+            }
+            MirrorChange::Promote { ends, is_forced } => return of.promote(&ends, is_forced),
+            MirrorChange::Late(late) => late.into_iter().for_each(|(name, ends)| of.amend(&name, |it| it.late = ends)),
+            MirrorChange::Copies(copies) => of.round.accept(vec![copies_record(&mirror, &copies)]),
+        }
+        Ok(Vec::new())
+    }
+}
+
+struct MirrorRound<'a> {
+    round: &'a mut Round,
+    name: &'a str,
+    definition: MirrorDefinition,
+}
+
+impl MirrorRound<'_> {
+    fn define(
+        &mut self,
+        known: Option<MirrorDefinition>,
+        source: MirrorSource,
+        cluster_id: String,
+        is_new: bool,
+    ) -> Result<(), ApiError> {
+        match known {
+            Some(known) if is_new && known.source != source => {
+                Err(invalid(format!("the mirror {} exists with other settings; --alter replaces them", self.name)))
+            }
+            Some(known) if known.cluster_id != cluster_id => {
+                Err(invalid(format!("this is cluster {cluster_id}, and the mirror copies {}", known.cluster_id)))
+            }
+            _ => {
+                self.redefine(|it| (it.source, it.cluster_id) = (source, cluster_id));
+                Ok(())
+            }
+        }
+    }
+
+    fn start(&mut self, patterns: TopicPatterns) -> Result<(), ApiError> {
+        if self.definition.state == MirrorState::Stopping {
+            return Err(invalid("the mirror is stopping: wait for that, or end it with --resume"));
+        }
+        self.redefine(|definition| {
+            definition.started.retain(|started| *started != patterns);
+            definition.started.push(patterns);
+            definition.state = MirrorState::Mirroring;
+        });
+        Ok(())
+    }
+
+    fn order(
+        &mut self,
+        topics: Option<Vec<String>>,
+        state: MirrorState,
+        force: bool,
+    ) -> Result<MirrorOutcome, ApiError> {
+        if matches!(state, MirrorState::Stopped | MirrorState::Failed) {
+            return Err(invalid(format!("{} cannot be ordered", state.word())));
+        }
+        if topics.is_none() {
+            self.redefine(|definition| (definition.state, definition.is_forced) = (state, force));
+        }
+        let chosen = self.closed(topics);
+        chosen.iter().for_each(|(name, _)| self.amend(name, |note| (note.state, note.is_forced) = (state, force)));
+        Ok(chosen.into_iter().map(|(name, _)| (name, None)).collect())
+    }
+
+    fn recover(&mut self, topics: Option<Vec<String>>) -> MirrorOutcome {
+        let mut failed = self.closed(topics);
+        failed.retain(|(_, note)| !note.failures.is_empty());
+        for (name, note) in &failed {
+            if note.failures.values().any(|failure| failure.cure == MirrorCure::CopyAnew) {
+                let removal = MetadataRecord::RemoveTopic { id: KafkaUuid(note.id) };
+                self.round.accept(vec![removal, MirroredTopic::record(name, None)]);
+                continue;
+            }
+            self.amend(name, |note| {
+                let lost = std::mem::take(&mut note.failures).into_iter();
+                note.accepted
+                    .extend(lost.filter(|(_, it)| it.cure == MirrorCure::AcceptLoss).map(|(at, it)| (at, it.at)));
+            });
+        }
+        failed.into_iter().map(|(name, _)| (name, None)).collect()
+    }
+
+    fn delete(&mut self) -> Result<(), ApiError> {
+        if let [(first, _), others @ ..] = &self.closed(None)[..] {
+            let more = if others.is_empty() { String::new() } else { format!(" and {} more", others.len()) };
+            return Err(invalid(format!("the mirror still copies {first}{more}: stop or delete its topics first")));
+        }
+        let image = self.round.image();
+        let mut records = vec![MirrorDefinition::record(self.name, None), copies_record(self.name, &[])];
+        for (name, note) in MirroredTopic::all(image, self.name) {
+            // Every later leader needs to know where the mirrored records end.
+            let exists = image.topics.by_id(KafkaUuid(note.id)).is_some();
+            let kept = MirroredTopic { mirror: String::new(), late: BTreeMap::new(), ..note };
+            records.push(MirroredTopic::record(name, exists.then_some(&kept)));
+        }
+        self.round.accept(records);
+        Ok(())
+    }
+
+    fn adopt(&mut self, topics: Vec<SourceTopic>, fresh_id: TopicId, now_ms: WallMillis) -> MirrorOutcome {
+        avoid_producer(self.round, 0);
+        let mut refused = Vec::new();
+        for (number, source) in (0..).zip(topics) {
+            let fresh_id = KafkaUuid(fresh_id.0.wrapping_add(number));
+            let records = match MirroredTopic::named(self.round.image(), &source.name) {
+                Some(note) if note.mirror == self.name => self.growth(&source, &note),
+                _ => self.creation(&source, fresh_id, now_ms),
+            };
+            match records {
+                Ok(records) => self.round.accept(records.into_iter().map(|it| ahead_of(&source, it)).collect()),
+                Err(why) => refused.push((source.name, Some(why.message))),
+            }
+        }
+        refused
+    }
+
+    fn creation(&self, source: &SourceTopic, fresh_id: TopicId, now_ms: i64) -> Result<Vec<MetadataRecord>, ApiError> {
+        let (image, MirrorDefinition { started, state, is_forced, .. }) = (self.round.image(), &self.definition);
+        if started.is_empty() {
+            return Ok(Vec::new());
+        }
+        // A broker that was away may still have a log under the id of a deleted topic.
+        let own = KafkaUuid(source.id);
+        let is_free = !own.is_zero() && image.topics.by_id(own).is_none() && !image.topics.was_deleted(own);
+        let (id, draining) = (if is_free { own } else { fresh_id }, draining(image));
+        let brokers = image.brokers.iter().filter(|it| it.takes_partitions() && !draining.contains(&it.id)).count();
+        let topic = NewTopic {
+            name: source.name.clone(),
+            partitions: i32::try_from(source.epochs.len()).unwrap_or(0),
+            replication_factor: i16::try_from(source.factor.min(brokers).max(1)).unwrap_or(1),
+            assignments: Vec::new(),
+            configs: source.settings.iter().map(|(key, value)| (key.clone(), Some(value.clone()))).collect(),
+        };
+        let (mut records, _) = create(self.round, &topic, id, fresh_id.0 as u64)?;
+        let (mirror, state, is_forced) = (self.name.to_owned(), *state, *is_forced);
+        let note = MirroredTopic { mirror, state, is_forced, caught_up_ms: now_ms, ..MirroredTopic::default() };
+        records
+            .push(MirroredTopic::record(&source.name, Some(&MirroredTopic { id: id.0, source_id: source.id, ..note })));
+        Ok(records)
+    }
+
+    fn growth(&self, source: &SourceTopic, note: &MirroredTopic) -> Result<Vec<MetadataRecord>, ApiError> {
+        let image = self.round.image();
+        let topic = image.topics.by_id(KafkaUuid(note.id)).filter(|_| note.is_closed() && note.source_id == source.id);
+        let Some((topic, first)) = topic.and_then(|topic| Some((topic, topic.partitions.first()?))) else {
+            return Ok(Vec::new());
+        };
+        let missing = topic.partitions.len() as PartitionIndex..source.epochs.len() as PartitionIndex;
+        let factor = (first.replicas.len() - first.removing.len()) as i16;
+        let placed = place_in(image, missing.clone(), factor, note.id as u64).map_err(invalid)?;
+        missing.zip(placed).map(|(index, replicas)| new_partition(image, topic.id, index, replicas, false)).collect()
+    }
+
+    /// No record sets an epoch, and each that names the leader adds one. What is left is asked for again.
+    fn raise_epochs(&mut self, epochs: Vec<(String, PartitionIndex, LeaderEpoch)>) {
+        let (image, mut records, mut closed) = (self.round.image(), Vec::new(), BTreeMap::new());
+        for (name, index, wanted) in &epochs {
+            let is_closed = |topic: &Topic| MirroredTopic::of(image, topic).is_some_and(|note| note.is_closed());
+            let topic = closed.entry(name).or_insert_with(|| image.topics.by_name(name).filter(|it| is_closed(it)));
+            let Some((topic, partition)) = topic.and_then(|topic| Some((topic, topic.partition(*index)?))) else {
+                continue;
+            };
+            let steps = (partition.leader_epoch..*wanted).take(REQUEST_RECORDS_MAX - records.len());
+            records.extend(steps.map(|_| next_epoch(topic, *index)));
+        }
+        self.round.accept(records);
+    }
+
+    fn fail(&mut self, topic: TopicId, failures: BTreeMap<PartitionIndex, Option<MirrorFailure>>) {
+        let Some(name) = self.round.image().topics.by_id(topic).map(|topic| topic.name.clone()) else { return };
+        self.amend(&name, |note| {
+            for (partition, failure) in failures.into_iter().filter(|_| note.state != MirrorState::Stopped) {
+                match failure {
+                    Some(failure) => note.failures.insert(partition, failure),
+                    None => note.failures.remove(&partition),
+                };
+            }
+        });
+    }
+
+    fn promote(&mut self, ends: &BTreeMap<String, Vec<Offset>>, is_forced: bool) -> Result<MirrorOutcome, ApiError> {
+        let image = self.round.image().clone();
+        let is_meant = |note: &MirroredTopic| note.state == MirrorState::Stopping && note.is_forced == is_forced;
+        let stopping: Vec<_> = MirroredTopic::existing(&image, self.name).filter(|(_, note)| is_meant(note)).collect();
+        let fits = |(topic, note): &(&Topic, MirroredTopic)| {
+            ends.get(&*topic.name).is_some_and(|ends| ends.len() == topic.partitions.len())
+                && (is_forced || note.failures.is_empty())
+        };
+        if stopping.len() != ends.len() || !stopping.iter().all(fits) {
+            return Err(invalid("the topics of the stop have changed meanwhile"));
+        }
+        let most = if sabotage::on(sabotage::StoppedOneByOne) { 1 } else { usize::MAX };
+        for (topic, _) in stopping.iter().take(most) {
+            let stops = topic.partitions.iter().zip(&ends[&*topic.name]);
+            let stops =
+                stops.map(|(it, offset)| PartitionStop { offset: *offset, epoch: it.leader_epoch + 1 }).collect();
+            self.amend(&topic.name, |note| {
+                (note.state, note.stops) = (MirrorState::Stopped, stops);
+                (note.failures, note.accepted) = (BTreeMap::new(), BTreeMap::new());
+            });
+            self.round.accept((0..).zip(&topic.partitions).map(|(index, _)| next_epoch(topic, index)).collect());
+        }
+        if self.definition.state == MirrorState::Stopping && self.definition.is_forced == is_forced {
+            self.redefine(|it| (it.started, it.state, it.is_forced) = (Vec::new(), MirrorState::Mirroring, false));
+        }
+        Ok(ends.keys().map(|name| (name.clone(), None)).collect())
+    }
+
+    /// Those of the named topics that are not stopped.
+    fn closed(&self, names: Option<Vec<String>>) -> Vec<(String, MirroredTopic)> {
+        let mut names = names;
+        names.iter_mut().for_each(|names| names.sort_unstable());
+        let closed = MirroredTopic::existing(self.round.image(), self.name).filter(|(_, note)| note.is_closed());
+        let closed = closed.map(|(topic, note)| (topic.name.to_string(), note));
+        closed.filter(|(name, _)| names.as_ref().is_none_or(|names| names.binary_search(name).is_ok())).collect()
+    }
+
+    fn amend(&mut self, name: &str, change: impl FnOnce(&mut MirroredTopic)) {
+        let Some(before) = MirroredTopic::named(self.round.image(), name).filter(|it| it.mirror == self.name) else {
+            return;
+        };
+        let mut note = before.clone();
+        change(&mut note);
+        if note != before {
+            self.round.accept(vec![MirroredTopic::record(name, Some(&note))]);
+        }
+    }
+
+    fn redefine(&mut self, change: impl FnOnce(&mut MirrorDefinition)) {
+        change(&mut self.definition);
+        if MirrorDefinition::of(self.round.image(), self.name).as_ref() != Some(&self.definition) {
+            self.round.accept(vec![MirrorDefinition::record(self.name, Some(&self.definition))]);
+        }
+    }
+}
+
+/// Moves the producer ids of this cluster far above one of a source, unless they are there.
+fn avoid_producer(round: &mut Round, mirrored: ProducerId) {
+    let (mut space, next) = (ProducerIdSpace::of(round.image()), round.image().producer_ids);
+    if space.is_clear_of(mirrored) {
+        return;
+    }
+    space.given.extend(Some(space.floor..next).filter(|given| !given.is_empty()));
+    space.floor = next.max(mirrored).saturating_add(ProducerIdSpace::DISTANCE);
+    let ids = MetadataRecord::ProducerIds { next: space.floor };
+    round.accept(
+        [space.record()].into_iter().chain(Some(ids).filter(|_| !sabotage::on(sabotage::ProducerIdsCollide))).collect(),
+    );
+}
+
+/// Begins a new partition in an epoch above that of its source.
+fn ahead_of(source: &SourceTopic, mut record: MetadataRecord) -> MetadataRecord {
+    if let MetadataRecord::Partition { index, registration, .. } = &mut record {
+        let of_source = source.epochs.get(*index as usize).map_or(0, |epoch| (*epoch).clamp(0, LeaderEpoch::MAX / 2));
+        registration.leader_epoch = of_source + MIRROR_EPOCH_LEAD;
+    }
+    record
+}
+
+fn next_epoch(topic: &Topic, index: PartitionIndex) -> MetadataRecord {
+    let leader = topic.partition(index).map(|partition| partition.leader);
+    MetadataRecord::PartitionChange { topic: topic.id, index, change: PartitionChange { leader, ..Default::default() } }
+}
+
+fn invalid(why: impl Into<String>) -> ApiError {
+    ApiError::new(ErrorCode::InvalidRequest, why)
+}

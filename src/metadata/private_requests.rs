@@ -1,0 +1,127 @@
+//! Requests of a broker to the active controller that Kafka has no API for: those of the balancer and of mirrors. They
+//! are a call in this process, or a message of the private API.
+//!
+//! A message and its answer are [`MESSAGE_MARK`] and JSON. A controller of an older release takes the mark for an
+//! unknown version of the quorum's messages, and refuses it.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+
+use crate::controller::balancing::orders::BalancePolicy;
+use crate::controller::balancing::usage::BrokerUsage;
+use crate::controller::mirrors::{ChangeMirror, MirrorChange, MirrorOutcome};
+use crate::controller::queue::not_controller;
+use crate::controller_connections::MESSAGE_MARK;
+use crate::node::{Metadata, NodeRole};
+use ottla_base::error::{ApiError, ErrorCode};
+use ottla_base::ids::{BrokerId, Offset};
+use ottla_facts::balancing::{BalancingInquiry, BalancingReport};
+use ottla_wire::PRIVATE_API;
+
+const TIMEOUT: Duration = Duration::from_secs(15);
+
+#[derive(Serialize, Deserialize)]
+enum PrivateRequest {
+    Usage { broker: i32, usage: BrokerUsage },
+    Inquiry(BalancingInquiry),
+    Mirror { name: String, change: MirrorChange },
+}
+
+#[derive(Serialize, Deserialize)]
+enum PrivateAnswer {
+    Noted,
+    Report(Box<BalancingReport>),
+    /// With the end of the metadata log after the change.
+    Mirror(MirrorOutcome, Offset),
+}
+
+impl Metadata {
+    /// Lets this node's controller drain and balance by these settings, whenever it is active.
+    pub fn balance_by(&self, policy: impl Fn() -> BalancePolicy + Send + Sync + 'static) {
+        if let NodeRole::Controller { tasks, .. } = &self.role {
+            tasks.balancer.policy.get_or_init(|| Box::new(policy));
+        }
+    }
+
+    /// Tells the active controller how full this broker is.
+    pub async fn report_usage(&self, usage: BrokerUsage) -> Result<(), ApiError> {
+        self.ask_privately(PrivateRequest::Usage { broker: self.registration.id.0, usage }).await.map(drop)
+    }
+
+    /// The plan of the active controller, and its progress.
+    pub async fn balancing(&self, inquiry: BalancingInquiry) -> Result<BalancingReport, ApiError> {
+        match self.ask_privately(PrivateRequest::Inquiry(inquiry)).await? {
+            PrivateAnswer::Report(report) => Ok(*report),
+            _ => Err(other_release()),
+        }
+    }
+
+    /// Changes a mirror. Returns once this broker's image has the change.
+    pub async fn change_mirror(&self, name: &str, change: MirrorChange) -> Result<MirrorOutcome, ApiError> {
+        let answer = self.ask_privately(PrivateRequest::Mirror { name: name.to_owned(), change }).await?;
+        let PrivateAnswer::Mirror(outcome, end) = answer else { return Err(other_release()) };
+        let mut images = self.watch();
+        match self.env.timeout(TIMEOUT, images.wait_for(|image| image.index.next_offset >= end)).await {
+            Some(Ok(_)) => Ok(outcome),
+            _ => Err(ApiError::new(ErrorCode::RequestTimedOut, "this broker has not received the change yet")),
+        }
+    }
+
+    /// Answers a message that begins with the mark.
+    pub(crate) async fn answer_private_request(&self, body: &[u8]) -> Bytes {
+        let answer = match decode(body) {
+            Some(request) => self.serve_privately(request).await,
+            None => Err(other_release()),
+        };
+        encode(&answer.map_err(|why| (why.code.code(), why.message)))
+    }
+
+    async fn ask_privately(&self, request: PrivateRequest) -> Result<PrivateAnswer, ApiError> {
+        if self.is_active() {
+            return self.serve_privately(request).await;
+        }
+        let (_, address) = self.active_controller().ok_or_else(not_controller)?;
+        let client_id = format!("broker-{}-to-controller", self.registration.id);
+        let peer = self.connections.private.to(&self.connector, address, &client_id);
+        let answer = peer.call_raw(PRIVATE_API, 0, encode(&request), TIMEOUT).await;
+        let answer = answer.map_err(|failed| ApiError::new(ErrorCode::RequestTimedOut, failed.to_string()))?;
+        let answer: Result<_, (i16, String)> = decode(&answer).ok_or_else(other_release)?;
+        answer.map_err(|(code, message)| ApiError::new(ErrorCode::from_code(code), message))
+    }
+
+    async fn serve_privately(&self, request: PrivateRequest) -> Result<PrivateAnswer, ApiError> {
+        let (tasks, env) = (self.active_tasks()?, &self.env);
+        match request {
+            PrivateRequest::Usage { broker, usage } => {
+                if self.image().brokers.by_id(BrokerId(broker)).is_some() {
+                    tasks.balancer.seen.lock().usage.note(BrokerId(broker), usage);
+                }
+                Ok(PrivateAnswer::Noted)
+            }
+            PrivateRequest::Inquiry(inquiry) => {
+                let report = tasks.balancer.answer(env, || self.image(), inquiry).await;
+                Ok(PrivateAnswer::Report(Box::new(report.ok_or_else(not_controller)?)))
+            }
+            PrivateRequest::Mirror { name: mirror, change } => {
+                let request = ChangeMirror { mirror, change, fresh_id: env.random_uuid(), now_ms: env.wall_ms() };
+                let outcome = tasks.requests.request(request).await??;
+                Ok(PrivateAnswer::Mirror(outcome, self.image().index.next_offset))
+            }
+        }
+    }
+}
+
+fn encode(value: &impl Serialize) -> Bytes {
+    [vec![MESSAGE_MARK], serde_json::to_vec(value).unwrap_or_default()].concat().into()
+}
+
+fn decode<T: DeserializeOwned>(body: &[u8]) -> Option<T> {
+    serde_json::from_slice(body.strip_prefix(&[MESSAGE_MARK])?).ok()
+}
+
+fn other_release() -> ApiError {
+    ApiError::new(ErrorCode::UnsupportedVersion, "the active controller runs a release that cannot do this")
+}

@@ -1,0 +1,271 @@
+//! What the source's answer for a partition leads to: an append, a new start, a truncation, or a failure.
+//!
+//! Invariant: a copy never skips or drops a record in silence. Where the source no longer has what it needs, or has
+//! lost what it gave, the partition fails and names the offsets. It goes on only when the operator has accepted that.
+
+use std::collections::BTreeMap;
+use std::sync::atomic::Ordering;
+
+use bytes::Bytes;
+use futures_util::future::join_all;
+use kafka_protocol::messages::fetch_response::PartitionData;
+
+use super::item::{CopyItem, CopyShared};
+use ottla_base::error::ErrorCode;
+use ottla_base::ids::{Offset, PartitionIndex, TopicId};
+use ottla_base::sabotage;
+use ottla_client::{KafkaClient, PartitionName, Visible};
+use ottla_metadata::{MirrorChange, MirrorCure, MirrorFailure, ProducerIdSpace};
+use ottla_partitions::{Divergence, FetchPosition, FollowerError};
+use ottla_records::old_formats;
+
+/// A batch counts as damaged at the source when so many answers in a row have begun with it.
+const DAMAGED_ANSWERS: u32 = 3;
+/// The times in ListOffsets that stand for the start and the end of a log.
+const EARLIEST: i64 = -2;
+const LATEST: i64 = -1;
+
+/// A partition in a fetch.
+#[derive(Clone, Copy)]
+pub struct AskedPartition<'a> {
+    pub item: &'a CopyItem,
+    pub at: FetchPosition,
+    /// Among the partitions of its fetcher.
+    pub place: usize,
+    pub names_last_epoch: bool,
+}
+
+/// Takes the answers of one response. What waits for the disk or for another request is done for all at the end.
+pub struct AnswerRound<'a> {
+    shared: &'a CopyShared,
+    client: &'a KafkaClient,
+    producers: ProducerIdSpace,
+    later_starts: Vec<(&'a CopyItem, Offset)>,
+    out_of_range: Vec<&'a AskedPartition<'a>>,
+    /// With the start of the source's log, and with where the logs part.
+    overtaken: Vec<(&'a AskedPartition<'a>, Offset)>,
+    diverged: Vec<(&'a AskedPartition<'a>, Divergence)>,
+    failures: BTreeMap<TopicId, BTreeMap<PartitionIndex, Option<MirrorFailure>>>,
+}
+
+impl<'a> AnswerRound<'a> {
+    pub fn new(shared: &'a CopyShared, client: &'a KafkaClient) -> AnswerRound<'a> {
+        AnswerRound {
+            shared,
+            client,
+            producers: ProducerIdSpace::of(&shared.link.parts.metadata.image()),
+            later_starts: Vec::new(),
+            out_of_range: Vec::new(),
+            overtaken: Vec::new(),
+            diverged: Vec::new(),
+            failures: BTreeMap::new(),
+        }
+    }
+
+    /// True if the log has grown.
+    pub async fn take(&mut self, asked: &'a AskedPartition<'a>, answer: PartitionData) -> bool {
+        let parting = &answer.diverging_epoch;
+        match ErrorCode::from_code(answer.error_code) {
+            ErrorCode::None if parting.epoch >= 0 && parting.end_offset >= 0 => {
+                self.diverged.push((asked, Divergence { epoch: parting.epoch, end_offset: parting.end_offset }));
+            }
+            ErrorCode::None => match self.append(asked, answer).await {
+                Ok(has_grown) => return has_grown,
+                Err(why) => self.shared.retry(asked.item, why),
+            },
+            ErrorCode::OffsetOutOfRange => self.out_of_range.push(asked),
+            code => self.shared.retry(asked.item, format!("the source answers {}", code.name())),
+        }
+        false
+    }
+
+    pub async fn finish(mut self) {
+        self.look_up_ranges().await;
+        let (overtaken, diverged) = (std::mem::take(&mut self.overtaken), std::mem::take(&mut self.diverged));
+        let starts: Vec<_> = overtaken.into_iter().filter(|(asked, start)| self.may_skip(asked, *start)).collect();
+        let cuts: Vec<_> = diverged.into_iter().filter(|(asked, parting)| self.may_truncate(asked, *parting)).collect();
+        // A log that is still being written refuses, and gets the same answer again.
+        join_all(starts.iter().map(|(it, start)| it.item.partition.restart_at(&it.at, *start))).await;
+        join_all(cuts.iter().map(|(it, parting)| it.item.partition.truncate_to_divergence(&it.at, *parting))).await;
+        join_all(self.later_starts.iter().map(|(item, start)| item.partition.follow_log_start(*start))).await;
+        // Consumers check their positions when they see a new epoch.
+        let raises =
+            cuts.iter().map(|(it, _)| (it.item.topic().to_string(), it.item.partition.index(), it.at.epoch + 1));
+        let raise = Some(MirrorChange::RaiseEpochs(raises.collect())).filter(|_| !cuts.is_empty());
+        let failures =
+            self.failures.into_iter().map(|(topic, failures)| MirrorChange::Fail { topic: topic.0, failures });
+        for change in raise.into_iter().chain(failures).collect::<Vec<_>>() {
+            if let Err(why) = self.shared.link.change(change).await {
+                tracing::debug!(mirror = self.shared.link.name, why, "the state of a mirror cannot be stored");
+            }
+        }
+    }
+
+    async fn append(&mut self, asked: &'a AskedPartition<'a>, answer: PartitionData) -> Result<bool, String> {
+        let (link, AskedPartition { item, at, .. }) = (&self.shared.link, asked);
+        let (sent, now_ms) = (answer.records.unwrap_or_default(), link.env().wall_ms());
+        let batches = match old_formats::upgrade(sent.clone(), at.last_epoch) {
+            Ok(batches) => batches,
+            Err(why) => match old_formats::upgrade(sound_entries(&sent), at.last_epoch) {
+                Ok(batches) if !batches.is_empty() => batches,
+                _ => return Err(self.damaged(asked, &why.to_string())),
+            },
+        };
+        if let Some(offset) = hidden(asked, (&batches, answer.high_watermark), now_ms) {
+            let why = format!(
+                "The copy was behind for longer than delete.retention.ms, and the source has compacted offset {offset} \
+                 away meanwhile. Tombstones and transaction markers may be missing. --recover copies the topic anew."
+            );
+            return Err(self.fail(asked, MirrorCure::CopyAnew, why));
+        }
+        self.avoid_producers(&batches).await?;
+        let appended = item.partition.append_mirrored(at, batches.clone()).or_else(|refused| match refused {
+            FollowerError::Invalid(_) => item
+                .partition
+                .append_mirrored(at, sound_entries(&batches))
+                .ok()
+                .filter(|end| *end > at.from)
+                .ok_or(refused),
+            _ => Err(refused),
+        });
+        let end = match appended {
+            Ok(end) => end,
+            Err(FollowerError::Outdated) => return Ok(false),
+            Err(FollowerError::Invalid(why)) => return Err(self.damaged(asked, &why)),
+            Err(FollowerError::Storage(code)) => {
+                return Err(format!("the disk of this broker answers {}", code.name()));
+            }
+        };
+        item.progress.lock().note_answer(answer.high_watermark, end, (link.env().now(), now_ms));
+        if end == at.from && !batches.is_empty() {
+            return Err("its leader epoch has to be raised above that of the source".into());
+        }
+        link.status.copied_bytes.fetch_add(batches.len() as u64, Ordering::Relaxed);
+        if answer.log_start_offset.min(at.high_watermark) > at.log_start {
+            self.later_starts.push((item, answer.log_start_offset));
+        }
+        Ok(end > at.from)
+    }
+
+    /// Waits until this cluster gives out no id near those in these batches.
+    async fn avoid_producers(&mut self, batches: &Bytes) -> Result<(), String> {
+        let ids = ottla_records::batches(batches.clone()).map_while(Result::ok).map(|(header, _)| header.producer_id);
+        if let Some(near) = ids.filter(|id| *id >= 0 && !self.producers.is_clear_of(*id)).max() {
+            self.shared.link.change(MirrorChange::AvoidProducer(near)).await?;
+            self.producers = ProducerIdSpace::of(&self.shared.link.parts.metadata.image());
+        }
+        Ok(())
+    }
+
+    /// Finds out on which side the logs are out of the source's range.
+    async fn look_up_ranges(&mut self) {
+        if self.out_of_range.is_empty() {
+            return;
+        }
+        let name = |asked: &AskedPartition<'_>| PartitionName::new(asked.item.topic(), asked.item.partition.index());
+        let times = |time| self.out_of_range.iter().map(|asked| (name(asked), time)).collect::<BTreeMap<_, _>>();
+        let mut starts = self.client.offsets_at(&times(EARLIEST), Visible::Everything).await;
+        let mut ends = self.client.offsets_at(&times(LATEST), Visible::Everything).await;
+        for asked in std::mem::take(&mut self.out_of_range) {
+            let AskedPartition { item, at, .. } = asked;
+            match (starts.remove(&name(asked)), ends.remove(&name(asked))) {
+                (Some(Ok(start)), _) if start > at.from => self.overtaken.push((asked, start)),
+                (Some(Ok(_)), Some(Ok(end))) if end < at.from => {
+                    self.diverged.push((asked, Divergence { epoch: at.last_epoch, end_offset: end }));
+                }
+                (Some(Ok(_)), Some(Ok(_))) if asked.names_last_epoch => {
+                    item.progress.lock().is_without_epochs = Some(item.source_epoch);
+                }
+                (Some(Err(why)), _) | (_, Some(Err(why))) => self.shared.retry(item, why.into()),
+                _ => self.shared.retry(item, "the source answers OFFSET_OUT_OF_RANGE".into()),
+            }
+        }
+    }
+
+    /// True if the log may begin anew at `start`; else the partition fails.
+    fn may_skip(&mut self, asked: &AskedPartition<'_>, start: Offset) -> bool {
+        let from = asked.at.from;
+        if asked.at.last_epoch < 0 || is_accepted(asked) || sabotage::on(sabotage::MirrorSkipsSilently) {
+            return true;
+        }
+        let why = format!(
+            "The source has deleted offsets {from} to {} before they were copied. --recover goes on from {start}, \
+             without them and without the records before them.",
+            start - 1
+        );
+        self.fail(asked, MirrorCure::AcceptLoss, why);
+        false
+    }
+
+    /// True if the log may drop what the source has lost; else the partition fails.
+    fn may_truncate(&mut self, asked: &AskedPartition<'_>, parting: Divergence) -> bool {
+        let AskedPartition { item, at, .. } = asked;
+        let is_allowed = self.shared.link.settings.follows_unclean_elections
+            || item.partition.settings().mirror_unclean_leader_election_enable;
+        if is_allowed || is_accepted(asked) || at.last_epoch < 0 {
+            return true;
+        }
+        let own_end = item.partition.offset_for_epoch(parting.epoch, -1).map_or(-1, |(_, end)| end);
+        let first = if own_end < 0 { parting.end_offset } else { parting.end_offset.min(own_end) };
+        let why = format!(
+            "The source has lost offsets {} to {}, which were copied, as after an unclean leader election. --recover \
+             drops them here too; --stop --force keeps them.",
+            first.min(at.from - 1),
+            at.from - 1
+        );
+        self.fail(asked, MirrorCure::AcceptLoss, why);
+        false
+    }
+
+    /// Counts an answer that begins with a batch which cannot be stored, and returns what to say of it.
+    fn damaged(&mut self, asked: &AskedPartition<'_>, why: &str) -> String {
+        let why = format!("The source's batch at offset {} cannot be stored: {why}", asked.at.from);
+        let mut progress = asked.item.progress.lock();
+        progress.damaged += 1;
+        if progress.damaged < DAMAGED_ANSWERS {
+            return why;
+        }
+        drop(progress);
+        let cure = "--recover tries again, as after the source has elected a leader with a sound copy.";
+        self.fail(asked, MirrorCure::Retry, format!("{why}. {cure}"))
+    }
+
+    fn fail(&mut self, AskedPartition { item, at, .. }: &AskedPartition<'_>, cure: MirrorCure, why: String) -> String {
+        if item.progress.lock().error.as_ref() != Some(&why) {
+            tracing::error!(mirror = self.shared.link.name, partition = ?item.partition, "mirroring has failed: {why}");
+        }
+        self.shared.retry(item, why.clone());
+        let failure = MirrorFailure { cure, at: at.from, why: why.clone() };
+        self.failures.entry(item.partition.topic_id()).or_default().insert(item.partition.index(), Some(failure));
+        why
+    }
+}
+
+fn is_accepted(AskedPartition { item, at, .. }: &AskedPartition<'_>) -> bool {
+    item.note.accepted.get(&item.partition.index()) == Some(&at.from)
+}
+
+/// See `PartitionCopy::hidden`.
+fn hidden(
+    AskedPartition { item, at, .. }: &AskedPartition<'_>,
+    (batches, end): (&Bytes, Offset),
+    now_ms: i64,
+) -> Option<Offset> {
+    let mut progress = item.progress.lock();
+    if at.last_epoch < 0 {
+        progress.note_empty(now_ms);
+    }
+    let retention_ms = item.is_compacted.then(|| item.partition.settings().delete_retention_ms)?;
+    progress.hidden((at.from, batches, end), retention_ms, now_ms)
+}
+
+/// The entries of a log, in any format, up to the first whose checksum is wrong.
+fn sound_entries(log: &Bytes) -> Bytes {
+    // An entry begins with its offset and the length of the rest.
+    let entry = |from: usize| {
+        let length = usize::try_from(i32::from_be_bytes(*log.get(from + 8..)?.first_chunk()?)).ok()?;
+        log.get(from..from + 12 + length).filter(|entry| old_formats::check_entry(entry))
+    };
+    let ends = std::iter::successors(Some(0), |from| Some(from + entry(*from)?.len()));
+    log.slice(..ends.last().unwrap_or(0))
+}

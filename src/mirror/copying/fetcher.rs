@@ -1,0 +1,181 @@
+//! Fetches from one broker of the source, as a consumer that also gets markers and aborted records.
+//!
+//! Invariants: the next fetch runs while the last is written, but a partition is never more than two fetches ahead of
+//! its in-sync replicas. Every fetch names the source's leader epoch and the last epoch of the log, so a former leader
+//! refuses it, and a log that has parted from the source's is found out.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
+use kafka_protocol::messages::{ApiKey, FetchRequest, FetchResponse};
+use tokio::sync::watch;
+use tokio::time::Instant;
+
+use super::answers::{AnswerRound, AskedPartition};
+use super::item::{CopyItem, CopyShared};
+use crate::source::SourceView;
+use ottla_base::error::ErrorCode;
+use ottla_base::ids::KafkaUuid;
+use ottla_base::sabotage;
+use ottla_client::{BrokerAddress, Destination, KafkaClient, Refusal, text};
+
+/// The first versions of Fetch with the leader's epoch, with the last fetched epoch, and with topic ids.
+const WITH_LEADER_EPOCH: i16 = 9;
+const WITH_LAST_EPOCH: i16 = 12;
+const WITH_TOPIC_IDS: i16 = 13;
+
+/// While some partitions are behind, the others are asked for only so often.
+const IDLE_INTERVAL: Duration = Duration::from_millis(200);
+/// The longest wait for followers, and the pause when nothing can be fetched.
+const PAUSE: Duration = Duration::from_millis(200);
+/// After a longer break, a topic that is fetched by its name may be another one.
+const NAME_LIFETIME: Duration = Duration::from_secs(1);
+/// The longest that the source can make the mirror wait.
+const THROTTLE_MS_MAX: i32 = 60_000;
+
+/// Runs for ever.
+pub async fn run(shared: Arc<CopyShared>, leader: BrokerAddress, mut assigned: watch::Receiver<Arc<Vec<CopyItem>>>) {
+    let (env, client) = (shared.link.env().clone(), shared.link.settings.client_of(leader));
+    let mut fetcher = SourceFetcher { shared: &shared, client, turn: 0, asked_all: None, answered: None };
+    loop {
+        let items = assigned.borrow_and_update().clone();
+        let asked = fetcher.ready(&items).await;
+        if asked.is_empty() {
+            env.timeout(PAUSE, assigned.changed()).await;
+        } else if let Err(why) = fetcher.fetch(&asked).await {
+            fetcher.answered = None;
+            asked.iter().for_each(|asked| shared.retry(asked.item, why.clone()));
+        }
+    }
+}
+
+struct SourceFetcher<'a> {
+    shared: &'a CopyShared,
+    client: KafkaClient,
+    /// The source fills its response in order, so the place of the first partition moves on.
+    turn: usize,
+    asked_all: Option<Instant>,
+    answered: Option<Instant>,
+}
+
+impl SourceFetcher<'_> {
+    /// The partitions of the next fetch.
+    async fn ready<'i>(&mut self, items: &'i [CopyItem]) -> Vec<AskedPartition<'i>> {
+        let (link, began) = (&self.shared.link, self.shared.link.env().now());
+        if !link.parts.partitions.full_directories().is_empty() {
+            items.iter().for_each(|item| item.progress.lock().error = Some("a disk of this broker is full".into()));
+            return Vec::new();
+        }
+        let mut asked = Vec::new();
+        for (place, item) in items.iter().enumerate().cycle().skip(self.turn % items.len().max(1)).take(items.len()) {
+            let (awaited, not_before) = {
+                let it = item.progress.lock();
+                (it.appended[0], it.not_before)
+            };
+            let Some(at) = item.partition.mirror_position().filter(|_| not_before < Some(began)) else { continue };
+            if at.high_watermark < awaited.min(at.from) {
+                let left = (began + PAUSE).saturating_duration_since(link.env().now());
+                if link.env().timeout(left, item.partition.committed(at.epoch, awaited)).await != Some(Ok(())) {
+                    item.progress.lock().not_before = Some(link.env().now() + PAUSE);
+                    continue;
+                }
+            }
+            asked.push(AskedPartition { item, at, place, names_last_epoch: false });
+        }
+        let is_behind = |asked: &AskedPartition<'_>| asked.item.progress.lock().is_behind(asked.at.from);
+        if self.asked_all.is_some_and(|at| began < at + IDLE_INTERVAL) && asked.iter().any(is_behind) {
+            asked.retain(is_behind);
+        } else {
+            self.asked_all = Some(began);
+        }
+        asked
+    }
+
+    async fn fetch(&mut self, asked: &[AskedPartition<'_>]) -> Result<(), String> {
+        let (link, began) = (&self.shared.link, self.shared.link.env().now());
+        let served = self.client.versions(Destination::Any).await?;
+        let newest = served.get(&(ApiKey::Fetch as i16)).map_or(0, |versions| *versions.end());
+        let have_ids = asked.iter().all(|asked| asked.item.note.source_id != 0);
+        let version = newest.clamp(WITH_LEADER_EPOCH, if have_ids { WITH_TOPIC_IDS } else { WITH_LAST_EPOCH });
+        let asked: Vec<_> = asked.iter().map(|asked| with_last_epoch(*asked, version)).collect();
+        let response = self.client.send(Destination::Any, version..=version, &self.request(&asked, version)).await?;
+        Refusal::check(response.error_code, "Fetch").map_err(|refused| refused.to_string())?;
+        if version < WITH_TOPIC_IDS && self.answered.is_none_or(|at| began > at + NAME_LIFETIME) {
+            self.check_names(&asked).await?;
+        }
+        let throttled =
+            Duration::from_millis(response.throttle_time_ms.clamp(0, THROTTLE_MS_MAX).unsigned_abs().into());
+        let throttled_until = link.env().now() + throttled;
+        let bytes = self.apply(&asked, response, version).await;
+        self.answered = Some(link.env().now());
+        link.env().sleep_until(self.shared.pay(bytes, began).max(throttled_until)).await;
+        Ok(())
+    }
+
+    fn request(&self, asked: &[AskedPartition<'_>], version: i16) -> FetchRequest {
+        let settings = &self.shared.link.settings;
+        let partition = |asked: &AskedPartition<'_>| {
+            FetchPartition::default()
+                .with_partition(asked.item.partition.index())
+                .with_current_leader_epoch(asked.item.source_epoch)
+                .with_fetch_offset(asked.at.from)
+                .with_last_fetched_epoch(if asked.names_last_epoch { asked.at.last_epoch } else { -1 })
+                .with_partition_max_bytes(settings.partition_bytes_max)
+        };
+        let topics = asked.chunk_by(|one, next| Arc::ptr_eq(&one.item.note, &next.item.note)).map(|of_topic| {
+            let (item, topic) = (of_topic[0].item, FetchTopic::default());
+            let topic = match version >= WITH_TOPIC_IDS {
+                true => topic.with_topic_id(KafkaUuid(item.note.source_id).into()),
+                false => topic.with_topic(text(item.topic()).into()),
+            };
+            topic.with_partitions(of_topic.iter().map(partition).collect())
+        });
+        // Under a throttle, ten small responses a second disturb less than a large one.
+        let tenth = self.shared.rate().map_or(i32::MAX, |rate| i32::try_from(rate / 10).unwrap_or(i32::MAX));
+        FetchRequest::default()
+            .with_max_wait_ms(settings.wait_ms)
+            .with_min_bytes(1)
+            .with_max_bytes(settings.response_bytes_max.min(tenth).max(1))
+            .with_session_epoch(-1)
+            .with_topics(topics.collect())
+    }
+
+    /// Fails if this is another cluster, or a topic was deleted and created again.
+    async fn check_names(&self, asked: &[AskedPartition<'_>]) -> Result<(), String> {
+        let notes: BTreeMap<&str, _> = asked.iter().map(|asked| (&**asked.item.topic(), &asked.item.note)).collect();
+        let names: Vec<&str> = notes.keys().copied().collect();
+        let view = SourceView::of(&self.client, &self.shared.link.cluster_id, Some(&names)).await?;
+        let is_other = |name: &str| matches!(view.original(name, notes[name]), Err(ErrorCode::InconsistentTopicId));
+        names.iter().find(|name| is_other(name)).map_or(Ok(()), |name| Err(format!("{name} is another topic now")))
+    }
+
+    /// Returns the bytes of records in the response.
+    async fn apply(&mut self, asked: &[AskedPartition<'_>], response: FetchResponse, version: i16) -> usize {
+        let by_id = version >= WITH_TOPIC_IDS;
+        let key =
+            |item: &'_ CopyItem| if by_id { (item.note.source_id, None) } else { (0, Some(item.topic().clone())) };
+        let mut open: BTreeMap<_, _> = asked.iter().map(|it| ((key(it.item), it.item.partition.index()), it)).collect();
+        let (mut round, mut bytes) = (AnswerRound::new(self.shared, &self.client), 0);
+        for topic in response.responses {
+            let key = if by_id { (KafkaUuid::from(topic.topic_id).0, None) } else { (0, Some((**topic.topic).into())) };
+            for answer in topic.partitions {
+                let Some(asked) = open.remove(&(key.clone(), answer.partition_index)) else { continue };
+                let received = answer.records.as_ref().map_or(0, |records| records.len());
+                bytes += received;
+                if round.take(asked, answer).await {
+                    self.turn = asked.place + 1;
+                }
+            }
+        }
+        round.finish().await;
+        bytes
+    }
+}
+
+fn with_last_epoch(asked: AskedPartition<'_>, version: i16) -> AskedPartition<'_> {
+    let is_known = asked.item.progress.lock().is_without_epochs != Some(asked.item.source_epoch);
+    let is_named = version >= WITH_LAST_EPOCH && asked.at.last_epoch >= 0 && is_known;
+    AskedPartition { names_last_epoch: is_named && !sabotage::on(sabotage::SourceDivergenceIgnored), ..asked }
+}

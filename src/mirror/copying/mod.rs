@@ -1,0 +1,160 @@
+//! Copies the partitions of one mirror that this broker leads: it finds their leaders at the source, keeps its own
+//! leader epochs above theirs, and has a fetcher for each.
+//!
+//! Invariant: a partition is given to a fetcher only while the source has the same cluster id and topic id.
+
+mod answers;
+mod fetcher;
+mod item;
+pub mod progress;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use tokio::sync::watch;
+
+use self::item::{CopyItem, CopyShared};
+use self::progress::PartitionCopy;
+use crate::link::{MirrorLink, OwnedTask};
+use crate::source::SourceView;
+use ottla_base::ids::LeaderEpoch;
+use ottla_base::sabotage;
+use ottla_client::BrokerAddress;
+use ottla_facts::mirrors::MirrorState;
+use ottla_metadata::{ClusterImage, MIRROR_EPOCH_LEAD, MirrorChange, MirroredTopic, ResourceKind};
+
+/// The least time between two looks, each of which walks all partitions of the mirror.
+const LOOK_PAUSE: Duration = Duration::from_millis(50);
+/// A leader epoch is raised when that of the source has come so near.
+const EPOCH_DISTANCE_MIN: LeaderEpoch = 3;
+
+/// A broker of the source, and the number of one of its fetchers.
+type SourceFetcherId = (BrokerAddress, u64);
+
+/// The partitions of a fetcher, and its task.
+type SourceFetcherHandle = (watch::Sender<Arc<Vec<CopyItem>>>, OwnedTask);
+
+/// Runs for ever.
+pub async fn run(link: Arc<MirrorLink>) {
+    let (env, mut images) = (link.env().clone(), link.parts.metadata.watch());
+    let mut copier =
+        MirrorCopier { shared: CopyShared::new(link), view: Err(String::new()), fetchers: BTreeMap::new() };
+    let (mut ask_at, shared) = (env.now(), copier.shared.clone());
+    loop {
+        let image = images.borrow_and_update().clone();
+        shared.link.parts.partitions.reconciled_to(image.index.next_offset).await;
+        let items = copier.items(&image);
+        let is_unknown =
+            |item: &CopyItem| copier.view.as_ref().is_ok_and(|it| !it.topics.contains_key(&**item.topic()));
+        if !items.is_empty() && (env.now() >= ask_at || items.iter().any(is_unknown)) {
+            // What is paused must not be fetched on while the source is slow.
+            copier.assign(items.clone());
+            let mut names: Vec<&str> = items.iter().map(|item| &**item.topic()).collect();
+            names.dedup();
+            copier.view = SourceView::of(&shared.link.source, &shared.link.cluster_id, Some(&names)).await;
+            let pause = if copier.view.is_ok() { shared.link.refresh_interval() } else { shared.link.settings.backoff };
+            ask_at = env.now() + pause;
+        }
+        let is_idle = items.is_empty();
+        let (raises, are_all_led) = copier.assign(items);
+        if !raises.is_empty()
+            && let Err(why) = shared.link.change(MirrorChange::RaiseEpochs(raises)).await
+        {
+            tracing::debug!(mirror = shared.link.name, why, "the leader epochs of a mirror cannot be raised");
+        }
+        if !are_all_led {
+            ask_at = ask_at.min(env.now() + shared.link.settings.backoff);
+        }
+        env.sleep(LOOK_PAUSE).await;
+        tokio::select! {
+            biased;
+            () = shared.is_stale.notified() => ask_at = env.now(),
+            changed = images.changed() => if changed.is_err() { return },
+            () = env.sleep_until(ask_at), if !is_idle => {}
+        }
+    }
+}
+
+struct MirrorCopier {
+    shared: Arc<CopyShared>,
+    /// The last answer of the source.
+    view: Result<SourceView, String>,
+    fetchers: BTreeMap<SourceFetcherId, SourceFetcherHandle>,
+}
+
+impl MirrorCopier {
+    /// The partitions to copy, those of a topic together. Those that are paused or have failed keep their progress.
+    fn items(&self, image: &ClusterImage) -> Vec<CopyItem> {
+        let (link, mut items, mut led) = (&self.shared.link, Vec::new(), BTreeMap::new());
+        let (known, now) = (link.status.partitions.lock().clone(), link.env().now());
+        let is_compacted_by_default = link.parts.config.load().topic(&BTreeMap::new()).cleanup_policy.compact;
+        for (topic, note) in MirroredTopic::existing(image, &link.name).filter(|(_, note)| note.is_closed()) {
+            let (note, overrides) = (Arc::new(note), image.settings.of(ResourceKind::Topic, &topic.name));
+            let is_compacted =
+                overrides.get("cleanup.policy").map_or(is_compacted_by_default, |it| it.contains("compact"));
+            for partition in link.parts.partitions.of_topic(topic.id) {
+                let Some(epoch) = partition.leader_epoch() else { continue };
+                let new = || Arc::new(Mutex::new(PartitionCopy::new(now, note.caught_up_ms)));
+                let progress = known.get(&partition.id()).cloned().unwrap_or_else(new);
+                led.insert(partition.id(), progress.clone());
+                if note.state != MirrorState::Paused && !note.is_forced && note.failure(partition.index()).is_none() {
+                    items.push(CopyItem {
+                        partition,
+                        epoch,
+                        note: note.clone(),
+                        is_compacted,
+                        source_epoch: -1,
+                        progress,
+                    });
+                }
+            }
+        }
+        *link.status.partitions.lock() = led;
+        items
+    }
+
+    /// Gives the partitions to fetchers. Returns the epochs to ask for, and whether all have a leader at the source.
+    fn assign(&mut self, items: Vec<CopyItem>) -> (Vec<(String, i32, LeaderEpoch)>, bool) {
+        let count = self.shared.link.parts.config.load().broker().mirror_num_replica_fetchers.unsigned_abs().max(1);
+        let (mut wanted, mut raises, mut are_all_led) =
+            (BTreeMap::<SourceFetcherId, Vec<CopyItem>>::new(), Vec::new(), true);
+        for item in items {
+            let (leader, source_epoch) = match self.leader_of(&item) {
+                Ok(found) => found,
+                Err(why) => {
+                    item.progress.lock().error = Some(why).filter(|why| !why.is_empty());
+                    are_all_led = false;
+                    continue;
+                }
+            };
+            let id = item.partition.id();
+            if item.epoch < source_epoch.saturating_add(EPOCH_DISTANCE_MIN)
+                && !sabotage::on(sabotage::MirrorEpochBehind)
+            {
+                raises.push((item.topic().to_string(), id.partition, source_epoch.saturating_add(MIRROR_EPOCH_LEAD)));
+            }
+            let number = (id.topic.0 as u64).wrapping_add(id.partition as u64) % u64::from(count);
+            wanted.entry((leader, number)).or_default().push(CopyItem { source_epoch, ..item });
+        }
+        self.fetchers.retain(|id, (_, task)| wanted.contains_key(id) && !task.has_ended());
+        for (id, items) in wanted {
+            let (leader, shared) = (id.0.clone(), self.shared.clone());
+            let (assigned, _) = self.fetchers.entry(id).or_insert_with(|| {
+                let (assigned, items) = watch::channel(Arc::default());
+                (assigned, OwnedTask::spawn(self.shared.link.env(), fetcher::run(shared, leader, items)))
+            });
+            assigned.send_replace(Arc::new(items));
+        }
+        (raises, are_all_led)
+    }
+
+    fn leader_of(&self, item: &CopyItem) -> Result<(BrokerAddress, LeaderEpoch), String> {
+        let view = self.view.as_ref().map_err(String::clone)?;
+        let original = view.original(item.topic(), &item.note);
+        let topic = original.map_err(|code| format!("the source answers {} for the topic", code.name()))?;
+        let (leader, epoch) = view.leader(topic, item.partition.index()).ok_or("it has no leader at the source")?;
+        Ok((leader.clone(), epoch))
+    }
+}

@@ -1,0 +1,110 @@
+//! Mirrors: topics that are copied from another cluster with their offsets, until a stop makes them writable
+//! (decision 28).
+//!
+//! ```text
+//!  orders ──> the controller (`MirrorChange`) ──> the image ──> on every broker:  copying, for what it leads
+//!                                                               on the first one: syncing, for all else, and the stop
+//! ```
+//!
+//! Invariants: a mirror only reads its source. What must outlast a broker is in the metadata or in the logs. A cluster
+//! without mirrors has one task, which waits for images.
+
+mod copying;
+mod link;
+mod orders;
+mod patterns;
+mod report;
+mod settings;
+mod source;
+mod syncing;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use parking_lot::Mutex;
+
+pub use link::MirrorParts;
+
+use link::{MirrorLink, MirrorStatus, OwnedTask};
+use ottla_base::error::ApiError;
+use ottla_facts::mirrors::{MirrorOrder, MirrorSource, MirrorsReport};
+use ottla_metadata::{ClusterImage, MirrorDefinition};
+
+/// The mirrors as one broker runs them.
+pub struct Mirrors {
+    parts: Arc<MirrorParts>,
+    running: Mutex<BTreeMap<String, RunningMirror>>,
+}
+
+struct RunningMirror {
+    source: MirrorSource,
+    status: Arc<MirrorStatus>,
+    copying: Option<OwnedTask>,
+    syncing: Option<OwnedTask>,
+}
+
+impl Mirrors {
+    /// Starts the task that follows the metadata.
+    pub fn start(parts: MirrorParts) -> Arc<Mirrors> {
+        let mirrors = Arc::new(Mirrors { parts: Arc::new(parts), running: Mutex::default() });
+        let (of_task, mut images) = (mirrors.clone(), mirrors.parts.metadata.watch());
+        mirrors.parts.env.spawn(async move {
+            loop {
+                let image = images.borrow_and_update().clone();
+                of_task.follow(&image);
+                if images.changed().await.is_err() {
+                    return;
+                }
+            }
+        });
+        mirrors
+    }
+
+    /// Carries out the order of a user who may give it; the topics that it concerns.
+    pub async fn order(&self, order: MirrorOrder) -> Result<Vec<String>, ApiError> {
+        orders::carry_out(&self.parts, order).await
+    }
+
+    /// The mirrors as this broker knows them. It walks all their partitions.
+    pub fn report(&self) -> MirrorsReport {
+        let image = self.parts.metadata.image();
+        let facts = |(name, definition)| {
+            let status = self.running.lock().get(name).map(|running| running.status.clone()).unwrap_or_default();
+            report::mirror(&self.parts, &image, (name, definition), &status)
+        };
+        MirrorsReport {
+            metadata_offset: image.index.next_offset,
+            mirrors: MirrorDefinition::all(&image).map(facts).collect(),
+        }
+    }
+
+    fn follow(&self, image: &ClusterImage) {
+        let defined: BTreeMap<&str, MirrorDefinition> = MirrorDefinition::all(image).collect();
+        let first = image.brokers.iter().map(|broker| broker.id).find(|id| image.brokers.is_active(*id));
+        let mut running = self.running.lock();
+        running.retain(|name, it| defined.get(name.as_str()).is_some_and(|defined| defined.source == it.source));
+        for (name, definition) in &defined {
+            let mirror = running.entry((*name).to_owned()).or_insert_with(|| RunningMirror {
+                source: definition.source.clone(),
+                status: Arc::default(),
+                copying: None,
+                syncing: None,
+            });
+            let (env, status) = (&self.parts.env, &mirror.status);
+            let link = || {
+                let link = MirrorLink::new(&self.parts, name, definition, status);
+                link.inspect_err(|why| status.note_unusable(name, why)).ok()
+            };
+            // A task that has panicked is replaced.
+            if mirror.copying.as_ref().is_none_or(OwnedTask::has_ended) {
+                mirror.copying = link().map(|link| OwnedTask::spawn(env, copying::run(link)));
+            }
+            if first != Some(self.parts.partitions.node()) {
+                mirror.syncing = None;
+                *status.sync.lock() = None;
+            } else if mirror.syncing.as_ref().is_none_or(OwnedTask::has_ended) {
+                mirror.syncing = link().map(|link| OwnedTask::spawn(env, syncing::run(link)));
+            }
+        }
+    }
+}

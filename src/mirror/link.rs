@@ -1,0 +1,117 @@
+//! What the tasks of one mirror work with: the parts of the broker, the way to the source, and their shared status.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
+use std::time::Duration;
+
+use arc_swap::ArcSwap;
+use parking_lot::Mutex;
+use tokio::task::JoinHandle;
+use tokio::time::Instant;
+
+use crate::copying::progress::PartitionCopy;
+use crate::settings::MirrorSettings;
+use ottla_base::env::Env;
+use ottla_base::ids::TopicIdPartition;
+use ottla_client::KafkaClient;
+use ottla_config::Config;
+use ottla_facts::mirrors::MirrorNotice;
+use ottla_metadata::{Metadata, MirrorChange, MirrorDefinition, MirrorOutcome};
+use ottla_partitions::Partitions;
+
+/// What mirrors need of their broker.
+pub struct MirrorParts {
+    pub env: Env,
+    pub config: Arc<ArcSwap<Config>>,
+    pub metadata: Metadata,
+    pub partitions: Partitions,
+    /// Makes a client of this cluster that may do everything; `None` once the broker has stopped.
+    pub client: Box<dyn Fn() -> Option<KafkaClient> + Send + Sync>,
+}
+
+/// One mirror, for one of its tasks.
+pub struct MirrorLink {
+    pub parts: Arc<MirrorParts>,
+    pub name: String,
+    pub cluster_id: String,
+    pub settings: MirrorSettings,
+    pub source: KafkaClient,
+    pub status: Arc<MirrorStatus>,
+}
+
+/// What the tasks of a mirror tell its report.
+#[derive(Default)]
+pub struct MirrorStatus {
+    /// The partitions that this broker leads.
+    pub partitions: Mutex<BTreeMap<TopicIdPartition, Arc<Mutex<PartitionCopy>>>>,
+    pub copied_bytes: AtomicU64,
+    /// `None` unless this broker syncs.
+    pub sync: Mutex<Option<SyncStatus>>,
+    /// Why this broker cannot use the settings that another has accepted.
+    pub unusable: Mutex<Option<String>>,
+}
+
+/// The outcome of the last round of syncing.
+#[derive(Clone, Default)]
+pub struct SyncStatus {
+    pub answered: Option<Instant>,
+    pub groups: usize,
+    /// By area.
+    pub notices: BTreeMap<&'static str, Vec<MirrorNotice>>,
+    pub stop_waits_for: Option<MirrorNotice>,
+}
+
+/// A task that ends with its owner.
+pub struct OwnedTask(JoinHandle<()>);
+
+impl MirrorLink {
+    pub fn new(
+        parts: &Arc<MirrorParts>,
+        name: &str,
+        definition: &MirrorDefinition,
+        status: &Arc<MirrorStatus>,
+    ) -> Result<Arc<MirrorLink>, String> {
+        let settings = MirrorSettings::read(&parts.env, name, &definition.source)?;
+        let (source, cluster_id) = (settings.client(), definition.cluster_id.clone());
+        let (parts, name, status) = (parts.clone(), name.to_owned(), status.clone());
+        Ok(Arc::new(MirrorLink { parts, name, cluster_id, settings, source, status }))
+    }
+
+    pub fn env(&self) -> &Env {
+        &self.parts.env
+    }
+
+    pub async fn change(&self, change: MirrorChange) -> Result<MirrorOutcome, String> {
+        self.parts.metadata.change_mirror(&self.name, change).await.map_err(|why| format!("the controller: {why}"))
+    }
+
+    /// `mirror.metadata.refresh.interval.ms`.
+    pub fn refresh_interval(&self) -> Duration {
+        Duration::from_millis(self.parts.config.load().broker().mirror_metadata_refresh_interval_ms.unsigned_abs())
+    }
+}
+
+impl MirrorStatus {
+    pub fn note_unusable(&self, mirror: &str, why: &str) {
+        if self.unusable.lock().replace(why.to_owned()).is_none() {
+            tracing::error!(mirror, why, "this broker cannot use the settings of a mirror");
+        }
+    }
+}
+
+impl OwnedTask {
+    pub fn spawn(env: &Env, task: impl Future<Output = ()> + Send + 'static) -> OwnedTask {
+        OwnedTask(env.spawn(task))
+    }
+
+    pub fn has_ended(&self) -> bool {
+        self.0.is_finished()
+    }
+}
+
+impl Drop for OwnedTask {
+    fn drop(&mut self) {
+        self.0.abort();
+    }
+}

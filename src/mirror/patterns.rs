@@ -1,0 +1,110 @@
+//! Which names and which ACLs a mirror copies. Pure.
+
+use regex::{RegexSet, RegexSetBuilder};
+
+use ottla_facts::mirrors::TopicPatterns;
+use ottla_security::acl::Acl;
+
+/// Names that match one expression of a list as a whole, and none of another.
+#[derive(Clone, Debug)]
+pub struct NameChoice {
+    include: RegexSet,
+    exclude: RegexSet,
+}
+
+/// ACLs by rules of the form `type;name;operation;permission;principal`. A field is an expression, or `*` for any.
+#[derive(Clone, Debug)]
+pub struct AclChoice {
+    rules: NameChoice,
+    is_empty: bool,
+}
+
+impl NameChoice {
+    /// An empty `include` is every name. `what` names the lists in an error.
+    pub fn new(what: &str, include: &[String], exclude: &[String]) -> Result<NameChoice, String> {
+        let set = |patterns: &[String]| {
+            // Checked alone, since a pattern such as `a)|(b` would break out of its anchors.
+            for pattern in patterns {
+                RegexSet::new([pattern]).map_err(|_| format!("{what}: {pattern:?} is no regular expression"))?;
+            }
+            let whole = patterns.iter().map(|pattern| format!("^(?:{pattern})$"));
+            RegexSetBuilder::new(whole).dot_matches_new_line(true).build().map_err(|why| format!("{what}: {why}"))
+        };
+        Ok(NameChoice { include: set(include)?, exclude: set(exclude)? })
+    }
+
+    pub fn of_topics(patterns: &TopicPatterns) -> Result<NameChoice, String> {
+        NameChoice::new("the topics", &patterns.include, &patterns.exclude)
+    }
+
+    pub fn has(&self, name: &str) -> bool {
+        (self.include.is_empty() || self.include.is_match(name)) && !self.exclude.is_match(name)
+    }
+}
+
+impl AclChoice {
+    pub fn new(include: &[String], exclude: &[String]) -> Result<AclChoice, String> {
+        let expression = |rule: &String| {
+            let fields: Vec<&str> = rule.split(';').map(str::trim).collect();
+            if fields.len() > 5 {
+                return Err(format!("acls: {rule:?} has more than type;name;operation;permission;principal"));
+            }
+            let field = |at: usize| match fields.get(at).copied().unwrap_or_default() {
+                "" | "*" => ".*".to_owned(),
+                pattern if at == 1 || at == 4 => format!("(?:{pattern})"),
+                word => format!("(?i:{word})"),
+            };
+            Ok((0..5).map(field).collect::<Vec<_>>().join("\0"))
+        };
+        let is_empty = exclude.iter().any(|rule| rule == "*");
+        let [include, exclude] =
+            [include, exclude].map(|rules| rules.iter().map(expression).collect::<Result<Vec<_>, _>>());
+        Ok(AclChoice { rules: NameChoice::new("acls", &include?, &exclude?)?, is_empty })
+    }
+
+    /// True if all are excluded, so that the source need not be asked.
+    pub fn is_empty(&self) -> bool {
+        self.is_empty
+    }
+
+    pub fn has(&self, Acl { pattern, rule }: &Acl) -> bool {
+        let (kind, operation, permission) =
+            (pattern.resource_type.name(), rule.operation.name(), rule.permission.name());
+        self.rules.has(&[kind, &pattern.name, operation, permission, &rule.principal].join("\0"))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use ottla_security::acl::{AclRule, Operation, PatternType, Permission, ResourcePattern, ResourceType};
+
+    fn list(patterns: &str) -> Vec<String> {
+        patterns.split(',').filter(|it| !it.is_empty()).map(str::to_owned).collect()
+    }
+
+    #[test]
+    fn a_pattern_matches_a_whole_name() {
+        let choice = NameChoice::new("topics", &list("orders,pay.*"), &list("pay-old")).unwrap();
+        assert_eq!(["orders", "orders-2", "payments", "pay-old"].map(|it| choice.has(it)), [true, false, true, false]);
+        assert!(NameChoice::new("topics", &[], &[]).unwrap().has("any"));
+        for wrong in ["*", "a)|(b"] {
+            assert!(NameChoice::new("topics", &list(wrong), &[]).unwrap_err().contains(wrong));
+        }
+    }
+
+    #[test]
+    fn a_rule_names_fields_of_an_acl() {
+        let pattern = ResourcePattern {
+            resource_type: ResourceType::Topic,
+            pattern_type: PatternType::Literal,
+            name: "t".into(),
+        };
+        let (principal, host) = ("User:a".to_owned(), "*".to_owned());
+        let rule = AclRule { principal, host, operation: Operation::Read, permission: Permission::Allow };
+        let acl = Acl { pattern, rule };
+        let has = |include, exclude| AclChoice::new(&list(include), &list(exclude)).unwrap().has(&acl);
+        assert!(has("", "") && has("*", "GROUP") && has("topic;t;read", "*;*;*;*;User:b"));
+        assert!(!has("TOPIC;u", "") && !has("*", ";;;ALLOW;User:.*"));
+    }
+}

@@ -1,0 +1,60 @@
+//! One mirror as this broker reports it: its states from the metadata, and the progress of its own tasks.
+
+use std::sync::atomic::Ordering;
+
+use crate::link::{MirrorParts, MirrorStatus, SyncStatus};
+use crate::settings::BOOTSTRAP_SERVERS;
+use ottla_base::ids::{PartitionIndex, TopicIdPartition};
+use ottla_facts::mirrors::{
+    MirrorFacts, MirrorProgress, MirrorState, MirrorSyncFacts, MirroredPartitionFacts, MirroredTopicFacts,
+};
+use ottla_metadata::{ClusterImage, MirrorDefinition, MirroredTopic, Topic};
+
+const NOTICES_MAX: usize = 1000;
+
+pub fn mirror(
+    parts: &MirrorParts,
+    image: &ClusterImage,
+    (name, definition): (&str, MirrorDefinition),
+    status: &MirrorStatus,
+) -> MirrorFacts {
+    let topic = |(topic, note): (&Topic, MirroredTopic)| {
+        let count = if note.is_closed() { topic.partitions.len() } else { note.stops.len() };
+        let partition = |index: PartitionIndex| MirroredPartitionFacts {
+            partition: index,
+            state: note.failure(index).map_or(note.state, |_| MirrorState::Failed),
+            failure: note.failure(index).map(|failure| failure.why.clone()),
+            stop_offset: note.stops.get(index as usize).map(|stop| stop.offset),
+            late_end: note.late.get(&index).copied(),
+            progress: progress(parts, TopicIdPartition { topic: topic.id, partition: index }, status),
+        };
+        let partitions = (0..count as PartitionIndex).map(partition).collect();
+        MirroredTopicFacts { name: topic.name.to_string(), state: note.state, is_forced: note.is_forced, partitions }
+    };
+    let sync = |sync: SyncStatus| MirrorSyncFacts {
+        answered_ms: sync.answered.map(|at| (parts.env.now() - at).as_millis() as u64),
+        groups: sync.groups,
+        notices: sync.notices.into_values().flatten().take(NOTICES_MAX).collect(),
+        stop_waits_for: sync.stop_waits_for,
+    };
+    let synced = status.sync.lock().clone();
+    MirrorFacts {
+        name: name.to_owned(),
+        bootstrap_servers: definition.source.settings.get(BOOTSTRAP_SERVERS).cloned().unwrap_or_default(),
+        source_cluster_id: definition.cluster_id,
+        started: definition.started,
+        topics: MirroredTopic::existing(image, name).map(topic).collect(),
+        copied_bytes: status.copied_bytes.load(Ordering::Relaxed),
+        sync: synced.map(sync),
+    }
+}
+
+fn progress(parts: &MirrorParts, id: TopicIdPartition, status: &MirrorStatus) -> Option<MirrorProgress> {
+    let partition = parts.partitions.hosted(id).ok()?;
+    let (offsets, _) = partition.offsets().ok().zip(partition.mirrored_epoch())?;
+    let known = status.partitions.lock().get(&id).cloned();
+    let told = known.map(|progress| progress.lock().told(offsets.high_watermark, parts.env.now()));
+    let told = told.unwrap_or_else(|| MirrorProgress { error: status.unusable.lock().clone(), ..Default::default() });
+    let open_transaction = Some(offsets.last_stable).filter(|stable| *stable < offsets.high_watermark);
+    Some(MirrorProgress { high_watermark: offsets.high_watermark, open_transaction, ..told })
+}

@@ -1,0 +1,177 @@
+//! The settings of one mirror, with the names of KIP-1279.
+//!
+//! Invariant: they come from a client, so they make this broker read none of its files and resolve no placeholder.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::time::Duration;
+
+use crate::patterns::{AclChoice, NameChoice};
+use ottla_base::env::Env;
+use ottla_client::{Address, BrokerAddress, Connector, KafkaClient, RetryPolicy};
+use ottla_config::ClientSettings;
+use ottla_facts::mirrors::MirrorSource;
+use ottla_security::listeners::OutgoingSecurity;
+
+pub const BOOTSTRAP_SERVERS: &str = "bootstrap.servers";
+
+/// The keys beside those of security, with their defaults.
+const KEYS: [(&str, &str); 15] = [
+    (BOOTSTRAP_SERVERS, ""),
+    ("client.id", ""),
+    ("request.timeout.ms", "30000"),
+    ("topics.include", ".*"),
+    ("topics.exclude", "__.*"),
+    ("groups.include", ".*"),
+    ("groups.exclude", ""),
+    ("acls.include", "*"),
+    ("acls.exclude", ""),
+    ("topic.properties.exclude", ""),
+    ("fetch.max.bytes", "1048576"),
+    ("fetch.response.max.bytes", "10485760"),
+    ("fetch.wait.max.ms", "500"),
+    ("fetch.backoff.ms", "250"),
+    ("mirror.unclean.leader.election.enable", "false"),
+];
+
+/// A request to the source is retried for so long. Its task tries again later.
+const RETRY_TIMEOUT: Duration = Duration::from_secs(3);
+const RESPONSE_BYTES_MAX: i32 = 100 << 20;
+
+/// The settings, checked.
+pub struct MirrorSettings {
+    bootstrap: Vec<Address>,
+    connector: Connector,
+    request_timeout: Duration,
+    pub client_id: String,
+    pub topics: NameChoice,
+    pub groups: NameChoice,
+    pub acls: AclChoice,
+    /// The keys of topics that are copied.
+    pub properties: NameChoice,
+    pub partition_bytes_max: i32,
+    pub response_bytes_max: i32,
+    pub wait_ms: i32,
+    pub backoff: Duration,
+    pub follows_unclean_elections: bool,
+}
+
+impl MirrorSettings {
+    /// The error names the key.
+    pub fn read(env: &Env, mirror: &str, source: &MirrorSource) -> Result<MirrorSettings, String> {
+        let values = MirrorValues(&source.settings);
+        values.check_keys()?;
+        let shipped = |path: &str| {
+            let missing = || io::Error::new(io::ErrorKind::NotFound, "the file did not come with the settings");
+            source.files.get(path).cloned().ok_or_else(missing)
+        };
+        let security = OutgoingSecurity::of_command(&ClientSettings::of(&source.settings)?, &shipped)?;
+        if security.reads_files() {
+            return Err("sasl.oauthbearer: a mirror takes no token or assertion from a file".into());
+        }
+        let choice = |what: &str| {
+            NameChoice::new(what, &values.list(&format!("{what}.include")), &values.list(&format!("{what}.exclude")))
+        };
+        let (client_id, wait_ms) = (values.text("client.id"), values.number("fetch.wait.max.ms", 60_000)?);
+        let timeout_ms = values.number("request.timeout.ms", 600_000)?;
+        Ok(MirrorSettings {
+            bootstrap: values.addresses()?,
+            connector: Connector::new(env, &security),
+            request_timeout: Duration::from_millis((timeout_ms + wait_ms).unsigned_abs().into()),
+            client_id: if client_id.is_empty() { format!("ottla-mirror-{mirror}") } else { client_id.to_owned() },
+            topics: choice("topics")?,
+            groups: choice("groups")?,
+            acls: AclChoice::new(&values.list("acls.include"), &values.list("acls.exclude"))?,
+            properties: choice("topic.properties")?,
+            partition_bytes_max: values.number("fetch.max.bytes", RESPONSE_BYTES_MAX)?,
+            response_bytes_max: values.number("fetch.response.max.bytes", RESPONSE_BYTES_MAX)?,
+            wait_ms,
+            backoff: Duration::from_millis(values.number("fetch.backoff.ms", 600_000)?.unsigned_abs().into()),
+            follows_unclean_elections: values.switch("mirror.unclean.leader.election.enable")?,
+        })
+    }
+
+    /// A client of the source with connections of its own.
+    pub fn client(&self) -> KafkaClient {
+        let client = KafkaClient::new(self.connector.clone(), self.bootstrap.clone(), &self.client_id);
+        let retries = RetryPolicy { timeout: RETRY_TIMEOUT, ..RetryPolicy::DEFAULT };
+        client.with_retries(retries).with_request_timeout(self.request_timeout)
+    }
+
+    /// A client of one broker of the source, which repeats nothing.
+    pub fn client_of(&self, broker: BrokerAddress) -> KafkaClient {
+        let client = KafkaClient::routed_by(broker, self.connector.clone(), &self.client_id);
+        client.with_retries(RetryPolicy::NEVER).with_request_timeout(self.request_timeout)
+    }
+}
+
+struct MirrorValues<'a>(&'a BTreeMap<String, String>);
+
+impl MirrorValues<'_> {
+    fn check_keys(&self) -> Result<(), String> {
+        let is_known = |key: &&String| ClientSettings::takes(key) || KEYS.iter().any(|(known, _)| known == key);
+        let Some(key) = self.0.keys().find(|key| !is_known(key)) else { return Ok(()) };
+        let known = KEYS.map(|(key, _)| key).join(", ");
+        Err(format!("{key:?} is no setting of a mirror. It has security.protocol, sasl.*, ssl.*, {known}"))
+    }
+
+    fn text(&self, key: &str) -> &str {
+        let default = || KEYS.iter().find(|(known, _)| *known == key).map_or("", |(_, default)| default);
+        self.0.get(key).map_or_else(default, |text| text.trim())
+    }
+
+    fn list(&self, key: &str) -> Vec<String> {
+        self.text(key).split(',').map(str::trim).filter(|item| !item.is_empty()).map(str::to_owned).collect()
+    }
+
+    fn number(&self, key: &str, most: i32) -> Result<i32, String> {
+        let number = self.text(key).parse().ok().filter(|number| (1..=most).contains(number));
+        number.ok_or_else(|| format!("{key}={:?}: expected a number from 1 to {most}", self.text(key)))
+    }
+
+    fn switch(&self, key: &str) -> Result<bool, String> {
+        self.text(key).to_lowercase().parse().map_err(|_| format!("{key}={:?}: expected true or false", self.text(key)))
+    }
+
+    fn addresses(&self) -> Result<Vec<Address>, String> {
+        let address = |entry: &String| {
+            let (host, port) = entry.rsplit("://").next()?.rsplit_once(':').filter(|(host, _)| !host.is_empty())?;
+            Some(Address { host: host.trim_matches(['[', ']']).to_owned(), port: port.parse().ok()? })
+        };
+        let addresses: Option<Vec<Address>> = self.list(BOOTSTRAP_SERVERS).iter().map(address).collect();
+        let wrong = || format!("{BOOTSTRAP_SERVERS}={:?}: expected host:port,...", self.text(BOOTSTRAP_SERVERS));
+        addresses.filter(|addresses| !addresses.is_empty()).ok_or_else(wrong)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn refusal(lines: &str) -> String {
+        let pairs = ["bootstrap.servers=h:1"].into_iter().chain(lines.lines()).filter_map(|line| line.split_once('='));
+        let settings = pairs.map(|(key, value)| (key.to_owned(), value.to_owned())).collect();
+        let source = MirrorSource { settings, files: BTreeMap::new() };
+        MirrorSettings::read(&Env::real(), "m", &source).err().unwrap_or_default()
+    }
+
+    #[tokio::test]
+    async fn an_error_names_its_key() {
+        assert_eq!(refusal("bootstrap.servers= SSL://a:1, [::1]:2 \ngroups.exclude=a,b"), "");
+        for line in ["bootstrap.servers=h", "bootstrap.servers=", "topics.exclud=a", "fetch.max.bytes=0"] {
+            assert!(refusal(line).contains(line.split('=').next().unwrap()), "{line}");
+        }
+    }
+
+    #[tokio::test]
+    async fn no_file_of_the_broker_is_read() {
+        let store = format!("security.protocol=SSL\nssl.truststore.location={}/lib.rs", env!("CARGO_MANIFEST_DIR"));
+        assert!(refusal(&store).contains("did not come with the settings"));
+        let token = "security.protocol=SASL_PLAINTEXT\nsasl.mechanism=OAUTHBEARER\n\
+                     sasl.jaas.config=org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginModule required;\n\
+                     sasl.login.callback.handler.class=\
+                     org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginCallbackHandler\n\
+                     sasl.oauthbearer.token.endpoint.url=file:///token";
+        assert!(refusal(token).contains("no token or assertion from a file"), "{}", refusal(token));
+    }
+}

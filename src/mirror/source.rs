@@ -1,0 +1,83 @@
+//! The topics of a source and their leaders, as one of its brokers has told them.
+
+use std::collections::BTreeMap;
+
+use kafka_protocol::messages::metadata_response::MetadataResponseTopic;
+
+use ottla_base::error::ErrorCode;
+use ottla_base::ids::{BrokerId, KafkaUuid, LeaderEpoch, PartitionIndex, TopicId};
+use ottla_client::{Address, BrokerAddress, KafkaClient};
+use ottla_metadata::MirroredTopic;
+
+/// One answer to Metadata.
+#[derive(Default, Debug)]
+pub struct SourceView {
+    pub cluster_id: String,
+    pub brokers: BTreeMap<i32, BrokerAddress>,
+    pub topics: BTreeMap<String, Result<ViewedTopic, ErrorCode>>,
+}
+
+/// A topic of the source.
+#[derive(Debug)]
+pub struct ViewedTopic {
+    /// Zero if the source has none for it.
+    pub id: TopicId,
+    pub is_internal: bool,
+    /// The fewest replicas of a partition: one that is being moved has more.
+    pub factor: usize,
+    /// Leader and leader epoch, by partition. Either may be -1.
+    pub partitions: Vec<(i32, LeaderEpoch)>,
+}
+
+impl SourceView {
+    /// Asks for these topics, or for all that the login may describe.
+    pub async fn ask(source: &KafkaClient, topics: Option<&[&str]>) -> Result<SourceView, String> {
+        let answer = source.metadata(topics).await?;
+        let brokers = answer.brokers.iter().map(|broker| {
+            let address = Address { host: broker.host.to_string(), port: u16::try_from(broker.port).unwrap_or(0) };
+            (broker.node_id.0, BrokerAddress { id: Some(BrokerId(broker.node_id.0)), address })
+        });
+        let topics = answer.topics.iter().filter_map(|topic| Some((topic.name.as_ref()?.to_string(), viewed(topic))));
+        let cluster_id = answer.cluster_id.as_deref().unwrap_or_default().to_owned();
+        Ok(SourceView { cluster_id, brokers: brokers.collect(), topics: topics.collect() })
+    }
+
+    /// The same, of the cluster with this id alone.
+    pub async fn of(source: &KafkaClient, cluster_id: &str, topics: Option<&[&str]>) -> Result<SourceView, String> {
+        let view = SourceView::ask(source, topics).await?;
+        match view.cluster_id == cluster_id {
+            true => Ok(view),
+            false => {
+                Err(format!("cluster {:?} answers at the address of the source, not {cluster_id}", view.cluster_id))
+            }
+        }
+    }
+
+    /// The topic that a note is about, or why it is not in this view.
+    pub fn original(&self, name: &str, note: &MirroredTopic) -> Result<&ViewedTopic, ErrorCode> {
+        let topic = self.topics.get(name).ok_or(ErrorCode::UnknownTopicOrPartition)?.as_ref().map_err(|code| *code)?;
+        let is_other = note.source_id != 0 && !topic.id.is_zero() && topic.id.0 != note.source_id;
+        if is_other { Err(ErrorCode::InconsistentTopicId) } else { Ok(topic) }
+    }
+
+    /// The leader of a partition, and its epoch.
+    pub fn leader(&self, topic: &ViewedTopic, index: PartitionIndex) -> Option<(&BrokerAddress, LeaderEpoch)> {
+        let (leader, epoch) = topic.partitions.get(usize::try_from(index).ok()?)?;
+        Some((self.brokers.get(leader)?, *epoch))
+    }
+}
+
+fn viewed(topic: &MetadataResponseTopic) -> Result<ViewedTopic, ErrorCode> {
+    match ErrorCode::from_code(topic.error_code) {
+        ErrorCode::None | ErrorCode::ReplicaNotAvailable if !topic.partitions.is_empty() => {}
+        ErrorCode::None => return Err(ErrorCode::LeaderNotAvailable),
+        code => return Err(code),
+    }
+    let mut partitions = vec![(-1, -1); topic.partitions.len()];
+    for told in &topic.partitions {
+        let place = usize::try_from(told.partition_index).ok().and_then(|index| partitions.get_mut(index));
+        *place.ok_or(ErrorCode::LeaderNotAvailable)? = (told.leader_id.0, told.leader_epoch);
+    }
+    let factor = topic.partitions.iter().map(|told| told.replica_nodes.len()).min().unwrap_or(1);
+    Ok(ViewedTopic { id: KafkaUuid::from(topic.topic_id), is_internal: topic.is_internal, factor, partitions })
+}

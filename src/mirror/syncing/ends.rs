@@ -1,0 +1,86 @@
+//! Where partitions end at the source and here, and since when a compacted topic has had all that its source had.
+
+use std::collections::BTreeMap;
+
+use super::notices::Area;
+use crate::link::MirrorLink;
+use ottla_base::ids::{Offset, WallMillis};
+use ottla_client::{KafkaClient, PartitionName, Visible};
+use ottla_facts::mirrors::MirrorNotice;
+use ottla_metadata::{MirrorChange, MirroredTopic, ResourceKind, Topic};
+
+/// The time in ListOffsets that stands for the end of a log.
+const LATEST: i64 = -1;
+
+/// Offsets by partition.
+pub type PartitionEnds = BTreeMap<PartitionName, Offset>;
+
+/// For each compacted topic, a time and the ends that its source had then.
+#[derive(Default)]
+pub struct CatchUpMarks(BTreeMap<String, (WallMillis, PartitionEnds)>);
+
+pub fn partitions_of(topic: &Topic) -> impl Iterator<Item = PartitionName> {
+    (0..).zip(&topic.partitions).map(|(index, _)| PartitionName::new(&topic.name, index))
+}
+
+/// The high watermarks of those partitions that a cluster tells.
+pub async fn known_ends(client: &KafkaClient, partitions: &[PartitionName]) -> PartitionEnds {
+    let times = partitions.iter().map(|name| (name.clone(), LATEST)).collect();
+    let found = client.offsets_at(&times, Visible::Everything).await;
+    found.into_iter().filter_map(|(name, end)| Some((name, end.ok()?))).collect()
+}
+
+/// The ends of all these partitions at the source.
+pub async fn source_ends(
+    link: &MirrorLink,
+    partitions: &[PartitionName],
+    of: Visible,
+) -> Result<PartitionEnds, MirrorNotice> {
+    let times = partitions.iter().map(|name| (name.clone(), LATEST)).collect();
+    let found = link.source.offsets_at(&times, of).await.into_iter();
+    let unknown = |name: &PartitionName, why| {
+        Area::Source.error(
+            Some(&name.topic),
+            format!("the source does not tell the end of partition {}: {why}", name.partition),
+        )
+    };
+    found.map(|(name, end)| end.map_err(|why| unknown(&name, why)).map(|end| (name, end))).collect()
+}
+
+impl CatchUpMarks {
+    /// Stores the time of each mark that the copy has reached. A topic gets a new mark when a quarter of its
+    /// `delete.retention.ms` has passed, so that its next leader can tell whether tombstones may be gone.
+    pub async fn advance(&mut self, link: &MirrorLink, local: &KafkaClient) {
+        let (image, config, now_ms) =
+            (link.parts.metadata.image(), link.parts.config.load_full(), link.env().wall_ms());
+        let is_due = |(topic, note): &(&Topic, MirroredTopic)| {
+            let settings = config.topic(&image.settings.of(ResourceKind::Topic, &topic.name));
+            note.is_closed()
+                && settings.cleanup_policy.compact
+                && now_ms - note.caught_up_ms > settings.delete_retention_ms / 4
+        };
+        let due: BTreeMap<&str, &Topic> = MirroredTopic::existing(&image, &link.name)
+            .filter(is_due)
+            .map(|(topic, _)| (&*topic.name, topic))
+            .collect();
+        self.0
+            .retain(|name, (_, ends)| due.get(name.as_str()).is_some_and(|topic| topic.partitions.len() == ends.len()));
+        let unmarked = due.values().filter(|topic| !self.0.contains_key(&*topic.name));
+        let unmarked: Vec<_> = unmarked.flat_map(|topic| partitions_of(topic)).collect();
+        for (name, end) in known_ends(&link.source, &unmarked).await {
+            self.0.entry(name.topic.clone()).or_insert((now_ms, PartitionEnds::new())).1.insert(name, end);
+        }
+        let marked: Vec<_> = self.0.values().flat_map(|(_, ends)| ends.keys().cloned()).collect();
+        let copied = known_ends(local, &marked).await;
+        let is_reached = |name: &String, (_, ends): &mut (WallMillis, PartitionEnds)| {
+            due[name.as_str()].partitions.len() == ends.len()
+                && ends.iter().all(|(of, end)| copied.get(of) >= Some(end))
+        };
+        let reached: Vec<_> = self.0.extract_if(.., is_reached).map(|(name, (at_ms, _))| (name, at_ms)).collect();
+        if !reached.is_empty()
+            && let Err(why) = link.change(MirrorChange::CaughtUp(reached)).await
+        {
+            tracing::debug!(mirror = link.name, why, "the progress of a mirror cannot be stored");
+        }
+    }
+}

@@ -1,0 +1,151 @@
+//! Copies everything of one mirror but its records, round after round, and carries out its stops. The active broker
+//! with the lowest id does that.
+//!
+//! Invariant: every step may be repeated, cut short, or taken by two brokers at once.
+
+mod access;
+mod ends;
+mod groups;
+mod notices;
+mod stop;
+mod topic_settings;
+mod topics;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use self::ends::{CatchUpMarks, known_ends, source_ends};
+use self::groups::{GroupCopier, GroupRound};
+use self::notices::{Area, Notices};
+use self::stop::DrainedStop;
+use self::topics::TopicAdopter;
+use crate::link::{MirrorLink, SyncStatus};
+use crate::source::SourceView;
+use ottla_client::{KafkaClient, RetryPolicy, Visible};
+use ottla_facts::mirrors::{MirrorNotice, MirrorState};
+use ottla_metadata::{ClusterImage, MirrorDefinition, MirroredTopic};
+
+/// The pause between two rounds while a stop waits, and the least at all.
+const STOPPING_PAUSE: Duration = Duration::from_millis(100);
+/// Other rounds take at most a tenth of the time, however large the source is.
+const PAUSE_PER_ROUND: u32 = 9;
+const LOCAL_RETRY_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// Runs for ever.
+pub async fn run(link: Arc<MirrorLink>) {
+    let Some(local) = (link.parts.client)() else { return };
+    let local = local.with_retries(RetryPolicy { timeout: LOCAL_RETRY_TIMEOUT, ..RetryPolicy::DEFAULT });
+    *link.status.sync.lock() = Some(SyncStatus::default());
+    let (env, mut images) = (link.env().clone(), link.parts.metadata.watch());
+    let mut syncer = MirrorSyncer {
+        link: &link,
+        local,
+        topics: TopicAdopter::default(),
+        groups: GroupCopier::default(),
+        marks: CatchUpMarks::default(),
+        stop: DrainedStop::default(),
+    };
+    loop {
+        let (orders, began) = (Orders::of(&images.borrow_and_update(), &link.name), env.now());
+        // A round may wait long for a source that is gone, and a forced stop must not wait for it.
+        let is_newly_forced = |image: &Arc<ClusterImage>| !orders.is_forced && Orders::of(image, &link.name).is_forced;
+        let waits_for = tokio::select! {
+            biased;
+            waits_for = syncer.round(&orders) => waits_for,
+            _ = images.wait_for(is_newly_forced) => continue,
+        };
+        link.status.sync.lock().get_or_insert_default().stop_waits_for = waits_for;
+        env.sleep(STOPPING_PAUSE).await;
+        if !orders.is_stopping {
+            let pause = link.refresh_interval().max((env.now() - began) * PAUSE_PER_ROUND);
+            env.timeout(pause, images.wait_for(|image| Orders::of(image, &link.name) != orders)).await;
+        }
+    }
+}
+
+/// What of the metadata makes the next round begin at once.
+#[derive(PartialEq, Eq)]
+struct Orders {
+    definition: MirrorDefinition,
+    /// The topics that are not stopped.
+    closed: usize,
+    is_stopping: bool,
+    is_forced: bool,
+}
+
+impl Orders {
+    fn of(image: &ClusterImage, mirror: &str) -> Orders {
+        let definition = MirrorDefinition::of(image, mirror).unwrap_or_default();
+        let closed = MirroredTopic::existing(image, mirror).filter(|(_, note)| note.is_closed());
+        let states: Vec<_> = closed.map(|(_, note)| (note.state, note.is_forced)).collect();
+        let all = || states.iter().copied().chain([(definition.state, definition.is_forced)]);
+        let is_stopping = all().any(|(state, _)| state == MirrorState::Stopping);
+        let is_forced = all().any(|state| state == (MirrorState::Stopping, true));
+        Orders { closed: states.len(), is_stopping, is_forced, definition }
+    }
+}
+
+struct MirrorSyncer<'a> {
+    link: &'a MirrorLink,
+    local: KafkaClient,
+    topics: TopicAdopter,
+    groups: GroupCopier,
+    marks: CatchUpMarks,
+    stop: DrainedStop,
+}
+
+impl MirrorSyncer<'_> {
+    /// Returns what a stop waits for.
+    async fn round(&mut self, orders: &Orders) -> Option<MirrorNotice> {
+        let link = self.link;
+        if orders.is_forced {
+            return stop::force(link, &self.local, &mut self.groups).await.err();
+        }
+        let view = SourceView::of(&link.source, &link.cluster_id, None).await;
+        let view = match Notices::of(Area::Source).publish_result(link, view) {
+            Ok(view) => view,
+            Err(failure) => return orders.is_stopping.then_some(failure),
+        };
+        link.status.sync.lock().get_or_insert_default().answered = Some(link.env().now());
+        if orders.is_stopping {
+            return self.stop_if_drained(&view, orders).await.err();
+        }
+        self.stop = DrainedStop::default();
+        if orders.closed > 0 || !orders.definition.started.is_empty() {
+            // Errors are published, and the next round tries again.
+            let _ = self.copy_all(&view, orders, GroupRound::Ordinary).await;
+            self.marks.advance(link, &self.local).await;
+        }
+        stop::watch(link, &view).await;
+        None
+    }
+
+    /// Copies topics, settings, ACLs, quotas and groups. The error is the first that would make a stop incomplete.
+    async fn copy_all(&mut self, view: &SourceView, orders: &Orders, round: GroupRound) -> Result<(), MirrorNotice> {
+        let (link, local) = (self.link, &self.local);
+        let topics = self.topics.follow(link, view, &orders.definition).await;
+        let settings = topic_settings::copy(link, local, view).await;
+        let access = access::copy(link, local).await;
+        let groups = self.groups.copy(link, local, round).await;
+        topics.and(settings).and(access).and(groups)
+    }
+
+    /// One attempt of a stop that loses nothing.
+    async fn stop_if_drained(&mut self, view: &SourceView, orders: &Orders) -> Result<(), MirrorNotice> {
+        let link = self.link;
+        self.topics.follow(link, view, &orders.definition).await?;
+        let stopping = stop::partitions(link, false)?;
+        let ends = source_ends(link, &stopping, Visible::Everything).await?;
+        let stable = source_ends(link, &stopping, Visible::Committed).await?;
+        let copied = known_ends(&self.local, &stopping).await;
+        self.stop.check(link, (&ends, &stable, &copied))?;
+        self.copy_all(view, orders, GroupRound::Last).await?;
+        // Nothing may have changed at the source while the rest was copied.
+        let view = SourceView::of(&link.source, &link.cluster_id, None).await;
+        self.topics.follow(link, &Notices::of(Area::Source).publish_result(link, view)?, &orders.definition).await?;
+        let again = source_ends(link, &stop::partitions(link, false)?, Visible::Everything).await?;
+        self.stop.check(link, (&again, &stable, &copied))?;
+        self.groups.check_unmoved(link).await?;
+        stop::promote(link, &again, false).await
+    }
+}

@@ -1,0 +1,88 @@
+//! What a round has to tell the operator, by area. A new error is also logged.
+
+use std::collections::BTreeSet;
+
+use crate::link::MirrorLink;
+use ottla_facts::mirrors::MirrorNotice;
+
+/// What a notice is about.
+#[derive(Clone, Copy)]
+pub enum Area {
+    Source,
+    Topics,
+    Settings,
+    Acls,
+    Quotas,
+    Groups,
+}
+
+/// The notices of one area in one round.
+pub struct Notices {
+    area: Area,
+    all: Vec<MirrorNotice>,
+    /// The first error after which a stop would be incomplete.
+    blocking: Option<MirrorNotice>,
+}
+
+impl Area {
+    pub fn word(self) -> &'static str {
+        ["source", "topics", "settings", "acls", "quotas", "groups"][self as usize]
+    }
+
+    /// An error of this area, about a topic or none.
+    pub fn error(self, topic: Option<&str>, text: impl Into<String>) -> MirrorNotice {
+        let (area, topic) = (self.word().to_owned(), topic.map(str::to_owned));
+        MirrorNotice { area, is_error: true, topic, group: None, text: text.into() }
+    }
+}
+
+impl Notices {
+    pub fn of(area: Area) -> Notices {
+        Notices { area, all: Vec::new(), blocking: None }
+    }
+
+    /// Something is left out on purpose.
+    pub fn leave_out(&mut self, topic: Option<&str>, text: impl Into<String>) {
+        self.add(MirrorNotice { is_error: false, ..self.area.error(topic, text) }, false);
+    }
+
+    /// Something could not be copied, and a stop waits for it.
+    pub fn fail(&mut self, topic: Option<&str>, text: impl Into<String>) {
+        self.add(self.area.error(topic, text), true);
+    }
+
+    pub fn add(&mut self, notice: MirrorNotice, is_blocking: bool) {
+        if is_blocking && self.blocking.is_none() {
+            self.blocking = Some(notice.clone());
+        }
+        self.all.push(notice);
+    }
+
+    /// The first notice that a stop waits for.
+    pub fn into_blocking(self) -> Option<MirrorNotice> {
+        self.blocking
+    }
+
+    /// Replaces the notices of the area. Fails with the first that a stop waits for.
+    pub fn publish(self, link: &MirrorLink) -> Result<(), MirrorNotice> {
+        let mut status = link.status.sync.lock();
+        let notices = status.get_or_insert_default().notices.entry(self.area.word()).or_default();
+        // A text may name a time or an offset, so only a new subject is logged.
+        let known: BTreeSet<_> = notices.iter().filter(|it| it.is_error).map(|it| (&it.topic, &it.group)).collect();
+        for new in self.all.iter().filter(|it| it.is_error && !known.contains(&(&it.topic, &it.group))).take(10) {
+            let MirrorNotice { area, topic, group, text, .. } = new;
+            tracing::warn!(mirror = link.name, area, topic, group, why = text, "a mirror cannot copy something");
+        }
+        *notices = self.all;
+        self.blocking.map_or(Ok(()), Err)
+    }
+
+    /// Publishes the outcome of a step that fails as a whole.
+    pub fn publish_result<T>(mut self, link: &MirrorLink, outcome: Result<T, String>) -> Result<T, MirrorNotice> {
+        let outcome = outcome.map_err(|why| self.area.error(None, why));
+        if let Err(failure) = &outcome {
+            self.add(failure.clone(), true);
+        }
+        self.publish(link).and(outcome)
+    }
+}

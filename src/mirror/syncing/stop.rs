@@ -1,0 +1,131 @@
+//! The stop of a mirror's topics: when the source counts as drained, the stop that does not wait for that, and the
+//! watch for records that reach the source afterwards.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use tokio::time::Instant;
+
+use super::ends::{PartitionEnds, known_ends, partitions_of};
+use super::groups::GroupCopier;
+use super::notices::Area;
+use crate::link::MirrorLink;
+use crate::source::SourceView;
+use ottla_base::ids::Offset;
+use ottla_base::sabotage;
+use ottla_client::{KafkaClient, PartitionName};
+use ottla_facts::mirrors::MirrorNotice;
+use ottla_metadata::{MirrorChange, MirroredTopic};
+
+/// A stop that waits for its source.
+#[derive(Default)]
+pub struct DrainedStop {
+    /// The ends of the source, and since when they are known to be these.
+    quiet: Option<(PartitionEnds, Instant)>,
+}
+
+impl DrainedStop {
+    /// Fails unless the source has been quiet for `ottla.mirror.stop.quiet.ms`, has no open transaction, and all of it
+    /// is committed here. The offsets are its high watermarks, its last stable offsets, and the high watermarks here.
+    pub fn check(
+        &mut self,
+        link: &MirrorLink,
+        (ends, stable, copied): (&PartitionEnds, &PartitionEnds, &PartitionEnds),
+    ) -> Result<(), MirrorNotice> {
+        let quiet = Duration::from_millis(link.parts.config.load().broker().ottla_mirror_stop_quiet_ms.unsigned_abs());
+        let waits = |name: &PartitionName, why: String| {
+            Err(Area::Source.error(Some(&name.topic), format!("partition {} {why}", name.partition)))
+        };
+        let (now, before) = (link.env().now(), self.quiet.take());
+        let moved = before.as_ref().and_then(|(was, _)| ends.keys().find(|name| was.get(*name) != ends.get(*name)));
+        let since = before.filter(|_| moved.is_none()).map_or(now, |(_, since)| since);
+        self.quiet = Some((ends.clone(), since));
+        if sabotage::on(sabotage::StoppedUndrained) {
+            return Ok(());
+        }
+        if let Some(name) = moved {
+            return waits(name, "still gets records at the source: stop its producers".into());
+        }
+        for (name, end) in ends {
+            match (stable.get(name), copied.get(name)) {
+                (Some(open), _) if open < end => {
+                    return waits(name, format!("has an open transaction at the source, from offset {open}"));
+                }
+                (_, Some(copied)) if copied == end => {}
+                (_, Some(copied)) => return waits(name, format!("ends at {copied} here, and at {end} at the source")),
+                (_, None) => return waits(name, "has no leader in this cluster".into()),
+            }
+        }
+        match now - since >= quiet {
+            true => Ok(()),
+            false => Err(Area::Source.error(None, "the source has to stay quiet for ottla.mirror.stop.quiet.ms")),
+        }
+    }
+}
+
+/// The partitions of the topics that are stopping, by force or not. Without force, none may have failed.
+pub fn partitions(link: &MirrorLink, is_forced: bool) -> Result<Vec<PartitionName>, MirrorNotice> {
+    let (image, mut partitions) = (link.parts.metadata.image(), Vec::new());
+    let topics = MirroredTopic::existing(&image, &link.name);
+    for (topic, note) in topics.filter(|(_, note)| note.is_stopping() && note.is_forced == is_forced) {
+        if let Some(failure) = note.failures.values().next().filter(|_| !is_forced) {
+            let why = format!("it has failed: {}", failure.why.trim_end_matches('.'));
+            return Err(Area::Topics.error(Some(&topic.name), why));
+        }
+        partitions.extend(partitions_of(topic));
+    }
+    Ok(partitions)
+}
+
+/// Makes the stopping topics writable, which end at `ends`.
+pub async fn promote(link: &MirrorLink, ends: &PartitionEnds, is_forced: bool) -> Result<(), MirrorNotice> {
+    let mut by_topic: BTreeMap<String, Vec<Offset>> = BTreeMap::new();
+    ends.iter().for_each(|(name, end)| by_topic.entry(name.topic.clone()).or_default().push(*end));
+    let stopped = link.change(MirrorChange::Promote { ends: by_topic, is_forced }).await;
+    let topics = stopped.map_err(|why| Area::Topics.error(None, why))?.len();
+    tracing::info!(mirror = link.name, topics, is_forced, "mirroring has stopped, and its topics are writable");
+    Ok(())
+}
+
+/// Stops without the source. The leaders abort the transactions that are open.
+pub async fn force(link: &MirrorLink, local: &KafkaClient, groups: &mut GroupCopier) -> Result<(), MirrorNotice> {
+    let stopping = partitions(link, true)?;
+    groups.clamp(link, local).await;
+    let copied = known_ends(local, &stopping).await;
+    let ends = stopping.into_iter().map(|name| (copied.get(&name).copied().unwrap_or(-1), name));
+    promote(link, &ends.map(|(end, name)| (name, end)).collect(), true).await
+}
+
+/// Notes the partitions of stopped topics that are longer at the source than their copies were at the stop.
+pub async fn watch(link: &MirrorLink, view: &SourceView) {
+    let image = link.parts.metadata.image();
+    let stopped = MirroredTopic::existing(&image, &link.name).filter(|(_, note)| !note.is_closed());
+    let stopped: Vec<_> =
+        stopped.filter_map(|(it, note)| Some((view.original(&it.name, &note).ok()?, it, note))).collect();
+    let names = stopped.iter().flat_map(|(original, topic, _)| {
+        (0..).zip(&original.partitions).map(|(index, _)| PartitionName::new(&topic.name, index))
+    });
+    let (ends, mut changes) = (known_ends(&link.source, &names.collect::<Vec<_>>()).await, Vec::new());
+    for (original, topic, note) in &stopped {
+        let mut late = note.late.clone();
+        for (index, _) in (0..).zip(&original.partitions) {
+            // A partition that the source has got since the stop has no copy at all.
+            let stop = note.stops.get(index as usize).map_or(0, |stop| stop.offset);
+            let Some(end) = ends.get(&PartitionName::new(&topic.name, index)).filter(|end| **end > stop.max(0)) else {
+                continue;
+            };
+            if late.insert(index, *end).is_none() && !note.is_forced {
+                tracing::error!(
+                    mirror = link.name, topic = %topic.name, partition = index, offset = stop, source_end = end,
+                    "records have reached the source after the stop, and are not in this cluster"
+                );
+            }
+        }
+        changes.extend((late != note.late).then(|| (topic.name.to_string(), late)));
+    }
+    if !changes.is_empty()
+        && let Err(why) = link.change(MirrorChange::Late(changes)).await
+    {
+        tracing::debug!(mirror = link.name, why, "late records of a mirror cannot be noted");
+    }
+}

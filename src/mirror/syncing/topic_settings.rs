@@ -1,0 +1,150 @@
+//! Gives the copies the settings of their topics at the source.
+//!
+//! What a topic has from its brokers there is set on the topic here, if this cluster's default differs. Otherwise a
+//! retention that was unlimited would begin to delete with the stop.
+
+use std::collections::BTreeMap;
+
+use super::notices::{Area, Notices};
+use crate::link::MirrorLink;
+use crate::source::SourceView;
+use ottla_client::{ConfigChange, ConfigDescription, ConfigResource, ConfigSource, KafkaClient};
+use ottla_config::{Honoured, topic_row};
+use ottla_facts::mirrors::MirrorNotice;
+use ottla_metadata::{MirroredTopic, ResourceKind, SettingMap};
+
+/// The beginnings of keys that are about the source's brokers, its storage or its plugins.
+const OF_THE_SOURCE: [&str; 8] = [
+    "confluent.",
+    "redpanda.",
+    "mirror.",
+    "remote.",
+    "local.retention.",
+    "message.format.version",
+    "leader.replication.throttled.",
+    "follower.replication.throttled.",
+];
+
+/// Keys whose defaults follow from the size of a cluster. They are copied only where a topic sets them.
+const OF_THE_CLUSTER: [&str; 2] = ["min.insync.replicas", "unclean.leader.election.enable"];
+
+/// Changes the settings of the copies that differ.
+pub async fn copy(link: &MirrorLink, local: &KafkaClient, view: &SourceView) -> Result<(), MirrorNotice> {
+    let (image, mut notices) = (link.parts.metadata.image(), Notices::of(Area::Settings));
+    let topics = MirroredTopic::existing(&image, &link.name);
+    let topics: Vec<_> =
+        topics.filter(|(it, note)| note.is_closed() && view.original(&it.name, note).is_ok()).collect();
+    for (name, wanted) in wanted(link, topics.iter().map(|(topic, _)| &*topic.name), &mut notices).await {
+        let mut has = (*image.settings.of(ResourceKind::Topic, name)).clone();
+        has.retain(|key, _| {
+            is_copied(link, key) && (!key.starts_with("ottla.") || wanted.iter().any(|it| it.contains_key(key)))
+        });
+        let altered = match wanted {
+            Ok(wanted) => alter(local, ConfigResource::Topic(name.to_owned()), &has, &wanted).await,
+            Err(why) => Err(why),
+        };
+        altered.unwrap_or_else(|why| notices.fail(Some(name), why));
+    }
+    notices.publish(link)
+}
+
+/// The settings that the copies of these topics shall have.
+pub async fn wanted<'a>(
+    link: &MirrorLink,
+    topics: impl Iterator<Item = &'a str>,
+    notices: &mut Notices,
+) -> Vec<(&'a str, Result<SettingMap, String>)> {
+    let (topics, config): (Vec<&str>, _) = (topics.collect(), link.parts.config.load_full());
+    let resources: Vec<_> = topics.iter().map(|name| ConfigResource::Topic((*name).to_owned())).collect();
+    let described = match link.source.describe_many_configs(&resources).await {
+        Ok(described) => described,
+        Err(why) => return topics.into_iter().map(|name| (name, Err(why.to_string()))).collect(),
+    };
+    let defaults = config.describe_topic(&BTreeMap::new()).into_iter().map(|it| (it.name, it.value)).collect();
+    let translate = |(name, described): (&'a str, Result<Vec<ConfigDescription>, _>)| {
+        let described = described.map_err(|why: ottla_client::Refusal| why.to_string());
+        let wanted = described.map(|described| {
+            let (wanted, left_out) = translate(&defaults, described, |key| is_copied(link, key));
+            if !left_out.is_empty() {
+                notices.leave_out(Some(name), format!("these settings are not copied: {}", left_out.join(", ")));
+            }
+            wanted
+        });
+        (name, wanted)
+    };
+    topics.into_iter().zip(described).map(translate).collect()
+}
+
+/// Makes the changes from `has` to `wanted`, if there are any.
+pub async fn alter(
+    local: &KafkaClient,
+    of: ConfigResource,
+    has: &SettingMap,
+    wanted: &SettingMap,
+) -> Result<(), String> {
+    let keys = wanted.keys().chain(has.keys().filter(|key| !wanted.contains_key(*key)));
+    let changed = keys.filter(|key| has.get(*key) != wanted.get(*key));
+    let changes: Vec<_> =
+        changed.map(|key| ConfigChange { name: key.clone(), value: wanted.get(key).cloned() }).collect();
+    if changes.is_empty() { Ok(()) } else { Ok(local.alter_configs(&of, &changes, false).await?) }
+}
+
+fn is_copied(link: &MirrorLink, key: &str) -> bool {
+    link.settings.properties.has(key) && !OF_THE_SOURCE.iter().any(|start| key.starts_with(start))
+}
+
+/// The settings for the copy of a topic, and the keys of those that the topic sets and the copy does not get.
+fn translate(
+    defaults: &BTreeMap<String, Option<String>>,
+    described: Vec<ConfigDescription>,
+    is_copied: impl Fn(&str) -> bool,
+) -> (SettingMap, Vec<String>) {
+    let (mut wanted, mut left_out) = (SettingMap::new(), Vec::new());
+    for setting in described.into_iter().map(|described| described.effective) {
+        let (key, is_own) = (setting.name, setting.source == ConfigSource::Topic);
+        let Some(value) = setting.value else { continue };
+        let has_effect = topic_row(&key).is_some_and(|row| !matches!(row.honoured, Honoured::Ignored(_)));
+        let differs = defaults.get(&key).is_some_and(|default| default.as_ref() != Some(&value));
+        let is_inherited = differs && has_effect && !OF_THE_CLUSTER.contains(&key.as_str());
+        if !is_own && !is_inherited {
+            continue;
+        }
+        let is_valid = || topic_row(&key).is_some_and(|row| row.accepts(&value));
+        if is_copied(&key) && is_valid() {
+            wanted.insert(key, value);
+        } else if is_own {
+            left_out.push(key);
+        }
+    }
+    (wanted, left_out)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use ottla_client::ConfigValue;
+
+    #[test]
+    fn a_default_of_the_source_is_set_where_ours_differs() {
+        let told = [
+            ("retention.ms", "-1", ConfigSource::Static),
+            ("cleanup.policy", "delete", ConfigSource::Default),
+            ("compression.type", "producer", ConfigSource::Topic),
+            ("min.insync.replicas", "1", ConfigSource::Default),
+            ("segment.bytes", "100", ConfigSource::Topic),
+            ("confluent.tier.enable", "true", ConfigSource::Topic),
+            ("message.format.version", "3.0-IV1", ConfigSource::Default),
+        ];
+        let described = told.map(|(name, value, source)| ConfigDescription {
+            effective: ConfigValue { name: name.into(), value: Some(value.into()), source },
+            is_read_only: false,
+            is_sensitive: false,
+            synonyms: Vec::new(),
+        });
+        let ours = [("retention.ms", "604800000"), ("cleanup.policy", "delete"), ("min.insync.replicas", "2")];
+        let ours = ours.map(|(key, value)| (key.to_owned(), Some(value.to_owned()))).into();
+        let (wanted, left_out) = translate(&ours, described.into(), |key| !key.starts_with("confluent."));
+        assert_eq!(wanted.keys().collect::<Vec<_>>(), ["compression.type", "retention.ms"]);
+        assert_eq!(left_out, ["segment.bytes", "confluent.tier.enable"]);
+    }
+}

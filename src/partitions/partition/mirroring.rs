@@ -1,0 +1,122 @@
+//! A partition whose leader copies it from another cluster, and its first steps after the stop (decision 28).
+//!
+//! Invariants: until the stop nothing but the source adds an offset, so the logs of all replicas are copies of one
+//! log, with its leader epochs; the partition's own epoch is above these, and in no log. After the stop every new
+//! leader ends what the source has left open, before a client can write.
+
+use std::ops::Range;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use bytes::Bytes;
+
+use super::following::{FetchPosition, FollowerError};
+use super::leading::NewRole;
+use super::topic_settings::chunk_span;
+use super::{Core, MirrorMode, Partition};
+use ottla_base::error::ErrorCode;
+use ottla_base::ids::{LeaderEpoch, Offset, ProducerId};
+use ottla_base::sabotage;
+use ottla_metadata::PartitionRegistration;
+use ottla_records::EndMarker;
+use ottla_storage::log::FollowerBatches;
+use ottla_storage::producers::TransactionMarker;
+
+/// What the metadata says of a partition's mirror.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum MirrorStanding<'a> {
+    Copying {
+        is_stopping: bool,
+    },
+    /// Clients write from `epoch` on. This cluster has `given` out ids that the source's producers may have too.
+    Stopped {
+        epoch: LeaderEpoch,
+        given: &'a [Range<ProducerId>],
+    },
+}
+
+impl Partition {
+    /// As [`Partition::apply_registration`], for a partition that is a mirror or was one.
+    pub(crate) fn apply_mirrored(
+        self: &Arc<Self>,
+        registration: &PartitionRegistration,
+        standing: MirrorStanding<'_>,
+    ) -> Option<NewRole> {
+        let mut core = self.core.lock();
+        core.mirror = match standing {
+            MirrorStanding::Copying { is_stopping: false } => MirrorMode::Copying,
+            MirrorStanding::Copying { is_stopping: true } => MirrorMode::Stopping,
+            MirrorStanding::Stopped { .. } => MirrorMode::Off,
+        };
+        let role = self.register(&mut core, registration);
+        if let (Some(NewRole::Leading(own)), MirrorStanding::Stopped { epoch, given }) = (role, standing)
+            && let Err(code) = self.take_over(&mut core, (epoch, own), given)
+        {
+            tracing::error!(partition = %self.name(), %code, "cannot end the transactions of a stopped mirror");
+        }
+        role
+    }
+
+    /// What to fetch from the source; `None` unless this broker leads a mirror, and while it truncates.
+    pub fn mirror_position(&self) -> Option<FetchPosition> {
+        self.core.lock().mirror_position()
+    }
+
+    /// Of a mirror's leader: where its log ended when it was elected, and the source's epoch at its end.
+    pub fn mirrored_epoch(&self) -> Option<(Offset, LeaderEpoch)> {
+        let core = self.core.lock();
+        let (log, replicas) = (core.log.as_ref()?, core.replicas.as_ref()?);
+        let last = || log.epochs().epoch_of(core.high_watermark - 1).unwrap_or(-1);
+        (core.mirror != MirrorMode::Off).then(|| (replicas.epoch_start(), last()))
+    }
+
+    /// Appends what the source sent for `at`, up to the first batch of an epoch that is not below this partition's.
+    /// Returns the new log end.
+    pub fn append_mirrored(self: &Arc<Self>, at: &FetchPosition, sent: Bytes) -> Result<Offset, FollowerError> {
+        let newest = if sabotage::on(sabotage::MirrorEpochBehind) { LeaderEpoch::MAX } else { at.epoch - 1 };
+        let batches = FollowerBatches::check(sent, newest)?;
+        let (Some(end), bytes) = (batches.end(), batches.bytes()) else { return Ok(at.from) };
+        let (now_ms, chunk_ms_max) = (self.env.wall_ms(), chunk_span(&self.settings.load()));
+        let core = &mut *self.core.lock();
+        let is_there = |now: FetchPosition| (now.epoch, now.from) == (at.epoch, at.from);
+        let log = core.mirror_position().is_some_and(is_there).then_some(core.log.as_mut()).flatten();
+        let log = log.ok_or(FollowerError::Outdated)?;
+        let (partition, directory) = (self.clone(), log.directory());
+        let done = move |outcome| partition.written(directory, Some(end), &outcome);
+        log.append_follower(batches, (core.high_watermark, now_ms, chunk_ms_max), done)?;
+        core.note_append(at.from, false);
+        self.replication.traffic.note(self.id, &self.meters);
+        self.meters.messages_in.fetch_add((end - at.from).unsigned_abs(), Ordering::Relaxed);
+        self.meters.bytes_in.fetch_add(bytes, Ordering::Relaxed);
+        Ok(end)
+    }
+
+    /// Aborts the transactions that were open at the stop. Then it forgets what the log has learnt from the source of
+    /// producers whose ids are this cluster's too: their new batches would pass for duplicates.
+    fn take_over(
+        self: &Arc<Self>,
+        core: &mut Core,
+        (first_epoch, own): (LeaderEpoch, LeaderEpoch),
+        given: &[Range<ProducerId>],
+    ) -> Result<(), ErrorCode> {
+        let (now_ms, chunk_ms_max) = (self.env.wall_ms(), chunk_span(&self.settings.load()));
+        let Some(log) = core.log.as_mut() else { return Ok(()) };
+        let log_end = log.log_end();
+        let (_, stop) = log.epochs().end_offset_for(first_epoch - 1, log_end);
+        let open = log.producers().iter().filter(|(_, it)| it.txn_first_offset.is_some_and(|first| first < stop));
+        let aborts = open.map(|(producer_id, producer)| TransactionMarker {
+            producer_id,
+            producer_epoch: producer.epoch,
+            end: EndMarker { committed: false, coordinator_epoch: producer.coordinator_epoch.max(0) },
+            transaction_version: 0,
+        });
+        for abort in aborts.collect::<Vec<_>>() {
+            let done = self.when_written(log, 1);
+            log.append_marker(&abort, (own, now_ms, chunk_ms_max), core.high_watermark, done)?;
+        }
+        let is_own = |id: ProducerId| given.iter().any(|ids| ids.contains(&id));
+        let forgotten = log.forget_producers_before(stop, is_own).map_err(|_| ErrorCode::KafkaStorageError);
+        core.note_append(log_end, false);
+        forgotten
+    }
+}

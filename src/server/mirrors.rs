@@ -1,0 +1,29 @@
+//! Starts the mirrors of a broker, and hands them to the inquiries about them.
+
+use std::net::Ipv4Addr;
+use std::sync::Arc;
+
+use ottla_api::{MirrorDesk, Services, in_process_client};
+use ottla_broker::principal::Principal;
+use ottla_mirror::{MirrorParts, Mirrors};
+
+const NAME: &str = "ottla-mirror";
+
+pub(super) fn start(services: &Arc<Services>) {
+    let (running, here) = (Arc::downgrade(services), (Ipv4Addr::LOCALHOST, 0).into());
+    let mirrors = Mirrors::start(MirrorParts {
+        env: services.env.clone(),
+        config: services.config.clone(),
+        metadata: services.metadata.clone(),
+        partitions: services.partitions.clone(),
+        client: Box::new(move || Some(in_process_client(&running.upgrade()?, Principal::of_service(NAME), here, NAME))),
+    });
+    let of_orders = mirrors.clone();
+    services.mirrors.get_or_init(|| MirrorDesk {
+        order: Box::new(move |order| {
+            let mirrors = of_orders.clone();
+            Box::pin(async move { mirrors.order(order).await })
+        }),
+        report: Box::new(move || mirrors.report()),
+    });
+}
