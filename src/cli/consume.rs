@@ -201,7 +201,7 @@ pub(super) fn visible(level: &str) -> Visible {
     if level == ISOLATION_LEVELS[0] { Visible::Committed } else { Visible::Everything }
 }
 
-fn span(text: &str) -> Result<Duration, &'static str> {
+pub(super) fn span(text: &str) -> Result<Duration, &'static str> {
     let ms = parse_span_ms(text).filter(|ms| *ms > 0).ok_or("expected a span with its unit, such as 500ms or 10s")?;
     Ok(Duration::from_millis(ms.unsigned_abs()))
 }

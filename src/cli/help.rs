@@ -72,5 +72,5 @@ fn listed(parent: &Command) -> impl Iterator<Item = &Command> {
 
 fn lines<'a>(commands: impl Iterator<Item = &'a Command>) -> String {
     let about = |command: &Command| command.get_about().map(ToString::to_string).unwrap_or_default();
-    commands.map(|command| format!("  {:15}{}\n", command.get_name(), about(command))).collect::<String>() + "\n"
+    commands.map(|command| format!("  {:17}{}\n", command.get_name(), about(command))).collect::<String>() + "\n"
 }

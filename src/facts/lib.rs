@@ -11,6 +11,7 @@ pub mod clients;
 pub mod framing;
 pub mod groups;
 pub mod loads;
+pub mod mirror_findings;
 pub mod mirrors;
 pub mod nodes;
 pub mod refusals;

@@ -1,0 +1,205 @@
+//! The orders of `ottla cluster-mirrors`, and what it says before and after each.
+//!
+//! Invariant: with `--json`, standard output has one line if the order is carried out, and sentences go to standard
+//! error.
+
+use std::collections::BTreeSet;
+use std::process::ExitCode;
+use std::time::Duration;
+
+use serde_json::json;
+use tokio::time::Instant;
+
+use super::balancing_view::unless_interrupted;
+use super::output::print_json;
+use super::progress::ProgressLine;
+use super::signals::Signals;
+use super::{print_error, print_line};
+use ottla_base::phrases::{counted, printable, time_span};
+use ottla_client::KafkaClient;
+use ottla_facts::mirror_findings::MirrorTrouble;
+use ottla_facts::mirrors::{MirrorAction, MirrorFacts, MirrorSource, MirrorState};
+use ottla_tools::mirrors::{self, MirrorStop, MirrorTopicChoice, words};
+
+const GOES_ON: &str = "The stop goes on. The same command waits again, and --resume in place of --stop ends the stop.";
+const IS_FINAL: &str = "The topics are STOPPED, and a stop cannot be undone. To copy one again, delete it here first";
+
+/// One order to one mirror.
+pub(super) struct MirrorCommand<'a> {
+    pub client: &'a KafkaClient,
+    pub name: &'a str,
+    pub choice: &'a MirrorTopicChoice,
+    pub json: bool,
+    pub began: Instant,
+}
+
+impl MirrorCommand<'_> {
+    pub(super) async fn create(&self, source: MirrorSource) -> Result<(), String> {
+        mirrors::check_brokers(self.client).await?;
+        self.give(MirrorAction::Create(source)).await?;
+        self.done(format!("The mirror {} exists, and its source answers. --start begins to copy", self.name), &[])
+    }
+
+    pub(super) async fn alter(&self, source: MirrorSource) -> Result<(), String> {
+        self.give(MirrorAction::Alter(source)).await?;
+        self.done(format!("The mirror {} has the new settings, and its source answers", self.name), &[])
+    }
+
+    pub(super) async fn start(&self, timeout: Duration) -> Result<(), String> {
+        let topics = BTreeSet::from_iter(self.give(MirrorAction::Start(self.choice.patterns.clone())).await?);
+        let (mirror, missing) = mirrors::await_start(self.client, self.name, &topics, (self.began, timeout)).await?;
+        if !missing.is_empty() {
+            let (count, of, lines) = (missing.len(), counted(topics.len(), "topic"), missing.join(".\n  "));
+            return Err(format!(
+                "{count} of {of} did not appear.\n  {lines}.\nThe order stays in force, and the mirror tries again."
+            ));
+        }
+        self.choice.check(topics.iter().map(String::as_str), "the source").map_err(|why| {
+            format!(
+                "{why}. A topic also has to pass topics.include and topics.exclude, and the mirror's login must be \
+                 allowed to describe it.\nThe order stays in force, also for topics that the source gets later: {}.",
+                words::states(&mirror)
+            )
+        })?;
+        let running = Vec::from_iter(unstopped(&mirror));
+        if running.is_empty() && !topics.is_empty() {
+            return Err(IS_FINAL.into());
+        }
+        self.done(format!("{}. --describe shows the lag", words::states(&mirror)), &running)
+    }
+
+    pub(super) async fn pause(&self) -> Result<(), String> {
+        self.set_state(MirrorAction::Pause(self.choice.patterns.clone()), MirrorState::Paused).await
+    }
+
+    pub(super) async fn resume(&self) -> Result<(), String> {
+        self.set_state(MirrorAction::Resume(self.choice.patterns.clone()), MirrorState::Mirroring).await
+    }
+
+    pub(super) async fn recover(&self) -> Result<(), String> {
+        let mirror = self.find().await?;
+        self.tell_of(&mirror, MirrorTrouble::Failed);
+        match mirrors::recover(self.client, &mirror).await?.as_slice() {
+            [] => self.done("No partition has failed, so nothing was changed", &[]),
+            topics => {
+                let count = counted(topics.len(), "topic");
+                self.done(format!("That is accepted for {count}. --describe shows whether the copy goes on"), topics)
+            }
+        }
+    }
+
+    pub(super) async fn delete(&self) -> Result<(), String> {
+        let all = mirrors::look(self.client).await?.mirrors;
+        let Some(mirror) = all.iter().find(|mirror| mirror.name == self.name) else {
+            return self.done(format!("There is no mirror {:?}, so nothing was changed", self.name), &[]);
+        };
+        mirrors::delete(self.client, self.name).await?;
+        // Nothing else remembers them from now on.
+        self.tell_of(mirror, MirrorTrouble::Late);
+        self.done(format!("The mirror {} is deleted. Its topics stay, and its source is not watched", self.name), &[])
+    }
+
+    pub(super) async fn stop(&self, force: bool, timeout: Duration, signals: &Signals) -> Result<ExitCode, String> {
+        let (before, is_of_everything) = (self.find().await?, self.choice.is_everything());
+        let is_stopped = before.topics.iter().all(|topic| topic.state == MirrorState::Stopped);
+        if is_stopped && (before.started.is_empty() || !is_of_everything) {
+            self.tell_of(&before, MirrorTrouble::LeftBehind);
+            if self.tell_of(&before, MirrorTrouble::Late) > 0 {
+                return Err("The topics were stopped before, and records have reached the source since".into());
+            }
+            let sentence = format!("Nothing is left to stop: {}", words::states(&before));
+            return self.done(sentence, &[]).map(|()| ExitCode::SUCCESS);
+        }
+        if force {
+            words::losses(&before).iter().for_each(|loss| self.say(loss));
+        }
+        let topics = self.give(MirrorAction::Stop { topics: self.choice.patterns.clone(), force }).await?;
+        // The answer to an order that was sent twice lacks what the first has stopped.
+        let topics = topics.into_iter().chain(unstopped(&before)).collect();
+        let stop = MirrorStop { mirror: self.name, topics, is_of_everything };
+        unless_interrupted(signals, GOES_ON, Box::pin(self.finish(&stop, force, timeout))).await
+    }
+
+    /// Waits for the end of a stop, and says how it went.
+    async fn finish(&self, stop: &MirrorStop<'_>, force: bool, timeout: Duration) -> Result<(), String> {
+        let env = self.client.env();
+        let (mut line, mut reason) = (ProgressLine::new("stop", env.now()), None);
+        let following = stop.follow(self.client, |progress, waits_for| {
+            // The reasons change with every round, and often only in their offsets.
+            let shape = |text: &String| text.replace(|c: char| c.is_ascii_digit(), "");
+            let is_new = waits_for.is_some() && waits_for.as_ref().map(shape) != reason.as_ref().map(shape);
+            line.show(env.now(), progress, Vec::from_iter(waits_for.clone().filter(|_| is_new)));
+            reason = waits_for.or(reason.take());
+        });
+        let ended = env.timeout(timeout, Box::pin(following)).await;
+        drop(line);
+        let Some(mut mirror) = ended.transpose()? else {
+            let reason = reason.map(|reason| format!(" It waits for this: {reason}.")).unwrap_or_default();
+            let waited = time_span(timeout.as_millis() as i64);
+            return Err(format!("The topics are not stopped after {waited}.{reason}\n{GOES_ON}"));
+        };
+        let notices = mirror.sync.iter().flat_map(|sync| &sync.notices).filter(|notice| notice.area == "groups");
+        notices.for_each(|notice| self.say(words::notice(notice)));
+        let stopped = BTreeSet::from_iter(mirror.topics.iter().map(|topic| topic.name.clone()));
+        if let Some(gone) = stop.topics.difference(&stopped).next() {
+            return Err(format!("The topic {gone} was deleted during the stop: {}", words::states(&mirror)));
+        }
+        mirror.topics.retain(|topic| stop.topics.contains(&topic.name) && topic.is_forced && !force);
+        if let Some(topic) = mirror.topics.first() {
+            return Err(format!("Another order has forced the stop of {}, so records may be left behind", topic.name));
+        }
+        let (count, how) = (counted(stopped.len(), "topic"), if force { "by force" } else { "with all records" });
+        let sentence = format!("{count} STOPPED {how}, after {}. Clients can write here", time_span(self.took_ms()));
+        self.done(sentence, &Vec::from_iter(stopped))
+    }
+
+    async fn set_state(&self, action: MirrorAction, state: MirrorState) -> Result<(), String> {
+        let before = self.find().await?;
+        let topics = self.give(action).await?;
+        // A stop may have ended since the first look.
+        match before.topics.len().saturating_sub(topics.len()) {
+            0 => {}
+            _ if topics.is_empty() => return Err(IS_FINAL.into()),
+            stopped => self.say(format!("{} STOPPED before, which no order undoes", counted(stopped, "topic"))),
+        }
+        self.tell_of(&before, MirrorTrouble::Failed);
+        self.done(format!("{} {}", counted(topics.len(), "topic"), state.word()), &topics)
+    }
+
+    async fn find(&self) -> Result<MirrorFacts, String> {
+        mirrors::find(mirrors::look(self.client).await?.mirrors, self.name, self.choice)
+    }
+
+    async fn give(&self, action: MirrorAction) -> Result<Vec<String>, String> {
+        mirrors::give(self.client, self.name, action).await
+    }
+
+    /// Prints the findings of one kind, and counts them.
+    fn tell_of(&self, mirror: &MirrorFacts, trouble: MirrorTrouble) -> usize {
+        let findings = Vec::from_iter(mirror.findings().into_iter().filter(|finding| finding.trouble == trouble));
+        findings.iter().for_each(|finding| self.say(finding.to_string()));
+        findings.len()
+    }
+
+    fn done(&self, sentence: impl AsRef<str>, topics: &[String]) -> Result<(), String> {
+        self.say(sentence);
+        if self.json {
+            print_json(&json!({ "mirror": self.name, "topics": topics, "took_ms": self.took_ms() }));
+        }
+        Ok(())
+    }
+
+    /// Prints a sentence, and adds its full stop.
+    fn say(&self, sentence: impl AsRef<str>) {
+        let line = format!("{}.", printable(sentence.as_ref()));
+        if self.json { print_error(&line) } else { print_line(line) }
+    }
+
+    fn took_ms(&self) -> i64 {
+        (self.client.env().now() - self.began).as_millis() as i64
+    }
+}
+
+fn unstopped(mirror: &MirrorFacts) -> impl Iterator<Item = String> {
+    mirror.topics.iter().filter(|topic| topic.state != MirrorState::Stopped).map(|topic| topic.name.clone())
+}

@@ -1,0 +1,128 @@
+//! `ottla cluster-mirrors --list` and `--describe`: mirrors as tables and sentences, or as JSON.
+
+use super::output::{print_json, print_table, warn_of_silent};
+use super::print_line;
+use ottla_base::phrases::{counted, printable};
+use ottla_client::KafkaClient;
+use ottla_client::facts::{ClusterMirrors, MirrorFigures};
+use ottla_facts::mirror_findings::MirrorTrouble;
+use ottla_facts::mirrors::{MirrorFacts, MirroredTopicFacts};
+use ottla_tools::mirrors::{self, MirrorTopicChoice, words};
+
+const NO_MIRROR: &str = "There is no mirror. `ottla cluster-mirrors --help` says how to create one.";
+
+/// One mirror or all, and their topics.
+type MirrorSelection<'a> = (Option<&'a str>, &'a MirrorTopicChoice);
+
+/// What `--describe` has rows for.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum MirrorDetail {
+    /// Also the partitions with a finding.
+    Topics,
+    Partitions,
+    Failed,
+}
+
+pub(super) async fn list(client: &KafkaClient, selection: MirrorSelection<'_>, json: bool) -> Result<(), String> {
+    let all = look(client, selection).await?;
+    let row = |it: &MirrorFacts| {
+        vec![it.name.clone(), it.bootstrap_servers.clone(), it.source_cluster_id.clone(), words::states(it)]
+    };
+    match all.mirrors.as_slice() {
+        _ if json => print_json(&all),
+        [] => print_line(NO_MIRROR),
+        mirrors => print_table(&["MIRROR", "SOURCE", "CLUSTER-ID", "TOPICS"], mirrors.iter().map(row)),
+    }
+    Ok(())
+}
+
+/// Fails, after it has printed all, for a failed partition and for late records.
+pub(super) async fn describe(
+    client: &KafkaClient,
+    selection: MirrorSelection<'_>,
+    detail: MirrorDetail,
+    json: bool,
+) -> Result<(), String> {
+    let mut all = look(client, selection).await?;
+    for mirror in all.mirrors.iter_mut().filter(|_| detail == MirrorDetail::Failed) {
+        mirror.topics.iter_mut().for_each(|topic| topic.partitions.retain(|partition| partition.failure.is_some()));
+        mirror.topics.retain(|topic| !topic.partitions.is_empty());
+    }
+    match all.mirrors.as_slice() {
+        _ if json => print_json(&all),
+        [] => print_line(NO_MIRROR),
+        [first, others @ ..] => {
+            print_mirror(first, detail);
+            for mirror in others {
+                print_line("");
+                print_mirror(mirror, detail);
+            }
+        }
+    }
+    let troubles = Vec::from_iter(all.mirrors.iter().flat_map(MirrorFacts::findings).map(|finding| finding.trouble));
+    let alarms = [
+        (MirrorTrouble::Late, "Records have reached the source after the stop", "Stop what still writes there"),
+        (MirrorTrouble::Failed, "Mirroring has failed", "Each failure says what helps"),
+    ];
+    let alarms = alarms.into_iter().filter_map(|(trouble, what, cure)| {
+        let count = troubles.iter().filter(|found| **found == trouble).count();
+        (count > 0).then(|| format!("{what}, in {}. {cure}.", counted(count, "partition")))
+    });
+    let alarms = Vec::from_iter(alarms);
+    if alarms.is_empty() { Ok(()) } else { Err(alarms.join("\n")) }
+}
+
+async fn look(client: &KafkaClient, (name, choice): MirrorSelection<'_>) -> Result<ClusterMirrors, String> {
+    let mut all = mirrors::look(client).await?;
+    warn_of_silent(&all.silent);
+    if let Some(name) = name {
+        all.mirrors = vec![mirrors::find(all.mirrors, name, choice)?];
+    }
+    Ok(all)
+}
+
+fn print_mirror(mirror: &MirrorFacts, detail: MirrorDetail) {
+    let MirrorFacts { name, bootstrap_servers, source_cluster_id, .. } = mirror;
+    let states = match detail {
+        MirrorDetail::Failed if mirror.topics.is_empty() => "no partition has failed".into(),
+        _ => words::states(mirror),
+    };
+    say("", &format!("Mirror {name} of cluster {source_cluster_id} at {bootstrap_servers}: {states}"));
+    say("", &format!("{}. {}", words::syncing(mirror), words::started(mirror)));
+    if let Some(notice) = mirror.sync.as_ref().and_then(|sync| sync.stop_waits_for.as_ref()) {
+        say("", &format!("The stop waits for this: {}", words::notice(notice)));
+    }
+    if !mirror.topics.is_empty() {
+        print_line("");
+        let headings = ["TOPIC", "PARTITION", "STATE", "SOURCE-END", "END", "LAG", "BEHIND"];
+        print_table(&headings, mirror.topics.iter().flat_map(|topic| rows(topic, detail)));
+    }
+    print_list("Partitions with a problem", mirror.findings().iter().map(ToString::to_string).collect());
+    for (heading, is_error) in [("Not copied, because of an error", true), ("Left out, or waiting", false)] {
+        let notices = mirror.sync.iter().flat_map(|sync| &sync.notices).filter(|it| it.is_error == is_error);
+        print_list(heading, notices.filter(|_| detail != MirrorDetail::Failed).map(words::notice).collect());
+    }
+}
+
+/// The row of the topic, and below it those of its partitions.
+fn rows(topic: &MirroredTopicFacts, detail: MirrorDetail) -> Vec<Vec<String>> {
+    let row = |partition: String, figures: MirrorFigures| {
+        let state = format!("{}{}", figures.state.word(), if topic.is_forced { " (forced)" } else { "" });
+        Vec::from_iter([topic.name.clone(), partition, state].into_iter().chain(words::cells(&figures)))
+    };
+    let whole = MirrorFigures::of_topics([topic]).filter(|_| detail != MirrorDetail::Failed);
+    let whole = whole.map(|figures| row(format!("all {}", topic.partitions.len()), figures));
+    let shown = topic.partitions.iter().filter(|it| detail != MirrorDetail::Topics || topic.finding(it).is_some());
+    whole.into_iter().chain(shown.map(|it| row(it.partition.to_string(), MirrorFigures::of_partition(it)))).collect()
+}
+
+fn print_list(heading: &str, sentences: Vec<String>) {
+    if !sentences.is_empty() {
+        print_line(format_args!("\n{heading}:"));
+        sentences.iter().for_each(|sentence| say("  ", sentence));
+    }
+}
+
+fn say(indent: &str, sentence: &str) {
+    print_line(format_args!("{indent}{}.", printable(sentence)));
+}

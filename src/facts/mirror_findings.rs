@@ -1,0 +1,103 @@
+//! What is wrong with the partitions of a mirror, in the sentences that commands, pages and health share. Pure.
+
+use std::fmt;
+use std::ops::Range;
+
+use crate::mirrors::{MirrorFacts, MirroredPartitionFacts, MirroredTopicFacts};
+use ottla_base::ids::{Offset, PartitionIndex};
+
+/// The gravest first.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub enum MirrorTrouble {
+    /// Records have reached the source after a stop that was not forced.
+    Late,
+    Failed,
+    /// The last fetch has failed, and is tried again.
+    Unfetched,
+    /// The source has records beyond a forced stop.
+    LeftBehind,
+}
+
+/// The trouble of one partition.
+#[derive(Clone, Debug)]
+pub struct MirrorFinding<'a> {
+    pub trouble: MirrorTrouble,
+    pub topic: &'a str,
+    pub partition: PartitionIndex,
+    /// Without its last full stop.
+    pub text: String,
+}
+
+impl MirrorFacts {
+    /// At most one for each partition, the gravest first.
+    pub fn findings(&self) -> Vec<MirrorFinding<'_>> {
+        let of_topics = self.topics.iter().flat_map(|topic| topic.partitions.iter().filter_map(|it| topic.finding(it)));
+        let mut findings = Vec::from_iter(of_topics);
+        findings.sort_by_key(|finding| finding.trouble);
+        findings
+    }
+}
+
+impl MirroredTopicFacts {
+    /// The gravest trouble of one of its partitions.
+    pub fn finding(&self, of: &MirroredPartitionFacts) -> Option<MirrorFinding<'_>> {
+        let (trouble, text) = match (of.late_offsets(), &of.failure) {
+            (Some(_), _) if of.stop_offset < Some(0) && self.is_forced => {
+                let end = of.late_end.unwrap_or_default();
+                (MirrorTrouble::LeftBehind, format!("it had no leader at the forced stop; the source ends at {end}"))
+            }
+            (Some(late), _) if self.is_forced => {
+                (MirrorTrouble::LeftBehind, format!("the forced stop has left {} at the source", offsets_text(&late)))
+            }
+            (Some(late), _) => {
+                let late = offsets_text(&late);
+                (MirrorTrouble::Late, format!("{late} reached the source after the stop, and not this cluster"))
+            }
+            (None, Some(failure)) => (MirrorTrouble::Failed, failure.trim_end_matches('.').to_owned()),
+            (None, None) => {
+                let error = of.progress.as_ref()?.error.as_ref()?;
+                (MirrorTrouble::Unfetched, format!("the last fetch has failed: {error}"))
+            }
+        };
+        Some(MirrorFinding { trouble, topic: &self.name, partition: of.partition, text })
+    }
+}
+
+impl MirroredPartitionFacts {
+    /// The offsets that the source has beyond the stop.
+    pub fn late_offsets(&self) -> Option<Range<Offset>> {
+        Some(self.stop_offset.unwrap_or(0).max(0)..self.late_end?)
+    }
+}
+
+impl fmt::Display for MirrorFinding<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}-{}: {}", self.topic, self.partition, self.text)
+    }
+}
+
+/// `offset 7`, `offsets 7 to 9`: both ends are among them.
+pub fn offsets_text(offsets: &Range<Offset>) -> String {
+    match offsets.end - 1 {
+        last if last == offsets.start => format!("offset {last}"),
+        last => format!("offsets {} to {last}", offsets.start),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn records_beyond_a_stop_are_late_unless_it_was_forced() {
+        let found = |is_forced, stop, end| {
+            let topic = MirroredTopicFacts { name: "t".into(), is_forced, ..Default::default() };
+            let partition = MirroredPartitionFacts { stop_offset: Some(stop), late_end: end, ..Default::default() };
+            topic.finding(&partition).map(|finding| format!("{:?} {finding}", finding.trouble)).unwrap_or_default()
+        };
+        assert_eq!(found(false, 7, None), "");
+        assert!(found(false, 7, Some(10)).starts_with("Late t-0: offsets 7 to 9 reached the source"));
+        assert_eq!(found(true, 7, Some(8)), "LeftBehind t-0: the forced stop has left offset 7 at the source");
+        assert!(found(true, -1, Some(8)).contains("no leader"));
+    }
+}

@@ -1,0 +1,73 @@
+//! The topics that an order means, matched as the brokers match them: whole names. Pure.
+
+use regex::Regex;
+
+use ottla_facts::mirrors::TopicPatterns;
+
+/// Patterns that are known to be regular expressions.
+pub struct MirrorTopicChoice {
+    pub patterns: TopicPatterns,
+    include: Vec<Regex>,
+    exclude: Vec<Regex>,
+}
+
+impl MirrorTopicChoice {
+    pub fn new(patterns: TopicPatterns) -> Result<MirrorTopicChoice, String> {
+        let compile = |flag: &str, patterns: &[String]| -> Result<Vec<Regex>, String> {
+            let whole = |pattern: &String| {
+                // Checked alone, since a pattern such as `a)|(b` would break out of its anchors.
+                let whole = Regex::new(pattern).and_then(|_| Regex::new(&format!("^(?:{pattern})$")));
+                whole.map_err(|_| format!("{flag}: {pattern:?} is no regular expression; `.*` stands for any text"))
+            };
+            patterns.iter().map(whole).collect()
+        };
+        let (include, exclude) = (compile("--topics", &patterns.include)?, compile("--exclude", &patterns.exclude)?);
+        Ok(MirrorTopicChoice { patterns, include, exclude })
+    }
+
+    pub fn has(&self, topic: &str) -> bool {
+        let any = |patterns: &[Regex]| patterns.iter().any(|pattern| pattern.is_match(topic));
+        (self.include.is_empty() || any(&self.include)) && !any(&self.exclude)
+    }
+
+    /// True if an order is for the mirror as a whole, and so also for the topics that it finds later.
+    pub fn is_everything(&self) -> bool {
+        let TopicPatterns { include, exclude } = &self.patterns;
+        exclude.is_empty() && (include.is_empty() || include == &[".*"])
+    }
+
+    /// Fails unless each pattern matches one of the `chosen` topics. `of` says where they are from.
+    pub fn check<'a>(&self, chosen: impl Iterator<Item = &'a str> + Clone, of: &str) -> Result<(), String> {
+        let but = if self.exclude.is_empty() { "" } else { " and is not excluded" };
+        for (pattern, regex) in self.patterns.include.iter().zip(&self.include) {
+            if !chosen.clone().any(|topic| regex.is_match(topic)) {
+                return Err(format!("No topic of {of} matches {pattern:?} as a whole{but}"));
+            }
+        }
+        match self.exclude.is_empty() || chosen.count() > 0 {
+            true => Ok(()),
+            false => Err(format!("--exclude leaves no topic of {of}")),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn chosen(include: &[&str], exclude: &[&str]) -> Result<Vec<&'static str>, String> {
+        let [include, exclude] = [include, exclude].map(|list| list.iter().map(|it| (*it).to_owned()).collect());
+        let choice = MirrorTopicChoice::new(TopicPatterns { include, exclude })?;
+        let topics = Vec::from_iter(["orders", "orders-2", "pay"].into_iter().filter(|topic| choice.has(topic)));
+        choice.check(topics.iter().copied(), "m").map(|()| topics)
+    }
+
+    #[test]
+    fn each_pattern_must_match_a_whole_name() {
+        assert_eq!(chosen(&["orders", "p.*"], &[]).unwrap(), ["orders", "pay"]);
+        assert_eq!(chosen(&[], &["o.*"]).unwrap(), ["pay"]);
+        assert!(chosen(&["orders", "pa"], &[]).unwrap_err().contains("\"pa\""));
+        assert!(chosen(&[], &[".*"]).unwrap_err().contains("leaves no topic"));
+        assert!(chosen(&["a)|(b"], &[]).unwrap_err().contains("no regular expression"));
+    }
+}

@@ -1,0 +1,143 @@
+//! Follows a mirror until its topics have appeared, or are stopped. Both waits outlast brokers that die.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use tokio::time::Instant;
+
+use super::orders::explained;
+use super::words;
+use ottla_base::ids::Offset;
+use ottla_client::{KafkaClient, RetryPolicy, is_retriable};
+use ottla_facts::mirrors::{MirrorFacts, MirrorNotice, MirrorState};
+
+/// Producers wait for the end of a stop.
+const PAUSE_MIN: Duration = Duration::from_millis(100);
+const PAUSE_MAX: Duration = Duration::from_secs(2);
+/// A report walks all partitions, so the pause is this many times as long as the answer took.
+const PAUSE_FACTOR: u32 = 5;
+/// After so long a broker that hangs is left for the next.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
+/// About the time that a round of syncing takes to replace the notices about topics.
+const NOTICES_DELAY: Duration = Duration::from_secs(1);
+/// For so long the brokers that answer may not know of an order.
+const ORDER_DELAY: Duration = Duration::from_secs(10);
+
+/// A stop that was ordered.
+pub struct MirrorStop<'a> {
+    pub mirror: &'a str,
+    pub topics: BTreeSet<String>,
+    /// It also takes the topics that the mirror finds meanwhile.
+    pub is_of_everything: bool,
+}
+
+/// Reports of one mirror, none older than the one before it.
+struct MirrorWatch<'a> {
+    client: KafkaClient,
+    mirror: &'a str,
+    metadata_offset: Offset,
+    pause: Duration,
+}
+
+impl MirrorStop<'_> {
+    /// Returns the mirror with the topics of the stop, once all are stopped. Until then `show` gets the progress, and
+    /// what the stop waits for.
+    pub async fn follow(
+        &self,
+        client: &KafkaClient,
+        mut show: impl FnMut(&str, Option<String>),
+    ) -> Result<MirrorFacts, String> {
+        let (env, mut watch) = (client.env(), MirrorWatch::new(client, self.mirror));
+        let mut known_from = env.now() + ORDER_DELAY;
+        loop {
+            let mut mirror = watch.next(|why| show("waiting for the brokers", Some(why))).await?;
+            mirror.topics.retain(|topic| self.is_of_everything || self.topics.contains(&topic.name));
+            let having = |states: &[MirrorState]| mirror.topics.iter().find(|topic| states.contains(&topic.state));
+            match (having(&[MirrorState::Mirroring, MirrorState::Paused]), having(&[MirrorState::Stopping])) {
+                (Some(topic), _) if env.now() >= known_from => {
+                    return Err(format!("Another order has ended the stop: {} is {}", topic.name, topic.state.word()));
+                }
+                (None, Some(_)) => known_from = env.now(),
+                (None, None) if !self.is_of_everything || mirror.started.is_empty() => return Ok(mirror),
+                _ => {}
+            }
+            let waits_for = mirror.sync.as_ref().and_then(|sync| sync.stop_waits_for.as_ref());
+            show(&words::progress(&mirror), waits_for.map(words::notice));
+        }
+    }
+}
+
+/// Waits until each of the `topics` exists or has an error, at most until `timeout` after the start was `ordered`.
+/// Returns the mirror with those that exist, and a sentence for each that does not.
+pub async fn await_start(
+    client: &KafkaClient,
+    mirror: &str,
+    topics: &BTreeSet<String>,
+    (ordered, timeout): (Instant, Duration),
+) -> Result<(MirrorFacts, Vec<String>), String> {
+    let (env, mut watch) = (client.env(), MirrorWatch::new(client, mirror));
+    let (mut last, mut round_seen) = (MirrorFacts::default(), None);
+    let waiting = async {
+        loop {
+            last = watch.next(drop).await?;
+            // The notices of a round before the order may name an obstacle that is gone.
+            let answered = last.sync.as_ref().and_then(|sync| sync.answered_ms).map(Duration::from_millis);
+            round_seen = round_seen.or(answered.filter(|ago| *ago <= env.now() - ordered).map(|_| env.now()));
+            let are_fresh = round_seen.is_some_and(|seen| env.now() - seen >= NOTICES_DELAY);
+            if missing(&last, topics).all(|(_, error)| are_fresh && error.is_some()) {
+                return Ok::<(), String>(());
+            }
+        }
+    };
+    env.timeout(timeout, Box::pin(waiting)).await.transpose()?;
+    let general = errors(&last).find(|notice| notice.topic.is_none() && ["source", "topics"].contains(&&*notice.area));
+    let sentence = |(topic, error): (&str, Option<&MirrorNotice>)| {
+        format!("{topic}: {}", error.or(general).map_or("it has not appeared yet", |notice| &notice.text))
+    };
+    let sentences = missing(&last, topics).map(sentence).collect();
+    last.topics.retain(|topic| topics.contains(&topic.name));
+    Ok((last, sentences))
+}
+
+fn errors(mirror: &MirrorFacts) -> impl Iterator<Item = &MirrorNotice> {
+    mirror.sync.iter().flat_map(|sync| &sync.notices).filter(|notice| notice.is_error)
+}
+
+/// Those of the `topics` that the mirror lacks, each with its error.
+fn missing<'a>(
+    mirror: &'a MirrorFacts,
+    topics: &'a BTreeSet<String>,
+) -> impl Iterator<Item = (&'a str, Option<&'a MirrorNotice>)> {
+    let existing = BTreeSet::from_iter(mirror.topics.iter().map(|topic| &topic.name));
+    let missing = topics.iter().filter(move |topic| !existing.contains(topic));
+    missing.map(|topic| (topic.as_str(), errors(mirror).find(|notice| notice.topic.as_ref() == Some(topic))))
+}
+
+impl<'a> MirrorWatch<'a> {
+    fn new(client: &KafkaClient, mirror: &'a str) -> MirrorWatch<'a> {
+        let client = client.with_request_timeout(REQUEST_TIMEOUT);
+        let client = client.with_retries(RetryPolicy { timeout: REQUEST_TIMEOUT, ..RetryPolicy::DEFAULT });
+        MirrorWatch { client, mirror, metadata_offset: 0, pause: Duration::ZERO }
+    }
+
+    /// Asks until brokers answer; `retried` gets the errors until then.
+    async fn next(&mut self, mut retried: impl FnMut(String)) -> Result<MirrorFacts, String> {
+        let env = self.client.env();
+        loop {
+            env.sleep(self.pause).await;
+            let asked = env.now();
+            let answer = self.client.mirrors().await;
+            self.pause = ((env.now() - asked) * PAUSE_FACTOR).clamp(PAUSE_MIN, PAUSE_MAX);
+            match answer {
+                Ok(all) if all.metadata_offset < self.metadata_offset => {}
+                Ok(all) => {
+                    self.metadata_offset = all.metadata_offset;
+                    let mirror = all.mirrors.into_iter().find(|mirror| mirror.name == self.mirror);
+                    return mirror.ok_or_else(|| format!("The mirror {} was deleted meanwhile", self.mirror));
+                }
+                Err(error) if is_retriable(error.code()) => retried(error.into()),
+                Err(error) => return Err(explained(error)),
+            }
+        }
+    }
+}

@@ -1,0 +1,12 @@
+//! Mirrors of other clusters, as a client orders and follows them. The brokers copy, and carry out a stop.
+//!
+//! Invariant: every order can be repeated after a lost response, and every command after an interruption.
+
+mod choice;
+mod following;
+mod orders;
+pub mod words;
+
+pub use choice::MirrorTopicChoice;
+pub use following::{MirrorStop, await_start};
+pub use orders::{check_brokers, delete, find, give, look, recover};

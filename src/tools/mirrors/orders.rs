@@ -1,0 +1,69 @@
+//! The orders to a mirror, and the looks at it that come before them. Errors are sentences without a full stop.
+
+use super::choice::MirrorTopicChoice;
+use ottla_base::error::ErrorCode;
+use ottla_client::facts::ClusterMirrors;
+use ottla_client::{ClientError, Destination, KafkaClient};
+use ottla_facts::SilentNode;
+use ottla_facts::mirrors::{MirrorAction, MirrorFacts, MirrorOrder, TopicPatterns};
+
+/// All mirrors.
+pub async fn look(client: &KafkaClient) -> Result<ClusterMirrors, String> {
+    client.retry(|| client.mirrors()).await.map_err(explained)
+}
+
+/// Takes one mirror, with the chosen topics alone.
+pub fn find(all: Vec<MirrorFacts>, name: &str, choice: &MirrorTopicChoice) -> Result<MirrorFacts, String> {
+    let unknown = || format!("There is no mirror {name:?}; --list shows those that exist");
+    let mut mirror = all.into_iter().find(|mirror| mirror.name == name).ok_or_else(unknown)?;
+    mirror.topics.retain(|topic| choice.has(&topic.name));
+    choice.check(mirror.topics.iter().map(|topic| topic.name.as_str()), &format!("the mirror {name}"))?;
+    Ok(mirror)
+}
+
+/// Fails unless every live broker knows mirrors. One of an older release would let producers write to their topics.
+pub async fn check_brokers(client: &KafkaClient) -> Result<(), String> {
+    match look(client).await?.silent.first() {
+        None => Ok(()),
+        Some(SilentNode { node, why }) => Err(format!(
+            "Broker {node} has not confirmed that it knows mirrors: {why}.\nNo mirror was created, because a broker of \
+             an older release would let producers write to its topics. Upgrade the broker, or try again when it answers"
+        )),
+    }
+}
+
+/// Gives an order; returns the topics that it concerns.
+pub async fn give(client: &KafkaClient, mirror: &str, action: MirrorAction) -> Result<Vec<String>, String> {
+    client.ask(Destination::Any, &MirrorOrder { mirror: mirror.to_owned(), action }).await.map_err(explained)
+}
+
+/// Recovers only the topics with a failure in `mirror`, which the user has been shown.
+pub async fn recover(client: &KafkaClient, mirror: &MirrorFacts) -> Result<Vec<String>, String> {
+    let failed = mirror.topics.iter().filter(|topic| topic.partitions.iter().any(|it| it.failure.is_some()));
+    let names = Vec::from_iter(failed.map(|topic| topic.name.clone()));
+    if !names.is_empty() {
+        let include = names.iter().map(|name| regex::escape(name)).collect();
+        give(client, &mirror.name, MirrorAction::Recover(TopicPatterns { include, exclude: Vec::new() })).await?;
+    }
+    Ok(names)
+}
+
+/// A mirror that is gone counts as deleted: the first response may have been lost.
+pub async fn delete(client: &KafkaClient, mirror: &str) -> Result<(), String> {
+    match client.ask(Destination::Any, &MirrorOrder { mirror: mirror.to_owned(), action: MirrorAction::Delete }).await {
+        Err(error) if error.code() != ErrorCode::ResourceNotFound => Err(explained(error)),
+        _ => Ok(()),
+    }
+}
+
+pub(super) fn explained(error: ClientError) -> String {
+    match error {
+        _ if error.lacks_facts() => {
+            "This cluster has no mirrors: a broker or its controller is not Ottla, or runs an older release. \
+             --bootstrap-server names the cluster that gets the copy, and --mirror-config the source"
+                .into()
+        }
+        ClientError::Refused { refusal, .. } if !refusal.message.is_empty() => refusal.message,
+        other => other.into(),
+    }
+}

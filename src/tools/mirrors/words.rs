@@ -1,0 +1,119 @@
+//! Mirrors in sentences without their full stop, for commands and pages. Pure.
+
+use std::collections::BTreeMap;
+
+use ottla_base::phrases::{counted, grouped, time_span};
+use ottla_client::facts::MirrorFigures;
+use ottla_facts::mirror_findings::offsets_text;
+use ottla_facts::mirrors::{MirrorFacts, MirrorNotice, MirrorProgress, MirrorState, TopicPatterns};
+
+const UNKNOWN: &str = "unknown";
+
+/// `3 topics MIRRORING, 1 topic FAILED`. A topic with a failed partition counts as FAILED.
+pub fn states(mirror: &MirrorFacts) -> String {
+    let mut counts = BTreeMap::<MirrorState, usize>::new();
+    for figures in mirror.topics.iter().filter_map(|topic| MirrorFigures::of_topics([topic])) {
+        *counts.entry(figures.state).or_default() += 1;
+    }
+    let parts = counts.into_iter().map(|(state, count)| format!("{} {}", counted(count, "topic"), state.word()));
+    Some(Vec::from_iter(parts).join(", ")).filter(|text| !text.is_empty()).unwrap_or_else(|| "no topics".into())
+}
+
+/// The end at the source, the end here, the lag and the time behind. A dash stands where a stop has ended the figure.
+pub fn cells(figures: &MirrorFigures) -> [String; 4] {
+    let known = |number: Option<i64>| number.map_or_else(|| UNKNOWN.to_owned(), grouped);
+    if figures.state == MirrorState::Stopped {
+        return [figures.source_end.map_or("-".into(), grouped), known(figures.end), "-".into(), "-".into()];
+    }
+    let behind = figures.behind_ms.map_or(UNKNOWN.into(), |ms| time_span((ms - ms % 1000) as i64));
+    [known(figures.source_end), known(figures.end), known(figures.lag), behind]
+}
+
+/// The states and the lag.
+pub fn progress(mirror: &MirrorFacts) -> String {
+    let lag = MirrorFigures::of_topics(&mirror.topics).and_then(|figures| figures.lag);
+    format!("{}, lag {}", states(mirror), lag.map_or(UNKNOWN.into(), grouped))
+}
+
+/// A notice after the topic, group or area that it is about.
+pub fn notice(notice: &MirrorNotice) -> String {
+    match (&notice.group, &notice.topic) {
+        (Some(group), _) => format!("group {group}: {}", notice.text),
+        (None, Some(topic)) => format!("topic {topic}: {}", notice.text),
+        (None, None) => format!("{}: {}", notice.area, notice.text),
+    }
+}
+
+/// When the source has answered, and how many groups follow it.
+pub fn syncing(mirror: &MirrorFacts) -> String {
+    let Some(sync) = &mirror.sync else {
+        return "No broker tells of the copying of topics, settings and groups".into();
+    };
+    match sync.answered_ms {
+        None => "The source has not answered yet".into(),
+        Some(ms) => {
+            let (ago, groups) = (time_span(ms as i64), counted(sync.groups, "group"));
+            format!("The source last answered {ago} ago. The offsets of {groups} are copied")
+        }
+    }
+}
+
+/// The patterns by which new topics of the source are taken.
+pub fn started(mirror: &MirrorFacts) -> String {
+    let one = |TopicPatterns { include, exclude }: &TopicPatterns| {
+        let include = if include.is_empty() { ".*".into() } else { include.join(",") };
+        if exclude.is_empty() { include } else { format!("{include} without {}", exclude.join(",")) }
+    };
+    match mirror.started.as_slice() {
+        [] => "It takes no new topics".into(),
+        started => format!("It takes new topics that match {}", Vec::from_iter(started.iter().map(one)).join(" or ")),
+    }
+}
+
+/// What a forced stop of these topics costs, as far as it is known.
+pub fn losses(mirror: &MirrorFacts) -> Vec<String> {
+    let (mut sentences, mut unsure) = (Vec::new(), 0_usize);
+    for topic in mirror.topics.iter().filter(|topic| topic.state != MirrorState::Stopped) {
+        for partition in &topic.partitions {
+            let name = format!("{}-{}", topic.name, partition.partition);
+            let MirrorProgress { high_watermark, source_end, lag, open_transaction, .. } =
+                partition.progress.clone().unwrap_or_default();
+            unsure += usize::from(lag.is_none());
+            let left = source_end.map(|end| high_watermark..end).filter(|left| !left.is_empty());
+            sentences.extend(left.map(|left| format!("{name}: the stop leaves {} behind", offsets_text(&left))));
+            let aborted =
+                |first| format!("{name}: the stop aborts the transactions that are open, from offset {first}");
+            sentences.extend(open_transaction.map(aborted));
+        }
+    }
+    if unsure > 0 {
+        let unsure = counted(unsure, "partition");
+        sentences.push(format!("The lag of {unsure} is unknown: what else the source has of them is left behind"));
+    }
+    sentences
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use ottla_facts::mirrors::{MirroredPartitionFacts, MirroredTopicFacts};
+
+    #[test]
+    fn a_forced_stop_names_what_is_known_to_be_lost_and_counts_the_rest() {
+        let progress = |source_end, lag, open_transaction| {
+            Some(MirrorProgress { high_watermark: 5, source_end, lag, open_transaction, ..Default::default() })
+        };
+        let all = [progress(Some(5), Some(0), None), progress(Some(8), None, Some(3)), None];
+        let partition = |(partition, progress)| MirroredPartitionFacts { partition, progress, ..Default::default() };
+        let partitions = (0..).zip(all).map(partition).collect();
+        let topics = vec![MirroredTopicFacts { name: "t".into(), partitions, ..Default::default() }];
+        let mirror = MirrorFacts { topics, ..Default::default() };
+        let wanted = [
+            "t-1: the stop leaves offsets 5 to 7 behind",
+            "t-1: the stop aborts the transactions that are open, from offset 3",
+            "The lag of 2 partitions is unknown: what else the source has of them is left behind",
+        ];
+        assert_eq!(losses(&mirror), wanted);
+        assert_eq!(super::progress(&mirror), "1 topic MIRRORING, lag unknown");
+    }
+}
