@@ -97,7 +97,9 @@ impl Metadata {
         match request {
             PrivateRequest::Usage { broker, usage } => {
                 if self.image().brokers.by_id(BrokerId(broker)).is_some() {
-                    tasks.balancer.seen.lock().usage.note(BrokerId(broker), usage);
+                    let mut seen = tasks.balancer.seen.lock();
+                    seen.usage.note(BrokerId(broker), usage);
+                    seen.reported.insert(BrokerId(broker), env.now());
                 }
                 Ok(PrivateAnswer::Noted)
             }
