@@ -237,6 +237,11 @@ def _with_packages(name: str, options: Namespace) -> list[Program]:
     return [Program(name, [python, HERE / name / "suite.py", *words], limit_s=3600)]
 
 
+def _migrate(options: Namespace) -> list[Program]:
+    toolchain.need("java", "mvn")
+    return _with_cases("migrate", options)
+
+
 def _rest(options: Namespace) -> list[Program]:
     toolchain.need("curl")
     return _with_packages("rest", options)
@@ -446,6 +451,8 @@ SUITES = [
     Suite("console", "the console in Chromium, on three nodes: its tasks, five incidents, rights, axe", _console),
     Suite("commands", "produce, consume, groups and Ottla's other commands; profiles; input files as people save them",
           partial(_with_packages, "commands")),
+    Suite("migrate", "`ottla migrate check` and `compare` with Kafka 2.8, 3.9 and 4.4: planted findings and differences",
+          _migrate),
     Suite("dev", "`ottla dev`: its services, its end, and a real client under each of its faults",
           partial(_with_cases, "dev")),
     Suite("registry", "the schema registry: its API, its topic, rights, limits, kills, and real clients", _registry),

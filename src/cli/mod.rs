@@ -38,6 +38,7 @@ mod kafka_configs;
 mod kafka_consumer_groups;
 mod keys;
 mod logging;
+mod migrate;
 mod mirror_orders;
 mod mirror_view;
 mod output;

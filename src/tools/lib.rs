@@ -5,6 +5,7 @@
 //! * [`doctor`]: which APIs and behaviours a broker has;
 //! * [`groups`]: how groups are doing, resetting their offsets, deleting them;
 //! * [`kafka_tools`]: what health checks and start scripts ask of Kafka's tools;
+//! * [`migrate`]: what a move from another cluster needs, and whether two clusters hold the same;
 //! * [`mirrors`]: ordering and following the mirrors of other clusters;
 //! * [`records`]: lines become records, and records become lines;
 //! * [`redrive`]: dead letters go back to their topics;
@@ -16,6 +17,7 @@ pub mod balancing;
 pub mod doctor;
 pub mod groups;
 pub mod kafka_tools;
+pub mod migrate;
 pub mod mirrors;
 pub mod records;
 pub mod redrive;

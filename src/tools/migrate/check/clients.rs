@@ -1,0 +1,89 @@
+//! The clients of the source: their groups, their request versions, their users and tokens.
+
+use std::collections::BTreeSet;
+
+use super::report::MoveReport;
+use super::rules::{MISSING_USERS, OLD_CLIENTS, OLD_SOURCE, OLD_VERSIONS, SHARE_GROUPS, TOKENS, USERS};
+use ottla_base::error::ErrorCode;
+use ottla_client::{Destination, GroupFamily, KafkaClient};
+
+const FETCH: i16 = 1;
+const DESCRIBE_PRODUCERS: i16 = 61;
+/// The oldest Fetch of Kafka 4.
+const FETCH_VERSION_MIN: i16 = 4;
+/// Groups whose offsets are in memory together.
+const GROUPS_AT_ONCE: usize = 256;
+
+/// Adds what the groups and the served versions tell.
+pub(super) async fn find_groups(client: &KafkaClient, report: &mut MoveReport) {
+    let versions = report.told("the served versions", client.versions(Destination::Any).await);
+    if versions.as_ref().is_some_and(|versions| !versions.contains_key(&DESCRIBE_PRODUCERS)) {
+        report.find(OLD_SOURCE, "it does not serve DescribeProducers");
+    }
+    let old_fetch = versions.and_then(|versions| Some(*versions.get(&FETCH)?.start()));
+    let old_fetch = old_fetch.filter(|oldest| *oldest < FETCH_VERSION_MIN);
+    if let Some(oldest) = old_fetch {
+        report.find(OLD_VERSIONS, format!("such as Fetch {oldest}"));
+    }
+    let groups = match client.list_groups().await {
+        Ok(groups) => groups,
+        Err(error) => {
+            report.lacks("the list of groups", error.code());
+            return;
+        }
+    };
+    report.groups = Some(groups.len());
+    for groups in groups.chunks(GROUPS_AT_ONCE) {
+        for (group, commits) in groups.iter().zip(client.commits_of_groups(groups, false).await) {
+            if let Err(error) = commits {
+                report.lacks("Describe on groups", error.code()).insert(group.id.clone());
+            }
+            if group.family == GroupFamily::Share {
+                report.find(SHARE_GROUPS, &group.id);
+            }
+        }
+        if old_fetch.is_some() {
+            for group in report.told("the members of groups", client.describe_groups(groups).await).unwrap_or_default()
+            {
+                for member in group.members.iter().filter(|member| member.client_id == "sarama") {
+                    report.find_at(OLD_CLIENTS, format!("group {}", group.listing.id), &member.client_host);
+                }
+            }
+        }
+    }
+}
+
+/// Adds the SCRAM users, or those that the target lacks, and the delegation tokens.
+pub(super) async fn find_users(
+    source: &KafkaClient,
+    target: Option<&KafkaClient>,
+    has_token_secret: bool,
+    report: &mut MoveReport,
+) {
+    let users = report.told("SCRAM users", source.describe_users(None).await).unwrap_or_default();
+    let of_target = match target.filter(|_| !users.is_empty()) {
+        Some(target) => report.told("SCRAM users of the target", target.describe_users(None).await),
+        None => None,
+    };
+    let logins =
+        of_target.iter().flatten().flat_map(|user| user.credentials.iter().map(|it| (&user.name, it.0.name())));
+    let (logins, rule): (BTreeSet<_>, _) = (logins.collect(), if of_target.is_some() { MISSING_USERS } else { USERS });
+    for user in &users {
+        for mechanism in user.credentials.iter().map(|(mechanism, _)| mechanism.name()) {
+            if !logins.contains(&(&user.name, mechanism)) {
+                report.find_at(rule, &user.name, mechanism);
+            }
+        }
+    }
+    match source.token_owners().await {
+        Ok(owners) if !owners.is_empty() => owners.iter().for_each(|owner| report.find_at(TOKENS, "owners", owner)),
+        _ if has_token_secret => report.find_at(TOKENS, "owners", "tokens are enabled, and this login is shown none"),
+        Ok(_) => {}
+        Err(error) => {
+            use ErrorCode::{DelegationTokenAuthDisabled, DelegationTokenRequestNotAllowed};
+            if ![DelegationTokenAuthDisabled, DelegationTokenRequestNotAllowed].contains(&error.code()) {
+                report.told::<()>("delegation tokens", Err(error));
+            }
+        }
+    }
+}

@@ -1,0 +1,122 @@
+//! The logs of the source: whether the login may read them, their formats, their size, and how fast they are read.
+//!
+//! Invariant: it reads one batch of each partition, and for the rate about [`SAMPLE_BYTES`] at most.
+
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+use std::ops::Range;
+use std::time::Duration;
+
+use futures_util::future::join_all;
+
+use super::report::{CopyRate, MoveReport};
+use super::rules::{OLD_FORMATS, UNREADABLE};
+use crate::migrate::inventory::TopicInventory;
+use ottla_base::ids::Offset;
+use ottla_client::{ClientError, FetchedBatches, KafkaClient, PartitionName, Visible};
+use ottla_records::{MAGIC, batches, layout, old_formats};
+
+const PROBES_AT_ONCE: usize = 32;
+/// The sample ends after so many bytes, or so much time. It reads the longest partitions from their starts.
+const SAMPLE_BYTES: u64 = 256 << 20;
+const SAMPLE_TIME: Duration = Duration::from_secs(3);
+const SAMPLE_PARTITIONS: usize = 16;
+const SAMPLE_FETCH_BYTES: i32 = 16 << 20;
+
+/// The offsets of the partitions that can be read.
+pub(super) type ReadableLogs = BTreeMap<PartitionName, Range<Offset>>;
+
+/// Reads the first batch of every partition.
+pub(super) async fn probe(client: &KafkaClient, inventory: &TopicInventory, report: &mut MoveReport) -> ReadableLogs {
+    let (mut answered, mut readable) = (Vec::new(), ReadableLogs::new());
+    for (name, extent) in inventory.extents(client).await {
+        report.partitions += 1;
+        match extent {
+            Ok(extent) => answered.push((name, extent)),
+            Err(why) => report.find_at(UNREADABLE, name.to_string(), why),
+        }
+    }
+    for logs in answered.chunks(PROBES_AT_ONCE) {
+        let magics = join_all(logs.iter().map(|(name, extent)| magic_at(client, name, extent.start))).await;
+        for ((name, extent), magic) in logs.iter().zip(magics) {
+            report.offsets = report.offsets.saturating_add(extent.end.abs_diff(extent.start));
+            match magic {
+                Err(error) => drop(report.lacks("Read on topics", error.code()).insert(name.topic.clone())),
+                Ok(magic) => {
+                    if let Some(old) = magic.filter(|magic| *magic < MAGIC) {
+                        report.find_at(OLD_FORMATS, format!("v{old}"), name);
+                    }
+                    readable.insert(name.clone(), extent.clone());
+                }
+            }
+        }
+    }
+    readable
+}
+
+/// Notes the size of the topics, and the time that their copy takes at `rate`, or else at a measured one.
+pub(super) async fn estimate(
+    client: &KafkaClient,
+    inventory: &TopicInventory,
+    logs: &ReadableLogs,
+    rate: Option<u64>,
+    report: &mut MoveReport,
+) {
+    let Some(sizes) =
+        report.told("the size, and which topics are hidden", inventory.sizes.as_ref().map_err(Clone::clone))
+    else {
+        return;
+    };
+    let (mut once, mut all) = (0_u64, 0_u64);
+    for topic in &inventory.topics {
+        for partition in &topic.partitions {
+            let name = PartitionName::new(&topic.name, partition.index);
+            let replicas = || partition.replicas.iter().filter_map(|id| sizes.get(id)?.get(&name).copied());
+            once = once.saturating_add(replicas().max().unwrap_or(0));
+            all = replicas().fold(all, u64::saturating_add);
+        }
+    }
+    report.rate = match rate {
+        Some(bytes_per_second) => Some(CopyRate { bytes_per_second, sample_bytes: None }),
+        None => measure(client, logs).await,
+    };
+    let time_ms = |rate: CopyRate| u128::from(once) * 1000 / u128::from(rate.bytes_per_second.max(1));
+    report.copy_ms = report.rate.map(|rate| time_ms(rate).try_into().unwrap_or(i64::MAX));
+    (report.bytes, report.bytes_with_replicas) = (Some(once), Some(all));
+}
+
+/// The format of the batch at an offset. A leader exceeds the limit of one byte only for the first partition.
+async fn magic_at(client: &KafkaClient, name: &PartitionName, offset: Offset) -> Result<Option<i8>, ClientError> {
+    let mut fetched = client.fetch_many(&BTreeMap::from([(name.clone(), (offset, 1))]), Visible::Everything, 1).await;
+    let fetched = fetched.remove(name).transpose()?.flatten();
+    Ok(fetched.and_then(|fetched| fetched.records.get(layout::MAGIC).map(|magic| magic.cast_signed())))
+}
+
+/// `None` if nothing could be read.
+async fn measure(client: &KafkaClient, logs: &ReadableLogs) -> Option<CopyRate> {
+    let mut longest: Vec<_> = logs.iter().filter(|(_, extent)| !extent.is_empty()).collect();
+    longest.sort_by_key(|(_, extent)| Reverse(extent.end.abs_diff(extent.start)));
+    longest.truncate(SAMPLE_PARTITIONS);
+    let limit = SAMPLE_FETCH_BYTES / longest.len().max(1) as i32;
+    let mut wanted: BTreeMap<_, _> =
+        longest.into_iter().map(|(name, log)| (name.clone(), (log.start, limit))).collect();
+    let (mut bytes, mut took) = (0, Duration::ZERO);
+    while !wanted.is_empty() && bytes < SAMPLE_BYTES && took < SAMPLE_TIME {
+        let began = client.env().now();
+        let fetched = client.fetch_many(&wanted, Visible::Everything, SAMPLE_FETCH_BYTES).await;
+        took += client.env().now() - began;
+        wanted.clear();
+        for (name, fetched) in fetched.into_iter().filter_map(|(name, outcome)| Some((name, outcome.ok()??))) {
+            bytes += fetched.records.len() as u64;
+            let next = next_offset(fetched).filter(|next| logs[&name].contains(next));
+            wanted.extend(next.map(|next| (name, (next, limit))));
+        }
+    }
+    let bytes_per_second = (bytes as f64 / took.as_secs_f64().max(1e-6)) as u64;
+    (bytes > 0).then_some(CopyRate { bytes_per_second, sample_bytes: Some(bytes) })
+}
+
+fn next_offset(fetched: FetchedBatches) -> Option<Offset> {
+    let (last, _) = batches(old_formats::upgrade(fetched.records, 0).ok()?).last()?.ok()?;
+    Some(last.next_offset())
+}

@@ -1,0 +1,127 @@
+//! What will move from a cluster, what will not, and how long the copy takes. `rules` is the table of findings.
+//!
+//! Invariant: a question that the source does not answer becomes a finding, and never counts as "there is none".
+
+mod clients;
+mod logs;
+mod report;
+mod rules;
+mod settings;
+mod target;
+mod transactions;
+
+use std::time::Duration;
+
+use super::inventory::{MovedTopics, SAME_CLUSTER, TopicInventory};
+use ottla_base::error::ErrorCode;
+use ottla_client::{ConfigDescription, ConfigResource, ConfigSource, KafkaClient, RetryPolicy};
+use rules::{DENIED, EXCLUDED};
+use transactions::TransactionEvidence;
+
+pub use report::{CopyRate, MoveFinding, MoveReport};
+pub use rules::{FindingLevel, FindingRule};
+
+/// A part of the source that is down is a finding, so the check does not wait long for it.
+const RETRIES: RetryPolicy = RetryPolicy { timeout: Duration::from_secs(15), ..RetryPolicy::DEFAULT };
+/// Kafka's default of `transaction.max.timeout.ms`.
+const TRANSACTION_TIMEOUT_MAX_MS: i64 = 900_000;
+
+/// Checks the `topics` of a source; `rate` is in bytes per second, and is measured if it is `None`. It is an error if a
+/// side cannot list its topics.
+pub async fn run(
+    source: &KafkaClient,
+    target: Option<&KafkaClient>,
+    topics: &MovedTopics,
+    rate: Option<u64>,
+) -> Result<MoveReport, String> {
+    let (source, target) = (&source.with_retries(RETRIES), target.map(|target| target.with_retries(RETRIES)));
+    let read = async |side: &str, client: &KafkaClient| {
+        TopicInventory::read(client, topics).await.map_err(|error| format!("the {side}: {}", String::from(error)))
+    };
+    let inventory = read("source", source).await?;
+    inventory.check_choice(topics)?;
+    let (cluster_id, brokers) = (inventory.cluster.id.clone(), inventory.cluster.brokers.len());
+    let mut report = MoveReport { cluster_id, brokers, topics: inventory.topics.len(), ..MoveReport::default() };
+    let has_authorizer = count_rights(source, &mut report).await;
+
+    let mut target_settings = Vec::new();
+    if let Some(target) = &target {
+        let theirs = read("target", target).await?;
+        if inventory.is_same_cluster(&theirs) {
+            return Err(SAME_CLUSTER.into());
+        }
+        target::find([source, target], [&inventory, &theirs], &mut report).await;
+        if let Some(broker) = theirs.cluster.brokers.first() {
+            let described = target.describe_configs(&ConfigResource::Broker(broker.id)).await;
+            target_settings = report.told("the settings of the target", described).flatten().unwrap_or_default();
+        }
+    }
+    judge_topics(source, &inventory, &mut report).await;
+    let of_broker = judge_brokers(source, &inventory, &target_settings, &mut report).await;
+    let has_token_secret = of_broker.iter().any(|ConfigDescription { effective, .. }| {
+        ["delegation.token.secret.key", "delegation.token.master.key"].contains(&effective.name.as_str())
+            && effective.source != ConfigSource::Default
+    });
+    clients::find_users(source, target.as_ref(), has_token_secret, &mut report).await;
+    clients::find_groups(source, &mut report).await;
+
+    let readable = logs::probe(source, &inventory, &mut report).await;
+    logs::estimate(source, &inventory, &readable, rate, &mut report).await;
+    let timeout_max_ms = settings::value_of(&of_broker, "transaction.max.timeout.ms").and_then(|it| it.parse().ok());
+    let timeout_max_ms = timeout_max_ms.unwrap_or(TRANSACTION_TIMEOUT_MAX_MS);
+    let evidence = TransactionEvidence { is_list_complete: !has_authorizer, timeout_max_ms };
+    transactions::find(source, &readable, evidence, &mut report).await;
+    Ok(report)
+}
+
+/// Counts ACLs and quotas. False if the source is known to have no authorizer.
+async fn count_rights(source: &KafkaClient, report: &mut MoveReport) -> bool {
+    report.quotas = report.told("quotas", source.describe_quotas().await).map(|quotas| quotas.len());
+    match source.describe_acls(&target::ALL_ACLS).await {
+        Ok(acls) => report.acls = Some(acls.len()),
+        Err(error) if error.code() == ErrorCode::SecurityDisabled => {
+            report.acls = Some(0);
+            return false;
+        }
+        Err(error) => {
+            report.lacks("Describe on the cluster, for ACLs and the list of all groups", error.code());
+        }
+    }
+    true
+}
+
+async fn judge_topics(source: &KafkaClient, inventory: &TopicInventory, report: &mut MoveReport) {
+    const RIGHT: &str = "DescribeConfigs on topics";
+    inventory.hidden.iter().for_each(|topic| report.find_at(DENIED, "Describe on topics", topic));
+    for topic in &inventory.excluded {
+        report.find(EXCLUDED, topic);
+    }
+    let described = inventory.settings(source).await.unwrap_or_else(|error| {
+        report.lacks(RIGHT, error.code());
+        Vec::new()
+    });
+    for (topic, described) in inventory.topics.iter().zip(described) {
+        match described {
+            Ok(described) => settings::judge_topic(report, &topic.name, &described),
+            Err(refusal) => drop(report.lacks(RIGHT, refusal.code).insert(topic.name.clone())),
+        }
+    }
+}
+
+/// Returns the settings of one of the brokers; none if no broker tells them.
+async fn judge_brokers(
+    source: &KafkaClient,
+    inventory: &TopicInventory,
+    of_target: &[ConfigDescription],
+    report: &mut MoveReport,
+) -> Vec<ConfigDescription> {
+    let mut last = Vec::new();
+    for broker in inventory.cluster.brokers.iter().map(|broker| ConfigResource::Broker(broker.id)) {
+        let described = source.describe_configs(&broker).await;
+        if let Some(described) = report.told("settings, plugins and super users of brokers", described).flatten() {
+            settings::judge_broker(report, &broker.to_string(), &described, of_target);
+            last = described;
+        }
+    }
+    last
+}

@@ -1,0 +1,157 @@
+//! What a check has found: what moves, how long that takes, and the findings with their cures. Pure.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+
+use serde::Serialize;
+
+use super::rules::{DENIED, FindingLevel, FindingRule, UNCHECKED, UNREADABLE};
+use ottla_base::error::ErrorCode;
+use ottla_base::phrases::{byte_size, counted, printable, time_span};
+use ottla_client::ClientError;
+
+/// In the text; JSON has all.
+const ITEMS_MAX: usize = 40;
+const PLACES_MAX: usize = 5;
+const LINE_WIDTH: usize = 116;
+
+/// The result of a check.
+#[derive(Clone, Default, Debug, Serialize)]
+pub struct MoveReport {
+    pub cluster_id: String,
+    pub brokers: usize,
+    pub topics: usize,
+    pub partitions: usize,
+    /// From the log starts to the high watermarks. Compacted topics have fewer records.
+    pub offsets: u64,
+    /// These are `None` if the source did not tell them.
+    pub groups: Option<usize>,
+    pub acls: Option<usize>,
+    pub quotas: Option<usize>,
+    /// One replica of each partition, on the brokers' disks.
+    pub bytes: Option<u64>,
+    pub bytes_with_replicas: Option<u64>,
+    pub rate: Option<CopyRate>,
+    pub copy_ms: Option<i64>,
+    /// The gravest first.
+    pub findings: Vec<MoveFinding>,
+}
+
+/// The speed from which the time of the copy is computed.
+#[derive(Clone, Copy, Debug, Serialize)]
+pub struct CopyRate {
+    pub bytes_per_second: u64,
+    /// What was read to measure it; `None` if it was given.
+    pub sample_bytes: Option<u64>,
+}
+
+/// One kind of finding, with all that it is about.
+#[derive(Clone, Debug, Serialize)]
+pub struct MoveFinding {
+    #[serde(flatten)]
+    pub rule: FindingRule,
+    /// Such as a setting with its value; each with the topics, partitions or brokers that have it.
+    pub items: BTreeMap<String, BTreeSet<String>>,
+}
+
+impl MoveReport {
+    /// True if a finding blocks the move.
+    pub fn is_blocked(&self) -> bool {
+        self.count(FindingLevel::Blocker) > 0
+    }
+
+    /// Adds an item to the finding of a rule. Returns its places.
+    pub(super) fn find(&mut self, rule: FindingRule, item: impl Into<String>) -> &mut BTreeSet<String> {
+        let at = self.findings.binary_search_by_key(&rule, |finding| finding.rule).unwrap_or_else(|at| {
+            self.findings.insert(at, MoveFinding { rule, items: BTreeMap::new() });
+            at
+        });
+        self.findings[at].items.entry(item.into()).or_default()
+    }
+
+    pub(super) fn find_at(&mut self, rule: FindingRule, item: impl Into<String>, place: impl ToString) {
+        self.find(rule, item).insert(place.to_string());
+    }
+
+    /// Notes that the source has not told something that the mirror needs. Returns the places.
+    pub(super) fn lacks(&mut self, what: &str, code: ErrorCode) -> &mut BTreeSet<String> {
+        use ErrorCode::{ClusterAuthorizationFailed, GroupAuthorizationFailed, TopicAuthorizationFailed};
+        match code {
+            TopicAuthorizationFailed | GroupAuthorizationFailed | ClusterAuthorizationFailed => self.find(DENIED, what),
+            _ => self.find(UNREADABLE, format!("{what} ({code})")),
+        }
+    }
+
+    /// The answer to a question that only the check asks; its error becomes a finding.
+    pub(super) fn told<T>(&mut self, what: &str, answer: Result<T, ClientError>) -> Option<T> {
+        answer.map_err(|error| self.find_at(UNCHECKED, what, error.code())).ok()
+    }
+
+    fn count(&self, level: FindingLevel) -> usize {
+        self.findings.iter().filter(|finding| finding.rule.level == level).count()
+    }
+
+    fn time(&self) -> String {
+        let (Some(copy_ms), Some(rate)) = (self.copy_ms, self.rate) else {
+            let why = if self.bytes.is_some() { "nothing could be read; give --rate" } else { "the size is unknown" };
+            return if self.bytes == Some(0) { "none: the topics are empty".into() } else { format!("unknown: {why}") };
+        };
+        let origin = rate.sample_bytes.map_or("the rate of --rate".into(), |bytes| {
+            format!("at which this machine has read {}; the target may be slower", byte_size(bytes))
+        });
+        format!("about {} at {}/s, {origin}", time_span(copy_ms), byte_size(rate.bytes_per_second))
+    }
+}
+
+impl fmt::Display for MoveReport {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let known = |count: Option<usize>, noun| count.map_or(format!("unknown {noun}s"), |count| counted(count, noun));
+        writeln!(f, "Source  cluster {}, {}", printable(&self.cluster_id), counted(self.brokers, "broker"))?;
+        let (topics, partitions) = (counted(self.topics, "topic"), counted(self.partitions, "partition"));
+        let others = [known(self.groups, "group"), known(self.acls, "ACL"), known(self.quotas, "quota")].join(", ");
+        writeln!(f, "Moves   {topics} with {partitions} and {}, {others}", counted(self.offsets, "offset"))?;
+        match self.bytes.zip(self.bytes_with_replicas) {
+            Some((once, all)) => writeln!(f, "Size    {}, and {} with all replicas", byte_size(once), byte_size(all))?,
+            None => writeln!(f, "Size    unknown")?,
+        }
+        writeln!(f, "Time    {}\n", self.time())?;
+        self.findings.iter().try_for_each(|finding| writeln!(f, "{finding}"))?;
+        let tasks = counted(self.count(FindingLevel::Task), "task");
+        match self.count(FindingLevel::Blocker) {
+            0 => write!(f, "Nothing that was checked blocks the move; {tasks} before the stop."),
+            blockers => write!(f, "The move is blocked: {}, and {tasks}.", counted(blockers, "blocker")),
+        }
+    }
+}
+
+impl fmt::Display for MoveFinding {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let FindingRule { level, what, cure, .. } = self.rule;
+        wrapped(f, ["BLOCKER", "TASK", "NOTE"][level as usize], &format!("{what}."))?;
+        for (item, places) in self.items.iter().take(ITEMS_MAX) {
+            let named = Vec::from_iter(places.iter().take(PLACES_MAX).map(String::as_str)).join(", ");
+            let line = match places.len() {
+                0 => item.clone(),
+                1..=PLACES_MAX => format!("{item}: {named}"),
+                count => format!("{item}: {named} and {} more", count - PLACES_MAX),
+            };
+            writeln!(f, "          {}", printable(&line))?;
+        }
+        if self.items.len() > ITEMS_MAX {
+            writeln!(f, "          and {} more, which --json lists", self.items.len() - ITEMS_MAX)?;
+        }
+        wrapped(f, "  cure", cure)
+    }
+}
+
+/// Writes a text beside its label, in lines that fit a terminal.
+fn wrapped(f: &mut fmt::Formatter<'_>, label: &str, text: &str) -> fmt::Result {
+    let mut line = format!("{label:7}");
+    for word in text.split(' ') {
+        if line.len() + word.len() >= LINE_WIDTH {
+            writeln!(f, "{}", std::mem::replace(&mut line, " ".repeat(7)))?;
+        }
+        line.extend([" ", word]);
+    }
+    writeln!(f, "{line}")
+}

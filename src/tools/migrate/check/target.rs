@@ -1,0 +1,88 @@
+//! The target beside the source: topics that clash, too few brokers, ACLs that nothing would enforce.
+
+use std::collections::BTreeMap;
+
+use super::report::MoveReport;
+use super::rules::{CLASH, FEWER_REPLICAS, MIRRORED, NO_AUTHORIZER, UNCHECKED};
+use crate::migrate::inventory::TopicInventory;
+use ottla_base::error::ErrorCode;
+use ottla_base::phrases::counted;
+use ottla_client::{ClientError, KafkaClient};
+use ottla_security::acl::{AclFilter, NameMatch};
+
+pub(super) const ALL_ACLS: AclFilter = AclFilter {
+    resource_type: None,
+    name: None,
+    name_match: NameMatch::Any,
+    principal: None,
+    host: None,
+    operation: None,
+    permission: None,
+};
+
+/// Topics by name, each with its id, which is 0 if it has none.
+type TopicIds = BTreeMap<String, u128>;
+
+/// Adds what keeps the source's topics and ACLs from the target.
+pub(super) async fn find(clients: [&KafkaClient; 2], [source, target]: [&TopicInventory; 2], report: &mut MoveReport) {
+    let ours = report.told("the ids of topics", topic_ids(clients[0]).await);
+    if let Some((mut ours, mut theirs)) = ours.zip(report.told("the topics of the target", topic_ids(clients[1]).await))
+    {
+        ours.retain(|name, _| source.topic(name).is_some());
+        theirs.extend(target.hidden.iter().map(|name| (name.clone(), 0)));
+        judge_names(&ours, &theirs, report);
+    }
+    if let Err(error) = &target.sizes {
+        report.find_at(UNCHECKED, "topics that the target hides from the login", error.code());
+    }
+    let brokers = target.cluster.brokers.len();
+    for topic in source.topics.iter().filter(|topic| topic.replication_factor() > brokers) {
+        report.find_at(
+            FEWER_REPLICAS,
+            format!("{} replicas become {brokers}", topic.replication_factor()),
+            &topic.name,
+        );
+    }
+    if let Some(acls) = report.acls.filter(|acls| *acls > 0) {
+        match clients[1].describe_acls(&ALL_ACLS).await {
+            Err(error) if error.code() == ErrorCode::SecurityDisabled => {
+                report.find(NO_AUTHORIZER, counted(acls, "ACL"));
+            }
+            other => drop(report.told("the authorizer of the target", other)),
+        }
+    }
+}
+
+async fn topic_ids(client: &KafkaClient) -> Result<TopicIds, ClientError> {
+    let topics = client.metadata(None).await?.topics.into_iter();
+    Ok(topics.filter_map(|topic| Some((topic.name?.to_string(), topic.topic_id.as_u128()))).collect())
+}
+
+/// Pure. A cluster takes no two topics whose names differ only in `.` and `_`.
+fn judge_names(source: &TopicIds, target: &TopicIds, report: &mut MoveReport) {
+    let taken: BTreeMap<_, _> = target.iter().map(|(name, id)| (name.replace('.', "_"), (name, id))).collect();
+    for (name, id) in source {
+        match taken.get(&name.replace('.', "_")) {
+            None => {}
+            Some((theirs, _)) if *theirs != name => report.find_at(CLASH, name, format_args!("collides with {theirs}")),
+            Some((_, their_id)) => {
+                report.find(if *their_id == id && *id != 0 { MIRRORED } else { CLASH }, name);
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_name_clashes_unless_the_id_is_the_same() {
+        let ids = |topics: &[(&str, u128)]| topics.iter().map(|(name, id)| (name.to_string(), *id)).collect();
+        let source = ids(&[("new", 1), ("same", 2), ("other", 3), ("a.b", 4), ("no-id", 0)]);
+        let mut report = MoveReport::default();
+        judge_names(&source, &ids(&[("same", 2), ("other", 9), ("a_b", 4), ("no-id", 0), ("own", 1)]), &mut report);
+        let found = report.findings.iter().map(|it| (it.rule, Vec::from_iter(it.items.keys().map(String::as_str))));
+        assert_eq!(found.collect::<Vec<_>>(), [(CLASH, vec!["a.b", "no-id", "other"]), (MIRRORED, vec!["same"])]);
+    }
+}

@@ -1,0 +1,111 @@
+//! The offsets of groups on both sides, in the chosen topics. Of a share group these are its start offsets.
+
+use std::cmp::Ordering;
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::plan::{ComparisonPlan, MoveMoment};
+use super::report::ComparedSide::{Source, Target};
+use super::report::{ComparedSide, ComparisonReport, Discrepancy, DiscrepancyKind};
+use crate::migrate::inventory::{WholeNamePattern, is_included};
+use ottla_base::phrases::counted;
+use ottla_client::{ClientError, GroupListing, KafkaClient, PartitionName, StoredCommit, StoredCommits};
+
+/// Groups whose offsets are in memory together.
+const GROUPS_AT_ONCE: usize = 256;
+
+/// Compares the groups that `patterns` choose, in the topics of which `is_compared` says so.
+pub(super) async fn compare_groups(
+    clients: [&KafkaClient; 2],
+    patterns: &[WholeNamePattern],
+    is_compared: impl Fn(&str) -> bool,
+    plan: &ComparisonPlan,
+) -> ComparisonReport {
+    let mut report = ComparisonReport::default();
+    let mut listed: [BTreeMap<String, GroupListing>; 2] = Default::default();
+    for side in ComparedSide::BOTH {
+        match clients[side as usize].list_groups().await {
+            Ok(groups) => listed[side as usize].extend(groups.into_iter().map(|group| (group.id.clone(), group))),
+            Err(error) => {
+                report.could_not_read("the list of groups", side, String::from(error));
+                return report;
+            }
+        }
+    }
+    for pattern in patterns.iter().filter(|pattern| !listed[0].keys().any(|id| pattern.matches(id))) {
+        report.could_not_read(format_args!("--groups {pattern}"), Source, "the login sees no such group");
+    }
+    let ids: BTreeSet<&String> =
+        listed.iter().flat_map(BTreeMap::keys).filter(|id| is_included(patterns, id)).collect();
+    for ids in Vec::from_iter(ids).chunks(GROUPS_AT_ONCE) {
+        // The target comes first, so that a running mirror is never ahead.
+        let of_target = commits(clients[1], &listed[1], ids).await;
+        let of_source = commits(clients[0], &listed[0], ids).await;
+        for ((id, source), target) in ids.iter().zip(of_source).zip(of_target) {
+            match (source, target) {
+                (Err(error), _) => report.could_not_read(format_args!("group {id}"), Source, String::from(error)),
+                (_, Err(error)) => report.could_not_read(format_args!("group {id}"), Target, String::from(error)),
+                (Ok(mut source), Ok(mut target)) => {
+                    source.retain(|name, _| is_compared(&name.topic));
+                    target.retain(|name, _| is_compared(&name.topic));
+                    report.add(compare_commits(id, &source, &target, plan));
+                }
+            }
+        }
+    }
+    report
+}
+
+/// The commits of each of the groups `ids`; none for one that is not `listed`.
+async fn commits(
+    client: &KafkaClient,
+    listed: &BTreeMap<String, GroupListing>,
+    ids: &[&String],
+) -> Vec<Result<StoredCommits, ClientError>> {
+    let groups: Vec<_> = ids.iter().filter_map(|id| listed.get(*id).cloned()).collect();
+    let mut found = client.commits_of_groups(&groups, false).await.into_iter();
+    let of = |id: &&String| listed.get(*id).and_then(|_| found.next()).unwrap_or_else(|| Ok(StoredCommits::new()));
+    ids.iter().map(of).collect()
+}
+
+/// Compares one group. Pure.
+pub(super) fn compare_commits(
+    group: &str,
+    source: &StoredCommits,
+    target: &StoredCommits,
+    plan: &ComparisonPlan,
+) -> ComparisonReport {
+    let (mut report, mut moved_on) = (ComparisonReport::default(), 0);
+    if source.is_empty() && !target.is_empty() {
+        report.leave_out(format_args!("group {group}"), "only the target has offsets of it");
+        return report;
+    }
+    for name in source.keys().chain(target.keys()).collect::<BTreeSet<&PartitionName>>() {
+        let (ours, theirs) = (source.get(name), target.get(name));
+        let offset = |commit: Option<&StoredCommit>| commit.map(|commit| commit.offset);
+        let is_same_metadata = ours.map(|commit| &commit.metadata) == theirs.map(|commit| &commit.metadata);
+        let (kind, detail) = match (offset(theirs).cmp(&offset(ours)), plan.moment) {
+            (Ordering::Equal, _) if is_same_metadata => {
+                report.equal_group_offsets += 1;
+                continue;
+            }
+            (Ordering::Less | Ordering::Equal, MoveMoment::WhileMirroring)
+            | (Ordering::Greater | Ordering::Equal, MoveMoment::AfterStop) => {
+                moved_on += 1;
+                continue;
+            }
+            (Ordering::Equal, _) => (DiscrepancyKind::GroupMetadata, "the same offset has other metadata".into()),
+            _ => {
+                let [ours, theirs] = [ours, theirs].map(|it| offset(it).map_or("none".into(), |it| it.to_string()));
+                (DiscrepancyKind::GroupOffset, format!("{ours} at the source, {theirs} at the target"))
+            }
+        };
+        let (group, topic, partition) = (Some(group.to_owned()), name.topic.clone(), Some(name.partition));
+        report.differs(plan.named_max, || Discrepancy { kind, group, topic, partition, offset: None, detail });
+    }
+    if moved_on > 0 {
+        let ahead = if plan.moment == MoveMoment::AfterStop { Target } else { Source };
+        let why = format!("{ahead} has later commits in {}", counted(moved_on, "partition"));
+        report.leave_out(format_args!("group {group}"), why);
+    }
+    report
+}

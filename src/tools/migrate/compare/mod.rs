@@ -1,0 +1,124 @@
+//! Whether two clusters hold the same records at the same offsets, and the same offsets of groups.
+//!
+//! Invariants: whatever is chosen ends up in one of four places of the report: equal, different, unread, or not
+//! compared with its reason. Records are read as a `read_uncommitted` consumer gets them, with markers, up to the high
+//! watermarks at the start. The target is asked first, so that a running mirror never seems to be ahead.
+
+mod compaction;
+mod groups;
+mod partition;
+mod plan;
+mod reading;
+mod report;
+#[cfg(test)]
+mod tests;
+
+use std::collections::BTreeSet;
+
+use super::inventory::{SAME_CLUSTER, TopicInventory};
+use ottla_client::{ClientError, ConfigDescription, KafkaClient};
+use partition::PartitionWalk;
+use report::ComparedSide::{self, Source, Target};
+
+pub use plan::{ComparisonPlan, MoveMoment};
+pub use reading::ComparisonProgress;
+pub use report::{ComparisonRemark, ComparisonReport, Discrepancy, DiscrepancyKind};
+
+/// Compares two clusters. It is an error if a side cannot list its topics, or if the plan makes no sense for them.
+pub async fn run(
+    source: &KafkaClient,
+    target: &KafkaClient,
+    plan: &ComparisonPlan,
+    progress: &mut dyn FnMut(ComparisonProgress),
+) -> Result<ComparisonReport, String> {
+    let at = |side: ComparedSide| move |error: ClientError| format!("{side}: {}", String::from(error));
+    let of_target = TopicInventory::read(target, &plan.topics).await.map_err(at(Target))?;
+    let of_source = TopicInventory::read(source, &plan.topics).await.map_err(at(Source))?;
+    if of_source.is_same_cluster(&of_target) {
+        return Err(SAME_CLUSTER.into());
+    }
+    of_source.check_choice(&plan.topics)?;
+    let (clients, inventories) = ([source, target], [&of_source, &of_target]);
+    let mut report = compare_topics(inventories, plan);
+    let walks = plan_walks(clients, inventories, plan, &mut report).await;
+    if let Some(patterns) = &plan.groups {
+        let is_compared = |topic: &str| of_source.topic(topic).is_some() && of_target.topic(topic).is_some();
+        report.add(groups::compare_groups(clients, patterns, is_compared, plan).await);
+    } else {
+        report.leave_out("the offsets of groups", "--no-groups leaves them out");
+    }
+    report.add(reading::walk_all(clients, walks, progress).await);
+    report.differences.sort_by(|a, b| (&a.group, &a.topic, a.partition).cmp(&(&b.group, &b.topic, b.partition)));
+    Ok(report)
+}
+
+/// Which topics and partitions each side has.
+fn compare_topics(inventories @ [source, target]: [&TopicInventory; 2], plan: &ComparisonPlan) -> ComparisonReport {
+    let mut report = ComparisonReport::default();
+    for (side, inventory) in ComparedSide::BOTH.into_iter().zip(inventories) {
+        for topic in inventory.hidden.iter().filter(|topic| side == Source || source.topic(topic).is_some()) {
+            report.could_not_read(topic, side, "the login may not describe the topic");
+        }
+    }
+    source.excluded.iter().for_each(|topic| report.leave_out(topic, "--exclude leaves the topic out"));
+    if let Err(error) = &source.sizes {
+        let why = format!("whether there are any is not known: {}", String::from(error.clone()));
+        report.leave_out("topics and groups that the source hides from the login", why);
+    }
+    for topic in source.topics.iter().filter(|topic| !target.hidden.contains(&topic.name)) {
+        let ours = topic.partitions.len();
+        let (kind, detail) = match target.topic(&topic.name).map(|topic| topic.partitions.len()) {
+            Some(theirs) if theirs == ours => continue,
+            Some(theirs) if theirs > ours && plan.moment == MoveMoment::AfterStop => {
+                report.leave_out(&topic.name, format_args!("only the target has the partitions from {ours} on"));
+                continue;
+            }
+            Some(theirs) => (DiscrepancyKind::Partitions, format!("{ours} at the source, {theirs} at the target")),
+            None => (DiscrepancyKind::Topic, "the target has no such topic that the login may describe".into()),
+        };
+        let topic = topic.name.clone();
+        report.differs(usize::MAX, || Discrepancy { kind, group: None, topic, partition: None, offset: None, detail });
+    }
+    for topic in &target.topics {
+        if source.topic(&topic.name).is_none() && !source.hidden.contains(&topic.name) {
+            report.leave_out(&topic.name, "only the target lists the topic");
+        }
+    }
+    report
+}
+
+/// A walk for each partition that both sides have, in the order of their names.
+async fn plan_walks(
+    clients: [&KafkaClient; 2],
+    [source, target]: [&TopicInventory; 2],
+    plan: &ComparisonPlan,
+    report: &mut ComparisonReport,
+) -> Vec<PartitionWalk> {
+    let mut compacted = compacted_topics(clients[0], source).await;
+    compacted.extend(compacted_topics(clients[1], target).await);
+    let mut of_target = target.extents(clients[1]).await;
+    let mut walks = Vec::new();
+    for (name, ours) in source.extents(clients[0]).await {
+        match (ours, of_target.remove(&name)) {
+            (_, None) => {}
+            (Err(why), _) => report.could_not_read(name, Source, why),
+            (_, Some(Err(why))) => report.could_not_read(name, Target, why),
+            (Ok(ours), Some(Ok(theirs))) => {
+                let is_compacted = compacted.contains(name.topic.as_str());
+                walks.push(PartitionWalk::new(name, [ours, theirs], is_compacted, plan));
+            }
+        }
+    }
+    walks
+}
+
+/// A topic whose settings cannot be read counts as not compacted, which is the stricter comparison.
+async fn compacted_topics<'a>(client: &KafkaClient, inventory: &'a TopicInventory) -> BTreeSet<&'a str> {
+    let names = inventory.topics.iter().map(|topic| topic.name.as_str());
+    let described = inventory.settings(client).await.unwrap_or_default();
+    let compacts = |ConfigDescription { effective, .. }: &ConfigDescription| {
+        effective.name == "cleanup.policy" && effective.value.as_ref().is_some_and(|value| value.contains("compact"))
+    };
+    let compacted = names.zip(described).filter(|(_, settings)| settings.iter().flatten().any(compacts));
+    compacted.map(|(name, _)| name).collect()
+}

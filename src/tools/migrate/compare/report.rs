@@ -1,0 +1,213 @@
+//! What a comparison has found: what is equal, what differs, what could not be read, and what was left out. Pure.
+//!
+//! Invariant: a report never shows keys, values or headers, which may be secret.
+
+use std::fmt;
+
+use serde::Serialize;
+
+use ottla_base::ids::{Offset, PartitionIndex};
+use ottla_base::phrases::{byte_size, counted, grouped, printable};
+
+/// Of each list in the text; JSON has all.
+const LINES_MAX: usize = 100;
+
+/// One of the two clusters.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum ComparedSide {
+    Source = 0,
+    Target = 1,
+}
+
+/// The result of a comparison, or of a part of it.
+#[derive(Clone, Default, Debug, Serialize)]
+pub struct ComparisonReport {
+    /// The partitions that were read up to the end of what both sides have.
+    pub partitions: u64,
+    /// The records, markers among them, that are equal on both sides.
+    pub equal_records: u64,
+    /// Those of them that are in batches with the same bytes.
+    pub equal_by_bytes: u64,
+    /// What was read from the source.
+    pub bytes: u64,
+    pub equal_group_offsets: u64,
+    /// It counts those, too, that `differences` has no room for.
+    pub difference_count: u64,
+    /// The first of each partition and of each group.
+    pub differences: Vec<Discrepancy>,
+    /// What should have been compared, and could not be read.
+    pub unread: Vec<ComparisonRemark>,
+    /// What only one side has, for a good reason.
+    pub not_compared: Vec<ComparisonRemark>,
+}
+
+/// One difference.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize)]
+pub struct Discrepancy {
+    pub kind: DiscrepancyKind,
+    pub group: Option<String>,
+    pub topic: String,
+    pub partition: Option<PartitionIndex>,
+    /// The offset of the record, or the first of a range.
+    pub offset: Option<Offset>,
+    pub detail: String,
+}
+
+/// What differs.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum DiscrepancyKind {
+    Topic,
+    Partitions,
+    LogStart,
+    LogEnd,
+    /// A record is at the source alone.
+    Missing,
+    /// A record is at the target alone.
+    Extra,
+    Marker,
+    Transaction,
+    Key,
+    Value,
+    Headers,
+    Timestamp,
+    GroupOffset,
+    GroupMetadata,
+}
+
+/// A sentence about a topic, a partition or a group.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize)]
+pub struct ComparisonRemark {
+    pub subject: String,
+    pub why: String,
+}
+
+impl ComparedSide {
+    pub(super) const BOTH: [ComparedSide; 2] = [ComparedSide::Source, ComparedSide::Target];
+
+    pub(super) fn other(self) -> ComparedSide {
+        ComparedSide::BOTH[1 - self as usize]
+    }
+}
+
+impl fmt::Display for ComparedSide {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(["the source", "the target"][*self as usize])
+    }
+}
+
+impl ComparisonReport {
+    /// True if nothing differs, and everything could be read.
+    pub fn is_equal(&self) -> bool {
+        self.difference_count == 0 && self.unread.is_empty()
+    }
+
+    /// Counts a difference, and keeps it if fewer than `kept_max` are kept.
+    pub(super) fn differs(&mut self, kept_max: usize, difference: impl FnOnce() -> Discrepancy) {
+        self.difference_count += 1;
+        if self.differences.len() < kept_max {
+            self.differences.push(difference());
+        }
+    }
+
+    pub(super) fn could_not_read(&mut self, subject: impl fmt::Display, side: ComparedSide, why: impl fmt::Display) {
+        self.unread.push(ComparisonRemark { subject: subject.to_string(), why: format!("at {side}: {why}") });
+    }
+
+    pub(super) fn leave_out(&mut self, subject: impl fmt::Display, why: impl fmt::Display) {
+        self.not_compared.push(ComparisonRemark { subject: subject.to_string(), why: why.to_string() });
+    }
+
+    pub(super) fn add(&mut self, part: ComparisonReport) {
+        self.partitions += part.partitions;
+        self.equal_records += part.equal_records;
+        self.equal_by_bytes += part.equal_by_bytes;
+        self.bytes += part.bytes;
+        self.equal_group_offsets += part.equal_group_offsets;
+        self.difference_count += part.difference_count;
+        self.differences.extend(part.differences);
+        self.unread.extend(part.unread);
+        self.not_compared.extend(part.not_compared);
+    }
+
+    fn verdict(&self) -> String {
+        let unread = format!("{} could not be read", counted(self.unread.len(), "part"));
+        match (self.difference_count, self.unread.len()) {
+            (0, 0) if self.equal_records + self.equal_group_offsets == 0 => "There was nothing to compare".into(),
+            (0, 0) if self.not_compared.is_empty() => "Both clusters hold the same".into(),
+            (0, 0) => "Both clusters hold the same, apart from what was not compared".into(),
+            (0, _) => format!("Not proven: {unread}"),
+            (count, 0) => format!("The clusters differ: {}", counted(count, "difference")),
+            (count, _) => format!("The clusters differ: {}, and {unread}", counted(count, "difference")),
+        }
+    }
+}
+
+impl fmt::Display for ComparisonReport {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        section(f, "Not compared", &self.not_compared)?;
+        section(f, "Could not be read", &self.unread)?;
+        section(f, "The first differences", &self.differences)?;
+        let (partitions, read) = (counted(self.partitions, "partition"), byte_size(self.bytes));
+        let (records, by_bytes) = (counted(self.equal_records, "record"), grouped(self.equal_by_bytes));
+        writeln!(f, "Compared: {partitions}, {read}.")?;
+        let offsets = counted(self.equal_group_offsets, "group offset");
+        writeln!(f, "Equal: {records}, {by_bytes} of them in batches with the same bytes; {offsets}.")?;
+        write!(f, "{}.", self.verdict())
+    }
+}
+
+impl DiscrepancyKind {
+    /// The word in the text and in JSON.
+    pub fn word(self) -> &'static str {
+        match self {
+            DiscrepancyKind::Topic => "topic",
+            DiscrepancyKind::Partitions => "partitions",
+            DiscrepancyKind::LogStart => "log-start",
+            DiscrepancyKind::LogEnd => "log-end",
+            DiscrepancyKind::Missing => "missing",
+            DiscrepancyKind::Extra => "extra",
+            DiscrepancyKind::Marker => "marker",
+            DiscrepancyKind::Transaction => "transaction",
+            DiscrepancyKind::Key => "key",
+            DiscrepancyKind::Value => "value",
+            DiscrepancyKind::Headers => "headers",
+            DiscrepancyKind::Timestamp => "timestamp",
+            DiscrepancyKind::GroupOffset => "group-offset",
+            DiscrepancyKind::GroupMetadata => "group-metadata",
+        }
+    }
+}
+
+impl Serialize for DiscrepancyKind {
+    fn serialize<S: serde::Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.serialize_str(self.word())
+    }
+}
+
+/// `orders-0, offset 7: value: …`.
+impl fmt::Display for Discrepancy {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let group = self.group.as_ref().map(|group| format!("group {group}, ")).unwrap_or_default();
+        let partition = self.partition.map(|partition| format!("-{partition}")).unwrap_or_default();
+        let offset = self.offset.map(|offset| format!(", offset {offset}")).unwrap_or_default();
+        write!(f, "{group}{}{partition}{offset}: {}: {}", self.topic, self.kind.word(), self.detail)
+    }
+}
+
+impl fmt::Display for ComparisonRemark {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}: {}", self.subject, self.why)
+    }
+}
+
+fn section(f: &mut fmt::Formatter<'_>, heading: &str, lines: &[impl ToString]) -> fmt::Result {
+    if lines.is_empty() {
+        return Ok(());
+    }
+    writeln!(f, "{heading}:")?;
+    lines.iter().take(LINES_MAX).try_for_each(|line| writeln!(f, "  {}", printable(&line.to_string())))?;
+    if lines.len() > LINES_MAX {
+        writeln!(f, "  and {} more, which --json lists", lines.len() - LINES_MAX)?;
+    }
+    writeln!(f)
+}
