@@ -445,6 +445,8 @@ SUITES = [
           partial(_with_cases, "balancing")),
     Suite("backups", "every kind of node and its backup is verified; a deleted topic is restored",
           partial(_with_cases, "backups")),
+    Suite("import", "the directories of a real Kafka are imported and exported, under running clients and after kills",
+          partial(_with_cases, "import")),
     Suite("monitoring", "health pages, and a real Prometheus with the dashboard and the alerts on three nodes",
           partial(_with_cases, "monitoring")),
     Suite("rest", "the REST proxy beside confluent-kafka: formats, groups, rights, three nodes, its manual", _rest),

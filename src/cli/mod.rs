@@ -36,6 +36,7 @@ mod help;
 mod kafka_acls;
 mod kafka_configs;
 mod kafka_consumer_groups;
+mod kafka_dirs;
 mod keys;
 mod logging;
 mod migrate;
@@ -127,6 +128,8 @@ enum Command {
     Restore(backup::Restore),
     RestoreTopic(restore_topic::RestoreTopic),
     Recover(recover::Recover),
+    Import(kafka_dirs::ImportArgs),
+    Export(kafka_dirs::ExportArgs),
     Doctor(doctor::Doctor),
     Redrive(redrive::Redrive),
     Schemas(Box<schemas::SchemasArgs>),
@@ -175,6 +178,7 @@ fn run_with_broker_flags() -> ExitCode {
         Some(Command::Storage(storage)) if !storage.needs_settings() => return storage.run_alone(),
         Some(Command::Start | Command::Dev(_) | Command::Config) | None => {}
         Some(Command::Backup(_) | Command::Recover(_) | Command::Storage(_)) => {}
+        Some(Command::Import(_) | Command::Export(_)) => {}
     }
     let environment = environment();
     let cluster_id = ottla_config::cluster_id(&environment);
@@ -191,6 +195,8 @@ fn run_with_broker_flags() -> ExitCode {
         }),
         Some(Command::Backup(backup)) => backup.run(&loaded),
         Some(Command::Recover(recover)) => recover.run(&with_host_name(loaded).config),
+        Some(Command::Import(import)) => import.run(&with_host_name(loaded).config),
+        Some(Command::Export(export)) => export.run(&with_host_name(loaded).config),
         Some(Command::Storage(storage)) => storage.run(&with_host_name(loaded)),
         _ => start(with_host_name(loaded), cluster_id, signals),
     }

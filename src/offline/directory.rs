@@ -9,6 +9,7 @@ use ottla_storage::backups::Manifest;
 use ottla_storage::dirs::{LockedDir, NotTaken};
 use ottla_storage::engine::FrozenStore;
 use ottla_storage::findings::Finding;
+use ottla_storage::survey::UNFINISHED_IMPORT;
 
 /// The data directories that `paths` name: themselves, or those in a backup.
 pub(super) fn directories(paths: &[PathBuf]) -> Result<Vec<PathBuf>, String> {
@@ -20,6 +21,9 @@ pub(super) fn directories(paths: &[PathBuf]) -> Result<Vec<PathBuf>, String> {
         }
     }
     for path in &found {
+        if path.join(UNFINISHED_IMPORT).exists() {
+            return Err(format!("{}: holds an import that did not finish. Run `ottla import` again", path.display()));
+        }
         if !path.join("records").is_dir() && !path.join("meta.properties").is_file() {
             return Err(format!("{}: is no data directory (it has no meta.properties)", path.display()));
         }

@@ -1,4 +1,5 @@
-//! What an operator does with data directories while no broker runs on them: examine, print, prepare, put back.
+//! What an operator does with data directories while no broker runs on them: examine, print, prepare, put back,
+//! and copy from and to Apache Kafka's.
 //!
 //! Invariants: a directory's lock is held as long as it is looked at; `verify` and `dump` write nothing into it; output
 //! is text for people or JSON lines for programs, and goes to the writer that the caller gave.
@@ -8,6 +9,7 @@ mod directory;
 mod dump;
 pub mod features;
 mod format;
+mod kafka;
 mod logs;
 mod recover;
 mod restore;
@@ -16,6 +18,7 @@ mod verify;
 
 pub use dump::{DumpRequest, dump};
 pub use format::{FormatRequest, Quorum, format, info};
+pub use kafka::{Transfer, TransferProgress, TransferReport, export, import};
 pub use recover::{RecoverRequest, Rescue, RescueKind};
 pub use restore::{is_backup, own_bytes, restore, stored_bytes};
 pub use topic_backup::{LogCopy, TopicBackup};

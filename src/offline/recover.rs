@@ -196,17 +196,9 @@ impl Rescue {
 
     /// This node as its settings make it a voter.
     fn voter(&self) -> (VoterId, Member) {
-        let node = self.request.node;
-        if self.request.static_voters.len() > 1 {
-            return (VoterId::new(node, KafkaUuid::ZERO), Member::default());
-        }
-        let endpoint = |(listener, host, port): &(String, String, u16)| MemberEndpoint {
-            listener: listener.clone(),
-            address: Address { host: host.clone(), port: *port },
-        };
+        let RecoverRequest { node, static_voters, endpoints, .. } = &self.request;
         let home = self.directories[self.home].identity.as_ref().map(|identity| identity.directory_id);
-        let endpoints = self.request.endpoints.iter().map(endpoint).collect();
-        (VoterId::new(node, home.unwrap_or_default()), Member { endpoints })
+        only_voter(*node, static_voters.len(), home.unwrap_or_default(), endpoints)
     }
 
     fn next_steps(&self) -> String {
@@ -225,6 +217,23 @@ impl Rescue {
             ),
         }
     }
+}
+
+/// A node as the voter that its settings make it, which name so many `static_voters`.
+pub(super) fn only_voter(
+    node: BrokerId,
+    static_voters: usize,
+    home: KafkaUuid,
+    endpoints: &[(String, String, u16)],
+) -> (VoterId, Member) {
+    if static_voters > 1 {
+        return (VoterId::new(node, KafkaUuid::ZERO), Member::default());
+    }
+    let endpoint = |(listener, host, port): &(String, String, u16)| MemberEndpoint {
+        listener: listener.clone(),
+        address: Address { host: host.clone(), port: *port },
+    };
+    (VoterId::new(node, home), Member { endpoints: endpoints.iter().map(endpoint).collect() })
 }
 
 fn check_settings(request: &RecoverRequest) -> Result<(), String> {

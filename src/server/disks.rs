@@ -16,7 +16,7 @@ use ottla_partitions::LostDir;
 use ottla_storage::dirs::{DataDir, DirOptions, Identity, LockedDir, NotTaken};
 use ottla_storage::engine::{EngineOptions, MemoryDisk, VALUE_FILE_BYTES_MAX};
 use ottla_storage::meta_store::RocksMetaStore;
-use ottla_storage::survey::Survey;
+use ottla_storage::survey::{Survey, UNFINISHED_IMPORT};
 
 /// Opened disks.
 pub(super) struct Disks {
@@ -158,12 +158,19 @@ fn metadata_home(
 ) -> Result<usize, String> {
     let shown = |index: usize| paths[index].display();
     for (index, survey) in surveys {
+        let path = shown(*index);
         if let Some(file) = &survey.of_kafka {
             return Err(format!(
-                "log.dirs: {} holds data of Apache Kafka ({}), which ottla does not read. Nothing was changed. Give \
-                 ottla a directory of its own, and copy the topics from the running Kafka with MirrorMaker.",
-                shown(*index),
+                "log.dirs: {path} holds data of Apache Kafka ({}). Nothing was changed. Give ottla a directory of its \
+                 own, and copy the data there: `ottla import {path} --data-dir DIR` if Kafka is stopped, or `ottla \
+                 cluster-mirrors` while it runs.",
                 file.display()
+            ));
+        }
+        if paths[*index].join(UNFINISHED_IMPORT).exists() {
+            return Err(format!(
+                "log.dirs: {path} holds an import that has not finished. Nothing was changed. Wait for `ottla \
+                 import`, or run it again."
             ));
         }
     }

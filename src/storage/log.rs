@@ -5,6 +5,7 @@
 //! An abort marker adds the row of the aborted transaction to that write. Nothing here awaits or takes a lock of its
 //! own: the owner's mutex orders appends, and the engine's lane keeps that order.
 
+mod adoption;
 pub mod chunking;
 mod cleaning;
 mod following;

@@ -5,11 +5,14 @@
 //! transaction, by its first offset. Noting every batch of the log in order rebuilds the whole state. So does loading
 //! the producers' rows, so the last stable offset is right after a restart.
 
+mod adoption;
 mod rewind;
 
 use std::collections::{BTreeMap, VecDeque};
 
 use bytes::{Buf, BufMut, Bytes, TryGetError};
+
+pub use adoption::SnapshotProducer;
 
 use super::aborted::AbortedTransaction;
 use super::append_origin::AppendOrigin;

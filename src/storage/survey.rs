@@ -7,6 +7,9 @@ use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 
+/// A file that `ottla import` writes first, and deletes last.
+pub const UNFINISHED_IMPORT: &str = "unfinished-import";
+
 /// What a folder holds.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Survey {

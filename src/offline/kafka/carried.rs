@@ -1,0 +1,103 @@
+//! What is carried from the metadata of a cluster into that of one node, in either direction.
+//!
+//! Invariants: ids, epochs and offsets go on from where they were. What names other brokers or the old directories is
+//! left behind, and so is what the other program does not know. Pure.
+
+use std::collections::BTreeMap;
+
+use ottla_base::ids::{BrokerId, KafkaUuid, LeaderEpoch, TopicIdPartition};
+use ottla_metadata::{CORDONED_DIRS, ClusterImage, MetadataRecord, PartitionRegistration, ResourceKind};
+use ottla_security::acl::Acl;
+
+/// Each quorum has this level by how it is set up.
+pub(super) const KRAFT_VERSION: &str = "kraft.version";
+
+/// Where a partition was copied to, and the newest leader epoch in its log.
+pub(super) type Placement = BTreeMap<TopicIdPartition, (KafkaUuid, LeaderEpoch)>;
+
+/// The node that gets everything.
+pub(super) struct Heir<'a> {
+    pub node: BrokerId,
+    pub placement: &'a Placement,
+    /// Whether its program knows a setting, by kind, key and value.
+    pub knows: &'a dyn Fn(ResourceKind, &str, &str) -> bool,
+}
+
+impl Heir<'_> {
+    /// The records of an image in which this node leads every partition alone. `notes` get what is left behind.
+    pub(super) fn records(&self, source: &ClusterImage, notes: &mut Vec<String>) -> Vec<MetadataRecord> {
+        let mut left: BTreeMap<String, usize> = BTreeMap::new();
+        let mut records = Vec::new();
+        for mut record in source.records() {
+            let is_carried = match &mut record {
+                MetadataRecord::Partition { topic, index, registration } => {
+                    let id = TopicIdPartition { topic: *topic, partition: *index };
+                    *registration = self.partition(id, registration);
+                    true
+                }
+                MetadataRecord::Config { kind, name, key, value } => {
+                    let is_carried = self.takes_setting(*kind, name, key, value.as_deref().unwrap_or_default());
+                    if !is_carried && !is_internal(*kind, name) {
+                        *left.entry(format!("{key} of {}", holders(*kind))).or_default() += 1;
+                    }
+                    is_carried
+                }
+                MetadataRecord::Topic { id, .. } => source.topics.by_id(*id).is_some(),
+                MetadataRecord::FeatureLevel { name, .. } => name != KRAFT_VERSION,
+                MetadataRecord::ClusterId { .. }
+                | MetadataRecord::ProducerIds { .. }
+                | MetadataRecord::ClientQuota { .. }
+                | MetadataRecord::ScramCredential { .. }
+                | MetadataRecord::DelegationToken { .. } => true,
+                _ => false,
+            };
+            records.extend(is_carried.then_some(record));
+        }
+        // The records of the image also have the marks of roles.
+        records.extend(source.acls.iter().map(|(pattern, rule)| MetadataRecord::AccessControl {
+            acl: Acl { pattern: pattern.clone(), rule: rule.clone() },
+            exists: true,
+        }));
+        notes.extend(left.iter().map(|(what, count)| format!("the setting {what} ({count}) is left out")));
+        records
+    }
+
+    fn partition(&self, id: TopicIdPartition, before: &PartitionRegistration) -> PartitionRegistration {
+        let (directory, epoch_of_log) = self.placement.get(&id).copied().unwrap_or_default();
+        PartitionRegistration {
+            replicas: vec![self.node],
+            directories: vec![directory],
+            isr: vec![self.node],
+            leader: Some(self.node),
+            leader_epoch: before.leader_epoch.max(epoch_of_log).saturating_add(1),
+            partition_epoch: before.partition_epoch.saturating_add(1),
+            ..PartitionRegistration::default()
+        }
+    }
+
+    fn takes_setting(&self, kind: ResourceKind, name: &str, key: &str, value: &str) -> bool {
+        let is_of_another = kind == ResourceKind::Broker && !name.is_empty() && name != self.node.to_string();
+        let names_places = key == CORDONED_DIRS || key.ends_with(".replication.throttled.replicas");
+        !is_of_another && !names_places && (self.knows)(kind, key, value)
+    }
+}
+
+/// The most replicas that a partition has, or will have after its reassignment.
+pub(super) fn replication_factor(image: &ClusterImage) -> usize {
+    let partitions = image.topics.iter().flat_map(|topic| &topic.partitions);
+    partitions.map(|it| it.replicas.len().saturating_sub(it.removing.len())).max().unwrap_or(1)
+}
+
+/// Ottla keeps state of its own as settings of brokers whose names are no numbers.
+fn is_internal(kind: ResourceKind, name: &str) -> bool {
+    kind == ResourceKind::Broker && !name.bytes().all(|byte| byte.is_ascii_digit())
+}
+
+fn holders(kind: ResourceKind) -> &'static str {
+    match kind {
+        ResourceKind::Topic => "topics",
+        ResourceKind::Broker => "brokers",
+        ResourceKind::ClientMetrics => "subscriptions to metrics",
+        ResourceKind::Group => "groups",
+    }
+}

@@ -1,0 +1,250 @@
+//! `ottla export`: the data directories of a stopped cluster become the log directory of one Apache Kafka node.
+//!
+//! Invariant: whatever can be refused without reading the batches is refused before the first write.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::{Path, PathBuf};
+
+use super::carried::{Heir, Placement, replication_factor};
+use super::log_dir::LOG_STARTS;
+use super::metadata_snapshot::{KraftVoter, write_snapshot};
+use super::replicas::{ReplicaLog, electable, refuse_missing, take_best};
+use super::segment_writer::{SegmentWriter, write_checkpoint};
+use super::target::{TargetDirs, UnfinishedMark};
+use super::transfer::{Transfer, TransferProgress, TransferReport, at};
+use crate::directory;
+use ottla_base::env::Env;
+use ottla_base::ids::{BrokerId, LeaderEpoch, Offset, TopicIdPartition};
+use ottla_metadata::{ClusterImage, ResourceKind};
+use ottla_records::BatchHeader;
+use ottla_storage::dirs::{Identity, LockedDir};
+use ottla_storage::engine::{Frozen, Row};
+use ottla_storage::epochs::Epochs;
+use ottla_storage::findings::Severity;
+use ottla_storage::keys::{self, Family, LogNumber, RowKind};
+use ottla_storage::state::{LogRole, LogState};
+
+/// Settings that begin so mean nothing to Apache Kafka.
+const OWN_PREFIXES: [&str; 4] = ["ottla.", "mirror.", "confluent.", "redpanda."];
+
+/// A locked data directory.
+struct SourceDir {
+    identity: Identity,
+    frozen: Frozen,
+    image: Option<ClusterImage>,
+    lock: LockedDir,
+}
+
+/// The log of one replica.
+struct SourceLog<'a> {
+    dir: &'a SourceDir,
+    number: LogNumber,
+    state: LogState,
+    epoch: LeaderEpoch,
+}
+
+/// Exports. The error is a sentence for the operator. Blocking.
+pub fn export(env: &Env, transfer: &Transfer<'_>) -> Result<TransferReport, String> {
+    check_settings(transfer)?;
+    let dirs = open_sources(&transfer.sources)?;
+    UnfinishedMark::Export.check(transfer)?;
+    let source = dirs.iter().filter_map(|dir| dir.image.as_ref()).max_by_key(|image| image.index);
+    let source = source.ok_or("no directory holds the metadata of the cluster. Name that of a controller, too")?;
+    let logs = best_logs(&dirs, source)?;
+    let bytes = logs.values().map(|log| log.state.bytes).sum();
+    let targets = TargetDirs::take(env, transfer, UnfinishedMark::Export, (&source.cluster_id.to_string(), bytes))?;
+    let LockedDir { path, identity, .. } = &targets.directories[0];
+    let directory_id = identity.as_ref().map(|identity| identity.directory_id).unwrap_or_default();
+    write_logs(transfer, source, &logs, path)?;
+    let placement: Placement = logs.iter().map(|(id, log)| (*id, (directory_id, log.epoch))).collect();
+    let knows = |_, key: &str, _: &str| !OWN_PREFIXES.iter().any(|prefix| key.starts_with(prefix));
+    let mut notes = Vec::new();
+    let records = Heir { node: transfer.node(), placement: &placement, knows: &knows }.records(source, &mut notes);
+    if source.acls.memberships().any(|membership| source.acls.is_marked(&membership)) {
+        notes.push("Kafka has no roles: give their members ACLs of their own".into());
+    }
+    let image = ClusterImage::default().try_replay(&records).map_err(|misfit| misfit.to_string())?;
+    let image = ClusterImage { index: source.index, ..image };
+    let is_dynamic = transfer.config.voters().is_empty();
+    let voter = is_dynamic.then(|| KraftVoter::new(transfer.node(), directory_id, &transfer.endpoints));
+    write_snapshot(env, path, &image, voter).map_err(at(path))?;
+    targets.finish()?;
+    let bytes = transfer.progress.read().0;
+    Ok(TransferReport { image, bytes, replication_factor: replication_factor(source), notes })
+}
+
+fn check_settings(transfer: &Transfer<'_>) -> Result<(), String> {
+    transfer.check_roles()?;
+    let voters = transfer.config.voters();
+    if transfer.targets().len() != 1 {
+        return Err("log.dirs: an export writes one directory. Name it with --data-dir".into());
+    }
+    if voters.len() > 1 {
+        return Err("controller.quorum.voters: an export is a cluster of one node. Name only that node, or use \
+                    controller.quorum.bootstrap.servers instead, with which controllers can be added"
+            .into());
+    }
+    if voters.is_empty() && transfer.endpoints.is_empty() {
+        return Err("the settings name no controller. Give those that Kafka will start with: --config \
+                    server.properties"
+            .into());
+    }
+    Ok(())
+}
+
+fn open_sources(paths: &[PathBuf]) -> Result<Vec<SourceDir>, String> {
+    let (mut dirs, mut seen) = (Vec::<SourceDir>::new(), BTreeSet::new());
+    for path in directory::directories(paths)? {
+        if !seen.insert(path.canonicalize().map_err(at(&path))?) {
+            continue;
+        }
+        let lock = directory::lock(&path)?;
+        let dir = SourceDir::open(lock).map_err(at(&path))?;
+        if let Some(other) = dirs.first().filter(|other| other.identity.cluster_id != dir.identity.cluster_id) {
+            return Err(format!("{} and {} are of different clusters", other.lock.path.display(), path.display()));
+        }
+        dirs.push(dir);
+    }
+    Ok(dirs)
+}
+
+fn best_logs<'a>(
+    dirs: &'a [SourceDir],
+    source: &ClusterImage,
+) -> Result<BTreeMap<TopicIdPartition, SourceLog<'a>>, String> {
+    let mut found: BTreeMap<TopicIdPartition, Vec<SourceLog<'a>>> = BTreeMap::new();
+    for dir in dirs {
+        for log in dir.logs().map_err(at(&dir.lock.path))? {
+            found.entry(log.state.id).or_default().push(log);
+        }
+    }
+    let (mut best, mut missing) = (BTreeMap::new(), Vec::new());
+    for topic in source.topics.iter() {
+        for (index, partition) in (0..).zip(&topic.partitions) {
+            let id = TopicIdPartition { topic: topic.id, partition: index };
+            let mut logs = found.remove(&id).unwrap_or_default();
+            logs.retain(|log| electable(partition).contains(&log.node()));
+            match take_best(partition, &mut logs) {
+                Some(log) => drop(best.insert(id, log)),
+                None => missing.push((format!("{}-{index}", topic.name), partition)),
+            }
+        }
+    }
+    refuse_missing(&missing).map(|()| best)
+}
+
+fn write_logs(
+    transfer: &Transfer<'_>,
+    source: &ClusterImage,
+    logs: &BTreeMap<TopicIdPartition, SourceLog<'_>>,
+    path: &Path,
+) -> Result<(), String> {
+    let config = transfer.config.with_dynamic(&source.settings.of(ResourceKind::Broker, ""), &BTreeMap::new());
+    let (mut starts, mut ends) = (Vec::new(), Vec::new());
+    for topic in source.topics.iter() {
+        let settings = config.topic(&source.settings.of(ResourceKind::Topic, &topic.name));
+        let first = TopicIdPartition { topic: topic.id, partition: 0 };
+        for (id, log) in logs.range(first..).take(topic.partitions.len()) {
+            let LogState { log_start, log_end, .. } = log.state;
+            let folder = path.join(format!("{}-{}", topic.name, id.partition));
+            let mut writer =
+                SegmentWriter::create(folder.clone(), topic.id, log_start, &settings).map_err(at(&folder))?;
+            log.copy(&mut writer, transfer.progress).map_err(at(&folder))?;
+            writer.finish(log_end).map_err(at(&folder))?;
+            starts.push(format!("{} {} {log_start}", topic.name, id.partition));
+            ends.push(format!("{} {} {log_end}", topic.name, id.partition));
+        }
+    }
+    write_checkpoint(&path.join(LOG_STARTS), &starts).map_err(at(path))?;
+    write_checkpoint(&path.join("replication-offset-checkpoint"), &ends).map_err(at(path))
+}
+
+impl SourceDir {
+    fn open(lock: LockedDir) -> Result<SourceDir, String> {
+        let identity = Identity::read(&lock.path)?.ok_or("has no meta.properties")?;
+        let (records, mut findings) = (lock.path.join("records"), Vec::new());
+        if !records.is_dir() {
+            return Err("is no data directory of Ottla (it has no folder records)".into());
+        }
+        let image = directory::metadata(&lock.path, &mut findings)?.map(|stored| stored.image);
+        let frozen = Frozen::open(&records, false, &mut findings).map_err(|failure| failure.0)?;
+        if let Some(damage) = findings.iter().find(|finding| finding.severity == Severity::Damage) {
+            return Err(format!("is damaged (see ottla verify): {damage}"));
+        }
+        Ok(SourceDir { identity, frozen, image: image.filter(|image| !image.cluster_id.is_none()), lock })
+    }
+
+    /// The logs, without those that a move between directories has only begun.
+    fn logs(&self) -> Result<Vec<SourceLog<'_>>, String> {
+        let (epochs, roles) = (self.rows(RowKind::Epochs, Epochs::decode)?, self.rows(RowKind::Role, LogRole::decode)?);
+        let mut states = self.rows(RowKind::Log, LogState::decode)?;
+        states.retain(|number, _| !matches!(roles.get(number), Some(LogRole::Future { .. })));
+        let log = |(number, state)| {
+            let epoch = epochs.get(&number).and_then(Epochs::latest).unwrap_or(-1);
+            SourceLog { dir: self, number, state, epoch }
+        };
+        Ok(states.into_iter().map(log).collect())
+    }
+
+    fn rows<T>(&self, kind: RowKind, decode: fn(&[u8]) -> Option<T>) -> Result<BTreeMap<LogNumber, T>, String> {
+        let mut rows = Vec::new();
+        let scanned = self.frozen.scan(Family::State, keys::kind_range(kind), &mut |row| {
+            rows.push(keys::log_of(row.key).zip(decode(row.value)));
+            true
+        });
+        scanned.map_err(|failure| failure.0)?;
+        rows.into_iter()
+            .collect::<Option<_>>()
+            .ok_or_else(|| "is damaged (see ottla verify): a row is malformed".into())
+    }
+}
+
+impl SourceLog<'_> {
+    fn copy(&self, writer: &mut SegmentWriter, progress: &TransferProgress) -> Result<(), String> {
+        let range = (keys::batch(self.number, 0), keys::batch(self.number, self.state.log_end));
+        let mut outcome = Ok(());
+        let scanned = self.dir.frozen.scan(Family::Batches, range, &mut |row| {
+            outcome = self.batch(&row).and_then(|(header, batch)| {
+                if header.next_offset() <= self.state.log_start {
+                    return Ok(());
+                }
+                progress.add(batch.len());
+                writer.append(&header, &batch).map_err(|error| error.to_string())
+            });
+            outcome.is_ok()
+        });
+        scanned.map_err(|failure| self.damaged(&failure.0)).and(outcome)
+    }
+
+    /// Kafka would take a batch with a wrong CRC for the end of the log.
+    fn batch(&self, row: &Row<'_>) -> Result<(BatchHeader, bytes::Bytes), String> {
+        let found = keys::base_of_batch(self.number, row.key).zip(row.batch());
+        let (base, place) = found.ok_or_else(|| self.damaged("the row of a batch is malformed"))?;
+        let batch = self.dir.frozen.read(place).map_err(|why| self.damaged(&why))?;
+        let is_sound = |header: &BatchHeader| {
+            header.base_offset == base && header.size_bytes() == batch.len() && ottla_records::crc_matches(&batch)
+        };
+        let header = BatchHeader::parse(&batch).ok().filter(is_sound);
+        Ok((header.ok_or_else(|| self.damaged(&format!("the batch at offset {base} has changed")))?, batch))
+    }
+
+    fn damaged(&self, what: &str) -> String {
+        let path = self.dir.lock.path.display();
+        format!("{path} is damaged (see ottla verify): {what}. Leave it out if other brokers have its partitions")
+    }
+}
+
+impl ReplicaLog for SourceLog<'_> {
+    fn node(&self) -> BrokerId {
+        BrokerId(self.dir.identity.node_id)
+    }
+
+    /// A follower may have what its leader had not synced yet.
+    fn is_whole(&self) -> bool {
+        false
+    }
+
+    fn epoch_and_end(&self) -> Option<(LeaderEpoch, Offset)> {
+        Some((self.epoch, self.state.log_end))
+    }
+}

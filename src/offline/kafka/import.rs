@@ -1,0 +1,305 @@
+//! `ottla import`: the log directories of a stopped Kafka cluster become the data directories of one node.
+//!
+//! Invariants: whatever can be refused without reading the batches is refused before the first write. The node comes
+//! back as a broker does after a clean shutdown, so it leads every partition by a clean election.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::PathBuf;
+
+use super::carried::{Heir, KRAFT_VERSION, Placement, replication_factor};
+use super::import_log::{ImportedLog, LogImport, NotCopied};
+use super::log_dir::{KafkaDir, KafkaLog, METADATA_LOG};
+use super::metadata_log::read_metadata;
+use super::replicas::{ReplicaLog, electable, last_leader, refuse_missing, take_best};
+use super::target::{TargetDirs, UnfinishedMark};
+use super::transfer::{Transfer, TransferReport, at};
+use crate::features::METADATA_VERSION;
+use crate::recover::only_voter;
+use ottla_base::env::Env;
+use ottla_base::ids::{BrokerId, LeaderEpoch, Offset, ProducerId, TopicIdPartition};
+use ottla_config::{Config, topic_row};
+use ottla_metadata::{
+    Broker, ClusterImage, History, ImageIndex, MetadataRecord, PartitionRegistration, ResourceKind, Topic,
+};
+use ottla_storage::dirs::{DataDir, DirOptions, LastRegistration};
+use ottla_storage::engine::{EngineOptions, StorageFailure};
+use ottla_storage::meta_store::RocksMetaStore;
+
+/// The electable replicas of each partition that are at hand.
+type FoundLogs<'a> = BTreeMap<TopicIdPartition, Vec<KafkaLog<'a>>>;
+
+/// An import whose target is open.
+struct Import<'a> {
+    env: &'a Env,
+    transfer: &'a Transfer<'a>,
+    source: &'a ClusterImage,
+    /// Each with the bytes that it got.
+    directories: Vec<(DataDir, u64)>,
+    placement: Placement,
+    next_producer_id: ProducerId,
+    notes: Vec<String>,
+}
+
+/// Imports. The error is a sentence for the operator. It blocks its thread.
+pub async fn import(env: &Env, transfer: &Transfer<'_>) -> Result<TransferReport, String> {
+    transfer.check_roles()?;
+    let dirs = open_sources(&transfer.sources)?;
+    UnfinishedMark::Import.check(transfer)?;
+    let source = &newest_metadata(&dirs)?;
+    check_source(transfer, &dirs, source)?;
+    let mut notes = Vec::new();
+    let logs = find_logs(&dirs, source, &mut notes)?;
+    let bytes = logs.values().filter_map(|logs| logs.iter().map(|log| log.bytes).min()).sum();
+    let targets = TargetDirs::take(env, transfer, UnfinishedMark::Import, (&source.cluster_id.to_string(), bytes))?;
+    let (directories, placement) = Default::default();
+    let mut import = Import { env, transfer, source, directories, placement, next_producer_id: 0, notes };
+    let copied = import.copy(&targets, logs).await;
+    import.close(copied)?;
+    let report = import.write_metadata(&targets)?;
+    dirs.iter().try_for_each(KafkaDir::check_unchanged)?;
+    targets.finish()?;
+    Ok(report)
+}
+
+fn open_sources(paths: &[PathBuf]) -> Result<Vec<KafkaDir>, String> {
+    let (mut dirs, mut seen) = (Vec::<KafkaDir>::new(), BTreeSet::new());
+    for path in paths.iter().filter(|path| seen.insert(path.canonicalize().unwrap_or(path.to_path_buf()))) {
+        let dir = KafkaDir::open(path)?;
+        if let Some(other) = dirs.first().filter(|other| other.cluster_id != dir.cluster_id) {
+            return Err(format!("{} and {} are of different clusters", other.path.display(), path.display()));
+        }
+        dirs.push(dir);
+    }
+    Ok(dirs)
+}
+
+/// The copy that would win an election: that with the highest epoch, and of those the longest.
+fn newest_metadata(dirs: &[KafkaDir]) -> Result<ClusterImage, String> {
+    let mut newest: Option<ClusterImage> = None;
+    for dir in dirs {
+        let cure = |why| format!("{why}. If other nodes have a sound {METADATA_LOG}, move this one away");
+        let image = read_metadata(dir).map_err(cure)?;
+        newest = newest.into_iter().chain(image).max_by_key(|image| image.index);
+    }
+    newest.ok_or_else(|| {
+        format!(
+            "no directory holds Kafka's metadata ({METADATA_LOG}). Name the metadata.log.dir of the controllers, too"
+        )
+    })
+}
+
+fn check_source(transfer: &Transfer<'_>, dirs: &[KafkaDir], source: &ClusterImage) -> Result<(), String> {
+    let node = transfer.node();
+    if !transfer.config.is_set("node.id") && dirs.iter().all(|dir| dir.node != node) {
+        return Err(format!(
+            "node.id is not set, and no directory is of node {node}. Give the settings that the node will start with: \
+             --config server.properties"
+        ));
+    }
+    let oldest = (METADATA_VERSION, source.features.level(METADATA_VERSION));
+    for (name, level) in source.features.iter().chain([oldest]) {
+        let (min, max) = transfer.supported.get(name).copied().unwrap_or((0, 0));
+        if !(min..=max).contains(&level) {
+            return Err(format!(
+                "the cluster has level {level} of the feature {name}, and this program supports {min} to {max}. Change \
+                 it with kafka-features, or copy the running cluster with `ottla cluster-mirrors`"
+            ));
+        }
+    }
+    let is_tiered = |name: &&str| {
+        let settings = source.settings.of(ResourceKind::Topic, name);
+        settings.get("remote.storage.enable").is_some_and(|value| value.trim().eq_ignore_ascii_case("true"))
+    };
+    match source.settings.names(ResourceKind::Topic).find(is_tiered) {
+        None => Ok(()),
+        Some(name) => Err(format!(
+            "topic {name} has remote.storage.enable, so only its newest records are in the directories. Copy the \
+             running cluster with `ottla cluster-mirrors`"
+        )),
+    }
+}
+
+fn find_logs<'a>(
+    dirs: &'a [KafkaDir],
+    source: &ClusterImage,
+    notes: &mut Vec<String>,
+) -> Result<FoundLogs<'a>, String> {
+    let mut found = FoundLogs::new();
+    for dir in dirs {
+        for mut log in dir.logs(notes)? {
+            let topic = match log.topic_id {
+                Some(id) => source.topics.by_id(id),
+                None => source.topics.by_name(&log.topic).filter(|_| log.bytes == 0),
+            };
+            let Some((topic, partition)) = topic.and_then(|topic| Some((topic, topic.partition(log.partition)?)))
+            else {
+                notes.push(format!("{} is left out: the metadata has no such partition", log.folder.display()));
+                continue;
+            };
+            // Kafka tells the controller of the new directory when the copy has caught up (KAFKA-16082).
+            if log.is_future && dir.id != Some(partition.directory(dir.node)) {
+                notes.push(format!("{} is left out: it is an unfinished copy", log.folder.display()));
+            } else if electable(partition).contains(&dir.node) {
+                log.topic = topic.name.to_string();
+                found.entry(TopicIdPartition { topic: topic.id, partition: log.partition }).or_default().push(log);
+            }
+        }
+    }
+    let (mut missing, mut without_leader) = (Vec::new(), 0);
+    for topic in source.topics.iter() {
+        for (index, partition) in (0..).zip(&topic.partitions) {
+            let is_of_leader = |log: &KafkaLog<'_>| last_leader(partition).is_none_or(|id| id == log.dir.node);
+            match found.get(&TopicIdPartition { topic: topic.id, partition: index }) {
+                None => missing.push((format!("{}-{index}", topic.name), partition)),
+                Some(logs) => without_leader += usize::from(!logs.iter().any(is_of_leader)),
+            }
+        }
+    }
+    if without_leader > 0 {
+        notes.push(format!(
+            "{without_leader} partitions come from followers, because their leaders' directories are not given: the \
+             last records with acks=1 may be missing"
+        ));
+    }
+    refuse_missing(&missing).map(|()| found)
+}
+
+impl ReplicaLog for KafkaLog<'_> {
+    fn node(&self) -> BrokerId {
+        self.dir.node
+    }
+
+    fn is_whole(&self) -> bool {
+        self.dir.is_clean
+    }
+
+    fn epoch_and_end(&self) -> Option<(LeaderEpoch, Offset)> {
+        self.end().ok()
+    }
+}
+
+impl Import<'_> {
+    async fn copy(&mut self, targets: &TargetDirs, mut logs: FoundLogs<'_>) -> Result<(), String> {
+        let direct = self.transfer.config.broker().ottla_direct_io;
+        let engine = EngineOptions { direct, preallocate: false, read_cache_bytes: 0, ..EngineOptions::default() };
+        let options = DirOptions { engine, tail_bytes: 0, idle_memory_percent: 0, reserve_bytes: 0 };
+        for locked in &targets.directories {
+            self.directories.push((DataDir::open(self.env, locked, &options)?, 0));
+        }
+        let config = self.config();
+        for topic in self.source.topics.iter() {
+            let segment_ms = config.topic(&self.source.settings.of(ResourceKind::Topic, &topic.name)).segment_ms;
+            for (index, partition) in (0..).zip(&topic.partitions) {
+                let id = TopicIdPartition { topic: topic.id, partition: index };
+                self.copy_partition((topic, id, partition), logs.remove(&id).unwrap_or_default(), segment_ms).await?;
+            }
+        }
+        for (directory, _) in &self.directories {
+            let registration = LastRegistration { epoch: self.broker_epoch(), begun: None };
+            directory.put_registration(registration).await.map_err(at(&directory.path))?;
+        }
+        Ok(())
+    }
+
+    async fn copy_partition(
+        &mut self,
+        (topic, id, partition): (&Topic, TopicIdPartition, &PartitionRegistration),
+        mut logs: Vec<KafkaLog<'_>>,
+        segment_ms: i64,
+    ) -> Result<(), String> {
+        let name = format!("{}-{}", topic.name, id.partition);
+        let (target, bytes) = self.directories.iter_mut().min_by_key(|(_, bytes)| *bytes).ok_or("log.dirs is empty")?;
+        let mut damage = Vec::new();
+        while let Some(source) = &take_best(partition, &mut logs) {
+            let (progress, now_ms) = (self.transfer.progress, self.env.wall_ms());
+            match (LogImport { source, target, progress, now_ms, segment_ms }).run(id).await {
+                Err(NotCopied::Target(why)) => return Err(at(&target.path)(why)),
+                Err(NotCopied::Source(why)) => damage.push(why),
+                Ok(log @ ImportedLog { torn_bytes, .. }) => {
+                    let folder = source.folder.display();
+                    self.notes.extend(damage.iter().map(|why| format!("{why}; {name} comes from {folder} instead")));
+                    if torn_bytes > 0 {
+                        self.notes.push(format!("{folder}: {torn_bytes} bytes of a torn tail are left out"));
+                    }
+                    *bytes += log.bytes;
+                    self.next_producer_id = self.next_producer_id.max(log.next_producer_id);
+                    self.placement.insert(id, (target.id, log.epoch));
+                    return Ok(());
+                }
+            }
+        }
+        Err(format!("{name}: no in-sync replica is sound: {}. Name the directories of all brokers", damage.join("; ")))
+    }
+
+    /// Ends the engines, whether or not everything was `copied`.
+    fn close(&self, copied: Result<(), String>) -> Result<(), String> {
+        let mut outcome = copied;
+        for (directory, _) in &self.directories {
+            if let Err(why) = &outcome {
+                // A write would wait for space for ever.
+                directory.engine().give_up(StorageFailure(why.clone()));
+            }
+            directory.engine().close(outcome.is_ok());
+            outcome = outcome.and(directory.engine().failure().map_or(Ok(()), Err).map_err(at(&directory.path)));
+        }
+        outcome
+    }
+
+    fn write_metadata(mut self, targets: &TargetDirs) -> Result<TransferReport, String> {
+        let (node, config) = (self.transfer.node(), self.transfer.config);
+        let knows = |kind, key: &str, value: &str| {
+            kind != ResourceKind::Topic || topic_row(key).is_some_and(|row| row.accepts(value))
+        };
+        let mut records =
+            Heir { node, placement: &self.placement, knows: &knows }.records(self.source, &mut self.notes);
+        for record in &mut records {
+            if let MetadataRecord::Partition { registration, .. } = record {
+                fence(registration, self.source.features.has_elr());
+            }
+        }
+        let log_dirs: Vec<_> = self.directories.iter().map(|(directory, _)| directory.id).collect();
+        let voter = only_voter(node, config.voters().len(), log_dirs[0], &self.transfer.endpoints);
+        let broker = Broker { epoch: self.broker_epoch(), fenced: true, log_dirs, ..Broker::plain(node.0) };
+        records.extend([
+            MetadataRecord::RegisterBroker(broker),
+            MetadataRecord::ProducerIds { next: self.source.producer_ids.max(self.next_producer_id) },
+            MetadataRecord::FeatureLevel { name: KRAFT_VERSION.into(), level: config.voters().is_empty().into() },
+            self.history().record(),
+        ]);
+        let image = ClusterImage::default().try_replay(&records).map_err(|misfit| misfit.to_string())?;
+        let index = ImageIndex { next_offset: self.broker_epoch() + 1, ..self.source.index };
+        let (image, home) = (ClusterImage { index, ..image }, &targets.directories[0]);
+        home.create_folders(&["metadata"]).map_err(|refused| refused.why())?;
+        let folder = home.path.join("metadata");
+        let store = RocksMetaStore::open(&folder).map_err(at(&folder))?;
+        ottla_metadata::write_only_voter(&store, &image, voter).map_err(at(&folder))?;
+        let bytes = self.directories.iter().map(|(_, bytes)| bytes).sum();
+        Ok(TransferReport { image, bytes, replication_factor: replication_factor(self.source), notes: self.notes })
+    }
+
+    /// As after `ottla recover`: the other voters of the settings are added when they answer.
+    fn history(&self) -> History {
+        let id = self.env.random_uuid();
+        let recovery = if self.transfer.config.is_alone() { id } else { self.env.random_uuid() };
+        History { id, founded_ms: self.env.wall_ms(), is_partial: false, recoveries: vec![recovery] }
+    }
+
+    /// The offset of the record that registers the node.
+    fn broker_epoch(&self) -> i64 {
+        self.source.index.next_offset
+    }
+
+    fn config(&self) -> Config {
+        let of = |name: &str| self.source.settings.of(ResourceKind::Broker, name);
+        self.transfer.config.with_dynamic(&of(""), &of(&self.transfer.node().to_string()))
+    }
+}
+
+/// Makes a partition what it is while its only replica is stopped.
+fn fence(partition: &mut PartitionRegistration, has_elr: bool) {
+    partition.leader = None;
+    if has_elr {
+        partition.elr = std::mem::take(&mut partition.isr);
+        partition.last_known_elr.clone_from(&partition.elr);
+    }
+}

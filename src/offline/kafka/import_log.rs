@@ -1,0 +1,163 @@
+//! Copies one of Kafka's logs into a data directory, as a follower would.
+//!
+//! The append rebuilds leader epochs, producers and aborted transactions from the batches, so Kafka's indexes are not
+//! read. Only its snapshot of producers is: it knows those whose batches are deleted, and lacks those that expired.
+
+use std::collections::BTreeSet;
+
+use bytes::Bytes;
+
+use super::batches::{empty_batch, put};
+use super::log_dir::KafkaLog;
+use super::segments::{SegmentReader, from_offset, segments_in};
+use super::transfer::{TransferProgress, at};
+use ottla_base::ids::{LeaderEpoch, Offset, ProducerId, TopicIdPartition, WallMillis};
+use ottla_records::{layout, old_formats};
+use ottla_storage::dirs::DataDir;
+use ottla_storage::engine::StorageFailure;
+use ottla_storage::log::{FollowerBatches, FollowerRefused, PartitionLog};
+
+/// So many expired producers may gather before they are forgotten.
+const EXPIRED_PRODUCERS_MAX: usize = 10_000;
+
+/// Why a log was not copied.
+pub(super) enum NotCopied {
+    /// The source is at fault, and another replica may do.
+    Source(String),
+    Target(String),
+}
+
+/// One copy of a log.
+pub(super) struct LogImport<'a> {
+    pub source: &'a KafkaLog<'a>,
+    pub target: &'a DataDir,
+    pub progress: &'a TransferProgress,
+    pub now_ms: WallMillis,
+    pub segment_ms: i64,
+}
+
+/// What is known of a log after its batches were copied.
+#[derive(Default)]
+pub(super) struct ImportedLog {
+    pub epoch: LeaderEpoch,
+    /// Above every producer id in the log.
+    pub next_producer_id: ProducerId,
+    pub bytes: u64,
+    pub torn_bytes: u64,
+    pub has_gaps: bool,
+    /// The producers that Kafka would know: those of the snapshot, and those that wrote after it.
+    producers: BTreeSet<ProducerId>,
+    snapshot_offset: Offset,
+}
+
+impl From<String> for NotCopied {
+    fn from(why: String) -> NotCopied {
+        NotCopied::Source(why)
+    }
+}
+
+impl From<StorageFailure> for NotCopied {
+    fn from(failure: StorageFailure) -> NotCopied {
+        NotCopied::Target(failure.0)
+    }
+}
+
+impl LogImport<'_> {
+    /// Creates the log of partition `id`. After a fault of the source nothing is left of it.
+    pub(super) async fn run(&self, id: TopicIdPartition) -> Result<ImportedLog, NotCopied> {
+        let mut log = self.target.create_log(id, |_| {})?;
+        let copied = self.copy(&mut log).await;
+        if let Err(NotCopied::Source(_)) = copied {
+            log.destroy()?;
+        }
+        copied
+    }
+
+    async fn copy(&self, log: &mut PartitionLog) -> Result<ImportedLog, NotCopied> {
+        let source = self.source;
+        let segments = segments_in(&source.folder)?;
+        let start = source.start(&segments);
+        if start > 0 {
+            log.restart_at(start, |_| {})?;
+        }
+        // A later snapshot may lie in a torn tail, which is not found yet.
+        let (snapshot_offset, snapshot) = source.producers(start..=source.synced_to())?.unwrap_or_default();
+        let producers = snapshot.iter().map(|producer| producer.id).collect();
+        let mut imported = ImportedLog { producers, snapshot_offset, ..ImportedLog::default() };
+        let mut reader = SegmentReader::new(from_offset(&segments, start), source.synced_to());
+        while let Some(entries) = reader.read()? {
+            self.progress.add(entries.len());
+            self.append(log, entries, &mut imported)?;
+            self.target.engine().wait_for_capacity().await;
+        }
+        let SegmentReader { end, torn_bytes, .. } = reader;
+        if source.dir.is_clean && end < source.recovery_point() {
+            let (folder, synced) = (source.folder.display(), source.recovery_point());
+            return Err(format!("{folder} ends at offset {end}, and had records up to {synced}").into());
+        }
+        if end > log.log_end() {
+            // Compaction has removed the last batches. Consumers and followers reach the end only by a batch.
+            self.append(log, empty_batch(end - 1, imported.epoch), &mut imported)?;
+        }
+        if let Some((_, snapshot)) = source.producers(start..=log.log_end())? {
+            log.add_snapshot_producers(&snapshot, self.now_ms)?;
+            imported.producers.extend(snapshot.iter().map(|producer| producer.id));
+        }
+        log.keep_only_producers(|id| imported.producers.contains(&id))?;
+        if let Some(cleaned_to) = source.cleaned_to().or(imported.has_gaps.then_some(0)) {
+            log.finish_pass(cleaned_to.min(log.log_end()), |_| {})?;
+        }
+        self.target.engine().wait_for_capacity().await;
+        Ok(ImportedLog { torn_bytes, bytes: log.bytes(), ..imported })
+    }
+
+    fn append(&self, log: &mut PartitionLog, entries: Bytes, imported: &mut ImportedLog) -> Result<(), NotCopied> {
+        let folder = &self.source.folder;
+        let batches = old_formats::upgrade(entries, imported.epoch).map_err(at(folder))?;
+        let batches = imported.note(batches, log).map_err(at(folder))?;
+        if batches.is_empty() {
+            return Ok(());
+        }
+        let appended = FollowerBatches::check(batches, LeaderEpoch::MAX)
+            .and_then(|batches| log.append_follower(batches, (Offset::MAX, self.now_ms, self.segment_ms), |_| {}));
+        let end = appended.map_err(|refused| match refused {
+            FollowerRefused::Unsound(why) => NotCopied::Source(at(folder)(why)),
+            FollowerRefused::Overlap { base, .. } => NotCopied::Source(at(folder)(format!("has offset {base} twice"))),
+            FollowerRefused::Storage(_) => {
+                NotCopied::Target(self.target.engine().failure().map_or("the disk is full".into(), |it| it.0))
+            }
+        })?;
+        log.note_high_watermark(end);
+        if log.producers().len() > 2 * imported.producers.len() + EXPIRED_PRODUCERS_MAX {
+            log.keep_only_producers(|id| imported.producers.contains(&id))?;
+        }
+        Ok(())
+    }
+}
+
+impl ImportedLog {
+    /// Notes the next batches, and returns those that reach the log start. A batch whose leader epoch is missing or
+    /// lower than the one before it, as old releases wrote some, gets that one; no CRC covers it.
+    fn note(&mut self, batches: Bytes, log: &PartitionLog) -> Result<Bytes, ottla_records::BatchError> {
+        let (mut position, mut deleted_bytes, mut end, mut mended) = (0, 0, log.log_end(), None);
+        for batch in ottla_records::batches(batches.clone()) {
+            let (header, _) = batch?;
+            if header.leader_epoch < self.epoch {
+                let mended = mended.get_or_insert_with(|| batches.to_vec());
+                put(mended, position + layout::LEADER_EPOCH, &self.epoch.to_be_bytes());
+            }
+            position += header.size_bytes();
+            if header.next_offset() <= log.log_start() {
+                deleted_bytes = position;
+            }
+            if header.has_producer() && header.next_offset() > self.snapshot_offset {
+                self.producers.insert(header.producer_id);
+            }
+            self.next_producer_id = self.next_producer_id.max(header.producer_id.saturating_add(1));
+            self.epoch = self.epoch.max(header.leader_epoch);
+            self.has_gaps |= header.base_offset > end;
+            end = end.max(header.next_offset());
+        }
+        Ok(mended.map_or(batches, Bytes::from).slice(deleted_bytes..))
+    }
+}

@@ -1,0 +1,245 @@
+//! One of Kafka's log directories: its identity, its lock, its checkpoints and the logs in it.
+//!
+//! Invariant: nothing is created in it, not even the lock file, which Kafka deletes when it stops in good order.
+
+use std::collections::BTreeMap;
+use std::fs::{self, File};
+use std::io;
+use std::ops::RangeInclusive;
+use std::path::{Path, PathBuf};
+use std::time::SystemTime;
+
+use bytes::Buf;
+use rustix::fs::{FlockOperation, fcntl_lock};
+use rustix::io::Errno;
+
+use super::segments::{SegmentFile, SegmentReader, from_offset, numbered_files, segments_in};
+use super::transfer::at;
+use ottla_base::ids::{BrokerId, KafkaUuid, LeaderEpoch, Offset, PartitionIndex, TopicId};
+use ottla_records::checksum;
+use ottla_storage::producers::SnapshotProducer;
+
+pub(super) const METADATA_LOG: &str = "__cluster_metadata-0";
+pub(super) const PARTITION_METADATA: &str = "partition.metadata";
+pub(super) const LOG_STARTS: &str = "log-start-offset-checkpoint";
+pub(super) const RECOVERY_POINTS: &str = "recovery-point-offset-checkpoint";
+pub(super) const CLEAN_SHUTDOWN: &str = ".kafka_cleanshutdown";
+/// A folder. Kafka does not start beside one whose name is not that of a partition.
+pub(super) const UNFINISHED_EXPORT: &str = "unfinished-export";
+
+const SNAPSHOT_ENTRY_BYTES: usize = 46;
+
+/// An offset for each partition, by `topic-partition`.
+type Checkpoint = BTreeMap<String, Offset>;
+
+/// A log directory on which no Kafka runs.
+pub(super) struct KafkaDir {
+    pub path: PathBuf,
+    pub cluster_id: String,
+    pub node: BrokerId,
+    /// Kafka has written it since 3.7.
+    pub id: Option<KafkaUuid>,
+    /// Kafka stopped in good order, and has synced everything.
+    pub is_clean: bool,
+    log_starts: Checkpoint,
+    recovery_points: Checkpoint,
+    cleaned_to: Checkpoint,
+    modified: SystemTime,
+    _lock: Option<File>,
+}
+
+/// The folder of one replica.
+pub(super) struct KafkaLog<'a> {
+    pub dir: &'a KafkaDir,
+    pub folder: PathBuf,
+    /// As the folder has it: Kafka shortens the long names of future logs.
+    pub topic: String,
+    pub partition: PartitionIndex,
+    /// `None` until Kafka has written it, which it does before the first batch.
+    pub topic_id: Option<TopicId>,
+    /// It is a copy on its way from another directory of its broker.
+    pub is_future: bool,
+    pub bytes: u64,
+}
+
+impl KafkaDir {
+    pub(super) fn open(path: &Path) -> Result<KafkaDir, String> {
+        let (shown, file) = (path.display(), path.join("meta.properties"));
+        if path.join(UNFINISHED_EXPORT).exists() {
+            return Err(format!("{shown} holds an export that did not finish. Run `ottla export` again"));
+        }
+        let missing = || format!("{shown} is no log directory of Kafka (it has no meta.properties)");
+        let properties = ottla_config::parse_properties(&text_of(&file)?.ok_or_else(missing)?).map_err(at(&file))?;
+        let value = |key: &str| properties.get(key).map(|entry| entry.value.trim());
+        if value("version") != Some("1") {
+            return Err(format!(
+                "{shown} is of a cluster with ZooKeeper. Its directories hold no settings and no ACLs, and default \
+                 retention would delete records. Copy the running cluster with `ottla cluster-mirrors`, or migrate it \
+                 to KRaft first"
+            ));
+        }
+        let node = value("node.id").and_then(|id| id.parse().ok()).ok_or("has no node.id").map_err(at(&file))?;
+        Ok(KafkaDir {
+            modified: modified(path)?,
+            _lock: lock(path)?,
+            path: path.to_owned(),
+            cluster_id: value("cluster.id").ok_or("has no cluster.id").map_err(at(&file))?.to_owned(),
+            node: BrokerId(node),
+            id: value("directory.id").and_then(KafkaUuid::parse),
+            is_clean: path.join(CLEAN_SHUTDOWN).exists(),
+            log_starts: checkpoint(&path.join(LOG_STARTS))?,
+            recovery_points: checkpoint(&path.join(RECOVERY_POINTS))?,
+            cleaned_to: checkpoint(&path.join("cleaner-offset-checkpoint"))?,
+        })
+    }
+
+    /// Fails if Kafka has started here since the directory was opened: it creates its lock file then.
+    pub(super) fn check_unchanged(&self) -> Result<(), String> {
+        if modified(&self.path)? == self.modified {
+            return Ok(());
+        }
+        Err(format!("{} has changed meanwhile. Stop Kafka, and run the command again", self.path.display()))
+    }
+
+    /// The logs of partitions. Those that Kafka has set aside are named in `notes`.
+    pub(super) fn logs(&self, notes: &mut Vec<String>) -> Result<Vec<KafkaLog<'_>>, String> {
+        let mut logs = Vec::new();
+        for entry in fs::read_dir(&self.path).map_err(at(&self.path))? {
+            let folder = entry.map_err(at(&self.path))?.path();
+            let name = folder.file_name().and_then(|name| name.to_str()).unwrap_or_default();
+            if name == METADATA_LOG || !folder.is_dir() {
+                continue;
+            }
+            if name.ends_with("-delete") || name.ends_with("-stray") {
+                notes.push(format!("{} is left out: Kafka was deleting it, or had set it aside", folder.display()));
+                continue;
+            }
+            let future = name.strip_suffix("-future").and_then(|name| name.rsplit_once('.'));
+            let parts = future.map_or(name, |(name, _)| name).rsplit_once('-');
+            let Some((topic, Ok(partition))) = parts.map(|(topic, index)| (topic.to_owned(), index.parse())) else {
+                continue;
+            };
+            let (is_future, topic_id) = (future.is_some(), topic_id_in(&folder)?);
+            let bytes = segments_in(&folder)?.iter().map(|segment| segment.bytes).sum();
+            logs.push(KafkaLog { dir: self, folder, topic, partition, topic_id, is_future, bytes });
+        }
+        Ok(logs)
+    }
+}
+
+impl KafkaLog<'_> {
+    /// The first offset that consumers get.
+    pub(super) fn start(&self, segments: &[SegmentFile]) -> Offset {
+        self.offset_in(&self.dir.log_starts).max(segments.first().map(|first| first.base)).unwrap_or(0)
+    }
+
+    /// The end of the log when Kafka last noted that all of it was synced.
+    pub(super) fn recovery_point(&self) -> Offset {
+        self.offset_in(&self.dir.recovery_points).unwrap_or(0)
+    }
+
+    /// Where compaction would go on; `None` if it has never run.
+    pub(super) fn cleaned_to(&self) -> Option<Offset> {
+        self.offset_in(&self.dir.cleaned_to)
+    }
+
+    /// Nothing below this offset can be torn.
+    pub(super) fn synced_to(&self) -> Offset {
+        if self.dir.is_clean { Offset::MAX } else { self.recovery_point() }
+    }
+
+    /// The leader epoch of the last batch, and the end of the log. Only what may be torn is read, and the last segment.
+    pub(super) fn end(&self) -> Result<(LeaderEpoch, Offset), String> {
+        let segments = segments_in(&self.folder)?;
+        let last = segments.iter().rfind(|segment| segment.bytes > 0).map_or(Offset::MAX, |segment| segment.base);
+        let tail = from_offset(&segments, last.min(self.synced_to()));
+        let SegmentReader { epoch, end, .. } = SegmentReader::new(tail, self.synced_to()).read_to_end()?;
+        // Retention may have deleted every batch. The lines are `epoch start`.
+        let history = text_of(&self.folder.join("leader-epoch-checkpoint"))?.unwrap_or_default();
+        let noted = history.lines().skip(2).last().and_then(|line| line.split(' ').next()?.parse().ok());
+        Ok((epoch.or(noted).unwrap_or(-1), end))
+    }
+
+    /// The newest sound snapshot of producers that is taken at one of these `offsets`, with its offset.
+    pub(super) fn producers(
+        &self,
+        offsets: RangeInclusive<Offset>,
+    ) -> Result<Option<(Offset, Vec<SnapshotProducer>)>, String> {
+        for (offset, suffix, path) in numbered_files(&self.folder)?.into_iter().rev() {
+            if suffix == ".snapshot"
+                && offsets.contains(&offset)
+                && let Some(producers) = snapshot_producers(&fs::read(&path).map_err(at(&path))?)
+            {
+                return Ok(Some((offset, producers)));
+            }
+        }
+        Ok(None)
+    }
+
+    fn offset_in(&self, checkpoint: &Checkpoint) -> Option<Offset> {
+        checkpoint.get(&format!("{}-{}", self.topic, self.partition)).copied()
+    }
+}
+
+/// Java locks files with `fcntl`. A shared lock needs no right to write, and keeps Kafka from starting.
+fn lock(path: &Path) -> Result<Option<File>, String> {
+    let name = path.join(".lock");
+    let file = match File::open(&name) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
+        opened => opened.map_err(at(&name))?,
+    };
+    match fcntl_lock(&file, FlockOperation::NonBlockingLockShared) {
+        Err(Errno::AGAIN | Errno::ACCESS) => {
+            Err(format!("{} is in use by a running Kafka: stop it first", path.display()))
+        }
+        locked => locked.map(|()| Some(file)).map_err(at(&name)),
+    }
+}
+
+fn modified(path: &Path) -> Result<SystemTime, String> {
+    fs::metadata(path).and_then(|folder| folder.modified()).map_err(at(path))
+}
+
+fn text_of(path: &Path) -> Result<Option<String>, String> {
+    match fs::read_to_string(path) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+        read => read.map(Some).map_err(at(path)),
+    }
+}
+
+/// Reads a version, a count, and lines of `topic partition offset`. The file may be missing or empty.
+fn checkpoint(path: &Path) -> Result<Checkpoint, String> {
+    let text = text_of(path)?.unwrap_or_default();
+    let entry = |line: &str| {
+        let (partition, offset) = line.rsplit_once(' ')?;
+        Some((partition.replace(' ', "-"), offset.parse().ok()?))
+    };
+    let entries: Option<Checkpoint> = text.lines().skip(2).map(entry).collect();
+    let is_whole = |entries: &Checkpoint| text.is_empty() || text.starts_with(&format!("0\n{}\n", entries.len()));
+    entries.filter(is_whole).ok_or("is malformed").map_err(at(path))
+}
+
+fn topic_id_in(folder: &Path) -> Result<Option<TopicId>, String> {
+    let text = text_of(&folder.join(PARTITION_METADATA))?.unwrap_or_default();
+    Ok(text.lines().find_map(|line| KafkaUuid::parse(line.strip_prefix("topic_id:")?.trim())))
+}
+
+/// Reads a version, a CRC of the rest, a count and the entries; `None` if the file is torn.
+fn snapshot_producers(file: &[u8]) -> Option<Vec<SnapshotProducer>> {
+    let (crc, covered) = file.strip_prefix(&[0, 1])?.split_first_chunk::<4>()?;
+    let (entries, _) = covered.get(4..)?.as_chunks::<SNAPSHOT_ENTRY_BYTES>();
+    let producer = |entry: &[u8; SNAPSHOT_ENTRY_BYTES]| {
+        let mut entry = &entry[..];
+        SnapshotProducer {
+            id: entry.get_i64(),
+            epoch: entry.get_i16(),
+            last_sequence: entry.get_i32(),
+            last_offset: entry.get_i64(),
+            offset_delta: entry.get_i32(),
+            timestamp: entry.get_i64(),
+            coordinator_epoch: entry.get_i32(),
+            txn_first_offset: Some(entry.get_i64()).filter(|first| *first >= 0),
+        }
+    };
+    (u32::from_be_bytes(*crc) == checksum::of(covered)).then(|| entries.iter().map(producer).collect())
+}

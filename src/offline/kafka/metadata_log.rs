@@ -1,0 +1,270 @@
+//! Replays one node's copy of `__cluster_metadata`: its newest snapshot, and the log behind that.
+//!
+//! No file says what is committed, so all of the log counts, as it would if this node were elected. Invariant: the
+//! records of a metadata transaction take effect at its end, or never.
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::path::Path;
+
+use bytes::Bytes;
+
+use super::log_dir::{KafkaDir, METADATA_LOG};
+use super::metadata_records::{
+    AclRecord, ClientQuotaRecord, DelegationTokenRecord, KraftRecord, PartitionChangeRecord, PartitionRecord,
+    SAME_LEADER, ScramCredentialRecord,
+};
+use super::metadata_snapshot::SNAPSHOT_FOOTER;
+use super::segments::{SegmentFile, SegmentReader, from_offset, numbered_files, segments_in};
+use super::transfer::at;
+use ottla_base::ids::{BrokerId, ClusterId, KafkaUuid, Offset, PartitionIndex, TopicId};
+use ottla_metadata::{
+    ClusterImage, DelegationToken, ImageIndex, MetadataRecord, PartitionChange, PartitionRegistration, QuotaEntity,
+    QuotaValue, ResourceKind,
+};
+use ottla_security::Secret;
+use ottla_security::acl::{Acl, AclRule, Operation, PatternType, Permission, ResourcePattern, ResourceType};
+use ottla_security::scram::{ScramCredential, ScramMechanism};
+
+/// The state of a replay.
+#[derive(Default)]
+struct Replay {
+    /// Everything but the partitions, which a snapshot may list in any order.
+    image: ClusterImage,
+    partitions: BTreeMap<TopicId, BTreeMap<PartitionIndex, PartitionRegistration>>,
+    /// Kafka removes an ACL by its id.
+    acls: BTreeMap<KafkaUuid, Acl>,
+    transaction: Option<Vec<KraftRecord>>,
+    ends_with_footer: bool,
+}
+
+/// The metadata in a directory, with the quorum's epoch and offset as its index; `None` if it has none.
+pub(super) fn read_metadata(dir: &KafkaDir) -> Result<Option<ClusterImage>, String> {
+    let folder = dir.path.join(METADATA_LOG);
+    if !folder.is_dir() {
+        return Ok(None);
+    }
+    let mut replay = Replay::default();
+    let snapshot = replay.snapshot(&folder)?;
+    let segments = segments_in(&folder)?;
+    let segments = from_offset(&segments, snapshot.next_offset);
+    if let Some(first) = segments.first().filter(|first| first.base > snapshot.next_offset) {
+        return Err(format!("{}: the snapshot before offset {} is missing", folder.display(), first.base));
+    }
+    // The quorum syncs what it appends, so only the last segment can be torn.
+    let synced_to = segments.last().filter(|_| !dir.is_clean).map_or(Offset::MAX, |last| last.base);
+    let mut reader = SegmentReader::new(segments, synced_to);
+    while let Some(batches) = reader.read()? {
+        replay.batches(batches, snapshot.next_offset).map_err(at(&folder))?;
+    }
+    let index = snapshot.max(ImageIndex { controller_epoch: reader.epoch.unwrap_or(0), next_offset: reader.end });
+    let image = replay.finish().map_err(at(&folder))?;
+    Ok((index.next_offset > 0).then(|| ClusterImage { index, cluster_id: ClusterId::new(&dir.cluster_id), ..image }))
+}
+
+impl Replay {
+    /// Replays the newest snapshot, and returns where it ends. That at offset 0 is what the log begins with anyway.
+    fn snapshot(&mut self, folder: &Path) -> Result<ImageIndex, String> {
+        let newest = numbered_files(folder)?.into_iter().rev().find_map(|(next_offset, suffix, path)| {
+            let controller_epoch = suffix.strip_prefix('-')?.strip_suffix(".checkpoint")?.parse().ok()?;
+            (next_offset > 0).then_some((ImageIndex { controller_epoch, next_offset }, path))
+        });
+        let Some((index, path)) = newest else { return Ok(ImageIndex::default()) };
+        let file = [SegmentFile { base: 0, bytes: fs::metadata(&path).map_err(at(&path))?.len(), path: path.clone() }];
+        let mut reader = SegmentReader::new(&file, Offset::MAX);
+        while let Some(batches) = reader.read()? {
+            self.batches(batches, 0).map_err(at(&path))?;
+        }
+        if self.ends_with_footer { Ok(index) } else { Err(format!("{} ends before its footer", path.display())) }
+    }
+
+    fn batches(&mut self, batches: Bytes, from: Offset) -> Result<(), String> {
+        for batch in ottla_records::batches(batches) {
+            let (header, batch) = batch.map_err(|error| error.to_string())?;
+            let records = ottla_records::records(&batch).map_err(|error| error.to_string())?;
+            for record in records.iter().filter(|record| record.offset(&header) >= from) {
+                let control_type = record.key.as_ref().and_then(|key| key.get(2..4));
+                self.ends_with_footer = control_type == Some(&SNAPSHOT_FOOTER.to_be_bytes());
+                if !header.is_control() {
+                    let taken = self.take(record.value.as_deref().unwrap_or_default());
+                    taken.map_err(|why| format!("offset {}: {why}", record.offset(&header)))?;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn take(&mut self, value: &[u8]) -> Result<(), String> {
+        let Some(record) = KraftRecord::decode(value)? else { return Ok(()) };
+        match (record, &mut self.transaction) {
+            (KraftRecord::BeginTransaction(_), transaction) => *transaction = Some(Vec::new()),
+            (KraftRecord::AbortTransaction(_), transaction) => *transaction = None,
+            (KraftRecord::EndTransaction(_), transaction) => {
+                transaction.take().into_iter().flatten().try_for_each(|record| self.apply(record))?;
+            }
+            (record, Some(records)) => records.push(record),
+            (record, None) => self.apply(record)?,
+        }
+        Ok(())
+    }
+
+    fn apply(&mut self, record: KraftRecord) -> Result<(), String> {
+        let own = match record {
+            KraftRecord::Partition(it) => {
+                self.partitions.entry(it.topic).or_default().insert(it.index, registration(it));
+                return Ok(());
+            }
+            KraftRecord::PartitionChange(it) => {
+                let partition = self.partitions.get_mut(&it.topic).and_then(|topic| topic.get_mut(&it.index));
+                partition.ok_or("a change of an unknown partition")?.apply(&change(it));
+                return Ok(());
+            }
+            KraftRecord::ClearElr(topic) => {
+                self.clear_elr(&topic.name);
+                return Ok(());
+            }
+            KraftRecord::Topic(it) => MetadataRecord::Topic { id: it.id, name: it.name.to_string() },
+            KraftRecord::RemoveTopic(topic) => {
+                self.partitions.remove(&topic.id);
+                MetadataRecord::RemoveTopic { id: topic.id }
+            }
+            KraftRecord::Config(it) => MetadataRecord::Config {
+                kind: ResourceKind::from_code(it.kind as u8).ok_or("a setting of an unknown kind of resource")?,
+                name: it.name.to_string(),
+                key: it.key.to_string(),
+                value: it.value.as_deref().map(str::to_owned),
+            },
+            KraftRecord::Acl(it) => {
+                let acl = acl(&it).ok_or("an ACL of a kind that Apache Kafka 4.4 lacks")?;
+                self.acls.insert(it.id, acl.clone());
+                MetadataRecord::AccessControl { acl, exists: true }
+            }
+            KraftRecord::RemoveAcl(it) => match self.acls.remove(&it.id) {
+                Some(acl) => MetadataRecord::AccessControl { acl, exists: false },
+                None => return Ok(()),
+            },
+            KraftRecord::ScramCredential(it) => scram(&it.user, it.mechanism, Some(credential(&it)))?,
+            KraftRecord::RemoveScramCredential(it) => scram(&it.user, it.mechanism, None)?,
+            KraftRecord::DelegationToken(it) => token(&it),
+            KraftRecord::RemoveDelegationToken(id) => {
+                MetadataRecord::DelegationToken { id: id.name.to_string(), token: None }
+            }
+            KraftRecord::ClientQuota(it) => quota(&it)?,
+            KraftRecord::FeatureLevel(it) => {
+                MetadataRecord::FeatureLevel { name: it.name.to_string(), level: it.level }
+            }
+            KraftRecord::ProducerIds(it) => MetadataRecord::ProducerIds { next: it.next },
+            KraftRecord::BeginTransaction(_) | KraftRecord::EndTransaction(_) | KraftRecord::AbortTransaction(_) => {
+                return Ok(());
+            }
+        };
+        self.image = self.image.try_replay(&[own]).map_err(|misfit| misfit.to_string())?;
+        Ok(())
+    }
+
+    /// The empty name means every topic. A partition without an ISR keeps its ELR: no other replica has everything.
+    fn clear_elr(&mut self, name: &str) {
+        let ids = match self.image.topics.by_name(name) {
+            Some(topic) => topic.id..=topic.id,
+            None if name.is_empty() => KafkaUuid(0)..=KafkaUuid(u128::MAX),
+            None => return,
+        };
+        let partitions = self.partitions.range_mut(ids).flat_map(|(_, topic)| topic.values_mut());
+        partitions.filter(|partition| !partition.isr.is_empty()).for_each(|partition| partition.elr.clear());
+    }
+
+    fn finish(self) -> Result<ClusterImage, String> {
+        let records = self.partitions.into_iter().flat_map(|(topic, partitions)| {
+            let record = move |(index, registration)| MetadataRecord::Partition { topic, index, registration };
+            partitions.into_iter().map(record)
+        });
+        self.image.try_replay(&records.collect::<Vec<_>>()).map_err(|misfit| misfit.to_string())
+    }
+}
+
+fn brokers(ids: Vec<i32>) -> Vec<BrokerId> {
+    ids.into_iter().map(BrokerId).collect()
+}
+
+fn leader(id: i32) -> Option<BrokerId> {
+    (id >= 0).then_some(BrokerId(id))
+}
+
+fn registration(record: PartitionRecord) -> PartitionRegistration {
+    PartitionRegistration {
+        replicas: brokers(record.replicas),
+        directories: record.directories,
+        isr: brokers(record.isr),
+        elr: record.elr.map(brokers).unwrap_or_default(),
+        last_known_elr: record.last_known_elr.map(brokers).unwrap_or_default(),
+        adding: brokers(record.adding),
+        removing: brokers(record.removing),
+        leader: leader(record.leader),
+        leader_epoch: record.leader_epoch,
+        partition_epoch: record.partition_epoch,
+        recovering: false,
+    }
+}
+
+fn change(record: PartitionChangeRecord) -> PartitionChange {
+    PartitionChange {
+        replicas: record.replicas.map(brokers),
+        directories: record.directories,
+        isr: record.isr.map(brokers),
+        elr: record.elr.map(brokers),
+        last_known_elr: record.last_known_elr.map(brokers),
+        adding: record.adding.map(brokers),
+        removing: record.removing.map(brokers),
+        leader: (record.leader != SAME_LEADER).then(|| leader(record.leader)),
+        recovering: None,
+    }
+}
+
+fn acl(record: &AclRecord) -> Option<Acl> {
+    Some(Acl {
+        pattern: ResourcePattern {
+            resource_type: ResourceType::from_code(record.resource_type)?,
+            pattern_type: PatternType::from_code(record.pattern_type)?,
+            name: record.name.to_string(),
+        },
+        rule: AclRule {
+            principal: record.principal.to_string(),
+            host: record.host.to_string(),
+            operation: Operation::from_code(record.operation)?,
+            permission: Permission::from_code(record.permission)?,
+        },
+    })
+}
+
+fn credential(record: &ScramCredentialRecord) -> ScramCredential {
+    ScramCredential {
+        salt: record.salt.to_vec(),
+        stored_key: Secret(record.stored_key.to_vec()),
+        server_key: Secret(record.server_key.to_vec()),
+        iterations: record.iterations,
+    }
+}
+
+fn scram(user: &str, mechanism: i8, credential: Option<ScramCredential>) -> Result<MetadataRecord, String> {
+    let mechanism = ScramMechanism::from_code(mechanism).ok_or("a credential of an unknown SCRAM mechanism")?;
+    Ok(MetadataRecord::ScramCredential { user: user.to_owned(), mechanism, credential })
+}
+
+fn token(record: &DelegationTokenRecord) -> MetadataRecord {
+    let token = DelegationToken {
+        owner: record.owner.to_string(),
+        requester: record.requester.to_string(),
+        renewers: record.renewers.iter().map(ToString::to_string).collect(),
+        issued_ms: record.issued_ms,
+        max_ms: record.max_ms,
+        expires_ms: record.expires_ms,
+    };
+    MetadataRecord::DelegationToken { id: record.id.to_string(), token: Some(token) }
+}
+
+fn quota(record: &ClientQuotaRecord) -> Result<MetadataRecord, String> {
+    let parts = record.entity.iter().map(|part| (part.kind.to_string(), part.name.as_deref().map(str::to_owned)));
+    let entity = QuotaEntity::of(&parts.collect()).map_err(|_| "a quota of an unknown kind of entity")?;
+    let value = (!record.is_removed).then_some(QuotaValue(f64::from_bits(record.value as u64)));
+    Ok(MetadataRecord::ClientQuota { entity, key: record.key.to_string(), value })
+}

@@ -1,0 +1,28 @@
+//! Apache Kafka's own data directories: `ottla import` reads them, and `ottla export` writes them.
+//!
+//! Both directions do the same: they read the newest metadata (`metadata_log`), choose one replica of each partition
+//! (`replicas`), copy its batches as they are, and write the metadata of a cluster of one node (`carried`).
+//!
+//! Invariants: a source is only read. A target is marked as unfinished from its first write to its last (`target`), and
+//! no broker starts on it meanwhile. One partition is in memory at a time, and a few megabytes of its batches.
+
+mod batches;
+mod carried;
+mod export;
+mod import;
+mod import_log;
+mod log_dir;
+mod metadata_log;
+mod metadata_records;
+mod metadata_snapshot;
+mod replicas;
+mod segment_writer;
+mod segments;
+mod target;
+#[cfg(test)]
+mod tests;
+mod transfer;
+
+pub use export::export;
+pub use import::import;
+pub use transfer::{Transfer, TransferProgress, TransferReport};

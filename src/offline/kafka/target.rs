@@ -1,0 +1,148 @@
+//! The directories that an import or an export writes.
+//!
+//! Invariants: a directory is taken only if it is empty, or holds what an unfinished run of the same command left. Its
+//! mark is on the disk before anything else, and is removed after everything else is synced.
+
+use std::fs::{self, File};
+use std::io;
+use std::path::{Path, PathBuf};
+
+use super::log_dir::UNFINISHED_EXPORT;
+use super::transfer::{Transfer, at};
+use ottla_base::env::Env;
+use ottla_base::system::volume_space;
+use ottla_storage::dirs::{Identity, LockedDir, NotTaken};
+use ottla_storage::survey::UNFINISHED_IMPORT;
+
+/// What an empty directory may have.
+const HARMLESS: [&str; 2] = [".lock", "lost+found"];
+
+/// Says that a run has not finished.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum UnfinishedMark {
+    /// A file with the ids of all directories of the run: they cannot lose their marks at the same instant.
+    Import,
+    Export,
+}
+
+/// Locked and marked directories. Each has an identity, which is not written yet.
+pub(super) struct TargetDirs {
+    pub directories: Vec<LockedDir>,
+    mark: UnfinishedMark,
+}
+
+impl UnfinishedMark {
+    fn name(self) -> &'static str {
+        match self {
+            UnfinishedMark::Import => UNFINISHED_IMPORT,
+            UnfinishedMark::Export => UNFINISHED_EXPORT,
+        }
+    }
+
+    /// Fails unless every directory may be written. Nothing is changed.
+    pub(super) fn check(self, transfer: &Transfer<'_>) -> Result<(), String> {
+        let paths = transfer.targets();
+        let marks = paths.iter().filter_map(|path| fs::read_to_string(path.join(self.name())).ok());
+        let ids: String = marks.collect();
+        for path in &paths {
+            let shown = path.display();
+            let is_listed = || Identity::read(path).ok().flatten().is_some_and(|it| ids.contains(&id_line(&it)));
+            if !path.join(self.name()).exists() && !is_listed() && !contents(path, self).map_err(at(path))?.is_empty() {
+                return Err(format!(
+                    "log.dirs: {shown} is not empty, and nothing was changed. Name an empty directory with --data-dir. \
+                     If this command has finished there before, start the broker on it"
+                ));
+            }
+            if let Some(source) = transfer.sources.iter().find(|source| overlap(source, path)) {
+                let source = source.display();
+                return Err(format!(
+                    "log.dirs: {shown} and the source {source} are inside each other. Name another one"
+                ));
+            }
+        }
+        Ok(())
+    }
+
+    fn write(self, path: &Path, ids: &str) -> io::Result<()> {
+        let mark = path.join(self.name());
+        match self {
+            UnfinishedMark::Import => fs::write(&mark, ids)?,
+            UnfinishedMark::Export => fs::create_dir_all(&mark)?,
+        }
+        File::open(mark)?.sync_all()?;
+        File::open(path)?.sync_all()
+    }
+}
+
+impl TargetDirs {
+    /// Locks, marks and empties the directories, which must have room for about `bytes`.
+    pub(super) fn take(
+        env: &Env,
+        transfer: &Transfer<'_>,
+        mark: UnfinishedMark,
+        (cluster_id, bytes): (&str, u64),
+    ) -> Result<TargetDirs, String> {
+        let mut directories = Vec::new();
+        for path in transfer.targets() {
+            let mut locked = LockedDir::take(&path).map_err(NotTaken::why)?;
+            let (cluster_id, node_id) = (cluster_id.to_owned(), transfer.node().0);
+            locked.identity = Some(Identity { cluster_id, node_id, directory_id: env.random_uuid() });
+            directories.push(locked);
+        }
+        // Another run may have finished before the locks were taken.
+        mark.check(transfer)?;
+        let ids: String = directories.iter().filter_map(|locked| locked.identity.as_ref()).map(id_line).collect();
+        // The first directory comes last: its old mark may be all that vouches for the others.
+        for LockedDir { path, .. } in directories.iter().rev() {
+            mark.write(path, &ids).map_err(at(path))?;
+            contents(path, mark).and_then(|old| old.iter().try_for_each(|it| remove(it))).map_err(at(path))?;
+        }
+        let room: Option<u64> = directories.iter().map(|it| Some(volume_space(&it.path)?.usable_bytes)).sum();
+        if let Some(room) = room.filter(|room| *room < bytes) {
+            let (room, bytes) = (room / 1_000_000, bytes.div_ceil(1_000_000));
+            return Err(format!(
+                "log.dirs: {room} MB are free, and the records need {bytes} MB. Give it a larger disk"
+            ));
+        }
+        transfer.progress.expect(bytes);
+        Ok(TargetDirs { directories, mark })
+    }
+
+    /// Writes the identities, and removes the marks. Everything else must be synced.
+    pub(super) fn finish(mut self) -> Result<(), String> {
+        for locked in self.directories.iter_mut().rev() {
+            if let Some(identity) = locked.identity.take() {
+                locked.identify(identity).map_err(NotTaken::why)?;
+            }
+            let path = &locked.path;
+            remove(&path.join(self.mark.name())).and_then(|()| File::open(path)?.sync_all()).map_err(at(path))?;
+        }
+        Ok(())
+    }
+}
+
+fn id_line(identity: &Identity) -> String {
+    format!("directory.id={}\n", identity.directory_id)
+}
+
+/// What is in a directory besides its mark and what is harmless.
+fn contents(path: &Path, mark: UnfinishedMark) -> io::Result<Vec<PathBuf>> {
+    let entries = match fs::read_dir(path) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
+        entries => entries?,
+    };
+    let mut paths = entries.map(|entry| Ok(entry?.path())).collect::<io::Result<Vec<_>>>()?;
+    paths.retain(|path| !path.ends_with(mark.name()) && !HARMLESS.iter().any(|name| path.ends_with(name)));
+    Ok(paths)
+}
+
+fn remove(path: &Path) -> io::Result<()> {
+    if path.is_dir() { fs::remove_dir_all(path) } else { fs::remove_file(path) }
+}
+
+/// True if one directory is the other, or below it. The target need not exist.
+fn overlap(source: &Path, target: &Path) -> bool {
+    let (Ok(source), Ok(target)) = (source.canonicalize(), std::path::absolute(target)) else { return false };
+    let nearest = target.ancestors().find_map(|folder| folder.canonicalize().ok());
+    nearest.is_some_and(|nearest| nearest.starts_with(&source) || (target.exists() && source.starts_with(&nearest)))
+}

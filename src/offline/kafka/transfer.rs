@@ -1,0 +1,94 @@
+//! What an import or an export is given, and what it reports.
+
+use std::collections::BTreeMap;
+use std::fmt::{self, Display};
+use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use ottla_base::ids::BrokerId;
+use ottla_config::Config;
+use ottla_metadata::ClusterImage;
+
+/// The directories to read, and the node that will start on the copy.
+pub struct Transfer<'a> {
+    pub sources: Vec<PathBuf>,
+    /// The node's settings. Its `log.dirs` are written.
+    pub config: &'a Config,
+    /// Where its controller listens: listener, host, port.
+    pub endpoints: Vec<(String, String, u16)>,
+    /// The feature levels that this program supports, both ends inclusive.
+    pub supported: BTreeMap<String, (i16, i16)>,
+    pub progress: &'a TransferProgress,
+}
+
+/// Bytes of batches that are copied, and about how many there are.
+#[derive(Default)]
+pub struct TransferProgress {
+    done: AtomicU64,
+    total: AtomicU64,
+}
+
+/// What was copied.
+#[derive(Debug)]
+pub struct TransferReport {
+    /// The metadata that was written.
+    pub image: ClusterImage,
+    pub bytes: u64,
+    /// The most replicas that a partition had in the source.
+    pub replication_factor: usize,
+    /// What was left out, as sentences.
+    pub notes: Vec<String>,
+}
+
+impl Transfer<'_> {
+    pub(super) fn node(&self) -> BrokerId {
+        BrokerId(self.config.broker().node_id)
+    }
+
+    pub(super) fn targets(&self) -> Vec<PathBuf> {
+        self.config.broker().log_dirs.iter().map(PathBuf::from).collect()
+    }
+
+    pub(super) fn check_roles(&self) -> Result<(), String> {
+        if self.config.has_role("broker") && self.config.has_role("controller") {
+            return Ok(());
+        }
+        Err("process.roles: one node gets both the metadata and the records. Give it the roles broker,controller; \
+             other nodes can join it later"
+            .into())
+    }
+}
+
+impl TransferProgress {
+    /// The bytes that are done, and about how many there are in all.
+    pub fn read(&self) -> (u64, u64) {
+        (self.done.load(Ordering::Relaxed), self.total.load(Ordering::Relaxed))
+    }
+
+    pub(super) fn expect(&self, bytes: u64) {
+        self.total.store(bytes, Ordering::Relaxed);
+    }
+
+    pub(super) fn add(&self, bytes: usize) {
+        self.done.fetch_add(bytes as u64, Ordering::Relaxed);
+    }
+}
+
+impl Display for TransferReport {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let TransferReport { image, bytes, .. } = self;
+        let (topics, partitions) = (image.topics.len(), image.topics.partition_count());
+        let (acls, users) = (image.acls.iter().count(), image.scram_credentials.iter().count());
+        write!(
+            f,
+            "cluster {}: {topics} topics, {partitions} partitions, {bytes} bytes, {acls} ACLs, \
+             {users} SCRAM credentials",
+            image.cluster_id
+        )
+    }
+}
+
+/// Puts the path in front of an error.
+pub(super) fn at<E: Display>(path: &Path) -> impl Fn(E) -> String + '_ {
+    move |error| format!("{}: {error}", path.display())
+}

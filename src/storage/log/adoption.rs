@@ -1,0 +1,32 @@
+//! Makes the producers of a log that was copied from Kafka's files those that Kafka knew.
+
+use super::PartitionLog;
+use crate::engine::{StorageFailure, Write};
+use crate::keys::{self, Family};
+use crate::producers::SnapshotProducer;
+use ottla_base::ids::{ProducerId, WallMillis};
+
+impl PartitionLog {
+    /// Stores what a snapshot knows of producers whose batches are deleted. Call it after the last append.
+    pub fn add_snapshot_producers(
+        &mut self,
+        snapshot: &[SnapshotProducer],
+        now_ms: WallMillis,
+    ) -> Result<(), StorageFailure> {
+        let mut write = Write::new();
+        for known in snapshot {
+            self.producers.adopt(known, now_ms);
+            self.put_producer(known.id, &mut write);
+        }
+        self.home.engine.submit(write)
+    }
+
+    /// Forgets the producers without an open transaction that are not `is_kept`.
+    pub fn keep_only_producers(&mut self, is_kept: impl Fn(ProducerId) -> bool) -> Result<(), StorageFailure> {
+        let mut write = Write::new();
+        for producer in self.producers.keep_only(is_kept) {
+            write.delete(Family::State, keys::producer(self.number, producer));
+        }
+        self.home.engine.submit(write)
+    }
+}

@@ -1,0 +1,47 @@
+//! Producers that another broker's snapshot knows, beside those that the batches of a log show. Pure.
+
+use super::{PastBatch, Producer, Producers};
+use ottla_base::ids::{Offset, ProducerId, WallMillis};
+use ottla_records::NO_TIMESTAMP;
+
+/// One entry of Kafka's producer snapshot (`ProducerStateManager`).
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct SnapshotProducer {
+    pub id: ProducerId,
+    pub epoch: i16,
+    /// Of its last batch; -1 if it has none in this epoch.
+    pub last_sequence: i32,
+    pub last_offset: Offset,
+    pub offset_delta: i32,
+    pub timestamp: i64,
+    pub coordinator_epoch: i32,
+    pub txn_first_offset: Option<Offset>,
+}
+
+impl Producers {
+    /// Adds what a snapshot knows of a producer whose batches are deleted. Call it after the last batch was noted.
+    pub(crate) fn adopt(&mut self, known: &SnapshotProducer, now_ms: WallMillis) {
+        let producer = self.producers.entry(known.id).or_insert_with(|| {
+            self.ongoing.extend(known.txn_first_offset.map(|first| (first, known.id)));
+            Box::new(Producer {
+                last_seen_ms: now_ms,
+                last_timestamp: known.timestamp,
+                txn_first_offset: known.txn_first_offset,
+                ..Producer::new(known.epoch)
+            })
+        });
+        producer.coordinator_epoch = producer.coordinator_epoch.max(known.coordinator_epoch);
+        // The log may still have a marker of the producer, which has no sequence.
+        if producer.epoch == known.epoch && producer.batches.is_empty() && known.last_sequence >= 0 {
+            let SnapshotProducer { last_sequence, last_offset, offset_delta, .. } = *known;
+            let append_time_ms = NO_TIMESTAMP;
+            producer.batches.push_back(PastBatch { last_sequence, last_offset, offset_delta, append_time_ms });
+        }
+    }
+
+    /// Forgets the producers without an open transaction that are not `is_kept`, and returns their ids.
+    pub(crate) fn keep_only(&mut self, is_kept: impl Fn(ProducerId) -> bool) -> Vec<ProducerId> {
+        let gone = self.producers.extract_if(.., |id, producer| producer.txn_first_offset.is_none() && !is_kept(*id));
+        gone.map(|(id, _)| id).collect()
+    }
+}
