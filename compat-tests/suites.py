@@ -264,6 +264,12 @@ def _fixtures(options: Namespace) -> list[Program]:
     return [replace(program, env=env) for program in _with_packages("fixtures", options)]
 
 
+def _old_clients(options: Namespace) -> list[Program]:
+    toolchain.need("java", "mvn")
+    env = {"OTTLA_GO_CLIENT": str(toolchain.go_program(HERE / "old-clients" / "go"))}
+    return [replace(program, env=env) for program in _with_packages("old-clients", options)]
+
+
 def _registry(options: Namespace) -> list[Program]:
     folder, cases, env = HERE / "registry", (options.cases or "").split(), {"KAFKAJS_NO_PARTITIONER_WARNING": "1"}
     toolchain.need("openssl")
@@ -425,6 +431,7 @@ SUITES = [
     Suite("rdkafka", "librdkafka through its Rust binding", _rdkafka),
     Suite("kafkajs", "the JavaScript client", _kafkajs),
     Suite("node-rdkafka", "librdkafka through its JavaScript binding", _node_rdkafka),
+    Suite("old-clients", "versions that Kafka 4 has dropped, beside Kafka 3.9; old libraries", _old_clients),
     Suite("streams", "Kafka Streams, at least once: stores, repartitioning, windows; results computed twice", _streams),
     Suite("share", "Kafka's share consumer: every record is accepted once, over crashes of members and the broker",
           _share),

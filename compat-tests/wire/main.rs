@@ -12,6 +12,7 @@
 //! * `large_batches`: those that decode to more than the broker ever holds;
 //! * `memory`: fetches from a broker with little of it;
 //! * `settings`: what changes while the broker runs;
+//! * `old_versions`: those that Kafka 4 has dropped, with their setting and without;
 //! * `quotas`: clients that are told to wait;
 //! * `in_process`: the client inside a broker, and envelopes between brokers;
 //! * `lag`: what coordinators tell of their groups beyond Kafka's APIs;
@@ -44,6 +45,7 @@ mod memory;
 mod metrics;
 mod moves;
 mod offsets;
+mod old_versions;
 #[path = "../operator/mod.rs"]
 mod operator;
 mod order;

@@ -4,11 +4,18 @@
 //
 //   java -cp "$(compat-tests/kafka/install)/libs/*" scripts/schemas/SchemaDump.java > src/wire/schemas.txt
 //
+// With that file as its argument and Kafka 3.9 on the class path, it prints the versions that Kafka 4 has dropped:
+//
+//   java -cp "$(KAFKA_VERSION=3.9.1 compat-tests/kafka/install)/libs/*" scripts/schemas/SchemaDump.java \
+//     src/wire/schemas.txt > src/wire/dropped.txt
+//
 // It reads the classes that Kafka's build generates from its message definitions: ApiMessageType gives each API's key, name,
 // versions and header versions, and the Schema objects give the fields in the order they have on the wire.
 
 import java.io.IOException;
 import java.io.InputStream;
+import java.nio.file.Files;
+import java.nio.file.Path;
 import java.util.ArrayList;
 import java.util.List;
 import java.util.Map;
@@ -36,6 +43,10 @@ public final class SchemaDump {
         Map.entry("COMPACT_RECORDS", "~records"), Map.entry("COMPACT_NULLABLE_RECORDS", "~records?"));
 
     public static void main(String[] args) throws IOException {
+        if (args.length > 0) {
+            printDropped(Files.readAllLines(Path.of(args[0])));
+            return;
+        }
         System.out.println("# The shape of every Kafka request and response: facts of the protocol, read from the classes of Apache Kafka "
             + release());
         System.out.println("# by scripts/schemas/SchemaDump.java. Do not edit by hand; rerun that program.");
@@ -45,9 +56,27 @@ public final class SchemaDump {
         System.out.println("# type   bool i8 i16 u16 i32 u32 i64 f64 uuid str bytes records, [element], (fields)");
         System.out.println("#        ~ before a type: compact length; ? after a type: may be null");
         for (ApiMessageType api : ApiMessageType.values()) {
-            print(api, "request", api.requestSchemas());
-            print(api, "response", api.responseSchemas());
+            print(api, api.highestSupportedVersion(true));
         }
+    }
+
+    // The versions below those of a newer table, of the APIs that brokers serve and that carry no records.
+    private static void printDropped(List<String> newer) throws IOException {
+        System.out.println("# The versions that Apache Kafka " + release() + " serves and Kafka 4 has dropped, without Produce and Fetch,");
+        System.out.println("# in the notation of schemas.txt. Do not edit by hand; rerun scripts/schemas/SchemaDump.java.");
+        for (ApiMessageType api : ApiMessageType.values()) {
+            boolean hasRecords = api == ApiMessageType.PRODUCE || api == ApiMessageType.FETCH;
+            if (!hasRecords && api.listeners().contains(ApiMessageType.ListenerType.BROKER)) {
+                newer.stream().filter(line -> line.startsWith(api.apiKey() + " ")).findFirst()
+                    .map(line -> Math.min(Integer.parseInt(line.split("[ -]")[3]) - 1, api.highestSupportedVersion(false)))
+                    .ifPresent(last -> print(api, last));
+            }
+        }
+    }
+
+    private static void print(ApiMessageType api, int last) {
+        print(api, "request", api.requestSchemas(), last);
+        print(api, "response", api.responseSchemas(), last);
     }
 
     private static String release() throws IOException {
@@ -59,8 +88,7 @@ public final class SchemaDump {
     }
 
     // One line per run of versions with the same header version and the same fields.
-    private static void print(ApiMessageType api, String kind, Schema[] schemas) {
-        short last = api.highestSupportedVersion(true);
+    private static void print(ApiMessageType api, String kind, Schema[] schemas, int last) {
         short from = api.lowestSupportedVersion();
         for (short version = from; version <= last; version++) {
             String shape = line(api, kind, schemas, version);
@@ -92,10 +120,22 @@ public final class SchemaDump {
 
     private static String tagged(TaggedFields type) {
         List<String> parts = new ArrayList<>();
-        for (Map.Entry<Integer, Field> entry : new TreeMap<>(type.fields()).entrySet()) {
+        for (Map.Entry<Integer, Field> entry : new TreeMap<>(tags(type)).entrySet()) {
             parts.add(entry.getKey() + "=" + entry.getValue().name + ":" + type(entry.getValue().type));
         }
         return "{" + String.join(" ", parts) + "}";
+    }
+
+    // Kafka 3 has no method for it.
+    @SuppressWarnings("unchecked")
+    private static Map<Integer, Field> tags(TaggedFields type) {
+        try {
+            java.lang.reflect.Field fields = TaggedFields.class.getDeclaredField("fields");
+            fields.setAccessible(true);
+            return (Map<Integer, Field>) fields.get(type);
+        } catch (ReflectiveOperationException error) {
+            throw new IllegalStateException(error);
+        }
     }
 
     private static String type(Type type) {

@@ -17,7 +17,7 @@ use crate::forward::{self, Forwarded};
 use crate::handlers::api_versions;
 use crate::reply::Reply;
 use crate::sasl_session::Admission;
-use crate::table::{Admitted, Api, Route, admit};
+use crate::table::{Admitted, Api, Route, admit, admit_old};
 use crate::throttling::{RequestTime, timed};
 use crate::{authentication, broker_envelope, inquiries};
 use ottla_base::error::{ApiError, ErrorCode};
@@ -49,10 +49,9 @@ pub async fn dispatch(services: Arc<Services>, connection: Arc<Connection>, fram
     }
     let is_envelope = broker_envelope::is_envelope(&services, &connection, &frame);
     // The row of Envelope is among those of the controller's listeners.
-    let admitted = match admit(&frame, connection.controller || is_envelope) {
+    let admitted = match admit_old(&frame, connection.controller || is_envelope, || services.serves_old_versions()) {
         Ok(admitted) => admitted,
         Err(refusal) => {
-            tracing::info!(connection = connection.id, peer = %connection.peer, "connection closed: {refusal}");
             services.note_unreadable(&connection, &frame, &refusal);
             return DispatchOutcome::Close;
         }

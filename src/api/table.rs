@@ -39,7 +39,7 @@ pub struct Api {
     pub key: i16,
     /// Kafka's name.
     pub name: &'static str,
-    /// The versions that are served.
+    /// The versions that are always served.
     pub versions: RangeInclusive<i16>,
     /// The lowest version that ApiVersions names; lower than what is served where old clients insist on it.
     pub advertised_min: i16,
@@ -126,6 +126,11 @@ impl Api {
         self
     }
 
+    /// The lowest version that is served. `old`: [`OLD_VERSIONS`] is on.
+    pub fn served_min(&self, old: bool) -> i16 {
+        if old { schema::dropped(self.key).next() } else { None }.unwrap_or(*self.versions.start())
+    }
+
     /// The highest version that ApiVersions names.
     pub fn advertised_max(&self, unstable: bool) -> i16 {
         self.versions.end() - i16::from(self.is_last_unstable && !unstable)
@@ -150,6 +155,9 @@ impl Api {
 
 /// The key of ApiVersions, which is answered in any version.
 pub const API_VERSIONS: i16 = 18;
+
+/// The setting with which the versions of [`schema::dropped`] are served, too.
+pub const OLD_VERSIONS: &str = "ottla.old.request.versions.enable";
 
 macro_rules! api {
     ($key:literal, $name:literal, $min:literal ..= $max:literal, $route:ident, $handler:ident($request:ident)) => {{
@@ -460,6 +468,11 @@ pub(super) enum Admitted {
 
 /// Reads the header, finds the API's row and checks the body; pure. The error is a sentence for the log.
 pub(super) fn admit(frame: &Bytes, controller: bool) -> Result<Admitted, String> {
+    admit_old(frame, controller, || false)
+}
+
+/// As [`admit`]. A version that Kafka 4 has dropped is admitted if `old` says so, which is asked for no other.
+pub(super) fn admit_old(frame: &Bytes, controller: bool, old: impl FnOnce() -> bool) -> Result<Admitted, String> {
     let (request, body) = header::parse(frame).map_err(|malformed| format!("request header: {malformed}"))?;
     let RequestHead { api_key, version, correlation_id, .. } = request;
     if api_key == INQUIRY_API && version == 0 && !controller {
@@ -468,7 +481,7 @@ pub(super) fn admit(frame: &Bytes, controller: bool) -> Result<Admitted, String>
     let Some(api) = find(api_key).filter(|api| api.scope.covers(controller)) else {
         return Err(format!("invalid API key {api_key} on this listener"));
     };
-    if !api.versions.contains(&version) {
+    if !(api.versions.contains(&version) || (schema::dropped(api_key).contains(&version) && old())) {
         if api_key == API_VERSIONS {
             return Ok(Admitted::UnknownApiVersions { correlation_id });
         }
@@ -497,7 +510,8 @@ pub fn apis_markdown() -> String {
     let mut text = String::from(
         "# APIs\n\nGenerated from `src/api/table.rs`; do not edit. *Versions* are those that Ottla serves, *Kafka 4.4* \
          those that Kafka knows. *Listeners* are those of brokers, those of controllers, or both. *Decided by* says \
-         which node answers: the broker that was asked, or a controller.\n\n\
+         which node answers: the broker that was asked, or a controller. *Old* versions are served only with \
+         `ottla.old.request.versions.enable`: see [old clients](old-clients.md).\n\n\
          | key | name | versions | Kafka 4.4 | listeners | decided by | not done |\n|---|---|---|---|---|---|---|\n",
     );
     for api in APIS {
@@ -512,8 +526,10 @@ pub fn apis_markdown() -> String {
             Scope::Controllers => "controllers",
             Scope::Both => "both",
         };
-        let (versions, kafka) = (versions(&api.versions), kafka_versions(api.key));
-        let advertised = if api.advertised_min < *api.versions.start() {
+        let old = schema::dropped(api.key);
+        let advertised = if !old.is_empty() {
+            format!(" (old: {})", versions(&(old.start..=old.end - 1)))
+        } else if api.advertised_min < *api.versions.start() {
             format!(" (advertised from {})", api.advertised_min)
         } else if api.is_last_unstable {
             format!(" ({} only with `unstable.api.versions.enable`)", api.versions.end())
@@ -522,6 +538,7 @@ pub fn apis_markdown() -> String {
         } else {
             String::new()
         };
+        let (versions, kafka) = (versions(&api.versions), kafka_versions(api.key));
         let (key, name, gaps) = (api.key, api.name, api.gaps);
         // Writing to a string cannot fail.
         let _ = writeln!(text, "| {key} | {name} | {versions}{advertised} | {kafka} | {scope} | {decided} | {gaps} |");
@@ -586,7 +603,9 @@ mod tests {
 
     #[test]
     fn what_passes_the_guard_decodes() {
-        for (api, version) in APIS.iter().flat_map(|api| api.versions.clone().map(move |version| (api, version))) {
+        let versions =
+            |api: &'static Api| (api.served_min(true)..=*api.versions.end()).map(move |version| (api, version));
+        for (api, version) in APIS.iter().flat_map(versions) {
             let shape = schema::request(api.key, version).unwrap();
             let mut generator = Generator::new(u64::from(version as u16));
             for _ in 0..100 {

@@ -1343,6 +1343,9 @@ settings! {
         "ottla.metrics.listener" ottla_metrics_listener: String = "127.0.0.1:9404",
             Custom { check: rules::metrics_listener, allowed: "{host}:{port}, or empty" }, ReadOnly, Yes,
             "Where metrics are served over HTTP; empty turns them off.";
+        "ottla.old.request.versions.enable" ottla_old_request_versions_enable: bool = "false", Any, ClusterWide, Yes,
+            "Whether the request versions that Kafka 3.9 serves and Kafka 4 has dropped are served, except those of \
+             Produce and Fetch. Old clients need them, such as sarama 1.38 with its defaults.";
         "ottla.read.cache.bytes" ottla_read_cache_bytes: i64 = "67108864", AtLeast(0), ReadOnly, Yes,
             "Memory for batches read from disk, shared by the consumers that are behind; more if they need it and \
              memory is idle.";

@@ -9,6 +9,8 @@
 //! crate keeps aside with the tags it does not know: handlers take it from there ([`carried_id`]) and put it there
 //! ([`carry_id`]). Everything else that one side lacks has its zero, empty or null value.
 //!
+//! The versions that Kafka 4 has dropped ([`schema::dropped`]) take the shape of the oldest version that it has kept.
+//!
 //! Invariants: private numbers never reach a client and are never taken from one. Bodies have passed the guard, or come
 //! from the crate. A row goes when the crate learns its version.
 
@@ -41,6 +43,18 @@ const ROWS: &[(i16, i16, i16)] = &[
     (87, 1, 0),  // ReadShareGroupStateSummary: the same
     (90, 1, 0),  // DescribeShareGroupOffsets: how many records are left (KIP-1226)
 ];
+
+/// The fields that dropped versions lack and that are not zero there, by Kafka's names.
+const IMPLIED: &[(&str, &[u8])] = &[
+    ("generation_id_or_member_epoch", &(-1_i32).to_be_bytes()),
+    ("retention_time_ms", &(-1_i64).to_be_bytes()),
+    ("current_leader_epoch", &(-1_i32).to_be_bytes()),
+    ("resource_pattern_type", &[LITERAL]),
+    ("pattern_type_filter", &[LITERAL]),
+];
+
+/// The pattern type of every ACL before KIP-290.
+const LITERAL: u8 = 3;
 
 /// Numbers from here on are ours.
 const PRIVATE: u32 = 0x6f74_6c00;
@@ -130,8 +144,12 @@ pub fn put_cordoned_dirs(aside: &mut Aside, ids: &[KafkaUuid]) {
     aside.insert(CORDONED_DIRS, out.freeze());
 }
 
-/// The version of the crate that stands for `version`: itself, unless there is a row.
+/// The version of the crate that stands for `version`: itself, unless it was dropped or there is a row.
 pub fn via(api_key: i16, version: i16) -> i16 {
+    let dropped = schema::dropped(api_key);
+    if dropped.contains(&version) {
+        return dropped.end;
+    }
     ROWS.iter().find(|row| (row.0, row.1) == (api_key, version)).map_or(version, |row| row.2)
 }
 
@@ -259,7 +277,7 @@ fn put_struct<'a>(out: &mut BytesMut, from: &'a Struct, to: &Struct, cursor: &mu
         match (found.field(field.name), found.carried(field.name)) {
             (Some((before, bytes)), _) => put_value(out, &before.kind, &field.kind, bytes)?,
             (None, Some(bytes)) if is_one(&field.kind, bytes) => out.put_slice(bytes),
-            _ => put_default(out, &field.kind),
+            _ => put_absent(out, field, &found),
         }
     }
     if to.tagged.is_none() {
@@ -277,6 +295,22 @@ fn put_struct<'a>(out: &mut BytesMut, from: &'a Struct, to: &Struct, cursor: &mu
         out.put_slice(bytes);
     }
     Ok(())
+}
+
+/// Writes a field that was not found.
+fn put_absent(out: &mut BytesMut, field: &Field, found: &Found<'_>) {
+    if let Some((_, bytes)) = IMPLIED.iter().find(|(name, _)| *name == field.name) {
+        return out.put_slice(bytes);
+    }
+    // ListOffsets v0 answers with a list, which is empty where later versions say -1.
+    let offset = found.field("offset").filter(|_| field.name == "old_style_offsets");
+    match offset.map(|(_, bytes)| *bytes).filter(|bytes| *bytes != (-1_i64).to_be_bytes()) {
+        Some(bytes) => {
+            put_length(out, false, Some(1));
+            out.put_slice(bytes);
+        }
+        None => put_default(out, &field.kind),
+    }
 }
 
 /// True if `bytes` are a value of this kind, and nothing else.
@@ -412,7 +446,8 @@ mod tests {
 
     #[test]
     fn any_body_of_a_row_becomes_one_of_the_shape_that_is_known() {
-        for (key, version, known) in ROWS.iter().copied() {
+        let of_key = |key| schema::dropped(key).map(move |version| (key, version, schema::dropped(key).end));
+        for (key, version, known) in ROWS.iter().copied().chain((0..100).flat_map(of_key)) {
             assert_eq!(via(key, version), known);
             let mut generator = Generator::new(5);
             for _ in 0..300 {
@@ -424,6 +459,15 @@ mod tests {
                 assert_eq!(guard::walk(schema::response(key, version).unwrap(), &bridged), Ok(bridged.len()));
             }
         }
+    }
+
+    #[test]
+    fn an_answer_in_a_dropped_version_may_have_more_elements_than_a_request() {
+        // DescribeConfigs v1: one result, of settings that have 11 bytes each.
+        let count = guard::ELEMENTS_MAX + 1;
+        let head = [&[0, 0, 0, 0, 0, 0, 0, 1][..], &[0; 7], &(count as i32).to_be_bytes()].concat();
+        let bridged = response(32, 0, [&head[..], &vec![0; 11 * count]].concat().into()).unwrap();
+        assert_eq!(bridged.len(), head.len() + 7 * count);
     }
 
     #[test]

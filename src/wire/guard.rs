@@ -46,9 +46,9 @@ fn walk_within(message: &Message, body: &[u8], elements_left: usize) -> Result<u
     Ok(walk.cursor.position())
 }
 
-/// Takes one value of this kind off the front.
+/// Takes one value of this kind off the front of a request or an answer.
 pub(super) fn take<'a>(kind: &Kind, cursor: &mut Cursor<'a>) -> Result<&'a [u8], Malformed> {
-    let mut ahead = Walk { cursor: cursor.clone(), elements_left: ELEMENTS_MAX };
+    let mut ahead = Walk { cursor: cursor.clone(), elements_left: ANSWER_ELEMENTS_MAX };
     ahead.value(kind)?;
     cursor.take(ahead.cursor.position() - cursor.position())
 }

@@ -2,10 +2,12 @@
 //!
 //! `schemas.txt` holds facts of the protocol, read from the classes of Apache Kafka 4.4.0 by
 //! `scripts/schemas/SchemaDump.java`; its first lines explain the notation. It is parsed once, at first use.
+//! `dropped.txt` holds the versions of Kafka 3.9.1 that Kafka 4 has dropped (KIP-896) and that carry no records.
 //!
 //! Invariants: an element of an array has at least one byte, so that a count is bounded by the bytes that are left;
 //! nesting is as deep as the table says and never deeper, because no shape refers to itself.
 
+use std::ops::Range;
 use std::sync::LazyLock;
 
 /// Which way a message travels.
@@ -123,17 +125,24 @@ impl Kind {
     }
 }
 
-/// The request with this key and version, if Kafka 4.4 knows it.
+/// The request with this key and version, if Kafka 4.4 knows it or has dropped it.
 pub fn request(api_key: i16, version: i16) -> Option<&'static Message> {
-    find(&TABLE.requests, api_key, version)
+    find(&TABLE.requests, api_key, version).or_else(|| find(&DROPPED.requests, api_key, version))
 }
 
-/// The response with this key and version, if Kafka 4.4 knows it.
+/// The response with this key and version, if Kafka 4.4 knows it or has dropped it.
 pub fn response(api_key: i16, version: i16) -> Option<&'static Message> {
-    find(&TABLE.responses, api_key, version)
+    find(&TABLE.responses, api_key, version).or_else(|| find(&DROPPED.responses, api_key, version))
 }
 
-/// Every message, in the order of keys and versions, requests first.
+/// The versions of an API that Kafka 3.9 serves and Kafka 4 has dropped; they end where those of Kafka 4.4 begin. Empty
+/// for Produce and Fetch, whose old versions have old formats of records.
+pub fn dropped(api_key: i16) -> Range<i16> {
+    let messages = by_key(&DROPPED.requests, api_key).map_or(&[][..], Vec::as_slice);
+    messages.first().zip(messages.last()).map_or(0..0, |(first, last)| first.version_min..last.version_max + 1)
+}
+
+/// Every message of Kafka 4.4, in the order of keys and versions, requests first.
 pub fn messages() -> impl Iterator<Item = &'static Message> {
     TABLE.requests.iter().chain(&TABLE.responses).flatten()
 }
@@ -152,6 +161,7 @@ struct Table {
 }
 
 static TABLE: LazyLock<Table> = LazyLock::new(|| parse(include_str!("schemas.txt")));
+static DROPPED: LazyLock<Table> = LazyLock::new(|| parse(include_str!("dropped.txt")));
 
 fn by_key(table: &'static ByKey, api_key: i16) -> Option<&'static Vec<Message>> {
     table.get(usize::try_from(api_key).ok()?)
@@ -313,6 +323,17 @@ mod tests {
         assert!(request(4, 0).is_none(), "LeaderAndIsr has no version in 4.x");
         assert!(request(3, 14).is_none() && request(-1, 0).is_none() && request(i16::MAX, 0).is_none());
         assert_eq!(response(18, 4).unwrap().header_version, 0, "an ApiVersions answer has the oldest header");
+    }
+
+    #[test]
+    fn dropped_versions_lead_up_to_those_that_are_kept() {
+        for dropped_message in DROPPED.requests.iter().chain(&DROPPED.responses).flatten() {
+            let key = dropped_message.api_key;
+            assert_eq!(dropped(key), 0..by_key(&TABLE.requests, key).unwrap()[0].version_min, "API {key}");
+            assert!(dropped(key).all(|version| request(key, version).and(response(key, version)).is_some()));
+        }
+        assert_eq!(dropped(8), 0..2);
+        assert!([0, 1, 3, -1, i16::MAX].into_iter().all(|key| dropped(key).is_empty()));
     }
 
     #[test]

@@ -55,6 +55,6 @@ fuzz_mutator!(|data: &mut [u8], size: usize, max_size: usize, seed: u32| {
 /// The row and the version that two bytes stand for.
 fn chosen(row: u8, version: u8) -> Option<(&'static Api, i16)> {
     let api = APIS.get(usize::from(row) % (APIS.len() + 1))?;
-    let count = api.versions.end() - api.versions.start() + 1;
-    Some((api, api.versions.start() + i16::from(version) % count))
+    let count = api.versions.end() - api.served_min(true) + 1;
+    Some((api, api.served_min(true) + i16::from(version) % count))
 }

@@ -51,7 +51,8 @@ pub async fn handle(ctx: &Context, request: ApiVersionsRequest) -> Reply<ApiVers
     if broker_envelope::is_served(&ctx.services, &ctx.connection, &ctx.request.client_id) {
         apis.extend(table::find(EnvelopeRequest::KEY));
     }
-    let mut apis: Vec<_> = apis.into_iter().map(|api| range(api, unstable)).collect();
+    let old = ctx.services.serves_old_versions();
+    let mut apis: Vec<_> = apis.into_iter().map(|api| range(api, unstable, old)).collect();
     if !ctx.connection.controller && *request.client_software_name == *INQUIRING_SOFTWARE {
         apis.push(ApiVersion::default().with_api_key(INQUIRY_API));
     }
@@ -73,7 +74,7 @@ fn is_misdirected(ctx: &Context, aside: &bridge::Aside) -> bool {
 
 /// The answer to a version that we do not know; to be encoded as version 0.
 pub fn unknown_version() -> ApiVersionsResponse {
-    let own = APIS.iter().filter(|api| api.key == table::API_VERSIONS).map(|api| range(api, false)).collect();
+    let own = APIS.iter().filter(|api| api.key == table::API_VERSIONS).map(|api| range(api, false, false)).collect();
     ApiVersionsResponse::default().with_error_code(ErrorCode::UnsupportedVersion.code()).with_api_keys(own)
 }
 
@@ -130,10 +131,10 @@ fn response(version: i16, apis: Vec<ApiVersion>, features: &FeatureLevels) -> Ap
         .with_finalized_features(finalized.collect())
 }
 
-fn range(api: &Api, unstable: bool) -> ApiVersion {
+fn range(api: &Api, unstable: bool, old: bool) -> ApiVersion {
     ApiVersion::default()
         .with_api_key(api.key)
-        .with_min_version(api.advertised_min)
+        .with_min_version(api.advertised_min.min(api.served_min(old)))
         .with_max_version(api.advertised_max(unstable))
 }
 
@@ -164,7 +165,7 @@ mod tests {
     }
 
     fn brokers(subscribed: bool) -> Vec<ApiVersion> {
-        table::advertised(false, subscribed).map(|api| range(api, false)).collect()
+        table::advertised(false, subscribed).map(|api| range(api, false, false)).collect()
     }
 
     fn supported(response: &ApiVersionsResponse) -> Vec<(&str, i16, i16)> {

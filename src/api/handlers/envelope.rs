@@ -14,7 +14,7 @@ use kafka_protocol::messages::{EnvelopeRequest, EnvelopeResponse};
 use crate::context::{Connection, Context};
 use crate::forward;
 use crate::reply::Reply;
-use crate::table::{Admitted, Route, Scope, admit};
+use crate::table::{Admitted, Route, Scope, admit_old};
 use ottla_base::env::BoxFuture;
 use ottla_base::error::ErrorCode;
 use ottla_wire::reply::Response;
@@ -51,7 +51,8 @@ async fn dispatch_forwarded(
     client: Arc<Connection>,
     frame: Bytes,
 ) -> Result<BoxFuture<'static, Option<Response>>, String> {
-    let Admitted::Call { api, request, body } = admit(&frame, true)? else {
+    // The broker that forwards a request has decided that its version is served.
+    let Admitted::Call { api, request, body } = admit_old(&frame, true, || true)? else {
         return Err("ApiVersions cannot be forwarded".into());
     };
     if api.route == Route::Here || api.scope != Scope::Both {

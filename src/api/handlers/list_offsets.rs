@@ -1,5 +1,7 @@
 //! ListOffsets (2): the offset of a timestamp, of the start and of the end of partitions.
 //!
+//! v0 (old): a list of offsets from which to read all records since a time. Kafka lists the starts of segments; here
+//! the list has one offset, that of the first such record or else the end.
 //! v1: one offset per partition. v2: isolation level. v4: leader epochs, both ways. v5+: an end that is not known yet
 //! is OFFSET_NOT_AVAILABLE instead of LEADER_NOT_AVAILABLE. v6: flexible. v7: largest timestamp. v8: earliest local.
 //! v9: latest tiered. v10: a timeout for remote storage, of which there is none. v11: earliest that is not tiered yet.
@@ -15,7 +17,7 @@ use crate::context::Context;
 use crate::reply::Reply;
 use ottla_base::error::ErrorCode;
 use ottla_base::ids::PartitionIndex;
-use ottla_broker::offset_lookups::{Located, Lookup, is_known, locate};
+use ottla_broker::offset_lookups::{Located, Lookup, is_known, locate, special};
 use ottla_metadata::ClusterImage;
 use ottla_partitions::{Isolation, OffsetReader};
 
@@ -90,13 +92,18 @@ impl OffsetLookups<'_> {
         if self.duplicates.contains(&(topic, asked.partition_index)) {
             return Err(ErrorCode::InvalidRequest);
         }
-        if !is_known(asked.timestamp, self.ctx.request.version) {
+        if !is_known(asked.timestamp, self.ctx.request.version.max(1)) {
             return Err(ErrorCode::UnsupportedVersion);
         }
         let partition = self.ctx.services.hosted_by_name(self.image, topic, asked.partition_index)?;
         let (isolation, leader_only) = (self.isolation, self.leader_only);
         let reader = OffsetReader { isolation, leader_epoch: asked.current_leader_epoch, leader_only };
-        locate(&partition, Lookup { timestamp: asked.timestamp, reader }).await
+        match locate(&partition, Lookup { timestamp: asked.timestamp, reader }).await? {
+            None if self.ctx.request.version == 0 => {
+                locate(&partition, Lookup { timestamp: special::LATEST, reader }).await
+            }
+            found => Ok(found),
+        }
     }
 }
 

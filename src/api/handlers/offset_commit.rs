@@ -1,5 +1,7 @@
 //! OffsetCommit (8): a group stores the offsets up to which it has read.
 //!
+//! v0 (old): offsets in ZooKeeper; UNSUPPORTED_VERSION, as from Kafka 3.9 with KRaft. v1 (old): a time of the commit
+//! for each partition, which is not used: an offset expires by the time of its arrival.
 //! v2-4: how long to keep the offsets. v5: no such time any more. v6: leader epochs. v7: static members (KIP-345). v8:
 //! flexible. v9: members of the new consumer protocol, and GROUP_ID_NOT_FOUND instead of ILLEGAL_GENERATION for a group
 //! that is not there (KIP-848). v10: topics by id (KIP-848); an unknown id is UNKNOWN_TOPIC_ID.
@@ -38,6 +40,9 @@ offset_messages! {
 pub async fn handle(ctx: &Context, request: OffsetCommitRequest) -> Reply<OffsetCommitResponse> {
     let requested = requested(&request.topics, ctx.request.version >= TOPIC_IDS);
     let CheckedOffsets { known, refused } = CheckedOffsets::new(&ctx.services.metadata.image(), requested);
+    if ctx.request.version == 0 {
+        return Reply::Now(response(request.topics, refused.codes(Err(ErrorCode::UnsupportedVersion))));
+    }
     if known.is_empty() {
         return Reply::Now(response(request.topics, refused.codes(Ok(Vec::new()))));
     }

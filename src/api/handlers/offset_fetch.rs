@@ -1,5 +1,6 @@
 //! OffsetFetch (9): the offsets that groups committed.
 //!
+//! v0 (old): offsets in ZooKeeper; UNSUPPORTED_VERSION, as from Kafka 3.9 with KRaft.
 //! v1: an error is repeated for every partition. v2: an error at the top; null topics mean all. v5: leader epochs. v6:
 //! flexible. v7: `RequireStable`: an offset that an open transaction may change is refused with UNSTABLE_OFFSET_COMMIT
 //! (KIP-447). v8: many groups, each with its own error (KIP-709). v9: member id and epoch, which only a consumer group
@@ -57,6 +58,10 @@ pub async fn handle(ctx: &Context, request: OffsetFetchRequest) -> Reply<OffsetF
     let image = ctx.services.metadata.image();
     let require_stable = request.require_stable;
     let wanted = wanted(version, &image, request);
+    if version == 0 {
+        let refused = wanted.into_iter().map(|group| (group, Err(ErrorCode::UnsupportedVersion)));
+        return Reply::Now(response(version, &image, refused.collect()));
+    }
     let mut seen = BTreeSet::new();
     let fetch = |WantedGroup { group, member, topics, .. }: &WantedGroup| {
         let group: Arc<str> = Arc::from(group.as_str());

@@ -7,24 +7,26 @@
 
 pub(crate) mod acls;
 pub(crate) mod batches;
+mod versions;
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 
 use bytes::Bytes;
 
+use self::versions::UnservedVersion;
 use crate::context::{Connection, Context, Services};
 use crate::table::{self, Api};
 use ottla_base::error::ErrorCode;
 use ottla_base::phrases::{grouped, time_span};
 use ottla_broker::facts::refusals::{NO_API, RefusalGrounds, RefusalKey, Refusals};
-use ottla_broker::facts::remedies::flag;
+use ottla_broker::facts::remedies::{NAME_BYTES_MAX, clipped, flag};
 use ottla_broker::quotas::Resource;
 use ottla_facts::refusals::RefusalRemedy;
 use ottla_security::acl::ResourceType;
 use ottla_security::listeners::EnabledMechanism;
 use ottla_security::sasl::SaslMechanism;
-use ottla_wire::header;
+use ottla_wire::header::{self, RequestHead};
 use ottla_wire::reply::{Body, Response, ResponseTo};
 
 /// How PLAIN, SCRAM and the HTTP services say that name and password do not fit. They do not tell a client which.
@@ -68,25 +70,24 @@ impl Connection {
 }
 
 impl Services {
-    /// Keeps the refusal of a frame that closes its connection; `why` is the sentence of the log.
+    /// Logs and keeps the refusal of a frame that closes its connection; `why` is the sentence of `admit`.
     pub(crate) fn note_unreadable(&self, connection: &Connection, frame: &Bytes, why: &str) {
         let head = header::parse(frame).ok().map(|(head, _)| head);
         let api = head.as_ref().and_then(|head| table::find(head.api_key));
-        let unserved = head.as_ref().zip(api).filter(|(head, api)| !api.versions.contains(&head.version));
+        let unserved = head.as_ref().zip(api);
+        let unserved =
+            unserved.and_then(|(head, api)| UnservedVersion::of(api, head.version, self.serves_old_versions()));
         let error = if unserved.is_some() { ErrorCode::UnsupportedVersion } else { ErrorCode::InvalidRequest };
         let client_id = head.as_ref().filter(|_| api.is_some()).map_or("", |head| &head.client_id);
+        let cure = unserved.and_then(UnservedVersion::cure).map_or(String::new(), |cure| format!(". {cure}"));
+        let (shown, peer) = (clipped(client_id, NAME_BYTES_MAX), connection.peer);
+        tracing::info!(connection = connection.id, %peer, client_id = ?shown, "connection closed: {why}{cure}");
         let key = connection.refusal(client_id, api.map_or(NO_API, |api| api.name), error.name());
         let explain = || match unserved {
-            Some((head, Api { name, versions, .. })) => format!(
-                "The client sent {name} in version {}, and the broker serves versions {} to {}, so it closed the \
-                 connection",
-                head.version,
-                versions.start(),
-                versions.end()
-            ),
-            None => format!("The broker could not read a request, and closed the connection: {why}"),
+            Some(unserved) => unserved.grounds(),
+            None => format!("The broker could not read a request, and closed the connection: {why}").into(),
         };
-        self.refusals.note(RefusalKey { principal: Some(&connection.principal()), ..key }, None, || explain().into());
+        self.refusals.note(RefusalKey { principal: Some(&connection.principal()), ..key }, None, explain);
     }
 
     /// Keeps a failed login. `user` must exist: an unknown name may be a password in the wrong field.
@@ -139,6 +140,10 @@ impl Context {
 
     /// Keeps an error in the response, if it is a refusal that its code explains.
     pub(crate) fn note_error(&self, code: ErrorCode) {
+        let RequestHead { api_key, version, .. } = self.request;
+        if code == ErrorCode::UnsupportedVersion && versions::is_for_zookeeper(api_key, version) {
+            return self.note_refusal(None, code.name(), || versions::FOR_ZOOKEEPER.to_owned().into());
+        }
         // What brokers tell each other about a producer is told to that producer too.
         let Some(((resource_type, reason), client)) = reason_of(code).zip(self.registered()) else { return };
         let name = resource_type.and_then(|resource_type| client.only_name(resource_type));

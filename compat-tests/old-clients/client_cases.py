@@ -1,0 +1,94 @@
+"""Old libraries with their defaults, before and after the command that their refusals name."""
+
+import json
+import os
+import subprocess
+import sys
+from pathlib import Path
+
+from harness.broker import Broker, Target
+from harness.cases import until
+from harness.report import Report
+from speaker import Speaker
+from version_cases import SETTING
+
+RECORDS = 10
+STEP_LIMIT_S = 60
+# A client whose Fetch is refused tries for ever.
+HOPELESS_LIMIT_S = 5
+# What fails without the setting, and with it: the step, and the request that is refused. docs/old-clients.md says so.
+NEVER = {"write": "Produce version 2", "read": "Fetch version 3"}
+FAILING = {
+    "sarama": ({"create": "DescribeConfigs version 0", "commit": "OffsetCommit version 1"}, {}),
+    "sarama-for-0.10": ({"create": "CreateTopics version 0", **NEVER}, NEVER),
+    "kafka-go": ({"create": "CreateTopics version 0"}, {}),
+    "kafka-python": ({}, {}),
+}
+
+
+def ottla(broker: Broker, *words: str) -> str:
+    """What a command of Ottla prints."""
+    command = [broker.target.program, *words, "--bootstrap-server", broker.bootstrap]
+    return subprocess.run(command, check=True, stdout=subprocess.PIPE, text=True).stdout
+
+
+def failed_steps(broker: Broker, library: str, client_id: str, hopeless: bool) -> set[str]:
+    """Runs all steps. What they did is looked up in the broker, because sarama keeps quiet about a lost commit."""
+    program = [os.environ["OTTLA_GO_CLIENT"], library]
+    if library == "kafka-python":
+        program = [sys.executable, str(Path(__file__).with_name("old_python.py"))]
+
+    def runs(step: str, topic: str, limit_s: int = STEP_LIMIT_S) -> bool:
+        try:
+            command = [*program, client_id, broker.bootstrap, step, topic]
+            return subprocess.run(command, timeout=limit_s, check=False).returncode == 0
+        except subprocess.TimeoutExpired:
+            return False
+
+    speaker = Speaker(broker.bootstrap)
+    speaker.create(client_id)
+    until("the topic", lambda: speaker.end(client_id) == 0)
+    made = f"made-{client_id}"
+    done = {
+        "create": runs("create", made) and until("the topic", lambda: speaker.end(made) == 0),
+        "write": runs("write", client_id) and until("the records", lambda: speaker.end(client_id) == RECORDS),
+        # The first client has filled this topic.
+        "read": runs("read", "sarama-off", HOPELESS_LIMIT_S if hopeless else STEP_LIMIT_S),
+    }
+    done["commit"] = not done["read"] or speaker.committed(client_id, "sarama-off")["committed_offset"] == RECORDS
+    return {step for step, is_done in done.items() if not is_done}
+
+
+def check_client(broker: Broker, library: str, client_id: str, failing: dict[str, str]) -> None:
+    """Just these steps fail, and refusals and log name the client, the request and the setting if that helps."""
+    failed = failed_steps(broker, library, client_id, "read" in failing)
+    rows = json.loads(ottla(broker, "refusals", "--json", "--client-id", client_id))["refusals"]
+    reasons = [row["reason"] for row in rows]
+    lines = [line for line in broker.log.read_text().splitlines() if f'"{client_id}"' in line]
+    assert failed == set(failing) and (failing or not reasons), (failed, reasons)
+    for step, request in failing.items():
+        helps = step not in FAILING[library][1]
+        kept = request.replace(" version", " in version")
+        assert any(kept in reason and (SETTING in reason) == helps for reason in reasons), (request, reasons)
+        assert any(request in line and (SETTING in line) == helps for line in lines), (request, lines)
+
+
+def clients(work: Path, report: Report) -> None:
+    """Every library, without the setting and with it."""
+    with Broker(Target.from_env(), work) as broker:
+        speaker = Speaker(broker.bootstrap)
+        until("the coordinator", lambda: not speaker.committed("g", "sarama-off")["error_code"])
+        for library, (failing, _) in FAILING.items():
+            with report.check(f"{library}-off"):
+                check_client(broker, library, f"{library}-off", failing)
+        command = f"configs set --cluster {SETTING}=true"
+        assert f"ottla {command}" in ottla(broker, "refusals", "--client-id", "sarama-off")
+        ottla(broker, *command.split())
+        until("the setting", lambda: {"api_key": 8, "min_version": 0, "max_version": 10}
+              in speaker.call("ApiVersions", 0)["api_keys"])
+        for library, (_, failing) in FAILING.items():
+            with report.check(f"{library}-on"):
+                check_client(broker, library, f"{library}-on", failing)
+
+
+CASES = [clients]

@@ -1,0 +1,77 @@
+//! Why a version of a request is not served, and what would help its client.
+
+use kafka_protocol::messages::{FetchRequest, OffsetCommitRequest, OffsetFetchRequest, ProduceRequest};
+use kafka_protocol::protocol::Request;
+
+use crate::context::Services;
+use crate::table::{Api, OLD_VERSIONS};
+use ottla_broker::facts::refusals::RefusalGrounds;
+use ottla_facts::refusals::RefusalRemedy;
+
+/// The reason for a version of which [`is_for_zookeeper`] holds.
+pub(super) const FOR_ZOOKEEPER: &str =
+    "Version 0 keeps offsets in ZooKeeper, and no setting serves that: the client must keep its offsets in Kafka";
+
+/// A version of an API that the broker does not serve.
+#[derive(Clone, Copy)]
+pub(super) struct UnservedVersion {
+    api: &'static Api,
+    version: i16,
+    served_min: i16,
+}
+
+impl Services {
+    /// Whether [`OLD_VERSIONS`] is on.
+    pub(crate) fn serves_old_versions(&self) -> bool {
+        self.config.load().broker().ottla_old_request_versions_enable
+    }
+}
+
+impl UnservedVersion {
+    /// `None` if the version is served. `old`: [`OLD_VERSIONS`] is on.
+    pub fn of(api: &'static Api, version: i16, old: bool) -> Option<UnservedVersion> {
+        let served_min = api.served_min(old);
+        (!(served_min..=*api.versions.end()).contains(&version)).then_some(UnservedVersion { api, version, served_min })
+    }
+
+    /// A sentence about what helps, without its full stop.
+    pub fn cure(self) -> Option<String> {
+        let has_records = [ProduceRequest::KEY, FetchRequest::KEY].contains(&self.api.key);
+        if self.is_served_by_setting() {
+            Some(format!("{OLD_VERSIONS}=true serves this version"))
+        } else if is_for_zookeeper(self.api.key, self.version) {
+            Some(FOR_ZOOKEEPER.to_owned())
+        } else if has_records && (0..self.served_min).contains(&self.version) {
+            Some(
+                "No setting serves its format of records: the client must speak that of Kafka 0.11 or later".to_owned(),
+            )
+        } else {
+            None
+        }
+    }
+
+    pub fn grounds(self) -> RefusalGrounds {
+        let UnservedVersion { api: Api { name, versions, .. }, version, served_min } = self;
+        let reason = format!(
+            "The client sent {name} in version {version}, and the broker serves versions {served_min} to {}, so it \
+             closed the connection{}",
+            versions.end(),
+            self.cure().map_or(String::new(), |cure| format!(". {cure}"))
+        );
+        let remedy = self.is_served_by_setting().then(|| RefusalRemedy {
+            purpose: "To serve the versions of Kafka 3.9".into(),
+            commands: vec![format!("ottla configs set --cluster {OLD_VERSIONS}=true")],
+        });
+        RefusalGrounds { remedies: remedy.into_iter().collect(), ..reason.into() }
+    }
+
+    fn is_served_by_setting(self) -> bool {
+        (self.api.served_min(true)..self.served_min).contains(&self.version)
+            && !is_for_zookeeper(self.api.key, self.version)
+    }
+}
+
+/// True for the versions that are answered with nothing but UNSUPPORTED_VERSION, even with [`OLD_VERSIONS`].
+pub(super) fn is_for_zookeeper(api_key: i16, version: i16) -> bool {
+    version == 0 && [OffsetCommitRequest::KEY, OffsetFetchRequest::KEY].contains(&api_key)
+}
