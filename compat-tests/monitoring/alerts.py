@@ -50,6 +50,9 @@ FAULTS: dict[str, list[tuple[str, str]]] = {
     "OttlaNodeCatchesUp": [condition("catching_up")],
     "OttlaNoScramUser": [condition("no_scram_user")],
     "OttlaFormattedUsersMissing": [condition("add_scram_unused")],
+    "OttlaMirrorLateRecords": [condition("mirror_late_records")],
+    "OttlaMirrorFailed": [condition("mirror_failed")],
+    "OttlaMirrorSourceSilent": [condition("mirror_source_silent")],
 }
 
 

@@ -10,6 +10,7 @@ mod group_series;
 mod health;
 mod history;
 mod memory_series;
+mod mirror_series;
 mod node_report;
 mod pages;
 mod quorum_series;

@@ -89,9 +89,35 @@ impl Condition {
                 these users",
         solution: "Add them with `kafka-configs`. If they are not needed, the next restart ends the warning",
     };
+    pub const MIRROR_LATE: Condition = Condition {
+        name: "mirror_late_records",
+        text: "records have reached the source of a mirror after its stop",
+        sessions_unlogged: 0,
+        alert: ("OttlaMirrorLateRecords", "0m", "critical"),
+        cause: "A producer still writes to the old cluster. Its records are not in this one",
+        solution: "Move that producer here, and copy the offsets that `ottla cluster-mirrors --describe` names. \
+                   `--delete` then ends the watch",
+    };
+    pub const MIRROR_FAILED: Condition = Condition {
+        name: "mirror_failed",
+        text: "a partition of a mirror has failed",
+        sessions_unlogged: 0,
+        alert: ("OttlaMirrorFailed", "0m", "warning"),
+        cause: "The mirror would have to skip or drop records, or its topic is gone at the source",
+        solution: "`ottla cluster-mirrors --describe --failed` says what is lost, and `--recover` accepts that",
+    };
+    pub const MIRROR_SOURCE_SILENT: Condition = Condition {
+        name: "mirror_source_silent",
+        text: "a mirror cannot read its source",
+        sessions_unlogged: 3,
+        alert: ("OttlaMirrorSourceSilent", "5m", "warning"),
+        cause: "The source is down or cut off, or it refuses the mirror's login or a topic. The copy falls behind",
+        solution: "Mend the source; the mirror tries again by itself. `ottla cluster-mirrors --alter` replaces its \
+                   login. If the source is gone for good, `--stop --force` makes the topics writable",
+    };
 
-    /// Every condition, the gravest first.
-    pub const ALL: [&Condition; 8] = [
+    /// Every condition: those of nodes, then those of mirrors, each the gravest first.
+    pub const ALL: [&Condition; 11] = [
         &Condition::NO_CONTROLLER,
         &Condition::REFUSED,
         &Condition::OBSERVER,
@@ -100,6 +126,9 @@ impl Condition {
         &Condition::CATCHING_UP,
         &Condition::NO_SCRAM_USER,
         &Condition::SCRAM_UNUSED,
+        &Condition::MIRROR_LATE,
+        &Condition::MIRROR_FAILED,
+        &Condition::MIRROR_SOURCE_SILENT,
     ];
 }
 

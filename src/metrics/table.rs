@@ -202,6 +202,19 @@ metrics! {
         "Requests that wrote to the dead-letter topic of a share group.";
     DEAD_LETTER_FAILURES Counter "kafka_server_sharegroupmetrics_deadletterqueuefailedproducerequests_total" ["group"]
         "Those that failed.";
+    MIRROR_LAG Gauge "ottla_mirror_lag_records" ["mirror" "topic" "partition"]
+        "Offsets of the source that a led partition lacks. Absent during a pause, and while the source does not answer.";
+    MIRROR_BEHIND Gauge "ottla_mirror_behind_seconds" ["mirror" "topic" "partition"]
+        "Time since a led partition was last at the end of its source, or else since this broker began to copy it.";
+    MIRROR_BYTES Counter "ottla_mirror_copied_bytes_total" ["mirror"] "Bytes of batches copied from the source.";
+    MIRROR_PARTITIONS Gauge "ottla_mirror_partitions" ["mirror" "state"]
+        "Partitions that are MIRRORING, PAUSED, STOPPING, STOPPED or FAILED. From the live broker with the lowest id.";
+    MIRROR_SYNC_ERRORS Gauge "ottla_mirror_sync_errors" ["mirror" "area"]
+        "Errors of the last round of copying: source, topics, settings, acls, quotas, groups. From the same broker.";
+    MIRROR_SILENCE Gauge "ottla_mirror_source_silence_seconds" ["mirror"]
+        "Time since the source answered a round. From the same broker; absent if the source has never answered it.";
+    MIRROR_LATE Gauge "ottla_mirror_late_records" ["mirror" "stop"]
+        "Offsets that the source has beyond a stop, which was `drained` or `forced`. From the same broker.";
     CLIENT_INSTANCES Gauge "kafka_server_client_metrics_instance_count" []
         "Client instances that push metrics (KIP-714).";
     CLIENT_UNKNOWN Counter "kafka_server_client_metrics_unknown_subscription_request_count_total" []

@@ -26,6 +26,7 @@ impl MenuEntry {
     pub(crate) const SCHEMAS: MenuEntry =
         entry("Schemas", "schemas", "M7.5 3C4 3 7 9 3 10c4 1 1 7 4.5 7m5-14c3.5 0 .5 6 4.5 7-4 1-1 7-4.5 7");
     pub(crate) const DEAD_LETTERS: MenuEntry = entry("Dead letters", "dead-letters", "M3 5h14v10H3zm0 .5 7 5.5 7-5.5");
+    pub(crate) const MIRRORS: MenuEntry = entry("Mirrors", "mirrors", "M7 7h10v10H7zm-1.5 6H3V3h10v2.5");
     pub(crate) const CLIENTS: MenuEntry =
         entry("Clients", "clients", "M7.5 2.5v4m5-4v4M5 6.5h10V9a5 5 0 0 1-10 0zm5 7.5v3.5");
     pub(crate) const REFUSALS: MenuEntry =
@@ -40,7 +41,7 @@ impl MenuEntry {
     /// The entries below their headings.
     pub(super) const ALL: [(&str, &[MenuEntry]); 4] = [
         ("", &[Self::OVERVIEW, Self::BALANCING]),
-        ("Data", &[Self::TOPICS, Self::GROUPS, Self::SCHEMAS, Self::DEAD_LETTERS]),
+        ("Data", &[Self::TOPICS, Self::GROUPS, Self::SCHEMAS, Self::DEAD_LETTERS, Self::MIRRORS]),
         ("Activity", &[Self::CLIENTS, Self::REFUSALS, Self::TRANSACTIONS]),
         ("Access", &[Self::USERS, Self::ROLES, Self::ACLS, Self::QUOTAS]),
     ];

@@ -24,6 +24,7 @@ mod clients;
 mod dead_letters;
 mod groups;
 mod hot_keys;
+mod mirrors;
 mod overview;
 mod overview_tables;
 mod quotas;
@@ -42,6 +43,7 @@ pub(crate) fn routes() -> PageRoutes {
         groups::routes(),
         schemas::routes(),
         dead_letters::routes(),
+        mirrors::routes(),
         clients::routes(),
         refusals::routes(),
         transactions::routes(),

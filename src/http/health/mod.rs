@@ -6,6 +6,7 @@
 
 pub mod cluster;
 mod finding;
+mod mirrors;
 mod quorum;
 mod replicas;
 mod survey;
@@ -19,6 +20,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 
 use self::finding::{HealthFinding, counted};
+use self::mirrors::MirrorHealth;
 use self::quorum::{OwnIdentity, PULL_INTERVAL_MS, QuorumView};
 use self::replicas::ReplicaSurvey;
 use self::users::FormattedUsers;
@@ -45,6 +47,7 @@ pub struct Health {
     services: Arc<Services>,
     inquiry: QuorumInquiry,
     users: FormattedUsers,
+    mirrors: MirrorHealth,
     survey: Mutex<Arc<ReplicaSurvey>>,
     /// With the image and the `min.insync.replicas` that it was made of.
     cluster_survey: Mutex<((ImageIndex, i32), ClusterSurvey)>,
@@ -73,8 +76,19 @@ impl Health {
         let is_first_start =
             services.metadata.voter_directory().is_some() && services.metadata.image().cluster_id.is_none();
         let users = FormattedUsers::new(formatted, is_first_start);
-        let (survey, cluster_survey, last, voters, has_caught_up, has_been_voter) = Default::default();
-        Health { services, inquiry, users, survey, cluster_survey, last, voters, has_caught_up, has_been_voter }
+        let (mirrors, survey, cluster_survey, last, voters, has_caught_up, has_been_voter) = Default::default();
+        Health {
+            services,
+            inquiry,
+            users,
+            mirrors,
+            survey,
+            cluster_survey,
+            last,
+            voters,
+            has_caught_up,
+            has_been_voter,
+        }
     }
 
     /// Every condition that holds.
@@ -87,6 +101,7 @@ impl Health {
             found.push(HealthFinding { condition: &Condition::CATCHING_UP, details });
         }
         found.extend(self.users.findings(&self.services, &image));
+        found.extend(self.mirrors.findings(&self.services));
         found
     }
 

@@ -1,0 +1,154 @@
+//! The mirrors of other clusters: how far their topics are, and what is wrong or left out. Orders are commands.
+
+use maud::{Markup, html};
+
+use super::PageRoutes;
+use crate::kit::parts::{Tone, badge, banner, command, empty, name, none, silent_nodes};
+use crate::kit::{ConsolePage, Listing, MenuEntry, PageFailure, PageOutcome, Visit};
+use ottla_base::phrases::{byte_size, counted, grouped};
+use ottla_client::facts::MirrorFigures;
+use ottla_facts::mirror_findings::MirrorTrouble;
+use ottla_facts::mirrors::{MirrorFacts, MirrorState, MirroredTopicFacts};
+use ottla_tools::mirrors::words;
+
+/// A banner names so many partitions, and counts more.
+const NAMED_MAX: usize = 3;
+
+/// A topic, or one of its partitions.
+struct MirrorRow<'a> {
+    mirror: &'a str,
+    topic: &'a MirroredTopicFacts,
+    /// The index of a partition; for a topic, how many it has.
+    number: usize,
+    figures: MirrorFigures,
+}
+
+pub(super) fn routes() -> PageRoutes {
+    routes![GET "/mirrors" => list, GET "/mirrors/topic" => partitions]
+}
+
+async fn list(visit: Visit) -> PageOutcome {
+    let found = visit.client().mirrors().await?;
+    let nothing = html! {
+        p { "A mirror copies topics from another Kafka cluster with their offsets, until it is stopped." }
+        (command("ottla cluster-mirrors --help"))
+    };
+    let mirrors = Listing::new("Mirrors", &found.mirrors)
+        .column("Mirror", |it| html! { (name(&it.name)) small { (byte_size(it.copied_bytes)) " copied" } })
+        .column("Source", |it| {
+            html! { span.folded { (name(&it.bootstrap_servers)) } small { (name(&it.source_cluster_id)) } }
+        })
+        .column("State", |it| {
+            html! { span.prose { (words::states(it)) } small { (words::syncing(it)) ". " (name(&words::started(it))) "." } }
+        })
+        .or_else(empty("There is no mirror", nothing))
+        .render(&visit);
+    let body = html! {
+        div.stack { (silent_nodes(&found.silent)) @for mirror in &found.mirrors { (alarms(mirror)) } }
+        (mirrors)
+        @if !found.mirrors.is_empty() { (topics(&visit, &found.mirrors)) (notices(&visit, &found.mirrors)) }
+    };
+    let summary = html! { "Copies of other clusters, with the topics that you may describe" };
+    ConsolePage::new(MenuEntry::MIRRORS, "Mirrors").summary(summary).body(body).live().show()
+}
+
+async fn partitions(visit: Visit) -> PageOutcome {
+    let (found, wanted) = (visit.client().mirrors().await?, visit.text("name"));
+    let mut topics = found.mirrors.iter().flat_map(|mirror| mirror.topics.iter().map(move |topic| (mirror, topic)));
+    let unknown = || PageFailure::not_found(format!("No mirror has the topic {wanted}"));
+    let (mirror, topic) = topics.find(|(_, topic)| topic.name == wanted).ok_or_else(unknown)?;
+    let figures = topic.partitions.iter().map(MirrorFigures::of_partition).enumerate();
+    let rows =
+        Vec::from_iter(figures.map(|(number, figures)| MirrorRow { mirror: &mirror.name, topic, number, figures }));
+    let table =
+        with_figures(Listing::new("Partitions", &rows).number("Partition", |row| Some(row.number as u64), grouped))
+            .column("Problem", |row| match topic.finding(&topic.partitions[row.number]) {
+                Some(finding) => html! { span.prose { (name(&finding.text)) "." } },
+                None => none(),
+            })
+            .render(&visit);
+    ConsolePage::new(MenuEntry::MIRRORS, wanted)
+        .summary(html! { "Copied by the mirror " (name(&mirror.name)) " from " (name(&mirror.bootstrap_servers)) })
+        .actions(html! { a.button href=(visit.topic_link(wanted)) { "See the topic" } })
+        .body(html! { div.stack { (silent_nodes(&found.silent)) } (table) })
+        .live()
+        .show()
+}
+
+fn alarms(mirror: &MirrorFacts) -> Markup {
+    let kinds = [
+        (MirrorTrouble::Late, Tone::Bad, "records have reached the source after the stop"),
+        (MirrorTrouble::Failed, Tone::Bad, "the copy has failed"),
+        (MirrorTrouble::Unfetched, Tone::Warn, "the source cannot be read"),
+        (MirrorTrouble::LeftBehind, Tone::Plain, "a forced stop has left records behind"),
+    ];
+    let findings = mirror.findings();
+    html! {
+        @for (trouble, tone, what) in kinds {
+            @let found = Vec::from_iter(findings.iter().filter(|finding| finding.trouble == trouble));
+            @if !found.is_empty() {
+                (banner(tone, &format!("Mirror {}: {what}, in {}", mirror.name, counted(found.len(), "partition")), html! {
+                    @for finding in found.iter().take(NAMED_MAX) { p { (name(&finding.to_string())) "." } }
+                }))
+            }
+        }
+        @if let Some(notice) = mirror.sync.as_ref().and_then(|sync| sync.stop_waits_for.as_ref()) {
+            @let sentence = format!("Mirror {}: the stop waits", mirror.name);
+            (banner(Tone::Warn, &sentence, html! { p { (name(&words::notice(notice))) "." } }))
+        }
+    }
+}
+
+fn topics(visit: &Visit, mirrors: &[MirrorFacts]) -> Markup {
+    let rows = Vec::from_iter(mirrors.iter().flat_map(|mirror| {
+        mirror.topics.iter().filter_map(|topic| {
+            let figures = MirrorFigures::of_topics([topic])?;
+            Some(MirrorRow { mirror: &mirror.name, topic, number: topic.partitions.len(), figures })
+        })
+    }));
+    let link = |topic: &str| visit.link(&["mirrors", "topic"]).with("name", topic);
+    let listing = Listing::titled("Topics", &rows)
+        .searched(|row| format!("{} {} {}", row.topic.name, row.mirror, row.figures.state.word()))
+        .column("Topic", |row| html! { a href=(link(&row.topic.name)) { (name(&row.topic.name)) } })
+        .column("Mirror", |row| name(row.mirror))
+        .number("Partitions", |row| Some(row.number as u64), grouped);
+    let nothing = empty("No topic is mirrored", html! { p { "A mirror begins to copy at its --start." } });
+    with_figures(listing).or_else(nothing).render(visit)
+}
+
+/// Adds the state, the ends, the lag and the time behind. An unknown figure sorts as the largest.
+fn with_figures<'a, 'b: 'a>(listing: Listing<'a, MirrorRow<'b>>) -> Listing<'a, MirrorRow<'b>> {
+    let state = |row: &MirrorRow<'b>| {
+        let tone = match row.figures.state {
+            MirrorState::Failed => Tone::Bad,
+            MirrorState::Paused | MirrorState::Stopping => Tone::Warn,
+            MirrorState::Mirroring if row.figures.lag.is_none() => Tone::Warn,
+            MirrorState::Mirroring => Tone::Good,
+            MirrorState::Stopped => Tone::Plain,
+        };
+        html! { (badge(tone, row.figures.state.word())) @if row.topic.is_forced { small { "by force" } } }
+    };
+    let headings = ["Source end", "End", "Lag", "Behind"].into_iter().enumerate();
+    headings.fold(listing.column("State", state), |listing, (column, heading)| {
+        let value = move |MirrorRow { figures, .. }: &MirrorRow<'b>| {
+            let numbers = [figures.source_end, figures.end, figures.lag, figures.behind_ms.map(|ms| ms as i64)];
+            Some((numbers[column].unwrap_or(i64::MAX), words::cells(figures)[column].clone()))
+        };
+        listing.number(heading, value, |(_, text)| text)
+    })
+}
+
+fn notices(visit: &Visit, mirrors: &[MirrorFacts]) -> Markup {
+    let mut rows = Vec::from_iter(
+        mirrors
+            .iter()
+            .flat_map(|mirror| mirror.sync.iter().flat_map(|sync| &sync.notices).map(|notice| (&mirror.name, notice))),
+    );
+    rows.sort_by_key(|(_, notice)| !notice.is_error);
+    Listing::titled("Not copied", &rows)
+        .column("Mirror", |(mirror, _)| name(mirror))
+        .column("Kind", |(_, it)| if it.is_error { badge(Tone::Bad, "Error") } else { badge(Tone::Plain, "Notice") })
+        .column("What", |(_, notice)| html! { span.prose { (name(&words::notice(notice))) "." } })
+        .or_else(empty("No error and no notice", html! {}))
+        .render(visit)
+}
