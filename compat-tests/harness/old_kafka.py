@@ -68,7 +68,8 @@ class KafkaCluster(Cluster):
         self.zookeeper = _ZooKeeper(work, self.class_path) if version.startswith("2.") else None
         self.secured_ports = dict(zip(self.nodes, free_ports(size), strict=True)) if secured else {}
         for node in self.nodes:
-            node.env.update(_choice(version))
+            # These brokers end before the JVM's second compiler would pay off.
+            node.env.update(_choice(version), JAVA_TOOL_OPTIONS="-XX:TieredStopAtLevel=1")
             node.target = _NodeTarget(node.target)
             if self.zookeeper:
                 node.ready = re.compile(r"\[KafkaServer id=\d+\] started")
