@@ -462,6 +462,8 @@ SUITES = [
           partial(_with_packages, "commands")),
     Suite("migrate", "`ottla migrate check` and `compare` with Kafka 2.8, 3.9 and 4.4: planted findings and differences",
           _migrate),
+    Suite("moving", "clients move from Kafka 2.8, 3.9 and 4.4 by the runbook as printed; the mirror at two sizes",
+          partial(_with_cases, "moving")),
     Suite("dev", "`ottla dev`: its services, its end, and a real client under each of its faults",
           partial(_with_cases, "dev")),
     Suite("registry", "the schema registry: its API, its topic, rights, limits, kills, and real clients", _registry),
