@@ -88,6 +88,12 @@ def free_ports(count):
     return ports
 
 
+def cpu_s(pid: int) -> float:
+    """User and system time of all threads of a process until now."""
+    # The clock that clock_getcpuclockid(3) returns. /proc counts hundredths of a second: a tenth of a GB read.
+    return time.clock_gettime(~pid << 3 | 2)
+
+
 class Target:
     """Which broker is tested and how it is started: `OTTLA_TARGET`, `OTTLA_BIN`, `OTTLA_KAFKA_SCRIPTS`."""
 
@@ -228,8 +234,7 @@ class Broker:
 
     def cpu_s(self):
         """User and system time of all threads of the process until now."""
-        # The clock that clock_getcpuclockid(3) returns. /proc counts hundredths of a second: a tenth of a GB read.
-        return time.clock_gettime(~self.pid << 3 | 2)
+        return cpu_s(self.pid)
 
     def memory_bytes(self):
         """Resident memory of the process now."""
