@@ -9,7 +9,7 @@ from pathlib import Path
 from harness.broker import Broker, Target
 from harness.cases import until
 from harness.report import Report
-from speaker import Speaker
+from harness.speaker import Speaker
 from version_cases import SETTING
 
 RECORDS = 10

@@ -12,7 +12,7 @@ from harness.cases import until
 from harness.cluster import Cluster
 from harness.old_kafka import KafkaCluster
 from harness.report import Report
-from speaker import Speaker, shapes
+from harness.speaker import Speaker, shapes
 
 SETTING = "ottla.old.request.versions.enable"
 SECURED = {

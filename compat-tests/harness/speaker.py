@@ -11,7 +11,7 @@ from typing import Any
 WIRE = Path(__file__).resolve().parents[2] / "src" / "wire"
 LIMIT_S = 60
 NUMBERS = {"bool": ">?", "i8": ">b", "i16": ">h", "i32": ">i", "i64": ">q"}
-LENGTHS = {"str": "i16", "bytes": "i32"}
+LENGTHS = {"str": "i16", "bytes": "i32", "records": "i32"}
 # A kind is the name of a type, a list with the kind of its elements, or a dictionary of the kinds of fields.
 Kind = Any
 
