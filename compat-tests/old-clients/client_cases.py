@@ -8,11 +8,12 @@ from pathlib import Path
 
 from harness.broker import Broker, Target
 from harness.cases import until
-from harness.report import Report
+from harness.report import Report, log
 from harness.speaker import Speaker
 from version_cases import SETTING
 
 RECORDS = 10
+FILLED = "filled"
 STEP_LIMIT_S = 60
 # A client whose Fetch is refused tries for ever.
 HOPELESS_LIMIT_S = 5
@@ -26,10 +27,10 @@ FAILING = {
 }
 
 
-def ottla(broker: Broker, *words: str) -> str:
+def ottla(broker: Broker, *words: str, given: str = "") -> str:
     """What a command of Ottla prints."""
     command = [broker.target.program, *words, "--bootstrap-server", broker.bootstrap]
-    return subprocess.run(command, check=True, stdout=subprocess.PIPE, text=True).stdout
+    return subprocess.run(command, check=True, input=given, stdout=subprocess.PIPE, text=True).stdout
 
 
 def failed_steps(broker: Broker, library: str, client_id: str, hopeless: bool) -> set[str]:
@@ -52,10 +53,9 @@ def failed_steps(broker: Broker, library: str, client_id: str, hopeless: bool) -
     done = {
         "create": runs("create", made) and until("the topic", lambda: speaker.end(made) == 0),
         "write": runs("write", client_id) and until("the records", lambda: speaker.end(client_id) == RECORDS),
-        # The first client has filled this topic.
-        "read": runs("read", "sarama-off", HOPELESS_LIMIT_S if hopeless else STEP_LIMIT_S),
+        "read": runs("read", FILLED, HOPELESS_LIMIT_S if hopeless else STEP_LIMIT_S),
     }
-    done["commit"] = not done["read"] or speaker.committed(client_id, "sarama-off")["committed_offset"] == RECORDS
+    done["commit"] = not done["read"] or speaker.committed(client_id, FILLED)["committed_offset"] == RECORDS
     return {step for step, is_done in done.items() if not is_done}
 
 
@@ -73,22 +73,34 @@ def check_client(broker: Broker, library: str, client_id: str, failing: dict[str
         assert any(request in line and (SETTING in line) == helps for line in lines), (request, lines)
 
 
-def clients(work: Path, report: Report) -> None:
-    """Every library, without the setting and with it."""
+def check_libraries(work: Path, report: Report, libraries: list[str]) -> None:
+    """Each library, without the setting and with it."""
     with Broker(Target.from_env(), work) as broker:
         speaker = Speaker(broker.bootstrap)
-        until("the coordinator", lambda: not speaker.committed("g", "sarama-off")["error_code"])
-        for library, (failing, _) in FAILING.items():
+        ottla(broker, "produce", FILLED, given="v\n" * RECORDS)
+        until("the coordinator", lambda: not speaker.committed("g", FILLED)["error_code"])
+        for library in libraries:
             with report.check(f"{library}-off"):
-                check_client(broker, library, f"{library}-off", failing)
-        command = f"configs set --cluster {SETTING}=true"
-        assert f"ottla {command}" in ottla(broker, "refusals", "--client-id", "sarama-off")
+                check_client(broker, library, f"{library}-off", FAILING[library][0])
+        command, refusals = f"configs set --cluster {SETTING}=true", ottla(broker, "refusals")
+        log(refusals)
+        assert f"ottla {command}" in refusals
         ottla(broker, *command.split())
         until("the setting", lambda: {"api_key": 8, "min_version": 0, "max_version": 10}
               in speaker.call("ApiVersions", 0)["api_keys"])
-        for library, (_, failing) in FAILING.items():
+        for library in libraries:
             with report.check(f"{library}-on"):
-                check_client(broker, library, f"{library}-on", failing)
+                check_client(broker, library, f"{library}-on", FAILING[library][1])
 
 
-CASES = [clients]
+def sarama_commits(work: Path, report: Report) -> None:
+    """sarama 1.38 with its defaults commits only with the setting."""
+    check_libraries(work, report, ["sarama"])
+
+
+def other_clients(work: Path, report: Report) -> None:
+    """The other libraries, which wait for some seconds."""
+    check_libraries(work, report, [library for library in FAILING if library != "sarama"])
+
+
+CASES = [sarama_commits, other_clients]

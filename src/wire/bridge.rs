@@ -322,14 +322,21 @@ fn is_private(tag: u32) -> bool {
     CARRIED.iter().any(|(_, carried)| *carried == tag)
 }
 
+/// Lengths of strings and arrays change their form between WriteTxnMarkers v0 and v1, which is flexible.
 fn put_value(out: &mut BytesMut, from: &Kind, to: &Kind, bytes: &[u8]) -> Result<(), Malformed> {
     let mut cursor = Cursor::new(bytes);
     match (from, to) {
-        (Kind::Array { compact, element: before, .. }, Kind::Array { element: after, .. })
-            if matches!((&**before, &**after), (Kind::Struct { .. }, Kind::Struct { .. })) =>
+        (Kind::String { compact, .. }, Kind::String { compact: is_compact, .. }) if compact != is_compact => {
+            let length = cursor.string_length(*compact)?;
+            put_string_length(out, *is_compact, length);
+            out.put_slice(cursor.take(length.unwrap_or(0))?);
+            Ok(())
+        }
+        (Kind::Array { compact, element: before, .. }, Kind::Array { compact: is_compact, element: after, .. })
+            if compact != is_compact || matches!((&**before, &**after), (Kind::Struct { .. }, Kind::Struct { .. })) =>
         {
             let count = cursor.length(*compact)?;
-            put_length(out, *compact, count);
+            put_length(out, *is_compact, count);
             for _ in 0..count.unwrap_or(0) {
                 let element = guard::take(before, &mut cursor)?;
                 put_value(out, before, after, element)?;

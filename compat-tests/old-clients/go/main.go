@@ -46,8 +46,11 @@ func (t task) withSarama(config *sarama.Config) {
 		admin, err := sarama.NewClusterAdmin(brokers, config)
 		check(err)
 		check(admin.CreateTopic(t.topic, &sarama.TopicDetail{NumPartitions: 1, ReplicationFactor: 1}, false))
-		_, err = admin.ListTopics()
-		check(err)
+		// For an older version sarama itself refuses this.
+		if config.Version.IsAtLeast(sarama.V0_11_0_0) {
+			_, err = admin.ListTopics()
+			check(err)
+		}
 	case "write":
 		producer, err := sarama.NewSyncProducer(brokers, config)
 		check(err)

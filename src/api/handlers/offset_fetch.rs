@@ -58,25 +58,19 @@ pub async fn handle(ctx: &Context, request: OffsetFetchRequest) -> Reply<OffsetF
     let image = ctx.services.metadata.image();
     let require_stable = request.require_stable;
     let wanted = wanted(version, &image, request);
-    if version == 0 {
-        let refused = wanted.into_iter().map(|group| (group, Err(ErrorCode::UnsupportedVersion)));
-        return Reply::Now(response(version, &image, refused.collect()));
-    }
     let mut seen = BTreeSet::new();
     let fetch = |WantedGroup { group, member, topics, .. }: &WantedGroup| {
         let group: Arc<str> = Arc::from(group.as_str());
-        let again = topics.is_none() && !seen.insert(Arc::clone(&group));
-        let answer = (!again).then(|| {
+        let answer = if version == 0 {
+            Err(ErrorCode::UnsupportedVersion)
+        } else if topics.is_none() && !seen.insert(Arc::clone(&group)) {
+            Err(ErrorCode::InvalidRequest)
+        } else {
             let (topics, member) = (topics.clone(), member.clone());
             let fetch = FetchOffsets { group: Arc::clone(&group), topics, require_stable, member };
-            ctx.services.groups.send(&group, fetch)
-        });
-        async move {
-            match answer {
-                Some(answer) => answer.await,
-                None => Err(ErrorCode::InvalidRequest),
-            }
-        }
+            Ok(ctx.services.groups.send(&group, fetch))
+        };
+        async move { answer?.await }
     };
     let answers: Vec<_> = wanted.iter().map(fetch).collect();
     Reply::Later(Box::pin(async move {
