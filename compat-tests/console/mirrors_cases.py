@@ -65,6 +65,7 @@ def _fail_and_recover(source: Site, site: Site, tab: Tab) -> None:
     until("the failure", lambda: "1 topic FAILED" in _mirrors(site, "--list"))
     assert "Mirroring has failed, in 1 partition" in _mirrors(site, "--describe", "--failed", code=1)
     until("the condition", lambda: 'ottla_health_condition{condition="mirror_failed"} 1' in _metrics(site))
+    _hides_the_topic(site)
     waited = _mirrors(site, "--stop", "--topics", "payments", "--timeout", "3s", code=1)
     assert "it has failed" in waited and "The stop goes on" in waited, waited
     tab.go("mirrors")
@@ -73,6 +74,15 @@ def _fail_and_recover(source: Site, site: Site, tab: Tab) -> None:
     _mirrors(site, "--resume")
     assert _mirrors(site, "--recover").startswith("payments-0: ")
     until("the copy", lambda: _row(site, "payments") == ["MIRRORING", "4", "4", "0"])
+
+
+def _hides_the_topic(site: Site) -> None:
+    """A user who may describe only the cluster learns of the failure, and not of its topic."""
+    site.allow("nobody", "DESCRIBE", "CLUSTER")
+    until("the failure", lambda: b"payments-0: " in site.web("console").get("/").body)
+    console = site.web("console", user="nobody")
+    until("the right", lambda: b"a partition of a mirror has failed" in console.get("/").body)
+    assert b"payments" not in console.get("/").body + console.get("/mirrors").body
 
 
 def _stop(source: Site, site: Site, tab: Tab) -> None:

@@ -203,7 +203,7 @@ metrics! {
     DEAD_LETTER_FAILURES Counter "kafka_server_sharegroupmetrics_deadletterqueuefailedproducerequests_total" ["group"]
         "Those that failed.";
     MIRROR_LAG Gauge "ottla_mirror_lag_records" ["mirror" "topic" "partition"]
-        "Offsets of the source that a led partition lacks. Absent during a pause, and while the source does not answer.";
+        "Offsets of the source that a led partition lacks. Absent during a pause, and while the source is silent.";
     MIRROR_BEHIND Gauge "ottla_mirror_behind_seconds" ["mirror" "topic" "partition"]
         "Time since a led partition was last at the end of its source, or else since this broker began to copy it.";
     MIRROR_BYTES Counter "ottla_mirror_copied_bytes_total" ["mirror"] "Bytes of batches copied from the source.";

@@ -16,5 +16,15 @@ pub(super) async fn status(ctx: &Context, asked: NodeStatusInquiry) -> Result<Op
     for troubled in [&mut cluster.offline, &mut cluster.under_min_isr, &mut cluster.under_replicated] {
         troubled.named.retain(|named| ctx.may(Operation::Describe, ResourceType::Topic, &named.topic));
     }
+    let mut of_mirrors = report.own.conditions.iter_mut().filter(|it| it.name.starts_with("mirror_")).peekable();
+    if of_mirrors.peek().is_some() && !may_describe_mirrored_topics(ctx) {
+        of_mirrors.for_each(|it| it.details = "the details need Describe on all mirrored topics".into());
+    }
     Ok(Some(report))
+}
+
+/// The details of a mirror's conditions are sentences that name topics.
+fn may_describe_mirrored_topics(ctx: &Context) -> bool {
+    let mirrors = ctx.services.mirrors.get().into_iter().flat_map(|desk| (desk.report)().mirrors);
+    mirrors.flat_map(|mirror| mirror.topics).all(|it| ctx.may(Operation::Describe, ResourceType::Topic, &it.name))
 }

@@ -39,7 +39,8 @@ async fn list(visit: Visit) -> PageOutcome {
             html! { span.folded { (name(&it.bootstrap_servers)) } small { (name(&it.source_cluster_id)) } }
         })
         .column("State", |it| {
-            html! { span.prose { (words::states(it)) } small { (words::syncing(it)) ". " (name(&words::started(it))) "." } }
+            let (syncing, started) = (words::syncing(it), words::started(it));
+            html! { span.prose { (words::states(it)) } small { (syncing) ". " (name(&started)) "." } }
         })
         .or_else(empty("There is no mirror", nothing))
         .render(&visit);
@@ -87,7 +88,8 @@ fn alarms(mirror: &MirrorFacts) -> Markup {
         @for (trouble, tone, what) in kinds {
             @let found = Vec::from_iter(findings.iter().filter(|finding| finding.trouble == trouble));
             @if !found.is_empty() {
-                (banner(tone, &format!("Mirror {}: {what}, in {}", mirror.name, counted(found.len(), "partition")), html! {
+                @let sentence = format!("Mirror {}: {what}, in {}", mirror.name, counted(found.len(), "partition"));
+                (banner(tone, &sentence, html! {
                     @for finding in found.iter().take(NAMED_MAX) { p { (name(&finding.to_string())) "." } }
                 }))
             }
