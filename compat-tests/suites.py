@@ -505,6 +505,8 @@ SHORT = {
     "monitoring": Part(cases="single_node catching_up separate_roles wrong_trust prometheus alert_rules admin_clients"),
     "rest": Part(),
     "commands": Part(),
+    "migrate": Part(cases="a_copy_that_goes_on"),
+    "old-clients": Part(cases="sarama_commits"),
     "dev": Part(),
     "streams": Part(),
     "share": Part(programs="share"),

@@ -98,7 +98,8 @@ def kafka_3_9_secured(work: Path, _: Report) -> None:
         _allow(source, ResourceType.TOPIC, "open", "READ", "DESCRIBE_CONFIGS")
         _allow(source, ResourceType.TOPIC, "unreadable", "DESCRIBE")
         found = findings(login)
-        assert any(item.startswith("Describe on the cluster") for item in found["denied"]), found
+        rights = {item.split(",")[0] for item in found["denied"]}
+        assert {"Describe on the cluster", "DescribeConfigs on the cluster"} <= rights, found
         assert {"SCRAM users", "settings, plugins and super users of brokers"} <= set(found["unchecked"]), found
 
         _allow(source, ResourceType.BROKER, "kafka-cluster", "DESCRIBE", "DESCRIBE_CONFIGS")

@@ -98,7 +98,7 @@ def a_copy_that_goes_on(work: Path, _: Report) -> None:
     first, second = ottla(work, "source"), ottla(work, "target")
     with first:
         _fill(Side(first.bootstrap))
-    shutil.copytree(first.data, second.data)
+    shutil.copytree(first.data, second.data, ignore=shutil.ignore_patterns("*.sock"))
     with first, second:
         source, target = Side(first.bootstrap), Side(second.bootstrap)
         same = reported("compare", source, target)
@@ -106,7 +106,8 @@ def a_copy_that_goes_on(work: Path, _: Report) -> None:
         assert (same["partitions"], same["not_compared"]) == (101, []), same
         assert "the same cluster" in migrate(2, "compare", source, source)
         assert "--topics wid: " in migrate(2, "compare", source, target, "--topics", "wid")
-        assert "Not proven" in migrate(1, "compare", source, target, "--groups", "nobody")
+        for nothing in (("--groups", "nobody"), ("--exclude", ".*")):
+            assert "Not proven" in migrate(1, "compare", source, target, *nothing)
 
         source.admin.delete_records([TopicPartition("wide", 0, 4)])[TopicPartition("wide", 0)].result(LIMIT_S)
         assert "wide-0: offsets 0 to 3: the source has deleted them" in migrate(0, "compare", source, target)

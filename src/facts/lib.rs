@@ -12,6 +12,7 @@ pub mod framing;
 pub mod groups;
 pub mod loads;
 pub mod mirror_findings;
+pub mod mirror_settings;
 pub mod mirrors;
 pub mod nodes;
 pub mod refusals;

@@ -15,6 +15,7 @@ use std::time::Duration;
 use super::inventory::{MovedTopics, SAME_CLUSTER, TopicInventory};
 use ottla_base::error::ErrorCode;
 use ottla_client::{ConfigDescription, ConfigResource, ConfigSource, KafkaClient, RetryPolicy};
+use ottla_security::acl::AclFilter;
 use rules::{DENIED, EXCLUDED};
 use transactions::TransactionEvidence;
 
@@ -76,8 +77,13 @@ pub async fn run(
 
 /// Counts ACLs and quotas. False if the source is known to have no authorizer.
 async fn count_rights(source: &KafkaClient, report: &mut MoveReport) -> bool {
-    report.quotas = report.told("quotas", source.describe_quotas().await).map(|quotas| quotas.len());
-    match source.describe_acls(&target::ALL_ACLS).await {
+    match source.describe_quotas().await {
+        Err(error) if error.code() == ErrorCode::ClusterAuthorizationFailed => {
+            report.find(DENIED, "DescribeConfigs on the cluster, for quotas and the settings of groups");
+        }
+        quotas => report.quotas = report.told("quotas", quotas).map(|quotas| quotas.len()),
+    }
+    match source.describe_acls(&AclFilter::ALL).await {
         Ok(acls) => report.acls = Some(acls.len()),
         Err(error) if error.code() == ErrorCode::SecurityDisabled => {
             report.acls = Some(0);

@@ -33,8 +33,8 @@ macro_rules! rules {
 
 rules! {
     DENIED Blocker "denied" "The login may not read all that the mirror needs",
-        "Allow it Describe, Read and DescribeConfigs on the topics, Describe on the groups, and Describe and \
-         DescribeConfigs on the cluster. Or leave the topics out with --exclude.";
+        "Allow it Describe, Read and DescribeConfigs on the topics, and Describe and DescribeConfigs on the groups \
+         and on the cluster. Or leave the topics out with --exclude.";
     UNREADABLE Blocker "unreadable" "The source cannot serve all that is to move",
         "Bring its brokers and partitions back, and check again. Or leave the topics out with --exclude.";
     HANGING Blocker "hanging-transaction"
@@ -68,7 +68,7 @@ rules! {
         "Leave these settings out at the target. ACLs, quotas and /metrics may replace what the classes do.";
     TIERED Task "tiered-storage" "Tiered storage is on, and Ottla keeps all records on its own disks",
         "Add the remote tier to the size and the time, which count only the brokers' disks; or shorten the retention.";
-    BROKER_SETTINGS Task "broker-settings" "Settings of brokers do not move, and these differ from the target's",
+    BROKER_SETTINGS Task "broker-settings" "Settings of brokers do not move, and the target may have other values",
         "Put those that you want to keep into the target's server.properties.";
     REFUSED_VALUE Task "refused-value" "Ottla refuses these values, so its own defaults would hold",
         "Change them at the source to values that `ottla docs configuration` allows.";
@@ -80,18 +80,20 @@ rules! {
     OLD_CLIENTS Task "old-clients"
         "Members of groups have the client id of sarama, whose older releases ask for request versions that Kafka 4 \
          and Ottla have dropped",
-        "Set its Config.Version to 2.1 or later, or let the target serve the old versions (`ottla docs apis`).";
+        "Set ottla.old.request.versions.enable=true at the target. Without it, sarama 1.38 never commits an offset, \
+         whatever its Config.Version.";
 
     OLD_VERSIONS Note "old-request-versions"
         "The source serves request versions that Kafka 4 and Ottla have dropped; no API tells whether clients use them",
         "From Kafka 3.7 on, see the JMX metric DeprecatedRequestsPerSec; before, RequestsPerSec by version. \
-         `ottla docs apis` says which versions Ottla can serve.";
+         ottla.old.request.versions.enable serves most of them.";
     OLD_FORMATS Note "old-formats" "Records have the formats v0 or v1; only the first of each partition was looked at",
         "The mirror converts them to v2 at the same offsets. Clients older than Kafka 0.11 cannot read that.";
     LEFT_OUT Note "settings-left-out" "The mirror leaves these settings of topics out",
         "If Ottla has one that you need (`ottla docs configuration`), set it after the stop with `ottla configs`.";
     INHERITED Note "inherited-settings" "Topics have values from the source's brokers that are not Ottla's defaults",
-        "The mirror sets them on each topic. For topics that are created later, set the target's defaults.";
+        "The mirror sets them on each topic where the target's default differs. For topics that are created after the \
+         stop, set the target's defaults.";
     NO_EFFECT Note "no-effect" "These settings have no effect in Ottla",
         "`ottla docs configuration` says why, for each that Ottla knows.";
     FUTURE_TIMESTAMPS Note "future-timestamps"

@@ -9,6 +9,7 @@ use super::rules::{
 };
 use ottla_client::{ConfigDescription, ConfigSource, ConfigValue};
 use ottla_config::{Honoured, SettingRow, broker_row, topic_row};
+use ottla_facts::mirror_settings::{is_of_the_cluster, is_of_the_source};
 
 /// Keys that say where a node is, and how it finds the others: the target has its own. Each is a prefix.
 const OF_THE_NODE: [&str; 13] = [
@@ -74,21 +75,21 @@ pub(super) fn value_of<'a>(settings: &'a [ConfigDescription], name: &str) -> Opt
 }
 
 fn topic_rule(ConfigValue { name, value, source }: &ConfigValue) -> Option<FindingRule> {
-    let (value, is_set) = (value.as_deref().unwrap_or_default(), *source != ConfigSource::Default);
+    let value = value.as_deref().unwrap_or_default();
     if name == "remote.storage.enable" {
         return (value == "true").then_some(TIERED);
     }
     if name == "message.format.version" && ["0.8", "0.9", "0.10"].iter().any(|old| value.starts_with(old)) {
         return Some(OLD_FORMATS);
     }
-    let is_left_out = ["confluent.", "redpanda."].iter().any(|vendor| name.starts_with(vendor))
-        || name.ends_with(".replication.throttled.replicas");
-    let Some(row) = topic_row(name).filter(|_| !is_left_out) else { return is_set.then_some(LEFT_OUT) };
+    // What a topic has from its brokers and does not take along is a finding about those.
+    let is_own = *source == ConfigSource::Topic;
+    let Some(row) = topic_row(name).filter(|_| !is_of_the_source(name)) else { return is_own.then_some(LEFT_OUT) };
     match row.honoured {
         _ if is_default(row, value) => None,
-        Honoured::Ignored(_) => is_set.then_some(NO_EFFECT),
+        Honoured::Ignored(_) => is_own.then_some(NO_EFFECT),
         _ if !row.accepts(value) => Some(REFUSED_VALUE),
-        _ => (*source != ConfigSource::Topic).then_some(INHERITED),
+        _ => (!is_own && !is_of_the_cluster(name)).then_some(INHERITED),
     }
 }
 
@@ -153,6 +154,8 @@ mod tests {
             ("retention.ms=604800000", Static, ""),
             ("retention.ms=-1", Static, "inherited-settings"),
             ("message.timestamp.after.max.ms=9223372036854775807", Unset, "inherited-settings"),
+            ("min.insync.replicas=2", Static, ""),
+            ("local.retention.ms=5", Topic, "settings-left-out"),
             ("segment.bytes=1000", Topic, "refused-value"),
             ("flush.ms=1", Topic, "no-effect"),
             ("confluent.value.schema.validation=true", Topic, "settings-left-out"),

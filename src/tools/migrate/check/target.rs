@@ -8,17 +8,7 @@ use crate::migrate::inventory::TopicInventory;
 use ottla_base::error::ErrorCode;
 use ottla_base::phrases::counted;
 use ottla_client::{ClientError, KafkaClient};
-use ottla_security::acl::{AclFilter, NameMatch};
-
-pub(super) const ALL_ACLS: AclFilter = AclFilter {
-    resource_type: None,
-    name: None,
-    name_match: NameMatch::Any,
-    principal: None,
-    host: None,
-    operation: None,
-    permission: None,
-};
+use ottla_security::acl::AclFilter;
 
 /// Topics by name, each with its id, which is 0 if it has none.
 type TopicIds = BTreeMap<String, u128>;
@@ -44,7 +34,7 @@ pub(super) async fn find(clients: [&KafkaClient; 2], [source, target]: [&TopicIn
         );
     }
     if let Some(acls) = report.acls.filter(|acls| *acls > 0) {
-        match clients[1].describe_acls(&ALL_ACLS).await {
+        match clients[1].describe_acls(&AclFilter::ALL).await {
             Err(error) if error.code() == ErrorCode::SecurityDisabled => {
                 report.find(NO_AUTHORIZER, counted(acls, "ACL"));
             }

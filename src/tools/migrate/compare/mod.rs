@@ -60,6 +60,9 @@ fn compare_topics(inventories @ [source, target]: [&TopicInventory; 2], plan: &C
             report.could_not_read(topic, side, "the login may not describe the topic");
         }
     }
+    if source.topics.is_empty() && source.hidden.is_empty() {
+        report.could_not_read("topics", Source, "there is none to compare, or the login may describe none");
+    }
     source.excluded.iter().for_each(|topic| report.leave_out(topic, "--exclude leaves the topic out"));
     if let Err(error) = &source.sizes {
         let why = format!("whether there are any is not known: {}", String::from(error.clone()));

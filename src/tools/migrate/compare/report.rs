@@ -132,7 +132,9 @@ impl ComparisonReport {
     fn verdict(&self) -> String {
         let unread = format!("{} could not be read", counted(self.unread.len(), "part"));
         match (self.difference_count, self.unread.len()) {
-            (0, 0) if self.equal_records + self.equal_group_offsets == 0 => "There was nothing to compare".into(),
+            (0, 0) if self.equal_records + self.equal_group_offsets == 0 => {
+                "No record and no group offset was there to compare".into()
+            }
             (0, 0) if self.not_compared.is_empty() => "Both clusters hold the same".into(),
             (0, 0) => "Both clusters hold the same, apart from what was not compared".into(),
             (0, _) => format!("Not proven: {unread}"),

@@ -1,0 +1,23 @@
+//! The settings of topics that a mirror does not copy, for the mirror and for the check that foretells it. Pure.
+
+/// The beginnings of keys that are about the source's brokers, its storage or its plugins.
+const OF_THE_SOURCE: [&str; 8] = [
+    "confluent.",
+    "redpanda.",
+    "mirror.",
+    "remote.",
+    "local.retention.",
+    "message.format.version",
+    "leader.replication.throttled.",
+    "follower.replication.throttled.",
+];
+
+/// True for a key that is never copied.
+pub fn is_of_the_source(key: &str) -> bool {
+    OF_THE_SOURCE.iter().any(|start| key.starts_with(start))
+}
+
+/// True for a key whose default follows from the size of a cluster. It is copied only where a topic sets it.
+pub fn is_of_the_cluster(key: &str) -> bool {
+    ["min.insync.replicas", "unclean.leader.election.enable"].contains(&key)
+}
