@@ -46,6 +46,7 @@ def _begin(source: Site, site: Site, tab: Tab) -> None:
     until("the copy", lambda: _row(site, "orders") == ["MIRRORING", "5", "5", "0"])
     assert 'ottla_mirror_lag_records{mirror="old",topic="orders",partition="0"} 0\n' in _metrics(site)
     assert 'ottla_mirror_sync_errors{mirror="old",area="topics"} 1\n' in _metrics(site)
+    assert "mirror" in site.ottla("produce", "orders", given=b"value\n", code=1)
     assert "secret" not in _mirrors(site, "--describe", "--json")
     tab.go("mirrors")
     tab.shows("2 topics MIRRORING", "topic taken: it is not copied")

@@ -104,7 +104,8 @@ def a_copy_that_goes_on(work: Path, _: Report) -> None:
         same = reported("compare", source, target)
         assert same["ok"] and same["equal_records"] == same["equal_by_bytes"] == 100 * 10 + 3 + 4, same
         assert (same["partitions"], same["not_compared"]) == (101, []), same
-        assert "the same cluster" in migrate(2, "compare", source, source)
+        for action in ("check", "compare"):
+            assert "the same cluster" in migrate(2, action, source, "--bootstrap-server", source)
         assert "--topics wid: " in migrate(2, "compare", source, target, "--topics", "wid")
         for nothing in (("--groups", "nobody"), ("--exclude", ".*")):
             assert "Not proven" in migrate(1, "compare", source, target, *nothing)

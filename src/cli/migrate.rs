@@ -50,7 +50,7 @@ pub(super) struct MigrateArgs {
     source_config: Option<PathBuf>,
 
     /// The same for the target
-    #[arg(long, global = true, value_name = "FILE")]
+    #[arg(long, global = true, value_name = "FILE", visible_alias = "command-config")]
     target_config: Option<PathBuf>,
 
     /// Print one line of JSON, with all that the text shortens
@@ -72,7 +72,7 @@ enum MigrateAction {
         source: String,
 
         /// The cluster to move to: also say which users it lacks, and which topics clash
-        #[arg(long, value_name = "CLUSTER")]
+        #[arg(long, value_name = "CLUSTER", visible_alias = "bootstrap-server")]
         target: Option<String>,
 
         /// Compute the time from this rate, such as 100MB, instead of measuring it
@@ -95,7 +95,12 @@ struct CompareArgs {
     source: String,
 
     /// The cluster that was moved to
-    target: String,
+    #[arg(required_unless_present = "bootstrap_server")]
+    target: Option<String>,
+
+    /// The target, as other commands name their cluster
+    #[arg(long, value_name = "CLUSTER", conflicts_with = "target")]
+    bootstrap_server: Option<String>,
 
     /// Only groups whose whole name matches one of these [default: all]
     #[arg(long, value_name = "REGEX,...", value_delimiter = ',')]
@@ -149,7 +154,8 @@ impl MigrateArgs {
                 Ok(self.print(!report.is_blocked(), report))
             }
             MigrateAction::Compare(args) => {
-                let (source, target) = (source(&args.source).await?, target(&args.target).await?);
+                let to = args.target.as_deref().or(args.bootstrap_server.as_deref()).unwrap_or_default();
+                let (source, target) = (source(&args.source).await?, target(to).await?);
                 let mut line = ProgressLine::new("compare", env.now());
                 let mut show = move |progress| line.show(env.now(), &figures(progress), Vec::new());
                 let report = compare::run(&source, &target, &args.plan(topics), &mut show).await?;

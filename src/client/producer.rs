@@ -227,7 +227,7 @@ pub fn produced_offset(response: &ProduceResponse, topic: &str, partition: Parti
     Refusal::check(found.error_code, format_args!("{topic}-{partition}")).map(|()| found.base_offset)
 }
 
-/// What a response says of each partition of `topic`. Only a refused record needs more words than its code.
+/// What a response says of each partition of `topic`. Only a refused record and a policy need more than a code.
 fn acknowledged(response: ProduceResponse, topic: &str) -> ByPartition<AcknowledgedBatch> {
     let found = response.responses.into_iter().flat_map(|topic| topic.partition_responses).map(|found| {
         let name = PartitionName::new(topic, found.index);
@@ -235,7 +235,7 @@ fn acknowledged(response: ProduceResponse, topic: &str) -> ByPartition<Acknowled
         let of_record = found.record_errors.first().and_then(|record| record.batch_index_error_message.as_ref());
         let checked = match ErrorCode::from_code(found.error_code) {
             ErrorCode::DuplicateSequenceNumber => Ok(-1),
-            ErrorCode::InvalidRecord => {
+            ErrorCode::InvalidRecord | ErrorCode::PolicyViolation => {
                 let message = of_record.or(found.error_message.as_ref());
                 Refusal::check_with(found.error_code, &name, message).map(|()| found.base_offset)
             }
