@@ -1,0 +1,85 @@
+"""Batches that are too large, damaged, or of a kind that this release does not know."""
+
+from pathlib import Path
+
+from batches import RECORDS, sealed
+from mirror import site, stage
+from proxy import Proxy
+from side import send
+
+from harness.cases import LIMIT_S, until
+from harness.report import Report
+
+LARGE_BYTES = 12 << 20
+# In a marker: behind length, attributes, two deltas, the key's length, its version and the high byte of its type.
+CONTROL_TYPE = RECORDS + 8
+
+
+def batch_above_every_limit(work: Path, _: Report) -> None:
+    """Those of the mirror's fetch, of the topic by now, and of the target's requests and replication."""
+    small = site(work / "target", 3, {"socket.request.max.bytes": "2000000", "message.max.bytes": "100000"})
+    with stage(work, target=small) as (source, target, mirror):
+        source.create("large", 2, {"max.message.bytes": str(2 * LARGE_BYTES)})
+        for partition in range(2):
+            source.write("large", 1, partition)
+            send(source.producer({"message.max.bytes": 2 * LARGE_BYTES}), "large", [bytes(LARGE_BYTES)], partition)
+            source.write("large", 1, partition)
+        source.alter("large", "max.message.bytes", "1000")
+        mirror.start()
+        target.replicate("large")
+        mirror.await_level("large")
+        target.hand_over("large")
+        mirror.await_same("large")
+
+
+def wrong_crc(work: Path, _: Report) -> None:
+    """Damage that happens once is fetched again. Damage that stays fails the partition, behind the sound batches."""
+    proxy, damaged_once = Proxy(), list[bytes]()
+
+    def damage(answer: bytes) -> bytes:
+        if b"passing" in answer and not damaged_once:
+            damaged_once.append(answer)
+            return answer.replace(b"passing", b"PASSING")
+        return answer.replace(b"lasting", b"LASTING")
+
+    proxy.on_answer = lambda request, answer: damage(answer) if request.is_mirror else answer
+    with stage(work, proxy=proxy) as (source, target, mirror):
+        source.create("orders", 2)
+        for value in ("sound", "passing", "sound", "lasting", "sound"):
+            source.write("orders", value=value)
+        mirror.start()
+        mirror.await_failure("orders", "batch at offset 3 cannot be stored")
+        source.write("orders", 1, 1)
+        until("the other partition", lambda: target.ends("orders") == [3, 1])
+        assert damaged_once and target.batches("orders") == source.batches("orders")[:3]
+        proxy.on_answer = lambda _, answer: answer
+        mirror.order("--recover")
+        mirror.await_same("orders")
+
+
+def unknown_control_record(work: Path, _: Report) -> None:
+    """It is stored as it is, ends no transaction, and no consumer sees it."""
+    proxy = Proxy()
+    with stage(work, proxy=proxy) as (source, target, mirror):
+        source.create("orders")
+        transaction = source.transaction("twice")
+        send(transaction, "orders", ["first"])
+        transaction.abort_transaction(LIMIT_S)
+        until("the marker", lambda: source.ends("orders") == [2])
+        records, marker = source.batches("orders")
+        unknown = sealed(marker[:CONTROL_TYPE] + b"\x63" + marker[CONTROL_TYPE + 1:])
+        proxy.on_answer = lambda request, answer: answer.replace(marker, unknown) if request.is_mirror else answer
+        mirror.start()
+        mirror.await_level("orders")
+        assert target.batches("orders") == [records, unknown] and mirror.progress("orders")["open_transaction"] == 0
+        transaction.begin_transaction()
+        send(transaction, "orders", ["second"])
+        transaction.commit_transaction(LIMIT_S)
+        mirror.stop()
+        target.nodes[0].kill()
+        target.nodes[0].start()
+        # Without its abort marker, the first record belongs to the transaction that was committed.
+        assert target.values("orders") == ["first", "second"]
+
+
+CASES = [batch_above_every_limit, wrong_crc, unknown_control_record]

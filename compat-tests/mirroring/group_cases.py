@@ -1,0 +1,107 @@
+"""Group offsets that are beyond the copy, that move back, or whose group also reads at the target."""
+
+from pathlib import Path
+
+from confluent_kafka import Consumer
+from mirror import stage
+from side import Commit, Side, done
+
+from harness.cases import until
+from harness.report import Report
+
+
+def offsets_beyond_the_copy(work: Path, _: Report) -> None:
+    """One waits for its records. One beyond the source's own end gets none, and must not hold up the stop."""
+    with stage(work) as (source, target, mirror):
+        source.create("orders")
+        source.write("orders", 5)
+        source.commit("billing", "orders", Commit(2))
+        source.commit("stale", "orders", Commit(1000))
+        mirror.start()
+        until("the offset", lambda: target.position("billing", "orders") == 2)
+        mirror.await_level("orders")
+        mirror.pause("orders")
+        source.write("orders", 5)
+        source.commit("billing", "orders", Commit(8))
+        mirror.await_notice("waits until the copy has reached it", group="billing")
+        assert target.position("billing", "orders") == 2
+        mirror.order("--resume")
+        until("the offset", lambda: target.position("billing", "orders") == 8)
+        mirror.stop()
+        assert target.position("stale", "orders") == 1000
+
+
+def group_on_both_sides(work: Path, _: Report) -> None:
+    """With a member here it keeps its offsets, and the stop says so. Without one, it repeats nothing."""
+    with stage(work) as (source, target, mirror):
+        source.create("orders")
+        source.write("orders", 10)
+        mirror.start()
+        mirror.await_level("orders")
+        active, gone = _member(target, "active", 3), _member(target, "gone", 8)
+        gone.close()
+        theirs = _member(source, "active", 6)
+        source.commit("gone", "orders", Commit(4))
+        mirror.await_notice("has members in this cluster", group="active")
+        theirs.close()
+        said = mirror.stop()
+        assert "group active: it has members in this cluster" in said and "group gone: " in said, said
+        assert [target.position(group, "orders") for group in ("active", "gone")] == [3, 8]
+        assert until("the next record", lambda: active.poll(0.1)).offset() == 3
+        active.close()
+
+
+def offsets_move_back(work: Path, _: Report) -> None:
+    """By a reset, by a reset while the target is down, and in a group that is deleted and reads again."""
+    groups = ("reset", "unseen", "deleted")
+    with stage(work) as (source, target, mirror):
+        source.create("orders")
+        source.write("orders", 10)
+        for group in groups:
+            source.commit(group, "orders", Commit(9))
+        mirror.start()
+        until("the offsets", lambda: [target.position(group, "orders") for group in groups] == [9] * 3)
+        source.commit("reset", "orders", Commit(1))
+        until("the reset", lambda: target.position("reset", "orders") == 1)
+        target.nodes[0].stop()
+        source.commit("unseen", "orders", Commit(2))
+        target.nodes[0].start()
+        until("three groups", lambda: (mirror.describe()["sync"] or {}).get("groups") == 3)
+        done(source.admin.delete_consumer_groups(["deleted"]))
+        until("two groups", lambda: mirror.describe()["sync"]["groups"] == 2)
+        source.commit("deleted", "orders", Commit(3))
+        mirror.stop()
+        assert (found := [target.position(group, "orders") for group in groups]) == [1, 2, 3], found
+
+
+def committed_epochs(work: Path, _: Report) -> None:
+    """An epoch of the source stays. One above the partition's is dropped, since a consumer would wait for it."""
+    with stage(work) as (source, target, mirror):
+        source.create("orders")
+        source.write("orders", 5)
+        epoch = source.layout("orders")[0]["leader_epoch"]
+        source.commit("usual", "orders", Commit(2, epoch))
+        source.commit("ahead", "orders", Commit(2, epoch + 1000))
+        mirror.start()
+        mirror.await_level("orders")
+        for group, kept in (("usual", epoch), ("ahead", -1)):
+            assert until("the offset", lambda: target.commits(group)) == {("orders", 0): Commit(2, kept)}
+            assert [record.offset for record in target.read("orders", group)] == [2, 3, 4]
+        mirror.stop()
+        target.write("orders")
+        for group in ("usual", "ahead"):
+            assert [record.offset for record in target.read("orders", group)] == [2, 3, 4, 5]
+
+
+def _member(side: Side, group: str, count: int) -> Consumer:
+    """A member that has read so many records of `orders`, and has committed that."""
+    member = Consumer({**side.settings, "group.id": group, "auto.offset.reset": "earliest", "fetch.wait.max.ms": 20,
+                       "enable.auto.commit": False})
+    member.subscribe(["orders"])
+    for _ in range(count):
+        assert not until("a record", lambda: member.poll(0.1)).error()
+    member.commit(asynchronous=False)
+    return member
+
+
+CASES = [offsets_beyond_the_copy, group_on_both_sides, offsets_move_back, committed_epochs]
