@@ -100,7 +100,8 @@ def kafka_3_9_secured(work: Path, _: Report) -> None:
         found = findings(login)
         rights = {item.split(",")[0] for item in found["denied"]}
         assert {"Describe on the cluster", "DescribeConfigs on the cluster"} <= rights, found
-        assert {"SCRAM users", "settings, plugins and super users of brokers"} <= set(found["unchecked"]), found
+        for what in ("SCRAM users", "settings, plugins and super users of brokers"):
+            assert found["unchecked"][what] == ["CLUSTER_AUTHORIZATION_FAILED"], found
 
         _allow(source, ResourceType.BROKER, "kafka-cluster", "DESCRIBE", "DESCRIBE_CONFIGS")
         assert findings(login)["denied"] == {"Describe on topics": ["hidden"], "Read on topics": ["unreadable"],

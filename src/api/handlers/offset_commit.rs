@@ -38,11 +38,11 @@ offset_messages! {
 
 /// Commits what exists.
 pub async fn handle(ctx: &Context, request: OffsetCommitRequest) -> Reply<OffsetCommitResponse> {
+    if ctx.request.version == 0 {
+        return Reply::Now(response(request.topics, std::iter::repeat(ErrorCode::UnsupportedVersion)));
+    }
     let requested = requested(&request.topics, ctx.request.version >= TOPIC_IDS);
     let CheckedOffsets { known, refused } = CheckedOffsets::new(&ctx.services.metadata.image(), requested);
-    if ctx.request.version == 0 {
-        return Reply::Now(response(request.topics, refused.codes(Err(ErrorCode::UnsupportedVersion))));
-    }
     if known.is_empty() {
         return Reply::Now(response(request.topics, refused.codes(Ok(Vec::new()))));
     }

@@ -41,8 +41,9 @@ impl KafkaClient {
         if users.is_some_and(<[&str]>::is_empty) {
             return Ok(Vec::new());
         }
-        let names = users.map(|users| users.iter().map(|user| UserName::default().with_name(text(user))).collect());
-        let request = DescribeUserScramCredentialsRequest::default().with_users(names);
+        // Null also means all, but Kafka 3.9 then closes the connection of a client that it denies.
+        let names = users.unwrap_or_default().iter().map(|user| UserName::default().with_name(text(user)));
+        let request = DescribeUserScramCredentialsRequest::default().with_users(Some(names.collect()));
         let described = self.call(Destination::Any, 0..=0, &request, |response| {
             Refusal::check_with(response.error_code, "users", response.error_message.as_ref())?;
             let mut users = Vec::new();
