@@ -133,6 +133,10 @@ class Fleet:
         """The test's own client, which may do everything."""
         return AdminClient({**self.librdkafka("admin"), "log_level": 0})
 
+    def forget_admin(self) -> None:
+        """Ends that client; its next use makes a new one."""
+        self.__dict__.pop("admin", None)
+
     def librdkafka(self, user: str) -> dict[str, str]:
         """What librdkafka needs to connect as this user."""
         login = {"security.protocol": "SASL_SSL", "sasl.mechanism": SCRAM, "sasl.username": user,
@@ -190,7 +194,7 @@ class Fleet:
 
     def close(self) -> None:
         """Kills whatever runs, and fails if a node has panicked."""
-        self.__dict__.pop("admin", None)  # it would go on knocking at ports that are closed
+        self.forget_admin()  # it would go on knocking at ports that are closed
         for process in self.processes:
             process.kill()
             process.wait()

@@ -19,7 +19,9 @@ pub fn mirror(
     status: &MirrorStatus,
 ) -> MirrorFacts {
     let topic = |(topic, note): (&Topic, MirroredTopic)| {
-        let count = if note.is_closed() { topic.partitions.len() } else { note.stops.len() };
+        // The source may have got partitions since the stop.
+        let with_late = note.late.last_key_value().map_or(0, |(index, _)| *index as usize + 1);
+        let count = if note.is_closed() { topic.partitions.len() } else { note.stops.len().max(with_late) };
         let partition = |index: PartitionIndex| MirroredPartitionFacts {
             partition: index,
             state: note.failure(index).map_or(note.state, |_| MirrorState::Failed),

@@ -417,7 +417,7 @@ fn no_directory_left(log_dirs: &LogDirs) -> Option<String> {
 fn standing<'a>(note: &MirroredTopic, index: usize, given: &'a [Range<ProducerId>]) -> Option<MirrorStanding<'a>> {
     match note.is_closed() {
         true => Some(MirrorStanding::Copying { is_stopping: note.is_stopping() }),
-        false => note.stops.get(index).map(|stop| MirrorStanding::Stopped { epoch: stop.epoch, given }),
+        false => note.stops.get(index).map(|stop| MirrorStanding::Stopped { at: *stop, given }),
     }
 }
 

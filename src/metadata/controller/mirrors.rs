@@ -386,3 +386,6 @@ fn next_epoch(topic: &Topic, index: PartitionIndex) -> MetadataRecord {
 fn invalid(why: impl Into<String>) -> ApiError {
     ApiError::new(ErrorCode::InvalidRequest, why)
 }
+
+#[cfg(test)]
+mod tests;

@@ -17,7 +17,7 @@ use super::{Core, MirrorMode, Partition};
 use ottla_base::error::ErrorCode;
 use ottla_base::ids::{LeaderEpoch, Offset, ProducerId};
 use ottla_base::sabotage;
-use ottla_metadata::PartitionRegistration;
+use ottla_metadata::{PartitionRegistration, PartitionStop};
 use ottla_records::EndMarker;
 use ottla_storage::log::FollowerBatches;
 use ottla_storage::producers::TransactionMarker;
@@ -28,9 +28,9 @@ pub(crate) enum MirrorStanding<'a> {
     Copying {
         is_stopping: bool,
     },
-    /// Clients write from `epoch` on. This cluster has `given` out ids that the source's producers may have too.
+    /// This cluster has `given` out ids that the source's producers may have too.
     Stopped {
-        epoch: LeaderEpoch,
+        at: PartitionStop,
         given: &'a [Range<ProducerId>],
     },
 }
@@ -49,8 +49,8 @@ impl Partition {
             MirrorStanding::Stopped { .. } => MirrorMode::Off,
         };
         let role = self.register(&mut core, registration);
-        if let (Some(NewRole::Leading(own)), MirrorStanding::Stopped { epoch, given }) = (role, standing)
-            && let Err(code) = self.take_over(&mut core, (epoch, own), given)
+        if let (Some(NewRole::Leading(own)), MirrorStanding::Stopped { at, given }) = (role, standing)
+            && let Err(code) = self.take_over(&mut core, (at, own), given)
         {
             tracing::error!(partition = %self.name(), %code, "cannot end the transactions of a stopped mirror");
         }
@@ -96,13 +96,15 @@ impl Partition {
     fn take_over(
         self: &Arc<Self>,
         core: &mut Core,
-        (first_epoch, own): (LeaderEpoch, LeaderEpoch),
+        (noted, own): (PartitionStop, LeaderEpoch),
         given: &[Range<ProducerId>],
     ) -> Result<(), ErrorCode> {
         let (now_ms, chunk_ms_max) = (self.env.wall_ms(), chunk_span(&self.settings.load()));
         let Some(log) = core.log.as_mut() else { return Ok(()) };
         let log_end = log.log_end();
-        let (_, stop) = log.epochs().end_offset_for(first_epoch - 1, log_end);
+        // A forced stop may have noted less than the log had. The epochs know better, until their start is deleted.
+        let (_, begun) = log.epochs().end_offset_for(noted.epoch - 1, log_end);
+        let stop = if begun > log.log_start() || own == noted.epoch { begun } else { begun.min(noted.offset) };
         let open = log.producers().iter().filter(|(_, it)| it.txn_first_offset.is_some_and(|first| first < stop));
         let aborts = open.map(|(producer_id, producer)| TransactionMarker {
             producer_id,

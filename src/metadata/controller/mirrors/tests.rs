@@ -1,0 +1,127 @@
+//! The changes of a mirror, one after the other, on a made-up cluster of two brokers.
+
+use super::*;
+use crate::controller::rules::Rules;
+use ottla_image::ClusterImage;
+use ottla_image::brokers::Broker;
+
+struct MirroringCluster(ClusterImage);
+
+impl MirroringCluster {
+    /// It has given out 1,000 producer ids, and mirrors `a` with two partitions and `b` with one.
+    fn new() -> MirroringCluster {
+        let mut cluster = MirroringCluster(ClusterImage::default());
+        cluster.0.absorb(&[1, 2].map(|id| MetadataRecord::RegisterBroker(Broker::plain(id))));
+        cluster.0.absorb(&[MetadataRecord::ProducerIds { next: 1000 }]);
+        let define = MirrorChange::Define { source: MirrorSource::default(), cluster_id: "old".into(), is_new: true };
+        for change in [define, MirrorChange::Start(TopicPatterns::default())] {
+            cluster.change(change).unwrap();
+        }
+        assert_eq!(
+            cluster.change(MirrorChange::Adopt(vec![source("a", 501, &[0, 30]), source("b", 502, &[4])])),
+            Ok(vec![])
+        );
+        cluster
+    }
+
+    fn change(&mut self, change: MirrorChange) -> Result<MirrorOutcome, ApiError> {
+        let mut round = Round::new(self.0.clone(), Rules::plain());
+        let answer =
+            ChangeMirror { mirror: "m".into(), change, fresh_id: KafkaUuid(9000), now_ms: 0 }.decide(&mut round);
+        self.0.absorb(round.records());
+        answer
+    }
+
+    fn order_stop(&mut self, is_forced: bool) {
+        self.change(MirrorChange::Order { topics: None, state: MirrorState::Stopping, is_forced }).unwrap();
+    }
+
+    fn promote(&mut self, ends: &[(&str, &[Offset])], is_forced: bool) -> bool {
+        let ends = ends.iter().map(|(name, ends)| ((*name).to_owned(), ends.to_vec())).collect();
+        self.change(MirrorChange::Promote { ends, is_forced }).is_ok()
+    }
+
+    fn fail(&mut self, topic: u128, cure: MirrorCure) {
+        let failures = [(0, Some(MirrorFailure { cure, at: 7, why: String::new() }))].into();
+        self.change(MirrorChange::Fail { topic, failures }).unwrap();
+    }
+
+    fn note(&self, topic: &str) -> MirroredTopic {
+        MirroredTopic::named(&self.0, topic).unwrap()
+    }
+
+    fn epochs(&self, topic: &str) -> Vec<LeaderEpoch> {
+        self.0.topics.by_name(topic).unwrap().partitions.iter().map(|it| it.leader_epoch).collect()
+    }
+}
+
+fn source(name: &str, id: u128, epochs: &[LeaderEpoch]) -> SourceTopic {
+    SourceTopic { name: name.into(), id, epochs: epochs.to_vec(), factor: 3, settings: BTreeMap::new() }
+}
+
+#[test]
+fn a_copy_has_the_id_of_its_source_and_epochs_above_it() {
+    let mut cluster = MirroringCluster::new();
+    let topic = cluster.0.topics.by_name("a").unwrap();
+    assert_eq!((topic.id.0, topic.partitions[0].replicas.len()), (501, 2));
+    assert_eq!(cluster.epochs("a"), [10, 40]);
+    for _ in 0..2 {
+        cluster.change(MirrorChange::Adopt(vec![source("a", 501, &[0, 30, 2])])).unwrap();
+        cluster.change(MirrorChange::RaiseEpochs(vec![("a".into(), 0, 25), ("a".into(), 1, 25)])).unwrap();
+        assert_eq!(cluster.epochs("a"), [25, 40, 12]);
+    }
+}
+
+#[test]
+fn producer_ids_stay_far_above_those_of_the_source() {
+    let mut cluster = MirroringCluster::new();
+    let first = 1000 + ProducerIdSpace::DISTANCE;
+    cluster.change(MirrorChange::AvoidProducer(5_000_000)).unwrap();
+    assert_eq!(cluster.0.producer_ids, first);
+    // The source is a former mirror itself.
+    cluster.0.absorb(&[MetadataRecord::ProducerIds { next: first + 1000 }]);
+    cluster.change(MirrorChange::AvoidProducer(first + 5000)).unwrap();
+    assert_eq!(cluster.0.producer_ids, first + 5000 + ProducerIdSpace::DISTANCE);
+    assert_eq!(ProducerIdSpace::of(&cluster.0).given, [0..1000, first..first + 1000]);
+}
+
+#[test]
+fn a_stop_takes_all_its_topics_or_none() {
+    let mut cluster = MirroringCluster::new();
+    let all: [(&str, &[Offset]); 2] = [("a", &[5, 6]), ("b", &[7])];
+    assert!(!cluster.promote(&all, false), "no stop is ordered");
+    cluster.order_stop(false);
+    assert!(!cluster.promote(&all[..1], false), "a topic is missing");
+    assert!(!cluster.promote(&[("a", &[5]), all[1]], false), "a partition is missing");
+    assert!(cluster.change(MirrorChange::Delete).is_err());
+    assert!(cluster.note("a").is_closed() && cluster.note("b").is_closed());
+
+    assert!(cluster.promote(&all, false));
+    assert_eq!((cluster.epochs("a"), cluster.epochs("b")), (vec![11, 41], vec![15]));
+    cluster.change(MirrorChange::Order { topics: None, state: MirrorState::Mirroring, is_forced: false }).unwrap();
+    cluster.change(MirrorChange::Delete).unwrap();
+    assert!(!cluster.note("a").is_closed() && !cluster.note("b").is_closed());
+    assert_eq!(cluster.note("b").stops, [PartitionStop { offset: 7, epoch: 15 }]);
+}
+
+#[test]
+fn only_force_stops_a_topic_that_has_failed() {
+    let mut cluster = MirroringCluster::new();
+    cluster.fail(502, MirrorCure::AcceptLoss);
+    for is_forced in [false, true] {
+        cluster.order_stop(is_forced);
+        assert_eq!(cluster.promote(&[("a", &[5, 6]), ("b", &[7])], is_forced), is_forced);
+    }
+}
+
+#[test]
+fn a_recovery_accepts_the_loss_that_was_named_or_copies_anew_under_another_id() {
+    let mut cluster = MirroringCluster::new();
+    cluster.fail(501, MirrorCure::AcceptLoss);
+    cluster.fail(502, MirrorCure::CopyAnew);
+    cluster.change(MirrorChange::Recover(None)).unwrap();
+    assert_eq!((cluster.note("a").failures.len(), cluster.note("a").accepted), (0, [(0, 7)].into()));
+    assert!(cluster.0.topics.by_name("b").is_none());
+    cluster.change(MirrorChange::Adopt(vec![source("b", 502, &[4])])).unwrap();
+    assert_eq!((cluster.note("b").id, cluster.note("b").source_id), (9000, 502));
+}
