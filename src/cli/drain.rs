@@ -183,6 +183,7 @@ fn stuck(brokers: &[i32], obstacles: &[Obstacle]) -> String {
     let (reasons, ids) = (reasons(obstacles), id_list(brokers, " "));
     format!(
         "The drain is stuck.{reasons}\nIt stays in force: it moves what it can, and goes on by itself when that \
-         changes. `ottla drain {ids} --cancel` ends it."
+         changes. Until then no new topic gets a replica there, so one that needs every broker is refused. \
+         `ottla drain {ids} --cancel` ends it."
     )
 }

@@ -17,12 +17,15 @@ spec:
         {{- range include "ottla.httpPorts" . | fromYaml }}
         - port: {{ . }}
         {{- end }}
+        {{- if and .Values.external.enabled (eq .Values.external.type "ClusterIP") }}
+        - port: 9095
+        {{- end }}
       {{- with .Values.networkPolicy.clients }}
       from: {{ toJson . }}
       {{- end }}
     - ports:
         - port: 9404
-        {{- if .Values.external.enabled }}
+        {{- if and .Values.external.enabled (ne .Values.external.type "ClusterIP") }}
         - port: 9095
         {{- end }}
 {{- end }}

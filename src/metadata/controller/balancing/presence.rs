@@ -16,7 +16,7 @@ use ottla_image::balancing::{BalancerNote, parse_brokers};
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum BrokerPresence {
     Down { since: Instant },
-    CatchingUp,
+    CatchingUp { since: Instant },
     InSync,
 }
 
@@ -27,6 +27,8 @@ pub struct Presences {
     brokers: BTreeMap<BrokerId, (i64, BrokerPresence)>,
     /// When a broker last came, went or caught up.
     changed: Option<Instant>,
+    /// Those that have not been in all their ISRs since their start, because some partitions had no leader.
+    returning: BTreeSet<BrokerId>,
 }
 
 impl Presences {
@@ -37,17 +39,21 @@ impl Presences {
             let presence = match (self.brokers.get(&broker.id), image.brokers.is_active(broker.id)) {
                 (Some((_, down @ BrokerPresence::Down { .. })), false) => *down,
                 (_, false) => BrokerPresence::Down { since: now },
-                (Some((epoch, BrokerPresence::InSync)), true) if *epoch == broker.epoch => BrokerPresence::InSync,
-                (_, true) => BrokerPresence::CatchingUp,
+                (None | Some((_, BrokerPresence::Down { .. })), true) => BrokerPresence::CatchingUp { since: now },
+                (Some((epoch, known)), true) if *epoch == broker.epoch => *known,
+                (Some(_), true) => BrokerPresence::CatchingUp { since: now },
             };
+            self.returning.extend(matches!(presence, BrokerPresence::CatchingUp { .. }).then_some(broker.id));
             brokers.insert(broker.id, (broker.epoch, presence));
         }
-        if brokers.values().any(|(_, presence)| *presence == BrokerPresence::CatchingUp) {
-            let behind = behind(image);
-            for (id, (_, presence)) in &mut brokers {
-                if *presence == BrokerPresence::CatchingUp && !behind.contains(id) {
+        self.returning.retain(|id| image.brokers.is_active(*id));
+        if !self.returning.is_empty() {
+            let (behind, waiting) = (behind(image, true), behind(image, false));
+            for (id, (_, presence)) in brokers.iter_mut().filter(|(id, _)| !behind.contains(id)) {
+                if matches!(presence, BrokerPresence::CatchingUp { .. }) {
                     (*presence, has_returned) = (BrokerPresence::InSync, true);
                 }
+                has_returned |= !waiting.contains(id) && self.returning.remove(id);
             }
         }
         if brokers != self.brokers {
@@ -71,25 +77,41 @@ impl Presences {
         self.changed.map_or(Duration::ZERO, |changed| now.duration_since(changed))
     }
 
-    /// Which restart the moves have to wait for, as a sentence.
-    pub fn restart(&self, image: &ClusterImage, goals: &Goals) -> Option<String> {
-        let mut staying =
-            self.brokers.iter().filter(|(id, _)| !goals.draining.contains(id) && !goals.gone.contains(id));
-        staying.find_map(|(id, (_, presence))| match presence {
+    /// Which restart the moves have to wait for, as a sentence. They do not wait for the `excused` brokers.
+    pub fn restart(&self, image: &ClusterImage, goals: &Goals, excused: &[BrokerId]) -> Option<String> {
+        let is_awaited = |id| !goals.draining.contains(id) && !goals.gone.contains(id) && !excused.contains(id);
+        self.brokers.iter().filter(|(id, _)| is_awaited(*id)).find_map(|(id, (_, presence))| match presence {
             BrokerPresence::Down { .. } if has_replicas(image, *id) => {
                 Some(format!("broker {id} is down; if it will not return, drain it"))
             }
-            BrokerPresence::CatchingUp => Some(format!("broker {id} is catching up after its start")),
+            BrokerPresence::CatchingUp { .. } => Some(format!("broker {id} is catching up after its start")),
             BrokerPresence::Down { .. } | BrokerPresence::InSync => None,
         })
     }
+
+    /// The brokers that are not restarting, though it looks so: they have not caught up within `patience`, or they are
+    /// out of their ISRs and have said since then that they are full. `full` has the time of such a report.
+    pub fn stalled(
+        &self,
+        full: impl Fn(BrokerId) -> Option<Instant>,
+        patience: Duration,
+        now: Instant,
+    ) -> Vec<BrokerId> {
+        let is_stalled = |(id, (_, presence)): &(&BrokerId, &(i64, BrokerPresence))| match *presence {
+            BrokerPresence::CatchingUp { since } => full(**id) > Some(since) || now.duration_since(since) >= patience,
+            BrokerPresence::Down { since } => full(**id) > Some(since),
+            BrokerPresence::InSync => false,
+        };
+        self.brokers.iter().filter(is_stalled).map(|(id, _)| *id).collect()
+    }
 }
 
-/// The brokers with a replica that could be in its ISR and is not. One that is being added was never in it.
-fn behind(image: &ClusterImage) -> BTreeSet<BrokerId> {
+/// The brokers with a replica that is not in its ISR, of partitions with a leader or of those without. One that is
+/// being added was never in it.
+fn behind(image: &ClusterImage, has_leader: bool) -> BTreeSet<BrokerId> {
     let mut behind = BTreeSet::new();
     let partitions = image.topics.iter().flat_map(|topic| &topic.partitions);
-    for partition in partitions.filter(|it| it.leader.is_some() && it.isr.len() < it.replicas.len()) {
+    for partition in partitions.filter(|it| it.leader.is_some() == has_leader && it.isr.len() < it.replicas.len()) {
         let has_log =
             |id: &BrokerId| image.brokers.by_id(*id).is_some_and(|it| it.has_online(partition.directory(*id)));
         let missing = |id: &BrokerId| !partition.isr.contains(id) && !partition.adding.contains(id);

@@ -1,6 +1,6 @@
 //! What the balancer's task shares with the questions of brokers, and when it has to rest.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -26,6 +26,8 @@ const USAGE_TIMEOUT: Duration = Duration::from_secs(5);
 const REPORT_TIMEOUT: Duration = Duration::from_secs(30);
 /// A partition whose only replica has been down for longer counts as an obstacle that does not pass by itself.
 const RESTART_MAX: Duration = Duration::from_secs(30);
+/// The least that moves wait for a broker to catch up.
+const CATCHING_UP_MIN: Duration = Duration::from_mins(30);
 /// How long nothing starts after a user has cancelled a move.
 pub const CANCEL_PAUSE: Duration = Duration::from_secs(600);
 
@@ -67,10 +69,11 @@ impl BalancerState {
             if inquiry.balance {
                 goals = Goals { balance: true, factor: inquiry.replication_factor, remembers: false, ..goals };
             }
-            let absent = seen.presences.gone(&image, RESTART_MAX.min(policy.gone_after), now);
+            let absent = seen.absent(&image, &policy, now);
             let named = inquiry.moves_named.min(MOVES_NAMED_MAX);
             let report = report(&image, (&goals, &policy), &seen.usage, &absent, named);
-            BalancingReport { resting: seen.resting(&image, &goals, now).filter(|_| !goals.is_empty()), ..report }
+            let resting = seen.resting(&image, (&goals, &policy), now).filter(|_| !goals.is_empty());
+            BalancingReport { resting, ..report }
         });
         Some(planned.await)
     }
@@ -83,13 +86,32 @@ impl BalancerSight {
         now.duration_since(ended) < REPORT_TIMEOUT && self.reported.iter().any(is_old)
     }
 
+    /// The brokers that are down for longer than a restart takes.
+    pub fn absent(&self, image: &ClusterImage, policy: &BalancePolicy, now: Instant) -> BTreeSet<BrokerId> {
+        self.presences.gone(image, RESTART_MAX.min(policy.gone_after), now)
+    }
+
+    /// The brokers for which waiting is in vain. A full one fences itself, and only moves can relieve it.
+    pub fn stalled(&self, policy: &BalancePolicy, now: Instant) -> Vec<BrokerId> {
+        let overfull = self.usage.overfull(policy.disk_percent_max);
+        let is_fresh = |at: &Instant| now.duration_since(*at) < REPORT_TIMEOUT;
+        let full = |id| self.reported.get(&id).copied().filter(|at| is_fresh(at) && overfull.contains(&id));
+        self.presences.stalled(full, policy.gone_after.max(CATCHING_UP_MIN), now)
+    }
+
     /// Why no move may start, as a sentence.
-    pub fn resting(&self, image: &ClusterImage, goals: &Goals, now: Instant) -> Option<String> {
+    pub fn resting(
+        &self,
+        image: &ClusterImage,
+        (goals, policy): (&Goals, &BalancePolicy),
+        now: Instant,
+    ) -> Option<String> {
         if BalancerNote::Paused.of(image).is_some() {
             let minutes = CANCEL_PAUSE.as_secs() / 60;
             return Some(format!("a user has cancelled a move; moves go on after {minutes} minutes, or a new order"));
         }
-        let restart = self.presences.restart(image, goals).filter(|_| !sabotage::on(sabotage::MovedDuringRestart));
+        let restart = self.presences.restart(image, goals, &self.stalled(policy, now));
+        let restart = restart.filter(|_| !sabotage::on(sabotage::MovedDuringRestart));
         let steady = self.presences.steady_for(now);
         let is_silent = |id: &BrokerId| image.brokers.is_active(*id) && self.usage.of(*id).is_none();
         let silent = goals.members(image).into_iter().find(is_silent);

@@ -4,6 +4,8 @@
 //! neither its end nor its cancelling makes an ISR smaller. A move starts only if the orders, the brokers and its
 //! partition are still as they were when it was planned. Pure.
 
+use std::collections::BTreeSet;
+
 use super::orders::{BalancePolicy, Goals, end_drains, end_run, pin};
 use super::planner::PlannedMove;
 use crate::controller::partition_change::{Election, Plan, without};
@@ -25,6 +27,8 @@ pub struct KeepNotes {
     pub policy: BalancePolicy,
     /// The brokers to which nothing more may be copied.
     pub overfull: Vec<BrokerId>,
+    /// Those that are down for longer than a restart takes.
+    pub absent: BTreeSet<BrokerId>,
     pub is_pause_over: bool,
     /// Nothing has moved for so long that a replica may return to where it was.
     pub forgets: bool,
@@ -92,7 +96,8 @@ impl ControllerRequest for EndRun {
     }
 }
 
-/// Cancels a move whose reason has ended, or whose new broker cannot take it. At its end the preferred replica leads.
+/// Cancels a move whose reason has ended, whose new broker cannot take it, or that has no replica left to copy from.
+/// At its end the preferred replica leads.
 fn end_move(round: &mut Round, asked: &KeepNotes, (topic, index): (TopicId, PartitionIndex), reason: MoveReason) {
     let (image, goals) = (round.image(), &asked.goals);
     let mut change = None;
@@ -105,7 +110,11 @@ fn end_move(round: &mut Round, asked: &KeepNotes, (topic, index): (TopicId, Part
         };
         let cannot_take =
             |id: &BrokerId| goals.draining.contains(id) || goals.is_gone(image, *id) || asked.overfull.contains(id);
-        let goes_on = is_wanted && !partition.adding.iter().any(cannot_take);
+        let has_failed =
+            |id: &BrokerId| image.brokers.by_id(*id).is_some_and(|it| !it.has_online(partition.directory(*id)));
+        let may_return = |id: &BrokerId| !asked.absent.contains(id) && !goals.is_gone(image, *id);
+        let has_source = partition.leader.is_some() || partition.isr.iter().chain(&partition.elr).any(may_return);
+        let goes_on = is_wanted && has_source && !partition.adding.iter().any(|id| cannot_take(id) || has_failed(id));
         if partition.is_reassigning() && (goes_on || cancel(&mut plan).is_err()) {
             return;
         }

@@ -15,6 +15,7 @@ use super::planner::{MovePlan, PlannedMove, plan};
 use super::state::{BalancerSight, CANCEL_PAUSE};
 use super::steps::{EndRun, KeepNotes, StartMoves};
 use super::usage::ClusterUsage;
+use crate::controller::partition_change::without;
 use crate::controller::tasks::ControllerTasks;
 use ottla_base::error::ApiError;
 use ottla_base::ids::BrokerId;
@@ -90,22 +91,24 @@ impl ReplicaBalancer<'_> {
         let forgets = now.duration_since(self.last_move) >= MEMORY;
         let is_new_order = !goals.fits(image, &policy);
         let overfull = seen.usage.overfull(policy.disk_percent_max);
-        let keep = KeepNotes { goals: goals.clone(), policy, overfull, is_pause_over, forgets };
+        let absent = seen.absent(image, &policy, now);
+        let keep = KeepNotes { goals: goals.clone(), policy, overfull, absent, is_pause_over, forgets };
         let are_kept = tasks.requests.request(keep).await?;
         if forgets && are_kept {
             self.last_move = now;
         }
         let image = tasks.published.image();
-        if is_new_order || goals.is_empty() || !are_kept || seen.resting(&image, &goals, now).is_some() {
+        if is_new_order || goals.is_empty() || !are_kept || seen.resting(&image, (&goals, &policy), now).is_some() {
             self.queue = None;
             return Ok(());
         }
+        let stalled = seen.stalled(&policy, now);
         let queue = match self.queue.take().filter(|queue| queue.is_current(&image, &goals, now)) {
             Some(queue) => queue,
             None if own_moves(&image).is_empty() && seen.is_outdated(&image, self.last_move, now) => return Ok(()),
             None => self.plan(&image, goals, seen.usage).await,
         };
-        self.queue = self.go_on(&image, queue, policy).await?;
+        self.queue = self.go_on(&image, queue, policy, &stalled).await?;
         Ok(())
     }
 
@@ -126,6 +129,7 @@ impl ReplicaBalancer<'_> {
         image: &ClusterImage,
         mut queue: MoveQueue,
         policy: BalancePolicy,
+        stalled: &[BrokerId],
     ) -> Result<Option<MoveQueue>, ApiError> {
         let (requests, goals, under_way) = (&self.tasks.requests, queue.goals.clone(), own_moves(image).len());
         if queue.moves.is_empty() && under_way == 0 && run_factor(image).is_some() {
@@ -139,7 +143,7 @@ impl ReplicaBalancer<'_> {
         if moves.is_empty() {
             return Ok(Some(queue));
         }
-        let open = queue.open.clone();
+        let open = without(&queue.open, stalled);
         let Some(started) = requests.request(StartMoves { goals, policy, open, moves }).await? else { return Ok(None) };
         queue.has_started |= !started.is_empty();
         started.into_iter().filter(|rest| rest.from != rest.to).for_each(|rest| queue.moves.push_front(rest));

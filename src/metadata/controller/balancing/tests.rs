@@ -22,6 +22,7 @@ use ottla_base::ids::{BrokerId, KafkaUuid, TopicId};
 use ottla_facts::balancing::{BALANCE_ONCE, BALANCE_ONCE_FACTOR, DRAIN_BROKERS};
 use ottla_image::balancing::{BalancerNote, own_moves};
 use ottla_image::brokers::{Broker, BrokerChange};
+use ottla_image::partitions::PartitionChange;
 use ottla_image::{ClusterImage, MetadataRecord, PartitionRegistration, ResourceKind};
 
 const POLICY: BalancePolicy = BalancePolicy {
@@ -110,6 +111,10 @@ impl MadeUpCluster {
         self.image.absorb(&[MetadataRecord::BrokerChange(change)]);
     }
 
+    fn change(&mut self, index: i32, change: PartitionChange) {
+        self.image.absorb(&[MetadataRecord::PartitionChange { topic: KafkaUuid(1000), index, change }]);
+    }
+
     fn goals(&self) -> Goals {
         Goals::of(&self.image, &POLICY, BTreeSet::new())
     }
@@ -119,6 +124,7 @@ impl MadeUpCluster {
             goals: self.goals(),
             policy: POLICY,
             overfull: vec![],
+            absent: self.image.brokers.iter().filter(|it| it.fenced).map(|it| it.id).collect(),
             is_pause_over: false,
             forgets: false
         }));
@@ -280,7 +286,7 @@ fn moves_wait_for_a_broker_until_it_is_gone() {
     cluster.order(BALANCE_ONCE, "true");
     cluster.fence(2, true);
     assert!(!presences.observe(&cluster.image, start));
-    assert!(presences.restart(&cluster.image, &cluster.goals()).unwrap().starts_with("broker 2 is down"));
+    assert!(presences.restart(&cluster.image, &cluster.goals(), &[]).unwrap().starts_with("broker 2 is down"));
     assert_eq!(cluster.start(1), None);
     let gone = |after| presences.gone(&cluster.image, POLICY.gone_after, start + Duration::from_secs(after));
     assert_eq!((gone(59), gone(60)), ([].into(), [BrokerId(2)].into()));
@@ -288,6 +294,43 @@ fn moves_wait_for_a_broker_until_it_is_gone() {
     assert_eq!(plan(&cluster.image, &goals, &cluster.usage).outcome[&BrokerId(2)], (0, 0));
     cluster.fence(2, false);
     assert!(presences.observe(&cluster.image, start), "its leaderships return");
+}
+
+#[test]
+fn a_move_without_a_source_gives_up_its_place() {
+    let mut cluster = MadeUpCluster::with("---").topic("3");
+    cluster.order(DRAIN_BROKERS, "3");
+    assert_eq!(cluster.start(1).map(|started| started.len()), Some(1));
+    cluster.fence(3, true);
+    cluster.change(0, PartitionChange { leader: Some(None), ..PartitionChange::default() });
+    cluster.keep_notes();
+    assert!(own_moves(&cluster.image).is_empty());
+    assert_eq!(cluster.partitions().into_values().next().unwrap().replicas, ids("3"));
+}
+
+#[test]
+fn moves_do_not_wait_for_a_broker_that_is_full_or_never_catches_up() {
+    let mut cluster = MadeUpCluster::with("---").topic("123");
+    cluster.fence(2, true);
+    cluster.change(0, PartitionChange { isr: Some(ids("1")), ..PartitionChange::default() });
+    let (mut presences, start) = (Presences::default(), Env::real().now());
+    presences.observe(&cluster.image, start);
+    let (soon, late) = (start + Duration::from_secs(1), start + POLICY.gone_after);
+    assert_eq!(presences.stalled(|_| Some(start), POLICY.gone_after, soon), [], "that report is from before");
+    assert_eq!(presences.stalled(|_| Some(soon), POLICY.gone_after, soon), ids("23"));
+    assert_eq!(presences.stalled(|_| None, POLICY.gone_after, late), ids("3"));
+    assert_eq!(presences.restart(&cluster.image, &cluster.goals(), &ids("23")), None);
+}
+
+#[test]
+fn leaderships_return_to_a_broker_that_started_before_the_last_leader() {
+    let mut cluster = MadeUpCluster::with("--").topic("12");
+    let (mut presences, now) = (Presences::default(), Env::real().now());
+    let steps = [(None, "2", true), (Some(BrokerId(2)), "2", false), (Some(BrokerId(2)), "12", true)];
+    for (leader, isr, has_returned) in steps {
+        cluster.change(0, PartitionChange { leader: Some(leader), isr: Some(ids(isr)), ..PartitionChange::default() });
+        assert_eq!(presences.observe(&cluster.image, now), has_returned, "{leader:?} {isr}");
+    }
 }
 
 /// Topics of `partitions` each on `old` brokers in `racks` racks, which are joined by `new` ones.
