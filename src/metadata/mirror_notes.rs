@@ -148,6 +148,11 @@ impl MirroredTopic {
         self.state == MirrorState::Stopping
     }
 
+    /// True if nothing is to be fetched: the topic is paused, or is stopped by force.
+    pub fn is_halted(&self) -> bool {
+        self.state == MirrorState::Paused || self.is_forced
+    }
+
     /// True if the source no longer has the topic.
     pub fn is_orphan(&self) -> bool {
         self.failures.contains_key(&WHOLE_TOPIC)

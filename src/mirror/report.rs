@@ -28,7 +28,8 @@ pub fn mirror(
             failure: note.failure(index).map(|failure| failure.why.clone()),
             stop_offset: note.stops.get(index as usize).map(|stop| stop.offset),
             late_end: note.late.get(&index).copied(),
-            progress: progress(parts, TopicIdPartition { topic: topic.id, partition: index }, status),
+            progress: progress(parts, TopicIdPartition { topic: topic.id, partition: index }, status)
+                .map(|it| MirrorProgress { lag: it.lag.filter(|_| !note.is_halted()), ..it }),
         };
         let partitions = (0..count as PartitionIndex).map(partition).collect();
         MirroredTopicFacts { name: topic.name.to_string(), state: note.state, is_forced: note.is_forced, partitions }

@@ -19,7 +19,8 @@ use ottla_base::ids::{LeaderEpoch, Offset};
 /// The whole entries of `log`, which may have any format, as batches of v2. A last entry that is cut off is dropped.
 ///
 /// Batches of v2 stay as they are, and their CRC is the caller's to check; if all are v2, nothing is copied. A
-/// converted entry gets the leader epoch of the batch before it, else `epoch_before`, or 0 if that is negative.
+/// converted entry gets the leader epoch of the batch before it, else `epoch_before`, or 0 if that is negative. So does
+/// a batch that has none.
 pub fn upgrade(log: Bytes, epoch_before: LeaderEpoch) -> Result<Bytes, BatchError> {
     // The smallest entry nearly triples. Beyond that, its writer may have compressed harder than the codec's default.
     let bytes_max = log.len().saturating_mul(3).saturating_add(DECODED_BYTES_MAX);
@@ -30,7 +31,15 @@ pub fn upgrade(log: Bytes, epoch_before: LeaderEpoch) -> Result<Bytes, BatchErro
     while let Some(entry) = first_entry(&log[read..])? {
         if entry[layout::MAGIC] as i8 == MAGIC {
             let header = BatchHeader::parse(entry)?;
-            epoch = if header.leader_epoch < 0 { epoch } else { header.leader_epoch };
+            if header.leader_epoch < 0 {
+                // The epoch lies before what the CRC covers.
+                let (before, after) = (read + layout::LEADER_EPOCH, read + layout::MAGIC);
+                out.extend_from_slice(&log[copied..before]);
+                out.extend_from_slice(&epoch.to_be_bytes());
+                copied = after;
+            } else {
+                epoch = header.leader_epoch;
+            }
         } else {
             out.extend_from_slice(&log[copied..read]);
             out.extend_from_slice(&convert(entry, epoch)?);

@@ -204,7 +204,7 @@ impl MirrorRound<'_> {
     fn delete(&mut self) -> Result<(), ApiError> {
         if let [(first, _), others @ ..] = &self.closed(None)[..] {
             let more = if others.is_empty() { String::new() } else { format!(" and {} more", others.len()) };
-            return Err(invalid(format!("the mirror still copies {first}{more}: stop or delete its topics first")));
+            return Err(invalid(format!("the mirror still copies {first}{more}: --stop ends that, with --force at once")));
         }
         let image = self.round.image();
         let mut records = vec![MirrorDefinition::record(self.name, None), copies_record(self.name, &[])];
@@ -291,6 +291,7 @@ impl MirrorRound<'_> {
         let Some(name) = self.round.image().topics.by_id(topic).map(|topic| topic.name.clone()) else { return };
         self.amend(&name, |note| {
             for (partition, failure) in failures.into_iter().filter(|_| note.state != MirrorState::Stopped) {
+                note.accepted.remove(&partition);
                 match failure {
                     Some(failure) => note.failures.insert(partition, failure),
                     None => note.failures.remove(&partition),

@@ -12,15 +12,17 @@ use kafka_protocol::messages::fetch_response::PartitionData;
 
 use super::item::{CopyItem, CopyShared};
 use ottla_base::error::ErrorCode;
-use ottla_base::ids::{Offset, PartitionIndex, TopicId};
+use ottla_base::ids::{LeaderEpoch, Offset, PartitionIndex, TopicId};
 use ottla_base::sabotage;
 use ottla_client::{KafkaClient, PartitionName, Visible};
-use ottla_metadata::{MirrorChange, MirrorCure, MirrorFailure, ProducerIdSpace};
+use ottla_metadata::{MIRROR_EPOCH_LEAD, MirrorChange, MirrorCure, MirrorFailure, ProducerIdSpace};
 use ottla_partitions::{Divergence, FetchPosition, FollowerError};
 use ottla_records::old_formats;
 
 /// A batch counts as damaged at the source when so many answers in a row have begun with it.
 const DAMAGED_ANSWERS: u32 = 3;
+/// A leader epoch rises by one record of the metadata at a time, so it does not follow a batch that is further ahead.
+const EPOCH_JUMP_MAX: LeaderEpoch = 100_000;
 /// The times in ListOffsets that stand for the start and the end of a log.
 const EARLIEST: i64 = -2;
 const LATEST: i64 = -1;
@@ -41,6 +43,7 @@ pub struct AnswerRound<'a> {
     client: &'a KafkaClient,
     producers: ProducerIdSpace,
     later_starts: Vec<(&'a CopyItem, Offset)>,
+    raises: Vec<(&'a CopyItem, LeaderEpoch)>,
     out_of_range: Vec<&'a AskedPartition<'a>>,
     /// With the start of the source's log, and with where the logs part.
     overtaken: Vec<(&'a AskedPartition<'a>, Offset)>,
@@ -55,6 +58,7 @@ impl<'a> AnswerRound<'a> {
             client,
             producers: ProducerIdSpace::of(&shared.link.parts.metadata.image()),
             later_starts: Vec::new(),
+            raises: Vec::new(),
             out_of_range: Vec::new(),
             overtaken: Vec::new(),
             diverged: Vec::new(),
@@ -89,9 +93,9 @@ impl<'a> AnswerRound<'a> {
         join_all(cuts.iter().map(|(it, parting)| it.item.partition.truncate_to_divergence(&it.at, *parting))).await;
         join_all(self.later_starts.iter().map(|(item, start)| item.partition.follow_log_start(*start))).await;
         // Consumers check their positions when they see a new epoch.
-        let raises =
-            cuts.iter().map(|(it, _)| (it.item.topic().to_string(), it.item.partition.index(), it.at.epoch + 1));
-        let raise = Some(MirrorChange::RaiseEpochs(raises.collect())).filter(|_| !cuts.is_empty());
+        self.raises.extend(cuts.iter().map(|(it, _)| (it.item, it.at.epoch + 1)));
+        let raises = self.raises.iter().map(|(it, epoch)| (it.topic().to_string(), it.partition.index(), *epoch));
+        let raise = Some(MirrorChange::RaiseEpochs(raises.collect())).filter(|_| !self.raises.is_empty());
         let failures =
             self.failures.into_iter().map(|(topic, failures)| MirrorChange::Fail { topic: topic.0, failures });
         for change in raise.into_iter().chain(failures).collect::<Vec<_>>() {
@@ -104,6 +108,9 @@ impl<'a> AnswerRound<'a> {
     async fn append(&mut self, asked: &'a AskedPartition<'a>, answer: PartitionData) -> Result<bool, String> {
         let (link, AskedPartition { item, at, .. }) = (&self.shared.link, asked);
         let (sent, now_ms) = (answer.records.unwrap_or_default(), link.env().wall_ms());
+        if !sent.is_empty() && item.is_halted(&link.parts.metadata.image()) {
+            return Ok(false);
+        }
         let batches = match old_formats::upgrade(sent.clone(), at.last_epoch) {
             Ok(batches) => batches,
             Err(why) => match old_formats::upgrade(sound_entries(&sent), at.last_epoch) {
@@ -137,10 +144,19 @@ impl<'a> AnswerRound<'a> {
             }
         };
         item.progress.lock().note_answer(answer.high_watermark, end, (link.env().now(), now_ms));
-        if end == at.from && !batches.is_empty() {
+        if end == at.from
+            && let Some(Ok((first, _))) = ottla_records::batches(batches.clone()).next()
+        {
+            // As a rule the source's Metadata tells of its epoch first, but not after it was rebuilt on old disks.
+            let wanted = Some(first.leader_epoch).filter(|epoch| *epoch < at.epoch.saturating_add(EPOCH_JUMP_MAX));
+            self.raises.extend(wanted.map(|epoch| (*item, epoch + MIRROR_EPOCH_LEAD)));
             return Err("its leader epoch has to be raised above that of the source".into());
         }
         link.status.copied_bytes.fetch_add(batches.len() as u64, Ordering::Relaxed);
+        if item.note.accepted.contains_key(&item.partition.index()) {
+            // What was accepted is over, and does not cover a later loss.
+            self.failures.entry(item.partition.topic_id()).or_default().insert(item.partition.index(), None);
+        }
         if answer.log_start_offset.min(at.high_watermark) > at.log_start {
             self.later_starts.push((item, answer.log_start_offset));
         }
@@ -185,7 +201,8 @@ impl<'a> AnswerRound<'a> {
     /// True if the log may begin anew at `start`; else the partition fails.
     fn may_skip(&mut self, asked: &AskedPartition<'_>, start: Offset) -> bool {
         let from = asked.at.from;
-        if asked.at.last_epoch < 0 || is_accepted(asked) || sabotage::on(sabotage::MirrorSkipsSilently) {
+        let is_beginning = from == 0 && !asked.item.progress.lock().has_begun();
+        if is_beginning || is_accepted(asked) || sabotage::on(sabotage::MirrorSkipsSilently) {
             return true;
         }
         let why = format!(

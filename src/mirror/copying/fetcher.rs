@@ -108,9 +108,13 @@ impl SourceFetcher<'_> {
         let throttled =
             Duration::from_millis(response.throttle_time_ms.clamp(0, THROTTLE_MS_MAX).unsigned_abs().into());
         let throttled_until = link.env().now() + throttled;
+        let is_sound = response.responses.iter().flat_map(|it| &it.partitions).all(|it| it.error_code == 0);
         let bytes = self.apply(&asked, response, version).await;
-        self.answered = Some(link.env().now());
-        link.env().sleep_until(self.shared.pay(bytes, began).max(throttled_until)).await;
+        self.answered = is_sound.then(|| link.env().now());
+        self.shared.pay(bytes, began).await;
+        if link.env().now() < throttled_until {
+            link.env().sleep_until(throttled_until).await;
+        }
         Ok(())
     }
 
@@ -157,7 +161,7 @@ impl SourceFetcher<'_> {
         let key =
             |item: &'_ CopyItem| if by_id { (item.note.source_id, None) } else { (0, Some(item.topic().clone())) };
         let mut open: BTreeMap<_, _> = asked.iter().map(|it| ((key(it.item), it.item.partition.index()), it)).collect();
-        let (mut round, mut bytes) = (AnswerRound::new(self.shared, &self.client), 0);
+        let (mut round, mut bytes, mut passed_over) = (AnswerRound::new(self.shared, &self.client), 0, None);
         for topic in response.responses {
             let key = if by_id { (KafkaUuid::from(topic.topic_id).0, None) } else { (0, Some((**topic.topic).into())) };
             for answer in topic.partitions {
@@ -166,9 +170,13 @@ impl SourceFetcher<'_> {
                 bytes += received;
                 if round.take(asked, answer).await {
                     self.turn = asked.place + 1;
+                } else if passed_over.is_none() && asked.item.progress.lock().is_behind(asked.at.from) {
+                    passed_over = Some(asked.place);
                 }
             }
         }
+        // Only the first partition of a response gets a batch that is larger than the limits.
+        self.turn = passed_over.unwrap_or(self.turn);
         round.finish().await;
         bytes
     }

@@ -9,9 +9,12 @@ use tokio::time::Instant;
 
 use super::progress::PartitionCopy;
 use crate::link::MirrorLink;
-use ottla_base::ids::{LeaderEpoch, TopicName};
-use ottla_metadata::MirroredTopic;
+use ottla_base::ids::{LeaderEpoch, Offset, TopicName};
+use ottla_metadata::{ClusterImage, MirroredTopic};
 use ottla_partitions::Partition;
+
+/// How soon a fetcher that waits for the throttle notices another rate.
+const RATE_LOOK: Duration = Duration::from_millis(500);
 
 /// One partition to copy.
 #[derive(Clone)]
@@ -21,6 +24,8 @@ pub struct CopyItem {
     pub epoch: LeaderEpoch,
     pub source_epoch: LeaderEpoch,
     pub note: Arc<MirroredTopic>,
+    /// The end of the metadata log in the image that the note is from.
+    pub noted_at: Offset,
     pub is_compacted: bool,
     pub progress: Arc<Mutex<PartitionCopy>>,
 }
@@ -30,19 +35,25 @@ pub struct CopyShared {
     pub link: Arc<MirrorLink>,
     /// The source may have other leaders, or other topics.
     pub is_stale: Notify,
-    /// When what was fetched is paid for, at `mirror.replication.throttled.rate`.
-    paid_until: Mutex<Option<Instant>>,
+    /// When what was fetched is paid for, and at which `mirror.replication.throttled.rate`.
+    debt: Mutex<Option<(Instant, u64)>>,
 }
 
 impl CopyItem {
     pub fn topic(&self) -> &TopicName {
         self.partition.topic()
     }
+
+    /// True if an order since then has ended the fetching.
+    pub fn is_halted(&self, image: &ClusterImage) -> bool {
+        image.index.next_offset != self.noted_at
+            && MirroredTopic::named(image, self.topic()).is_none_or(|note| note.is_halted())
+    }
 }
 
 impl CopyShared {
     pub fn new(link: Arc<MirrorLink>) -> Arc<CopyShared> {
-        Arc::new(CopyShared { link, is_stale: Notify::new(), paid_until: Mutex::default() })
+        Arc::new(CopyShared { link, is_stale: Notify::new(), debt: Mutex::default() })
     }
 
     /// Bytes per second; `None` without a limit.
@@ -51,12 +62,17 @@ impl CopyShared {
         (rate < i64::MAX).then(|| rate.unsigned_abs().max(1))
     }
 
-    /// Counts the bytes of a fetch that began at `began`; returns when the next may begin.
-    pub fn pay(&self, bytes: usize, began: Instant) -> Instant {
-        let Some(rate) = self.rate() else { return began };
-        let mut until = self.paid_until.lock();
-        let from = until.map_or(began, |until| until.max(began));
-        *until.insert(from + Duration::from_secs_f64(bytes as f64 / rate as f64))
+    /// Counts the bytes of a fetch that began at `began`, and waits until the next may begin, or the rate is changed.
+    pub async fn pay(&self, bytes: usize, began: Instant) {
+        let (Some(rate), env) = (self.rate(), self.link.env()) else { return };
+        let until = {
+            let mut debt = self.debt.lock();
+            let from = debt.filter(|(_, at)| *at == rate).map_or(began, |(until, _)| until.max(began));
+            debt.insert((from + Duration::from_secs_f64(bytes as f64 / rate as f64), rate)).0
+        };
+        while env.now() < until && self.rate() == Some(rate) {
+            env.sleep_until(until.min(env.now() + RATE_LOOK)).await;
+        }
     }
 
     /// Notes why a partition was not fetched. It is tried again after a pause, and with fresh metadata.

@@ -22,7 +22,6 @@ use crate::source::SourceView;
 use ottla_base::ids::LeaderEpoch;
 use ottla_base::sabotage;
 use ottla_client::BrokerAddress;
-use ottla_facts::mirrors::MirrorState;
 use ottla_metadata::{ClusterImage, MIRROR_EPOCH_LEAD, MirrorChange, MirroredTopic, ResourceKind};
 
 /// The least time between two looks, each of which walks all partitions of the mirror.
@@ -99,11 +98,12 @@ impl MirrorCopier {
                 let new = || Arc::new(Mutex::new(PartitionCopy::new(now, note.caught_up_ms)));
                 let progress = known.get(&partition.id()).cloned().unwrap_or_else(new);
                 led.insert(partition.id(), progress.clone());
-                if note.state != MirrorState::Paused && !note.is_forced && note.failure(partition.index()).is_none() {
+                if !note.is_halted() && note.failure(partition.index()).is_none() {
                     items.push(CopyItem {
                         partition,
                         epoch,
                         note: note.clone(),
+                        noted_at: image.index.next_offset,
                         is_compacted,
                         source_epoch: -1,
                         progress,

@@ -61,6 +61,11 @@ impl PartitionCopy {
         self.source_end.is_some_and(|(end, _)| end > log_end)
     }
 
+    /// True once the source has served a fetch.
+    pub fn has_begun(&self) -> bool {
+        self.source_end.is_some()
+    }
+
     /// Notes that nothing is copied yet, so that nothing can be out of date.
     pub fn note_empty(&mut self, now_ms: WallMillis) {
         (self.heard_ms, self.caught_up_ms, self.suspect_below) = (now_ms, now_ms, 0);

@@ -1,7 +1,8 @@
 //! Copies the committed offsets of the source's groups, and their settings.
 //!
 //! Invariants: an offset is committed here only when the copy has reached it, and never for a group that has members
-//! here. It moves back only if it has done so at the source: a group that has read on here repeats nothing.
+//! here. A group that has read on here keeps its offset, and repeats nothing. In doubt it gets that of the source, and
+//! skips nothing.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -31,18 +32,24 @@ pub enum GroupRound {
     Ordinary,
     /// Before a stop: every group is compared, and none may have offsets in an open transaction.
     Last,
+    /// At a stop without the source: no offset lies beyond the end of its copy.
+    Forced,
 }
 
 /// What this broker has seen of the source's groups.
 #[derive(Default)]
-pub struct GroupCopier(BTreeMap<String, SeenGroup>);
+pub struct GroupCopier {
+    groups: BTreeMap<String, SeenGroup>,
+    /// The ids of the copies. The offsets of one that is made anew have gone with it.
+    topics: BTreeSet<u128>,
+}
 
 struct SeenGroup {
     listing: GroupListing,
     /// Of the topics that are copied.
     commits: StoredCommits,
-    /// The partitions whose offset has moved back at the source, and not yet here.
-    rewound: BTreeSet<PartitionName>,
+    /// What this task has last committed here.
+    written: PartitionEnds,
     /// When all of them were last found here, or committed; `None` if one has changed since.
     settled: Option<Instant>,
 }
@@ -59,11 +66,11 @@ impl GroupCopier {
         }
         let mut notices = Notices::of(Area::Groups);
         match self.read(link, round, &mut notices).await {
-            Ok(_) => self.write(link, local, (round == GroupRound::Last, false), &mut notices).await,
+            Ok(_) => self.write(link, local, round, &mut notices).await,
             Err(why) => notices.fail(None, why),
         }
         copy_settings(link, local, &mut notices).await.unwrap_or_else(|why| notices.fail(None, why));
-        link.status.sync.lock().get_or_insert_default().groups = self.0.len();
+        link.status.sync.lock().get_or_insert_default().groups = self.groups.len();
         notices.publish(link)
     }
 
@@ -81,13 +88,13 @@ impl GroupCopier {
     pub async fn clamp(&mut self, link: &MirrorLink, local: &KafkaClient) {
         let (mut notices, stopping) = (Notices::of(Area::Groups), copied_topics(link));
         let mut forced = GroupCopier::default();
-        for (id, seen) in &self.0 {
+        for (id, seen) in &self.groups {
             let mut commits = seen.commits.clone();
             commits.retain(|name, _| stopping.get(&name.topic).is_some_and(|note| note.is_forced));
-            let (listing, rewound) = (seen.listing.clone(), seen.rewound.clone());
-            forced.0.insert(id.clone(), SeenGroup { listing, commits, rewound, settled: None });
+            let (listing, written) = (seen.listing.clone(), seen.written.clone());
+            forced.groups.insert(id.clone(), SeenGroup { listing, commits, written, settled: None });
         }
-        forced.write(link, local, (true, true), &mut notices).await;
+        forced.write(link, local, GroupRound::Forced, &mut notices).await;
         // A forced stop waits for nothing.
         let _ = notices.publish(link);
     }
@@ -102,7 +109,11 @@ impl GroupCopier {
         let mut listings = link.source.list_groups().await?;
         listings.retain(|listing| link.settings.groups.has(&listing.id));
         let found = link.source.commits_of_groups(&listings, round == GroupRound::Last).await;
-        let (topics, mut before, mut moved) = (copied_topics(link), std::mem::take(&mut self.0), None);
+        let (topics, mut before, mut moved) = (copied_topics(link), std::mem::take(&mut self.groups), None);
+        let copies = std::mem::replace(&mut self.topics, topics.values().map(|note| note.id).collect());
+        if !copies.is_subset(&self.topics) {
+            before.values_mut().for_each(|seen| seen.settled = None);
+        }
         for (listing, commits) in listings.into_iter().zip(found) {
             let (id, seen) = (listing.id.clone(), before.remove(&listing.id));
             let mut commits = match commits {
@@ -110,7 +121,7 @@ impl GroupCopier {
                 Err(why) if why.code() == ErrorCode::GroupIdNotFound => continue,
                 Err(why) => {
                     notices.add(about(&id, why.into()), true);
-                    self.0.extend(seen.map(|seen| (id, seen)));
+                    self.groups.extend(seen.map(|seen| (id, seen)));
                     continue;
                 }
             };
@@ -118,49 +129,54 @@ impl GroupCopier {
             if commits.is_empty() {
                 continue;
             }
-            let new = || SeenGroup { listing, commits: BTreeMap::new(), rewound: BTreeSet::new(), settled: None };
+            let new = || SeenGroup { listing, commits: BTreeMap::new(), written: BTreeMap::new(), settled: None };
             let mut seen = seen.unwrap_or_else(new);
             for (name, commit) in commits.iter().filter(|(name, commit)| seen.commits.get(*name) != Some(commit)) {
                 let earlier = seen.commits.get(name).map(|earlier| earlier.offset);
-                seen.rewound.extend((earlier > Some(commit.offset)).then(|| name.clone()));
                 seen.settled = None;
                 if topics[&name.topic].is_stopping() && earlier != Some(commit.offset) {
                     moved = Some(id.clone());
                 }
             }
-            self.0.insert(id, SeenGroup { commits, ..seen });
+            self.groups.insert(id, SeenGroup { commits, ..seen });
         }
         Ok(moved)
     }
 
-    /// Commits what has changed, or `all`. Offsets are also renewed before they could expire.
-    async fn write(
-        &mut self,
-        link: &MirrorLink,
-        local: &KafkaClient,
-        (all, clamps): (bool, bool),
-        notices: &mut Notices,
-    ) {
+    /// Commits what has changed, and at a stop all. Offsets are also renewed before they could expire.
+    async fn write(&mut self, link: &MirrorLink, local: &KafkaClient, round: GroupRound, notices: &mut Notices) {
         let (image, now) = (link.parts.metadata.image(), link.env().now());
         let retention_minutes = link.parts.config.load().broker().offsets_retention_minutes.unsigned_abs();
         let renewal = Duration::from_secs(u64::from(retention_minutes) * 60) / 4;
-        let is_due = |seen: &&mut SeenGroup| all || seen.settled.is_none_or(|at| now - at >= renewal);
-        let mut due: Vec<&mut SeenGroup> = self.0.values_mut().filter(is_due).collect();
+        let is_due =
+            |seen: &&mut SeenGroup| round != GroupRound::Ordinary || seen.settled.is_none_or(|at| now - at >= renewal);
+        let mut due: Vec<&mut SeenGroup> = self.groups.values_mut().filter(is_due).collect();
+        if due.is_empty() {
+            return;
+        }
+        let joined = match local.list_groups().await {
+            Ok(groups) => groups.into_iter().filter(|it| !it.protocol_type.is_empty()).map(|it| it.id).collect(),
+            Err(why) => return notices.fail(None, format!("the groups of this cluster cannot be listed: {why}")),
+        };
         let partitions: BTreeSet<_> = due.iter().flat_map(|seen| seen.commits.keys().cloned()).collect();
         let ends = known_ends(local, &Vec::from_iter(partitions)).await;
+        let stopping = copied_topics(link).into_iter().filter(|(_, note)| note.is_stopping()).map(|(name, _)| name);
+        let writer = OffsetWriter { local, image: &image, ends, joined, stopping: stopping.collect(), round };
         for groups in due.chunks_mut(GROUPS_AT_ONCE) {
-            let written: Vec<_> = groups.iter().map(|seen| commit(local, &image, seen, (&ends, clamps))).collect();
+            let written: Vec<_> = groups.iter_mut().map(|seen| writer.commit(seen)).collect();
             let outcomes = join_all(written).await;
             for (seen, outcome) in groups.iter_mut().zip(outcomes) {
                 let id = &seen.listing.id;
+                let hint = |why| MirrorNotice { is_error: false, ..about(id, why) };
                 match outcome {
-                    Ok(waiting) if waiting.is_empty() => (seen.settled, seen.rewound) = (Some(now), BTreeSet::new()),
-                    Ok(waiting) => {
-                        let is_stopping = |name: &PartitionName| is_stopping(&image, &name.topic);
+                    Ok(LeftOffsets { waiting, .. }) if !waiting.is_empty() => {
                         let why = format!("its offset for {} waits until the copy has reached it", waiting[0]);
-                        notices
-                            .add(MirrorNotice { is_error: false, ..about(id, why) }, waiting.iter().any(is_stopping));
+                        notices.add(hint(why), waiting.iter().any(|name| writer.stopping.contains(&name.topic)));
                     }
+                    Ok(LeftOffsets { kept: Some(name), .. }) => {
+                        notices.add(hint(format!("it has read on in {name} here, and keeps that offset")), false);
+                    }
+                    Ok(_) => seen.settled = Some(now),
                     Err((ErrorCode::UnknownMemberId | ErrorCode::NonEmptyGroup, _)) => {
                         notices
                             .add(about(id, "it has members in this cluster, and keeps its own offsets".into()), false);
@@ -181,55 +197,77 @@ enum OffsetFate {
     Wait,
 }
 
-/// `end` is that of the copy, if it is known.
-fn fate(source: Offset, here: Option<Offset>, end: Option<Offset>, (is_rewound, clamps): (bool, bool)) -> OffsetFate {
-    match end.map(|end| if clamps { source.min(end) } else { source }).filter(|offset| Some(*offset) <= end) {
-        _ if here > Some(source) && !is_rewound => OffsetFate::Keep,
-        Some(offset) => OffsetFate::Commit(offset),
-        None => OffsetFate::Wait,
+/// `own` is the offset that the group itself has committed here, and `end` that of the copy, if it is known.
+fn fate(source: Offset, own: Option<Offset>, end: Option<Offset>, round: GroupRound) -> OffsetFate {
+    match (end, round) {
+        _ if own > Some(source) => OffsetFate::Keep,
+        (Some(end), GroupRound::Forced) => OffsetFate::Commit(source.min(end)),
+        // The copy is complete, so such an offset lies beyond the end at the source too.
+        (Some(_), GroupRound::Last) => OffsetFate::Commit(source),
+        (Some(end), GroupRound::Ordinary) if source <= end => OffsetFate::Commit(source),
+        _ => OffsetFate::Wait,
     }
 }
 
-/// Commits the offsets of one group. Returns the partitions whose offsets wait.
-async fn commit(
-    local: &KafkaClient,
-    image: &ClusterImage,
-    seen: &SeenGroup,
-    (ends, clamps): (&PartitionEnds, bool),
-) -> Result<Vec<PartitionName>, (ErrorCode, String)> {
-    let failed = |why: ClientError| (why.code(), String::from(why));
-    let here = match local.offsets_of_group(&seen.listing).await {
-        Err(why) if why.code() == ErrorCode::GroupIdNotFound => BTreeMap::new(),
-        kept => kept.map_err(failed)?,
-    };
-    let (is_share, mut commits, mut waiting) =
-        (seen.listing.family == GroupFamily::Share, StoredCommits::new(), Vec::new());
-    for (name, commit) in &seen.commits {
-        let (here, end) = (here.get(name).map(|kept| kept.offset), ends.get(name).copied());
-        match fate(commit.offset, here, end, (seen.rewound.contains(name), clamps)) {
-            // Setting its start again would make a share group forget what it has completed behind it.
-            OffsetFate::Commit(offset) if is_share && here == Some(offset) => {}
-            OffsetFate::Commit(offset) => {
-                // A consumer would wait for an epoch that this cluster has not reached.
-                let own = image.topics.by_name(&name.topic).and_then(|topic| topic.partition(name.partition));
-                let is_known =
-                    |epoch: &i32| offset == commit.offset && own.is_some_and(|own| *epoch < own.leader_epoch);
-                let leader_epoch = commit.leader_epoch.filter(is_known);
-                commits.insert(name.clone(), StoredCommit { offset, leader_epoch, metadata: commit.metadata.clone() });
+/// Commits offsets in this cluster, in one round.
+struct OffsetWriter<'a> {
+    local: &'a KafkaClient,
+    image: &'a ClusterImage,
+    ends: PartitionEnds,
+    /// The groups that have had members here, and the topics that are stopping.
+    joined: BTreeSet<String>,
+    stopping: BTreeSet<String>,
+    round: GroupRound,
+}
+
+/// The partitions for which a group has not got the offset of the source.
+#[derive(Default)]
+struct LeftOffsets {
+    waiting: Vec<PartitionName>,
+    kept: Option<PartitionName>,
+}
+
+impl OffsetWriter<'_> {
+    async fn commit(&self, seen: &mut SeenGroup) -> Result<LeftOffsets, (ErrorCode, String)> {
+        let failed = |why: ClientError| (why.code(), String::from(why));
+        let here = match self.local.offsets_of_group(&seen.listing).await {
+            Err(why) if why.code() == ErrorCode::GroupIdNotFound => BTreeMap::new(),
+            kept => kept.map_err(failed)?,
+        };
+        let (id, is_share) = (&seen.listing.id, seen.listing.family == GroupFamily::Share);
+        let (mut commits, mut left) = (StoredCommits::new(), LeftOffsets::default());
+        for (name, commit) in &seen.commits {
+            let here = here.get(name).map(|kept| kept.offset);
+            let is_own = |here: &Offset| seen.written.get(name).map_or(self.joined.contains(id), |it| it != here);
+            let round = if self.stopping.contains(&name.topic) { self.round } else { GroupRound::Ordinary };
+            match fate(commit.offset, here.filter(is_own), self.ends.get(name).copied(), round) {
+                // Setting its start again would make a share group forget what it has completed behind it.
+                OffsetFate::Commit(offset) if is_share && here == Some(offset) => {}
+                OffsetFate::Commit(offset) => {
+                    // A consumer would wait for an epoch that this cluster has not reached.
+                    let own = self.image.topics.by_name(&name.topic).and_then(|it| it.partition(name.partition));
+                    let is_known =
+                        |epoch: &i32| offset == commit.offset && own.is_some_and(|own| *epoch < own.leader_epoch);
+                    let (leader_epoch, metadata) = (commit.leader_epoch.filter(is_known), commit.metadata.clone());
+                    commits.insert(name.clone(), StoredCommit { offset, leader_epoch, metadata });
+                }
+                OffsetFate::Keep => left.kept = Some(name.clone()),
+                OffsetFate::Wait => left.waiting.push(name.clone()),
             }
-            OffsetFate::Keep => {}
-            OffsetFate::Wait => waiting.push(name.clone()),
         }
-    }
-    let (id, starts) = (&seen.listing.id, || commits.iter().map(|(name, it)| (name.clone(), it.offset)).collect());
-    let codes = match is_share {
-        _ if commits.is_empty() => return Ok(waiting),
-        true => local.alter_share_offsets(id, &starts()).await,
-        false => local.alter_commits(id, &commits).await,
-    };
-    match codes.map_err(failed)?.into_iter().find(|(_, code)| code.is_error()) {
-        Some((name, code)) => Err((code, format!("this cluster answers {} for {name}", code.name()))),
-        None => Ok(waiting),
+        let offsets: PartitionEnds = commits.iter().map(|(name, it)| (name.clone(), it.offset)).collect();
+        // If the answer is lost, what is found here later may be either one.
+        seen.written.retain(|name, _| !offsets.contains_key(name));
+        let codes = match is_share {
+            _ if commits.is_empty() => return Ok(left),
+            true => self.local.alter_share_offsets(id, &offsets).await,
+            false => self.local.alter_commits(id, &commits).await,
+        };
+        if let Some((name, code)) = codes.map_err(failed)?.into_iter().find(|(_, code)| code.is_error()) {
+            return Err((code, format!("this cluster answers {} for {name}", code.name())));
+        }
+        seen.written.extend(offsets);
+        Ok(left)
     }
 }
 
@@ -265,10 +303,6 @@ fn copied_topics(link: &MirrorLink) -> BTreeMap<String, MirroredTopic> {
     topics.map(|(topic, note)| (topic.name.to_string(), note)).collect()
 }
 
-fn is_stopping(image: &ClusterImage, topic: &str) -> bool {
-    MirroredTopic::named(image, topic).is_some_and(|note| note.is_stopping())
-}
-
 fn about(group: &str, text: String) -> MirrorNotice {
     MirrorNotice { group: Some(group.to_owned()), ..Area::Groups.error(None, text) }
 }
@@ -279,12 +313,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_offset_waits_for_the_copy_and_moves_back_only_with_the_source() {
-        let plain = (false, false);
-        assert_eq!([9, 10, 11].map(|source| fate(source, None, Some(10), plain)), [Commit(9), Commit(10), Wait]);
-        assert_eq!(fate(5, None, None, plain), Wait, "the end is not known");
-        assert_eq!(fate(5, Some(8), Some(10), plain), Keep);
-        assert_eq!(fate(5, Some(8), Some(10), (true, false)), Commit(5));
-        assert_eq!(fate(12, Some(8), Some(10), (false, true)), Commit(10), "a forced stop clamps it");
+    fn an_offset_waits_for_the_copy_and_leaves_the_progress_of_its_group_here() {
+        let ordinary = |source, own, end| fate(source, own, end, GroupRound::Ordinary);
+        assert_eq!([9, 10, 11].map(|source| ordinary(source, None, Some(10))), [Commit(9), Commit(10), Wait]);
+        assert_eq!(ordinary(5, None, None), Wait, "the end is not known");
+        assert_eq!([5, 9].map(|source| ordinary(source, Some(8), Some(10))), [Keep, Commit(9)]);
+        assert_eq!(fate(12, Some(8), Some(10), GroupRound::Last), Commit(12));
+        assert_eq!(fate(12, Some(8), Some(10), GroupRound::Forced), Commit(10));
     }
 }

@@ -14,6 +14,8 @@ mod topics;
 use std::sync::Arc;
 use std::time::Duration;
 
+use tokio::time::Instant;
+
 use self::ends::{CatchUpMarks, known_ends, source_ends};
 use self::groups::{GroupCopier, GroupRound};
 use self::notices::{Area, Notices};
@@ -27,8 +29,11 @@ use ottla_metadata::{ClusterImage, MirrorDefinition, MirroredTopic};
 
 /// The pause between two rounds while a stop waits, and the least at all.
 const STOPPING_PAUSE: Duration = Duration::from_millis(100);
-/// Other rounds take at most a tenth of the time, however large the source is.
+/// Other rounds take a tenth of the time, unless they are very long: one may only have waited for timeouts.
 const PAUSE_PER_ROUND: u32 = 9;
+const PAUSE_MAX: Duration = Duration::from_secs(20);
+/// For so long, at least, a stop has the task to itself.
+const STOP_HEAD_START: Duration = Duration::from_secs(2);
 const LOCAL_RETRY_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Runs for ever.
@@ -44,6 +49,7 @@ pub async fn run(link: Arc<MirrorLink>) {
         groups: GroupCopier::default(),
         marks: CatchUpMarks::default(),
         stop: DrainedStop::default(),
+        ordinary_at: None,
     };
     loop {
         let (orders, began) = (Orders::of(&images.borrow_and_update(), &link.name), env.now());
@@ -52,12 +58,12 @@ pub async fn run(link: Arc<MirrorLink>) {
         let waits_for = tokio::select! {
             biased;
             waits_for = syncer.round(&orders) => waits_for,
-            _ = images.wait_for(is_newly_forced) => continue,
+            forced = images.wait_for(is_newly_forced) => if forced.is_ok() { continue } else { return },
         };
         link.status.sync.lock().get_or_insert_default().stop_waits_for = waits_for;
         env.sleep(STOPPING_PAUSE).await;
         if !orders.is_stopping {
-            let pause = link.refresh_interval().max((env.now() - began) * PAUSE_PER_ROUND);
+            let pause = link.refresh_interval().max(PAUSE_MAX.min((env.now() - began) * PAUSE_PER_ROUND));
             env.timeout(pause, images.wait_for(|image| Orders::of(image, &link.name) != orders)).await;
         }
     }
@@ -92,6 +98,8 @@ struct MirrorSyncer<'a> {
     groups: GroupCopier,
     marks: CatchUpMarks,
     stop: DrainedStop,
+    /// When a stop that waits next has to make way for an ordinary round.
+    ordinary_at: Option<Instant>,
 }
 
 impl MirrorSyncer<'_> {
@@ -107,17 +115,24 @@ impl MirrorSyncer<'_> {
             Err(failure) => return orders.is_stopping.then_some(failure),
         };
         link.status.sync.lock().get_or_insert_default().answered = Some(link.env().now());
+        let mut waits_for = None;
         if orders.is_stopping {
-            return self.stop_if_drained(&view, orders).await.err();
+            let due = *self.ordinary_at.get_or_insert(link.env().now() + link.refresh_interval().max(STOP_HEAD_START));
+            waits_for = self.stop_if_drained(&view, orders).await.err();
+            if waits_for.is_none() || link.env().now() < due {
+                return waits_for;
+            }
+        } else {
+            self.stop = DrainedStop::default();
         }
-        self.stop = DrainedStop::default();
+        self.ordinary_at = None;
         if orders.closed > 0 || !orders.definition.started.is_empty() {
             // Errors are published, and the next round tries again.
             let _ = self.copy_all(&view, orders, GroupRound::Ordinary).await;
             self.marks.advance(link, &self.local).await;
         }
         stop::watch(link, &view).await;
-        None
+        waits_for
     }
 
     /// Copies topics, settings, ACLs, quotas and groups. The error is the first that would make a stop incomplete.

@@ -3,7 +3,8 @@
 use std::collections::BTreeSet;
 
 use crate::link::MirrorLink;
-use ottla_facts::mirrors::MirrorNotice;
+use ottla_facts::mirrors::{MirrorNotice, MirrorState};
+use ottla_metadata::{MirrorDefinition, MirroredTopic};
 
 /// What a notice is about.
 #[derive(Clone, Copy)]
@@ -20,8 +21,8 @@ pub enum Area {
 pub struct Notices {
     area: Area,
     all: Vec<MirrorNotice>,
-    /// The first error after which a stop would be incomplete.
-    blocking: Option<MirrorNotice>,
+    /// The errors after which a stop of their topic would be incomplete.
+    blocking: Vec<MirrorNotice>,
 }
 
 impl Area {
@@ -38,7 +39,7 @@ impl Area {
 
 impl Notices {
     pub fn of(area: Area) -> Notices {
-        Notices { area, all: Vec::new(), blocking: None }
+        Notices { area, all: Vec::new(), blocking: Vec::new() }
     }
 
     /// Something is left out on purpose.
@@ -52,15 +53,13 @@ impl Notices {
     }
 
     pub fn add(&mut self, notice: MirrorNotice, is_blocking: bool) {
-        if is_blocking && self.blocking.is_none() {
-            self.blocking = Some(notice.clone());
-        }
+        self.blocking.extend(is_blocking.then(|| notice.clone()));
         self.all.push(notice);
     }
 
     /// The first notice that a stop waits for.
     pub fn into_blocking(self) -> Option<MirrorNotice> {
-        self.blocking
+        self.blocking.into_iter().next()
     }
 
     /// Replaces the notices of the area. Fails with the first that a stop waits for.
@@ -74,7 +73,13 @@ impl Notices {
             tracing::warn!(mirror = link.name, area, topic, group, why = text, "a mirror cannot copy something");
         }
         *notices = self.all;
-        self.blocking.map_or(Ok(()), Err)
+        drop(status);
+        let image = link.parts.metadata.image();
+        let takes_all = || MirrorDefinition::of(&image, &link.name).is_some_and(|it| it.state == MirrorState::Stopping);
+        let takes_all = !self.blocking.is_empty() && takes_all();
+        let is_taken =
+            |topic: &String| takes_all || MirroredTopic::named(&image, topic).is_some_and(|it| it.is_stopping());
+        self.blocking.into_iter().find(|it| it.topic.as_ref().is_none_or(is_taken)).map_or(Ok(()), Err)
     }
 
     /// Publishes the outcome of a step that fails as a whole.

@@ -113,8 +113,8 @@ fn v2_is_not_copied_and_lends_its_epoch() {
     let old = entry(1, 1, Codec::None, b"v");
     let log = Bytes::from([&old[..], &v2(7), &old, &v2(-1), &old].concat());
     let epochs = |before| headers(upgrade(log.clone(), before).unwrap()).into_iter().map(|header| header.leader_epoch);
-    assert!(epochs(3).eq([3, 7, 7, -1, 7]));
-    assert!(epochs(-1).eq([0, 7, 7, -1, 7]));
+    assert!(epochs(3).eq([3, 7, 7, 7, 7]));
+    assert!(epochs(-1).eq([0, 7, 7, 7, 7]));
 }
 
 #[test]
