@@ -10,23 +10,9 @@ use crate::link::MirrorLink;
 use crate::source::SourceView;
 use ottla_client::{ConfigChange, ConfigDescription, ConfigResource, ConfigSource, KafkaClient};
 use ottla_config::{Honoured, topic_row};
+use ottla_facts::mirror_settings::{is_of_the_cluster, is_of_the_source};
 use ottla_facts::mirrors::MirrorNotice;
 use ottla_metadata::{MirroredTopic, ResourceKind, SettingMap};
-
-/// The beginnings of keys that are about the source's brokers, its storage or its plugins.
-const OF_THE_SOURCE: [&str; 8] = [
-    "confluent.",
-    "redpanda.",
-    "mirror.",
-    "remote.",
-    "local.retention.",
-    "message.format.version",
-    "leader.replication.throttled.",
-    "follower.replication.throttled.",
-];
-
-/// Keys whose defaults follow from the size of a cluster. They are copied only where a topic sets them.
-const OF_THE_CLUSTER: [&str; 2] = ["min.insync.replicas", "unclean.leader.election.enable"];
 
 /// Changes the settings of the copies that differ.
 pub async fn copy(link: &MirrorLink, local: &KafkaClient, view: &SourceView) -> Result<(), MirrorNotice> {
@@ -90,7 +76,7 @@ pub async fn alter(
 }
 
 fn is_copied(link: &MirrorLink, key: &str) -> bool {
-    link.settings.properties.has(key) && !OF_THE_SOURCE.iter().any(|start| key.starts_with(start))
+    link.settings.properties.has(key) && !is_of_the_source(key)
 }
 
 /// The settings for the copy of a topic, and the keys of those that the topic sets and the copy does not get.
@@ -105,7 +91,7 @@ fn translate(
         let Some(value) = setting.value else { continue };
         let has_effect = topic_row(&key).is_some_and(|row| !matches!(row.honoured, Honoured::Ignored(_)));
         let differs = defaults.get(&key).is_some_and(|default| default.as_ref() != Some(&value));
-        let is_inherited = differs && has_effect && !OF_THE_CLUSTER.contains(&key.as_str());
+        let is_inherited = differs && has_effect && !is_of_the_cluster(&key);
         if !is_own && !is_inherited {
             continue;
         }
