@@ -17,9 +17,9 @@ use ottla_offline::{Transfer, TransferProgress, TransferReport};
 /// Copy the data directories of a stopped Apache Kafka into those of one node.
 ///
 /// Topics, records, groups, transactions, settings, quotas, ACLs and SCRAM users stay as they are, with their ids and
-/// offsets, so running clients go on when the node starts on Kafka's address. Kafka must use KRaft, and its directories
-/// are only read. Give the settings that the node will start with (--config), and an empty directory (--data-dir). If
-/// the command is interrupted, no broker starts on that directory: run it again.
+/// offsets, so running clients go on when the node starts on Kafka's address. Kafka's directories are only read. Give
+/// the settings that the node will start with (--config), and an empty directory (--data-dir). If the command is
+/// interrupted, no broker starts on that directory: run it again.
 ///
 /// Exit code: 0 done, 1 refused or failed, 2 a flag or a setting is wrong.
 #[derive(Args)]
@@ -28,7 +28,8 @@ Example:
   ottla import /var/lib/kafka --config server.properties --data-dir /var/lib/ottla
   ottla --config server.properties --data-dir /var/lib/ottla")]
 pub(super) struct ImportArgs {
-    /// All log.dirs and each metadata.log.dir of all nodes, controllers included.
+    /// All log.dirs and each metadata.log.dir of all nodes, controllers included. For a cluster with ZooKeeper, also
+    /// the dataDir and the dataLogDir of one ZooKeeper server.
     #[arg(required = true, value_name = "KAFKA_DIR")]
     sources: Vec<PathBuf>,
 }
@@ -60,8 +61,9 @@ impl ImportArgs {
             print_line(format!("Start node {} with the same settings and --data-dir.", config.broker().node_id));
             if let factor @ 2.. = report.replication_factor {
                 print_line(format!(
-                    "Every partition has one replica now. Start the other nodes on empty directories with \
-                     CLUSTER_ID={}, then run: ottla balance --replication-factor {factor}",
+                    "Every partition has one replica now. Format empty directories for the other nodes with `ottla \
+                     storage format --cluster-id {}`, start them, and run `ottla balance --replication-factor \
+                     {factor}`.",
                     report.image.cluster_id
                 ));
             }

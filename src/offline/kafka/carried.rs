@@ -5,6 +5,7 @@
 
 use std::collections::BTreeMap;
 
+use super::transfer::listed;
 use ottla_base::ids::{BrokerId, KafkaUuid, LeaderEpoch, TopicIdPartition};
 use ottla_metadata::{CORDONED_DIRS, ClusterImage, MetadataRecord, PartitionRegistration, ResourceKind};
 use ottla_security::acl::Acl;
@@ -26,7 +27,7 @@ pub(super) struct Heir<'a> {
 impl Heir<'_> {
     /// The records of an image in which this node leads every partition alone. `notes` get what is left behind.
     pub(super) fn records(&self, source: &ClusterImage, notes: &mut Vec<String>) -> Vec<MetadataRecord> {
-        let mut left: BTreeMap<String, usize> = BTreeMap::new();
+        let mut left: BTreeMap<String, Vec<String>> = BTreeMap::new();
         let mut records = Vec::new();
         for mut record in source.records() {
             let is_carried = match &mut record {
@@ -38,7 +39,8 @@ impl Heir<'_> {
                 MetadataRecord::Config { kind, name, key, value } => {
                     let is_carried = self.takes_setting(*kind, name, key, value.as_deref().unwrap_or_default());
                     if !is_carried && !is_internal(*kind, name) {
-                        *left.entry(format!("{key} of {}", holders(*kind))).or_default() += 1;
+                        let name = if name.is_empty() { "<default>" } else { name.as_str() };
+                        left.entry(format!("{key} of {}", holder(*kind))).or_default().push(name.to_owned());
                     }
                     is_carried
                 }
@@ -58,7 +60,7 @@ impl Heir<'_> {
             acl: Acl { pattern: pattern.clone(), rule: rule.clone() },
             exists: true,
         }));
-        notes.extend(left.iter().map(|(what, count)| format!("the setting {what} ({count}) is left out")));
+        notes.extend(left.iter().map(|(what, names)| format!("the setting {what} {} is left out", listed(names))));
         records
     }
 
@@ -93,11 +95,11 @@ fn is_internal(kind: ResourceKind, name: &str) -> bool {
     kind == ResourceKind::Broker && !name.bytes().all(|byte| byte.is_ascii_digit())
 }
 
-fn holders(kind: ResourceKind) -> &'static str {
+fn holder(kind: ResourceKind) -> &'static str {
     match kind {
-        ResourceKind::Topic => "topics",
-        ResourceKind::Broker => "brokers",
-        ResourceKind::ClientMetrics => "subscriptions to metrics",
-        ResourceKind::Group => "groups",
+        ResourceKind::Topic => "topic",
+        ResourceKind::Broker => "broker",
+        ResourceKind::ClientMetrics => "the subscription to metrics",
+        ResourceKind::Group => "group",
     }
 }

@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use super::carried::{Heir, Placement, replication_factor};
 use super::log_dir::LOG_STARTS;
 use super::metadata_snapshot::{KraftVoter, write_snapshot};
-use super::replicas::{ReplicaLog, electable, refuse_missing, take_best};
+use super::replicas::{FoundLogs, MetadataCopy, ReplicaLog, check_found, electable, newest_metadata, take_best};
 use super::segment_writer::{SegmentWriter, write_checkpoint};
 use super::target::{TargetDirs, UnfinishedMark};
 use super::transfer::{Transfer, TransferProgress, TransferReport, at};
@@ -31,7 +31,7 @@ const OWN_PREFIXES: [&str; 4] = ["ottla.", "mirror.", "confluent.", "redpanda."]
 struct SourceDir {
     identity: Identity,
     frozen: Frozen,
-    image: Option<ClusterImage>,
+    metadata: Option<MetadataCopy>,
     lock: LockedDir,
 }
 
@@ -46,11 +46,13 @@ struct SourceLog<'a> {
 /// Exports. The error is a sentence for the operator. Blocking.
 pub fn export(env: &Env, transfer: &Transfer<'_>) -> Result<TransferReport, String> {
     check_settings(transfer)?;
-    let dirs = open_sources(&transfer.sources)?;
+    let mut dirs = open_sources(&transfer.sources)?;
     UnfinishedMark::Export.check(transfer)?;
-    let source = dirs.iter().filter_map(|dir| dir.image.as_ref()).max_by_key(|image| image.index);
-    let source = source.ok_or("no directory holds the metadata of the cluster. Name that of a controller, too")?;
-    let logs = best_logs(&dirs, source)?;
+    let mut notes = Vec::new();
+    let copies: Vec<_> = dirs.iter_mut().filter_map(|dir| dir.metadata.take()).collect();
+    let source = &newest_metadata(&copies, &mut notes)
+        .ok_or("no directory holds the metadata of the cluster. Name that of a controller, too")?;
+    let logs = best_logs(&dirs, source, &mut notes)?;
     let bytes = logs.values().map(|log| log.state.bytes).sum();
     let targets = TargetDirs::take(env, transfer, UnfinishedMark::Export, (&source.cluster_id.to_string(), bytes))?;
     let LockedDir { path, identity, .. } = &targets.directories[0];
@@ -58,7 +60,6 @@ pub fn export(env: &Env, transfer: &Transfer<'_>) -> Result<TransferReport, Stri
     write_logs(transfer, source, &logs, path)?;
     let placement: Placement = logs.iter().map(|(id, log)| (*id, (directory_id, log.epoch))).collect();
     let knows = |_, key: &str, _: &str| !OWN_PREFIXES.iter().any(|prefix| key.starts_with(prefix));
-    let mut notes = Vec::new();
     let records = Heir { node: transfer.node(), placement: &placement, knows: &knows }.records(source, &mut notes);
     if source.acls.memberships().any(|membership| source.acls.is_marked(&membership)) {
         notes.push("Kafka has no roles: give their members ACLs of their own".into());
@@ -111,26 +112,19 @@ fn open_sources(paths: &[PathBuf]) -> Result<Vec<SourceDir>, String> {
 fn best_logs<'a>(
     dirs: &'a [SourceDir],
     source: &ClusterImage,
+    notes: &mut Vec<String>,
 ) -> Result<BTreeMap<TopicIdPartition, SourceLog<'a>>, String> {
-    let mut found: BTreeMap<TopicIdPartition, Vec<SourceLog<'a>>> = BTreeMap::new();
+    let partition = |id: TopicIdPartition| source.topics.by_id(id.topic)?.partition(id.partition);
+    let mut found = FoundLogs::new();
     for dir in dirs {
         for log in dir.logs().map_err(at(&dir.lock.path))? {
-            found.entry(log.state.id).or_default().push(log);
-        }
-    }
-    let (mut best, mut missing) = (BTreeMap::new(), Vec::new());
-    for topic in source.topics.iter() {
-        for (index, partition) in (0..).zip(&topic.partitions) {
-            let id = TopicIdPartition { topic: topic.id, partition: index };
-            let mut logs = found.remove(&id).unwrap_or_default();
-            logs.retain(|log| electable(partition).contains(&log.node()));
-            match take_best(partition, &mut logs) {
-                Some(log) => drop(best.insert(id, log)),
-                None => missing.push((format!("{}-{index}", topic.name), partition)),
+            if partition(log.state.id).is_some_and(|partition| electable(partition).contains(&log.node())) {
+                found.entry(log.state.id).or_default().push(log);
             }
         }
     }
-    refuse_missing(&missing).map(|()| best)
+    check_found(source, &found, notes)?;
+    Ok(found.into_iter().filter_map(|(id, mut logs)| Some((id, take_best(partition(id)?, &mut logs)?))).collect())
 }
 
 fn write_logs(
@@ -166,12 +160,17 @@ impl SourceDir {
         if !records.is_dir() {
             return Err("is no data directory of Ottla (it has no folder records)".into());
         }
-        let image = directory::metadata(&lock.path, &mut findings)?.map(|stored| stored.image);
+        let stored = directory::metadata(&lock.path, &mut findings)?;
         let frozen = Frozen::open(&records, false, &mut findings).map_err(|failure| failure.0)?;
         if let Some(damage) = findings.iter().find(|finding| finding.severity == Severity::Damage) {
             return Err(format!("is damaged (see ottla verify): {damage}"));
         }
-        Ok(SourceDir { identity, frozen, image: image.filter(|image| !image.cluster_id.is_none()), lock })
+        let metadata = stored.filter(|stored| !stored.image.cluster_id.is_none()).map(|stored| MetadataCopy {
+            node: BrokerId(identity.node_id),
+            voters: stored.voters.iter().map(|(id, _)| BrokerId(*id)).collect(),
+            image: stored.image,
+        });
+        Ok(SourceDir { identity, frozen, metadata, lock })
     }
 
     /// The logs, without those that a move between directories has only begun.

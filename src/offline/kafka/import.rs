@@ -3,30 +3,29 @@
 //! Invariants: whatever can be refused without reading the batches is refused before the first write. The node comes
 //! back as a broker does after a clean shutdown, so it leads every partition by a clean election.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::path::PathBuf;
 
 use super::carried::{Heir, KRAFT_VERSION, Placement, replication_factor};
 use super::import_log::{ImportedLog, LogImport, NotCopied};
 use super::log_dir::{KafkaDir, KafkaLog, METADATA_LOG};
 use super::metadata_log::read_metadata;
-use super::replicas::{ReplicaLog, electable, last_leader, refuse_missing, take_best};
+use super::replicas::{FoundLogs, ReplicaLog, check_found, electable, newest_metadata, take_best};
 use super::target::{TargetDirs, UnfinishedMark};
 use super::transfer::{Transfer, TransferReport, at};
+use super::zookeeper_files::{read_znodes, zookeeper_folder};
+use super::zookeeper_metadata::metadata_in;
 use crate::features::METADATA_VERSION;
 use crate::recover::only_voter;
 use ottla_base::env::Env;
 use ottla_base::ids::{BrokerId, LeaderEpoch, Offset, ProducerId, TopicIdPartition};
-use ottla_config::{Config, topic_row};
+use ottla_config::{Config, broker_row, topic_row};
 use ottla_metadata::{
     Broker, ClusterImage, History, ImageIndex, MetadataRecord, PartitionRegistration, ResourceKind, Topic,
 };
 use ottla_storage::dirs::{DataDir, DirOptions, LastRegistration};
 use ottla_storage::engine::{EngineOptions, StorageFailure};
 use ottla_storage::meta_store::RocksMetaStore;
-
-/// The electable replicas of each partition that are at hand.
-type FoundLogs<'a> = BTreeMap<TopicIdPartition, Vec<KafkaLog<'a>>>;
 
 /// An import whose target is open.
 struct Import<'a> {
@@ -43,11 +42,14 @@ struct Import<'a> {
 /// Imports. The error is a sentence for the operator. It blocks its thread.
 pub async fn import(env: &Env, transfer: &Transfer<'_>) -> Result<TransferReport, String> {
     transfer.check_roles()?;
-    let dirs = open_sources(&transfer.sources)?;
+    let (dirs, zookeeper) = open_sources(&transfer.sources)?;
     UnfinishedMark::Import.check(transfer)?;
-    let source = &newest_metadata(&dirs)?;
-    check_source(transfer, &dirs, source)?;
     let mut notes = Vec::new();
+    let source = &match dirs.iter().find(|dir| dir.has_zookeeper) {
+        Some(dir) => zookeeper_metadata(env, dir, &zookeeper, &mut notes)?,
+        None => kraft_metadata(&dirs, &mut notes)?,
+    };
+    check_source(transfer, &dirs, source)?;
     let logs = find_logs(&dirs, source, &mut notes)?;
     let bytes = logs.values().filter_map(|logs| logs.iter().map(|log| log.bytes).min()).sum();
     let targets = TargetDirs::take(env, transfer, UnfinishedMark::Import, (&source.cluster_id.to_string(), bytes))?;
@@ -61,31 +63,51 @@ pub async fn import(env: &Env, transfer: &Transfer<'_>) -> Result<TransferReport
     Ok(report)
 }
 
-fn open_sources(paths: &[PathBuf]) -> Result<Vec<KafkaDir>, String> {
-    let (mut dirs, mut seen) = (Vec::<KafkaDir>::new(), BTreeSet::new());
+/// Kafka's directories, and the folders with ZooKeeper's files.
+fn open_sources(paths: &[PathBuf]) -> Result<(Vec<KafkaDir>, Vec<PathBuf>), String> {
+    let (mut dirs, mut zookeeper, mut seen) = (Vec::<KafkaDir>::new(), Vec::new(), BTreeSet::new());
     for path in paths.iter().filter(|path| seen.insert(path.canonicalize().unwrap_or(path.to_path_buf()))) {
+        if let Some(folder) = zookeeper_folder(path) {
+            zookeeper.push(folder);
+            continue;
+        }
         let dir = KafkaDir::open(path)?;
         if let Some(other) = dirs.first().filter(|other| other.cluster_id != dir.cluster_id) {
             return Err(format!("{} and {} are of different clusters", other.path.display(), path.display()));
         }
         dirs.push(dir);
     }
-    Ok(dirs)
+    Ok((dirs, zookeeper))
 }
 
-/// The copy that would win an election: that with the highest epoch, and of those the longest.
-fn newest_metadata(dirs: &[KafkaDir]) -> Result<ClusterImage, String> {
-    let mut newest: Option<ClusterImage> = None;
+fn kraft_metadata(dirs: &[KafkaDir], notes: &mut Vec<String>) -> Result<ClusterImage, String> {
+    let mut copies = Vec::new();
     for dir in dirs {
         let cure = |why| format!("{why}. If other nodes have a sound {METADATA_LOG}, move this one away");
-        let image = read_metadata(dir).map_err(cure)?;
-        newest = newest.into_iter().chain(image).max_by_key(|image| image.index);
+        copies.extend(read_metadata(dir, notes).map_err(cure)?);
     }
-    newest.ok_or_else(|| {
+    newest_metadata(&copies, notes).ok_or_else(|| {
         format!(
-            "no directory holds Kafka's metadata ({METADATA_LOG}). Name the metadata.log.dir of the controllers, too"
+            "no directory holds Kafka's metadata ({METADATA_LOG}). Name all log.dirs, and each metadata.log.dir, of \
+             brokers and controllers"
         )
     })
+}
+
+fn zookeeper_metadata(
+    env: &Env,
+    dir: &KafkaDir,
+    folders: &[PathBuf],
+    notes: &mut Vec<String>,
+) -> Result<ClusterImage, String> {
+    if folders.is_empty() {
+        return Err(format!(
+            "{} is of a cluster with ZooKeeper, which has its topics, settings and ACLs. Name the dataDir of one \
+             ZooKeeper server, too, and its dataLogDir if that is set",
+            dir.path.display()
+        ));
+    }
+    metadata_in(env, &read_znodes(folders, notes)?, &dir.cluster_id, notes)
 }
 
 fn check_source(transfer: &Transfer<'_>, dirs: &[KafkaDir], source: &ClusterImage) -> Result<(), String> {
@@ -123,13 +145,13 @@ fn find_logs<'a>(
     dirs: &'a [KafkaDir],
     source: &ClusterImage,
     notes: &mut Vec<String>,
-) -> Result<FoundLogs<'a>, String> {
+) -> Result<FoundLogs<KafkaLog<'a>>, String> {
     let mut found = FoundLogs::new();
     for dir in dirs {
         for mut log in dir.logs(notes)? {
             let topic = match log.topic_id {
                 Some(id) => source.topics.by_id(id),
-                None => source.topics.by_name(&log.topic).filter(|_| log.bytes == 0),
+                None => source.topics.by_name(&log.topic).filter(|_| log.bytes == 0 || dir.has_zookeeper),
             };
             let Some((topic, partition)) = topic.and_then(|topic| Some((topic, topic.partition(log.partition)?)))
             else {
@@ -145,23 +167,7 @@ fn find_logs<'a>(
             }
         }
     }
-    let (mut missing, mut without_leader) = (Vec::new(), 0);
-    for topic in source.topics.iter() {
-        for (index, partition) in (0..).zip(&topic.partitions) {
-            let is_of_leader = |log: &KafkaLog<'_>| last_leader(partition).is_none_or(|id| id == log.dir.node);
-            match found.get(&TopicIdPartition { topic: topic.id, partition: index }) {
-                None => missing.push((format!("{}-{index}", topic.name), partition)),
-                Some(logs) => without_leader += usize::from(!logs.iter().any(is_of_leader)),
-            }
-        }
-    }
-    if without_leader > 0 {
-        notes.push(format!(
-            "{without_leader} partitions come from followers, because their leaders' directories are not given: the \
-             last records with acks=1 may be missing"
-        ));
-    }
-    refuse_missing(&missing).map(|()| found)
+    check_found(source, &found, notes).map(|()| found)
 }
 
 impl ReplicaLog for KafkaLog<'_> {
@@ -179,7 +185,7 @@ impl ReplicaLog for KafkaLog<'_> {
 }
 
 impl Import<'_> {
-    async fn copy(&mut self, targets: &TargetDirs, mut logs: FoundLogs<'_>) -> Result<(), String> {
+    async fn copy(&mut self, targets: &TargetDirs, mut logs: FoundLogs<KafkaLog<'_>>) -> Result<(), String> {
         let direct = self.transfer.config.broker().ottla_direct_io;
         let engine = EngineOptions { direct, preallocate: false, read_cache_bytes: 0, ..EngineOptions::default() };
         let options = DirOptions { engine, tail_bytes: 0, idle_memory_percent: 0, reserve_bytes: 0 };
@@ -247,8 +253,11 @@ impl Import<'_> {
 
     fn write_metadata(mut self, targets: &TargetDirs) -> Result<TransferReport, String> {
         let (node, config) = (self.transfer.node(), self.transfer.config);
-        let knows = |kind, key: &str, value: &str| {
-            kind != ResourceKind::Topic || topic_row(key).is_some_and(|row| row.accepts(value))
+        let knows = |kind: ResourceKind, key: &str, value: &str| match kind {
+            ResourceKind::Topic => topic_row(key).is_some_and(|row| row.accepts(value)),
+            // The settings of listeners and plugins have no rows.
+            ResourceKind::Broker => broker_row(key).is_none_or(|row| row.accepts(value)),
+            ResourceKind::ClientMetrics | ResourceKind::Group => true,
         };
         let mut records =
             Heir { node, placement: &self.placement, knows: &knows }.records(self.source, &mut self.notes);

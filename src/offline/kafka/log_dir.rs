@@ -37,6 +37,8 @@ pub(super) struct KafkaDir {
     pub path: PathBuf,
     pub cluster_id: String,
     pub node: BrokerId,
+    /// The metadata of its cluster is in ZooKeeper.
+    pub has_zookeeper: bool,
     /// Kafka has written it since 3.7.
     pub id: Option<KafkaUuid>,
     /// Kafka stopped in good order, and has synced everything.
@@ -55,7 +57,7 @@ pub(super) struct KafkaLog<'a> {
     /// As the folder has it: Kafka shortens the long names of future logs.
     pub topic: String,
     pub partition: PartitionIndex,
-    /// `None` until Kafka has written it, which it does before the first batch.
+    /// `None` until Kafka has written it, which with KRaft it does before the first batch.
     pub topic_id: Option<TopicId>,
     /// It is a copy on its way from another directory of its broker.
     pub is_future: bool,
@@ -68,23 +70,19 @@ impl KafkaDir {
         if path.join(UNFINISHED_EXPORT).exists() {
             return Err(format!("{shown} holds an export that did not finish. Run `ottla export` again"));
         }
-        let missing = || format!("{shown} is no log directory of Kafka (it has no meta.properties)");
+        let missing = || format!("{shown} has no meta.properties. Name the folders that Kafka's log.dirs lists");
         let properties = ottla_config::parse_properties(&text_of(&file)?.ok_or_else(missing)?).map_err(at(&file))?;
         let value = |key: &str| properties.get(key).map(|entry| entry.value.trim());
-        if value("version") != Some("1") {
-            return Err(format!(
-                "{shown} is of a cluster with ZooKeeper. Its directories hold no settings and no ACLs, and default \
-                 retention would delete records. Copy the running cluster with `ottla cluster-mirrors`, or migrate it \
-                 to KRaft first"
-            ));
-        }
-        let node = value("node.id").and_then(|id| id.parse().ok()).ok_or("has no node.id").map_err(at(&file))?;
+        let has_zookeeper = value("version") == Some("0");
+        let key = if has_zookeeper { "broker.id" } else { "node.id" };
+        let node = value(key).and_then(|id| id.parse().ok()).ok_or(format!("has no {key}")).map_err(at(&file))?;
         Ok(KafkaDir {
             modified: modified(path)?,
             _lock: lock(path)?,
             path: path.to_owned(),
             cluster_id: value("cluster.id").ok_or("has no cluster.id").map_err(at(&file))?.to_owned(),
             node: BrokerId(node),
+            has_zookeeper,
             id: value("directory.id").and_then(KafkaUuid::parse),
             is_clean: path.join(CLEAN_SHUTDOWN).exists(),
             log_starts: checkpoint(&path.join(LOG_STARTS))?,

@@ -14,10 +14,12 @@ use super::metadata_records::{
     AclRecord, ClientQuotaRecord, DelegationTokenRecord, KraftRecord, PartitionChangeRecord, PartitionRecord,
     SAME_LEADER, ScramCredentialRecord,
 };
-use super::metadata_snapshot::SNAPSHOT_FOOTER;
+use super::metadata_snapshot::{KRAFT_VOTERS, SNAPSHOT_FOOTER, Voters};
+use super::replicas::MetadataCopy;
 use super::segments::{SegmentFile, SegmentReader, from_offset, numbered_files, segments_in};
 use super::transfer::at;
 use ottla_base::ids::{BrokerId, ClusterId, KafkaUuid, Offset, PartitionIndex, TopicId};
+use ottla_coordinator::message::decode_message;
 use ottla_metadata::{
     ClusterImage, DelegationToken, ImageIndex, MetadataRecord, PartitionChange, PartitionRegistration, QuotaEntity,
     QuotaValue, ResourceKind,
@@ -35,11 +37,13 @@ struct Replay {
     /// Kafka removes an ACL by its id.
     acls: BTreeMap<KafkaUuid, Acl>,
     transaction: Option<Vec<KraftRecord>>,
+    /// Only a dynamic quorum has its voters in the log.
+    voters: Option<Vec<BrokerId>>,
     ends_with_footer: bool,
 }
 
 /// The metadata in a directory, with the quorum's epoch and offset as its index; `None` if it has none.
-pub(super) fn read_metadata(dir: &KafkaDir) -> Result<Option<ClusterImage>, String> {
+pub(super) fn read_metadata(dir: &KafkaDir, notes: &mut Vec<String>) -> Result<Option<MetadataCopy>, String> {
     let folder = dir.path.join(METADATA_LOG);
     if !folder.is_dir() {
         return Ok(None);
@@ -58,8 +62,20 @@ pub(super) fn read_metadata(dir: &KafkaDir) -> Result<Option<ClusterImage>, Stri
         replay.batches(batches, snapshot.next_offset).map_err(at(&folder))?;
     }
     let index = snapshot.max(ImageIndex { controller_epoch: reader.epoch.unwrap_or(0), next_offset: reader.end });
+    if reader.torn_bytes > 0 {
+        notes.push(format!("{}: {} bytes of a torn tail are left out", folder.display(), reader.torn_bytes));
+    }
+    let voters = replay.voters.take().or_else(|| static_voters(&folder)).unwrap_or_default();
     let image = replay.finish().map_err(at(&folder))?;
-    Ok((index.next_offset > 0).then(|| ClusterImage { index, cluster_id: ClusterId::new(&dir.cluster_id), ..image }))
+    let image = ClusterImage { index, cluster_id: ClusterId::new(&dir.cluster_id), ..image };
+    Ok((index.next_offset > 0).then_some(MetadataCopy { node: dir.node, image, voters }))
+}
+
+/// The voters of `controller.quorum.voters`, which every node notes with the state of its election.
+fn static_voters(folder: &Path) -> Option<Vec<BrokerId>> {
+    let state: serde_json::Value = serde_json::from_slice(&fs::read(folder.join("quorum-state")).ok()?).ok()?;
+    let id = |voter: &serde_json::Value| Some(BrokerId(voter["voterId"].as_i64()?.try_into().ok()?));
+    state["currentVoters"].as_array()?.iter().map(id).collect()
 }
 
 impl Replay {
@@ -85,9 +101,13 @@ impl Replay {
             for record in records.iter().filter(|record| record.offset(&header) >= from) {
                 let control_type = record.key.as_ref().and_then(|key| key.get(2..4));
                 self.ends_with_footer = control_type == Some(&SNAPSHOT_FOOTER.to_be_bytes());
+                let value = record.value.as_deref().unwrap_or_default();
+                let wrong = |why| format!("offset {}: {why}", record.offset(&header));
                 if !header.is_control() {
-                    let taken = self.take(record.value.as_deref().unwrap_or_default());
-                    taken.map_err(|why| format!("offset {}: {why}", record.offset(&header)))?;
+                    self.take(value).map_err(wrong)?;
+                } else if control_type == Some(&KRAFT_VOTERS.to_be_bytes()) {
+                    let (Voters { voters, .. }, _) = decode_message(value, 0).map_err(wrong)?;
+                    self.voters = Some(voters.iter().map(|voter| BrokerId(voter.id)).collect());
                 }
             }
         }

@@ -27,7 +27,7 @@ use ottla_records::{BatchBuilder, BatchHeader, Timestamps, stamp};
 const SNAPSHOT_HEADER: i16 = 3;
 pub(super) const SNAPSHOT_FOOTER: i16 = 4;
 const KRAFT_VERSION: i16 = 5;
-const KRAFT_VOTERS: i16 = 6;
+pub(super) const KRAFT_VOTERS: i16 = 6;
 
 /// From this `metadata.version` on (3.7-IV2), a partition names the directories of its replicas.
 const DIRECTORIES_SINCE: i16 = 17;

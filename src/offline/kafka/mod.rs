@@ -1,7 +1,8 @@
 //! Apache Kafka's own data directories: `ottla import` reads them, and `ottla export` writes them.
 //!
-//! Both directions do the same: they read the newest metadata (`metadata_log`), choose one replica of each partition
-//! (`replicas`), copy its batches as they are, and write the metadata of a cluster of one node (`carried`).
+//! Both directions do the same: they read the newest metadata (`metadata_log`, `zookeeper_metadata`), choose one
+//! replica of each partition (`replicas`), copy its batches as they are, and write the metadata of a cluster of one
+//! node (`carried`).
 //!
 //! Invariants: a source is only read. A target is marked as unfinished from its first write to its last (`target`), and
 //! no broker starts on it meanwhile. One partition is in memory at a time, and a few megabytes of its batches.
@@ -22,6 +23,8 @@ mod target;
 #[cfg(test)]
 mod tests;
 mod transfer;
+mod zookeeper_files;
+mod zookeeper_metadata;
 
 pub use export::export;
 pub use import::import;

@@ -1,13 +1,24 @@
-//! Which replica of a partition is copied.
+//! Which copy of the metadata counts, and which replica of a partition is copied.
 //!
 //! Invariant: only a replica that the controller could elect cleanly is chosen, so no committed record is missing.
 //! Replicas are compared by epochs and offsets, never by bytes: each rolls and compacts by itself. Pure.
 
-use ottla_base::ids::{BrokerId, LeaderEpoch, Offset};
-use ottla_metadata::PartitionRegistration;
+use std::collections::BTreeMap;
 
-/// Most partitions that an error names.
-const NAMED_MAX: usize = 5;
+use super::transfer::listed;
+use ottla_base::ids::{BrokerId, LeaderEpoch, Offset, TopicIdPartition};
+use ottla_base::phrases::counted;
+use ottla_metadata::{ClusterImage, PartitionRegistration};
+
+/// The electable replicas of each partition that are at hand.
+pub(super) type FoundLogs<L> = BTreeMap<TopicIdPartition, Vec<L>>;
+
+/// The metadata as one node has it.
+pub(super) struct MetadataCopy {
+    pub node: BrokerId,
+    pub image: ClusterImage,
+    pub voters: Vec<BrokerId>,
+}
 
 /// The log of one replica.
 pub(super) trait ReplicaLog {
@@ -18,13 +29,28 @@ pub(super) trait ReplicaLog {
     fn epoch_and_end(&self) -> Option<(LeaderEpoch, Offset)>;
 }
 
+/// The copy that would win an election: that with the highest epoch, and of those the longest.
+pub(super) fn newest_metadata(copies: &[MetadataCopy], notes: &mut Vec<String>) -> Option<ClusterImage> {
+    let newest = copies.iter().max_by_key(|copy| copy.image.index)?;
+    let absent: Vec<_> = newest.voters.iter().filter(|id| copies.iter().all(|copy| copy.node != **id)).collect();
+    if 2 * absent.len() > newest.voters.len() {
+        notes.push(format!(
+            "the metadata of most controllers is not given (node {}). If the cluster ran on after node {} had stopped, \
+             later topics, settings and records are missing",
+            listed(&absent),
+            newest.node
+        ));
+    }
+    Some(newest.image.clone())
+}
+
 /// The brokers that have every committed record of a partition.
 pub(super) fn electable(partition: &PartitionRegistration) -> Vec<BrokerId> {
     let in_sync = [&partition.isr[..], &partition.elr[..]].concat();
     if in_sync.is_empty() { partition.last_known_elr.clone() } else { in_sync }
 }
 
-pub(super) fn last_leader(partition: &PartitionRegistration) -> Option<BrokerId> {
+fn last_leader(partition: &PartitionRegistration) -> Option<BrokerId> {
     partition.leader.or(partition.last_known_elr.first().copied())
 }
 
@@ -41,20 +67,40 @@ pub(super) fn take_best<L: ReplicaLog>(partition: &PartitionRegistration, logs: 
     Some(logs.swap_remove(best))
 }
 
-/// Refuses partitions, each with its name, of which no electable replica is at hand.
-pub(super) fn refuse_missing(missing: &[(String, &PartitionRegistration)]) -> Result<(), String> {
+/// Refuses partitions of which no electable replica is `found`, and notes those whose leader is not.
+pub(super) fn check_found<L: ReplicaLog>(
+    source: &ClusterImage,
+    found: &FoundLogs<L>,
+    notes: &mut Vec<String>,
+) -> Result<(), String> {
+    let (mut missing, mut without_leader) = (Vec::new(), Vec::new());
+    for topic in source.topics.iter() {
+        for (index, partition) in (0..).zip(&topic.partitions) {
+            let is_of_leader = |log: &L| last_leader(partition).is_none_or(|id| id == log.node());
+            match found.get(&TopicIdPartition { topic: topic.id, partition: index }) {
+                Some(logs) if logs.iter().any(is_of_leader) => {}
+                Some(_) => without_leader.push(format!("{}-{index}", topic.name)),
+                None => {
+                    let brokers: Vec<String> = electable(partition).iter().map(ToString::to_string).collect();
+                    missing.push(format!("{}-{index} on broker {}", topic.name, brokers.join(" or ")));
+                }
+            }
+        }
+    }
+    if !without_leader.is_empty() {
+        notes.push(format!(
+            "followers stand in for leaders whose directories are not given, so the last records with acks=1 may be \
+             missing: {}",
+            listed(&without_leader)
+        ));
+    }
     if missing.is_empty() {
         return Ok(());
     }
-    let named = missing.iter().take(NAMED_MAX).map(|(name, partition)| {
-        let brokers: Vec<String> = electable(partition).iter().map(ToString::to_string).collect();
-        format!("{name} on broker {}", brokers.join(" or "))
-    });
-    let more = if missing.len() > NAMED_MAX { ", ..." } else { "" };
     Err(format!(
-        "the directories hold no in-sync replica of {} partitions ({}{more}). Name all log directories of those \
-         brokers. If a broker stopped before it had created a new partition, start the cluster once more",
-        missing.len(),
-        named.collect::<Vec<_>>().join(", ")
+        "the directories hold no in-sync replica of {} ({}). Name all log directories of those brokers. If a broker \
+         stopped before it had created a new partition, start the cluster once more",
+        counted(missing.len(), "partition"),
+        listed(&missing)
     ))
 }

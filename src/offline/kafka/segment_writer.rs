@@ -1,6 +1,6 @@
 //! Writes the folder of one partition as Kafka has it.
 //!
-//! Only the segments and the topic's id are written. At its first start Kafka reads them once, and builds its indexes,
+//! Only the segments and the topic's id are written. At its first start Kafka reads them, and builds its indexes,
 //! leader epochs, producers and aborted transactions. Invariant: no segment is larger than these indexes can describe.
 
 use std::fs::{self, File};

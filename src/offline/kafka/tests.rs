@@ -19,7 +19,7 @@ use super::segment_writer::write_checkpoint;
 use super::segments::{SegmentReader, segments_in};
 use super::{Transfer, TransferProgress, TransferReport, export, import};
 use ottla_base::env::Env;
-use ottla_base::ids::{KafkaUuid, LeaderEpoch, Offset};
+use ottla_base::ids::{BrokerId, KafkaUuid, LeaderEpoch, Offset};
 use ottla_config::{Config, Sources};
 use ottla_metadata::ResourceKind;
 use ottla_records::{BatchBuilder, EndMarker, Timestamps, checksum, stamp};
@@ -27,6 +27,8 @@ use ottla_storage::dirs::{DataDir, DirOptions, LockedDir};
 use ottla_storage::engine::EngineOptions;
 use ottla_storage::log::PartitionLog;
 use ottla_storage::survey::UNFINISHED_IMPORT;
+
+mod zookeeper;
 
 const ORDERS: KafkaUuid = KafkaUuid(1 << 100);
 
@@ -219,13 +221,13 @@ fn of_replicas_that_diverge_the_one_is_taken_that_kafka_would_keep() {
     cluster.segment(1, 0, &[shared.clone(), batch(2..9, 0)]);
     cluster.segment(2, 0, &[shared.clone(), new[0].clone()]);
     cluster.segment(3, 0, &[shared.clone(), batch(2..7, 0)]);
-    cluster.refuses(&[1], "no in-sync replica of 1 partitions (orders-0 on broker 2 or 3)");
+    cluster.refuses(&[1], "no in-sync replica of 1 partition (orders-0 on broker 2 or 3)");
     cluster.check(&[1, 2, 3], &[shared.clone(), new[0].clone()]);
     // The leader has lost its page cache.
     let all = [shared, new[0].clone(), new[1].clone()];
     cluster.segment(3, 0, &all);
     cluster.check(&[1, 2, 3], &all);
-    assert!(cluster.check(&[1, 3], &all).contains("1 partitions come from followers"));
+    assert!(cluster.check(&[1, 3], &all).contains("acks=1 may be missing: orders-0"));
     cluster.stop_cleanly(2);
     cluster.check(&[1, 2, 3], &all[..2]);
 }
@@ -289,8 +291,22 @@ fn a_metadata_transaction_counts_at_its_end() {
     let [ended, aborted, open] =
         [("ended", 7), ("aborted", 8), ("open", 9)].map(|(name, id)| topic(name, KafkaUuid(id)));
     let cluster = Cluster::new(vec![begin(), aborted, abort, begin(), ended, end, begin(), open]);
-    let image = read_metadata(&KafkaDir::open(&cluster.dir(1)).unwrap()).unwrap().unwrap();
+    let image = read_metadata(&KafkaDir::open(&cluster.dir(1)).unwrap(), &mut Vec::new()).unwrap().unwrap().image;
     assert_eq!(image.topics.iter().map(|topic| &*topic.name).collect::<Vec<_>>(), ["ended", "orders"]);
+}
+
+#[test]
+fn metadata_that_may_be_old_or_is_torn_is_reported() {
+    let (cluster, log) = (Cluster::new(vec![]), [batch(0..2, 0)]);
+    let metadata = cluster.dir(1).join(METADATA_LOG);
+    fs::write(metadata.join("quorum-state"), r#"{"currentVoters":[{"voterId":1},{"voterId":2},{"voterId":3}]}"#)
+        .unwrap();
+    cluster.segment(1, 0, &log);
+    assert!(cluster.check(&[1, 2], &log).contains("most controllers is not given (node 2, 3)"));
+    let whole = Bytes::from(fs::read(metadata.join("00000000000000000000.log")).unwrap());
+    cluster.write(2, METADATA_LOG, (0, ".log"), &[whole.clone(), whole.slice(..9)]);
+    let torn = cluster.dir(2).join(METADATA_LOG);
+    assert_eq!(cluster.check(&[2, 1], &log), format!("{}: 9 bytes of a torn tail are left out", torn.display()));
 }
 
 #[test]
@@ -308,7 +324,8 @@ fn starts_gaps_ends_and_epochs_survive_both_ways() {
     let epoch = |image: &ottla_metadata::ClusterImage| image.topics.by_id(ORDERS).unwrap().partitions[0].leader_epoch;
     assert_eq!((epoch(&imported), epoch(&exported)), (3, 4));
     let back = KafkaDir::open(&cluster.path("back")).unwrap();
-    assert_eq!(read_metadata(&back), Ok(Some(exported)));
+    let read = read_metadata(&back, &mut Vec::new()).unwrap().unwrap();
+    assert_eq!((read.image, read.voters), (exported, vec![BrokerId(1)]));
     let (log, segments) = (back.logs(&mut Vec::new()).unwrap().remove(0), segments_in(&cluster.path("back/orders-0")));
     assert_eq!((log.start(segments.as_ref().unwrap()), log.end()), (3, Ok((2, far + 7))));
     assert_eq!(segments.unwrap().iter().map(|segment| segment.base).collect::<Vec<_>>(), [2, far]);
@@ -357,7 +374,7 @@ fn settings_that_mean_nothing_on_the_other_side_are_left_out() {
     cluster.segment(1, 0, &[]);
     assert_eq!(cluster.import(&[1]).unwrap().notes.len(), 3);
     let TransferReport { image, notes, .. } = cluster.export().unwrap();
-    assert_eq!(notes, ["the setting ottla.ack.from.memory of topics (1) is left out"]);
+    assert_eq!(notes, ["the setting ottla.ack.from.memory of topic orders is left out"]);
     assert_eq!(*image.settings.of(ResourceKind::Topic, "orders"), [("retention.ms".into(), "-1".into())].into());
     assert_eq!(image.settings.names(ResourceKind::Broker).count(), 0);
 }
@@ -372,8 +389,6 @@ fn what_cannot_be_imported_whole_is_refused() {
     cluster.refuses(&[2], "no directory holds Kafka's metadata");
     fs::write(cluster.dir(2).join("meta.properties"), "version=1\ncluster.id=d\nnode.id=2\n").unwrap();
     cluster.refuses(&[1, 2], "are of different clusters");
-    fs::write(cluster.dir(2).join("meta.properties"), "version=0\nbroker.id=2\n").unwrap();
-    cluster.refuses(&[2], "with ZooKeeper");
     let mut unknown = BatchBuilder::new(0);
     unknown.push(0, None, Some(&[1, 99, 0, 0]), &[]);
     cluster.write(1, METADATA_LOG, (4, ".log"), &[stamp(unknown.build(), 4, 1, Timestamps::Keep)]);

@@ -6,8 +6,12 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use ottla_base::ids::BrokerId;
+use ottla_base::phrases::{byte_size, counted};
 use ottla_config::Config;
 use ottla_metadata::ClusterImage;
+
+/// Most things of a kind that a message names.
+const LISTED_MAX: usize = 5;
 
 /// The directories to read, and the node that will start on the copy.
 pub struct Transfer<'a> {
@@ -53,8 +57,8 @@ impl Transfer<'_> {
         if self.config.has_role("broker") && self.config.has_role("controller") {
             return Ok(());
         }
-        Err("process.roles: one node gets both the metadata and the records. Give it the roles broker,controller; \
-             other nodes can join it later"
+        Err("process.roles: one node gets both the metadata and the records. Give it the roles broker,controller and a \
+             controller listener; separate controllers can take over later (docs/import-export.md)"
             .into())
     }
 }
@@ -77,15 +81,21 @@ impl TransferProgress {
 impl Display for TransferReport {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let TransferReport { image, bytes, .. } = self;
-        let (topics, partitions) = (image.topics.len(), image.topics.partition_count());
-        let (acls, users) = (image.acls.iter().count(), image.scram_credentials.iter().count());
-        write!(
-            f,
-            "cluster {}: {topics} topics, {partitions} partitions, {bytes} bytes, {acls} ACLs, \
-             {users} SCRAM credentials",
-            image.cluster_id
-        )
+        let parts = [
+            counted(image.topics.len(), "topic"),
+            counted(image.topics.partition_count(), "partition"),
+            byte_size(*bytes),
+            counted(image.acls.iter().count(), "ACL"),
+            counted(image.scram_credentials.iter().count(), "SCRAM credential"),
+        ];
+        write!(f, "cluster {}: {}", image.cluster_id, parts.join(", "))
     }
+}
+
+/// The first of `all`, and how many more there are.
+pub(super) fn listed(all: &[impl Display]) -> String {
+    let first = all.iter().take(LISTED_MAX).map(ToString::to_string).collect::<Vec<_>>().join(", ");
+    if all.len() > LISTED_MAX { format!("{first} and {} more", all.len() - LISTED_MAX) } else { first }
 }
 
 /// Puts the path in front of an error.

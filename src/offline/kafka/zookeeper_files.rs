@@ -1,0 +1,186 @@
+//! Reads the znodes of a ZooKeeper server from its newest sound snapshot, and the transaction logs behind that.
+//!
+//! A snapshot may already have some of the transactions behind it. Replaying them again gives the same paths and data,
+//! and nothing else is kept. Invariant: a transaction that is missing between two others is an error.
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use bytes::Buf;
+
+use super::transfer::at;
+
+/// The folder of the files, in `dataDir` and in `dataLogDir`.
+const FOLDER: &str = "version-2";
+/// What a file has behind its magic: a version, and the id of its database.
+const FILE_HEAD_BYTES: usize = 12;
+const SESSION_BYTES: usize = 12;
+/// What a snapshot has behind the data of a znode: the number of its ACL, and a `StatPersisted`.
+const STAT_BYTES: usize = 68;
+
+/// Types of transactions (`ZooDefs.OpCode`): the four that create, and `setData`. Each begins with a path and data.
+const WRITES: [i32; 5] = [1, 15, 19, 21, 5];
+const DELETES: [i32; 2] = [2, 20];
+const MULTI: i32 = 14;
+const ERROR: i32 = -1;
+
+/// The data of each znode, by its path. Ephemeral ones stay after their sessions.
+pub(super) type Znodes = BTreeMap<String, Vec<u8>>;
+
+/// A place in ZooKeeper's serialisation, Jute.
+struct Jute<'a>(&'a [u8]);
+
+/// The folder with ZooKeeper's files, if `path` is that or has it.
+pub(super) fn zookeeper_folder(path: &Path) -> Option<PathBuf> {
+    Some(if path.ends_with(FOLDER) { path.to_owned() } else { path.join(FOLDER) }).filter(|folder| folder.is_dir())
+}
+
+/// The znodes in the `folders` of one server.
+pub(super) fn read_znodes(folders: &[PathBuf], notes: &mut Vec<String>) -> Result<Znodes, String> {
+    let (mut znodes, mut last) = (Znodes::new(), 0);
+    for (zxid, path) in files(folders, "snapshot.")?.into_iter().rev() {
+        if let Some(sound) = snapshot(&fs::read(&path).map_err(at(&path))?) {
+            (znodes, last) = (sound, zxid);
+            break;
+        }
+    }
+    let logs = files(folders, "log.")?;
+    if logs.is_empty() {
+        return Err(format!("ZooKeeper's {FOLDER} has no transaction log (log.*). Name its dataLogDir, too"));
+    }
+    for (_, path) in &logs[logs.partition_point(|(first, _)| *first <= last + 1).saturating_sub(1)..] {
+        let file = fs::read(path).map_err(at(path))?;
+        let mut rest = Jute(file.strip_prefix(b"ZKLG").and_then(|it| it.get(FILE_HEAD_BYTES..)).unwrap_or(&file));
+        while let Some(entry) = rest.log_entry() {
+            last = replay(&mut znodes, last, entry).map_err(at(path))?;
+        }
+        // ZooKeeper fills its logs with zeros in advance.
+        if rest.0.iter().any(|byte| *byte != 0) {
+            notes.push(format!("{}: a torn tail behind transaction {last:#x} is left out", path.display()));
+        }
+    }
+    Ok(znodes)
+}
+
+/// The files whose names are `prefix` and the id of a transaction, by that id.
+fn files(folders: &[PathBuf], prefix: &str) -> Result<Vec<(i64, PathBuf)>, String> {
+    let mut files: Vec<(i64, PathBuf)> = Vec::new();
+    for folder in folders {
+        for entry in fs::read_dir(folder).map_err(at(folder))? {
+            let path = entry.map_err(at(folder))?.path();
+            let digits = path.file_name().and_then(|name| name.to_str()?.strip_prefix(prefix));
+            let Some(zxid) = digits.and_then(|digits| i64::from_str_radix(digits, 16).ok()) else { continue };
+            if let Some((_, other)) = files.first().filter(|(_, other)| !other.starts_with(folder)) {
+                let (other, path) = (other.display(), path.display());
+                return Err(format!("{other} and {path} are of two ZooKeeper servers. Name one that ran to the end"));
+            }
+            files.push((zxid, path));
+        }
+    }
+    files.sort();
+    Ok(files)
+}
+
+/// `None` for a snapshot that is unfinished or damaged, which ZooKeeper passes over too.
+fn snapshot(file: &[u8]) -> Option<Znodes> {
+    let mut rest = Jute(file.strip_prefix(b"ZKSN")?.get(FILE_HEAD_BYTES..)?);
+    for _session in 0..rest.i32()? {
+        rest.take(SESSION_BYTES)?;
+    }
+    for _acl in 0..rest.i32()? {
+        let _number = rest.i64()?;
+        for _entry in 0..rest.i32()? {
+            let _rights_scheme_and_id = (rest.i32()?, rest.buffer()?, rest.buffer()?);
+        }
+    }
+    let mut znodes = Znodes::new();
+    // The root has the empty path, and a slash ends the list.
+    while let Some(path) = Some(rest.text()?).filter(|path| *path != "/") {
+        znodes.insert(path.to_owned(), rest.buffer()?.to_vec());
+        rest.take(STAT_BYTES)?;
+    }
+    let covered = &file[..file.len() - rest.0.len()];
+    (rest.i64()? == adler32(covered)).then_some(znodes)
+}
+
+/// Applies an entry of a log unless it is of the transaction `last` or an earlier one. Returns the last one now.
+fn replay(znodes: &mut Znodes, last: i64, mut entry: Jute<'_>) -> Result<i64, String> {
+    let (zxid, kind) = entry.transaction_head().ok_or("a transaction is malformed")?;
+    if zxid <= last {
+        return Ok(last);
+    }
+    // The upper half is the epoch of the leader, and the lower one counts from 1 in each.
+    if zxid != last + 1 && zxid as u32 != 1 {
+        return Err(format!(
+            "the transactions between {last:#x} and {zxid:#x} are missing. Name both dataDir and dataLogDir, or those \
+             of another ZooKeeper server. Compressed snapshots are not read"
+        ));
+    }
+    apply(znodes, kind, entry).map(|()| zxid).ok_or_else(|| format!("transaction {zxid:#x} is malformed"))
+}
+
+fn apply(znodes: &mut Znodes, kind: i32, mut body: Jute<'_>) -> Option<()> {
+    if WRITES.contains(&kind) {
+        znodes.insert(body.text()?.to_owned(), body.buffer()?.to_vec());
+    } else if DELETES.contains(&kind) {
+        znodes.remove(body.text()?);
+    } else if kind == MULTI {
+        let parts: Vec<_> = (0..body.i32()?).map(|_| body.i32().zip(body.buffer())).collect::<Option<_>>()?;
+        if parts.iter().all(|(kind, _)| ![ERROR, MULTI].contains(kind)) {
+            parts.into_iter().try_for_each(|(kind, part)| apply(znodes, kind, Jute(part)))?;
+        }
+    }
+    Some(())
+}
+
+pub(super) fn adler32(bytes: &[u8]) -> i64 {
+    const PRIME: i64 = 65_521;
+    let (low, high) = bytes.chunks(1 << 20).fold((1, 0), |sums, chunk| {
+        let add = |(low, high): (i64, i64), byte: &u8| (low + i64::from(*byte), high + low + i64::from(*byte));
+        let (low, high) = chunk.iter().fold(sums, add);
+        (low % PRIME, high % PRIME)
+    });
+    (high << 16) | low
+}
+
+impl<'a> Jute<'a> {
+    /// Reads a checksum, the transaction and a `B`. It stays in place if they are not sound.
+    fn log_entry(&mut self) -> Option<Jute<'a>> {
+        let mut rest = Jute(self.0);
+        let (checksum, entry) = (rest.i64()?, rest.buffer()?);
+        if checksum != adler32(entry) || rest.take(1)? != b"B" {
+            return None;
+        }
+        *self = rest;
+        Some(Jute(entry))
+    }
+
+    /// Reads a `TxnHeader`, and returns the id and the type of its transaction.
+    fn transaction_head(&mut self) -> Option<(i64, i32)> {
+        let (_session, _request, zxid, _time, kind) = (self.i64()?, self.i32()?, self.i64()?, self.i64()?, self.i32()?);
+        Some((zxid, kind))
+    }
+
+    fn text(&mut self) -> Option<&'a str> {
+        std::str::from_utf8(self.buffer()?).ok()
+    }
+
+    /// Null is read as empty.
+    fn buffer(&mut self) -> Option<&'a [u8]> {
+        let length = usize::try_from(self.i32()?).unwrap_or(0);
+        self.take(length)
+    }
+
+    fn take(&mut self, length: usize) -> Option<&'a [u8]> {
+        self.0.split_off(..length)
+    }
+
+    fn i32(&mut self) -> Option<i32> {
+        self.0.try_get_i32().ok()
+    }
+
+    fn i64(&mut self) -> Option<i64> {
+        self.0.try_get_i64().ok()
+    }
+}
