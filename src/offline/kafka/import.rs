@@ -19,6 +19,7 @@ use crate::features::METADATA_VERSION;
 use crate::recover::only_voter;
 use ottla_base::env::Env;
 use ottla_base::ids::{BrokerId, LeaderEpoch, Offset, ProducerId, TopicIdPartition};
+use ottla_base::memory::MemoryShares;
 use ottla_config::{Config, broker_row, topic_row};
 use ottla_metadata::{
     Broker, ClusterImage, History, ImageIndex, MetadataRecord, PartitionRegistration, ResourceKind, Topic,
@@ -26,6 +27,9 @@ use ottla_metadata::{
 use ottla_storage::dirs::{DataDir, DirOptions, LastRegistration};
 use ottla_storage::engine::{EngineOptions, StorageFailure};
 use ottla_storage::meta_store::RocksMetaStore;
+
+/// Batches that may wait for the disk of each target. More would take memory, and keep the disk no busier.
+const WRITE_QUEUE_BYTES: usize = 32 << 20;
 
 /// An import whose target is open.
 struct Import<'a> {
@@ -186,6 +190,7 @@ impl ReplicaLog for KafkaLog<'_> {
 
 impl Import<'_> {
     async fn copy(&mut self, targets: &TargetDirs, mut logs: FoundLogs<KafkaLog<'_>>) -> Result<(), String> {
+        self.env.divide_memory(MemoryShares { write_queue_bytes: WRITE_QUEUE_BYTES, ..self.env.memory().shares() });
         let direct = self.transfer.config.broker().ottla_direct_io;
         let engine = EngineOptions { direct, preallocate: false, read_cache_bytes: 0, ..EngineOptions::default() };
         let options = DirOptions { engine, tail_bytes: 0, idle_memory_percent: 0, reserve_bytes: 0 };

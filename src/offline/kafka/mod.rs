@@ -5,7 +5,7 @@
 //! node (`carried`).
 //!
 //! Invariants: a source is only read. A target is marked as unfinished from its first write to its last (`target`), and
-//! no broker starts on it meanwhile. One partition is in memory at a time, and a few megabytes of its batches.
+//! no broker starts on it meanwhile. One partition is in memory at a time, and a bounded part of its batches.
 
 mod batches;
 mod carried;
