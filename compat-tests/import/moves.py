@@ -15,6 +15,7 @@ from confluent_kafka.admin import AdminClient, NewTopic
 from harness import old_kafka
 from harness.broker import Broker, Target
 from harness.cases import LIMIT_S, until
+from harness.cluster import Node
 from harness.old_kafka import KafkaCluster
 
 NEWEST = old_kafka.VERSIONS[-1]
@@ -24,7 +25,7 @@ KAFKA, OTTLA, BACK, SETTINGS = "/var/lib/kafka", "/var/lib/ottla", "/var/lib/kaf
 Record = tuple[int, int, Any, Any]
 
 
-def printed(beginning: str, paths: Mapping[str, Iterable[Path]]) -> list[str]:
+def printed(beginning: str, paths: Mapping[str, Iterable[object]]) -> list[str]:
     """The first command of the page that begins so, with other paths."""
     line = next(line for line in PAGE.read_text().splitlines() if line.startswith(f"ottla {beginning} "))
     return [os.environ["OTTLA_BIN"], *(str(it) for word in line.split()[1:] for it in paths.get(word, [word]))]
@@ -56,6 +57,20 @@ def verify(directory: Path) -> str:
 def settings_of(node: Broker) -> Path:
     """The server.properties of a Kafka node."""
     return node.data / "server.properties"
+
+
+def quorum_settings(node: Node, work: Path, is_static: bool) -> Path:
+    """What an export needs of the settings of a Kafka node that has not started yet."""
+    file, address = work / "export.properties", f"{node.host}:{node.controller_port}"
+    file.write_text("node.id=1\nprocess.roles=broker,controller\ncontroller.listener.names=CONTROLLER\n"
+                    f"listeners=PLAINTEXT://{node.bootstrap},CONTROLLER://{address}\n"
+                    + (f"controller.quorum.voters=1@{address}\n" if is_static else ""))
+    return file
+
+
+def zookeeper_of(kafka: KafkaCluster) -> Broker:
+    assert kafka.zookeeper
+    return kafka.zookeeper
 
 
 @contextmanager
@@ -109,11 +124,13 @@ def create(bootstrap: str, name: str, partitions: int, settings: Mapping[str, st
     admin.create_topics([NewTopic(name, partitions, config=dict(settings or {}))])[name].result(LIMIT_S)
 
 
-def write(bootstrap: str, topic: str, records: Iterable[tuple[int, bytes | None, bytes]]) -> None:
+def write(bootstrap: str, topic: str, records: Iterable[tuple[int, bytes | None, bytes]],
+          settings: Mapping[str, Any] | None = None) -> None:
     """Writes records of partition, key and value, and waits until all are acknowledged."""
     failures: list[KafkaError] = []
     producer = Producer({"bootstrap.servers": bootstrap, "enable.idempotence": True, "batch.size": 16384,
-                         "delivery.report.only.error": True, "on_delivery": lambda error, _: failures.append(error)})
+                         "delivery.report.only.error": True, "on_delivery": lambda error, _: failures.append(error),
+                         **(settings or {})})
     for count, (partition, key, value) in enumerate(records, 1):
         producer.produce(topic, value, key, partition)
         if count % 50_000 == 0:

@@ -60,7 +60,8 @@ def compare(work: Path, report: Report, grow: Callable[[str, str, int], None]) -
     (source,), settings = log_dirs(node), settings_of(node)
     commands = {
         "cp": ["cp", "-r", "--reflink=never", str(source), str(copies / "cp")],
-        "cp_and_sync": ["sh", "-c", 'cp -r --reflink=never "$0" "$1" && sync -f "$1"', str(source), str(copies / "sync")],
+        "cp_and_sync": ["sh", "-c", 'cp -r --reflink=never "$0" "$1" && sync -f "$1"', str(source),
+                        str(copies / "sync")],
         "import": importing([source], settings, copies / "ottla"),
         "export": exporting([copies / "ottla"], settings, copies / "back"),
     }
@@ -76,8 +77,8 @@ def compare(work: Path, report: Report, grow: Callable[[str, str, int], None]) -
     for what in commands:
         report.figure(f"{work.name}_{what}_time", round(large[what].seconds, 2), "s")
     for what in ("cp", "cp_and_sync"):
-        report.figure(f"{work.name}_import_speed_beside_{what}", round(large[what].seconds / large["import"].seconds, 2),
-                      "times")
+        speed = large[what].seconds / large["import"].seconds
+        report.figure(f"{work.name}_import_speed_beside_{what}", round(speed, 2), "times")
     for what in ("import", "export"):
         report.figure(f"{work.name}_{what}_time_ratio", round(large[what].seconds / small[what].seconds, 1), "times")
         report.figure(f"{work.name}_{what}_cpu_ratio", round(large[what].cpu_s / small[what].cpu_s, 1), "times")

@@ -5,116 +5,18 @@ import os
 import shutil
 import subprocess
 import sys
-from collections.abc import Callable, Iterator
-from contextlib import contextmanager
 from pathlib import Path
 
 from confluent_kafka.admin import AdminClient
-from moves import (NEWEST, create, digest, dump, exporting, importing, printed, read, run, running, settings_of,
-                   successor, verify, write)
+from moves import (NEWEST, create, dump, exporting, importing, printed, quorum_settings, read, run, running,
+                   settings_of, successor, verify, write, zookeeper_of)
+from round_trips import CLUSTER_ID, founded_by_ottla, from_kafka_3_9, from_kafka_4_4, from_zookeeper
 from sizes import fill, ten_times_the_data, ten_times_the_partitions
 
-from harness import toolchain
 from harness.cases import LIMIT_S, run_cases, until
 from harness.cluster import Cluster
 from harness.old_kafka import KafkaCluster, log_dirs
 from harness.report import Report
-
-HERE = Path(__file__).resolve().parent
-SECURED = {
-    "authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
-    "super.users": "User:ANONYMOUS",
-    "sasl.enabled.mechanisms": "SCRAM-SHA-256",
-    "listener.name.sasl_plaintext.scram-sha-256.sasl.jaas.config":
-        "org.apache.kafka.common.security.scram.ScramLoginModule required;",
-    "share.coordinator.state.topic.num.partitions": "2",
-    # The import meets a snapshot with a log behind it.
-    "metadata.log.max.record.bytes.between.snapshots": "4000",
-}
-
-
-@contextmanager
-def applications(kafka: KafkaCluster, work: Path, groups: str) -> Iterator[Callable[[str], list[str]]]:
-    """Runs src/Applications.java; gives a function that sends it an order and returns the answer."""
-    command = ["java", "-Xmx256m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-cp",
-               toolchain.java_classes(HERE, NEWEST), "Applications", kafka.bootstrap, kafka.secured_bootstrap,
-               str(work / "streams"), groups]
-    with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as process:
-        def order(word: str) -> list[str]:
-            assert process.stdin and process.stdout
-            print(word, file=process.stdin, flush=True)
-            lines = []
-            while (line := process.stdout.readline()) != "done\n":
-                assert line, f"the applications failed at the order {word}"
-                lines.append(line)
-            return lines
-
-        try:
-            yield order
-        finally:
-            process.kill()
-
-
-def assert_same(before: list[str], after: list[str]) -> None:
-    assert before == after, f"only before: {set(before) - set(after)}; only after: {set(after) - set(before)}"
-
-
-def groups_in(state: list[str]) -> list[str]:
-    """Each group with its type and the ids of its members."""
-    return [line for line in state if line.startswith("group ")]
-
-
-def round_trip(work: Path, version: str, groups: str) -> None:
-    """The same clients work with Kafka, with Ottla, and with Kafka again."""
-    kafka = KafkaCluster(work, version, settings=SECURED, secured="SASL_PLAINTEXT")
-    node = kafka.node(1)
-    ottla, (source,), settings, back = successor(node), log_dirs(node), settings_of(node), work / "back"
-    with kafka, applications(kafka, work, groups) as order:
-        order("round")
-        state = order("state")
-        members = groups_in(state)
-        assert all(f"optional[{kind}]" in "".join(members).lower() for kind in groups.split(",")), members
-        run(importing([source], settings, ottla.data), 1, "is in use by a running Kafka")
-        node.stop()
-        files = digest(source)
-        assert any(file.suffix == ".checkpoint" and file.name[:20].strip("0").isdigit() for file in files)
-        run([os.environ["OTTLA_BIN"], "--config", str(settings)], 1, f"ottla import {source} --data-dir")
-        run(importing([source], settings, ottla.data), says="Imported cluster")
-        assert digest(source) == files, "the import has changed its source"
-        run(exporting([ottla.data], settings, work / "at-once"))
-        with ottla:
-            assert_same(state, order("state"))
-            order("round")
-            state = order("state")
-            run(exporting([ottla.data], settings, back), 1, "is in use by a running broker")
-        assert "unclean" not in ottla.log.read_text().lower(), ottla.log_tail()
-        files = digest(ottla.data)
-        run(exporting([ottla.data], settings, back), says="Exported cluster")
-        assert digest(ottla.data) == files, "the export has changed its source"
-        node.settings["log.dirs"] = str(back)
-        node.start()
-        assert_same(state, order("state"))
-        order("round")
-        assert_same(members, groups_in(order("state")))
-        node.stop()
-    verify(ottla.data)
-    first, at_once, last = dump(source), dump(work / "at-once"), dump(back)
-    assert first.keys() == at_once.keys() == last.keys()
-    for name, batches in first.items():
-        # Batches below the start of a log are not copied.
-        batches = batches[-len(at_once[name]):] if name == "trimmed-0" else batches
-        assert at_once[name] == batches == last[name][:len(batches)], f"the batches of {name} differ"
-    # A directory that Kafka has made of an export can be imported in its turn.
-    run(importing([back], settings, work / "again"))
-    verify(work / "again")
-
-
-def from_kafka_4_4(work: Path, _: Report) -> None:
-    round_trip(work, NEWEST, "classic,consumer,share,streams")
-
-
-def from_kafka_3_9(work: Path, _: Report) -> None:
-    round_trip(work, "3.9.1", "classic")
 
 
 def size(file: Path) -> int:
@@ -176,13 +78,16 @@ def killed_at_work(work: Path, _: Report) -> None:
     assert table == {key: value for _, key, value in [*updates, (0, b"new", b"on Ottla")]}
 
 
+def directory_id(directory: Path) -> str:
+    return (directory / "meta.properties").read_text().split("directory.id=")[1].split()[0]
+
+
 class DynamicKafka(KafkaCluster):
     """One node on a directory that exists, with its voters in the log."""
 
     @property
     def voters(self) -> str:
-        identity = (log_dirs(self.node(1))[0] / "meta.properties").read_text()
-        return f"{super().voters}:{identity.split('directory.id=')[1].strip()}"
+        return f"{super().voters}:{directory_id(log_dirs(self.node(1))[0])}"
 
 
 def three_brokers(work: Path, _: Report) -> None:
@@ -197,18 +102,18 @@ def three_brokers(work: Path, _: Report) -> None:
         before = read(kafka.bootstrap, "orders", 6)
     sources, settings = [path for node in kafka.nodes for path in log_dirs(node)], settings_of(kafka.node(1))
     run(importing(sources[:1], settings, work / "of-one"), 1, "no in-sync replica")
-    run(importing(sources[:2], settings, work / "of-two"), says="partitions come from followers")
+    run(importing(sources[:2], settings, work / "of-two"), says="followers stand in for leaders")
     for node, old in zip(cluster.nodes, kafka.nodes, strict=True):
         node.port, node.controller_port = old.port, old.controller_port
     first = cluster.node(1)
     said = run(importing(sources, settings, first.data), says="ottla balance --replication-factor 3")
-    cluster_id = said.split("CLUSTER_ID=")[1].split(",")[0]
+    assert f"--cluster-id {CLUSTER_ID}" in said and "not given" not in said, said
     try:
         first.start()
         assert read(first.bootstrap, "orders", 6) == before
         write(first.bootstrap, "orders", records)
         for node in cluster.nodes[1:]:
-            run([os.environ["OTTLA_BIN"], "storage", "format", "--cluster-id", cluster_id, "--config",
+            run([os.environ["OTTLA_BIN"], "storage", "format", "--cluster-id", CLUSTER_ID, "--config",
                  str(settings_of(kafka.node(node.number))), "--data-dir", str(node.data)])
         cluster.start_missing()
         run([*printed("balance", {}), "--bootstrap-server", first.bootstrap])
@@ -221,12 +126,88 @@ def three_brokers(work: Path, _: Report) -> None:
     assert len(after) == 4 * len(records) and set(before) < set(after)
     single = DynamicKafka(work / "back", NEWEST)
     back = single.node(1)
-    dynamic = work / "dynamic.properties"
-    dynamic.write_text("node.id=1\nprocess.roles=broker,controller\ncontroller.listener.names=CONTROLLER\n"
-                       f"listeners=PLAINTEXT://{back.bootstrap},CONTROLLER://127.0.0.1:{back.controller_port}\n")
-    run(exporting([node.data for node in cluster.nodes], dynamic, log_dirs(back)[0]))
+    run(exporting([node.data for node in cluster.nodes], quorum_settings(back, work, is_static=False),
+                  log_dirs(back)[0]))
     with single:
         assert read(single.bootstrap, "orders", 6) == after
+
+
+def edit(settings: Path, changes: dict[str, str | None]) -> None:
+    """Replaces or removes lines of a server.properties."""
+    lines = dict(line.split("=", 1) for line in settings.read_text().splitlines()) | changes
+    settings.write_text("".join(f"{key}={value}\n" for key, value in lines.items() if value is not None))
+
+
+def separate_controllers(work: Path, _: Report) -> None:
+    """Broker 1 and controller 2 become one node, then what they were, and then one Kafka."""
+    single = {f"{name}.replication.factor": "1" for name in ("default", "offsets.topic")}
+    kafka = KafkaCluster(work, NEWEST, 2, single)
+    broker, controller = kafka.nodes
+    own, quorum = (f"{node.host}:{node.controller_port}" for node in kafka.nodes)
+    as_broker: dict[str, str | None] = {"process.roles": "broker", "listeners": f"PLAINTEXT://{broker.bootstrap}"}
+    broker.settings.update({**as_broker, "controller.quorum.voters": f"2@{quorum}"})
+    controller.settings.update({"process.roles": "controller", "controller.quorum.voters": f"2@{quorum}",
+                                "listeners": f"CONTROLLER://{quorum}", "advertised.listeners": f"CONTROLLER://{quorum}",
+                                "metadata.log.dir": str(work / "metadata")})
+    records = [(0, None, b"%d" % count) for count in range(100)]
+    with kafka:
+        create(broker.bootstrap, "orders", 1)
+        write(broker.bootstrap, "orders", records)
+        broker.stop()
+        controller.stop()
+    first, second = successor(broker, "first"), successor(controller, "second")
+    sources = [*log_dirs(broker), work / "metadata"]
+    run(importing(sources, settings_of(broker), first.data), 1, "Give it the roles broker,controller")
+    for old, new in ((broker, first), (controller, second)):
+        edit(settings_of(old), {"controller.quorum.voters": None, "metadata.log.dir": None, "log.dirs": str(new.data),
+                                "controller.quorum.bootstrap.servers": f"{own},{quorum}"})
+    edit(settings_of(broker), {"process.roles": "broker,controller",
+                               "listeners": f"PLAINTEXT://{broker.bootstrap},CONTROLLER://{own}"})
+    run(importing(sources[:1], settings_of(broker), work / "of-broker"), says="most controllers is not given (node 2)")
+    assert "not given" not in run(importing(sources, settings_of(broker), first.data))
+    run([*printed("storage", {"ID": [CLUSTER_ID], "server.properties": [settings_of(controller)]}),
+         "--no-initial-controllers"])
+    with first, second:
+        change_quorum(kafka, "--command-config", settings_of(controller), "add-controller")
+        change_quorum(kafka, "remove-controller", "--controller-id", 1, "--controller-directory-id",
+                      directory_id(first.data))
+        first.stop()
+        edit(settings_of(broker), as_broker)
+        first.start()
+        create(first.bootstrap, "later", 1)
+        write(first.bootstrap, "orders", records)
+        first.stop()
+    last = KafkaCluster(work / "back", NEWEST)
+    settings = quorum_settings(last.node(1), work, is_static=True)
+    run(exporting([first.data], settings, work / "stale"), says="most controllers is not given (node 2)")
+    run(exporting([first.data, second.data], settings, log_dirs(last.node(1))[0]), says="2 topics")
+    with last:
+        assert [(index, key, value) for index, _, key, value in read(last.bootstrap, "orders", 1)] == 2 * records
+
+
+def change_quorum(kafka: KafkaCluster, *arguments: object) -> None:
+    kafka.tool("kafka-metadata-quorum", "--bootstrap-server", kafka.node(1).bootstrap, *arguments)
+
+
+def old_formats(work: Path, _: Report) -> None:
+    """A Kafka 2.8 without topic ids is killed, with the message formats v0 and v1 in each codec."""
+    kafka = KafkaCluster(work, "2.8.2", settings={"inter.broker.protocol.version": "2.7"})
+    node, formats = kafka.node(1), {"v0": "0.9.0", "v1": "0.10.2"}
+    with kafka:
+        for name, version in formats.items():
+            create(kafka.bootstrap, name, 1, {"message.format.version": version})
+            for codec in ("none", "gzip", "snappy", "lz4"):
+                write(kafka.bootstrap, name, [(0, b"%d" % count, codec.encode() * 50) for count in range(100)],
+                      {"enable.idempotence": False, "compression.type": codec})
+        before = {name: read(kafka.bootstrap, name, 1) for name in formats}
+    (source,), ottla = log_dirs(node), successor(node)
+    assert [next(source.glob(f"{name}-0/*.log")).read_bytes()[16] for name in formats] == [0, 1]
+    assert not list(source.glob("*/partition.metadata"))
+    run(importing([source], settings_of(node), ottla.data), 1, "Name the dataDir of one ZooKeeper server")
+    run(importing([source, zookeeper_of(kafka).data], settings_of(node), ottla.data),
+        says="message.format.version of topic v0, v1 is left out")
+    with ottla:
+        assert {name: read(ottla.bootstrap, name, 1) for name in formats} == before
 
 
 def kill_when(command: list[str], target: Path, pattern: str, size_min: int = 0) -> None:
@@ -277,8 +258,8 @@ def interrupted(work: Path, _: Report) -> None:
     assert dump(back) == original
 
 
-CASES = [from_kafka_4_4, from_kafka_3_9, killed_at_work, three_brokers, interrupted, ten_times_the_data,
-         ten_times_the_partitions]
+CASES = [from_kafka_4_4, from_kafka_3_9, from_zookeeper, founded_by_ottla, old_formats, killed_at_work, three_brokers,
+         separate_controllers, interrupted, ten_times_the_data, ten_times_the_partitions]
 
 if __name__ == "__main__":
     sys.exit(run_cases({case.__name__: case for case in CASES}, {}))

@@ -5,7 +5,6 @@ import java.util.TreeSet;
 import org.apache.kafka.clients.admin.Admin;
 import org.apache.kafka.clients.admin.AlterConfigOp;
 import org.apache.kafka.clients.admin.ConfigEntry;
-import org.apache.kafka.clients.admin.GroupListing;
 import org.apache.kafka.clients.admin.ListTopicsOptions;
 import org.apache.kafka.clients.admin.NewTopic;
 import org.apache.kafka.clients.admin.OffsetSpec;
@@ -40,13 +39,14 @@ final class Administration {
     private Administration() {
     }
 
-    static void prepare(String broker, boolean hasShareGroups) throws Exception {
+    static void prepare(String broker, boolean hasShareGroups, boolean isKraft) throws Exception {
         try (Admin admin = Admin.create(Map.of("bootstrap.servers", broker))) {
             admin.createTopics(List.of(new NewTopic("orders", 3, (short) 1).configs(Map.of("retention.ms", "-1")),
                 new NewTopic("copies", 3, (short) 1), new NewTopic("trimmed", 1, (short) 1),
                 new NewTopic("deleted", 1, (short) 1))).all().get();
             admin.deleteTopics(List.of("deleted")).all().get();
-            set(admin, CLUSTER, "min.insync.replicas", "2");
+            // Kafka 2.8 would refuse every write with a minimum above the number of replicas.
+            set(admin, CLUSTER, "min.insync.replicas", isKraft ? "2" : "1");
             for (String group : hasShareGroups ? List.of("share", "resting-share") : List.<String>of()) {
                 set(admin, new ConfigResource(ConfigResource.Type.GROUP, group), "share.auto.offset.reset", "earliest");
                 set(admin, new ConfigResource(ConfigResource.Type.GROUP, group), "share.isolation.level",
@@ -88,12 +88,10 @@ final class Administration {
         admin.deleteAcls(List.of(deleted.toFilter())).all().get();
     }
 
-    static void describe(String broker) throws Exception {
+    static void describe(String broker, boolean isKraft) throws Exception {
         var lines = new TreeSet<String>();
         try (Admin admin = Admin.create(Map.of("bootstrap.servers", broker))) {
             lines.add("cluster " + admin.describeCluster().clusterId().get());
-            var features = admin.describeFeatures().featureMetadata().get().finalizedFeatures();
-            lines.add("features " + new TreeMap<>(features));
             var names = admin.listTopics(new ListTopicsOptions().listInternal(true)).names().get();
             admin.describeTopics(names).allTopicNames().get().forEach((name, topic) ->
                 lines.add("topic " + name + " " + topic.topicId() + " " + topic.partitions().size()));
@@ -108,18 +106,23 @@ final class Administration {
             admin.describeAcls(AclBindingFilter.ANY).values().get().forEach(acl -> lines.add("acl " + acl));
             lines.add("quotas " + admin.describeClientQuotas(ClientQuotaFilter.all()).entities().get());
             lines.add("users " + admin.describeUserScramCredentials().all().get());
-            var teller = admin.describeTransactions(List.of("teller")).description("teller").get();
-            lines.add("transaction " + teller.state() + " " + teller.producerId() + " " + teller.producerEpoch());
+            // Kafka 2.8 has neither feature levels nor DescribeTransactions.
+            if (isKraft) {
+                var features = admin.describeFeatures().featureMetadata().get().finalizedFeatures();
+                lines.add("features " + new TreeMap<>(features));
+                var teller = admin.describeTransactions(List.of("teller")).description("teller").get();
+                lines.add("transaction " + teller.state() + " " + teller.producerId() + " " + teller.producerEpoch());
+            }
             for (var group : admin.listGroups().all().get()) {
-                lines.add("group " + group.groupId() + " " + group.type() + " " + members(admin, group));
+                GroupType type = group.type().orElse(GroupType.CLASSIC);
+                lines.add("group " + group.groupId() + " " + type + " " + members(admin, group.groupId(), type));
             }
         }
         lines.forEach(System.out::println);
     }
 
-    private static List<String> members(Admin admin, GroupListing group) throws Exception {
-        String id = group.groupId();
-        return switch (group.type().orElse(GroupType.CLASSIC)) {
+    private static List<String> members(Admin admin, String id, GroupType type) throws Exception {
+        return switch (type) {
             case SHARE -> admin.describeShareGroups(List.of(id)).all().get().get(id).members().stream()
                 .map(member -> member.consumerId()).toList();
             case STREAMS -> admin.describeStreamsGroups(List.of(id)).all().get().get(id).members().stream()

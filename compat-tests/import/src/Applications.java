@@ -23,9 +23,9 @@ import org.apache.kafka.streams.kstream.Consumed;
 /**
  * Clients that keep running while their broker is replaced. They log in with SCRAM, and need their ACLs.
  *
- * <p>Arguments: the plain address, the secured one, a folder, and the types of groups. Each line of the input is an
- * order, whose answer ends with the line "done": "round" writes records and checks that every group gets each of them
- * once; "state" prints what must be the same on the next broker.
+ * <p>Arguments: the plain address, the secured one, a folder, the types of groups, and "zookeeper" or "kraft" for the
+ * first broker. Each line of the input is an order, whose answer ends with the line "done": "round" writes records and
+ * checks that every group gets each of them once; "state" prints what must be the same on the next broker.
  */
 public final class Applications {
     private static final int RECORDS = 300;
@@ -57,7 +57,8 @@ public final class Applications {
     private static void run(String[] arguments) throws Exception {
         secured = arguments[1];
         List<String> types = List.of(arguments[3].split(","));
-        Administration.prepare(arguments[0], types.contains("share"));
+        boolean isKraft = arguments[4].equals("kraft");
+        Administration.prepare(arguments[0], types.contains("share"), isKraft);
         idempotent = new KafkaProducer<>(settings("compression.type", "lz4"));
         transactional = new KafkaProducer<>(settings("transactional.id", "teller", "transaction.timeout.ms", "800000"));
         transactional.initTransactions();
@@ -67,7 +68,7 @@ public final class Applications {
             if (order.equals("round")) {
                 round(types);
             } else {
-                Administration.describe(arguments[0]);
+                Administration.describe(arguments[0], isKraft);
             }
             System.out.println("done");
         }
