@@ -1,8 +1,8 @@
-"""Batches that are too large, damaged, or of a kind that this release does not know."""
+"""Batches that are too large, damaged, ahead of their source, or of a kind that this release does not know."""
 
 from pathlib import Path
 
-from batches import RECORDS, sealed
+from batches import EPOCH, MAGIC, RECORDS, sealed
 from mirror import site, stage
 from proxy import Proxy
 from side import send
@@ -82,4 +82,20 @@ def unknown_control_record(work: Path, _: Report) -> None:
         assert target.values("orders") == ["first", "second"]
 
 
-CASES = [batch_above_every_limit, wrong_crc, unknown_control_record]
+def epoch_above_the_source(work: Path, _: Report) -> None:
+    """The source's log has a later leader epoch than its metadata, as in a cluster that was rebuilt on old disks."""
+    proxy = Proxy()
+    with stage(work, proxy=proxy) as (source, target, mirror):
+        source.create("orders")
+        source.write("orders", 3)
+        (batch,) = source.batches("orders")
+        ahead = batch[:EPOCH] + (500).to_bytes(4, "big") + batch[MAGIC:]
+        proxy.on_answer = lambda request, answer: answer.replace(batch, ahead) if request.is_mirror else answer
+        mirror.start()
+        mirror.stop()
+        target.write("orders")
+        assert target.batches("orders")[0] == ahead and target.layout("orders")[0]["leader_epoch"] > 500
+        assert target.values("orders") == ["value"] * 4
+
+
+CASES = [batch_above_every_limit, wrong_crc, unknown_control_record, epoch_above_the_source]

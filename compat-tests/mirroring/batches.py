@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from harness.teller import crc32c
 
 # Where the fields of a batch begin. The CRC covers all from the attributes on.
-LENGTH, MAGIC, CRC, ATTRIBUTES, PRODUCER, COUNT, RECORDS = 8, 16, 17, 21, 43, 57, 61
+LENGTH, EPOCH, MAGIC, CRC, ATTRIBUTES, PRODUCER, COUNT, RECORDS = 8, 12, 16, 17, 21, 43, 57, 61
 CONTROL = 0x20
 
 

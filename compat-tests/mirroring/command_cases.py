@@ -95,7 +95,7 @@ def password_is_never_shown(work: Path, _: Report) -> None:
         assert secret in mirror.lines
         module = "sasl.jaas.config=org.apache.kafka.common.security.plain.PlainLoginModule"
         mistakes = (f'{module} required username="nobody" password="{secret}";',
-                    f'{module} required password="{secret}', f"{module} {secret}", f"password={secret}")
+                    f'{module} required password="{secret}', f'{module} password="{secret}";', f"password={secret}")
         shown = [mirror.define(more=line, code=1) for line in mistakes]
         mirror.start()
         mirror.define("--alter", "client.id=other")

@@ -176,6 +176,8 @@ def some_topics_stop_alone(work: Path, _: Report) -> None:
         mirror.await_same("payments")
         mirror.begin_stop()
         mirror.await_obstacle("this cluster has a topic of that name")
+        source.commit("billing", "payments", Commit(2))
+        until("an offset while the stop waits", lambda: target.position("billing", "payments") == 2)
         assert target.ends("taken") == [0]
 
 
