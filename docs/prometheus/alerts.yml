@@ -184,3 +184,24 @@ groups:
           severity: warning
         annotations:
           description: '`--add-scram` counts only on the controller that is active first, and that one was formatted without these users. Add them with `kafka-configs`. If they are not needed, the next restart ends the warning.'
+      - alert: OttlaMirrorLateRecords
+        expr: 'max by (job) (ottla_health_condition{job=~"ottla.*",condition="mirror_late_records"}) > 0'
+        for: 0m
+        labels:
+          severity: critical
+        annotations:
+          description: 'A producer still writes to the old cluster. Its records are not in this one. Move that producer here, and copy the offsets that `ottla cluster-mirrors --describe` names. `--delete` then ends the watch.'
+      - alert: OttlaMirrorFailed
+        expr: 'max by (job) (ottla_health_condition{job=~"ottla.*",condition="mirror_failed"}) > 0'
+        for: 0m
+        labels:
+          severity: warning
+        annotations:
+          description: 'The mirror would have to skip or drop records, or its topic is gone at the source. `ottla cluster-mirrors --describe --failed` says what is lost, and `--recover` accepts that.'
+      - alert: OttlaMirrorSourceSilent
+        expr: 'max by (job) (ottla_health_condition{job=~"ottla.*",condition="mirror_source_silent"}) > 0'
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          description: 'The source is down or cut off, or it refuses the mirror''s login or a topic. The copy falls behind. Mend the source; the mirror tries again by itself. `ottla cluster-mirrors --alter` replaces its login. If the source is gone for good, `--stop --force` makes the topics writable.'
