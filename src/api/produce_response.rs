@@ -103,7 +103,8 @@ fn settle(index: PartitionIndex, appending: Appending) -> PartitionProduceRespon
             };
             response.base_offset = -1;
             response.error_code = code.code();
-            response.error_message = (!records.is_empty()).then(|| StrBytes::from_string(message));
+            let is_explained = !records.is_empty() || code == ErrorCode::PolicyViolation;
+            response.error_message = is_explained.then(|| StrBytes::from_string(message));
             response.record_errors = records.into_iter().map(error).collect();
         }
     }
