@@ -148,9 +148,10 @@ def one_topic_is_denied(work: Path, _: Report) -> None:
             acl = ("--principal", "User:reader", "--deny", "--operation", operation, "--topic", "denied")
             theirs.ottla("acls", "add", *acl)
             mirror.await_error("denied", "TOPIC_AUTHORIZATION_FAILED")
-            for topic in ("denied", "open"):
-                source.write(topic)
+            # This ends a fetch that was let in before the denial.
+            source.write("open")
             mirror.await_level("open")
+            source.write("denied")
             mirror.begin_stop()
             mirror.await_obstacle("partition 0")
             assert target.ends("denied")[0] == source.ends("denied")[0] - 1
