@@ -33,7 +33,9 @@ struct Jute<'a>(&'a [u8]);
 
 /// The folder with ZooKeeper's files, if `path` is that or has it.
 pub(super) fn zookeeper_folder(path: &Path) -> Option<PathBuf> {
-    Some(if path.ends_with(FOLDER) { path.to_owned() } else { path.join(FOLDER) }).filter(|folder| folder.is_dir())
+    let folder = if path.ends_with(FOLDER) { path.to_owned() } else { path.join(FOLDER) };
+    // In a directory of Kafka's it would be a partition of the topic `version`.
+    (folder.is_dir() && !path.join("meta.properties").exists()).then_some(folder)
 }
 
 /// The znodes in the `folders` of one server.

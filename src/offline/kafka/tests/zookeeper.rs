@@ -14,6 +14,7 @@ fn cluster() -> Cluster {
     for (node, end) in [(1, 9), (2, 2)] {
         cluster.segment(node, 0, &[batch(0..end, 0)]);
         fs::remove_file(cluster.dir(node).join("orders-0/partition.metadata")).unwrap();
+        fs::create_dir(cluster.dir(node).join("version-2")).unwrap();
         let identity = format!("version=0\ncluster.id=c\nbroker.id={node}\n");
         fs::write(cluster.dir(node).join("meta.properties"), identity).unwrap();
     }
@@ -84,7 +85,8 @@ fn the_metadata_is_the_snapshot_with_the_transactions_behind_it() {
     assert_eq!(image.settings.of(ResourceKind::Topic, "orders")["retention.ms"], "-1");
     let limited: Vec<_> = image.client_quotas.iter().map(|(entity, _)| entity.clone()).collect();
     assert_eq!(limited, [QuotaEntity::UserClient { user: Some("CN=a b".into()), client: None }]);
-    assert!(matches!(&notes[..], [topic, password] if topic.contains("deleting") && password.contains("encrypted")));
+    let expected = ["was deleting it", "is encrypted", "1/version-2 is left out", "2/version-2 is left out"];
+    assert!(notes.len() == 4 && notes.iter().zip(expected).all(|(note, part)| note.contains(part)), "{notes:?}");
 }
 
 #[test]
