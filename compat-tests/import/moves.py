@@ -16,7 +16,7 @@ from harness import old_kafka
 from harness.broker import Broker, Target
 from harness.cases import LIMIT_S, until
 from harness.cluster import Node
-from harness.old_kafka import KafkaCluster
+from harness.old_kafka import KafkaCluster, log_dirs
 
 NEWEST = old_kafka.VERSIONS[-1]
 PAGE = Path(__file__).resolve().parents[2] / "docs" / "import-export.md"
@@ -66,6 +66,20 @@ def quorum_settings(node: Node, work: Path, is_static: bool) -> Path:
                     f"listeners=PLAINTEXT://{node.bootstrap},CONTROLLER://{address}\n"
                     + (f"controller.quorum.voters=1@{address}\n" if is_static else ""))
     return file
+
+
+def identity(directory: Path, key: str) -> str:
+    """A value of its meta.properties."""
+    return (directory / "meta.properties").read_text().split(f"{key}=")[1].split()[0]
+
+
+class DynamicKafka(KafkaCluster):
+    """One node with its voters in the log, as Kafka 4 is set up by default."""
+
+    @property
+    def voters(self) -> str:
+        directory = log_dirs(self.node(1))[0]
+        return f"{super().voters}:{identity(directory, 'directory.id') if directory.exists() else 'B' * 21 + 'A'}"
 
 
 def zookeeper_of(kafka: KafkaCluster) -> Broker:
@@ -120,7 +134,10 @@ def dump(*folders: Path) -> dict[str, list[str]]:
 
 def create(bootstrap: str, name: str, partitions: int, settings: Mapping[str, str] | None = None) -> None:
     """Creates a topic with the default number of replicas."""
-    admin = AdminClient({"bootstrap.servers": bootstrap})
+    client = {"bootstrap.servers": bootstrap}
+    # Kafka 2.8 answers before it knows its controller, and a client does not ask again.
+    until("a controller", lambda: AdminClient(client).list_topics(timeout=LIMIT_S).controller_id >= 0)
+    admin = AdminClient(client)
     admin.create_topics([NewTopic(name, partitions, config=dict(settings or {}))])[name].result(LIMIT_S)
 
 

@@ -7,18 +7,16 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
-from moves import (NEWEST, digest, dump, exporting, importing, quorum_settings, run, settings_of, successor, verify,
-                   zookeeper_of)
+from moves import (NEWEST, DynamicKafka, digest, dump, exporting, identity, importing, quorum_settings, run,
+                   settings_of, successor, verify, zookeeper_of)
 
 from harness import toolchain
 from harness.cluster import Node
 from harness.old_kafka import KafkaCluster, log_dirs
 from harness.report import Report
 
-EVERY_TYPE = "classic,consumer,share,streams"
-# The id that compat-tests/kafka/run-kafka insists on.
-CLUSTER_ID = "Y29tcGF0LXRlc3RzLW90dA"
 HERE = Path(__file__).resolve().parent
+EVERY_TYPE = "classic,consumer,share,streams"
 SECURED = {
     "authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
     "super.users": "User:ANONYMOUS",
@@ -62,6 +60,12 @@ def groups_in(state: list[str]) -> list[str]:
     return [line for line in state if line.startswith("group ")]
 
 
+def on_export(node: Node, directory: Path) -> Node:
+    """A Kafka node that will start on an export."""
+    node.settings["log.dirs"], node.env["KAFKA_CLUSTER_ID"] = str(directory), identity(directory, "cluster.id")
+    return node
+
+
 def round_trip(work: Path, kafka: KafkaCluster, groups: str, last: Node) -> None:
     """The same clients work with `kafka`, with Ottla, and with the Kafka node `last`."""
     node, back = kafka.node(1), work / "back"
@@ -92,8 +96,7 @@ def round_trip(work: Path, kafka: KafkaCluster, groups: str, last: Node) -> None
         files = digest(ottla.data)
         run(exporting([ottla.data], last_settings, back), says="Exported cluster")
         assert digest(ottla.data) == files, "the export has changed its source"
-        last.settings["log.dirs"] = str(back)
-        with last:
+        with on_export(last, back):
             assert_same(state, order("state"))
             order("round")
             assert_same(members, groups_in(order("state")))
@@ -114,7 +117,7 @@ def secured(work: Path, version: str) -> KafkaCluster:
 
 
 def from_kafka_4_4(work: Path, _: Report) -> None:
-    kafka = secured(work, NEWEST)
+    kafka = DynamicKafka(work, NEWEST, settings=SECURED, secured="SASL_PLAINTEXT")
     round_trip(work, kafka, EVERY_TYPE, kafka.node(1))
 
 
@@ -133,18 +136,13 @@ def from_zookeeper(work: Path, _: Report) -> None:
     node.settings.update({"zookeeper.connect": f"{zookeeper.bootstrap}/kafka",
                           "authorizer.class.name": "kafka.security.authorizer.AclAuthorizer"})
     zookeeper.env["JAVA_TOOL_OPTIONS"] = "-Dzookeeper.snapCount=80"
-    with zookeeper:
-        kafka.tool("org.apache.zookeeper.ZooKeeperMain", "-server", zookeeper.bootstrap, stdin=(
-            f'create /kafka\ncreate /kafka/cluster\ncreate /kafka/cluster/id {{"version":"1","id":"{CLUSTER_ID}"}}\n'
-            "quit\n"))
-        round_trip(work, kafka, "classic", last)
+    round_trip(work, kafka, "classic", last)
 
 
 def founded_by_ottla(work: Path, _: Report) -> None:
     """A cluster that has never been Kafka's."""
     kafka = secured(work, NEWEST)
     node, ottla = kafka.node(1), successor(kafka.node(1))
-    ottla.env["CLUSTER_ID"] = CLUSTER_ID
     # Kafka's start writes the server.properties.
     with kafka:
         pass
@@ -153,8 +151,7 @@ def founded_by_ottla(work: Path, _: Report) -> None:
         state = order("state")
         ottla.stop()
         run(exporting([ottla.data], settings_of(node), work / "back"))
-        node.settings["log.dirs"] = str(work / "back")
-        with kafka:
+        with on_export(node, work / "back"):
             assert_same(state, order("state"))
             order("round")
             assert_same(groups_in(state), groups_in(order("state")))

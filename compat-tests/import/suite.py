@@ -5,12 +5,13 @@ import os
 import shutil
 import subprocess
 import sys
+from itertools import chain
 from pathlib import Path
 
 from confluent_kafka.admin import AdminClient
-from moves import (NEWEST, create, dump, exporting, importing, printed, quorum_settings, read, run, running,
-                   settings_of, successor, verify, write, zookeeper_of)
-from round_trips import CLUSTER_ID, founded_by_ottla, from_kafka_3_9, from_kafka_4_4, from_zookeeper
+from moves import (NEWEST, DynamicKafka, create, dump, exporting, identity, importing, printed, quorum_settings, read,
+                   run, running, settings_of, successor, verify, write, zookeeper_of)
+from round_trips import founded_by_ottla, from_kafka_3_9, from_kafka_4_4, from_zookeeper
 from sizes import fill, ten_times_the_data, ten_times_the_partitions
 
 from harness.cases import LIMIT_S, run_cases, until
@@ -78,18 +79,6 @@ def killed_at_work(work: Path, _: Report) -> None:
     assert table == {key: value for _, key, value in [*updates, (0, b"new", b"on Ottla")]}
 
 
-def directory_id(directory: Path) -> str:
-    return (directory / "meta.properties").read_text().split("directory.id=")[1].split()[0]
-
-
-class DynamicKafka(KafkaCluster):
-    """One node on a directory that exists, with its voters in the log."""
-
-    @property
-    def voters(self) -> str:
-        return f"{super().voters}:{directory_id(log_dirs(self.node(1))[0])}"
-
-
 def three_brokers(work: Path, _: Report) -> None:
     """Three brokers, of which one is behind, become one node, three nodes, and one Kafka with a dynamic quorum."""
     kafka, cluster = KafkaCluster(work / "kafka", NEWEST, 3), Cluster(work / "ottla")
@@ -107,13 +96,14 @@ def three_brokers(work: Path, _: Report) -> None:
         node.port, node.controller_port = old.port, old.controller_port
     first = cluster.node(1)
     said = run(importing(sources, settings, first.data), says="ottla balance --replication-factor 3")
-    assert f"--cluster-id {CLUSTER_ID}" in said and "not given" not in said, said
+    cluster_id = identity(sources[0], "cluster.id")
+    assert f"--cluster-id {cluster_id}" in said and "not given" not in said, said
     try:
         first.start()
         assert read(first.bootstrap, "orders", 6) == before
         write(first.bootstrap, "orders", records)
         for node in cluster.nodes[1:]:
-            run([os.environ["OTTLA_BIN"], "storage", "format", "--cluster-id", CLUSTER_ID, "--config",
+            run([os.environ["OTTLA_BIN"], "storage", "format", "--cluster-id", cluster_id, "--config",
                  str(settings_of(kafka.node(node.number))), "--data-dir", str(node.data)])
         cluster.start_missing()
         run([*printed("balance", {}), "--bootstrap-server", first.bootstrap])
@@ -165,12 +155,12 @@ def separate_controllers(work: Path, _: Report) -> None:
                                "listeners": f"PLAINTEXT://{broker.bootstrap},CONTROLLER://{own}"})
     run(importing(sources[:1], settings_of(broker), work / "of-broker"), says="most controllers is not given (node 2)")
     assert "not given" not in run(importing(sources, settings_of(broker), first.data))
-    run([*printed("storage", {"ID": [CLUSTER_ID], "server.properties": [settings_of(controller)]}),
-         "--no-initial-controllers"])
+    words = {"ID": [identity(first.data, "cluster.id")], "server.properties": [str(settings_of(controller))]}
+    run([*printed("storage", words), "--no-initial-controllers"])
     with first, second:
         change_quorum(kafka, "--command-config", settings_of(controller), "add-controller")
         change_quorum(kafka, "remove-controller", "--controller-id", 1, "--controller-directory-id",
-                      directory_id(first.data))
+                      identity(first.data, "directory.id"))
         first.stop()
         edit(settings_of(broker), as_broker)
         first.start()
@@ -193,21 +183,22 @@ def old_formats(work: Path, _: Report) -> None:
     """A Kafka 2.8 without topic ids is killed, with the message formats v0 and v1 in each codec."""
     kafka = KafkaCluster(work, "2.8.2", settings={"inter.broker.protocol.version": "2.7"})
     node, formats = kafka.node(1), {"v0": "0.9.0", "v1": "0.10.2"}
+    written = {codec: [(0, b"%d" % count, codec.encode() * 50) for count in range(100)]
+               for codec in ("none", "gzip", "snappy", "lz4")}
     with kafka:
         for name, version in formats.items():
             create(kafka.bootstrap, name, 1, {"message.format.version": version})
-            for codec in ("none", "gzip", "snappy", "lz4"):
-                write(kafka.bootstrap, name, [(0, b"%d" % count, codec.encode() * 50) for count in range(100)],
-                      {"enable.idempotence": False, "compression.type": codec})
-        before = {name: read(kafka.bootstrap, name, 1) for name in formats}
+            for codec, records in written.items():
+                write(kafka.bootstrap, name, records, {"enable.idempotence": False, "compression.type": codec})
     (source,), ottla = log_dirs(node), successor(node)
     assert [next(source.glob(f"{name}-0/*.log")).read_bytes()[16] for name in formats] == [0, 1]
     assert not list(source.glob("*/partition.metadata"))
     run(importing([source], settings_of(node), ottla.data), 1, "Name the dataDir of one ZooKeeper server")
     run(importing([source, zookeeper_of(kafka).data], settings_of(node), ottla.data),
         says="message.format.version of topic v0, v1 is left out")
+    expected = [(0, offset, key, value) for offset, (_, key, value) in enumerate(chain(*written.values()))]
     with ottla:
-        assert {name: read(ottla.bootstrap, name, 1) for name in formats} == before
+        assert all(read(ottla.bootstrap, name, 1) == expected for name in formats)
 
 
 def kill_when(command: list[str], target: Path, pattern: str, size_min: int = 0) -> None:
