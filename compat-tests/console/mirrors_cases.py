@@ -61,7 +61,7 @@ def _fail_and_recover(source: Site, site: Site, tab: Tab) -> None:
     assert _mirrors(site, "--pause", "--topics", "payments") == "1 topic PAUSED.\n"
     until("the pause", lambda: _row(site, "payments")[::3] == ["PAUSED", "unknown"])
     _write(source, "payments", 4)
-    source.admin().delete_records([TopicPartition("payments", 0, 3)]).popitem()[1].result(LIMIT_S)
+    source.admin().delete_records([TopicPartition("payments", 0, 3)])[TopicPartition("payments", 0)].result(LIMIT_S)
     _mirrors(site, "--resume")
     until("the failure", lambda: "1 topic FAILED" in _mirrors(site, "--list"))
     assert "Mirroring has failed, in 1 partition" in _mirrors(site, "--describe", "--failed", code=1)

@@ -62,7 +62,8 @@ def kafka_2_8(work: Path, _: Report) -> None:
         source.write("old", {1: rows(100)})
         found = findings(source)
         assert found["old-formats"] == {"v1": ["old-1"], "message.format.version=0.10.2": ["old"]}, found
-        assert found["security-plugin"] == {builder: ["broker 1"]} and found["plugin"] == {reporter: ["broker 1"]}, found
+        assert found["security-plugin"] == {builder: ["broker 1"]}, found
+        assert found["plugin"] == {reporter: ["broker 1"]}, found
         assert found["refused-value"]["segment.bytes=100000"] == found["no-effect"]["flush.ms=5"] == ["old"], found
         assert found["inherited-settings"] == {"cleanup.policy=compact,delete": ["old"]}, found
         assert {"future-timestamps", "old-request-versions"} <= set(found) and "unchecked" not in found, found

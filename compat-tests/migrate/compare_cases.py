@@ -73,7 +73,8 @@ def _lose_offset_40(source: Side, target: Side) -> None:
     policy = ConfigEntry("cleanup.policy", "delete", incremental_operation=AlterConfigOpType.SET)
     topic = ConfigResource(ResourceType.TOPIC, "gap", incremental_configs=[policy])
     target.admin.incremental_alter_configs([topic])[topic].result(LIMIT_S)
-    until("the new policy", lambda: target.admin.describe_configs([topic])[topic].result()[policy.name].value == "delete")
+    until("the new policy",
+          lambda: target.admin.describe_configs([topic])[topic].result()[policy.name].value == "delete")
 
 
 def old_formats_are_compared_by_records(work: Path, _: Report) -> None:
