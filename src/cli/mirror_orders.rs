@@ -116,7 +116,9 @@ impl MirrorCommand<'_> {
         let topics = self.give(MirrorAction::Stop { topics: self.choice.patterns.clone(), force }).await?;
         // The answer to an order that was sent twice lacks what the first has stopped.
         let topics = topics.into_iter().chain(unstopped(&before)).collect();
-        let stop = MirrorStop { mirror: self.name, topics, is_of_everything };
+        let earlier = before.topics.iter().filter(|topic| topic.state == MirrorState::Stopped);
+        let earlier = earlier.map(|topic| topic.name.clone()).collect();
+        let stop = MirrorStop { mirror: self.name, topics, earlier, is_of_everything };
         unless_interrupted(signals, GOES_ON, Box::pin(self.finish(&stop, force, timeout))).await
     }
 

@@ -27,6 +27,8 @@ const ORDER_DELAY: Duration = Duration::from_secs(10);
 pub struct MirrorStop<'a> {
     pub mirror: &'a str,
     pub topics: BTreeSet<String>,
+    /// Those that another stop had ended before. This one must not speak for them.
+    pub earlier: BTreeSet<String>,
     /// It also takes the topics that the mirror finds meanwhile.
     pub is_of_everything: bool,
 }
@@ -51,7 +53,8 @@ impl MirrorStop<'_> {
         let mut known_from = env.now() + ORDER_DELAY;
         loop {
             let mut mirror = watch.next(|why| show("waiting for the brokers", Some(why))).await?;
-            mirror.topics.retain(|topic| self.is_of_everything || self.topics.contains(&topic.name));
+            let is_found = |name: &str| self.is_of_everything && !self.earlier.contains(name);
+            mirror.topics.retain(|topic| self.topics.contains(&topic.name) || is_found(&topic.name));
             let having = |states: &[MirrorState]| mirror.topics.iter().find(|topic| states.contains(&topic.state));
             match (having(&[MirrorState::Mirroring, MirrorState::Paused]), having(&[MirrorState::Stopping])) {
                 (Some(topic), _) if env.now() >= known_from => {
