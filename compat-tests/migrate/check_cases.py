@@ -7,6 +7,7 @@ from typing import Any
 from confluent_kafka import Consumer
 from confluent_kafka.admin import (
     AclBinding,
+    AclBindingFilter,
     AclOperation,
     AclPermissionType,
     ResourcePatternType,
@@ -114,6 +115,7 @@ def kafka_3_9_secured(work: Path, _: Report) -> None:
         _allow(source, ResourceType.TOPIC, "*", "READ", "DESCRIBE_CONFIGS")
         kafka.tool("kafka-delegation-tokens", "--bootstrap-server", kafka.secured_bootstrap, "--command-config", login,
                    "--create", "--max-life-time-period", -1)
+        until("the token", lambda: findings(login)["delegation-tokens"] == {"owners": ["User:mover"]})
         found = findings(kafka.secured_bootstrap, "--source-config", login)
         assert found["scram-users"] == {"mover": ["SCRAM-SHA-256"], "shop": ["SCRAM-SHA-256"]}, found
         assert found["delegation-tokens"] == {"owners": ["User:mover"]}, found
@@ -147,6 +149,10 @@ def _allow(side: Side, kind: ResourceType, name: str, *operations: str) -> None:
                        AclPermissionType.ALLOW) for operation in operations]
     for created in side.admin.create_acls(acls).values():
         created.result(LIMIT_S)
+    # Kafka's controller answers before the broker knows them.
+    made = AclBindingFilter(kind, name, ResourcePatternType.LITERAL, None, None, AclOperation.ANY,
+                            AclPermissionType.ANY)
+    until("the ACLs", lambda: len(side.admin.describe_acls(made).result(LIMIT_S)) == len(acls))
 
 
 def kafka_4_4(work: Path, _: Report) -> None:
