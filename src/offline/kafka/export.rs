@@ -11,11 +11,11 @@ use super::metadata_snapshot::{KraftVoter, write_snapshot};
 use super::replicas::{FoundLogs, MetadataCopy, ReplicaLog, check_found, electable, newest_metadata, take_best};
 use super::segment_writer::{SegmentWriter, write_checkpoint};
 use super::target::{TargetDirs, UnfinishedMark};
-use super::transfer::{Transfer, TransferProgress, TransferReport, at};
+use super::transfer::{Transfer, TransferProgress, TransferReport, at, listed};
 use crate::directory;
 use ottla_base::env::Env;
 use ottla_base::ids::{BrokerId, LeaderEpoch, Offset, TopicIdPartition};
-use ottla_metadata::{ClusterImage, ResourceKind};
+use ottla_metadata::{ClusterImage, MirroredTopic, ResourceKind};
 use ottla_records::BatchHeader;
 use ottla_storage::dirs::{Identity, LockedDir};
 use ottla_storage::engine::{Frozen, Row};
@@ -52,6 +52,7 @@ pub fn export(env: &Env, transfer: &Transfer<'_>) -> Result<TransferReport, Stri
     let copies: Vec<_> = dirs.iter_mut().filter_map(|dir| dir.metadata.take()).collect();
     let source = &newest_metadata(&copies, &mut notes)
         .ok_or("no directory holds the metadata of the cluster. Name that of a controller, too")?;
+    refuse_mirroring(source)?;
     let logs = best_logs(&dirs, source, &mut notes)?;
     let bytes = logs.values().map(|log| log.state.bytes).sum();
     let targets = TargetDirs::take(env, transfer, UnfinishedMark::Export, (&source.cluster_id.to_string(), bytes))?;
@@ -91,6 +92,21 @@ fn check_settings(transfer: &Transfer<'_>) -> Result<(), String> {
             .into());
     }
     Ok(())
+}
+
+/// Kafka would open a mirrored topic to producers, and has no coordinator for the transactions that are open in it.
+pub(super) fn refuse_mirroring(source: &ClusterImage) -> Result<(), String> {
+    let topics = source.topics.iter();
+    let closed = topics.filter(|topic| MirroredTopic::of(source, topic).is_some_and(|note| note.is_closed()));
+    let names: Vec<&str> = closed.map(|topic| &*topic.name).collect();
+    if names.is_empty() {
+        return Ok(());
+    }
+    Err(format!(
+        "a mirror still copies {}, and Kafka cannot go on with that. Start the cluster and run `ottla cluster-mirrors \
+         --stop`, with --force if the mirror's source is gone",
+        listed(&names)
+    ))
 }
 
 fn open_sources(paths: &[PathBuf]) -> Result<Vec<SourceDir>, String> {

@@ -9,6 +9,7 @@ use std::path::{Path, PathBuf};
 use bytes::{BufMut, Bytes};
 use tempfile::TempDir;
 
+use super::export::refuse_mirroring;
 use super::log_dir::{CLEAN_SHUTDOWN, KafkaDir, LOG_STARTS, METADATA_LOG, RECOVERY_POINTS, UNFINISHED_EXPORT};
 use super::metadata_log::read_metadata;
 use super::metadata_records::{
@@ -21,7 +22,7 @@ use super::{Transfer, TransferProgress, TransferReport, export, import};
 use ottla_base::env::Env;
 use ottla_base::ids::{BrokerId, KafkaUuid, LeaderEpoch, Offset};
 use ottla_config::{Config, Sources};
-use ottla_metadata::ResourceKind;
+use ottla_metadata::{MetadataRecord, ResourceKind};
 use ottla_records::{BatchBuilder, EndMarker, Timestamps, checksum, stamp};
 use ottla_storage::dirs::{DataDir, DirOptions, LockedDir};
 use ottla_storage::engine::EngineOptions;
@@ -393,6 +394,18 @@ fn what_cannot_be_imported_whole_is_refused() {
     unknown.push(0, None, Some(&[1, 99, 0, 0]), &[]);
     cluster.write(1, METADATA_LOG, (4, ".log"), &[stamp(unknown.build(), 4, 1, Timestamps::Keep)]);
     cluster.refuses(&[1], "offset 4: a record of type 99");
+}
+
+#[test]
+fn a_topic_that_a_mirror_still_copies_is_not_exported() {
+    let cluster = Cluster::new(vec![]);
+    let image = read_metadata(&KafkaDir::open(&cluster.dir(1)).unwrap(), &mut Vec::new()).unwrap().unwrap().image;
+    let with_note_of = |id: u128| {
+        let (name, value) = ("mirror.topic.orders".into(), Some(format!(r#"{{"id":{id}}}"#)));
+        image.replay(&[MetadataRecord::Config { kind: ResourceKind::Broker, name, key: "value".into(), value }])
+    };
+    assert!(refuse_mirroring(&with_note_of(ORDERS.0)).unwrap_err().contains("still copies orders"));
+    assert_eq!(refuse_mirroring(&with_note_of(7)), Ok(()));
 }
 
 #[test]
