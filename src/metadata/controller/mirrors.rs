@@ -204,7 +204,7 @@ impl MirrorRound<'_> {
     fn delete(&mut self) -> Result<(), ApiError> {
         if let [(first, _), others @ ..] = &self.closed(None)[..] {
             let more = if others.is_empty() { String::new() } else { format!(" and {} more", others.len()) };
-            return Err(invalid(format!("the mirror still copies {first}{more}: --stop ends that, with --force at once")));
+            return Err(invalid(format!("the mirror still copies {first}{more}: --stop or --stop --force ends that")));
         }
         let image = self.round.image();
         let mut records = vec![MirrorDefinition::record(self.name, None), copies_record(self.name, &[])];
