@@ -558,8 +558,9 @@ fn surprise(row: &SettingRow, text: &str) -> Option<&'static str> {
         return Some("has a placeholder that nothing in config.providers resolves: its very letters are the secret");
     }
     let is_of_zookeeper = row.name == "authorizer.class.name" && !["", STANDARD_AUTHORIZER].contains(&trim(text));
-    is_of_zookeeper
-        .then_some("stands for StandardAuthorizer here: ACLs in ZooKeeper are not read, and must be made anew")
+    is_of_zookeeper.then_some(
+        "stands for StandardAuthorizer here: ACLs in ZooKeeper are not read; an import or a mirror brings them",
+    )
 }
 
 fn is_quoted(text: &str) -> bool {

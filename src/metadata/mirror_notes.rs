@@ -72,7 +72,7 @@ pub enum MirrorCure {
     Retry,
     /// The log is truncated, or starts anew, to go on where the source is.
     AcceptLoss,
-    /// The topic is deleted here, and so is found again.
+    /// The topic is replaced by an empty one.
     CopyAnew,
 }
 

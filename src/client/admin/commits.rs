@@ -2,7 +2,7 @@
 //!
 //! Invariant: asking makes no group. Each group has an outcome of its own.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use futures_util::future::join_all;
 use kafka_protocol::messages::{OffsetFetchRequest, OffsetFetchResponse};
@@ -15,6 +15,7 @@ use crate::leaders::PartitionName;
 use crate::retry::is_retriable;
 use crate::routes::Destination;
 use crate::text::text;
+use ottla_base::error::ErrorCode;
 use ottla_base::ids::Offset;
 
 const GROUPS_AT_ONCE: usize = 64;
@@ -31,32 +32,38 @@ pub struct StoredCommit {
 pub type StoredCommits = BTreeMap<PartitionName, StoredCommit>;
 
 impl KafkaClient {
-    /// The commits of groups of any type, in the order of `groups`. With `require_stable`, a group with offsets in an
-    /// open transaction fails with `UnstableOffsetCommit`; that needs Kafka 2.5.
+    /// The commits of groups of any type, in the order of `groups`. A group that has offsets for one of the `stable`
+    /// topics in an open transaction fails with `UnstableOffsetCommit`; such offsets for other topics are left out.
+    /// That needs Kafka 2.5.
     pub async fn commits_of_groups(
         &self,
         groups: &[GroupListing],
-        require_stable: bool,
+        stable: &BTreeSet<String>,
     ) -> Vec<Result<StoredCommits, ClientError>> {
         let mut found = Vec::with_capacity(groups.len());
         for groups in groups.chunks(GROUPS_AT_ONCE) {
-            let asked: Vec<_> = groups.iter().map(|group| self.commits_of(group, require_stable)).collect();
+            let asked: Vec<_> = groups.iter().map(|group| self.commits_of(group, stable)).collect();
             found.extend(join_all(asked).await);
         }
         found
     }
 
-    async fn commits_of(&self, group: &GroupListing, require_stable: bool) -> Result<StoredCommits, ClientError> {
+    async fn commits_of(&self, group: &GroupListing, stable: &BTreeSet<String>) -> Result<StoredCommits, ClientError> {
         if group.family == GroupFamily::Share {
             let starts = self.offsets_of_group(group).await?.into_iter();
             let commit = |offset| StoredCommit { offset, ..StoredCommit::default() };
             return Ok(starts.map(|(name, kept)| (name, commit(kept.offset))).collect());
         }
         let request = OffsetFetchRequest::default().with_group_id(text(&group.id).into()).with_topics(None);
-        let request = request.with_require_stable(require_stable);
+        let request = request.with_require_stable(!stable.is_empty());
         // From version 8 on, groups come in a list.
-        let versions = if require_stable { 7..=7 } else { 2..=7 };
-        let read = |response| stored_commits(&group.id, &response);
+        let versions = if stable.is_empty() { 2..=7 } else { 7..=7 };
+        let read = |mut response: OffsetFetchResponse| {
+            for topic in response.topics.iter_mut().filter(|topic| !stable.contains(topic.name.as_str())) {
+                topic.partitions.retain(|found| found.error_code != ErrorCode::UnstableOffsetCommit.code());
+            }
+            stored_commits(&group.id, &response)
+        };
         // The listing names the coordinator, which saves a FindCoordinator for each group.
         match self.attempt(Destination::Node(group.coordinator), versions.clone(), &request, read).await {
             Err(error) if is_retriable(error.code()) => {

@@ -26,6 +26,7 @@ use ottla_base::sabotage;
 use ottla_facts::mirrors::{MirrorSource, MirrorState, TopicPatterns};
 use ottla_image::partitions::PartitionChange;
 use ottla_image::record::MetadataRecord;
+use ottla_image::settings::ResourceKind;
 use ottla_image::topics::Topic;
 
 /// How far a leader epoch is put above the source's. It stays close, since Kafka has to pass it on a way back.
@@ -109,7 +110,7 @@ impl ControllerRequest for ChangeMirror {
             MirrorChange::Define { source, cluster_id, is_new } => of.define(known, source, cluster_id, is_new)?,
             MirrorChange::Start(patterns) => of.start(patterns)?,
             MirrorChange::Order { topics, state, is_forced } => return of.order(topics, state, is_forced),
-            MirrorChange::Recover(topics) => return Ok(of.recover(topics)),
+            MirrorChange::Recover(topics) => return Ok(of.recover(topics, fresh_id, now_ms)),
             MirrorChange::Delete => of.delete()?,
             MirrorChange::Adopt(topics) => return Ok(of.adopt(topics, fresh_id, now_ms)),
             MirrorChange::RaiseEpochs(epochs) => of.raise_epochs(epochs),
@@ -183,13 +184,12 @@ impl MirrorRound<'_> {
         Ok(chosen.into_iter().map(|(name, _)| (name, None)).collect())
     }
 
-    fn recover(&mut self, topics: Option<Vec<String>>) -> MirrorOutcome {
+    fn recover(&mut self, topics: Option<Vec<String>>, fresh_id: TopicId, now_ms: WallMillis) -> MirrorOutcome {
         let mut failed = self.closed(topics);
         failed.retain(|(_, note)| !note.failures.is_empty());
-        for (name, note) in &failed {
+        for (number, (name, note)) in (0..).zip(&failed) {
             if note.failures.values().any(|failure| failure.cure == MirrorCure::CopyAnew) {
-                let removal = MetadataRecord::RemoveTopic { id: KafkaUuid(note.id) };
-                self.round.accept(vec![removal, MirroredTopic::record(name, None)]);
+                self.renew(note, KafkaUuid(fresh_id.0.wrapping_add(number)), now_ms);
                 continue;
             }
             self.amend(name, |note| {
@@ -199,6 +199,24 @@ impl MirrorRound<'_> {
             });
         }
         failed.into_iter().map(|(name, _)| (name, None)).collect()
+    }
+
+    /// Replaces a topic by an empty one in one step, so that it stays in its stop, and no client takes its name.
+    fn renew(&mut self, note: &MirroredTopic, fresh_id: TopicId, now_ms: WallMillis) {
+        let image = self.round.image();
+        let Some(topic) = image.topics.by_id(KafkaUuid(note.id)) else { return };
+        let source = SourceTopic {
+            name: topic.name.to_string(),
+            id: note.source_id,
+            epochs: topic.partitions.iter().map(|it| it.leader_epoch).collect(),
+            factor: topic.partitions.iter().map(|it| it.replicas.len()).min().unwrap_or(1),
+            settings: (*image.settings.of(ResourceKind::Topic, &topic.name)).clone(),
+        };
+        let removal = MetadataRecord::RemoveTopic { id: topic.id };
+        self.round.accept(vec![removal, MirroredTopic::record(&source.name, None)]);
+        // If this is refused, the topic is found at the source again.
+        let records = self.creation(&source, (note.state, note.is_forced), fresh_id, now_ms).unwrap_or_default();
+        self.round.accept(records.into_iter().map(|it| ahead_of(&source, it)).collect());
     }
 
     fn delete(&mut self) -> Result<(), ApiError> {
@@ -225,7 +243,8 @@ impl MirrorRound<'_> {
             let fresh_id = KafkaUuid(fresh_id.0.wrapping_add(number));
             let records = match MirroredTopic::named(self.round.image(), &source.name) {
                 Some(note) if note.mirror == self.name => self.growth(&source, &note),
-                _ => self.creation(&source, fresh_id, now_ms),
+                _ if self.definition.started.is_empty() => continue,
+                _ => self.creation(&source, (self.definition.state, self.definition.is_forced), fresh_id, now_ms),
             };
             match records {
                 Ok(records) => self.round.accept(records.into_iter().map(|it| ahead_of(&source, it)).collect()),
@@ -235,11 +254,14 @@ impl MirrorRound<'_> {
         refused
     }
 
-    fn creation(&self, source: &SourceTopic, fresh_id: TopicId, now_ms: i64) -> Result<Vec<MetadataRecord>, ApiError> {
-        let (image, MirrorDefinition { started, state, is_forced, .. }) = (self.round.image(), &self.definition);
-        if started.is_empty() {
-            return Ok(Vec::new());
-        }
+    fn creation(
+        &self,
+        source: &SourceTopic,
+        (state, is_forced): (MirrorState, bool),
+        fresh_id: TopicId,
+        now_ms: WallMillis,
+    ) -> Result<Vec<MetadataRecord>, ApiError> {
+        let (image, mirror) = (self.round.image(), self.name.to_owned());
         // A broker that was away may still have a log under the id of a deleted topic.
         let own = KafkaUuid(source.id);
         let is_free = !own.is_zero() && image.topics.by_id(own).is_none() && !image.topics.was_deleted(own);
@@ -253,7 +275,6 @@ impl MirrorRound<'_> {
             configs: source.settings.iter().map(|(key, value)| (key.clone(), Some(value.clone()))).collect(),
         };
         let (mut records, _) = create(self.round, &topic, id, fresh_id.0 as u64)?;
-        let (mirror, state, is_forced) = (self.name.to_owned(), *state, *is_forced);
         let note = MirroredTopic { mirror, state, is_forced, caught_up_ms: now_ms, ..MirroredTopic::default() };
         records
             .push(MirroredTopic::record(&source.name, Some(&MirroredTopic { id: id.0, source_id: source.id, ..note })));

@@ -205,6 +205,12 @@ impl<'a> AnswerRound<'a> {
         if is_beginning || is_accepted(asked) || sabotage::on(sabotage::MirrorSkipsSilently) {
             return true;
         }
+        // Streams deletes from these what it has processed, moments later, and sets no other limit.
+        if asked.item.topic().ends_with("-repartition") && asked.item.partition.settings().retention_ms < 0 {
+            let (mirror, partition) = (&self.shared.link.name, &asked.item.partition);
+            tracing::info!(mirror, ?partition, from, start, "Streams has purged records before they were copied");
+            return true;
+        }
         let why = format!(
             "The source has deleted offsets {from} to {} before they were copied. --recover goes on from {start}, \
              without them and without the records before them.",

@@ -10,8 +10,10 @@ use crate::link::MirrorLink;
 use ottla_base::error::ErrorCode;
 use ottla_client::{KafkaClient, QuotaKind, QuotaOwner};
 use ottla_facts::mirrors::MirrorNotice;
-use ottla_metadata::{MirrorChange, mirrored_copies};
-use ottla_security::acl::{Acl, AclFilter, EVERYBODY, Operation, Permission, ResourceType};
+use ottla_metadata::{MirrorChange, MirroredTopic, mirrored_copies};
+use ottla_security::acl::{
+    Acl, AclFilter, EVERYBODY, Operation, PatternType, Permission, ResourcePattern, ResourceType,
+};
 
 /// The ACLs that one request creates or deletes.
 const ACLS_AT_ONCE: usize = 1000;
@@ -54,8 +56,12 @@ async fn copy_acls(link: &MirrorLink, local: &KafkaClient, notices: &mut Notices
         described => described?,
     };
     let (wanted, has, made) = (BTreeSet::from_iter(wanted), BTreeSet::from_iter(has), made(link, ACL));
-    let new: Vec<Acl> = wanted.difference(&has).cloned().collect();
-    let gone = has.difference(&wanted).filter(|acl| made.contains(&acl.to_string()));
+    let image = link.parts.metadata.image();
+    let topics = MirroredTopic::existing(&image, &link.name).map(|(it, note)| (it.name.to_string(), note.is_closed()));
+    let topics: BTreeMap<String, bool> = topics.collect();
+    let follows = |acl: &&Acl| !is_of_stopped_topics(&acl.pattern, &topics);
+    let new: Vec<Acl> = wanted.difference(&has).filter(follows).cloned().collect();
+    let gone = has.difference(&wanted).filter(|acl| made.contains(&acl.to_string())).filter(follows);
     let gone: Vec<AclFilter> = gone.map(AclFilter::exactly).collect();
     note(link, ACL, made.iter().cloned().chain(new.iter().map(Acl::to_string))).await?;
     for acls in new.chunks(ACLS_AT_ONCE) {
@@ -100,6 +106,17 @@ async fn copy_quotas(link: &MirrorLink, local: &KafkaClient, notices: &mut Notic
     Ok(())
 }
 
+/// True if the pattern is about topics that live in this cluster now, and about none that is still copied. `topics` has
+/// the latter as true.
+fn is_of_stopped_topics(pattern: &ResourcePattern, topics: &BTreeMap<String, bool>) -> bool {
+    let is_meant = |(name, _): &(&String, &bool)| match pattern.pattern_type {
+        PatternType::Literal => **name == pattern.name,
+        PatternType::Prefixed => name.starts_with(&pattern.name),
+    };
+    let mut meant = topics.range(pattern.name.clone()..).take_while(is_meant).peekable();
+    pattern.resource_type == ResourceType::Topic && meant.peek().is_some() && meant.all(|(_, is_copied)| !is_copied)
+}
+
 /// Kafka has no read-only topic, so this is how a source is closed to producers. Here it would close the copy for good.
 fn is_fence(Acl { pattern, rule }: &Acl) -> bool {
     (pattern.resource_type, rule.operation, rule.permission)
@@ -127,4 +144,21 @@ async fn note(link: &MirrorLink, kind: &str, made: impl Iterator<Item = String>)
         return Ok(());
     }
     link.change(MirrorChange::Copies(after.into_iter().collect())).await.map(drop)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::PatternType::{Literal, Prefixed};
+    use super::*;
+
+    #[test]
+    fn the_acls_of_a_stopped_topic_no_longer_follow() {
+        let topics = [("pay", false), ("pay.in", false), ("paz", true)].map(|(name, it)| (name.to_owned(), it)).into();
+        let stays = |(pattern_type, name): (PatternType, &str)| {
+            let pattern = ResourcePattern { resource_type: ResourceType::Topic, pattern_type, name: name.into() };
+            is_of_stopped_topics(&pattern, &topics)
+        };
+        assert!([(Literal, "pay"), (Prefixed, "pay")].into_iter().all(stays));
+        assert!(![(Literal, "paz"), (Prefixed, "pa"), (Literal, "pa"), (Literal, "*")].into_iter().any(stays));
+    }
 }

@@ -50,8 +50,17 @@ struct SeenGroup {
     commits: StoredCommits,
     /// What this task has last committed here.
     written: PartitionEnds,
+    /// Earlier commits that the copy had not reached. One that always lags would never reach the newest.
+    awaited: StoredCommits,
     /// When all of them were last found here, or committed; `None` if one has changed since.
     settled: Option<Instant>,
+}
+
+impl SeenGroup {
+    fn new(listing: GroupListing) -> SeenGroup {
+        let (commits, written, awaited) = Default::default();
+        SeenGroup { listing, commits, written, awaited, settled: None }
+    }
 }
 
 impl GroupCopier {
@@ -91,8 +100,9 @@ impl GroupCopier {
         for (id, seen) in &self.groups {
             let mut commits = seen.commits.clone();
             commits.retain(|name, _| stopping.get(&name.topic).is_some_and(|note| note.is_forced));
-            let (listing, written) = (seen.listing.clone(), seen.written.clone());
-            forced.groups.insert(id.clone(), SeenGroup { listing, commits, written, settled: None });
+            let (listing, mut written) = (seen.listing.clone(), seen.written.clone());
+            written.retain(|name, _| commits.contains_key(name));
+            forced.groups.insert(id.clone(), SeenGroup { commits, written, ..SeenGroup::new(listing) });
         }
         forced.write(link, local, GroupRound::Forced, &mut notices).await;
         // A forced stop waits for nothing.
@@ -108,8 +118,15 @@ impl GroupCopier {
     ) -> Result<Option<String>, String> {
         let mut listings = link.source.list_groups().await?;
         listings.retain(|listing| link.settings.groups.has(&listing.id));
-        let found = link.source.commits_of_groups(&listings, round == GroupRound::Last).await;
-        let (topics, mut before, mut moved) = (copied_topics(link), std::mem::take(&mut self.groups), None);
+        // A list also lacks the groups whose coordinator is away: only that can tell whether one is deleted.
+        let listed: BTreeSet<String> = listings.iter().map(|listing| listing.id.clone()).collect();
+        listings
+            .extend(self.groups.values().filter(|it| !listed.contains(&it.listing.id)).map(|it| it.listing.clone()));
+        let topics = copied_topics(link);
+        let stable = topics.iter().filter(|(_, note)| round == GroupRound::Last && note.is_stopping());
+        let stable: BTreeSet<String> = stable.map(|(name, _)| name.clone()).collect();
+        let found = link.source.commits_of_groups(&listings, &stable).await;
+        let (mut before, mut moved) = (std::mem::take(&mut self.groups), None);
         let copies = std::mem::replace(&mut self.topics, topics.values().map(|note| note.id).collect());
         if !copies.is_subset(&self.topics) {
             before.values_mut().for_each(|seen| seen.settled = None);
@@ -118,19 +135,24 @@ impl GroupCopier {
             let (id, seen) = (listing.id.clone(), before.remove(&listing.id));
             let mut commits = match commits {
                 Ok(commits) => commits,
-                Err(why) if why.code() == ErrorCode::GroupIdNotFound => continue,
+                Err(why) if why.code() == ErrorCode::GroupIdNotFound => StoredCommits::new(),
                 Err(why) => {
-                    notices.add(about(&id, why.into()), true);
-                    self.groups.extend(seen.map(|seen| (id, seen)));
+                    // A group that the login may no longer describe is invisible, as any other such group.
+                    if listed.contains(&id) || why.code() != ErrorCode::GroupAuthorizationFailed {
+                        notices.add(about(&id, why.into()), true);
+                        self.groups.extend(seen.map(|seen| (id, seen)));
+                    }
                     continue;
                 }
             };
             commits.retain(|name, commit| commit.offset >= 0 && topics.contains_key(&name.topic));
-            if commits.is_empty() {
+            let mut seen = SeenGroup { listing: listing.clone(), ..seen.unwrap_or_else(|| SeenGroup::new(listing)) };
+            seen.written.retain(|name, _| topics.contains_key(&name.topic));
+            if seen.written.keys().any(|name| !commits.contains_key(name)) {
+                seen.settled = None;
+            } else if commits.is_empty() {
                 continue;
             }
-            let new = || SeenGroup { listing, commits: BTreeMap::new(), written: BTreeMap::new(), settled: None };
-            let mut seen = seen.unwrap_or_else(new);
             for (name, commit) in commits.iter().filter(|(name, commit)| seen.commits.get(*name) != Some(commit)) {
                 let earlier = seen.commits.get(name).map(|earlier| earlier.offset);
                 seen.settled = None;
@@ -228,19 +250,50 @@ struct LeftOffsets {
 }
 
 impl OffsetWriter<'_> {
+    fn round_of(&self, name: &PartitionName) -> GroupRound {
+        if self.stopping.contains(&name.topic) { self.round } else { GroupRound::Ordinary }
+    }
+
+    /// Deletes the offsets that the source no longer has, unless the group has moved them here.
+    async fn delete_gone(
+        &self,
+        seen: &mut SeenGroup,
+        here: impl Fn(&PartitionName) -> Option<Offset>,
+    ) -> Result<(), ClientError> {
+        // The last round does not learn of all offsets of the topics that go on.
+        let is_gone = |name: &PartitionName| !seen.commits.contains_key(name) && self.round_of(name) == self.round;
+        let unmoved = seen.written.iter().filter(|(name, offset)| is_gone(name) && here(name) == Some(**offset));
+        let unmoved: Vec<PartitionName> = unmoved.map(|(name, _)| name.clone()).collect();
+        if !unmoved.is_empty() && seen.listing.family != GroupFamily::Share {
+            // It is refused for a partition that members read here, and they keep it.
+            self.local.delete_offsets(&seen.listing.id, &unmoved).await?;
+        }
+        seen.written.retain(|name, _| !is_gone(name));
+        Ok(())
+    }
+
     async fn commit(&self, seen: &mut SeenGroup) -> Result<LeftOffsets, (ErrorCode, String)> {
         let failed = |why: ClientError| (why.code(), String::from(why));
         let here = match self.local.offsets_of_group(&seen.listing).await {
             Err(why) if why.code() == ErrorCode::GroupIdNotFound => BTreeMap::new(),
             kept => kept.map_err(failed)?,
         };
+        self.delete_gone(seen, |name| here.get(name).map(|kept| kept.offset)).await.map_err(failed)?;
         let (id, is_share) = (&seen.listing.id, seen.listing.family == GroupFamily::Share);
         let (mut commits, mut left) = (StoredCommits::new(), LeftOffsets::default());
-        for (name, commit) in &seen.commits {
-            let here = here.get(name).map(|kept| kept.offset);
+        for (name, newest) in &seen.commits {
+            let (here, end) = (here.get(name).map(|kept| kept.offset), self.ends.get(name).copied());
             let is_own = |here: &Offset| seen.written.get(name).map_or(self.joined.contains(id), |it| it != here);
-            let round = if self.stopping.contains(&name.topic) { self.round } else { GroupRound::Ordinary };
-            match fate(commit.offset, here.filter(is_own), self.ends.get(name).copied(), round) {
+            let decide = |commit: &StoredCommit| fate(commit.offset, here.filter(is_own), end, self.round_of(name));
+            let earlier = seen.awaited.remove(name).filter(|earlier| earlier.offset <= newest.offset);
+            let mut commit = newest;
+            if decide(newest) == OffsetFate::Wait {
+                left.waiting.push(name.clone());
+                commit = earlier.as_ref().unwrap_or(newest);
+                let awaited = if decide(commit) == OffsetFate::Wait { commit } else { newest };
+                seen.awaited.insert(name.clone(), awaited.clone());
+            }
+            match decide(commit) {
                 // Setting its start again would make a share group forget what it has completed behind it.
                 OffsetFate::Commit(offset) if is_share && here == Some(offset) => {}
                 OffsetFate::Commit(offset) => {
@@ -252,7 +305,7 @@ impl OffsetWriter<'_> {
                     commits.insert(name.clone(), StoredCommit { offset, leader_epoch, metadata });
                 }
                 OffsetFate::Keep => left.kept = Some(name.clone()),
-                OffsetFate::Wait => left.waiting.push(name.clone()),
+                OffsetFate::Wait => {}
             }
         }
         let offsets: PartitionEnds = commits.iter().map(|(name, it)| (name.clone(), it.offset)).collect();

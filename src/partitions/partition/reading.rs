@@ -344,8 +344,10 @@ impl Core {
         let log = self.log.as_ref().ok_or(ErrorCode::UnknownTopicOrPartition)?;
         let aborted = (ask.isolation == Isolation::ReadCommitted).then(Vec::new);
         let read = Read { aborted, ..Read::empty(offsets) };
+        // The leader of a mirror begins no epoch, so it has none while its log is empty.
+        let is_blank = self.mirror != MirrorMode::Off && log.epochs().latest().is_none() && ask.from == offsets.log_end;
         // Checked before the offset: a follower whose log is longer than this one must learn where they diverge.
-        if ask.last_fetched_epoch >= 0 && !sabotage::on(sabotage::DivergenceIgnored) {
+        if ask.last_fetched_epoch >= 0 && !is_blank && !sabotage::on(sabotage::DivergenceIgnored) {
             let (epoch, end_offset) = log.epochs().end_offset_for(ask.last_fetched_epoch, offsets.log_end);
             if epoch < 0 || end_offset < 0 {
                 return Err(ErrorCode::OffsetOutOfRange);

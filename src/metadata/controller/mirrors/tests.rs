@@ -119,9 +119,10 @@ fn a_recovery_accepts_the_loss_that_was_named_or_copies_anew_under_another_id() 
     let mut cluster = MirroringCluster::new();
     cluster.fail(501, MirrorCure::AcceptLoss);
     cluster.fail(502, MirrorCure::CopyAnew);
+    let topics = Some(vec!["b".to_owned()]);
+    cluster.change(MirrorChange::Order { topics, state: MirrorState::Stopping, is_forced: false }).unwrap();
     cluster.change(MirrorChange::Recover(None)).unwrap();
     assert_eq!((cluster.note("a").failures.len(), cluster.note("a").accepted), (0, [(0, 7)].into()));
-    assert!(cluster.0.topics.by_name("b").is_none());
-    cluster.change(MirrorChange::Adopt(vec![source("b", 502, &[4])])).unwrap();
-    assert_eq!((cluster.note("b").id, cluster.note("b").source_id), (9000, 502));
+    let anew = cluster.note("b");
+    assert_eq!((anew.id, anew.source_id, anew.state, anew.failures.len()), (9001, 502, MirrorState::Stopping, 0));
 }

@@ -34,7 +34,7 @@ pub(super) async fn find_groups(client: &KafkaClient, report: &mut MoveReport) {
     };
     report.groups = Some(groups.len());
     for groups in groups.chunks(GROUPS_AT_ONCE) {
-        for (group, commits) in groups.iter().zip(client.commits_of_groups(groups, false).await) {
+        for (group, commits) in groups.iter().zip(client.commits_of_groups(groups, &BTreeSet::new()).await) {
             if let Err(error) = commits {
                 report.lacks("Describe on groups", error.code()).insert(group.id.clone());
             }

@@ -62,7 +62,7 @@ async fn commits(
     ids: &[&String],
 ) -> Vec<Result<StoredCommits, ClientError>> {
     let groups: Vec<_> = ids.iter().filter_map(|id| listed.get(*id).cloned()).collect();
-    let mut found = client.commits_of_groups(&groups, false).await.into_iter();
+    let mut found = client.commits_of_groups(&groups, &BTreeSet::new()).await.into_iter();
     let of = |id: &&String| listed.get(*id).and_then(|_| found.next()).unwrap_or_else(|| Ok(StoredCommits::new()));
     ids.iter().map(of).collect()
 }
