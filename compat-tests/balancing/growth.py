@@ -107,7 +107,6 @@ def kill_half_way(fleet: Fleet, watch: Watch, command: Command) -> None:
 
 def expect_removed(fleet: Fleet, before: Layout, *numbers: int) -> None:
     """Requires that the first three brokers hold all, evenly, and that these are unregistered and end when told to."""
-    fleet.forget_admin()  # librdkafka fails a request for a broker that has just left its metadata
     expect_even(fleet, THREE, before)
     expect(fleet.registered() == set(THREE), fleet.registered())
     for number in numbers:

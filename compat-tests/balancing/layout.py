@@ -46,6 +46,7 @@ def look(fleet: Fleet, after: str = "") -> Layout:
 
 def current(fleet: Fleet) -> Layout:
     """A layout with all that the controller had decided before this call: its broker knows a topic that is newer."""
+    fleet.forget_admin()  # the broker that Metadata has named as the controller may have stopped, or been removed
     marker = f"{MARKER}{uuid4()}"
     fleet.admin.create_topics([NewTopic(marker, 1, 1)])[marker].result(LIMIT_S)
     layout = until("a broker knows the newest topic", lambda: look(fleet, marker))
