@@ -7,8 +7,9 @@ import subprocess
 import sys
 import time
 from collections.abc import Callable
-from dataclasses import dataclass
+from dataclasses import astuple, dataclass
 from pathlib import Path
+from statistics import fmean
 
 from moves import NEWEST, create, exporting, importing, running, settings_of, write
 
@@ -53,28 +54,39 @@ def measure(command: list[str]) -> Cost:
     return Cost(time.monotonic() - began, ended[2].ru_utime + ended[2].ru_stime, peak_kb / 1000)
 
 
-def compare(work: Path, report: Report, grow: Callable[[str, str, int], None]) -> None:
-    """`grow` adds a topic of so many tenths of the larger size."""
-    kafka = KafkaCluster(work, NEWEST)
-    node, copies = kafka.node(1), work / "copies"
-    (source,), settings = log_dirs(node), settings_of(node)
-    commands = {
+def commands(source: Path, settings: Path, copies: Path) -> dict[str, list[str]]:
+    """What is measured, in this order. Each writes a folder of `copies`."""
+    copies.mkdir(parents=True)
+    return {
         "cp": ["cp", "-r", "--reflink=never", str(source), str(copies / "cp")],
         "cp_and_sync": ["sh", "-c", 'cp -r --reflink=never "$0" "$1" && sync -f "$1"', str(source),
                         str(copies / "sync")],
         "import": importing([source], settings, copies / "ottla"),
         "export": exporting([copies / "ottla"], settings, copies / "back"),
     }
+
+
+def mean(costs: list[Cost]) -> Cost:
+    return Cost(*map(fmean, zip(*map(astuple, costs), strict=True)))
+
+
+def compare(work: Path, report: Report, grow: Callable[[str, str, int], None]) -> None:
+    """`grow` adds a topic of so many tenths of the larger size."""
+    kafka = KafkaCluster(work, NEWEST)
+    node, copies = kafka.node(1), work / "copies"
+    (source,), settings = log_dirs(node), settings_of(node)
     costs = []
-    for name, tenths in (("small", 1), ("large", 9)):
+    # The small size is copied ten times, so that both fill as much page cache. On a virtual machine a page that was
+    # freed a moment ago costs a fraction of any other.
+    for name, tenths, times in (("small", 1, 10), ("large", 9, 1)):
         with running(kafka):
             grow(kafka.bootstrap, name, tenths)
-        copies.mkdir()
-        costs.append({what: measure(command) for what, command in commands.items()})
+        runs = [commands(source, settings, copies / str(count)) for count in range(times)]
+        costs.append({what: mean([measure(run[what]) for run in runs]) for what in runs[0]})
         shutil.rmtree(copies)
     shutil.rmtree(source)
     small, large = costs
-    for what in commands:
+    for what in large:
         report.figure(f"{work.name}_{what}_time", round(large[what].seconds, 2), "s")
     for what in ("cp", "cp_and_sync"):
         speed = large[what].seconds / large["import"].seconds
