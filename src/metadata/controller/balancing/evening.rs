@@ -25,6 +25,9 @@ pub fn even_out(layout: &mut ClusterLayout, what: Holding, topic: Option<usize>,
         return;
     }
     evening.list_holdings();
+    if evening.held.iter().all(Vec::is_empty) {
+        return;
+    }
     while let Some((from, lower)) = evening.widest_gap() {
         match lower.iter().find_map(|to| Some((evening.next_to_pass(from, *to)?, *to))) {
             Some((row, to)) => evening.pass(ChainLink { row, from, to }),
@@ -65,7 +68,7 @@ impl Evening<'_> {
         let from = self.unsettled.iter().copied().max_by_key(|host| (self.level(*host), Reverse(*host)))?;
         let most = self.level(from).0;
         let mut lower: Vec<usize> = self.unsettled.iter().copied().filter(|to| self.level(*to).0 + 2 <= most).collect();
-        lower.sort_by_key(|to| self.level(*to));
+        lower.sort_by_cached_key(|to| self.level(*to));
         (!lower.is_empty()).then_some((from, lower))
     }
 

@@ -76,7 +76,10 @@ pub fn plan(image: &ClusterImage, goals: &Goals, usage: &ClusterUsage) -> MovePl
             |host: &usize| image.brokers.by_id(planner.layout.hosts[*host].id).is_some_and(|it| it.rack.is_some());
         // While racks are being introduced, what looks like one rack may be several.
         if planner.open.iter().all(has_rack) {
-            (0..planner.layout.rows.len()).for_each(|row| planner.spread_over_racks(row));
+            let mut racks = planner.open.clone();
+            racks.sort_by_key(|host| planner.layout.hosts[*host].rack);
+            racks.dedup_by_key(|host| planner.layout.hosts[*host].rack);
+            (0..planner.layout.rows.len()).for_each(|row| planner.spread_over_racks(row, &racks));
         }
         planner.open.clone().into_iter().for_each(|host| planner.relieve(host));
     }
@@ -150,14 +153,15 @@ impl ReplicaPlanner {
     }
 
     /// Moves replicas that share a rack to racks with fewer, as long as there are such.
-    fn spread_over_racks(&mut self, place: usize) {
+    /// `racks` has one open broker of each.
+    fn spread_over_racks(&mut self, place: usize, racks: &[usize]) {
         loop {
             let (layout, row) = (&self.layout, &self.layout.rows[place]);
-            let crowded = |from: &&usize| layout.in_rack(row, **from, None) > 1 && self.open.contains(from);
-            let moves = row.now.iter().filter(crowded).flat_map(|from| self.open.iter().map(|to| (*from, *to)));
             let gain = |(from, to): (usize, usize)| {
                 layout.in_rack(row, from, Some(from)).saturating_sub(layout.in_rack(row, to, Some(from)))
             };
+            let crowded = |from: &&usize| racks.iter().any(|to| gain((**from, *to)) > 0) && self.open.contains(from);
+            let moves = row.now.iter().filter(crowded).flat_map(|from| self.open.iter().map(|to| (*from, *to)));
             let best =
                 moves.filter(|it| row.is_free() && gain(*it) > 0 && layout.may_move(row, it.0, it.1)).min_by_key(
                     |(from, to)| (Reverse(gain((*from, *to))), Reverse(self.load(row, *from)), self.load(row, *to)),

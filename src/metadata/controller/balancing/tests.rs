@@ -343,12 +343,19 @@ fn grown((old, new, racks): (usize, usize, usize), topics: u64, partitions: i32)
     cluster
 }
 
-/// The copies of a plan, and the fewest that reach its counts: what each broker gains of each topic or in all.
+/// The copies of a plan, and the fewest that reach its counts: what the brokers gain in all, or else what they have of
+/// each topic beyond an even share.
 fn copies_and_fewest(cluster: &MadeUpCluster, plan: &MovePlan) -> (usize, usize) {
     let mut totals: BTreeMap<BrokerId, usize> = BTreeMap::new();
     cluster.partitions().values().flat_map(|it| &it.replicas).for_each(|id| *totals.entry(*id).or_default() += 1);
     let gains = plan.outcome.iter().map(|(id, (after, _))| after.saturating_sub(totals.get(id).copied().unwrap_or(0)));
-    (plan.moves.iter().map(PlannedMove::copies).sum(), gains.sum())
+    let surplus = cluster.image.topics.iter().map(|topic| {
+        let mut counts: BTreeMap<BrokerId, usize> = BTreeMap::new();
+        topic.partitions.iter().flat_map(|it| &it.replicas).for_each(|id| *counts.entry(*id).or_default() += 1);
+        let share = counts.values().sum::<usize>().div_ceil(plan.open.len());
+        counts.values().map(|count| count.saturating_sub(share)).sum::<usize>()
+    });
+    (plan.moves.iter().map(PlannedMove::copies).sum(), gains.sum::<usize>().max(surplus.sum()))
 }
 
 #[test]
@@ -364,6 +371,7 @@ fn growing_copies_hardly_more_than_the_new_brokers_get() {
 #[ignore = "a benchmark"]
 #[expect(clippy::print_stdout, reason = "the figures are its result")]
 fn plans_for_100_000_partitions() {
+    let mut worst = 0;
     for brokers in [(40, 10, 1), (40, 10, 5), (39, 12, 3)] {
         for (topics, partitions) in [(1, 100_000), (1000, 100), (10_000, 10), (100_000, 1)] {
             let (cluster, env) = (grown(brokers, topics, partitions), Env::real());
@@ -371,9 +379,10 @@ fn plans_for_100_000_partitions() {
             let plan = cluster.plan();
             let (took, (copies, fewest)) = (env.now() - began, copies_and_fewest(&cluster, &plan));
             println!("{brokers:?}, {topics} topics: {took:.0?}, {copies} copies, at least {fewest}");
-            assert!(copies * 10 <= fewest * 11);
+            worst = worst.max(copies * 100 / fewest);
         }
     }
+    assert!(worst <= 110, "{worst} % of the fewest copies");
 }
 
 /// Partitions and replication factor of topics, and a seed for where their replicas are.
