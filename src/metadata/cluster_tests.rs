@@ -656,6 +656,49 @@ async fn controllers_join_by_themselves_and_replace_their_earlier_entries() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_removed_voter_joins_by_itself_only_after_its_next_start() {
+    // The leader, and a follower, whose log never tells it of its removal.
+    for id in [1, 3] {
+        let cluster = Cluster::dynamic(1);
+        let mut nodes = Vec::new();
+        for id in 1..=3 {
+            nodes.push(cluster.start_dynamic(id, &MemoryStore::new(), true).await);
+        }
+        tokio::time::sleep(2 * ELECTION).await;
+        assert_eq!(voters_of(&nodes[0]), [1, 2, 3]);
+        remove(&nodes[0], id).await.unwrap();
+        let removed = nodes.remove(id as usize - 1);
+        tokio::time::sleep(4 * ELECTION).await;
+        assert_eq!(voters_of(&nodes[active(&nodes).await]), [nodes[0].id, nodes[1].id]);
+
+        let store = cluster.kill(removed).await;
+        let _returned = cluster.start_dynamic(id, &store, true).await;
+        tokio::time::sleep(4 * ELECTION).await;
+        assert_eq!(voters_of(&nodes[active(&nodes).await]), [1, 2, 3], "node {id} has started again");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn initial_controllers_found_their_quorum_in_any_order_without_a_timeout() {
+    for (count, last) in [3, 5, 9].into_iter().flat_map(|count| (1..=count).map(move |last| (count, last))) {
+        let cluster = Cluster::dynamic(last as u64);
+        let mut nodes = Vec::new();
+        for id in (last + 1..=count).chain(1..=last) {
+            tokio::time::sleep(Duration::from_millis(137)).await;
+            let store = MemoryStore::new();
+            let mut options = cluster.dynamic_options(id, &store, true);
+            options.quorum.initial_controllers = Cluster::of(count, 0).voters;
+            nodes.push(cluster.try_start(options, &store).await.unwrap());
+        }
+        let began = nodes[0].env.now();
+        let leader = &nodes[active(&nodes).await];
+        let took = nodes[0].env.now() - began;
+        assert!(took < Duration::from_millis(TIMING.election_ms.0), "{took:?} after node {last} of {count}");
+        assert_eq!(voters_of(leader), Vec::from_iter(1..=count));
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_voter_that_moves_tells_the_leader() {
     let cluster = Cluster::dynamic(1);
     let mut nodes = Vec::new();

@@ -103,6 +103,7 @@ impl RaftNode {
         let me = self.sender.me;
         let others = controllers.iter().filter(|(node, _)| node.0 != me.node);
         let others: Vec<Address> = others.map(|(_, address)| address.clone()).collect();
+        let first = controllers.first_key_value().filter(|(node, _)| node.0 != me.node);
         let mut has_said = false;
         while self.has_empty_log() {
             let logs = self.ask_all(&others).await;
@@ -110,11 +111,13 @@ impl RaftNode {
                 return self.join_founded().await;
             }
             if logs.iter().all(|log| *log == PeerLog::Empty) {
-                if controllers.keys().next() != Some(&BrokerId(me.node)) {
+                if let Some((_, first)) = first {
                     *self.sender.founding.lock() = Founding::ByAll;
-                    return;
+                    return self.tell_directory(first).await;
                 }
                 if let Some(members) = self.with_directories(&controllers) {
+                    // The others vote only once they have asked again. A refusal would cost an election timeout.
+                    self.env.sleep(2 * ASK_PAUSE).await;
                     return self.found(members, Founding::ByAll).await;
                 }
             }
@@ -123,6 +126,12 @@ impl RaftNode {
             }
             self.env.sleep(ASK_PAUSE).await;
         }
+    }
+
+    /// Pulls once from the `first` controller. The puller comes to it, too, but waits a second at each other controller
+    /// on its way; it makes up for a failure here.
+    async fn tell_directory(&self, first: &Address) {
+        let _ = self.sender.call(&self.sender.peer(first.clone()), None, &pull_at_once(), ASK_TIMEOUT).await;
     }
 
     /// The controllers as voters, once each of them has pulled from this one and so told its directory.
@@ -218,8 +227,7 @@ impl RaftNode {
         let mut answer = self.sender.try_call(&peer, None, &PeerRequest::Provenance, ASK_TIMEOUT).await;
         if matches!(answer, Err(CallFailed::UnknownRequest(_))) {
             // An older release tells no provenance, but what it has committed.
-            let pull = PullRequest { index: ImageIndex::default(), next_entry: 0, wait_ms: 0 };
-            answer = self.sender.try_call(&peer, None, &PeerRequest::Pull(pull), ASK_TIMEOUT).await;
+            answer = self.sender.try_call(&peer, None, &pull_at_once(), ASK_TIMEOUT).await;
         }
         match answer {
             Ok(PeerResponse::Provenance { provenance, .. }) if provenance.is_founded => PeerLog::Founded,
@@ -270,4 +278,9 @@ impl RaftNode {
             self.env.sleep(4 * ASK_PAUSE).await;
         }
     }
+}
+
+/// Asks for all that a controller has committed, and does not wait for more.
+fn pull_at_once() -> PeerRequest {
+    PeerRequest::Pull(PullRequest { index: ImageIndex::default(), next_entry: 0, wait_ms: 0 })
 }

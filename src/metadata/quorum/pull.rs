@@ -15,8 +15,8 @@ use crate::quorum::format::Proposal;
 use crate::quorum::messages::{PeerRequest, PeerResponse, PullPayload, PullRequest, PullResponse};
 use crate::quorum::network::Sender;
 use ottla_base::ids::BrokerId;
-use ottla_image::ClusterImage;
 use ottla_image::history::History;
+use ottla_image::{ClusterImage, ImageIndex};
 use ottla_peer::{Address, Peer};
 
 /// How long a controller holds a pull until there is something newer.
@@ -113,7 +113,7 @@ impl Puller {
             };
             // A node that does not know the next leader yet may still name this node.
             let leader = response.leader.clone().filter(|(id, _)| id.0 != self.sender.me.node);
-            if let Err(failure) = self.take(response).await {
+            if let Err(failure) = self.take(index, response).await {
                 return Some(failure.to_string());
             }
             // A controller that does not lead may never get anything newer: it may be cut off, removed, or this node.
@@ -126,14 +126,19 @@ impl Puller {
         None
     }
 
-    async fn take(&self, response: PullResponse) -> io::Result<()> {
+    /// Publishes the `response` to a pull of what follows the index `asked`.
+    async fn take(&self, asked: ImageIndex, response: PullResponse) -> io::Result<()> {
         let published = &self.sender.published;
+        let mut image = published.image();
+        if image.index != asked {
+            // This node has become a member meanwhile, and Raft was quicker.
+            return Ok(());
+        }
         if !response.voters.is_empty() {
             self.sender.roster.note(response.voters);
         }
-        let image = match response.payload {
+        match response.payload {
             PullPayload::Rounds(rounds) => {
-                let mut image = published.image();
                 for round in rounds {
                     let Proposal { stamp, records, .. } = Proposal::decode(&round)?;
                     if stamp != image.index {
@@ -141,15 +146,54 @@ impl Puller {
                     }
                     image = Arc::new(image.try_replay(&records)?);
                 }
-                image
             }
             PullPayload::Snapshot(bytes) => {
-                Arc::new(self.sender.env.priority_blocking(move || ClusterImage::decode_snapshot(&bytes)).await?)
+                let decode = move || ClusterImage::decode_snapshot(&bytes);
+                image = Arc::new(self.sender.env.priority_blocking(decode).await?);
             }
-        };
+        }
         self.sender.guard.note_pulled(History::of(&image)).await?;
         published.publish(image);
         published.applied(response.next_entry);
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::quorum::history_guard::{GuardParts, HistoryGuard};
+    use crate::quorum::published::Published;
+    use crate::quorum::roster::Roster;
+    use crate::quorum::types::VoterId;
+    use ottla_base::env::Env;
+    use ottla_base::env::memory::MemoryNetwork;
+    use ottla_base::ids::KafkaUuid;
+    use ottla_base::meta_store::MemoryStore;
+    use ottla_peer::Connector;
+
+    fn puller_at(index: ImageIndex) -> Puller {
+        let env = Env::simulated(1, 0, MemoryNetwork::new().host("kafka"));
+        let published = Published::new(ClusterImage { index, ..ClusterImage::default() }, 0, 0);
+        let (node, store, roster) = (BrokerId(1), MemoryStore::new(), Arc::new(Roster::outside_quorum()));
+        let parts = GuardParts { node, store, published: published.clone(), roster: roster.clone(), seeds: 0 };
+        let (guard, connector) = (HistoryGuard::open(&env, parts).unwrap(), Connector::new(&env, &Default::default()));
+        let (me, cluster_id) = (VoterId::new(node, KafkaUuid(1)), KafkaUuid::ZERO);
+        let sender = Sender { env, connector, me, cluster_id, published, roster, guard, founding: Arc::default() };
+        Puller::new(sender, Vec::new(), LeaderHint::default())
+    }
+
+    #[tokio::test]
+    async fn an_answer_that_raft_has_overtaken_is_no_failure() {
+        let (asked, applied) = (ImageIndex::default(), ImageIndex { controller_epoch: 1, next_offset: 5 });
+        let response = || {
+            let payload = PullPayload::Rounds(vec![Proposal { stamp: asked, wall_ms: 0, records: vec![] }.encode()]);
+            PullResponse { leader: None, voters: BTreeMap::new(), next_entry: 2, payload }
+        };
+        let puller = puller_at(applied);
+        puller.take(asked, response()).await.unwrap();
+        assert_eq!(puller.sender.published.image().index, applied);
+        let refused = puller.take(applied, response()).await.unwrap_err();
+        assert_eq!(refused.to_string(), "a round does not follow what was pulled before");
     }
 }
