@@ -4,6 +4,7 @@
 //! neither its end nor its cancelling makes an ISR smaller. A move starts only if the orders, the brokers and its
 //! partition are still as they were when it was planned. Pure.
 
+use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
 use super::orders::{BalancePolicy, Goals, end_drains, end_run, pin};
@@ -208,7 +209,8 @@ fn reason(image: &ClusterImage, goals: &Goals, plan: &Plan<'_>) -> MoveReason {
     }
 }
 
-/// The replicas after the next reassignment. Of several exchanges, the one that is best for the racks comes first.
+/// The replicas after the next reassignment. Of several exchanges that keep the rack rule, the one that gains least
+/// comes first: a better one could take the only rack to which another replica may go.
 fn next_replicas(image: &ClusterImage, PlannedMove { from, to, .. }: &PlannedMove) -> Vec<BrokerId> {
     let (arriving, departing) = (without(to, from), without(from, to));
     if arriving.len() <= 1 {
@@ -222,7 +224,8 @@ fn next_replicas(image: &ClusterImage, PlannedMove { from, to, .. }: &PlannedMov
     let exchanges = departures.flat_map(|old| arriving.iter().map(move |new| (old, new)));
     let crowding = |(old, new): &(Option<&BrokerId>, &BrokerId)| {
         let worse = old.map_or(0, |old| in_rack(new, Some(old)) - in_rack(old, Some(old)));
-        (worse.max(0), old.is_none(), worse, in_rack(new, *old))
+        let leaves_rack = old.is_none_or(|old| rack(old) != rack(new));
+        (worse.max(0), old.is_none(), leaves_rack, Reverse(worse), in_rack(new, *old))
     };
     let Some((old, new)) = exchanges.min_by_key(crowding) else { return to.clone() };
     let mut next = from.clone();

@@ -222,6 +222,13 @@ fn a_drain_moves_only_the_replicas_of_its_broker() {
 }
 
 #[test]
+fn a_replica_leaves_the_only_other_rack_to_the_one_that_needs_it() {
+    let mut cluster = MadeUpCluster::with("abcaa").topic("314");
+    cluster.order(DRAIN_BROKERS, "1,3");
+    assert_eq!((cluster.run(1), cluster.replicas().as_str()), (2, "254"));
+}
+
+#[test]
 fn a_drain_that_is_stuck_says_why_and_moves_the_leaders() {
     let mut few = MadeUpCluster::with("---").topic("312");
     few.order(DRAIN_BROKERS, "3");
