@@ -145,7 +145,7 @@ impl Client {
     /// Rests for up to `most_ms`.
     pub async fn rest(&mut self, most_ms: u64) {
         let most_ms = if self.cluster.is_single() { most_ms / SINGLE_BROKER_HASTE } else { most_ms };
-        let pause = self.rng.random_range(0..=most_ms);
+        let pause = self.rng.random_range(0..=most_ms * self.cluster.plan.leisure);
         tokio::time::sleep(Duration::from_millis(pause)).await;
     }
 

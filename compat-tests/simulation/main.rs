@@ -25,6 +25,7 @@ mod workload;
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use cluster::balancing::run_balancing;
 use cluster::lost_majority::run_lost_majority;
 use cluster::schemas::run_registry;
 use cluster::{run_broker, run_cluster};
@@ -38,6 +39,8 @@ const CLUSTER_SEEDS: u64 = 6;
 const LOST_MAJORITY_SEEDS: u64 = 24;
 /// Of a cluster with a schema registry.
 const REGISTRY_SEEDS: u64 = 6;
+/// Of a cluster that drains and balances.
+const BALANCING_SEEDS: u64 = 8;
 /// And of the storage engine alone.
 const ENGINE_SEEDS: u64 = 300;
 /// Begins the line in which one process reports to another what came of a run.
@@ -116,6 +119,15 @@ fn registry_seeds_give_no_id_twice() {
 }
 
 #[test]
+fn balancing_seeds_come_to_rest() {
+    let Some(reports) = play_seeds("balancing_seeds_come_to_rest", BALANCING_SEEDS, run_balancing) else { return };
+    let (count, moves) = (reports.len() as u64, reports.iter().map(|report| report.moves).sum::<u64>());
+    let records: usize = reports.iter().map(|report| report.acknowledged).sum();
+    println!("{count} seeds: {moves} moves of the controller, {records} records acknowledged");
+    assert!(moves / count > 10, "a controller that moves nothing proves nothing: {moves} moves in {count} runs");
+}
+
+#[test]
 fn engine_seeds_keep_every_invariant() {
     let seeds =
         number_in("OTTLA_SEED").map_or(1..=number_in("OTTLA_SEEDS").unwrap_or(ENGINE_SEEDS), |seed| seed..=seed);
@@ -168,6 +180,7 @@ fn the_same_seed_gives_the_same_trace() {
         compare_traces("cluster_seeds_keep_every_invariant", seed);
     }
     compare_traces("registry_seeds_give_no_id_twice", 1);
+    compare_traces("balancing_seeds_come_to_rest", 1);
 }
 
 fn compare_traces(test: &str, seed: u64) {
@@ -211,6 +224,12 @@ fn every_sabotage_of_a_lost_majority_is_found() {
 #[test]
 fn every_sabotage_of_the_registry_is_found() {
     find(sabotage::OF_REGISTRIES, 10, run_registry);
+}
+
+#[cfg(feature = "sabotage")]
+#[test]
+fn every_sabotage_of_balancing_is_found() {
+    find(sabotage::OF_BALANCERS, 20, run_balancing);
 }
 
 #[cfg(feature = "sabotage")]
@@ -260,6 +279,7 @@ fn selected(faults: &[sabotage::Sabotage]) -> Vec<sabotage::Sabotage> {
                 sabotage::OF_LOST_MAJORITIES,
                 sabotage::OF_ENGINES,
                 sabotage::OF_REGISTRIES,
+                sabotage::OF_BALANCERS,
             ]
             .concat();
             let named = every.iter().find(|fault| format!("{fault:?}") == name);

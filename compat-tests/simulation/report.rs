@@ -17,12 +17,15 @@ pub struct Report {
     pub simulated_ms: u64,
     pub starts: u32,
     pub acknowledged: usize,
+    /// Reassignments that the controller began by itself.
+    pub moves: u64,
 }
 
 impl fmt::Display for Report {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Report { events, hash, simulated_ms, starts, acknowledged } = self;
-        write!(f, "events={events} hash={hash} simulated_ms={simulated_ms} starts={starts} acknowledged={acknowledged}")
+        let Report { events, hash, simulated_ms, starts, acknowledged, moves } = self;
+        write!(f, "events={events} hash={hash} simulated_ms={simulated_ms} starts={starts} ")?;
+        write!(f, "acknowledged={acknowledged} moves={moves}")
     }
 }
 
@@ -33,9 +36,9 @@ impl FromStr for Report {
         let mut numbers =
             line.split(' ').map(|field| field.split_once('=').and_then(|(_, number)| number.parse().ok()));
         let mut next = || numbers.next().flatten().ok_or_else(|| format!("not a report: {line}"));
-        let (events, hash, simulated_ms, starts, acknowledged): (u64, u64, u64, u64, u64) =
-            (next()?, next()?, next()?, next()?, next()?);
-        Ok(Report { events, hash, simulated_ms, starts: starts as u32, acknowledged: acknowledged as usize })
+        let (events, hash, simulated_ms, starts, acknowledged, moves): (u64, u64, u64, u64, u64, u64) =
+            (next()?, next()?, next()?, next()?, next()?, next()?);
+        Ok(Report { events, hash, simulated_ms, starts: starts as u32, acknowledged: acknowledged as usize, moves })
     }
 }
 
@@ -104,7 +107,7 @@ pub fn report(
         Ok(simulated_ms) => {
             let (events, hash) = run.fingerprint();
             let acknowledged = run.checkers().logs.values().map(|log| log.acknowledged_count()).sum();
-            Ok(Report { events, hash, simulated_ms, starts: run.starts(), acknowledged })
+            Ok(Report { events, hash, simulated_ms, starts: run.starts(), acknowledged, moves: run.moves() })
         }
         Err(message) => Err(BrokenInvariant { test, seed, message, last_lines: run.last_lines() }),
     }

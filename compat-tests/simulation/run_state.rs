@@ -25,6 +25,7 @@ pub struct RunState {
     load_ends_ms: u64,
     now_ms: Cell<u64>,
     starts: Cell<u32>,
+    moves: Cell<u64>,
     checkers: RefCell<Checkers>,
     trace: RefCell<Trace>,
     broken: RefCell<Option<String>>,
@@ -39,6 +40,7 @@ impl RunState {
             load_ends_ms,
             now_ms: Cell::new(0),
             starts: Cell::new(0),
+            moves: Cell::new(0),
             checkers: RefCell::default(),
             trace: RefCell::default(),
             broken: RefCell::default(),
@@ -63,6 +65,16 @@ impl RunState {
     /// How many times brokers were started.
     pub fn starts(&self) -> u32 {
         self.starts.get()
+    }
+
+    /// The controller begins a reassignment by itself.
+    pub fn count_move(&self) {
+        self.moves.set(self.moves.get() + 1);
+    }
+
+    /// How many reassignments the controller has begun by itself.
+    pub fn moves(&self) -> u64 {
+        self.moves.get()
     }
 
     /// True until the clients are to come to an end.

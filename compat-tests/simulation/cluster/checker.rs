@@ -16,6 +16,7 @@ use ottla::metadata::{ClusterImage, PartitionRegistration, ResourceKind};
 use ottla::partitions::{Isolation, IsrProposal, LogOffsets, Partition, ReadRequest};
 
 use super::Cluster;
+use super::moves::MoveChecker;
 use super::plan::Plan;
 use crate::checkers::{TopicPartition, Verdict, ensure};
 
@@ -92,6 +93,8 @@ pub struct ClusterChecker {
     controllers: BTreeMap<i32, usize>,
     /// Nothing has gone wrong so far.
     is_quiet: bool,
+    /// Sees the images only in a cluster that balances.
+    pub moves: MoveChecker,
 }
 
 fn node_of(id: BrokerId) -> usize {
@@ -109,12 +112,18 @@ impl ClusterChecker {
             lost: BTreeSet::new(),
             proposals: VecDeque::new(),
             controllers: BTreeMap::new(),
+            moves: MoveChecker::default(),
         }
     }
 
     /// From now on something may go wrong.
     pub fn expect_faults(&mut self) {
         self.is_quiet = false;
+    }
+
+    /// The newest metadata that any node has.
+    pub fn newest(&self) -> Arc<ClusterImage> {
+        self.newest.clone()
     }
 
     /// The newest leader epoch of a partition that any node has heard of.
@@ -200,6 +209,9 @@ impl ClusterChecker {
         }
         if image.index.next_offset > self.newest.index.next_offset {
             check_step((cluster.plan.min_isr, self.is_quiet), &self.newest, &image)?;
+            if cluster.plan.balancing.is_some() {
+                self.moves.check_step(&cluster.run, &self.newest, &image)?;
+            }
             self.newest = image;
             self.forget_former_replicas();
         }

@@ -8,8 +8,11 @@
 //! Invariants: the disks are all that outlives a node's process; the world is driven from outside, step by step, and
 //! between two steps nothing runs: that is when the state of the nodes is checked.
 
+pub mod balancing;
 pub mod checker;
+mod evenness;
 pub mod lost_majority;
+pub mod moves;
 mod node;
 pub mod plan;
 pub mod schemas;
@@ -45,8 +48,6 @@ const STOP_MS: u64 = 10_000;
 /// Until no session of a group's member is left.
 const CALM_MS: u64 = 12_000;
 const SCHEMAS: &str = "_schemas";
-/// How often the logs are checked.
-const CHECK_LOGS_MS: u64 = 20;
 
 /// What the world and the clients of one run share.
 pub struct Cluster {
@@ -123,6 +124,8 @@ struct World {
     logs_checked_ms: u64,
     /// Nodes that are down, the first for longest.
     down: VecDeque<usize>,
+    /// Nodes that have left; no fault strikes them.
+    away: Vec<usize>,
     /// Processes that are paused, the first for longest.
     paused: VecDeque<Process>,
     /// Nodes that reach no other.
@@ -157,6 +160,7 @@ impl World {
             faults,
             logs_checked_ms: 0,
             down: VecDeque::new(),
+            away: Vec::new(),
             paused: VecDeque::new(),
             isolated: Vec::new(),
         }
@@ -255,7 +259,7 @@ impl World {
             if let Some(panic) = panicked() {
                 return Err(format!("panic: {panic}"));
             }
-            let checks_logs = now_ms >= self.logs_checked_ms + CHECK_LOGS_MS;
+            let checks_logs = now_ms >= self.logs_checked_ms + self.cluster.plan.check_logs_ms;
             if checks_logs {
                 self.logs_checked_ms = now_ms;
             }
@@ -301,7 +305,7 @@ impl World {
             |node: &&Rc<Node>| node.services().is_some_and(|services| services.metadata.quorum_state().is_some());
         let mut nodes = self.cluster.nodes.iter();
         match target {
-            Target::Node(index) => nodes.nth(index).cloned(),
+            Target::Node(index) => nodes.nth(index).filter(|_| !self.away.contains(&index)).cloned(),
             Target::Controller => nodes.find(is_active).cloned(),
             Target::Quorum => nodes.find(leads_quorum).cloned(),
             Target::Leader => nodes.find(leads).cloned(),
@@ -334,6 +338,8 @@ impl World {
                     self.restart(node)?;
                 }
             }
+            Fault::Leave(node) => self.leave(node)?,
+            Fault::Return(node) => self.come_back(node)?,
             Fault::Pause(target) => {
                 if let Some(process) = self.node(target).and_then(|node| node.process()) {
                     process.env.pause();
@@ -369,6 +375,18 @@ impl World {
         disks.tear(share(unsynced.0, records_kept), share(unsynced.1, metadata_kept), seed);
         self.down.push_back(node.index);
         Ok(())
+    }
+
+    fn leave(&mut self, node: usize) -> Result<(), String> {
+        self.crash(&self.cluster.nodes[node].clone(), 0, 0)?;
+        self.down.retain(|down| *down != node);
+        self.away.push(node);
+        Ok(())
+    }
+
+    fn come_back(&mut self, node: usize) -> Result<(), String> {
+        self.away.retain(|away| *away != node);
+        self.restart(node)
     }
 
     /// Ends the processes that have stopped.

@@ -210,6 +210,9 @@ impl Node {
             settings.push(("ottla.registry.listener", format!("0.0.0.0:{}", super::schemas::PORT)));
             settings.push(("ottla.registry.timeout.ms", "3000".to_owned()));
         }
+        if let Some(balancing) = &plan.balancing {
+            settings.extend(balancing.settings(self.index));
+        }
         if roles.broker {
             settings.push(("advertised.listeners", format!("PLAINTEXT://{name}:9092")));
         }

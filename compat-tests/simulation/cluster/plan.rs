@@ -10,6 +10,8 @@ use rand::Rng;
 use rand::seq::SliceRandom;
 use rand_chacha::ChaCha12Rng;
 
+use super::balancing::BalancingPlan;
+
 /// Every node that there may be; its id is its place, from 1.
 pub const NODES: [&str; 6] = ["node-1", "node-2", "node-3", "node-4", "node-5", "node-6"];
 /// The hosts that clients run on.
@@ -22,9 +24,9 @@ pub struct Roles {
     pub broker: bool,
 }
 
-const BOTH: Roles = Roles { controller: true, broker: true };
+pub const BOTH: Roles = Roles { controller: true, broker: true };
 const CONTROLLER: Roles = Roles { controller: true, broker: false };
-const BROKER: Roles = Roles { controller: false, broker: true };
+pub const BROKER: Roles = Roles { controller: false, broker: true };
 
 impl Roles {
     pub fn text(self) -> &'static str {
@@ -67,6 +69,10 @@ pub enum Fault {
     Stop(Target),
     /// The node that has been down for longest starts again.
     Restart,
+    /// It loses power, or is not started at all, and no other fault starts it.
+    Leave(usize),
+    /// A node that has left starts.
+    Return(usize),
     /// It does nothing any more, as after SIGSTOP.
     Pause(Target),
     /// The node that has been paused for longest goes on.
@@ -117,11 +123,17 @@ pub struct Plan {
     pub stops_at_once: bool,
     /// The brokers serve the schema registry, and its topic takes the place of the others.
     pub has_registry: bool,
+    /// Clients rest so many times as long as usual.
+    pub leisure: u64,
+    /// How often the logs are checked.
+    pub check_logs_ms: u64,
+    /// The cluster drains and balances.
+    pub balancing: Option<BalancingPlan>,
     /// What happens at which millisecond, in order.
     pub faults: Vec<(u64, Fault)>,
 }
 
-fn pick<T: Copy>(rng: &mut ChaCha12Rng, from: &[T]) -> T {
+pub fn pick<T: Copy>(rng: &mut ChaCha12Rng, from: &[T]) -> T {
     from[rng.random_range(0..from.len())]
 }
 
@@ -236,12 +248,31 @@ impl Plan {
             is_quiet: rng.random_bool(0.05),
             stops_at_once: rng.random(),
             has_registry: false,
+            leisure: 1,
+            check_logs_ms: 20,
+            balancing: None,
             faults: Vec::new(),
         }
     }
 
+    /// A world without faults that saves time for its many nodes: by longer steps, less load and fewer checks of logs.
+    pub fn draw_large(rng: &mut ChaCha12Rng, roles: Vec<Roles>, load_ends_ms: u64) -> Plan {
+        let tick = Duration::from_millis(5);
+        let world = Plan::draw_world(rng, roles);
+        Plan { load_ends_ms, tick, silence: None, is_quiet: false, leisure: 4, check_logs_ms: 200, ..world }
+    }
+
+    /// The usual faults until the load ends, with longer pauses between them than a cluster seed has.
+    pub fn draw_episodes(&mut self, rng: &mut ChaCha12Rng) {
+        let (mut at, pause_max) = (rng.random_range(4_000..8_000), pick(rng, &[4_000, 10_000, 25_000]));
+        while at < self.calm_from() {
+            self.draw_episode(rng, at);
+            at += rng.random_range(100..pause_max);
+        }
+    }
+
     /// Everything is well before the load ends.
-    fn heal(mut self) -> Plan {
+    pub fn heal(mut self) -> Plan {
         let calm_from = self.calm_from();
         self.faults.retain(|(at, _)| *at < calm_from);
         self.faults.push((calm_from, Fault::Heal));
@@ -260,7 +291,7 @@ impl Plan {
     }
 
     /// When the last fault must be over.
-    fn calm_from(&self) -> u64 {
+    pub fn calm_from(&self) -> u64 {
         self.load_ends_ms - 1_000
     }
 
@@ -279,7 +310,7 @@ impl Plan {
         nodes.chain(HOSTS.iter().filter(|_| with_clients)).copied().collect()
     }
 
-    fn crash(&mut self, rng: &mut ChaCha12Rng, at: u64, target: Target, down_ms: u64) {
+    pub fn crash(&mut self, rng: &mut ChaCha12Rng, at: u64, target: Target, down_ms: u64) {
         let (records_kept, metadata_kept) = (kept(rng), kept(rng));
         self.faults.push((at, Fault::Crash { target, records_kept, metadata_kept }));
         self.faults.push((at + down_ms, Fault::Restart));
@@ -290,6 +321,7 @@ impl Plan {
         self.faults.push((at, Fault::DiskDelay(target, slow)));
     }
 
+    /// Some fault that begins `at`, and its end.
     fn draw_episode(&mut self, rng: &mut ChaCha12Rng, at: u64) {
         let node = rng.random_range(0..self.roles.len());
         let target = self.target(rng);

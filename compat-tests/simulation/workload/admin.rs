@@ -17,15 +17,15 @@ use rand::Rng;
 use rand::seq::SliceRandom;
 
 use super::producer::init_producer_id;
-use crate::checkers::TOPICS;
 use crate::checkers::topics::Created;
 use crate::checkers::transactions::LEDGER;
+use crate::checkers::{TOPICS, TopicPartition};
 use crate::client::{Client, NOT_LEADING};
 use crate::requests::{self, code, text, topic_name, version};
 use crate::run_state::note;
 
 /// Errors of a controller that is busy, new, cannot be reached, or has not enough brokers at the moment.
-const AGAIN: [i16; 4] =
+pub const AGAIN: [i16; 4] =
     [code::REQUEST_TIMED_OUT, code::INVALID_REPLICATION_FACTOR, code::INVALID_REPLICA_ASSIGNMENT, code::UNKNOWN_TOPIC];
 /// Topics that live beside those with records.
 const SIDE_TOPICS_MAX: usize = 4;
@@ -34,9 +34,7 @@ const TOPIC_RESOURCE: i8 = 2;
 
 /// Runs until the load is over.
 pub async fn run(mut client: Client) {
-    client.run.checkers().topics.create("__consumer_offsets");
-    client.run.checkers().topics.create("__transaction_state");
-    client.run.checkers().topics.create("__share_group_state");
+    allow_internal_topics(&client);
     for (name, partitions) in TOPICS.into_iter().chain([LEDGER]) {
         while client.run.is_loading() && !create(&mut client, name, partitions).await {
             client.rest(50).await;
@@ -76,17 +74,29 @@ pub async fn run(mut client: Client) {
     }
 }
 
-/// Creates a topic; true if it exists for certain.
+/// The brokers create these topics unasked.
+pub fn allow_internal_topics(client: &Client) {
+    for name in ["__consumer_offsets", "__transaction_state", "__share_group_state"] {
+        client.run.checkers().topics.create(name);
+    }
+}
+
+/// Creates a topic wherever the controller likes; true if it exists for certain.
 async fn create(client: &mut Client, name: &str, partitions: i32) -> bool {
-    client.run.checkers().topics.create(name);
     let takes_append_time = name == "events" && client.cluster.plan.append_time;
     let config = CreatableTopicConfig::default().with_name(text("message.timestamp.type"));
     let config = config.with_value(Some(text("LogAppendTime")));
     let topic = CreatableTopic::default()
-        .with_name(topic_name(name))
         .with_num_partitions(partitions)
         .with_replication_factor(client.cluster.plan.brokers().count().min(3) as i16)
         .with_configs(takes_append_time.then_some(config).into_iter().collect());
+    create_as(client, name, partitions, topic).await
+}
+
+/// Creates a topic as `topic` says; true if it exists for certain.
+pub async fn create_as(client: &mut Client, name: &str, partitions: i32, topic: CreatableTopic) -> bool {
+    client.run.checkers().topics.create(name);
+    let topic = topic.with_name(topic_name(name));
     let request = CreateTopicsRequest::default().with_timeout_ms(2_000).with_topics(vec![topic]);
     let node = client.any_broker();
     let Some(answer) = client.ask(node, version::CREATE_TOPICS, request).await else { return false };
@@ -184,16 +194,22 @@ async fn reassign(client: &mut Client) {
     brokers.shuffle(&mut client.rng);
     brokers.truncate(if client.rng.random_bool(0.3) { 2 } else { 3 });
     let replicas = (!client.rng.random_bool(0.15)).then_some(brokers);
+    reassign_to(client, tp, replicas).await;
+}
+
+/// Asks for these replicas, or with `None` calls a move off. Returns the error code, if there is an answer.
+pub async fn reassign_to(client: &mut Client, tp: TopicPartition, replicas: Option<Vec<BrokerId>>) -> Option<i16> {
     note!(client, "{tp:?} is to be on {replicas:?}");
     let partition = ReassignablePartition::default().with_partition_index(tp.1).with_replicas(replicas);
     let topic = ReassignableTopic::default().with_name(topic_name(tp.0)).with_partitions(vec![partition]);
     let request = AlterPartitionReassignmentsRequest::default().with_timeout_ms(2_000).with_topics(vec![topic]);
     let node = client.any_broker();
-    let Some(answer) = client.ask(node, version::ALTER_PARTITION_REASSIGNMENTS, request).await else { return };
+    let answer = client.ask(node, version::ALTER_PARTITION_REASSIGNMENTS, request).await?;
     let partition = answer.responses.first().and_then(|topic| topic.partitions.first());
     let code = partition.map_or(answer.error_code, |partition| partition.error_code);
     note!(client, "{tp:?}: {code}");
     client.expect("AlterPartitionReassignments", code, &[&AGAIN[..], &[code::NONE, code::NO_REASSIGNMENT]].concat());
+    Some(code)
 }
 
 /// Has the preferred leaders elected, everywhere.

@@ -11,6 +11,7 @@ mod committer;
 mod consumer;
 mod ledger;
 mod member;
+mod operator;
 mod producer;
 mod session;
 mod sharer;
@@ -32,7 +33,16 @@ type Part = Pin<Box<dyn Future<Output = ()>>>;
 /// Everything that the clients of one host do until the load is over.
 pub async fn play(cluster: Rc<Cluster>, seed: u64, host: usize) -> turmoil::Result {
     let client = |name: &str| Client::new(&cluster, seed, name);
-    let parts: Vec<Part> = match host {
+    let parts = match cluster.plan.balancing {
+        Some(_) => while_balancing(&client, host),
+        None => usual(&client, host, cluster.is_single()),
+    };
+    join_all(parts).await;
+    Ok(())
+}
+
+fn usual(client: &dyn Fn(&str) -> Client, host: usize, is_single: bool) -> Vec<Part> {
+    match host {
         0 => vec![
             Box::pin(admin::run(client("admin"))),
             Box::pin(producer::run_idempotent(client("sure-0"))),
@@ -44,7 +54,7 @@ pub async fn play(cluster: Rc<Cluster>, seed: u64, host: usize) -> turmoil::Resu
             Box::pin(assigned::run(client("streams-0"), "app", Assigns::Tasks)),
             Box::pin(sharer::run(client("sharer-0"), "queue")),
         ],
-        1 if cluster.is_single() => vec![
+        1 if is_single => vec![
             Box::pin(producer::run_plain(client("plain-0"), -1)),
             Box::pin(producer::run_idempotent(client("sure-1"))),
             Box::pin(session::run(client("session"))),
@@ -73,7 +83,21 @@ pub async fn play(cluster: Rc<Cluster>, seed: u64, host: usize) -> turmoil::Resu
             Box::pin(assigned::run(client("streams-2"), "app", Assigns::Tasks)),
             Box::pin(sharer::run(client("sharer-2"), "queue")),
         ],
-    };
-    join_all(parts).await;
-    Ok(())
+    }
+}
+
+fn while_balancing(client: &dyn Fn(&str) -> Client, host: usize) -> Vec<Part> {
+    match host {
+        0 => vec![Box::pin(operator::run(client("operator")))],
+        1 => vec![
+            Box::pin(producer::run_idempotent(client("sure-0"))),
+            Box::pin(transactor::run(client("payer-0"), "payer")),
+            Box::pin(ledger::run(client("ledger-0"))),
+        ],
+        _ => vec![
+            Box::pin(producer::run_plain(client("plain-0"), -1)),
+            Box::pin(consumer::run(client("reader-0"))),
+            Box::pin(committer::run(client("solo-a"), "solo-a")),
+        ],
+    }
 }
