@@ -16,7 +16,6 @@ use crate::checkers::log::Floor;
 use crate::checkers::transactions::ledger_partitions;
 use crate::checkers::{TopicPartition, Verdict, topic_partitions};
 use crate::cluster::Cluster;
-use crate::cluster::plan::NODES;
 use crate::connection::Connection;
 use crate::requests::{self, Named, code, version};
 use crate::run_state::{RunState, note};
@@ -80,9 +79,14 @@ impl Client {
         }
     }
 
+    /// The name of a node.
+    pub fn host(&self, node: usize) -> &'static str {
+        self.cluster.nodes[node].name()
+    }
+
     pub fn connection(&mut self, node: usize) -> &mut Connection {
-        let (name, run) = (&self.name, &self.run);
-        self.connections.entry(node).or_insert_with(|| Connection::new(name, run, (NODES[node], 9092)))
+        let (name, run, host) = (&self.name, &self.run, self.host(node));
+        self.connections.entry(node).or_insert_with(|| Connection::new(name, run, (host, 9092)))
     }
 
     /// Closes the connections to all other nodes.
@@ -119,7 +123,7 @@ impl Client {
         for (tp, partition) in requests::found(&answer, topic_partitions().chain(ledger_partitions())) {
             let news = (usize::try_from(partition.leader_id.0 - 1).ok(), partition.leader_epoch);
             if news.1 >= self.leader_epoch(tp) && self.leaders.insert(tp, news) != Some(news) {
-                note!(self, "{tp:?} is led by {:?} in epoch {}, says {}", news.0, news.1, NODES[node]);
+                note!(self, "{tp:?} is led by {:?} in epoch {}, says {}", news.0, news.1, self.host(node));
             }
         }
     }

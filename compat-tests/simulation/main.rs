@@ -27,6 +27,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use cluster::balancing::run_balancing;
 use cluster::lost_majority::run_lost_majority;
+use cluster::mirroring::run_mirroring;
 use cluster::schemas::run_registry;
 use cluster::{run_broker, run_cluster};
 #[cfg(feature = "sabotage")]
@@ -41,6 +42,8 @@ const LOST_MAJORITY_SEEDS: u64 = 24;
 const REGISTRY_SEEDS: u64 = 6;
 /// Of a cluster that drains and balances.
 const BALANCING_SEEDS: u64 = 8;
+/// Of two clusters, of which one mirrors the other.
+const MIRRORING_SEEDS: u64 = 6;
 /// And of the storage engine alone.
 const ENGINE_SEEDS: u64 = 300;
 /// Begins the line in which one process reports to another what came of a run.
@@ -128,6 +131,11 @@ fn balancing_seeds_come_to_rest() {
 }
 
 #[test]
+fn mirroring_seeds_keep_every_invariant() {
+    keep_every_invariant("mirroring_seeds_keep_every_invariant", MIRRORING_SEEDS, run_mirroring);
+}
+
+#[test]
 fn engine_seeds_keep_every_invariant() {
     let seeds =
         number_in("OTTLA_SEED").map_or(1..=number_in("OTTLA_SEEDS").unwrap_or(ENGINE_SEEDS), |seed| seed..=seed);
@@ -181,6 +189,7 @@ fn the_same_seed_gives_the_same_trace() {
     }
     compare_traces("registry_seeds_give_no_id_twice", 1);
     compare_traces("balancing_seeds_come_to_rest", 1);
+    compare_traces("mirroring_seeds_keep_every_invariant", 1);
 }
 
 fn compare_traces(test: &str, seed: u64) {
@@ -234,6 +243,12 @@ fn every_sabotage_of_balancing_is_found() {
 
 #[cfg(feature = "sabotage")]
 #[test]
+fn every_sabotage_of_a_mirror_is_found() {
+    find(sabotage::OF_MIRRORS, 20, run_mirroring);
+}
+
+#[cfg(feature = "sabotage")]
+#[test]
 fn every_sabotage_of_the_engine_is_found() {
     find_with(sabotage::OF_ENGINES, 200, &|seed| engine::run_engine(seed).err());
 }
@@ -280,6 +295,7 @@ fn selected(faults: &[sabotage::Sabotage]) -> Vec<sabotage::Sabotage> {
                 sabotage::OF_ENGINES,
                 sabotage::OF_REGISTRIES,
                 sabotage::OF_BALANCERS,
+                sabotage::OF_MIRRORS,
             ]
             .concat();
             let named = every.iter().find(|fault| format!("{fault:?}") == name);

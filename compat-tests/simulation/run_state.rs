@@ -22,7 +22,7 @@ struct Trace {
 
 /// What the clients and nodes of one run share: the clock, the checkers, the trace and the first broken invariant.
 pub struct RunState {
-    load_ends_ms: u64,
+    load_ends_ms: Cell<u64>,
     now_ms: Cell<u64>,
     starts: Cell<u32>,
     moves: Cell<u64>,
@@ -37,7 +37,7 @@ impl RunState {
     /// printed.
     pub fn new(load_ends_ms: u64, prints_trace: bool) -> RunState {
         RunState {
-            load_ends_ms,
+            load_ends_ms: Cell::new(load_ends_ms),
             now_ms: Cell::new(0),
             starts: Cell::new(0),
             moves: Cell::new(0),
@@ -79,7 +79,12 @@ impl RunState {
 
     /// True until the clients are to come to an end.
     pub fn is_loading(&self) -> bool {
-        self.now_ms() < self.load_ends_ms
+        self.now_ms() < self.load_ends_ms.get()
+    }
+
+    /// New clients may load the brokers until `end_ms`.
+    pub fn load_until(&self, end_ms: u64) {
+        self.load_ends_ms.set(end_ms);
     }
 
     pub fn checkers(&self) -> RefMut<'_, Checkers> {

@@ -60,6 +60,8 @@ pub struct Groups {
     moment: u64,
     next_offset: i64,
     commits: BTreeMap<(&'static str, TopicPartition), Commits>,
+    /// The groups whose offsets may be any.
+    abandoned: BTreeSet<&'static str>,
     /// The newest generation that a member has synced.
     synced: BTreeMap<&'static str, i32>,
     /// What leaders handed in, by group, generation and member.
@@ -110,6 +112,11 @@ impl Groups {
         self.settle(group, tp, offset, Fate::Refused);
     }
 
+    /// The clients move to a copy that may have older offsets of this group.
+    pub fn abandon(&mut self, group: &'static str) {
+        self.abandoned.insert(group);
+    }
+
     /// An OffsetFetch that was sent at `sent` shows `offset`, -1 if nothing is committed, and its metadata.
     pub fn fetched(
         &mut self,
@@ -119,6 +126,9 @@ impl Groups {
         offset: i64,
         metadata: &str,
     ) -> Verdict {
+        if self.abandoned.contains(group) {
+            return Ok(());
+        }
         let commits = self.commits.entry((group, tp)).or_default();
         let shown = commits.0.get(&offset).copied();
         let of = format!("{group} for {}-{}", tp.0, tp.1);

@@ -112,6 +112,13 @@ impl LogChecker {
         self.seen.range(offset..).next().map(|(_, seen)| seen)
     }
 
+    /// The clients move to a copy that may lack the records from `end` on.
+    pub fn forget_from(&mut self, end: i64) {
+        self.acknowledged.retain(|offset, _| *offset < end);
+        self.seen.retain(|offset, _| *offset < end);
+        self.floor.high_watermark = self.floor.high_watermark.min(end);
+    }
+
     /// `value` is about to be sent.
     pub fn attempt(&mut self, value: Bytes, kind: Kind) {
         self.attempts.insert(value, kind);

@@ -44,6 +44,8 @@ struct Transaction {
     /// The numbers of the acknowledged records of each partition.
     acknowledged: BTreeMap<i32, Vec<u32>>,
     has_offset: bool,
+    /// A copy may lack any part of it.
+    may_be_torn: bool,
 }
 
 /// Checks the transactions of one run.
@@ -109,6 +111,11 @@ impl Transactions {
         self.transaction(name).outcome = if committed { Outcome::Committed } else { Outcome::Aborted };
     }
 
+    /// The clients move to a copy that may lack the end of each partition.
+    pub fn may_be_torn(&mut self) {
+        self.all.values_mut().for_each(|transaction| transaction.may_be_torn = true);
+    }
+
     /// A consumer of committed records has read this.
     pub fn read(&mut self, partition: i32, offset: i64, value: &Bytes) -> Verdict {
         let name = name_of(value)?;
@@ -133,21 +140,23 @@ impl Transactions {
             let (id, number, record) = name_of(value)?;
             visible.entry((id, number)).or_default().entry(*partition).or_default().push(record);
         }
-        let mut last_offsets: BTreeMap<&str, i64> = BTreeMap::new();
+        let mut last_offsets: BTreeMap<&str, Option<i64>> = BTreeMap::new();
         for ((id, number), transaction) in &self.all {
             let records = visible.remove(&((*id).to_owned(), *number)).unwrap_or_default();
             let is_committed = transaction.outcome == Outcome::Committed || !records.is_empty();
             let expected = if is_committed { transaction.acknowledged.clone() } else { BTreeMap::new() };
             let may_be = !matches!(transaction.outcome, Outcome::Open | Outcome::Aborted) || records.is_empty();
-            ensure(may_be && records == expected, || {
+            ensure(may_be && (records == expected || transaction.may_be_torn), || {
                 format!("transaction {number} of {id} shows {records:?}, and it is {transaction:?}")
             })?;
-            if is_committed && transaction.has_offset {
-                last_offsets.insert(*id, *number as i64);
+            if transaction.may_be_torn {
+                last_offsets.insert(*id, None);
+            } else if is_committed && transaction.has_offset {
+                last_offsets.insert(*id, Some(*number as i64));
             }
         }
         for (id, offset) in offsets {
-            let expected = last_offsets.get(id).copied().unwrap_or(-1);
+            let Some(expected) = last_offsets.get(id).copied().unwrap_or(Some(-1)) else { continue };
             ensure(*offset == expected, || {
                 format!("the group of {id} has offset {offset}; the last transaction with one was {expected}")
             })?;

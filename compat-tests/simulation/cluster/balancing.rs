@@ -106,7 +106,7 @@ impl Plan {
         let roles = (0..count).map(|node| if node < 3 { BOTH } else { BROKER }).collect();
         let balancing = Some(BalancingPlan::draw(rng, first));
         let mut plan = Plan { balancing, ..Plan::draw_large(rng, roles, 36_000) };
-        plan.draw_episodes(rng);
+        plan.draw_episodes(rng, 4_000);
         // With a replication factor of 1, an emptied disk loses a partition for good.
         plan.faults.retain(|(_, fault)| !matches!(fault, Fault::Wipe(_)));
         let (at, down_ms) = (rng.random_range(6_000..30_000), pick(rng, &[20, 1_500, 4_000]));
@@ -126,7 +126,7 @@ impl Plan {
 impl World {
     fn balance(&mut self) -> Result<u64, String> {
         for (index, host) in HOSTS.into_iter().enumerate() {
-            self.sim.client(host, workload::play(self.cluster.clone(), self.seed, index));
+            self.sim().client(host, workload::play(self.cluster.clone(), self.seed, index));
         }
         self.until(self.cluster.plan.load_ends_ms + DRAIN_MS, "the clients do not come to an end", |_, done| Ok(done))?;
         self.come_to_rest()?;

@@ -12,10 +12,11 @@ use bytes::Bytes;
 use ottla::api::Services;
 use ottla::error::ErrorCode;
 use ottla::ids::{BrokerId, TopicId, TopicIdPartition};
-use ottla::metadata::{ClusterImage, PartitionRegistration, ResourceKind};
+use ottla::metadata::{ClusterImage, PartitionRegistration, ProducerIdSpace, ResourceKind};
 use ottla::partitions::{Isolation, IsrProposal, LogOffsets, Partition, ReadRequest};
 
 use super::Cluster;
+use super::mirroring::FRAGILE;
 use super::moves::MoveChecker;
 use super::plan::Plan;
 use crate::checkers::{TopicPartition, Verdict, ensure};
@@ -233,7 +234,7 @@ impl ClusterChecker {
         let mut states: BTreeMap<TopicIdPartition, Vec<ReplicaState>> = BTreeMap::new();
         for node in &cluster.nodes {
             let Some(services) = node.services() else { continue };
-            for partition in services.partitions.all() {
+            for partition in services.partitions.all().into_iter().filter(|partition| &**partition.topic() != FRAGILE) {
                 let Some(offsets) = partition.offsets_if_any() else { continue };
                 let (durable_end, leads_in) = (partition.durable_end(), partition.leader_epoch());
                 let id = partition.id();
@@ -342,6 +343,20 @@ impl ClusterChecker {
         self.newest.topics.by_name(tp.0)?.partition(tp.1).cloned()
     }
 
+    /// Every batch of a partition that was seen committed, in order.
+    pub fn committed(&self, tp: TopicPartition) -> Vec<Bytes> {
+        self.history(tp).into_iter().flat_map(|history| history.committed.values().cloned()).collect()
+    }
+
+    /// Where they end.
+    pub fn committed_end(&self, tp: TopicPartition) -> i64 {
+        self.history(tp).map_or(0, |history| history.committed_end)
+    }
+
+    fn history(&self, tp: TopicPartition) -> Option<&PartitionHistory> {
+        self.histories.get(&TopicIdPartition { topic: self.newest.topics.by_name(tp.0)?.id, partition: tp.1 })
+    }
+
     /// The replicas in sync of a partition, and the epoch in which they are.
     pub fn in_sync(&self, tp: TopicPartition) -> Option<InSync> {
         let topic = self.newest.topics.by_name(tp.0)?;
@@ -427,7 +442,7 @@ impl ClusterChecker {
             let mut first: Option<(usize, Bytes)> = None;
             for (node, hosted, offsets) in states {
                 let batches = read(&hosted, start, offsets.log_end).unwrap_or_default();
-                check_producers(&hosted, &batches)
+                check_producers(&hosted, &batches, &ProducerIdSpace::of(&self.newest))
                     .map_err(|message| format!("{name}: {}: {message}", cluster.nodes[node].name()))?;
                 let log = Bytes::from(batches.concat());
                 match &first {
@@ -444,12 +459,12 @@ impl ClusterChecker {
 }
 
 /// A replica knows of every producer in its log what it wrote last in its epoch. The marker of a transaction may
-/// begin a new one.
-fn check_producers(partition: &Partition, batches: &[Bytes]) -> Verdict {
+/// begin a new one. The copy of a mirror forgets the source's producers whose ids its own cluster has given out, too.
+fn check_producers(partition: &Partition, batches: &[Bytes], own: &ProducerIdSpace) -> Verdict {
     let (mut last, mut epochs): (BTreeMap<i64, i64>, BTreeMap<i64, i64>) = Default::default();
     for batch in batches {
         let (id, epoch, sequence) = (number(batch, 43, 8), number(batch, 51, 2), number(batch, 53, 4));
-        if id < 0 {
+        if id < 0 || own.given.iter().any(|ids| ids.contains(&id)) {
             continue;
         }
         if epochs.insert(id, epoch).is_some_and(|before| before != epoch) {
@@ -633,7 +648,7 @@ fn settled(cluster: &Cluster, id: TopicIdPartition, registration: &PartitionRegi
 
 /// What must hold of metadata, and of any step from one to a later one.
 fn check_step((min_isr, is_quiet): (usize, bool), before: &ClusterImage, after: &ClusterImage) -> Verdict {
-    for topic in after.topics.iter() {
+    for topic in after.topics.iter().filter(|topic| &*topic.name != FRAGILE) {
         let earlier = before.topics.by_id(topic.id);
         for (index, now) in (0..).zip(&topic.partitions) {
             let was = earlier.and_then(|topic| topic.partition(index));

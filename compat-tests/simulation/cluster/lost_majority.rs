@@ -71,7 +71,7 @@ impl World {
         let services = self.node(Target::Controller).and_then(|node| node.services()).ok_or("no active controller")?;
         let topic = NewTopic { name: TOPIC.into(), partitions: 1, replication_factor: 3, ..NewTopic::default() };
         let metadata = services.metadata.clone();
-        self.sim.client("operator", async move {
+        self.sim().client("operator", async move {
             let created = metadata.create_topics(vec![topic], false, MutationQuota::default()).await;
             Ok(created.and_then(|mut created| created.remove(0)).map(drop).map_err(|refused| refused.to_string())?)
         });
@@ -102,7 +102,7 @@ impl World {
         let nodes = self.cluster.nodes.clone();
         self.watch("two empty voters do not begin anew", |_| Ok(lost.iter().all(|index| nodes[*index].is_ready())))?;
         nodes.iter().for_each(|node| node.may_end_with("another history of this cluster"));
-        self.sim.bounce(NODES[survivor]);
+        self.sim().bounce(NODES[survivor]);
         self.watch("two histories have met, and the newer one still serves", |_| {
             // The survivor ends, too, unless the others end before their answers have left.
             ensure(!nodes[survivor].is_ready(), || "the survivor serves beside another history".into())?;
@@ -114,12 +114,12 @@ impl World {
     fn watch(&mut self, otherwise: &str, is_over: impl Fn(&World) -> Result<bool, String>) -> Verdict {
         let limit_ms = self.cluster.run.now_ms() + PHASE_MS;
         while !is_over(self)? {
-            let now_ms = self.sim.elapsed().as_millis() as u64;
+            let now_ms = self.sim().elapsed().as_millis() as u64;
             ensure(now_ms < limit_ms, || otherwise.to_owned())?;
             self.cluster.run.set_now_ms(now_ms);
             self.apply_due(now_ms)?;
             self.remove_stopped();
-            self.sim.step().map_err(|failure| failure.to_string())?;
+            self.sim().step().map_err(|failure| failure.to_string())?;
             panicked().map_or(Ok(()), |panic| Err(format!("panic: {panic}")))?;
         }
         Ok(())

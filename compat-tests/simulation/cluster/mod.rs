@@ -10,14 +10,16 @@
 
 pub mod balancing;
 pub mod checker;
+pub mod copies;
 mod evenness;
 pub mod lost_majority;
+pub mod mirroring;
 pub mod moves;
 mod node;
 pub mod plan;
 pub mod schemas;
 
-use std::cell::RefCell;
+use std::cell::{RefCell, RefMut};
 use std::collections::VecDeque;
 use std::rc::Rc;
 use std::sync::{Arc, Weak};
@@ -117,7 +119,9 @@ fn run(
 }
 
 struct World {
-    sim: Sim<'static>,
+    sim: Rc<RefCell<Sim<'static>>>,
+    /// Another cluster in the same network and time, which is stepped and checked with this one.
+    beside: Option<Box<World>>,
     seed: u64,
     cluster: Rc<Cluster>,
     faults: VecDeque<(u64, Fault)>,
@@ -133,8 +137,8 @@ struct World {
 }
 
 impl World {
-    fn new(seed: u64, plan: Plan, run: Rc<RunState>, mut rng: ChaCha12Rng) -> World {
-        let mut sim = turmoil::Builder::new()
+    fn new(seed: u64, plan: Plan, run: Rc<RunState>, rng: ChaCha12Rng) -> World {
+        let sim = turmoil::Builder::new()
             .rng_seed(seed)
             .epoch(SystemTime::UNIX_EPOCH + Duration::from_millis(WALL_START_MS.unsigned_abs()))
             .tick_duration(plan.tick)
@@ -142,19 +146,24 @@ impl World {
             .max_message_latency(plan.latency_max)
             .tcp_capacity(4096)
             .build();
+        World::within(Rc::new(RefCell::new(sim)), seed, plan, run, rng)
+    }
+
+    fn within(sim: Rc<RefCell<Sim<'static>>>, seed: u64, plan: Plan, run: Rc<RunState>, mut rng: ChaCha12Rng) -> World {
         let cluster_id = KafkaUuid(rng.random());
         let plan = Rc::new(plan);
         let node = |index| Rc::new(Node::new(index, &plan, cluster_id, rng.random()));
         let nodes: Vec<Rc<Node>> = (0..plan.roles.len()).map(node).collect();
         for node in &nodes {
             let (run, node, plan) = (run.clone(), node.clone(), plan.clone());
-            sim.host(node.name(), move || node::live(run.clone(), node.clone(), plan.clone(), seed));
+            sim.borrow_mut().host(node.name(), move || node::live(run.clone(), node.clone(), plan.clone(), seed));
         }
         let faults = plan.faults.iter().cloned().collect();
         let checker = RefCell::new(ClusterChecker::new(&plan));
         let cluster = Rc::new(Cluster { run, plan, nodes, checker });
         World {
             sim,
+            beside: None,
             seed,
             cluster,
             faults,
@@ -166,10 +175,14 @@ impl World {
         }
     }
 
+    fn sim(&self) -> RefMut<'_, Sim<'static>> {
+        self.sim.borrow_mut()
+    }
+
     /// The simulated time it took, in milliseconds, or the first broken invariant.
     fn play(&mut self) -> Result<u64, String> {
         for (index, host) in HOSTS.into_iter().enumerate() {
-            self.sim.client(host, workload::play(self.cluster.clone(), self.seed, index));
+            self.sim().client(host, workload::play(self.cluster.clone(), self.seed, index));
         }
         let load_ends_ms = self.cluster.plan.load_ends_ms;
         self.until(load_ends_ms + DRAIN_MS, "the clients do not come to an end", |_, done| Ok(done))?;
@@ -235,7 +248,7 @@ impl World {
 
     fn describe(&mut self, auditor: &'static str) -> Result<Description, String> {
         let out = Rc::new(RefCell::new(None));
-        self.sim.client(auditor, audit(self.cluster.clone(), auditor, out.clone()));
+        self.sim().client(auditor, audit(self.cluster.clone(), auditor, out.clone()));
         let limit_ms = self.cluster.run.now_ms() + DRAIN_MS;
         self.until(limit_ms, "the auditor does not come to an end", |_, done| Ok(done))?;
         out.take().ok_or_else(|| format!("{auditor} wrote nothing down"))
@@ -250,20 +263,20 @@ impl World {
         mut is_over: impl FnMut(&World, bool) -> Result<bool, String>,
     ) -> Result<(), String> {
         loop {
-            let now_ms = self.sim.elapsed().as_millis() as u64;
+            let now_ms = self.sim().elapsed().as_millis() as u64;
             let run = self.cluster.run.clone();
             run.set_now_ms(now_ms);
             self.apply_due(now_ms)?;
             self.remove_stopped();
-            let is_done = self.sim.step().map_err(|failure| failure.to_string())?;
+            if let Some(beside) = &mut self.beside {
+                beside.apply_due(now_ms)?;
+                beside.remove_stopped();
+            }
+            let is_done = self.sim().step().map_err(|failure| failure.to_string())?;
             if let Some(panic) = panicked() {
                 return Err(format!("panic: {panic}"));
             }
-            let checks_logs = now_ms >= self.logs_checked_ms + self.cluster.plan.check_logs_ms;
-            if checks_logs {
-                self.logs_checked_ms = now_ms;
-            }
-            self.cluster.checker.borrow_mut().check_nodes(&self.cluster, checks_logs)?;
+            self.check(now_ms)?;
             if let Some(message) = run.broken() {
                 return Err(message);
             }
@@ -274,6 +287,15 @@ impl World {
                 return Err(otherwise.to_owned());
             }
         }
+    }
+
+    fn check(&mut self, now_ms: u64) -> Result<(), String> {
+        let checks_logs = now_ms >= self.logs_checked_ms + self.cluster.plan.check_logs_ms;
+        if checks_logs {
+            self.logs_checked_ms = now_ms;
+        }
+        self.cluster.checker.borrow_mut().check_nodes(&self.cluster, checks_logs)?;
+        self.beside.as_mut().map_or(Ok(()), |beside| beside.check(now_ms))
     }
 
     fn apply_due(&mut self, now_ms: u64) -> Result<(), String> {
@@ -313,7 +335,9 @@ impl World {
     }
 
     fn apply(&mut self, fault: Fault) -> Result<(), String> {
-        self.cluster.run.note("world", format_args!("{fault:?}"));
+        self.cluster
+            .run
+            .note(if self.beside.is_some() { "world of the copy" } else { "world" }, format_args!("{fault:?}"));
         match fault {
             Fault::Crash { target, records_kept, metadata_kept } => {
                 if let Some(node) = self.node(target).filter(|node| !self.down.contains(&node.index)) {
@@ -353,10 +377,10 @@ impl World {
                 }
             }
             Fault::DisksAsUsual => self.mend_disks(),
-            Fault::Cut(a, b) => self.sim.partition(a, b),
-            Fault::CutOneWay(from, to) => self.sim.partition_oneway(from, to),
-            Fault::Hold(a, b) => self.sim.hold(a, b),
-            Fault::Slow(a, b, most) => self.sim.set_link_max_message_latency(a, b, most),
+            Fault::Cut(a, b) => self.sim().partition(a, b),
+            Fault::CutOneWay(from, to) => self.sim().partition_oneway(from, to),
+            Fault::Hold(a, b) => self.sim().hold(a, b),
+            Fault::Slow(a, b, most) => self.sim().set_link_max_message_latency(a, b, most),
             Fault::Isolate(index) => self.isolate(index),
             Fault::Rejoin => self.rejoin(),
             Fault::Mend(a, b) => self.mend(a, b),
@@ -367,11 +391,11 @@ impl World {
 
     fn crash(&mut self, node: &Node, records_kept: u8, metadata_kept: u8) -> Result<(), String> {
         self.cluster.checker.borrow_mut().before_end(&self.cluster, node.index)?;
-        self.sim.crash(node.name());
+        self.sim().crash(node.name());
         node.forget_process();
         let (disks, share) = (node.disks(), |count: usize, kept: u8| (count * usize::from(kept)).div_ceil(255));
         let unsynced = disks.unsynced();
-        let seed = self.sim.elapsed().as_micros() as u64;
+        let seed = self.sim().elapsed().as_micros() as u64;
         disks.tear(share(unsynced.0, records_kept), share(unsynced.1, metadata_kept), seed);
         self.down.push_back(node.index);
         Ok(())
@@ -392,7 +416,7 @@ impl World {
     /// Ends the processes that have stopped.
     fn remove_stopped(&mut self) {
         for node in self.cluster.nodes.clone().iter().filter(|node| node.has_stopped()) {
-            self.sim.crash(node.name());
+            self.sim().crash(node.name());
             node.forget_process();
             self.cluster.checker.borrow_mut().forget_images(node.index);
         }
@@ -403,14 +427,14 @@ impl World {
         // A node that was told to stop and is still stopping is killed.
         self.cluster.checker.borrow_mut().before_end(&self.cluster, node.index)?;
         node.forget_process();
-        self.sim.bounce(node.name());
+        self.sim().bounce(node.name());
         Ok(())
     }
 
     /// Repairs a link: held bytes arrive, as far as they were not lost.
     fn mend(&mut self, a: &'static str, b: &'static str) {
-        self.sim.release(a, b);
-        self.sim.set_link_max_message_latency(a, b, self.cluster.plan.latency_max);
+        self.sim().release(a, b);
+        self.sim().set_link_max_message_latency(a, b, self.cluster.plan.latency_max);
     }
 
     /// Cuts the leader of a partition off from the other nodes.
@@ -431,7 +455,7 @@ impl World {
         let nodes = &self.cluster.nodes;
         let Some(leader) = nodes.iter().find(leads) else { return };
         for other in nodes.iter().filter(|node| node.index != leader.index) {
-            self.sim.partition(leader.name(), other.name());
+            self.sim().partition(leader.name(), other.name());
         }
         self.isolated.push(leader.index);
     }

@@ -15,7 +15,8 @@ use rand::{Rng, SeedableRng};
 use rand_chacha::ChaCha12Rng;
 use tokio::sync::Notify;
 
-use super::plan::{NODES, Plan};
+use super::mirroring::MirrorSide;
+use super::plan::Plan;
 use crate::client::WALL_START_MS;
 use crate::net::SimulatedNet;
 use crate::run_state::RunState;
@@ -34,8 +35,9 @@ pub struct Process {
 
 /// One node of the cluster: its disks, and the process that runs on them at the moment.
 pub struct Node {
-    /// Where it stands in [`NODES`]; its id is one more.
+    /// Where it stands in its cluster; its id is one more.
     pub index: usize,
+    name: &'static str,
     cluster_id: KafkaUuid,
     snapshot_log_bytes: u64,
     disks: RefCell<Rc<SimulatedDisks>>,
@@ -52,6 +54,7 @@ impl Node {
     pub fn new(index: usize, plan: &Plan, cluster_id: KafkaUuid, lot: u64) -> Node {
         let node = Node {
             index,
+            name: plan.names()[index],
             cluster_id,
             snapshot_log_bytes: plan.snapshot_log_bytes,
             disks: RefCell::new(Rc::new(SimulatedDisks::new(cluster_id, KafkaUuid::ZERO))),
@@ -85,7 +88,7 @@ impl Node {
     }
 
     pub fn name(&self) -> &'static str {
-        NODES[self.index]
+        self.name
     }
 
     /// How many times it was started.
@@ -187,7 +190,7 @@ impl Node {
             ("ottla.tail.cache.bytes", plan.tail_cache_bytes.to_string()),
         ];
         if plan.roles.len() > 1 {
-            let voters = plan.controllers().map(|index| format!("{}@{}:9093", index + 1, NODES[index]));
+            let voters = plan.controllers().map(|index| format!("{}@{}:9093", index + 1, plan.names()[index]));
             settings.extend([
                 ("node.id", self.id().to_string()),
                 ("process.roles", roles.text().to_owned()),
@@ -212,6 +215,10 @@ impl Node {
         }
         if let Some(balancing) = &plan.balancing {
             settings.extend(balancing.settings(self.index));
+        }
+        if let Some(MirrorSide::Copy { refresh_ms, bytes_per_second }) = plan.mirror {
+            settings.push(("mirror.metadata.refresh.interval.ms", refresh_ms.to_string()));
+            settings.push(("mirror.replication.throttled.rate", bytes_per_second.to_string()));
         }
         if roles.broker {
             settings.push(("advertised.listeners", format!("PLAINTEXT://{name}:9092")));

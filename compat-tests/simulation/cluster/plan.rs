@@ -11,9 +11,12 @@ use rand::seq::SliceRandom;
 use rand_chacha::ChaCha12Rng;
 
 use super::balancing::BalancingPlan;
+use super::mirroring::MirrorSide;
 
 /// Every node that there may be; its id is its place, from 1.
 pub const NODES: [&str; 6] = ["node-1", "node-2", "node-3", "node-4", "node-5", "node-6"];
+/// Those of a second cluster, which mirrors the first.
+pub const COPY_NODES: [&str; 3] = ["copy-1", "copy-2", "copy-3"];
 /// The hosts that clients run on.
 pub const HOSTS: [&str; 3] = ["north", "east", "south"];
 
@@ -129,6 +132,8 @@ pub struct Plan {
     pub check_logs_ms: u64,
     /// The cluster drains and balances.
     pub balancing: Option<BalancingPlan>,
+    /// It is one of two clusters.
+    pub mirror: Option<MirrorSide>,
     /// What happens at which millisecond, in order.
     pub faults: Vec<(u64, Fault)>,
 }
@@ -251,6 +256,7 @@ impl Plan {
             leisure: 1,
             check_logs_ms: 20,
             balancing: None,
+            mirror: None,
             faults: Vec::new(),
         }
     }
@@ -262,9 +268,9 @@ impl Plan {
         Plan { load_ends_ms, tick, silence: None, is_quiet: false, leisure: 4, check_logs_ms: 200, ..world }
     }
 
-    /// The usual faults until the load ends, with longer pauses between them than a cluster seed has.
-    pub fn draw_episodes(&mut self, rng: &mut ChaCha12Rng) {
-        let (mut at, pause_max) = (rng.random_range(4_000..8_000), pick(rng, &[4_000, 10_000, 25_000]));
+    /// The usual faults from `from_ms` until the load ends, with longer pauses between them than a cluster seed has.
+    pub fn draw_episodes(&mut self, rng: &mut ChaCha12Rng, from_ms: u64) {
+        let (mut at, pause_max) = (from_ms + rng.random_range(0..4_000), pick(rng, &[4_000, 10_000, 25_000]));
         while at < self.calm_from() {
             self.draw_episode(rng, at);
             at += rng.random_range(100..pause_max);
@@ -278,6 +284,16 @@ impl Plan {
         self.faults.push((calm_from, Fault::Heal));
         self.faults.sort_by_key(|(at, _)| *at);
         self
+    }
+
+    /// True for the cluster that mirrors another.
+    pub fn is_copy(&self) -> bool {
+        matches!(self.mirror, Some(MirrorSide::Copy { .. }))
+    }
+
+    /// The names of the nodes.
+    pub fn names(&self) -> &'static [&'static str] {
+        if self.is_copy() { &COPY_NODES } else { &NODES[..self.roles.len()] }
     }
 
     /// The nodes that vote.
@@ -306,7 +322,7 @@ impl Plan {
 
     /// All other hosts that `host` speaks to.
     fn others(&self, host: &str, with_clients: bool) -> Vec<&'static str> {
-        let nodes = NODES[..self.roles.len()].iter().filter(|name| **name != host);
+        let nodes = self.names().iter().filter(|name| **name != host);
         nodes.chain(HOSTS.iter().filter(|_| with_clients)).copied().collect()
     }
 
@@ -383,7 +399,7 @@ impl Plan {
 
     /// Something between one node and another, all others, or a client.
     fn draw_network(&mut self, rng: &mut ChaCha12Rng, at: u64, node: usize) {
-        let (name, until) = (NODES[node], at + pick(rng, &[200, 1_500, 4_000, 8_000]));
+        let (name, until) = (self.names()[node], at + pick(rng, &[200, 1_500, 4_000, 8_000]));
         let mut others = match rng.random_range(0..8) {
             0 => self.others(name, true),
             1 | 2 => self.others(name, false),

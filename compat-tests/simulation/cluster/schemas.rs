@@ -60,7 +60,7 @@ impl World {
                 Writer { cluster: self.cluster.clone(), acknowledged: acknowledged.clone(), name, rng }.write()
             });
             let writers = join_all(writers.collect::<Vec<_>>());
-            self.sim.client(host, async move {
+            self.sim().client(host, async move {
                 writers.await;
                 Ok(())
             });
@@ -70,7 +70,7 @@ impl World {
         ensure(count >= 20, || format!("a workload that writes nothing proves nothing: {count} versions"))?;
         for auditor in ["auditor-1", "auditor-2"] {
             self.heal()?;
-            self.sim.client(auditor, audit(self.cluster.clone(), acknowledged.clone()));
+            self.sim().client(auditor, audit(self.cluster.clone(), acknowledged.clone()));
             self.until(self.cluster.run.now_ms() + DRAIN_MS, "a node does not list its schemas", |_, done| Ok(done))?;
             self.cluster.checker.borrow_mut().expect_faults();
             self.power_cut()?;

@@ -82,7 +82,7 @@ pub fn allow_internal_topics(client: &Client) {
 }
 
 /// Creates a topic wherever the controller likes; true if it exists for certain.
-async fn create(client: &mut Client, name: &str, partitions: i32) -> bool {
+pub async fn create(client: &mut Client, name: &str, partitions: i32) -> bool {
     let takes_append_time = name == "events" && client.cluster.plan.append_time;
     let config = CreatableTopicConfig::default().with_name(text("message.timestamp.type"));
     let config = config.with_value(Some(text("LogAppendTime")));
@@ -213,7 +213,7 @@ pub async fn reassign_to(client: &mut Client, tp: TopicPartition, replicas: Opti
 }
 
 /// Has the preferred leaders elected, everywhere.
-async fn elect(client: &mut Client) {
+pub async fn elect(client: &mut Client) {
     let request =
         ElectLeadersRequest::default().with_election_type(0).with_timeout_ms(2_000).with_topic_partitions(None);
     let node = client.any_broker();

@@ -16,7 +16,6 @@ use rand::Rng;
 use crate::checkers::log::{FetchAsked, Floor};
 use crate::checkers::{TopicPartition, ensure};
 use crate::client::{Client, NOT_LEADING};
-use crate::cluster::plan::NODES;
 use crate::requests::{self, FetchHow, code, topic_name, version};
 use crate::run_state::note;
 
@@ -158,7 +157,7 @@ impl Consumer {
                 from
             }
             Err(message) => {
-                self.client.judge_partition(tp, Err(format!("at {}: {message}", NODES[node])));
+                self.client.judge_partition(tp, Err(format!("at {}: {message}", self.client.host(node))));
                 from
             }
         }
@@ -195,6 +194,8 @@ impl Consumer {
         let verdict = match timestamp {
             EARLIEST => log.at_log_start(floor, offset),
             _ if is_single => log.at_high_watermark(floor, offset).and(log.at_leader_epoch(floor, epoch)),
+            // What is committed may be at the source only.
+            _ if self.client.cluster.plan.is_copy() => Ok(()),
             // A deposed leader that has not heard of it may know less.
             _ => ensure(epoch < newest || offset >= floor.high_watermark, || {
                 format!("the log ends at {offset} in epoch {epoch}, but {} is committed", floor.high_watermark)

@@ -11,6 +11,7 @@ mod committer;
 mod consumer;
 mod ledger;
 mod member;
+pub mod migrator;
 mod operator;
 mod producer;
 mod session;
@@ -27,15 +28,17 @@ use futures_util::future::join_all;
 
 use crate::client::Client;
 use crate::cluster::Cluster;
+use crate::cluster::mirroring::MirrorSide;
 
 type Part = Pin<Box<dyn Future<Output = ()>>>;
 
 /// Everything that the clients of one host do until the load is over.
 pub async fn play(cluster: Rc<Cluster>, seed: u64, host: usize) -> turmoil::Result {
     let client = |name: &str| Client::new(&cluster, seed, name);
-    let parts = match cluster.plan.balancing {
-        Some(_) => while_balancing(&client, host),
-        None => usual(&client, host, cluster.is_single()),
+    let parts = match (&cluster.plan.balancing, cluster.plan.mirror) {
+        (Some(_), _) => while_balancing(&client, host),
+        (_, Some(side)) => while_mirroring(&client, host, side),
+        (None, None) => usual(&client, host, cluster.is_single()),
     };
     join_all(parts).await;
     Ok(())
@@ -99,5 +102,27 @@ fn while_balancing(client: &dyn Fn(&str) -> Client, host: usize) -> Vec<Part> {
             Box::pin(consumer::run(client("reader-0"))),
             Box::pin(committer::run(client("solo-a"), "solo-a")),
         ],
+    }
+}
+
+fn while_mirroring(client: &dyn Fn(&str) -> Client, host: usize, side: MirrorSide) -> Vec<Part> {
+    match (host, side) {
+        (migrator::READERS, _) => {
+            vec![Box::pin(consumer::run(client("reader-0"))), Box::pin(ledger::run(client("ledger-0")))]
+        }
+        (0, MirrorSide::Source) => vec![
+            Box::pin(producer::run_idempotent(client("sure-0"))),
+            Box::pin(transactor::run(client("payer-0"), "payer")),
+            Box::pin(committer::run(client(migrator::GROUP), migrator::GROUP)),
+        ],
+        (_, MirrorSide::Source) => vec![
+            Box::pin(producer::run_plain(client("plain-0"), -1)),
+            Box::pin(transactor::run(client("payee-0"), "payee")),
+        ],
+        (0, MirrorSide::Copy { .. }) => vec![
+            Box::pin(producer::run_idempotent(client("sure-1"))),
+            Box::pin(committer::run(client("solo-b"), "solo-b")),
+        ],
+        (_, MirrorSide::Copy { .. }) => vec![Box::pin(transactor::run(client("payer-1"), "payer"))],
     }
 }

@@ -15,7 +15,6 @@ use crate::checkers::TopicPartition;
 use crate::checkers::log::Kind;
 use crate::client::{Client, NOT_LEADING, TIMEOUT};
 use crate::cluster::DRAIN_MS;
-use crate::cluster::plan::NODES;
 use crate::requests::{self, code, version};
 use crate::run_state::note;
 
@@ -255,7 +254,8 @@ impl IdempotentProducer {
                     if !unsettled.is_empty() || !self.producer.client.cluster.leads(node, tp) {
                         allowed.push(code::OUT_OF_ORDER);
                     }
-                    let what = format!("batch {} in sequence for {tp:?} at {}", batch.number, NODES[node]);
+                    let what =
+                        format!("batch {} in sequence for {tp:?} at {}", batch.number, self.producer.client.host(node));
                     self.producer.client.expect(&what, code, &allowed);
                     unsettled.push_back(batch);
                 }
