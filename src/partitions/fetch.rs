@@ -316,7 +316,7 @@ impl Fetch {
             if self.params.follower.is_none() {
                 partition.meters.fetch_requests.fetch_add(1, Ordering::Relaxed);
                 partition.meters.failed_fetch.fetch_add(u64::from(read.is_err()), Ordering::Relaxed);
-            } else if throttle != FollowerThrottle::Unlimited {
+            } else if throttle.is_counted() {
                 partition.count_copied(bytes);
             }
             round.push(read, self.is_behind(partition, wanted));

@@ -16,6 +16,10 @@ use ottla_metadata::{ClusterImage, own_moves};
 /// What was produced during a longer pause of the follower is backlog like any other.
 const CREDIT_PAUSE_MAX_MS: u64 = 5000;
 
+/// A response is as small as the rate permits, since the follower's other partitions wait for it. It is no smaller
+/// than a block on the disk.
+const PORTION_BYTES_MIN: usize = 256 << 10;
+
 /// The throttle of one leader.
 #[derive(Default)]
 pub struct MoveThrottle {
@@ -45,20 +49,22 @@ impl MoveThrottle {
         self.share(&moves.collect::<Vec<_>>(), node, bytes_per_second);
     }
 
-    /// True if `follower` gets no records of the partition for now. `produced` counts the bytes that it has taken.
-    pub fn is_exceeded(&self, id: TopicIdPartition, follower: BrokerId, produced: u64, now_ms: u64) -> bool {
+    /// The bytes of the partition that `follower` may get now; `None` unless it moves there. `produced` counts the
+    /// bytes that the partition has taken.
+    pub fn allowed(&self, id: TopicIdPartition, follower: BrokerId, produced: u64, now_ms: u64) -> Option<usize> {
         self.with_feed(id, follower, |feed| {
             let rate = i128::from(feed.bytes_per_second);
-            // A follower that got nothing asks again within a second.
+            // A follower that got nothing asks again within a second. The time before the first move earns nothing.
+            let saved_max = if feed.partitions.values().any(Option::is_some) { rate * 1000 } else { 0 };
             let earned = feed.allowance + rate * i128::from(now_ms.saturating_sub(feed.at_ms));
-            (feed.allowance, feed.at_ms) = (earned.min(feed.allowance.max(rate * 1000)), now_ms);
+            (feed.allowance, feed.at_ms) = (earned.min(feed.allowance.max(saved_max)), now_ms);
             let last = feed.partitions.insert(id, Some((now_ms, produced))).flatten();
             if let Some((_, before)) = last.filter(|(at_ms, _)| now_ms.saturating_sub(*at_ms) <= CREDIT_PAUSE_MAX_MS) {
                 feed.allowance += i128::from(produced.saturating_sub(before)) * 1000;
             }
-            feed.allowance < 0
+            let bytes = usize::try_from(feed.allowance / 1000).unwrap_or(usize::MAX).max(PORTION_BYTES_MIN);
+            if feed.allowance < 0 { 0 } else { bytes }
         })
-        .unwrap_or(false)
     }
 
     /// Counts what was sent to a follower.
@@ -106,7 +112,7 @@ mod tests {
         let throttle = MoveThrottle::default();
         throttle.share(&moves, BrokerId(1), 1000);
         let fetch = |ms: &u64| {
-            let is_served = !throttle.is_exceeded(id(0), BrokerId(4), produced_per_second * ms / 1000, *ms);
+            let is_served = throttle.allowed(id(0), BrokerId(4), produced_per_second * ms / 1000, *ms) != Some(0);
             throttle.record(id(0), BrokerId(4), if is_served { 100 } else { 0 });
             is_served
         };
@@ -120,6 +126,14 @@ mod tests {
         assert_eq!(sent(&[(0, 1, 4), (1, 2, 4)], 0), 50_000, "another leader feeds the same broker");
         assert_eq!(sent(&[(0, 1, 4), (1, 2, 5)], 0), 100_000);
         assert_eq!(sent(&[(1, 1, 4)], 0), 1_000_000, "this partition does not move");
+    }
+
+    #[test]
+    fn a_portion_is_what_was_earned_since_the_move_began() {
+        let throttle = MoveThrottle::default();
+        throttle.share(&[(id(0), BrokerId(1), BrokerId(4))], BrokerId(1), 50_000_000);
+        let allowed = [5000, 5001, 5100, 9000].map(|ms| throttle.allowed(id(0), BrokerId(4), 0, ms));
+        assert_eq!(allowed, [PORTION_BYTES_MIN, PORTION_BYTES_MIN, 5_000_000, 50_000_000].map(Some));
     }
 
     #[test]

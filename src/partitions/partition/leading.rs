@@ -28,6 +28,11 @@ pub enum FollowerThrottle {
     Counted,
     /// The quota is used up, and the follower is not in sync: it gets no records now.
     Exceeded,
+    /// The controller moves the partition to the follower, which gets so many bytes now.
+    Portion {
+        bytes: usize,
+        is_counted: bool,
+    },
 }
 
 impl FollowerThrottle {
@@ -35,8 +40,14 @@ impl FollowerThrottle {
     pub fn limit(self, ask: ReadRequest) -> ReadRequest {
         match self {
             FollowerThrottle::Exceeded => ask.without_records(),
+            FollowerThrottle::Portion { bytes, .. } => ReadRequest { bytes_max: ask.bytes_max.min(bytes), ..ask },
             FollowerThrottle::Unlimited | FollowerThrottle::Counted => ask,
         }
+    }
+
+    /// True if the bytes count against the quota.
+    pub(crate) fn is_counted(self) -> bool {
+        !matches!(self, FollowerThrottle::Unlimited | FollowerThrottle::Portion { is_counted: false, .. })
     }
 }
 
@@ -150,15 +161,15 @@ impl Partition {
             self.note_fetch(&mut core, fetch);
         }
         let produced = self.meters.bytes_in.load(Ordering::Relaxed);
-        if !in_sync && self.replication.move_throttle.is_exceeded(self.id, fetch.id, produced, self.now_ms()) {
-            return Ok(FollowerThrottle::Exceeded);
-        }
-        Ok(match throttled {
-            false => FollowerThrottle::Unlimited,
-            true if !in_sync && self.replication.quotas.leader.is_exceeded(self.env.wall_ms() as u64) => {
-                FollowerThrottle::Exceeded
-            }
-            true => FollowerThrottle::Counted,
+        let portion =
+            (!in_sync).then(|| self.replication.move_throttle.allowed(self.id, fetch.id, produced, self.now_ms()));
+        let is_exceeded = || !in_sync && self.replication.quotas.leader.is_exceeded(self.env.wall_ms() as u64);
+        Ok(match portion.flatten() {
+            Some(0) => FollowerThrottle::Exceeded,
+            _ if throttled && is_exceeded() => FollowerThrottle::Exceeded,
+            Some(bytes) => FollowerThrottle::Portion { bytes, is_counted: throttled },
+            None if throttled => FollowerThrottle::Counted,
+            None => FollowerThrottle::Unlimited,
         })
     }
 
