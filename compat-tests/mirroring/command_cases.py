@@ -61,6 +61,7 @@ def bad_input(work: Path, _: Report) -> None:
                                                       "--mirror-config", mirror.file, code=1)
         assert "There is no mirror" in mirror.ottla("cluster-mirrors", "--list")
         mirror.start()
+        assert "no use for acks" in mirror.define(more="acks=all\nclient.dns.lookup=use_all_dns_ips")
         assert "--alter" in mirror.define(more="client.id=other", code=1)
         assert "orders" in mirror.order("--delete", code=1)
         for action in ("--stop", "--pause", "--describe"):

@@ -9,11 +9,12 @@ use std::time::Duration;
 use clap::Args;
 
 use super::client::ClientArgs;
+use super::console_properties::is_taken;
 use super::consume::span;
 use super::mirror_orders::MirrorCommand;
 use super::mirror_view::{self, MirrorDetail};
 use super::signals::Signals;
-use super::streaming::{complain, run_stream};
+use super::streaming::{complain, run_stream, warn};
 use super::{MACHINE, environment, read_text, refuse};
 use ottla_client::KafkaClient;
 use ottla_config::ClientSettings;
@@ -218,10 +219,21 @@ impl ClusterMirrorsArgs {
     }
 }
 
+/// True for a key that a file has because it also serves producers, consumers or a schema registry's clients.
+fn is_for_other_clients(key: &str) -> bool {
+    let begins = |starts: &[&str]| starts.iter().any(|start| key.starts_with(start));
+    let is_used = begins(&["bootstrap.", "client.id", "fetch.", "request.", "sasl.", "security.", "ssl."]);
+    (is_taken(key) || begins(&["schema.registry.", "basic.auth."])) && !is_used
+}
+
 /// The settings with their placeholders resolved, and the files that a connection with them reads.
 fn read_source(file: &Path) -> Result<MirrorSource, String> {
     let blame = |why: String| format!("{}: {why}", file.display());
-    let settings = ClientSettings::resolved(&read_text(file)?, &environment(), MACHINE).map_err(blame)?;
+    let mut settings = ClientSettings::resolved(&read_text(file)?, &environment(), MACHINE).map_err(blame)?;
+    let unused = Vec::from_iter(settings.extract_if(.., |key, _| is_for_other_clients(key)).map(|(key, _)| key));
+    if !unused.is_empty() {
+        warn(&blame(format!("a mirror has no use for {}", unused.join(", "))));
+    }
     let files = RefCell::new(BTreeMap::new());
     let record = |path: &str| {
         std::fs::read(path).inspect(|bytes| {

@@ -62,9 +62,14 @@ pub(super) fn merged(file: Option<&Path>, pairs: &[(String, String)]) -> Result<
     Ok(of_file.chain(pairs.iter().cloned()).collect())
 }
 
+/// True for a property that the files of ordinary clients have.
+pub(super) fn is_taken(key: &str) -> bool {
+    TAKEN.iter().any(|taken| key.starts_with(taken))
+}
+
 /// Refuses a client property of the command line that is not known. A file may serve other programs too.
 pub(super) fn check_given(pairs: &[(String, String)]) -> Result<(), String> {
-    let unknown = pairs.iter().find(|(key, _)| !TAKEN.iter().any(|taken| key.starts_with(taken)));
+    let unknown = pairs.iter().find(|(key, _)| !is_taken(key));
     unknown.map_or(Ok(()), |(key, _)| Err(format!("the client property {key} is not supported")))
 }
 
