@@ -110,9 +110,11 @@ impl CopyChecker {
         for offset in was.log_end.max(now.log_start + 1)..now.log_end {
             let theirs = partition.epoch_at(offset);
             ensure(theirs < epoch, || format!("it is led in epoch {epoch}, and has epoch {theirs} at {offset}"))?;
-            // Logs that agree on where their epochs begin are the same.
+            // Logs that agree on where their epochs begin are the same. A deleted record has no epoch, even before the
+            // new log start is on disk and is told.
+            let begins = ![theirs, -1].contains(&partition.epoch_at(offset - 1));
             let start = self.epoch_starts.get(&(partition.id(), theirs));
-            ensure(theirs == partition.epoch_at(offset - 1) || start.is_none_or(|start| *start == offset), || {
+            ensure(!begins || start.is_none_or(|start| *start == offset), || {
                 format!("epoch {theirs} begins at {offset}, and at the source at {start:?}")
             })?;
         }
