@@ -73,7 +73,8 @@ fn error_codes_are_those_of_kafka() {
 }
 
 /// The prefixes of settings that are not Kafka's.
-const VENDORS: [&str; 3] = ["ottla.", "confluent.", "redpanda."];
+/// `mirror.` is of KIP-1279, which no release of Kafka has yet.
+const VENDORS: [&str; 4] = ["ottla.", "confluent.", "redpanda.", "mirror."];
 
 /// Keys of plugins, and quotas that Kafka's table does not have although it knows them.
 const NOT_IN_THE_TABLE: [&str; 6] = [
