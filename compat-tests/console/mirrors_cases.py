@@ -98,6 +98,7 @@ def _stop(source: Site, site: Site, tab: Tab) -> None:
     tab.press("orders")
     expect(tab.row("reached the source")).to_contain_text("STOPPED")
     tab.audit("mirrors-topic")
+    tab.go("mirrors")  # the page renews itself, and that of a topic goes with its mirror
     assert "Records have reached the source after the stop" in _mirrors(site, "--describe", code=1)
     assert 'ottla_mirror_late_records{mirror="old",stop="drained"} 2\n' in _metrics(site)
     until("the alarm", lambda: late in site.web("console").get("/").body.decode())
