@@ -14,6 +14,7 @@ use super::ends::{PartitionEnds, known_ends};
 use super::notices::{Area, Notices};
 use super::topic_settings::alter;
 use crate::link::MirrorLink;
+use crate::source::SourceView;
 use ottla_base::error::ErrorCode;
 use ottla_base::ids::Offset;
 use ottla_base::sabotage;
@@ -122,15 +123,22 @@ impl GroupCopier {
         let listed: BTreeSet<String> = listings.iter().map(|listing| listing.id.clone()).collect();
         listings
             .extend(self.groups.values().filter(|it| !listed.contains(&it.listing.id)).map(|it| it.listing.clone()));
-        let topics = copied_topics(link);
+        let mut topics = copied_topics(link);
         let stable = topics.iter().filter(|(_, note)| round == GroupRound::Last && note.is_stopping());
         let stable: BTreeSet<String> = stable.map(|(name, _)| name.clone()).collect();
         let found = link.source.commits_of_groups(&listings, &stable).await;
+        // Offsets also vanish with their topic, or with the right to see it. Then the copy keeps its own.
+        let names: Vec<&str> = topics.keys().map(String::as_str).collect();
+        let view = SourceView::of(&link.source, &link.cluster_id, Some(&names)).await?;
         let (mut before, mut moved) = (std::mem::take(&mut self.groups), None);
         let copies = std::mem::replace(&mut self.topics, topics.values().map(|note| note.id).collect());
         if !copies.is_subset(&self.topics) {
             before.values_mut().for_each(|seen| seen.settled = None);
         }
+        if let Some(name) = stable.iter().find(|name| view.original(name, &topics[*name]).is_err()) {
+            notices.fail(Some(name), "the source does not tell of it, so its offsets cannot be copied");
+        }
+        topics.retain(|name, note| view.original(name, note).is_ok());
         for (listing, commits) in listings.into_iter().zip(found) {
             let (id, seen) = (listing.id.clone(), before.remove(&listing.id));
             let mut commits = match commits {
