@@ -27,8 +27,10 @@ const FETCH_WAIT_MS: i32 = 500;
 /// The same in a fetch of many partitions. Short, because a request for offsets may wait behind the fetch.
 const SHARED_FETCH_WAIT_MS: i32 = 200;
 pub(crate) const CONSUMER: BrokerId = BrokerId(-1);
-pub(crate) const EARLIEST: i64 = -2;
-pub(crate) const LATEST: i64 = -1;
+/// The time in ListOffsets that stands for the start of a log.
+pub const EARLIEST: i64 = -2;
+/// The time that stands for its end.
+pub const LATEST: i64 = -1;
 
 /// What a fetch returns, by the number of its isolation level.
 #[derive(Clone, Copy, Debug)]

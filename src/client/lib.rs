@@ -54,7 +54,7 @@ pub use consumer::{
     TopicInterest,
 };
 pub use error::{BrokerAddress, ClientError, Refusal};
-pub use fetcher::{FetchedBatches, Visible};
+pub use fetcher::{EARLIEST, FetchedBatches, LATEST, Visible};
 pub use leaders::PartitionName;
 pub use login::connector;
 pub use network::NetworkTransport;

@@ -14,7 +14,7 @@ use super::item::{CopyItem, CopyShared};
 use ottla_base::error::ErrorCode;
 use ottla_base::ids::{LeaderEpoch, Offset, PartitionIndex, TopicId};
 use ottla_base::sabotage;
-use ottla_client::{KafkaClient, PartitionName, Visible};
+use ottla_client::{EARLIEST, KafkaClient, LATEST, PartitionName, Visible};
 use ottla_metadata::{MIRROR_EPOCH_LEAD, MirrorChange, MirrorCure, MirrorFailure, ProducerIdSpace};
 use ottla_partitions::{Divergence, FetchPosition, FollowerError};
 use ottla_records::old_formats;
@@ -23,9 +23,6 @@ use ottla_records::old_formats;
 const DAMAGED_ANSWERS: u32 = 3;
 /// A leader epoch rises by one record of the metadata at a time, so it does not follow a batch that is further ahead.
 const EPOCH_JUMP_MAX: LeaderEpoch = 100_000;
-/// The times in ListOffsets that stand for the start and the end of a log.
-const EARLIEST: i64 = -2;
-const LATEST: i64 = -1;
 
 /// A partition in a fetch.
 #[derive(Clone, Copy)]

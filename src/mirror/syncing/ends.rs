@@ -5,12 +5,9 @@ use std::collections::BTreeMap;
 use super::notices::Area;
 use crate::link::MirrorLink;
 use ottla_base::ids::{Offset, WallMillis};
-use ottla_client::{KafkaClient, PartitionName, Visible};
+use ottla_client::{KafkaClient, LATEST, PartitionName, Visible};
 use ottla_facts::mirrors::MirrorNotice;
 use ottla_metadata::{MirrorChange, MirroredTopic, ResourceKind, Topic};
-
-/// The time in ListOffsets that stands for the end of a log.
-const LATEST: i64 = -1;
 
 /// Offsets by partition.
 pub type PartitionEnds = BTreeMap<PartitionName, Offset>;

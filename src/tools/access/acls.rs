@@ -14,15 +14,7 @@ use ottla_security::acl::{
 use ottla_security::roles::{GROUP, MEMBERS, REDPANDA_ROLE, ROLE, USER, check_acl};
 
 /// Finds every ACL.
-pub const ALL_ACLS: AclFilter = AclFilter {
-    resource_type: None,
-    name: None,
-    name_match: NameMatch::Any,
-    principal: None,
-    host: None,
-    operation: None,
-    permission: None,
-};
+pub const ALL_ACLS: AclFilter = AclFilter::ALL;
 
 /// The ACLs that differ only in their operation: one row of a table.
 #[derive(Clone, Debug)]

@@ -11,13 +11,9 @@ use regex::Regex;
 use ottla_base::error::ErrorCode;
 use ottla_base::ids::{BrokerId, Offset};
 use ottla_client::{
-    ClientError, ClusterDescription, ConfigDescription, ConfigResource, KafkaClient, PartitionName, Refusal,
-    TopicDescription, Visible,
+    ClientError, ClusterDescription, ConfigDescription, ConfigResource, EARLIEST, KafkaClient, LATEST, PartitionName,
+    Refusal, TopicDescription, Visible,
 };
-
-/// The times by which ListOffsets is asked for the start and the end of a log.
-const EARLIEST: i64 = -2;
-pub(super) const LATEST: i64 = -1;
 
 pub(super) const SAME_CLUSTER: &str = "source and target are the same cluster: they have the same id and brokers";
 

@@ -13,11 +13,7 @@ use crate::kit::{ConsolePage, Listing, PageAnswer, PageFailure, PageOutcome, Vis
 use ottla_base::error::ErrorCode;
 use ottla_base::ids::{Offset, PartitionIndex};
 use ottla_base::phrases::{byte_size, counted, grouped};
-use ottla_client::{PartitionName, RetryPolicy, TopicDescription, Visible};
-
-/// The times by which ListOffsets means the start and the end of a partition.
-const EARLIEST: i64 = -2;
-const LATEST: i64 = -1;
+use ottla_client::{EARLIEST, LATEST, PartitionName, RetryPolicy, TopicDescription, Visible};
 
 /// What a deletion does to one partition: `start < new_start ≤ end`.
 struct PlannedCut {

@@ -39,9 +39,12 @@ impl Presences {
             let presence = match (self.brokers.get(&broker.id), image.brokers.is_active(broker.id)) {
                 (Some((_, down @ BrokerPresence::Down { .. })), false) => *down,
                 (_, false) => BrokerPresence::Down { since: now },
-                (None | Some((_, BrokerPresence::Down { .. })), true) => BrokerPresence::CatchingUp { since: now },
-                (Some((epoch, known)), true) if *epoch == broker.epoch => *known,
-                (Some(_), true) => BrokerPresence::CatchingUp { since: now },
+                (Some((epoch, up @ (BrokerPresence::CatchingUp { .. } | BrokerPresence::InSync))), true)
+                    if *epoch == broker.epoch =>
+                {
+                    *up
+                }
+                (_, true) => BrokerPresence::CatchingUp { since: now },
             };
             self.returning.extend(matches!(presence, BrokerPresence::CatchingUp { .. }).then_some(broker.id));
             brokers.insert(broker.id, (broker.epoch, presence));
@@ -89,16 +92,18 @@ impl Presences {
         })
     }
 
-    /// The brokers that are not restarting, though it looks so: they have not caught up within `patience`, or they are
-    /// out of their ISRs and have said since then that they are full. `full` has the time of such a report.
+    /// The brokers that the controller no longer waits for: those that have not caught up within `catch_up_max`, and
+    /// those that have reported a full disk since they were fenced or came back. `full` has the time of that report.
     pub fn stalled(
         &self,
         full: impl Fn(BrokerId) -> Option<Instant>,
-        patience: Duration,
+        catch_up_max: Duration,
         now: Instant,
     ) -> Vec<BrokerId> {
         let is_stalled = |(id, (_, presence)): &(&BrokerId, &(i64, BrokerPresence))| match *presence {
-            BrokerPresence::CatchingUp { since } => full(**id) > Some(since) || now.duration_since(since) >= patience,
+            BrokerPresence::CatchingUp { since } => {
+                full(**id) > Some(since) || now.duration_since(since) >= catch_up_max
+            }
             BrokerPresence::Down { since } => full(**id) > Some(since),
             BrokerPresence::InSync => false,
         };

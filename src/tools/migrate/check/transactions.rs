@@ -8,10 +8,10 @@ use std::time::Duration;
 use super::logs::ReadableLogs;
 use super::report::MoveReport;
 use super::rules::{FindingRule, HANGING, LONG_TRANSACTION};
-use crate::migrate::inventory::{LATEST, offsets_at};
+use crate::migrate::inventory::offsets_at;
 use ottla_base::error::ErrorCode;
 use ottla_base::phrases::time_span;
-use ottla_client::{CoordinatedTransaction, KafkaClient, PartitionName, PartitionProducer, Visible};
+use ottla_client::{CoordinatedTransaction, KafkaClient, LATEST, PartitionName, PartitionProducer, Visible};
 
 /// Between the two looks. Most transactions end within it.
 const PAUSE: Duration = Duration::from_secs(2);
