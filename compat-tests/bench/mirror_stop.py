@@ -5,7 +5,6 @@ that of the whole command, so it includes `ottla.mirror.stop.quiet.ms`, which is
 """
 
 import shutil
-import struct
 import time
 from argparse import Namespace
 from pathlib import Path
@@ -17,7 +16,7 @@ from bench.table import Below, Row
 
 PARTITIONS = 10
 TOPICS = {f"stopped-{number}": PARTITIONS for number in range(100)}
-FIND_COORDINATOR, OFFSET_COMMIT = (10, 0), (8, 2)
+FIND_COORDINATOR = (10, 0)
 GROUP = "readers"
 
 
@@ -26,7 +25,8 @@ def measure(contestants: list[Contestant], options: Namespace, work: Path, resul
     (ottla, kafka), folder = mirroring.both(contestants), work / "mirror-stop"
     source, now_ms = kafka.subject(folder, "source"), int(time.time() * 1000)
     steps = [*(wire.create_topic(topic, PARTITIONS) for topic in TOPICS), coordinator(),
-             *(wire.produce(topic, now_ms, range(PARTITIONS)) for topic in TOPICS), *map(commit, TOPICS)]
+             *(wire.produce(topic, now_ms, range(PARTITIONS)) for topic in TOPICS),
+             *(wire.commit(GROUP, topic, PARTITIONS, 1) for topic in TOPICS)]
     with source.running([wire.broker_ready()]):
         wire.insist(source, steps, mirroring.LIMIT_S)
         for number in range(options.rounds):
@@ -54,18 +54,3 @@ def coordinator() -> wire.Step:
         return f"error code {code}" if code else None
 
     return wire.Step("FindCoordinator", wire.request(FIND_COORDINATOR, wire.text(GROUP)), refusal)
-
-
-def commit(topic: str) -> wire.Step:
-    """The group, which has no members, commits offset 1 in every partition of a topic."""
-    body = wire.text(GROUP) + struct.pack(">i", -1) + wire.text("") + struct.pack(">qi", -1, 1) + wire.text(topic)
-    body += struct.pack(">i", PARTITIONS)
-    body += b"".join(struct.pack(">iq", partition, 1) + wire.text("") for partition in range(PARTITIONS))
-
-    def refusal(answer: wire.Answer) -> str | None:
-        answer.count()
-        answer.text()
-        codes = {answer.take(">ih")[1] for _ in range(answer.count())}
-        return None if codes == {0} else f"error codes {codes}"
-
-    return wire.Step("OffsetCommit", wire.request(OFFSET_COMMIT, body), refusal)

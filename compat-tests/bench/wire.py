@@ -12,7 +12,7 @@ from typing import Callable
 
 from hostile.frames import crc32c, frame, varint
 
-PRODUCE, METADATA, CREATE_TOPICS, DELETE_TOPICS = (0, 7), (3, 4), (19, 4), (20, 3)
+PRODUCE, METADATA, CREATE_TOPICS, DELETE_TOPICS, OFFSET_COMMIT = (0, 7), (3, 4), (19, 4), (20, 3), (8, 2)
 CORRELATION = 1
 CLIENT = "ottla-bench"
 ANSWER_BYTES_MAX = 4 << 20
@@ -87,6 +87,20 @@ def delete_topic(topic: str) -> Step:
         return None if code in (0, UNKNOWN_TOPIC) else f"error code {code}"
 
     return Step("DeleteTopics", request(DELETE_TOPICS, body), refusal)
+
+
+def commit(group: str, topic: str, partitions: int, offset: int) -> Step:
+    """Commits an offset in every partition of a topic, from outside the group."""
+    body = text(group) + struct.pack(">i", -1) + text("") + struct.pack(">qi", -1, 1) + text(topic)
+    body += struct.pack(">i", partitions) + b"".join(struct.pack(">iqh", it, offset, 0) for it in range(partitions))
+
+    def refusal(answer: "Answer") -> str | None:
+        answer.count()
+        answer.text()
+        codes = {answer.take(">ih")[1] for _ in range(answer.count())}
+        return None if codes == {0} else f"error codes {codes}"
+
+    return Step("OffsetCommit", request(OFFSET_COMMIT, body), refusal)
 
 
 def topic_ready(topic, partitions, create=False, without=None):

@@ -28,7 +28,7 @@ TOPICS, PARTITIONS, GROUPS, CONNECTIONS = (
     int(os.environ.get(f"OTTLA_{name}", usual))
     for name, usual in (("TOPICS", 10_000), ("PARTITIONS", 3), ("GROUPS", 10_000), ("CONNECTIONS", 10_000)))
 SUBJECTS, REFUSALS, RECORDS = 1000, 1000, 3
-OFFSET_COMMIT, FIND_COORDINATOR, SASL_HANDSHAKE, SASL_AUTHENTICATE = (8, 2), (10, 0), (17, 1), (36, 0)
+FIND_COORDINATOR, SASL_HANDSHAKE, SASL_AUTHENTICATE = (10, 0), (17, 1), (36, 0)
 # Each list is visited this often, unless that takes longer.
 VISITS, VISITS_MS = 7, 5000
 STEADY_PAUSE_S = 0.002
@@ -88,20 +88,6 @@ class SteadyProducer(threading.Thread):
         report.figure(f"{name}.produce_p99", round(waits[len(waits) * 99 // 100] * 1000, 1), "ms")
 
 
-def commit(group: str, topic: str, offset: int) -> wire.Step:
-    """Commits an offset in every partition of a topic, from outside the group."""
-    body = wire.text(group) + struct.pack(">i", -1) + wire.text("") + struct.pack(">qi", -1, 1) + wire.text(topic)
-    body += struct.pack(">i", PARTITIONS) + b"".join(struct.pack(">iqh", it, offset, 0) for it in range(PARTITIONS))
-
-    def refusal(answer: wire.Answer) -> str | None:
-        answer.count()
-        answer.text()
-        codes = {answer.take(">ih")[1] for _ in range(answer.count())}
-        return None if codes == {0} else f"error codes {codes}"
-
-    return wire.Step("OffsetCommit", wire.request(OFFSET_COMMIT, body), refusal)
-
-
 def fill(nodes: Site) -> list[str]:
     """Topics with records and an ACL each, groups that are behind, schemas and refusals. Returns the topics."""
     topics = [f"orders-{number:06}" + (".dlq" if number % 100 == 99 else "") for number in range(TOPICS)]
@@ -118,7 +104,8 @@ def fill(nodes: Site) -> list[str]:
         client.insist(wire.topic("steady", 1))
         client.call(FIND_COORDINATOR, wire.text("any"))
         client.insist([wire.produce(it, int(time.time() * 1000), range(PARTITIONS)) for it in topics] * RECORDS)
-        client.insist(commit(f"group-{it:06}", topics[it % TOPICS], it // TOPICS % 2) for it in range(GROUPS))
+        client.insist(wire.commit(f"group-{it:06}", topics[it % TOPICS], PARTITIONS, it // TOPICS % 2)
+                      for it in range(GROUPS))
     registry = nodes.registry()
     for topic in topics[:SUBJECTS]:
         registry.post(f"/subjects/{topic}-value/versions", {"schema": '"string"'}).ok()
