@@ -253,7 +253,9 @@ const LOADED_IN_STEPS: &str = "transactions are loaded in steps of a fixed size"
 const METRICS: &str = "metrics are served over HTTP, see ottla.metrics.listener";
 const CONNECTING: &str = "connecting counts towards the timeout of the request";
 const METADATA_LOG: &str = "the metadata log is pruned by the quorum itself";
-const NO_TIERS: &str = "tiered storage is not built yet";
+const TIER_OWN: &str = "the tier is built in and takes no plugins, see ottla.tier.url";
+const TIER_POOLS: &str = "the tier has no pools of threads";
+const TIER_RATES: &str = "the tier's rates are not measured in windows";
 const CHECKED_WHEN_PRODUCED: Honoured =
     Partly("checked when a batch is produced; stored records of any size are compacted and found by timestamp");
 const MOVES_MEASURED: &str = "moves are measured over eleven seconds";
@@ -586,7 +588,7 @@ settings! {
             delete_records_purgatory_purge_interval_requests: i32 = "1", Any, ReadOnly, Ignored(NO_PURGATORY),
             "Finished record deletions kept in memory until they are swept.";
         "follower.fetch.last.tiered.offset.enable" follower_fetch_last_tiered_offset_enable: bool = "false", Any,
-            ClusterWide, Ignored(NO_TIERS),
+            ClusterWide, Yes,
             "Whether a new follower starts at the end of the tiered part.";
         hidden "leader.replication.throttled.rate" leader_replication_throttled_rate: i64 = "9223372036854775807",
             AtLeast(0), ClusterWide, Yes,
@@ -1068,23 +1070,23 @@ settings! {
             Ignored("an idle controller writes no records"),
             "How often an idle controller writes a record that says nothing.";
         "remote.log.storage.system.enable" remote_log_storage_system_enable: bool = "false", Any, ReadOnly,
-            Ignored(NO_TIERS),
+            Ignored("ottla.tier.url alone turns the tier on, and this is then described as true"),
             "Whether old parts of logs may move to remote storage.";
-        "log.local.retention.ms" log_local_retention_ms: i64 = "-2", AtLeast(-2), ClusterWide, Ignored(NO_TIERS),
+        "log.local.retention.ms" log_local_retention_ms: i64 = "-2", AtLeast(-2), ClusterWide, Yes,
             "Age after which tiered records leave this broker; -2 means log.retention.ms.";
         "log.local.retention.bytes" log_local_retention_bytes: i64 = "-2", AtLeast(-2), ClusterWide,
-            Ignored(NO_TIERS),
+            Yes,
             "Size above which tiered records leave this broker; -2 means log.retention.bytes.";
-        "log.remote.copy.lag.ms" log_remote_copy_lag_ms: i64 = "0", AtLeast(-1), ClusterWide, Ignored(NO_TIERS),
+        "log.remote.copy.lag.ms" log_remote_copy_lag_ms: i64 = "0", AtLeast(-1), ClusterWide, Yes,
             "Age from which records are copied to remote storage; -1 means log.local.retention.ms.";
         "log.remote.copy.lag.bytes" log_remote_copy_lag_bytes: i64 = "-1", AtLeast(-1), ClusterWide,
-            Ignored(NO_TIERS),
+            Yes,
             "Newer bytes behind which records are copied to remote storage; -1 means log.local.retention.bytes.";
         "remote.log.storage.manager.class.name" remote_log_storage_manager_class_name: Option<String> = null, Any,
-            ReadOnly, Ignored(NO_TIERS),
+            ReadOnly, Ignored(TIER_OWN),
             "The class that talks to remote storage.";
         "remote.log.metadata.manager.listener.name" remote_log_metadata_manager_listener_name: Option<String> = null,
-            Any, ReadOnly, Ignored(NO_TIERS),
+            Any, ReadOnly, Ignored(TIER_OWN),
             "The listener that the metadata of remote storage is read through.";
     }
     section "Rarer settings" {
@@ -1107,72 +1109,72 @@ settings! {
         "kafka.metrics.polling.interval.secs" kafka_metrics_polling_interval_secs: i32 = "10", AtLeast(1), ReadOnly,
             Ignored(METRICS),
             "How often those classes look at metrics.";
-        "remote.fetch.max.wait.ms" remote_fetch_max_wait_ms: i32 = "500", AtLeast(1), ClusterWide, Ignored(NO_TIERS),
+        "remote.fetch.max.wait.ms" remote_fetch_max_wait_ms: i32 = "500", AtLeast(1), ClusterWide, Yes,
             "How long a fetch waits for remote storage.";
         "remote.list.offsets.request.timeout.ms"
-            remote_list_offsets_request_timeout_ms: i64 = "30000", AtLeast(1), ClusterWide, Ignored(NO_TIERS),
+            remote_list_offsets_request_timeout_ms: i64 = "30000", AtLeast(1), ClusterWide, Yes,
             "How long a lookup of offsets waits for remote storage.";
         "remote.log.index.file.cache.total.size.bytes"
             remote_log_index_file_cache_total_size_bytes: i64 = "1073741824", AtLeast(1),
-            ClusterWide, Ignored(NO_TIERS),
+            ClusterWide, Ignored("nothing of the tier is cached on disk"),
             "Disk space for indexes of remote segments.";
         "remote.log.manager.copier.thread.pool.size"
-            remote_log_manager_copier_thread_pool_size: i32 = "10", AtLeast(1), ClusterWide, Ignored(NO_TIERS),
+            remote_log_manager_copier_thread_pool_size: i32 = "10", AtLeast(1), ClusterWide, Ignored(TIER_POOLS),
             "Threads that copy segments to remote storage.";
         "remote.log.manager.copy.max.bytes.per.second"
             remote_log_manager_copy_max_bytes_per_second: i64 = "9223372036854775807", AtLeast(1),
-            ClusterWide, Ignored(NO_TIERS),
+            ClusterWide, Yes,
             "Fastest rate of copying to remote storage.";
         "remote.log.manager.copy.quota.window.num"
-            remote_log_manager_copy_quota_window_num: i32 = "11", AtLeast(1), ReadOnly, Ignored(NO_TIERS),
+            remote_log_manager_copy_quota_window_num: i32 = "11", AtLeast(1), ReadOnly, Ignored(TIER_RATES),
             "Windows over which copying to remote storage is measured.";
         "remote.log.manager.copy.quota.window.size.seconds"
-            remote_log_manager_copy_quota_window_size_seconds: i32 = "1", AtLeast(1), ReadOnly, Ignored(NO_TIERS),
+            remote_log_manager_copy_quota_window_size_seconds: i32 = "1", AtLeast(1), ReadOnly, Ignored(TIER_RATES),
             "Length of such a window.";
         "remote.log.manager.expiration.thread.pool.size"
-            remote_log_manager_expiration_thread_pool_size: i32 = "10", AtLeast(1), ClusterWide, Ignored(NO_TIERS),
+            remote_log_manager_expiration_thread_pool_size: i32 = "10", AtLeast(1), ClusterWide, Ignored(TIER_POOLS),
             "Threads that delete expired remote segments.";
         "remote.log.manager.fetch.max.bytes.per.second"
             remote_log_manager_fetch_max_bytes_per_second: i64 = "9223372036854775807", AtLeast(1),
-            ClusterWide, Ignored(NO_TIERS),
+            ClusterWide, Yes,
             "Fastest rate of reading from remote storage.";
         "remote.log.manager.fetch.quota.window.num"
-            remote_log_manager_fetch_quota_window_num: i32 = "11", AtLeast(1), ReadOnly, Ignored(NO_TIERS),
+            remote_log_manager_fetch_quota_window_num: i32 = "11", AtLeast(1), ReadOnly, Ignored(TIER_RATES),
             "Windows over which reading from remote storage is measured.";
         "remote.log.manager.fetch.quota.window.size.seconds"
-            remote_log_manager_fetch_quota_window_size_seconds: i32 = "1", AtLeast(1), ReadOnly, Ignored(NO_TIERS),
+            remote_log_manager_fetch_quota_window_size_seconds: i32 = "1", AtLeast(1), ReadOnly, Ignored(TIER_RATES),
             "Length of such a window.";
         "remote.log.manager.follower.thread.pool.size"
-            remote_log_manager_follower_thread_pool_size: i32 = "2", AtLeast(1), ClusterWide, Ignored(NO_TIERS),
+            remote_log_manager_follower_thread_pool_size: i32 = "2", AtLeast(1), ClusterWide, Ignored(TIER_POOLS),
             "Threads that follow remote storage for followers.";
         "remote.log.manager.task.interval.ms"
-            remote_log_manager_task_interval_ms: i64 = "30000", AtLeast(1), ReadOnly, Ignored(NO_TIERS),
+            remote_log_manager_task_interval_ms: i64 = "30000", AtLeast(1), ReadOnly, Yes,
             "How often remote storage is brought up to date.";
         "remote.log.manager.thread.pool.size" remote_log_manager_thread_pool_size: i32 = "2", AtLeast(1), ReadOnly,
-            Ignored(NO_TIERS),
+            Ignored(TIER_POOLS),
             "Threads for remote storage.";
         "remote.log.metadata.custom.metadata.max.bytes"
-            remote_log_metadata_custom_metadata_max_bytes: i32 = "128", AtLeast(0), ReadOnly, Ignored(NO_TIERS),
+            remote_log_metadata_custom_metadata_max_bytes: i32 = "128", AtLeast(0), ReadOnly, Ignored(TIER_OWN),
             "Most bytes that a plugin may store about a remote segment.";
         "remote.log.metadata.manager.class.name"
-            remote_log_metadata_manager_class_name: String = REMOTE_METADATA, Any, ReadOnly, Ignored(NO_TIERS),
+            remote_log_metadata_manager_class_name: String = REMOTE_METADATA, Any, ReadOnly, Ignored(TIER_OWN),
             "The class that keeps the metadata of remote storage.";
         "remote.log.metadata.manager.class.path"
-            remote_log_metadata_manager_class_path: Option<String> = null, Any, ReadOnly, Ignored(NO_TIERS),
+            remote_log_metadata_manager_class_path: Option<String> = null, Any, ReadOnly, Ignored(TIER_OWN),
             "Where that class is found.";
         "remote.log.metadata.manager.impl.prefix"
-            remote_log_metadata_manager_impl_prefix: String = "rlmm.config.", Any, ReadOnly, Ignored(NO_TIERS),
+            remote_log_metadata_manager_impl_prefix: String = "rlmm.config.", Any, ReadOnly, Ignored(TIER_OWN),
             "Prefix of the settings of that class.";
         "remote.log.reader.max.pending.tasks" remote_log_reader_max_pending_tasks: i32 = "100", AtLeast(1), ReadOnly,
-            Ignored(NO_TIERS),
+            Ignored(TIER_POOLS),
             "Reads of remote storage that may wait.";
-        "remote.log.reader.threads" remote_log_reader_threads: i32 = "10", AtLeast(1), ClusterWide, Ignored(NO_TIERS),
+        "remote.log.reader.threads" remote_log_reader_threads: i32 = "10", AtLeast(1), ClusterWide, Ignored(TIER_POOLS),
             "Threads that read remote storage.";
         "remote.log.storage.manager.class.path"
-            remote_log_storage_manager_class_path: Option<String> = null, Any, ReadOnly, Ignored(NO_TIERS),
+            remote_log_storage_manager_class_path: Option<String> = null, Any, ReadOnly, Ignored(TIER_OWN),
             "Where remote.log.storage.manager.class.name is found.";
         "remote.log.storage.manager.impl.prefix"
-            remote_log_storage_manager_impl_prefix: String = "rsm.config.", Any, ReadOnly, Ignored(NO_TIERS),
+            remote_log_storage_manager_impl_prefix: String = "rsm.config.", Any, ReadOnly, Ignored(TIER_OWN),
             "Prefix of the settings of that class.";
         "sasl.client.callback.handler.class"
             sasl_client_callback_handler_class: Option<ClassName> = null, Any, ReadOnly, Partly(OF_KAFKA),
@@ -1405,6 +1407,19 @@ settings! {
         "ottla.balance.broker.gone.ms" ottla_balance_broker_gone_ms: i64 = "1800000", AtLeast(0), ClusterWide, Yes,
             "How long moves wait for a broker that is down. After that, balancing replaces its replicas.";
     }
+    section "Tiered storage" {
+        "ottla.tier.copy.compacted" ottla_tier_copy_compacted: bool = "true", Any, ClusterWide, Yes,
+            "Whether compacted topics are copied to the tier, from which only a restore reads them. Internal topics \
+             always are.";
+        "ottla.tier.restore.point.interval.ms" ottla_tier_restore_point_interval_ms: i64 = "300000", AtLeast(1),
+            ClusterWide, Yes,
+            "How often the metadata is written to the tier, so that a cluster can be restored from the bucket alone.";
+        "ottla.tier.delete.delay.ms" ottla_tier_delete_delay_ms: i64 = "600000", AtLeast(0), ClusterWide, Yes,
+            "How long an object that is no longer needed stays in the bucket, for reads that are under way.";
+        "ottla.tier.take.over" ottla_tier_take_over: i64 = "-1", AtLeast(-1), ClusterWide, Yes,
+            "The generation of another cluster from which this one takes over the tier; -1 for none. The log names \
+             the number. Set it only if the other cluster is gone for good.";
+    }
     section "Mirrors" {
         hidden "mirror.metadata.refresh.interval.ms" mirror_metadata_refresh_interval_ms: i64 = "5000", AtLeast(100),
             ClusterWide, Yes,
@@ -1533,10 +1548,10 @@ settings! {
         "leader.replication.throttled.replicas" leader_replication_throttled_replicas: Vec<String> = "",
             Custom { check: rules::throttled_replicas, allowed: THROTTLED }, PerTopic, Yes,
             "Replicas whose copying is throttled at the leader.";
-        "local.retention.bytes" local_retention_bytes: i64 = "-2", AtLeast(-2), PerTopic, Ignored(NO_TIERS),
+        "local.retention.bytes" local_retention_bytes: i64 = "-2", AtLeast(-2), PerTopic, Yes,
             "Size above which tiered records leave the broker; -2 means retention.bytes.",
             from &[("log.local.retention.bytes", 1)];
-        "local.retention.ms" local_retention_ms: i64 = "-2", AtLeast(-2), PerTopic, Ignored(NO_TIERS),
+        "local.retention.ms" local_retention_ms: i64 = "-2", AtLeast(-2), PerTopic, Yes,
             "Age after which tiered records leave the broker; -2 means retention.ms.",
             from &[("log.local.retention.ms", 1)];
         "max.compaction.lag.ms" max_compaction_lag_ms: i64 = "9223372036854775807", AtLeast(1), PerTopic,
@@ -1584,19 +1599,18 @@ settings! {
             from &[("ottla.max.decompressed.batch.bytes", 1)];
         "preallocate" preallocate: bool = "false", Any, PerTopic, Ignored(NO_SEGMENTS),
             "Whether the file of a segment is created at full size.", from &[("log.preallocate", 1)];
-        "remote.copy.lag.bytes" remote_copy_lag_bytes: i64 = "-1", AtLeast(-1), PerTopic, Ignored(NO_TIERS),
+        "remote.copy.lag.bytes" remote_copy_lag_bytes: i64 = "-1", AtLeast(-1), PerTopic, Yes,
             "Newer bytes behind which records are copied to remote storage; -1 means local.retention.bytes.",
             from &[("log.remote.copy.lag.bytes", 1)];
-        "remote.copy.lag.ms" remote_copy_lag_ms: i64 = "0", AtLeast(-1), PerTopic, Ignored(NO_TIERS),
+        "remote.copy.lag.ms" remote_copy_lag_ms: i64 = "0", AtLeast(-1), PerTopic, Yes,
             "Age from which records are copied to remote storage; -1 means local.retention.ms.",
             from &[("log.remote.copy.lag.ms", 1)];
-        "remote.log.copy.disable" remote_log_copy_disable: bool = "false", Any, PerTopic, Ignored(NO_TIERS),
+        "remote.log.copy.disable" remote_log_copy_disable: bool = "false", Any, PerTopic, Yes,
             "Whether copying to remote storage is stopped.";
-        "remote.log.delete.on.disable" remote_log_delete_on_disable: bool = "false", Any, PerTopic, Ignored(NO_TIERS),
+        "remote.log.delete.on.disable" remote_log_delete_on_disable: bool = "false", Any, PerTopic, Yes,
             "Whether remote data is deleted when tiering is turned off.";
-        "remote.storage.enable" remote_storage_enable: bool = "false", Any, PerTopic,
-            Partly("true is refused, as by a Kafka broker without tiered storage"),
-            "Whether old parts of the log move to remote storage.";
+        "remote.storage.enable" remote_storage_enable: bool = "false", Any, PerTopic, Yes,
+            "Whether old parts of the log move to remote storage, which ottla.tier.url names.";
         "retention.bytes" retention_bytes: i64 = "-1", Any, PerTopic, Yes,
             "Size above which a partition loses its oldest records; negative for no limit.",
             from &[("log.retention.bytes", 1)];
@@ -1618,6 +1632,11 @@ settings! {
             Yes,
             "Whether a replica out of sync may lead when no other is left.",
             from &[("unclean.leader.election.enable", 1)];
+    }
+    section "Tiered topics" {
+        hidden "ottla.tier.fetch.back" ottla_tier_fetch_back: bool = "false", Any, PerTopic, Yes,
+            "Whether every replica fetches back what is only in the tier. Once that is done, \
+             remote.storage.enable=false is accepted and loses nothing.";
     }
     section "Schemas of topics" {
         hidden "confluent.key.schema.validation" confluent_key_schema_validation: bool = "false", Any,
