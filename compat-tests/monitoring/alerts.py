@@ -53,6 +53,11 @@ FAULTS: dict[str, list[tuple[str, str]]] = {
     "OttlaMirrorLateRecords": [condition("mirror_late_records")],
     "OttlaMirrorFailed": [condition("mirror_failed")],
     "OttlaMirrorSourceSilent": [condition("mirror_source_silent")],
+    "OttlaTierOtherOwner": [condition("tier_other_owner")],
+    "OttlaTierFails": [condition("tier_fails")],
+    "OttlaTierUploadsLag": [condition("tier_uploads_lag")],
+    "OttlaTierRestorePointOld": [condition("tier_restore_point_old")],
+    "OttlaOrderOpen": [condition("order_open")],
 }
 
 

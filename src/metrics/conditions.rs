@@ -115,9 +115,58 @@ impl Condition {
         solution: "Mend the source; the mirror tries again by itself. `ottla cluster-mirrors --alter` replaces its \
                    login. If the source is gone for good, `--stop --force` makes the topics writable",
     };
+    pub const TIER_OTHER_OWNER: Condition = Condition {
+        name: "tier_other_owner",
+        text: "another cluster owns the tier",
+        sessions_unlogged: 0,
+        alert: ("OttlaTierOtherOwner", "0m", "critical"),
+        cause: "A cluster with the same id was restored from this bucket, or from a backup. This one uploads and \
+                deletes nothing, so its disks fill up",
+        solution: "Stop one of the two for good. If this one stays, set `ottla.tier.take.over` to the generation that \
+                   the line names",
+    };
+    pub const TIER_FAILS: Condition = Condition {
+        name: "tier_fails",
+        text: "requests to the tier fail",
+        sessions_unlogged: 1,
+        alert: ("OttlaTierFails", "5m", "warning"),
+        cause: "The bucket is away, or it refuses the credentials. Old records cannot be read, and nothing leaves the \
+                disks",
+        solution: "The line has the bucket's answer. Mend the bucket or the credentials; the broker tries again by \
+                   itself",
+    };
+    pub const TIER_LAGS: Condition = Condition {
+        name: "tier_uploads_lag",
+        text: "uploads to the tier lag",
+        sessions_unlogged: 1,
+        alert: ("OttlaTierUploadsLag", "15m", "warning"),
+        cause: "Records have been due for ten times `remote.log.manager.task.interval.ms`. They stay on the disks, and \
+                a restore would lack them",
+        solution: "Normal for a while after tiering was turned on for old records. Else check the bucket, the network \
+                   and `remote.log.manager.copy.max.bytes.per.second`",
+    };
+    pub const RESTORE_POINT_OLD: Condition = Condition {
+        name: "tier_restore_point_old",
+        text: "the restore point in the tier is old",
+        sessions_unlogged: 1,
+        alert: ("OttlaTierRestorePointOld", "5m", "warning"),
+        cause: "None was written for three times `ottla.tier.restore.point.interval.ms`. A restore from the bucket \
+                would lack what came since",
+        solution: "The log of the live broker with the lowest id says why it cannot write to the bucket",
+    };
+    pub const ORDER_OPEN: Condition = Condition {
+        name: "order_open",
+        text: "an order to erase records or to change keys is still open",
+        sessions_unlogged: 0,
+        alert: ("OttlaOrderOpen", "0m", "warning"),
+        cause: "A day after the order, a broker or the tier has not carried it out. The records or the old keys are \
+                still stored there",
+        solution: "Start the broker that the line names, or unregister it and destroy its disks. For the tier, mend \
+                   the bucket",
+    };
 
-    /// Every condition: those of nodes, then those of mirrors, each the gravest first.
-    pub const ALL: [&Condition; 11] = [
+    /// Every condition: those of nodes, of mirrors, of the tier and of orders, each the gravest first.
+    pub const ALL: [&Condition; 16] = [
         &Condition::NO_CONTROLLER,
         &Condition::REFUSED,
         &Condition::OBSERVER,
@@ -129,6 +178,11 @@ impl Condition {
         &Condition::MIRROR_LATE,
         &Condition::MIRROR_FAILED,
         &Condition::MIRROR_SOURCE_SILENT,
+        &Condition::TIER_OTHER_OWNER,
+        &Condition::TIER_FAILS,
+        &Condition::TIER_LAGS,
+        &Condition::RESTORE_POINT_OLD,
+        &Condition::ORDER_OPEN,
     ];
 }
 

@@ -62,6 +62,22 @@ const SECTIONS: &[(&str, &[PanelRow])] = &[
             "min by (instance) (ottla_certificate_expiry_timestamp_seconds{JOB}) - time()", "{{instance}}"),
         ("Open files", "none", "process_open_fds{JOB}", "{{instance}}"),
     ]),
+    ("Tier, if there is one", &[
+        ("Size of topics in the tier", "bytes",
+            r#"topk(20, sum by (topic) (kafka_server_brokertopicmetrics_remotelogsizebytes{JOB,topic!=""}))"#,
+            "{{topic}}"),
+        ("Bytes that wait for their upload", "bytes",
+            r#"kafka_server_brokertopicmetrics_remotecopylagbytes{JOB,topic=""}"#, "{{instance}}"),
+        ("Lag of uploads", "s", r#"ottla_tier_upload_lag_seconds{JOB,topic=""}"#, "{{instance}}"),
+        ("Bytes uploaded", "Bps",
+            r#"rate(kafka_server_brokertopicmetrics_remotecopybytes_total{JOB,topic=""}[RATE])"#, "{{instance}}"),
+        ("Bytes read from the tier", "Bps",
+            r#"rate(kafka_server_brokertopicmetrics_remotefetchbytes_total{JOB,topic=""}[RATE])"#, "{{instance}}"),
+        ("Requests to the bucket", "reqps", "sum by (kind) (rate(ottla_tier_requests_total{JOB}[RATE]))", "{{kind}}"),
+        ("Failed requests to the bucket", "reqps", "rate(ottla_tier_failed_requests_total{JOB}[RATE])", "{{instance}}"),
+        ("Dead bytes in the bucket", "bytes", "sum(ottla_tier_dead_bytes{JOB})", "dead"),
+        ("Age of the restore point", "s", "max(ottla_tier_restore_point_age_seconds{JOB})", "age"),
+    ]),
 ];
 
 /// Grafana's grid has this many columns.

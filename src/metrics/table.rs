@@ -215,6 +215,42 @@ metrics! {
         "Time since the source answered a round. From the same broker; absent if the source has never answered it.";
     MIRROR_LATE Gauge "ottla_mirror_late_records" ["mirror" "stop"]
         "Offsets that the source has beyond a stop, which was `drained` or `forced`. From the same broker.";
+    TIER_COPY_BYTES Counter "kafka_server_brokertopicmetrics_remotecopybytes_total" ["topic"]
+        "Bytes uploaded to the tier. Without ottla.tier.url there is no series of the tier.";
+    TIER_COPY_REQUESTS Counter "kafka_server_brokertopicmetrics_remotecopyrequests_total" ["topic"]
+        "Uploads to the tier. One object holds many partitions: `ottla_tier_requests_total` counts what is billed.";
+    TIER_COPY_ERRORS Counter "kafka_server_brokertopicmetrics_remotecopyerrors_total" ["topic"] "Uploads that failed.";
+    TIER_FETCH_BYTES Counter "kafka_server_brokertopicmetrics_remotefetchbytes_total" ["topic"]
+        "Bytes read from the tier.";
+    TIER_FETCH_REQUESTS Counter "kafka_server_brokertopicmetrics_remotefetchrequests_total" ["topic"]
+        "Reads of the tier.";
+    TIER_FETCH_ERRORS Counter "kafka_server_brokertopicmetrics_remotefetcherrors_total" ["topic"]
+        "Reads of the tier that failed.";
+    TIER_DELETE_REQUESTS Counter "kafka_server_brokertopicmetrics_remotedeleterequests_total" ["topic"]
+        "Deletions in the tier.";
+    TIER_DELETE_ERRORS Counter "kafka_server_brokertopicmetrics_remotedeleteerrors_total" ["topic"]
+        "Deletions in the tier that failed.";
+    TIER_LAG_BYTES Gauge "kafka_server_brokertopicmetrics_remotecopylagbytes" ["topic"]
+        "Bytes of led partitions that are not in the tier yet.";
+    TIER_LAG_SEGMENTS Gauge "kafka_server_brokertopicmetrics_remotecopylagsegments" ["topic"]
+        "The same in whole segments of `segment.bytes`, of each partition.";
+    TIER_DELETE_LAG Gauge "kafka_server_brokertopicmetrics_remotedeletelagbytes" []
+        "Bytes of objects that wait for their deletion. From the live broker with the lowest id.";
+    TIER_SIZE Gauge "kafka_server_brokertopicmetrics_remotelogsizebytes" ["topic"]
+        "Bytes that led partitions have in the tier.";
+    TIER_RUNS Gauge "kafka_server_brokertopicmetrics_remotelogmetadatacount" ["topic"]
+        "Runs of batches that led partitions have in the tier (Kafka: segments).";
+    TIER_LAG_TIME Gauge "ottla_tier_upload_lag_seconds" ["topic"]
+        "For how long the oldest record that is not in the tier has been due for its upload.";
+    TIER_REQUESTS Counter "ottla_tier_requests_total" ["kind"] "Requests to the bucket: put, get, delete, list.";
+    TIER_FAILED Counter "ottla_tier_failed_requests_total" [] "Requests to the bucket that failed.";
+    TIER_OBJECTS Gauge "ottla_tier_objects" []
+        "Objects with records in the bucket. From the live broker with the lowest id.";
+    TIER_STORED Gauge "ottla_tier_stored_bytes" [] "Bytes of these objects. From the same broker.";
+    TIER_DEAD Gauge "ottla_tier_dead_bytes" []
+        "Bytes of these objects that no partition needs any more. From the same broker.";
+    TIER_RESTORE_POINT_AGE Gauge "ottla_tier_restore_point_age_seconds" []
+        "Time since the restore point in the bucket was last up to date. From the same broker.";
     CLIENT_INSTANCES Gauge "kafka_server_client_metrics_instance_count" []
         "Client instances that push metrics (KIP-714).";
     CLIENT_UNKNOWN Counter "kafka_server_client_metrics_unknown_subscription_request_count_total" []
