@@ -1,0 +1,169 @@
+//! Orders to erase records and to change keys, their progress, and the keys of a node (decision 31). Pure.
+//!
+//! Invariant: no record key travels, only its hash under the salt of the order. Salts and hashes are 32 hexadecimal
+//! digits, since many readers of JSON round large numbers.
+
+use serde::{Deserialize, Serialize};
+
+use crate::Inquiry;
+use ottla_base::ids::{LeaderEpoch, Offset, PartitionIndex, WallMillis};
+
+/// Most record keys in one order.
+pub const ORDER_KEYS_MAX: usize = 10_000;
+
+/// Gives an order. Any broker takes it. To erase needs Delete on the topic, and all that changes keys Alter on the
+/// cluster.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct GiveOrder {
+    /// Random. A request with the salt of an order gets that order's id, so it may be sent again.
+    pub salt: String,
+    pub action: OrderAction,
+    /// Empty for `RotateRoot` and `RetireDeleted`.
+    pub topic: String,
+    /// Of the record keys to erase.
+    pub hashes: Vec<String>,
+}
+
+impl Inquiry for GiveOrder {
+    const NAME: &'static str = "give-order";
+    /// The id of the order.
+    type Answer = u32;
+}
+
+/// What an order asks for.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum OrderAction {
+    Erase,
+    EraseAndRetire,
+    Rotate,
+    Retire,
+    RotateRoot,
+    /// Destroys the keys of all deleted topics.
+    RetireDeleted,
+}
+
+/// Asks one broker for an order, or for all. It leaves out the orders of topics that the client may not describe;
+/// those without a topic need Describe on the cluster.
+#[derive(Clone, Default, Debug, Serialize, Deserialize)]
+pub struct OrdersInquiry {
+    pub id: Option<u32>,
+}
+
+impl Inquiry for OrdersInquiry {
+    const NAME: &'static str = "orders";
+    type Answer = OrderList;
+}
+
+/// The answer of one broker.
+#[derive(Clone, Default, Debug, Serialize, Deserialize)]
+#[serde(default)]
+pub struct OrderList {
+    pub cluster_id: String,
+    /// This broker serves no record that an order up to this one erases.
+    pub in_effect: u32,
+    pub orders: Vec<OrderFacts>,
+}
+
+/// All that the cluster knows of an order: what a receipt is made of.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct OrderFacts {
+    pub id: u32,
+    pub action: OrderAction,
+    pub given_ms: WallMillis,
+    /// Name and id; both are empty if the order has no topic.
+    pub topic: String,
+    pub topic_id: String,
+    /// How many record keys it erases.
+    pub keys: usize,
+    /// Salt and hashes confirm a guess of a key, so they are empty unless the client may delete the topic.
+    pub salt: String,
+    pub hashes: Vec<String>,
+    /// Records are erased below these ends, in batches of no later leader epoch.
+    pub ends: Vec<OrderedEnd>,
+    /// The nodes that have done their part, by id.
+    pub nodes: Vec<(i32, OrderWork)>,
+    /// Registered brokers that have not, each with true if it is fenced, and so probably away.
+    pub awaited: Vec<(i32, bool)>,
+    /// Brokers that left the cluster without having done it. Their disks were not reached.
+    pub departed: Vec<i32>,
+    pub tier: Option<OrderWork>,
+    pub awaits_tier: bool,
+    /// When nothing was awaited any more.
+    pub completed_ms: Option<WallMillis>,
+}
+
+/// Where a partition ended when an erasure was ordered.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct OrderedEnd {
+    pub partition: PartitionIndex,
+    pub end: Offset,
+    pub epoch: LeaderEpoch,
+}
+
+/// What a node, or the tier, has done of an order.
+#[derive(Clone, Default, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(default)]
+pub struct OrderWork {
+    /// The controller sets it.
+    pub at_ms: WallMillis,
+    pub records_removed: u64,
+    /// The logs that a node went through, or the packs that were rewritten in the tier.
+    pub places: u64,
+    /// The ids of the keys that were destroyed.
+    pub keys_destroyed: Vec<u64>,
+    /// The fingerprint of the current root key; empty without one.
+    pub root: String,
+}
+
+/// Asks one broker for the ends of the partitions of a topic that it leads. It needs Describe on the topic.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct LedEndsInquiry {
+    pub topic_id: String,
+}
+
+impl Inquiry for LedEndsInquiry {
+    const NAME: &'static str = "led-ends";
+    type Answer = Vec<OrderedEnd>;
+}
+
+/// Asks one broker how far its data is encrypted. It needs Describe on the cluster.
+#[derive(Clone, Default, Debug, Serialize, Deserialize)]
+pub struct KeysInquiry {}
+
+impl Inquiry for KeysInquiry {
+    const NAME: &'static str = "keys";
+    type Answer = NodeKeys;
+}
+
+/// The answer of one broker.
+#[derive(Clone, Default, Debug, Serialize, Deserialize)]
+#[serde(default)]
+pub struct NodeKeys {
+    /// The fingerprint of the current root key; empty without one.
+    pub root: String,
+    /// The encrypted topics with a log here that the client may describe, by name.
+    pub topics: Vec<TopicEncryption>,
+}
+
+/// An encrypted topic on one broker.
+#[derive(Clone, Default, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(default)]
+pub struct TopicEncryption {
+    pub name: String,
+    /// Of the key for new data: the id of the order that brought it, or 0.
+    pub generation: u32,
+    pub logs: usize,
+    /// Those of them of which the disk may still hold plain bytes. 0: the topic is wholly encrypted on this broker.
+    pub logs_pending: usize,
+}
+
+/// A salt or a hash as text.
+pub fn to_hex(number: u128) -> String {
+    format!("{number:032x}")
+}
+
+/// Reads what [`to_hex`] wrote.
+pub fn from_hex(text: &str) -> Option<u128> {
+    u128::from_str_radix(text, 16).ok().filter(|number| to_hex(*number) == text)
+}

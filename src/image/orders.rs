@@ -1,0 +1,285 @@
+//! Orders to erase records and to change keys, and what each node has done of them (decision 31).
+//!
+//! Invariants: ids rise from 1, and an order stays for ever, since a replica may return at any time. An order holds
+//! hashes of record keys, never a key. A report and the completion are never taken back. Pure.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use imbl::{OrdMap, OrdSet};
+
+use crate::fields::{FieldReader, FieldWriter, MalformedMetadata};
+use ottla_base::ids::{BrokerId, KafkaUuid, LeaderEpoch, Offset, PartitionIndex, TopicId, WallMillis};
+use ottla_records::{Erasure, Erasures};
+
+/// What an order asks for.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum OrderKind {
+    /// Remove the records with certain keys from the topic.
+    Erase,
+    /// The same, and then as `Retire`.
+    EraseAndRetire,
+    /// New data of the topic gets a new key.
+    Rotate,
+    /// All data of the topic gets a new key, and the old keys are destroyed.
+    Retire,
+    /// Read the source of the root key again, and wrap all keys under the first that it gives. It has no topic.
+    RotateRoot,
+    /// Destroy the keys of all deleted topics. It has no topic.
+    RetireDeleted,
+}
+
+/// In the order of their codes.
+const KINDS: [OrderKind; 6] = [
+    OrderKind::Erase,
+    OrderKind::EraseAndRetire,
+    OrderKind::Rotate,
+    OrderKind::Retire,
+    OrderKind::RotateRoot,
+    OrderKind::RetireDeleted,
+];
+
+impl OrderKind {
+    pub fn erases(self) -> bool {
+        matches!(self, OrderKind::Erase | OrderKind::EraseAndRetire)
+    }
+
+    /// True if the older keys of its topic are destroyed.
+    pub fn retires(self) -> bool {
+        matches!(self, OrderKind::EraseAndRetire | OrderKind::Retire)
+    }
+}
+
+/// An order as it was given.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Order {
+    pub id: u32,
+    pub kind: OrderKind,
+    pub given_ms: WallMillis,
+    /// Random. It salts the hashes, and tells a request that is sent again from a new one.
+    pub salt: u128,
+    /// Zero if the order has none.
+    pub topic: TopicId,
+    pub topic_name: String,
+    /// Of the record keys to erase, ascending.
+    pub hashes: Arc<[u128]>,
+    /// For an erasure, the log end and the leader epoch of each partition when it was given.
+    pub ends: Vec<(Offset, LeaderEpoch)>,
+    /// The brokers that were registered when it was given.
+    pub brokers: Vec<BrokerId>,
+}
+
+/// What a node, or the tier, has done of an order: all that the order asks of it.
+#[derive(Clone, Default, PartialEq, Eq, Debug)]
+pub struct OrderReport {
+    pub at_ms: WallMillis,
+    pub records_removed: u64,
+    /// The logs that a node went through, or the packs that were rewritten in the tier.
+    pub places: u64,
+    /// The ids of the keys that were destroyed.
+    pub keys_destroyed: Vec<u64>,
+    /// The fingerprint of the current root key; empty without one.
+    pub root: String,
+}
+
+/// An order and its progress.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct OrderState {
+    pub order: Arc<Order>,
+    pub nodes: BTreeMap<BrokerId, OrderReport>,
+    pub tier: Option<OrderReport>,
+    /// When all registered brokers had reported, and the tier if it is used.
+    pub completed_ms: Option<WallMillis>,
+}
+
+/// The body of the metadata record of orders.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum OrderChange {
+    Given(Arc<Order>),
+    /// Without a node, it is the report of the tier.
+    Reported { id: u32, node: Option<BrokerId>, report: OrderReport },
+    Completed { id: u32, at_ms: WallMillis },
+}
+
+/// All orders that the cluster was ever given.
+#[derive(Clone, PartialEq, Default, Debug)]
+pub struct Orders {
+    by_id: OrdMap<u32, Arc<OrderState>>,
+    by_topic: OrdMap<TopicId, Arc<Vec<u32>>>,
+    open: OrdSet<u32>,
+}
+
+impl Orders {
+    /// The id of the newest order; 0 before the first.
+    pub fn latest(&self) -> u32 {
+        self.by_id.get_max().map_or(0, |(id, _)| *id)
+    }
+
+    pub fn by_id(&self, id: u32) -> Option<&OrderState> {
+        self.by_id.get(&id).map(|state| &**state)
+    }
+
+    /// Oldest first, as in all lists here.
+    pub fn iter(&self) -> impl DoubleEndedIterator<Item = &OrderState> {
+        self.by_id.values().map(|state| &**state)
+    }
+
+    pub fn of_topic(&self, topic: TopicId) -> impl DoubleEndedIterator<Item = &OrderState> {
+        self.by_topic.get(&topic).into_iter().flat_map(|ids| ids.iter()).filter_map(|id| self.by_id(*id))
+    }
+
+    /// The orders that are not complete.
+    pub fn open(&self) -> impl Iterator<Item = &OrderState> {
+        self.open.iter().filter_map(|id| self.by_id(*id))
+    }
+
+    /// The orders that are not complete, and that the tier has not reported.
+    pub fn open_in_tier(&self) -> impl Iterator<Item = &OrderState> {
+        self.open().filter(|state| state.tier.is_none())
+    }
+
+    /// The generation of the key with which a topic is written: the id of its newest order that rotates or retires.
+    pub fn key_generation(&self, topic: TopicId) -> u32 {
+        self.newest(topic, |kind| kind.retires() || kind == OrderKind::Rotate)
+    }
+
+    /// The keys of a topic with a lower generation than this are to be destroyed.
+    pub fn retired_below(&self, topic: TopicId) -> u32 {
+        self.newest(topic, OrderKind::retires)
+    }
+
+    /// What the orders with an id above `after` remove from a partition.
+    pub fn erasures(&self, topic: TopicId, partition: PartitionIndex, after: u32) -> Erasures {
+        let later = self.of_topic(topic).rev().take_while(|state| state.order.id > after);
+        let mut erasures: Vec<Erasure> = later.filter_map(|state| state.order.erasure(partition)).collect();
+        erasures.reverse();
+        erasures.into_iter().collect()
+    }
+
+    fn newest(&self, topic: TopicId, is_chosen: impl Fn(OrderKind) -> bool) -> u32 {
+        self.of_topic(topic).rfind(|state| is_chosen(state.order.kind)).map_or(0, |state| state.order.id)
+    }
+
+    pub(super) fn apply(&mut self, change: &OrderChange) -> Result<(), String> {
+        match change {
+            OrderChange::Given(order) => {
+                if self.latest().checked_add(1) != Some(order.id) {
+                    return Err(format!("order {} does not follow {}", order.id, self.latest()));
+                }
+                let state = OrderState { order: order.clone(), nodes: BTreeMap::new(), tier: None, completed_ms: None };
+                self.by_id.insert(order.id, Arc::new(state));
+                Arc::make_mut(self.by_topic.entry(order.topic).or_default()).push(order.id);
+                self.open.insert(order.id);
+            }
+            OrderChange::Reported { id, node: Some(node), report } => {
+                self.state(*id)?.nodes.insert(*node, report.clone());
+            }
+            OrderChange::Reported { id, node: None, report } => self.state(*id)?.tier = Some(report.clone()),
+            OrderChange::Completed { id, at_ms } => {
+                self.state(*id)?.completed_ms = Some(*at_ms);
+                self.open.remove(id);
+            }
+        }
+        Ok(())
+    }
+
+    fn state(&mut self, id: u32) -> Result<&mut OrderState, String> {
+        self.by_id.get_mut(&id).map(Arc::make_mut).ok_or_else(|| format!("there is no order {id}"))
+    }
+
+    /// The changes that build it from nothing.
+    pub(super) fn changes(&self) -> Vec<OrderChange> {
+        let mut changes = Vec::new();
+        for state in self.iter() {
+            let id = state.order.id;
+            changes.push(OrderChange::Given(state.order.clone()));
+            let reports = state.nodes.iter().map(|(node, report)| (Some(*node), report));
+            let reports = reports.chain(state.tier.iter().map(|report| (None, report)));
+            changes.extend(reports.map(|(node, report)| OrderChange::Reported { id, node, report: report.clone() }));
+            changes.extend(state.completed_ms.map(|at_ms| OrderChange::Completed { id, at_ms }));
+        }
+        changes
+    }
+}
+
+impl Order {
+    /// What it removes from a partition; `None` if it erases nothing, or is older than the partition.
+    pub fn erasure(&self, partition: PartitionIndex) -> Option<Erasure> {
+        let (end, epoch) = *self.ends.get(usize::try_from(partition).ok()?)?;
+        Some(Erasure { order: self.id, salt: self.salt, hashes: self.hashes.clone(), end, epoch })
+    }
+
+    fn encode(&self, out: &mut FieldWriter) {
+        out.u32(self.id);
+        out.u8(self.kind as u8);
+        out.i64(self.given_ms);
+        out.uuid(KafkaUuid(self.salt));
+        out.uuid(self.topic);
+        out.str(&self.topic_name);
+        out.list(self.hashes.iter(), |out, hash| out.uuid(KafkaUuid(*hash)));
+        out.list(self.ends.iter(), |out, (end, epoch)| {
+            out.i64(*end);
+            out.i32(*epoch);
+        });
+        out.brokers(&self.brokers);
+    }
+
+    fn decode(body: &mut FieldReader<'_>) -> Result<Order, MalformedMetadata> {
+        Ok(Order {
+            id: body.u32()?,
+            kind: *KINDS.get(usize::from(body.u8()?)).ok_or(MalformedMetadata("an unknown kind of order"))?,
+            given_ms: body.i64()?,
+            salt: body.uuid()?.0,
+            topic: body.uuid()?,
+            topic_name: body.string()?,
+            hashes: body.uuids()?.into_iter().map(|hash| hash.0).collect(),
+            ends: body.list(12, |body| Ok((body.i64()?, body.i32()?)))?,
+            brokers: body.brokers()?,
+        })
+    }
+}
+
+impl OrderChange {
+    pub(super) fn encode(&self, out: &mut FieldWriter) {
+        match self {
+            OrderChange::Given(order) => {
+                out.u8(0);
+                order.encode(out);
+            }
+            OrderChange::Reported { id, node, report } => {
+                out.u8(1);
+                out.u32(*id);
+                out.optional(*node, FieldWriter::broker);
+                out.i64(report.at_ms);
+                out.u64(report.records_removed);
+                out.u64(report.places);
+                out.list(report.keys_destroyed.iter(), |out, key| out.u64(*key));
+                out.str(&report.root);
+            }
+            OrderChange::Completed { id, at_ms } => {
+                out.u8(2);
+                out.u32(*id);
+                out.i64(*at_ms);
+            }
+        }
+    }
+
+    pub(super) fn decode(body: &mut FieldReader<'_>) -> Result<OrderChange, MalformedMetadata> {
+        Ok(match body.u8()? {
+            0 => OrderChange::Given(Arc::new(Order::decode(body)?)),
+            1 => OrderChange::Reported {
+                id: body.u32()?,
+                node: body.optional(FieldReader::broker)?,
+                report: OrderReport {
+                    at_ms: body.i64()?,
+                    records_removed: body.u64()?,
+                    places: body.u64()?,
+                    keys_destroyed: body.list(8, FieldReader::u64)?,
+                    root: body.string()?,
+                },
+            },
+            2 => OrderChange::Completed { id: body.u32()?, at_ms: body.i64()? },
+            _ => return Err(MalformedMetadata("an unknown change of an order")),
+        })
+    }
+}

@@ -1,0 +1,111 @@
+//! Orders to erase records and to change keys: taking one, and the reports that complete it (decision 31).
+//!
+//! Invariants: every request may be repeated. An order is complete when every registered broker has reported it, and
+//! the tier if it is used. The first report of a node stands. Pure.
+
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+
+use crate::controller::round::{ControllerRequest, Round};
+use ottla_base::error::{ApiError, ErrorCode};
+use ottla_base::ids::{BrokerId, KafkaUuid, LeaderEpoch, Offset, WallMillis};
+use ottla_facts::orders::{OrderAction, OrderWork};
+use ottla_image::ClusterImage;
+use ottla_image::orders::{Order, OrderChange, OrderKind, OrderReport, OrderState};
+use ottla_image::record::MetadataRecord;
+
+/// An order before it has an id.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct NewOrder {
+    pub action: OrderAction,
+    pub salt: u128,
+    /// The id of the topic; 0 for an order that has none.
+    pub topic: u128,
+    pub hashes: Vec<u128>,
+    /// For an erasure, the log end and the leader epoch of every partition.
+    pub ends: Vec<(Offset, LeaderEpoch)>,
+}
+
+/// What a broker asks of the controller about orders.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub enum OrderRequest {
+    Give(NewOrder),
+    /// Without a node, it is the report of the tier.
+    Report { id: u32, node: Option<BrokerId>, work: OrderWork },
+}
+
+/// An [`OrderRequest`] with the time. The answer is the id of the order.
+pub struct ChangeOrders {
+    pub request: OrderRequest,
+    pub now_ms: WallMillis,
+}
+
+impl ControllerRequest for ChangeOrders {
+    type Answer = Result<u32, ApiError>;
+
+    fn decide(self, round: &mut Round) -> Self::Answer {
+        match self.request {
+            OrderRequest::Give(order) => give(round, order, self.now_ms),
+            OrderRequest::Report { id, node, work } => {
+                let OrderWork { records_removed, places, keys_destroyed, root, .. } = work;
+                report(round, id, node, OrderReport { at_ms: self.now_ms, records_removed, places, keys_destroyed, root })
+            }
+        }
+    }
+}
+
+/// The registered brokers that an order waits for, and whether it waits for the tier.
+pub fn awaited_by(state: &OrderState, image: &ClusterImage) -> (Vec<BrokerId>, bool) {
+    if state.completed_ms.is_some() {
+        return (Vec::new(), false);
+    }
+    let brokers = image.brokers.iter().map(|broker| broker.id).filter(|id| !state.nodes.contains_key(id));
+    (brokers.collect(), state.tier.is_none() && TIER_USED)
+}
+
+fn give(round: &mut Round, order: NewOrder, given_ms: WallMillis) -> Result<u32, ApiError> {
+    let NewOrder { action, salt, topic, mut hashes, ends } = order;
+    let (image, topic) = (round.image(), KafkaUuid(topic));
+    let kind = match action {
+        OrderAction::Erase => OrderKind::Erase,
+        OrderAction::EraseAndRetire => OrderKind::EraseAndRetire,
+        OrderAction::Rotate => OrderKind::Rotate,
+        OrderAction::Retire => OrderKind::Retire,
+        OrderAction::RotateRoot => OrderKind::RotateRoot,
+        OrderAction::RetireDeleted => OrderKind::RetireDeleted,
+    };
+    hashes.sort_unstable();
+    hashes.dedup();
+    let is_same = |it: &Order| it.salt == salt && it.kind == kind && *it.hashes == *hashes;
+    if let Some(known) = image.orders.of_topic(topic).rfind(|state| is_same(&state.order)) {
+        return Ok(known.order.id);
+    }
+    let (topic_name, partitions) = match kind {
+        OrderKind::RotateRoot | OrderKind::RetireDeleted if topic.is_zero() => (String::new(), 0),
+        _ => {
+            let topic = image.topics.by_id(topic).ok_or(ErrorCode::UnknownTopicId)?;
+            (topic.name.to_string(), topic.partitions.len())
+        }
+    };
+    if ends.len() != if kind.erases() { partitions } else { 0 } {
+        return Err(ApiError::new(ErrorCode::LeaderNotAvailable, "the partitions of the topic have changed meanwhile"));
+    }
+    let (id, brokers) = (image.orders.latest() + 1, image.brokers.iter().map(|broker| broker.id).collect());
+    let order = Order { id, kind, given_ms, salt, topic, topic_name, hashes: hashes.into(), ends, brokers };
+    round.accept(vec![MetadataRecord::Order(OrderChange::Given(Arc::new(order)))]);
+    Ok(id)
+}
+
+fn report(round: &mut Round, id: u32, node: Option<BrokerId>, report: OrderReport) -> Result<u32, ApiError> {
+    let (at_ms, unknown) = (report.at_ms, || ApiError::new(ErrorCode::ResourceNotFound, format!("no order {id}")));
+    let state = round.image().orders.by_id(id).ok_or_else(unknown)?;
+    if !node.map_or(state.tier.is_some(), |node| state.nodes.contains_key(&node)) {
+        round.accept(vec![MetadataRecord::Order(OrderChange::Reported { id, node, report })]);
+    }
+    let state = round.image().orders.by_id(id).ok_or_else(unknown)?;
+    if state.completed_ms.is_none() && awaited_by(state, round.image()) == (Vec::new(), false) {
+        round.accept(vec![MetadataRecord::Order(OrderChange::Completed { id, at_ms })]);
+    }
+    Ok(id)
+}
