@@ -4,7 +4,8 @@
 //! commands and the console ask every node through `ottla_client`, and join the answers.
 //!
 //! Invariants: nodes of different releases understand each other, so a field is never renamed, and one that is added
-//! has a default. A question changes nothing, but for the orders of `mirrors`. Every answer is bounded.
+//! has a default. A question changes nothing, but for the orders of `mirrors` and `orders`.
+//! Every answer is bounded.
 
 pub mod balancing;
 pub mod clients;
@@ -15,6 +16,7 @@ pub mod mirror_findings;
 pub mod mirror_settings;
 pub mod mirrors;
 pub mod nodes;
+pub mod orders;
 pub mod refusals;
 pub mod roles;
 pub mod transactions;

@@ -14,6 +14,7 @@ pub mod features;
 pub mod fields;
 pub mod history;
 pub mod members;
+pub mod orders;
 pub mod partitions;
 pub mod record;
 pub mod settings;
@@ -29,6 +30,7 @@ use crate::client_quotas::ClientQuotas;
 use crate::credentials::ScramCredentials;
 use crate::features::Features;
 use crate::fields::{FieldReader, FieldWriter, MalformedMetadata};
+use crate::orders::Orders;
 pub use crate::partitions::PartitionRegistration;
 pub use crate::record::MetadataRecord;
 use crate::record::RECORD_BYTES_MIN;
@@ -70,6 +72,7 @@ pub struct ClusterImage {
     pub acls: Acls,
     pub scram_credentials: ScramCredentials,
     pub delegation_tokens: DelegationTokens,
+    pub orders: Orders,
     /// The first producer id that no broker has been given yet.
     pub producer_ids: ProducerId,
 }
@@ -165,6 +168,7 @@ impl ClusterImage {
                 self.scram_credentials.set(user, *mechanism, credential.as_ref());
             }
             MetadataRecord::DelegationToken { id, token } => self.delegation_tokens.set(id, token.as_ref()),
+            MetadataRecord::Order(change) => self.orders.apply(change)?,
         }
         Ok(())
     }
@@ -217,6 +221,7 @@ impl ClusterImage {
                 .iter()
                 .map(|(id, token)| MetadataRecord::DelegationToken { id: id.to_owned(), token: Some(token.clone()) }),
         );
+        records.extend(self.orders.changes().into_iter().map(MetadataRecord::Order));
         records.push(MetadataRecord::ProducerIds { next: self.producer_ids });
         records
     }

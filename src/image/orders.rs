@@ -97,8 +97,15 @@ pub struct OrderState {
 pub enum OrderChange {
     Given(Arc<Order>),
     /// Without a node, it is the report of the tier.
-    Reported { id: u32, node: Option<BrokerId>, report: OrderReport },
-    Completed { id: u32, at_ms: WallMillis },
+    Reported {
+        id: u32,
+        node: Option<BrokerId>,
+        report: OrderReport,
+    },
+    Completed {
+        id: u32,
+        at_ms: WallMillis,
+    },
 }
 
 /// All orders that the cluster was ever given.

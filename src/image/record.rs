@@ -12,6 +12,7 @@
 use crate::brokers::{Broker, BrokerChange};
 use crate::client_quotas::{QuotaEntity, QuotaValue};
 use crate::fields::{FieldReader, FieldWriter, MalformedMetadata};
+use crate::orders::OrderChange;
 use crate::partitions::{PartitionChange, PartitionRegistration};
 use crate::settings::ResourceKind;
 use crate::tokens::{self, DelegationToken};
@@ -59,6 +60,8 @@ pub enum MetadataRecord {
     ScramCredential { user: String, mechanism: ScramMechanism, credential: Option<ScramCredential> },
     /// A delegation token was issued or renewed; none means that it is removed.
     DelegationToken { id: String, token: Option<DelegationToken> },
+    /// An order to erase records or to change keys was given, reported or completed.
+    Order(OrderChange),
 }
 
 /// The newest version of a kind. 1 added the directories of replicas, cordoned directories, the offset from which a
@@ -106,6 +109,7 @@ tags! {
     16 ACCESS_CONTROL AccessControl;
     17 SCRAM_CREDENTIAL ScramCredential;
     18 DELEGATION_TOKEN DelegationToken;
+    20 ORDER Order;
 }
 
 /// Bytes of the smallest record: what bounds the count of a list of records.
@@ -146,6 +150,7 @@ impl MetadataRecord {
                 out.str(name);
                 out.i16(*level);
             }
+            MetadataRecord::Order(change) => change.encode(out),
             MetadataRecord::RegisterBroker(broker) => broker.encode(out),
             MetadataRecord::UnregisterBroker { id, epoch } => {
                 out.broker(*id);
@@ -259,6 +264,7 @@ impl MetadataRecord {
             tag::DELEGATION_TOKEN => {
                 MetadataRecord::DelegationToken { id: body.string()?, token: body.optional(tokens::decode)? }
             }
+            tag::ORDER => MetadataRecord::Order(OrderChange::decode(body)?),
             _ => return Err(MalformedMetadata("an unknown record tag: written by a newer release")),
         })
     }

@@ -31,6 +31,7 @@ pub use controller::features::{FeatureUpdate, UpgradeType};
 pub use controller::heartbeats::HeartbeatAnswer;
 pub use controller::isr::{AlterPartition, Altered, AlteredPartition};
 pub use controller::mirrors::{MIRROR_EPOCH_LEAD, MirrorChange, MirrorOutcome, SourceTopic};
+pub use controller::orders::{NewOrder, awaited_by};
 pub use controller::partition_change::Election;
 pub use controller::partitions::{Growth, MutationQuota};
 pub use controller::reassignments::{Reassignment, is_under_way};
@@ -47,6 +48,7 @@ pub use mirror_notes::{
 };
 pub use node::{BrokerProfile, Metadata, MetadataOptions, SNAPSHOT_LOG_BYTES};
 pub use ottla_base::meta_store::{MemoryStore, MetaStore, StoreWrite};
+pub use ottla_facts::orders::OrderWork;
 pub use ottla_image::acls::Acls;
 pub use ottla_image::balancing::{is_own_move, own_moves, removed_incarnation};
 pub use ottla_image::brokers::{Broker, BrokerChange, Brokers, Endpoint};
@@ -57,6 +59,7 @@ pub use ottla_image::client_quotas::{
 pub use ottla_image::credentials::ScramCredentials;
 pub use ottla_image::features::Features;
 pub use ottla_image::history::History;
+pub use ottla_image::orders::{Order, OrderChange, OrderKind, OrderReport, OrderState, Orders};
 pub use ottla_image::partitions::{PartitionChange, PartitionRegistration, directory};
 pub use ottla_image::record::MetadataRecord;
 pub use ottla_image::settings::{ResourceKind, SettingMap, Settings};

@@ -13,12 +13,14 @@ use serde::{Deserialize, Serialize};
 use crate::controller::balancing::orders::BalancePolicy;
 use crate::controller::balancing::usage::BrokerUsage;
 use crate::controller::mirrors::{ChangeMirror, MirrorChange, MirrorOutcome};
+use crate::controller::orders::{ChangeOrders, NewOrder, OrderRequest};
 use crate::controller::queue::not_controller;
 use crate::controller_connections::MESSAGE_MARK;
 use crate::node::{Metadata, NodeRole};
 use ottla_base::error::{ApiError, ErrorCode};
 use ottla_base::ids::{BrokerId, Offset};
 use ottla_facts::balancing::{BalancingInquiry, BalancingReport};
+use ottla_facts::orders::OrderWork;
 use ottla_wire::PRIVATE_API;
 
 const TIMEOUT: Duration = Duration::from_secs(15);
@@ -28,6 +30,7 @@ enum PrivateRequest {
     Usage { broker: i32, usage: BrokerUsage },
     Inquiry(BalancingInquiry),
     Mirror { name: String, change: MirrorChange },
+    Order(OrderRequest),
 }
 
 #[derive(Serialize, Deserialize)]
@@ -36,6 +39,8 @@ enum PrivateAnswer {
     Report(Box<BalancingReport>),
     /// With the end of the metadata log after the change.
     Mirror(MirrorOutcome, Offset),
+    /// The id of the order, and the end of the metadata log after the change.
+    Order(u32, Offset),
 }
 
 impl Metadata {
@@ -63,9 +68,35 @@ impl Metadata {
     pub async fn change_mirror(&self, name: &str, change: MirrorChange) -> Result<MirrorOutcome, ApiError> {
         let answer = self.ask_privately(PrivateRequest::Mirror { name: name.to_owned(), change }).await?;
         let PrivateAnswer::Mirror(outcome, end) = answer else { return Err(other_release()) };
+        self.receive_until(end).await.map(|()| outcome)
+    }
+
+    /// Gives an order; its id. Returns once this broker's image has it.
+    pub async fn give_order(&self, order: NewOrder) -> Result<u32, ApiError> {
+        self.change_orders(OrderRequest::Give(order)).await
+    }
+
+    /// Reports that this node has done its part of an order. Returns once its image has the report.
+    pub async fn report_order(&self, id: u32, work: OrderWork) -> Result<(), ApiError> {
+        self.change_orders(OrderRequest::Report { id, node: Some(self.registration.id), work }).await.map(drop)
+    }
+
+    /// The same for the tier.
+    pub async fn report_order_of_tier(&self, id: u32, work: OrderWork) -> Result<(), ApiError> {
+        self.change_orders(OrderRequest::Report { id, node: None, work }).await.map(drop)
+    }
+
+    async fn change_orders(&self, request: OrderRequest) -> Result<u32, ApiError> {
+        let answer = self.ask_privately(PrivateRequest::Order(request)).await?;
+        let PrivateAnswer::Order(id, end) = answer else { return Err(other_release()) };
+        self.receive_until(end).await.map(|()| id)
+    }
+
+    /// Waits until this broker's image reaches `end`.
+    async fn receive_until(&self, end: Offset) -> Result<(), ApiError> {
         let mut images = self.watch();
         match self.env.timeout(TIMEOUT, images.wait_for(|image| image.index.next_offset >= end)).await {
-            Some(Ok(_)) => Ok(outcome),
+            Some(Ok(_)) => Ok(()),
             _ => Err(ApiError::new(ErrorCode::RequestTimedOut, "this broker has not received the change yet")),
         }
     }
@@ -106,6 +137,10 @@ impl Metadata {
             PrivateRequest::Inquiry(inquiry) => {
                 let report = tasks.balancer.answer(env, || self.image(), inquiry).await;
                 Ok(PrivateAnswer::Report(Box::new(report.ok_or_else(not_controller)?)))
+            }
+            PrivateRequest::Order(request) => {
+                let id = tasks.requests.request(ChangeOrders { request, now_ms: env.wall_ms() }).await??;
+                Ok(PrivateAnswer::Order(id, self.image().index.next_offset))
             }
             PrivateRequest::Mirror { name: mirror, change } => {
                 let request = ChangeMirror { mirror, change, fresh_id: env.random_uuid(), now_ms: env.wall_ms() };

@@ -11,7 +11,7 @@ use bytes::Bytes;
 
 use super::batch::{BatchError, BatchHeader, EndMarker};
 use super::compression::{DECODED_BYTES_MAX, Encoder};
-use super::stream::{self, RecordDeltas, RecordKey};
+use super::stream::{self, KeyedRecord, RecordDeltas, RecordKey};
 use super::{NO_TIMESTAMP, attributes};
 use ottla_base::ids::{Offset, ProducerId, WallMillis};
 
@@ -55,10 +55,18 @@ pub fn clean(
 ) -> Result<Cleaned, BatchError> {
     let header = BatchHeader::parse(batch)?;
     let expired = header.delete_horizon_ms().is_some_and(|horizon_ms| horizon_ms <= horizon.now_ms);
+    let mut outlives = |record: &KeyedRecord<'_>| match record.key {
+        _ if header.is_control() => true,
+        RecordKey::Held(key) => !(record.value_is_null && expired) && is_last(key, record.offset),
+        // Cannot be produced to a compacted topic; left over from before it was one.
+        RecordKey::Null => false,
+        // It is compared with no other, so all its records stay, and the last one says what holds.
+        RecordKey::TooLong => true,
+    };
     let kept = match kind {
         BatchKind::AbortedData => None,
         BatchKind::SpentMarker if expired => None,
-        _ => Some(survivors(&header, batch, expired, is_last)?),
+        _ => Some(survivors(&header, batch, &mut outlives)?),
     };
     let Some(kept) = kept.filter(|kept| kept.count > 0) else {
         return Ok(match (keep_empty, header.records_count) {
@@ -76,6 +84,23 @@ pub fn clean(
         held => held,
     };
     rewritten(&header, batch, &kept, delete_horizon_ms).map(Cleaned::Rewritten)
+}
+
+/// The batch without the records that `is_erased` names by key and offset; `None` if it names none.
+pub(super) fn without(
+    header: &BatchHeader,
+    batch: &Bytes,
+    is_erased: &mut dyn FnMut(&[u8], Offset) -> bool,
+) -> Result<Option<Bytes>, BatchError> {
+    let kept = survivors(header, batch, &mut |record| match record.key {
+        RecordKey::Held(key) => !is_erased(key, record.offset),
+        RecordKey::Null | RecordKey::TooLong => true,
+    })?;
+    match kept.count {
+        count if count == header.records_count => Ok(None),
+        0 => Ok(Some(emptied(header))),
+        _ => rewritten(header, batch, &kept, header.delete_horizon_ms()).map(Some),
+    }
 }
 
 /// Shows the key and offset of every record that has a key.
@@ -100,20 +125,12 @@ struct Survivors {
 fn survivors(
     header: &BatchHeader,
     batch: &Bytes,
-    expired: bool,
-    is_last: &mut dyn FnMut(&[u8], Offset) -> bool,
+    chosen: &mut dyn FnMut(&KeyedRecord<'_>) -> bool,
 ) -> Result<Survivors, BatchError> {
     let mut kept = Survivors { stays: Vec::new(), count: 0, tombstones: false, first_ms: -1, largest_ms: NO_TIMESTAMP };
     let mut index = 0;
     stream::visit_keyed(batch, &mut |record| {
-        let stays = header.is_control()
-            || match record.key {
-                RecordKey::Held(key) => !(record.value_is_null && expired) && is_last(key, record.offset),
-                // Cannot be produced to a compacted topic; left over from before it was one.
-                RecordKey::Null => false,
-                // It is compared with no other, so all its records stay, and the last one says what holds.
-                RecordKey::TooLong => true,
-            };
+        let stays = chosen(&record);
         kept.stays.resize(index / 64 + 1, 0);
         kept.stays[index / 64] |= u64::from(stays) << (index % 64);
         index += 1;

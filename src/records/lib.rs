@@ -35,6 +35,7 @@ pub mod clean;
 mod committed;
 pub mod compression;
 mod constants;
+mod erasures;
 mod long_snappy;
 pub mod old_formats;
 pub mod record;
@@ -49,6 +50,7 @@ pub use batch::{
 pub use committed::CommittedBatches;
 pub use compression::{Codec, decompress};
 pub use constants::{HEADER_BYTES, MAGIC, NO_SEQUENCE, NO_TIMESTAMP, attributes, layout};
+pub use erasures::{Erasure, Erasures, RemovedRecords, key_hash};
 pub use record::{Header, Record, find_disorder, find_timestamp, max_timestamp_record, records};
 pub use stream::{RecordChoice, visit_bounded, visit_records};
 pub use validate::{Checked, Compression, ProduceRefused, ProduceRules, check_produced, conform};

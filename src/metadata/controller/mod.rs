@@ -14,6 +14,7 @@ pub mod heartbeats;
 pub mod isr;
 pub mod mirrored;
 pub mod mirrors;
+pub mod orders;
 pub mod partition_change;
 pub mod partitions;
 pub mod placement;

@@ -32,7 +32,11 @@ pub struct NewOrder {
 pub enum OrderRequest {
     Give(NewOrder),
     /// Without a node, it is the report of the tier.
-    Report { id: u32, node: Option<BrokerId>, work: OrderWork },
+    Report {
+        id: u32,
+        node: Option<BrokerId>,
+        work: OrderWork,
+    },
 }
 
 /// An [`OrderRequest`] with the time. The answer is the id of the order.
@@ -49,7 +53,12 @@ impl ControllerRequest for ChangeOrders {
             OrderRequest::Give(order) => give(round, order, self.now_ms),
             OrderRequest::Report { id, node, work } => {
                 let OrderWork { records_removed, places, keys_destroyed, root, .. } = work;
-                report(round, id, node, OrderReport { at_ms: self.now_ms, records_removed, places, keys_destroyed, root })
+                report(
+                    round,
+                    id,
+                    node,
+                    OrderReport { at_ms: self.now_ms, records_removed, places, keys_destroyed, root },
+                )
             }
         }
     }
@@ -61,7 +70,7 @@ pub fn awaited_by(state: &OrderState, image: &ClusterImage) -> (Vec<BrokerId>, b
         return (Vec::new(), false);
     }
     let brokers = image.brokers.iter().map(|broker| broker.id).filter(|id| !state.nodes.contains_key(id));
-    (brokers.collect(), state.tier.is_none() && TIER_USED)
+    (brokers.collect(), state.tier.is_none() && false)
 }
 
 fn give(round: &mut Round, order: NewOrder, given_ms: WallMillis) -> Result<u32, ApiError> {
