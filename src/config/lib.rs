@@ -23,6 +23,7 @@ mod client;
 mod describe;
 mod dynamic;
 mod encoding;
+mod encryption;
 mod env_vars;
 mod group_limits;
 mod groups;

@@ -16,6 +16,7 @@ pub fn refusals(broker: &BrokerSettings) -> Vec<String> {
         .into_iter()
         .flatten()
         .chain(super::group_limits::demands(broker))
+        .chain([(!broker.ottla_encrypt || broker.root_key_source().is_some(), super::encryption::NO_ROOT_KEY.into())])
         .filter(|(holds, _)| !holds)
         .map(|(_, why)| why)
         .collect()

@@ -1420,6 +1420,16 @@ settings! {
             "The generation of another cluster from which this one takes over the tier; -1 for none. The log names \
              the number. Set it only if the other cluster is gone for good.";
     }
+    section "Encryption at rest" {
+        "ottla.encryption.root.key" ottla_encryption_root_key: Option<Password> = null, Any, ReadOnly, Yes,
+            "Where the root key is: file:PATH, env:NAME or command:COMMAND. With it, the metadata and the internal \
+             topics are encrypted, and the node never starts without it again. Of several keys the first is current.";
+        "ottla.encryption.key.ring" ottla_encryption_key_ring: String = "", Any, ReadOnly, Yes,
+            "The file with this node's keys, which the root key wraps; empty means `key-ring` in the data directory \
+             that holds the metadata. Backups lack it, and cannot be read without it.";
+        "ottla.encrypt" ottla_encrypt: bool = "false", Any, ClusterWide, Yes,
+            "Whether topics are encrypted unless they say otherwise. Every node needs ottla.encryption.root.key.";
+    }
     section "Mirrors" {
         hidden "mirror.metadata.refresh.interval.ms" mirror_metadata_refresh_interval_ms: i64 = "5000", AtLeast(100),
             ClusterWide, Yes,
@@ -1637,6 +1647,12 @@ settings! {
         hidden "ottla.tier.fetch.back" ottla_tier_fetch_back: bool = "false", Any, PerTopic, Yes,
             "Whether every replica fetches back what is only in the tier. Once that is done, \
              remote.storage.enable=false is accepted and loses nothing.";
+    }
+    section "Encrypted topics" {
+        hidden "ottla.encrypt" ottla_encrypt: bool = "false", Any, PerTopic, Yes,
+            "Whether the topic's records are encrypted on disk, in backups and in the tier. Those that it has already \
+             are rewritten. Every node needs ottla.encryption.root.key.",
+            from &[("ottla.encrypt", 1)];
     }
     section "Schemas of topics" {
         hidden "confluent.key.schema.validation" confluent_key_schema_validation: bool = "false", Any,

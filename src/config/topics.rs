@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 
 use super::describe::{Described, Synonym};
+use super::encryption::NO_ROOT_KEY;
 use super::layers::{Config, SettingSource};
 use super::schema_settings::SubjectStrategy;
 use super::startup::lag_conflict;
@@ -36,6 +37,9 @@ impl Config {
         let (least_ms, most_ms) = (topic.min_compaction_lag_ms, topic.max_compaction_lag_ms);
         if least_ms > most_ms {
             return Err(lag_conflict(least_ms, most_ms));
+        }
+        if topic.ottla_encrypt && self.broker().root_key_source().is_none() {
+            return Err(NO_ROOT_KEY.into());
         }
         if topic.remote_storage_enable {
             return Err("Tiered Storage functionality is disabled in the broker. \

@@ -1,0 +1,70 @@
+//! Which topics are encrypted at rest, and where the keys are. Pure.
+
+use std::collections::BTreeMap;
+
+use super::layers::Config;
+use super::table::{BrokerSettings, topic_row};
+use ottla_base::ids::internal_topics;
+
+/// The refusal of `ottla.encrypt=true` on a node that has no root key.
+pub(super) const NO_ROOT_KEY: &str = "ottla.encrypt=true needs a root key. Set ottla.encryption.root.key on every \
+                                      node, for example to file:/etc/ottla/root.key, and restart them first";
+
+impl BrokerSettings {
+    /// `ottla.encryption.root.key`; `None` if it is empty. Never log it: a command may contain a token.
+    pub fn root_key_source(&self) -> Option<&str> {
+        self.ottla_encryption_root_key.as_ref().map(|source| source.reveal().trim()).filter(|text| !text.is_empty())
+    }
+}
+
+impl Config {
+    /// True if this node must encrypt the records of the topic `name`, which has these settings of its own.
+    pub fn encrypts(&self, name: &str, overrides: &BTreeMap<String, String>) -> bool {
+        let broker = self.broker();
+        let is_internal = internal_topics::is_internal(name) || name == broker.ottla_registry_topic;
+        let asked = || topic_row("ottla.encrypt").and_then(|row| self.own_or_inherited(row, overrides));
+        (is_internal && broker.root_key_source().is_some())
+            || asked().is_some_and(|text| text.trim().eq_ignore_ascii_case("true"))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::samples::{config, map};
+    use super::*;
+    use crate::DynamicScope;
+
+    const ROOT: (&str, &str) = ("ottla.encryption.root.key", "command:fetch --token s3cret");
+
+    #[test]
+    fn a_topic_beats_the_default_and_internal_topics_follow_the_root_key() {
+        let (on, off) = (map(&[("ottla.encrypt", " TRUE ")]), map(&[("ottla.encrypt", "false")]));
+        let (rootless, rooted, all) = (config(&[]), config(&[ROOT]), config(&[ROOT, ("ottla.encrypt", "true")]));
+        assert!(!rooted.encrypts("t", &map(&[])) && rooted.encrypts("t", &on));
+        assert!(all.encrypts("t", &map(&[])) && !all.encrypts("t", &off));
+        assert!(rootless.encrypts("t", &on), "another node has accepted it");
+        for internal in ["__consumer_offsets", "__transaction_state", "__share_group_state", "_schemas"] {
+            assert!(rooted.encrypts(internal, &off) && !rootless.encrypts(internal, &off), "{internal}");
+        }
+    }
+
+    #[test]
+    fn encryption_is_refused_without_a_root_key() {
+        let on = map(&[("ottla.encrypt", "true")]);
+        for rootless in [config(&[]), config(&[(ROOT.0, " ")])] {
+            assert_eq!(rootless.check_topic(&on), Err(NO_ROOT_KEY.into()));
+            assert!(rootless.check_broker_dynamic(DynamicScope::Cluster, &on).unwrap_err().contains(NO_ROOT_KEY));
+        }
+        assert_eq!(config(&[ROOT]).check_topic(&on), Ok(()));
+    }
+
+    #[test]
+    fn the_source_of_the_root_key_is_never_dynamic() {
+        for name in [ROOT.0, "listener.name.plaintext.ottla.encryption.root.key"] {
+            let dynamic = map(&[(name, ROOT.1)]);
+            assert_eq!(config(&[]).with_dynamic(&dynamic, &dynamic).broker().root_key_source(), None);
+        }
+        let refusal = config(&[]).check_broker_dynamic(DynamicScope::Broker, &map(&[ROOT])).unwrap_err();
+        assert!(refusal.contains("Cannot update") && !refusal.contains("s3cret"), "{refusal}");
+    }
+}

@@ -1,0 +1,36 @@
+//! Why a key is not available, or does not decrypt.
+
+use std::fmt;
+
+/// Why a key is not available, or does not decrypt. No variant holds a key.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum KeyError {
+    /// The key with this id was destroyed on purpose.
+    Retired(u64),
+    /// The key with this id is not among those at hand.
+    Unknown(u64),
+    /// The root key with the fingerprint `needed` is not among those that were `given`.
+    OtherRoot { needed: String, given: Vec<String> },
+    /// The bytes, or their associated data, are not the ones that were encrypted.
+    Changed,
+    /// The source of the root key or the key ring cannot be used; the text says why.
+    Unusable(String),
+}
+
+impl fmt::Display for KeyError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            KeyError::Retired(id) => write!(f, "it is encrypted with key {id:016x}, which was retired"),
+            KeyError::Unknown(id) => write!(f, "it is encrypted with key {id:016x}, which is not in the key ring"),
+            KeyError::OtherRoot { needed, given } => write!(
+                f,
+                "it needs the root key with the fingerprint {needed}, but ottla.encryption.root.key gives {}",
+                given.join(", ")
+            ),
+            KeyError::Changed => f.write_str("it was changed after it was encrypted"),
+            KeyError::Unusable(why) => f.write_str(why),
+        }
+    }
+}
+
+impl std::error::Error for KeyError {}

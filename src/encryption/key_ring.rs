@@ -1,0 +1,210 @@
+//! A node's key ring: the keys of its topics and of its metadata, and the ids of those that were retired.
+//!
+//! Invariants: a change is on disk before any caller sees it, and one that cannot be written changes nothing. The
+//! serial rises with every change. Readers never wait for a disk. A change writes the whole ring, 61 bytes for each
+//! key: it happens when topics are created or their keys rotate, once for all topics of an image.
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::sync::Arc;
+
+use parking_lot::{Mutex, RwLock};
+
+use crate::data_key::{DataKey, key_id_of, random};
+use crate::key_error::KeyError;
+use crate::ring_file::{RingNote, RingPlace};
+use crate::root_keys::{RootKeys, fingerprint};
+use ottla_base::ids::{KafkaUuid, TopicId};
+
+const MAGIC: &[u8; 8] = b"ottlakr1";
+/// Magic, ring id and serial: not encrypted, but authenticated.
+const HEAD_BYTES: usize = 8 + 16 + 8;
+/// Key id, topic id, generation, whether it is retired, key.
+const ENTRY_BYTES: usize = 8 + 16 + 4 + 1 + 32;
+
+/// The keys of one node. Clones share them.
+#[derive(Clone)]
+pub struct KeyRing(Arc<SharedRing>);
+
+struct SharedRing {
+    root: RootKeys,
+    /// Locked during a change.
+    place: Mutex<RingPlace>,
+    contents: RwLock<RingContents>,
+}
+
+#[derive(Clone)]
+struct RingContents {
+    note: RingNote,
+    by_id: BTreeMap<u64, RingEntry>,
+    /// The keys that are not retired.
+    live: BTreeMap<(TopicId, u32), DataKey>,
+}
+
+#[derive(Clone)]
+struct RingEntry {
+    topic: TopicId,
+    generation: u32,
+    /// `None` once it is retired.
+    key: Option<DataKey>,
+}
+
+impl KeyRing {
+    /// Reads a ring, and writes nothing; `None` if there is none. Blocking.
+    pub fn open(root: &RootKeys, place: RingPlace) -> Result<Option<KeyRing>, KeyError> {
+        let Some(stored) = place.read()? else { return Ok(None) };
+        let contents = RingContents::decode(root, &stored)
+            .map_err(|error| KeyError::Unusable(format!("{place} cannot be opened: {error}")))?;
+        Ok(Some(KeyRing::of(root, place, contents)))
+    }
+
+    /// Reads a ring, or writes an empty one if there is none. Blocking.
+    pub fn open_or_create(root: &RootKeys, place: RingPlace) -> Result<KeyRing, KeyError> {
+        if let Some(ring) = KeyRing::open(root, place.clone())? {
+            return Ok(ring);
+        }
+        let note = RingNote { ring: KafkaUuid(u128::from_be_bytes(random())), serial: 0, root: root.fingerprint() };
+        let ring = KeyRing::of(root, place, RingContents { note, by_id: BTreeMap::new(), live: BTreeMap::new() });
+        ring.change(|_| true)?;
+        Ok(ring)
+    }
+
+    /// An empty ring that is stored nowhere, for tests.
+    pub fn in_memory(root: &RootKeys) -> KeyRing {
+        KeyRing::open_or_create(root, RingPlace::Memory(Default::default())).expect("memory can be written")
+    }
+
+    pub fn root(&self) -> &RootKeys {
+        &self.0.root
+    }
+
+    /// The ring's id and serial, and the root key that wraps it on disk.
+    pub fn note(&self) -> RingNote {
+        self.0.contents.read().note.clone()
+    }
+
+    /// Makes a key for each topic and generation that has none; they are on disk when this returns. Blocking.
+    pub fn prepare(&self, wanted: &[(TopicId, u32)]) -> Result<(), KeyError> {
+        if wanted.iter().all(|&(topic, generation)| self.writing_key(topic, generation).is_some()) {
+            return Ok(());
+        }
+        self.change(|contents| {
+            for &(topic, generation) in wanted {
+                if !contents.live.contains_key(&(topic, generation)) {
+                    let key = DataKey::generate();
+                    contents.insert(key.id(), RingEntry { topic, generation, key: Some(key) });
+                }
+            }
+            true
+        })
+    }
+
+    /// The key of a topic's generation; `None` if it is not prepared, or retired.
+    pub fn writing_key(&self, topic: TopicId, generation: u32) -> Option<DataKey> {
+        self.0.contents.read().live.get(&(topic, generation)).cloned()
+    }
+
+    /// The key with this id, or [`KeyError::Retired`], or [`KeyError::Unknown`].
+    pub fn key(&self, id: u64) -> Result<DataKey, KeyError> {
+        self.0.contents.read().by_id.get(&id).ok_or(KeyError::Unknown(id))?.key.clone().ok_or(KeyError::Retired(id))
+    }
+
+    /// The generation of a key, also of a retired one.
+    pub fn generation_of(&self, id: u64) -> Option<u32> {
+        self.0.contents.read().by_id.get(&id).map(|entry| entry.generation)
+    }
+
+    /// Destroys the keys of a topic with a generation below `below`. Returns the ids of all such keys, also of those
+    /// that an earlier call destroyed. Blocking.
+    pub fn retire(&self, topic: TopicId, below: u32) -> Result<Vec<u64>, KeyError> {
+        let mut retired = Vec::new();
+        self.change(|RingContents { by_id, live, .. }| {
+            let before = live.len();
+            for (id, entry) in by_id.iter_mut().filter(|(_, entry)| entry.topic == topic && entry.generation < below) {
+                retired.push(*id);
+                entry.key = None;
+                live.remove(&(topic, entry.generation));
+            }
+            live.len() != before
+        })?;
+        Ok(retired)
+    }
+
+    /// Wraps the ring with the current root key, unless it is so wrapped. Blocking.
+    pub fn rewrap(&self) -> Result<(), KeyError> {
+        self.change(|contents| contents.note.root != self.0.root.fingerprint())
+    }
+
+    fn of(root: &RootKeys, place: RingPlace, contents: RingContents) -> KeyRing {
+        KeyRing(Arc::new(SharedRing { root: root.clone(), place: Mutex::new(place), contents: RwLock::new(contents) }))
+    }
+
+    /// Edits a copy of the contents. If `edit` returns true, writes the copy and then publishes it.
+    fn change(&self, edit: impl FnOnce(&mut RingContents) -> bool) -> Result<(), KeyError> {
+        let place = self.0.place.lock();
+        let mut contents = self.0.contents.read().clone();
+        if edit(&mut contents) {
+            contents.note.serial += 1;
+            let stored = contents.encode(&self.0.root);
+            contents.note.root = fingerprint(key_id_of(&stored[HEAD_BYTES..]).unwrap_or_default());
+            place.write(&stored, &contents.note)?;
+            *self.0.contents.write() = contents;
+        }
+        Ok(())
+    }
+}
+
+impl fmt::Debug for KeyRing {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "KeyRing({})", self.note().ring)
+    }
+}
+
+impl RingContents {
+    fn insert(&mut self, id: u64, entry: RingEntry) {
+        if let Some(key) = &entry.key {
+            self.live.insert((entry.topic, entry.generation), key.clone());
+        }
+        self.by_id.insert(id, entry);
+    }
+
+    fn encode(&self, root: &RootKeys) -> Vec<u8> {
+        let mut entries = Vec::with_capacity(self.by_id.len() * ENTRY_BYTES);
+        for (id, entry) in &self.by_id {
+            entries.extend(id.to_be_bytes());
+            entries.extend(entry.topic.0.to_be_bytes());
+            entries.extend(entry.generation.to_be_bytes());
+            entries.push(u8::from(entry.key.is_none()));
+            entries.extend(entry.key.as_ref().map_or(&[0; 32], DataKey::material));
+        }
+        let head = [&MAGIC[..], &self.note.ring.0.to_be_bytes(), &self.note.serial.to_be_bytes()].concat();
+        [&head[..], &root.encrypt(&head, &entries)].concat()
+    }
+
+    fn decode(root: &RootKeys, stored: &[u8]) -> Result<RingContents, KeyError> {
+        let other = || KeyError::Unusable("it is no key ring, or one of a newer program".into());
+        let (head, wrapped) = stored.split_at_checked(HEAD_BYTES).ok_or_else(other)?;
+        let mut fields = head.strip_prefix(MAGIC).ok_or_else(other)?;
+        let entries = root.decrypt(head, wrapped)?;
+        let note = RingNote {
+            ring: KafkaUuid(u128::from_be_bytes(take(&mut fields))),
+            serial: u64::from_be_bytes(take(&mut fields)),
+            root: fingerprint(key_id_of(wrapped).unwrap_or_default()),
+        };
+        let mut contents = RingContents { note, by_id: BTreeMap::new(), live: BTreeMap::new() };
+        for mut fields in entries.chunks_exact(ENTRY_BYTES) {
+            let id = u64::from_be_bytes(take(&mut fields));
+            let topic = KafkaUuid(u128::from_be_bytes(take(&mut fields)));
+            let generation = u32::from_be_bytes(take(&mut fields));
+            let key = (take(&mut fields) == [0]).then(|| DataKey::of(id, take(&mut fields)));
+            contents.insert(id, RingEntry { topic, generation, key });
+        }
+        Ok(contents)
+    }
+}
+
+fn take<const N: usize>(fields: &mut &[u8]) -> [u8; N] {
+    let (field, rest) = fields.split_first_chunk().expect("the caller has checked the length");
+    *fields = rest;
+    *field
+}

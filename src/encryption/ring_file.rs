@@ -1,0 +1,125 @@
+//! Where a key ring is stored, and the note by which a data directory names its ring.
+//!
+//! Invariants: a file is replaced atomically and durably. The ring is written before the notes, so a note's serial is
+//! never above that of the current ring.
+
+use std::fs::{self, File, OpenOptions};
+use std::io::{self, Write as _};
+use std::os::unix::fs::OpenOptionsExt;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use parking_lot::Mutex;
+
+use crate::key_error::KeyError;
+use ottla_base::ids::KafkaUuid;
+
+/// The name of the key ring in a data directory, unless `ottla.encryption.key.ring` names another place.
+pub const KEY_RING_FILE: &str = "key-ring";
+/// The file in a data directory that holds its [`RingNote`].
+pub const RING_NOTE_FILE: &str = "encryption.properties";
+
+/// Where a key ring is stored.
+#[derive(Clone)]
+pub enum RingPlace {
+    /// In a file. Each change is noted in the data `directories`.
+    File {
+        path: PathBuf,
+        directories: Vec<PathBuf>,
+    },
+    Memory(MemoryRing),
+}
+
+/// The stored key ring of a simulated node. Clones share it.
+#[derive(Clone, Default)]
+pub struct MemoryRing(Arc<Mutex<Option<Vec<u8>>>>);
+
+/// What a data directory needs to be opened. It holds no secret, and is part of a backup.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct RingNote {
+    pub ring: KafkaUuid,
+    /// The number of the ring's last change. A ring with a lower one may lack keys.
+    pub serial: u64,
+    /// The fingerprint of the root key that wrapped the ring then.
+    pub root: String,
+}
+
+impl RingNote {
+    /// The note in a data directory; `None` if encryption was never used there.
+    pub fn read(directory: &Path) -> Result<Option<RingNote>, KeyError> {
+        let path = directory.join(RING_NOTE_FILE);
+        let Some(bytes) = read_if_there(&path)? else { return Ok(None) };
+        let text = String::from_utf8_lossy(&bytes);
+        let value = |key: &str| text.lines().find_map(|line| Some(line.strip_prefix(key)?.strip_prefix('=')?.trim()));
+        let note = || {
+            let (ring, serial) = (KafkaUuid::parse(value("key.ring.id")?)?, value("key.ring.serial")?.parse().ok()?);
+            Some(RingNote { ring, serial, root: value("root.key.fingerprint")?.to_owned() })
+        };
+        note().map(Some).ok_or_else(|| KeyError::Unusable(format!("{}: the file is damaged", path.display())))
+    }
+
+    /// Writes the note into a data directory, unless it is there already.
+    pub fn write(&self, directory: &Path) -> Result<(), KeyError> {
+        if RingNote::read(directory).is_ok_and(|held| held.as_ref() == Some(self)) {
+            return Ok(());
+        }
+        let RingNote { ring, serial, root } = self;
+        let text =
+            format!("# written by ottla\nkey.ring.id={ring}\nkey.ring.serial={serial}\nroot.key.fingerprint={root}\n");
+        replace(&directory.join(RING_NOTE_FILE), text.as_bytes(), 0o640)
+    }
+}
+
+impl RingPlace {
+    pub(crate) fn read(&self) -> Result<Option<Vec<u8>>, KeyError> {
+        match self {
+            RingPlace::File { path, .. } => read_if_there(path),
+            RingPlace::Memory(memory) => Ok(memory.0.lock().clone()),
+        }
+    }
+
+    pub(crate) fn write(&self, ring: &[u8], note: &RingNote) -> Result<(), KeyError> {
+        match self {
+            RingPlace::File { path, directories } => {
+                // A link leads to the ring on another volume, and must stay a link.
+                replace(&fs::canonicalize(path).unwrap_or_else(|_| path.clone()), ring, 0o600)?;
+                // One failed disk must not stop the others. Its note merely asks for an older serial.
+                for error in directories.iter().filter_map(|directory| note.write(directory).err()) {
+                    tracing::warn!(%error, "cannot note the key ring's change in a log directory");
+                }
+            }
+            RingPlace::Memory(memory) => *memory.0.lock() = Some(ring.to_vec()),
+        }
+        Ok(())
+    }
+}
+
+impl std::fmt::Display for RingPlace {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        match self {
+            RingPlace::File { path, .. } => write!(f, "the key ring {}", path.display()),
+            RingPlace::Memory(_) => f.write_str("the key ring"),
+        }
+    }
+}
+
+fn read_if_there(path: &Path) -> Result<Option<Vec<u8>>, KeyError> {
+    match fs::read(path) {
+        Ok(bytes) => Ok(Some(bytes)),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+        Err(error) => Err(KeyError::Unusable(format!("cannot read {}: {error}", path.display()))),
+    }
+}
+
+fn replace(path: &Path, bytes: &[u8], mode: u32) -> Result<(), KeyError> {
+    let write = || {
+        let path = std::path::absolute(path)?;
+        let temporary = path.with_added_extension("tmp");
+        let mut file = OpenOptions::new().write(true).create(true).truncate(true).mode(mode).open(&temporary)?;
+        file.write_all(bytes)?;
+        file.sync_all()?;
+        fs::rename(&temporary, &path)?;
+        File::open(path.parent().unwrap_or(&path))?.sync_all()
+    };
+    write().map_err(|error| KeyError::Unusable(format!("cannot write {}: {error}", path.display())))
+}

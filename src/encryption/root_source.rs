@@ -1,0 +1,122 @@
+//! Where root keys come from, and how users write them.
+//!
+//! Invariant: an error names the source and the line, and never shows what the source holds, nor a command, which may
+//! contain a token.
+
+use std::fs::File;
+use std::io::{self, Read};
+use std::os::unix::process::CommandExt;
+use std::process::{Command, Stdio};
+use std::time::Duration;
+
+use base64::Engine;
+use base64::engine::general_purpose::{STANDARD_NO_PAD, URL_SAFE_NO_PAD};
+use rustix::process::{Pid, Signal, kill_process_group};
+
+use crate::data_key::KeyMaterial;
+use crate::key_error::KeyError;
+
+/// A source that gives more is something else, such as `/dev/urandom`.
+const SOURCE_BYTES_MAX: u64 = 16 << 10;
+const COMMAND_TIMEOUT: Duration = Duration::from_secs(60);
+const COMMAND_POLL: Duration = Duration::from_millis(5);
+const HOW: &str = "A root key is 32 random bytes in base64 or hex, as `openssl rand -base64 32` writes them";
+
+/// The keys that `source` gives: at least one. Blocking.
+pub(crate) fn read(source: &str) -> Result<Vec<KeyMaterial>, KeyError> {
+    let unusable = |why: String| KeyError::Unusable(format!("ottla.encryption.root.key: {why}"));
+    let named = source.split_once(':').map(|(kind, name)| (kind.trim(), name.trim()));
+    // A key that was pasted in the place of a name must not be printed as one.
+    let (what, bytes) = match named.filter(|(_, name)| !name.is_empty() && !is_pasted_key(name)) {
+        Some(("file", path)) => {
+            let path = path.strip_prefix("//").filter(|path| path.starts_with('/')).unwrap_or(path);
+            (format!("the file {path}"), File::open(path).and_then(read_bounded))
+        }
+        Some(("env", name)) => {
+            let value = std::env::var_os(name).ok_or_else(|| io::Error::other("it is not set"));
+            (format!("the variable {name}"), value.map(|value| value.into_encoded_bytes()))
+        }
+        Some(("command", command)) => ("the output of the command".to_owned(), run(command, COMMAND_TIMEOUT)),
+        _ => {
+            let why =
+                "it must say where the key is, and not hold the key itself: file:PATH, env:NAME or command:COMMAND";
+            return Err(unusable(why.into()));
+        }
+    };
+    let bytes = bytes.map_err(|error| unusable(format!("cannot read {what}: {error}")))?;
+    parse(&bytes).map_err(|why| unusable(format!("{what} {why}")))
+}
+
+/// The keys in a text: at least one. Blanks or commas separate them, and `#` begins a comment.
+pub(crate) fn parse(bytes: &[u8]) -> Result<Vec<KeyMaterial>, String> {
+    if bytes.len() as u64 > SOURCE_BYTES_MAX {
+        return Err(format!("is too long for keys. {HOW}"));
+    }
+    let text = match bytes.strip_prefix(b"\xff\xfe") {
+        // Windows PowerShell's `>` writes UTF-16.
+        Some(wide) => {
+            let units: Vec<u16> = wide.as_chunks().0.iter().map(|unit| u16::from_le_bytes(*unit)).collect();
+            String::from_utf16_lossy(&units)
+        }
+        None => String::from_utf8_lossy(bytes).into_owned(),
+    };
+    let mut keys = Vec::new();
+    for (line, number) in text.lines().zip(1..) {
+        let words = line.split('#').next().unwrap_or_default();
+        for word in words.split(|c: char| c.is_whitespace() || c == ',' || c == '\u{feff}').filter(|w| !w.is_empty()) {
+            keys.push(decode(word).ok_or_else(|| format!("has something in line {number} that is no key. {HOW}"))?);
+        }
+    }
+    if keys.is_empty() { Err(format!("holds no key. {HOW}")) } else { Ok(keys) }
+}
+
+fn decode(word: &str) -> Option<KeyMaterial> {
+    let word = word.trim_matches(['"', '\'']);
+    let bytes = match word.len() {
+        64 => {
+            let digit = |byte: u8| char::from(byte).to_digit(16).map(|digit| digit as u8);
+            let pairs = word.as_bytes().as_chunks::<2>().0.iter();
+            pairs.map(|&[high, low]| Some(digit(high)? << 4 | digit(low)?)).collect::<Option<Vec<u8>>>()?
+        }
+        _ => {
+            let bare = word.strip_suffix('=').unwrap_or(word);
+            STANDARD_NO_PAD.decode(bare).or_else(|_| URL_SAFE_NO_PAD.decode(bare)).ok()?
+        }
+    };
+    bytes.try_into().ok()
+}
+
+/// A path or a name of 43 characters may be valid base64 by chance, so that counts only with its padding.
+fn is_pasted_key(name: &str) -> bool {
+    name.len() != 43 && decode(name).is_some()
+}
+
+fn read_bounded(source: impl Read) -> io::Result<Vec<u8>> {
+    let mut bytes = Vec::new();
+    match source.take(SOURCE_BYTES_MAX + 1).read_to_end(&mut bytes) {
+        Err(error) if error.kind() != io::ErrorKind::WouldBlock => Err(error),
+        _ => Ok(bytes),
+    }
+}
+
+/// What a shell command prints. Its errors go to this process's standard error.
+pub(crate) fn run(command: &str, timeout: Duration) -> io::Result<Vec<u8>> {
+    let mut shell = Command::new("/bin/sh");
+    shell.args(["-c", command]).stdin(Stdio::null()).stdout(Stdio::piped()).process_group(0);
+    let mut child = shell.spawn().map_err(|error| io::Error::other(format!("/bin/sh: {error}")))?;
+    for _ in 0..timeout.as_millis() / COMMAND_POLL.as_millis() {
+        match (child.try_wait()?, child.stdout.as_mut()) {
+            (Some(status), Some(output)) if status.success() => {
+                // The command may have left an agent behind that keeps the pipe open.
+                rustix::io::ioctl_fionbio(&*output, true)?;
+                return read_bounded(output);
+            }
+            (Some(status), _) => return Err(io::Error::other(format!("it failed ({status})"))),
+            (None, _) => std::thread::sleep(COMMAND_POLL),
+        }
+    }
+    // The group may have ended just now.
+    let _ = kill_process_group(Pid::from_child(&child), Signal::KILL);
+    child.wait()?;
+    Err(io::Error::other(format!("it did not end within {} seconds", timeout.as_secs())))
+}
