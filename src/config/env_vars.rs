@@ -49,6 +49,12 @@ pub fn cluster_id(environment: &[(String, String)]) -> Option<String> {
     CLUSTER_IDS.into_iter().find_map(value).map(|(_, value)| value.clone())
 }
 
+/// The variables in which the tier may be told to find its credentials.
+pub(super) fn of_clouds(environment: &[(String, String)]) -> BTreeMap<String, String> {
+    let is_of_a_cloud = |name: &str| ["AWS_", "AZURE_", "GOOGLE_"].iter().any(|prefix| name.starts_with(prefix));
+    environment.iter().filter(|(name, value)| is_of_a_cloud(name) && !value.is_empty()).cloned().collect()
+}
+
 /// The defaults that differ in a container, which the image announces with `OTTLA_IN_CONTAINER=true`: no probe and no
 /// Prometheus reaches its 127.0.0.1. They stay defaults, so a port that is taken does not end the start.
 pub fn defaults(environment: &[(String, String)]) -> BTreeMap<String, String> {

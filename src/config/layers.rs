@@ -141,6 +141,7 @@ pub struct Config {
 /// What a start has found beside the settings.
 struct FoundAtStart {
     java: JavaOptions,
+    cloud_variables: BTreeMap<String, String>,
     first_users: Vec<FirstUser>,
     /// The keys that follow from Bitnami's variables.
     derived: BTreeSet<String>,
@@ -290,6 +291,11 @@ impl Config {
         &self.found.java
     }
 
+    /// A variable of the tools of AWS, Azure or Google, unless it is empty.
+    pub fn cloud_variable(&self, name: &str) -> Option<&str> {
+        self.found.cloud_variables.get(name).map(String::as_str)
+    }
+
     /// The users of SCRAM that a new cluster begins with.
     pub fn first_users(&self) -> &[FirstUser] {
         &self.found.first_users
@@ -413,8 +419,10 @@ impl FoundAtStart {
         store_placeholders.retain(|name, _| broker_row(name).is_some_and(|row| is_key_or_trust_store(row.name)));
         providers.resolve(&mut values)?;
         replace_static(layers, values);
+        let cloud_variables = env_vars::of_clouds(environment);
         Ok(FoundAtStart {
             java,
+            cloud_variables,
             first_users: derived.first_users,
             derived: derived.settings.into_keys().collect(),
             providers,

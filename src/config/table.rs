@@ -1408,6 +1408,33 @@ settings! {
             "How long moves wait for a broker that is down. After that, balancing replaces its replicas.";
     }
     section "Tiered storage" {
+        "ottla.tier.url" ottla_tier_url: String = "", Any, ReadOnly, Yes,
+            "Where the tier is: s3://BUCKET/PREFIX, gs://BUCKET/PREFIX, az://CONTAINER/PREFIX or file:///FOLDER; the \
+             same on every node. Empty turns tiered storage off.";
+        "ottla.tier.endpoint" ottla_tier_endpoint: String = "", Any, ReadOnly, Yes,
+            "The address of a store other than the cloud's own, such as https://minio.example.com:9000. The bucket \
+             then goes into the path.";
+        "ottla.tier.region" ottla_tier_region: String = "us-east-1", Any, ReadOnly, Yes,
+            "The region of an S3 bucket.";
+        "ottla.tier.azure.account" ottla_tier_azure_account: String = "", Any, ReadOnly, Yes,
+            "The storage account of an Azure container.";
+        "ottla.tier.ca.file" ottla_tier_ca_file: String = "", Any, ReadOnly, Yes,
+            "A PEM file with the authorities that are trusted for the store; empty: those of the system.";
+        "ottla.tier.credentials" ottla_tier_credentials: Option<String> = null,
+            OneOf(&["keys", "environment", "file", "web-identity", "container", "instance"]), ReadOnly, Yes,
+            "The source of credentials for the store. No other source is tried. A folder needs none.";
+        "ottla.tier.access.key.id" ottla_tier_access_key_id: String = "", Any, ReadOnly, Yes,
+            "For the source keys: the id of an S3 key.";
+        "ottla.tier.secret.access.key" ottla_tier_secret_access_key: Option<Password> = null, Any, ReadOnly, Yes,
+            "For the source keys: the secret of an S3 key, the key of an Azure account, or the JSON key of a Google \
+             service account.";
+        "ottla.tier.session.token" ottla_tier_session_token: Option<Password> = null, Any, ReadOnly, Yes,
+            "For the source keys: the session token of a temporary S3 key, or an Azure SAS token.";
+        "ottla.tier.credentials.file" ottla_tier_credentials_file: String = "", Any, ReadOnly, Yes,
+            "For the source file: a file with the keys. It is read for every request, so they can be renewed.";
+        "ottla.tier.credentials.endpoint" ottla_tier_credentials_endpoint: String = "", Any, ReadOnly, Yes,
+            "For the sources web-identity and instance: the address of the token service or the metadata service, if \
+             it is not the cloud's own.";
         "ottla.tier.copy.compacted" ottla_tier_copy_compacted: bool = "true", Any, ClusterWide, Yes,
             "Whether compacted topics are copied to the tier, from which only a restore reads them. Internal topics \
              always are.";

@@ -29,7 +29,8 @@ const BYTES_MAX: usize = 4 << 20;
 const JSON_BYTES_MAX: usize = 256 << 20;
 const REDIRECTS_MAX: usize = 10;
 const FORM_TYPE: &str = "application/x-www-form-urlencoded";
-const USER_AGENT: &str = concat!("ottla/", env!("CARGO_PKG_VERSION"));
+/// How Ottla names itself to web servers.
+pub const USER_AGENT: &str = concat!("ottla/", env!("CARGO_PKG_VERSION"));
 
 /// What a web server is asked.
 #[derive(Default)]
@@ -75,6 +76,13 @@ pub async fn send_json(env: &Env, access: &WebAccess, request: &WebRequest<'_>) 
     let exchange = Exchange { env, access, request, form_type: "application/json", bytes_max: JSON_BYTES_MAX };
     let answer = Box::pin(exchange.follow()).await.map_err(|failure| failure.why)?;
     Ok((answer.status().as_u16(), answer.into_body()))
+}
+
+/// A connection to the server of `url`, for requests of the caller's own. Only `https:` goes through the proxy.
+pub async fn connect(env: &Env, access: &WebAccess, url: &str) -> Result<Box<dyn Duplex>, String> {
+    let request = &WebRequest { url, ..WebRequest::default() };
+    let exchange = Exchange { env, access, request, form_type: FORM_TYPE, bytes_max: BYTES_MAX };
+    exchange.connect().await.map_err(|failure| failure.why)
 }
 
 /// One attempt, with its redirects.
@@ -140,13 +148,7 @@ impl Exchange<'_> {
                 }
             }
         };
-        if target.is_encrypted {
-            let of_system = || TlsClient::of_the_system().map(Arc::new).map_err(lasting);
-            let tls = self.access.tls.clone().map_or_else(of_system, Ok)?;
-            let failed =
-                |why: io::Error| if why.kind() == io::ErrorKind::InvalidData { lasting(why) } else { passing(why) };
-            stream = tls.connect(&target.host, stream).await.map_err(failed)?;
-        }
+        stream = self.secured(target, stream).await?;
         request = request.header(header::HOST, &target.authority).header(header::ACCEPT, "application/json");
         if let Some(authorization) = self.request.authorization {
             request = request.header(header::AUTHORIZATION, &authorization.0[..]);
@@ -157,6 +159,34 @@ impl Exchange<'_> {
         let (head, body) = self.ask(stream, request, self.request.form.unwrap_or_default()).await?.into_parts();
         let body = Limited::new(body, self.bytes_max).collect().await.map_err(passing)?;
         Ok(Response::from_parts(head, body.to_bytes()))
+    }
+
+    async fn connect(&self) -> Result<Box<dyn Duplex>, WebFailure> {
+        let target = WebTarget::of(self.request.url)?;
+        if let Some(proxy) = self.access.java.proxy_for("https", &target.host).filter(|_| target.is_encrypted) {
+            let tunnel = async {
+                let (stream, to_proxy) = self.to_proxy(&proxy).await?;
+                self.tunnel(stream, to_proxy, &target).await
+            };
+            match tunnel.await {
+                Ok(stream) => return self.secured(&target, stream).await,
+                Err(_) if proxy.is_optional => {}
+                Err(failure) => return Err(passing(format!("through the proxy: {}", failure.why))),
+            }
+        }
+        self.secured(&target, self.env.net().connect(&target.host, target.port).await.map_err(passing)?).await
+    }
+
+    /// The stream with TLS, if the address asks for it.
+    async fn secured(&self, target: &WebTarget, stream: Box<dyn Duplex>) -> Result<Box<dyn Duplex>, WebFailure> {
+        if !target.is_encrypted {
+            return Ok(stream);
+        }
+        let of_system = || TlsClient::of_the_system().map(Arc::new).map_err(lasting);
+        let tls = self.access.tls.clone().map_or_else(of_system, Ok)?;
+        let failed =
+            |why: io::Error| if why.kind() == io::ErrorKind::InvalidData { lasting(why) } else { passing(why) };
+        tls.connect(&target.host, stream).await.map_err(failed)
     }
 
     /// A connection to the proxy, and the beginning of a request to it.

@@ -1,0 +1,202 @@
+//! The stores of the three clouds, as `object_store` builds them.
+//!
+//! Invariant: a builder that has no credentials turns to the metadata address, and Google's first to a file in the home
+//! folder. So each is given the one source that the settings name, and none reads the environment.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use async_trait::async_trait;
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD as BASE64;
+use http_body_util::BodyExt;
+use hyper::Method;
+use hyper::header::{AUTHORIZATION, HeaderValue};
+use md5::{Digest, Md5};
+use object_store::aws::{AmazonS3Builder, AmazonS3ConfigKey, AwsCredential};
+use object_store::azure::{AzureAccessKey, AzureAuthorizer, AzureCredential, MicrosoftAzureBuilder, split_sas};
+use object_store::client::{HttpClient, HttpConnector, HttpError, HttpRequest, HttpResponse, HttpService};
+use object_store::gcp::{GcpCredential, GoogleCloudStorageBuilder};
+use object_store::{ClientOptions, ObjectStore, RetryConfig, StaticCredentialProvider};
+use parking_lot::Mutex;
+
+use crate::connections::{StoreConnections, http_error};
+use crate::credentials::{FromKeys, GoogleInstance, KeysInFile, SharedCredentials};
+use crate::settings::{Cloud, CloudPlace, CredentialSource, WrittenKeys};
+use ottla_base::env::Env;
+use ottla_config::Config;
+use ottla_security::web_access::WebAccess;
+
+/// What the three have in common.
+struct StoreParts<'a> {
+    env: &'a Env,
+    place: &'a CloudPlace,
+    connections: StoreConnections,
+}
+
+/// Adds `Content-MD5` to uploads, which `object_store` sends to GCS and Azure without a checksum.
+#[derive(Clone, Debug)]
+struct Md5Uploads {
+    connections: StoreConnections,
+    /// Azure's credentials and account: a signature with the account's key covers that header.
+    signer: Option<(SharedCredentials<AzureCredential>, String)>,
+}
+
+/// The store at `place`. Sends nothing.
+pub(crate) fn store(env: &Env, config: &Config, place: &CloudPlace) -> Result<Arc<dyn ObjectStore>, String> {
+    let settings = config.broker();
+    let mut options = BTreeMap::new();
+    if !settings.ottla_tier_ca_file.is_empty() {
+        options.insert("ssl.truststore.type".to_owned(), "PEM".to_owned());
+        options.insert("ssl.truststore.location".to_owned(), settings.ottla_tier_ca_file.clone());
+    }
+    let access = WebAccess::to("https:", &options, config.java(), &|path| std::fs::read(path));
+    let access = access.map_err(|why| why.replace("ssl.truststore.location", "ottla.tier.ca.file"))?;
+    let parts = StoreParts { env, place, connections: StoreConnections::new(env, access) };
+    match place.cloud {
+        Cloud::S3 => parts.s3(&settings.ottla_tier_region),
+        Cloud::Google => parts.google(),
+        Cloud::Azure => parts.azure(&settings.ottla_tier_azure_account),
+    }
+}
+
+impl StoreParts<'_> {
+    /// The signature of a request covers the SHA-256 of its body, which the store checks.
+    fn s3(&self, region: &str) -> Result<Arc<dyn ObjectStore>, String> {
+        let builder = AmazonS3Builder::new().with_bucket_name(&self.place.bucket).with_region(region);
+        let builder = builder.with_retry(no_retries()).with_http_connector(self.connections.clone());
+        let builder = match &self.place.endpoint {
+            Some(endpoint) => builder.with_endpoint(endpoint),
+            // AWS's certificate does not cover a name with dots.
+            None => builder.with_virtual_hosted_style_request(!self.place.bucket.contains('.')),
+        };
+        let builder = match &self.place.source {
+            CredentialSource::Keys(_) | CredentialSource::File(_) => {
+                builder.with_credentials(self.of_keys(Box::new(|keys| Ok(fixed(aws_credential(keys)))))?)
+            }
+            CredentialSource::WebIdentity { token_file, role, endpoint, .. } => (endpoint.iter())
+                .fold(builder, |builder, endpoint| builder.with_config(AmazonS3ConfigKey::StsEndpoint, endpoint))
+                .with_config(AmazonS3ConfigKey::WebIdentityTokenFile, token_file)
+                .with_config(AmazonS3ConfigKey::RoleArn, role)
+                .with_config(AmazonS3ConfigKey::RoleSessionName, "ottla"),
+            CredentialSource::Task(path) => {
+                builder.with_config(AmazonS3ConfigKey::ContainerCredentialsRelativeUri, path)
+            }
+            CredentialSource::Pod { url, token_file } => builder
+                .with_config(AmazonS3ConfigKey::ContainerCredentialsFullUri, url)
+                .with_config(AmazonS3ConfigKey::ContainerAuthorizationTokenFile, token_file),
+            CredentialSource::Instance(address) => builder.with_metadata_endpoint(address),
+        };
+        // Not every compatible store has DeleteObjects.
+        Ok(Arc::new(builder.with_disable_bulk_delete(true).build().map_err(refused)?))
+    }
+
+    fn google(&self) -> Result<Arc<dyn ObjectStore>, String> {
+        let builder = GoogleCloudStorageBuilder::new().with_bucket_name(&self.place.bucket).with_retry(no_retries());
+        let credentials: SharedCredentials<GcpCredential> =
+            if let CredentialSource::Instance(address) = &self.place.source {
+                let (env, connections) = (self.env.clone(), self.connections.clone());
+                Arc::new(GoogleInstance { env, connections, address: address.clone(), token: Mutex::default() })
+            } else {
+                let builder = builder.clone().with_http_connector(self.connections.clone());
+                self.of_keys(Box::new(move |keys| {
+                    let store =
+                        builder.clone().with_service_account_key(keys.secret.as_deref().unwrap_or_default()).build();
+                    // The parser's error may quote the key.
+                    Ok(Arc::clone(store.map_err(|_| "the key is not the JSON of a service account")?.credentials()))
+                }))?
+            };
+        let builder = self.place.endpoint.iter().fold(builder, |builder, endpoint| builder.with_base_url(endpoint));
+        let uploads = Md5Uploads { connections: self.connections.clone(), signer: None };
+        Ok(Arc::new(builder.with_credentials(credentials).with_http_connector(uploads).build().map_err(refused)?))
+    }
+
+    fn azure(&self, account: &str) -> Result<Arc<dyn ObjectStore>, String> {
+        let builder = MicrosoftAzureBuilder::new().with_account(account).with_container_name(&self.place.bucket);
+        let builder = builder.with_retry(no_retries()).with_http_connector(self.connections.clone());
+        let of = |login: MicrosoftAzureBuilder| login.build().map(|store| Arc::clone(store.credentials()));
+        let credentials = match &self.place.source {
+            CredentialSource::WebIdentity { token_file, role, tenant, endpoint } => of((endpoint.iter())
+                .fold(builder.clone(), |builder, host| builder.with_authority_host(host.trim_end_matches('/')))
+                .with_credential_type("workload_identity")
+                .with_federated_token_file(token_file)
+                .with_client_id(role)
+                .with_tenant_id(tenant))
+            .map_err(refused)?,
+            CredentialSource::Instance(address) => of((builder.clone().with_credential_type("managed_identity"))
+                .with_msi_endpoint(format!("{address}/metadata/identity/oauth2/token")))
+            .map_err(refused)?,
+            _ => self.of_keys(Box::new(|keys| azure_credential(keys).map(fixed)))?,
+        };
+        let builder = self.place.endpoint.iter().cloned().fold(builder, MicrosoftAzureBuilder::with_endpoint);
+        let signer = Some((Arc::clone(&credentials), account.to_owned()));
+        let uploads = Md5Uploads { connections: self.connections.clone(), signer };
+        Ok(Arc::new(builder.with_credentials(credentials).with_http_connector(uploads).build().map_err(refused)?))
+    }
+
+    /// The credentials of a source that gives keys.
+    fn of_keys<C: 'static>(&self, from_keys: FromKeys<C>) -> Result<SharedCredentials<C>, String> {
+        match &self.place.source {
+            CredentialSource::Keys(keys) => from_keys(keys).map_err(|why| format!("ottla.tier.credentials: {why}")),
+            CredentialSource::File(path) => {
+                let (env, cloud, path) = (self.env.clone(), self.place.cloud, path.clone());
+                Ok(Arc::new(KeysInFile { env, cloud, path, from_keys, last: Mutex::default() }))
+            }
+            _ => Err(format!("ottla.tier.credentials names a source that {} does not have", self.place.cloud)),
+        }
+    }
+}
+
+impl HttpConnector for Md5Uploads {
+    fn connect(&self, _: &ClientOptions) -> object_store::Result<HttpClient> {
+        Ok(HttpClient::new(self.clone()))
+    }
+}
+
+#[async_trait]
+impl HttpService for Md5Uploads {
+    async fn call(&self, mut request: HttpRequest) -> Result<HttpResponse, HttpError> {
+        if request.method() == Method::PUT {
+            let (mut body, mut digest) = (request.body().clone(), Md5::new());
+            while let Some(frame) = body.frame().await {
+                digest.update(frame?.into_data().unwrap_or_default());
+            }
+            let digest = HeaderValue::try_from(BASE64.encode(digest.finalize())).map_err(http_error)?;
+            request.headers_mut().insert("content-md5", digest);
+            if let Some((credentials, account)) = &self.signer {
+                let credential = credentials.get_credential().await.map_err(http_error)?;
+                if let AzureCredential::AccessKey(_) = *credential {
+                    request.headers_mut().remove(AUTHORIZATION);
+                    AzureAuthorizer::new(&credential, account).try_authorize(&mut request).map_err(http_error)?;
+                }
+            }
+        }
+        self.connections.call(request).await
+    }
+}
+
+/// Its retries would sleep on the real clock, and the tier has its own.
+fn no_retries() -> RetryConfig {
+    RetryConfig { max_retries: 0, ..RetryConfig::default() }
+}
+
+fn fixed<C: std::fmt::Debug + Send + Sync + 'static>(credential: C) -> SharedCredentials<C> {
+    Arc::new(StaticCredentialProvider::new(credential))
+}
+
+fn aws_credential(keys: &WrittenKeys) -> AwsCredential {
+    let WrittenKeys { id, secret, token } = keys.clone();
+    AwsCredential { key_id: id.unwrap_or_default(), secret_key: secret.unwrap_or_default(), token }
+}
+
+fn azure_credential(keys: &WrittenKeys) -> Result<AzureCredential, String> {
+    let credential = match &keys.token {
+        Some(token) => split_sas(token).map(AzureCredential::SASToken),
+        None => AzureAccessKey::try_new(keys.secret.as_deref().unwrap_or_default()).map(AzureCredential::AccessKey),
+    };
+    credential.map_err(|_| "the key of the account is not base64, or the SAS token is no query".to_owned())
+}
+
+fn refused(error: object_store::Error) -> String {
+    format!("ottla.tier.url cannot be opened: {error}")
+}

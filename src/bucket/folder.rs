@@ -1,0 +1,189 @@
+//! Objects as files in a folder, which all nodes of a cluster share.
+//!
+//! The folder store of `object_store` is not used: it makes its root anew, takes a missing root for an empty one, and
+//! leaves the halves of files behind where no listing finds them.
+//!
+//! Invariants: the root is never created, so one that is not mounted is a failure. A file gets its name after it was
+//! synced. A file system that hangs holds `THREADS_MAX` threads at most, and none that the logs need.
+
+use std::fs::{self, File};
+use std::io::{self, ErrorKind, Write};
+use std::ops::Range;
+use std::os::unix::fs::{FileExt, MetadataExt};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use async_trait::async_trait;
+use bytes::Bytes;
+use tokio::sync::Semaphore;
+
+use crate::{BucketError, Shelf, StoredObject, failed, part_of, time_for, within};
+use ottla_base::env::Env;
+
+const THREADS_MAX: usize = 16;
+/// The folder in the root in which files are written.
+const PARTIAL: &str = ".partial";
+/// After this time, the writer of a partial file has died.
+const PARTIAL_SECONDS_MAX: i64 = 3600;
+
+pub(crate) struct FolderShelf {
+    env: Env,
+    root: Arc<Path>,
+    threads: Arc<Semaphore>,
+}
+
+impl FolderShelf {
+    pub fn new(env: &Env, root: PathBuf) -> FolderShelf {
+        FolderShelf { env: env.clone(), root: root.into(), threads: Arc::new(Semaphore::new(THREADS_MAX)) }
+    }
+
+    /// Runs `work` on the root. Whatever it has found counts only if the root was there before and after.
+    async fn run<T: Send + 'static>(
+        &self,
+        work: impl FnOnce(&Path) -> Result<T, BucketError> + Send + 'static,
+    ) -> Result<T, BucketError> {
+        let (root, permit) = (Arc::clone(&self.root), Arc::clone(&self.threads).acquire_owned().await);
+        let checked_work = move || {
+            let _permit = permit;
+            check_root(&root)?;
+            let outcome = work(&root);
+            check_root(&root).and(outcome)
+        };
+        self.env.priority_blocking(checked_work).await
+    }
+}
+
+#[async_trait]
+impl Shelf for FolderShelf {
+    async fn write(&self, path: &str, parts: Vec<Bytes>, must_be_new: bool) -> Result<(), BucketError> {
+        let partial = format!("{PARTIAL}/{}{:016x}", partial_prefix(path), self.env.random_u64());
+        let path = path.to_owned();
+        self.run(move |root| {
+            make_folders(root, &partial).and_then(|()| make_folders(root, &path)).map_err(failed)?;
+            let (partial, file) = (root.join(partial), root.join(path));
+            let name = || if must_be_new { fs::hard_link(&partial, &file) } else { fs::rename(&partial, &file) };
+            let named = write_synced(&partial, &parts).and_then(|()| name());
+            // A later deletion removes what stays.
+            let _ = fs::remove_file(&partial);
+            match named.and_then(|()| sync_folder_of(&file)) {
+                Err(error) if must_be_new && error.kind() == ErrorKind::AlreadyExists => Err(BucketError::Exists),
+                other => other.map_err(failed),
+            }
+        })
+        .await
+    }
+
+    async fn read(&self, path: &str, range: Option<Range<u64>>) -> Result<Bytes, BucketError> {
+        let path = path.to_owned();
+        let open = self.run(move |root| {
+            let file = if_there(File::open(root.join(path))).map_err(failed)?.ok_or(BucketError::NotFound)?;
+            Ok((part_of(file.metadata().map_err(failed)?.len(), range)?, file))
+        });
+        let (range, file) = within(&self.env, time_for(0), open).await?;
+        let length = range.end - range.start;
+        let read = self.run(move |_| {
+            let mut bytes = vec![0; length as usize];
+            file.read_exact_at(&mut bytes, range.start).map_err(failed)?;
+            Ok(bytes.into())
+        });
+        within(&self.env, time_for(length), read).await
+    }
+
+    async fn delete(&self, path: &str) -> Result<(), BucketError> {
+        let (path, now_s) = (path.to_owned(), self.env.wall_ms() / 1000);
+        let delete = move |root: &Path| {
+            // What a crash has left of this object holds the same records.
+            for (name, found) in entries(&root.join(PARTIAL))? {
+                if name.starts_with(&partial_prefix(&path)) || found.mtime() < now_s - PARTIAL_SECONDS_MAX {
+                    remove(&root.join(PARTIAL).join(name))?;
+                }
+            }
+            remove(&root.join(&path))
+        };
+        self.run(move |root| delete(root).map_err(failed)).await
+    }
+
+    async fn list(&self, folder: &str) -> Result<Vec<StoredObject>, BucketError> {
+        let folder = folder.to_owned();
+        self.run(move |root| {
+            let (mut objects, mut open) = (Vec::new(), vec![String::new()]);
+            while let Some(below) = open.pop() {
+                for (name, found) in entries(&root.join(&folder).join(&below)).map_err(failed)? {
+                    if found.is_dir() {
+                        open.push(format!("{below}{name}/"));
+                    } else {
+                        objects.push(StoredObject { name: format!("{below}{name}"), bytes: found.len() });
+                    }
+                }
+            }
+            Ok(objects)
+        })
+        .await
+    }
+
+    async fn folders(&self, folder: &str) -> Result<Vec<String>, BucketError> {
+        let folder = folder.to_owned();
+        let found = self.run(move |root| entries(&root.join(folder)).map_err(failed)).await?;
+        Ok(found.into_iter().filter(|(_, found)| found.is_dir()).map(|(name, _)| name).collect())
+    }
+}
+
+fn check_root(root: &Path) -> Result<(), BucketError> {
+    let why = match fs::metadata(root) {
+        Ok(found) if found.is_dir() => return Ok(()),
+        Ok(_) => "it is a file".to_owned(),
+        Err(error) => error.to_string(),
+    };
+    Err(failed(format!("the folder of ottla.tier.url is not there ({why}); mount or create it")))
+}
+
+fn partial_prefix(path: &str) -> String {
+    format!("{}#", path.replace('/', "#"))
+}
+
+/// Makes the folders between `root` and the file `path`, one by one, so that the root itself is never made.
+fn make_folders(root: &Path, path: &str) -> io::Result<()> {
+    for (end, _) in path.match_indices('/') {
+        let folder = root.join(&path[..end]);
+        match fs::create_dir(&folder) {
+            Err(error) if error.kind() != ErrorKind::AlreadyExists => return Err(error),
+            // Also if it was there: whoever made it may not have got this far.
+            _ => sync_folder_of(&folder)?,
+        }
+    }
+    Ok(())
+}
+
+fn write_synced(path: &Path, parts: &[Bytes]) -> io::Result<()> {
+    let mut file = File::create(path)?;
+    parts.iter().try_for_each(|part| file.write_all(part))?;
+    file.sync_all()
+}
+
+fn remove(file: &Path) -> io::Result<()> {
+    if_there(fs::remove_file(file))?.map_or(Ok(()), |()| sync_folder_of(file))
+}
+
+fn sync_folder_of(file: &Path) -> io::Result<()> {
+    File::open(file.parent().unwrap_or(file))?.sync_all()
+}
+
+/// What is in a folder, without hidden names, such as those of NFS. A folder that was never written to is empty.
+fn entries(folder: &Path) -> io::Result<Vec<(String, fs::Metadata)>> {
+    let mut found = Vec::new();
+    for entry in if_there(fs::read_dir(folder))?.into_iter().flatten() {
+        let entry = entry?;
+        let name = entry.file_name().to_string_lossy().into_owned();
+        if !name.starts_with('.') {
+            found.extend(if_there(entry.metadata())?.map(|metadata| (name, metadata)));
+        }
+    }
+    Ok(found)
+}
+
+fn if_there<T>(outcome: io::Result<T>) -> io::Result<Option<T>> {
+    match outcome {
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
+        other => other.map(Some),
+    }
+}

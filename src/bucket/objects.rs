@@ -1,0 +1,126 @@
+//! Objects in a store of the crate `object_store`, and what its errors mean.
+
+use std::ops::Range;
+use std::sync::Arc;
+
+use async_trait::async_trait;
+use bytes::{Bytes, BytesMut};
+use futures_util::TryStreamExt;
+use object_store::path::Path;
+use object_store::{Error, GetOptions, ObjectStore, ObjectStoreExt, PutMode, PutPayload};
+
+use crate::connections::ObjectBody;
+use crate::{BucketError, Shelf, StoredObject, failed, part_of, time_for, within};
+use ottla_base::env::Env;
+
+/// The longest listing: 600 TB in packs of 64 MiB.
+const LISTED_MAX: usize = 10_000_000;
+/// The memory that is taken on the store's word for the size of an object.
+const RESERVED_BYTES_MAX: usize = 128 << 20;
+/// What the stores say with a 404 when the whole bucket is missing.
+const NO_BUCKET: [&str; 3] = ["NoSuchBucket", "ContainerNotFound", "bucket does not exist"];
+
+pub(crate) struct ObjectShelf {
+    pub env: Env,
+    pub store: Arc<dyn ObjectStore>,
+}
+
+#[async_trait]
+impl Shelf for ObjectShelf {
+    async fn write(&self, path: &str, parts: Vec<Bytes>, must_be_new: bool) -> Result<(), BucketError> {
+        let (store, path) = (Arc::clone(&self.store), Path::parse(path).map_err(failed)?);
+        let payload: PutPayload = parts.into_iter().filter(|part| !part.is_empty()).collect();
+        let mode = if must_be_new { PutMode::Create } else { PutMode::Overwrite };
+        // The checksum of a pack takes a tenth of a second, for which producers must not wait.
+        match self.env.aside(async move { store.put_opts(&path, payload, mode.into()).await }).await {
+            Ok(_) => Ok(()),
+            // S3 gives this 409 to one of two racing writers, though the other may fail, too.
+            Err(error) if error.to_string().contains("ConditionalRequestConflict") => Err(explained(&error)),
+            Err(Error::AlreadyExists { .. } | Error::Precondition { .. }) if must_be_new => Err(BucketError::Exists),
+            Err(error) => Err(explained(&error)),
+        }
+    }
+
+    async fn read(&self, path: &str, range: Option<Range<u64>>) -> Result<Bytes, BucketError> {
+        let path = Path::parse(path).map_err(failed)?;
+        let mut options = GetOptions { range: range.clone().map(Into::into), ..GetOptions::default() };
+        options.extensions.insert(ObjectBody);
+        let head = async { self.store.get_opts(&path, options).await.map_err(|error| missing_or_failed(&error)) };
+        let answer = within(&self.env, time_for(0), head).await?;
+        let range = part_of(answer.meta.size, range)?;
+        let length = (range.end - range.start) as usize;
+        let body = async {
+            let (mut pieces, mut bytes) =
+                (answer.into_stream(), BytesMut::with_capacity(length.min(RESERVED_BYTES_MAX)));
+            while bytes.len() <= length
+                && let Some(piece) = pieces.try_next().await.map_err(|error| explained(&error))?
+            {
+                bytes.extend_from_slice(&piece);
+            }
+            match bytes.len() {
+                sent if sent == length => Ok(bytes.freeze()),
+                sent => Err(failed(format!("the answer has {sent} bytes instead of {length}"))),
+            }
+        };
+        within(&self.env, time_for(length as u64), body).await
+    }
+
+    async fn delete(&self, path: &str) -> Result<(), BucketError> {
+        let deleted = self.store.delete(&Path::parse(path).map_err(failed)?).await;
+        match deleted.map_err(|error| missing_or_failed(&error)) {
+            Err(BucketError::NotFound) => Ok(()),
+            other => other,
+        }
+    }
+
+    async fn list(&self, folder: &str) -> Result<Vec<StoredObject>, BucketError> {
+        let prefix = Path::parse(folder).map_err(failed)?;
+        let (mut listing, mut objects) = (self.store.list(Some(&prefix)), Vec::new());
+        while let Some(object) = listing.try_next().await.map_err(|error| explained(&error))? {
+            if objects.len() == LISTED_MAX {
+                return Err(failed(format!("it has more than {LISTED_MAX} objects")));
+            }
+            objects.extend(name_in(folder, &object.location).map(|name| StoredObject { name, bytes: object.size }));
+        }
+        Ok(objects)
+    }
+
+    async fn folders(&self, folder: &str) -> Result<Vec<String>, BucketError> {
+        let prefix = Path::parse(folder).map_err(failed)?;
+        let listing = self.store.list_with_delimiter(Some(&prefix)).await.map_err(|error| explained(&error))?;
+        Ok(listing.common_prefixes.iter().filter_map(|path| name_in(folder, path)).collect())
+    }
+}
+
+/// `None` for the empty object that web consoles write in place of a folder.
+fn name_in(folder: &str, path: &Path) -> Option<String> {
+    let rest = path.as_ref().strip_prefix(folder)?;
+    Some(if folder.is_empty() { rest } else { rest.strip_prefix('/')? }.to_owned())
+}
+
+fn missing_or_failed(error: &Error) -> BucketError {
+    let is_missing = matches!(error, Error::NotFound { .. }) && !has_no_bucket(&error.to_string());
+    if is_missing { BucketError::NotFound } else { explained(error) }
+}
+
+fn has_no_bucket(said: &str) -> bool {
+    NO_BUCKET.iter().any(|words| said.contains(words))
+}
+
+/// The innermost cause, and what to do about it. The outer ones repeat the address.
+fn explained(error: &Error) -> BucketError {
+    let mut cause: &dyn std::error::Error = error;
+    while let Some(inner) = cause.source() {
+        cause = inner;
+    }
+    let said = cause.to_string().replace("Server returned non-2xx status code:", "the answer is");
+    let has = |words: &[&str]| words.iter().any(|word| said.contains(word));
+    let advice = match () {
+        () if has_no_bucket(&said) => "; create the bucket, or correct ottla.tier.url",
+        () if has(&["RequestTimeTooSkewed"]) => "; set the clock of this machine",
+        () if has(&["AuthorizationHeaderMalformed", "redirect"]) => "; check ottla.tier.region",
+        () if has(&["401 ", "403 ", "ExpiredToken"]) => "; check ottla.tier.credentials and their rights",
+        () => "",
+    };
+    failed(format!("{}{advice}", said.trim_end_matches([' ', ':', '.'])))
+}

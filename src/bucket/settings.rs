@@ -1,0 +1,240 @@
+//! What the settings `ottla.tier.*` say about the place of the bucket and the source of its credentials.
+//!
+//! Invariants: pure. There is no default source, and a source that lacks something is an error, never another source.
+
+use std::fmt;
+use std::path::PathBuf;
+
+use hyper::Uri;
+
+use crate::is_path;
+use ottla_config::Config;
+
+/// The address at which the instances of all three clouds get their credentials.
+const METADATA_ADDRESS: &str = "http://169.254.169.254";
+const URL_FORMS: &str = "s3://BUCKET/PREFIX, gs://BUCKET/PREFIX, az://CONTAINER/PREFIX or file:///FOLDER";
+
+pub(crate) enum BucketPlace {
+    Folder(PathBuf),
+    Cloud(Box<CloudPlace>),
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Cloud {
+    S3,
+    Google,
+    Azure,
+}
+
+pub(crate) struct CloudPlace {
+    pub cloud: Cloud,
+    pub bucket: String,
+    pub prefix: String,
+    pub endpoint: Option<String>,
+    pub source: CredentialSource,
+}
+
+/// Keys as they are written. What each store takes for `secret` and `token` is in the table of settings.
+#[derive(Clone, Default, PartialEq, Eq)]
+pub(crate) struct WrittenKeys {
+    pub id: Option<String>,
+    pub secret: Option<String>,
+    pub token: Option<String>,
+}
+
+#[derive(PartialEq, Eq)]
+pub(crate) enum CredentialSource {
+    Keys(WrittenKeys),
+    /// Read for every request.
+    File(PathBuf),
+    /// A token in a file, which is exchanged for a role of AWS or for a client of Azure in its tenant.
+    WebIdentity {
+        token_file: String,
+        role: String,
+        tenant: String,
+        endpoint: Option<String>,
+    },
+    /// The agent of ECS, by the path of its address.
+    Task(String),
+    /// The agent of EKS Pod Identity.
+    Pod {
+        url: String,
+        token_file: String,
+    },
+    /// The metadata service at this address.
+    Instance(String),
+}
+
+impl BucketPlace {
+    pub fn of(config: &Config) -> Result<Option<BucketPlace>, String> {
+        let settings = config.broker();
+        if settings.ottla_tier_url.is_empty() {
+            return Ok(None);
+        }
+        // The value is not repeated: a wrong one may hold a password.
+        let wrong = || format!("ottla.tier.url must be {URL_FORMS}, without keys or a query");
+        let (scheme, rest) = settings.ottla_tier_url.trim_end_matches('/').split_once("://").ok_or_else(wrong)?;
+        let cloud = match scheme {
+            "file" if rest.starts_with('/') => return Ok(Some(BucketPlace::Folder(rest.into()))),
+            "s3" => Cloud::S3,
+            "gs" => Cloud::Google,
+            "az" => Cloud::Azure,
+            _ => return Err(wrong()),
+        };
+        let (bucket, prefix) = rest.split_once('/').unwrap_or((rest, ""));
+        if !is_label(bucket) || !is_path(rest) || prefix.contains(['?', '#']) {
+            return Err(wrong());
+        }
+        if cloud == Cloud::S3 && !is_label(&settings.ottla_tier_region) {
+            return Err("ottla.tier.region must be the name of a region, such as eu-west-1".into());
+        }
+        if cloud == Cloud::Azure && !is_label(&settings.ottla_tier_azure_account) {
+            return Err("ottla.tier.azure.account must name the storage account of the container".into());
+        }
+        let endpoint = address("ottla.tier.endpoint", &settings.ottla_tier_endpoint)?;
+        let (bucket, prefix, source) = (bucket.into(), prefix.into(), CredentialSource::of(config, cloud)?);
+        Ok(Some(BucketPlace::Cloud(Box::new(CloudPlace { cloud, bucket, prefix, endpoint, source }))))
+    }
+}
+
+impl CredentialSource {
+    fn of(config: &Config, cloud: Cloud) -> Result<CredentialSource, String> {
+        let settings = config.broker();
+        let name = settings.ottla_tier_credentials.as_deref().unwrap_or_default();
+        let lacks = |what: &str| format!("ottla.tier.credentials={name} needs {what}");
+        let optional = |variable: &str| config.cloud_variable(variable).map(str::to_owned);
+        let needed = |variable: &str| optional(variable).ok_or_else(|| lacks(&format!("the variable {variable}")));
+        let endpoint = address("ottla.tier.credentials.endpoint", &settings.ottla_tier_credentials_endpoint)?;
+        Ok(match (name, cloud) {
+            ("keys", _) => {
+                let secrets = [&settings.ottla_tier_secret_access_key, &settings.ottla_tier_session_token];
+                let [secret, token] = secrets.map(|secret| filled(secret.as_ref()?.reveal()));
+                let keys = WrittenKeys { id: filled(&settings.ottla_tier_access_key_id), secret, token };
+                let names = ["ottla.tier.access.key.id", "ottla.tier.secret.access.key", "ottla.tier.session.token"];
+                CredentialSource::Keys(keys.complete(cloud, names).map_err(|what| lacks(&what))?)
+            }
+            ("environment", Cloud::Google) => CredentialSource::File(needed("GOOGLE_APPLICATION_CREDENTIALS")?.into()),
+            ("environment", _) => {
+                CredentialSource::Keys(WrittenKeys::named(cloud, optional).map_err(|what| lacks(&what))?)
+            }
+            ("file", _) => {
+                let path = filled(&settings.ottla_tier_credentials_file);
+                CredentialSource::File(path.ok_or_else(|| lacks("ottla.tier.credentials.file"))?.into())
+            }
+            ("web-identity", Cloud::S3) => CredentialSource::WebIdentity {
+                token_file: needed("AWS_WEB_IDENTITY_TOKEN_FILE")?,
+                role: needed("AWS_ROLE_ARN")?,
+                tenant: String::new(),
+                endpoint,
+            },
+            ("web-identity", Cloud::Azure) => CredentialSource::WebIdentity {
+                token_file: needed("AZURE_FEDERATED_TOKEN_FILE")?,
+                role: needed("AZURE_CLIENT_ID")?,
+                tenant: needed("AZURE_TENANT_ID")?,
+                endpoint: endpoint.or_else(|| optional("AZURE_AUTHORITY_HOST")),
+            },
+            ("container", Cloud::S3) => match optional("AWS_CONTAINER_CREDENTIALS_RELATIVE_URI") {
+                Some(path) if path.starts_with('/') => CredentialSource::Task(path),
+                Some(_) => return Err(lacks("a path in AWS_CONTAINER_CREDENTIALS_RELATIVE_URI")),
+                None => CredentialSource::Pod {
+                    url: needed("AWS_CONTAINER_CREDENTIALS_FULL_URI")?,
+                    token_file: needed("AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE")?,
+                },
+            },
+            ("instance", _) => CredentialSource::Instance(endpoint.unwrap_or_else(|| METADATA_ADDRESS.to_owned())),
+            _ => {
+                let sources = match cloud {
+                    Cloud::S3 => "keys, environment, file, web-identity, container or instance",
+                    Cloud::Google => "keys, environment, file or instance",
+                    Cloud::Azure => "keys, environment, file, web-identity or instance",
+                };
+                return Err(format!(
+                    "ottla.tier.credentials must name the source of credentials for {cloud}: {sources}"
+                ));
+            }
+        })
+    }
+}
+
+impl WrittenKeys {
+    /// The keys in a file: a key of a Google service account, or lines `NAME=value` with the names of the variables,
+    /// of which only those outside a section or in `[default]` count. The error says what is missing.
+    pub fn in_file(cloud: Cloud, text: &str) -> Result<WrittenKeys, String> {
+        if cloud == Cloud::Google {
+            return Ok(WrittenKeys { secret: Some(text.to_owned()), ..WrittenKeys::default() });
+        }
+        let (mut counts, mut pairs) = (true, Vec::new());
+        for line in text.lines().map(str::trim) {
+            if line.starts_with('[') {
+                counts = line == "[default]";
+            }
+            pairs.extend(line.trim_start_matches("export ").split_once('=').filter(|_| counts));
+        }
+        let value = |wanted: &str| pairs.iter().rfind(|(name, _)| name.trim().eq_ignore_ascii_case(wanted));
+        WrittenKeys::named(cloud, |wanted| filled(value(wanted)?.1.trim().trim_matches(['"', '\''])))
+    }
+
+    /// The keys under the names that the tools of AWS or Azure give them.
+    fn named(cloud: Cloud, value: impl Fn(&str) -> Option<String>) -> Result<WrittenKeys, String> {
+        let names = match cloud {
+            Cloud::Azure => ["", "AZURE_STORAGE_KEY", "AZURE_STORAGE_SAS_TOKEN"],
+            _ => ["AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY", "AWS_SESSION_TOKEN"],
+        };
+        let [id, secret, token] = names.map(value);
+        WrittenKeys { id, secret, token }.complete(cloud, names)
+    }
+
+    /// The error names what is missing, by the `names` of id, secret and token.
+    fn complete(self, cloud: Cloud, [id, secret, token]: [&str; 3]) -> Result<WrittenKeys, String> {
+        // They go into headers, and object_store panics at a value that a header cannot hold.
+        let is_visible = |text: &String| text.bytes().all(|byte| byte.is_ascii_graphic());
+        match cloud {
+            Cloud::S3 if self.id.is_none() || self.secret.is_none() => Err(format!("{id} and {secret}")),
+            Cloud::S3 if !self.id.iter().chain(&self.token).all(is_visible) => {
+                Err(format!("{id} and {token} without spaces or special characters"))
+            }
+            Cloud::Google if self.secret.is_none() => Err(secret.to_owned()),
+            Cloud::Azure if self.secret.is_some() == self.token.is_some() => Err(format!("either {secret} or {token}")),
+            _ => Ok(self),
+        }
+    }
+}
+
+impl fmt::Display for Cloud {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Cloud::S3 => "s3://",
+            Cloud::Google => "gs://",
+            Cloud::Azure => "az://",
+        })
+    }
+}
+
+/// The bucket, without the prefix.
+impl fmt::Display for CloudPlace {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}{}", self.cloud, self.bucket)
+    }
+}
+
+fn filled(text: &str) -> Option<String> {
+    (!text.is_empty()).then(|| text.to_owned())
+}
+
+/// True for a text that can be part of a host name.
+fn is_label(text: &str) -> bool {
+    !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_alphanumeric() || b".-_".contains(&byte))
+}
+
+fn address(setting: &str, text: &str) -> Result<Option<String>, String> {
+    let Some(text) = filled(text.trim_end_matches('/')) else { return Ok(None) };
+    let is_sound = |uri: Uri| {
+        let (Some("http" | "https"), Some(authority)) = (uri.scheme_str(), uri.authority()) else { return false };
+        let has_sound_port = authority.as_str() == authority.host() || authority.port_u16().is_some();
+        has_sound_port && !authority.host().is_empty() && !text.contains(['@', '?', '#'])
+    };
+    if text.parse().is_ok_and(is_sound) {
+        return Ok(Some(text));
+    }
+    Err(format!("{setting} must be https://HOST[:PORT] or http://HOST[:PORT], without keys or a query"))
+}

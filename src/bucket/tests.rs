@@ -1,0 +1,1 @@
+//! The bucket on a folder and on a store in memory.
