@@ -38,7 +38,7 @@ impl fmt::Display for BrokerId {
 
 /// A 128-bit id in Kafka's textual form (`org.apache.kafka.common.Uuid`). Used for topics, directories and
 /// incarnations. Aligned as its neighbours are, not to 16 bytes: partitions hold several.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default, serde::Serialize, serde::Deserialize)]
 #[repr(Rust, packed(8))]
 pub struct KafkaUuid(pub u128);
 
@@ -171,7 +171,7 @@ impl fmt::Display for TopicPartition {
 }
 
 /// A partition by the id of its topic: what survives deletion and re-creation under the same name.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, serde::Serialize, serde::Deserialize)]
 pub struct TopicIdPartition {
     pub topic: TopicId,
     pub partition: PartitionIndex,

@@ -95,6 +95,15 @@ sabotages! {
         StoppedUndrained
         StoppedOneByOne
         LastOffsetsUncopied;
+    /// The faults of the tier, one for each of its invariants; each must be found by its simulation.
+    OF_TIERS:
+        TierRunOverlaps
+        LocalDroppedEarly
+        PackDeletedEarly
+        AbandonedPackCommitted
+        RunsDieWithoutRecord
+        TierAwayIsOutOfRange
+        TierBatchUnchecked;
     /// The faults of the schema registry; each must be found by its simulation within 10 seeds.
     OF_REGISTRIES:
         SchemasReadBehind

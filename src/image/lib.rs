@@ -18,6 +18,7 @@ pub mod orders;
 pub mod partitions;
 pub mod record;
 pub mod settings;
+pub mod tier;
 pub mod tokens;
 pub mod topics;
 
@@ -36,6 +37,7 @@ pub use crate::record::MetadataRecord;
 use crate::record::RECORD_BYTES_MIN;
 pub use crate::settings::ResourceKind;
 use crate::settings::Settings;
+use crate::tier::Manifest;
 use crate::tokens::DelegationTokens;
 use crate::topics::{Topic, Topics};
 use ottla_base::ids::{BrokerId, ClusterId, KafkaUuid, PartitionIndex, ProducerId};
@@ -73,6 +75,7 @@ pub struct ClusterImage {
     pub scram_credentials: ScramCredentials,
     pub delegation_tokens: DelegationTokens,
     pub orders: Orders,
+    pub tier: Manifest,
     /// The first producer id that no broker has been given yet.
     pub producer_ids: ProducerId,
 }
@@ -150,6 +153,7 @@ impl ClusterImage {
             MetadataRecord::RemoveTopic { id } => {
                 let name = self.topics.remove(*id)?;
                 self.settings.forget(ResourceKind::Topic, &name);
+                self.tier.remove_topic(*id);
             }
             MetadataRecord::Partition { topic, index, registration } => {
                 self.topics.add_partition(*topic, *index, registration.clone())?;
@@ -168,6 +172,7 @@ impl ClusterImage {
                 self.scram_credentials.set(user, *mechanism, credential.as_ref());
             }
             MetadataRecord::DelegationToken { id, token } => self.delegation_tokens.set(id, token.as_ref()),
+            MetadataRecord::Tier(change) => self.tier.apply(change)?,
             MetadataRecord::Order(change) => self.orders.apply(change)?,
         }
         Ok(())
@@ -221,6 +226,7 @@ impl ClusterImage {
                 .iter()
                 .map(|(id, token)| MetadataRecord::DelegationToken { id: id.to_owned(), token: Some(token.clone()) }),
         );
+        records.extend(self.tier.records().map(MetadataRecord::Tier));
         records.extend(self.orders.changes().into_iter().map(MetadataRecord::Order));
         records.push(MetadataRecord::ProducerIds { next: self.producer_ids });
         records

@@ -15,6 +15,7 @@ use crate::fields::{FieldReader, FieldWriter, MalformedMetadata};
 use crate::orders::OrderChange;
 use crate::partitions::{PartitionChange, PartitionRegistration};
 use crate::settings::ResourceKind;
+use crate::tier::TierRecord;
 use crate::tokens::{self, DelegationToken};
 use crate::{acls, credentials};
 use ottla_base::ids::{BrokerId, ClusterId, KafkaUuid, PartitionIndex, TopicId};
@@ -60,6 +61,8 @@ pub enum MetadataRecord {
     ScramCredential { user: String, mechanism: ScramMechanism, credential: Option<ScramCredential> },
     /// A delegation token was issued or renewed; none means that it is removed.
     DelegationToken { id: String, token: Option<DelegationToken> },
+    /// The manifest of the tier changed.
+    Tier(TierRecord),
     /// An order to erase records or to change keys was given, reported or completed.
     Order(OrderChange),
 }
@@ -109,6 +112,7 @@ tags! {
     16 ACCESS_CONTROL AccessControl;
     17 SCRAM_CREDENTIAL ScramCredential;
     18 DELEGATION_TOKEN DelegationToken;
+    19 TIER Tier;
     20 ORDER Order;
 }
 
@@ -150,6 +154,7 @@ impl MetadataRecord {
                 out.str(name);
                 out.i16(*level);
             }
+            MetadataRecord::Tier(change) => change.encode(out),
             MetadataRecord::Order(change) => change.encode(out),
             MetadataRecord::RegisterBroker(broker) => broker.encode(out),
             MetadataRecord::UnregisterBroker { id, epoch } => {
@@ -264,6 +269,7 @@ impl MetadataRecord {
             tag::DELEGATION_TOKEN => {
                 MetadataRecord::DelegationToken { id: body.string()?, token: body.optional(tokens::decode)? }
             }
+            tag::TIER => MetadataRecord::Tier(TierRecord::decode(body)?),
             tag::ORDER => MetadataRecord::Order(OrderChange::decode(body)?),
             _ => return Err(MalformedMetadata("an unknown record tag: written by a newer release")),
         })

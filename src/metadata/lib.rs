@@ -39,6 +39,7 @@ pub use controller::registrations::{Registration, incarnation_under, lock_of};
 pub use controller::rules::{ControllerSettings, FeatureRanges, Rules, SettingsCheck, TokenLifetimes, TopicDefaults};
 pub use controller::sessions::{Heartbeat, HeartbeatConnection};
 pub use controller::settings::{Alteration, CORDONED_DIRS, SettingAlteration, SettingChange};
+pub use controller::tier::{LogChange, Rewrite, TierChange, Upload};
 pub use controller::tokens::TokenChange;
 pub use controller::topics::{CreatedTopic, NewTopic};
 pub use inquiry::{QuorumInquiry, Unreached};
@@ -63,6 +64,7 @@ pub use ottla_image::orders::{Order, OrderChange, OrderKind, OrderReport, OrderS
 pub use ottla_image::partitions::{PartitionChange, PartitionRegistration, directory};
 pub use ottla_image::record::MetadataRecord;
 pub use ottla_image::settings::{ResourceKind, SettingMap, Settings};
+pub use ottla_image::tier;
 pub use ottla_image::tokens::{DelegationToken, DelegationTokens};
 pub use ottla_image::topics::{Topic, TopicChanges, Topics};
 pub use ottla_image::{ActiveController, ClusterImage, ImageIndex, ReplayError};

@@ -1,5 +1,5 @@
-//! Requests of a broker to the active controller that Kafka has no API for: those of the balancer and of mirrors. They
-//! are a call in this process, or a message of the private API.
+//! Requests of a broker to the active controller that Kafka has no API for: those of the balancer, of mirrors, of
+//! orders and of the tier. They are a call in this process, or a message of the private API.
 //!
 //! A message and its answer are [`MESSAGE_MARK`] and JSON. A controller of an older release takes the mark for an
 //! unknown version of the quorum's messages, and refuses it.
@@ -15,6 +15,7 @@ use crate::controller::balancing::usage::BrokerUsage;
 use crate::controller::mirrors::{ChangeMirror, MirrorChange, MirrorOutcome};
 use crate::controller::orders::{ChangeOrders, NewOrder, OrderRequest};
 use crate::controller::queue::not_controller;
+use crate::controller::tier::{ChangeTier, TierChange};
 use crate::controller_connections::MESSAGE_MARK;
 use crate::node::{Metadata, NodeRole};
 use ottla_base::error::{ApiError, ErrorCode};
@@ -31,6 +32,7 @@ enum PrivateRequest {
     Inquiry(BalancingInquiry),
     Mirror { name: String, change: MirrorChange },
     Order(OrderRequest),
+    Tier(TierChange),
 }
 
 #[derive(Serialize, Deserialize)]
@@ -41,6 +43,8 @@ enum PrivateAnswer {
     Mirror(MirrorOutcome, Offset),
     /// The id of the order, and the end of the metadata log after the change.
     Order(u32, Offset),
+    /// Which parts of the change were taken, and the end of the metadata log after it.
+    Tier(Vec<bool>, Offset),
 }
 
 impl Metadata {
@@ -69,6 +73,14 @@ impl Metadata {
         let answer = self.ask_privately(PrivateRequest::Mirror { name: name.to_owned(), change }).await?;
         let PrivateAnswer::Mirror(outcome, end) = answer else { return Err(other_release()) };
         self.receive_until(end).await.map(|()| outcome)
+    }
+
+    /// Changes the manifest of the tier; for each part of the change, whether it was taken. Returns once this broker's
+    /// image has it.
+    pub async fn change_tier(&self, change: TierChange) -> Result<Vec<bool>, ApiError> {
+        let answer = self.ask_privately(PrivateRequest::Tier(change)).await?;
+        let PrivateAnswer::Tier(taken, end) = answer else { return Err(other_release()) };
+        self.receive_until(end).await.map(|()| taken)
     }
 
     /// Gives an order; its id. Returns once this broker's image has it.
@@ -137,6 +149,10 @@ impl Metadata {
             PrivateRequest::Inquiry(inquiry) => {
                 let report = tasks.balancer.answer(env, || self.image(), inquiry).await;
                 Ok(PrivateAnswer::Report(Box::new(report.ok_or_else(not_controller)?)))
+            }
+            PrivateRequest::Tier(change) => {
+                let taken = tasks.requests.request(ChangeTier { change, now_ms: env.wall_ms() }).await??;
+                Ok(PrivateAnswer::Tier(taken, self.image().index.next_offset))
             }
             PrivateRequest::Order(request) => {
                 let id = tasks.requests.request(ChangeOrders { request, now_ms: env.wall_ms() }).await??;

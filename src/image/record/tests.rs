@@ -9,6 +9,8 @@ use proptest::prelude::*;
 
 use super::*;
 use crate::brokers::Endpoint;
+use crate::tier::{RemoteKind, Run};
+use ottla_base::ids::TopicIdPartition;
 use ottla_security::Secret;
 use ottla_security::acl::{AclRule, Operation, PatternType, Permission, ResourcePattern, ResourceType};
 
@@ -182,7 +184,7 @@ proptest! {
     }
 
     #[test]
-    fn the_decoder_survives_anything(tag in 0..19u8, version in 0..2u8, body in vec(any::<u8>(), 0..120)) {
+    fn the_decoder_survives_anything(tag in 0..21u8, version in 0..2u8, body in vec(any::<u8>(), 0..120)) {
         let mut bytes = vec![tag, version];
         bytes.extend_from_slice(&(body.len() as u32).to_be_bytes());
         bytes.extend_from_slice(&body);
@@ -316,6 +318,23 @@ fn samples() -> Vec<MetadataRecord> {
                 expires_ms: 2,
             }),
         },
+        MetadataRecord::Tier(TierRecord::Append {
+            id: (RemoteKind::Copy, TopicIdPartition { topic: KafkaUuid(7), partition: 3 }),
+            runs: vec![Run {
+                pack: KafkaUuid(9),
+                position: 20,
+                length: 900,
+                head_length: 40,
+                head_checksum: 0xabcd,
+                from: 5,
+                to: 12,
+                epoch: 2,
+                bytes: 800,
+                max_timestamp: 1234,
+                key: 77,
+                order: 1,
+            }],
+        }),
     ]
 }
 
@@ -377,5 +396,5 @@ fn bytes_on_disk_stay_what_they_are() {
 #[test]
 fn every_tag_has_a_sample() {
     let tags: Vec<u8> = samples().iter().map(MetadataRecord::tag).collect();
-    assert_eq!(tags, (tag::CONTROLLER_CLAIM..=tag::DELEGATION_TOKEN).collect::<Vec<_>>());
+    assert_eq!(tags, (tag::CONTROLLER_CLAIM..=tag::TIER).collect::<Vec<_>>());
 }

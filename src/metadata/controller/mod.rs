@@ -29,5 +29,6 @@ pub mod rules;
 pub mod sessions;
 pub mod settings;
 pub mod tasks;
+pub mod tier;
 pub mod tokens;
 pub mod topics;

@@ -70,7 +70,7 @@ pub fn awaited_by(state: &OrderState, image: &ClusterImage) -> (Vec<BrokerId>, b
         return (Vec::new(), false);
     }
     let brokers = image.brokers.iter().map(|broker| broker.id).filter(|id| !state.nodes.contains_key(id));
-    (brokers.collect(), state.tier.is_none() && false)
+    (brokers.collect(), state.tier.is_none() && image.tier.is_used())
 }
 
 fn give(round: &mut Round, order: NewOrder, given_ms: WallMillis) -> Result<u32, ApiError> {

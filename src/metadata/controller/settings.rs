@@ -6,6 +6,7 @@
 use crate::controller::balancing::orders::on_settings;
 use crate::controller::round::{ControllerRequest, Round};
 use crate::controller::rules::MIN_ISR;
+use crate::controller::tier::on_topic_settings;
 use ottla_base::error::{ApiError, ErrorCode};
 use ottla_base::ids::BrokerId;
 use ottla_image::ClusterImage;
@@ -104,6 +105,9 @@ fn alter(round: &mut Round, request: &SettingAlteration) -> Result<(), ApiError>
     records.extend(forgotten_elr(image, request, &records));
     if *kind == ResourceKind::Broker && name.is_empty() {
         records.extend(on_settings(image, &next, |key| alteration.names(key, &current))?);
+    }
+    if *kind == ResourceKind::Topic {
+        records.extend(on_topic_settings(image, name, &next));
     }
     round.accept(records);
     Ok(())

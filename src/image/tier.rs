@@ -1,0 +1,333 @@
+//! The manifest of the tier: which packs exist in the bucket, and which runs of which partition they hold.
+//!
+//! Invariants: the runs of a log cover `start..end` exactly once, and the first may begin below `start`; `start` never
+//! falls; every run lies in a committed pack; a committed pack gets no further runs, so one without runs stays dead.
+//! Runs end only by a record. Pure.
+
+mod record;
+#[cfg(test)]
+mod tests;
+
+use std::sync::Arc;
+
+use imbl::OrdMap;
+use imbl::ordmap::DiffItem;
+use serde::{Deserialize, Serialize};
+
+use ottla_base::ids::{KafkaUuid, LeaderEpoch, Offset, PartitionIndex, TopicId, TopicIdPartition, WallMillis};
+use ottla_base::sabotage;
+pub use record::{RUN_BYTES, TierRecord};
+
+/// The name of a pack: random, and never used twice.
+pub type PackId = KafkaUuid;
+
+/// Consecutive batches of one partition and one leader epoch, and where they lie in the bucket.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+pub struct Run {
+    pub pack: PackId,
+    /// The place of its head and blocks in the pack.
+    pub position: u32,
+    pub length: u32,
+    pub head_length: u32,
+    /// The CRC-32C of the stored head, which holds those of the blocks.
+    pub head_checksum: u32,
+    /// It stands for `from..to`. Its last batch ended at `to` when it was uploaded; gaps lie before a batch.
+    pub from: Offset,
+    pub to: Offset,
+    pub epoch: LeaderEpoch,
+    /// Of its batches, as consumers get them.
+    pub bytes: u32,
+    /// The time of the upload if no record has a timestamp.
+    pub max_timestamp: WallMillis,
+    /// The tier key that encrypts it; 0 if it is plain.
+    pub key: u64,
+    /// The orders up to this one have been applied to it.
+    pub order: u32,
+}
+
+/// What the runs of a log are for.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
+pub enum RemoteKind {
+    /// The older part of a tiered partition, which consumers read.
+    Tiered,
+    /// The copy of a compacted or internal partition, which only a restore reads.
+    Copy,
+    /// A newer copy that is not complete yet.
+    Draft,
+}
+
+/// Names a log in the manifest.
+pub type RemoteId = (RemoteKind, TopicIdPartition);
+
+/// The part of one partition that is in the bucket. Cheap to clone.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct RemoteLog {
+    pub start: Offset,
+    pub end: Offset,
+    /// Of all its runs.
+    pub bytes: u64,
+    pub opened_ms: WallMillis,
+    pub runs: Arc<Vec<Run>>,
+}
+
+impl RemoteLog {
+    /// The index of the run that holds `offset`, or of the first run behind it.
+    pub fn index_of(&self, offset: Offset) -> usize {
+        self.runs.partition_point(|run| run.to <= offset)
+    }
+
+    /// The leader epoch of an offset in `start..end`.
+    pub fn epoch_of(&self, offset: Offset) -> Option<LeaderEpoch> {
+        self.runs.get(self.index_of(offset)).filter(|run| run.from <= offset).map(|run| run.epoch)
+    }
+}
+
+/// How far a pack has come.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum PackState {
+    /// Its object may be on its way.
+    Begun,
+    Committed,
+    /// It will never be committed, but its object may still arrive.
+    Abandoned,
+}
+
+/// One object of runs.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Pack {
+    pub state: PackState,
+    /// The newest order when it was begun.
+    pub order: u32,
+    /// The lengths of the runs that it was written with, and of those that a log still has.
+    pub bytes: u32,
+    pub live_bytes: u32,
+}
+
+impl Pack {
+    /// True if no log has a run in it, now or ever again.
+    pub fn is_dead(&self) -> bool {
+        self.state != PackState::Begun && self.live_bytes == 0
+    }
+}
+
+/// What a key in the bucket encrypts.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
+pub struct TierKey {
+    pub topic: TopicId,
+    pub generation: u32,
+}
+
+/// This cluster's claim to its prefix in the bucket: the object `owner/<generation>` holds `token`, or is about to.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+pub struct TierOwner {
+    /// 0 before the first claim.
+    pub generation: i64,
+    pub token: KafkaUuid,
+    /// What the generation before holds.
+    pub previous: KafkaUuid,
+    /// The generation of another cluster that has taken the prefix.
+    pub other: Option<i64>,
+}
+
+/// All that the cluster knows of its bucket. Cheap to clone.
+#[derive(Clone, PartialEq, Default, Debug)]
+pub struct Manifest {
+    pub owner: TierOwner,
+    logs: OrdMap<RemoteId, RemoteLog>,
+    packs: OrdMap<PackId, Pack>,
+    keys: OrdMap<u64, TierKey>,
+    /// The sums of [`Pack::bytes`] and [`Pack::live_bytes`].
+    stored_bytes: u64,
+    live_bytes: u64,
+}
+
+impl Manifest {
+    /// True once the cluster has claimed a bucket, or written to one.
+    pub fn is_used(&self) -> bool {
+        self.owner.generation > 0 || !self.packs.is_empty()
+    }
+
+    pub fn log(&self, id: RemoteId) -> Option<&RemoteLog> {
+        self.logs.get(&id)
+    }
+
+    /// The part of a partition that consumers read from the tier.
+    pub fn tiered(&self, id: TopicIdPartition) -> Option<&RemoteLog> {
+        self.log((RemoteKind::Tiered, id))
+    }
+
+    /// Every log, by kind and partition.
+    pub fn logs(&self) -> impl Iterator<Item = (RemoteId, &RemoteLog)> {
+        self.logs.iter().map(|(id, log)| (*id, log))
+    }
+
+    /// The logs of one kind of a topic.
+    pub fn of_topic(&self, kind: RemoteKind, topic: TopicId) -> impl Iterator<Item = (RemoteId, &RemoteLog)> {
+        let id = |partition| (kind, TopicIdPartition { topic, partition });
+        self.logs.range(id(0)..=id(PartitionIndex::MAX)).map(|(id, log)| (*id, log))
+    }
+
+    /// True if consumers of the topic may need the tier.
+    pub fn has_runs(&self, topic: TopicId) -> bool {
+        self.of_topic(RemoteKind::Tiered, topic).any(|(_, log)| !log.runs.is_empty())
+    }
+
+    /// The tiered partitions that differ from `before`. Costs what has changed.
+    pub fn changed_since(&self, before: &Manifest) -> Vec<TopicIdPartition> {
+        let changed = before.logs.diff(&self.logs).map(|item| match item {
+            DiffItem::Add(id, _) | DiffItem::Remove(id, _) | DiffItem::Update { new: (id, _), .. } => *id,
+        });
+        changed.filter(|(kind, _)| *kind == RemoteKind::Tiered).map(|(_, id)| id).collect()
+    }
+
+    pub fn pack(&self, id: PackId) -> Option<&Pack> {
+        self.packs.get(&id)
+    }
+
+    pub fn packs(&self) -> impl Iterator<Item = (PackId, &Pack)> {
+        self.packs.iter().map(|(id, pack)| (*id, pack))
+    }
+
+    pub fn key(&self, id: u64) -> Option<TierKey> {
+        self.keys.get(&id).copied()
+    }
+
+    pub fn keys(&self) -> impl Iterator<Item = (u64, TierKey)> {
+        self.keys.iter().map(|(id, key)| (*id, *key))
+    }
+
+    /// Bytes of runs in the bucket, dead or alive.
+    pub fn stored_bytes(&self) -> u64 {
+        self.stored_bytes
+    }
+
+    /// Bytes of runs in the bucket that no log has any more.
+    pub fn dead_bytes(&self) -> u64 {
+        self.stored_bytes.saturating_sub(self.live_bytes)
+    }
+
+    pub(crate) fn apply(&mut self, record: &TierRecord) -> Result<(), String> {
+        match record {
+            TierRecord::Owner(owner) => self.owner = *owner,
+            TierRecord::Key { id, key: Some(key) } => drop(self.keys.insert(*id, *key)),
+            TierRecord::Key { id, key: None } => drop(self.keys.remove(id)),
+            TierRecord::Pack { id, state, order, bytes } => {
+                self.forget_pack(*id)?;
+                self.stored_bytes += u64::from(*bytes);
+                self.packs.insert(*id, Pack { state: *state, order: *order, bytes: *bytes, live_bytes: 0 });
+            }
+            TierRecord::RemovePack { id } => self.forget_pack(*id)?,
+            TierRecord::Open { id, start, opened_ms } => {
+                self.remove(*id);
+                let (start, opened_ms) = (*start, *opened_ms);
+                self.logs.insert(*id, RemoteLog { start, end: start, bytes: 0, opened_ms, runs: Arc::default() });
+            }
+            TierRecord::Append { id, runs } => self.append(*id, runs)?,
+            TierRecord::Start { id, offset } => self.raise_start(*id, *offset)?,
+            TierRecord::Replace { id, run } => self.replace(*id, run)?,
+            TierRecord::Adopt { id } => {
+                let draft = self.logs.remove(&(RemoteKind::Draft, *id)).ok_or("a draft that does not exist")?;
+                self.remove((RemoteKind::Copy, *id));
+                self.logs.insert((RemoteKind::Copy, *id), draft);
+            }
+            TierRecord::Remove { id } => self.remove(*id),
+        }
+        Ok(())
+    }
+
+    /// Replays the deletion of a topic.
+    pub(crate) fn remove_topic(&mut self, topic: TopicId) {
+        for kind in [RemoteKind::Tiered, RemoteKind::Copy, RemoteKind::Draft] {
+            let ids: Vec<RemoteId> = self.of_topic(kind, topic).map(|(id, _)| id).collect();
+            ids.into_iter().for_each(|id| self.remove(id));
+        }
+    }
+
+    /// The records that build the manifest from nothing.
+    pub(crate) fn records(&self) -> impl Iterator<Item = TierRecord> {
+        let owner = (self.owner != TierOwner::default()).then_some(TierRecord::Owner(self.owner));
+        let keys = self.keys().map(|(id, key)| TierRecord::Key { id, key: Some(key) });
+        let packs =
+            self.packs().map(|(id, &Pack { state, order, bytes, .. })| TierRecord::Pack { id, state, order, bytes });
+        let logs = self.logs().flat_map(|(id, log)| {
+            let start = log.runs.first().map_or(log.start, |run| run.from);
+            [
+                TierRecord::Open { id, start, opened_ms: log.opened_ms },
+                TierRecord::Append { id, runs: log.runs.to_vec() },
+                TierRecord::Start { id, offset: log.start },
+            ]
+        });
+        owner.into_iter().chain(keys).chain(packs).chain(logs)
+    }
+
+    fn forget_pack(&mut self, id: PackId) -> Result<(), String> {
+        match self.packs.remove(&id) {
+            Some(pack) if pack.live_bytes > 0 => return Err(format!("pack {id} still has runs")),
+            Some(pack) => self.stored_bytes -= u64::from(pack.bytes),
+            None => {}
+        }
+        Ok(())
+    }
+
+    fn append(&mut self, id: RemoteId, runs: &[Run]) -> Result<(), String> {
+        runs.iter().try_for_each(|run| self.count_live(run))?;
+        let log = self.logs.get_mut(&id).ok_or("runs of a log that is not open")?;
+        for run in runs {
+            if (run.from != log.end || run.to <= run.from) && !sabotage::on(sabotage::TierRunOverlaps) {
+                return Err(format!("the run {}..{} does not follow offset {}", run.from, run.to, log.end));
+            }
+            (log.end, log.bytes) = (run.to, log.bytes + u64::from(run.bytes));
+        }
+        log.runs = Arc::new([&log.runs[..], runs].concat());
+        Ok(())
+    }
+
+    fn raise_start(&mut self, id: RemoteId, offset: Offset) -> Result<(), String> {
+        let log = self.logs.get_mut(&id).ok_or("the start of a log that is not open")?;
+        log.start = log.start.max(offset);
+        log.end = log.end.max(offset);
+        let below = 0..log.index_of(log.start);
+        self.splice(id, below, None);
+        Ok(())
+    }
+
+    fn replace(&mut self, id: RemoteId, run: &Run) -> Result<(), String> {
+        let log = self.logs.get(&id).ok_or("a run of a log that is not open")?;
+        let old = log.runs.get(log.index_of(run.from)..log.index_of(run.to)).unwrap_or_default();
+        if old.first().map(|first| first.from) != Some(run.from) || old.last().map(|last| last.to) != Some(run.to) {
+            return Err(format!("no runs cover exactly {}..{}", run.from, run.to));
+        }
+        let replaced = log.index_of(run.from)..log.index_of(run.to);
+        self.count_live(run)?;
+        self.splice(id, replaced, Some(*run));
+        Ok(())
+    }
+
+    fn remove(&mut self, id: RemoteId) {
+        let count = self.logs.get(&id).map_or(0, |log| log.runs.len());
+        self.splice(id, 0..count, None);
+        self.logs.remove(&id);
+    }
+
+    /// Takes runs out of a log and puts `new`, which its pack counts already, in their place.
+    fn splice(&mut self, id: RemoteId, range: std::ops::Range<usize>, new: Option<Run>) {
+        let Some(log) = self.logs.get_mut(&id).filter(|_| !range.is_empty()) else { return };
+        log.bytes += new.map_or(0, |run| u64::from(run.bytes));
+        for run in Arc::make_mut(&mut log.runs).splice(range, new) {
+            log.bytes -= u64::from(run.bytes);
+            self.live_bytes -= u64::from(run.length);
+            if let Some(pack) = self.packs.get_mut(&run.pack) {
+                pack.live_bytes -= run.length;
+            }
+        }
+    }
+
+    fn count_live(&mut self, run: &Run) -> Result<(), String> {
+        let pack = self.packs.get_mut(&run.pack).filter(|pack| pack.state == PackState::Committed);
+        let pack = pack.ok_or_else(|| format!("a run in pack {}, which is not committed", run.pack))?;
+        let live_bytes = pack.live_bytes.checked_add(run.length).filter(|_| run.length > 0);
+        pack.live_bytes = live_bytes.ok_or("a run of an impossible length")?;
+        self.live_bytes += u64::from(run.length);
+        Ok(())
+    }
+}

@@ -1,0 +1,188 @@
+//! The changes of the tier's manifest, and their bytes: a kind `u8`, then its fields. Pure.
+
+use super::{PackId, PackState, RemoteId, RemoteKind, Run, TierKey, TierOwner};
+use crate::fields::{FieldReader, FieldWriter, MalformedMetadata};
+use ottla_base::ids::{Offset, TopicIdPartition, WallMillis};
+
+/// Bytes of an encoded [`Run`].
+pub const RUN_BYTES: usize = 76;
+
+/// One change of the manifest.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum TierRecord {
+    Owner(TierOwner),
+    /// A key is in the bucket; none means that it was deleted there.
+    Key {
+        id: u64,
+        key: Option<TierKey>,
+    },
+    /// A pack without live runs was begun, committed or abandoned.
+    Pack {
+        id: PackId,
+        state: PackState,
+        order: u32,
+        bytes: u32,
+    },
+    /// The object of a dead pack was deleted.
+    RemovePack {
+        id: PackId,
+    },
+    /// A log begins anew, without runs.
+    Open {
+        id: RemoteId,
+        start: Offset,
+        opened_ms: WallMillis,
+    },
+    /// Runs at the end of a log.
+    Append {
+        id: RemoteId,
+        runs: Vec<Run>,
+    },
+    /// The start of a log rises. The runs below it die, and an end below it moves along.
+    Start {
+        id: RemoteId,
+        offset: Offset,
+    },
+    /// A run takes the place of those that cover its offsets.
+    Replace {
+        id: RemoteId,
+        run: Run,
+    },
+    /// The draft of a partition becomes its copy.
+    Adopt {
+        id: TopicIdPartition,
+    },
+    /// A log is gone, with its runs.
+    Remove {
+        id: RemoteId,
+    },
+}
+
+impl TierRecord {
+    pub fn encode(&self, out: &mut FieldWriter) {
+        match self {
+            TierRecord::Owner(TierOwner { generation, token, previous, other }) => {
+                out.u8(1);
+                out.i64(*generation);
+                out.uuid(*token);
+                out.uuid(*previous);
+                out.optional(*other, FieldWriter::i64);
+            }
+            TierRecord::Key { id, key } => {
+                out.u8(2);
+                out.u64(*id);
+                out.optional(*key, |out, key| {
+                    out.uuid(key.topic);
+                    out.u32(key.generation);
+                });
+            }
+            TierRecord::Pack { id, state, order, bytes } => {
+                out.u8(3);
+                out.uuid(*id);
+                out.u8(*state as u8);
+                out.u32(*order);
+                out.u32(*bytes);
+            }
+            TierRecord::RemovePack { id } => {
+                out.u8(4);
+                out.uuid(*id);
+            }
+            TierRecord::Open { id, start, opened_ms } => {
+                put_log(5, *id, out);
+                out.i64(*start);
+                out.i64(*opened_ms);
+            }
+            TierRecord::Append { id, runs } => {
+                put_log(6, *id, out);
+                out.list(runs.iter(), |out, run| run.encode(out));
+            }
+            TierRecord::Start { id, offset } => {
+                put_log(7, *id, out);
+                out.i64(*offset);
+            }
+            TierRecord::Replace { id, run } => {
+                put_log(8, *id, out);
+                run.encode(out);
+            }
+            TierRecord::Adopt { id } => put_log(9, (RemoteKind::Draft, *id), out),
+            TierRecord::Remove { id } => put_log(10, *id, out),
+        }
+    }
+
+    pub fn decode(fields: &mut FieldReader<'_>) -> Result<TierRecord, MalformedMetadata> {
+        Ok(match fields.u8()? {
+            1 => TierRecord::Owner(TierOwner {
+                generation: fields.i64()?,
+                token: fields.uuid()?,
+                previous: fields.uuid()?,
+                other: fields.optional(FieldReader::i64)?,
+            }),
+            2 => TierRecord::Key {
+                id: fields.u64()?,
+                key: fields.optional(|fields| Ok(TierKey { topic: fields.uuid()?, generation: fields.u32()? }))?,
+            },
+            3 => TierRecord::Pack {
+                id: fields.uuid()?,
+                state: one_of([PackState::Begun, PackState::Committed, PackState::Abandoned], fields)?,
+                order: fields.u32()?,
+                bytes: fields.u32()?,
+            },
+            4 => TierRecord::RemovePack { id: fields.uuid()? },
+            5 => TierRecord::Open { id: take_log(fields)?, start: fields.i64()?, opened_ms: fields.i64()? },
+            6 => TierRecord::Append { id: take_log(fields)?, runs: fields.list(RUN_BYTES, Run::decode)? },
+            7 => TierRecord::Start { id: take_log(fields)?, offset: fields.i64()? },
+            8 => TierRecord::Replace { id: take_log(fields)?, run: Run::decode(fields)? },
+            9 => TierRecord::Adopt { id: take_log(fields)?.1 },
+            10 => TierRecord::Remove { id: take_log(fields)? },
+            _ => return Err(MalformedMetadata("an unknown change of the tier: written by a newer release")),
+        })
+    }
+}
+
+impl Run {
+    pub fn encode(&self, out: &mut FieldWriter) {
+        out.uuid(self.pack);
+        [self.position, self.length, self.head_length, self.head_checksum].into_iter().for_each(|it| out.u32(it));
+        out.i64(self.from);
+        out.i64(self.to);
+        out.i32(self.epoch);
+        out.u32(self.bytes);
+        out.i64(self.max_timestamp);
+        out.u64(self.key);
+        out.u32(self.order);
+    }
+
+    pub fn decode(fields: &mut FieldReader<'_>) -> Result<Run, MalformedMetadata> {
+        Ok(Run {
+            pack: fields.uuid()?,
+            position: fields.u32()?,
+            length: fields.u32()?,
+            head_length: fields.u32()?,
+            head_checksum: fields.u32()?,
+            from: fields.i64()?,
+            to: fields.i64()?,
+            epoch: fields.i32()?,
+            bytes: fields.u32()?,
+            max_timestamp: fields.i64()?,
+            key: fields.u64()?,
+            order: fields.u32()?,
+        })
+    }
+}
+
+fn put_log(record: u8, (kind, id): RemoteId, out: &mut FieldWriter) {
+    out.u8(record);
+    out.u8(kind as u8);
+    out.uuid(id.topic);
+    out.i32(id.partition);
+}
+
+fn take_log(fields: &mut FieldReader<'_>) -> Result<RemoteId, MalformedMetadata> {
+    let kind = one_of([RemoteKind::Tiered, RemoteKind::Copy, RemoteKind::Draft], fields)?;
+    Ok((kind, TopicIdPartition { topic: fields.uuid()?, partition: fields.i32()? }))
+}
+
+/// The value whose index is the next byte.
+fn one_of<T: Copy>(values: [T; 3], fields: &mut FieldReader<'_>) -> Result<T, MalformedMetadata> {
+    values.get(usize::from(fields.u8()?)).copied().ok_or(MalformedMetadata("an unknown kind in a change of the tier"))
+}

@@ -1,0 +1,222 @@
+//! Changes of the tier's manifest, which the leaders and the keeper ask for.
+//!
+//! Invariants: a log takes runs only from its partition's leader in the current epoch, and only at its end; a pack is
+//! committed once, and never after it was abandoned; no run is taken that lacks an order of its topic. A run that is
+//! refused stays in its pack as dead bytes.
+
+use serde::{Deserialize, Serialize};
+
+use crate::controller::round::{ControllerRequest, Round};
+use ottla_base::error::{ApiError, ErrorCode};
+use ottla_base::ids::{LeaderEpoch, Offset, TopicIdPartition, WallMillis};
+use ottla_base::sabotage;
+use ottla_image::ClusterImage;
+use ottla_image::record::MetadataRecord;
+use ottla_image::settings::{ResourceKind, SettingMap};
+use ottla_image::tier::{PackId, PackState, RemoteId, RemoteKind, Run, TierKey, TierOwner, TierRecord};
+
+const TIERED: &str = "remote.storage.enable";
+
+/// What a broker asks of the manifest.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub enum TierChange {
+    /// A pack is about to be written, with these keys, which are in the bucket.
+    Begin {
+        pack: PackId,
+        keys: Vec<(u64, TierKey)>,
+    },
+    /// The pack is in the bucket, with so many bytes of runs.
+    Commit {
+        pack: PackId,
+        bytes: u32,
+        uploads: Vec<Upload>,
+        rewrites: Vec<Rewrite>,
+    },
+    Abandon(Vec<PackId>),
+    /// The objects of these dead packs and of these keys were deleted.
+    Deleted {
+        packs: Vec<PackId>,
+        keys: Vec<u64>,
+    },
+    /// Leaders change their logs, each in its epoch.
+    Logs(Vec<(RemoteId, LeaderEpoch, LogChange)>),
+    /// Replaces the claim to the prefix, if it still is `before`.
+    Owner {
+        before: TierOwner,
+        after: TierOwner,
+    },
+}
+
+/// New runs of one log.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct Upload {
+    pub id: RemoteId,
+    pub leader_epoch: LeaderEpoch,
+    pub runs: Vec<Run>,
+    /// They are the first of a log that does not exist yet.
+    pub opens: bool,
+    /// They complete a draft, which becomes the copy.
+    pub completes: bool,
+}
+
+/// A run that takes the place of others.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct Rewrite {
+    pub id: RemoteId,
+    /// The pack and position of each run that it was made of.
+    pub sources: Vec<(PackId, u32)>,
+    pub run: Run,
+}
+
+/// What a leader does to its log without a pack.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub enum LogChange {
+    /// Raises its start.
+    Start(Offset),
+    /// Lets its runs die, if it still starts at this offset or later: every replica has all from there on.
+    Release(Offset),
+    Remove,
+}
+
+pub struct ChangeTier {
+    pub change: TierChange,
+    pub now_ms: WallMillis,
+}
+
+impl ControllerRequest for ChangeTier {
+    /// For each upload, rewrite or change of a log, in order: whether it was taken.
+    type Answer = Result<Vec<bool>, ApiError>;
+
+    fn decide(self, round: &mut Round) -> Self::Answer {
+        let (image, now_ms) = (round.image(), self.now_ms);
+        let state_of = |pack| image.tier.pack(pack).map(|pack| pack.state);
+        let records: Vec<TierRecord> = match self.change {
+            TierChange::Begin { pack, keys } => begin(image, pack, keys)?,
+            TierChange::Commit { pack, bytes, uploads, rewrites } => {
+                let is_late =
+                    sabotage::on(sabotage::AbandonedPackCommitted) && state_of(pack) == Some(PackState::Abandoned);
+                let begun = image.tier.pack(pack).filter(|pack| pack.state == PackState::Begun || is_late);
+                let order = begun.ok_or_else(|| refused(format!("the pack {pack} was abandoned")))?.order;
+                decide(round, |_| Some(vec![TierRecord::Pack { id: pack, state: PackState::Committed, order, bytes }]));
+                let mut taken = Vec::new();
+                taken.extend(uploads.into_iter().map(|it| decide(round, |image| upload(image, pack, it, now_ms))));
+                taken.extend(rewrites.into_iter().map(|it| decide(round, |image| rewrite(image, pack, it))));
+                return Ok(taken);
+            }
+            TierChange::Logs(changes) => {
+                return Ok(changes
+                    .into_iter()
+                    .map(|it| decide(round, |image| change_log(image, it, now_ms)))
+                    .collect());
+            }
+            TierChange::Abandon(packs) => {
+                let begun = packs.into_iter().filter(|pack| state_of(*pack) == Some(PackState::Begun));
+                let order = |id| image.tier.pack(id).map_or(0, |pack| pack.order);
+                begun
+                    .map(|id| TierRecord::Pack { id, state: PackState::Abandoned, order: order(id), bytes: 0 })
+                    .collect()
+            }
+            TierChange::Deleted { packs, keys } => {
+                let dead = packs.into_iter().filter(|pack| image.tier.pack(*pack).is_some_and(|pack| pack.is_dead()));
+                let keys = keys.into_iter().map(|id| TierRecord::Key { id, key: None });
+                dead.map(|id| TierRecord::RemovePack { id }).chain(keys).collect()
+            }
+            TierChange::Owner { before, after } if image.tier.owner == before => vec![TierRecord::Owner(after)],
+            TierChange::Owner { .. } => return Err(refused("another broker has changed the claim to the bucket")),
+        };
+        decide(round, |_| Some(records));
+        Ok(Vec::new())
+    }
+}
+
+/// The records that delete the tier of a topic whose settings become `next`, if these switch tiering off.
+pub(super) fn on_topic_settings(image: &ClusterImage, topic: &str, next: &SettingMap) -> Vec<MetadataRecord> {
+    let Some(topic) = image.topics.by_name(topic).filter(|_| !is_tiered(next)) else { return Vec::new() };
+    let logs = image.tier.of_topic(RemoteKind::Tiered, topic.id);
+    logs.map(|(id, _)| MetadataRecord::Tier(TierRecord::Remove { id })).collect()
+}
+
+fn is_tiered(settings: &SettingMap) -> bool {
+    settings.get(TIERED).is_some_and(|value| value.trim().eq_ignore_ascii_case("true"))
+}
+
+fn refused(why: impl Into<String>) -> ApiError {
+    ApiError::new(ErrorCode::InvalidRequest, why.into())
+}
+
+/// Accepts the records that `rule` gives; false if it refuses.
+fn decide(round: &mut Round, rule: impl FnOnce(&ClusterImage) -> Option<Vec<TierRecord>>) -> bool {
+    let records = rule(round.image());
+    records.map(|records| round.accept(records.into_iter().map(MetadataRecord::Tier).collect())).is_some()
+}
+
+fn begin(image: &ClusterImage, pack: PackId, keys: Vec<(u64, TierKey)>) -> Result<Vec<TierRecord>, ApiError> {
+    if let Some(other) = image.tier.owner.other {
+        return Err(refused(format!("another cluster owns the bucket, in generation {other}")));
+    }
+    if image.tier.pack(pack).is_some() {
+        return Err(refused(format!("the pack {pack} exists")));
+    }
+    // A key that is retired may be deleted at any time, so it must not come back.
+    let is_usable = |key: &TierKey| {
+        image.topics.by_id(key.topic).is_some() && key.generation >= image.orders.retired_below(key.topic)
+    };
+    let new = keys.into_iter().filter(|(id, key)| image.tier.key(*id).is_none() && is_usable(key));
+    let begun = TierRecord::Pack { id: pack, state: PackState::Begun, order: image.orders.latest(), bytes: 0 };
+    Ok(new.map(|(id, key)| TierRecord::Key { id, key: Some(key) }).chain([begun]).collect())
+}
+
+/// True if the leader of this epoch may change the log.
+fn is_led(image: &ClusterImage, (kind, id): RemoteId, epoch: LeaderEpoch) -> bool {
+    let Some(topic) = image.topics.by_id(id.topic) else { return false };
+    topic.partition(id.partition).is_some_and(|partition| partition.leader_epoch == epoch)
+        && (kind != RemoteKind::Tiered || is_tiered(&image.settings.of(ResourceKind::Topic, &topic.name)))
+}
+
+/// True if the run lies in `pack`, has all orders of its topic applied, and a key that exists.
+fn is_current(image: &ClusterImage, id: TopicIdPartition, pack: PackId, run: &Run) -> bool {
+    let newest = image.orders.of_topic(id.topic).next_back().map_or(0, |state| state.order.id);
+    let has_key = run.key == 0 || image.tier.key(run.key).is_some_and(|key| key.topic == id.topic);
+    let room = image.tier.pack(pack).map_or(0, |pack| pack.bytes);
+    let fits = run.length > 0 && run.position.checked_add(run.length).is_some() && run.length <= room;
+    run.pack == pack && fits && 0 <= run.from && run.from < run.to && run.order >= newest && has_key
+}
+
+fn upload(image: &ClusterImage, pack: PackId, upload: Upload, now_ms: WallMillis) -> Option<Vec<TierRecord>> {
+    let Upload { id, leader_epoch, runs, opens, completes } = upload;
+    let (start, log) = (runs.first()?.from, image.tier.log(id));
+    let follows = log.map_or(opens, |log| log.end == start || sabotage::on(sabotage::TierRunOverlaps));
+    let is_sound = runs.iter().all(|run| is_current(image, id.1, pack, run))
+        && runs.windows(2).all(|pair| pair[0].to == pair[1].from);
+    let open = log.is_none().then_some(TierRecord::Open { id, start, opened_ms: now_ms });
+    let adopt = (completes && id.0 == RemoteKind::Draft).then_some(TierRecord::Adopt { id: id.1 });
+    let records = open.into_iter().chain([TierRecord::Append { id, runs }]).chain(adopt);
+    (is_led(image, id, leader_epoch) && follows && is_sound).then(|| records.collect())
+}
+
+fn rewrite(image: &ClusterImage, pack: PackId, Rewrite { id, sources, run }: Rewrite) -> Option<Vec<TierRecord>> {
+    let log = image.tier.log(id)?;
+    let old = log.runs.get(log.index_of(run.from)..log.index_of(run.to))?;
+    let is_same = old.iter().map(|old| (old.pack, old.position)).eq(sources);
+    let covers = old.first()?.from == run.from && old.last()?.to == run.to;
+    (is_same && covers && is_current(image, id.1, pack, &run)).then(|| vec![TierRecord::Replace { id, run }])
+}
+
+fn change_log(
+    image: &ClusterImage,
+    (id, epoch, change): (RemoteId, LeaderEpoch, LogChange),
+    now_ms: WallMillis,
+) -> Option<Vec<TierRecord>> {
+    let open = |start| TierRecord::Open { id, start, opened_ms: now_ms };
+    let record = match (change, image.tier.log(id)) {
+        (LogChange::Start(offset), None) if id.0 == RemoteKind::Tiered && offset >= 0 => open(offset),
+        (LogChange::Start(offset), Some(_)) => TierRecord::Start { id, offset },
+        (LogChange::Release(local), Some(log)) if local <= log.start => open(log.start),
+        (LogChange::Remove, Some(_)) if id.0 != RemoteKind::Tiered => TierRecord::Remove { id },
+        _ => return None,
+    };
+    is_led(image, id, epoch).then(|| vec![record])
+}
+
+#[cfg(test)]
+mod tests;
