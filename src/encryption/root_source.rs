@@ -22,6 +22,11 @@ const COMMAND_TIMEOUT: Duration = Duration::from_secs(60);
 const COMMAND_POLL: Duration = Duration::from_millis(5);
 const HOW: &str = "A root key is 32 random bytes in base64 or hex, as `openssl rand -base64 32` writes them";
 
+/// A new random root key, as a source gives it.
+pub fn new_root_key() -> String {
+    base64::engine::general_purpose::STANDARD.encode(crate::data_key::random::<32>())
+}
+
 /// The keys that `source` gives: at least one. Blocking.
 pub(crate) fn read(source: &str) -> Result<Vec<KeyMaterial>, KeyError> {
     let unusable = |why: String| KeyError::Unusable(format!("ottla.encryption.root.key: {why}"));

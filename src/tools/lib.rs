@@ -7,6 +7,7 @@
 //! * [`kafka_tools`]: what health checks and start scripts ask of Kafka's tools;
 //! * [`migrate`]: what a move from another cluster needs, and whether two clusters hold the same;
 //! * [`mirrors`]: ordering and following the mirrors of other clusters;
+//! * [`receipt`]: what an order to erase records or to change keys has reached;
 //! * [`records`]: lines become records, and records become lines;
 //! * [`redrive`]: dead letters go back to their topics;
 //! * [`remote_registry`]: the subjects and schemas of a schema registry;
@@ -19,6 +20,7 @@ pub mod groups;
 pub mod kafka_tools;
 pub mod migrate;
 pub mod mirrors;
+pub mod receipt;
 pub mod records;
 pub mod redrive;
 pub mod remote_registry;

@@ -24,8 +24,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 
-pub use self::record::{SharePartitionKey, ShareStateRecord};
-use self::record::{ShareSnapshot, ShareUpdate};
+pub use self::record::{SharePartitionKey, ShareSnapshot, ShareStateRecord, ShareUpdate};
 pub use self::requests::*;
 use self::state::ShareState;
 use super::shard::{Decision, DecisionContext, RequestId, Shard, TimerChange, codec_of};

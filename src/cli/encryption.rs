@@ -1,0 +1,128 @@
+//! `ottla encryption`: how far topics are encrypted, and the orders that change their keys.
+
+use std::collections::BTreeMap;
+use std::process::ExitCode;
+
+use clap::{ArgGroup, Args, Subcommand};
+use serde_json::json;
+
+use super::erase::PRICE_OF_RETIRING;
+use super::orders::OrderArgs;
+use super::output::{confirm, print_json, print_table, warn_of_silent};
+use super::streaming::run_stream;
+use super::{print_error, print_line};
+use ottla_client::KafkaClient;
+use ottla_facts::Gathered;
+use ottla_facts::orders::{NodeKeys, OrderAction, TopicEncryption};
+
+const PRICE_OF_DELETED: &str = "No backup of a topic that has been deleted can be read afterwards.";
+
+/// Show how far topics are encrypted at rest, and rotate or retire their keys.
+///
+/// Keys change while the brokers serve. Each change is an order, as an erasure is: it ends with a receipt, and `ottla
+/// erase --list` shows it. To look needs Describe on the cluster, and to change keys Alter.
+#[derive(Args)]
+#[command(after_help = "\
+Exit codes: 0 done, 1 refused or not confirmed, 2 the command line is wrong, 3 something is not reached yet.
+
+Examples:
+  (umask 077; ottla encryption new-root-key > root.key)    # for ottla.encryption.root.key=file:root.key
+  ottla encryption status
+  ottla encryption rotate --topic orders
+  ottla encryption retire --topic orders
+  ottla encryption rotate-root")]
+pub(super) struct EncryptionArgs {
+    #[command(subcommand)]
+    verb: Option<EncryptionVerb>,
+
+    #[command(flatten)]
+    shared: OrderArgs,
+}
+
+#[derive(Subcommand)]
+enum EncryptionVerb {
+    /// Show the root key of each broker by its fingerprint, and the encrypted topics (the default)
+    Status,
+    /// Print a new random root key. It asks no cluster
+    NewRootKey,
+    /// Give a topic a new key for new data. Old data and backups stay readable
+    Rotate {
+        #[arg(long)]
+        topic: String,
+    },
+    /// Rewrite a topic under a new key and destroy the old ones, so that no older backup of it can be read. Asks first
+    #[command(group(ArgGroup::new("whose").args(["topic", "deleted"]).required(true)))]
+    Retire {
+        #[arg(long)]
+        topic: Option<String>,
+
+        /// Destroy the keys of all deleted topics instead
+        #[arg(long)]
+        deleted: bool,
+    },
+    /// Wrap all keys under a new root key. First put it before the old one in the source of every node
+    RotateRoot,
+}
+
+impl EncryptionArgs {
+    pub(super) fn run(self) -> ExitCode {
+        run_stream(async |env| {
+            let (action, topic, price) = match &self.verb {
+                None | Some(EncryptionVerb::Status) => return self.status(&self.shared.connect(&env).await?).await,
+                Some(EncryptionVerb::NewRootKey) => {
+                    print_line(ottla_encryption::new_root_key());
+                    return Ok(ExitCode::SUCCESS);
+                }
+                Some(EncryptionVerb::Rotate { topic }) => (OrderAction::Rotate, topic.as_str(), None),
+                Some(EncryptionVerb::RotateRoot) => (OrderAction::RotateRoot, "", None),
+                Some(EncryptionVerb::Retire { topic: Some(topic), .. }) => {
+                    (OrderAction::Retire, topic.as_str(), Some(PRICE_OF_RETIRING))
+                }
+                Some(EncryptionVerb::Retire { .. }) => (OrderAction::RetireDeleted, "", Some(PRICE_OF_DELETED)),
+            };
+            let client = self.shared.connect(&env).await?;
+            if let Some(price) = price {
+                print_error(price);
+                let whose = if topic.is_empty() { "all deleted topics" } else { topic };
+                let cluster = self.shared.client.cluster_name();
+                confirm(&format!("Retire the encryption keys of {whose} in {cluster}?"), self.shared.yes)?;
+            }
+            self.shared.give(&client, action, topic, &[]).await
+        })
+    }
+
+    async fn status(&self, client: &KafkaClient) -> Result<ExitCode, String> {
+        let Gathered { answers, silent } = client.keys().await?;
+        warn_of_silent(&silent);
+        let topics = joined(answers.iter().map(|(_, keys)| keys));
+        if self.shared.json {
+            let nodes: Vec<_> = answers.iter().map(|(node, keys)| json!({"node": node, "root": keys.root})).collect();
+            print_json(&json!({"nodes": nodes, "topics": topics}));
+            return Ok(ExitCode::SUCCESS);
+        }
+        let root = |keys: &NodeKeys| if keys.root.is_empty() { "none".to_owned() } else { keys.root.clone() };
+        print_table(&["NODE", "ROOT KEY"], answers.iter().map(|(node, keys)| vec![node.to_string(), root(keys)]));
+        print_line("");
+        let row = |topic: &TopicEncryption| {
+            let done = format!("{} of {}", topic.logs.saturating_sub(topic.logs_pending), topic.logs);
+            vec![topic.name.clone(), topic.generation.to_string(), done]
+        };
+        match topics.is_empty() {
+            true => print_line("No topic is encrypted. That takes ottla.encryption.root.key and ottla.encrypt=true."),
+            false => print_table(&["TOPIC", "KEY OF ORDER", "REPLICAS WHOLLY ENCRYPTED"], topics.iter().map(row)),
+        }
+        Ok(ExitCode::SUCCESS)
+    }
+}
+
+/// Each topic once, with the logs of all nodes.
+fn joined<'a>(nodes: impl Iterator<Item = &'a NodeKeys>) -> Vec<TopicEncryption> {
+    let mut topics: BTreeMap<&str, TopicEncryption> = BTreeMap::new();
+    for topic in nodes.flat_map(|node| &node.topics) {
+        let sum = topics.entry(&topic.name).or_insert(TopicEncryption { logs: 0, logs_pending: 0, ..topic.clone() });
+        sum.generation = sum.generation.max(topic.generation);
+        sum.logs += topic.logs;
+        sum.logs_pending += topic.logs_pending;
+    }
+    topics.into_values().collect()
+}

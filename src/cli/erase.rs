@@ -1,0 +1,142 @@
+//! `ottla erase`: the records with certain keys leave every replica and the tier.
+
+use std::path::PathBuf;
+use std::process::ExitCode;
+
+use clap::{ArgGroup, Args};
+
+use super::orders::OrderArgs;
+use super::output::{confirm, print_json, print_table};
+use super::streaming::run_stream;
+use super::{print_error, read_text};
+use ottla_base::phrases::{counted, grouped};
+use ottla_base::timestamps::timestamp_text;
+use ottla_client::KafkaClient;
+use ottla_facts::orders::{ORDER_KEYS_MAX, OrderAction};
+use ottla_tools::receipt::{Receipt, order_text};
+
+/// What it costs to retire the keys of a topic.
+pub(super) const PRICE_OF_RETIRING: &str = "Retiring rewrites the whole topic under a new encryption key, and destroys \
+    the old ones. Every older backup of this topic then cannot be read any more, for all of its records. Make a new \
+    backup afterwards.";
+
+/// Remove the records with certain keys from a topic, on every replica and in the tier.
+///
+/// Consumers stop getting them at once; then every broker rewrites what holds them. Offsets and transactions stay as
+/// they are, and so do records that are written later. Only hashes of the keys leave this command. It ends with a
+/// receipt of what was reached and what was not, which `ottla verify --receipt` proves again.
+///
+/// It needs Delete on the topic, and for --retire-keys also Alter on the cluster.
+#[derive(Args)]
+#[command(group(ArgGroup::new("what").args(["topic", "order", "list"]).required(true)))]
+#[command(group(ArgGroup::new("which").args(["keys", "keys_file"]).multiple(true).requires("topic")))]
+#[command(after_help = "\
+Exit codes:
+  0  every broker and the tier have done it
+  1  it was refused or not confirmed, or the receipt could not be stored
+  2  the command line is wrong
+  3  something is not reached yet; the order stays in force
+
+Examples:
+  ottla erase --topic customers --key alice --key bob
+  ottla erase --topic customers --keys-file leavers.txt --retire-keys
+  ottla erase --topic events --hex --key 00000000000004d2    # a binary key
+  ottla erase --list
+  ottla erase --order 7                                      # wait for it, and get its receipt again")]
+pub(super) struct EraseArgs {
+    /// The topic; all its partitions are searched
+    #[arg(long, requires = "which")]
+    topic: Option<String>,
+
+    /// A record key, byte for byte; may be given often
+    #[arg(long = "key", value_name = "KEY", allow_hyphen_values = true)]
+    keys: Vec<String>,
+
+    /// A file with one key in each line, which keeps them out of the shell's history
+    #[arg(long, value_name = "FILE")]
+    keys_file: Option<PathBuf>,
+
+    /// The keys are written as hexadecimal digits, two for each byte
+    #[arg(long, requires = "topic")]
+    hex: bool,
+
+    /// For an encrypted topic: also destroy its encryption keys, so that no older backup of it can be read. Asks first
+    #[arg(long, requires = "topic")]
+    retire_keys: bool,
+
+    /// Wait for an earlier order, and give its receipt again
+    #[arg(long, value_name = "NUMBER")]
+    order: Option<u32>,
+
+    /// List all orders, also those of `ottla encryption`
+    #[arg(long)]
+    list: bool,
+
+    #[command(flatten)]
+    shared: OrderArgs,
+}
+
+impl EraseArgs {
+    pub(super) fn run(self) -> ExitCode {
+        run_stream(async |env| {
+            let keys = self.read_keys()?;
+            let client = self.shared.connect(&env).await?;
+            match (&self.topic, self.order) {
+                (Some(topic), _) => self.erase(&client, topic, &keys).await,
+                (None, Some(id)) => self.shared.follow(&client, id).await,
+                (None, None) => self.print_list(&client).await.map(|()| ExitCode::SUCCESS),
+            }
+        })
+    }
+
+    async fn erase(&self, client: &KafkaClient, topic: &str, keys: &[Vec<u8>]) -> Result<ExitCode, String> {
+        if !self.retire_keys {
+            return self.shared.give(client, OrderAction::Erase, topic, keys).await;
+        }
+        print_error(PRICE_OF_RETIRING);
+        let (count, cluster) = (counted(keys.len(), "key"), self.shared.client.cluster_name());
+        confirm(&format!("Erase {count} from {topic} in {cluster}, and retire its encryption keys?"), self.shared.yes)?;
+        self.shared.give(client, OrderAction::EraseAndRetire, topic, keys).await
+    }
+
+    /// Sorted, each once. No error repeats a key, since errors end up in logs.
+    fn read_keys(&self) -> Result<Vec<Vec<u8>>, String> {
+        let file = self.keys_file.as_deref().map(read_text).transpose().map_err(|why| format!("--keys-file {why}"))?;
+        let lines = file.iter().flat_map(|text| text.lines()).filter(|line| !line.is_empty());
+        let bytes = |(text, number): (&str, usize)| match self.hex {
+            true => from_hex(text).ok_or(format!("--hex: key number {number} is not pairs of hexadecimal digits")),
+            false => Ok(text.as_bytes().to_vec()),
+        };
+        let texts = self.keys.iter().map(String::as_str).chain(lines);
+        let mut keys = texts.zip(1..).map(bytes).collect::<Result<Vec<_>, _>>()?;
+        keys.sort_unstable();
+        keys.dedup();
+        match keys.len() {
+            0 if self.topic.is_some() => Err("--keys-file: the file has no key, and nothing was changed".into()),
+            count if count > ORDER_KEYS_MAX => {
+                let most = grouped(ORDER_KEYS_MAX as u64);
+                Err(format!("one order takes at most {most} keys, and nothing was changed. Split the file"))
+            }
+            _ => Ok(keys),
+        }
+    }
+
+    async fn print_list(&self, client: &KafkaClient) -> Result<(), String> {
+        let list = client.orders(None).await?;
+        let receipts: Vec<_> = list.orders.into_iter().map(|it| Receipt::new(list.cluster_id.clone(), it)).collect();
+        let row = |Receipt { order, is_complete, .. }: &Receipt| {
+            let state = if *is_complete { "complete" } else { "not complete" };
+            vec![order.id.to_string(), timestamp_text(order.given_ms), state.to_owned(), order_text(order)]
+        };
+        match self.shared.json {
+            true => print_json(&receipts),
+            false => print_table(&["ORDER", "GIVEN", "STATE", "WHAT"], receipts.iter().map(row)),
+        }
+        Ok(())
+    }
+}
+
+fn from_hex(text: &str) -> Option<Vec<u8>> {
+    let digits: Vec<u32> = text.trim().chars().map(|digit| digit.to_digit(16)).collect::<Option<_>>()?;
+    digits.chunks(2).map(|pair| u8::try_from(pair.first()? * 16 + pair.get(1)?).ok()).collect()
+}

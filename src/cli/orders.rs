@@ -1,0 +1,138 @@
+//! What `ottla erase` and `ottla encryption` share: giving an order, the wait for it, and its receipt.
+//!
+//! Invariants: an order goes on whether or not the command waits. The exit code is 0 only if all was reached. With
+//! `--json`, standard output has one line.
+
+use std::fs::OpenOptions;
+use std::io::Write;
+use std::os::unix::fs::OpenOptionsExt;
+use std::path::{Path, PathBuf};
+use std::process::ExitCode;
+use std::time::Duration;
+
+use clap::Args;
+
+use super::client::ClientArgs;
+use super::output::print_json;
+use super::progress::ProgressLine;
+use super::streaming::warn;
+use super::{print_error, print_line};
+use ottla_base::env::Env;
+use ottla_client::KafkaClient;
+use ottla_facts::SilentNode;
+use ottla_facts::orders::{OrderAction, OrderFacts};
+use ottla_tools::receipt::Receipt;
+
+/// The exit code of an order that has not reached everything.
+const NOT_REACHED: u8 = 3;
+const POLL_PAUSE: Duration = Duration::from_millis(200);
+/// After so long a broker that hangs is left for the next.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(15);
+/// How long a broker may take to learn of an order that another one has taken.
+const UNKNOWN_TIMEOUT: Duration = Duration::from_secs(3);
+
+// A doc comment would become the help of the command.
+#[derive(Args)]
+pub(super) struct OrderArgs {
+    /// Wait so many seconds at most, also for brokers that are away [default: until the live brokers and the tier are
+    /// done]
+    #[arg(long, value_name = "SECONDS", global = true)]
+    timeout: Option<u32>,
+
+    /// Write the receipt to this file, as JSON [default for an erasure: erasure-TOPIC-ORDER.json]
+    #[arg(long, value_name = "FILE", global = true)]
+    receipt: Option<PathBuf>,
+
+    /// Print one line of JSON
+    #[arg(long, global = true)]
+    pub json: bool,
+
+    /// Do not ask
+    #[arg(long, short = 'y', global = true)]
+    pub yes: bool,
+
+    #[command(flatten)]
+    pub client: ClientArgs,
+}
+
+impl OrderArgs {
+    /// A client that outlasts its bootstrap broker.
+    pub(super) async fn connect(&self, env: &Env) -> Result<KafkaClient, String> {
+        Ok(self.client.connect(env).await?.with_request_timeout(REQUEST_TIMEOUT).rotating().await?)
+    }
+
+    /// Gives an order, and ends with its receipt.
+    pub(super) async fn give(
+        &self,
+        client: &KafkaClient,
+        action: OrderAction,
+        topic: &str,
+        keys: &[Vec<u8>],
+    ) -> Result<ExitCode, String> {
+        let given = client.give_order(action, topic, keys).await?;
+        for SilentNode { node, why } in &given.unconfirmed {
+            warn(&format!("node {node} has not confirmed the order: {why}"));
+        }
+        let id = given.id;
+        print_error(&format!("Order {id} is given. If this command ends early: ottla erase --order {id}"));
+        self.follow(client, id).await
+    }
+
+    /// Waits for an order, prints its receipt and stores it.
+    pub(super) async fn follow(&self, client: &KafkaClient, id: u32) -> Result<ExitCode, String> {
+        let receipt = self.wait(client, id).await?;
+        if self.json {
+            print_json(&receipt);
+        } else {
+            print_line(&receipt);
+        }
+        let OrderFacts { topic, keys, .. } = &receipt.order;
+        // The name comes from the cluster, and must not lead into another folder.
+        let default = || (*keys > 0).then(|| format!("erasure-{}-{id}.json", topic.replace('/', "_")).into());
+        if let Some(file) = self.receipt.clone().or_else(default) {
+            let shown = file.display();
+            store(&receipt, &file).map_err(|why| {
+                format!("--receipt {shown}: {why}. The order stands: `ottla erase --order {id} --receipt FILE`")
+            })?;
+            print_error(&format!("The receipt is in {shown}."));
+        }
+        Ok(if receipt.is_complete { ExitCode::SUCCESS } else { ExitCode::from(NOT_REACHED) })
+    }
+
+    async fn wait(&self, client: &KafkaClient, id: u32) -> Result<Receipt, String> {
+        let (env, began) = (client.env(), client.env().now());
+        let mut line = ProgressLine::new("order", began);
+        let mut known = None;
+        loop {
+            let answer = client.orders(Some(id)).await;
+            let is_late = self.timeout.is_some_and(|limit| env.now() >= began + Duration::from_secs(limit.into()));
+            match answer.map(|mut list| list.orders.pop().map(|order| Receipt::new(list.cluster_id, order))) {
+                Ok(Some(receipt)) if self.is_over(&receipt.order) => return Ok(receipt),
+                Ok(Some(receipt)) => {
+                    let (done, left) = (receipt.reached.len(), receipt.not_reached.len());
+                    line.show(env.now(), &format!("{done} of {} places are done", done + left), Vec::new());
+                    known = Some(receipt);
+                }
+                Ok(None) if known.is_some() || env.now() < began + UNKNOWN_TIMEOUT => {}
+                Ok(None) => return Err(format!("there is no order {id}, or you may not describe its topic")),
+                Err(error) if known.is_none() => return Err(error.into()),
+                Err(error) => line.show(env.now(), "waiting for the cluster", vec![error.into()]),
+            }
+            if let Some(receipt) = known.take_if(|_| is_late) {
+                return Ok(receipt);
+            }
+            env.sleep(POLL_PAUSE).await;
+        }
+    }
+
+    fn is_over(&self, order: &OrderFacts) -> bool {
+        let are_away = !order.awaited.is_empty() && order.awaited.iter().all(|(_, is_away)| *is_away);
+        order.completed_ms.is_some() || (self.timeout.is_none() && are_away && !order.awaits_tier)
+    }
+}
+
+/// The file is closed to others, because its hashes confirm a guess of a key.
+fn store(receipt: &Receipt, path: &Path) -> std::io::Result<()> {
+    let mut file = OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(path)?;
+    file.write_all((serde_json::to_string_pretty(receipt)? + "\n").as_bytes())
+}

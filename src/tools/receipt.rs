@@ -1,0 +1,108 @@
+//! The receipt of an order to erase records or to change keys: what was reached, what was not, and what no broker can.
+//!
+//! Invariants: it claims only what a node or the tier has reported. It holds hashes of record keys, never a key. Pure.
+
+use std::fmt;
+
+use serde::{Deserialize, Serialize};
+
+use ottla_base::phrases::{counted, printable};
+use ottla_base::timestamps::timestamp_text;
+use ottla_facts::orders::{OrderAction, OrderFacts, OrderWork};
+
+const COPIES: &str = "what consumers have read, and other topics or clusters: dead letters, changelogs, mirrors";
+const OTHER_KEYS: &str = "the same data under other keys, and records with these keys that came after the order";
+const READABLE_BACKUPS: &str = "older backups, snapshots of disks, older versions of objects, and blocks that a disk \
+                                has freed: the records can still be read there";
+const OLD_RINGS: &str = "older copies of a key ring or of the tier's keys: they open older backups until you rotate \
+                         the root key and destroy the old one";
+const PLAIN_BACKUPS: &str = "backups, snapshots and freed blocks from before the topic was encrypted";
+const OLD_ROOT: &str = "the old root key at its source: remove it there once no backup that you need depends on it";
+
+/// A receipt, as its file has it.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Receipt {
+    pub cluster_id: String,
+    /// True if `not_reached` is empty.
+    pub is_complete: bool,
+    pub reached: Vec<String>,
+    pub not_reached: Vec<String>,
+    /// What no order can reach.
+    pub out_of_reach: Vec<String>,
+    pub order: OrderFacts,
+}
+
+impl Receipt {
+    pub fn new(cluster_id: String, order: OrderFacts) -> Receipt {
+        let of_nodes = order.nodes.iter().map(|(node, work)| done(&order, &format!("node {node}"), work, "log"));
+        let reached = of_nodes.chain(order.tier.iter().map(|work| done(&order, "the tier", work, "pack"))).collect();
+        let awaited = order.awaited.iter().map(|(node, is_away)| match is_away {
+            true => format!("node {node} is away: it carries out the order when it returns"),
+            false => format!("node {node} has not finished"),
+        });
+        let departed = |node| format!("node {node} left the cluster without carrying out the order: wipe its disks");
+        let mut not_reached: Vec<String> = awaited.chain(order.departed.iter().map(departed)).collect();
+        not_reached.extend(order.awaits_tier.then(|| "the tier has not finished".to_owned()));
+        if not_reached.is_empty() && order.completed_ms.is_none() {
+            not_reached.push("the controller has not completed the order".to_owned());
+        }
+        let out_of_reach: &[&str] = match order.action {
+            OrderAction::Erase => &[READABLE_BACKUPS, COPIES, OTHER_KEYS],
+            OrderAction::EraseAndRetire => &[OLD_RINGS, PLAIN_BACKUPS, COPIES, OTHER_KEYS],
+            OrderAction::Retire | OrderAction::RetireDeleted => &[OLD_RINGS, PLAIN_BACKUPS],
+            OrderAction::RotateRoot => &[OLD_ROOT],
+            OrderAction::Rotate => &[],
+        };
+        let out_of_reach = out_of_reach.iter().map(ToString::to_string).collect();
+        Receipt { cluster_id, is_complete: not_reached.is_empty(), reached, not_reached, out_of_reach, order }
+    }
+}
+
+/// What an order asks for: `erase 2 keys from topic orders`.
+pub fn order_text(order: &OrderFacts) -> String {
+    let (topic, keys) = (printable(&order.topic), counted(order.keys, "key"));
+    match order.action {
+        OrderAction::Erase => format!("erase {keys} from topic {topic}"),
+        OrderAction::EraseAndRetire => format!("erase {keys} from topic {topic}, and retire its encryption keys"),
+        OrderAction::Rotate => format!("give topic {topic} a new encryption key"),
+        OrderAction::Retire => format!("retire the encryption keys of topic {topic}"),
+        OrderAction::RotateRoot => "rotate the root key".to_owned(),
+        OrderAction::RetireDeleted => "retire the encryption keys of deleted topics".to_owned(),
+    }
+}
+
+impl fmt::Display for Receipt {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Receipt { cluster_id, order, .. } = self;
+        writeln!(f, "Order {} of cluster {}: {}.", order.id, printable(cluster_id), order_text(order))?;
+        write!(f, "Given at {}; ", timestamp_text(order.given_ms))?;
+        match order.completed_ms.filter(|_| self.is_complete) {
+            Some(at_ms) => write!(f, "complete at {}.", timestamp_text(at_ms))?,
+            None => write!(f, "NOT COMPLETE.")?,
+        }
+        let parts = [
+            ("Reached", &self.reached),
+            ("Not reached", &self.not_reached),
+            ("No broker can reach", &self.out_of_reach),
+        ];
+        for (heading, lines) in parts.into_iter().filter(|(_, lines)| !lines.is_empty()) {
+            write!(f, "\n{heading}:")?;
+            lines.iter().try_for_each(|line| write!(f, "\n  {}", printable(line)))?;
+        }
+        Ok(())
+    }
+}
+
+fn done(order: &OrderFacts, who: &str, work: &OrderWork, place: &str) -> String {
+    let (records, places) = (counted(work.records_removed, "record"), counted(work.places, place));
+    let destroyed = format!("{} destroyed", counted(work.keys_destroyed.len(), "encryption key"));
+    let what = match order.action {
+        OrderAction::Erase => format!("{records} removed, {places}"),
+        OrderAction::EraseAndRetire => format!("{records} removed, {places}, {destroyed}"),
+        OrderAction::Retire => format!("{places}, {destroyed}"),
+        OrderAction::RetireDeleted => destroyed,
+        OrderAction::Rotate => "new data gets the new key".to_owned(),
+        OrderAction::RotateRoot => format!("its keys are wrapped by root key {}", work.root),
+    };
+    format!("{who}, at {}: {what}", timestamp_text(work.at_ms))
+}
