@@ -84,8 +84,15 @@ impl Config {
         let row = broker_row(name);
         let sensitive = row.is_none_or(SettingRow::sensitive);
         let shown = row.filter(|_| !sensitive);
-        let synonyms = self.synonyms(name, sensitive);
+        let mut synonyms = self.synonyms(name, sensitive);
         let text = match name {
+            // Tools ask this key whether topics can be tiered.
+            "remote.log.storage.system.enable" if self.has_tier() => {
+                let (value, source) = (Some("true".to_owned()), SettingSource::File.code());
+                synonyms.retain(|synonym| synonym.source != source);
+                synonyms.insert(0, Synonym { name: name.to_owned(), value: value.clone(), source });
+                value
+            }
             "log.dir" if !self.is_set(name) => default_of(name),
             _ => self.text_or_default(name).map(str::to_owned),
         };

@@ -88,6 +88,7 @@ impl Config {
             return Err(format!("requirement failed: {why}"));
         }
         check_cordoned(&next)?;
+        next.check_tier_defaults().map_err(|why| wrapped(&why))?;
         for name in THREAD_COUNTS {
             self.check_thread_count(&next, name)?;
         }

@@ -12,8 +12,8 @@
 //! * `startup`, `group_limits` and `listeners` refuse what does not fit together, `honoured_values` what only Java
 //!   could do.
 //! * `client` is the file of a command; `java_pattern` reads regular expressions as Java does.
-//! * `topics`, `groups`, `subscriptions` and `dynamic` are the settings that change while running; `describe` is
-//!   DescribeConfigs, `manual` the documentation.
+//! * `topics`, `tiering`, `groups`, `subscriptions` and `dynamic` are the settings that change while running;
+//!   `describe` is DescribeConfigs, `manual` the documentation.
 //!
 //! Invariants: everything here is pure: files, environment and command line arrive as texts. Metadata is not known
 //! here; it hands over its overrides as plain maps. Sentences that clients see are Kafka's.
@@ -46,6 +46,7 @@ mod spellings;
 mod startup;
 mod subscriptions;
 mod table;
+mod tiering;
 mod topics;
 mod typed;
 mod unknown;

@@ -41,12 +41,7 @@ impl Config {
         if topic.ottla_encrypt && self.broker().root_key_source().is_none() {
             return Err(NO_ROOT_KEY.into());
         }
-        if topic.remote_storage_enable {
-            return Err("Tiered Storage functionality is disabled in the broker. \
-                        Topic cannot be configured with remote log storage."
-                .into());
-        }
-        Ok(())
+        if topic.remote_storage_enable { self.check_tiered(&topic) } else { Ok(()) }
     }
 
     /// Every setting of a topic with these values of its own, as DescribeConfigs answers.

@@ -1,12 +1,13 @@
 //! The settings of topics that a mirror does not copy, for the mirror and for the check that foretells it. Pure.
 
 /// The beginnings of keys that are about the source's brokers, its storage or its plugins.
-const OF_THE_SOURCE: [&str; 8] = [
+const OF_THE_SOURCE: [&str; 9] = [
     "confluent.",
     "redpanda.",
     "mirror.",
     "remote.",
     "local.retention.",
+    "ottla.tier.",
     "message.format.version",
     "leader.replication.throttled.",
     "follower.replication.throttled.",

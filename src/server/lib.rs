@@ -26,6 +26,7 @@ mod security;
 mod token_keys;
 mod unsynced;
 mod web_services;
+mod without_tier;
 
 use std::collections::BTreeMap;
 use std::future::pending;
@@ -478,6 +479,7 @@ async fn check_data(
 ) -> Result<(), String> {
     if config.has_role("broker") {
         restored::check(partitions, metadata, &quorum::settings(config, addresses))?;
+        without_tier::check(config, &metadata.image())?;
     }
     let (partitions, image) = (partitions.clone(), metadata.image());
     if config.broker().ottla_unclean_start_enable || quorum::is_one_of_several(config) || image.brokers.len() > 1 {

@@ -30,5 +30,6 @@ pub mod sessions;
 pub mod settings;
 pub mod tasks;
 pub mod tier;
+mod tiered_settings;
 pub mod tokens;
 pub mod topics;

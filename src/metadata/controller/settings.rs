@@ -7,6 +7,7 @@ use crate::controller::balancing::orders::on_settings;
 use crate::controller::round::{ControllerRequest, Round};
 use crate::controller::rules::MIN_ISR;
 use crate::controller::tier::on_topic_settings;
+use crate::controller::tiered_settings;
 use ottla_base::error::{ApiError, ErrorCode};
 use ottla_base::ids::BrokerId;
 use ottla_image::ClusterImage;
@@ -90,7 +91,15 @@ fn alter(round: &mut Round, request: &SettingAlteration) -> Result<(), ApiError>
     check_min_isr(image, request, &current, &next)?;
     check_cordons_allowed(image, request, &current)?;
     check_lengths(&current, &next)?;
-    round.rules().check(*kind, name, &next)?;
+    if *kind == ResourceKind::Topic {
+        tiered_settings::check_topic(image, round.rules(), name, &next)?;
+        tiered_settings::check_turning_off(image, name, &current, &next)?;
+    } else {
+        round.rules().check(*kind, name, &next)?;
+    }
+    if *kind == ResourceKind::Broker {
+        tiered_settings::check_default_policy(image, round.rules(), name, (&current, &next))?;
+    }
     check_exists(image, *kind, name)?;
     let removed = current.keys().filter(|key| !next.contains_key(*key)).map(|key| (key, None));
     let set = next.iter().filter(|(key, value)| current.get(*key) != Some(value));

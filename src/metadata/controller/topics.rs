@@ -7,6 +7,7 @@ use crate::controller::partitions::{MutationQuota, bad_assignment, check_assignm
 use crate::controller::placement;
 use crate::controller::round::{ControllerRequest, Round};
 use crate::controller::rules::{Rules, TopicDefaults};
+use crate::controller::tiered_settings;
 use ottla_base::error::{ApiError, ErrorCode};
 use ottla_base::ids::{BrokerId, PartitionIndex, TopicId, TopicName, check_topic_name};
 use ottla_image::ClusterImage;
@@ -108,7 +109,7 @@ pub fn create(
 ) -> Result<(Vec<MetadataRecord>, CreatedTopic), ApiError> {
     let (image, rules) = (round.image(), round.rules());
     check_new_name(image, &topic.name)?;
-    let configs = checked_configs(topic, rules)?;
+    let configs = checked_configs(image, topic, rules)?;
     let assigned = !topic.assignments.is_empty();
     let replicas = if assigned {
         assigned_replicas(image, topic)?
@@ -151,7 +152,11 @@ fn check_new_name(image: &ClusterImage, name: &str) -> Result<(), ApiError> {
     }
 }
 
-fn checked_configs(topic: &NewTopic, rules: &Rules) -> Result<BTreeMap<String, String>, ApiError> {
+fn checked_configs(
+    image: &ClusterImage,
+    topic: &NewTopic,
+    rules: &Rules,
+) -> Result<BTreeMap<String, String>, ApiError> {
     let absent: Vec<&str> =
         topic.configs.iter().filter(|(_, value)| value.is_none()).map(|(key, _)| key.as_str()).collect();
     if !absent.is_empty() {
@@ -161,7 +166,7 @@ fn checked_configs(topic: &NewTopic, rules: &Rules) -> Result<BTreeMap<String, S
     let configs: BTreeMap<String, String> =
         topic.configs.iter().filter_map(|(key, value)| Some((key.clone(), value.clone()?))).collect();
     if !configs.is_empty() {
-        rules.check(ResourceKind::Topic, &topic.name, &configs)?;
+        tiered_settings::check_topic(image, rules, &topic.name, &configs)?;
     }
     Ok(configs)
 }

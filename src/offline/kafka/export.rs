@@ -54,13 +54,18 @@ pub fn export(env: &Env, transfer: &Transfer<'_>) -> Result<TransferReport, Stri
         .ok_or("no directory holds the metadata of the cluster. Name that of a controller, too")?;
     refuse_mirroring(source)?;
     let logs = best_logs(&dirs, source, &mut notes)?;
+    refuse_tiered(source, &logs)?;
     let bytes = logs.values().map(|log| log.state.bytes).sum();
     let targets = TargetDirs::take(env, transfer, UnfinishedMark::Export, (&source.cluster_id.to_string(), bytes))?;
     let LockedDir { path, identity, .. } = &targets.directories[0];
     let directory_id = identity.as_ref().map(|identity| identity.directory_id).unwrap_or_default();
     write_logs(transfer, source, &logs, path)?;
     let placement: Placement = logs.iter().map(|(id, log)| (*id, (directory_id, log.epoch))).collect();
-    let knows = |_, key: &str, _: &str| !OWN_PREFIXES.iter().any(|prefix| key.starts_with(prefix));
+    // Kafka does not start with a tiered topic unless it has a tier of its own.
+    let knows = |_, key: &str, value: &str| {
+        let is_tiered = key == "remote.storage.enable" && value.trim().eq_ignore_ascii_case("true");
+        !is_tiered && !OWN_PREFIXES.iter().any(|prefix| key.starts_with(prefix))
+    };
     let records = Heir { node: transfer.node(), placement: &placement, knows: &knows }.records(source, &mut notes);
     if source.acls.memberships().any(|membership| source.acls.is_marked(&membership)) {
         notes.push("Kafka has no roles: give their members ACLs of their own".into());
@@ -105,6 +110,24 @@ pub(super) fn refuse_mirroring(source: &ClusterImage) -> Result<(), String> {
     Err(format!(
         "a mirror still copies {}, and Kafka cannot go on with that. Start the cluster and run `ottla cluster-mirrors \
          --stop`, with --force if the mirror's source is gone",
+        listed(&names)
+    ))
+}
+
+/// An export reads only the directories, and Kafka cannot read the tier.
+fn refuse_tiered(source: &ClusterImage, logs: &BTreeMap<TopicIdPartition, SourceLog<'_>>) -> Result<(), String> {
+    let lacks_records = |(id, log): &(&TopicIdPartition, &SourceLog<'_>)| {
+        source.tier.tiered(**id).is_some_and(|tiered| tiered.start < tiered.end.min(log.state.log_start))
+    };
+    let topics = logs.iter().filter(lacks_records).filter_map(|(id, _)| source.topics.by_id(id.topic));
+    let mut names: Vec<&str> = topics.map(|topic| &*topic.name).collect();
+    names.dedup();
+    if names.is_empty() {
+        return Ok(());
+    }
+    Err(format!(
+        "records of {} are only in the tier, which Kafka cannot read. Start the cluster, set \
+         ottla.tier.fetch.back=true on each such topic, and wait until `ottla status` shows nothing of it in the tier",
         listed(&names)
     ))
 }

@@ -139,8 +139,8 @@ fn check_source(transfer: &Transfer<'_>, dirs: &[KafkaDir], source: &ClusterImag
     match source.settings.names(ResourceKind::Topic).find(is_tiered) {
         None => Ok(()),
         Some(name) => Err(format!(
-            "topic {name} has remote.storage.enable, so only its newest records are in the directories. Copy the \
-             running cluster with `ottla cluster-mirrors`"
+            "topic {name} has remote.storage.enable, so only its newest records are in the directories, and Ottla \
+             does not read Kafka's tier. Copy the running cluster with `ottla cluster-mirrors`"
         )),
     }
 }

@@ -66,8 +66,9 @@ rules! {
         "Change those clients to one of the other mechanisms first.";
     PLUGIN Task "plugin" "The brokers run Java classes, which Ottla cannot run",
         "Leave these settings out at the target. ACLs, quotas and /metrics may replace what the classes do.";
-    TIERED Task "tiered-storage" "Tiered storage is on, and Ottla keeps all records on its own disks",
-        "Add the remote tier to the size and the time, which count only the brokers' disks; or shorten the retention.";
+    TIERED Task "tiered-storage" "Tiered storage is on, and Ottla has a tier of its own: it does not read Kafka's",
+        "The mirror copies the remote tier through the brokers: add it to the size and the time, which count only \
+         their disks. Set ottla.tier.url, and remote.storage.enable on the copies.";
     BROKER_SETTINGS Task "broker-settings" "Settings of brokers do not move, and the target may have other values",
         "Put those that you want to keep into the target's server.properties.";
     REFUSED_VALUE Task "refused-value" "Ottla refuses these values, so its own defaults would hold",

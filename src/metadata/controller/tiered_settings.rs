@@ -1,0 +1,108 @@
+//! The checks of a tiered topic's settings that need the image: the defaults that were set while running, and what is
+//! in the tier. Pure.
+//!
+//! Invariant: no change of a setting drops records that are only in the tier, unless `remote.log.delete.on.disable`
+//! asks for that.
+
+use crate::controller::rules::Rules;
+use ottla_base::error::{ApiError, ErrorCode};
+use ottla_image::ClusterImage;
+use ottla_image::settings::{ResourceKind, SettingMap};
+
+const TIERED: &str = "remote.storage.enable";
+const POLICY: &str = "cleanup.policy";
+const DEFAULT_POLICY: &str = "log.cleanup.policy";
+/// What a tiered topic is checked for. The default of each is the broker's key with `log.` in front.
+const INHERITED: [&str; 7] = [
+    POLICY,
+    "retention.ms",
+    "retention.bytes",
+    "local.retention.ms",
+    "local.retention.bytes",
+    "remote.copy.lag.ms",
+    "remote.copy.lag.bytes",
+];
+
+/// Checks the settings that a topic will have of its own. The rules know only the defaults of the start, so a tiered
+/// topic is checked with those of the cluster, and with those of each broker that has its own.
+pub(super) fn check_topic(image: &ClusterImage, rules: &Rules, name: &str, own: &SettingMap) -> Result<(), ApiError> {
+    if !is_on(own, TIERED) {
+        return rules.check(ResourceKind::Topic, name, own);
+    }
+    let of_cluster = image.settings.of(ResourceKind::Broker, "");
+    let brokers = image.settings.names(ResourceKind::Broker).filter(|broker| !broker.is_empty());
+    [""].into_iter().chain(brokers).try_for_each(|broker| {
+        let of_broker = image.settings.of(ResourceKind::Broker, broker);
+        rules.check(ResourceKind::Topic, name, &inheriting(own, [&of_broker, &of_cluster]))
+    })
+}
+
+/// Refuses to turn tiering off while that would lose records unasked.
+pub(super) fn check_turning_off(
+    image: &ClusterImage,
+    name: &str,
+    current: &SettingMap,
+    next: &SettingMap,
+) -> Result<(), ApiError> {
+    if !is_on(current, TIERED) || is_on(next, TIERED) || is_on(next, "remote.log.delete.on.disable") {
+        return Ok(());
+    }
+    let has_runs = || image.topics.by_name(name).is_some_and(|topic| image.tier.has_runs(topic.id));
+    let why = if ![current, next].iter().any(|settings| is_on(settings, "ottla.tier.fetch.back")) {
+        "It is invalid to disable remote storage without deleting remote data. If you want to keep the remote data and \
+         turn to read only, please set `remote.storage.enable=true,remote.log.copy.disable=true`. If you want to \
+         disable remote storage and delete all remote data, please set \
+         `remote.storage.enable=false,remote.log.delete.on.disable=true`. To keep all records on the brokers instead, \
+         first set `ottla.tier.fetch.back=true`."
+    } else if has_runs() {
+        "The topic still has records in the tier. Keep `remote.storage.enable=true,ottla.tier.fetch.back=true` until \
+         `ottla status` shows none there, and then try again."
+    } else {
+        return Ok(());
+    };
+    Err(ApiError::new(ErrorCode::InvalidConfig, why))
+}
+
+/// Refuses a default of `broker`, or of all brokers, under which a tiered topic would be compacted.
+pub(super) fn check_default_policy(
+    image: &ClusterImage,
+    rules: &Rules,
+    broker: &str,
+    (current, next): (&SettingMap, &SettingMap),
+) -> Result<(), ApiError> {
+    if current.get(DEFAULT_POLICY) == next.get(DEFAULT_POLICY) {
+        return Ok(());
+    }
+    let inherits = |name: &&str| {
+        let own = image.settings.of(ResourceKind::Topic, name);
+        is_on(&own, TIERED) && !own.contains_key(POLICY)
+    };
+    let Some(topic) = image.settings.names(ResourceKind::Topic).find(inherits) else { return Ok(()) };
+    let of_cluster = image.settings.of(ResourceKind::Broker, "");
+    let policy = next.get(DEFAULT_POLICY).or(of_cluster.get(DEFAULT_POLICY).filter(|_| !broker.is_empty()));
+    // Only the policy is judged: Kafka lets the other defaults change under a topic.
+    let mut settings = SettingMap::from([(TIERED.to_owned(), "true".to_owned())]);
+    settings.extend(["retention.ms", "retention.bytes"].map(|key| (key.to_owned(), "-1".to_owned())));
+    settings.extend(["local.retention.ms", "local.retention.bytes"].map(|key| (key.to_owned(), "-2".to_owned())));
+    settings.extend(policy.map(|policy| (POLICY.to_owned(), policy.clone())));
+    rules.check(ResourceKind::Topic, topic, &settings).map_err(|why| {
+        let advice = format!("The tiered topic {topic} follows {DEFAULT_POLICY}: first give it {POLICY}=delete.");
+        ApiError::new(why.code, format!("{} {advice}", why.message))
+    })
+}
+
+/// A topic's own settings over the first of the `defaults` that has each.
+fn inheriting(own: &SettingMap, defaults: [&SettingMap; 2]) -> SettingMap {
+    let mut all = own.clone();
+    for key in INHERITED.into_iter().filter(|key| !own.contains_key(*key)) {
+        let Some(text) = defaults.iter().find_map(|settings| settings.get(&format!("log.{key}"))) else { continue };
+        // For a broker every negative retention is unlimited; a topic knows only -1.
+        let is_unlimited = key == "retention.ms" && text.trim().starts_with('-');
+        all.insert(key.to_owned(), if is_unlimited { "-1".to_owned() } else { text.clone() });
+    }
+    all
+}
+
+fn is_on(settings: &SettingMap, key: &str) -> bool {
+    settings.get(key).is_some_and(|value| value.trim().eq_ignore_ascii_case("true"))
+}

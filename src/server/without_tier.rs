@@ -1,0 +1,25 @@
+//! Refuses the start of a broker without `ottla.tier.url` in a cluster whose consumers need the tier.
+
+use ottla_base::phrases::counted;
+use ottla_config::Config;
+use ottla_metadata::ClusterImage;
+
+/// A broker that has no metadata yet passes; it reports the condition `tier_fails` once it knows.
+pub(super) fn check(config: &Config, image: &ClusterImage) -> Result<(), String> {
+    if config.has_tier() || config.broker().ottla_unclean_start_enable || !image.tier.is_used() {
+        return Ok(());
+    }
+    let mut tiered = image.topics.iter().filter(|topic| image.tier.has_runs(topic.id));
+    let Some(first) = tiered.next() else { return Ok(()) };
+    let others = match tiered.count() {
+        0 => String::new(),
+        count => format!(" and {}", counted(count, "other topic")),
+    };
+    Err(format!(
+        "ottla.tier.url is not set, and the tier has records of {}{others}. Nothing was changed. Set it as it was \
+         before. To do without the tier, then give each such topic ottla.tier.fetch.back=true, and later \
+         remote.storage.enable=false. If the bucket is lost for good, start with ottla.unclean.start.enable=true, and \
+         give them remote.storage.enable=false,remote.log.delete.on.disable=true",
+        first.name
+    ))
+}
