@@ -15,6 +15,9 @@ use ottla_tools::doctor::{self, Target};
 /// Without --write nothing is changed. For a listener with TLS or SASL, name a client properties file
 /// with --command-config; a probe that its user is not allowed to make is shown as a difference.
 ///
+/// Of an Ottla broker it also lists the conditions of health that hold, such as uploads to the tier that fail. They do
+/// not change the exit code: `ottla status` judges them.
+///
 /// Exit code: 0 all is as in Kafka 4.4, 1 something is missing or differs, 2 the broker cannot be asked.
 #[derive(Args)]
 pub(super) struct Doctor {

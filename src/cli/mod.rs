@@ -61,6 +61,7 @@ mod signals;
 mod status;
 mod storage;
 mod streaming;
+mod tier_view;
 mod topic_verbs;
 mod topics;
 mod transactions;

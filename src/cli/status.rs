@@ -3,17 +3,22 @@
 use std::process::ExitCode;
 
 use clap::Args;
+use futures_util::future::join;
 use serde::Serialize;
 
 use super::client::{ClientArgs, run_command};
 use super::output::{print_json, print_table};
 use super::print_line;
+use super::tier_view::print_tier;
 use ottla_base::phrases::{byte_size, counted, grouped, printable, time_span};
-use ottla_client::facts::{ClusterGrade, ClusterStatus, NodeOverview, StatusSource, disk_state};
+use ottla_client::facts::{ClusterGrade, ClusterStatus, NodeOverview, StatusSource, TierOverview, disk_state};
 use ottla_facts::nodes::QuorumFacts;
 use ottla_tools::balancing::BalancingOrders;
 
 /// Say whether the cluster is well, and show its nodes, disks and quorum.
+///
+/// With a tier or with encryption it also shows what is on the brokers, what is in the tier, how far uploads lag, and
+/// which topics are encrypted.
 ///
 /// It needs Describe on the cluster; without that it shows what Metadata tells. With Apache Kafka it shows what the
 /// Admin API tells.
@@ -21,13 +26,14 @@ use ottla_tools::balancing::BalancingOrders;
 #[command(after_help = "\
 Exit codes:
   0  the cluster is well
-  1  no broker answers, or the login fails
+  1  no broker answers, the login fails, or there is no such topic
   2  the command line is wrong
   3  degraded: clients are served, but something needs attention, such as under-replicated partitions
   4  impaired: some requests fail, because partitions are offline, the quorum is lost or a disk is full
 
 Examples:
   ottla status
+  ottla status --topic orders
   ottla status --json | jq '.problems[].sentence'")]
 pub(super) struct StatusArgs {
     /// Print one line of JSON
@@ -37,6 +43,10 @@ pub(super) struct StatusArgs {
     /// With --json: add the last hour, in points of ten seconds
     #[arg(long, requires = "json")]
     history: bool,
+
+    /// Show what each partition of this topic has on its leader and in the tier
+    #[arg(long, value_name = "TOPIC")]
+    topic: Option<String>,
 
     #[command(flatten)]
     client: ClientArgs,
@@ -48,6 +58,8 @@ struct StatusWithOrders<'a> {
     status: &'a ClusterStatus,
     /// `None` if the client may not see the settings of the cluster.
     balancing: Option<BalancingOrders>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    tier: Option<TierOverview>,
 }
 
 impl StatusArgs {
@@ -55,15 +67,25 @@ impl StatusArgs {
         let mut grade = ClusterGrade::Well;
         let code = run_command(async |env| {
             let client = self.client.connect(&env).await?;
-            let status = client.cluster_status(self.history).await?;
+            let topic = self.topic.as_deref();
+            let (status, tier) = join(client.cluster_status(self.history), client.tier_overview(topic)).await;
+            let status = status?;
+            let tier = match topic {
+                Some(topic) if client.describe_topics(Some(&[topic]), false).await?.is_empty() => {
+                    return Err(format!("there is no topic {}", printable(topic)));
+                }
+                Some(_) => Some(tier?),
+                None => tier.ok().filter(|tier| !tier.is_empty()),
+            };
             let orders = match status.source {
                 StatusSource::Facts => BalancingOrders::of_settings(&client).await,
                 _ => None,
             };
             if self.json {
-                print_json(&StatusWithOrders { status: &status, balancing: orders })
+                print_json(&StatusWithOrders { status: &status, balancing: orders, tier })
             } else {
-                print_status(&status, orders)
+                print_status(&status, orders);
+                tier.iter().for_each(|tier| print_tier(tier, topic));
             }
             grade = status.grade;
             Ok(())

@@ -19,6 +19,7 @@ pub mod nodes;
 pub mod orders;
 pub mod refusals;
 pub mod roles;
+pub mod tier;
 pub mod transactions;
 
 use serde::de::DeserializeOwned;

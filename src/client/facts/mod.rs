@@ -13,6 +13,7 @@ mod orders;
 mod problems;
 mod refusals;
 mod status;
+mod tier;
 mod transactions;
 mod verdict;
 
@@ -25,5 +26,6 @@ pub use orders::GivenOrder;
 pub use ottla_facts::loads::{PartitionLoad, TopicLoad};
 pub use problems::{ClusterGrade, ClusterProblem, NodeOverview, NodeStanding, ProblemSubject, disk_state};
 pub use refusals::ClusterRefusals;
+pub use tier::TierOverview;
 pub use transactions::{OpenTransactions, TransactionStanding, UnendedTransaction};
 pub use verdict::{ClusterStatus, StatusSource};

@@ -31,6 +31,7 @@ mod quotas;
 mod records;
 mod refusals;
 mod schemas;
+mod tier_parts;
 mod topics;
 mod transactions;
 

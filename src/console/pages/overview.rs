@@ -1,8 +1,9 @@
 //! The first page: one sentence that says whether the cluster is well, a few figures, and the last hour.
 
+use futures_util::future::join;
 use maud::{Markup, html};
 
-use super::{PageRoutes, overview_tables};
+use super::{PageRoutes, overview_tables, tier_parts};
 use crate::kit::charts::{Curve, chart};
 use crate::kit::parts::{Tone, banner, command, name, none, stat};
 use crate::kit::{ConsolePage, MenuEntry, PageOutcome, Visit};
@@ -21,11 +22,14 @@ pub(super) fn routes() -> PageRoutes {
 }
 
 async fn show(visit: Visit) -> PageOutcome {
-    let status = visit.client().cluster_status(true).await?;
+    let client = visit.client();
+    let (status, tier) = join(client.cluster_status(true), client.tier_overview(None)).await;
+    let (status, tier) = (status?, tier.unwrap_or_default());
     let body = html! {
         div.verdict { (verdict(&visit, &status)) }
         (figures(&visit, &status))
         // Each part keeps its place, so that a refresh changes only what differs.
+        div { (tier_parts::of_cluster(&tier)) }
         div { @if status.source == StatusSource::Metadata { (without_facts(&visit)) } }
         div { @if status.topics == 0 && status.source == StatusSource::Facts { (first_steps(&visit, &status)) } }
         div.charts { (graphs(&status.history)) }

@@ -16,7 +16,9 @@ use kafka_protocol::protocol::Request;
 use super::report::Check;
 use super::{AdvertisedVersions, CLIENT_ID, TIMEOUT, Target};
 use ottla_base::error::ErrorCode;
+use ottla_base::phrases::printable;
 use ottla_client::{Connector, Destination, KafkaClient, RetryPolicy, text};
+use ottla_facts::nodes::NodeStatusInquiry;
 use ottla_records::batch::rebuild;
 use ottla_records::{BatchBuilder, Codec};
 
@@ -56,6 +58,7 @@ impl Probes<'_> {
     pub(super) async fn run(&mut self, target: &Target) {
         let outcome = self.cluster(target).await;
         self.note("Metadata describes the cluster", outcome);
+        self.conditions().await;
         let outcome = self.unknown_version(target).await;
         self.note("ApiVersions of an unknown version is answered in version 0 (KIP-511)", outcome);
         let outcome = self.order().await;
@@ -106,6 +109,16 @@ impl Probes<'_> {
             self.replicas = std::iter::once(probed.node_id).chain(others).take(REPLICAS_MAX).collect();
         }
         if brokers == 0 { Err("no broker is named".into()) } else { Ok(format!("{brokers} broker(s)")) }
+    }
+
+    /// What is wrong, if the broker is Ottla and tells this client. It is no difference from Kafka.
+    async fn conditions(&mut self) {
+        let client = self.client.with_retries(RetryPolicy::NEVER);
+        let report = client.ask(Destination::Any, &NodeStatusInquiry::default()).await;
+        for it in report.ok().flatten().into_iter().flat_map(|report| report.own.conditions) {
+            let line = format!("{}: {}. {}", it.text, it.details, it.solution);
+            self.cluster.push(("condition".into(), printable(&line).into_owned()));
+        }
     }
 
     /// Some brokers close the connection here, so it is one of its own.

@@ -1,42 +1,58 @@
-//! The list of topics. It takes one Metadata request, and one question to each broker.
+//! The list of topics. It takes one Metadata request, and two questions to each broker.
 
-use futures_util::future::join;
+use futures_util::future::join3;
 use maud::{Markup, html};
 
 use super::shared::{byte_rate, health_badge, may, missing_loads};
 use crate::kit::parts::{command, empty, name};
 use crate::kit::{ConsolePage, Listing, MenuEntry, PageOutcome, Visit};
+use crate::pages::tier_parts::badges;
 use ottla_base::phrases::{byte_size, counted, grouped};
 use ottla_client::facts::TopicLoad;
 use ottla_client::{ReplicationHealth, TopicDescription};
+use ottla_facts::tier::{TierMode, TopicTierFacts};
 use ottla_security::acl::{CLUSTER_NAME, Operation, ResourceType};
 
 struct TopicListRow<'a> {
     topic: &'a TopicDescription,
     health: ReplicationHealth,
     load: Option<&'a TopicLoad>,
+    tier: Option<&'a TopicTierFacts>,
+}
+
+impl TopicListRow<'_> {
+    fn tier_bytes(&self) -> Option<u64> {
+        self.tier.filter(|tier| tier.mode != TierMode::Off).map(|tier| tier.sizes.tier_bytes)
+    }
 }
 
 pub(super) async fn show(visit: Visit) -> PageOutcome {
     let client = visit.client();
-    let (topics, loads) = join(client.describe_topics(None, false), client.topic_loads()).await;
+    let (topics, loads, tier) =
+        join3(client.describe_topics(None, false), client.topic_loads(), client.tier_overview(None)).await;
+    let tier = tier.unwrap_or_default();
     let (topics, with_internal) = (topics?, visit.flag("internal"));
     let rows = topics.iter().filter(|topic| with_internal || !topic.looks_internal()).map(|topic| {
         let load = loads.as_ref().ok().and_then(|loads| loads.topics.get(&topic.name));
-        TopicListRow { topic, health: topic.health(), load }
+        TopicListRow { topic, health: topic.health(), load, tier: tier.topics.get(&topic.name) }
     });
     let rows: Vec<_> = rows.collect();
     let internal = topics.iter().filter(|topic| topic.looks_internal()).count();
     let switch = visit.here().with("page", "").with("internal", if with_internal { "" } else { "true" });
     let table = Listing::new("Topics", &rows)
         .searched(|row| row.topic.name.clone())
-        .column("Name", |row| html! { a href=(visit.topic_link(&row.topic.name)) { (name(&row.topic.name)) } })
+        .column("Name", |row| {
+            html! { a href=(visit.topic_link(&row.topic.name)) { (name(&row.topic.name)) } (badges(row.tier)) }
+        })
         .sorted(|a, b| a.topic.name.cmp(&b.topic.name))
         .column("Health", |row| health_badge(row.health))
         .sorted(|a, b| b.health.cmp(&a.health))
         .number("Partitions", |row| Some(row.topic.partitions.len() as u64), grouped)
         .number("Replicas", |row| Some(row.topic.replication_factor() as u64), grouped)
-        .number("Size", |row| Some(row.load?.bytes), byte_size)
+        .number("Size", |row| Some(row.load?.bytes), byte_size);
+    let has_tier = rows.iter().any(|row| row.tier_bytes().is_some());
+    let table = if has_tier { table.number("In the tier", |row| row.tier_bytes(), byte_size) } else { table };
+    let table = table
         .number("In", |row| Some(row.load?.bytes_in_per_s), byte_rate)
         .number("Out", |row| Some(row.load?.bytes_out_per_s), byte_rate)
         .tools(html! { @if internal > 0 {

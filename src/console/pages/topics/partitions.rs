@@ -3,15 +3,18 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use futures_util::future::join;
 use maud::{Markup, html};
 
 use super::shared::{byte_rate, health_badge, may, missing_loads, named_topic, topic_page};
 use crate::kit::parts::{Tone, badge, none, stat};
 use crate::kit::{Listing, PageOutcome, Visit};
+use crate::pages::tier_parts;
 use ottla_base::ids::{BrokerId, PartitionIndex};
 use ottla_base::phrases::{byte_size, counted, grouped};
-use ottla_client::facts::{PartitionLoads, TopicLoad};
+use ottla_client::facts::{PartitionLoads, TierOverview, TopicLoad};
 use ottla_client::{PartitionDescription, ReplicationHealth, RetryPolicy, TopicDescription};
+use ottla_facts::tier::TopicTierFacts;
 use ottla_security::acl::{CLUSTER_NAME, Operation, ResourceType};
 
 /// The controller knows the reassignments, and the page must not wait for one that is missing.
@@ -19,15 +22,18 @@ const CONTROLLER_TIMEOUT: Duration = Duration::from_secs(2);
 
 pub(super) async fn show(visit: Visit) -> PageOutcome {
     let topic = named_topic(&visit).await?;
-    let answer = visit.client().partition_loads(&topic.name).await;
+    let client = visit.client();
+    let (answer, tier) = join(client.partition_loads(&topic.name), client.tier_overview(Some(&topic.name))).await;
+    let tier = tier.unwrap_or_default();
+    let stored = tier.topics.get(&topic.name);
     let moves = reassignments(&visit, &topic).await;
     let body = html! {
         (missing_loads(answer.as_ref().map(|loads| &loads.silent[..])))
-        @if let Ok(loads) = &answer { (figures(&loads.total)) }
-        (table(&visit, &topic, answer.as_ref().ok(), &moves))
+        @if let Ok(loads) = &answer { (figures(&loads.total, stored)) }
+        (table(&visit, &topic, answer.as_ref().ok(), &moves, &tier))
     };
     topic_page(&visit, &topic.name, "")
-        .summary(html! { (summary(&topic)) })
+        .summary(html! { (summary(&topic)) (tier_parts::badges(stored)) })
         .actions(actions(&visit, &topic))
         .body(body)
         .live()
@@ -59,11 +65,12 @@ fn actions(visit: &Visit, topic: &TopicDescription) -> Markup {
     }
 }
 
-fn figures(total: &TopicLoad) -> Markup {
+fn figures(total: &TopicLoad, stored: Option<&TopicTierFacts>) -> Markup {
     let records = format!("{} a second", counted(total.records_in_per_s.ceil() as u64, "record"));
     html! {
         div.stats {
             (stat("Size", byte_size(total.bytes), "of one replica"))
+            @if let Some(stored) = stored { (tier_parts::of_topic(stored)) }
             (stat("Offsets", grouped(total.offsets), "from start to end"))
             (stat("In", byte_rate(total.bytes_in_per_s), records))
             (stat("Out", byte_rate(total.bytes_out_per_s), "to consumers"))
@@ -76,7 +83,9 @@ fn table(
     topic: &TopicDescription,
     loads: Option<&PartitionLoads>,
     moves: &BTreeMap<PartitionIndex, String>,
+    tier: &TierOverview,
 ) -> Markup {
+    let tiered = |partition: &PartitionDescription| tier.partitions.get(&partition.index);
     let load = |partition: &PartitionDescription| loads?.partitions.get(&partition.index);
     let health = |partition: &PartitionDescription| match moves.get(&partition.index) {
         Some(change) if partition.leader.is_some() => html! { (badge(Tone::Plain, "Reassigning")) small { (change) } },
@@ -87,7 +96,7 @@ fn table(
         true => html! { a href=(visit.link(&["brokers", &id.to_string()])) title="Settings of the broker" { (id.0) } },
         false => html! { (id.0) },
     };
-    Listing::new("Partitions", &topic.partitions)
+    let listing = Listing::new("Partitions", &topic.partitions)
         .column("Partition", |partition| partition.index)
         .sorted(|a, b| a.index.cmp(&b.index))
         .column("Health", health)
@@ -101,9 +110,16 @@ fn table(
         })
         .number("Start", move |partition| Some(load(partition)?.start), grouped)
         .number("End", move |partition| Some(load(partition)?.end), grouped)
-        .number("Size", move |partition| Some(load(partition)?.bytes), byte_size)
-        .number("In", move |partition| Some(load(partition)?.bytes_in_per_s), byte_rate)
-        .render(visit)
+        .number("Size", move |partition| Some(load(partition)?.bytes), byte_size);
+    let listing = match tier.partitions.is_empty() {
+        true => listing,
+        false => listing
+            .number("Local from", move |partition| Some(tiered(partition)?.local_start), grouped)
+            .number("In the tier", move |partition| Some(tiered(partition)?.sizes.tier_bytes), byte_size)
+            .number("To upload", move |partition| Some(tiered(partition)?.sizes.lag_bytes), byte_size)
+            .number("Lag", move |partition| Some(tiered(partition)?.sizes.lag_ms), tier_parts::whole_seconds),
+    };
+    listing.number("In", move |partition| Some(load(partition)?.bytes_in_per_s), byte_rate).render(visit)
 }
 
 /// What each reassignment adds and removes. One that is under way has a replica that is not in sync yet.

@@ -1,0 +1,74 @@
+//! What `ottla status` prints of the tier and of encryption.
+
+use std::cmp::Reverse;
+
+use super::output::print_table;
+use super::print_line;
+use ottla_base::ids::internal_topics;
+use ottla_base::phrases::{byte_size, counted, printable, time_span};
+use ottla_client::facts::TierOverview;
+use ottla_facts::tier::{BucketFacts, TierMode, TierSizes};
+
+/// So many topics are listed, the largest first.
+const TOPICS_MAX: usize = 20;
+
+/// Prints nothing for a cluster that has neither a tier nor an encrypted topic. `topic` is the one that was asked for.
+pub(super) fn print_tier(tier: &TierOverview, topic: Option<&str>) {
+    if let Some(bucket) = &tier.bucket {
+        print_bucket(bucket);
+    }
+    match topic {
+        Some(topic) if tier.topics.is_empty() => {
+            print_line(format_args!("\nNo leader of {} uses the tier or encrypts.", printable(topic)));
+        }
+        _ => print_topics(tier, topic.is_some()),
+    }
+    if !tier.partitions.is_empty() {
+        let rows = tier.partitions.values().map(|it| {
+            let tier_end = it.tier_end.map_or("-".into(), |end| end.to_string());
+            let offsets = [it.partition.to_string(), it.start.to_string(), it.local_start.to_string(), tier_end];
+            offsets.into_iter().chain(sizes(&it.sizes)).collect()
+        });
+        print_line("");
+        print_table(&["PARTITION", "START", "LOCAL START", "TIER END", "LOCAL", "IN TIER", "TO UPLOAD", "LAG"], rows);
+    }
+    for silent in tier.silent.iter().filter(|_| !tier.is_empty()) {
+        print_line(format_args!("The partitions that node {} leads are missing from these sums.", silent.node));
+    }
+}
+
+fn print_bucket(bucket: &BucketFacts) {
+    let (place, objects) = (printable(&bucket.place), counted(bucket.objects, "object"));
+    let (bytes, dead) = (byte_size(bucket.bytes), byte_size(bucket.dead_bytes));
+    let restore_point = match bucket.restore_point_age_ms {
+        Some(ms) => format!("the restore point is {} old", time_span(ms)),
+        None => "no restore point is known yet".into(),
+    };
+    print_line(format_args!("\nTier {place}: {bytes} in {objects}, {dead} of it dead; {restore_point}"));
+}
+
+fn print_topics(tier: &TierOverview, with_internal: bool) {
+    let shown = tier.topics.iter().filter(|(name, _)| with_internal || !internal_topics::is_internal(name));
+    let mut topics: Vec<_> = shown.collect();
+    if topics.is_empty() {
+        return;
+    }
+    topics.sort_by_key(|(_, topic)| Reverse(topic.sizes.tier_bytes.max(topic.sizes.local_bytes)));
+    let rows = topics.iter().take(TOPICS_MAX).map(|(name, topic)| {
+        let mut sizes = sizes(&topic.sizes);
+        if topic.mode == TierMode::Off {
+            sizes[1..].fill("-".into());
+        }
+        let encrypted = if topic.is_encrypted { "yes" } else { "no" };
+        [name.as_str(), encrypted, topic.mode.word()].map(str::to_owned).into_iter().chain(sizes).collect()
+    });
+    print_line("");
+    print_table(&["TOPIC", "ENCRYPTED", "TIER", "LOCAL", "IN TIER", "TO UPLOAD", "LAG"], rows);
+    if topics.len() > TOPICS_MAX {
+        print_line(format_args!("And {}: --json has all.", counted(topics.len() - TOPICS_MAX, "smaller topic")));
+    }
+}
+
+fn sizes(sizes: &TierSizes) -> [String; 4] {
+    [byte_size(sizes.local_bytes), byte_size(sizes.tier_bytes), byte_size(sizes.lag_bytes), time_span(sizes.lag_ms)]
+}

@@ -1,0 +1,55 @@
+//! What the overview and the pages of topics show of the tier and of encryption. Nothing, where neither is used.
+
+use maud::{Markup, html};
+
+use crate::kit::parts::{Tone, badge, name, none, stat};
+use ottla_base::phrases::{byte_size, counted, time_span};
+use ottla_client::facts::TierOverview;
+use ottla_facts::tier::{TierMode, TierSizes, TopicTierFacts};
+
+/// The figures of the whole bucket.
+pub(super) fn of_cluster(tier: &TierOverview) -> Markup {
+    let Some(bucket) = &tier.bucket else { return html! {} };
+    let objects = format!("{}, {} dead", counted(bucket.objects, "object"), byte_size(bucket.dead_bytes));
+    let age = bucket.restore_point_age_ms.map_or_else(none, |ms| html! { (whole_seconds(ms)) " old" });
+    html! {
+        div.stats aria-label="Tier" {
+            (stat("In the tier", byte_size(bucket.bytes), objects))
+            (to_upload(&tier.total))
+            (stat("Restore point", age, html! { span.path title=(bucket.place) { (name(&bucket.place)) } }))
+        }
+    }
+}
+
+/// The figures of a topic that uses the tier.
+pub(super) fn of_topic(topic: &TopicTierFacts) -> Markup {
+    let hint = match topic.mode {
+        TierMode::Off => return html! {},
+        TierMode::Tiered => "stored once",
+        TierMode::ReadOnly => "uploads are stopped",
+        TierMode::FetchingBack => "being fetched back",
+        TierMode::Copied => "a copy for a restore",
+    };
+    html! { (stat("In the tier", byte_size(topic.sizes.tier_bytes), hint)) (to_upload(&topic.sizes)) }
+}
+
+/// What stands behind a topic's name.
+pub(super) fn badges(topic: Option<&TopicTierFacts>) -> Markup {
+    html! {
+        @if topic.is_some_and(|it| !matches!(it.mode, TierMode::Off | TierMode::Copied)) {
+            " " (badge(Tone::Plain, "Tiered"))
+        }
+        @if topic.is_some_and(|it| it.is_encrypted) { " " (badge(Tone::Plain, "Encrypted")) }
+    }
+}
+
+/// Milliseconds would change at every refresh.
+pub(super) fn whole_seconds(ms: i64) -> String {
+    time_span(ms / 1000 * 1000)
+}
+
+fn to_upload(sizes: &TierSizes) -> Markup {
+    let hint =
+        if sizes.lag_ms > 0 { format!("due for {}", whole_seconds(sizes.lag_ms)) } else { "nothing is due".into() };
+    stat("To upload", byte_size(sizes.lag_bytes), hint)
+}
