@@ -10,7 +10,9 @@ use std::sync::Arc;
 use ottla_api::supported_features;
 use ottla_base::env::Env;
 use ottla_base::ids::{ClusterId, KafkaUuid};
-use ottla_config::BrokerSettings;
+use ottla_bucket::Bucket;
+use ottla_bucket::object_store::ObjectStore;
+use ottla_config::{BrokerSettings, Config};
 use ottla_metadata::{MemoryStore, MetaStore, MetadataRecord, write_bootstrap};
 use ottla_partitions::LostDir;
 use ottla_storage::dirs::{DataDir, DirOptions, Identity, LockedDir, NotTaken};
@@ -29,6 +31,8 @@ pub(super) struct Disks {
     pub directory_id: KafkaUuid,
     /// See [`ottla_metadata::MetadataOptions::snapshot_log_bytes`].
     pub snapshot_log_bytes: u64,
+    /// See [`SimulatedDisks::store`].
+    pub store: Option<Arc<dyn ObjectStore>>,
 }
 
 /// What is known of a node whose directories are not formatted.
@@ -59,6 +63,14 @@ fn paths_of(settings: &BrokerSettings) -> Vec<PathBuf> {
 }
 
 impl Disks {
+    /// The bucket of the tier, if there is one. Sends nothing.
+    pub fn bucket(&self, env: &Env, config: &Config) -> Result<Option<Bucket>, String> {
+        match &self.store {
+            Some(store) => Ok(Some(Bucket::on(env, store.clone(), "the simulated store"))),
+            None => Bucket::open(env, config),
+        }
+    }
+
     /// Locks, identifies and opens the directories that the settings name. Blocking.
     ///
     /// A disk that failed is left out, as in Kafka, as long as it is not the one with the metadata and some directory
@@ -129,7 +141,7 @@ impl Disks {
         lost.sort_by_key(|lost| lost.index);
         let metadata = early.map_or_else(opened, Ok).inspect_err(|_| close(&directories))?;
         let snapshot_log_bytes = ottla_metadata::SNAPSHOT_LOG_BYTES;
-        Ok(Disks { directories, lost, metadata, cluster_id, directory_id, snapshot_log_bytes })
+        Ok(Disks { directories, lost, metadata, cluster_id, directory_id, snapshot_log_bytes, store: None })
     }
 
     pub(super) fn paths(&self) -> Vec<PathBuf> {
@@ -294,6 +306,8 @@ pub struct SimulatedDisks {
     pub snapshot_log_bytes: u64,
     /// The size at which a value file is closed.
     pub value_file_bytes_max: u64,
+    /// Takes the place of what `ottla.tier.url` names.
+    pub store: Option<Arc<dyn ObjectStore>>,
     metadata: parking_lot::Mutex<Arc<MemoryStore>>,
     cluster_id: KafkaUuid,
     directory_id: KafkaUuid,
@@ -310,6 +324,7 @@ impl SimulatedDisks {
             more: Vec::new(),
             snapshot_log_bytes,
             value_file_bytes_max,
+            store: None,
             metadata,
             cluster_id,
             directory_id,
@@ -366,7 +381,7 @@ impl SimulatedDisks {
         let directories = directories.collect::<Result<Vec<_>, String>>()?;
         let metadata: Arc<dyn MetaStore> = self.metadata.lock().clone();
         let (cluster_id, directory_id) = (self.cluster_id.into(), self.directory_id);
-        let snapshot_log_bytes = self.snapshot_log_bytes;
-        Ok(Disks { directories, lost: Vec::new(), metadata, cluster_id, directory_id, snapshot_log_bytes })
+        let (snapshot_log_bytes, store) = (self.snapshot_log_bytes, self.store.clone());
+        Ok(Disks { directories, lost: Vec::new(), metadata, cluster_id, directory_id, snapshot_log_bytes, store })
     }
 }
