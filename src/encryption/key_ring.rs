@@ -4,7 +4,7 @@
 //! serial rises with every change. Readers never wait for a disk. A change writes the whole ring, 61 bytes for each
 //! key: it happens when topics are created or their keys rotate, once for all topics of an image.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::sync::Arc;
 
@@ -16,6 +16,8 @@ use crate::ring_file::{RingNote, RingPlace};
 use crate::root_keys::{RootKeys, fingerprint};
 use ottla_base::ids::{KafkaUuid, TopicId};
 
+/// What the key of the metadata is filed under. No topic has this id.
+pub(crate) const METADATA: TopicId = KafkaUuid::ZERO;
 const MAGIC: &[u8; 8] = b"ottlakr1";
 /// Magic, ring id and serial: not encrypted, but authenticated.
 const HEAD_BYTES: usize = 8 + 16 + 8;
@@ -28,8 +30,9 @@ pub struct KeyRing(Arc<SharedRing>);
 
 struct SharedRing {
     root: RootKeys,
-    /// Locked during a change.
-    place: Mutex<RingPlace>,
+    place: RingPlace,
+    /// The tag of the last ring that this process tried to write. Locked during a change.
+    attempted: Mutex<Option<[u8; 16]>>,
     contents: RwLock<RingContents>,
 }
 
@@ -114,9 +117,17 @@ impl KeyRing {
         self.0.contents.read().by_id.get(&id).map(|entry| entry.generation)
     }
 
+    /// The topics that have keys here, or retired ones, ascending. Those that were deleted are among them.
+    pub fn topics(&self) -> Vec<TopicId> {
+        let contents = self.0.contents.read();
+        let topics = contents.by_id.values().map(|entry| entry.topic).filter(|topic| *topic != METADATA);
+        topics.collect::<BTreeSet<_>>().into_iter().collect()
+    }
+
     /// Destroys the keys of a topic with a generation below `below`. Returns the ids of all such keys, also of those
     /// that an earlier call destroyed. Blocking.
     pub fn retire(&self, topic: TopicId, below: u32) -> Result<Vec<u64>, KeyError> {
+        assert_ne!(topic, METADATA, "the key of the metadata is never retired");
         let mut retired = Vec::new();
         self.change(|RingContents { by_id, live, .. }| {
             let before = live.len();
@@ -136,16 +147,24 @@ impl KeyRing {
     }
 
     fn of(root: &RootKeys, place: RingPlace, contents: RingContents) -> KeyRing {
-        KeyRing(Arc::new(SharedRing { root: root.clone(), place: Mutex::new(place), contents: RwLock::new(contents) }))
+        let (root, attempted, contents) = (root.clone(), Mutex::default(), RwLock::new(contents));
+        KeyRing(Arc::new(SharedRing { root, place, attempted, contents }))
     }
 
     /// Edits a copy of the contents. If `edit` returns true, writes the copy and then publishes it.
     fn change(&self, edit: impl FnOnce(&mut RingContents) -> bool) -> Result<(), KeyError> {
-        let place = self.0.place.lock();
+        let (place, mut attempted) = (&self.0.place, self.0.attempted.lock());
         let mut contents = self.0.contents.read().clone();
         if edit(&mut contents) {
+            // Writing over the keys of another process would destroy its data.
+            let is_foreign = |stored: &Vec<u8>| stored.last_chunk() != attempted.as_ref() && !contents.covers(stored);
+            if place.read()?.as_ref().is_some_and(is_foreign) {
+                let why = format!("{place} was changed by another process. Each node needs a key ring of its own");
+                return Err(KeyError::Unusable(why));
+            }
             contents.note.serial += 1;
             let stored = contents.encode(&self.0.root);
+            *attempted = stored.last_chunk().copied();
             contents.note.root = fingerprint(key_id_of(&stored[HEAD_BYTES..]).unwrap_or_default());
             place.write(&stored, &contents.note)?;
             *self.0.contents.write() = contents;
@@ -166,6 +185,12 @@ impl RingContents {
             self.live.insert((entry.topic, entry.generation), key.clone());
         }
         self.by_id.insert(id, entry);
+    }
+
+    /// True unless `stored` is another ring, or a later state of this one.
+    fn covers(&self, stored: &[u8]) -> bool {
+        let Some(mut fields) = stored.get(..HEAD_BYTES).and_then(|head| head.strip_prefix(MAGIC)) else { return true };
+        take(&mut fields) == self.note.ring.0.to_be_bytes() && u64::from_be_bytes(take(&mut fields)) <= self.note.serial
     }
 
     fn encode(&self, root: &RootKeys) -> Vec<u8> {

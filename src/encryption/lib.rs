@@ -4,15 +4,19 @@
 //! it is on disk. No nonce is used twice, whatever happens to the disks, because nothing that is stored decides one.
 
 mod data_key;
+mod encrypted_store;
 mod key_error;
 mod key_ring;
+mod key_settings;
 mod ring_file;
 mod root_keys;
 mod root_source;
 
 pub use data_key::{DataKey, ENCRYPTION_OVERHEAD_BYTES, key_id_of};
+pub use encrypted_store::EncryptedStore;
 pub use key_error::KeyError;
 pub use key_ring::KeyRing;
+pub use key_settings::KeySettings;
 pub use ring_file::{KEY_RING_FILE, MemoryRing, RING_NOTE_FILE, RingNote, RingPlace};
 pub use root_keys::RootKeys;
 pub use root_source::new_root_key;

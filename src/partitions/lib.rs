@@ -35,6 +35,7 @@ pub mod share;
 mod stored_logs;
 #[cfg(test)]
 mod test_cluster;
+mod topic_keys;
 mod traffic;
 mod unclaimed;
 mod upkeep;
@@ -66,6 +67,7 @@ pub use registry::Partitions;
 pub use replicas::IsrProposal;
 pub use replication::ReplicationContext;
 pub use retention_sweep::RetentionSweep;
+pub use topic_keys::TopicKeys;
 pub use traffic::{TrafficCounts, TrafficPeriod};
 pub use upkeep::StorageUpkeep;
 #[doc(hidden)]

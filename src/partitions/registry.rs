@@ -53,6 +53,11 @@ impl Partitions {
         &self.0.log_dirs
     }
 
+    /// This node's keys, and through them its root keys; `None` without `ottla.encryption.root.key`.
+    pub fn key_ring(&self) -> Option<&ottla_encryption::KeyRing> {
+        self.0.log_dirs.open.first()?.log_keys().ring()
+    }
+
     /// The partition, if it is hosted here.
     pub fn hosted(&self, id: TopicIdPartition) -> Result<Arc<Partition>, ErrorCode> {
         self.0.hosted.read().get(&id).cloned().ok_or(ErrorCode::NotLeaderOrFollower)

@@ -13,6 +13,7 @@ use ottla_base::ids::{ClusterId, KafkaUuid};
 use ottla_bucket::Bucket;
 use ottla_bucket::object_store::ObjectStore;
 use ottla_config::{BrokerSettings, Config};
+use ottla_encryption::{EncryptedStore, KeyRing, KeySettings, MemoryRing, RingPlace, RootKeys};
 use ottla_metadata::{MemoryStore, MetaStore, MetadataRecord, write_bootstrap};
 use ottla_partitions::LostDir;
 use ottla_storage::dirs::{DataDir, DirOptions, Identity, LockedDir, NotTaken};
@@ -103,6 +104,7 @@ impl Disks {
             }
         }
         let cluster_id = agree(env, &locked, settings, new)?;
+        let ring = take_ring(settings, &locked, &paths[home])?;
         let mut identified = Vec::new();
         for (index, mut directory) in locked {
             match identify(env, &mut directory, settings, &cluster_id, index == home) {
@@ -123,23 +125,13 @@ impl Disks {
         let opened = || opening.recv().map_err(|_| "the metadata store was not opened".to_owned())?;
         // Records without metadata are taken for a loss, so a new node has its metadata first.
         let early = if is_new_home { Some(opened()?) } else { None };
-        let mut directories = Vec::new();
-        let mut failures = Vec::new();
-        for (index, locked) in identified {
-            match DataDir::open(env, &locked, &options) {
-                Ok(directory) => directories.push(Arc::new(directory)),
-                Err(why) => failures.push((index, locked, why)),
-            }
-        }
-        if directories.is_empty() {
-            let failures: Vec<String> = failures.into_iter().map(|(.., why)| why).collect();
-            return Err(failures.join("; ").into());
-        }
-        for (index, locked, why) in failures {
-            lost.push(lose(index, &paths[index], Some(locked), &why));
-        }
+        let directories = open_records(env, identified, &options, ring.as_ref(), &mut lost)?;
         lost.sort_by_key(|lost| lost.index);
-        let metadata = early.map_or_else(opened, Ok).inspect_err(|_| close(&directories))?;
+        // The metadata is encrypted only now that the directories keep older programs out.
+        let metadata = early.map_or_else(opened, Ok).and_then(|store| {
+            store.with_ring(ring.as_ref()).map_err(|why| format!("the metadata in {}: {why}", paths[home].display()))
+        });
+        let metadata = metadata.inspect_err(|_| close(&directories))?;
         let snapshot_log_bytes = ottla_metadata::SNAPSHOT_LOG_BYTES;
         Ok(Disks { directories, lost, metadata, cluster_id, directory_id, snapshot_log_bytes, store: None })
     }
@@ -147,6 +139,49 @@ impl Disks {
     pub(super) fn paths(&self) -> Vec<PathBuf> {
         self.directories.iter().map(|directory| directory.path.clone()).collect()
     }
+}
+
+/// The node's key ring, if it has a root key. A refusal has written nothing.
+fn take_ring(settings: &BrokerSettings, locked: &[(usize, LockedDir)], home: &Path) -> Result<Option<KeyRing>, String> {
+    let mut keys = KeySettings::new(settings.root_key_source(), &settings.ottla_encryption_key_ring);
+    keys.accepts_older_ring = settings.ottla_unclean_start_enable;
+    let paths: Vec<PathBuf> = locked.iter().map(|(_, directory)| directory.path.clone()).collect();
+    keys.take_ring(&paths, home).map_err(|why| format!("{why}. Nothing was changed."))
+}
+
+/// Opens the records of each directory. One that fails is added to the `lost` ones, unless none is left.
+fn open_records(
+    env: &Env,
+    identified: Vec<(usize, LockedDir)>,
+    options: &DirOptions,
+    ring: Option<&KeyRing>,
+    lost: &mut Vec<LostDir>,
+) -> Result<Vec<Arc<DataDir>>, String> {
+    let (mut directories, mut failures) = (Vec::new(), Vec::new());
+    for (index, locked) in identified {
+        match DataDir::open(env, &locked, options).and_then(|directory| with_ring(directory, ring)) {
+            Ok(directory) => directories.push(directory),
+            Err(why) => failures.push((index, locked, why)),
+        }
+    }
+    if directories.is_empty() {
+        return Err(failures.into_iter().map(|(.., why)| why).collect::<Vec<_>>().join("; "));
+    }
+    lost.extend(failures.into_iter().map(|(index, locked, why)| lose(index, &locked.path.clone(), Some(locked), &why)));
+    Ok(directories)
+}
+
+fn with_ring(directory: DataDir, ring: Option<&KeyRing>) -> Result<Arc<DataDir>, String> {
+    let usable = match ring {
+        Some(ring) => directory.use_key_ring(ring).map_err(|failure| failure.0),
+        None if directory.is_encrypted() => Err("it is encrypted, and ottla.encryption.root.key is not set".into()),
+        None => Ok(()),
+    };
+    if let Err(why) = usable {
+        directory.engine().close(false);
+        return Err(format!("log.dirs: {}: {why}", directory.path.display()));
+    }
+    Ok(Arc::new(directory))
 }
 
 /// Ends the threads of the directories of a start that is refused, for which the process would wait.
@@ -236,7 +271,7 @@ fn identify(
     directory.identify(Identity { cluster_id, node_id: settings.node_id, directory_id })
 }
 
-type OpenedStore = Result<Arc<dyn MetaStore>, String>;
+type OpenedStore = Result<RocksMetaStore, String>;
 
 fn open_beside(env: &Env, path: &Path, unclean: bool) -> Result<std::sync::mpsc::Receiver<OpenedStore>, String> {
     let (told, opened) = std::sync::mpsc::sync_channel(1);
@@ -249,7 +284,7 @@ fn open_beside(env: &Env, path: &Path, unclean: bool) -> Result<std::sync::mpsc:
             }
             false => Err(failure),
         });
-        let store = store.map(|store| Arc::new(store) as Arc<dyn MetaStore>).map_err(|failure| {
+        let store = store.map_err(|failure| {
             format!(
                 "the metadata of this node cannot be read: {}: {failure}. Without it topics, settings and votes would \
                  be forgotten. Nothing was changed. Put the file back from a copy, restore a backup (ottla restore), \
@@ -308,6 +343,8 @@ pub struct SimulatedDisks {
     pub value_file_bytes_max: u64,
     /// Takes the place of what `ottla.tier.url` names.
     pub store: Option<Arc<dyn ObjectStore>>,
+    /// The key ring, if the settings name a root key.
+    ring: MemoryRing,
     metadata: parking_lot::Mutex<Arc<MemoryStore>>,
     cluster_id: KafkaUuid,
     directory_id: KafkaUuid,
@@ -326,6 +363,7 @@ impl SimulatedDisks {
             value_file_bytes_max,
             store: None,
             metadata,
+            ring: MemoryRing::default(),
             cluster_id,
             directory_id,
         }
@@ -372,14 +410,17 @@ impl SimulatedDisks {
     pub(super) fn open(&self, env: &Env, settings: &BrokerSettings) -> Result<Disks, String> {
         let (mut options, first) = (dir_options(env, settings), (self.directory_id, self.records.clone()));
         options.engine.value_file_bytes_max = self.value_file_bytes_max;
+        let open_ring = |source| KeyRing::open_or_create(&RootKeys::load(source)?, RingPlace::Memory(self.ring.clone()));
+        let ring = settings.root_key_source().map(open_ring).transpose().map_err(|why| why.to_string())?;
         let disks = std::iter::once(&first).chain(&self.more).zip(1..);
         let directories = disks.map(|((id, disk), number)| {
             let mut directory = DataDir::in_memory(env, disk, *id, &options)?;
             directory.path = PathBuf::from(format!("/memory-{number}"));
-            Ok(Arc::new(directory))
+            with_ring(directory, ring.as_ref())
         });
         let directories = directories.collect::<Result<Vec<_>, String>>()?;
-        let metadata: Arc<dyn MetaStore> = self.metadata.lock().clone();
+        let store = self.metadata.lock().clone();
+        let metadata = EncryptedStore::open(store, ring.as_ref(), || Ok(())).map_err(|why| why.to_string())?;
         let (cluster_id, directory_id) = (self.cluster_id.into(), self.directory_id);
         let (snapshot_log_bytes, store) = (self.snapshot_log_bytes, self.store.clone());
         Ok(Disks { directories, lost: Vec::new(), metadata, cluster_id, directory_id, snapshot_log_bytes, store })

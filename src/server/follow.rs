@@ -1,10 +1,11 @@
-//! Follows the cluster image: settings and quotas first, then partitions, then coordinators and fetchers.
+//! Follows the cluster image: settings and quotas first, then keys, partitions, then coordinators and fetchers.
 //!
 //! Invariant: one task does all of it, image by image, so that a partition is never hosted with settings older than its
 //! image, and a coordinator never starts before its partition leads.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use tokio::sync::watch;
@@ -20,10 +21,13 @@ use ottla_coordinator::group::DeleteTopicOffsets;
 use ottla_coordinator::share::DeleteTopicShareState;
 use ottla_coordinator::{Coordinators, GroupCoordinator, Journal, ShareCoordinator};
 use ottla_metadata::{ClusterImage, ResourceKind, Topics};
-use ottla_partitions::{Fetchers, PartitionEvent, Reconciler};
+use ottla_partitions::{Fetchers, PartitionEvent, Reconciler, TopicKeys};
 
 /// Times that shards are told to delete the offsets of deleted topics; each time they write a batch of tombstones.
 const DELETE_ROUNDS_MAX: usize = 1000;
+
+/// The pause before a key ring that could not be written is tried again.
+const KEYS_PAUSE: Duration = Duration::from_secs(1);
 
 /// Has every shard delete the offsets of deleted topics. A shard that is loading keeps them until they expire.
 async fn delete_offsets(groups: GroupCoordinator, deleted: DeleteTopicOffsets) {
@@ -59,6 +63,7 @@ pub(super) struct ImageFollower {
     quotas: Arc<Quotas>,
     /// The topics of the last image.
     topics: Topics,
+    keys: TopicKeys,
     reconciler: Reconciler,
     fetchers: Fetchers,
     groups: GroupCoordinator,
@@ -82,6 +87,7 @@ impl ImageFollower {
             changes: watch::Sender::new(services.config.load_full()),
             quotas: services.quotas.clone(),
             topics: Topics::default(),
+            keys: TopicKeys::new(&services.env, &services.partitions),
             reconciler,
             fetchers: Fetchers::new(&services.connector, &services.partitions, services.config.clone()),
             groups: services.groups.clone(),
@@ -100,7 +106,14 @@ impl ImageFollower {
     pub(super) async fn run(mut self, mut images: watch::Receiver<Arc<ClusterImage>>) {
         loop {
             let image = images.borrow_and_update().clone();
-            self.follow(&image);
+            self.follow(&image).await;
+            while self.keys.are_missing() && images.has_changed().is_ok_and(|is_newer| !is_newer) {
+                tokio::select! {
+                    biased;
+                    _ = images.changed() => images.mark_changed(),
+                    () = self.env.sleep(KEYS_PAUSE) => self.keys.prepare().await,
+                }
+            }
             if images.changed().await.is_err() {
                 return;
             }
@@ -108,9 +121,10 @@ impl ImageFollower {
     }
 
     /// Takes one image into effect.
-    pub(super) fn follow(&mut self, image: &ClusterImage) {
+    pub(super) async fn follow(&mut self, image: &ClusterImage) {
         self.follow_settings(image);
         self.quotas.follow(&image.client_quotas);
+        self.keys.follow(image, self.config.load_full()).await;
         for event in self.reconciler.reconcile(image) {
             self.change_leadership(event);
         }

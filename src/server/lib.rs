@@ -193,7 +193,7 @@ impl Server {
         }));
         seen(&services);
         let mut follower = ImageFollower::new(&services, reconciler);
-        follower.follow(&metadata.image());
+        follower.follow(&metadata.image()).await;
         let settings = follower.settings();
         env.spawn(follower.run(metadata.watch()));
         start_partition_tasks(&services);

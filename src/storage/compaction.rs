@@ -16,6 +16,7 @@ use super::engine::Engine;
 use super::key_offsets::KeyOffsets;
 use super::keys::{self, Family, LogNumber};
 use super::log::{sound_batch, visit_aborted};
+use super::log_keys::LogCipher;
 use super::retention::Chunk;
 use ottla_base::ids::{Offset, ProducerId, WallMillis};
 use ottla_records::clean::{self, AbortedRanges, Cleaned, Horizon, Transactions};
@@ -114,7 +115,7 @@ pub struct PassStart {
     pub producers: BTreeMap<ProducerId, LastOfProducer>,
 }
 
-/// The result of compacting one chunk.
+/// The result of compacting one chunk. Its batches are as they are stored: in envelopes, if they are encrypted.
 #[derive(Debug)]
 pub struct Rewrite {
     pub chunk: Chunk,
@@ -149,13 +150,20 @@ pub struct Pass {
     /// Loaded at the first transactional batch.
     aborted: Option<AbortedRanges>,
     transactions: Transactions,
+    /// Without it, only plain batches can be read.
+    cipher: Option<LogCipher>,
 }
 
 impl Pass {
     pub fn new(engine: Engine, number: LogNumber, start: PassStart, horizon: Horizon, keys: KeyOffsets) -> Pass {
         let learnt_to = start.dirt.from;
         let (aborted, transactions) = (None, Transactions::default());
-        Pass { engine, number, start, horizon, keys, learnt_to, full: false, aborted, transactions }
+        Pass { engine, number, start, horizon, keys, learnt_to, full: false, aborted, transactions, cipher: None }
+    }
+
+    /// Opens the batches with `cipher`, and stores those that change with it.
+    pub fn with_cipher(self, cipher: LogCipher) -> Pass {
+        Pass { cipher: Some(cipher), ..self }
     }
 
     /// The chunks to learn from, in order.
@@ -175,6 +183,7 @@ impl Pass {
             }
             let aborted = self.aborted.as_ref().is_some_and(|aborted| aborted.has(&header));
             if !header.is_control() && !aborted {
+                let (header, batch) = self.opened(&header, &batch)?;
                 let (keys, full, from) = (&mut self.keys, &mut self.full, self.start.dirt.from);
                 let read = clean::visit_keys(&batch, &mut |key, offset| {
                     *full |= offset >= from && !*full && !keys.put(key, offset);
@@ -217,7 +226,7 @@ impl Pass {
         // A batch without a timestamp ages by the chunk's, which is the time of its arrival.
         let mut times_known = true;
         for (header, batch) in self.batches(chunk)? {
-            let cleaned = self.clean(&header, &batch).map_err(|error| self.unreadable(&header, &error))?;
+            let cleaned = self.clean_stored(&header, &batch)?;
             let left = match &cleaned {
                 Cleaned::Unchanged => Some(&batch),
                 Cleaned::Rewritten(anew) => Some(anew),
@@ -246,10 +255,28 @@ impl Pass {
         Ok(rewrite)
     }
 
-    fn clean(&mut self, header: &BatchHeader, batch: &Bytes) -> Result<Cleaned, BatchError> {
+    /// Cleans a batch as it is stored. A rewritten one is returned as it is to be stored.
+    fn clean_stored(&mut self, header: &BatchHeader, stored: &Bytes) -> Result<Cleaned, String> {
         if header.next_offset() <= self.start.log_start {
             return Ok(Cleaned::Removed);
         }
+        let (header, batch) = self.opened(header, stored)?;
+        match (self.clean(&header, &batch).map_err(|error| self.unreadable(&header, &error))?, &self.cipher) {
+            (Cleaned::Rewritten(anew), Some(cipher)) => {
+                cipher.store(&anew).map(Cleaned::Rewritten).map_err(|error| self.unreadable(&header, &error))
+            }
+            (cleaned, _) => Ok(cleaned),
+        }
+    }
+
+    /// The plain batch of a stored one, and its header.
+    fn opened(&self, header: &BatchHeader, stored: &Bytes) -> Result<(BatchHeader, Bytes), String> {
+        let Some(cipher) = &self.cipher else { return Ok((*header, stored.clone())) };
+        let batch = cipher.open(stored.clone()).map_err(|error| self.unreadable(header, &error))?;
+        Ok((BatchHeader::parse(&batch).map_err(|error| self.unreadable(header, &error))?, batch))
+    }
+
+    fn clean(&mut self, header: &BatchHeader, batch: &Bytes) -> Result<Cleaned, BatchError> {
         let none = AbortedRanges::default();
         let aborted = self.aborted.as_ref().unwrap_or(&none);
         let kind = self.transactions.kind(header, batch, aborted)?;
@@ -298,7 +325,7 @@ impl Pass {
         broken.map_or(Ok(found), Err)
     }
 
-    fn unreadable(&self, header: &BatchHeader, error: &BatchError) -> String {
+    fn unreadable(&self, header: &BatchHeader, error: &dyn std::fmt::Display) -> String {
         format!("log {}: batch at {}: {error}", self.number, header.base_offset)
     }
 }

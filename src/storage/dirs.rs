@@ -9,7 +9,7 @@ use std::io::{self, Read};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicU16, AtomicUsize, Ordering};
 
 use bytes::{BufMut, Bytes, BytesMut};
 use parking_lot::Mutex;
@@ -19,15 +19,19 @@ use super::durable::{create_durably, write_durably};
 use super::engine::{Engine, EngineOptions, MemoryDisk, StorageFailure, UpkeepRules, Write};
 use super::keys::{self, Family, LogNumber};
 use super::log::{LogHome, PartitionLog};
+use super::log_keys::LogKeys;
 use super::reserve::{Reserve, ReserveChange, Space};
 use super::tail::TailCache;
 use ottla_base::env::Env;
 use ottla_base::ids::{KafkaUuid, TopicIdPartition};
 use ottla_base::system::{self, VolumeSpace};
+use ottla_encryption::KeyRing;
 
 /// Version of everything below a data directory. A newer one is refused. It is one more than the number of the storage
 /// format in the docs.
 pub const FORMAT_VERSION: u16 = 3;
+/// The version of a directory from its first use with a key ring on, so that programs without encryption refuse it.
+pub const FORMAT_VERSION_ENCRYPTED: u16 = 4;
 /// The oldest version that is opened, and converted.
 pub const FORMAT_VERSION_MIN: u16 = 2;
 
@@ -307,6 +311,8 @@ pub struct DataDir {
     pub path: PathBuf,
     home: Arc<LogHome>,
     next_number: Mutex<LogNumber>,
+    /// The version in the format row. It changes under the lock of `next_number`.
+    version: AtomicU16,
     logs_open: AtomicUsize,
     /// The share of idle memory that each cache may take.
     idle_memory_percent: u8,
@@ -316,9 +322,9 @@ pub struct DataDir {
 }
 
 /// A write of the format row, with the number that the next log gets.
-fn format_row(next_number: LogNumber) -> Write {
+fn format_row(version: u16, next_number: LogNumber) -> Write {
     let mut write = Write::new();
-    let row = [&FORMAT_VERSION.to_be_bytes()[..], &next_number.to_be_bytes()].concat();
+    let row = [&version.to_be_bytes()[..], &next_number.to_be_bytes()].concat();
     write.put(Family::State, keys::format(), row.into());
     write
 }
@@ -364,26 +370,22 @@ impl DataDir {
         options: &DirOptions,
     ) -> Result<DataDir, String> {
         let row = engine.value(Family::State, &keys::format()).map_err(|failure| failure.to_string())?;
-        let next_number = match row {
-            None => 1,
-            Some(row) => match (row.get(..2), row.get(2..6)) {
-                (Some(version), Some(_)) if version > FORMAT_VERSION.to_be_bytes().as_slice() => {
-                    return Err(format!(
-                        "log.dirs: {} has format {}, this program reads up to {FORMAT_VERSION}: use the newer program",
-                        path.display(),
-                        u16::from_be_bytes([version[0], version[1]])
-                    ));
-                }
-                (Some(version), Some(number)) => {
-                    let number = u32::from_be_bytes([number[0], number[1], number[2], number[3]]);
-                    if version != FORMAT_VERSION.to_be_bytes() {
-                        engine.submit(format_row(number)).map_err(|failure| failure.to_string())?;
-                    }
-                    number
-                }
-                _ => return Err(format!("log.dirs: {}: malformed format row", path.display())),
-            },
+        let (stored_version, next_number) = match row.as_deref() {
+            None => (FORMAT_VERSION, 1),
+            Some(&[high, low, a, b, c, d, ..]) => (u16::from_be_bytes([high, low]), u32::from_be_bytes([a, b, c, d])),
+            Some(_) => return Err(format!("log.dirs: {}: malformed format row", path.display())),
         };
+        if stored_version > FORMAT_VERSION_ENCRYPTED {
+            return Err(format!(
+                "log.dirs: {} has format {stored_version}, this program reads up to {FORMAT_VERSION_ENCRYPTED}: use \
+                 the newer program",
+                path.display()
+            ));
+        }
+        if stored_version < FORMAT_VERSION {
+            engine.submit(format_row(FORMAT_VERSION, next_number)).map_err(|failure| failure.to_string())?;
+        }
+        let version = AtomicU16::new(stored_version.max(FORMAT_VERSION));
         let tail = Arc::new(TailCache::new(options.tail_bytes));
         let reserve = Arc::new(Reserve::new(options.reserve_bytes));
         let home = Arc::new(LogHome { directory: id, engine, tail, reserve });
@@ -391,13 +393,39 @@ impl DataDir {
         // A simulated broker must not depend on this machine's memory.
         let idle_memory_percent = if matches!(holder, Holder::Disk { .. }) { options.idle_memory_percent } else { 0 };
         let directory =
-            DataDir { id, path, home, next_number, logs_open, idle_memory_percent, grown_cache_bytes: 0, holder };
+            DataDir { id, path, home, next_number, version, logs_open, idle_memory_percent, grown_cache_bytes: 0, holder };
         directory.check_free_space();
         Ok(directory)
     }
 
     pub fn engine(&self) -> &Engine {
         &self.home.engine
+    }
+
+    /// Lets the logs use the node's key ring. From now on the directory never opens without it, nor in a program that
+    /// knows no encryption. Blocking.
+    pub fn use_key_ring(&self, ring: &KeyRing) -> Result<(), StorageFailure> {
+        let next = self.next_number.lock();
+        if self.version.swap(FORMAT_VERSION_ENCRYPTED, Ordering::Relaxed) != FORMAT_VERSION_ENCRYPTED {
+            let (tell, told) = std::sync::mpsc::sync_channel(1);
+            let write = format_row(FORMAT_VERSION_ENCRYPTED, *next).when_done(move |outcome| drop(tell.send(outcome)));
+            self.home.engine.submit(write)?;
+            // The lane of a simulated disk is a task of this thread. It, too, writes the row before any envelope.
+            if matches!(self.holder, Holder::Disk { .. }) && !self.home.engine.is_full() {
+                told.recv().unwrap_or_else(|_| Err(StorageFailure("the engine has ended".into())))?;
+            }
+        }
+        self.log_keys().use_ring(ring);
+        Ok(())
+    }
+
+    /// True if the directory was ever used with a key ring.
+    pub fn is_encrypted(&self) -> bool {
+        self.version.load(Ordering::Relaxed) == FORMAT_VERSION_ENCRYPTED
+    }
+
+    pub fn log_keys(&self) -> &LogKeys {
+        self.home.engine.log_keys()
     }
 
     /// The last part of the disk, which producers may not fill.
@@ -532,6 +560,10 @@ impl DataDir {
     /// Copies the directory, without the metadata store, to the folder `to`, while writes continue. Blocking.
     pub fn back_up(&self, to: &Path) -> Result<(), String> {
         self.home.engine.back_up(&to.join("records")).map_err(|failure| failure.0)?;
+        // Noted after the records were copied, so that it asks for a ring with all of their keys.
+        if let Some(ring) = self.log_keys().ring() {
+            ring.note().write(to).map_err(|error| error.to_string())?;
+        }
         let name = "meta.properties";
         fs::copy(self.path.join(name), to.join(name)).map(drop).map_err(|e| format!("{}: {e}", to.display()))
     }
@@ -576,7 +608,7 @@ impl DataDir {
         let mut next = self.next_number.lock();
         let number = *next;
         *next = number.checked_add(1).ok_or_else(|| StorageFailure("log numbers are used up".into()))?;
-        let mut write = format_row(*next);
+        let mut write = format_row(self.version.load(Ordering::Relaxed), *next);
         let log = create(self.home.clone(), number, &mut write);
         // Submitted under the lock: the row with the larger number must be the later write.
         self.home.engine.submit(write.when_done(done))?;

@@ -2,6 +2,7 @@
 //!
 //! Invariants:
 //! * Batches stay verbatim: only base offset, leader epoch and, where the protocol says so, timestamps are stamped.
+//!   Those of an encrypted topic are on disk in an [`envelope`], and come out of it as they went in.
 //! * One append is one atomic write: batch, log state, producer row, epoch row. Startup therefore scans no batch.
 //! * One lane per directory writes in order, with one fsync for all queued writes (group commit).
 //! * Nothing is undone: an append refuses before an offset exists, or succeeds, or its directory has failed.
@@ -19,11 +20,13 @@ pub mod compaction;
 pub mod dirs;
 mod durable;
 pub mod engine;
+pub mod envelope;
 pub mod epochs;
 pub mod findings;
 pub mod key_offsets;
 pub mod keys;
 pub mod log;
+pub mod log_keys;
 pub mod meta_store;
 mod old_names;
 pub mod producers;

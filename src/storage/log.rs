@@ -28,8 +28,10 @@ use bytes::Bytes;
 use super::aborted::{AbortedTransaction, AbortedTransactions};
 use super::append_origin::AppendOrigin;
 use super::engine::{StorageFailure, Write};
+use super::envelope;
 use super::epochs::Epochs;
 use super::keys::{self, Family, LogNumber, RowKind};
+use super::log_keys::LogCipher;
 use super::producers::{Producers, Sequence, TransactionMarker};
 use super::retention::{self, Chunk};
 use super::state::{self, LogRole, LogState};
@@ -37,6 +39,7 @@ use super::tail::Tail;
 use ottla_base::error::ErrorCode;
 use ottla_base::ids::{KafkaUuid, LeaderEpoch, Offset, ProducerId, TopicIdPartition, WallMillis};
 use ottla_base::sabotage;
+use ottla_encryption::DataKey;
 use ottla_records::{BatchHeader, Checked, EndMarker, Timestamps};
 
 /// The size at which a chunk of the time index is closed.
@@ -156,6 +159,16 @@ impl PartitionLog {
         &self.producers
     }
 
+    /// What turns this log's batches into what is stored, and back.
+    pub fn cipher(&self) -> LogCipher {
+        LogCipher::new(self.home.engine.log_keys(), self.state.id)
+    }
+
+    /// The key for the next batches; `None` if they are stored plain. Without its key an encrypted topic takes none.
+    fn wanted_key(&self) -> Result<Option<DataKey>, ErrorCode> {
+        self.home.engine.log_keys().wanted(self.state.id.topic).map_err(|_| ErrorCode::KafkaStorageError)
+    }
+
     /// The first readable offset of the oldest transaction that is open, or whose marker is not committed yet.
     pub fn first_unstable(&self) -> Option<Offset> {
         self.producers.first_unstable().map(|first| first.max(self.state.log_start))
@@ -200,13 +213,17 @@ impl PartitionLog {
         // The space check comes after the duplicate check, since a duplicate needs no space. It comes before the
         // sequence error, so that a batch that follows one refused for lack of space is not reported as out of order.
         self.home.check_space(incoming.origin)?;
+        let key = self.wanted_key()?;
         sequence?;
+        if envelope::is_envelope(&incoming.batch) {
+            return Err(ErrorCode::CorruptMessage);
+        }
         // A coordinator ends transactions in its own log with a batch like any other.
         let marker = match incoming.checked.header.is_control() {
             true => EndMarker::read(&incoming.batch).map_err(|error| error.code())?,
             false => None,
         };
-        self.write(incoming, marker, high_watermark, done)
+        self.write(incoming, (marker, key), high_watermark, done)
     }
 
     /// Appends the marker that ends a producer's transaction, as leader. `high_watermark` is stored with it; `done` is
@@ -231,14 +248,14 @@ impl PartitionLog {
         let batch = marker.batch(now_ms);
         let checked = Checked::as_is(BatchHeader::parse(&batch).expect("a marker is a batch"));
         let incoming = Incoming { batch, checked, now_ms, epoch, chunk_ms_max, origin };
-        self.write(incoming, Some(marker.end), high_watermark, done)
+        self.write(incoming, (Some(marker.end), None), high_watermark, done)
     }
 
     /// Assigns the next offset to a batch that passed all checks, and queues the write.
     fn write(
         &mut self,
         incoming: Incoming,
-        marker: Option<EndMarker>,
+        (marker, key): (Option<EndMarker>, Option<DataKey>),
         high_watermark: Offset,
         done: impl FnOnce(Result<(), StorageFailure>) + Send + 'static,
     ) -> Result<Appended, ErrorCode> {
@@ -253,7 +270,7 @@ impl PartitionLog {
         if self.epochs.assign(epoch, base_offset) {
             self.put_epochs(&mut write);
         }
-        self.put_batch(&header, stamped, (now_ms, chunk_ms_max), &mut write);
+        self.put_batch(&header, (stamped, key.as_ref()), (now_ms, chunk_ms_max), &mut write);
         self.note_producer(&header, marker, now_ms, &mut write);
         self.put_producer(header.producer_id, &mut write);
         self.state.high_watermark = high_watermark;
@@ -285,11 +302,11 @@ impl PartitionLog {
         self.aborted.add(aborted, self.home.tail.first_offset(self.number));
     }
 
-    /// Puts a whole batch, whose CRC is known to be right, at the end of the log.
+    /// Puts a whole batch, whose CRC is known to be right, at the end of the log. The tail cache gets it plain.
     fn put_batch(
         &mut self,
         header: &BatchHeader,
-        batch: Bytes,
+        (batch, key): (Bytes, Option<&DataKey>),
         (now_ms, chunk_ms_max): (WallMillis, i64),
         write: &mut Write,
     ) {
@@ -297,11 +314,12 @@ impl PartitionLog {
         let timestamp = if header.max_timestamp < 0 { now_ms } else { header.max_timestamp };
         // Chunks stay contiguous even if the leader's compaction left a gap before this batch.
         let span = (header.base_offset.min(self.state.log_end), header.next_offset());
-        self.extend_chunk(span, batch.len() as u64, timestamp, chunk_ms_max, write);
+        let stored = envelope::store(key, self.state.id, &batch);
+        self.extend_chunk(span, stored.len() as u64, timestamp, chunk_ms_max, write);
         self.state.log_end = header.next_offset();
-        self.home.reserve.note(batch.len() as u64);
-        self.home.tail.push(self.number, header.base_offset, header.next_offset(), batch.clone());
-        write.put_checked(keys::batch(self.number, header.base_offset), batch);
+        self.home.reserve.note(stored.len() as u64);
+        self.home.tail.push(self.number, header.base_offset, header.next_offset(), batch);
+        write.put_checked(keys::batch(self.number, header.base_offset), stored);
     }
 
     fn check_sequence(&self, header: &BatchHeader, origin: AppendOrigin) -> Result<Sequence, ErrorCode> {
@@ -371,8 +389,8 @@ impl PartitionLog {
             }
             Tail::Miss => {
                 let (home, number, epochs) = (self.home.clone(), self.number, self.epochs.clone());
-                let may_have_aborted = self.aborted.may_be_stored();
-                Err(ColdRead { home, number, epochs, may_have_aborted, from, up_to, bytes_max, at_least_one })
+                let (id, may_have_aborted) = (self.state.id, self.aborted.may_be_stored());
+                Err(ColdRead { home, number, id, epochs, may_have_aborted, from, up_to, bytes_max, at_least_one })
             }
         }
     }
@@ -393,6 +411,7 @@ impl PartitionLog {
         TimestampLookup {
             home: self.home.clone(),
             number: self.number,
+            id: self.state.id,
             chunks: chunks.collect(),
             log_start: self.state.log_start,
             up_to,

@@ -2,9 +2,11 @@
 
 use std::io;
 use std::path::Path;
+use std::sync::Arc;
 
 use crate::engine::{SmallStore, StorageFailure};
 use ottla_base::meta_store::{MetaStore, StoreWrite};
+use ottla_encryption::{EncryptedStore, KeyRing};
 
 /// The store in a directory.
 pub struct RocksMetaStore(SmallStore);
@@ -18,6 +20,12 @@ impl RocksMetaStore {
     /// Opens the store without checks, keeping whatever can be read. Blocking.
     pub fn open_unchecked(directory: &Path) -> io::Result<RocksMetaStore> {
         SmallStore::open_unchecked(directory).map(RocksMetaStore).map_err(failed)
+    }
+
+    /// The store with its values encrypted, if there is a `ring`; see [`EncryptedStore::open`]. Blocking.
+    pub fn with_ring(self, ring: Option<&KeyRing>) -> io::Result<Arc<dyn MetaStore>> {
+        let files = self.0.clone();
+        EncryptedStore::open(Arc::new(self), ring, || files.purge().map_err(failed))
     }
 }
 

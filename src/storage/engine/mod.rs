@@ -63,6 +63,7 @@ use parking_lot::Mutex;
 
 use super::durable::create_durably;
 use super::keys::{Family, Key};
+use super::log_keys::LogKeys;
 use batch_rows::id_of;
 use blocking::block_on;
 use disk::{KernelDisk, OpenMode};
@@ -96,6 +97,7 @@ struct EngineState {
     upkeep: tokio::sync::Mutex<Upkeep>,
     /// The figures that the upkeep counts.
     figures: Mutex<StorageFigures>,
+    log_keys: Arc<LogKeys>,
 }
 
 /// The engine of one data directory. Cheap to clone.
@@ -136,7 +138,12 @@ impl Engine {
         let figures = StorageFigures { is_converting: !store.first_sealing.is_converted, ..StorageFigures::default() };
         let lane = Arc::new(Lane::new(env.memory().shares().write_queue_bytes));
         let (env, figures, upkeep) = (env.clone(), Mutex::new(figures), Default::default());
-        Ok(Engine(Arc::new(EngineState { env, lane, store, has_threads, upkeep, figures })))
+        Ok(Engine(Arc::new(EngineState { env, lane, store, has_threads, upkeep, figures, log_keys: Arc::default() })))
+    }
+
+    /// The keys of the logs in this engine, which only keeps them: it never encrypts or decrypts.
+    pub fn log_keys(&self) -> &Arc<LogKeys> {
+        &self.0.log_keys
     }
 
     /// Queues `write`. Refuses, without calling `done`, if the engine has failed or is closed.

@@ -8,7 +8,7 @@ use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
-use rocksdb::{Cache, DB, IteratorMode, ReadOptions, WriteBatch, WriteOptions};
+use rocksdb::{BottommostLevelCompaction, Cache, CompactOptions, DB, IteratorMode, ReadOptions, WriteBatch, WriteOptions};
 
 use super::full::{Fullness, retry_while_full};
 use super::rocks::{checkpoint, failed, failure, shared_options, small_tables};
@@ -105,6 +105,20 @@ impl SmallStore {
             rows.next();
         }
         rows.status().map_err(failed("a table is damaged"))
+    }
+
+    /// Rewrites all files, so that none keeps a value that was replaced or deleted. Blocking.
+    pub fn purge(&self) -> Result<(), StorageFailure> {
+        self.0.flush().map_err(failed("flush metadata"))?;
+        let mut options = CompactOptions::default();
+        options.set_bottommost_level_compaction(BottommostLevelCompaction::Force);
+        self.0.compact_range_opt(None::<&[u8]>, None::<&[u8]>, &options);
+        // A compaction reports no error, but one that has failed leaves several sorted runs.
+        let mut levels: Vec<i32> = self.0.live_files().map_err(failed("list"))?.iter().map(|file| file.level).collect();
+        if levels.iter().any(|level| *level > 0) {
+            levels.dedup();
+        }
+        if levels.len() > 1 { Err(StorageFailure("cannot compact the metadata store".into())) } else { Ok(()) }
     }
 
     /// Puts a copy of every row into the folder `to`, which must not exist.

@@ -31,7 +31,7 @@ impl PartitionLog {
             .map(|(id, producer)| (id, LastOfProducer { data_offset: producer.last_offset(), epoch: producer.epoch }))
             .collect();
         let start = PassStart { dirt, log_start: self.state.log_start, chunks, producers };
-        Pass::new(self.home.engine.clone(), self.number, start, horizon, keys)
+        Pass::new(self.home.engine.clone(), self.number, start, horizon, keys).with_cipher(self.cipher())
     }
 
     /// Writes a compacted chunk; `done` is called when it is on disk. A small chunk is merged into the previous one if

@@ -15,6 +15,7 @@ use super::{LogHome, PartitionLog};
 use crate::aborted::AbortedTransactions;
 use crate::append_origin::AppendOrigin;
 use crate::engine::{StorageFailure, Write};
+use crate::envelope;
 use crate::keys::{self, Family, LogNumber, RowKind};
 use crate::producers::Producers;
 use crate::{retention::Chunk, state};
@@ -59,6 +60,9 @@ impl FollowerBatches {
             let wrong = |what: &str| FollowerRefused::Unsound(format!("batch at {}: {what}", header.base_offset));
             if header.magic != MAGIC || header.base_offset < end || header.last_offset_delta < 0 {
                 return Err(wrong("impossible offsets or format"));
+            }
+            if envelope::is_envelope(&batch) {
+                return Err(wrong("there is no compression type 7"));
             }
             if header.leader_epoch < newest {
                 return Err(wrong("its epoch is older than the one before it"));
@@ -128,6 +132,7 @@ impl PartitionLog {
         }
         self.check_fit(first)?;
         self.home.check_space(AppendOrigin::Replication).map_err(FollowerRefused::Storage)?;
+        let key = self.wanted_key().map_err(FollowerRefused::Storage)?;
         let (mut write, mut producers, mut epochs_changed) = (Write::new(), BTreeSet::new(), false);
         for (header, batch, marker) in batches.0 {
             if header.base_offset > self.state.log_end && !self.compacted {
@@ -135,7 +140,7 @@ impl PartitionLog {
                 self.put_cleaned(&mut write);
             }
             epochs_changed |= self.epochs.assign(header.leader_epoch, header.base_offset.max(self.state.log_start));
-            self.put_batch(&header, batch, (now_ms, chunk_ms_max), &mut write);
+            self.put_batch(&header, (batch, key.as_ref()), (now_ms, chunk_ms_max), &mut write);
             if !sabotage::on(sabotage::ProducersNotFollowed) {
                 self.note_producer(&header, marker, now_ms, &mut write);
             }

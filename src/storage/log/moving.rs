@@ -16,6 +16,7 @@ use super::{Batches, CHUNK_BYTES, ColdRead, LogHome, PartitionLog};
 use crate::aborted::AbortedTransaction;
 use crate::append_origin::AppendOrigin;
 use crate::engine::{StorageFailure, Write};
+use crate::envelope;
 use crate::epochs::Epochs;
 use crate::keys::{self, Family, LogNumber, RowKind};
 use crate::state::LogRole;
@@ -100,6 +101,7 @@ impl Copied {
 pub struct CopyRead {
     home: Arc<LogHome>,
     number: LogNumber,
+    id: TopicIdPartition,
     epochs: Epochs,
     from: Offset,
     up_to: Offset,
@@ -108,12 +110,12 @@ pub struct CopyRead {
 impl CopyRead {
     /// Reads whole batches. Blocking.
     pub fn run(self) -> Result<Copied, ReadFailure> {
-        let CopyRead { home, number, epochs, from, up_to } = self;
+        let CopyRead { home, number, id, epochs, from, up_to } = self;
         let (mut batches, mut bytes, mut to) = (Batches::new(), 0, from);
         while to < up_to && bytes < STEP_BYTES {
             let (home, epochs, bytes_max) = (home.clone(), epochs.clone(), STEP_BYTES - bytes);
             let (may_have_aborted, at_least_one) = (false, true);
-            let read = ColdRead { home, number, epochs, may_have_aborted, from: to, up_to, bytes_max, at_least_one };
+            let read = ColdRead { home, number, id, epochs, may_have_aborted, from: to, up_to, bytes_max, at_least_one };
             let found = read.run()?;
             let Some(last) = found.last() else {
                 // Compaction left nothing here.
@@ -196,7 +198,7 @@ impl PartitionLog {
 
     /// Prepares a disk read of `from..up_to` for a copy. The range must be on disk.
     pub fn plan_copy(&self, from: Offset, up_to: Offset) -> CopyRead {
-        CopyRead { home: self.home.clone(), number: self.number, epochs: self.epochs.clone(), from, up_to }
+        CopyRead { home: self.home.clone(), number: self.number, id: self.state.id, epochs: self.epochs.clone(), from, up_to }
     }
 
     /// The batches from `from` to the log end, if they are few and in the tail cache.
@@ -230,6 +232,7 @@ impl PartitionLog {
             return Ok(false);
         }
         self.home.check_space(AppendOrigin::Replication)?;
+        let key = self.wanted_key()?;
         let mut write = Write::new();
         if log.compacted && !self.compacted {
             self.put_cleaned(&mut write);
@@ -246,14 +249,15 @@ impl PartitionLog {
             let known = (header.max_timestamp != NO_TIMESTAMP).then_some(header.max_timestamp);
             let timestamp = known.unwrap_or_else(|| log.arrival_of(base));
             let span = (base.min(self.state.log_end), next);
-            self.extend_chunk(span, batch.len() as u64, timestamp, chunk_ms_max, &mut write);
+            let stored = envelope::store(key.as_ref(), self.state.id, &batch);
+            self.extend_chunk(span, stored.len() as u64, timestamp, chunk_ms_max, &mut write);
             self.state.log_end = next;
-            self.home.reserve.note(batch.len() as u64);
+            self.home.reserve.note(stored.len() as u64);
             if hot {
-                self.home.tail.push(self.number, base, next, batch.clone());
+                self.home.tail.push(self.number, base, next, batch);
             }
             // Its CRC was verified when it was read, or when it arrived.
-            write.put_checked(keys::batch(self.number, base), batch);
+            write.put_checked(keys::batch(self.number, base), stored);
         }
         for transaction in aborted {
             self.put_aborted(transaction, &mut write);

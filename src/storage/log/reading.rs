@@ -3,7 +3,7 @@
 //! Invariants: a batch is returned only if it is, byte for byte, the one that was appended under its key. Its CRC
 //! covers what the producer wrote; its base offset is compared with the key, its length with the row, and its leader
 //! epoch with the epoch history. A batch that fails a check is reported as corrupt on every read, and is never
-//! returned.
+//! returned. So is an envelope that does not open, because it was changed or its key is gone.
 
 use std::sync::Arc;
 
@@ -12,12 +12,13 @@ use bytes::Bytes;
 use super::home::LogHome;
 use crate::aborted::{AbortedSearch, AbortedTransaction};
 use crate::engine::{Engine, StorageFailure};
+use crate::envelope;
 use crate::epochs::Epochs;
 use crate::keys::{self, Family, LogNumber, RowKind};
 use crate::retention::Chunk;
 use crate::state::LogState;
 use ottla_base::error::ErrorCode;
-use ottla_base::ids::{LeaderEpoch, Offset, WallMillis};
+use ottla_base::ids::{LeaderEpoch, Offset, TopicIdPartition, WallMillis};
 use ottla_records::BatchHeader;
 
 /// The complete batches of one read.
@@ -62,6 +63,7 @@ impl From<StorageFailure> for ReadFailure {
 pub struct ColdRead {
     pub(super) home: Arc<LogHome>,
     pub(super) number: LogNumber,
+    pub(super) id: TopicIdPartition,
     pub(super) epochs: Epochs,
     pub(super) may_have_aborted: bool,
     pub(super) from: Offset,
@@ -82,6 +84,7 @@ pub struct FoundRecord {
 pub struct TimestampLookup {
     pub(super) home: Arc<LogHome>,
     pub(super) number: LogNumber,
+    pub(super) id: TopicIdPartition,
     pub(super) chunks: Vec<Chunk>,
     pub(super) log_start: Offset,
     pub(super) up_to: Offset,
@@ -122,12 +125,15 @@ impl ColdRead {
             if header.next_offset() <= self.from {
                 return true;
             }
-            let fits = bytes + value.len() <= self.bytes_max || (found.is_empty() && self.at_least_one);
-            if fits {
-                bytes += value.len();
-                found.push(value);
+            bytes += envelope::plain_bytes(&value);
+            if bytes > self.bytes_max && !(found.is_empty() && self.at_least_one) {
+                return false;
             }
-            fits
+            match opened(&self.home, self.id, &header, value) {
+                Ok(batch) => found.push(batch),
+                Err(reason) => broken = Some(reason),
+            }
+            broken.is_none()
         })?;
         if let Some(back) = back {
             self.home.tail.missed(back);
@@ -150,6 +156,12 @@ impl ColdRead {
             _ => Ok(header),
         }
     }
+}
+
+/// The plain batch of a stored one that has this header.
+fn opened(home: &LogHome, id: TopicIdPartition, header: &BatchHeader, stored: Bytes) -> Result<Bytes, String> {
+    envelope::open(home.engine.log_keys().ring(), id, stored)
+        .map_err(|error| format!("the batch at {} cannot be read: {error}", header.base_offset))
 }
 
 /// Visits the aborted transactions of a log whose markers lie in `from..to`, in order, until `visit` returns false.
@@ -255,18 +267,16 @@ impl TimestampLookup {
     ) -> Result<(), ReadFailure> {
         let range = (keys::batch(self.number, chunk.base_offset), keys::batch(self.number, chunk.next_offset));
         let mut broken = None;
-        self.home.engine.batches_since(
-            range,
-            since,
-            &mut |key, value| match sound_batch(self.number, key, &value) {
-                Ok(header) if header.next_offset() <= self.log_start => true,
-                Ok(header) => visit(&header, &value),
-                Err(reason) => {
-                    broken = Some(reason);
-                    false
-                }
-            },
-        )?;
+        self.home.engine.batches_since(range, since, &mut |key, value| {
+            let goes_on = sound_batch(self.number, key, &value).and_then(|header| {
+                let is_deleted = header.next_offset() <= self.log_start;
+                Ok(is_deleted || visit(&header, &opened(&self.home, self.id, &header, value)?))
+            });
+            goes_on.unwrap_or_else(|reason| {
+                broken = Some(reason);
+                false
+            })
+        })?;
         broken.map_or(Ok(()), |reason| Err(ReadFailure::Corrupt(reason)))
     }
 }

@@ -1,0 +1,116 @@
+//! Finding the key ring that a node's data directories need.
+//!
+//! Invariant: a refusal has written nothing, and names the root key or the ring that is missing.
+
+use std::path::{Path, PathBuf};
+
+use crate::key_error::KeyError;
+use crate::key_ring::KeyRing;
+use crate::ring_file::{KEY_RING_FILE, RingNote, RingPlace};
+use crate::root_keys::RootKeys;
+
+/// Where the keys of a node are. The default is a node without encryption.
+#[derive(Clone, Default)]
+pub struct KeySettings {
+    /// `ottla.encryption.root.key`.
+    pub root_source: Option<String>,
+    /// `ottla.encryption.key.ring`; `None`: in a data directory.
+    pub ring_path: Option<PathBuf>,
+    /// `ottla.unclean.start.enable`: an older copy of the ring is taken, though it may lack keys.
+    pub accepts_older_ring: bool,
+}
+
+impl KeySettings {
+    /// From the values of `ottla.encryption.root.key` and `ottla.encryption.key.ring`.
+    pub fn new(root_source: Option<&str>, ring_path: &str) -> KeySettings {
+        let ring_path = Some(ring_path.trim()).filter(|path| !path.is_empty()).map(PathBuf::from);
+        KeySettings { root_source: root_source.map(str::to_owned), ring_path, accepts_older_ring: false }
+    }
+
+    /// The ring that the data `directories` need; `None` if they were never encrypted. Writes nothing. Blocking.
+    pub fn find_ring(&self, directories: &[PathBuf]) -> Result<Option<KeyRing>, KeyError> {
+        let notes = notes_of(directories)?;
+        let Some((first, note)) = notes.first() else { return Ok(None) };
+        let root = RootKeys::load(self.root_source.as_deref().ok_or_else(|| no_root(first, note))?)?;
+        self.check(&root, &self.path_of_ring(directories, first), directories, &notes)
+    }
+
+    /// As [`KeySettings::find_ring`], for a process that holds the locks of the `directories` and will write to them.
+    /// With a root key they are encrypted from now on: a missing ring is created, by default in `home`, and each
+    /// directory gets its note. `None` without a root key. Blocking.
+    pub fn take_ring(&self, directories: &[PathBuf], home: &Path) -> Result<Option<KeyRing>, KeyError> {
+        let notes = notes_of(directories)?;
+        let Some(source) = &self.root_source else {
+            return notes.first().map_or(Ok(None), |(directory, note)| Err(no_root(directory, note)));
+        };
+        let (root, path) = (RootKeys::load(source)?, self.path_of_ring(directories, home));
+        let ring = match self.check(&root, &path, directories, &notes)? {
+            Some(ring) => ring,
+            None => KeyRing::open_or_create(&root, RingPlace::File { path, directories: directories.to_vec() })?,
+        };
+        // The ring stays usable under the root key that has just opened it, and a full disk must not stop a start.
+        let noted = directories.iter().map(|directory| ring.note().write(directory));
+        for error in std::iter::once(ring.rewrap()).chain(noted).filter_map(Result::err) {
+            tracing::warn!(%error, "cannot update the key ring or its note in a log directory");
+        }
+        Ok(Some(ring))
+    }
+
+    fn path_of_ring(&self, directories: &[PathBuf], home: &Path) -> PathBuf {
+        let places = std::iter::once(home).chain(directories.iter().map(PathBuf::as_path));
+        let found = || places.map(|directory| directory.join(KEY_RING_FILE)).find(|path| path.exists());
+        self.ring_path.clone().or_else(found).unwrap_or_else(|| home.join(KEY_RING_FILE))
+    }
+
+    /// The ring at `path`, if it is the one that the `notes` ask for; `None` if there is neither a ring nor a note.
+    fn check(
+        &self,
+        root: &RootKeys,
+        path: &Path,
+        directories: &[PathBuf],
+        notes: &[(&Path, RingNote)],
+    ) -> Result<Option<KeyRing>, KeyError> {
+        let ring = KeyRing::open(root, RingPlace::File { path: path.to_owned(), directories: directories.to_vec() })?;
+        for (directory, RingNote { ring: id, serial, .. }) in notes {
+            let found = match ring.as_ref().map(KeyRing::note) {
+                None => "is missing. Backups do not hold it".to_owned(),
+                Some(held) if held.ring != *id => format!("is another ring ({})", held.ring),
+                Some(held) if held.serial >= *serial || self.accepts_older_ring => continue,
+                Some(held) => format!(
+                    "is an older copy (serial {}) and may lack keys. If no newer one is left, \
+                     ottla.unclean.start.enable=true starts with it",
+                    held.serial
+                ),
+            };
+            return Err(KeyError::Unusable(format!(
+                "{} is encrypted and needs the key ring {id} with serial {serial} or higher, but {} {found}. Put this \
+                 node's key ring there, or name its place in ottla.encryption.key.ring",
+                directory.display(),
+                path.display()
+            )));
+        }
+        Ok(ring)
+    }
+}
+
+impl std::fmt::Debug for KeySettings {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("KeySettings").field("ring_path", &self.ring_path).finish_non_exhaustive()
+    }
+}
+
+fn notes_of(directories: &[PathBuf]) -> Result<Vec<(&Path, RingNote)>, KeyError> {
+    let mut notes = Vec::new();
+    for directory in directories {
+        notes.extend(RingNote::read(directory)?.map(|note| (directory.as_path(), note)));
+    }
+    Ok(notes)
+}
+
+fn no_root(directory: &Path, RingNote { ring, root, .. }: &RingNote) -> KeyError {
+    KeyError::Unusable(format!(
+        "{} is encrypted, and ottla.encryption.root.key is not set. It needs the key ring {ring} and the root key of \
+         that ring, which last had the fingerprint {root}",
+        directory.display()
+    ))
+}
