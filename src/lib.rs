@@ -10,9 +10,9 @@ mod testing;
 
 pub use ottla_base::{env, error, ids, sabotage};
 pub use {
-    ottla_client as client, ottla_config as config, ottla_encryption as encryption, ottla_offline as offline, ottla_partitions as partitions,
-    ottla_records as records, ottla_security as security, ottla_server as server, ottla_storage as storage,
-    ottla_wire as wire,
+    ottla_client as client, ottla_config as config, ottla_encryption as encryption, ottla_offline as offline,
+    ottla_partitions as partitions, ottla_records as records, ottla_security as security, ottla_server as server,
+    ottla_storage as storage, ottla_wire as wire,
 };
 
 /// The APIs of the broker, and the engines behind them.

@@ -43,7 +43,8 @@ impl EncryptedStore {
         let key = key.ok_or_else(|| io::Error::other("it is encrypted, and the key ring has no key for it"))?;
         let store = EncryptedStore { inner, ring: ring.clone(), key };
         if mark.is_none() {
-            let rows = store.inner.scan(&[], &[0xff])?.into_iter().map(|(row, value)| store.encrypted(row, Some(value)));
+            let rows =
+                store.inner.scan(&[], &[0xff])?.into_iter().map(|(row, value)| store.encrypted(row, Some(value)));
             store.inner.put_many(rows.chain([(MARK.to_vec(), Some(CONVERTED.to_vec()))]).collect(), true)?;
         }
         if mark.as_deref() != Some(PURGED) {

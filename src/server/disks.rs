@@ -410,7 +410,8 @@ impl SimulatedDisks {
     pub(super) fn open(&self, env: &Env, settings: &BrokerSettings) -> Result<Disks, String> {
         let (mut options, first) = (dir_options(env, settings), (self.directory_id, self.records.clone()));
         options.engine.value_file_bytes_max = self.value_file_bytes_max;
-        let open_ring = |source| KeyRing::open_or_create(&RootKeys::load(source)?, RingPlace::Memory(self.ring.clone()));
+        let open_ring =
+            |source| KeyRing::open_or_create(&RootKeys::load(source)?, RingPlace::Memory(self.ring.clone()));
         let ring = settings.root_key_source().map(open_ring).transpose().map_err(|why| why.to_string())?;
         let disks = std::iter::once(&first).chain(&self.more).zip(1..);
         let directories = disks.map(|((id, disk), number)| {

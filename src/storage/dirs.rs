@@ -392,8 +392,17 @@ impl DataDir {
         let (next_number, logs_open) = (Mutex::new(next_number), AtomicUsize::new(0));
         // A simulated broker must not depend on this machine's memory.
         let idle_memory_percent = if matches!(holder, Holder::Disk { .. }) { options.idle_memory_percent } else { 0 };
-        let directory =
-            DataDir { id, path, home, next_number, version, logs_open, idle_memory_percent, grown_cache_bytes: 0, holder };
+        let directory = DataDir {
+            id,
+            path,
+            home,
+            next_number,
+            version,
+            logs_open,
+            idle_memory_percent,
+            grown_cache_bytes: 0,
+            holder,
+        };
         directory.check_free_space();
         Ok(directory)
     }

@@ -77,7 +77,9 @@ impl LogCipher {
 
     /// True if this stored batch holds plain records although the topic is encrypted.
     pub fn lacks_encryption(&self, stored: &[u8]) -> bool {
-        !envelope::is_envelope(stored) && !envelope::stays_plain(stored) && self.keys.generation(self.id.topic).is_some()
+        !envelope::is_envelope(stored)
+            && !envelope::stays_plain(stored)
+            && self.keys.generation(self.id.topic).is_some()
     }
 
     /// The generation of the key that encrypted this stored batch; `None` if it is plain, or the ring lacks the key.

@@ -8,7 +8,9 @@ use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
-use rocksdb::{BottommostLevelCompaction, Cache, CompactOptions, DB, IteratorMode, ReadOptions, WriteBatch, WriteOptions};
+use rocksdb::{
+    BottommostLevelCompaction, Cache, CompactOptions, DB, IteratorMode, ReadOptions, WriteBatch, WriteOptions,
+};
 
 use super::full::{Fullness, retry_while_full};
 use super::rocks::{checkpoint, failed, failure, shared_options, small_tables};

@@ -115,7 +115,8 @@ impl CopyRead {
         while to < up_to && bytes < STEP_BYTES {
             let (home, epochs, bytes_max) = (home.clone(), epochs.clone(), STEP_BYTES - bytes);
             let (may_have_aborted, at_least_one) = (false, true);
-            let read = ColdRead { home, number, id, epochs, may_have_aborted, from: to, up_to, bytes_max, at_least_one };
+            let read =
+                ColdRead { home, number, id, epochs, may_have_aborted, from: to, up_to, bytes_max, at_least_one };
             let found = read.run()?;
             let Some(last) = found.last() else {
                 // Compaction left nothing here.
@@ -198,7 +199,14 @@ impl PartitionLog {
 
     /// Prepares a disk read of `from..up_to` for a copy. The range must be on disk.
     pub fn plan_copy(&self, from: Offset, up_to: Offset) -> CopyRead {
-        CopyRead { home: self.home.clone(), number: self.number, id: self.state.id, epochs: self.epochs.clone(), from, up_to }
+        CopyRead {
+            home: self.home.clone(),
+            number: self.number,
+            id: self.state.id,
+            epochs: self.epochs.clone(),
+            from,
+            up_to,
+        }
     }
 
     /// The batches from `from` to the log end, if they are few and in the tail cache.
