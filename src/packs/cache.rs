@@ -1,0 +1,337 @@
+//! The heads and blocks that consumers are reading, and those that they will read next.
+//!
+//! Invariants: a read never waits: what is missing is fetched by a task, which outlives the read and then wakes the
+//! partition. Readers of one block share one request. What is held and on its way stays within the limit. A block that
+//! a reader is still working on is not dropped for another's, so many readers take turns instead of starving each other.
+//! A read never passes over a part that is missing.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use parking_lot::Mutex;
+use tokio::sync::Semaphore;
+use tokio::time::Instant;
+
+use crate::meters::{TierMeters, TierWork};
+use crate::packs::Packs;
+use crate::run::{AbortedRange, BLOCK_BYTES, RunHead};
+use crate::tier_error::TierError;
+use ottla_base::env::Env;
+use ottla_base::ids::{Offset, TopicIdPartition};
+use ottla_image::tier::{PackId, RemoteLog, Run};
+use ottla_records::BatchHeader;
+
+/// A reader that goes on is ahead by 1, 2, 4, 8 and then 16 parts.
+const STREAK_MAX: u8 = 4;
+const REQUESTS_AT_ONCE: usize = 64;
+/// What a part counts at least, which bounds their number.
+const PART_BYTES_MIN: usize = 64 << 10;
+/// A part that could not be fetched is asked for again after this.
+const RETRY_DELAY: Duration = Duration::from_millis(500);
+/// A part that no reader has touched for so long makes room for one that a reader waits for.
+const UNWANTED_AFTER: Duration = Duration::from_secs(5);
+const IDLE_AFTER: Duration = Duration::from_secs(30);
+
+/// Tells a partition that a request for it has ended.
+pub type Wake = Arc<dyn Fn() + Send + Sync>;
+
+/// What to read: whole batches from the one that holds `from`, which is in `log`, to below `up_to`.
+pub struct TierReading<'a> {
+    pub id: TopicIdPartition,
+    pub log: &'a RemoteLog,
+    pub from: Offset,
+    pub up_to: Offset,
+    pub bytes_max: usize,
+    pub at_least_one: bool,
+    pub wake: Wake,
+}
+
+/// Batches from the tier.
+#[derive(Default, Debug)]
+pub struct TierBatches {
+    pub batches: Vec<Bytes>,
+    /// The aborted transactions among them.
+    pub aborted: Vec<AbortedRange>,
+    /// The orders up to this one have been applied to all of them.
+    pub order: u32,
+}
+
+/// The outcome of a read.
+#[derive(Debug)]
+pub enum TierRead {
+    /// As many batches as fit, which may be none.
+    Ready(TierBatches),
+    /// The first batch is on its way, or the bucket is away.
+    Pending,
+    /// The first batch is damaged or missing in the bucket.
+    Unreadable,
+}
+
+/// A run by its pack and position, and its head or one of its blocks.
+type PartId = (PackId, u32, Option<usize>);
+
+#[derive(Clone)]
+enum PartState {
+    Loading,
+    Head(Arc<RunHead>),
+    Block(Arc<[Bytes]>),
+    Failed { is_unreadable: bool },
+}
+
+struct CachedPart {
+    state: PartState,
+    bytes: usize,
+    used: Instant,
+    /// A reader has come to its end.
+    is_spent: bool,
+    /// How many parts its reader has read in a row before it.
+    streak: u8,
+}
+
+#[derive(Default)]
+struct CachedParts {
+    by_id: BTreeMap<PartId, CachedPart>,
+    bytes: usize,
+    /// Of the parts that are not spent.
+    wanted_bytes: usize,
+}
+
+pub(crate) struct RunCache {
+    env: Env,
+    packs: Packs,
+    meters: Arc<TierMeters>,
+    bytes_max: usize,
+    requests: Semaphore,
+    parts: Mutex<CachedParts>,
+}
+
+/// One read, under the lock.
+struct CacheVisit<'a> {
+    cache: &'a Arc<RunCache>,
+    parts: &'a mut CachedParts,
+    reading: &'a TierReading<'a>,
+    now: Instant,
+}
+
+impl RunCache {
+    pub fn new(env: &Env, packs: Packs, meters: Arc<TierMeters>, bytes_max: usize) -> RunCache {
+        let requests = Semaphore::new(REQUESTS_AT_ONCE);
+        RunCache { env: env.clone(), packs, meters, bytes_max, requests, parts: Mutex::default() }
+    }
+
+    pub fn read(self: &Arc<Self>, reading: &TierReading<'_>) -> TierRead {
+        let mut visit = CacheVisit { cache: self, parts: &mut self.parts.lock(), reading, now: self.env.now() };
+        let mut found = TierBatches { order: u32::MAX, ..TierBatches::default() };
+        let (mut next, mut bytes, mut streak) = (reading.from, 0, 0);
+        let mut is_full = false;
+        while let Some(run) = reading.log.runs.get(reading.log.index_of(next)).filter(|_| !is_full) {
+            let (head, index, batches) = match visit.block_at(run, next, &mut streak) {
+                Ok(block) => block,
+                Err(outcome) if found.batches.is_empty() => return outcome,
+                Err(_) => break,
+            };
+            let from = next;
+            for (header, batch) in batches.iter().filter_map(|it| Some((BatchHeader::parse(it).ok()?, it))) {
+                if header.next_offset() <= next {
+                    continue;
+                }
+                let fits = bytes + batch.len() <= reading.bytes_max || (bytes == 0 && reading.at_least_one);
+                is_full = !fits || header.base_offset >= reading.up_to;
+                if is_full {
+                    break;
+                }
+                (next, bytes) = (header.next_offset(), bytes + batch.len());
+                found.batches.push(batch.clone());
+            }
+            let overlaps = |it: &&AbortedRange| from < next && it.first_offset < next && it.last_offset >= from;
+            found.aborted.extend(head.aborted.iter().filter(overlaps));
+            found.order = found.order.min(run.order);
+            if !is_full {
+                next = head.blocks[index].to;
+                visit.parts.spend((run.pack, run.position, Some(index)));
+            }
+        }
+        visit.read_ahead(next, streak);
+        found.aborted.sort_unstable();
+        found.aborted.dedup();
+        TierRead::Ready(found)
+    }
+
+    pub fn free_idle(&self) {
+        let (parts, now) = (&mut *self.parts.lock(), self.env.now());
+        let idle = parts.by_id.iter().filter(|(_, part)| part.is_untouched(now, IDLE_AFTER)).map(|(id, _)| *id);
+        idle.collect::<Vec<_>>().into_iter().for_each(|id| parts.remove(id));
+    }
+
+    /// Fetches a part. A run of about one block comes whole, with its head.
+    async fn load(&self, id: TopicIdPartition, run: Run, block: Option<(Arc<RunHead>, usize)>) {
+        let _turn = self.requests.acquire().await;
+        let part = (run.pack, run.position, block.as_ref().map(|(_, index)| *index));
+        let head_state = |head| PartState::Head(Arc::new(head));
+        let loaded = match &block {
+            Some((head, index)) => {
+                self.packs.block(id, &run, head, *index).await.map(|it| (PartState::Block(it.into()), Vec::new()))
+            }
+            None if is_small(&run) => self.packs.whole(id, &run).await.map(|(head, all)| (head_state(head), all)),
+            None => self.packs.head(id, &run).await.map(|head| (head_state(head), Vec::new())),
+        };
+        let bytes = loaded.is_ok().then(|| length_of(&run, block.as_ref()) as u64);
+        self.meters.count(TierWork::Fetch, id.topic, bytes);
+        self.meters.note(TierWork::Fetch, self.env.wall_ms(), loaded.as_ref().err().map(TierError::to_string));
+        let (state, blocks) = loaded.unwrap_or_else(|error| {
+            (PartState::Failed { is_unreadable: !matches!(error, TierError::Unavailable(_)) }, Vec::new())
+        });
+        let (parts, used) = (&mut *self.parts.lock(), self.env.now());
+        let Some((held, streak)) = parts.by_id.get(&part).map(|part| (part.bytes, part.streak)) else { return };
+        let head_bytes = if blocks.is_empty() { held } else { run.head_length as usize };
+        parts.insert(part, CachedPart { state, bytes: head_bytes, used, is_spent: false, streak });
+        let bytes = held / blocks.len().max(1);
+        for (index, batches) in blocks.into_iter().enumerate() {
+            let block = CachedPart { state: PartState::Block(batches.into()), bytes, used, is_spent: false, streak };
+            parts.insert((run.pack, run.position, Some(index)), block);
+        }
+    }
+}
+
+impl CacheVisit<'_> {
+    /// The head of a run, and the index and the batches of its block with `offset`; else what the reader is told.
+    fn block_at(
+        &mut self,
+        run: &Run,
+        offset: Offset,
+        streak: &mut u8,
+    ) -> Result<(Arc<RunHead>, usize, Arc<[Bytes]>), TierRead> {
+        let PartState::Head(head) = self.touch(run, None, streak)? else { return Err(TierRead::Pending) };
+        self.parts.spend((run.pack, run.position, None));
+        let index = head.blocks.partition_point(|block| block.to <= offset);
+        let PartState::Block(batches) = self.touch(run, Some((head.clone(), index)), streak)? else {
+            return Err(TierRead::Pending);
+        };
+        Ok((head, index, batches))
+    }
+
+    /// The state of a part that the reader needs now. It is asked for if it is not there.
+    fn touch(
+        &mut self,
+        run: &Run,
+        block: Option<(Arc<RunHead>, usize)>,
+        streak: &mut u8,
+    ) -> Result<PartState, TierRead> {
+        let id = (run.pack, run.position, block.as_ref().map(|(_, index)| *index));
+        match self.parts.by_id.get_mut(&id) {
+            Some(CachedPart { state: PartState::Failed { is_unreadable }, used, .. }) => {
+                // An error ends a fetch at once, so it is told once for each attempt.
+                if std::mem::take(is_unreadable) {
+                    return Err(TierRead::Unreadable);
+                }
+                if self.now < *used + RETRY_DELAY {
+                    return Err(TierRead::Pending);
+                }
+            }
+            Some(part) => {
+                (part.used, *streak) = (self.now, part.streak.max(*streak));
+                return Ok(part.state.clone());
+            }
+            None => {}
+        }
+        self.parts.remove(id);
+        self.request(run, block, *streak, true);
+        Err(TierRead::Pending)
+    }
+
+    /// Asks for the parts behind that of `offset`, as many as a reader with this streak will soon need.
+    fn read_ahead(&mut self, offset: Offset, streak: u8) {
+        let (log, next_streak) = (self.reading.log, (streak + 1).min(STREAK_MAX));
+        let mut left = 1 + (1usize << streak);
+        for run in &log.runs[log.index_of(offset)..] {
+            match self.parts.by_id.get(&(run.pack, run.position, None)).map(|part| part.state.clone()) {
+                Some(PartState::Head(head)) => {
+                    let first = head.blocks.partition_point(|block| block.to <= offset);
+                    for index in (first..head.blocks.len()).take(left) {
+                        self.request(run, Some((head.clone(), index)), next_streak, false);
+                        left -= 1;
+                    }
+                }
+                _ => {
+                    self.request(run, None, next_streak, false);
+                    left = left.saturating_sub((run.length as usize).div_ceil(BLOCK_BYTES));
+                }
+            }
+            if left == 0 {
+                return;
+            }
+        }
+    }
+
+    /// Starts to fetch a part, unless it is there or there is no room. Reading ahead gets half of the room.
+    fn request(&mut self, run: &Run, block: Option<(Arc<RunHead>, usize)>, streak: u8, is_needed: bool) {
+        let id = (run.pack, run.position, block.as_ref().map(|(_, index)| *index));
+        let (bytes, bytes_max) = (length_of(run, block.as_ref()).max(PART_BYTES_MIN), self.cache.bytes_max);
+        let may_ask = !self.parts.by_id.contains_key(&id) && (is_needed || self.parts.wanted_bytes < bytes_max / 2);
+        if !may_ask || !self.parts.shrink_to(bytes_max.saturating_sub(bytes), self.now) {
+            return;
+        }
+        self.parts.insert(id, CachedPart { state: PartState::Loading, bytes, used: self.now, is_spent: false, streak });
+        let (cache, partition, run, wake) = (self.cache.clone(), self.reading.id, *run, self.reading.wake.clone());
+        self.cache.env.spawn(async move {
+            cache.load(partition, run, block).await;
+            wake();
+        });
+    }
+}
+
+impl CachedPart {
+    fn is_untouched(&self, now: Instant, time: Duration) -> bool {
+        !matches!(self.state, PartState::Loading) && now >= self.used + time
+    }
+}
+
+impl CachedParts {
+    fn insert(&mut self, id: PartId, part: CachedPart) {
+        self.remove(id);
+        self.bytes += part.bytes;
+        self.wanted_bytes += part.bytes;
+        self.by_id.insert(id, part);
+    }
+
+    fn remove(&mut self, id: PartId) {
+        self.spend(id);
+        self.bytes -= self.by_id.remove(&id).map_or(0, |part| part.bytes);
+    }
+
+    fn spend(&mut self, id: PartId) {
+        if let Some(part) = self.by_id.get_mut(&id).filter(|part| !part.is_spent) {
+            part.is_spent = true;
+            self.wanted_bytes -= part.bytes;
+        }
+    }
+
+    /// Drops spent and unwanted parts, those used longest ago first, until at most `bytes` are held; false if that is
+    /// not enough.
+    fn shrink_to(&mut self, bytes: usize, now: Instant) -> bool {
+        if self.bytes > bytes {
+            let free = self.by_id.iter().filter(|(_, part)| part.is_spent || part.is_untouched(now, UNWANTED_AFTER));
+            let mut free: Vec<_> = free.map(|(id, part)| (!part.is_spent, part.used, *id)).collect();
+            free.sort_unstable_by(|a, b| b.cmp(a));
+            while let Some((_, _, id)) = free.pop().filter(|_| self.bytes > bytes) {
+                self.remove(id);
+            }
+        }
+        self.bytes <= bytes
+    }
+}
+
+fn is_small(run: &Run) -> bool {
+    run.length as usize <= BLOCK_BYTES
+}
+
+/// The bytes of the request for a block, or for a head.
+fn length_of(run: &Run, block: Option<&(Arc<RunHead>, usize)>) -> usize {
+    match block {
+        Some((head, index)) => head.blocks[*index].length as usize,
+        None if is_small(run) => run.length as usize,
+        None => run.head_length as usize,
+    }
+}

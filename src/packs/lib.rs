@@ -1,0 +1,30 @@
+//! The objects of the tier: their names, their bytes, and how they are read (decision 29).
+//!
+//! [`RunWriter`] and [`PackWriter`] make a pack. [`Packs`] reads and checks what one cluster has in its bucket.
+//! [`Tier`] is that for a running broker, with a cache that reads ahead for consumers.
+//!
+//! Invariants: nothing from the bucket is used before it was checked against the manifest; no object but a wrapped key
+//! is ever written twice; nothing here decides what is alive.
+
+mod cache;
+mod keys;
+mod meters;
+mod owner;
+mod pack;
+mod packs;
+mod restore_point;
+mod run;
+#[cfg(test)]
+mod tests;
+mod tier;
+mod tier_error;
+
+pub use cache::{TierBatches, TierRead, TierReading, Wake};
+pub use keys::TierKeys;
+pub use meters::{TierCounts, TierFailure, TierMeters, TierWork};
+pub use pack::{PACK_BYTES, PackWriter};
+pub use packs::Packs;
+pub use restore_point::{RestorePoint, RestorePointName};
+pub use run::{AbortedRange, BLOCK_BYTES, RunBlock, RunHead, RunPlan, RunWriter, WrittenRun};
+pub use tier::Tier;
+pub use tier_error::TierError;

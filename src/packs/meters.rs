@@ -1,0 +1,104 @@
+//! What a broker has done in the tier, and what fails: for metrics and health.
+
+use std::collections::BTreeMap;
+
+use parking_lot::Mutex;
+
+use ottla_base::ids::{TopicId, WallMillis};
+
+/// A kind of work in the tier.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub enum TierWork {
+    Copy,
+    Fetch,
+    /// Raising the start of a log.
+    Delete,
+    /// A new replica starts from the tier.
+    Start,
+    /// What the keeper does: restore points, deleting objects, rewriting packs.
+    Keep,
+}
+
+/// Counts since the start of the broker.
+#[derive(Clone, Copy, Default, PartialEq, Eq, Debug)]
+pub struct TierCounts {
+    pub requests: u64,
+    pub bytes: u64,
+    pub errors: u64,
+}
+
+/// Why a kind of work fails.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct TierFailure {
+    /// The first and the last failure since it last worked.
+    pub since_ms: WallMillis,
+    pub last_ms: WallMillis,
+    pub why: String,
+}
+
+#[derive(Default)]
+struct TierReadings {
+    by_topic: BTreeMap<(TopicId, TierWork), TierCounts>,
+    totals: BTreeMap<TierWork, TierCounts>,
+    failures: BTreeMap<TierWork, TierFailure>,
+    restore_point_ms: Option<WallMillis>,
+}
+
+/// The meters of one broker's tier.
+#[derive(Default)]
+pub struct TierMeters(Mutex<TierReadings>);
+
+impl TierMeters {
+    /// Counts a request for a topic, with its bytes, or as failed without them.
+    pub fn count(&self, work: TierWork, topic: TopicId, bytes: Option<u64>) {
+        let readings = &mut *self.0.lock();
+        for counts in [readings.by_topic.entry((topic, work)).or_default(), readings.totals.entry(work).or_default()] {
+            counts.requests += 1;
+            counts.bytes += bytes.unwrap_or(0);
+            counts.errors += u64::from(bytes.is_none());
+        }
+    }
+
+    pub fn of_topic(&self, work: TierWork, topic: TopicId) -> TierCounts {
+        self.0.lock().by_topic.get(&(topic, work)).copied().unwrap_or_default()
+    }
+
+    pub fn total(&self, work: TierWork) -> TierCounts {
+        self.0.lock().totals.get(&work).copied().unwrap_or_default()
+    }
+
+    /// Forgets the counts of the topics that are not `kept`.
+    pub fn keep_topics(&self, kept: impl Fn(TopicId) -> bool) {
+        self.0.lock().by_topic.retain(|(topic, _), _| kept(*topic));
+    }
+
+    /// Notes how an attempt ended, and logs when work begins to fail, once a minute while it does, and when it works.
+    pub fn note(&self, work: TierWork, now_ms: WallMillis, failure: Option<String>) {
+        let failures = &mut self.0.lock().failures;
+        match (failure, failures.remove(&work)) {
+            (Some(why), before) => {
+                if before.as_ref().is_none_or(|before| before.last_ms / 60_000 != now_ms / 60_000) {
+                    tracing::warn!(?work, why, "a request to tiered storage failed, retrying");
+                }
+                let since_ms = before.map_or(now_ms, |before| before.since_ms);
+                failures.insert(work, TierFailure { since_ms, last_ms: now_ms, why });
+            }
+            (None, Some(_)) => tracing::debug!(?work, "tiered storage works again"),
+            (None, None) => {}
+        }
+    }
+
+    /// The kinds of work whose last attempt failed.
+    pub fn failures(&self) -> Vec<(TierWork, TierFailure)> {
+        self.0.lock().failures.iter().map(|(work, failure)| (*work, failure.clone())).collect()
+    }
+
+    /// On the keeper: when it last wrote a restore point, or else when it became the keeper.
+    pub fn restore_point_ms(&self) -> Option<WallMillis> {
+        self.0.lock().restore_point_ms
+    }
+
+    pub fn set_restore_point_ms(&self, at_ms: Option<WallMillis>) {
+        self.0.lock().restore_point_ms = at_ms;
+    }
+}

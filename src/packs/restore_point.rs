@@ -1,0 +1,110 @@
+//! Restore points: `restore/<generation>-<metadata offset>` holds the image of the cluster, with its manifest.
+//!
+//! Layout: magic, time, the wrapped key or nothing, the snapshot, CRC-32C. With a root key, the snapshot is encrypted by
+//! a key of its own, since it holds the secrets of the metadata.
+
+use std::fmt;
+
+use bytes::Bytes;
+
+use crate::packs::Packs;
+use crate::tier_error::TierError;
+use ottla_base::ids::{Offset, WallMillis};
+use ottla_encryption::DataKey;
+use ottla_image::ClusterImage;
+use ottla_image::fields::{FieldReader, FieldWriter};
+
+const MAGIC: u32 = u32::from_be_bytes(*b"ORP1");
+/// The folder of restore points, and what their keys are wrapped for.
+const FOLDER: &str = "restore";
+
+/// The name of a restore point. A greater one is newer.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub struct RestorePointName {
+    pub generation: i64,
+    pub offset: Offset,
+}
+
+impl fmt::Display for RestorePointName {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{FOLDER}/{:010}-{:019}", self.generation, self.offset)
+    }
+}
+
+/// The cluster at one time.
+#[derive(Clone, PartialEq, Debug)]
+pub struct RestorePoint {
+    pub written_ms: WallMillis,
+    pub image: ClusterImage,
+}
+
+impl Packs {
+    /// The restore points in the bucket, oldest first.
+    pub async fn restore_points(&self) -> Result<Vec<RestorePointName>, TierError> {
+        let listed = self.bucket().list(FOLDER).await.map_err(|error| TierError::of(FOLDER, error))?;
+        let parse = |name: &str| {
+            let (generation, offset) = name.split_once('-')?;
+            Some(RestorePointName { generation: generation.parse().ok()?, offset: offset.parse().ok()? })
+        };
+        let mut names: Vec<_> = listed.iter().filter_map(|object| parse(&object.name)).collect();
+        names.sort_unstable();
+        Ok(names)
+    }
+
+    /// The bytes of a restore point, which may be stored under any name. Blocking.
+    pub fn encode_restore_point(&self, point: &RestorePoint) -> Bytes {
+        let (mut out, snapshot) = (FieldWriter::new(), point.image.encode_snapshot());
+        out.u32(MAGIC);
+        out.i64(point.written_ms);
+        match self.keys().root() {
+            Some(root) => {
+                let key = DataKey::generate();
+                out.bytes(&root.wrap(&key, FOLDER.as_bytes()));
+                out.rest(&key.encrypt(&point.written_ms.to_be_bytes(), &snapshot));
+            }
+            None => {
+                out.bytes(&[]);
+                out.rest(&snapshot);
+            }
+        }
+        let mut bytes = out.into_bytes();
+        bytes.extend(crc32c::crc32c(&bytes).to_be_bytes());
+        bytes.into()
+    }
+
+    /// Checks and opens what [`Packs::encode_restore_point`] gave. With a root key, one that is not encrypted is opened
+    /// too: it may be from before encryption was switched on.
+    pub async fn decode_restore_point(&self, bytes: &[u8]) -> Result<RestorePoint, TierError> {
+        let unreadable = |why: &dyn fmt::Display| TierError::Unreadable(format!("the restore point: {why}"));
+        let body = bytes.split_last_chunk().filter(|(body, sum)| crc32c::crc32c(body).to_be_bytes() == **sum);
+        let mut fields = FieldReader::new(body.ok_or_else(|| unreadable(&"its checksum is wrong"))?.0);
+        if fields.u32()? != MAGIC {
+            return Err(unreadable(&"it was written by a newer release"));
+        }
+        let (written_ms, wrapped, stored) = (fields.i64()?, fields.bytes()?, fields.rest());
+        let image = if wrapped.is_empty() {
+            ClusterImage::decode_snapshot(stored)
+        } else {
+            let key = self.keys().unwrap(wrapped, FOLDER).await?;
+            let snapshot = key.decrypt(&written_ms.to_be_bytes(), stored).map_err(|error| unreadable(&error))?;
+            ClusterImage::decode_snapshot(&snapshot)
+        };
+        Ok(RestorePoint { written_ms, image: image.map_err(|error| unreadable(&error))? })
+    }
+
+    pub async fn put_restore_point(&self, name: RestorePointName, bytes: Bytes) -> Result<(), TierError> {
+        let name = name.to_string();
+        self.bucket().put(&name, vec![bytes]).await.map_err(|error| TierError::of(&name, error))
+    }
+
+    /// The bytes of a restore point, unchecked.
+    pub async fn get_restore_point(&self, name: RestorePointName) -> Result<Bytes, TierError> {
+        let name = name.to_string();
+        self.bucket().get(&name).await.map_err(|error| TierError::of(&name, error))
+    }
+
+    pub async fn delete_restore_point(&self, name: RestorePointName) -> Result<(), TierError> {
+        let name = name.to_string();
+        self.bucket().delete(&name).await.map_err(|error| TierError::of(&name, error))
+    }
+}

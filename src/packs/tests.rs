@@ -1,0 +1,125 @@
+//! Packs read back, plain and encrypted; damage is refused; readers share requests and stay within their memory.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use tokio::sync::Notify;
+
+use super::*;
+use ottla_base::env::Env;
+use ottla_base::ids::{KafkaUuid, LeaderEpoch, Offset, TopicIdPartition};
+use ottla_bucket::Bucket;
+use ottla_bucket::object_store::memory::InMemory;
+use ottla_encryption::{DataKey, RootKeys};
+use ottla_image::ClusterImage;
+use ottla_image::tier::{RemoteLog, Run};
+use ottla_records::{BatchBuilder, BatchHeader, Timestamps};
+
+const ID: TopicIdPartition = TopicIdPartition { topic: KafkaUuid(7), partition: 1 };
+const NAME: &str = "packs/00000000000000000000000000000009";
+const ABORTED: AbortedRange = AbortedRange { first_offset: 1, last_offset: 2, producer_id: 5 };
+
+fn packs() -> Packs {
+    let (env, root) = (Env::real(), RootKeys::from_lines(&"0123456789abcdef".repeat(4)).unwrap());
+    Packs::new(&env, Bucket::on(&env, Arc::new(InMemory::new()), "memory"), Some(root))
+}
+
+fn batch(offset: Offset, epoch: LeaderEpoch, value: &[u8]) -> Bytes {
+    let mut builder = BatchBuilder::new(1000 + offset);
+    builder.push(1000 + offset, None, Some(value), &[]);
+    ottla_records::stamp(builder.build(), offset, epoch, Timestamps::Keep)
+}
+
+async fn upload(packs: &Packs, batches: &[Bytes], key: Option<DataKey>) -> Vec<Run> {
+    let mut writer = RunWriter::new(RunPlan { pack: KafkaUuid(9), id: ID, from: 0, order: 0, key, now_ms: 0 });
+    writer.push(batches.to_vec(), &[ABORTED]).unwrap();
+    let mut pack = PackWriter::new(KafkaUuid(9));
+    let runs = pack.add(writer.finish());
+    packs.put(pack).await.unwrap();
+    runs
+}
+
+#[tokio::test]
+async fn a_run_has_one_epoch_and_reads_back_with_its_aborted_transactions() {
+    let batches = [batch(0, 0, b"planted"), batch(1, 0, b"b"), batch(1 << 33, 4, b"c")];
+    for is_encrypted in [false, true] {
+        let packs = packs();
+        let key = if is_encrypted { Some(packs.keys().create().await.unwrap()) } else { None };
+        let runs = upload(&packs, &batches, key).await;
+        let spans: Vec<_> = runs.iter().map(|run| (run.from, run.to, run.epoch)).collect();
+        assert_eq!(spans, [(0, 2, 0), (2, (1 << 33) + 1, 4)]);
+        for (run, expected) in runs.iter().zip([&batches[..2], &batches[2..]]) {
+            let (head, blocks) = packs.whole(ID, run).await.unwrap();
+            assert_eq!((head.aborted, blocks), (vec![ABORTED], vec![expected.to_vec()]));
+        }
+        let object = packs.bucket().get(NAME).await.unwrap();
+        assert_eq!(object.windows(7).any(|bytes| bytes == b"planted"), !is_encrypted);
+        assert_eq!(packs.table(KafkaUuid(9), object.len() as u64).await.unwrap(), [(ID, runs[0]), (ID, runs[1])]);
+        let elsewhere = packs.whole(TopicIdPartition { partition: 2, ..ID }, &runs[0]).await;
+        assert_eq!(elsewhere.is_err(), is_encrypted);
+    }
+}
+
+#[tokio::test]
+async fn the_bytes_of_a_pack_stay_and_every_changed_one_is_refused() {
+    let packs = packs();
+    let run = upload(&packs, &[batch(0, 0, b"a"), batch(1, 0, b"b")], None).await[0];
+    let object = packs.bucket().get(NAME).await.unwrap();
+    assert_eq!((object.len(), crc32c::crc32c(&object)), (327, 0));
+    let stored = object.slice(run.position as usize..(run.position + run.length) as usize);
+    for at in 0..stored.len() {
+        let mut changed = stored.to_vec();
+        changed[at] ^= 1;
+        assert!(matches!(packs.open(ID, &run, changed.into()).await, Err(TierError::Unreadable(_))), "{at}");
+        assert!(packs.open(ID, &run, stored.slice(..at)).await.is_err(), "{at}");
+    }
+}
+
+#[tokio::test]
+async fn a_reader_gets_every_batch_once_with_one_request_for_each_part() {
+    let (packs, value) = (packs(), vec![7; BLOCK_BYTES / 3]);
+    let batches: Vec<Bytes> = (0..21).map(|offset| batch(offset, (offset / 10) as i32, &value)).collect();
+    let runs = Arc::new(upload(&packs, &batches, None).await);
+    let log = RemoteLog { start: 0, end: 21, bytes: 0, opened_ms: 0, runs };
+    let (tier, news) = (Tier::new(&Env::real(), packs.clone(), 6 * BLOCK_BYTES), Arc::new(Notify::new()));
+    let read = async |from| loop {
+        let told = news.clone();
+        let wake: Wake = Arc::new(move || told.notify_one());
+        let reading = TierReading { id: ID, log: &log, from, up_to: 21, bytes_max: 1, at_least_one: true, wake };
+        match tier.read(&reading) {
+            TierRead::Pending => news.notified().await,
+            outcome => return outcome,
+        }
+    };
+    for (offset, expected) in (0..).zip(&batches) {
+        let TierRead::Ready(found) = read(offset).await else { panic!("{offset} is unreadable") };
+        assert_eq!(BatchHeader::parse(&found.batches[0]).unwrap().base_offset, offset);
+        assert!(found.batches == [expected.clone()]);
+        assert_eq!(found.aborted.len(), usize::from((1..=2).contains(&offset)), "{offset}");
+    }
+    // Two runs of a head and five blocks, and a small one.
+    assert_eq!(packs.bucket().requests().get, 13);
+    packs.delete(KafkaUuid(9)).await.unwrap();
+    assert!(matches!(read(0).await, TierRead::Unreadable), "the first block has made room long ago");
+}
+
+#[tokio::test]
+async fn the_first_claim_of_a_generation_stands() {
+    let packs = packs();
+    assert_eq!(packs.owner().await, Ok((0, KafkaUuid(0))));
+    for (generation, token, owner) in [(9, 1, 1), (9, 2, 1), (10, 3, 3)] {
+        packs.claim(generation, KafkaUuid(token)).await.unwrap();
+        assert_eq!(packs.owner().await, Ok((generation, KafkaUuid(owner))));
+    }
+}
+
+#[tokio::test]
+async fn a_restore_point_needs_its_root_key_and_all_its_bytes() {
+    let packs = packs();
+    let point = RestorePoint { written_ms: 5, image: ClusterImage { producer_ids: 77, ..ClusterImage::default() } };
+    let bytes = packs.encode_restore_point(&point);
+    assert_eq!(packs.decode_restore_point(&bytes).await, Ok(point));
+    assert!(packs.decode_restore_point(&bytes[..bytes.len() - 1]).await.is_err());
+    let refused = Packs::new(&Env::real(), packs.bucket().clone(), None).decode_restore_point(&bytes).await;
+    assert!(refused.unwrap_err().to_string().contains("ottla.encryption.root.key"));
+}
