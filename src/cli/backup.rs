@@ -17,6 +17,11 @@ const ELSEWHERE: &str = "the backup is not here: the broker sees another folder 
     there. A service has its own /tmp and /var/tmp, which are deleted when it stops, and a container has its own \
     files. Choose a folder that both see";
 
+const RING_NOT_COPIED: &str = "The backup is encrypted, and does not hold the key ring. Copy this node's ring now (the \
+    file key-ring in its data directory, or ottla.encryption.key.ring), and keep it apart from the backup.";
+const RING_NOT_RESTORED: &str = "The directories are encrypted. Before the start, put a copy of the node's current key \
+    ring into one of them as key-ring, or name it in ottla.encryption.key.ring, and set ottla.encryption.root.key.";
+
 /// Copy a running broker, consistently, while it serves.
 ///
 /// Everything acknowledged before the command began is in the backup: records, topics, settings, groups and their
@@ -66,6 +71,9 @@ impl Backup {
             }
             Ok(AdminResponse::Done { files, bytes }) => {
                 print_line(format!("{}: {files} files, {bytes} bytes", self.destination.display()));
+                if ottla_offline::is_encrypted(&[destination]) {
+                    print_line(RING_NOT_COPIED);
+                }
                 ExitCode::SUCCESS
             }
         }
@@ -115,6 +123,9 @@ impl Restore {
             Ok(manifest) => {
                 let (node, cluster) = (manifest.node_id, manifest.cluster_id);
                 print_line(format!("restored node {node} of cluster {cluster} as of {} ms", manifest.begun_ms));
+                if ottla_offline::is_encrypted(&self.directories) {
+                    print_line(RING_NOT_RESTORED);
+                }
                 ExitCode::SUCCESS
             }
         }

@@ -7,6 +7,7 @@ use std::process::ExitCode;
 
 use clap::Args;
 
+use super::offline_keys::{KeyRingArgs, LoadConfig};
 use super::refuse;
 use ottla_offline::DumpRequest;
 
@@ -44,6 +45,9 @@ pub(super) struct DumpArgs {
     /// Print one JSON object per line.
     #[arg(long)]
     json: bool,
+
+    #[command(flatten)]
+    rings: KeyRingArgs,
 }
 
 fn parse_offsets(text: &str) -> Result<Range<i64>, String> {
@@ -56,7 +60,7 @@ fn parse_offsets(text: &str) -> Result<Range<i64>, String> {
 }
 
 impl DumpArgs {
-    pub(super) fn run(&self) -> ExitCode {
+    pub(super) fn run(&self, load: LoadConfig<'_>) -> ExitCode {
         let request = DumpRequest {
             directories: self.directories.clone(),
             topic: self.topic.clone(),
@@ -68,7 +72,9 @@ impl DumpArgs {
         };
         let mut out = std::io::BufWriter::new(std::io::stdout().lock());
         // A reader that has seen enough (`| head`) closes the pipe: that is an end, not a failure.
-        let dumped = ottla_offline::dump(&request, &mut |line| writeln!(out, "{line}").is_ok());
+        let dumped = self.rings.keys_of(&self.directories, load).and_then(|keys| {
+            ottla_offline::dump_with_keys(&request, &keys, &mut |line| writeln!(out, "{line}").is_ok())
+        });
         let _ = out.flush();
         match dumped {
             Ok(()) => ExitCode::SUCCESS,

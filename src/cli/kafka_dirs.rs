@@ -6,6 +6,7 @@ use std::process::ExitCode;
 use clap::Args;
 
 use super::client::run_client;
+use super::offline_keys::KeyRingArgs;
 use super::progress::with_progress;
 use super::storage::controller_endpoints;
 use super::{CLOSE_TIMEOUT, print_error, print_line, refuse};
@@ -51,6 +52,9 @@ pub(super) struct ExportArgs {
     /// All data directories of all nodes, controllers included.
     #[arg(required = true, value_name = "OTTLA_DIR")]
     sources: Vec<PathBuf>,
+
+    #[command(flatten)]
+    rings: KeyRingArgs,
 }
 
 impl ImportArgs {
@@ -73,7 +77,8 @@ impl ImportArgs {
 
 impl ExportArgs {
     pub(super) fn run(&self, config: &Config) -> ExitCode {
-        let export = async |env: &Env, transfer: &Transfer<'_>| ottla_offline::export(env, transfer);
+        let keys = self.rings.with(config);
+        let export = async |env: &Env, transfer: &Transfer<'_>| ottla_offline::export_with_keys(env, transfer, &keys);
         run("export", &self.sources, config, export, |report| {
             print_line(format!("Exported {report}."));
             let (node, path) = (config.broker().node_id, config.broker().log_dirs.join(","));

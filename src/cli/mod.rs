@@ -44,6 +44,7 @@ mod logging;
 mod migrate;
 mod mirror_orders;
 mod mirror_view;
+mod offline_keys;
 mod orders;
 mod output;
 mod password;
@@ -168,13 +169,14 @@ fn run_with_broker_flags() -> ExitCode {
         };
     }
     let signals = Signals::end_the_process(is_broker);
+    let load = || Ok(Config::load_on(sources(&cli, environment())?, MACHINE).map_err(|e| e.to_string())?.config);
     match &cli.command {
         Some(Command::Docs { document }) => return print_document(document),
         Some(Command::Text { file }) => return print_file(file),
-        Some(Command::Verify(verify)) => return verify.run(),
-        Some(Command::Dump(dump)) => return dump.run(),
+        Some(Command::Verify(verify)) => return verify.run(&load),
+        Some(Command::Dump(dump)) => return dump.run(&load),
         Some(Command::Restore(restore)) => return restore.run(),
-        Some(Command::RestoreTopic(restore)) => return restore.run(),
+        Some(Command::RestoreTopic(restore)) => return restore.run(&load),
         Some(Command::Doctor(doctor)) => return doctor.run(),
         Some(Command::Redrive(redrive)) => return redrive.run(),
         Some(Command::Schemas(schemas)) => return schemas.run(),

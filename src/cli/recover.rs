@@ -50,7 +50,7 @@ impl Recover {
     }
 
     fn recover(&self, env: &Env, config: &Config) -> Result<(), String> {
-        let rescue = Rescue::examine(env, self.request(config))?;
+        let rescue = Rescue::examine_with_keys(env, self.request(config), &ottla_offline::key_settings(config))?;
         print_line(rescue.plan());
         if self.dry_run {
             return Ok(());

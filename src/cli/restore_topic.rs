@@ -7,6 +7,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use clap::Args;
 
 use super::client::{ClientArgs, run_client};
+use super::offline_keys::{KeyRingArgs, LoadConfig};
 use super::progress::with_progress;
 use super::{print_error, print_line, refuse};
 use ottla_offline::TopicBackup;
@@ -44,6 +45,9 @@ pub(super) struct RestoreTopic {
     /// Do not set the offsets of groups.
     #[arg(long)]
     no_groups: bool,
+
+    #[command(flatten)]
+    rings: KeyRingArgs,
 }
 
 fn setting(pair: &str) -> Result<(String, String), &'static str> {
@@ -51,7 +55,11 @@ fn setting(pair: &str) -> Result<(String, String), &'static str> {
 }
 
 impl RestoreTopic {
-    pub(super) fn run(&self) -> ExitCode {
+    pub(super) fn run(&self, load: LoadConfig<'_>) -> ExitCode {
+        let keys = match self.rings.keys_of(&self.backups, load) {
+            Ok(keys) => keys,
+            Err(why) => return refuse(&format!("restore-topic: {why}"), 2),
+        };
         let (done_bytes, total_bytes) = (AtomicU64::default(), AtomicU64::default());
         let measure = || (done_bytes.load(Ordering::Relaxed), total_bytes.load(Ordering::Relaxed));
         let mut ended = None;
@@ -61,7 +69,7 @@ impl RestoreTopic {
                 Err(why) => return refuse(&format!("restore-topic: {why}"), 2),
             };
             let restored = async {
-                let mut backup = TopicBackup::open(&self.backups, &self.topic, !self.no_groups)?;
+                let mut backup = TopicBackup::open_with_keys(&self.backups, &self.topic, !self.no_groups, &keys)?;
                 backup.settings.extend(self.settings.iter().cloned());
                 total_bytes.store(backup.logs.iter().map(|log| log.bytes).sum(), Ordering::Relaxed);
                 Ok((TopicRestore::new(cluster, &backup, self.name(), &done_bytes).run().await?, backup))

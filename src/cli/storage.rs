@@ -143,7 +143,7 @@ impl Format {
             supported,
             endpoints: controller_endpoints(&loaded.config),
         };
-        ottla_offline::format(&Env::real(), &request)
+        ottla_offline::format_with_keys(&Env::real(), &request, &ottla_offline::key_settings(&loaded.config))
     }
 }
 

@@ -7,6 +7,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use clap::Args;
 use serde_json::json;
 
+use super::offline_keys::{KeyRingArgs, LoadConfig};
 use super::progress::with_progress;
 use super::{print_line, refuse};
 use ottla_offline::Report;
@@ -27,14 +28,27 @@ pub(super) struct Verify {
     /// Print one JSON object per finding, and one with the counts at the end.
     #[arg(long)]
     json: bool,
+
+    #[command(flatten)]
+    rings: KeyRingArgs,
+
+    /// For encrypted data: use no key, and check only its checksums.
+    #[arg(long, conflicts_with = "rings")]
+    without_keys: bool,
 }
 
 impl Verify {
-    pub(super) fn run(&self) -> ExitCode {
+    pub(super) fn run(&self, load: LoadConfig<'_>) -> ExitCode {
+        let keys = match (!self.without_keys).then(|| self.rings.keys_of(&self.directories, load)).transpose() {
+            Ok(keys) => keys,
+            Err(why) => return refuse(&why, 2),
+        };
         let read_bytes = AtomicU64::default();
         // Records are read twice.
         let measure = || (read_bytes.load(Ordering::Relaxed) / 2, ottla_offline::stored_bytes(&self.directories));
-        match with_progress("verify", measure, || ottla_offline::verify_counting(&self.directories, &read_bytes)) {
+        match with_progress("verify", measure, || {
+            ottla_offline::verify_with_keys(&self.directories, keys.as_ref(), &read_bytes)
+        }) {
             Err(why) => refuse(&why, 2),
             Ok(report) => {
                 self.print(&report);

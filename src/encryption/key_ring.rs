@@ -189,8 +189,7 @@ impl RingContents {
 
     /// True unless `stored` is another ring, or a later state of this one.
     fn covers(&self, stored: &[u8]) -> bool {
-        let Some(mut fields) = stored.get(..HEAD_BYTES).and_then(|head| head.strip_prefix(MAGIC)) else { return true };
-        take(&mut fields) == self.note.ring.0.to_be_bytes() && u64::from_be_bytes(take(&mut fields)) <= self.note.serial
+        id_and_serial(stored).is_none_or(|(id, serial)| id == self.note.ring && serial <= self.note.serial)
     }
 
     fn encode(&self, root: &RootKeys) -> Vec<u8> {
@@ -208,14 +207,10 @@ impl RingContents {
 
     fn decode(root: &RootKeys, stored: &[u8]) -> Result<RingContents, KeyError> {
         let other = || KeyError::Unusable("it is no key ring, or one of a newer program".into());
-        let (head, wrapped) = stored.split_at_checked(HEAD_BYTES).ok_or_else(other)?;
-        let mut fields = head.strip_prefix(MAGIC).ok_or_else(other)?;
+        let (ring, serial) = id_and_serial(stored).ok_or_else(other)?;
+        let (head, wrapped) = stored.split_at(HEAD_BYTES);
         let entries = root.decrypt(head, wrapped)?;
-        let note = RingNote {
-            ring: KafkaUuid(u128::from_be_bytes(take(&mut fields))),
-            serial: u64::from_be_bytes(take(&mut fields)),
-            root: fingerprint(key_id_of(wrapped).unwrap_or_default()),
-        };
+        let note = RingNote { ring, serial, root: fingerprint(key_id_of(wrapped).unwrap_or_default()) };
         let mut contents = RingContents { note, by_id: BTreeMap::new(), live: BTreeMap::new() };
         for mut fields in entries.chunks_exact(ENTRY_BYTES) {
             let id = u64::from_be_bytes(take(&mut fields));
@@ -226,6 +221,12 @@ impl RingContents {
         }
         Ok(contents)
     }
+}
+
+/// What a stored ring says of itself, unchecked; `None` if it is none.
+pub(crate) fn id_and_serial(stored: &[u8]) -> Option<(KafkaUuid, u64)> {
+    let mut fields = stored.get(..HEAD_BYTES)?.strip_prefix(MAGIC)?;
+    Some((KafkaUuid(u128::from_be_bytes(take(&mut fields))), u64::from_be_bytes(take(&mut fields))))
 }
 
 fn take<const N: usize>(fields: &mut &[u8]) -> [u8; N] {

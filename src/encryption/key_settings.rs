@@ -5,7 +5,7 @@
 use std::path::{Path, PathBuf};
 
 use crate::key_error::KeyError;
-use crate::key_ring::KeyRing;
+use crate::key_ring::{KeyRing, id_and_serial};
 use crate::ring_file::{KEY_RING_FILE, RingNote, RingPlace};
 use crate::root_keys::RootKeys;
 
@@ -16,6 +16,8 @@ pub struct KeySettings {
     pub root_source: Option<String>,
     /// `ottla.encryption.key.ring`; `None`: in a data directory.
     pub ring_path: Option<PathBuf>,
+    /// For tools: files among which to look for each directory's ring.
+    pub other_rings: Vec<PathBuf>,
     /// `ottla.unclean.start.enable`: an older copy of the ring is taken, though it may lack keys.
     pub accepts_older_ring: bool,
 }
@@ -24,15 +26,31 @@ impl KeySettings {
     /// From the values of `ottla.encryption.root.key` and `ottla.encryption.key.ring`.
     pub fn new(root_source: Option<&str>, ring_path: &str) -> KeySettings {
         let ring_path = Some(ring_path.trim()).filter(|path| !path.is_empty()).map(PathBuf::from);
-        KeySettings { root_source: root_source.map(str::to_owned), ring_path, accepts_older_ring: false }
+        KeySettings { root_source: root_source.map(str::to_owned), ring_path, ..KeySettings::default() }
     }
 
-    /// The ring that the data `directories` need; `None` if they were never encrypted. Writes nothing. Blocking.
+    /// The ring that the data `directories` of one node need; `None` if they were never encrypted. Writes nothing.
+    /// Blocking.
     pub fn find_ring(&self, directories: &[PathBuf]) -> Result<Option<KeyRing>, KeyError> {
+        Ok(self.find_rings(directories)?.into_iter().flatten().next())
+    }
+
+    /// As [`KeySettings::find_ring`] for each of the `directories`, which may be of several nodes.
+    pub fn find_rings(&self, directories: &[PathBuf]) -> Result<Vec<Option<KeyRing>>, KeyError> {
         let notes = notes_of(directories)?;
-        let Some((first, note)) = notes.first() else { return Ok(None) };
+        let Some((first, note)) = notes.first() else { return Ok(vec![None; directories.len()]) };
         let root = RootKeys::load(self.root_source.as_deref().ok_or_else(|| no_root(first, note))?)?;
-        self.check(&root, &self.path_of_ring(directories, first), directories, &notes)
+        let named = || self.other_rings.iter().chain(&self.ring_path).cloned();
+        let candidates: Vec<PathBuf> = named().chain(directories.iter().map(|it| it.join(KEY_RING_FILE))).collect();
+        let ring_of = |directory: &PathBuf| {
+            let Some(noted) = notes.iter().find(|(path, _)| path == directory) else { return Ok(None) };
+            let serial =
+                |path: &PathBuf| id_and_serial(&std::fs::read(path).ok()?).filter(|(id, _)| *id == noted.1.ring);
+            let newest = candidates.iter().filter_map(|path| Some((serial(path)?, path))).max();
+            let path = newest.map(|(_, path)| path.clone()).or_else(|| named().next());
+            self.check(&root, &path.unwrap_or_else(|| directory.join(KEY_RING_FILE)), &[], std::slice::from_ref(noted))
+        };
+        directories.iter().map(ring_of).collect()
     }
 
     /// As [`KeySettings::find_ring`], for a process that holds the locks of the `directories` and will write to them.
@@ -83,8 +101,8 @@ impl KeySettings {
                 ),
             };
             return Err(KeyError::Unusable(format!(
-                "{} is encrypted and needs the key ring {id} with serial {serial} or higher, but {} {found}. Put this \
-                 node's key ring there, or name its place in ottla.encryption.key.ring",
+                "{} is encrypted and needs the key ring {id} with serial {serial} or higher, but {} {found}. Name the \
+                 key ring of that node in ottla.encryption.key.ring",
                 directory.display(),
                 path.display()
             )));

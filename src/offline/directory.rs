@@ -4,6 +4,8 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use ottla_base::ids::{TopicIdPartition, internal_topics};
+use ottla_config::Config;
+use ottla_encryption::{EncryptedStore, KeyRing, KeySettings, RING_NOTE_FILE};
 use ottla_metadata::{ClusterImage, ResourceKind, StoredMetadata};
 use ottla_storage::backups::Manifest;
 use ottla_storage::dirs::{LockedDir, NotTaken};
@@ -31,20 +33,43 @@ pub(super) fn directories(paths: &[PathBuf]) -> Result<Vec<PathBuf>, String> {
     Ok(found)
 }
 
+/// True if one of these data directories or backups needs keys.
+pub fn is_encrypted(paths: &[PathBuf]) -> bool {
+    let found = directories(paths).unwrap_or_else(|_| paths.to_vec());
+    found.iter().any(|path| path.join(RING_NOTE_FILE).exists())
+}
+
+/// Where a node with these settings has its keys.
+pub fn key_settings(config: &Config) -> KeySettings {
+    let broker = config.broker();
+    let keys = KeySettings::new(broker.root_key_source(), &broker.ottla_encryption_key_ring);
+    KeySettings { accepts_older_ring: broker.ottla_unclean_start_enable, ..keys }
+}
+
+/// The key ring of each of the data directories `paths` that is encrypted.
+pub(super) fn rings(paths: &[PathBuf], keys: &KeySettings) -> Result<Vec<Option<KeyRing>>, String> {
+    keys.find_rings(paths).map_err(|why| format!("{why}. Give the node's settings with --config or --override"))
+}
+
 /// Locks a directory for read-only inspection.
 pub(super) fn lock(path: &Path) -> Result<LockedDir, String> {
     LockedDir::take_to_examine(path).map_err(NotTaken::why)
 }
 
 /// Reads the metadata store below `path`; `None` if the directory has none.
-pub(super) fn metadata(path: &Path, findings: &mut Vec<Finding>) -> Result<Option<StoredMetadata>, String> {
+pub(super) fn metadata(
+    path: &Path,
+    ring: Option<&KeyRing>,
+    findings: &mut Vec<Finding>,
+) -> Result<Option<StoredMetadata>, String> {
     let folder = path.join("metadata");
     if !folder.is_dir() {
         return Ok(None);
     }
     let store = FrozenStore::open(&folder).map_err(|failure| failure.0)?;
     store.check_files(findings).map_err(|failure| failure.0)?;
-    let stored = StoredMetadata::read(&store.rows().map_err(|failure| failure.0)?);
+    let rows = EncryptedStore::plain_rows(store.rows().map_err(|failure| failure.0)?, ring);
+    let stored = StoredMetadata::read(&rows.map_err(|why| format!("{}: {why}", folder.display()))?);
     findings.extend(stored.wrong.iter().map(|what| Finding::damage(&folder, None, what)));
     Ok(Some(stored))
 }

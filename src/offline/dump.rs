@@ -14,9 +14,11 @@ use ottla_base::ids::{Offset, internal_topics};
 use ottla_config::{SettingRow, broker_row};
 use ottla_coordinator::GroupRecord;
 use ottla_coordinator::transaction::TransactionRecord;
+use ottla_encryption::{KeyRing, KeySettings};
 use ottla_metadata::{MetadataRecord, ResourceKind, StoredEntry, StoredMetadata, StoredPayload};
 use ottla_records::{BatchHeader, Record, RecordChoice};
 use ottla_storage::engine::{Batch, Frozen, StorageFailure};
+use ottla_storage::envelope;
 use ottla_storage::keys::{self, Family, LogNumber, RowKind};
 use ottla_storage::state::LogState;
 
@@ -40,21 +42,32 @@ pub struct DumpRequest {
 /// Gives every line to `print` until it returns false. The error says why a directory cannot be read; damage to single
 /// batches is printed where it is.
 pub fn dump(request: &DumpRequest, print: &mut dyn FnMut(&str) -> bool) -> Result<(), String> {
+    dump_with_keys(request, &KeySettings::default(), print)
+}
+
+/// As [`dump`], for directories that may be encrypted. Batches are printed as they are once they are decrypted.
+pub fn dump_with_keys(
+    request: &DumpRequest,
+    keys: &KeySettings,
+    print: &mut dyn FnMut(&str) -> bool,
+) -> Result<(), String> {
     let paths = directory::directories(&request.directories)?;
     let _locks = paths.iter().map(|path| directory::lock(path)).collect::<Result<Vec<_>, _>>()?;
     let mut ignored = Vec::new();
     let mut stored = None;
-    for path in &paths {
-        stored = stored.or(directory::metadata(path, &mut ignored)?);
+    let rings = directory::rings(&paths, keys)?;
+    for (path, ring) in paths.iter().zip(&rings) {
+        stored = stored.or(directory::metadata(path, ring.as_ref(), &mut ignored)?);
     }
-    let mut dump = Dump { request, print, ended: false };
+    let mut dump = Dump { request, print, ring: None, ended: false };
     if request.metadata {
         let stored = stored.ok_or("no metadata store is in these directories")?;
         dump.metadata(&stored);
         return Ok(());
     }
     let names = Names(Arc::new(stored.map(|stored| stored.image).unwrap_or_default()));
-    for path in paths.iter().filter(|path| path.join("records").is_dir()) {
+    for (path, ring) in paths.iter().zip(rings).filter(|(path, _)| path.join("records").is_dir()) {
+        dump.ring = ring;
         dump.directory(path, &names).map_err(|failure| format!("{}: {}", path.display(), failure.0))?;
     }
     Ok(())
@@ -63,6 +76,8 @@ pub fn dump(request: &DumpRequest, print: &mut dyn FnMut(&str) -> bool) -> Resul
 struct Dump<'a> {
     request: &'a DumpRequest,
     print: &'a mut dyn FnMut(&str) -> bool,
+    /// That of the directory that is being printed.
+    ring: Option<KeyRing>,
     ended: bool,
 }
 
@@ -140,11 +155,7 @@ impl Dump<'_> {
 
     fn batch(&mut self, frozen: &Frozen, log: &NamedLog, base: Offset, place: Batch<'_>, from: Offset) {
         let (file, at) = frozen.place(place);
-        let read = frozen.read(place).and_then(|bytes| {
-            let header = BatchHeader::parse(&bytes).map_err(|e| e.to_string())?;
-            Ok((bytes, header))
-        });
-        let (bytes, header) = match read {
+        let (bytes, header, key) = match frozen.read(place).and_then(|stored| self.opened(log, stored)) {
             Ok(read) => read,
             Err(why) => {
                 let text = format!("baseOffset: {base} cannot be read: {why}");
@@ -162,10 +173,11 @@ impl Dump<'_> {
         self.line(
             || {
                 let error = is_valid.as_ref().err().map(|why| format!(" error: {why}")).unwrap_or_default();
+                let key = key.as_ref().map(|id| format!(" encryptionKeyId: {id}")).unwrap_or_default();
                 format!(
                     "baseOffset: {base} lastOffset: {} count: {} baseSequence: {} lastSequence: {} producerId: {} \
                      producerEpoch: {} partitionLeaderEpoch: {} isTransactional: {} isControl: {} position: {position} \
-                     {time}: {} size: {} magic: {} compresscodec: {codec} crc: {} isvalid: {}{error}",
+                     {time}: {} size: {} magic: {} compresscodec: {codec} crc: {} isvalid: {}{key}{error}",
                     header.last_offset(),
                     header.records_count,
                     header.base_sequence,
@@ -191,13 +203,21 @@ impl Dump<'_> {
                     "isTransactional": header.is_transactional(), "isControl": header.is_control(),
                     "file": file, "at": at, "maxTimestamp": header.max_timestamp, "timestampType": time,
                     "size": header.size_bytes(), "compression": codec, "crc": header.crc,
-                    "isValid": is_valid.is_ok(), "error": is_valid.as_ref().err(),
+                    "isValid": is_valid.is_ok(), "error": is_valid.as_ref().err(), "encryptionKeyId": key,
                 })
             },
         );
         if self.request.records {
             self.records(log, &header, &bytes);
         }
+    }
+
+    /// The plain batch of a stored one, its header, and the id of the key that encrypted it.
+    fn opened(&self, log: &NamedLog, stored: Bytes) -> Result<(Bytes, BatchHeader, Option<String>), String> {
+        let key = envelope::key_id(&stored).map(|id| format!("{id:016x}"));
+        let bytes = envelope::open(self.ring.as_ref(), log.state.id, stored).map_err(|e| e.to_string())?;
+        let header = BatchHeader::parse(&bytes).map_err(|e| e.to_string())?;
+        Ok((bytes, header, key))
     }
 
     fn records(&mut self, log: &NamedLog, header: &BatchHeader, bytes: &Bytes) {

@@ -11,6 +11,7 @@ use super::credentials::scram_record;
 use super::features::{self, Feature, METADATA_VERSION, version_name};
 use ottla_base::env::Env;
 use ottla_base::ids::{BrokerId, KafkaUuid};
+use ottla_encryption::KeySettings;
 use ottla_metadata::{Member, MemberEndpoint, MetadataRecord, VoterId};
 use ottla_peer::Address;
 use ottla_storage::dirs::{Identity, LockedDir, NotTaken};
@@ -62,6 +63,11 @@ struct Beginning {
 
 /// Formats; gives what to print. The error is for the operator.
 pub fn format(env: &Env, request: &FormatRequest) -> Result<String, String> {
+    format_with_keys(env, request, &KeySettings::default())
+}
+
+/// As [`format`]. With a root key, the node gets its key ring, and its first metadata is encrypted.
+pub fn format_with_keys(env: &Env, request: &FormatRequest, keys: &KeySettings) -> Result<String, String> {
     let home_id = env.random_uuid();
     let voters = first_voters(request, home_id)?;
     let own_voter = voters.keys().find(|voter| voter.node == request.node_id);
@@ -97,6 +103,8 @@ pub fn format(env: &Env, request: &FormatRequest) -> Result<String, String> {
     }
     let mut text = format!("Bootstrap metadata: {}\n", shown(levels));
     let home = metadata_home(&request.log_dirs)?;
+    // The keys may be refused, and then no directory must be formatted.
+    unformatted.sort_by_key(|path| keys.root_source.is_some() && Some(*path) != home);
     for path in unformatted {
         let is_home = Some(path) == home;
         let kind = match (&request.quorum, is_home) {
@@ -107,7 +115,7 @@ pub fn format(env: &Env, request: &FormatRequest) -> Result<String, String> {
         text.push_str(&format!("Formatting {kind} {} with {METADATA_VERSION} {release}.\n", path.display()));
         let directory_id = if is_home { home_id } else { env.random_uuid() };
         let identity = Identity { cluster_id: request.cluster_id.clone(), node_id: request.node_id, directory_id };
-        write(path, identity, (is_home && request.is_controller).then_some(&beginning))?;
+        write(path, identity, (is_home && request.is_controller).then_some(&beginning), (keys, &directories))?;
     }
     Ok(text)
 }
@@ -122,17 +130,25 @@ fn metadata_home(directories: &[PathBuf]) -> Result<Option<&PathBuf>, String> {
     Ok(directories.first())
 }
 
-fn write(path: &Path, identity: Identity, beginning: Option<&Beginning>) -> Result<(), String> {
+fn write(
+    path: &Path,
+    identity: Identity,
+    beginning: Option<&Beginning>,
+    (keys, directories): (&KeySettings, &[PathBuf]),
+) -> Result<(), String> {
     let mut locked = LockedDir::take(path).map_err(NotTaken::why)?;
     if let Some(Beginning { levels, credentials, voters }) = beginning {
         let record =
             |(name, level): (&String, &i16)| MetadataRecord::FeatureLevel { name: name.clone(), level: *level };
         let records: Vec<MetadataRecord> = levels.iter().map(record).chain(credentials.iter().cloned()).collect();
         let failed = |e: std::io::Error| format!("{}: {e}", path.join("metadata").display());
-        let store = RocksMetaStore::open(&path.join("metadata")).map_err(failed)?;
-        ottla_metadata::write_bootstrap(&store, &records).map_err(failed)?;
+        let existing: Vec<PathBuf> = directories.iter().filter(|directory| directory.is_dir()).cloned().collect();
+        let ring = keys.take_ring(&existing, path).map_err(|why| why.to_string())?;
+        let store = RocksMetaStore::open(&path.join("metadata")).and_then(|store| store.with_ring(ring.as_ref()));
+        let store = store.map_err(failed)?;
+        ottla_metadata::write_bootstrap(&*store, &records).map_err(failed)?;
         if !voters.is_empty() {
-            ottla_metadata::write_first_voters(&store, voters).map_err(failed)?;
+            ottla_metadata::write_first_voters(&*store, voters).map_err(failed)?;
         }
     }
     locked.identify(identity).map_err(NotTaken::why)

@@ -16,10 +16,11 @@ mod restore;
 mod topic_backup;
 mod verify;
 
-pub use dump::{DumpRequest, dump};
-pub use format::{FormatRequest, Quorum, format, info};
-pub use kafka::{Transfer, TransferProgress, TransferReport, export, import};
+pub use directory::{is_encrypted, key_settings};
+pub use dump::{DumpRequest, dump, dump_with_keys};
+pub use format::{FormatRequest, Quorum, format, format_with_keys, info};
+pub use kafka::{Transfer, TransferProgress, TransferReport, export, export_with_keys, import};
 pub use recover::{RecoverRequest, Rescue, RescueKind};
 pub use restore::{is_backup, own_bytes, restore, stored_bytes};
 pub use topic_backup::{LogCopy, TopicBackup};
-pub use verify::{Report, verify, verify_counting};
+pub use verify::{Report, verify, verify_counting, verify_with_keys};

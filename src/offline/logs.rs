@@ -12,11 +12,13 @@ use bytes::Bytes;
 
 use super::directory::Names;
 use super::verify::Counts;
-use ottla_base::ids::Offset;
+use ottla_base::ids::{Offset, TopicIdPartition};
+use ottla_encryption::{KeyError, KeyRing};
 use ottla_records::{BatchHeader, EndMarker};
 use ottla_storage::aborted::AbortedTransaction;
-use ottla_storage::dirs::{FORMAT_VERSION, FORMAT_VERSION_MIN};
+use ottla_storage::dirs::{FORMAT_VERSION_ENCRYPTED, FORMAT_VERSION_MIN};
 use ottla_storage::engine::{Batch, Frozen, StorageFailure};
+use ottla_storage::envelope;
 use ottla_storage::epochs::Epochs;
 use ottla_storage::findings::Finding;
 use ottla_storage::keys::{self, Family, LogNumber, RowKind};
@@ -43,6 +45,9 @@ pub(super) struct LogCheck<'a> {
     /// The folder that rows are in.
     pub rows: PathBuf,
     pub names: &'a Names,
+    pub ring: Option<&'a KeyRing>,
+    /// Encrypted batches are not opened, because the keys are not at hand.
+    pub skips_envelopes: bool,
     pub findings: &'a mut Vec<Finding>,
     pub counts: &'a mut Counts,
     /// Grows by every batch that is read.
@@ -163,7 +168,7 @@ impl LogCheck<'_> {
         self.frozen.scan(Family::State, keys::kind_range(RowKind::Format), &mut |row| {
             match row.value.split_first_chunk().map(|(version, number)| (version, <[u8; 4]>::try_from(number))) {
                 Some((version, Ok(number)))
-                    if (FORMAT_VERSION_MIN..=FORMAT_VERSION).contains(&u16::from_be_bytes(*version)) =>
+                    if (FORMAT_VERSION_MIN..=FORMAT_VERSION_ENCRYPTED).contains(&u16::from_be_bytes(*version)) =>
                 {
                     next = Some(u32::from_be_bytes(number));
                 }
@@ -209,6 +214,7 @@ impl LogCheck<'_> {
         let chunks: Vec<&Chunk> = log.chunks.iter().chain([&log.state.open]).collect();
         let mut chunk_bytes = vec![0; chunks.len()];
         let (frozen, counts) = (self.frozen, &mut *self.counts);
+        let mut opener = BatchOpener { ring: self.ring, skips: self.skips_envelopes, id: log.state.id, retired: None };
         let (rows, read_bytes) = (&self.rows, self.read_bytes);
         frozen.scan(Family::Batches, range, &mut |row| {
             let Some(base) = keys::base_of_batch(log.number, row.key) else {
@@ -226,7 +232,7 @@ impl LogCheck<'_> {
             let mut report = |offsets: (Offset, Offset), what: String| {
                 found.push(Finding::damage(&path, at, what).of_partition(&log.name, Some(offsets)));
             };
-            match sound(frozen, batch, base) {
+            match opener.sound(frozen, batch, base) {
                 Err(what) => {
                     report((base, base), what);
                     next = None;
@@ -263,7 +269,7 @@ impl LogCheck<'_> {
             let finding = Finding::damage(rows, None, "no batch holds these offsets");
             found.push(finding.of_partition(&log.name, Some(missing)));
         }
-        self.findings.append(&mut found);
+        self.findings.extend(found.into_iter().chain(opener.note(rows, &log.name)));
         Ok(())
     }
 
@@ -296,17 +302,68 @@ fn miscounted(rows: &Path, log: &DescribedLog, chunks: &[&Chunk], found: &[u64])
     Some(Finding::damage(rows, None, what).of_partition(&log.name, Some((chunk.base_offset, chunk.next_offset - 1))))
 }
 
-/// Reads a batch and checks that it is one, and the one its row names.
-fn sound(frozen: &Frozen, batch: Batch<'_>, base: Offset) -> Result<BatchHeader, String> {
-    if !frozen.is_within_a_group(batch) {
-        return Err("its row points to a place that is in no whole group".into());
-    }
-    let bytes = frozen.read(batch)?;
-    check_batch(&bytes, base)
+/// Checks the batches of one log, and remembers those whose keys were retired: that is no damage.
+struct BatchOpener<'a> {
+    ring: Option<&'a KeyRing>,
+    skips: bool,
+    id: TopicIdPartition,
+    /// The first and the last offset of such batches.
+    retired: Option<(Offset, Offset)>,
 }
 
-/// Checks one batch from its first to its last byte.
+impl BatchOpener<'_> {
+    /// Reads a batch and checks that it is one, and the one its row names. Returns its header as it is stored.
+    fn sound(&mut self, frozen: &Frozen, batch: Batch<'_>, base: Offset) -> Result<BatchHeader, String> {
+        if !frozen.is_within_a_group(batch) {
+            return Err("its row points to a place that is in no whole group".into());
+        }
+        let stored = frozen.read(batch)?;
+        if !envelope::is_envelope(&stored) {
+            return open_batch(self.ring, self.id, stored, base).map(|(header, _)| header);
+        }
+        let header = check_frame(&stored, base)?;
+        match (!self.skips).then(|| envelope::open(self.ring, self.id, stored)) {
+            None => {}
+            Some(Ok(plain)) => drop(check_batch(&plain, base)?),
+            Some(Err(KeyError::Retired(_))) => {
+                self.retired = Some((self.retired.map_or(base, |(first, _)| first), header.last_offset()));
+            }
+            Some(Err(error)) => return Err(format!("the batch cannot be read: {error}")),
+        }
+        Ok(header)
+    }
+
+    fn note(&self, rows: &Path, partition: &str) -> Option<Finding> {
+        let what = "batches here are encrypted with keys that were retired, and can never be read";
+        self.retired.map(|offsets| Finding::note(rows, None, what).of_partition(partition, Some(offsets)))
+    }
+}
+
+/// The plain batch of a stored one, checked from its first to its last byte.
+pub(super) fn open_batch(
+    ring: Option<&KeyRing>,
+    id: TopicIdPartition,
+    stored: Bytes,
+    base: Offset,
+) -> Result<(BatchHeader, Bytes), String> {
+    if envelope::is_envelope(&stored) {
+        check_frame(&stored, base)?;
+    }
+    let batch = envelope::open(ring, id, stored).map_err(|error| error.to_string())?;
+    Ok((check_batch(&batch, base)?, batch))
+}
+
+/// Checks one plain batch from its first to its last byte.
 pub(super) fn check_batch(bytes: &Bytes, base: Offset) -> Result<BatchHeader, String> {
+    let header = check_frame(bytes, base)?;
+    match ottla_records::find_disorder(bytes).map_err(|error| error.to_string())? {
+        Some(offset_delta) => Err(format!("record {offset_delta} of the batch is out of order")),
+        None => Ok(header),
+    }
+}
+
+/// Checks all of a stored batch but its records.
+fn check_frame(bytes: &[u8], base: Offset) -> Result<BatchHeader, String> {
     let header = BatchHeader::parse(bytes).map_err(|error| error.to_string())?;
     if header.base_offset != base || header.size_bytes() != bytes.len() {
         let (offset, size) = (header.base_offset, header.size_bytes());
@@ -318,10 +375,7 @@ pub(super) fn check_batch(bytes: &Bytes, base: Offset) -> Result<BatchHeader, St
     if header.magic != ottla_records::MAGIC {
         return Err(format!("the batch has format {}", header.magic));
     }
-    match ottla_records::find_disorder(bytes).map_err(|error| error.to_string())? {
-        Some(offset_delta) => Err(format!("record {offset_delta} of the batch is out of order")),
-        None => Ok(header),
-    }
+    Ok(header)
 }
 
 /// What is wrong with where a sound batch stands in its log, after one that ended before `next`.

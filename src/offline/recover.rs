@@ -11,8 +11,9 @@ use std::path::{Path, PathBuf};
 use super::directory;
 use ottla_base::env::Env;
 use ottla_base::ids::{BrokerId, KafkaUuid, PartitionIndex, TopicId};
+use ottla_encryption::{KeyRing, KeySettings};
 use ottla_metadata::{
-    ClusterImage, Member, MemberEndpoint, MetaStore, Recovery, StoredMetadata, StoredPayload, SurvivingCopy, VoterId,
+    ClusterImage, Member, MemberEndpoint, Recovery, StoredMetadata, StoredPayload, SurvivingCopy, VoterId,
 };
 use ottla_peer::Address;
 use ottla_storage::dirs::{DataDir, DirOptions, Identity, LockedDir};
@@ -61,16 +62,23 @@ pub struct Rescue {
     /// Empty if there is none, or if it cannot be read and is to be set aside.
     stored: StoredMetadata,
     recovery: Recovery,
+    ring: Option<KeyRing>,
 }
 
 impl Rescue {
     /// Locks and reads the directories. The error is a sentence for the operator.
     pub fn examine(env: &Env, request: RecoverRequest) -> Result<Rescue, String> {
+        Rescue::examine_with_keys(env, request, &KeySettings::default())
+    }
+
+    /// As [`Rescue::examine`], for directories that may be encrypted.
+    pub fn examine_with_keys(env: &Env, request: RecoverRequest, keys: &KeySettings) -> Result<Rescue, String> {
         check_settings(&request)?;
         let directories =
             request.log_dirs.iter().map(|path| lock(path, request.node)).collect::<Result<Vec<_>, _>>()?;
         let home = metadata_home(&request.log_dirs)?;
-        let stored = match home.map(|home| read(&request.log_dirs[home])) {
+        let ring = directory::rings(&request.log_dirs, keys)?.into_iter().flatten().next();
+        let stored = match home.map(|home| read(&request.log_dirs[home], ring.as_ref())) {
             Some(Ok(stored)) => stored,
             Some(Err(why)) if request.kind != RescueKind::Rejoin => return Err(why),
             Some(Err(_)) | None => StoredMetadata::default(),
@@ -91,7 +99,7 @@ impl Rescue {
             id: env.random_uuid(),
             now_ms: env.wall_ms(),
         };
-        Ok(Rescue { env: env.clone(), request, directories, home: home.unwrap_or(0), stored, recovery })
+        Ok(Rescue { env: env.clone(), request, directories, home: home.unwrap_or(0), stored, recovery, ring })
     }
 
     /// What will be kept and what may be lost, for the operator.
@@ -164,21 +172,23 @@ impl Rescue {
         let (folder, aside) = (home.path.join("metadata"), format!("metadata-before-{}", self.recovery.now_ms));
         let aside = home.path.join(aside);
         let failed = |error: std::io::Error| format!("{}: {error}", folder.display());
+        let open =
+            || RocksMetaStore::open(&folder).and_then(|store| store.with_ring(self.ring.as_ref())).map_err(failed);
         if self.request.kind == RescueKind::Rejoin {
             if folder.exists() {
                 progress(&format!("moving the metadata to {}", aside.display()));
                 fs::rename(&folder, &aside).map_err(failed)?;
             }
             home.create_folders(&["metadata"]).map_err(|refused| refused.why())?;
-            ottla_metadata::write_joining(&RocksMetaStore::open(&folder).map_err(failed)?).map_err(failed)?;
+            ottla_metadata::write_joining(&*open()?).map_err(failed)?;
             return self.finish();
         }
         let image = self.recovery.image(&self.stored.image)?;
-        let store = RocksMetaStore::open(&folder).map_err(failed)?;
+        let store = open()?;
         progress(&format!("copying the metadata to {}", aside.display()));
         store.back_up(&aside).map_err(failed)?;
         progress("writing the new metadata");
-        ottla_metadata::write_only_voter(&store, &image, self.voter()).map_err(failed)?;
+        ottla_metadata::write_only_voter(&*store, &image, self.voter()).map_err(failed)?;
         let in_sync = self.recovery.partitions(&self.stored.image, SurvivingCopy::InSync).into_iter().collect();
         for directory in self.directories.iter().filter(|directory| directory.path.join("records").is_dir()) {
             progress(&format!("raising the high watermarks in {}", directory.path.display()));
@@ -277,9 +287,9 @@ fn metadata_home(paths: &[PathBuf]) -> Result<Option<usize>, String> {
     Ok(home)
 }
 
-fn read(path: &Path) -> Result<StoredMetadata, String> {
+fn read(path: &Path, ring: Option<&KeyRing>) -> Result<StoredMetadata, String> {
     let mut findings = Vec::new();
-    let stored = directory::metadata(path, &mut findings)?.unwrap_or_default();
+    let stored = directory::metadata(path, ring, &mut findings)?.unwrap_or_default();
     match findings.iter().find(|finding| finding.severity == Severity::Damage) {
         Some(damage) => Err(format!("the metadata is damaged; recover another controller, or a backup: {damage}")),
         None => Ok(stored),

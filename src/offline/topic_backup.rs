@@ -12,9 +12,10 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::directory;
-use super::logs::check_batch;
-use ottla_base::ids::{BrokerId, Offset, PartitionIndex, ProducerId, TopicId, internal_topics};
+use super::logs::open_batch;
+use ottla_base::ids::{BrokerId, Offset, PartitionIndex, ProducerId, TopicId, TopicIdPartition, internal_topics};
 use ottla_coordinator::GroupRecord;
+use ottla_encryption::{KeyRing, KeySettings};
 use ottla_metadata::{ClusterImage, ResourceKind, SettingMap, Topic};
 use ottla_records::clean::AbortedRanges;
 use ottla_records::{BatchHeader, Record, RecordChoice};
@@ -22,6 +23,7 @@ use ottla_storage::aborted::{AbortedSearch, AbortedTransaction};
 use ottla_storage::backups::Manifest;
 use ottla_storage::dirs::{Identity, LockedDir};
 use ottla_storage::engine::{Frozen, Row};
+use ottla_storage::envelope;
 use ottla_storage::findings::Severity;
 use ottla_storage::keys::{self, Family, Key, LogNumber, RowKind};
 use ottla_storage::producers::Producers;
@@ -52,6 +54,7 @@ pub struct LogCopy {
     /// About the bytes of its batches.
     pub bytes: u64,
     directory: Arc<CopiedDir>,
+    id: TopicIdPartition,
     number: LogNumber,
     log_end: Offset,
     /// Producer and first offset of the transactions that have no marker.
@@ -67,16 +70,28 @@ struct CopiedDir {
     frozen: Frozen,
     /// `None` unless the metadata of a controller is in it.
     image: Option<ClusterImage>,
+    ring: Option<KeyRing>,
     _lock: LockedDir,
 }
 
 impl TopicBackup {
     /// Finds the topic `name` in backups of nodes of one cluster. The error says what is missing.
     pub fn open(backups: &[PathBuf], name: &str, with_groups: bool) -> Result<TopicBackup, String> {
+        TopicBackup::open_with_keys(backups, name, with_groups, &KeySettings::default())
+    }
+
+    /// As [`TopicBackup::open`], for backups that may be encrypted. A topic that is encrypted there gets
+    /// `ottla.encrypt=true`, so that it is not restored in the clear.
+    pub fn open_with_keys(
+        backups: &[PathBuf],
+        name: &str,
+        with_groups: bool,
+        keys: &KeySettings,
+    ) -> Result<TopicBackup, String> {
         if internal_topics::is_internal(name) {
             return Err(format!("--topic {name}: an internal topic cannot be restored by itself"));
         }
-        let directories = open_directories(backups)?;
+        let directories = open_directories(backups, keys)?;
         let (image, topic) = newest_with(&directories, name)?;
         let mut notes = Vec::new();
         let logs = best_copies(&directories, topic, &mut notes)?;
@@ -93,27 +108,31 @@ impl TopicBackup {
             groups.retain(|_, offsets| !offsets.is_empty());
         }
         let replicas = topic.partitions.iter().map(|it| it.replicas.len().saturating_sub(it.adding.len()));
-        let settings = (*image.settings.of(ResourceKind::Topic, name)).clone();
+        let mut settings = (*image.settings.of(ResourceKind::Topic, name)).clone();
+        if logs.iter().any(LogCopy::is_encrypted) {
+            settings.entry("ottla.encrypt".into()).or_insert_with(|| "true".into());
+        }
         Ok(TopicBackup { id: topic.id, replication_factor: replicas.max().unwrap_or(1), settings, logs, groups, notes })
     }
 }
 
-fn open_directories(backups: &[PathBuf]) -> Result<Vec<Arc<CopiedDir>>, String> {
-    let mut directories: Vec<Arc<CopiedDir>> = Vec::new();
-    let mut seen = BTreeSet::new();
+fn open_directories(backups: &[PathBuf], keys: &KeySettings) -> Result<Vec<Arc<CopiedDir>>, String> {
+    let (mut paths, mut manifests, mut seen) = (Vec::new(), Vec::new(), BTreeSet::new());
     for backup in backups.iter().filter(|backup| seen.insert(backup.canonicalize().unwrap_or(backup.to_path_buf()))) {
         let manifest = Manifest::read(backup)?;
         if let Some(missing) = manifest.as_ref().and_then(|manifest| manifest.missing(backup)) {
             return Err(format!("{}: the backup is not whole: {missing}", backup.display()));
         }
-        for path in directory::directories(std::slice::from_ref(backup))? {
-            let opened =
-                CopiedDir::open(&path, manifest.clone()).map_err(|why| format!("{}: {why}", path.display()))?;
-            if let Some(other) = directories.iter().find(|it| it.identity.cluster_id != opened.identity.cluster_id) {
-                return Err(format!("{} and {} are of different clusters", other.path.display(), path.display()));
-            }
-            directories.push(Arc::new(opened));
+        paths.extend(directory::directories(std::slice::from_ref(backup))?);
+        manifests.resize(paths.len(), manifest);
+    }
+    let mut directories: Vec<Arc<CopiedDir>> = Vec::new();
+    for ((path, manifest), ring) in paths.iter().zip(manifests).zip(directory::rings(&paths, keys)?) {
+        let opened = CopiedDir::open(path, manifest, ring).map_err(|why| format!("{}: {why}", path.display()))?;
+        if let Some(other) = directories.iter().find(|it| it.identity.cluster_id != opened.identity.cluster_id) {
+            return Err(format!("{} and {} are of different clusters", other.path.display(), path.display()));
         }
+        directories.push(Arc::new(opened));
     }
     Ok(directories)
 }
@@ -182,17 +201,17 @@ fn best_copies(directories: &[Arc<CopiedDir>], topic: &Topic, notes: &mut Vec<St
 }
 
 impl CopiedDir {
-    fn open(path: &Path, manifest: Option<Manifest>) -> Result<CopiedDir, String> {
+    fn open(path: &Path, manifest: Option<Manifest>, ring: Option<KeyRing>) -> Result<CopiedDir, String> {
         let _lock = directory::lock(path)?;
         let identity = Identity::read(path)?.ok_or("has no meta.properties")?;
         let mut findings = Vec::new();
-        let image = directory::metadata(path, &mut findings)?.map(|stored| stored.image);
+        let image = directory::metadata(path, ring.as_ref(), &mut findings)?.map(|stored| stored.image);
         let frozen = Frozen::open(&path.join("records"), false, &mut findings).map_err(|failure| failure.0)?;
         if let Some(damage) = findings.iter().find(|finding| finding.severity == Severity::Damage) {
             return Err(format!("is damaged (see ottla verify): {damage}"));
         }
         let image = image.filter(|image| !image.cluster_id.is_none());
-        Ok(CopiedDir { path: path.to_owned(), identity, manifest, frozen, image, _lock })
+        Ok(CopiedDir { path: path.to_owned(), identity, manifest, frozen, image, ring, _lock })
     }
 
     /// The metadata in the same backup as this directory, if its node is a controller.
@@ -241,7 +260,7 @@ impl CopiedDir {
             let LogState { id, log_start, log_end, high_watermark, bytes, .. } = state;
             let committed = self.manifest.as_ref().and_then(|manifest| manifest.committed_end(id)).unwrap_or(log_end);
             let offsets = log_start..committed.max(high_watermark).clamp(log_start, log_end);
-            Ok((id.partition, LogCopy { offsets, bytes, directory: self.clone(), number, log_end, open }))
+            Ok((id.partition, LogCopy { offsets, bytes, directory: self.clone(), id, number, log_end, open }))
         };
         states.into_iter().map(copy).collect()
     }
@@ -265,8 +284,8 @@ impl LogCopy {
             }
             damage.is_none() && bytes < WINDOW_BYTES
         });
-        if let Some(why) = damage.or(scanned.err().map(|failure| failure.0)) {
-            return Err(self.directory.damaged(&why));
+        if let Some(why) = damage.or(scanned.err().map(|failure| self.directory.damaged(&failure.0))) {
+            return Err(why);
         }
         *from = batches.last().filter(|_| bytes >= WINDOW_BYTES).map_or(end, |(header, _)| header.next_offset());
         let hidden = self.hidden(first..*from)?;
@@ -278,10 +297,30 @@ impl LogCopy {
     }
 
     fn batch(&self, row: &Row<'_>) -> Result<(BatchHeader, Bytes), String> {
+        let CopiedDir { path, frozen, ring, .. } = &*self.directory;
         let found = keys::base_of_batch(self.number, row.key).zip(row.batch());
-        let (base, place) = found.ok_or("the row of a batch is malformed")?;
-        let read = self.directory.frozen.read(place).and_then(|bytes| Ok((check_batch(&bytes, base)?, bytes)));
-        read.map_err(|why| format!("the batch at offset {base}: {why}"))
+        let (base, place) = found.ok_or_else(|| self.directory.damaged("the row of a batch is malformed"))?;
+        let damaged = |why| self.directory.damaged(&format!("the batch at offset {base}: {why}"));
+        let stored = frozen.read(place).map_err(damaged)?;
+        if let Some(Err(why)) = ring.as_ref().zip(envelope::key_id(&stored)).map(|(ring, id)| ring.key(id)) {
+            return Err(format!("{}: the batch at offset {base} cannot be read: {why}", path.display()));
+        }
+        open_batch(ring.as_ref(), self.id, stored, base).map_err(damaged)
+    }
+
+    /// True if one of its batches is encrypted. Reads up to that batch, and nothing in a backup without keys.
+    fn is_encrypted(&self) -> bool {
+        let CopiedDir { frozen, ring, .. } = &*self.directory;
+        let mut is_found = false;
+        if ring.as_ref().is_some_and(|ring| ring.topics().contains(&self.id.topic)) {
+            let range = (keys::batch(self.number, 0), keys::batches_end(self.number));
+            // Damage is reported when the batches are read.
+            _ = frozen.scan(Family::Batches, range, &mut |row| {
+                is_found = row.batch().and_then(|at| frozen.read(at).ok()).is_some_and(|it| envelope::is_envelope(&it));
+                !is_found
+            });
+        }
+        is_found
     }
 
     /// The transactions with records among these offsets that were aborted or are open.

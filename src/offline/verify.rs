@@ -12,9 +12,10 @@ use std::sync::atomic::AtomicU64;
 use super::directory::{self, Names};
 use super::logs::{LogCheck, rows_folder};
 use ottla_base::ids::KafkaUuid;
+use ottla_encryption::{KeyRing, KeySettings, RING_NOTE_FILE};
 use ottla_metadata::StoredMetadata;
 use ottla_storage::dirs::Identity;
-use ottla_storage::engine::Frozen;
+use ottla_storage::engine::{Frozen, FrozenStore};
 use ottla_storage::findings::{Finding, Severity};
 
 /// Totals of the data that was verified.
@@ -49,22 +50,37 @@ pub fn verify(paths: &[PathBuf]) -> Result<Report, String> {
 
 /// As [`verify`]; adds to `read_bytes` as it goes. Records are read twice: as the value log, and as batches.
 pub fn verify_counting(paths: &[PathBuf], read_bytes: &AtomicU64) -> Result<Report, String> {
+    verify_with_keys(paths, Some(&KeySettings::default()), read_bytes)
+}
+
+/// As [`verify_counting`], for directories that may be encrypted. Without `keys`, only the checksums of what is
+/// encrypted are checked.
+pub fn verify_with_keys(
+    paths: &[PathBuf],
+    keys: Option<&KeySettings>,
+    read_bytes: &AtomicU64,
+) -> Result<Report, String> {
     let paths = directory::directories(paths)?;
     let _locks = paths.iter().map(|path| directory::lock(path)).collect::<Result<Vec<_>, _>>()?;
     let mut report = Report::default();
     let mut metadata: Option<(PathBuf, StoredMetadata)> = None;
-    for path in &paths {
-        match directory::metadata(path, &mut report.findings) {
+    let rings = keys.map_or_else(|| Ok(vec![None; paths.len()]), |keys| directory::rings(&paths, keys))?;
+    for (path, ring) in paths.iter().zip(&rings) {
+        let read = match ring.is_none() && path.join(RING_NOTE_FILE).exists() {
+            true => check_without_keys(path, &mut report.findings).map(|()| None),
+            false => directory::metadata(path, ring.as_ref(), &mut report.findings),
+        };
+        match read {
             Ok(Some(stored)) => metadata = metadata.or(Some((path.clone(), stored))),
             Ok(None) => {}
             Err(why) => report.findings.push(Finding::damage(&path.join("metadata"), None, why)),
         }
     }
     let names = Names(Arc::new(metadata.as_ref().map(|(_, stored)| stored.image.clone()).unwrap_or_default()));
-    for path in &paths {
+    for (path, ring) in paths.iter().zip(&rings) {
         let logs_before = report.counts.logs;
         if path.join("records").is_dir() {
-            check_records(path, &names, &mut report, read_bytes);
+            check_records(path, (&names, ring.as_ref()), &mut report, read_bytes);
         }
         let file = path.join("meta.properties");
         let wrong = match Identity::read(path) {
@@ -85,7 +101,16 @@ pub fn verify_counting(paths: &[PathBuf], read_bytes: &AtomicU64) -> Result<Repo
     Ok(report)
 }
 
-fn check_records(path: &Path, names: &Names, report: &mut Report, read_bytes: &AtomicU64) {
+/// Checks the files of an encrypted directory's metadata, and says what cannot be checked.
+fn check_without_keys(path: &Path, findings: &mut Vec<Finding>) -> Result<(), String> {
+    let what = "is encrypted: without keys, its checksums are checked, but not its records and its metadata";
+    findings.push(Finding::note(path, None, what));
+    let folder = path.join("metadata");
+    let check = |store: FrozenStore| store.check_files(findings).and_then(|()| store.rows().map(drop));
+    if folder.is_dir() { FrozenStore::open(&folder).and_then(check).map_err(|failure| failure.0) } else { Ok(()) }
+}
+
+fn check_records(path: &Path, (names, ring): (&Names, Option<&KeyRing>), report: &mut Report, read_bytes: &AtomicU64) {
     let Report { counts, findings } = report;
     let records = path.join("records");
     let frozen = match Frozen::open_counting(&records, true, findings, read_bytes) {
@@ -96,8 +121,8 @@ fn check_records(path: &Path, names: &Names, report: &mut Report, read_bytes: &A
         }
     };
     let checked = frozen.check_tables(findings).and_then(|()| {
-        let rows = rows_folder(path);
-        LogCheck { frozen: &frozen, rows, names, findings, counts, read_bytes }.run()
+        let (rows, skips_envelopes) = (rows_folder(path), ring.is_none() && path.join(RING_NOTE_FILE).exists());
+        LogCheck { frozen: &frozen, rows, names, ring, skips_envelopes, findings, counts, read_bytes }.run()
     });
     if let Err(failure) = checked {
         report.findings.push(Finding::damage(&records, None, failure.0));

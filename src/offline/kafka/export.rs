@@ -15,10 +15,12 @@ use super::transfer::{Transfer, TransferProgress, TransferReport, at, listed};
 use crate::directory;
 use ottla_base::env::Env;
 use ottla_base::ids::{BrokerId, LeaderEpoch, Offset, TopicIdPartition};
+use ottla_encryption::{KeyRing, KeySettings};
 use ottla_metadata::{ClusterImage, MirroredTopic, ResourceKind};
 use ottla_records::BatchHeader;
 use ottla_storage::dirs::{Identity, LockedDir};
 use ottla_storage::engine::{Frozen, Row};
+use ottla_storage::envelope;
 use ottla_storage::epochs::Epochs;
 use ottla_storage::findings::Severity;
 use ottla_storage::keys::{self, Family, LogNumber, RowKind};
@@ -32,6 +34,7 @@ struct SourceDir {
     identity: Identity,
     frozen: Frozen,
     metadata: Option<MetadataCopy>,
+    ring: Option<KeyRing>,
     lock: LockedDir,
 }
 
@@ -45,10 +48,18 @@ struct SourceLog<'a> {
 
 /// Exports. The error is a sentence for the operator. Blocking.
 pub fn export(env: &Env, transfer: &Transfer<'_>) -> Result<TransferReport, String> {
+    export_with_keys(env, transfer, &directory::key_settings(transfer.config))
+}
+
+/// As [`export`], with the keys of the sources from elsewhere. What it writes is not encrypted.
+pub fn export_with_keys(env: &Env, transfer: &Transfer<'_>, keys: &KeySettings) -> Result<TransferReport, String> {
     check_settings(transfer)?;
-    let mut dirs = open_sources(&transfer.sources)?;
+    let mut dirs = open_sources(&transfer.sources, keys)?;
     UnfinishedMark::Export.check(transfer)?;
     let mut notes = Vec::new();
+    if dirs.iter().any(|dir| dir.ring.is_some()) {
+        notes.push("Kafka has no encryption at rest: the export holds all records and secrets in the clear".into());
+    }
     let copies: Vec<_> = dirs.iter_mut().filter_map(|dir| dir.metadata.take()).collect();
     let source = &newest_metadata(&copies, &mut notes)
         .ok_or("no directory holds the metadata of the cluster. Name that of a controller, too")?;
@@ -132,14 +143,16 @@ fn refuse_tiered(source: &ClusterImage, logs: &BTreeMap<TopicIdPartition, Source
     ))
 }
 
-fn open_sources(paths: &[PathBuf]) -> Result<Vec<SourceDir>, String> {
+fn open_sources(paths: &[PathBuf], keys: &KeySettings) -> Result<Vec<SourceDir>, String> {
     let (mut dirs, mut seen) = (Vec::<SourceDir>::new(), BTreeSet::new());
-    for path in directory::directories(paths)? {
+    let paths = directory::directories(paths)?;
+    let rings = directory::rings(&paths, keys)?;
+    for (path, ring) in paths.into_iter().zip(rings) {
         if !seen.insert(path.canonicalize().map_err(at(&path))?) {
             continue;
         }
         let lock = directory::lock(&path)?;
-        let dir = SourceDir::open(lock).map_err(at(&path))?;
+        let dir = SourceDir::open(lock, ring).map_err(at(&path))?;
         if let Some(other) = dirs.first().filter(|other| other.identity.cluster_id != dir.identity.cluster_id) {
             return Err(format!("{} and {} are of different clusters", other.lock.path.display(), path.display()));
         }
@@ -193,13 +206,13 @@ fn write_logs(
 }
 
 impl SourceDir {
-    fn open(lock: LockedDir) -> Result<SourceDir, String> {
+    fn open(lock: LockedDir, ring: Option<KeyRing>) -> Result<SourceDir, String> {
         let identity = Identity::read(&lock.path)?.ok_or("has no meta.properties")?;
         let (records, mut findings) = (lock.path.join("records"), Vec::new());
         if !records.is_dir() {
             return Err("is no data directory of Ottla (it has no folder records)".into());
         }
-        let stored = directory::metadata(&lock.path, &mut findings)?;
+        let stored = directory::metadata(&lock.path, ring.as_ref(), &mut findings)?;
         let frozen = Frozen::open(&records, false, &mut findings).map_err(|failure| failure.0)?;
         if let Some(damage) = findings.iter().find(|finding| finding.severity == Severity::Damage) {
             return Err(format!("is damaged (see ottla verify): {damage}"));
@@ -209,7 +222,7 @@ impl SourceDir {
             voters: stored.voters.iter().map(|(id, _)| BrokerId(*id)).collect(),
             image: stored.image,
         });
-        Ok(SourceDir { identity, frozen, metadata, lock })
+        Ok(SourceDir { identity, frozen, metadata, ring, lock })
     }
 
     /// The logs, without those that a move between directories has only begun.
@@ -247,6 +260,16 @@ impl SourceLog<'_> {
                     return Ok(());
                 }
                 progress.add(batch.len());
+                let unreadable = |why: &dyn std::fmt::Display| {
+                    format!(
+                        "{}: the batch at offset {} cannot be read: {why}",
+                        self.dir.lock.path.display(),
+                        header.base_offset
+                    )
+                };
+                let batch =
+                    envelope::open(self.dir.ring.as_ref(), self.state.id, batch).map_err(|why| unreadable(&why))?;
+                let header = BatchHeader::parse(&batch).map_err(|why| unreadable(&why))?;
                 writer.append(&header, &batch).map_err(|error| error.to_string())
             });
             outcome.is_ok()

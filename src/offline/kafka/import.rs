@@ -15,12 +15,14 @@ use super::target::{TargetDirs, UnfinishedMark};
 use super::transfer::{Transfer, TransferReport, at};
 use super::zookeeper_files::{read_znodes, zookeeper_folder};
 use super::zookeeper_metadata::metadata_in;
+use crate::directory::key_settings;
 use crate::features::METADATA_VERSION;
 use crate::recover::only_voter;
 use ottla_base::env::Env;
 use ottla_base::ids::{BrokerId, LeaderEpoch, Offset, ProducerId, TopicIdPartition};
 use ottla_base::memory::MemoryShares;
 use ottla_config::{Config, broker_row, topic_row};
+use ottla_encryption::{KeyRing, RootKeys};
 use ottla_metadata::{
     Broker, ClusterImage, History, ImageIndex, MetadataRecord, PartitionRegistration, ResourceKind, Topic,
 };
@@ -38,6 +40,7 @@ struct Import<'a> {
     source: &'a ClusterImage,
     /// Each with the bytes that it got.
     directories: Vec<(DataDir, u64)>,
+    ring: Option<KeyRing>,
     placement: Placement,
     next_producer_id: ProducerId,
     notes: Vec<String>,
@@ -56,9 +59,12 @@ pub async fn import(env: &Env, transfer: &Transfer<'_>) -> Result<TransferReport
     check_source(transfer, &dirs, source)?;
     let logs = find_logs(&dirs, source, &mut notes)?;
     let bytes = logs.values().filter_map(|logs| logs.iter().map(|log| log.bytes).min()).sum();
+    let keys = key_settings(transfer.config);
+    keys.root_source.as_deref().map(RootKeys::load).transpose().map_err(|why| why.to_string())?;
     let targets = TargetDirs::take(env, transfer, UnfinishedMark::Import, (&source.cluster_id.to_string(), bytes))?;
+    let ring = keys.take_ring(&transfer.targets(), &targets.directories[0].path).map_err(|why| why.to_string())?;
     let (directories, placement) = Default::default();
-    let mut import = Import { env, transfer, source, directories, placement, next_producer_id: 0, notes };
+    let mut import = Import { env, transfer, source, directories, ring, placement, next_producer_id: 0, notes };
     let copied = import.copy(&targets, logs).await;
     import.close(copied)?;
     let report = import.write_metadata(&targets)?;
@@ -198,6 +204,7 @@ impl Import<'_> {
             self.directories.push((DataDir::open(self.env, locked, &options)?, 0));
         }
         let config = self.config();
+        self.prepare_keys(&config)?;
         for topic in self.source.topics.iter() {
             let segment_ms = config.topic(&self.source.settings.of(ResourceKind::Topic, &topic.name)).segment_ms;
             for (index, partition) in (0..).zip(&topic.partitions) {
@@ -208,6 +215,20 @@ impl Import<'_> {
         for (directory, _) in &self.directories {
             let registration = LastRegistration { epoch: self.broker_epoch(), begun: None };
             directory.put_registration(registration).await.map_err(at(&directory.path))?;
+        }
+        Ok(())
+    }
+
+    /// Makes the keys of the topics that the node will encrypt, so that no record of theirs is written in the clear.
+    fn prepare_keys(&self, config: &Config) -> Result<(), String> {
+        let Some(ring) = &self.ring else { return Ok(()) };
+        let is_encrypted = |name: &str| config.encrypts(name, &self.source.settings.of(ResourceKind::Topic, name));
+        let topics = self.source.topics.iter().filter(|topic| is_encrypted(&topic.name));
+        let wanted: Vec<_> = topics.map(|topic| (topic.id, 0)).collect();
+        ring.prepare(&wanted).map_err(|why| why.to_string())?;
+        for (directory, _) in &self.directories {
+            directory.use_key_ring(ring).map_err(at(&directory.path))?;
+            wanted.iter().for_each(|(topic, generation)| directory.log_keys().want(*topic, Some(*generation)));
         }
         Ok(())
     }
@@ -285,8 +306,9 @@ impl Import<'_> {
         let (image, home) = (ClusterImage { index, ..image }, &targets.directories[0]);
         home.create_folders(&["metadata"]).map_err(|refused| refused.why())?;
         let folder = home.path.join("metadata");
-        let store = RocksMetaStore::open(&folder).map_err(at(&folder))?;
-        ottla_metadata::write_only_voter(&store, &image, voter).map_err(at(&folder))?;
+        let store =
+            RocksMetaStore::open(&folder).and_then(|store| store.with_ring(self.ring.as_ref())).map_err(at(&folder))?;
+        ottla_metadata::write_only_voter(&*store, &image, voter).map_err(at(&folder))?;
         let bytes = self.directories.iter().map(|(_, bytes)| bytes).sum();
         Ok(TransferReport { image, bytes, replication_factor: replication_factor(self.source), notes: self.notes })
     }

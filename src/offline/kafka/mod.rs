@@ -26,6 +26,6 @@ mod transfer;
 mod zookeeper_files;
 mod zookeeper_metadata;
 
-pub use export::export;
+pub use export::{export, export_with_keys};
 pub use import::import;
 pub use transfer::{Transfer, TransferProgress, TransferReport};

@@ -1,0 +1,33 @@
+//! The keys for the commands that read data directories or backups without a broker.
+
+use std::path::PathBuf;
+
+use clap::Args;
+
+use ottla_config::Config;
+use ottla_encryption::KeySettings;
+
+/// Loads the broker's settings from `--config`, the environment and `--override`.
+pub(super) type LoadConfig<'a> = &'a dyn Fn() -> Result<Config, String>;
+
+#[derive(Args)]
+pub(super) struct KeyRingArgs {
+    /// For encrypted data: the key ring of a node, if it is in none of the directories, as with a backup. May be given
+    /// once for each node. The root key comes from --config, or from --override ottla.encryption.root.key=file:PATH.
+    #[arg(long = "key-ring", value_name = "FILE")]
+    rings: Vec<PathBuf>,
+}
+
+impl KeyRingArgs {
+    /// Where the keys of these directories or backups are. The settings are read only if one of them is encrypted.
+    pub(super) fn keys_of(&self, directories: &[PathBuf], load: LoadConfig<'_>) -> Result<KeySettings, String> {
+        match ottla_offline::is_encrypted(directories) {
+            true => Ok(self.with(&load()?)),
+            false => Ok(KeySettings::default()),
+        }
+    }
+
+    pub(super) fn with(&self, config: &Config) -> KeySettings {
+        KeySettings { other_rings: self.rings.clone(), ..ottla_offline::key_settings(config) }
+    }
+}
