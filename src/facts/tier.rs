@@ -1,7 +1,7 @@
 //! Where the records of topics are: on the brokers or in the tier, and whether they are encrypted. Pure.
 //!
-//! A node tells of the partitions that it leads, and only of topics that use the tier or are encrypted. Each topic needs
-//! Describe on it, and the bucket needs Describe on the cluster.
+//! A node tells of the partitions that it leads, and only of topics that use the tier or are encrypted. Each topic
+//! needs Describe on it, and the bucket needs Describe on the cluster.
 
 use serde::{Deserialize, Serialize};
 
