@@ -191,10 +191,12 @@ fn aws_credential(keys: &WrittenKeys) -> AwsCredential {
 
 fn azure_credential(keys: &WrittenKeys) -> Result<AzureCredential, String> {
     let credential = match &keys.token {
-        Some(token) => split_sas(token).map(AzureCredential::SASToken),
-        None => AzureAccessKey::try_new(keys.secret.as_deref().unwrap_or_default()).map(AzureCredential::AccessKey),
+        Some(token) => split_sas(token).ok().map(AzureCredential::SASToken),
+        None => {
+            AzureAccessKey::try_new(keys.secret.as_deref().unwrap_or_default()).ok().map(AzureCredential::AccessKey)
+        }
     };
-    credential.map_err(|_| "the key of the account is not base64, or the SAS token is no query".to_owned())
+    credential.ok_or_else(|| "the key of the account is not base64, or the SAS token is no query".to_owned())
 }
 
 fn refused(error: object_store::Error) -> String {

@@ -119,6 +119,7 @@ fn explained(error: &Error) -> BucketError {
         () if has_no_bucket(&said) => "; create the bucket, or correct ottla.tier.url",
         () if has(&["RequestTimeTooSkewed"]) => "; set the clock of this machine",
         () if has(&["AuthorizationHeaderMalformed", "redirect"]) => "; check ottla.tier.region",
+        () if has(&["certificate"]) => "; check ottla.tier.ca.file",
         () if has(&["401 ", "403 ", "ExpiredToken"]) => "; check ottla.tier.credentials and their rights",
         () => "",
     };

@@ -1,0 +1,133 @@
+//! What goes over the wire, to a scripted server on a network in memory.
+
+use std::convert::Infallible;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+
+use bytes::Bytes;
+use http_body_util::{BodyExt, Full};
+use hyper::http::request::Parts;
+use hyper::{Request, Response, body::Incoming, server::conn::http1, service::service_fn};
+use hyper_util::rt::TokioIo;
+use parking_lot::Mutex;
+
+use super::{assert_fails, config};
+use crate::{Bucket, BucketError};
+use ottla_base::env::Env;
+use ottla_base::env::memory::MemoryNetwork;
+
+const S3: &str = "url=s3://b/p credentials=keys access.key.id=id secret.access.key=secret";
+/// The status of an answer that never comes.
+const NEVER: u16 = 0;
+
+#[derive(Default)]
+struct ScriptedStore {
+    answers: Mutex<Vec<(u16, Bytes)>>,
+    requests: Mutex<Vec<Parts>>,
+    connections: AtomicUsize,
+}
+
+impl ScriptedStore {
+    /// A bucket with these settings, whose every address leads to a server with these answers.
+    async fn start(words: &str, answers: &[(u16, &str)]) -> (Bucket, Arc<ScriptedStore>) {
+        let env = Env::simulated(1, 0, MemoryNetwork::new().host("store"));
+        let answers = answers.iter().rev().map(|(status, body)| (*status, body.to_string().into())).collect();
+        let store = Arc::new(ScriptedStore { answers: Mutex::new(answers), ..ScriptedStore::default() });
+        let (listener, server, tasks) = (env.net().bind("store", 80).await.unwrap(), Arc::clone(&store), env.clone());
+        env.spawn(async move {
+            while let Ok((stream, _)) = listener.accept().await {
+                server.connections.fetch_add(1, Ordering::Relaxed);
+                let server = Arc::clone(&server);
+                let service = service_fn(move |request| Arc::clone(&server).answer(request));
+                tasks.spawn(http1::Builder::new().serve_connection(TokioIo::new(stream), service));
+            }
+        });
+        let config = config(&format!("endpoint=http://store credentials.endpoint=http://store {words}"));
+        (Bucket::open(&env, &config).unwrap().unwrap(), store)
+    }
+
+    async fn answer(self: Arc<Self>, request: Request<Incoming>) -> Result<Response<Full<Bytes>>, Infallible> {
+        let (head, body) = request.into_parts();
+        body.collect().await.unwrap();
+        self.requests.lock().push(head);
+        let (status, body) = self.answers.lock().pop().unwrap();
+        if status == NEVER {
+            std::future::pending::<()>().await;
+        }
+        let head = Response::builder().status(status).header("etag", "\"1\"").header("content-length", body.len());
+        let head = head.header("last-modified", "Thu, 01 Jan 2026 00:00:00 GMT").header("content-range", "bytes 0-3/9");
+        Ok(head.body(Full::new(body)).unwrap())
+    }
+
+    fn headers(&self, name: &str) -> Vec<String> {
+        let all = |head: &Parts| head.headers.get_all(name).iter().map(|one| one.to_str().unwrap()).collect::<String>();
+        self.requests.lock().iter().map(all).collect()
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn refusals_are_told_apart_and_nothing_is_tried_twice() {
+    let no_bucket = (404, "<Error><Code>NoSuchBucket</Code></Error>");
+    let denied = "<Code>SignatureDoesNotMatch</Code><Message>No.</Message><CanonicalRequest>hush</CanonicalRequest>";
+    let racing = (409, "<Code>ConditionalRequestConflict</Code>");
+    let answers = [(404, ""), no_bucket, (404, ""), no_bucket, (404, ""), (412, ""), racing, (503, ""), (403, denied)];
+    let (bucket, store) = ScriptedStore::start(S3, &answers).await;
+    assert_eq!(bucket.get("a").await, Err(BucketError::NotFound));
+    assert_fails(bucket.get("a").await, "create the bucket");
+    assert_eq!(bucket.delete("a").await, Ok(()));
+    assert_fails(bucket.delete("a").await, "create the bucket");
+    assert_fails(bucket.list("a").await, "404");
+    assert_eq!(bucket.create("a", "x".into()).await, Err(BucketError::Exists));
+    assert_fails(bucket.create("a", "x".into()).await, "409");
+    assert_fails(bucket.put("a", vec![]).await, "503");
+    let said = "cannot read s3://b/p/a: the answer is 403 Forbidden: SignatureDoesNotMatch: No; check ottla.tier.";
+    assert_fails(bucket.get("a").await, said);
+    assert_eq!((store.requests.lock().len(), store.connections.load(Ordering::Relaxed)), (answers.len(), 1));
+}
+
+#[tokio::test(start_paused = true)]
+async fn answers_are_bounded_in_length_and_time() {
+    let large = "x".repeat(17 << 20);
+    let answers = [(206, "abcd"), (206, "abc"), (206, "abcde"), (200, "abcdefghi"), (200, &large), (200, &large)];
+    let (bucket, _) = ScriptedStore::start(S3, &[&answers[..], &[(NEVER, ""), (NEVER, ""), (200, "")]].concat()).await;
+    assert_eq!(bucket.get_range("a", 0..4).await.unwrap(), "abcd");
+    assert_fails(bucket.get_range("a", 0..4).await, "3 bytes instead of 4");
+    assert_fails(bucket.get_range("a", 0..4).await, "5 bytes instead of 4");
+    assert_fails(bucket.get_range("a", 0..4).await, "non-partial");
+    assert_eq!(bucket.get("a").await.unwrap().len(), large.len());
+    assert_fails(bucket.list("a").await, "length limit exceeded");
+    assert_fails(bucket.get("a").await, "no answer within 15 s");
+    assert_fails(bucket.put("a", vec![vec![0; 1 << 20].into()]).await, "no answer within 17 s");
+    bucket.put("a", vec![]).await.unwrap();
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_file_of_keys_is_read_for_every_request() {
+    let folder = tempfile::tempdir().unwrap();
+    let file = folder.path().join("keys");
+    let words = format!("url=s3://b credentials=file credentials.file={}", file.display());
+    let (bucket, store) = ScriptedStore::start(&words, &[(200, ""); 2]).await;
+    assert_fails(bucket.get("a").await, "keys cannot be used");
+    for token in ["first", "second"] {
+        std::fs::write(&file, format!("AWS_ACCESS_KEY_ID=a\nAWS_SECRET_ACCESS_KEY=b\nAWS_SESSION_TOKEN={token}"))
+            .unwrap();
+        bucket.put("a", vec!["x".into()]).await.unwrap();
+    }
+    assert_eq!(store.headers("x-amz-security-token"), ["first", "second"]);
+    assert!(store.headers("x-amz-content-sha256")[0].starts_with("2d711642"));
+}
+
+#[tokio::test(start_paused = true)]
+async fn uploads_to_google_and_azure_have_a_checksum_and_the_token_of_the_instance() {
+    let token = (200, r#"{"access_token": "t", "expires_in": 3000, "expires_on": "9000000000"}"#);
+    for (url, path) in [("gs://b", "/computeMetadata/v1/instance/"), ("az://b", "/metadata/identity/oauth2/token")] {
+        let words = format!("url={url} azure.account=a credentials=instance");
+        let (bucket, store) = ScriptedStore::start(&words, &[token, (200, ""), (200, "")]).await;
+        for _ in 0..2 {
+            bucket.put("a", vec!["a".into(), "bc".into()]).await.unwrap();
+        }
+        assert!(store.requests.lock()[0].uri.path().starts_with(path));
+        assert_eq!(store.headers("authorization"), ["", "Bearer t", "Bearer t"]);
+        assert_eq!(store.headers("content-md5")[1], "kAFQmDzST7DWlj99KOF/cg==");
+    }
+}
