@@ -20,3 +20,6 @@ pub use key_settings::KeySettings;
 pub use ring_file::{KEY_RING_FILE, MemoryRing, RING_NOTE_FILE, RingNote, RingPlace};
 pub use root_keys::RootKeys;
 pub use root_source::new_root_key;
+
+#[cfg(test)]
+mod tests;

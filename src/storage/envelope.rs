@@ -92,3 +92,6 @@ fn put_length(batch: &mut [u8]) {
     let length = (batch.len() - layout::LEADER_EPOCH) as u32;
     batch[layout::BATCH_LENGTH..layout::LEADER_EPOCH].copy_from_slice(&length.to_be_bytes());
 }
+
+#[cfg(test)]
+mod tests;
