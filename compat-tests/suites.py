@@ -452,6 +452,8 @@ SUITES = [
           partial(_with_cases, "balancing")),
     Suite("backups", "every kind of node and its backup is verified; a deleted topic is restored",
           partial(_with_cases, "backups")),
+    Suite("tiering", "tiered storage on two S3 servers and a folder: real consumers, faults of the store, switching off",
+          partial(_with_cases, "tiering")),
     Suite("import", "the directories of a real Kafka are imported and exported, under running clients and after kills",
           partial(_with_cases, "import")),
     Suite("monitoring", "health pages, and a real Prometheus with the dashboard and the alerts on three nodes",
