@@ -6,6 +6,7 @@ use std::fmt;
 use std::path::PathBuf;
 
 use hyper::Uri;
+use object_store::signer::Url;
 
 use crate::is_path;
 use ottla_config::Config;
@@ -223,17 +224,15 @@ fn filled(text: &str) -> Option<String> {
 
 /// True for a text that can be part of a host name.
 fn is_label(text: &str) -> bool {
-    !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_alphanumeric() || b".-_".contains(&byte))
+    let is_plain = text.bytes().all(|byte| byte.is_ascii_alphanumeric() || b".-_".contains(&byte));
+    !text.is_empty() && is_plain && Url::parse(&format!("https://{text}.example")).is_ok()
 }
 
 fn address(setting: &str, text: &str) -> Result<Option<String>, String> {
     let Some(text) = filled(text.trim_end_matches('/')) else { return Ok(None) };
-    let is_sound = |uri: Uri| {
-        let (Some("http" | "https"), Some(authority)) = (uri.scheme_str(), uri.authority()) else { return false };
-        let has_sound_port = authority.as_str() == authority.host() || authority.port_u16().is_some();
-        has_sound_port && !authority.host().is_empty() && !text.contains(['@', '?', '#'])
-    };
-    if text.parse().is_ok_and(is_sound) {
+    // object_store parses it as both for each request, and panics if it cannot.
+    let is_sound = text.parse::<Uri>().is_ok() && Url::parse(&text).is_ok() && !text.contains(['@', '?', '#']);
+    if is_sound && (text.starts_with("https://") || text.starts_with("http://")) {
         return Ok(Some(text));
     }
     Err(format!("{setting} must be https://HOST[:PORT] or http://HOST[:PORT], without keys or a query"))

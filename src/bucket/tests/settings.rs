@@ -54,6 +54,7 @@ fn a_wrong_setting_is_named_and_its_secret_is_not() {
         (format!("url=s3://b region=a/b {keys}"), "ottla.tier.region must be"),
         (format!("url=s3://b endpoint=localhost:9000 {keys}"), "ottla.tier.endpoint must be"),
         (format!("url=s3://b endpoint=http://localhost:99999 {keys}"), "ottla.tier.endpoint must be"),
+        (format!("url=s3://b endpoint=http://127.0.0.256 {keys}"), "ottla.tier.endpoint must be"),
         (format!("url=s3://b endpoint=http://id:hush@localhost {keys}"), "ottla.tier.endpoint must be"),
         (format!("url=s3://b ca.file=/no/such/file {keys}"), "ottla.tier.ca.file"),
         (format!("url=az://b {keys}"), "ottla.tier.azure.account must"),
