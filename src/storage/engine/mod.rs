@@ -276,7 +276,7 @@ impl Engine {
     }
 
     async fn run_upkeep(&self, rules: &UpkeepRules) -> Result<bool, StorageFailure> {
-        let EngineState { env, lane, store, has_threads, upkeep, figures } = &*self.0;
+        let EngineState { env, lane, store, has_threads, upkeep, figures, .. } = &*self.0;
         let mut upkeep = upkeep.lock().await;
         if lane.is_closed() || lane.failure().is_some() {
             return Ok(false);
