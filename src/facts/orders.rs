@@ -79,7 +79,7 @@ pub struct OrderFacts {
     /// Salt and hashes confirm a guess of a key, so they are empty unless the client may delete the topic.
     pub salt: String,
     pub hashes: Vec<String>,
-    /// Records are erased below these ends, in batches of no later leader epoch.
+    /// Records are erased below these ends, and in all earlier leader epochs.
     pub ends: Vec<OrderedEnd>,
     /// The nodes that have done their part, by id.
     pub nodes: Vec<(i32, OrderWork)>,

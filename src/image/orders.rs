@@ -163,6 +163,13 @@ impl Orders {
         erasures.into_iter().collect()
     }
 
+    /// The topics of the orders that were given or completed since `before`.
+    pub fn changed_since<'a>(&'a self, before: &'a Orders) -> impl Iterator<Item = TopicId> + 'a {
+        let completed = before.open.iter().copied().filter(|id| !self.open.contains(id));
+        let given = (before.latest()..self.latest()).map(|id| id + 1);
+        completed.chain(given).filter_map(|id| Some(self.by_id(id)?.order.topic))
+    }
+
     fn newest(&self, topic: TopicId, is_chosen: impl Fn(OrderKind) -> bool) -> u32 {
         self.of_topic(topic).rfind(|state| is_chosen(state.order.kind)).map_or(0, |state| state.order.id)
     }

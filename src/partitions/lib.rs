@@ -57,6 +57,7 @@ pub use news::{NewsList, NewsWatch};
 pub use ottla_base::verified::Verified;
 pub use partition::Partition;
 pub use partition::appending::{Acks, AppendRefused, Origin, Produced};
+pub use partition::erasing::RewriteTurn;
 pub use partition::following::{FetchPosition, FollowerError};
 pub use partition::reading::{Divergence, Isolation, LogOffsets, OffsetReader, Read, ReadRequest};
 pub use reconciler::{PartitionEvent, Reconciler};

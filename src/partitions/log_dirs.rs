@@ -2,19 +2,20 @@
 //!
 //! Invariant: clients and operators know a directory by its absolute path.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize};
 
+use futures_util::future::join_all;
 use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
 
 use super::cleaner_figures::CleanerFigures;
 use ottla_base::env::Env;
 use ottla_base::error::ErrorCode;
-use ottla_base::ids::{KafkaUuid, PartitionIndex, TopicName};
+use ottla_base::ids::{KafkaUuid, PartitionIndex, TopicId, TopicName};
 use ottla_config::Config;
 use ottla_metrics::HistogramReading;
 use ottla_storage::dirs::{DataDir, LockedDir};
@@ -66,6 +67,8 @@ pub struct LogDirs {
     pub(super) all_failed: watch::Sender<bool>,
     /// Partitions whose logs are kept here although the metadata does not know them, or places them elsewhere.
     pub unclaimed: AtomicUsize,
+    /// The topics of those logs.
+    pub(super) unclaimed_topics: Mutex<BTreeSet<TopicId>>,
     /// Figures of the log cleaner.
     pub cleaner: CleanerFigures,
 }
@@ -80,6 +83,7 @@ impl LogDirs {
             has_pending_registration: AtomicBool::new(false),
             all_failed: watch::Sender::new(false),
             unclaimed: AtomicUsize::new(0),
+            unclaimed_topics: Mutex::default(),
             cleaner: CleanerFigures::default(),
         }
     }
@@ -175,6 +179,17 @@ impl LogDirs {
             }
         })
         .await;
+    }
+
+    /// Waits until the deleted and replaced batches of these topics have left the files of all online directories.
+    pub async fn purge(&self, topics: &BTreeSet<TopicId>) -> Result<(), String> {
+        let purges = join_all(self.online().map(|directory| directory.engine().purge(topics.clone()))).await;
+        purges.into_iter().try_for_each(|purged| purged.map_err(|failure| failure.to_string()))
+    }
+
+    /// True if a log of the topic is kept here that no partition uses.
+    pub fn has_unclaimed(&self, topic: TopicId) -> bool {
+        self.unclaimed_topics.lock().contains(&topic)
     }
 
     /// Bytes of old batches that were put in the order of their partitions since the start.

@@ -12,6 +12,7 @@ pub(super) mod appending;
 pub(super) mod cleaning;
 mod deleting;
 mod disk_write;
+pub(super) mod erasing;
 pub(super) mod following;
 pub(super) mod leading;
 mod log_move;
@@ -27,6 +28,7 @@ use std::sync::Arc;
 use arc_swap::ArcSwap;
 use parking_lot::Mutex;
 
+use self::erasing::Rewriting;
 use self::log_move::LogMove;
 use super::active_producer::ActiveProducer;
 use super::replicas::Replicas;
@@ -43,6 +45,7 @@ use ottla_base::ids::{
 use ottla_base::sabotage;
 use ottla_base::verified::Verified;
 use ottla_config::TopicSettings;
+use ottla_records::Erasures;
 use ottla_storage::engine::StorageFailure;
 use ottla_storage::log::PartitionLog;
 use ottla_storage::producers::Producer;
@@ -95,6 +98,9 @@ struct Core {
     truncations_under_way: u16,
     mirror: MirrorMode,
     moving: LogMove,
+    /// Those that the log has not carried out, or that are not complete everywhere.
+    erasures: Erasures,
+    rewriting: Rewriting,
     /// Transactions that may begin here, of a leader.
     verifications: Verifications,
 }
@@ -358,6 +364,8 @@ impl Core {
             truncations_under_way: 0,
             mirror: MirrorMode::Off,
             moving: LogMove::default(),
+            erasures: Erasures::default(),
+            rewriting: Rewriting::Idle,
             verifications: Verifications::default(),
         }
     }

@@ -33,8 +33,8 @@ use ottla_base::env::Env;
 use ottla_base::ids::{KafkaUuid, LeaderEpoch, PartitionIndex, ProducerId, TopicId, TopicIdPartition, TopicName};
 use ottla_config::{Config, TopicSettings};
 use ottla_metadata::{
-    ClusterImage, MirroredTopic, PartitionRegistration, ProducerIdSpace, ResourceKind, Settings, Topic, TopicChanges,
-    Topics, directory,
+    ClusterImage, MirroredTopic, Orders, PartitionRegistration, ProducerIdSpace, ResourceKind, Settings, Topic,
+    TopicChanges, Topics, directory,
 };
 use ottla_storage::dirs::DataDir;
 use ottla_storage::log::PartitionLog;
@@ -76,6 +76,7 @@ pub struct Reconciler {
     /// The topics of the last image, and the settings of everything in it.
     topics: Topics,
     settings: Settings,
+    orders: Orders,
 }
 
 impl Reconciler {
@@ -117,6 +118,7 @@ impl Reconciler {
             defaults: None,
             topics: Topics::default(),
             settings: Settings::default(),
+            orders: Orders::default(),
         })
     }
 
@@ -156,6 +158,7 @@ impl Reconciler {
                 let id = TopicIdPartition { topic: topic.id, partition: index as i32 };
                 wanted.insert(id);
                 let partition = self.host(id, &topic.name, registration, &settings);
+                partition.follow_orders(&image.orders);
                 self.give_role(
                     partition,
                     registration,
@@ -175,8 +178,8 @@ impl Reconciler {
         std::mem::take(&mut self.events)
     }
 
-    /// The topics that have changed since the last image, or have other settings. All of them, if the broker's settings
-    /// have changed.
+    /// The topics that have changed since the last image, or have other settings or orders. All of them, if the broker's
+    /// settings have changed.
     fn changes(&mut self, image: &ClusterImage, defaults: &Arc<Config>) -> TopicChanges {
         let mut changes = image.topics.changes_since(&self.topics);
         if self.defaults.as_ref().is_some_and(|held| Arc::ptr_eq(held, defaults)) {
@@ -184,8 +187,9 @@ impl Reconciler {
             let mirrored = MirroredTopic::changed(&image.settings, &self.settings);
             let names = names.iter().map(|name| &**name).chain(mirrored.iter().map(String::as_str));
             let configured = names.filter_map(|name| image.topics.by_name(name));
+            let ordered = image.orders.changed_since(&self.orders).filter_map(|id| image.topics.by_id(id));
             let mut known: BTreeSet<TopicId> = changes.changed.iter().map(|topic| topic.id).collect();
-            changes.changed.extend(configured.filter(|topic| known.insert(topic.id)).cloned());
+            changes.changed.extend(configured.chain(ordered).filter(|topic| known.insert(topic.id)).cloned());
         } else {
             self.configured.clear();
             self.defaults = Some(defaults.clone());
@@ -193,6 +197,7 @@ impl Reconciler {
         }
         self.topics = image.topics.clone();
         self.settings = image.settings.clone();
+        self.orders = image.orders.clone();
         changes
     }
 

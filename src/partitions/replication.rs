@@ -49,6 +49,8 @@ pub struct PartitionQueues {
     pub misplaced: PartitionQueue,
     /// To move to another directory.
     pub moving: PartitionQueue,
+    /// With records to erase or to encrypt.
+    pub rewriting: PartitionQueue,
 }
 
 /// What all partitions of this broker share.

@@ -31,6 +31,7 @@ fn is_obsolete(id: TopicIdPartition, logs: &[PartitionLog], image: &ClusterImage
 
 /// Logs which logs are kept without being served.
 pub(super) fn report(kept: &Logs, log_dirs: &LogDirs) {
+    *log_dirs.unclaimed_topics.lock() = kept.keys().map(|id| id.topic).collect();
     let before = log_dirs.unclaimed.swap(kept.len(), Ordering::Relaxed);
     if kept.is_empty() {
         if before > 0 {

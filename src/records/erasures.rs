@@ -21,9 +21,9 @@ pub struct Erasure {
     pub salt: u128,
     /// The [`key_hash`] of each key, ascending.
     pub hashes: Arc<[u128]>,
-    /// The log end at that time.
+    /// The log end and the leader epoch at that time. It covers all records of earlier epochs, which a replica that
+    /// has diverged may have beyond `end`, and none of later epochs, which a new leader may write below `end`.
     pub end: Offset,
-    /// The leader epoch at that time. A later leader may have written new records below `end`, and those stay.
     pub epoch: LeaderEpoch,
 }
 
@@ -44,11 +44,12 @@ pub fn key_hash(salt: u128, key: &[u8]) -> u128 {
 
 impl Erasure {
     fn reaches(&self, header: &BatchHeader) -> bool {
-        header.base_offset < self.end && header.leader_epoch <= self.epoch
+        (header.leader_epoch, header.base_offset) < (self.epoch, self.end)
     }
 
     fn removes(&self, header: &BatchHeader, key: &[u8], offset: Offset) -> bool {
-        offset < self.end && self.reaches(header) && self.hashes.binary_search(&key_hash(self.salt, key)).is_ok()
+        (header.leader_epoch, offset) < (self.epoch, self.end)
+            && self.hashes.binary_search(&key_hash(self.salt, key)).is_ok()
     }
 }
 
@@ -68,15 +69,21 @@ impl Erasures {
         self.0.iter().flat_map(|erasures| erasures.iter())
     }
 
-    /// No record at or above this offset is removed.
+    /// No record at or above this offset is removed from a log that has not diverged from its leader's.
     pub fn end(&self) -> Offset {
         self.iter().map(|erasure| erasure.end).max().unwrap_or(0)
+    }
+
+    /// True if the header of this batch allows that it holds an erased record.
+    pub fn may_change(&self, batch: &[u8]) -> bool {
+        let is_reached = |header: BatchHeader| self.iter().any(|erasure| erasure.reaches(&header));
+        !self.is_empty() && BatchHeader::parse(batch).map_or(true, is_reached)
     }
 
     /// The batch without the erased records, which are counted in `removed`; `None` if it has none. It decompresses.
     pub fn filter(&self, batch: &Bytes, removed: &mut RemovedRecords) -> Result<Option<Bytes>, BatchError> {
         let header = BatchHeader::parse(batch)?;
-        if header.is_control() || header.records_count == 0 || !self.iter().any(|erasure| erasure.reaches(&header)) {
+        if header.is_control() || header.records_count == 0 || !self.may_change(batch) {
             return Ok(None);
         }
         clean::without(&header, batch, &mut |key, offset| {
@@ -137,10 +144,9 @@ mod tests {
 
     #[test]
     fn what_was_written_after_the_order_stays() {
-        let mut batches = [batch(Codec::None, 5), batch(Codec::None, 6)];
+        let mut batches = [4, 5, 6].map(|epoch| batch(Codec::None, epoch));
         erasures(&["a"], 13).filter_all(&mut batches).unwrap();
-        assert_eq!(left(&batches[0]).len(), 4);
-        assert_eq!(batches[1], batch(Codec::None, 6));
+        assert_eq!(batches.each_ref().map(|batch| left(batch).len()), [3, 4, 5]);
     }
 
     #[test]

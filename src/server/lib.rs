@@ -49,6 +49,7 @@ use ottla_broker::principal::Principal;
 use ottla_client::KafkaClient;
 use ottla_config::{BrokerSettings, Config, Loaded};
 use ottla_coordinator::{CoordinatorOptions, GroupCoordinator, ShareCoordinator, TransactionCoordinator};
+use ottla_erasure::Eraser;
 use ottla_http::{Collector, Health, broker_state};
 use ottla_metadata::{
     BrokerProfile, ControllerSettings, Endpoint, FeatureRanges, MetaStore, Metadata, MetadataOptions, QuorumInquiry,
@@ -324,6 +325,8 @@ fn start_partition_tasks(services: &Arc<Services>) {
     env.spawn(DiskWatch { env: env.clone(), partitions: partitions.clone() }.run());
     env.spawn(StorageUpkeep { env: env.clone(), partitions: partitions.clone(), config: config.clone() }.run());
     env.spawn(Moves { env: env.clone(), partitions: partitions.clone(), config: config.clone() }.run());
+    let metadata = services.metadata.clone();
+    env.spawn(Eraser { env: env.clone(), config: config.clone(), metadata, partitions: partitions.clone() }.run());
     env.spawn(shrink_isrs(env.clone(), partitions.clone()));
     env.spawn(services.share_state.clone().prune());
     env.spawn(services.share_groups.clone().follow_connections());

@@ -12,6 +12,7 @@
 //! | State | `BrokerEpoch` | – | broker epoch i64 | this broker never led anything |
 //! | State | `Siblings` | – | [`super::dirs::Siblings`] | no broker epoch was stored in all directories |
 //! | State | `Role` | log u32 | [`super::state::LogRole`] | the log is its partition's, and stays |
+//! | State | `Rewritten` | log u32 | [`super::rewrite_progress::RewriteProgress`] | no order, not encrypted |
 //! | State | `Position` | – | file u32, byte u64 of the value log | no commit was flushed yet |
 //! | Batches | – | log u32, base offset i64 | place in the value log | sealed, deleted or not written |
 //! | Blocks | – | see `engine/blocks.rs`, `engine/cuts.rs` and `engine/catalog.rs` | | nothing is sealed |
@@ -53,6 +54,7 @@ pub enum RowKind {
     BrokerEpoch = 9,
     Role = 10,
     Siblings = 11,
+    Rewritten = 12,
 }
 
 const LONGEST: usize = 15;
@@ -141,7 +143,7 @@ pub fn all_batches() -> (Key, Key) {
     (Key::of(&[&0u32.to_be_bytes()]), Key::of(&[&[0xff; LONGEST]]))
 }
 
-/// Key of a row of which a log has exactly one (`Log`, `Epochs`, `Cleaned`, `Role`).
+/// Key of a row of which a log has exactly one (`Log`, `Epochs`, `Cleaned`, `Role`, `Rewritten`).
 pub fn of_log(kind: RowKind, log: LogNumber) -> Key {
     Key::of(&[&[kind as u8], &log.to_be_bytes()])
 }

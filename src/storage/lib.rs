@@ -32,6 +32,7 @@ mod old_names;
 pub mod producers;
 pub mod reserve;
 pub mod retention;
+pub mod rewrite_progress;
 pub mod state;
 pub mod survey;
 pub mod tail;

@@ -12,6 +12,7 @@ mod following;
 mod home;
 mod moving;
 mod reading;
+mod rewriting;
 mod stored;
 
 use std::collections::VecDeque;
@@ -34,6 +35,7 @@ use super::keys::{self, Family, LogNumber, RowKind};
 use super::log_keys::LogCipher;
 use super::producers::{Producers, Sequence, TransactionMarker};
 use super::retention::{self, Chunk};
+use super::rewrite_progress::RewriteProgress;
 use super::state::{self, LogRole, LogState};
 use super::tail::Tail;
 use ottla_base::error::ErrorCode;
@@ -89,6 +91,8 @@ pub struct PartitionLog {
     /// The first chunk is known to hold no batch below the log start.
     is_erased: bool,
     role: LogRole,
+    /// `None` without orders and encryption.
+    rewritten: Option<Box<RewriteProgress>>,
 }
 
 impl PartitionLog {
@@ -107,6 +111,7 @@ impl PartitionLog {
             compacted: false,
             is_erased: false,
             role: LogRole::Settled,
+            rewritten: None,
         };
         log.put_state(write);
         log
@@ -315,6 +320,9 @@ impl PartitionLog {
         // Chunks stay contiguous even if the leader's compaction left a gap before this batch.
         let span = (header.base_offset.min(self.state.log_end), header.next_offset());
         let stored = envelope::store(key, self.state.id, &batch);
+        if key.is_none() {
+            self.note_plain(write);
+        }
         self.extend_chunk(span, stored.len() as u64, timestamp, chunk_ms_max, write);
         self.state.log_end = header.next_offset();
         self.home.reserve.note(stored.len() as u64);
@@ -533,7 +541,7 @@ impl PartitionLog {
 /// Deletes every row of log `number`.
 fn deletion(number: LogNumber) -> Write {
     let mut write = Write::new();
-    for kind in [RowKind::Log, RowKind::Epochs, RowKind::Cleaned, RowKind::Role] {
+    for kind in [RowKind::Log, RowKind::Epochs, RowKind::Cleaned, RowKind::Role, RowKind::Rewritten] {
         write.delete(Family::State, keys::of_log(kind, number));
     }
     for kind in [RowKind::Chunk, RowKind::Producer, RowKind::Aborted] {

@@ -3,7 +3,7 @@
 //! A handler is an `async fn(&Context, I) -> Result<I::Answer, ApiError>`. It leaves out of its answer what
 //! [`Context::may`] does not allow the client.
 //!
-//! Invariants: only an order to a mirror changes anything. A question is read only after the login, and its time
+//! Invariants: only an order changes anything. A question is read only after the login, and its time
 //! counts for the request quota. The questions of one connection are answered one after the other. A handler never runs
 //! on a worker of the runtime, so it may walk all groups or partitions.
 
@@ -13,6 +13,7 @@ mod groups;
 mod loads;
 mod mirrors;
 mod nodes;
+mod orders;
 mod refusals;
 mod roles;
 mod transactions;
@@ -31,6 +32,7 @@ use ottla_facts::groups::{FindUnread, InspectGroup, ListGroupOverviews};
 use ottla_facts::loads::{PartitionLoadsInquiry, TopicLoadsInquiry};
 use ottla_facts::mirrors::{MirrorOrder, MirrorsInquiry};
 use ottla_facts::nodes::NodeStatusInquiry;
+use ottla_facts::orders::{GiveOrder, KeysInquiry, LedEndsInquiry, OrdersInquiry};
 use ottla_facts::refusals::RefusalsInquiry;
 use ottla_facts::roles::RolesInquiry;
 use ottla_facts::transactions::{TransactionOwnersInquiry, UnstableWritesInquiry};
@@ -54,6 +56,10 @@ async fn route(ctx: &Context, name: &str, json: &[u8]) -> Result<Vec<u8>, ApiErr
         BalancingInquiry::NAME => run(ctx, json, balancing::answer).await,
         MirrorsInquiry::NAME => run(ctx, json, mirrors::report).await,
         MirrorOrder::NAME => run(ctx, json, mirrors::order).await,
+        GiveOrder::NAME => run(ctx, json, orders::give).await,
+        OrdersInquiry::NAME => run(ctx, json, orders::list).await,
+        LedEndsInquiry::NAME => run(ctx, json, orders::led_ends).await,
+        KeysInquiry::NAME => run(ctx, json, orders::keys).await,
         _ => Err(ApiError::new(ErrorCode::UnsupportedVersion, "the broker runs a release that does not keep them")),
     }
 }

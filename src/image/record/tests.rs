@@ -3,12 +3,15 @@
 use std::collections::BTreeMap;
 use std::fmt::Write;
 
+use std::sync::Arc;
+
 use proptest::collection::{btree_map, vec};
 use proptest::option;
 use proptest::prelude::*;
 
 use super::*;
 use crate::brokers::Endpoint;
+use crate::orders::{Order, OrderKind};
 use crate::tier::{RemoteKind, Run};
 use ottla_base::ids::TopicIdPartition;
 use ottla_security::Secret;
@@ -335,6 +338,17 @@ fn samples() -> Vec<MetadataRecord> {
                 order: 1,
             }],
         }),
+        MetadataRecord::Order(OrderChange::Given(Arc::new(Order {
+            id: 1,
+            kind: OrderKind::EraseAndRetire,
+            given_ms: 2,
+            salt: 3,
+            topic: KafkaUuid(4),
+            topic_name: "t".into(),
+            hashes: [5].into(),
+            ends: vec![(6, 7)],
+            brokers: vec![BrokerId(8)],
+        }))),
     ]
 }
 
@@ -396,5 +410,5 @@ fn bytes_on_disk_stay_what_they_are() {
 #[test]
 fn every_tag_has_a_sample() {
     let tags: Vec<u8> = samples().iter().map(MetadataRecord::tag).collect();
-    assert_eq!(tags, (tag::CONTROLLER_CLAIM..=tag::TIER).collect::<Vec<_>>());
+    assert_eq!(tags, (tag::CONTROLLER_CLAIM..=tag::ORDER).collect::<Vec<_>>());
 }

@@ -8,12 +8,14 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use crate::controller::round::{ControllerRequest, Round};
+use crate::mirror_notes::MirroredTopic;
 use ottla_base::error::{ApiError, ErrorCode};
 use ottla_base::ids::{BrokerId, KafkaUuid, LeaderEpoch, Offset, WallMillis};
 use ottla_facts::orders::{OrderAction, OrderWork};
 use ottla_image::ClusterImage;
 use ottla_image::orders::{Order, OrderChange, OrderKind, OrderReport, OrderState};
 use ottla_image::record::MetadataRecord;
+use ottla_image::topics::Topic;
 
 /// An order before it has an id.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -90,20 +92,28 @@ fn give(round: &mut Round, order: NewOrder, given_ms: WallMillis) -> Result<u32,
     if let Some(known) = image.orders.of_topic(topic).rfind(|state| is_same(&state.order)) {
         return Ok(known.order.id);
     }
-    let (topic_name, partitions) = match kind {
-        OrderKind::RotateRoot | OrderKind::RetireDeleted if topic.is_zero() => (String::new(), 0),
+    let (topic_name, fits) = match kind {
+        OrderKind::RotateRoot | OrderKind::RetireDeleted if topic.is_zero() => (String::new(), ends.is_empty()),
         _ => {
             let topic = image.topics.by_id(topic).ok_or(ErrorCode::UnknownTopicId)?;
-            (topic.name.to_string(), topic.partitions.len())
+            (topic.name.to_string(), if kind.erases() { are_current(&ends, topic, image) } else { ends.is_empty() })
         }
     };
-    if ends.len() != if kind.erases() { partitions } else { 0 } {
-        return Err(ApiError::new(ErrorCode::LeaderNotAvailable, "the partitions of the topic have changed meanwhile"));
+    if !fits {
+        return Err(ApiError::new(ErrorCode::LeaderNotAvailable, "the leaders of the topic have changed meanwhile"));
     }
     let (id, brokers) = (image.orders.latest() + 1, image.brokers.iter().map(|broker| broker.id).collect());
     let order = Order { id, kind, given_ms, salt, topic, topic_name, hashes: hashes.into(), ends, brokers };
     round.accept(vec![MetadataRecord::Order(OrderChange::Given(Arc::new(order)))]);
     Ok(id)
+}
+
+/// True if each partition's end comes from its current leader: a deposed one does not know all records.
+fn are_current(ends: &[(Offset, LeaderEpoch)], topic: &Topic, image: &ClusterImage) -> bool {
+    // A mirror has the epochs of its source.
+    let is_mirror = MirroredTopic::of(image, topic).is_some_and(|mirrored| mirrored.is_closed());
+    let mut pairs = topic.partitions.iter().zip(ends);
+    ends.len() == topic.partitions.len() && (is_mirror || pairs.all(|(it, (_, epoch))| it.leader_epoch == *epoch))
 }
 
 fn report(round: &mut Round, id: u32, node: Option<BrokerId>, report: OrderReport) -> Result<u32, ApiError> {
@@ -118,3 +128,6 @@ fn report(round: &mut Round, id: u32, node: Option<BrokerId>, report: OrderRepor
     }
     Ok(id)
 }
+
+#[cfg(test)]
+mod tests;

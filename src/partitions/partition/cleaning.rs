@@ -11,6 +11,7 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use super::disk_write::DiskWrite;
+use super::erasing::Rewriting;
 use super::reading::Isolation;
 use super::topic_settings::{chunk_span, segment_span};
 use super::{Core, Partition};
@@ -237,13 +238,14 @@ fn oldest_ms(batches: &[bytes::Bytes]) -> Option<WallMillis> {
 
 impl Core {
     /// The log, if it still has this version: otherwise what a pass has read may be out of date.
-    fn log_of_version(&mut self, log_version: u64) -> Result<&mut PartitionLog, CleaningError> {
+    pub(super) fn log_of_version(&mut self, log_version: u64) -> Result<&mut PartitionLog, CleaningError> {
         self.log.as_mut().filter(|_| self.log_version == log_version).ok_or(CleaningError::Aborted)
     }
 
-    /// The log and its last stable offset; `None` if the partition is gone or moving, or its disk failed.
+    /// The log and its last stable offset; `None` if the partition is gone, moving or being rewritten, or its disk failed.
     fn cleanable(&self) -> Option<(&PartitionLog, Offset)> {
-        let log = self.log.as_ref().filter(|log| !log.is_offline() && self.moving.is_over())?;
+        let is_free = self.moving.is_over() && self.rewriting == Rewriting::Idle;
+        let log = self.log.as_ref().filter(|log| !log.is_offline() && is_free)?;
         Some((log, self.offsets().ok()?.bound(Isolation::ReadCommitted)))
     }
 }

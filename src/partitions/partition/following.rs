@@ -10,6 +10,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::disk_write::DiskWrite;
+use super::erasing::Rewriting;
 use super::leading::NewRole;
 use super::reading::Divergence;
 use super::topic_settings::chunk_span;
@@ -153,11 +154,13 @@ impl Partition {
         let is_plain =
             |batch: Result<(BatchHeader, Bytes), _>| batch.is_ok_and(|(header, _)| !header.is_transactional());
         let from_memory = self.acks_from_memory() && ottla_records::batches(sent.batches.clone()).all(is_plain);
-        let batches = FollowerBatches::check(sent.batches, at.epoch)?;
+        let erasures = self.core.lock().erasures.clone();
+        let batches = FollowerBatches::check(sent.batches, at.epoch)?.without(&erasures)?;
         let (bytes, is_empty) = (batches.bytes(), batches.is_empty());
         let synced = {
             let mut core = self.core.lock();
             core.check_append_position(at)?;
+            (core.erasures == erasures).then_some(()).ok_or(FollowerError::Outdated)?;
             core.leader_high_watermark = sent.high_watermark;
             core.follow_high_watermark();
             let Some(log) = core.log.as_mut() else { return Err(FollowerError::Outdated) };
@@ -395,6 +398,10 @@ impl Core {
     /// The same for a truncation, which also needs all of the log on disk.
     fn check_position(&self, at: &FetchPosition) -> Result<(), FollowerError> {
         self.check_append_position(at)?;
-        if self.durable_end >= at.from { Ok(()) } else { Err(FollowerError::Outdated) }
+        if self.durable_end >= at.from && self.rewriting != Rewriting::Writing {
+            Ok(())
+        } else {
+            Err(FollowerError::Outdated)
+        }
     }
 }

@@ -176,10 +176,12 @@ impl Partition {
         }
     }
 
-    /// Reads from memory; `None` if the disk is needed.
+    /// Reads from memory; `None` if the disk is needed, or erased records have to be taken out.
     pub fn read_now(&self, ask: &ReadRequest) -> Option<Result<Read, ErrorCode>> {
+        let hidden = self.core.lock().hidden();
         match self.plan_read(ask) {
             Ok(Planned::OnDisk(..)) => None,
+            Ok(Planned::Done(read)) if read.batches.iter().any(|batch| hidden.may_change(batch)) => None,
             Ok(Planned::Done(read)) => Some(Ok(read)),
             Err(code) => Some(Err(code)),
         }
@@ -187,6 +189,11 @@ impl Partition {
 
     /// Reads from memory or from disk. Blocking.
     pub fn read_blocking(&self, ask: &ReadRequest) -> Result<Read, ErrorCode> {
+        let hidden = self.core.lock().hidden();
+        self.filtered(self.read_stored(ask)?, &hidden)
+    }
+
+    fn read_stored(&self, ask: &ReadRequest) -> Result<Read, ErrorCode> {
         loop {
             let directory = self.directory();
             match self.plan_read(ask)? {

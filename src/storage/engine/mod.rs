@@ -55,8 +55,10 @@ mod volume;
 mod write;
 mod writers;
 
+use std::collections::BTreeSet;
 use std::path::Path;
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use parking_lot::Mutex;
@@ -69,10 +71,11 @@ use blocking::block_on;
 use disk::{KernelDisk, OpenMode};
 use lane::Lane;
 use ottla_base::env::Env;
-use ottla_base::ids::WallMillis;
+use ottla_base::ids::{TopicId, WallMillis};
 use ottla_metrics::HistogramReading;
 use rocks::RocksRows;
 use store::{Medium, Store};
+use upkeep::purging::Purge;
 use upkeep::schedule::Upkeep;
 use upkeep::work::Work;
 use value_format::{SEALED_FOLDER, VALUES_FOLDER};
@@ -87,6 +90,9 @@ pub use options::{EngineOptions, VALUE_FILE_BYTES_MAX};
 pub use small_store::SmallStore;
 pub use upkeep::rules::{Lifetime, Lifetimes, StorageFigures, UpkeepRules};
 pub use write::{Op, StorageFailure, Write};
+
+/// How often a purge is looked at while it is awaited.
+const PURGE_POLL: Duration = Duration::from_millis(100);
 
 struct EngineState {
     env: Env,
@@ -303,6 +309,19 @@ impl Engine {
     pub fn reclaim(&self, bytes_max: u64) -> Result<(), StorageFailure> {
         let rules = UpkeepRules { room_bytes: bytes_max, is_short_of_space: true, ..UpkeepRules::default() };
         self.keep_up_blocking(&rules).map(drop)
+    }
+
+    /// Waits until no file holds the bytes of a batch of these topics, or of a deleted log, that has been deleted or
+    /// replaced by now. [`Engine::keep_up`] does the work. For one caller at a time.
+    pub async fn purge(&self, topics: BTreeSet<TopicId>) -> Result<(), StorageFailure> {
+        self.write(Write::new()).await?;
+        *self.0.upkeep.lock().await.purge() = Some(Purge::of(topics));
+        while self.0.upkeep.lock().await.purge().is_some() {
+            self.failure().or_else(|| self.is_closed().then(|| StorageFailure("closed".into()))).map_or(Ok(()), Err)?;
+            self.0.env.sleep(PURGE_POLL).await;
+        }
+        self.0.store.reader.empty_cache();
+        Ok(())
     }
 
     pub fn figures(&self) -> StorageFigures {

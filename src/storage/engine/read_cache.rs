@@ -178,6 +178,14 @@ impl ReadCache {
         let _ = queue.try_send(read);
     }
 
+    /// Drops all pages.
+    pub(super) fn empty(&self) {
+        let mut cached = self.pages.cached.lock();
+        while cached.evict() {}
+        cached.wasted = 0;
+        self.pages.pool.clear();
+    }
+
     /// Adapts the bound to idle memory and frees memory that readers do not need. Call it every second. `allowed` maps
     /// a cache's current size in bytes to the size that it may have.
     pub(super) fn fit(&self, allowed: &dyn Fn(usize) -> usize) {

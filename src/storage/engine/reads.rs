@@ -77,6 +77,10 @@ impl PlaceReader {
         self.cache.bytes()
     }
 
+    pub(super) fn empty_cache(&self) {
+        self.cache.empty();
+    }
+
     /// See [`ReadCache::check`].
     pub(super) fn check(&self, value: &[u8], is_whole: impl FnOnce(&[u8]) -> bool) -> bool {
         self.cache.check(value, is_whole)

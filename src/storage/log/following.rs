@@ -22,7 +22,7 @@ use crate::{retention::Chunk, state};
 use ottla_base::error::ErrorCode;
 use ottla_base::ids::{KafkaUuid, LeaderEpoch, Offset, ProducerId, WallMillis};
 use ottla_base::sabotage;
-use ottla_records::{BatchError, BatchHeader, EndMarker, MAGIC};
+use ottla_records::{BatchError, BatchHeader, EndMarker, Erasures, MAGIC};
 
 /// How much of the log is replayed to rebuild the state of producers whose batches are truncated. A producer without a
 /// batch in that range keeps what remains of its cached batches, or counts as new.
@@ -75,6 +75,17 @@ impl FollowerBatches {
             sound.push((header, batch, marker));
         }
         Ok(FollowerBatches(sound))
+    }
+
+    /// Takes erased records out of them.
+    pub fn without(mut self, erasures: &Erasures) -> Result<FollowerBatches, FollowerRefused> {
+        let unsound = |error: BatchError| FollowerRefused::Unsound(error.to_string());
+        for (header, batch, _) in self.0.iter_mut().filter(|(_, batch, _)| erasures.may_change(batch)) {
+            if let Some(filtered) = erasures.filter(batch, &mut Default::default()).map_err(unsound)? {
+                (*header, *batch) = (BatchHeader::parse(&filtered).map_err(unsound)?, filtered);
+            }
+        }
+        Ok(self)
     }
 
     pub fn is_empty(&self) -> bool {

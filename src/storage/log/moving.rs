@@ -332,6 +332,7 @@ impl PartitionLog {
             self.cleaned_to = log.cleaned_to;
             self.put_cleaned(&mut write);
         }
+        self.adopt_rewritten(log, &mut write);
         self.role = LogRole::Settled;
         self.put_standing(&mut write);
         self.put_state(&mut write);

@@ -12,6 +12,7 @@ use crate::engine::StorageFailure;
 use crate::epochs::Epochs;
 use crate::keys::{self, Family, LogNumber, RowKind};
 use crate::producers::Producers;
+use crate::rewrite_progress::RewriteProgress;
 use crate::state::{self, LogRole, LogState};
 use ottla_base::ids::Offset;
 
@@ -25,6 +26,7 @@ struct LogRows {
     closed: BTreeMap<LogNumber, VecDeque<Chunk>>,
     cleaned_to: BTreeMap<LogNumber, Offset>,
     roles: BTreeMap<LogNumber, LogRole>,
+    rewritten: BTreeMap<LogNumber, Box<RewriteProgress>>,
 }
 
 impl PartitionLog {
@@ -44,7 +46,7 @@ impl PartitionLog {
 impl LogRows {
     fn read(home: &LogHome) -> Result<LogRows, StorageFailure> {
         let mut rows = LogRows::default();
-        let LogRows { epochs, producers, aborted, closed, cleaned_to, roles } = &mut rows;
+        let LogRows { epochs, producers, aborted, closed, cleaned_to, roles, rewritten } = &mut rows;
         visit(home, RowKind::Epochs, "epochs", &mut |log, _, row| {
             Epochs::decode(row).map(|history| epochs.insert(log, history)).is_some()
         })?;
@@ -62,6 +64,9 @@ impl LogRows {
         })?;
         visit(home, RowKind::Role, "role", &mut |log, _, row| {
             LogRole::decode(row).map(|role| roles.insert(log, role)).is_some()
+        })?;
+        visit(home, RowKind::Rewritten, "rewritten", &mut |log, _, row| {
+            RewriteProgress::decode(row).map(|progress| rewritten.insert(log, Box::new(progress))).is_some()
         })?;
         Ok(rows)
     }
@@ -82,6 +87,7 @@ impl LogRows {
             compacted: cleaned_to.is_some(),
             is_erased: false,
             role: self.roles.remove(&number).unwrap_or(LogRole::Settled),
+            rewritten: self.rewritten.remove(&number),
             state,
         }
     }

@@ -5,6 +5,7 @@
 //! bytes that were written and deleted, not those that are stored.
 
 mod output;
+pub(super) mod purging;
 mod reclaiming;
 pub(super) mod rules;
 pub(super) mod schedule;

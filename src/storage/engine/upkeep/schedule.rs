@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
+use super::purging::Purge;
 use super::reclaiming::{apply_cuts, delete_dead_files, rewrite};
 use super::sealing::{SOON_MS, remove_value_files, seal_files, seal_rows};
 use super::survey::{Holdings, IN_ROWS, survey};
@@ -48,9 +49,15 @@ struct UpkeepSchedule {
     spent: u64,
     /// The time and the appended bytes of the last measurement of the load.
     load: Option<(Instant, u64)>,
+    purge: Option<Purge>,
 }
 
 impl Upkeep {
+    /// The purge that is under way; the runs carry it out, and remove it.
+    pub(in crate::engine) fn purge(&mut self) -> &mut Option<Purge> {
+        &mut self.schedule.purge
+    }
+
     /// Does what is due. Returns whether more may be due at once.
     pub(in crate::engine) async fn run(&mut self, work: &mut Work<'_>) -> Result<bool, StorageFailure> {
         let ledger = match &mut self.ledger {
@@ -79,6 +86,11 @@ impl UpkeepSchedule {
         delete_dead_files(work, ledger).await?;
         self.is_suspect |= apply_cuts(work, ledger).await?;
         delete_dead_files(work, ledger).await?;
+        if let Some(purge) = &mut self.purge
+            && purge.advance(work, ledger).await?
+        {
+            self.purge = None;
+        }
         let rewritten = self.files_to_rewrite(work, ledger);
         if !rewritten.is_empty() {
             // If this fails, each waits for a time of its own, so that an unreadable file holds up nothing else.
@@ -108,7 +120,7 @@ impl UpkeepSchedule {
             let wanted = if per_delay < file_bytes / 8 { 0 } else { per_delay / file_bytes + 2 };
             ledger.spares_wanted = wanted.min(work.rules.room_bytes / 4 / file_bytes).min(10) as usize;
         }
-        if work.rules.is_short_of_space || !work.store.options.preallocate {
+        if work.rules.is_short_of_space || !work.store.options.preallocate || self.purge.is_some() {
             ledger.spares_wanted = 0;
         }
         while work.store.values.spares() > ledger.spares_wanted
@@ -133,13 +145,15 @@ impl UpkeepSchedule {
         let is_late = |row: &FileRow| has_passed(row.dead_since_ms, rules.reclaim_delay_max);
         let is_wanted = |row: &FileRow| !rules.is_short_of_space && has_passed(row.dead_since_ms, rules.seal_delay);
         let is_due = |row: &FileRow| is_late(row) || (!expires_soon(row) && (is_needed(row) || is_wanted(row)));
-        let mut due: Vec<_> = ledger.garbage.iter().filter(|(_, row)| row.live > 0 && is_due(row)).collect();
+        let is_purged = |file: &FileNumber| self.purge.as_ref().is_some_and(|purge| purge.needs_rewritten(*file));
+        let garbage = ledger.garbage.iter();
+        let mut due: Vec<_> = garbage.filter(|(file, row)| row.live > 0 && (is_due(row) || is_purged(file))).collect();
         self.postponed.retain(|file, until_ms| *until_ms > now_ms && ledger.garbage.contains_key(file));
         due.retain(|(file, _)| !self.postponed.contains_key(file));
         due.sort_by_key(|(_, row)| (!is_late(row), 1000 * row.live / row.stored.max(1), row.live));
         let (mut files, mut bytes) = (Vec::new(), 0);
         for (file, row) in due {
-            let is_optional = !is_late(row) && !is_needed(row);
+            let is_optional = !is_late(row) && !is_needed(row) && !is_purged(file);
             let is_allowed = !is_optional || self.spent + row.live <= 2 * work.file_bytes();
             let limit = if files.is_empty() { rules.room_bytes } else { work.window_bytes() };
             if is_allowed && bytes + row.live <= limit && files.len() < 64 {
@@ -184,7 +198,8 @@ impl UpkeepSchedule {
         let is_old = now >= oldest.begun + work.rules.seal_delay && bytes >= work.file_bytes() / 8;
         let has_batches = bytes > oldest.bytes || oldest.values_bytes != Some(0);
         let is_wanted = !work.rules.is_short_of_space && has_batches && (is_old || work.rules.seals_all);
-        is_wanted || !ledger.sealing.is_converted || self.erasure.is_some_and(|(_, at)| at <= now)
+        let is_purged = self.purge.as_ref().is_some_and(Purge::needs_sealing);
+        is_wanted || is_purged || !ledger.sealing.is_converted || self.erasure.is_some_and(|(_, at)| at <= now)
     }
 
     /// Seals the oldest files. Returns false if there is no room for that.

@@ -198,3 +198,36 @@ async fn consumers_of_large_blocks_read_each_batch_once_and_in_order() {
     }
     rig.engine.close(true);
 }
+
+/// The files that hold these bytes.
+fn holders(disk: &MemoryDisk, bytes: &[u8]) -> usize {
+    disk.files().iter().filter(|(_, file)| file.windows(bytes.len()).any(|window| window == bytes)).count()
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_purge_reaches_the_open_file_sealed_files_and_spares_but_not_other_topics() {
+    // Logs 0 and 1 are sealed in place, and 0 to 19 are copied. The waits leave the batch unsealed, or seal it.
+    for (logs, seconds) in [(0..2, 0), (0..2, 40), (0..20, 0), (0..20, 40)] {
+        let (env, disk) = (Env::simulated(1, 0, MemoryNetwork::new().host("rig")), MemoryDisk::new());
+        let rig =
+            Rig { engine: Engine::in_memory(&env, &disk, &EngineOptions { preallocate: true, ..options() }), env };
+        rig.wait(1).await;
+        let (mut write, mut secret) = (Write::new(), BatchBuilder::new(0));
+        secret.push(0, None, Some(b"planted"), &[]);
+        write.put_checked(keys::batch(1, 0), secret.build());
+        rig.engine.write(write).await.unwrap();
+        rig.append(logs.clone(), 1..4000 / i64::from(logs.end), 900).await;
+        rig.wait(seconds).await;
+        rig.delete(1..2, 1).await;
+        rig.delete(15..16, 2).await;
+        rig.wait(1).await;
+        assert!(holders(&disk, b"planted") > 0);
+        let foreign = rig.blocks(14);
+        let (purged, ()) = tokio::join!(rig.engine.purge([KafkaUuid(0)].into()), rig.wait(2));
+        assert_eq!((purged, holders(&disk, b"planted")), (Ok(()), 0), "{logs:?} {seconds}");
+        assert!(rig.blocks(14).starts_with(&foreign));
+        for base in 1..4000 / i64::from(logs.end) {
+            assert_eq!(rig.engine.value(Family::Batches, &keys::batch(1, base)), Ok(Some(batch(base, 900))));
+        }
+    }
+}

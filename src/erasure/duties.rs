@@ -1,0 +1,170 @@
+//! What follows the passes: the purge, the changes of the key ring, and the reports to the controller.
+//!
+//! Invariant: an order that erases or retires is not reported while a data directory is offline, or has a log of its
+//! topic that no partition uses: the records may be there.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use tokio::time::Instant;
+
+use crate::FAILED_PAUSE;
+use crate::passes::Passes;
+use ottla_base::env::Env;
+use ottla_base::ids::TopicId;
+use ottla_encryption::KeyError;
+use ottla_metadata::{ClusterImage, Metadata, Order, OrderKind, OrderState, OrderWork, awaited_by};
+use ottla_partitions::Partitions;
+
+pub(crate) struct Duties {
+    env: Env,
+    metadata: Metadata,
+    is_broker: bool,
+    partitions: Partitions,
+    /// The newest order that was looked at.
+    seen: u32,
+    /// The orders that this node has to carry out, and those that it has yet to report.
+    owed: BTreeSet<u32>,
+    done: BTreeMap<u32, OrderWork>,
+    /// After a failure, when to try again.
+    retry_at: Instant,
+}
+
+impl Duties {
+    pub(crate) fn new(env: &Env, metadata: Metadata, is_broker: bool, partitions: &Partitions) -> Duties {
+        let (partitions, retry_at, (owed, done)) = (partitions.clone(), env.now(), Default::default());
+        Duties { env: env.clone(), metadata, is_broker, partitions, seen: 0, owed, done, retry_at }
+    }
+
+    pub(crate) fn is_idle(&self) -> bool {
+        self.owed.is_empty() && self.done.is_empty()
+    }
+
+    /// Does all that the passes so far allow. `image` is in effect.
+    pub(crate) async fn fulfil(&mut self, image: &ClusterImage, passes: &mut Passes) {
+        let new = image.orders.iter().rev().take_while(|state| state.order.id > self.seen);
+        let owed: Vec<u32> = new.filter(|state| self.owes(state)).map(|state| state.order.id).collect();
+        self.owed.extend(owed);
+        self.seen = image.orders.latest();
+        if self.env.now() >= self.retry_at
+            && let Err(why) = self.carry_out(image, passes).await
+        {
+            tracing::error!(why, "cannot finish erasing records or changing keys, retrying");
+            self.retry_at = self.env.now() + FAILED_PAUSE;
+        }
+        self.report(image).await;
+    }
+
+    /// A broker that had left the cluster reports what was completed without it. A controller has only a key ring.
+    fn owes(&self, state: &OrderState) -> bool {
+        let node = self.partitions.node();
+        let is_concerned = match self.is_broker {
+            true => state.completed_ms.is_none() || state.order.brokers.contains(&node),
+            false => state.order.kind == OrderKind::RotateRoot,
+        };
+        is_concerned && !state.nodes.contains_key(&node)
+    }
+
+    async fn carry_out(&mut self, image: &ClusterImage, passes: &mut Passes) -> Result<(), String> {
+        let owed = self.owed.iter().filter_map(|id| image.orders.by_id(*id)).map(|state| &*state.order);
+        let ready: Vec<(&Order, OrderWork)> =
+            owed.filter_map(|order| Some((order, self.work_in_logs(order)?))).collect();
+        let removes = |order: &Order| !matches!(order.kind, OrderKind::Rotate | OrderKind::RotateRoot);
+        let mut topics = passes.finished();
+        topics.extend(ready.iter().filter(|(order, _)| removes(order)).map(|(order, _)| order.topic));
+        if !topics.is_empty() {
+            self.purge(image, &topics).await?;
+            passes.note_purged(&topics);
+        }
+        // An order that fails holds up no other.
+        let mut outcome = Ok(());
+        for (order, work) in ready {
+            match self.change_keys(image, order).await {
+                Ok(keys_destroyed) => {
+                    let root = self.partitions.key_ring().map(|ring| ring.note().root).unwrap_or_default();
+                    self.owed.remove(&order.id);
+                    self.done.insert(order.id, OrderWork { keys_destroyed, root, ..work });
+                }
+                Err(error) => outcome = Err(format!("order {}: {error}", order.id)),
+            }
+        }
+        let (stuck, _) = self.partitions.log_dirs().offline();
+        if stuck > 0 && !self.owed.is_empty() {
+            return Err("a data directory is offline: bring it back, or take it out of log.dirs and wipe it".into());
+        }
+        outcome
+    }
+
+    /// What the logs here have done of an order; `None` unless all are through.
+    fn work_in_logs(&self, order: &Order) -> Option<OrderWork> {
+        let (log_dirs, mut work) = (self.partitions.log_dirs(), OrderWork::default());
+        let has_unreached = || log_dirs.offline().0 > 0 || log_dirs.has_unclaimed(order.topic);
+        match order.kind {
+            // The reconciler has given the logs their keys.
+            OrderKind::Rotate | OrderKind::RotateRoot => return Some(work),
+            _ if has_unreached() => return None,
+            _ => {}
+        }
+        for partition in self.partitions.of_topic(order.topic) {
+            let progress = partition.rewritten().filter(|progress| progress.reached.order >= order.id)?;
+            work.records_removed += progress.removed.get(&order.id).copied().unwrap_or(0);
+            work.places += 1;
+        }
+        Some(work)
+    }
+
+    async fn purge(&self, image: &ClusterImage, topics: &BTreeSet<TopicId>) -> Result<(), String> {
+        self.partitions.log_dirs().purge(topics).await?;
+        for topic in topics.iter().filter_map(|id| image.topics.by_id(*id)) {
+            let hosted = self.partitions.of_topic(topic.id);
+            let is_whole = || hosted.iter().all(|it| it.rewritten().is_some_and(|it| it.is_wholly_encrypted));
+            let was_whole = is_whole();
+            hosted.iter().for_each(|partition| partition.note_purged());
+            if !was_whole && is_whole() {
+                tracing::info!(topic = %topic.name, "the topic is wholly encrypted on this node");
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the ids of the keys that are destroyed.
+    async fn change_keys(&self, image: &ClusterImage, order: &Order) -> Result<Vec<u64>, KeyError> {
+        let Some(ring) = self.partitions.key_ring().cloned() else { return Ok(Vec::new()) };
+        let retired = match order.kind {
+            OrderKind::Erase | OrderKind::Rotate => return Ok(Vec::new()),
+            OrderKind::RotateRoot => {
+                let rewrap = move || ring.root().reload().and_then(|()| ring.rewrap());
+                return self.env.blocking(rewrap).await.map(|()| Vec::new());
+            }
+            OrderKind::EraseAndRetire | OrderKind::Retire => vec![(order.topic, order.id)],
+            OrderKind::RetireDeleted => {
+                let deleted = ring.topics().into_iter().filter(|topic| image.topics.was_deleted(*topic));
+                deleted.map(|topic| (topic, u32::MAX)).collect()
+            }
+        };
+        let retire = move || -> Result<Vec<_>, _> {
+            retired.into_iter().map(|(topic, below)| ring.retire(topic, below)).collect()
+        };
+        self.env.blocking(retire).await.map(|ids| ids.concat())
+    }
+
+    async fn report(&mut self, image: &ClusterImage) {
+        // A report also completes an order that waited for a broker which has left since.
+        let is_overdue = |state: &&OrderState| {
+            state.nodes.contains_key(&self.partitions.node()) && awaited_by(state, image) == (Vec::new(), false)
+        };
+        for state in image.orders.open().filter(is_overdue) {
+            self.done.entry(state.order.id).or_default();
+        }
+        while let Some((&order, work)) = self.done.first_key_value() {
+            if let Err(error) = self.metadata.report_order(order, work.clone()).await {
+                tracing::debug!(order, ?error, "cannot report an order to the controller, retrying");
+                return;
+            }
+            if work.places > 0 || !work.root.is_empty() {
+                let (records_removed, keys_destroyed) = (work.records_removed, work.keys_destroyed.len());
+                tracing::info!(order, records_removed, keys_destroyed, "the order is carried out on this node");
+            }
+            self.done.remove(&order);
+        }
+    }
+}

@@ -1,0 +1,115 @@
+//! The logs that need a pass. They take turns, so that a large one holds up no order of another topic.
+//!
+//! Invariant: one step runs at a time, and is followed by a pause of at least its own length.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use arc_swap::ArcSwap;
+use futures_util::FutureExt;
+use tokio::time::Instant;
+
+use crate::FAILED_PAUSE;
+use ottla_base::env::Env;
+use ottla_base::ids::{PartitionIndex, TopicId, TopicIdPartition};
+use ottla_config::Config;
+use ottla_metadata::Orders;
+use ottla_partitions::{Partitions, RewriteTurn};
+
+/// The steps, of about a megabyte each, in one turn.
+const TURN_STEPS: u32 = 128;
+const PAUSE_MAX: Duration = Duration::from_secs(3600);
+
+pub(crate) struct Passes {
+    env: Env,
+    config: Arc<ArcSwap<Config>>,
+    partitions: Partitions,
+    /// Each with the time from which it may have its next turn.
+    pending: BTreeMap<TopicIdPartition, Instant>,
+    /// The topics of which a log is through, and that have not been purged since.
+    unpurged: BTreeSet<TopicId>,
+}
+
+impl Passes {
+    pub(crate) fn new(env: &Env, config: &Arc<ArcSwap<Config>>, partitions: &Partitions) -> Passes {
+        let (pending, unpurged) = Default::default();
+        Passes { env: env.clone(), config: config.clone(), partitions: partitions.clone(), pending, unpurged }
+    }
+
+    pub(crate) fn is_idle(&self) -> bool {
+        self.pending.is_empty() && self.unpurged.is_empty()
+    }
+
+    /// Waits until a log is queued.
+    pub(crate) async fn more(&mut self) {
+        for id in self.partitions.replication().queues.rewriting.take(usize::MAX).await {
+            self.pending.entry(id).or_insert(self.env.now());
+        }
+    }
+
+    /// Gives every log a turn. True if one can go on at once.
+    pub(crate) async fn take_turns(&mut self, orders: &Orders) -> bool {
+        self.more().now_or_never();
+        let (now, mut has_more) = (self.env.now(), false);
+        let due: Vec<_> = self.pending.iter().filter(|(_, from)| **from <= now).map(|(id, _)| *id).collect();
+        for id in due {
+            match self.take_turn(id, orders).await {
+                Some(RewriteTurn::Done) => {
+                    self.pending.remove(&id);
+                    self.unpurged.insert(id.topic);
+                }
+                Some(turn) => has_more |= turn == RewriteTurn::More,
+                None => _ = self.pending.insert(id, self.env.now() + FAILED_PAUSE),
+            }
+            self.env.make_way().await;
+        }
+        has_more
+    }
+
+    /// `None` after a failure.
+    async fn take_turn(&self, id: TopicIdPartition, orders: &Orders) -> Option<RewriteTurn> {
+        let Ok(partition) = self.partitions.hosted(id) else { return Some(RewriteTurn::Done) };
+        let (env, rate) = (&self.env, self.config.load().broker().log_cleaner_io_max_bytes_per_second);
+        let mut resumed = env.now();
+        let pause = |bytes| {
+            let worked = env.now().saturating_duration_since(resumed);
+            resumed = env.now() + pause_after(worked, bytes, rate);
+            env.sleep_until(resumed)
+        };
+        let turn = partition.rewrite(orders, TURN_STEPS, pause).await;
+        let report = |why: &String| {
+            tracing::error!(?partition, why, "cannot rewrite the log to erase or encrypt records, retrying");
+        };
+        turn.inspect_err(report).ok()
+    }
+
+    /// The topics whose logs are all through, and that need a purge.
+    pub(crate) fn finished(&self) -> BTreeSet<TopicId> {
+        let logs = |topic| {
+            TopicIdPartition { topic, partition: 0 }..=TopicIdPartition { topic, partition: PartitionIndex::MAX }
+        };
+        self.unpurged.iter().copied().filter(|topic| self.pending.range(logs(*topic)).next().is_none()).collect()
+    }
+
+    pub(crate) fn note_purged(&mut self, topics: &BTreeSet<TopicId>) {
+        self.unpurged.retain(|topic| !topics.contains(topic));
+    }
+}
+
+/// How long to leave the node to its clients after a step. A rate of 0 or below is no limit.
+fn pause_after(worked: Duration, bytes: u64, bytes_per_second: f64) -> Duration {
+    let at_rate = Duration::try_from_secs_f64(bytes as f64 / bytes_per_second).unwrap_or_default();
+    at_rate.saturating_sub(worked).max(worked).min(PAUSE_MAX)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_step_takes_at_most_half_of_the_time_and_keeps_to_the_rate() {
+        let pause_ms = |rate| pause_after(Duration::from_millis(10), 1000, rate).as_millis();
+        assert_eq!([f64::MAX, 0.0, -1.0, 1000.0].map(pause_ms), [10, 10, 10, 990]);
+    }
+}

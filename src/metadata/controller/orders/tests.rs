@@ -1,0 +1,75 @@
+//! An order from its request to its completion, on a made-up cluster of three brokers.
+
+use super::*;
+use crate::controller::rules::Rules;
+use ottla_image::brokers::Broker;
+use ottla_image::partitions::PartitionRegistration;
+
+const TOPIC: KafkaUuid = KafkaUuid(5);
+
+fn cluster() -> ClusterImage {
+    let registration = PartitionRegistration { leader_epoch: 4, ..PartitionRegistration::default() };
+    let image = ClusterImage::default().replay(&[1, 2, 3].map(|id| MetadataRecord::RegisterBroker(Broker::plain(id))));
+    image.replay(&[
+        MetadataRecord::Topic { id: TOPIC, name: "t".into() },
+        MetadataRecord::Partition { topic: TOPIC, index: 0, registration },
+    ])
+}
+
+fn decide(image: &mut ClusterImage, request: OrderRequest) -> Result<u32, ErrorCode> {
+    let mut round = Round::new(image.clone(), Rules::plain());
+    let answer = ChangeOrders { request, now_ms: 9 }.decide(&mut round);
+    image.absorb(round.records());
+    assert_eq!(ClusterImage::decode_snapshot(&image.encode_snapshot()).unwrap().orders, image.orders);
+    answer.map_err(|error| error.code)
+}
+
+fn order(action: OrderAction, salt: u128, ends: &[(Offset, LeaderEpoch)]) -> OrderRequest {
+    let hashes = if ends.is_empty() { Vec::new() } else { vec![8, 7, 8] };
+    OrderRequest::Give(NewOrder { action, salt, topic: TOPIC.0, hashes, ends: ends.to_vec() })
+}
+
+fn report_of(node: i32, records_removed: u64) -> OrderRequest {
+    let work = OrderWork { records_removed, keys_destroyed: vec![6], root: "r".into(), ..OrderWork::default() };
+    OrderRequest::Report { id: 1, node: Some(BrokerId(node)), work }
+}
+
+#[test]
+fn an_erasure_needs_the_ends_of_the_current_leaders_and_is_taken_once() {
+    let image = &mut cluster();
+    for stale in [&[][..], &[(10, 3)], &[(10, 4), (10, 4)]] {
+        assert_eq!(decide(image, order(OrderAction::Erase, 1, stale)), Err(ErrorCode::LeaderNotAvailable));
+    }
+    let ids = [1, 1, 2].map(|salt| decide(image, order(OrderAction::Erase, salt, &[(10, 4)])));
+    assert_eq!(ids, [Ok(1), Ok(1), Ok(2)]);
+    let later = image.orders.erasures(TOPIC, 0, 1);
+    assert_eq!(later.iter().map(|it| (it.order, &*it.hashes, it.end)).collect::<Vec<_>>(), [(2, &[7, 8][..], 10)]);
+    assert!(image.orders.erasures(TOPIC, 1, 0).is_empty(), "a partition that was added later");
+}
+
+#[test]
+fn rotating_raises_the_generation_and_retiring_also_its_floor() {
+    let image = &mut cluster();
+    let orders = [(OrderAction::Rotate, (1, 0)), (OrderAction::Retire, (2, 2)), (OrderAction::Rotate, (3, 2))];
+    for (salt, (action, expected)) in (0..).zip(orders) {
+        decide(image, order(action, salt, &[])).unwrap();
+        assert_eq!((image.orders.key_generation(TOPIC), image.orders.retired_below(TOPIC)), expected);
+    }
+}
+
+#[test]
+fn an_order_waits_for_every_broker_until_it_has_left() {
+    let image = &mut cluster();
+    decide(image, order(OrderAction::Erase, 1, &[(10, 4)])).unwrap();
+    for report in [report_of(1, 5), report_of(2, 5), report_of(1, 0)] {
+        decide(image, report).unwrap();
+    }
+    let state = image.orders.by_id(1).unwrap();
+    assert_eq!((awaited_by(state, image), state.nodes[&BrokerId(1)].records_removed), ((vec![BrokerId(3)], false), 5));
+    let epoch = image.brokers.by_id(BrokerId(3)).unwrap().epoch;
+    let before = image.replay(&[MetadataRecord::UnregisterBroker { id: BrokerId(3), epoch }]);
+    *image = before.clone();
+    decide(image, report_of(2, 0)).unwrap();
+    assert_eq!((image.orders.by_id(1).unwrap().completed_ms, image.orders.open().count()), (Some(9), 0));
+    assert_eq!(image.orders.changed_since(&before.orders).collect::<Vec<_>>(), [TOPIC]);
+}

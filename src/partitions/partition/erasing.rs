@@ -1,0 +1,172 @@
+//! A partition's part in orders: it hides erased records at once, and rewrites its log in steps (decision 31).
+//!
+//! Invariants: reads are filtered until the log has carried out an order, and a follower's appends also until the
+//! order is complete everywhere. Steps exclude compaction, and end when the log is truncated or begins to move. They
+//! wait for a move to end, since its copy would miss them.
+
+use std::sync::Arc;
+
+use super::disk_write::DiskWrite;
+use super::reading::Read;
+use super::{Core, MirrorMode, Partition};
+use ottla_base::error::ErrorCode;
+use ottla_base::ids::{LeaderEpoch, Offset};
+use ottla_metadata::{OrderState, Orders};
+use ottla_records::Erasures;
+use ottla_storage::log::PartitionLog;
+use ottla_storage::rewrite_progress::{RewriteGoal, RewriteProgress};
+
+/// What the rewriting of a log is doing.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Rewriting {
+    Idle,
+    Reading,
+    /// A truncation would count the bytes of the batches that this step replaces.
+    Writing,
+}
+
+/// How a turn of [`Partition::rewrite`] ended.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum RewriteTurn {
+    /// The log is as the orders and the settings want it.
+    Done,
+    /// More can be done at once.
+    More,
+    /// The log is moving or offline.
+    Waiting,
+}
+
+impl Partition {
+    /// Takes the orders of the topic into effect, after its key. Queues the log if it needs a pass or a purge.
+    pub(crate) fn follow_orders(&self, orders: &Orders) {
+        let core = &mut *self.core.lock();
+        let Some(log) = core.log.as_mut() else { return };
+        let goal = goal_of(log, orders);
+        // A refused write means a failed directory, which the engine has reported.
+        let _ = log.aim_at(goal);
+        let progress = log.rewritten();
+        let is_needed = |state: &&OrderState| state.completed_ms.is_none() || state.order.id > progress.reached.order;
+        let needed = orders.of_topic(self.id.topic).filter(is_needed);
+        core.erasures = needed.filter_map(|state| state.order.erasure(self.id.partition)).collect();
+        if !progress.has_reached(goal) || progress.is_wholly_encrypted != goal.is_encrypted {
+            self.replication.queues.rewriting.add(self.id);
+        }
+    }
+
+    /// What the passes over the log have reached; `None` without a log.
+    pub fn rewritten(&self) -> Option<RewriteProgress> {
+        self.core.lock().log.as_ref().map(|log| log.rewritten().clone())
+    }
+
+    /// Records that the data directories were purged since the last pass ended.
+    pub fn note_purged(&self) {
+        // The engine reports a failure.
+        let _ = self.core.lock().log.as_mut().map(PartitionLog::note_purged);
+    }
+
+    /// Of a leader: the log end and the epoch that tell the records so far from all later ones.
+    pub fn end_for_order(&self) -> Option<(Offset, LeaderEpoch)> {
+        let core = self.core.lock();
+        let (log, own) = (core.log.as_ref()?, core.leading().ok()?);
+        // The batches of a mirror have the epochs of its source.
+        Some((log.log_end(), if core.mirror == MirrorMode::Off { own } else { log.epochs().latest().unwrap_or(-1) }))
+    }
+
+    /// Goes on with the pass that `orders` and the settings ask for, by at most `steps` steps of about a megabyte.
+    /// `pause` is told the bytes of each. The orders must be in effect, and only one task may call this.
+    pub async fn rewrite<F: Future<Output = ()>>(
+        self: &Arc<Self>,
+        orders: &Orders,
+        steps: u32,
+        pause: impl FnMut(u64) -> F,
+    ) -> Result<RewriteTurn, String> {
+        let (done, earlier_writes) = DiskWrite::new();
+        let (erasures, log_version) = {
+            let core = &mut *self.core.lock();
+            let is_settled = core.moving.future.is_none() && core.moving.replaced.is_none();
+            let Some(log) = core.log.as_mut().filter(|log| is_settled && !log.is_offline()) else {
+                return Ok(RewriteTurn::Waiting);
+            };
+            let goal = goal_of(log, orders);
+            if log.rewritten().has_reached(goal) {
+                return Ok(RewriteTurn::Done);
+            }
+            log.begin_rewrite(goal, orders.open().next().map_or(u32::MAX, |state| state.order.id));
+            log.when_written(done).map_err(|failure| failure.0)?;
+            let erasures = orders.erasures(self.id.topic, self.id.partition, log.rewritten().reached.order);
+            // Ends a compaction that is under way.
+            (core.log_version, core.rewriting) = (core.log_version + 1, Rewriting::Reading);
+            (erasures, core.log_version)
+        };
+        let rules = (erasures, orders.retired_below(self.id.topic));
+        let turn = match earlier_writes.succeeded().await {
+            true => self.take_steps(rules, (log_version, steps), pause).await,
+            false => Ok(RewriteTurn::Waiting),
+        };
+        self.core.lock().rewriting = Rewriting::Idle;
+        turn
+    }
+
+    async fn take_steps<F: Future<Output = ()>>(
+        &self,
+        (erasures, retired_below): (Erasures, u32),
+        (log_version, steps): (u64, u32),
+        mut pause: impl FnMut(u64) -> F,
+    ) -> Result<RewriteTurn, String> {
+        for step in 0..steps {
+            let read = {
+                let mut core = self.core.lock();
+                let Ok(log) = core.log_of_version(log_version) else { break };
+                let Some(read) = log.plan_rewrite() else {
+                    log.finish_rewrite().map_err(|failure| failure.0)?;
+                    break;
+                };
+                read
+            };
+            let erasures = erasures.clone();
+            let run = self.env.blocking(move || read.run(&erasures, retired_below)).await;
+            let (done, write) = DiskWrite::new();
+            let (bytes, is_queued) = {
+                let mut core = self.core.lock();
+                let Ok(log) = core.log_of_version(log_version) else { break };
+                let run = run?;
+                let stored = (run.bytes_moved(), log.store_rewritten(run, step, done)?);
+                core.rewriting = Rewriting::Writing;
+                stored
+            };
+            if is_queued && !write.succeeded().await {
+                return Ok(RewriteTurn::Waiting);
+            }
+            self.core.lock().rewriting = Rewriting::Reading;
+            pause(bytes).await;
+        }
+        Ok(RewriteTurn::More)
+    }
+
+    /// Takes erased records out of what was read. It decompresses.
+    pub(super) fn filtered(&self, mut read: Read, erasures: &Erasures) -> Result<Read, ErrorCode> {
+        erasures.filter_all(&mut read.batches).map_err(|error| {
+            tracing::error!(partition = %self.name(), %error, "cannot take erased records out of a batch");
+            ErrorCode::CorruptMessage
+        })?;
+        Ok(read)
+    }
+}
+
+impl Core {
+    /// What reads have to leave out, because the log may still have it.
+    pub(super) fn hidden(&self) -> Erasures {
+        let Some(newest) = self.erasures.iter().last() else { return Erasures::default() };
+        let is_applied = self.log.as_ref().is_some_and(|log| log.rewritten().reached.order >= newest.order);
+        if is_applied { Erasures::default() } else { self.erasures.clone() }
+    }
+}
+
+fn goal_of(log: &PartitionLog, orders: &Orders) -> RewriteGoal {
+    let rewrites = |state: &&OrderState| state.order.kind.erases() || state.order.kind.retires();
+    let order = orders.of_topic(log.id().topic).rfind(rewrites).map_or(0, |state| state.order.id);
+    RewriteGoal { order, is_encrypted: log.writing_generation().is_some() }
+}
+
+#[cfg(test)]
+mod tests;

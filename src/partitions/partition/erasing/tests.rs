@@ -1,0 +1,125 @@
+//! Erased records on leaders and followers: before, during and after the pass.
+
+use bytes::Bytes;
+
+use super::*;
+use crate::partition::appending::{Acks, Origin};
+use crate::partition::reading::Isolation;
+use crate::test_cluster::{ID, TestCluster, read_request};
+use ottla_metadata::{ClusterImage, MetadataRecord, Order, OrderChange, OrderKind};
+use ottla_records::{BatchBuilder, BatchHeader, key_hash, records};
+
+/// Appends batches of about 100 KB, each with the keys `a` and `b`.
+async fn produce(leader: &Arc<Partition>, batches: usize) {
+    for _ in 0..batches {
+        let mut batch = BatchBuilder::new(1);
+        [b"a", b"b"].into_iter().for_each(|key| batch.push(1, Some(key), Some(&[7; 50_000]), &[]));
+        assert!(leader.append(batch.build(), Origin::Client, Acks::Leader).is_ok());
+    }
+    leader.all_synced().await.unwrap();
+}
+
+fn erase_a(leader: &Partition) -> Orders {
+    let order = Order {
+        id: 1,
+        kind: OrderKind::Erase,
+        given_ms: 0,
+        salt: 3,
+        topic: ID.topic,
+        topic_name: "t".into(),
+        hashes: [key_hash(3, b"a")].into(),
+        ends: vec![leader.end_for_order().unwrap()],
+        brokers: Vec::new(),
+    };
+    ClusterImage::default().replay(&[MetadataRecord::Order(OrderChange::Given(Arc::new(order)))]).orders
+}
+
+/// How many records with the keys `a` and `b` a reader gets.
+async fn served(partition: &Arc<Partition>) -> (usize, usize) {
+    let (offsets, mut keys) = (partition.offsets_if_any().unwrap(), Vec::<Bytes>::new());
+    let mut from = offsets.log_start;
+    while from < offsets.log_end {
+        for batch in partition.read(read_request(from, Isolation::LogEnd)).await.unwrap().batches {
+            keys.extend(records(&batch).unwrap().into_iter().filter_map(|record| record.key));
+            from = BatchHeader::parse(&batch).unwrap().next_offset();
+        }
+    }
+    [b"a", b"b"].map(|key| keys.iter().filter(|found| found[..] == key[..]).count()).into()
+}
+
+async fn turn(partition: &Arc<Partition>, orders: &Orders, steps: u32) -> RewriteTurn {
+    partition.rewrite(orders, steps, |_| async {}).await.unwrap()
+}
+
+fn led_by_1() -> TestCluster {
+    let mut cluster = TestCluster::new(1);
+    cluster.elect(1, &[1, 2, 3], &[1, 2, 3]);
+    cluster
+}
+
+#[tokio::test]
+async fn records_are_hidden_at_once_and_a_pass_goes_on_after_every_crash() {
+    let mut cluster = led_by_1();
+    produce(cluster.partition(1), 35).await;
+    let orders = erase_a(cluster.partition(1));
+    produce(cluster.partition(1), 1).await;
+    let (bytes_before, mut crashes) = (cluster.partition(1).size().0, 0);
+    loop {
+        cluster.partition(1).follow_orders(&orders);
+        assert_eq!(served(cluster.partition(1)).await, (1, 36));
+        if turn(cluster.partition(1), &orders, 1).await == RewriteTurn::Done {
+            break;
+        }
+        let (done, written) = DiskWrite::new();
+        cluster.partition(1).core.lock().log.as_ref().unwrap().when_written(done).unwrap();
+        assert!(written.succeeded().await);
+        cluster.crash(1);
+        cluster.elect(1, &[1], &[1]);
+        crashes += 1;
+    }
+    let leader = cluster.partition(1);
+    assert!(crashes >= 4 && leader.core.lock().hidden().is_empty());
+    assert_eq!(leader.rewritten().unwrap().removed, [(1, 35)].into());
+    assert!((35 * 50_000..35 * 50_100).contains(&(bytes_before - leader.size().0)));
+}
+
+#[tokio::test]
+async fn a_follower_stores_no_erased_record_of_a_leader_that_lacks_the_order() {
+    let cluster = led_by_1();
+    produce(cluster.partition(1), 3).await;
+    cluster.partition(2).follow_orders(&erase_a(cluster.partition(1)));
+    cluster.catch_up(&[2, 3]).await;
+    assert!(cluster.partition(2).core.lock().hidden().is_empty());
+    assert_eq!((served(cluster.partition(2)).await, served(cluster.partition(3)).await), ((0, 3), (3, 3)));
+}
+
+#[tokio::test]
+async fn a_replica_that_has_diverged_erases_beyond_the_end_and_can_still_truncate() {
+    let mut cluster = led_by_1();
+    produce(cluster.partition(1), 2).await;
+    cluster.catch_up(&[2, 3]).await;
+    produce(cluster.partition(1), 2).await;
+    cluster.elect(2, &[2, 3], &[1, 2, 3]);
+    let (orders, old) = (erase_a(cluster.partition(2)), cluster.partition(1));
+    produce(cluster.partition(2), 1).await;
+    [old, cluster.partition(2)].into_iter().for_each(|replica| replica.follow_orders(&orders));
+    while turn(old, &orders, 9).await != RewriteTurn::Done {}
+    assert_eq!(served(old).await, (0, 4));
+    cluster.catch_up(&[1]).await;
+    assert_eq!(served(old).await, (1, 3));
+}
+
+#[tokio::test]
+async fn a_truncation_ends_the_steps_and_nothing_comes_back() {
+    let mut cluster = led_by_1();
+    produce(cluster.partition(1), 2).await;
+    cluster.catch_up(&[2, 3]).await;
+    produce(cluster.partition(1), 25).await;
+    cluster.elect(2, &[2, 3], &[1, 2, 3]);
+    let (orders, old) = (erase_a(cluster.partition(2)), cluster.partition(1));
+    old.follow_orders(&orders);
+    let truncate = |_| async { assert_eq!(cluster.fetch(1).await, Ok(false)) };
+    assert_eq!(old.rewrite(&orders, 9, truncate).await, Ok(RewriteTurn::More));
+    while turn(old, &orders, 9).await != RewriteTurn::Done {}
+    assert_eq!((served(old).await, cluster.ends(1).1), ((0, 2), 4));
+}

@@ -1,0 +1,113 @@
+//! A log's row of the orders that it has carried out, and of how far it is encrypted (decision 31). Pure.
+//!
+//! Invariant: a log of a topic without orders and without encryption has no such row.
+
+use bytes::{Buf, BufMut, Bytes};
+
+use ottla_base::ids::Offset;
+use ottla_records::RemovedRecords;
+
+const VERSION: u8 = 0;
+
+/// What the batches of a log should be like.
+#[derive(Clone, Copy, Default, PartialEq, Eq, Debug)]
+pub struct RewriteGoal {
+    /// None holds a record that an order up to this one erases, or has a key that one retires.
+    pub order: u32,
+    /// All are encrypted.
+    pub is_encrypted: bool,
+}
+
+/// A pass that is under way. It has the batches in `next..up_to` left.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct RewritePass {
+    pub goal: RewriteGoal,
+    pub next: Offset,
+    pub up_to: Offset,
+}
+
+/// What the passes over a log have reached.
+#[derive(Clone, Default, PartialEq, Eq, Debug)]
+pub struct RewriteProgress {
+    pub reached: RewriteGoal,
+    /// The plain batches that the log once had have left the files, too.
+    pub is_wholly_encrypted: bool,
+    pub pass: Option<RewritePass>,
+    /// For the reports of orders that are not complete.
+    pub removed: RemovedRecords,
+}
+
+impl RewriteProgress {
+    /// That of a log without the row.
+    pub const NOTHING: RewriteProgress = RewriteProgress {
+        reached: RewriteGoal { order: 0, is_encrypted: false },
+        is_wholly_encrypted: false,
+        pass: None,
+        removed: RemovedRecords::new(),
+    };
+
+    /// True if no pass is needed for `goal`.
+    pub fn has_reached(&self, goal: RewriteGoal) -> bool {
+        self.reached.order >= goal.order && (self.reached.is_encrypted || !goal.is_encrypted)
+    }
+
+    /// Takes note that the log may hold plain batches. True if that is new.
+    pub(crate) fn forget_encryption(&mut self) -> bool {
+        self.is_wholly_encrypted = false;
+        let of_pass = self.pass.as_mut().is_some_and(|pass| std::mem::take(&mut pass.goal.is_encrypted));
+        std::mem::take(&mut self.reached.is_encrypted) || of_pass
+    }
+
+    pub fn encode(&self) -> Bytes {
+        let pass_encrypts = self.pass.is_some_and(|pass| pass.goal.is_encrypted);
+        let flags = [self.reached.is_encrypted, self.is_wholly_encrypted, self.pass.is_some(), pass_encrypts];
+        let mut row = vec![VERSION, (0..).zip(flags).map(|(bit, flag)| u8::from(flag) << bit).sum()];
+        row.put_u32(self.reached.order);
+        if let Some(pass) = self.pass {
+            row.put_u32(pass.goal.order);
+            row.put_i64(pass.next);
+            row.put_i64(pass.up_to);
+        }
+        for (order, count) in &self.removed {
+            row.put_u32(*order);
+            row.put_u64(*count);
+        }
+        row.into()
+    }
+
+    /// `None` if the row is malformed.
+    pub fn decode(row: &[u8]) -> Option<RewriteProgress> {
+        let mut rest = row.strip_prefix(&[VERSION])?;
+        let flags = rest.try_get_u8().ok().filter(|flags| *flags < 16)?;
+        let [is_encrypted, is_wholly_encrypted, has_pass, pass_encrypts] =
+            [0, 1, 2, 3].map(|bit| flags >> bit & 1 == 1);
+        let reached = RewriteGoal { order: rest.try_get_u32().ok()?, is_encrypted };
+        let mut progress = RewriteProgress { reached, is_wholly_encrypted, ..RewriteProgress::NOTHING };
+        if has_pass {
+            let goal = RewriteGoal { order: rest.try_get_u32().ok()?, is_encrypted: pass_encrypts };
+            progress.pass = Some(RewritePass { goal, next: rest.try_get_i64().ok()?, up_to: rest.try_get_i64().ok()? });
+        }
+        while !rest.is_empty() {
+            progress.removed.insert(rest.try_get_u32().ok()?, rest.try_get_u64().ok()?);
+        }
+        Some(progress)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_row_keeps_its_bytes_and_a_cut_one_is_refused() {
+        let pass = RewritePass { goal: RewriteGoal { order: 3, is_encrypted: true }, next: 4, up_to: 5 };
+        let reached = RewriteGoal { order: 2, is_encrypted: false };
+        let progress =
+            RewriteProgress { reached, is_wholly_encrypted: false, pass: Some(pass), removed: [(3, 6)].into() };
+        let row = progress.encode();
+        let hex: String = row.iter().map(|byte| format!("{byte:02x}")).collect();
+        assert_eq!(hex, "000c000000020000000300000000000000040000000000000005000000030000000000000006");
+        assert_eq!(RewriteProgress::decode(&row), Some(progress));
+        assert_eq!(RewriteProgress::decode(&row[..row.len() - 1]), None);
+    }
+}
