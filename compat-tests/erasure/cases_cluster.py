@@ -1,0 +1,126 @@
+"""Erasure wherever records may be: a replica that is away, one that has moved, an older backup, the tier."""
+
+from pathlib import Path
+
+from rig import KEPT, KEY, PLANTED, QUIET, Site, holders, ottla, root_key, send, without_key
+
+from harness.broker import Broker, Target
+from harness.cases import until
+from harness.cluster import Cluster
+from harness.report import Report
+
+EAGER_TIER = {"remote.log.manager.task.interval.ms": "100", "log.retention.check.interval.ms": "100",
+              "ottla.tier.delete.delay.ms": "500", "ottla.tier.restore.point.interval.ms": "500"}
+TIERED = {"remote_storage_enable": "true", "retention_ms": "-1", "local_retention_bytes": "1100000"}
+
+
+def is_in_sync(site: Site, topic: str, replicas: int) -> bool:
+    return all(len(partition.isrs) == replicas for partition in site.partitions(topic))
+
+
+def erase_while_away(cluster: Cluster, site: Site, *options: str) -> None:
+    """Node 3 is killed before the order, and is the only replica that is read in the end."""
+    kept, away = without_key(site.read("t")), cluster.node(3)
+    away.kill()
+    until("node 3 is out", lambda: is_in_sync(site, "t", 2))
+    order = site.erase("t", *options, code=3)
+    assert order["awaited"] == [[3, True]] and order["completed_ms"] is None, order
+    assert site.read("t") == kept
+    site.order("erase", "--order", 1, code=3)
+    away.start()
+    order = site.order("erase", "--order", 1, "--timeout", 100, "--receipt", "receipt.json")
+    assert [node for node, work in order["nodes"] if work["records_removed"]] == [1, 2, 3], order
+    until("node 3 is back", lambda: is_in_sync(site, "t", 3))
+    for partition in range(len(site.partitions("t"))):
+        site.reassign("t", [3, 1, 2], partition)
+    assert site.read("t") == kept
+
+
+def dump(work: Path, folder: Path, node: Broker, code: int = 0, says: str = "") -> str:
+    """The records in a folder, as whoever has the root key and the ring that the node has now can read them."""
+    return ottla(work, "dump", folder, "--topic", "t", "--records", "--key-ring", node.data / "key-ring", "--override",
+                 f"ottla.encryption.root.key=file:{work / 'root.key'}", code=code, says=says)
+
+
+def retired_keys(work: Path, _: Report) -> None:
+    """With retired keys, no replica and no older backup gives the planted value, even with all keys that are left."""
+    with Cluster(work, 3, {**QUIET, **root_key(work), "ottla.encrypt": "true"}) as cluster:
+        site = Site(work, cluster.bootstrap)
+        site.create("t", 2, 3)
+        send(site.producer(), "t", 200, 2)
+        send(site.producer(compression_type="zstd"), "t", 200, 2)
+        backups = {node: work / f"backup-{node.number}" for node in (cluster.node(1), cluster.node(3))}
+        for node, backup in backups.items():
+            ottla(work, "backup", "--data-dir", node.data, backup)
+            assert PLANTED.decode() in dump(work, backup, node)
+        erase_while_away(cluster, site, "--retire-keys")
+        for node, backup in backups.items():
+            assert PLANTED.decode() not in dump(work, backup, node, code=1, says="retired")
+        cluster.kill()
+        for node in cluster.nodes:
+            records = dump(work, node.data, node)
+            assert KEPT.decode() in records and PLANTED.decode() not in records
+        assert not any(holders(needle, work) for needle in (KEY, PLANTED, KEPT))
+
+
+def tiered(work: Path, *options: str) -> None:
+    bucket = work / "bucket"
+    bucket.mkdir()
+    encrypted = {**root_key(work), "ottla.encrypt": "true"} if options else {}
+    with Cluster(work, 3, {**QUIET, **EAGER_TIER, **encrypted, "ottla.tier.url": f"file://{bucket}"}) as cluster:
+        site = Site(work, cluster.bootstrap)
+        site.create("t", 1, 3, **TIERED)
+        send(site.producer(), "t", 4000, padding=1000)
+        until("the first records are only in the tier", lambda: site.local_start("t") > 1000)
+        keys = set(bucket.rglob("keys/*"))
+        assert options or holders(PLANTED, bucket)
+        erase_while_away(cluster, site, *options)
+        tier = site.order("erase", "--order", 1)["tier"]
+        assert tier["records_removed"] >= 1000 // 7 and bool(tier["keys_destroyed"]) == bool(options), tier
+        assert not holders(PLANTED, work) and not holders(KEY, work)
+        assert not options or (keys and not any(key.exists() for key in keys))
+
+
+def tier_without_encryption(work: Path, _: Report) -> None:
+    """The planted value leaves every file and every object."""
+    tiered(work)
+
+
+def tier_with_retired_keys(work: Path, _: Report) -> None:
+    """The tier's keys of the topic are destroyed, and all other records can still be read from it."""
+    tiered(work, "--retire-keys")
+
+
+def moved(work: Path, _: Report) -> None:
+    """A replica that has left a node, and one that has just been made, leave nothing either."""
+    with Cluster(work, 1, {**QUIET, "min.insync.replicas": "1"}, brokers=1) as cluster:
+        site = Site(work, cluster.bootstrap)
+        site.create("t")
+        send(site.producer(), "t", 200)
+        kept, (old,) = without_key(site.read("t")), site.partitions("t")[0].replicas
+        site.reassign("t", [3 - old])
+        assert all(holders(PLANTED, node.data) for node in cluster.nodes)
+        site.erase("t")
+        assert not holders(PLANTED, work)
+        site.reassign("t", [old])
+        assert site.read("t") == kept and not holders(PLANTED, work)
+
+
+def deleted_topic(work: Path, _: Report) -> None:
+    """Its backup can be read until the keys of deleted topics are retired; other topics keep theirs."""
+    with Broker(Target.from_env(), work, {**QUIET, **root_key(work), "ottla.encrypt": "true"}) as broker:
+        site = Site(work, broker.bootstrap)
+        for topic in ("t", "other"):
+            site.create(topic)
+            send(site.producer(), topic, 20)
+        ottla(work, "backup", "--data-dir", broker.data, work / "backup")
+        site.admin.delete_topics(["t"])["t"].result()
+        assert PLANTED.decode() in dump(work, work / "backup", broker)
+        assert len(site.order("encryption", "retire", "--deleted")["nodes"][0][1]["keys_destroyed"]) == 1
+        assert PLANTED.decode() not in dump(work, work / "backup", broker, code=1, says="retired")
+        broker.kill()
+        broker.start()
+        assert len(site.read("other")) == 20
+
+
+CASES = [retired_keys, tier_without_encryption, tier_with_retired_keys, moved, deleted_topic]

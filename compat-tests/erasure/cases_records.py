@@ -1,0 +1,131 @@
+"""Erasure on one node without encryption: every kind of batch and topic, and what is refused."""
+
+from pathlib import Path
+
+from confluent_kafka import TopicPartition
+from confluent_kafka.admin import AclBinding, AclOperation, AclPermissionType, ResourcePatternType, ResourceType
+from rig import KEPT, KEY, PLANTED, QUIET, Site, holders, ottla, root_key, send, without_key
+
+from harness.broker import Broker, Target
+from harness.cases import LIMIT_S, until
+from harness.report import Report
+
+
+def batches_and_transactions(work: Path, _: Report) -> None:
+    """Every codec, committed, aborted and open transactions, and a batch that is partly deleted."""
+    with Broker(Target.from_env(), work, QUIET) as broker:
+        site = Site(work, broker.bootstrap)
+        site.create("t", 2)
+        site.create("other")
+        producers = [site.producer(compression_type=codec) for codec in ("none", "gzip", "snappy", "lz4", "zstd")]
+        for producer in producers:
+            send(producer, "t", 100, 2)
+        producers[0].produce("other", KEPT, b"bob")
+        send(producers[0], "t", 1)  # A batch that is left without a record, and is the last of its producer.
+        writer = site.producer(transactional_id="w")
+        writer.init_transactions(LIMIT_S)
+        for end in (writer.commit_transaction, writer.abort_transaction, None):
+            writer.begin_transaction()
+            send(writer, "t", 30, 2)
+            if end:
+                end(LIMIT_S)
+        next(iter(site.admin.delete_records([TopicPartition("t", 0, 3)]).values())).result(LIMIT_S)
+        everything, stable = site.read("t"), site.read("t", "read_committed")
+        assert holders(PLANTED, broker.data)
+
+        order = site.erase("t", "--receipt", "receipt.json")
+        assert order["nodes"][0][1]["records_removed"] == 5 * 15 + 1 + 3 * 5, order
+        assert not holders(PLANTED, work) and not holders(KEY, work) and holders(KEPT, broker.data)
+        assert (site.read("t"), site.read("t", "read_committed")) == (without_key(everything), without_key(stable))
+
+        writer.commit_transaction(LIMIT_S)
+        committed = len(without_key(stable)) + 25
+        until("the open transaction is committed", lambda: len(site.read("t", "read_committed")) == committed)
+        broker.kill()
+        broker.start()
+        for producer in producers:
+            send(producer, "t", 1)
+        later = [record for record in site.read("t") if record not in everything]
+        assert [record[2] for record in later] == [KEY] * 5, "sequences go on, and later records of the key stay"
+        broker.stop()
+        ottla(work, "verify", broker.data, says="sound")
+
+
+def hidden_at_once(work: Path, _: Report) -> None:
+    """While the pass is held up by its rate, and after a kill, no consumer gets what is still on the disk."""
+    with Broker(Target.from_env(), work, {**QUIET, "log.cleaner.io.max.bytes.per.second": "1000"}) as broker:
+        site = Site(work, broker.bootstrap)
+        site.create("t")
+        send(site.producer(), "t", 3000, padding=1000)
+        kept = without_key(site.read("t"))
+        site.erase("t", "--timeout", 0, code=3)
+        assert site.read("t") == kept
+        broker.kill()
+        broker.start()
+        assert site.read("t") == kept and holders(PLANTED, broker.data)
+        broker.kill()
+        del broker.settings["log.cleaner.io.max.bytes.per.second"]
+        broker.start()
+        assert site.order("erase", "--order", 1)["nodes"][0][1]["records_removed"] == 3000 - len(kept)
+        assert site.read("t") == kept and not holders(PLANTED, work)
+
+
+def compacted(work: Path, _: Report) -> None:
+    """The cleaner is at work during the erasure, brings nothing back, and goes on afterwards."""
+    with Broker(Target.from_env(), work, {**QUIET, "ottla.seal.delay.ms": "0"}) as broker:
+        site = Site(work, broker.bootstrap)
+        site.create("compacted", cleanup_policy="compact", segment_ms="50", min_cleanable_dirty_ratio="0")
+        producer = site.producer()
+        for _round in range(6):
+            send(producer, "compacted", 700, padding=1000)
+        newest = {record[2]: record for record in without_key(site.read("compacted"))}
+        site.erase("compacted")
+        assert not holders(PLANTED, work)
+
+        def is_compacted() -> bool:
+            producer.produce("compacted", KEPT, b"tick")
+            producer.flush(LIMIT_S)
+            return [record for record in site.read("compacted") if record[2] != b"tick"] == sorted(newest.values())
+
+        until("one record of each other key is left", is_compacted)
+        assert not holders(PLANTED, work)
+
+
+def refusals(work: Path, _: Report) -> None:
+    """An order that cannot be carried out is not taken."""
+    with Broker(Target.from_env(), work, QUIET) as broker:
+        site = Site(work, broker.bootstrap)
+        site.create("t")
+        site.producer(transactional_id="w").init_transactions(LIMIT_S)
+        site.run("erase", "--topic", "none", "--key", "k", code=1, says="there is no topic")
+        site.run("erase", "--topic", "__transaction_state", "--key", "k", code=1, says="state of coordinators")
+        site.run("erase", "--topic", "t", "--key", "k", "--retire-keys", "-y", code=1, says="ottla.encryption.root.key")
+        assert site.run("erase", "--list", "--json").strip() == "[]"
+
+
+def rights(work: Path, _: Report) -> None:
+    """Erasing needs Delete on the topic, as the hashes do; changing keys needs Alter on the cluster."""
+    guarded = {"authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+               "allow.everyone.if.no.acl.found": "true", "ottla.encrypt": "true"}
+    with Broker(Target.from_env(), work, {**QUIET, **root_key(work), **guarded}) as broker:
+        site = Site(work, broker.bootstrap)
+
+        def deny(kind: ResourceType, name: str, denied: AclOperation) -> None:
+            rules = [(AclOperation.ALL, AclPermissionType.ALLOW), (denied, AclPermissionType.DENY)]
+            acls = [AclBinding(kind, name, ResourcePatternType.LITERAL, "User:*", "*", *rule) for rule in rules]
+            for created in site.admin.create_acls(acls).values():
+                created.result(LIMIT_S)
+
+        site.create("t")
+        site.create("open")
+        assert site.erase("t")["hashes"]
+        deny(ResourceType.TOPIC, "t", AclOperation.DELETE)
+        deny(ResourceType.BROKER, "kafka-cluster", AclOperation.ALTER)
+        site.run("erase", "--topic", "t", "--key", "k", code=1, says="Delete on the topic")
+        site.run("erase", "--topic", "open", "--key", "k", "--retire-keys", "-y", code=1, says="Alter on the cluster")
+        site.run("encryption", "rotate", "--topic", "t", code=1, says="Alter on the cluster")
+        assert not site.order("erase", "--order", 1)["hashes"] and site.erase("open")["id"] == 2
+        assert "order 2 given" in broker.log.read_text() and not holders(KEY, work)
+
+
+CASES = [batches_and_transactions, hidden_at_once, compacted, refusals, rights]
