@@ -3,7 +3,6 @@
 use std::process::ExitCode;
 
 use clap::Args;
-use futures_util::future::join;
 use serde::Serialize;
 
 use super::client::{ClientArgs, run_command};
@@ -68,7 +67,7 @@ impl StatusArgs {
         let code = run_command(async |env| {
             let client = self.client.connect(&env).await?;
             let topic = self.topic.as_deref();
-            let (status, tier) = join(client.cluster_status(self.history), client.tier_overview(topic)).await;
+            let (status, tier) = tokio::join!(client.cluster_status(self.history), client.tier_overview(topic));
             let status = status?;
             let tier = match topic {
                 Some(topic) if client.describe_topics(Some(&[topic]), false).await?.is_empty() => {
