@@ -456,6 +456,8 @@ SUITES = [
           partial(_with_cases, "backups")),
     Suite("tiering", "tiered storage on two S3 servers and a folder: real consumers, faults of the store, switching off",
           partial(_with_cases, "tiering")),
+    Suite("encryption", "a planted value is in no file, no nonce comes twice, and a start without keys changes nothing",
+          partial(_with_cases, "encryption")),
     Suite("import", "the directories of a real Kafka are imported and exported, under running clients and after kills",
           partial(_with_cases, "import")),
     Suite("monitoring", "health pages, and a real Prometheus with the dashboard and the alerts on three nodes",
@@ -519,6 +521,8 @@ SHORT = {
     "tools": Part(cases="verifiable versions"),
     "erasure": Part(cases="batches_and_transactions hidden_at_once retired_keys"),
     "backups": Part(cases="verify-static verify-dynamic deleted-topic"),
+    "encryption": Part(cases="planted_value nonces_of_copies changed_byte log_features switching_on refused_starts "
+                             "unwritable_ring offline_tools"),
     "restarts": Part(cases="killed moved twins"),
     "balancing": Part(cases="one_more_and_one_less"),
     "mirroring": Part(cases="copy_and_stop"),

@@ -1,0 +1,172 @@
+"""Starts that lack a key, a ring that cannot be written, and the commands for stopped nodes and backups."""
+
+import shutil
+import time
+from pathlib import Path
+
+from confluent_kafka import KafkaException
+from keyed import (ENCRYPTED, ROOT, SMALL, append, digests, fetch, flags, holders, keyed_broker, numbered, ottla,
+                   planted, producer, read, root_key, send)
+
+from bench import wire
+from harness import load
+from harness.broker import Broker, Target
+from harness.cases import until
+from harness.cluster import CLUSTER_ID, Cluster
+from harness.report import Report
+
+CORRUPT_MESSAGE, KAFKA_STORAGE_ERROR = 2, 56
+
+
+def refused_starts(work: Path, _: Report) -> None:
+    """Without its root key or its ring, a start changes no byte and says what it needs."""
+    broker = keyed_broker(work, ENCRYPTED)
+    ring, key_file = broker.data / "key-ring", work / "root.key"
+    with broker:
+        shutil.copy(ring, work / "older-ring")
+        load.create_topic(broker.bootstrap, "t", 1)
+        send(producer(broker.bootstrap), "t", numbered(b"v", 3))
+        broker.kill()
+    fingerprint = (broker.data / "encryption.properties").read_text().split("=")[-1].strip()
+    before, key = digests(broker.data), key_file.read_bytes().split()[-1].decode()
+    other = root_key(work, "other.key")
+    for settings, code, says in [
+            ({ROOT: "", "ottla.encrypt": "false"}, 1, fingerprint), ({ROOT: ""}, 2, "needs a root key"),
+            (other, 1, f"needs the root key with the fingerprint {fingerprint}"),
+            ({ROOT: key}, 1, "not hold the key itself"), ({ROOT: "command:exit 7"}, 1, "exit status: 7"),
+            ({"ottla.encryption.key.ring": str(work / "none")}, 1, "is missing"),
+            ({"ottla.encryption.key.ring": str(work / "older-ring")}, 1, "is an older copy")]:
+        said = ottla(*broker.target.command(broker)[1:], *flags(settings), code=code, says=says)
+        assert key not in said and digests(broker.data) == before, f"{says}: something has changed"
+    # A new root key in front of the old one takes its place.
+    broker.env = {"ROOT_KEYS": f"{(work / 'other.key').read_bytes().split()[-1].decode()},{key}"}
+    for source in ("env:ROOT_KEYS", f"command:cat {work / 'other.key'}"):
+        broker.settings[ROOT] = source
+        with broker:
+            assert len(read(broker.bootstrap, "t")) == 3
+
+
+def without_a_root_key(work: Path, _: Report) -> None:
+    """Encryption is refused, and the directory gets no new file."""
+    with Broker(Target.from_env(), work, SMALL) as broker:
+        load.create_topic(broker.bootstrap, "t", 1)
+        for change, says in [
+                (lambda: load.create_topic(broker.bootstrap, "u", 1, ENCRYPTED), "needs a root key"),
+                (lambda: load.alter_topic(broker.bootstrap, "t", ENCRYPTED), "needs a root key"),
+                (lambda: load.alter_broker(broker.bootstrap, 1, ENCRYPTED), "needs a root key"),
+                (lambda: load.alter_broker(broker.bootstrap, 1, {ROOT: "command:true"}), "Cannot update")]:
+            try:
+                change()
+            except KafkaException as refusal:
+                assert says in str(refusal), refusal
+            else:
+                raise AssertionError(f"not refused: {says}")
+    assert {path.name for path in broker.data.iterdir()} <= {".lock", "admin.sock", "meta.properties", "metadata",
+                                                             "records"}
+
+
+def a_node_without_the_key(work: Path, _: Report) -> None:
+    """A follower that has no root key stores nothing of an encrypted topic, and catches up once it has one."""
+    secret, key = planted(), root_key(work)
+    cluster = Cluster(work, size=1, brokers=1, settings={**SMALL, **key, "min.insync.replicas": "1"})
+    keyed, rootless = cluster.nodes
+    del rootless.settings[ROOT]
+    with cluster:
+        ottla("topics", "create", "t", "--replication-factor", 2, "--config", "ottla.encrypt=true",
+              "--bootstrap-server", keyed.bootstrap)
+        until("the refusal", lambda: "ottla.encryption.root.key is not set" in rootless.log_tail())
+        admin, batch = load.admin(cluster.bootstrap), wire.batch(secret, int(time.time() * 1000))
+        leader = cluster.node(admin.list_topics("t", 30).topics["t"].partitions[0].leader)
+        assert append(leader, "t", batch) == (0 if leader is keyed else KAFKA_STORAGE_ERROR)
+        rootless.stop()
+        assert not holders(secret, work)
+        rootless.settings.update(key)
+        rootless.start()
+        until("both are in sync", lambda: len(admin.list_topics("t", 30).topics["t"].partitions[0].isrs) == 2)
+        send(producer(cluster.bootstrap), "t", numbered(secret, 1))
+    assert not holders(secret, work)
+    ottla("dump", rootless.data, "--records", *flags(key), says=secret.decode())
+
+
+def unwritable_ring(work: Path, _: Report) -> None:
+    """A topic whose key cannot be stored takes no record until it can; the others go on."""
+    secret = planted()
+    batch = wire.batch(secret, int(time.time() * 1000))
+    with keyed_broker(work, ENCRYPTED) as broker:
+        load.create_topic(broker.bootstrap, "old", 1)
+        assert append(broker, "old", batch) == 0
+        (broker.data / "key-ring.tmp").mkdir()
+        load.create_topic(broker.bootstrap, "new", 1)
+        assert (append(broker, "new", batch), append(broker, "old", batch)) == (KAFKA_STORAGE_ERROR, 0)
+        (broker.data / "key-ring.tmp").rmdir()
+        until("the key is stored", lambda: append(broker, "new", batch) == 0)
+    assert broker.log.read_text().count("cannot write the key ring") == 1 and not holders(secret, work)
+
+
+def old_backup(work: Path, _: Report) -> None:
+    """With the current ring, only what a retired key has encrypted is unreadable, and the error says so."""
+    broker, secret = keyed_broker(work, ENCRYPTED), planted()
+    keys = flags({ROOT: broker.settings[ROOT], "ottla.encryption.key.ring": str(broker.data / "key-ring")})
+    with broker:
+        for topic in ("retired", "kept"):
+            load.create_topic(broker.bootstrap, topic, 1)
+            send(producer(broker.bootstrap), topic, numbered(secret, 3))
+        ottla("backup", "--data-dir", broker.data, work / "backup")
+        ottla("encryption", "retire", "--topic", "retired", "--yes", "--bootstrap-server", broker.bootstrap)
+        assert len(read(broker.bootstrap, "retired")) == 3
+        ottla("restore-topic", work / "backup", "--topic", "retired", "--as", "again", *keys, "--bootstrap-server",
+              broker.bootstrap, code=1, says="which was retired")
+    ottla("verify", work / "backup", *keys, says="keys that were retired")
+    assert secret.decode() not in ottla("dump", work / "backup", "--topic", "retired", "--records", *keys)
+    ottla("restore", work / "backup", work / "restored")
+    shutil.copy(broker.data / "key-ring", work / "restored")
+    broker.data = work / "restored"
+    with broker:
+        assert fetch(broker, "retired") == (CORRUPT_MESSAGE, b"") and len(read(broker.bootstrap, "kept")) == 3
+        assert append(broker, "retired", wire.batch(secret, int(time.time() * 1000))) == 0
+    assert "which was retired" in broker.log.read_text()
+
+
+def offline_tools(work: Path, _: Report) -> None:
+    """Each works with the keys or says which it needs, and only an export writes anything in the clear."""
+    cluster, secret = Cluster(work / "node", size=1, settings={**SMALL, **root_key(work), **ENCRYPTED}), planted()
+    (node,) = cluster.nodes
+    node.settings.update({name: "1" for name in node.settings if "replication.factor" in name or "insync" in name})
+    key, backup, ring = flags({ROOT: node.settings[ROOT]}), work / "backup", work / "ring"
+    cluster.format(node, "--add-scram", f"SCRAM-SHA-256=[name={secret.decode()},password=p]")
+    assert not holders(secret, node.data)
+    with cluster:
+        load.create_topic(node.bootstrap, "t", 1)
+        send(producer(node.bootstrap), "t", numbered(secret, 50))
+        written = read(node.bootstrap, "t")
+        ottla("backup", "--data-dir", node.data, backup)
+        shutil.copy(node.data / "key-ring", ring)
+        load.alter(node.bootstrap, load.ResourceType.BROKER, "1", {"ottla.encrypt": "false"})
+        restore = ("restore-topic", backup, "--topic", "t", "--as", "again", "--bootstrap-server", node.bootstrap)
+        ottla(*restore, code=1, says="ottla.encryption.root.key is not set")
+        ottla(*restore, *key, "--key-ring", ring)
+        assert read(node.bootstrap, "again") == written
+    for command in ("verify", "dump"):
+        ottla(command, backup, code=2, says="ottla.encryption.root.key is not set")
+        ottla(command, backup, *key, code=2, says="is missing")
+    ottla("verify", backup, "--without-keys", says="without keys")
+    ottla("verify", backup, *key, "--key-ring", ring, says="sound")
+    ottla("dump", backup, "--records", *key, "--key-ring", ring, says=secret.decode())
+    settings = cluster.target.command(node)[1:]
+    rootless = flags({ROOT: "", "ottla.encrypt": "false"})
+    ottla("recover", "--alone", "--yes", *settings, *rootless, code=1, says="ottla.encryption.root.key is not set")
+    ottla("recover", "--alone", "--yes", *settings)
+    assert not holders(secret, work), holders(secret, work)
+    exported, imported = (flags({"log.dirs": str(work / name)}) for name in ("exported", "imported"))
+    ottla("export", node.data, *settings, *exported, *rootless, code=1, says="ottla.encryption.root.key is not set")
+    ottla("export", node.data, *settings, *exported, says="in the clear")
+    assert holders(secret, work / "exported" / "t-0")
+    ottla("import", work / "exported", *settings, *imported)
+    assert not holders(secret, work / "imported")
+    node.data = work / "imported"
+    with cluster:
+        assert read(node.bootstrap, "t") == written
+    assert CLUSTER_ID in (node.data / "meta.properties").read_text()
+
+
+CASES = [refused_starts, without_a_root_key, a_node_without_the_key, unwritable_ring, old_backup, offline_tools]
