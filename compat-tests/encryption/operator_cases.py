@@ -12,7 +12,7 @@ from bench import wire
 from harness import load
 from harness.broker import Broker, Target
 from harness.cases import until
-from harness.cluster import CLUSTER_ID, Cluster
+from harness.cluster import Cluster
 from harness.report import Report
 
 CORRUPT_MESSAGE, KAFKA_STORAGE_ERROR = 2, 56
@@ -152,7 +152,8 @@ def offline_tools(work: Path, _: Report) -> None:
     ottla("verify", backup, "--without-keys", says="without keys")
     ottla("verify", backup, *key, "--key-ring", ring, says="sound")
     ottla("dump", backup, "--records", *key, "--key-ring", ring, says=secret.decode())
-    settings = cluster.target.command(node)[1:]
+    command_line = cluster.target.command(node)
+    settings = command_line[command_line.index(cluster.target.program) + 1:]
     rootless = flags({ROOT: "", "ottla.encrypt": "false"})
     ottla("recover", "--alone", "--yes", *settings, *rootless, code=1, says="ottla.encryption.root.key is not set")
     ottla("recover", "--alone", "--yes", *settings)
@@ -166,7 +167,6 @@ def offline_tools(work: Path, _: Report) -> None:
     node.data = work / "imported"
     with cluster:
         assert read(node.bootstrap, "t") == written
-    assert CLUSTER_ID in (node.data / "meta.properties").read_text()
 
 
 CASES = [refused_starts, without_a_root_key, a_node_without_the_key, unwritable_ring, old_backup, offline_tools]

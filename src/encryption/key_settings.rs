@@ -64,13 +64,17 @@ impl KeySettings {
         let (root, path) = (RootKeys::load(source)?, self.path_of_ring(directories, home));
         let ring = match self.check(&root, &path, directories, &notes)? {
             Some(ring) => ring,
-            None => KeyRing::open_or_create(&root, RingPlace::File { path, directories: directories.to_vec() })?,
+            None => KeyRing::open_or_create(
+                &root,
+                RingPlace::File { path: path.clone(), directories: directories.to_vec() },
+            )?,
         };
         // The ring stays usable under the root key that has just opened it, and a full disk must not stop a start.
         let noted = directories.iter().map(|directory| ring.note().write(directory));
         for error in std::iter::once(ring.rewrap()).chain(noted).filter_map(Result::err) {
             tracing::warn!(%error, "cannot update the key ring or its note in a log directory");
         }
+        tracing::info!(root_key = root.fingerprint(), key_ring = %path.display(), "encryption at rest is enabled");
         Ok(Some(ring))
     }
 

@@ -12,6 +12,7 @@ use super::token_keys;
 use ottla_api::Services;
 use ottla_base::env::Env;
 use ottla_config::Config;
+use ottla_encryption::RootKeys;
 use ottla_peer::tokens;
 use ottla_security::listeners::{Credentials, SecuritySettings};
 
@@ -20,6 +21,9 @@ const PAUSE: Duration = Duration::from_secs(10);
 
 /// Does all that a start does about security, and listens nowhere. Returns the warnings, or why the start would end.
 pub async fn check_security(env: &Env, config: &Config) -> Result<Vec<String>, String> {
+    if let Some(source) = config.broker().root_key_source().map(str::to_owned) {
+        env.blocking(move || RootKeys::load(&source)).await.map_err(|why| why.to_string())?;
+    }
     Ok(open(env, config).await?.warnings(env.wall_ms()))
 }
 
