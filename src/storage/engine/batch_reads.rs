@@ -78,7 +78,7 @@ impl BatchRead<'_, '_> {
         let (mut is_first, mut missing) = (true, None);
         while !self.ids.is_empty() {
             let left = self.fetch.and_then(|fetch| fetch.bytes.checked_sub(self.bytes));
-            let step = left.map_or(self.bytes.max(STEP_BYTES_MIN), |left| left + 1).min(STEP_BYTES_MAX);
+            let step = left.map_or(self.bytes.max(STEP_BYTES_MIN), |left| left.saturating_add(1)).min(STEP_BYTES_MAX);
             let ReadPlan { located, end } = self.plan(step, std::mem::take(&mut is_first))?;
             let (now, later) = located.split_at(self.count_to_read(&located, step));
             self.ids.start = later.first().map_or(end, |next| next.ids().start);

@@ -144,13 +144,13 @@ async fn what_leaders_and_followers_append_is_read_and_copied_as_it_came() {
     let (mut rig, mut copy) = (Rig::new(&ring), Rig::new(&ring));
     rig.append(batches[0].clone()).unwrap();
     rig.follow([&batches[1][..], &batches[2][..]].concat().into()).unwrap();
-    assert_eq!(rig.read(0, usize::MAX).await.unwrap(), batches);
+    assert_eq!(rig.read(0, 1 << 20).await.unwrap(), batches);
     assert_eq!(rig.read(0, batches[0].len() + batches[1].len()).await.unwrap(), batches[..2], "plain bytes count");
     assert_eq!(rig.log.timestamps(4).at_or_after(1).unwrap().map(|found| found.offset), Some(2));
     assert_eq!(rig.log.timestamps(4).largest().unwrap().map(|found| found.offset), Some(3));
     let copied = rig.log.plan_copy(0, 4).run().unwrap();
     assert_eq!(copy.log.append_copied(&rig.log, copied, (-1, false), |_| {}), Ok(true));
-    assert_eq!(copy.read(0, usize::MAX).await.unwrap(), batches);
+    assert_eq!(copy.read(0, 1 << 20).await.unwrap(), batches);
 }
 
 #[tokio::test]
@@ -163,7 +163,7 @@ async fn the_same_batch_at_the_same_offset_gets_another_nonce() {
     rig.append(batch(1, "a")).unwrap();
     let (after, nonce) = (rig.stored().await, HEADER_BYTES + 8..HEADER_BYTES + 32);
     assert_ne!(before[1][nonce.clone()], after[1][nonce]);
-    assert_eq!(rig.read(1, usize::MAX).await.unwrap(), [batch(1, "a")]);
+    assert_eq!(rig.read(1, 1 << 20).await.unwrap(), [batch(1, "a")]);
 }
 
 #[tokio::test]
@@ -178,7 +178,7 @@ async fn compaction_stores_what_it_rewrites_encrypted() {
     for chunk in pass.chunks() {
         rig.log.replace(pass.rewrite(&chunk).unwrap(), -1, |_| {}).unwrap();
     }
-    let left = rig.read(0, usize::MAX).await.unwrap();
+    let left = rig.read(0, 1 << 20).await.unwrap();
     assert!(left.iter().all(|batch| crc_matches(batch)));
     assert_eq!(left.iter().map(|batch| BatchHeader::parse(batch).unwrap().records_count).collect::<Vec<_>>(), [1; 3]);
 }
@@ -194,9 +194,9 @@ async fn without_its_key_a_topic_takes_nothing_and_says_why_it_gives_nothing() {
     ring.prepare(&[(ID.topic, 1)]).unwrap();
     rig.append(batch(1, "b")).unwrap();
     ring.retire(ID.topic, 1).unwrap();
-    let failure = rig.read(0, usize::MAX).await.unwrap_err();
+    let failure = rig.read(0, 1 << 20).await.unwrap_err();
     assert!(matches!(&failure, ReadFailure::Corrupt(why) if why.contains("which was retired")), "{failure}");
-    assert_eq!(rig.read(1, usize::MAX).await.unwrap(), [batch(1, "b")]);
+    assert_eq!(rig.read(1, 1 << 20).await.unwrap(), [batch(1, "b")]);
     assert!(!rig.log.is_offline());
 }
 
