@@ -458,6 +458,8 @@ SUITES = [
           partial(_with_cases, "tiering")),
     Suite("encryption", "a planted value is in no file, no nonce comes twice, and a start without keys changes nothing",
           partial(_with_cases, "encryption")),
+    Suite("restoring", "all disks are lost and the cluster comes back from its bucket; receipts of erasures are proved",
+          partial(_with_cases, "restoring")),
     Suite("import", "the directories of a real Kafka are imported and exported, under running clients and after kills",
           partial(_with_cases, "import")),
     Suite("monitoring", "health pages, and a real Prometheus with the dashboard and the alerts on three nodes",
@@ -523,6 +525,7 @@ SHORT = {
     "backups": Part(cases="verify-static verify-dynamic deleted-topic"),
     "encryption": Part(cases="planted_value nonces_of_copies changed_byte log_features switching_on refused_starts "
                              "unwritable_ring offline_tools"),
+    "restoring": Part(cases="folder receipt"),
     "restarts": Part(cases="killed moved twins"),
     "balancing": Part(cases="one_more_and_one_less"),
     "mirroring": Part(cases="copy_and_stop"),

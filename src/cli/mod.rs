@@ -51,10 +51,12 @@ mod password;
 mod produce;
 mod profiles;
 mod progress;
+mod proof;
 mod recover;
 mod redrive;
 mod refusals;
 mod registry_access;
+mod restore_cluster;
 mod restore_topic;
 mod roles;
 mod schemas;
@@ -132,6 +134,7 @@ enum Command {
     Backup(backup::Backup),
     Restore(backup::Restore),
     RestoreTopic(restore_topic::RestoreTopic),
+    RestoreCluster(restore_cluster::RestoreClusterArgs),
     Recover(recover::Recover),
     Import(kafka_dirs::ImportArgs),
     Export(kafka_dirs::ExportArgs),
@@ -184,7 +187,7 @@ fn run_with_broker_flags() -> ExitCode {
         Some(Command::Storage(storage)) if !storage.needs_settings() => return storage.run_alone(),
         Some(Command::Start | Command::Dev(_) | Command::Config) | None => {}
         Some(Command::Backup(_) | Command::Recover(_) | Command::Storage(_)) => {}
-        Some(Command::Import(_) | Command::Export(_)) => {}
+        Some(Command::Import(_) | Command::Export(_) | Command::RestoreCluster(_)) => {}
     }
     let environment = environment();
     let cluster_id = ottla_config::cluster_id(&environment);
@@ -201,6 +204,7 @@ fn run_with_broker_flags() -> ExitCode {
         }),
         Some(Command::Backup(backup)) => backup.run(&loaded),
         Some(Command::Recover(recover)) => recover.run(&with_host_name(loaded).config),
+        Some(Command::RestoreCluster(restore)) => restore.run(&with_host_name(loaded).config),
         Some(Command::Import(import)) => import.run(&with_host_name(loaded).config),
         Some(Command::Export(export)) => export.run(&with_host_name(loaded).config),
         Some(Command::Storage(storage)) => storage.run(&with_host_name(loaded)),

@@ -9,6 +9,7 @@ use serde_json::json;
 
 use super::offline_keys::{KeyRingArgs, LoadConfig};
 use super::progress::with_progress;
+use super::proof::ProofRequest;
 use super::{print_line, refuse};
 use ottla_offline::Report;
 
@@ -22,8 +23,13 @@ use ottla_offline::Report;
 #[derive(Args)]
 pub(super) struct Verify {
     /// The data directories of one node (all that log.dirs names), or a backup.
-    #[arg(required = true, value_name = "DATA_DIR")]
+    #[arg(required_unless_present = "receipt", value_name = "DATA_DIR")]
     directories: Vec<PathBuf>,
+
+    /// Prove an erasure instead: search the directories, with their dead bytes, and every object of the tier that
+    /// --config names for the records that this receipt of `ottla erase` calls erased. Exit code 1: some can be read.
+    #[arg(long, value_name = "FILE", conflicts_with = "without_keys")]
+    receipt: Option<PathBuf>,
 
     /// Print one JSON object per finding, and one with the counts at the end.
     #[arg(long)]
@@ -39,6 +45,10 @@ pub(super) struct Verify {
 
 impl Verify {
     pub(super) fn run(&self, load: LoadConfig<'_>) -> ExitCode {
+        if let Some(receipt) = &self.receipt {
+            return ProofRequest { receipt, directories: &self.directories, rings: &self.rings, json: self.json }
+                .run(load);
+        }
         let keys = match (!self.without_keys).then(|| self.rings.keys_of(&self.directories, load)).transpose() {
             Ok(keys) => keys,
             Err(why) => return refuse(&why, 2),

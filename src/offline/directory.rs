@@ -13,6 +13,8 @@ use ottla_storage::engine::FrozenStore;
 use ottla_storage::findings::Finding;
 use ottla_storage::survey::UNFINISHED_IMPORT;
 
+const AGAIN: &str = "Run `ottla import` or `ottla restore-cluster` again";
+
 /// The data directories that `paths` name: themselves, or those in a backup.
 pub(super) fn directories(paths: &[PathBuf]) -> Result<Vec<PathBuf>, String> {
     let mut found = Vec::new();
@@ -24,7 +26,7 @@ pub(super) fn directories(paths: &[PathBuf]) -> Result<Vec<PathBuf>, String> {
     }
     for path in &found {
         if path.join(UNFINISHED_IMPORT).exists() {
-            return Err(format!("{}: holds an import that did not finish. Run `ottla import` again", path.display()));
+            return Err(format!("{}: holds an import that did not finish. {AGAIN}", path.display()));
         }
         if !path.join("records").is_dir() && !path.join("meta.properties").is_file() {
             return Err(format!("{}: is no data directory (it has no meta.properties)", path.display()));

@@ -217,7 +217,7 @@ fn metadata_home(
         if paths[*index].join(UNFINISHED_IMPORT).exists() {
             return Err(format!(
                 "log.dirs: {path} holds an import that has not finished. Nothing was changed. Wait for `ottla \
-                 import`, or run it again."
+                 import` or `ottla restore-cluster`, or run it again."
             ));
         }
     }

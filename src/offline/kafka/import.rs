@@ -20,18 +20,13 @@ use crate::features::METADATA_VERSION;
 use crate::recover::only_voter;
 use ottla_base::env::Env;
 use ottla_base::ids::{BrokerId, LeaderEpoch, Offset, ProducerId, TopicIdPartition};
-use ottla_base::memory::MemoryShares;
 use ottla_config::{Config, broker_row, topic_row};
 use ottla_encryption::{KeyRing, RootKeys};
 use ottla_metadata::{
     Broker, ClusterImage, History, ImageIndex, MetadataRecord, PartitionRegistration, ResourceKind, Topic,
 };
-use ottla_storage::dirs::{DataDir, DirOptions, LastRegistration};
-use ottla_storage::engine::{EngineOptions, StorageFailure};
+use ottla_storage::dirs::{DataDir, LastRegistration};
 use ottla_storage::meta_store::RocksMetaStore;
-
-/// Batches that may wait for the disk of each target. More would take memory, and keep the disk no busier.
-const WRITE_QUEUE_BYTES: usize = 32 << 20;
 
 /// An import whose target is open.
 struct Import<'a> {
@@ -66,7 +61,7 @@ pub async fn import(env: &Env, transfer: &Transfer<'_>) -> Result<TransferReport
     let (directories, placement) = Default::default();
     let mut import = Import { env, transfer, source, directories, ring, placement, next_producer_id: 0, notes };
     let copied = import.copy(&targets, logs).await;
-    import.close(copied)?;
+    TargetDirs::close(import.directories.iter().map(|(directory, _)| directory), copied)?;
     let report = import.write_metadata(&targets)?;
     dirs.iter().try_for_each(KafkaDir::check_unchanged)?;
     targets.finish()?;
@@ -196,13 +191,8 @@ impl ReplicaLog for KafkaLog<'_> {
 
 impl Import<'_> {
     async fn copy(&mut self, targets: &TargetDirs, mut logs: FoundLogs<KafkaLog<'_>>) -> Result<(), String> {
-        self.env.divide_memory(MemoryShares { write_queue_bytes: WRITE_QUEUE_BYTES, ..self.env.memory().shares() });
-        let direct = self.transfer.config.broker().ottla_direct_io;
-        let engine = EngineOptions { direct, preallocate: false, read_cache_bytes: 0, ..EngineOptions::default() };
-        let options = DirOptions { engine, tail_bytes: 0, idle_memory_percent: 0, reserve_bytes: 0 };
-        for locked in &targets.directories {
-            self.directories.push((DataDir::open(self.env, locked, &options)?, 0));
-        }
+        let opened = targets.open(self.env, self.transfer.config, self.ring.as_ref())?;
+        self.directories.extend(opened.into_iter().map(|directory| (directory, 0)));
         let config = self.config();
         self.prepare_keys(&config)?;
         for topic in self.source.topics.iter() {
@@ -227,7 +217,6 @@ impl Import<'_> {
         let wanted: Vec<_> = topics.map(|topic| (topic.id, 0)).collect();
         ring.prepare(&wanted).map_err(|why| why.to_string())?;
         for (directory, _) in &self.directories {
-            directory.use_key_ring(ring).map_err(at(&directory.path))?;
             wanted.iter().for_each(|(topic, generation)| directory.log_keys().want(*topic, Some(*generation)));
         }
         Ok(())
@@ -261,20 +250,6 @@ impl Import<'_> {
             }
         }
         Err(format!("{name}: no in-sync replica is sound: {}. Name the directories of all brokers", damage.join("; ")))
-    }
-
-    /// Ends the engines, whether or not everything was `copied`.
-    fn close(&self, copied: Result<(), String>) -> Result<(), String> {
-        let mut outcome = copied;
-        for (directory, _) in &self.directories {
-            if let Err(why) = &outcome {
-                // A write would wait for space for ever.
-                directory.engine().give_up(StorageFailure(why.clone()));
-            }
-            directory.engine().close(outcome.is_ok());
-            outcome = outcome.and(directory.engine().failure().map_or(Ok(()), Err).map_err(at(&directory.path)));
-        }
-        outcome
     }
 
     fn write_metadata(mut self, targets: &TargetDirs) -> Result<TransferReport, String> {

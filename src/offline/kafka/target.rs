@@ -1,4 +1,4 @@
-//! The directories that an import or an export writes.
+//! The directories that an import, an export or a restore from the bucket writes.
 //!
 //! Invariants: a directory is taken only if it is empty, or holds what an unfinished run of the same command left. Its
 //! mark is on the disk before anything else, and is removed after everything else is synced.
@@ -10,23 +10,30 @@ use std::path::{Path, PathBuf};
 use super::log_dir::UNFINISHED_EXPORT;
 use super::transfer::{Transfer, at};
 use ottla_base::env::Env;
+use ottla_base::memory::MemoryShares;
 use ottla_base::system::volume_space;
-use ottla_storage::dirs::{Identity, LockedDir, NotTaken};
+use ottla_config::Config;
+use ottla_encryption::KeyRing;
+use ottla_storage::dirs::{DataDir, DirOptions, Identity, LockedDir, NotTaken};
+use ottla_storage::engine::{EngineOptions, StorageFailure};
 use ottla_storage::survey::UNFINISHED_IMPORT;
+
+/// Batches that may wait for the disk of each target. More would take memory, and keep the disk no busier.
+const WRITE_QUEUE_BYTES: usize = 32 << 20;
 
 /// What an empty directory may have.
 const HARMLESS: [&str; 2] = [".lock", "lost+found"];
 
 /// Says that a run has not finished.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum UnfinishedMark {
+pub(crate) enum UnfinishedMark {
     /// A file with the ids of all directories of the run: they cannot lose their marks at the same instant.
     Import,
     Export,
 }
 
 /// Locked and marked directories. Each has an identity, which is not written yet.
-pub(super) struct TargetDirs {
+pub(crate) struct TargetDirs {
     pub directories: Vec<LockedDir>,
     mark: UnfinishedMark,
 }
@@ -40,7 +47,7 @@ impl UnfinishedMark {
     }
 
     /// Fails unless every directory may be written. Nothing is changed.
-    pub(super) fn check(self, transfer: &Transfer<'_>) -> Result<(), String> {
+    pub(crate) fn check(self, transfer: &Transfer<'_>) -> Result<(), String> {
         let paths = transfer.targets();
         let marks = paths.iter().filter_map(|path| fs::read_to_string(path.join(self.name())).ok());
         let ids: String = marks.collect();
@@ -76,7 +83,7 @@ impl UnfinishedMark {
 
 impl TargetDirs {
     /// Locks, marks and empties the directories, which must have room for about `bytes`.
-    pub(super) fn take(
+    pub(crate) fn take(
         env: &Env,
         transfer: &Transfer<'_>,
         mark: UnfinishedMark,
@@ -108,8 +115,39 @@ impl TargetDirs {
         Ok(TargetDirs { directories, mark })
     }
 
+    /// Starts the engines, for writing only. Their logs encrypt with `ring`, where they are told to.
+    pub(crate) fn open(&self, env: &Env, config: &Config, ring: Option<&KeyRing>) -> Result<Vec<DataDir>, String> {
+        env.divide_memory(MemoryShares { write_queue_bytes: WRITE_QUEUE_BYTES, ..env.memory().shares() });
+        let direct = config.broker().ottla_direct_io;
+        let engine = EngineOptions { direct, preallocate: false, read_cache_bytes: 0, ..EngineOptions::default() };
+        let options = DirOptions { engine, tail_bytes: 0, idle_memory_percent: 0, reserve_bytes: 0 };
+        let mut opened = Vec::new();
+        let outcome = self.directories.iter().try_for_each(|locked| {
+            opened.push(DataDir::open(env, locked, &options)?);
+            ring.zip(opened.last()).map_or(Ok(()), |(ring, it)| it.use_key_ring(ring).map_err(at(&locked.path)))
+        });
+        if outcome.is_err() { TargetDirs::close(&opened, outcome).map(|()| Vec::new()) } else { Ok(opened) }
+    }
+
+    /// Ends the engines, whether or not everything was `written`.
+    pub(crate) fn close<'a>(
+        directories: impl IntoIterator<Item = &'a DataDir>,
+        written: Result<(), String>,
+    ) -> Result<(), String> {
+        let mut outcome = written;
+        for directory in directories {
+            if let Err(why) = &outcome {
+                // A write would wait for space for ever.
+                directory.engine().give_up(StorageFailure(why.clone()));
+            }
+            directory.engine().close(outcome.is_ok());
+            outcome = outcome.and(directory.engine().failure().map_or(Ok(()), Err).map_err(at(&directory.path)));
+        }
+        outcome
+    }
+
     /// Writes the identities, and removes the marks. Everything else must be synced.
-    pub(super) fn finish(mut self) -> Result<(), String> {
+    pub(crate) fn finish(mut self) -> Result<(), String> {
         for locked in self.directories.iter_mut().rev() {
             if let Some(identity) = locked.identity.take() {
                 locked.identify(identity).map_err(NotTaken::why)?;

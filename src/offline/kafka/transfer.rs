@@ -45,11 +45,11 @@ pub struct TransferReport {
 }
 
 impl Transfer<'_> {
-    pub(super) fn node(&self) -> BrokerId {
+    pub(crate) fn node(&self) -> BrokerId {
         BrokerId(self.config.broker().node_id)
     }
 
-    pub(super) fn targets(&self) -> Vec<PathBuf> {
+    pub(crate) fn targets(&self) -> Vec<PathBuf> {
         self.config.broker().log_dirs.iter().map(PathBuf::from).collect()
     }
 
@@ -73,7 +73,7 @@ impl TransferProgress {
         self.total.store(bytes, Ordering::Relaxed);
     }
 
-    pub(super) fn add(&self, bytes: usize) {
+    pub(crate) fn add(&self, bytes: usize) {
         self.done.fetch_add(bytes as u64, Ordering::Relaxed);
     }
 }
@@ -99,6 +99,6 @@ pub(super) fn listed(all: &[impl Display]) -> String {
 }
 
 /// Puts the path in front of an error.
-pub(super) fn at<E: Display>(path: &Path) -> impl Fn(E) -> String + '_ {
+pub(crate) fn at<E: Display>(path: &Path) -> impl Fn(E) -> String + '_ {
     move |error| format!("{}: {error}", path.display())
 }

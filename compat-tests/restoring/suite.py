@@ -1,0 +1,384 @@
+"""`ottla restore-cluster` after all disks are lost, and `ottla verify --receipt`, with librdkafka."""
+
+import json
+import os
+import shutil
+import subprocess
+import sys
+import time
+from functools import partial
+from pathlib import Path
+from typing import Any
+
+from confluent_kafka import (Consumer, ConsumerGroupTopicPartitions, KafkaError, Producer, TopicCollection,
+                             TopicPartition)
+from confluent_kafka.admin import (AclBinding, AclBindingFilter, AclOperation, AclPermissionType, AdminClient,
+                                   ConfigResource, NewTopic, ResourcePatternType, ResourceType, ScramCredentialInfo,
+                                   ScramMechanism, UserScramCredentialUpsertion)
+
+from harness import buckets, load
+from harness.broker import Broker, Target
+from harness.cases import LIMIT_S, run_cases, until
+from harness.cluster import Cluster
+from harness.report import Report
+
+SETTINGS = {"remote.log.manager.task.interval.ms": "100", "ottla.tier.restore.point.interval.ms": "200",
+            "broker.session.timeout.ms": "30000", "replica.lag.time.max.ms": "30000",
+            "offsets.topic.num.partitions": "2", "transaction.state.log.num.partitions": "2",
+            "log.roll.ms": "200", "offsets.topic.segment.bytes": "1048576",
+            "authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+            "super.users": "User:ANONYMOUS"}
+TIERED = {"remote.storage.enable": "true", "segment.ms": "200", "local.retention.ms": "1"}
+COMPACTED = {"cleanup.policy": "compact", "segment.ms": "200"}
+PLANTED = b"planted-value"
+Record = tuple[int, int, Any, Any]
+
+
+def ottla(*arguments: object, code: int = 0, says: str = "") -> str:
+    """Runs the program, which must end with `code` and say `says`. Returns its standard output."""
+    done = subprocess.run([os.environ["OTTLA_BIN"], *map(str, arguments)], stdin=subprocess.DEVNULL,
+                          capture_output=True, text=True, timeout=LIMIT_S, check=False)
+    said = done.stdout + done.stderr
+    assert done.returncode == code and says in said, f"{arguments[0]}: code {done.returncode}: {said}"
+    return done.stdout
+
+
+def settings_of(node: Any) -> list[str]:
+    """The flags with which a node starts."""
+    command: list[str] = node.target.command(node)
+    return command[command.index(node.target.program) + 1:]
+
+
+def restore(node: Any, *flags: object, code: int = 0, says: str = "") -> str:
+    """`ottla restore-cluster` with the settings of a node."""
+    return ottla("restore-cluster", *flags, *settings_of(node), code=code, says=says)
+
+
+def files_with(value: bytes, *folders: Path) -> list[Path]:
+    """The files that hold these bytes."""
+    return [path for folder in folders for path in folder.rglob("*") if path.is_file() and value in path.read_bytes()]
+
+
+def encrypted(work: Path) -> dict[str, str]:
+    """The settings that encrypt everything, under a new root key."""
+    (work / "root.key").write_text(ottla("encryption", "new-root-key"))
+    return {"ottla.encryption.root.key": f"file:{work}/root.key", "ottla.encrypt": "true"}
+
+
+def folder_tier(work: Path) -> dict[str, str]:
+    """The settings of a tier in a folder."""
+    (work / "bucket").mkdir()
+    return {"ottla.tier.url": f"file://{work}/bucket"}
+
+
+class Clients:
+    """What a test asks of a cluster."""
+
+    def __init__(self, bootstrap: str) -> None:
+        self.bootstrap = bootstrap
+        self.settings: dict[str, Any] = {"bootstrap.servers": bootstrap, "log_level": 0}
+        self.admin = AdminClient(self.settings)
+
+    def create(self, name: str, partitions: int, replicas: int, settings: dict[str, str]) -> None:
+        self.admin.create_topics([NewTopic(name, partitions, replicas, config=settings)])[name].result(LIMIT_S)
+        until(f"{name} is known", lambda: name in self.admin.list_topics(timeout=LIMIT_S).topics)
+
+    def partitions(self, name: str) -> list[Any]:
+        found = self.admin.list_topics(timeout=LIMIT_S).topics[name].partitions
+        return [found[index] for index in sorted(found)]
+
+    def ends(self, name: str) -> list[int]:
+        return [end for _, end in load.watermarks(self.bootstrap, name, len(self.partitions(name)))]
+
+    def producer(self, transactional_id: str = "") -> Producer:
+        if not transactional_id:
+            return Producer({**self.settings, "enable.idempotence": True})
+        producer = Producer({**self.settings, "transactional.id": transactional_id, "transaction.timeout.ms": 600_000})
+        producer.init_transactions(LIMIT_S)
+        producer.begin_transaction()
+        return producer
+
+    def commit(self, group: str, offsets: dict[tuple[str, int], int]) -> None:
+        places = [TopicPartition(name, index, offset) for (name, index), offset in offsets.items()]
+        consumer = Consumer({**self.settings, "group.id": group})
+        assert not any(place.error for place in consumer.commit(offsets=places, asynchronous=False))
+        consumer.close()
+
+    def committed(self, group: str) -> dict[tuple[str, int], int]:
+        asked = self.admin.list_consumer_group_offsets([ConsumerGroupTopicPartitions(group)], require_stable=True)
+        places = asked[group].result(LIMIT_S).topic_partitions
+        assert not any(place.error for place in places), places
+        return {(place.topic, place.partition): place.offset for place in places}
+
+    def read(self, name: str, group: str = "") -> list[Record]:
+        """All committed records: from the start, or as a member of a group."""
+        consumer = Consumer({**self.settings, "group.id": group or "reader", "enable.auto.commit": False,
+                             "check.crcs": True, "enable.partition.eof": True, "fetch.wait.max.ms": 20,
+                             "auto.offset.reset": "error"})
+        left = set(range(len(self.partitions(name))))
+        if group:
+            consumer.subscribe([name])
+        else:
+            consumer.assign([TopicPartition(name, index, -2) for index in left])
+        records: list[Record] = []
+        deadline = time.monotonic() + LIMIT_S
+        while left:
+            assert time.monotonic() < deadline, f"{name}: partitions {left} have no end"
+            if (it := consumer.poll(1)) is None:
+                continue
+            if error := it.error():
+                assert error.code() == KafkaError._PARTITION_EOF, error
+                left.discard(it.partition())
+            else:
+                records.append((it.partition(), it.offset(), it.key(), it.value()))
+        consumer.close()
+        return sorted(records, key=lambda record: record[:2])
+
+    def metadata(self) -> tuple[Any, ...]:
+        """Topic ids and settings, ACLs and users."""
+        names = ["events", "single", "table", "local"]
+        ids = [str(it.result(LIMIT_S).topic_id) for it in self.admin.describe_topics(TopicCollection(names)).values()]
+        asked = self.admin.describe_configs([ConfigResource(ResourceType.TOPIC, name) for name in names]).values()
+        own = [{key: it.value for key, it in topic.result(LIMIT_S).items() if it.source == 1} for topic in asked]
+        every = AclBindingFilter(ResourceType.ANY, None, ResourcePatternType.ANY, None, None, AclOperation.ANY,
+                                 AclPermissionType.ANY)
+        users: Any = self.admin.describe_user_scram_credentials()
+        return ids, own, self.admin.describe_acls(every).result(LIMIT_S), list(users.result(LIMIT_S))
+
+
+def send(producer: Producer, name: str, partition: int, keys: list[str]) -> None:
+    """One record for each key. Waits for their acknowledgement."""
+    failed: list[KafkaError | None] = []
+    for key in keys:
+        producer.produce(name, PLANTED + key.encode(), key.encode(), partition,
+                         on_delivery=lambda error, _: failed.append(error))
+    assert not producer.flush(LIMIT_S) and not any(failed), failed
+
+
+def fill(clients: Clients) -> list[Producer]:
+    """Users, groups, and records of every kind. Returns the producer whose transaction is still open."""
+    for name, partitions, replicas, settings in [("events", 2, 3, TIERED), ("single", 3, 1, TIERED),
+                                                 ("table", 2, 3, COMPACTED), ("local", 1, 3, {"retention.ms": "-1"})]:
+        clients.create(name, partitions, replicas, settings)
+        producer = clients.producer()
+        for index in range(partitions):
+            send(producer, name, index, [f"key {n}" for n in range(20)])
+    user = UserScramCredentialUpsertion("alice", ScramCredentialInfo(ScramMechanism.SCRAM_SHA_256, 4096), b"secret")
+    clients.admin.alter_user_scram_credentials([user])["alice"].result(LIMIT_S)
+    acl = AclBinding(ResourceType.TOPIC, "events", ResourcePatternType.LITERAL, "User:alice", "*", AclOperation.READ,
+                     AclPermissionType.ALLOW)
+    clients.admin.create_acls([acl])[acl].result(LIMIT_S)
+    clients.commit("readers", {("events", 0): 7, ("events", 1): 20, ("local", 0): 15})
+    # The open transaction begins before the markers of the other two, so their records reach the tier without them.
+    committing, aborting, unfinished = producers = [clients.producer(name) for name in ("commits", "aborts", "open")]
+    for producer, key in zip(producers, ["committed", "aborted", "open"], strict=True):
+        send(producer, "events", 0, [key])
+        send(producer, "table", 0, [key])
+    member = Consumer({**clients.settings, "group.id": "copiers"})
+    committing.send_offsets_to_transaction([TopicPartition("events", 0, 24), TopicPartition("events", 1, 3)],
+                                           member.consumer_group_metadata(), LIMIT_S)
+    member.close()
+    committing.commit_transaction(LIMIT_S)
+    aborting.abort_transaction(LIMIT_S)
+    return [unfinished]
+
+
+def await_tier(node: Any, ends: dict[str, list[int]]) -> None:
+    """Waits until a restore would bring the topics back with these ends."""
+    def has_them() -> bool:
+        done = subprocess.run([os.environ["OTTLA_BIN"], "restore-cluster", "--dry-run", "--json", *settings_of(node)],
+                              capture_output=True, text=True, timeout=LIMIT_S, check=False)
+        topics = json.loads(done.stdout)["topics"] if done.returncode == 0 else []
+        found = {topic["name"]: [it["end"] for it in topic["partitions"]] for topic in topics}
+        return all(found.get(name) == wanted for name, wanted in ends.items())
+
+    until(f"the tier has {ends}", has_them)
+
+
+def lose_everything(work: Path, settings: dict[str, str]) -> tuple[Any, ...]:
+    """Fills three nodes, and deletes their disks. Returns what must come back."""
+    with Cluster(work / "old", settings=settings) as cluster:
+        clients = Clients(cluster.bootstrap)
+        unfinished = fill(clients)
+        until("the markers are written", lambda: clients.ends("table")[1] == 20 and len(clients.read("table")) == 41)
+        until("the group's marker is written", lambda: len(clients.committed("copiers")) == 2)
+        before = clients.metadata(), {name: clients.read(name) for name in ("events", "single", "table")}
+        await_tier(cluster.node(1), {"events": [22, 20], "single": [20] * 3, "table": [22, 20],
+                                     "__consumer_offsets": clients.ends("__consumer_offsets"),
+                                     "__transaction_state": clients.ends("__transaction_state")})
+        restore(cluster.node(1), "--yes", code=1, says="is not empty")
+    unfinished.clear()
+    shutil.rmtree(work / "old")
+    return before
+
+
+def check_restored(cluster: Cluster, before: tuple[Any, ...]) -> None:
+    """All is back, no transaction hangs, and the cluster takes new records."""
+    clients, (metadata, records) = Clients(cluster.bootstrap), before
+    names = [*records, "local", "__consumer_offsets", "__transaction_state"]
+    until("all replicas are in sync",
+          lambda: all(len(it.isrs) == len(it.replicas) for name in names for it in clients.partitions(name)))
+    assert clients.metadata() == metadata
+    assert [len(it.replicas) for it in clients.partitions("events")] == [len(cluster.nodes)] * 2
+    assert {name: clients.read(name) for name in records} == records and clients.read("local") == []
+    assert clients.committed("readers") == {("events", 0): 7, ("events", 1): 20, ("local", 0): 0}
+    assert clients.committed("copiers") == {("events", 0): 22, ("events", 1): 3}
+
+    def has_new(topic: str) -> bool:
+        new = [it[2] for it in clients.read(topic) if it not in records.get(topic, [])]
+        return new == [b"new of aborts", b"new of open"]
+
+    for name in ("aborts", "open"):
+        producer = clients.producer(name)
+        for topic in ("events", "table", "local"):
+            send(producer, topic, 0, [f"new of {name}"])
+        producer.commit_transaction(LIMIT_S)
+    for topic in ("events", "table", "local"):
+        until(f"{topic} has the new records", partial(has_new, topic))
+    assert clients.read("events", "readers") == [it for it in clients.read("events") if it[0] == 0 and it[1] >= 7]
+    await_tier(cluster.nodes[0], {name: clients.ends(name) for name in ("events", "table")})
+
+
+def check_stopped(cluster: Cluster) -> None:
+    """Stops the nodes, and verifies their directories."""
+    cluster.stop()
+    for node in cluster.nodes:
+        assert not node.panics, node.log_tail()
+        ottla("verify", node.data)
+
+
+def three_nodes(work: Path, tier: dict[str, str]) -> None:
+    """Two nodes are restored and serve; the third comes later."""
+    settings = {**SETTINGS, **tier}
+    before = lose_everything(work, settings)
+    with_late = Cluster(work / "new", settings=settings)
+    first, second, late = with_late.nodes
+    restore(first, code=1, says="Add --yes")
+    assert not first.data.exists()
+    statement = restore(first, "--yes", says="generation 2")
+    assert "local" in statement.split("come back empty")[1] and "torn" in statement, statement
+    restore(first, "--yes", code=1, says="is not empty")
+    restore(second, "--yes", "--brokers", "1,2", code=1, says="--generation 3")
+    restore(second, says="generation 2")
+    try:
+        first.start()
+        second.start()
+        send(Clients(first.bootstrap).producer(), "events", 1, ["early"])
+        before[1]["events"].append((1, 20, b"early", PLANTED + b"early"))
+        await_tier(first, {"events": [22, 21]})
+        restore(late, says="generation 2")
+        late.start()
+        check_restored(with_late, before)
+        check_stopped(with_late)
+    finally:
+        with_late.kill()
+
+
+def folder(work: Path, _report: Report) -> None:
+    """Three nodes come back from a folder."""
+    three_nodes(work, folder_tier(work))
+    assert not list((work / "bucket").glob("*/restoring/*"))
+
+
+def s3(work: Path, _report: Report) -> None:
+    """Three nodes come back from an S3 server."""
+    with buckets.store("versitygw", work) as store:
+        three_nodes(work, store.settings())
+
+
+def encrypted_on_other_nodes(work: Path, _report: Report) -> None:
+    """Two nodes with other ids take the place of three, and write nothing in the clear."""
+    settings = {**SETTINGS, **folder_tier(work), **encrypted(work)}
+    before = lose_everything(work, settings)
+    cluster = Cluster(work / "new", size=2, settings=settings)
+    for node in cluster.nodes:
+        node.number += 10
+        node.settings["node.id"] = str(node.number)
+    (work / "other.key").write_text(ottla("encryption", "new-root-key"))
+    ottla("restore-cluster", "--yes", "--brokers", "11,12", *settings_of(cluster.nodes[0]), "--override",
+          f"ottla.encryption.root.key=file:{work}/other.key", code=1, says="needs the root key with the fingerprint")
+    restore(cluster.nodes[0], "--yes", code=1, says="--brokers")
+    for node in cluster.nodes:
+        restore(node, "--yes", "--brokers", "11,12")
+    assert not files_with(PLANTED, work) and not files_with(b"alice", work) and not files_with(b"copiers", work)
+    with cluster:
+        check_restored(cluster, before)
+        check_stopped(cluster)
+    assert not files_with(PLANTED, work)
+
+
+def interrupted(work: Path, _report: Report) -> None:
+    """A restore that is killed or lacks an object leaves nothing to start on, and can be repeated."""
+    broker = Broker(Target.from_env(), work, {**SETTINGS, **folder_tier(work)})
+    restore(broker, "--yes", code=1, says="no restore point")
+    with broker:
+        clients = Clients(broker.bootstrap)
+        clients.create("table", 1, 1, COMPACTED)
+        send(clients.producer(), "table", 0, [f"key {n}" for n in range(5000)])
+        await_tier(broker, {"table": [5000]})
+        before = clients.read("table")
+    shutil.rmtree(broker.data)
+    objects = sorted((work / "bucket").rglob("*"))
+    restore(broker, "--dry-run", says="Nothing was changed")
+    assert objects == sorted((work / "bucket").rglob("*")) and not broker.data.exists()
+    packs = {path: path.read_bytes() for path in (work / "bucket").glob("*/packs/*")}
+    for path, stored in packs.items():
+        path.write_bytes(stored.replace(b"key 77", b"key 78"))
+    restore(broker, "--yes", code=1, says="table-0")
+    ottla(*settings_of(broker), code=1, says="restore-cluster")
+    for path, stored in packs.items():
+        path.write_bytes(stored)
+    with subprocess.Popen([os.environ["OTTLA_BIN"], "restore-cluster", *settings_of(broker)],
+                          stdout=subprocess.DEVNULL) as killed:
+        mark = broker.data / "unfinished-import"
+        old = mark.read_text()
+        until("the directory is taken again", lambda: not mark.exists() or mark.read_text() != old)
+        killed.kill()
+    if mark.exists():
+        restore(broker, says="generation 2")
+    with broker:
+        assert Clients(broker.bootstrap).read("table") == before
+
+
+def receipt(work: Path, _report: Report) -> None:
+    """`verify --receipt` finds erased records in an old backup and an old tier, unless their keys are retired."""
+    keys = encrypted(work) | {"ottla.encrypt": "false"}
+    broker = Broker(Target.from_env(), work, {**SETTINGS, **folder_tier(work), **keys,
+                                              "ottla.tier.delete.delay.ms": "0"})
+    with broker:
+        clients, at = Clients(broker.bootstrap), ("--bootstrap-server", broker.bootstrap)
+        for name in ("plain", "secret"):
+            clients.create(name, 1, 1, {**COMPACTED, "ottla.encrypt": str(name == "secret").lower()})
+            send(clients.producer(), name, 0, ["alice", "bob", "carol", "dave"])
+        await_tier(broker, {"plain": [4], "secret": [4]})
+        ottla("backup", "--copy", "--data-dir", broker.data, work / "backup")
+        old_packs = {path: path.read_bytes() for path in (work / "bucket").glob("*/packs/*")}
+        (work / "keys").write_text(f"{b'alice'.hex()}\r\n{b'bob'.hex()}\r\n")
+        ottla("erase", "--topic", "plain", "--hex", "--keys-file", work / "keys", "--receipt", work / "plain.json", *at,
+              says="node 1, at")
+        retire = ("erase", "--topic", "secret", "--key", "bob", "--retire-keys", "--receipt", work / "lost.json", *at)
+        ottla(*retire, code=1, says="older backup")
+        ottla(*retire, "--yes")
+        ottla("erase", "--order", 2, "--receipt", work / "secret.json", *at, says="erase 1 key from topic secret")
+        assert [it[2] for it in clients.read("plain")] == [b"carol", b"dave"]
+        assert "secret" in ottla("encryption", "status", *at) and "plain" in ottla("erase", "--list", *at)
+    plain, secret = (("verify", "--receipt", work / f"{it}.json", *settings_of(broker)) for it in ("plain", "secret"))
+    ottla(*plain, broker.data, says="proved")
+    ottla(*secret, broker.data, says="proved")
+    backup = (work / "backup", "--key-ring", broker.data / "key-ring")
+    ottla(*plain, *backup, code=1, says="partition 0: 2 erased records")
+    assert json.loads(ottla(*secret, *backup, "--json"))["directories"]["closed"] > 0
+    ottla("verify", "--receipt", work / "secret.json", work / "backup", code=2, says="ottla.encryption.root.key")
+    for path, stored in old_packs.items():
+        path.write_bytes(stored)
+    ottla(*plain, broker.data, code=1, says="packs/")
+    assert json.loads(ottla(*secret, "--json"))["tier"]["closed"] > 0
+    for number, path in enumerate((work / "backup").rglob("*")):
+        if path.is_file() and PLANTED + b"alice" in path.read_bytes():
+            shutil.copy(path, broker.data / "records" / f"left-{number}")
+    ottla(*plain, broker.data, code=1, says="bytes that no log has: 2 erased records")
+
+
+if __name__ == "__main__":
+    CASES = (folder, s3, encrypted_on_other_nodes, interrupted, receipt)
+    sys.exit(run_cases({case.__name__: case for case in CASES}, {}))

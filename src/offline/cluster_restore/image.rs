@@ -1,0 +1,72 @@
+//! The metadata of a restored cluster.
+//!
+//! Invariants: it follows from the restore point and the plan alone, so every node finds the same. Epochs, offsets and
+//! producer ids continue as after `ottla recover`, far above what the lost cluster can have used. Every replica may
+//! lead, since all are loaded alike. Pure.
+
+use std::collections::BTreeSet;
+
+use super::placement::ReplicaPlaces;
+use super::plan::RestorePlan;
+use ottla_base::ids::{BrokerId, TopicIdPartition};
+use ottla_facts::balancing::DRAIN_BROKERS;
+use ottla_metadata::tier::{RemoteKind, RemoteLog, TierRecord};
+use ottla_metadata::{
+    Broker, CORDONED_DIRS, ClusterImage, MetadataRecord, PartitionRegistration, Recovery, ResourceKind, directory,
+};
+
+/// The image with which the cluster starts again. `kraft_version` fits the settings of its controllers.
+pub(super) fn restored_image(
+    before: &ClusterImage,
+    plan: &RestorePlan,
+    kraft_version: i16,
+) -> Result<ClusterImage, String> {
+    let mut places = ReplicaPlaces::new(&old_brokers(before), &plan.brokers);
+    let mut records = Vec::new();
+    for record in before.records() {
+        records.push(match record {
+            MetadataRecord::ControllerClaim { .. } | MetadataRecord::RegisterBroker(_) => continue,
+            MetadataRecord::Config { kind, name, key, .. } if is_left_behind(kind, &name, &key, plan) => continue,
+            MetadataRecord::Partition { topic, index, registration } => {
+                let replicas = places.replicas(&registration);
+                let registration = PartitionRegistration {
+                    directories: vec![directory::UNASSIGNED; replicas.len()],
+                    isr: replicas.clone(),
+                    leader: replicas.first().copied(),
+                    replicas,
+                    leader_epoch: registration.leader_epoch,
+                    partition_epoch: registration.partition_epoch,
+                    ..PartitionRegistration::default()
+                };
+                MetadataRecord::Partition { topic, index, registration }
+            }
+            other => other,
+        });
+    }
+    let brokers = plan.brokers.iter().zip(before.index.next_offset..);
+    records.extend(brokers.map(|(id, epoch)| MetadataRecord::RegisterBroker(Broker { epoch, ..Broker::plain(id.0) })));
+    let drafts = before.tier.logs().filter(|((kind, _), _)| *kind == RemoteKind::Draft);
+    records.extend(drafts.map(|(id, _)| MetadataRecord::Tier(TierRecord::Remove { id })));
+    records.push(MetadataRecord::Tier(TierRecord::Owner(plan.owner)));
+    let placed = ClusterImage::default().try_replay(&records).map_err(|misfit| misfit.to_string())?;
+    let (node, id, now_ms) = (plan.voter, plan.owner.token, plan.begun_ms);
+    let recovery = Recovery { node, directories: Vec::new(), kraft_version, is_alone: false, id, now_ms };
+    recovery.image(&ClusterImage { index: before.index, ..placed })
+}
+
+/// The brokers of the lost cluster.
+pub(super) fn old_brokers(image: &ClusterImage) -> BTreeSet<BrokerId> {
+    image.brokers.iter().map(|broker| broker.id).collect()
+}
+
+/// What the bucket has of a partition.
+pub(super) fn in_bucket(image: &ClusterImage, id: TopicIdPartition) -> Option<(RemoteKind, &RemoteLog)> {
+    [RemoteKind::Tiered, RemoteKind::Copy].into_iter().find_map(|kind| Some((kind, image.tier.log((kind, id))?)))
+}
+
+/// True for a setting that is about old brokers, their directories, or moves between them.
+fn is_left_behind(kind: ResourceKind, name: &str, key: &str, plan: &RestorePlan) -> bool {
+    let is_gone = name.parse().is_ok_and(|id| !plan.nodes.contains(&BrokerId(id)));
+    let is_of_brokers = is_gone || name.starts_with("balancer") || [CORDONED_DIRS, DRAIN_BROKERS].contains(&key);
+    (kind == ResourceKind::Broker && is_of_brokers) || key.ends_with(".replication.throttled.replicas")
+}

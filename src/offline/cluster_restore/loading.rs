@@ -1,0 +1,157 @@
+//! Makes the log of one replica from what the bucket has of its partition.
+//!
+//! Invariants: all replicas get the same batches, also those that are added here. No transaction is open at the end of
+//! a log, and no record is loaded that an order erases. One run is in memory at a time.
+
+use std::ops::ControlFlow;
+use std::time::Duration;
+
+use bytes::Bytes;
+
+use super::image::in_bucket;
+use super::journals::{JournalState, RestoredEnds};
+use crate::kafka::TransferProgress;
+use ottla_base::env::Env;
+use ottla_base::ids::{LeaderEpoch, Offset, ProducerId, TopicIdPartition, WallMillis};
+use ottla_metadata::tier::{RemoteKind, RemoteLog, Run};
+use ottla_metadata::{ClusterImage, Topic};
+use ottla_packs::{Packs, RunHead, TierError};
+use ottla_records::clean::AbortedRanges;
+use ottla_records::{BatchBuilder, BatchHeader, EndMarker, Record, RecordChoice, Timestamps};
+use ottla_storage::dirs::DataDir;
+use ottla_storage::log::{FollowerBatches, FollowerRefused, PartitionLog};
+
+/// The pauses before a run is asked for again, in seconds.
+const RETRY_PAUSES_S: [u64; 4] = [1, 2, 5, 15];
+/// Records in one batch of corrections.
+const CORRECTIONS_MAX: usize = 1000;
+
+/// The load of one replica.
+pub(super) struct LogLoad<'a> {
+    pub env: &'a Env,
+    pub packs: &'a Packs,
+    pub image: &'a ClusterImage,
+    pub ends: &'a RestoredEnds,
+    pub progress: &'a TransferProgress,
+    pub target: &'a DataDir,
+    pub topic: &'a Topic,
+    pub id: TopicIdPartition,
+    /// The leader epoch and the time of the batches that are added.
+    pub epoch: LeaderEpoch,
+    pub now_ms: WallMillis,
+    pub segment_ms: i64,
+}
+
+impl LogLoad<'_> {
+    /// Creates the log, and returns its bytes.
+    pub(super) async fn run(&self) -> Result<u64, String> {
+        let mut log = self.target.create_log(self.id, |_| {}).map_err(|failure| failure.0)?;
+        if let Some((kind, remote)) = in_bucket(self.image, self.id) {
+            let start = if kind == RemoteKind::Tiered { remote.end } else { remote.start };
+            if start > 0 {
+                log.restart_at(start, |_| {}).map_err(|failure| failure.0)?;
+            }
+            if kind == RemoteKind::Copy {
+                self.load_copy(&mut log, remote).await?;
+            }
+        }
+        self.target.engine().wait_for_capacity().await;
+        Ok(log.bytes())
+    }
+
+    async fn load_copy(&self, log: &mut PartitionLog, copy: &RemoteLog) -> Result<(), String> {
+        let mut journal = JournalState::of(&self.topic.name);
+        // The producers whose last transaction was aborted by a marker that the copy lacks.
+        let mut aborting = Vec::new();
+        for run in copy.runs.iter() {
+            let (head, blocks) = self.fetch(run).await?;
+            aborting.extend(head.aborted.iter().filter(|it| it.last_offset >= copy.end).map(|it| it.producer_id));
+            let erasures = self.image.orders.erasures(self.id.topic, self.id.partition, run.order);
+            for mut batches in blocks {
+                batches.retain(|batch| BatchHeader::parse(batch).is_ok_and(|it| it.next_offset() > copy.start));
+                erasures.filter_all(&mut batches).map_err(|error| error.to_string())?;
+                if let Some(journal) = &mut journal {
+                    replay(journal, &head, &batches, copy.start)?;
+                }
+                self.append(log, batches.concat().into())?;
+                self.target.engine().wait_for_capacity().await;
+            }
+            self.progress.add(run.bytes as usize);
+            forget_producers(log)?;
+        }
+        self.end_transactions(log, &aborting)?;
+        let corrections = journal.map(|it| it.corrections(&self.image.topics, self.ends)).unwrap_or_default();
+        for records in corrections.chunks(CORRECTIONS_MAX) {
+            let mut batch = BatchBuilder::new(self.now_ms);
+            records.iter().for_each(|(key, value)| batch.push(self.now_ms, Some(key), value.as_deref(), &[]));
+            self.add(log, batch.build())?;
+            self.target.engine().wait_for_capacity().await;
+        }
+        forget_producers(log)
+    }
+
+    async fn fetch(&self, run: &Run) -> Result<(RunHead, Vec<Vec<Bytes>>), String> {
+        let mut pauses = RETRY_PAUSES_S.into_iter();
+        loop {
+            match (self.packs.whole(self.id, run).await, pauses.next()) {
+                (Err(TierError::Unavailable(_)), Some(pause_s)) => self.env.sleep(Duration::from_secs(pause_s)).await,
+                (outcome, _) => return outcome.map_err(|error| error.to_string()),
+            }
+        }
+    }
+
+    /// Only decided transactions reach the bucket, so one that no run calls aborted was committed.
+    fn end_transactions(&self, log: &mut PartitionLog, aborting: &[ProducerId]) -> Result<(), String> {
+        let open = log.producers().iter().filter(|(_, producer)| producer.txn_first_offset.is_some());
+        let mut open: Vec<_> = open.map(|(id, producer)| (id, producer.epoch)).collect();
+        open.sort_unstable();
+        open.into_iter().try_for_each(|(id, epoch)| {
+            let marker = EndMarker { committed: !aborting.contains(&id), coordinator_epoch: 0 };
+            self.add(log, marker.batch(id, epoch, self.now_ms))
+        })
+    }
+
+    /// Appends a new batch.
+    fn add(&self, log: &mut PartitionLog, batch: Bytes) -> Result<(), String> {
+        self.append(log, ottla_records::stamp(batch, log.log_end(), self.epoch, Timestamps::Keep))
+    }
+
+    fn append(&self, log: &mut PartitionLog, batches: Bytes) -> Result<(), String> {
+        let appended = FollowerBatches::check(batches, LeaderEpoch::MAX)
+            .and_then(|batches| log.append_follower(batches, (Offset::MAX, self.now_ms, self.segment_ms), |_| {}));
+        let end = appended.map_err(|refused| match refused {
+            FollowerRefused::Unsound(why) => why,
+            FollowerRefused::Overlap { base, .. } => format!("the copy has offset {base} twice"),
+            FollowerRefused::Storage(_) => {
+                let why = self.target.engine().failure().map_or("the disk is full".into(), |it| it.0);
+                format!("{}: {why}", self.target.path.display())
+            }
+        })?;
+        log.note_high_watermark(end);
+        Ok(())
+    }
+}
+
+/// A producer that has outlived the cluster goes on with a later sequence, which only an unknown one may.
+fn forget_producers(log: &mut PartitionLog) -> Result<(), String> {
+    log.keep_only_producers(|_| false).map_err(|failure| failure.0)
+}
+
+fn replay(journal: &mut JournalState, head: &RunHead, batches: &[Bytes], start: Offset) -> Result<(), String> {
+    let mut aborted = AbortedRanges::default();
+    head.aborted.iter().for_each(|it| aborted.add(it.producer_id, it.first_offset, it.last_offset));
+    for batch in batches {
+        let header = BatchHeader::parse(batch).map_err(|error| error.to_string())?;
+        if header.is_control() || aborted.has(&header) {
+            continue;
+        }
+        let malformed = ottla_records::visit_records(batch, &RecordChoice::since(start), |record: Record| {
+            let replayed = journal.replay(record.key.as_deref().unwrap_or_default(), record.value.as_deref());
+            replayed.map_or_else(ControlFlow::Break, ControlFlow::Continue)
+        });
+        if let Some(why) = malformed.unwrap_or_else(|error| Some(error.to_string())) {
+            return Err(format!("the batch at offset {}: {why}", header.base_offset));
+        }
+    }
+    Ok(())
+}

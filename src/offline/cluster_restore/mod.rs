@@ -1,0 +1,244 @@
+//! `ottla restore-cluster`: the data directories of one node, from the bucket of a cluster that has lost all disks.
+//!
+//! The nodes agree on a restore point (`plan`), from which each computes the same metadata (`image`, `placement`) and
+//! loads its own replicas (`loading`, `journals`). One controller stores the metadata (`writing`).
+//!
+//! Invariants: nothing is written, here or in the bucket, before [`ClusterRestore::carry_out`]. The directories are
+//! marked as unfinished as those of an import are, and no broker starts on them meanwhile. No pack is changed.
+
+mod image;
+mod journals;
+mod loading;
+mod placement;
+mod plan;
+mod statement;
+mod writing;
+
+use std::collections::BTreeSet;
+
+use bytes::Bytes;
+
+use crate::kafka::{TargetDirs, Transfer, UnfinishedMark};
+use image::{old_brokers, restored_image};
+use ottla_base::env::Env;
+use ottla_base::ids::BrokerId;
+use ottla_base::timestamps::timestamp_text;
+use ottla_bucket::Bucket;
+use ottla_encryption::RootKeys;
+use ottla_metadata::ClusterImage;
+use ottla_metadata::tier::TierOwner;
+use ottla_packs::{Packs, RestorePoint};
+use plan::{OpenRestore, RestorePlan, id_list};
+pub use statement::RestoreStatement;
+use writing::NodeWriting;
+
+/// What the command line chooses.
+#[derive(Default)]
+pub struct RestoreChoices {
+    /// Needed only if the bucket holds several clusters.
+    pub cluster_id: Option<String>,
+    /// Empty: those of the restore that is under way, or of the lost cluster.
+    pub brokers: BTreeSet<BrokerId>,
+    pub generation: Option<i64>,
+    /// The bucket is opened read-only.
+    pub is_dry_run: bool,
+}
+
+/// A restore that has been examined and may be carried out.
+pub struct ClusterRestore<'a> {
+    env: &'a Env,
+    transfer: &'a Transfer<'a>,
+    choices: &'a RestoreChoices,
+    packs: Packs,
+    plan: RestorePlan,
+    /// The bytes of the restore point, if this node is the first, and stores the plan.
+    unstored: Option<Bytes>,
+    written_ms: i64,
+    image: ClusterImage,
+}
+
+impl<'a> ClusterRestore<'a> {
+    /// Finds the cluster and its restore point. The error is a sentence for the operator.
+    pub async fn examine(
+        env: &'a Env,
+        transfer: &'a Transfer<'a>,
+        choices: &'a RestoreChoices,
+    ) -> Result<ClusterRestore<'a>, String> {
+        if !choices.is_dry_run {
+            UnfinishedMark::Import.check(transfer)?;
+        }
+        let packs = find_cluster(env, transfer, choices).await?;
+        let (newest, previous) = packs.owner().await.map_err(|error| error.to_string())?;
+        let open = OpenRestore::find(&packs).await?;
+        let next = newest.max(open.as_ref().map_or(0, |open| open.plan.owner.generation)).saturating_add(1);
+        let (bytes, plan) = match joined(open, next, transfer.node(), choices, env.wall_ms())? {
+            Some(open) => (open.point, Some(open.plan)),
+            None => (newest_point(&packs).await?, None),
+        };
+        let RestorePoint { written_ms, image } =
+            packs.decode_restore_point(&bytes).await.map_err(|error| error.to_string())?;
+        let unstored = plan.is_none().then_some(bytes);
+        let owner = TierOwner { generation: next, token: env.random_uuid(), previous, other: None };
+        let plan = plan.map_or_else(|| new_plan(transfer, choices, &image, owner, env.wall_ms()), Ok)?;
+        check_node(transfer, &plan, &image)?;
+        let image = restored_image(&image, &plan, transfer.config.voters().is_empty().into())?;
+        Ok(ClusterRestore { env, transfer, choices, packs, plan, unstored, written_ms, image })
+    }
+
+    /// What to ask the operator; `None` if another node has begun this restore.
+    pub fn question(&self) -> Option<String> {
+        let (cluster, at) = (&self.image.cluster_id, timestamp_text(self.written_ms));
+        let question = format!(
+            "This restores cluster {cluster} as of {at}, and takes its bucket: should it still run, it can upload \
+             nothing more. Is it gone for good?"
+        );
+        self.unstored.is_some().then_some(question)
+    }
+
+    pub fn statement(&self) -> RestoreStatement {
+        RestoreStatement::new(&self.image, &self.plan, self.written_ms)
+    }
+
+    /// Takes the bucket and writes the directories. Returns the statement, and what to do next. It blocks its thread.
+    pub async fn carry_out(mut self) -> Result<(RestoreStatement, String), String> {
+        let (cluster, bytes) = (self.image.cluster_id.to_string(), self.writing().bytes());
+        let targets = TargetDirs::take(self.env, self.transfer, UnfinishedMark::Import, (&cluster, bytes))?;
+        if let Some(point) = &self.unstored
+            && !self.plan.create(&self.packs, point).await?
+        {
+            self = ClusterRestore::examine(self.env, self.transfer, self.choices).await?;
+            if self.unstored.is_some() {
+                return Err("another node was restored at the same time, in a restore of its own".into());
+            }
+        }
+        self.plan.claim(&self.packs).await?;
+        self.writing().write(&targets).await?;
+        targets.finish()?;
+        let left = self.plan.finish(&self.packs, self.transfer.node()).await;
+        let left = left.map_err(|why| format!("this node is restored, but the bucket was not told so: {why}"))?;
+        Ok((self.statement(), self.next_steps(&left)))
+    }
+
+    fn writing(&self) -> NodeWriting<'_> {
+        let ClusterRestore { env, transfer, packs, plan, image, .. } = self;
+        NodeWriting { env, transfer, packs, plan, image }
+    }
+
+    fn next_steps(&self, left: &BTreeSet<BrokerId>) -> String {
+        let (node, voter, config) = (self.transfer.node(), self.plan.voter, self.transfer.config);
+        let mut steps = vec![format!("Node {node} is restored. Start it with the same settings.")];
+        if !left.is_empty() {
+            steps.push(format!("Run this command on the other nodes, too: {}.", id_list(left)));
+        }
+        if node != voter {
+            steps.push(format!("It waits for node {voter}, which has the metadata."));
+        }
+        if node != voter && config.has_role("controller") && config.voters().is_empty() {
+            steps.push("It votes after `kafka-metadata-quorum add-controller`, or by auto-join.".into());
+        }
+        steps.join(" ")
+    }
+}
+
+/// The objects of the cluster that is meant.
+async fn find_cluster(env: &Env, transfer: &Transfer<'_>, choices: &RestoreChoices) -> Result<Packs, String> {
+    let unset = "ottla.tier.url is not set. Give the settings that the node will start with: --config FILE";
+    let bucket = Bucket::open(env, transfer.config)?.ok_or(unset)?;
+    let bucket = if choices.is_dry_run { bucket.read_only() } else { bucket };
+    let root = transfer.config.broker().root_key_source().map(RootKeys::load);
+    let root = root.transpose().map_err(|error| error.to_string())?;
+    let mut found = Vec::new();
+    for cluster in bucket.folders().await.map_err(|error| format!("ottla.tier.url: {error}"))? {
+        let packs = Packs::new(env, bucket.below(&cluster), root.clone());
+        let is_asked = choices.cluster_id.as_ref().is_none_or(|asked| *asked == cluster);
+        if is_asked && !packs.restore_points().await.map_err(|error| error.to_string())?.is_empty() {
+            found.push((cluster, packs));
+        }
+    }
+    if found.len() > 1 {
+        let ids: Vec<_> = found.into_iter().map(|(cluster, _)| cluster).collect();
+        return Err(format!("{bucket} holds several clusters: {}. Name one with --cluster-id", ids.join(", ")));
+    }
+    let whose = choices.cluster_id.as_ref().map_or("any cluster".to_owned(), |id| format!("cluster {id}"));
+    let none = || format!("{bucket} has no restore point of {whose}. ottla.tier.url must be that of the lost cluster");
+    found.pop().map(|(_, packs)| packs).ok_or_else(none)
+}
+
+async fn newest_point(packs: &Packs) -> Result<Bytes, String> {
+    let newest = packs.restore_points().await.map_err(|error| error.to_string())?.pop();
+    packs.get_restore_point(newest.ok_or("the restore point is gone")?).await.map_err(|error| error.to_string())
+}
+
+/// The restore that `node` takes part in; `None` if it begins the generation `next`.
+fn joined(
+    open: Option<OpenRestore>,
+    next: i64,
+    node: BrokerId,
+    choices: &RestoreChoices,
+    now_ms: i64,
+) -> Result<Option<OpenRestore>, String> {
+    let Some(open) = open.filter(|_| choices.generation != Some(next)) else {
+        return match choices.generation.filter(|asked| *asked != next) {
+            Some(asked) => Err(format!("--generation {asked}: no such restore is under way, and the next is {next}")),
+            None => Ok(None),
+        };
+    };
+    let generation = open.plan.owner.generation;
+    let has_brokers = choices.brokers.is_empty() || choices.brokers == open.plan.brokers;
+    let doubt = match choices.generation {
+        Some(asked) if asked != generation => Some(format!("--generation says {asked}")),
+        Some(_) if has_brokers => None,
+        _ => open.doubt(node, &choices.brokers, now_ms),
+    };
+    doubt.map_or(Ok(Some(open)), |why| {
+        Err(format!(
+            "the restore of generation {generation} is not finished, but {why}. Nothing was changed. --generation \
+             {generation} joins it; --generation {next} begins a new one, which all nodes must then run"
+        ))
+    })
+}
+
+fn new_plan(
+    transfer: &Transfer<'_>,
+    choices: &RestoreChoices,
+    image: &ClusterImage,
+    owner: TierOwner,
+    begun_ms: i64,
+) -> Result<RestorePlan, String> {
+    let (node, config) = (transfer.node(), transfer.config);
+    let brokers = match choices.brokers.is_empty() {
+        _ if config.is_alone() && choices.brokers.iter().any(|id| *id != node) => {
+            return Err("--brokers names others, but the settings make this node a cluster of its own".into());
+        }
+        true if config.is_alone() => BTreeSet::from([node]),
+        true => old_brokers(image),
+        false => choices.brokers.clone(),
+    };
+    let named = config.voters().into_iter().chain(config.initial_controllers()).map(|(id, ..)| BrokerId(id));
+    let controllers: Vec<BrokerId> = config.has_role("controller").then_some(node).into_iter().chain(named).collect();
+    let voter = *controllers.first().ok_or("the settings name no controller by its id. Restore a controller first")?;
+    let nodes = brokers.iter().copied().chain(controllers).collect();
+    Ok(RestorePlan { owner, begun_ms, brokers, nodes, voter })
+}
+
+fn check_node(transfer: &Transfer<'_>, plan: &RestorePlan, image: &ClusterImage) -> Result<(), String> {
+    let (node, config, brokers) = (transfer.node(), transfer.config, id_list(&plan.brokers));
+    if config.has_role("broker") != plan.brokers.contains(&node) || plan.brokers.is_empty() {
+        let is = if config.has_role("broker") { "a" } else { "no" };
+        return Err(format!(
+            "node {node} is {is} broker, and the restore is for the brokers {brokers}. Name the node.id of every \
+             broker of the new cluster: --brokers 1,2,3"
+        ));
+    }
+    if !plan.nodes.contains(&node) {
+        return Err(format!("node {node} needs no restore: `ottla storage format` lets it join the restored cluster"));
+    }
+    if node == plan.voter && !config.has_role("controller") {
+        return Err(format!("process.roles: node {node} is to get the metadata, and must be a controller"));
+    }
+    let is_unknown = |(name, level): &(&str, i16)| transfer.supported.get(*name).is_none_or(|(_, max)| level > max);
+    match image.features.iter().find(is_unknown) {
+        Some((name, level)) => Err(format!("the cluster has level {level} of the feature {name}: use a newer release")),
+        None => Ok(()),
+    }
+}

@@ -1,0 +1,128 @@
+//! What a restore brings back and what is missing, for people and as JSON. Pure.
+
+use std::fmt;
+
+use serde::Serialize;
+
+use super::image::in_bucket;
+use super::plan::RestorePlan;
+use ottla_base::ids::{BrokerId, Offset, TopicIdPartition, WallMillis, internal_topics};
+use ottla_base::phrases::{byte_size, counted, printable};
+use ottla_base::timestamps::timestamp_text;
+use ottla_metadata::tier::RemoteKind;
+use ottla_metadata::{ClusterImage, Topic};
+
+/// The partitions of a topic whose offsets the text names.
+const NAMED_MAX: usize = 12;
+
+const MISSING: &str = "\
+Missing:
+  records from these ends on; new records get their offsets
+  changes after the restore point: topics, settings, users, ACLs, commits of groups, and erasures, which you must order
+    again
+  transactions may be torn, because each partition ends on its own: a committed one may lack a part. None stays open,
+    and transactional producers must be started again
+  groups that had read past an end go on at that end; others may get records a second time";
+
+/// The outcome of a restore for the whole cluster.
+#[derive(Debug, Serialize)]
+pub struct RestoreStatement {
+    cluster_id: String,
+    generation: i64,
+    restore_point_ms: WallMillis,
+    brokers: Vec<BrokerId>,
+    acls: usize,
+    scram_credentials: usize,
+    orders: u32,
+    topics: Vec<RestoredTopic>,
+}
+
+#[derive(Debug, Serialize)]
+struct RestoredTopic {
+    name: String,
+    /// `tier`, `copy` or `nothing`.
+    source: &'static str,
+    bytes: u64,
+    newest_record_ms: Option<WallMillis>,
+    partitions: Vec<RestoredOffsets>,
+}
+
+#[derive(Debug, Default, Serialize)]
+struct RestoredOffsets {
+    start: Offset,
+    end: Offset,
+}
+
+impl RestoreStatement {
+    pub(super) fn new(image: &ClusterImage, plan: &RestorePlan, restore_point_ms: WallMillis) -> RestoreStatement {
+        RestoreStatement {
+            cluster_id: image.cluster_id.to_string(),
+            generation: plan.owner.generation,
+            restore_point_ms,
+            brokers: plan.brokers.iter().copied().collect(),
+            acls: image.acls.iter().count(),
+            scram_credentials: image.scram_credentials.iter().count(),
+            orders: image.orders.latest(),
+            topics: image.topics.iter().map(|topic| RestoredTopic::of(image, topic)).collect(),
+        }
+    }
+}
+
+impl RestoredTopic {
+    fn of(image: &ClusterImage, topic: &Topic) -> RestoredTopic {
+        let ids = (0..).zip(&topic.partitions).map(|(partition, _)| TopicIdPartition { topic: topic.id, partition });
+        let found: Vec<_> = ids.map(|id| in_bucket(image, id)).collect();
+        let logs = || found.iter().flatten().map(|(_, log)| log);
+        let source = match found.iter().flatten().next() {
+            Some((RemoteKind::Tiered, _)) => "tier",
+            Some(_) => "copy",
+            None => "nothing",
+        };
+        let offsets = found.iter().map(|it| it.map(|(_, log)| RestoredOffsets { start: log.start, end: log.end }));
+        RestoredTopic {
+            name: topic.name.to_string(),
+            source,
+            bytes: logs().map(|log| log.bytes).sum(),
+            newest_record_ms: logs().flat_map(|log| log.runs.iter()).map(|run| run.max_timestamp).max(),
+            partitions: offsets.map(Option::unwrap_or_default).collect(),
+        }
+    }
+}
+
+impl fmt::Display for RestoredTopic {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let how = if self.source == "tier" { "read from the tier" } else { "loaded from its copy" };
+        write!(f, "{}: {}, {how}", printable(&self.name), byte_size(self.bytes))?;
+        if let Some(at_ms) = self.newest_record_ms {
+            write!(f, ", newest record {}", timestamp_text(at_ms))?;
+        }
+        if internal_topics::is_internal(&self.name) {
+            return Ok(());
+        }
+        write!(f, "\n    offsets by partition:")?;
+        self.partitions.iter().take(NAMED_MAX).try_for_each(|it| write!(f, " {}..{}", it.start, it.end))?;
+        match self.partitions.len().saturating_sub(NAMED_MAX) {
+            0 => Ok(()),
+            more => write!(f, " and {more} more (see --json)"),
+        }
+    }
+}
+
+impl fmt::Display for RestoreStatement {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let RestoreStatement { cluster_id, generation, topics, .. } = self;
+        let brokers = self.brokers.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ");
+        writeln!(f, "Cluster {}, generation {generation}, on the brokers {brokers}.", printable(cluster_id))?;
+        writeln!(f, "Restored, as of {}:", timestamp_text(self.restore_point_ms))?;
+        let (acls, users) = (counted(self.acls, "ACL"), counted(self.scram_credentials, "SCRAM credential"));
+        let (count, orders) = (counted(topics.len(), "topic"), counted(self.orders, "order"));
+        writeln!(f, "  {count} with ids and settings, {acls}, {users}, {orders}")?;
+        let (empty, found): (Vec<_>, Vec<_>) = topics.iter().partition(|topic| topic.source == "nothing");
+        found.iter().try_for_each(|topic| writeln!(f, "  {topic}"))?;
+        if !empty.is_empty() {
+            writeln!(f, "These topics have nothing in the bucket, and come back empty, at offset 0:")?;
+            empty.iter().try_for_each(|topic| writeln!(f, "  {}", printable(&topic.name)))?;
+        }
+        f.write_str(MISSING)
+    }
+}

@@ -1,0 +1,186 @@
+//! The proof for data directories and backups: first the logs of the topic, then every byte of every file.
+//!
+//! A plain batch that no row points to does not say whose it was. If it has an erased key, it is a finding unless a log
+//! here still has the same batch, and so is known to be another topic's, or was counted already.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use bytes::Bytes;
+
+use super::loose_batches::visit_batches;
+use super::{ErasureClaim, Proof, count};
+use crate::directory;
+use crate::kafka::at;
+use ottla_base::ids::{Offset, TopicIdPartition};
+use ottla_encryption::{KeyError, KeyRing, KeySettings};
+use ottla_records::BatchHeader;
+use ottla_storage::dirs::Identity;
+use ottla_storage::engine::Frozen;
+use ottla_storage::envelope;
+use ottla_storage::findings::Severity;
+use ottla_storage::keys::{self, Family, LogNumber, RowKind};
+use ottla_storage::state::LogState;
+
+/// The base offset and the CRC of a stored batch.
+type BatchMark = (Offset, u32);
+
+/// The search of one data directory.
+struct DirectorySearch<'a> {
+    claim: &'a ErasureClaim,
+    path: &'a Path,
+    ring: Option<&'a KeyRing>,
+    frozen: Frozen,
+    logs: BTreeMap<LogNumber, TopicIdPartition>,
+}
+
+/// Searches the data directories of stopped nodes, or backups, and adds to `read_bytes` as it goes. The error says why
+/// that is not possible.
+pub fn prove_directories(
+    claim: &ErasureClaim,
+    paths: &[PathBuf],
+    keys: &KeySettings,
+    read_bytes: &AtomicU64,
+) -> Result<Proof, String> {
+    let (paths, mut proof) = (directory::directories(paths)?, Proof::default());
+    for (path, ring) in paths.iter().zip(directory::rings(&paths, keys)?) {
+        let _lock = directory::lock(path)?;
+        if let Some(other) = Identity::read(path)?.filter(|identity| identity.cluster_id != claim.cluster_id) {
+            return Err(at(path)(format!("is of cluster {}, the receipt of {}", other.cluster_id, claim.cluster_id)));
+        }
+        let kept = claim.destroyed_keys.iter().filter(|id| ring.as_ref().is_some_and(|ring| ring.key(**id).is_ok()));
+        proof.findings.extend(kept.map(|id| at(path)(format!("its key ring still has the key {id:016x}"))));
+        if path.join("records").is_dir() {
+            let search = DirectorySearch::open(claim, path, ring.as_ref()).map_err(at(path))?;
+            let live = search.search_logs(&mut proof).map_err(at(path))?;
+            search.search_files(&live, read_bytes, &mut proof).map_err(at(path))?;
+        }
+    }
+    Ok(proof)
+}
+
+impl<'a> DirectorySearch<'a> {
+    fn open(claim: &'a ErasureClaim, path: &'a Path, ring: Option<&'a KeyRing>) -> Result<DirectorySearch<'a>, String> {
+        let (mut findings, mut logs, mut is_sound) = (Vec::new(), BTreeMap::new(), true);
+        let frozen = Frozen::open(&path.join("records"), false, &mut findings).map_err(|failure| failure.0)?;
+        let scanned = frozen.scan(Family::State, keys::kind_range(RowKind::Log), &mut |row| {
+            let log = keys::log_of(row.key).zip(LogState::decode(row.value).map(|state| state.id));
+            is_sound = log.is_some();
+            logs.extend(log);
+            is_sound
+        });
+        scanned.map_err(|failure| failure.0)?;
+        if !is_sound || findings.iter().any(|finding| finding.severity == Severity::Damage) {
+            return Err("is damaged: see ottla verify without --receipt".into());
+        }
+        Ok(DirectorySearch { claim, path, ring, frozen, logs })
+    }
+
+    /// Returns the batches that the logs of the topic have.
+    fn search_logs(&self, proof: &mut Proof) -> Result<BTreeSet<BatchMark>, String> {
+        let mut live = BTreeSet::new();
+        for (number, id) in self.logs.iter().filter(|(_, id)| id.topic == self.claim.topic) {
+            let mut records = 0;
+            self.visit_log(*number, 0..Offset::MAX, &mut |header, stored| {
+                live.insert(mark_of(header));
+                match envelope::open(self.ring, *id, stored) {
+                    Ok(batch) => {
+                        proof.opened += 1;
+                        records += self.claim.count_in(*id, &batch)?;
+                    }
+                    Err(KeyError::Retired(_)) => proof.closed += 1,
+                    Err(why) => return Err(why.to_string()),
+                }
+                Ok(())
+            })
+            .map_err(|why| format!("partition {}: {why}", id.partition))?;
+            proof.places += 1;
+            proof.note(format_args!("{}: partition {}", self.path.display(), id.partition), records);
+        }
+        Ok(live)
+    }
+
+    /// Searches the bytes that are not among the `live` batches.
+    fn search_files(
+        &self,
+        live: &BTreeSet<BatchMark>,
+        read_bytes: &AtomicU64,
+        proof: &mut Proof,
+    ) -> Result<(), String> {
+        let passed = |bytes| _ = read_bytes.fetch_add(bytes, Ordering::Relaxed);
+        for file in files_below(&self.path.join("records")).map_err(|error| error.to_string())? {
+            let mut suspects = Vec::new();
+            let mut visit = |header: &BatchHeader, stored: Bytes| {
+                if !live.contains(&mark_of(header)) {
+                    suspects.extend(Some((mark_of(header), self.count_loose(stored))).filter(|it| it.1 > 0));
+                }
+            };
+            visit_batches(&file, self.claim.widest.end(), &passed, &mut visit).map_err(at(&file))?;
+            let mut records = 0;
+            for (mark, count) in suspects {
+                records += if self.is_in_a_log(mark)? { 0 } else { count };
+            }
+            proof.note(format_args!("{}: bytes that no log has", file.display()), records);
+        }
+        Ok(())
+    }
+
+    /// The erased records in a batch of which the partition is not known. An envelope opens only in its own.
+    fn count_loose(&self, stored: Bytes) -> u64 {
+        let Some(key) = envelope::key_id(&stored) else { return count(&self.claim.widest, &stored).unwrap_or(0) };
+        let topic = self.claim.topic;
+        let of_topic = self.ring.and_then(|ring| ring.writing_key(topic, ring.generation_of(key)?));
+        let partitions = if of_topic.is_some_and(|it| it.id() == key) { self.claim.erasures.len() } else { 0 };
+        let mut ids = (0..).take(partitions).map(|partition| TopicIdPartition { topic, partition });
+        let opened = ids.find_map(|id| Some((id, envelope::open(self.ring, id, stored.clone()).ok()?)));
+        opened.and_then(|(id, batch)| self.claim.count_in(id, &batch).ok()).unwrap_or(0)
+    }
+
+    fn is_in_a_log(&self, mark: BatchMark) -> Result<bool, String> {
+        let mut is_found = false;
+        for number in self.logs.keys() {
+            self.visit_log(*number, mark.0..mark.0 + 1, &mut |header, _| {
+                is_found |= mark_of(header) == mark;
+                Ok(())
+            })?;
+        }
+        Ok(is_found)
+    }
+
+    /// Visits the stored batches of a log that begin at these offsets.
+    fn visit_log(
+        &self,
+        number: LogNumber,
+        offsets: std::ops::Range<Offset>,
+        visit: &mut dyn FnMut(&BatchHeader, Bytes) -> Result<(), String>,
+    ) -> Result<(), String> {
+        let mut outcome = Ok(());
+        let range = (keys::batch(number, offsets.start), keys::batch(number, offsets.end));
+        let scanned = self.frozen.scan(Family::Batches, range, &mut |row| {
+            let stored = row.batch().ok_or("a row is malformed".to_owned()).and_then(|it| self.frozen.read(it));
+            outcome = stored.and_then(|stored| match BatchHeader::parse(&stored) {
+                Ok(header) if ottla_records::crc_matches(&stored) => visit(&header, stored),
+                _ => Err("a batch is damaged: see ottla verify without --receipt".into()),
+            });
+            outcome.is_ok()
+        });
+        outcome.and(scanned.map_err(|failure| failure.0))
+    }
+}
+
+fn mark_of(header: &BatchHeader) -> BatchMark {
+    (header.base_offset, header.crc)
+}
+
+fn files_below(folder: &Path) -> std::io::Result<Vec<PathBuf>> {
+    let mut files = Vec::new();
+    for entry in std::fs::read_dir(folder)? {
+        match entry?.path() {
+            path if path.is_dir() => files.extend(files_below(&path)?),
+            path => files.extend(path.is_file().then_some(path)),
+        }
+    }
+    files.sort();
+    Ok(files)
+}

@@ -1,0 +1,79 @@
+//! Finds batches in any file, whether or not a row points to them.
+//!
+//! Every file of the engine stores batches verbatim, so a search needs none of its formats: a batch is wherever a
+//! header stands before as many bytes as it says, with the right CRC. A part of a batch is not found.
+
+use std::fs::File;
+use std::io;
+use std::os::unix::fs::FileExt;
+use std::path::Path;
+
+use bytes::Bytes;
+
+use ottla_base::ids::Offset;
+use ottla_records::{BatchHeader, HEADER_BYTES, MAGIC, layout};
+
+const WINDOW_BYTES: usize = 1 << 20;
+/// The bits of a batch's attributes that have a meaning.
+const ATTRIBUTES: i16 = 0x7f;
+
+/// Calls `visit` with each whole batch in a file that begins below the offset `end`, and `passed` with the bytes of the
+/// file as they are read.
+pub(super) fn visit_batches(
+    path: &Path,
+    end: Offset,
+    passed: &dyn Fn(u64),
+    visit: &mut dyn FnMut(&BatchHeader, Bytes),
+) -> io::Result<()> {
+    let file = File::open(path)?;
+    let (length, mut start) = (file.metadata()?.len(), 0);
+    let mut window = Vec::new();
+    while length - start >= HEADER_BYTES as u64 {
+        window.resize((length - start).min(WINDOW_BYTES as u64) as usize, 0);
+        file.read_exact_at(&mut window, start)?;
+        let mut at = 0;
+        while let Some(head) = window.get(at..at + HEADER_BYTES) {
+            let position = start + at as u64;
+            let fits = |it: &BatchHeader| is_plausible(it, end) && it.size_bytes() as u64 <= length - position;
+            let header = (head[layout::MAGIC] == MAGIC as u8).then(|| BatchHeader::parse(head).ok());
+            at += 1;
+            let Some(header) = header.flatten().filter(fits) else { continue };
+            let mut batch = vec![0; header.size_bytes()];
+            file.read_exact_at(&mut batch, position)?;
+            if ottla_records::crc_matches(&batch) {
+                at += batch.len() - 1;
+                visit(&header, batch.into());
+            }
+        }
+        passed(at as u64);
+        start += at as u64;
+    }
+    Ok(())
+}
+
+/// Spares the CRC for nearly all bytes that only look like a header.
+fn is_plausible(header: &BatchHeader, end: Offset) -> bool {
+    let counts = 1..=header.last_offset_delta.saturating_add(1);
+    (0..end).contains(&header.base_offset)
+        && header.attributes & !ATTRIBUTES == 0
+        && counts.contains(&header.records_count)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use ottla_records::{BatchBuilder, Timestamps, stamp};
+
+    #[test]
+    fn a_batch_is_found_wherever_it_lies() {
+        let mut builder = BatchBuilder::new(1);
+        builder.push(1, Some(b"key"), Some(&[2; 300]), &[]);
+        let (batch, file) = (stamp(builder.build(), 7, 0, Timestamps::Keep), tempfile::NamedTempFile::new().unwrap());
+        for before in [0, WINDOW_BYTES - 200, WINDOW_BYTES - HEADER_BYTES + 1, WINDOW_BYTES] {
+            std::fs::write(&file, [&vec![0; before][..], &batch, &batch[..100], &batch].concat()).unwrap();
+            let mut found = Vec::new();
+            visit_batches(file.path(), 8, &|_| {}, &mut |_, batch| found.push(batch)).unwrap();
+            assert_eq!(found, [batch.clone(), batch.clone()]);
+        }
+    }
+}

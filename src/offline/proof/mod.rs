@@ -1,0 +1,92 @@
+//! `ottla verify --receipt`: does anything that can still be opened hold a record that an order erased?
+//!
+//! Invariants: nothing is written. Only the receipt says what to look for, never the metadata of what is examined.
+//! Bytes count as closed only if their key is known to be destroyed; whatever else cannot be read is a finding.
+
+mod directories;
+mod loose_batches;
+mod tier;
+
+use bytes::Bytes;
+
+pub use directories::prove_directories;
+use ottla_base::ids::{KafkaUuid, TopicId, TopicIdPartition};
+use ottla_base::phrases::counted;
+use ottla_facts::orders::{OrderFacts, OrderedEnd, from_hex};
+use ottla_records::{Erasure, Erasures, RemovedRecords};
+pub use tier::prove_tier;
+
+/// What a receipt says is gone.
+pub struct ErasureClaim {
+    cluster_id: String,
+    topic: TopicId,
+    /// By partition.
+    erasures: Vec<Erasures>,
+    /// Whatever any partition lost, for bytes of which the partition is not known.
+    widest: Erasures,
+    destroyed_keys: Vec<u64>,
+}
+
+/// What was found in data directories, or in the tier.
+#[derive(Default, Debug)]
+pub struct Proof {
+    /// The logs of the topic, or the objects.
+    pub places: u64,
+    /// The batches of the topic that were opened.
+    pub opened: u64,
+    /// The batches, or the runs, whose key is destroyed.
+    pub closed: u64,
+    /// What speaks against the receipt.
+    pub findings: Vec<String>,
+}
+
+impl ErasureClaim {
+    /// The error says why the order of a receipt cannot be proved.
+    pub fn new(cluster_id: &str, order: &OrderFacts) -> Result<ErasureClaim, String> {
+        if order.keys == 0 {
+            return Err(format!("order {} erases no records", order.id));
+        }
+        if order.hashes.is_empty() {
+            return Err("it lacks the hashes of the keys. Get it again as a user with Delete on the topic".into());
+        }
+        let read = || {
+            let mut hashes: Vec<u128> = order.hashes.iter().map(|hash| from_hex(hash)).collect::<Option<_>>()?;
+            hashes.sort_unstable();
+            let is_whole = hashes.len() == order.keys && order.ends.iter().zip(0..).all(|(it, at)| it.partition == at);
+            let (end, epoch) = (order.ends.iter().map(|it| it.end).max()?, order.ends.iter().map(|it| it.epoch).max()?);
+            let widest = Erasure { order: order.id, salt: from_hex(&order.salt)?, hashes: hashes.into(), end, epoch };
+            let up_to =
+                |&OrderedEnd { end, epoch, .. }| Erasures::from_iter([Erasure { end, epoch, ..widest.clone() }]);
+            let work = order.nodes.iter().map(|(_, work)| work).chain(&order.tier);
+            Some(ErasureClaim {
+                cluster_id: cluster_id.to_owned(),
+                topic: KafkaUuid::parse(&order.topic_id).filter(|_| is_whole)?,
+                erasures: order.ends.iter().map(up_to).collect(),
+                widest: Erasures::from_iter([widest.clone()]),
+                destroyed_keys: work.flat_map(|work| work.keys_destroyed.iter().copied()).collect(),
+            })
+        };
+        read().ok_or_else(|| "it is damaged: its topic, salt, hashes or ends cannot be read".into())
+    }
+
+    /// How many erased records a plain batch of a partition holds.
+    fn count_in(&self, id: TopicIdPartition, batch: &Bytes) -> Result<u64, String> {
+        let erasures = usize::try_from(id.partition).ok().and_then(|index| self.erasures.get(index));
+        erasures.map_or(Ok(0), |erasures| count(erasures, batch))
+    }
+}
+
+impl Proof {
+    /// Notes a place in which there are so many erased `records`.
+    fn note(&mut self, place: impl std::fmt::Display, records: u64) {
+        if records > 0 {
+            self.findings.push(format!("{place}: {} can be read", counted(records, "erased record")));
+        }
+    }
+}
+
+fn count(erasures: &Erasures, batch: &Bytes) -> Result<u64, String> {
+    let mut removed = RemovedRecords::new();
+    erasures.filter(batch, &mut removed).map_err(|error| error.to_string())?;
+    Ok(removed.values().sum())
+}
