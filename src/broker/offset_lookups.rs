@@ -15,9 +15,9 @@ pub mod special {
     pub const EARLIEST: i64 = -2;
     /// The first record with the largest timestamp (KIP-734).
     pub const MAX_TIMESTAMP: i64 = -3;
-    /// The first offset on the broker's own disks (KIP-405): the log start, as nothing is tiered.
+    /// The first offset on the broker's own disks (KIP-405).
     pub const EARLIEST_LOCAL: i64 = -4;
-    /// The last offset in remote storage (KIP-1005): there is none.
+    /// The last offset in remote storage (KIP-1005).
     pub const LATEST_TIERED: i64 = -5;
     /// The first offset that is not in remote storage yet (KIP-1023): without remote storage there is none.
     pub const EARLIEST_PENDING_UPLOAD: i64 = -6;
@@ -67,14 +67,15 @@ pub async fn locate(partition: &Partition, lookup: Lookup) -> Result<Option<Loca
         None => (partition.offset_for_epoch(epoch - 1, reader.leader_epoch)?.1, epoch),
     };
     let lagging = reader.isolation != Isolation::LogEnd && epoch_start > offsets.high_watermark;
+    let at = |offset| Located { offset, timestamp: -1, epoch: partition.epoch_at(offset) };
+    let tier = || partition.tier_figures();
     let found = match timestamp {
         special::LATEST if lagging => return Err(ErrorCode::OffsetNotAvailable),
         special::LATEST => return Ok(Some(Located { offset: offsets.bound(reader.isolation), timestamp: -1, epoch })),
-        special::EARLIEST | special::EARLIEST_LOCAL => {
-            let offset = offsets.log_start;
-            return Ok(Some(Located { offset, timestamp: -1, epoch: partition.epoch_at(offset) }));
-        }
-        special::LATEST_TIERED | special::EARLIEST_PENDING_UPLOAD => return Ok(None),
+        special::EARLIEST => return Ok(Some(at(offsets.log_start))),
+        special::EARLIEST_LOCAL => return Ok(Some(at(tier().map_or(offsets.log_start, |tier| tier.local_start)))),
+        special::LATEST_TIERED => return Ok(tier().filter(|tier| tier.runs > 0).map(|tier| at(tier.tier_end - 1))),
+        special::EARLIEST_PENDING_UPLOAD => return Ok(tier().map(|tier| at(tier.tier_end.max(tier.local_start)))),
         special::MAX_TIMESTAMP => partition.offset_of_max_timestamp(reader).await?,
         target => partition.offset_for_timestamp(target, reader).await?,
     };

@@ -154,8 +154,9 @@ impl RunCache {
             }
         }
         visit.read_ahead(next, streak);
-        found.aborted.sort_unstable();
-        found.aborted.dedup();
+        // Two leaders may have known different first offsets of one transaction.
+        found.aborted.sort_unstable_by_key(|it| (it.last_offset, it.first_offset));
+        found.aborted.dedup_by_key(|it| it.last_offset);
         TierRead::Ready(found)
     }
 
@@ -222,8 +223,9 @@ impl CacheVisit<'_> {
         let id = (run.pack, run.position, block.as_ref().map(|(_, index)| *index));
         match self.parts.by_id.get_mut(&id) {
             Some(CachedPart { state: PartState::Failed { is_unreadable }, used, .. }) => {
-                // An error ends a fetch at once, so it is told once for each attempt.
-                if std::mem::take(is_unreadable) {
+                // An error ends a fetch at once, so it is told once for each attempt, and only to a reader of batches.
+                if *is_unreadable {
+                    *is_unreadable = self.reading.bytes_max == 0;
                     return Err(TierRead::Unreadable);
                 }
                 if self.now < *used + RETRY_DELAY {

@@ -237,11 +237,22 @@ impl Fetch {
         let pool = self.env.memory().pool(follower.is_some());
         let read =
             |bytes_max| self.read_round(FetchRound { admitted: admitted.clone(), bytes_max, ..FetchRound::default() });
+        if first && follower.is_none() {
+            self.wait_for_tier().await;
+        }
         let (round, memory) = pool.read((bytes_min, bytes_max), || self.readable_bytes(), read).await;
         // Waiting is of no use if the records are there, and only the room for them is not.
         let is_cut_short = || round.bytes > 0 && self.has_left_records(&round.reads) && self.has_news();
         let is_enough = round.is_urgent || round.bytes >= bytes_min || is_cut_short();
         ((round.reads, memory), is_enough)
+    }
+
+    /// Gives the bucket `remote.fetch.max.wait.ms` for the first partition that needs it, if the fetch would wait less.
+    async fn wait_for_tier(&self) {
+        let waits_anyway = if self.params.bytes_min == 0 { Duration::ZERO } else { self.params.wait_max };
+        if let Some((partition, wanted)) = self.hosted().find(|(it, wanted)| it.is_only_in_tier(wanted.offset)) {
+            partition.wait_for_tier(wanted.offset, waits_anyway).await;
+        }
     }
 
     /// True if one of `reads` ends before the records that its partition had for this fetch.

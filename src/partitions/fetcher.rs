@@ -17,6 +17,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
+use bytes::Bytes;
 use futures_util::FutureExt;
 use kafka_protocol::messages::FetchResponse;
 use tokio::sync::watch;
@@ -34,7 +35,9 @@ use ottla_base::error::ErrorCode;
 use ottla_base::ids::{BrokerId, LeaderEpoch, TopicIdPartition};
 use ottla_config::Config;
 use ottla_metadata::ClusterImage;
+use ottla_packs::TierWork;
 use ottla_peer::{Address, Connector, Peer, PeerFailed};
+use ottla_storage::producers::Producers;
 
 /// When partitions are added, the request under way is abandoned if it takes longer than this.
 const ABANDON_AFTER: Duration = Duration::from_millis(20);
@@ -371,6 +374,7 @@ impl Fetcher {
             self.positions.mark_stale(id);
             let write = match part {
                 LeaderAnswer::Refused(ErrorCode::OffsetOutOfRange) => self.handle_out_of_range(partition, at).await,
+                LeaderAnswer::Refused(ErrorCode::OffsetMovedToTieredStorage) => self.skip_tier(partition, at).await,
                 LeaderAnswer::Refused(code) => Err(FetchFailure::Refused(code)),
                 LeaderAnswer::Diverging(diverging) => {
                     Ok(Some(truncation(partition, at, move |partition| async move {
@@ -455,11 +459,43 @@ impl Fetcher {
         Ok((start > at.from).then(|| truncation(partition, at, restart)))
     }
 
+    /// The next offset is only in the tier: this log restarts behind it, with the producers that the leader knows there
+    /// (Kafka's `TierStateMachine`).
+    async fn skip_tier(
+        &mut self,
+        partition: &Arc<Partition>,
+        at: FetchPosition,
+    ) -> Result<Option<FollowerWrite>, FetchFailure> {
+        let timestamp =
+            if partition.starts_at_tier_end() { messages::PENDING_UPLOAD } else { messages::EARLIEST_LOCAL };
+        let found = self.look_up(partition, &at, timestamp).await.and_then(|(start, field)| {
+            let producers = Producers::decode_all(&field).map_err(FollowerError::Invalid)?;
+            Ok((start, producers))
+        });
+        if let Some(tier) = self.partitions.replication().tier() {
+            tier.meters().count(TierWork::Start, partition.topic_id(), found.is_ok().then_some(0));
+        }
+        // Else the leader's new local start is not on its disk yet, or it has fetched the records back.
+        let (start, producers) = Some(found?).filter(|(start, _)| *start > at.from).ok_or(NOT_YET)?;
+        let restart = move |it: Arc<Partition>| async move { it.restart_with(&at, start, Some(producers)).await };
+        Ok(Some(truncation(partition, at, restart)))
+    }
+
     async fn offset(&mut self, partition: &Partition, at: &FetchPosition, timestamp: i64) -> Result<i64, FetchFailure> {
+        Ok(self.look_up(partition, at, timestamp).await?.0)
+    }
+
+    /// An offset of the leader's log, and the producers before it if the log is tiered.
+    async fn look_up(
+        &mut self,
+        partition: &Partition,
+        at: &FetchPosition,
+        timestamp: i64,
+    ) -> Result<(i64, Bytes), FetchFailure> {
         let peer = self.peer.clone().ok_or(FetchFailure::Refused(ErrorCode::BrokerNotAvailable))?;
         let request = messages::list_offsets(self.node, partition, at.epoch, timestamp);
         let timeout = self.socket_timeout();
-        let answer = peer.call(messages::LIST_OFFSETS_VERSION, &request, timeout).await;
+        let answer = peer.call(messages::list_offsets_version(timestamp), &request, timeout).await;
         let answer = answer.map_err(|failed| {
             tracing::debug!(leader = %self.leader, %failed, "ListOffsets request to leader failed");
             FetchFailure::Refused(ErrorCode::NetworkException)
@@ -499,6 +535,8 @@ fn truncation<F: Future<Output = Result<(), FollowerError>> + Send>(
     });
     FollowerWrite { partition: partition.clone(), at, kind: WriteKind::Exclusive, bytes: 0, done }
 }
+
+const NOT_YET: FetchFailure = FetchFailure::Refused(ErrorCode::OffsetNotAvailable);
 
 /// Why a fetch of a partition failed.
 #[derive(Debug)]

@@ -35,6 +35,7 @@ pub mod share;
 mod stored_logs;
 #[cfg(test)]
 mod test_cluster;
+mod tier_access;
 mod topic_keys;
 mod traffic;
 mod unclaimed;
@@ -60,6 +61,8 @@ pub use partition::appending::{Acks, AppendRefused, Origin, Produced};
 pub use partition::erasing::RewriteTurn;
 pub use partition::following::{FetchPosition, FollowerError};
 pub use partition::reading::{Divergence, Isolation, LogOffsets, OffsetReader, Read, ReadRequest};
+pub use partition::tiered::TierFigures;
+pub use partition::uploading::UploadRange;
 pub use reconciler::{PartitionEvent, Reconciler};
 #[doc(hidden)]
 pub use registration::DirRegistration as DirLife;

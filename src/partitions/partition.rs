@@ -13,6 +13,7 @@ pub(super) mod cleaning;
 mod deleting;
 mod disk_write;
 pub(super) mod erasing;
+mod fetching_back;
 pub(super) mod following;
 pub(super) mod leading;
 mod log_move;
@@ -21,7 +22,10 @@ pub(super) mod moving;
 pub(super) mod reading;
 #[cfg(test)]
 mod tests;
+mod tier_reads;
+pub(super) mod tiered;
 mod topic_settings;
+pub(super) mod uploading;
 
 use std::sync::Arc;
 
@@ -30,6 +34,7 @@ use parking_lot::Mutex;
 
 use self::erasing::Rewriting;
 use self::log_move::LogMove;
+use self::tiered::TierState;
 use super::active_producer::ActiveProducer;
 use super::replicas::Replicas;
 use super::replication::ReplicationContext;
@@ -103,6 +108,8 @@ struct Core {
     rewriting: Rewriting,
     /// Transactions that may begin here, of a leader.
     verifications: Verifications,
+    /// `None` unless the partition is tiered. Its log and `durable_start` then are the local part.
+    tier: Option<Box<TierState>>,
 }
 
 /// A partition that this broker hosts.
@@ -367,6 +374,7 @@ impl Core {
             erasures: Erasures::default(),
             rewriting: Rewriting::Idle,
             verifications: Verifications::default(),
+            tier: None,
         }
     }
 

@@ -1,10 +1,11 @@
-//! What Ottla's brokers add to Kafka's Fetch, so that a follower can fetch while it syncs: tagged fields of private
-//! numbers, which other brokers skip. Pure.
+//! What Ottla's brokers add to Kafka's Fetch and ListOffsets, so that a follower can fetch while it syncs, and start
+//! behind the tier: tagged fields of private numbers, which other brokers skip. Pure.
 //!
 //! Invariant: the fields are read from the requests of followers only, and never acknowledge more than the fetch offset
 //! of the same request does in Kafka.
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
+use kafka_protocol::messages::list_offsets_response::ListOffsetsPartitionResponse;
 use kafka_protocol::messages::{FetchRequest, FetchResponse};
 
 use ottla_base::ids::Offset;
@@ -14,6 +15,13 @@ use ottla_base::ids::Offset;
 pub const DURABLE_ENDS_TAG: u32 = 0x6f74_6d00;
 /// In a request, empty: the fetch offsets are durable ends, and nothing is to be read.
 const SYNC_REPORT_TAG: u32 = DURABLE_ENDS_TAG + 1;
+/// In the answer of ListOffsets for one partition: the producers before that offset.
+pub const PRODUCERS_TAG: u32 = DURABLE_ENDS_TAG + 2;
+
+/// The field with the producers in a leader's answer; empty without it.
+pub(super) fn producers(answer: &ListOffsetsPartitionResponse) -> Bytes {
+    answer.unknown_tagged_fields.get(&(PRODUCERS_TAG as i32)).cloned().unwrap_or_default()
+}
 
 /// The durable ends that a follower's request gives, in the order of its partitions; `None` without the field.
 pub fn durable_ends(request: &FetchRequest) -> Option<impl Iterator<Item = Offset> + use<>> {

@@ -30,8 +30,11 @@ use super::replicas::ActiveBrokers;
 use super::stored_logs::{KnownDirs, StoredLogs};
 use super::unclaimed;
 use ottla_base::env::Env;
-use ottla_base::ids::{KafkaUuid, LeaderEpoch, PartitionIndex, ProducerId, TopicId, TopicIdPartition, TopicName};
+use ottla_base::ids::{
+    KafkaUuid, LeaderEpoch, PartitionIndex, ProducerId, TopicId, TopicIdPartition, TopicName, internal_topics,
+};
 use ottla_config::{Config, TopicSettings};
+use ottla_metadata::tier::Manifest;
 use ottla_metadata::{
     ClusterImage, MirroredTopic, Orders, PartitionRegistration, ProducerIdSpace, ResourceKind, Settings, Topic,
     TopicChanges, Topics, directory,
@@ -77,6 +80,7 @@ pub struct Reconciler {
     topics: Topics,
     settings: Settings,
     orders: Orders,
+    manifest: Manifest,
 }
 
 impl Reconciler {
@@ -119,6 +123,7 @@ impl Reconciler {
             topics: Topics::default(),
             settings: Settings::default(),
             orders: Orders::default(),
+            manifest: Manifest::default(),
         })
     }
 
@@ -159,6 +164,7 @@ impl Reconciler {
                 wanted.insert(id);
                 let partition = self.host(id, &topic.name, registration, &settings);
                 partition.follow_orders(&image.orders);
+                partition.follow_manifest(image);
                 self.give_role(
                     partition,
                     registration,
@@ -168,6 +174,8 @@ impl Reconciler {
             let hosted = self.partitions.of_topic(topic.id).into_iter();
             obsolete.extend(hosted.filter(|partition| !wanted.contains(&partition.id())));
         }
+        let uploaded = image.tier.changed_since(&std::mem::replace(&mut self.manifest, image.tier.clone()));
+        uploaded.into_iter().filter_map(|id| self.partitions.hosted(id).ok()).for_each(|it| it.follow_manifest(image));
         obsolete.iter().for_each(|partition| partition.refuse_as_moved());
         self.delete_partitions(obsolete);
         if topics_changed || !self.has_checked_unclaimed {
@@ -221,6 +229,10 @@ impl Reconciler {
             (settings.cleanup_policy.compact, settings.cleanup_policy.delete) = (false, false);
             settings.ottla_ack_from_memory = false;
         }
+        settings.remote_storage_enable &=
+            defaults.has_tier() && !is_mirror && !internal_topics::is_internal(&topic.name);
+        // A default of this broker may ask for compaction, which would drop tombstones of values that are in the tier.
+        settings.cleanup_policy.compact &= !settings.remote_storage_enable;
         let settings = Arc::new(settings);
         self.configured.insert(topic.id, (made_of, settings.clone()));
         (settings, true)

@@ -61,6 +61,8 @@ struct FollowerState {
     /// `None` until its first fetch.
     offset: Option<Offset>,
     log_start: Offset,
+    /// The leader's log start at its last fetch, which it may be about to follow.
+    told_start: Offset,
     broker_epoch: Option<i64>,
     fetched_ms: u64,
     /// The leader's log end at that fetch.
@@ -430,6 +432,18 @@ impl Replicas {
         active
             .map(|(_, follower)| if follower.offset.is_some() { follower.log_start } else { -1 })
             .fold(log_start, Offset::min)
+    }
+
+    /// Notes the log start that the answer to a follower's fetch has at most.
+    pub fn note_told_start(&mut self, id: BrokerId, log_start: Offset) {
+        self.followers.iter_mut().filter(|(known, _)| **known == id).for_each(|(_, it)| it.told_start = log_start);
+    }
+
+    /// The largest log start that a follower has or is about to have, active or not; `None` until each has fetched in
+    /// this epoch.
+    pub fn latest_log_start(&self) -> Option<Offset> {
+        let start = |follower: &FollowerState| follower.offset.map(|_| follower.log_start.max(follower.told_start));
+        self.followers.iter().try_fold(0, |latest, (_, follower)| Some(start(follower)?.max(latest)))
     }
 
     /// The follower in `candidates` that serves a consumer at `offset` best: the one with the highest offset, of equals

@@ -1,8 +1,8 @@
 //! What all partitions of this broker share: the state of the other brokers, quotas, figures, and queues of partitions
 //! for the tasks that talk to the controller or to the disks.
 
-use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
@@ -12,9 +12,13 @@ use super::move_throttle::MoveThrottle;
 use super::partition_queue::PartitionQueue;
 use super::replicas::ActiveBrokers;
 use super::replication_quota::ReplicationQuota;
+use super::tier_access::TierAccess;
 use super::traffic::RecentTraffic;
 use ottla_base::env::Env;
 use ottla_base::ids::BrokerId;
+use ottla_config::Config;
+use ottla_metadata::Metadata;
+use ottla_packs::Tier;
 
 /// Counters of replication since the start; each as the metric of its name.
 #[derive(Default)]
@@ -67,6 +71,7 @@ pub struct ReplicationContext {
     pub(super) move_throttle: MoveThrottle,
     pub(super) traffic: RecentTraffic,
     active: ArcSwap<ActiveBrokers>,
+    tier: OnceLock<TierAccess>,
 }
 
 impl ReplicationContext {
@@ -82,7 +87,22 @@ impl ReplicationContext {
             move_throttle: MoveThrottle::default(),
             traffic: RecentTraffic::default(),
             active: ArcSwap::default(),
+            tier: OnceLock::new(),
         })
+    }
+
+    /// Gives the partitions their tier, before any is hosted.
+    pub fn use_tier(&self, tier: Tier, metadata: Metadata, config: Arc<ArcSwap<Config>>) {
+        self.tier.get_or_init(|| TierAccess { tier, metadata, config, fetch_quota: ReplicationQuota::default() });
+    }
+
+    /// `None` without `ottla.tier.url`.
+    pub fn tier(&self) -> Option<&Tier> {
+        self.tier_access().map(|access| &access.tier)
+    }
+
+    pub(super) fn tier_access(&self) -> Option<&TierAccess> {
+        self.tier.get()
     }
 
     /// `time` as leaders keep it of their replicas.

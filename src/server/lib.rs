@@ -23,6 +23,7 @@ mod mirrors;
 mod quorum;
 mod restored;
 mod security;
+mod tier;
 mod token_keys;
 mod unsynced;
 mod web_services;
@@ -164,7 +165,7 @@ impl Server {
             Listeners::bind(&env, config.listeners()).await.map_err(|failure| format!("listeners: {failure}"))?;
         let addresses: Vec<_> = listeners.addresses().map(|(name, address)| (name.to_owned(), address)).collect();
         let (data_paths, cluster_id) = (disks.paths(), disks.cluster_id.to_string());
-        let source = backup::BackupSource::of(&disks, &config);
+        let (source, bucket) = (backup::BackupSource::of(&disks, &config), disks.bucket(&env, &config)?);
         let node = BrokerId(config.broker().node_id);
         let shared_config = Arc::new(ArcSwap::from_pointee(config));
         let lag_max = Duration::from_millis(shared_config.load().broker().replica_lag_time_max_ms.max(0) as u64);
@@ -193,6 +194,7 @@ impl Server {
             share_coordinator: ShareCoordinator::new(coordinated(internal_topics::SHARE_GROUP_STATE)),
         }));
         seen(&services);
+        tier::start(&services, bucket, &cluster_id);
         let mut follower = ImageFollower::new(&services, reconciler);
         follower.follow(&metadata.image()).await;
         let settings = follower.settings();

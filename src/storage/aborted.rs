@@ -89,6 +89,11 @@ impl AbortedTransactions {
         self.stored
     }
 
+    /// The row of a transaction was written that is older than all in memory.
+    pub fn note_stored(&mut self) {
+        self.stored = true;
+    }
+
     /// Adds a transaction that was just aborted, then evicts as [`AbortedTransactions::forget_before`] does.
     pub fn add(&mut self, transaction: AbortedTransaction, kept_from: Option<Offset>) {
         self.stored = true;

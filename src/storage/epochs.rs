@@ -80,6 +80,15 @@ impl Epochs {
         changed
     }
 
+    /// Notes that the log starts at `start` now, with batches of `epoch` up to its old start, or with none.
+    pub fn extend_back(&mut self, epoch: Option<LeaderEpoch>, start: Offset) {
+        match (self.entries.first_mut(), epoch) {
+            (Some(first), _) if epoch.is_none_or(|epoch| epoch >= first.epoch) => first.start = start,
+            (_, Some(epoch)) if epoch >= 0 => self.entries.insert(0, EpochStart { epoch, start }),
+            _ => {}
+        }
+    }
+
     /// The largest epoch not above `epoch` and where it ended: the start of the next one, or `log_end` for the
     /// newest. Below the oldest entry: `epoch` itself and the start of the oldest. [`UNDEFINED`] for -1 and for
     /// epochs above the newest.

@@ -4,9 +4,10 @@
 //! the list has one offset, that of the first such record or else the end.
 //! v1: one offset per partition. v2: isolation level. v4: leader epochs, both ways. v5+: an end that is not known yet
 //! is OFFSET_NOT_AVAILABLE instead of LEADER_NOT_AVAILABLE. v6: flexible. v7: largest timestamp. v8: earliest local.
-//! v9: latest tiered. v10: a timeout for remote storage, of which there is none. v11: earliest that is not tiered yet.
+//! v9: latest tiered. v10: a timeout for remote storage. v11: earliest that is not tiered yet.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use futures_util::future::join_all;
 use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
@@ -16,10 +17,12 @@ use kafka_protocol::messages::{ListOffsetsRequest, ListOffsetsResponse};
 use crate::context::Context;
 use crate::reply::Reply;
 use ottla_base::error::ErrorCode;
-use ottla_base::ids::PartitionIndex;
+use ottla_base::ids::{Offset, PartitionIndex};
 use ottla_broker::offset_lookups::{Located, Lookup, is_known, locate, special};
 use ottla_metadata::ClusterImage;
+use ottla_partitions::private_fields::PRODUCERS_TAG;
 use ottla_partitions::{Isolation, OffsetReader};
+use ottla_security::acl::{CLUSTER_NAME, Operation, ResourceType};
 
 const CONSUMER: i32 = -1;
 /// A tool that compares replicas (`ListOffsetsRequest.DEBUGGING_REPLICA_ID`): followers answer it, too.
@@ -29,11 +32,13 @@ const READ_COMMITTED: i8 = 1;
 /// Looks every partition up at once.
 pub async fn handle(ctx: &Context, request: ListOffsetsRequest) -> Reply<ListOffsetsResponse> {
     let image = ctx.services.metadata.image();
+    let timeout_ms = ctx.services.partitions.replication().tier().and(u64::try_from(request.timeout_ms).ok());
     let asked = OffsetLookups {
         ctx,
         image: &image,
         isolation: isolation(*request.replica_id, request.isolation_level),
         leader_only: *request.replica_id != DEBUGGER,
+        timeout: timeout_ms.filter(|ms| *ms > 0).map(Duration::from_millis),
         duplicates: duplicates(&request.topics),
     };
     let topics = join_all(request.topics.iter().map(|topic| asked.topic(topic))).await;
@@ -63,6 +68,8 @@ struct OffsetLookups<'a> {
     image: &'a ClusterImage,
     isolation: Isolation,
     leader_only: bool,
+    /// For lookups that may need the tier, on a broker that has one.
+    timeout: Option<Duration>,
     duplicates: BTreeSet<(&'a str, PartitionIndex)>,
 }
 
@@ -75,9 +82,17 @@ impl OffsetLookups<'_> {
     async fn partition(&self, topic: &str, asked: &ListOffsetsPartition) -> ListOffsetsPartitionResponse {
         let version = self.ctx.request.version;
         let answer = ListOffsetsPartitionResponse::default().with_partition_index(asked.partition_index);
-        match self.locate(topic, asked).await {
+        let located = match self.timeout {
+            Some(timeout) if asked.timestamp >= 0 || asked.timestamp == special::MAX_TIMESTAMP => {
+                let in_time = self.ctx.services.env.timeout(timeout, self.locate(topic, asked)).await;
+                in_time.unwrap_or(Err(ErrorCode::RequestTimedOut))
+            }
+            _ => self.locate(topic, asked).await,
+        };
+        match located {
             Ok(None) => answer,
-            Ok(Some(found)) => answer
+            Ok(Some(found)) => self
+                .with_producers(answer, topic, asked, found.offset)
                 .with_offset(found.offset)
                 .with_timestamp(found.timestamp)
                 .with_leader_epoch(if version >= 4 { found.epoch } else { -1 }),
@@ -85,6 +100,26 @@ impl OffsetLookups<'_> {
                 answer.with_error_code(ErrorCode::LeaderNotAvailable.code())
             }
             Err(code) => answer.with_error_code(code.code()),
+        }
+    }
+
+    /// Adds what a follower needs to start at `offset`, behind the records in the tier.
+    fn with_producers(
+        &self,
+        answer: ListOffsetsPartitionResponse,
+        topic: &str,
+        asked: &ListOffsetsPartition,
+        offset: Offset,
+    ) -> ListOffsetsPartitionResponse {
+        let is_start = matches!(asked.timestamp, special::EARLIEST_LOCAL | special::EARLIEST_PENDING_UPLOAD);
+        let is_follower = self.isolation == Isolation::LogEnd && self.leader_only;
+        if !(is_start && is_follower && self.ctx.may(Operation::ClusterAction, ResourceType::Cluster, CLUSTER_NAME)) {
+            return answer;
+        }
+        let partition = self.ctx.services.hosted_by_name(self.image, topic, asked.partition_index).ok();
+        match partition.filter(|it| it.tier_figures().is_some()).and_then(|it| it.producers_before(offset)) {
+            Some(producers) => answer.with_unknown_tagged_field(PRODUCERS_TAG as i32, producers),
+            None => answer,
         }
     }
 

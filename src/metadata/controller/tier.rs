@@ -16,13 +16,16 @@ use ottla_image::settings::{ResourceKind, SettingMap};
 use ottla_image::tier::{PackId, PackState, RemoteId, RemoteKind, Run, TierKey, TierOwner, TierRecord};
 
 const TIERED: &str = "remote.storage.enable";
+const FETCH_BACK: &str = "ottla.tier.fetch.back";
 
 /// What a broker asks of the manifest.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum TierChange {
-    /// A pack is about to be written, with these keys, which are in the bucket.
+    /// A pack is about to be written, with these keys, which are in the bucket. It has the orders up to
+    /// `order` applied, which must be all.
     Begin {
         pack: PackId,
+        order: u32,
         keys: Vec<(u64, TierKey)>,
     },
     /// The pack is in the bucket, with so many bytes of runs.
@@ -91,7 +94,7 @@ impl ControllerRequest for ChangeTier {
         let (image, now_ms) = (round.image(), self.now_ms);
         let state_of = |pack| image.tier.pack(pack).map(|pack| pack.state);
         let records: Vec<TierRecord> = match self.change {
-            TierChange::Begin { pack, keys } => begin(image, pack, keys)?,
+            TierChange::Begin { pack, order, keys } => begin(image, pack, order, keys)?,
             TierChange::Commit { pack, bytes, uploads, rewrites } => {
                 let is_late =
                     sabotage::on(sabotage::AbandonedPackCommitted) && state_of(pack) == Some(PackState::Abandoned);
@@ -131,13 +134,17 @@ impl ControllerRequest for ChangeTier {
 
 /// The records that delete the tier of a topic whose settings become `next`, if these switch tiering off.
 pub(super) fn on_topic_settings(image: &ClusterImage, topic: &str, next: &SettingMap) -> Vec<MetadataRecord> {
-    let Some(topic) = image.topics.by_name(topic).filter(|_| !is_tiered(next)) else { return Vec::new() };
+    let Some(topic) = image.topics.by_name(topic).filter(|_| !is_on(next, TIERED)) else { return Vec::new() };
     let logs = image.tier.of_topic(RemoteKind::Tiered, topic.id);
     logs.map(|(id, _)| MetadataRecord::Tier(TierRecord::Remove { id })).collect()
 }
 
-fn is_tiered(settings: &SettingMap) -> bool {
-    settings.get(TIERED).is_some_and(|value| value.trim().eq_ignore_ascii_case("true"))
+fn is_on(settings: &SettingMap, key: &str) -> bool {
+    settings.get(key).is_some_and(|value| value.trim().eq_ignore_ascii_case("true"))
+}
+
+fn topic_has(image: &ClusterImage, id: TopicIdPartition, key: &str) -> bool {
+    image.topics.by_id(id.topic).is_some_and(|topic| is_on(&image.settings.of(ResourceKind::Topic, &topic.name), key))
 }
 
 fn refused(why: impl Into<String>) -> ApiError {
@@ -150,19 +157,23 @@ fn decide(round: &mut Round, rule: impl FnOnce(&ClusterImage) -> Option<Vec<Tier
     records.map(|records| round.accept(records.into_iter().map(MetadataRecord::Tier).collect())).is_some()
 }
 
-fn begin(image: &ClusterImage, pack: PackId, keys: Vec<(u64, TierKey)>) -> Result<Vec<TierRecord>, ApiError> {
+fn begin(
+    image: &ClusterImage,
+    pack: PackId,
+    order: u32,
+    keys: Vec<(u64, TierKey)>,
+) -> Result<Vec<TierRecord>, ApiError> {
     if let Some(other) = image.tier.owner.other {
         return Err(refused(format!("another cluster owns the bucket, in generation {other}")));
     }
     if image.tier.pack(pack).is_some() {
         return Err(refused(format!("the pack {pack} exists")));
     }
-    // A key that is retired may be deleted at any time, so it must not come back.
-    let is_usable = |key: &TierKey| {
-        image.topics.by_id(key.topic).is_some() && key.generation >= image.orders.retired_below(key.topic)
-    };
-    let new = keys.into_iter().filter(|(id, key)| image.tier.key(*id).is_none() && is_usable(key));
-    let begun = TierRecord::Pack { id: pack, state: PackState::Begun, order: image.orders.latest(), bytes: 0 };
+    if order != image.orders.latest() {
+        return Err(refused("there is a new order to erase records or to change keys"));
+    }
+    let new = keys.into_iter().filter(|(id, _)| image.tier.key(*id).is_none());
+    let begun = TierRecord::Pack { id: pack, state: PackState::Begun, order, bytes: 0 };
     Ok(new.map(|(id, key)| TierRecord::Key { id, key: Some(key) }).chain([begun]).collect())
 }
 
@@ -170,7 +181,7 @@ fn begin(image: &ClusterImage, pack: PackId, keys: Vec<(u64, TierKey)>) -> Resul
 fn is_led(image: &ClusterImage, (kind, id): RemoteId, epoch: LeaderEpoch) -> bool {
     let Some(topic) = image.topics.by_id(id.topic) else { return false };
     topic.partition(id.partition).is_some_and(|partition| partition.leader_epoch == epoch)
-        && (kind != RemoteKind::Tiered || is_tiered(&image.settings.of(ResourceKind::Topic, &topic.name)))
+        && (kind != RemoteKind::Tiered || topic_has(image, id, TIERED))
 }
 
 /// True if the run lies in `pack`, has all orders of its topic applied, and a key that exists.
@@ -211,7 +222,9 @@ fn change_log(
     let record = match (change, image.tier.log(id)) {
         (LogChange::Start(offset), None) if id.0 == RemoteKind::Tiered && offset >= 0 => open(offset),
         (LogChange::Start(offset), Some(_)) => TierRecord::Start { id, offset },
-        (LogChange::Release(local), Some(log)) if local <= log.start => open(log.start),
+        (LogChange::Release(local), Some(log)) if local <= log.start && topic_has(image, id.1, FETCH_BACK) => {
+            open(log.start)
+        }
         (LogChange::Remove, Some(_)) if id.0 != RemoteKind::Tiered => TierRecord::Remove { id },
         _ => return None,
     };

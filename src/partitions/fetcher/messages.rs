@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use bytes::Bytes;
 use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic, ForgottenTopic, ReplicaState};
 use kafka_protocol::messages::fetch_response::PartitionData;
 use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
@@ -23,11 +24,21 @@ use ottla_config::BrokerSettings;
 /// A version with topic ids, the broker epoch and directory ids. It also has the follower's high watermark, so that the
 /// leader can send a newer one without waiting for records (KIP-1166).
 pub(super) const VERSION: i16 = 18;
-pub(super) const LIST_OFFSETS_VERSION: i16 = 7;
 
 /// Special timestamps of ListOffsets.
 pub(super) const LATEST: i64 = -1;
 pub(super) const EARLIEST: i64 = -2;
+pub(super) const EARLIEST_LOCAL: i64 = -4;
+pub(super) const PENDING_UPLOAD: i64 = -6;
+
+/// The version of ListOffsets in which a follower asks for `timestamp`.
+pub(super) fn list_offsets_version(timestamp: i64) -> i16 {
+    match timestamp {
+        PENDING_UPLOAD => 11,
+        EARLIEST_LOCAL => 8,
+        _ => 7,
+    }
+}
 
 /// A leader's answer for one partition.
 pub(super) enum LeaderAnswer {
@@ -168,14 +179,14 @@ pub(super) fn list_offsets(
     ListOffsetsRequest::default().with_replica_id(WireBrokerId(node.0)).with_topics(vec![topic])
 }
 
-/// The offset in the response to [`list_offsets`].
-pub(super) fn offset(answer: ListOffsetsResponse) -> Result<Offset, ErrorCode> {
+/// The offset in the response to [`list_offsets`], and the field with the producers before it.
+pub(super) fn offset(answer: ListOffsetsResponse) -> Result<(Offset, Bytes), ErrorCode> {
     let mut partitions = answer.topics.into_iter().flat_map(|topic| topic.partitions);
     let partition = partitions.next().ok_or(ErrorCode::UnknownServerError)?;
     let code = ErrorCode::from_code(partition.error_code);
     match code.is_error() || partition.offset < 0 {
         true if code.is_error() => Err(code),
         true => Err(ErrorCode::UnknownServerError),
-        false => Ok(partition.offset),
+        false => Ok((partition.offset, private_fields::producers(&partition))),
     }
 }

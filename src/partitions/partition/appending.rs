@@ -123,7 +123,7 @@ impl AckWait {
         if self.acks == Acks::All {
             partition.check_committed_on_minimum(&core)?;
         }
-        Ok(core.log.as_ref().map_or(-1, |_| core.durable_start))
+        Ok(core.log.as_ref().map_or(-1, |_| core.log_start()))
     }
 }
 

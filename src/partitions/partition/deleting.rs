@@ -8,6 +8,7 @@ use std::sync::Arc;
 use parking_lot::MutexGuard;
 
 use super::disk_write::DiskWrite;
+use super::tiered::local_rules;
 use super::topic_settings::chunk_span;
 use super::{Core, Partition};
 use ottla_base::env::BoxFuture;
@@ -22,6 +23,7 @@ impl Partition {
     /// Raises the log start (DeleteRecords); -1 means the high watermark. Returns the low watermark once every active
     /// replica has deleted what lies below.
     pub async fn delete_records(self: &Arc<Self>, before: Offset) -> Result<Offset, ErrorCode> {
+        let before = self.delete_from_tier(before).await?;
         let (done, reached, low_watermark) = {
             let mut core = self.core.lock();
             core.leading()?;
@@ -31,11 +33,16 @@ impl Partition {
             if before < 0 || before > high_watermark {
                 return Err(ErrorCode::OffsetOutOfRange);
             }
+            if core.tier.is_some() && before > core.log_start() {
+                // The partition has just become tiered, so its start has to rise in the manifest first.
+                return Err(ErrorCode::NotLeaderOrFollower);
+            }
             let done = self.delete_before(&mut core, before)?;
             let low_watermark = core.log.as_ref().map_or(before, PartitionLog::log_start);
+            let log_start = core.remote().map_or(low_watermark, |remote| remote.start);
             let reached = core.waiters.get_or_insert_default().deletions.register(low_watermark);
             self.update_low_watermark(&mut core);
-            (done, reached, low_watermark)
+            (done, reached, log_start)
         };
         done.await?;
         reached.await?;
@@ -77,7 +84,10 @@ impl Partition {
         let number = self.core.lock().log.as_ref().filter(|log| log.directory() == directory)?.number();
         let settings = self.settings();
         let limit = |limit: i64| if settings.cleanup_policy.delete { limit } else { -1 };
-        let (retention_ms, retention_bytes) = (limit(settings.retention_ms), limit(settings.retention_bytes));
+        let (retention_ms, retention_bytes) = match local_rules(&settings) {
+            local if local.delete => (local.retention_ms, local.retention_bytes),
+            _ => (limit(settings.retention_ms), limit(settings.retention_bytes)),
+        };
         let is_compacted = settings.cleanup_policy.compact;
         Some((number, Lifetime { topic: self.id().topic, retention_ms, retention_bytes, is_compacted }))
     }
@@ -92,10 +102,16 @@ impl Partition {
         let done = {
             let mut core = self.core.lock();
             let now_ms = self.env.wall_ms();
-            let high_watermark = core.high_watermark;
-            let Some(log) = core.log.as_mut() else { return };
-            let Some(start) = log.retention_plan(&rules, now_ms, high_watermark) else { return };
-            tracing::info!(partition = %self.name(), log_start = start, "deleting records due to retention");
+            let start = if core.tier.is_some() {
+                let Some(start) = core.local_retention_plan(&settings, now_ms) else { return };
+                tracing::debug!(partition = %self.name(), local_start = start, "deleting local records of a tiered log");
+                start
+            } else {
+                let planned = core.log.as_ref().and_then(|log| log.retention_plan(&rules, now_ms, core.high_watermark));
+                let Some(start) = planned else { return };
+                tracing::info!(partition = %self.name(), log_start = start, "deleting records due to retention");
+                start
+            };
             self.delete_before(&mut core, start)
         };
         if let Ok(done) = done {

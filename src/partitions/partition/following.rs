@@ -23,6 +23,7 @@ use ottla_metadata::PartitionRegistration;
 use ottla_records::BatchHeader;
 use ottla_storage::engine::StorageFailure;
 use ottla_storage::log::{FollowerBatches, FollowerRefused, PartitionLog, TruncationPlan};
+use ottla_storage::producers::Producers;
 
 /// What a follower fetches next, and what its fetch says of its log.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -84,6 +85,7 @@ impl Partition {
         core.replicas = None;
         core.leader = registration.leader;
         core.leader_high_watermark = core.high_watermark;
+        core.tier.iter_mut().for_each(|state| state.leader_start = None);
         core.fail_waits(ErrorCode::NotLeaderOrFollower);
         Some(NewRole::Following(registration.leader_epoch))
     }
@@ -162,6 +164,7 @@ impl Partition {
             core.check_append_position(at)?;
             (core.erasures == erasures).then_some(()).ok_or(FollowerError::Outdated)?;
             core.leader_high_watermark = sent.high_watermark;
+            core.tier.iter_mut().for_each(|state| state.leader_start = Some(sent.log_start));
             core.follow_high_watermark();
             let Some(log) = core.log.as_mut() else { return Err(FollowerError::Outdated) };
             let chunk_ms_max = chunk_span(&self.settings.load());
@@ -259,7 +262,7 @@ impl Partition {
                 );
                 OFFLINE
             })?;
-            if truncation.to() <= self.offsets_if_any().map_or(0, |offsets| offsets.log_start) {
+            if truncation.to() <= self.core.lock().durable_start {
                 return self.restart_at(at, truncation.to()).await;
             }
             let partition = self.clone();
@@ -280,6 +283,38 @@ impl Partition {
 
     /// Deletes the whole log and restarts it at `offset`, because the leader no longer has the next record.
     pub async fn restart_at(self: &Arc<Self>, at: &FetchPosition, offset: Offset) -> Result<(), FollowerError> {
+        self.restart_with(at, offset, None).await
+    }
+
+    /// The same; with `producers`, the records before `offset` are in the tier, and these wrote them.
+    pub(crate) async fn restart_with(
+        self: &Arc<Self>,
+        at: &FetchPosition,
+        offset: Offset,
+        producers: Option<Producers>,
+    ) -> Result<(), FollowerError> {
+        let write = {
+            let mut core = self.core.lock();
+            core.check_position(at)?;
+            if producers.is_some() {
+                tracing::info!(partition = %self.name(), at.from, offset, "starting behind the records in the tier");
+            } else if at.from > 0 {
+                tracing::warn!(
+                    partition = %self.name(), at.from, offset,
+                    "truncating the log fully and starting at the leader's log start offset"
+                );
+            }
+            self.restart_log(&mut core, offset, producers.unwrap_or_default())?
+        };
+        on_disk(write).await
+    }
+
+    pub(super) fn restart_log(
+        self: &Arc<Self>,
+        core: &mut Core,
+        offset: Offset,
+        producers: Producers,
+    ) -> Result<DiskWrite, FollowerError> {
         let partition = self.clone();
         let (done, write) = DiskWrite::after(move |outcome| {
             if outcome.is_ok() {
@@ -287,26 +322,16 @@ impl Partition {
             }
             partition.truncation_written(outcome);
         });
-        {
-            let mut core = self.core.lock();
-            core.check_position(at)?;
-            let Some(log) = core.log.as_mut() else { return Err(FollowerError::Outdated) };
-            log.restart_at(offset, done).map_err(|_| OFFLINE)?;
-            if at.from > 0 {
-                tracing::warn!(
-                    partition = %self.name(), at.from, offset,
-                    "truncating the log fully and starting at the leader's log start offset"
-                );
-            }
-            core.replicas.iter_mut().for_each(|replicas| replicas.start_over(offset, self.now_ms()));
-            core.durable_start = core.durable_start.min(offset);
-            (core.durable_end, core.from_memory_since) = (offset, Offset::MAX);
-            core.high_watermark = offset;
-            core.log_version += 1;
-            core.truncations_under_way += 1;
-            core.wake_fetches();
-        }
-        on_disk(write).await
+        let Some(log) = core.log.as_mut() else { return Err(FollowerError::Outdated) };
+        log.restart_with(offset, producers, done).map_err(|_| OFFLINE)?;
+        core.replicas.iter_mut().for_each(|replicas| replicas.start_over(offset, self.now_ms()));
+        core.durable_start = core.durable_start.min(offset);
+        (core.durable_end, core.from_memory_since) = (offset, Offset::MAX);
+        core.high_watermark = offset;
+        core.log_version += 1;
+        core.truncations_under_way += 1;
+        core.wake_fetches();
+        Ok(write)
     }
 
     fn note_truncation(&self, core: &mut Core, end: Offset) {

@@ -96,6 +96,7 @@ impl Partition {
     fn lead(self: &Arc<Self>, core: &mut Core, registration: &PartitionRegistration) -> Option<NewRole> {
         let epoch = registration.leader_epoch;
         let partition = self.clone();
+        self.rejoin_tier(core, registration.recovering);
         let log = core.log.as_mut()?;
         let (log_end, directory) = (log.log_end(), log.directory());
         // The epochs in the log of a mirror are those of its source.
@@ -201,6 +202,9 @@ impl Partition {
 
     fn note_fetch(&self, core: &mut Core, fetch: &FollowerFetch) {
         let (Some(log), Some(replicas)) = (&core.log, &mut core.replicas) else { return };
+        if core.tier.is_some() {
+            replicas.note_told_start(fetch.id, core.durable_start);
+        }
         if replicas.note_fetch(fetch, log.log_end(), self.now_ms()) {
             // A request that the follower has abandoned may arrive late. Its current session then has to correct this.
             core.wake_end_fetches();

@@ -6,9 +6,11 @@
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 use bytes::Bytes;
 
+use super::tier_reads::{TimeTarget, later_in_time};
 use super::{Core, MirrorMode, Partition};
 use crate::active_producer::ActiveProducer;
 use crate::news::{NewsList, NewsWatch};
@@ -16,6 +18,7 @@ use crate::waiters::FetchWait;
 use ottla_base::error::ErrorCode;
 use ottla_base::ids::{BrokerId, LeaderEpoch, Offset, ProducerId, WallMillis};
 use ottla_base::sabotage;
+use ottla_metadata::tier::RemoteLog;
 use ottla_records::BatchHeader;
 use ottla_storage::aborted::AbortedTransaction;
 use ottla_storage::log::{Batches, ColdRead, FoundRecord, ReadFailure, TimestampLookup};
@@ -127,6 +130,8 @@ pub(super) enum Planned {
     Done(Read),
     /// All but the batches, which are on disk.
     OnDisk(Read, ColdRead),
+    /// All but the batches, which are only in the tier.
+    InTier(Read, RemoteLog),
 }
 
 impl Partition {
@@ -153,6 +158,7 @@ impl Partition {
 
     /// Reads whole batches below the isolation's bound.
     pub async fn read(self: &Arc<Self>, ask: ReadRequest) -> Result<Read, ErrorCode> {
+        self.wait_for_tier(ask.from, Duration::ZERO).await;
         if let Some(read) = self.read_now(&ask) {
             return read;
         }
@@ -181,6 +187,10 @@ impl Partition {
         let hidden = self.core.lock().hidden();
         match self.plan_read(ask) {
             Ok(Planned::OnDisk(..)) => None,
+            Ok(Planned::InTier(read, remote)) => match self.read_tier(read, &remote, ask) {
+                Ok((read, erasures)) => erasures.is_empty().then_some(Ok(read)),
+                Err(code) => Some(Err(code)),
+            },
             Ok(Planned::Done(read)) if read.batches.iter().any(|batch| hidden.may_change(batch)) => None,
             Ok(Planned::Done(read)) => Some(Ok(read)),
             Err(code) => Some(Err(code)),
@@ -198,6 +208,10 @@ impl Partition {
             let directory = self.directory();
             match self.plan_read(ask)? {
                 Planned::Done(read) => return Ok(read),
+                Planned::InTier(read, remote) => {
+                    let (mut read, erasures) = self.read_tier(read, &remote, ask)?;
+                    return erasures.filter_all(&mut read.batches).map(|_| read).map_err(|error| error.code());
+                }
                 Planned::OnDisk(read, work) => {
                     let found = match read.aborted {
                         Some(_) => {
@@ -206,8 +220,9 @@ impl Partition {
                         None => work.run().map(|batches| (batches, None)),
                     };
                     let (batches, aborted) = found.map_err(|failure| self.unreadable(&failure))?;
-                    // An empty result may mean that the log has moved and was deleted in this directory.
-                    if !batches.is_empty() || self.directory() == directory {
+                    // An empty result may mean that the log has moved and was deleted in this directory. And if
+                    // the offset has left the disk meanwhile, the read may have passed over it.
+                    if (!batches.is_empty() || self.directory() == directory) && !self.is_only_in_tier(ask.from) {
                         return Ok(Read { batches, aborted, ..read });
                     }
                 }
@@ -216,7 +231,7 @@ impl Partition {
     }
 
     /// Reports a failed read and returns the error for the client.
-    fn unreadable(&self, failure: &ReadFailure) -> ErrorCode {
+    pub(super) fn unreadable(&self, failure: &ReadFailure) -> ErrorCode {
         if matches!(failure, ReadFailure::Corrupt(_)) {
             self.meters.corrupt_reads.fetch_add(1, Ordering::Relaxed);
         }
@@ -264,7 +279,7 @@ impl Partition {
     pub fn has_news_for(&self, end: Offset, high_watermark: Offset, log_start: Offset) -> bool {
         let core = self.core.lock();
         let news =
-            |offsets: LogOffsets| offsets.high_watermark.min(end) > high_watermark || offsets.log_start > log_start;
+            |offsets: LogOffsets| offsets.high_watermark.min(end) > high_watermark || core.durable_start > log_start;
         core.offsets().is_ok_and(news)
     }
 
@@ -281,42 +296,48 @@ impl Partition {
         target: WallMillis,
         reader: OffsetReader,
     ) -> Result<Option<FoundRecord>, ErrorCode> {
-        self.look_up(reader, move |lookup| lookup.at_or_after(target)).await
+        self.look_up(reader, TimeTarget::AtOrAfter(target)).await
     }
 
     /// The first record with the largest timestamp (KIP-734).
     pub async fn offset_of_max_timestamp(&self, reader: OffsetReader) -> Result<Option<FoundRecord>, ErrorCode> {
-        self.look_up(reader, TimestampLookup::largest).await
+        self.look_up(reader, TimeTarget::Largest).await
     }
 
-    async fn look_up(
-        &self,
-        reader: OffsetReader,
-        look: impl Fn(&TimestampLookup) -> Result<Option<FoundRecord>, ReadFailure> + Clone + Send + 'static,
-    ) -> Result<Option<FoundRecord>, ErrorCode> {
+    async fn look_up(&self, reader: OffsetReader, target: TimeTarget) -> Result<Option<FoundRecord>, ErrorCode> {
         loop {
             let directory = self.directory();
-            let (lookup, up_to) = {
+            let (lookup, up_to, local_start, remote) = {
                 let core = self.core.lock();
                 core.check_epoch(reader.leader_epoch, reader.leader_only)?;
                 let up_to = core.offsets()?.bound(reader.isolation);
-                (core.log.as_ref().ok_or(ErrorCode::UnknownTopicOrPartition)?.timestamps(up_to), up_to)
+                let log = core.log.as_ref().ok_or(ErrorCode::UnknownTopicOrPartition)?;
+                let remote = core.remote().filter(|remote| remote.start < log.log_start()).cloned();
+                (log.timestamps(up_to), up_to, log.log_start(), remote)
             };
             // The lookup reads the disk only.
             self.synced(up_to).await?;
-            let look = look.clone();
-            let found = self.env.blocking(move || look(&lookup)).await;
+            let look = move |lookup: TimestampLookup| match target {
+                TimeTarget::AtOrAfter(time) => lookup.at_or_after(time),
+                TimeTarget::Largest => lookup.largest(),
+            };
+            let found = self.env.blocking(move || look(lookup)).await;
             // If the log has moved meanwhile, it may have been deleted in the directory of this lookup.
-            if self.directory() == directory {
-                return found.map_err(|failure| self.unreadable(&failure));
+            if self.directory() != directory || self.is_only_in_tier(local_start) {
+                continue;
             }
+            let local = found.map_err(|failure| self.unreadable(&failure))?;
+            let Some(remote) = remote else { return Ok(local) };
+            let tiered = self.look_up_in_tier((&remote, local_start), target).await?.filter(|it| it.offset < up_to);
+            return Ok(if target == TimeTarget::Largest { later_in_time(tiered, local) } else { tiered.or(local) });
         }
     }
 
     /// The leader epoch of an offset, as ListOffsets returns it; -1 if it is not known.
     pub fn epoch_at(&self, offset: Offset) -> LeaderEpoch {
         let core = self.core.lock();
-        core.log.as_ref().map_or(-1, |log| log.epochs().epoch_of(offset).unwrap_or(-1))
+        let local = core.log.as_ref().and_then(|log| log.epochs().epoch_of(offset));
+        local.or_else(|| core.remote()?.epoch_of(offset)).unwrap_or(-1)
     }
 
     /// The largest known epoch up to `epoch` and where it ends (OffsetForLeaderEpoch); (-1, -1) if unknown.
@@ -333,7 +354,7 @@ impl Partition {
         if core.mirror != MirrorMode::Off && epoch >= 0 && is_beyond {
             return Ok((epoch, log.log_end()));
         }
-        Ok(log.epochs().end_offset_for(epoch, log.log_end()))
+        Ok(core.end_in_tier(epoch).unwrap_or_else(|| log.epochs().end_offset_for(epoch, log.log_end())))
     }
 }
 
@@ -347,7 +368,12 @@ fn first_offsets(aborted: &[AbortedTransaction]) -> Vec<(ProducerId, Offset)> {
 
 impl Core {
     pub(super) fn plan_read(&self, ask: &ReadRequest) -> Result<Planned, ErrorCode> {
-        let offsets = self.offsets()?;
+        let mut offsets = self.offsets()?;
+        let log_start = offsets.log_start;
+        if ask.isolation == Isolation::LogEnd {
+            // Followers keep on their disks what the leader keeps on its own.
+            offsets.log_start = self.durable_start;
+        }
         let log = self.log.as_ref().ok_or(ErrorCode::UnknownTopicOrPartition)?;
         let aborted = (ask.isolation == Isolation::ReadCommitted).then(Vec::new);
         let read = Read { aborted, ..Read::empty(offsets) };
@@ -364,21 +390,33 @@ impl Core {
                 return Ok(Planned::Done(Read { diverging, ..read }));
             }
         }
-        if ask.from < offsets.log_start || ask.from > offsets.log_end {
-            return Err(ErrorCode::OffsetOutOfRange);
+        if ask.from < log_start || ask.from > offsets.log_end {
+            // A follower may hear of a new local start before it hears of the upload.
+            let may_be_tiered = self.tier.is_some() && self.remote().is_none() && self.leading().is_err();
+            return Err(if may_be_tiered { ErrorCode::OffsetNotAvailable } else { ErrorCode::OffsetOutOfRange });
         }
-        if ask.from < log.log_start() {
-            // It is being deleted, and a crash may still bring it back.
-            return Err(ErrorCode::OffsetNotAvailable);
+        let from = ask.from.max(log.log_start());
+        match self.remote() {
+            None if ask.from < from => return Err(ErrorCode::OffsetNotAvailable), // A crash may still bring it back.
+            Some(_) if ask.isolation == Isolation::LogEnd && ask.from < from.max(self.durable_start) => {
+                return Err(ErrorCode::OffsetMovedToTieredStorage);
+            }
+            // The disk has records that were fetched back only once that is durable.
+            Some(remote) if (remote.start..remote.end.min(from.max(self.durable_start))).contains(&ask.from) => {
+                return Ok(Planned::InTier(read, remote.clone()));
+            }
+            Some(_) if ask.from < from && self.leading().is_err() => return Err(ErrorCode::OffsetNotAvailable),
+            // Between the tier and a leader's log lies only what was deleted before the partition was tiered.
+            _ => {}
         }
         let (bound, durable) = (offsets.bound(ask.isolation), self.durable_end);
-        let read_to = |up_to| log.read(ask.from, up_to, ask.bytes_max, ask.at_least_one);
-        let passes_disk = ask.from < durable && durable < bound;
+        let read_to = |up_to| log.read(from, up_to, ask.bytes_max, ask.at_least_one);
+        let passes_disk = from < durable && durable < bound;
         match read_to(bound).or_else(|work| if passes_disk { read_to(durable) } else { Err(work) }) {
             Ok(batches) => {
                 let last =
                     batches.last().filter(|_| read.aborted.is_some()).and_then(|last| BatchHeader::parse(last).ok());
-                let aborted = last.map(|last| first_offsets(&log.aborted(ask.from, last.next_offset())));
+                let aborted = last.map(|last| first_offsets(&log.aborted(from, last.next_offset())));
                 Ok(Planned::Done(Read { batches, aborted: aborted.or(read.aborted), ..read }))
             }
             Err(work) => Ok(Planned::OnDisk(read, work)),
@@ -389,6 +427,6 @@ impl Core {
         let log = self.log.as_ref().ok_or(ErrorCode::UnknownTopicOrPartition)?;
         let high_watermark = self.high_watermark;
         let last_stable = log.first_unstable().map_or(high_watermark, |first| first.min(high_watermark));
-        Ok(LogOffsets { log_start: self.durable_start, last_stable, high_watermark, log_end: log.log_end() })
+        Ok(LogOffsets { log_start: self.log_start(), last_stable, high_watermark, log_end: log.log_end() })
     }
 }

@@ -38,7 +38,9 @@ fn max_decoded_bytes(settings: &TopicSettings) -> usize {
 /// How long the records of one chunk may span: a chunk expires as a whole, so it must be short against the retention,
 /// and the chunk being filled is not compacted.
 pub(super) fn chunk_span(settings: &TopicSettings) -> i64 {
-    let by_retention = if settings.retention_ms > 0 { (settings.retention_ms / 8).max(1000) } else { i64::MAX };
+    let retention_ms =
+        if settings.remote_storage_enable { settings.local_retention().0 } else { settings.retention_ms };
+    let by_retention = if retention_ms > 0 { (retention_ms / 8).max(1000) } else { i64::MAX };
     segment_span(settings).min(by_retention)
 }
 

@@ -291,6 +291,16 @@ impl PartitionLog {
         offset: Offset,
         done: impl FnOnce(Result<(), StorageFailure>) + Send + 'static,
     ) -> Result<(), StorageFailure> {
+        self.restart_with(offset, Producers::new(), done)
+    }
+
+    /// The same for a log whose earlier records are in the tier: `producers` are those that wrote them.
+    pub fn restart_with(
+        &mut self,
+        offset: Offset,
+        producers: Producers,
+        done: impl FnOnce(Result<(), StorageFailure>) + Send + 'static,
+    ) -> Result<(), StorageFailure> {
         let mut write = Write::new();
         for kind in [RowKind::Chunk, RowKind::Producer, RowKind::Aborted] {
             write.delete_range(Family::State, keys::log_range(kind, self.number));
@@ -303,7 +313,8 @@ impl PartitionLog {
         self.closed.clear();
         self.is_erased = false;
         self.open_since = -1;
-        self.producers = Producers::default();
+        self.producers = producers;
+        self.producers.iter().for_each(|(id, _)| self.put_producer(id, &mut write));
         self.aborted = AbortedTransactions::default();
         self.epochs = super::Epochs::default();
         self.forget_cleaned(0, &mut write);

@@ -5,6 +5,8 @@
 
 use std::collections::BTreeSet;
 
+use bytes::Bytes;
+
 use super::{Producer, Producers};
 use ottla_base::ids::{Offset, ProducerId};
 use ottla_records::NO_TIMESTAMP;
@@ -22,6 +24,33 @@ impl Producers {
         self.unreplicated.retain(|_, marker| *marker < to);
         let open = self.producers.iter().filter_map(|(&id, producer)| Some((producer.txn_first_offset?, id)));
         self.ongoing = open.collect();
+    }
+
+    /// The producers as far as they are known from before `offset`: the row of each, behind its length as a u32.
+    pub fn encode_before(&self, offset: Offset) -> Bytes {
+        let is_touched = |producer: &Producer| {
+            producer.last_offset().max(producer.ended.map(|ended| ended.marker_offset)) >= Some(offset)
+        };
+        let touched = self.iter().filter(|(_, producer)| is_touched(producer)).map(|(id, _)| id).collect();
+        let (mut before, mut out) = (self.clone(), Vec::new());
+        before.rewind(offset, &touched, Producers::new());
+        for row in before.iter().filter_map(|(id, _)| before.encode_one(id)) {
+            out.extend((row.len() as u32).to_be_bytes().into_iter().chain(row));
+        }
+        out.into()
+    }
+
+    /// Reads what [`Producers::encode_before`] gave.
+    pub fn decode_all(mut bytes: &[u8]) -> Result<Producers, String> {
+        let mut producers = Producers::new();
+        while !bytes.is_empty() {
+            let split =
+                |(length, rest): (&[u8; 4], _)| <[u8]>::split_at_checked(rest, u32::from_be_bytes(*length) as usize);
+            let (row, rest) = bytes.split_first_chunk().and_then(split).ok_or("a producer's row ends early")?;
+            producers.decode_one(row)?;
+            bytes = rest;
+        }
+        Ok(producers)
     }
 }
 

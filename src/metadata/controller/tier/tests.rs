@@ -34,7 +34,7 @@ fn commit(run: Run, leader_epoch: LeaderEpoch) -> TierChange {
 }
 
 fn begin(round: &mut Round, pack: u128) {
-    ask(round, TierChange::Begin { pack: KafkaUuid(pack), keys: Vec::new() }).unwrap();
+    ask(round, TierChange::Begin { pack: KafkaUuid(pack), order: 0, keys: Vec::new() }).unwrap();
 }
 
 /// True if the run is taken.
@@ -83,6 +83,10 @@ fn a_rewrite_needs_its_sources_and_a_release_all_records() {
     }
     let changes = [LogChange::Start(5), LogChange::Release(6), LogChange::Remove, LogChange::Release(5)];
     let taken = ask(round, TierChange::Logs(changes.map(|change| (ID, EPOCH, change)).to_vec()));
+    assert_eq!(taken, Ok(vec![true, false, false, false]));
+    let (name, key, value) = ("t".to_owned(), FETCH_BACK.to_owned(), Some("true".to_owned()));
+    round.accept(vec![MetadataRecord::Config { kind: ResourceKind::Topic, name, key, value }]);
+    let taken = ask(round, TierChange::Logs(changes.map(|change| (ID, EPOCH, change)).to_vec()));
     assert_eq!(taken, Ok(vec![true, false, false, true]));
     assert!(!round.image().tier.has_runs(PARTITION.topic));
 }
@@ -93,5 +97,5 @@ fn a_cluster_that_has_lost_the_bucket_begins_no_pack() {
     let (before, after) = (TierOwner::default(), TierOwner { other: Some(4), ..TierOwner::default() });
     ask(round, TierChange::Owner { before, after }).unwrap();
     assert!(ask(round, TierChange::Owner { before, after: before }).is_err());
-    assert!(ask(round, TierChange::Begin { pack: KafkaUuid(1), keys: Vec::new() }).is_err());
+    assert!(ask(round, TierChange::Begin { pack: KafkaUuid(1), order: 0, keys: Vec::new() }).is_err());
 }

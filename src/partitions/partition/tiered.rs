@@ -1,0 +1,211 @@
+//! A partition whose older records are in the tier: where it starts, and what may leave the disk.
+//!
+//! Invariants: `log start ≤ local start ≤ end of the tier`, where the log start is the manifest's. The leader drops local
+//! batches only below an end that it has read from the committed manifest, and followers only what the leader has
+//! dropped. The log start rises in the manifest first. The tier never forks: a leader whose log lacks its end begins
+//! anew there.
+
+use std::sync::{Arc, Weak};
+
+use bytes::Bytes;
+
+use super::{Core, Partition};
+use ottla_base::error::ErrorCode;
+use ottla_base::ids::{LeaderEpoch, Offset, WallMillis};
+use ottla_base::sabotage;
+use ottla_config::TopicSettings;
+use ottla_metadata::tier::{RemoteKind, RemoteLog};
+use ottla_metadata::{ClusterImage, LogChange, TierChange};
+use ottla_storage::log::PartitionLog;
+use ottla_storage::producers::Producers;
+use ottla_storage::retention::{self, Chunk, RetentionSettings};
+
+/// What a tiered partition knows beside its log.
+#[derive(Default)]
+pub(super) struct TierState {
+    /// The end of the metadata log in the image that `remote` is from.
+    version: Offset,
+    /// For a request to the bucket to wake when it ends.
+    pub partition: Weak<Partition>,
+    /// `None` until something was uploaded or deleted.
+    pub remote: Option<RemoteLog>,
+    /// On the leader: since when records wait for their upload, and since when they are due.
+    pub waiting_since_ms: Option<WallMillis>,
+    pub due_since_ms: Option<WallMillis>,
+    /// On a follower: the local start of its leader.
+    pub leader_start: Option<Offset>,
+}
+
+/// Where the records of a tiered partition are.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct TierFigures {
+    pub log_start: Offset,
+    pub local_start: Offset,
+    /// The first offset that is not uploaded; the log start if there is no run.
+    pub tier_end: Offset,
+    pub tier_bytes: u64,
+    pub runs: usize,
+    /// Local bytes behind the end of the tier, and their chunks.
+    pub lag_bytes: u64,
+    pub lag_chunks: usize,
+    /// On the leader: since when an upload is due.
+    pub due_since_ms: Option<WallMillis>,
+}
+
+impl Partition {
+    /// Takes this partition's part of the manifest from `image`, unless a newer image was here first.
+    pub(crate) fn follow_manifest(self: &Arc<Self>, image: &ClusterImage) {
+        let (remote, version) = (image.tier.tiered(self.id), image.index.next_offset);
+        let is_tiered = remote.is_some() || self.settings.load().remote_storage_enable;
+        let mut core = self.core.lock();
+        if core.tier.as_ref().map_or(!is_tiered, |held| held.version > version) {
+            return;
+        }
+        let start = core.remote().map(|remote| remote.start);
+        let state = core.tier.take().filter(|_| is_tiered).unwrap_or_default();
+        let partition = Arc::downgrade(self);
+        core.tier = is_tiered.then(|| Box::new(TierState { version, partition, remote: remote.cloned(), ..*state }));
+        if start != remote.map(|remote| remote.start) {
+            core.wake_fetches();
+        }
+    }
+
+    /// `None` unless the partition is tiered.
+    pub fn tier_figures(&self) -> Option<TierFigures> {
+        let core = self.core.lock();
+        let (state, log, log_start) = (core.tier.as_ref()?, core.log.as_ref()?, core.log_start());
+        let (tier_end, remote) = (core.tier_end(), state.remote.as_ref());
+        let (lag_bytes, lag_chunks) = pending(log, tier_end, log.log_end());
+        Some(TierFigures {
+            log_start,
+            local_start: core.durable_start.max(log_start),
+            tier_end,
+            tier_bytes: remote.map_or(0, |remote| remote.bytes),
+            runs: remote.map_or(0, |remote| remote.runs.len()),
+            lag_bytes,
+            lag_chunks,
+            due_since_ms: state.due_since_ms.filter(|_| core.leading().is_ok()),
+        })
+    }
+
+    /// The producers as they were before `offset`, for a replica that starts there.
+    pub fn producers_before(&self, offset: Offset) -> Option<Bytes> {
+        Some(self.core.lock().log.as_ref()?.producers().encode_before(offset))
+    }
+
+    /// True if a new replica starts at the end of the tier, and not at the leader's local start.
+    pub(crate) fn starts_at_tier_end(&self) -> bool {
+        let is_wanted = self
+            .replication
+            .tier_access()
+            .is_some_and(|access| access.config.load().broker().follower_fetch_last_tiered_offset_enable);
+        is_wanted && !self.settings.load().ottla_tier_fetch_back
+    }
+
+    /// Raises the log start in the manifest, if the partition is tiered and may be deleted so far. Returns `before`, or
+    /// the high watermark for -1.
+    pub(super) async fn delete_from_tier(self: &Arc<Self>, before: Offset) -> Result<Offset, ErrorCode> {
+        let (epoch, before) = {
+            let core = self.core.lock();
+            let offset = if before == -1 { core.high_watermark } else { before };
+            if core.tier.is_none() {
+                return Ok(before);
+            } else if offset > core.high_watermark || offset <= core.log_start() {
+                return Ok(offset);
+            }
+            (core.leading()?, offset)
+        };
+        let metadata = &self.replication.tier_access().ok_or(ErrorCode::KafkaStorageError)?.metadata;
+        let change = TierChange::Logs(vec![((RemoteKind::Tiered, self.id), epoch, LogChange::Start(before))]);
+        let taken = metadata.change_tier(change).await.map_err(|_| ErrorCode::RequestTimedOut)?;
+        self.follow_manifest(&metadata.image());
+        if taken == [true] { Ok(before) } else { Err(ErrorCode::NotLeaderOrFollower) }
+    }
+
+    /// Empties the log of a replica that is about to lead if it ends before the tier, or, after an unclean election,
+    /// has other records there.
+    pub(super) fn rejoin_tier(self: &Arc<Self>, core: &mut Core, is_unclean: bool) {
+        let (Some(remote), Some(log)) = (core.remote(), &core.log) else { return };
+        let (end, own) = (remote.end, log.epochs().epoch_of(remote.end - 1));
+        let differs = own.zip(remote.epoch_of(end - 1)).is_some_and(|(own, tiered)| own != tiered);
+        if log.log_end() < end || (is_unclean && differs) {
+            let log_end = log.log_end();
+            tracing::warn!(partition = %self.name(), log_end, end, "leader lacks the end of the tier, starting there");
+            if self.restart_log(core, end, Producers::new()).is_err() {
+                core.go_offline(ErrorCode::KafkaStorageError);
+            }
+        }
+        // What is in the tier was committed.
+        core.advance_high_watermark(end.min(core.acknowledged_end()));
+    }
+}
+
+impl Core {
+    pub(super) fn remote(&self) -> Option<&RemoteLog> {
+        self.tier.as_ref()?.remote.as_ref()
+    }
+
+    /// The first offset that consumers can read, in whichever tier.
+    pub(super) fn log_start(&self) -> Offset {
+        self.remote().map_or(self.durable_start, |remote| remote.start.min(self.high_watermark))
+    }
+
+    /// The largest epoch up to `epoch` and where it ends, if the tier has a later one.
+    pub(super) fn end_in_tier(&self, epoch: LeaderEpoch) -> Option<(LeaderEpoch, Offset)> {
+        let remote = self.remote().filter(|_| epoch >= 0)?;
+        let (earlier, later) = remote.runs.split_at(remote.runs.partition_point(|run| run.epoch <= epoch));
+        let end = match later.first() {
+            Some(next) => next.from.max(remote.start),
+            // The local log may begin with the next epoch.
+            None => self.log.as_ref()?.epochs().entries().first().filter(|first| first.epoch > epoch)?.start,
+        };
+        Some((earlier.last().map_or(epoch, |run| run.epoch), end))
+    }
+
+    /// Where the next upload begins.
+    pub(super) fn tier_end(&self) -> Offset {
+        self.remote().map_or_else(|| self.log.as_ref().map_or(0, PartitionLog::log_start), |remote| remote.end)
+    }
+
+    /// The new local start of a tiered leader, if local retention or the log start move it.
+    pub(super) fn local_retention_plan(&self, settings: &TopicSettings, now_ms: WallMillis) -> Option<Offset> {
+        let (log, remote) = (self.log.as_ref().filter(|_| self.leading().is_ok())?, self.remote()?);
+        let limit = if sabotage::on(sabotage::LocalDroppedEarly) { Offset::MAX } else { remote.end };
+        let planned = log.retention_plan(&local_rules(settings), now_ms, limit.min(self.high_watermark));
+        planned.max(Some(remote.start.min(self.high_watermark))).filter(|start| *start > log.log_start())
+    }
+
+    /// The new log start of a tiered leader, if retention over both tiers moves it. Each offset counts at most once.
+    pub(super) fn total_retention_plan(&self, settings: &TopicSettings, now_ms: WallMillis) -> Option<Offset> {
+        let (log, end) = (self.log.as_ref()?, self.tier_end());
+        let runs = self.remote().into_iter().flat_map(|remote| remote.runs.iter()).map(|run| Chunk {
+            base_offset: run.from,
+            next_offset: run.to,
+            bytes: u64::from(run.bytes),
+            max_timestamp: run.max_timestamp,
+        });
+        // How much of a chunk lies behind the end of the tier is not known, and too much would delete records early.
+        let local =
+            log.chunks_from(end).map(|it| Chunk { bytes: if it.base_offset < end { 0 } else { it.bytes }, ..it });
+        let (retention_ms, retention_bytes) = (settings.retention_ms, settings.retention_bytes);
+        let rules = RetentionSettings { retention_ms, retention_bytes, delete: settings.cleanup_policy.delete };
+        retention::plan(&runs.chain(local).collect::<Vec<_>>(), &rules, now_ms, self.high_watermark, self.log_start())
+    }
+}
+
+/// Local retention. It rests while nothing is uploaded, and while the tier is fetched back.
+pub(super) fn local_rules(settings: &TopicSettings) -> RetentionSettings {
+    let (retention_ms, retention_bytes) = settings.local_retention();
+    let delete = settings.remote_storage_enable && !settings.remote_log_copy_disable && !settings.ottla_tier_fetch_back;
+    RetentionSettings { retention_ms, retention_bytes, delete }
+}
+
+/// About how many bytes a log has in `from..to`, and in how many chunks.
+pub(super) fn pending(log: &PartitionLog, from: Offset, to: Offset) -> (u64, usize) {
+    let share = |chunk: Chunk| {
+        let inside = (chunk.next_offset.min(to) - chunk.base_offset.max(from)).max(0) as u128;
+        (u128::from(chunk.bytes) * inside).div_ceil((chunk.next_offset - chunk.base_offset).max(1) as u128) as u64
+    };
+    let shares = log.chunks_from(from).take_while(|chunk| chunk.base_offset < to).map(share);
+    shares.fold((0, 0), |(bytes, count), share| (bytes + share, count + 1))
+}

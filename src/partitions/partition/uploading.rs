@@ -1,0 +1,138 @@
+//! What the leader of a partition has for the tier: when records are due, and their batches.
+//!
+//! Invariant: only what is stable and on the disk goes up, so every transaction in a run is decided.
+
+use std::sync::Arc;
+
+use super::tiered::{local_rules, pending};
+use super::{Core, Partition};
+use ottla_base::error::ErrorCode;
+use ottla_base::ids::{LeaderEpoch, Offset, WallMillis};
+use ottla_config::TopicSettings;
+use ottla_metadata::LogChange;
+use ottla_packs::AbortedRange;
+use ottla_storage::log::{Batches, PartitionLog};
+use ottla_storage::retention::RetentionSettings;
+
+/// A run is due at this size and at this age, or at those of a segment if they are less.
+const RUN_BYTES: u64 = 8 << 20;
+const RUN_MS: i64 = 3_600_000;
+
+/// What a leader could upload.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct UploadRange {
+    pub leader_epoch: LeaderEpoch,
+    pub from: Offset,
+    pub to: Offset,
+    /// About.
+    pub bytes: u64,
+}
+
+impl Partition {
+    /// What a tiered leader wants changed in the manifest: a new log start by retention, or the end of its runs once
+    /// every replica has fetched them back.
+    pub fn tier_change(&self) -> Option<(LeaderEpoch, LogChange)> {
+        let (settings, core) = (self.settings(), self.core.lock());
+        let epoch = core.leading().ok().filter(|_| core.tier.is_some())?;
+        if let Some(start) = core.total_retention_plan(&settings, self.env.wall_ms()) {
+            tracing::info!(partition = %self.name(), log_start = start, "deleting records due to retention");
+            return Some((epoch, LogChange::Start(start)));
+        }
+        let remote = core.remote().filter(|remote| settings.ottla_tier_fetch_back && !remote.runs.is_empty())?;
+        let local_start = core.replicas.as_ref()?.latest_log_start()?.max(core.durable_start);
+        (local_start <= remote.start).then_some((epoch, LogChange::Release(local_start)))
+    }
+
+    /// The records of a tiered leader that should go up now. The uploader calls it in each of its rounds.
+    pub fn due_for_tier(&self) -> Option<UploadRange> {
+        let (settings, now_ms, mut core) = (self.settings(), self.env.wall_ms(), self.core.lock());
+        core.tier.as_ref()?;
+        let range = core.uploadable(&settings, now_ms);
+        let is_wanted = |range: UploadRange| {
+            let log = core.log.as_ref();
+            log.and_then(|log| log.retention_plan(&local_rules(&settings), now_ms, range.to)) > Some(range.from)
+        };
+        let is_wanted = range.is_some_and(is_wanted);
+        let state = core.tier.as_mut()?;
+        state.waiting_since_ms = range.map(|_| state.waiting_since_ms.map_or(now_ms, |since| since.min(now_ms)));
+        let is_old = state.waiting_since_ms.is_some_and(|since| now_ms - since >= RUN_MS.min(settings.segment_ms));
+        let is_large = |range: &UploadRange| range.bytes >= RUN_BYTES.min(settings.segment_bytes.max(1) as u64);
+        let due = range.filter(|range| is_wanted || is_old || is_large(range));
+        state.due_since_ms = due.map(|_| state.due_since_ms.unwrap_or(now_ms));
+        due
+    }
+
+    /// Notes that all that was due has gone up.
+    pub fn note_uploaded(&self) {
+        if let Some(state) = self.core.lock().tier.as_mut() {
+            (state.waiting_since_ms, state.due_since_ms) = (None, None);
+        }
+    }
+
+    /// All of a leader's log that could be copied.
+    pub fn stable_range(&self) -> Option<UploadRange> {
+        let core = self.core.lock();
+        let (leader_epoch, log) = (core.leading().ok()?, core.log.as_ref()?);
+        Some(UploadRange { leader_epoch, from: log.log_start(), to: core.stable_on_disk()?, bytes: log.bytes() })
+    }
+
+    /// About how many bytes the log has in `from..to`.
+    pub fn bytes_between(&self, from: Offset, to: Offset) -> u64 {
+        self.core.lock().log.as_ref().map_or(0, |log| pending(log, from, to).0)
+    }
+
+    /// About `bytes_max` of the batches in `range` from `from` on, and the aborted transactions among them. Orders are
+    /// not applied to them.
+    pub async fn read_for_upload(
+        self: &Arc<Self>,
+        range: &UploadRange,
+        from: Offset,
+        bytes_max: usize,
+    ) -> Result<(Batches, Vec<AbortedRange>), ErrorCode> {
+        let version = |core: &Core| {
+            core.check_epoch(range.leader_epoch, true)?;
+            Ok::<_, ErrorCode>((core.log_version, core.log.as_ref().map_or(0, PartitionLog::log_start).max(from)))
+        };
+        let (before, planned) = {
+            let core = self.core.lock();
+            let (before, log) = (version(&core)?, core.log.as_ref().ok_or(ErrorCode::UnknownTopicOrPartition)?);
+            // A log begins behind the tier only if its records were deleted before it was tiered.
+            let read = log.read(before.1, range.to, bytes_max, true);
+            (before, read.map(|batches| (batches, log.aborted(before.1, range.to))))
+        };
+        let (batches, aborted) = match planned {
+            Ok(found) => found,
+            Err(work) => self.env.blocking(move || work.run_committed()).await.map_err(|it| self.unreadable(&it))?,
+        };
+        if version(&self.core.lock())? != before {
+            return Err(ErrorCode::OffsetNotAvailable);
+        }
+        let aborted = aborted.into_iter().map(|it| AbortedRange {
+            first_offset: it.first_offset,
+            last_offset: it.last_offset,
+            producer_id: it.producer_id,
+        });
+        Ok((batches, aborted.collect()))
+    }
+}
+
+impl Core {
+    /// The last stable offset, once the markers that make it so are on the disk.
+    fn stable_on_disk(&self) -> Option<Offset> {
+        Some(self.offsets().ok()?.last_stable.min(self.durable_end))
+    }
+
+    /// What is not in the tier yet, and is not held back by a setting.
+    fn uploadable(&self, settings: &TopicSettings, now_ms: WallMillis) -> Option<UploadRange> {
+        let (leader_epoch, log) = (self.leading().ok().filter(|_| local_rules(settings).delete)?, self.log.as_ref()?);
+        let (from, stable) = (self.tier_end(), self.stable_on_disk()?);
+        let to = match settings.copy_lag() {
+            (0, _) | (_, 0) => stable,
+            (retention_ms, retention_bytes) => {
+                log.retention_plan(&RetentionSettings { retention_ms, retention_bytes, delete: true }, now_ms, stable)?
+            }
+        };
+        let bytes = pending(log, from, to).0;
+        (from < to && bytes > 0).then_some(UploadRange { leader_epoch, from, to, bytes })
+    }
+}

@@ -1,0 +1,115 @@
+//! What has to happen to the copy of a compacted or internal partition, which is in the tier for a restore. Pure.
+//!
+//! A copy grows by what is appended to its log. It does not learn of compaction, so a fresh one replaces it when it has
+//! become much larger than the log, and before the log can have lost a tombstone that the copy lacks.
+
+use ottla_base::ids::{LeaderEpoch, Offset, WallMillis};
+use ottla_metadata::LogChange;
+use ottla_metadata::tier::{RemoteKind, RemoteLog};
+use ottla_partitions::UploadRange;
+
+const AGE_MS_MAX: i64 = 24 * 3_600_000;
+const RUNS_MAX: usize = 512;
+/// A copy may be twice as large as its log, and this much more.
+const SPARE_BYTES: u64 = 1 << 20;
+
+/// A leader's log, beside its copies.
+pub struct CopiedLog<'a> {
+    pub stable: UploadRange,
+    pub log_end: Offset,
+    pub epoch_at: &'a dyn Fn(Offset) -> LeaderEpoch,
+    /// `delete.retention.ms`.
+    pub tombstone_ms: i64,
+    pub copy: Option<&'a RemoteLog>,
+    pub draft: Option<&'a RemoteLog>,
+}
+
+/// The next step for a copy.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum CopyStep {
+    /// Upload from this offset on; true if the log has to be opened.
+    Upload(RemoteKind, Offset, bool),
+    Change(RemoteKind, LogChange),
+}
+
+impl CopiedLog<'_> {
+    pub fn next_steps(&self, now_ms: WallMillis) -> Vec<CopyStep> {
+        let UploadRange { from, to, .. } = self.stable;
+        let upload = |kind, at: Offset, opens| (at < to).then_some(CopyStep::Upload(kind, at, opens));
+        let steps = match (self.copy, self.draft) {
+            (_, Some(draft)) if self.agrees(draft) => [upload(RemoteKind::Draft, draft.end, false), None],
+            (_, Some(_)) => [Some(CopyStep::Change(RemoteKind::Draft, LogChange::Remove)), None],
+            (None, None) => [upload(RemoteKind::Copy, from, true), None],
+            (Some(copy), None) if !self.agrees(copy) && from == self.log_end => {
+                [Some(CopyStep::Change(RemoteKind::Copy, LogChange::Remove)), None]
+            }
+            // A new leader may not know yet that all of the copy is stable.
+            (Some(copy), None)
+                if !self.agrees(copy) || (copy.end <= to && from < to && self.is_stale(copy, now_ms)) =>
+            {
+                [upload(RemoteKind::Draft, from, true), None]
+            }
+            (Some(copy), None) => [
+                (copy.start < from).then_some(CopyStep::Change(RemoteKind::Copy, LogChange::Start(from))),
+                upload(RemoteKind::Copy, copy.end.max(from), false),
+            ],
+        };
+        steps.into_iter().flatten().collect()
+    }
+
+    /// False if the log has other records than those that were copied, as after an unclean election.
+    fn agrees(&self, copy: &RemoteLog) -> bool {
+        let own = Some((self.epoch_at)(copy.end - 1)).filter(|epoch| *epoch >= 0);
+        copy.end <= self.log_end && own.zip(copy.epoch_of(copy.end - 1)).is_none_or(|(own, copied)| own == copied)
+    }
+
+    fn is_stale(&self, copy: &RemoteLog, now_ms: WallMillis) -> bool {
+        let is_old = now_ms.abs_diff(copy.opened_ms) >= self.tombstone_ms.clamp(0, AGE_MS_MAX) as u64;
+        let differs = copy.end < self.stable.to || copy.bytes > self.stable.bytes;
+        let runs_max = RUNS_MAX + (copy.bytes >> 20) as usize;
+        (is_old && differs) || copy.bytes > 2 * self.stable.bytes + SPARE_BYTES || copy.runs.len() > runs_max
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use super::CopyStep::{Change, Upload};
+    use super::*;
+    use ottla_metadata::tier::RemoteKind::{Copy, Draft};
+    use ottla_metadata::tier::Run;
+
+    fn remote(end: Offset, epoch: LeaderEpoch, bytes: u64) -> RemoteLog {
+        let runs = Arc::new(vec![Run { to: end, epoch, ..Run::default() }]);
+        RemoteLog { start: 0, end, bytes, opened_ms: 0, runs }
+    }
+
+    /// For a log of 100 bytes and epoch 1, stable in 5..20, that ends at 30 and keeps tombstones for a second.
+    fn check(copy: Option<RemoteLog>, draft: Option<RemoteLog>, now_ms: WallMillis, expected: &[CopyStep]) {
+        let stable = UploadRange { leader_epoch: 1, from: 5, to: 20, bytes: 100 };
+        let (copy, draft) = (copy.as_ref(), draft.as_ref());
+        let log = CopiedLog { stable, log_end: 30, epoch_at: &|_| 1, tombstone_ms: 1000, copy, draft };
+        assert_eq!(log.next_steps(now_ms), expected);
+    }
+
+    #[test]
+    fn a_copy_follows_its_log() {
+        let start = Change(Copy, LogChange::Start(5));
+        check(None, None, 0, &[Upload(Copy, 5, true)]);
+        check(Some(remote(10, 1, 50)), None, 999, &[start, Upload(Copy, 10, false)]);
+        check(Some(remote(20, 1, 100)), None, 5000, &[start]);
+        check(Some(remote(25, 1, 500)), None, 5000, &[start]);
+    }
+
+    #[test]
+    fn a_fresh_copy_replaces_one_that_is_old_large_or_of_another_history() {
+        let fresh = [Upload(Draft, 5, true)];
+        check(Some(remote(10, 1, 50)), None, 1000, &fresh);
+        check(Some(remote(20, 1, 2 << 20)), None, 0, &fresh);
+        check(Some(remote(10, 0, 50)), None, 0, &fresh);
+        check(Some(remote(31, 1, 50)), None, 0, &fresh);
+        check(Some(remote(10, 0, 50)), Some(remote(8, 1, 10)), 0, &[Upload(Draft, 8, false)]);
+        check(None, Some(remote(8, 0, 10)), 0, &[Change(Draft, LogChange::Remove)]);
+    }
+}

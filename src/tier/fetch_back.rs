@@ -1,0 +1,81 @@
+//! Fetches the tiers of topics with `ottla.tier.fetch.back` onto this broker's disks.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures_util::{StreamExt, stream};
+
+use crate::tier_parts::TierParts;
+use ottla_base::ids::{Offset, TopicIdPartition};
+use ottla_metadata::tier::Run;
+use ottla_packs::{RunHead, TierError, TierWork};
+use ottla_partitions::Partition;
+use ottla_records::BatchHeader;
+
+const PARTITIONS_AT_ONCE: usize = 4;
+const BLOCKS_AT_ONCE: usize = 4;
+const RUNS_PER_ROUND: usize = 32;
+
+/// Returns the pause before the next round.
+pub async fn round(parts: &TierParts) -> Duration {
+    let wanted = parts.partitions.all().into_iter().filter(|partition| partition.next_to_fetch_back().is_some());
+    let fetches: Vec<_> = wanted.map(|partition| fetch_runs(parts, partition)).collect();
+    let progress: Vec<bool> = stream::iter(fetches).buffered(PARTITIONS_AT_ONCE).collect().await;
+    if progress.contains(&true) { Duration::ZERO } else { parts.interval() }
+}
+
+/// True if the local start has moved.
+async fn fetch_runs(parts: &TierParts, partition: Arc<Partition>) -> bool {
+    for fetched in 0..RUNS_PER_ROUND {
+        let Some((run, local_start)) = partition.next_to_fetch_back() else { return fetched > 0 };
+        let outcome = fetch_run(parts, &partition, &run, local_start).await;
+        parts.note(TierWork::Fetch, &outcome);
+        if outcome != Ok(true) {
+            return fetched > 0;
+        }
+    }
+    true
+}
+
+/// Fetches the part of a run before `local_start`; false if the partition does not take it now.
+async fn fetch_run(
+    parts: &TierParts,
+    partition: &Arc<Partition>,
+    run: &Run,
+    local_start: Offset,
+) -> Result<bool, TierError> {
+    let (id, packs) = (partition.id(), parts.packs());
+    let head = Arc::new(packs.head(id, run).await?);
+    let start = parts.metadata.image().tier.tiered(id).map_or(run.from, |log| log.start);
+    let from_of = |index: usize| index.checked_sub(1).map_or(run.from, |before| head.blocks[before].to).max(start);
+    let wanted = (0..head.blocks.len()).rev().filter(|index| from_of(*index) < local_start.min(head.blocks[*index].to));
+    let reads: Vec<_> = wanted.map(|index| read_block(parts, id, run, &head, index)).collect();
+    let (mut blocks, mut to) = (stream::iter(reads).buffered(BLOCKS_AT_ONCE), local_start);
+    while let Some(block) = blocks.next().await {
+        let (index, mut batches) = block?;
+        let from = from_of(index);
+        batches.retain(|it| BatchHeader::parse(it).is_ok_and(|it| it.next_offset() > from && it.base_offset < to));
+        let orders = parts.metadata.image().orders.clone();
+        let erasures = orders.erasures(id.topic, id.partition, run.order);
+        let filtered = parts.env.blocking(move || erasures.filter_all(&mut batches).map(|_| batches)).await;
+        let batches = filtered.map_err(|error| TierError::Unreadable(error.to_string()))?;
+        if partition.prepend((run, &head), (from, to), batches, orders.latest()).await.is_err() {
+            return Ok(false);
+        }
+        to = from;
+    }
+    Ok(to < local_start)
+}
+
+async fn read_block(
+    parts: &TierParts,
+    id: TopicIdPartition,
+    run: &Run,
+    head: &Arc<RunHead>,
+    index: usize,
+) -> Result<(usize, Vec<Bytes>), TierError> {
+    let read = parts.packs().block(id, run, head, index).await;
+    parts.tier.meters().count(TierWork::Fetch, id.topic, read.is_ok().then(|| u64::from(head.blocks[index].length)));
+    Ok((index, read?))
+}

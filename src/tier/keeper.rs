@@ -1,0 +1,280 @@
+//! The keeper: the one broker that writes restore points, rewrites packs, deletes objects, and carries out orders in the
+//! tier. It is the active broker with the lowest id.
+//!
+//! Invariants: an object is deleted only if a committed record has made it unreachable, this keeper has seen that a delay
+//! ago, the one restore point that is kept does not name it, and the prefix is this keeper's. A listing decides nothing.
+//! Delays are measured by this process alone, so no clock of another can shorten them.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::{StreamExt, stream};
+use tokio::time::Instant;
+
+use crate::ownership::Ownership;
+use crate::pack_keys::is_encrypted;
+use crate::rewrite_plan::{packs_against, plain_packs, runs_of, small_runs};
+use crate::rewriter::Rewriter;
+use crate::tier_parts::TierParts;
+use ottla_base::sabotage;
+use ottla_encryption::RootKeys;
+use ottla_facts::orders::OrderWork;
+use ottla_metadata::tier::{Pack, PackId, PackState, Run, TierKey};
+use ottla_metadata::{ClusterImage, Order, OrderKind, TierChange};
+use ottla_packs::{RestorePoint, RestorePointName, TierError, TierWork};
+
+/// The delay of deletions that an order waits for, and the pause between rounds meanwhile.
+const ORDER_DELAY: Duration = Duration::from_secs(1);
+/// A begun pack is abandoned after two delays, and after this at the earliest.
+const BEGUN_MIN: Duration = Duration::from_secs(20);
+/// So many delays pass before a half dead pack is rewritten, and before an abandoned one is deleted.
+const LONG_DELAYS: u32 = 6;
+/// The bucket is compared with the manifest at the first restore point, and then once in so many.
+const POINTS_PER_LISTING: u64 = 288;
+const DELETIONS_PER_ROUND: usize = 2000;
+const DELETIONS_AT_ONCE: usize = 16;
+
+/// Why the keeper watches a pack.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum PackConcern {
+    Begun,
+    HalfDead,
+    Dead,
+}
+
+/// What the keeper remembers between rounds. A new one needs none of it.
+#[derive(Default)]
+pub struct Keeper {
+    ownership: Ownership,
+    rewriter: Rewriter,
+    /// Since when each pack has been a concern.
+    watched: BTreeMap<PackId, (PackConcern, Instant)>,
+    /// The only restore point in the bucket: when it was written, its generation, and its image.
+    point: Option<(Instant, i64, Arc<ClusterImage>)>,
+    points: u64,
+    /// What has been done for each open order.
+    work: BTreeMap<u32, OrderWork>,
+}
+
+impl Keeper {
+    /// Returns the pause before the next round.
+    pub async fn round(&mut self, parts: &TierParts) -> Duration {
+        let (image, meters) = (parts.metadata.image(), parts.tier.meters());
+        let lowest = image.brokers.iter().map(|broker| broker.id).find(|id| image.brokers.is_active(*id));
+        if lowest != Some(parts.partitions.node()) || !parts.is_registered(&image) {
+            *self = Keeper::default();
+            meters.set_restore_point_ms(None);
+            parts.note(TierWork::Keep, &Ok(()));
+            return parts.interval().min(ORDER_DELAY);
+        }
+        meters.set_restore_point_ms(meters.restore_point_ms().or(Some(parts.env.wall_ms())));
+        let outcome = self.keep(parts, image).await;
+        let pause = outcome.clone().unwrap_or(parts.interval());
+        parts.note(
+            TierWork::Keep,
+            &outcome.and_then(|_| self.rewriter.unreadable.values().next().cloned().map_or(Ok(()), Err)),
+        );
+        pause
+    }
+
+    async fn keep(&mut self, parts: &TierParts, image: Arc<ClusterImage>) -> Result<Duration, TierError> {
+        let (now, delay) = (parts.env.now(), parts.delete_delay());
+        let orders: Vec<Arc<Order>> = image.orders.open_in_tier().map(|state| state.order.clone()).collect();
+        let against: Vec<BTreeSet<PackId>> = orders.iter().map(|order| packs_against(&image, order)).collect();
+        let urgent: BTreeSet<PackId> = against.iter().flatten().copied().collect();
+        self.watch(&image, now);
+        let overdue = self.concerns(PackConcern::Begun, now, |id| {
+            if urgent.contains(&id) { Duration::ZERO } else { BEGUN_MIN.max(2 * delay) }
+        });
+        if !overdue.is_empty() {
+            parts.change(TierChange::Abandon(overdue)).await?;
+        }
+        let is_point_due = self.point.as_ref().is_none_or(|(then, ..)| now >= *then + parts.restore_point_interval());
+        let mut moved = plain_packs(&image.tier, |topic| {
+            parts.packs().keys().root().is_some() && is_encrypted(parts, &image, topic)
+        });
+        moved.extend(
+            self.concerns(PackConcern::HalfDead, now, |_| LONG_DELAYS * delay).into_iter().chain(urgent.clone()),
+        );
+        let mut groups = runs_of(&image.tier, &moved);
+        if is_point_due {
+            self.rewriter.unreadable.clear();
+            let is_free = |(_, runs): &(_, Vec<Run>)| runs.iter().all(|run| !moved.contains(&run.pack));
+            groups.extend(small_runs(&image.tier).into_iter().filter(is_free));
+        }
+        let dead = self.concerns(PackConcern::Dead, now, |id| match image.tier.pack(id).map(|pack| pack.state) {
+            _ if urgent.contains(&id) => delay.min(ORDER_DELAY),
+            // Its PUT may still be on its way.
+            Some(PackState::Abandoned) => LONG_DELAYS * delay,
+            _ => delay,
+        });
+        let is_named = |id: &PackId| self.point.as_ref().is_none_or(|(.., kept)| names(kept, *id));
+        if !is_point_due && orders.is_empty() && groups.is_empty() && dead.iter().all(is_named) {
+            return Ok(parts.interval());
+        }
+        let generation = self.ownership.confirm(parts).await?;
+        self.rewriter.keys.follow(parts, &image).await?;
+        let is_outdated = |(_, of, kept): &(_, i64, Arc<ClusterImage>)| {
+            let hinders = |id: &PackId| urgent.contains(id) && names(kept, *id);
+            *of != generation
+                || (!orders.is_empty() && (kept.orders.latest() < image.orders.latest() || dead.iter().any(hinders)))
+        };
+        let keys = spent_keys(&image, !orders.is_empty() || is_point_due);
+        if is_point_due || !keys.is_empty() || self.point.as_ref().is_none_or(is_outdated) {
+            // The image has the claim by now.
+            self.write_point(parts, generation, parts.metadata.image()).await?;
+        }
+        self.delete(parts, &image, dead, keys).await?;
+        for (order, _) in orders.iter().zip(&against).filter(|(_, packs)| packs.is_empty()) {
+            self.report(parts, order).await?;
+        }
+        let emptied = self.rewriter.rewrite(parts, &image, groups).await?;
+        for (order, packs) in orders.iter().zip(&against) {
+            self.work.entry(order.id).or_default().places += packs.intersection(&emptied).count() as u64;
+        }
+        Ok(if emptied.is_empty() && orders.is_empty() { parts.interval() } else { parts.interval().min(ORDER_DELAY) })
+    }
+
+    /// Notes the packs that have become a concern.
+    fn watch(&mut self, image: &ClusterImage, now: Instant) {
+        let concern = |pack: &Pack| match pack.state {
+            PackState::Begun => Some(PackConcern::Begun),
+            _ if pack.is_dead() || sabotage::on(sabotage::RunsDieWithoutRecord) => Some(PackConcern::Dead),
+            _ => (pack.live_bytes < pack.bytes / 2).then_some(PackConcern::HalfDead),
+        };
+        let since = |id, concern| self.watched.get(&id).filter(|(held, _)| *held == concern).map_or(now, |(_, at)| *at);
+        let concerns = image.tier.packs().filter_map(|(id, pack)| Some((id, concern(pack)?)));
+        self.watched = concerns.map(|(id, concern)| (id, (concern, since(id, concern)))).collect();
+    }
+
+    /// The packs that have had a concern for as long as `time` says.
+    fn concerns(&self, concern: PackConcern, now: Instant, time: impl Fn(PackId) -> Duration) -> Vec<PackId> {
+        let is_early = concern == PackConcern::Dead && sabotage::on(sabotage::PackDeletedEarly);
+        let due = self
+            .watched
+            .iter()
+            .filter(|(id, (held, since))| *held == concern && (now >= *since + time(**id) || is_early));
+        due.map(|(id, _)| *id).collect()
+    }
+
+    /// Writes a restore point, and deletes the older ones.
+    async fn write_point(
+        &mut self,
+        parts: &TierParts,
+        generation: i64,
+        image: Arc<ClusterImage>,
+    ) -> Result<(), TierError> {
+        let (packs, name) = (parts.packs().clone(), RestorePointName { generation, offset: image.index.next_offset });
+        let point = RestorePoint { written_ms: parts.env.wall_ms(), image: (*image).clone() };
+        let bytes = parts.env.blocking(move || packs.encode_restore_point(&point)).await;
+        // If the PUT fails it may arrive all the same, so nothing is deleted until a newer one has replaced it.
+        self.point = None;
+        parts.packs().put_restore_point(name, bytes).await?;
+        parts.tier.meters().set_restore_point_ms(Some(parts.env.wall_ms()));
+        for older in parts.packs().restore_points().await?.into_iter().filter(|other| *other < name) {
+            parts.packs().delete_restore_point(older).await?;
+        }
+        self.point = Some((parts.env.now(), generation, image));
+        if self.points.is_multiple_of(POINTS_PER_LISTING) {
+            compare(parts).await?;
+        }
+        self.points += 1;
+        Ok(())
+    }
+
+    /// Deletes those of the `dead` packs that the restore point does not name, and `keys`, which it does not need.
+    async fn delete(
+        &mut self,
+        parts: &TierParts,
+        image: &ClusterImage,
+        mut dead: Vec<PackId>,
+        keys: Vec<(u64, TierKey)>,
+    ) -> Result<(), TierError> {
+        let Some((.., kept)) = &self.point else { return Ok(()) };
+        dead.retain(|id| !names(kept, *id) || sabotage::on(sabotage::PackDeletedEarly));
+        dead.truncate(DELETIONS_PER_ROUND);
+        let deletions: Vec<_> = dead.iter().map(|id| parts.packs().delete(*id)).collect();
+        let outcomes: Vec<_> = stream::iter(deletions).buffered(DELETIONS_AT_ONCE).collect().await;
+        outcomes.into_iter().collect::<Result<(), _>>()?;
+        for (id, _) in &keys {
+            parts.packs().keys().delete(*id).await?;
+        }
+        if !dead.is_empty() || !keys.is_empty() {
+            parts.change(TierChange::Deleted { packs: dead, keys: keys.iter().map(|(id, _)| *id).collect() }).await?;
+        }
+        for order in image.orders.open_in_tier().map(|state| &state.order) {
+            let is_its = |key: &TierKey| match order.kind {
+                OrderKind::RetireDeleted => image.topics.by_id(key.topic).is_none(),
+                kind => kind.retires() && key.topic == order.topic && key.generation < order.id,
+            };
+            let destroyed = keys.iter().filter(|(_, key)| is_its(key)).map(|(id, _)| *id);
+            self.work.entry(order.id).or_default().keys_destroyed.extend(destroyed);
+        }
+        Ok(())
+    }
+
+    /// Reports an order against which no pack is left. Its keys were deleted in this round at the latest.
+    async fn report(&mut self, parts: &TierParts, order: &Order) -> Result<(), TierError> {
+        let keys = parts.packs().keys();
+        if order.kind == OrderKind::RotateRoot && keys.root().is_some() {
+            for (id, _) in parts.metadata.image().tier.keys() {
+                keys.rewrap(id).await?;
+            }
+        }
+        let records_removed = self.rewriter.removed.get(&order.id).copied().unwrap_or(0);
+        let root = keys.root().map(RootKeys::fingerprint).unwrap_or_default();
+        let work = OrderWork { records_removed, root, ..self.work.get(&order.id).cloned().unwrap_or_default() };
+        let reported = parts.metadata.report_order_of_tier(order.id, work).await;
+        reported.map_err(|why| TierError::Unavailable(format!("the controller did not take a report: {why}")))?;
+        self.work.remove(&order.id);
+        self.rewriter.removed.remove(&order.id);
+        Ok(())
+    }
+}
+
+/// True if a restore from this image needs the pack.
+fn names(image: &ClusterImage, id: PackId) -> bool {
+    !sabotage::on(sabotage::RunsDieWithoutRecord) && image.tier.pack(id).is_some_and(|pack| pack.live_bytes > 0)
+}
+
+/// The keys that are retired, or whose topics are deleted, and that encrypt no live run. None unless it `is_time`.
+fn spent_keys(image: &ClusterImage, is_time: bool) -> Vec<(u64, TierKey)> {
+    let is_spent = |key: &TierKey| {
+        image.topics.by_id(key.topic).is_none() || key.generation < image.orders.retired_below(key.topic)
+    };
+    let mut spent: BTreeMap<u64, TierKey> = image.tier.keys().filter(|(_, key)| is_time && is_spent(key)).collect();
+    for (_, log) in image.tier.logs() {
+        if spent.is_empty() {
+            break;
+        }
+        for run in log.runs.iter() {
+            spent.remove(&run.key);
+        }
+    }
+    spent.into_iter().collect()
+}
+
+/// Reports the objects that the manifest does not know, and the live packs that the bucket does not have.
+async fn compare(parts: &TierParts) -> Result<(), TierError> {
+    let before = parts.metadata.image();
+    let (listed, after) = (parts.packs().list().await?, parts.metadata.image());
+    let is_known = |id: &PackId| before.tier.pack(*id).or(after.tier.pack(*id)).is_some();
+    let mut unknown = listed.iter().filter(|(_, id, _)| !id.as_ref().is_some_and(is_known));
+    if let Some((example, ..)) = unknown.next() {
+        let objects = 1 + unknown.count();
+        tracing::warn!(objects, example, "the bucket has packs that this cluster does not know, leaving them alone");
+    }
+    let found: BTreeSet<PackId> = listed.iter().filter_map(|(_, id, _)| *id).collect();
+    let mut missing =
+        before.tier.packs().filter(|(id, _)| names(&before, *id) && names(&after, *id) && !found.contains(id));
+    if let Some((id, _)) = missing.next() {
+        let (objects, example) = (1 + missing.count(), format!("{:032x}", { id.0 }));
+        tracing::error!(
+            objects,
+            example,
+            "packs with live records are missing in the bucket: check its lifecycle rules"
+        );
+    }
+    Ok(())
+}

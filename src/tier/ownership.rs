@@ -1,0 +1,106 @@
+//! The keeper's claim to the prefix of its cluster in the bucket.
+//!
+//! Each keeper claims the next generation: first in the manifest, then by creating its object. Of two clusters with the
+//! same metadata, as after a cloned disk, one loses, and no longer uploads or deletes.
+
+use crate::tier_parts::TierParts;
+use ottla_base::ids::KafkaUuid;
+use ottla_metadata::TierChange;
+use ottla_metadata::tier::TierOwner;
+use ottla_packs::TierError;
+
+/// What the keeper does about the owner that the bucket names.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum ClaimStep {
+    /// It is this keeper.
+    Keep,
+    /// Create the object of the claim in the manifest.
+    Create,
+    /// Claim the next generation.
+    Claim,
+    /// It is another cluster, or this is another bucket.
+    Stop,
+}
+
+/// The token of this keeper's claim.
+#[derive(Default)]
+pub struct Ownership(Option<KafkaUuid>);
+
+impl Ownership {
+    /// Makes sure that this keeper owns the prefix now. Returns its generation.
+    pub async fn confirm(&mut self, parts: &TierParts) -> Result<i64, TierError> {
+        // An earlier keeper's claim is completed, then this one's is made, completed and found.
+        for _ in 0..4 {
+            let (before, (generation, token)) = (parts.metadata.image().tier.owner, parts.packs().owner().await?);
+            match next_step(&before, (generation, token), self.0, parts.config.load().broker().ottla_tier_take_over) {
+                ClaimStep::Keep => return Ok(generation),
+                ClaimStep::Create => parts.packs().claim(before.generation, before.token).await?,
+                ClaimStep::Claim => {
+                    let (own, generation) =
+                        (parts.env.random_uuid(), before.generation.max(generation).saturating_add(1));
+                    let after = TierOwner { generation, token: own, previous: token, other: None };
+                    parts.change(TierChange::Owner { before, after }).await?;
+                    self.0 = Some(own);
+                }
+                ClaimStep::Stop => {
+                    if before.other != Some(generation) {
+                        let after = TierOwner { other: Some(generation), ..before };
+                        parts.change(TierChange::Owner { before, after }).await?;
+                    }
+                    return Err(TierError::Unavailable(lost(parts, before.generation, generation)));
+                }
+            }
+        }
+        Err(TierError::Unavailable("the claim to the bucket keeps changing".to_owned()))
+    }
+}
+
+fn next_step(
+    claim: &TierOwner,
+    (generation, token): (i64, KafkaUuid),
+    own: Option<KafkaUuid>,
+    take_over: i64,
+) -> ClaimStep {
+    if (generation, token) == (claim.generation, claim.token) {
+        if own == Some(token) && claim.other.is_none() { ClaimStep::Keep } else { ClaimStep::Claim }
+    } else if generation < claim.generation && token == claim.previous {
+        ClaimStep::Create
+    } else if generation == take_over {
+        ClaimStep::Claim
+    } else {
+        ClaimStep::Stop
+    }
+}
+
+fn lost(parts: &TierParts, claimed: i64, found: i64) -> String {
+    let place = parts.tier.bucket();
+    let cause = match found < claimed {
+        true => format!("{place} lacks owner/{claimed:010}: check ottla.tier.url. To use this place from now on"),
+        false => format!("another cluster has taken over {place}. If that cluster is gone for good"),
+    };
+    format!("nothing is uploaded or deleted, because {cause}, set ottla.tier.take.over={found}")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_own_claim_counts() {
+        let claim = TierOwner { generation: 5, token: KafkaUuid(50), previous: KafkaUuid(40), other: None };
+        for (found, own, take_over, expected) in [
+            ((5, 50), Some(50), -1, ClaimStep::Keep),
+            ((5, 50), None, -1, ClaimStep::Claim),
+            ((4, 40), None, -1, ClaimStep::Create),
+            ((5, 51), Some(50), -1, ClaimStep::Stop),
+            ((6, 60), Some(50), 5, ClaimStep::Stop),
+            ((6, 60), Some(50), 6, ClaimStep::Claim),
+            ((0, 0), Some(50), -1, ClaimStep::Stop),
+        ] {
+            let step = next_step(&claim, (found.0, KafkaUuid(found.1)), own.map(KafkaUuid), take_over);
+            assert_eq!(step, expected, "{found:?}");
+        }
+        assert_eq!(next_step(&TierOwner::default(), (0, KafkaUuid(0)), None, -1), ClaimStep::Claim);
+        assert_eq!(next_step(&TierOwner::default(), (3, KafkaUuid(30)), None, -1), ClaimStep::Stop);
+    }
+}

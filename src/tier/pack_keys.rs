@@ -1,0 +1,71 @@
+//! The keys with which new runs are encrypted: one for each topic and generation, which all brokers share.
+//!
+//! Invariant: a run of an encrypted topic is never written plain. Without its key it is not written.
+
+use std::collections::BTreeMap;
+
+use crate::tier_parts::TierParts;
+use ottla_base::ids::TopicId;
+use ottla_encryption::DataKey;
+use ottla_metadata::tier::TierKey;
+use ottla_metadata::{ClusterImage, OrderKind, ResourceKind};
+use ottla_packs::TierError;
+
+/// The keys that one task writes with.
+#[derive(Default)]
+pub struct PackKeys {
+    /// The newest order when `made` was emptied.
+    order: u32,
+    /// Keys that this task has put into the bucket, and that the manifest does not have yet.
+    made: BTreeMap<TierKey, DataKey>,
+    /// Those of the manifest.
+    known: BTreeMap<TierKey, u64>,
+}
+
+impl PackKeys {
+    /// Takes the image from which the next packs are made.
+    pub async fn follow(&mut self, parts: &TierParts, image: &ClusterImage) -> Result<(), TierError> {
+        if self.order != image.orders.latest() {
+            let mut new = image.orders.iter().rev().take_while(|state| state.order.id > self.order);
+            let keys = parts.packs().keys();
+            if new.any(|state| state.order.kind == OrderKind::RotateRoot) && keys.root().is_some() {
+                keys.reload_root().await?;
+            }
+            self.order = image.orders.latest();
+            self.made.clear();
+        }
+        self.known = image.tier.keys().map(|(id, key)| (key, id)).collect();
+        self.made.retain(|key, _| !self.known.contains_key(key) && image.topics.by_id(key.topic).is_some());
+        Ok(())
+    }
+
+    /// The key for new runs of a topic; `None` if they are plain.
+    pub async fn of(
+        &mut self,
+        parts: &TierParts,
+        image: &ClusterImage,
+        topic: TopicId,
+    ) -> Result<Option<DataKey>, TierError> {
+        let (wanted, keys) = (TierKey { topic, generation: image.orders.key_generation(topic) }, parts.packs().keys());
+        if !is_encrypted(parts, image, topic) {
+            return Ok(None);
+        }
+        if let Some(id) = self.known.get(&wanted) {
+            return keys.get(*id).await.map(Some);
+        }
+        if !self.made.contains_key(&wanted) {
+            self.made.insert(wanted, keys.create().await?);
+        }
+        Ok(self.made.get(&wanted).cloned())
+    }
+
+    /// The keys that the manifest has to learn of.
+    pub fn made(&self) -> Vec<(u64, TierKey)> {
+        self.made.iter().map(|(name, key)| (key.id(), *name)).collect()
+    }
+}
+
+pub fn is_encrypted(parts: &TierParts, image: &ClusterImage, topic: TopicId) -> bool {
+    let Some(topic) = image.topics.by_id(topic) else { return false };
+    parts.config.load().encrypts(&topic.name, &image.settings.of(ResourceKind::Topic, &topic.name))
+}

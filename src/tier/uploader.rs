@@ -1,0 +1,283 @@
+//! The uploader: applies retention to the tiers of this broker's leaders, and sends up what is due, in shared packs.
+//!
+//! Invariants: packs are committed in the order in which they were made. A pack that is not full goes up at most once in
+//! two intervals. No partition gets more than a few packs in a round, so a backlog holds up no other.
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::time::Instant;
+
+use crate::copies::{CopiedLog, CopyStep};
+use crate::pack_keys::PackKeys;
+use crate::shipping::Shipment;
+use crate::tier_parts::TierParts;
+use ottla_base::error::ErrorCode;
+use ottla_base::ids::{LeaderEpoch, internal_topics};
+use ottla_metadata::tier::{RemoteId, RemoteKind};
+use ottla_metadata::{ClusterImage, LogChange, TierChange, Upload};
+use ottla_packs::{BLOCK_BYTES, PACK_BYTES, PackWriter, RunPlan, RunWriter, TierError, TierWork};
+use ottla_partitions::{Partition, UploadRange};
+
+const PARTITION_BYTES_PER_ROUND: u64 = 4 * PACK_BYTES as u64;
+const CHANGES_AT_ONCE: usize = 5000;
+/// One PUT is under way for so much of the memory limit, up to four.
+const MEMORY_PER_PUT: usize = 1 << 30;
+
+/// Records of one partition that should go up.
+struct UploadJob {
+    partition: Arc<Partition>,
+    kind: RemoteKind,
+    range: UploadRange,
+    opens: bool,
+    /// What it may still take in this round.
+    bytes_left: u64,
+}
+
+/// What the uploader remembers between rounds.
+#[derive(Default)]
+pub struct Uploader {
+    keys: PackKeys,
+    /// When all that was due last went up, and when that included the copies.
+    drained: Option<Instant>,
+    copied: Option<Instant>,
+    /// The last failure to read a partition in this round, which does not stop the others.
+    skipped: Option<TierError>,
+}
+
+impl Uploader {
+    /// Returns the pause before the next round.
+    pub async fn round(&mut self, parts: &TierParts) -> Duration {
+        let image = parts.metadata.image();
+        parts.tier.free_idle();
+        parts.packs().keys().forget_others(&image.tier);
+        parts.tier.meters().keep_topics(|topic| image.topics.by_id(topic).is_some());
+        let outcome = self.upload(parts).await;
+        let has_more = outcome == Ok(true);
+        parts.note(TierWork::Copy, &outcome.and_then(|_| self.skipped.take().map_or(Ok(()), Err)));
+        if has_more { Duration::ZERO } else { parts.interval() }
+    }
+
+    /// True if more is due at once.
+    async fn upload(&mut self, parts: &TierParts) -> Result<bool, TierError> {
+        let has_passed = |since: Option<Instant>, time| since.is_none_or(|since| parts.env.now() >= since + time);
+        let drains = has_passed(self.drained, 2 * parts.interval());
+        let copies = drains && has_passed(self.copied, parts.restore_point_interval());
+        let (hosted, image) = (parts.partitions.all(), reconciled_image(parts).await);
+        let tiered =
+            |it: &Arc<Partition>| it.tier_change().map(|(epoch, to)| ((RemoteKind::Tiered, it.id()), epoch, to));
+        let (mut changes, mut jobs) = (hosted.iter().filter_map(tiered).collect::<Vec<_>>(), Vec::new());
+        for partition in hosted.iter().filter(|_| copies) {
+            plan_copy(parts, &image, partition, &mut changes, &mut jobs);
+        }
+        change_logs(parts, changes).await?;
+        let image = reconciled_image(parts).await;
+        jobs.extend(hosted.iter().filter_map(|partition| {
+            let opens = image.tier.tiered(partition.id()).is_none();
+            Some(UploadJob::new(partition, RemoteKind::Tiered, partition.due_for_tier()?, opens))
+        }));
+        if let Some(other) = image.tier.owner.other.filter(|_| !jobs.is_empty()) {
+            return Err(TierError::Unavailable(format!("the bucket has another owner, of generation {other}")));
+        }
+        // Runs that expire at about the same time share packs, which then die whole.
+        let lifetime =
+            |job: &UploadJob| u64::try_from(job.partition.settings().retention_ms).map_or(64, u64::leading_zeros);
+        jobs.sort_by_cached_key(|job| (job.kind, lifetime(job), job.partition.id()));
+        let has_backlog = jobs.iter().any(|job| job.range.bytes > job.bytes_left);
+        let has_backlog_of_copies =
+            jobs.iter().any(|job| job.kind != RemoteKind::Tiered && job.range.bytes > job.bytes_left);
+        let packs = self.send(parts, &image, jobs.into(), drains).await?;
+        if drains && packs > 0 {
+            self.drained = Some(parts.env.now());
+        }
+        if copies && !has_backlog_of_copies {
+            self.copied = Some(parts.env.now());
+        }
+        Ok(has_backlog && packs > 0)
+    }
+
+    /// Sends full packs, and the rest too if it `drains`. Returns how many.
+    async fn send(
+        &mut self,
+        parts: &TierParts,
+        image: &ClusterImage,
+        mut jobs: VecDeque<UploadJob>,
+        drains: bool,
+    ) -> Result<usize, TierError> {
+        let puts_max = (parts.env.memory().shares().limit_bytes / MEMORY_PER_PUT).clamp(1, 4);
+        let (mut under_way, mut packs, mut outcome) = (VecDeque::new(), 0, self.keys.follow(parts, image).await);
+        loop {
+            let left: u64 = jobs.iter().map(|job| job.range.bytes.min(job.bytes_left)).sum();
+            let is_worth_it = !jobs.is_empty() && (drains || left >= PACK_BYTES as u64);
+            if outcome.is_ok() && is_worth_it && under_way.len() < puts_max {
+                let began = parts.env.now();
+                let (writer, uploads) = self.fill(parts, image, &mut jobs).await;
+                if uploads.is_empty() {
+                    continue;
+                }
+                let (bytes, rate) =
+                    (writer.bytes(), parts.config.load().broker().remote_log_manager_copy_max_bytes_per_second);
+                outcome = Shipment::begin(parts, image, writer, &self.keys)
+                    .await
+                    .map(|it| under_way.push_back((it, uploads)));
+                if rate < i64::MAX && outcome.is_ok() {
+                    while let Some(next) = under_way.pop_front() {
+                        outcome = outcome.and(commit(parts, next).await);
+                    }
+                    parts.env.sleep_until(began + Duration::from_secs_f64(f64::from(bytes) / rate.max(1) as f64)).await;
+                }
+                packs += 1;
+            } else if let Some(next) = under_way.pop_front() {
+                outcome = outcome.and(commit(parts, next).await);
+            } else {
+                return outcome.map(|()| packs);
+            }
+        }
+    }
+
+    /// Takes jobs off the front until a pack is full. The last one may stay, with its rest.
+    async fn fill(
+        &mut self,
+        parts: &TierParts,
+        image: &ClusterImage,
+        jobs: &mut VecDeque<UploadJob>,
+    ) -> (PackWriter, Vec<(Upload, Option<Arc<Partition>>)>) {
+        let (mut pack, mut uploads) = (PackWriter::new(parts.env.random_uuid()), Vec::new());
+        while let Some(mut job) = jobs.pop_front_if(|_| pack.room() > 0) {
+            let (id, leader_epoch, opens) = (job.partition.id(), job.range.leader_epoch, job.opens);
+            let key = match self.keys.of(parts, image, id.topic).await {
+                Ok(key) => key,
+                Err(failure) => {
+                    if matches!(failure, TierError::Unavailable(_)) {
+                        jobs.clear();
+                    }
+                    self.skipped = Some(failure);
+                    continue;
+                }
+            };
+            let (from, order, now_ms) = (job.range.from, image.orders.latest(), parts.env.wall_ms());
+            let writer = RunWriter::new(RunPlan { pack: pack.id(), id, from, order, key, now_ms });
+            match job.read(parts, image, writer, pack.room()).await {
+                Ok((writer, is_whole)) => {
+                    let runs = pack.add(parts.env.blocking(move || writer.finish()).await);
+                    if !runs.is_empty() {
+                        let upload = Upload { id: (job.kind, id), leader_epoch, runs, opens, completes: is_whole };
+                        uploads.push((upload, is_whole.then(|| job.partition.clone())));
+                    }
+                    if !is_whole && job.bytes_left > 0 {
+                        jobs.push_front(UploadJob { opens: false, ..job });
+                    }
+                }
+                Err(failure) => self.skipped = failure.or(self.skipped.take()),
+            }
+        }
+        (pack, uploads)
+    }
+}
+
+impl UploadJob {
+    fn new(partition: &Arc<Partition>, kind: RemoteKind, range: UploadRange, opens: bool) -> UploadJob {
+        UploadJob { partition: partition.clone(), kind, range, opens, bytes_left: PARTITION_BYTES_PER_ROUND }
+    }
+
+    /// Reads up to about `room` bytes into `writer`; true if that was all. Fails without a reason if the partition has
+    /// merely changed, as by an election.
+    async fn read(
+        &mut self,
+        parts: &TierParts,
+        image: &ClusterImage,
+        mut writer: RunWriter,
+        room: usize,
+    ) -> Result<(RunWriter, bool), Option<TierError>> {
+        let (partition, id) = (&self.partition, self.partition.id());
+        let unreadable = |why: &dyn std::fmt::Display| Some(TierError::Unreadable(format!("{partition:?}: {why}")));
+        let mut is_whole = false;
+        while !is_whole && writer.bytes() < room {
+            let read =
+                partition.read_for_upload(&self.range, writer.end(), BLOCK_BYTES.min(room - writer.bytes())).await;
+            let (mut batches, aborted) = read.map_err(|code| match code {
+                ErrorCode::CorruptMessage | ErrorCode::KafkaStorageError => unreadable(&code.name()),
+                _ => None,
+            })?;
+            let (is_empty, erasures) = (batches.is_empty(), image.orders.erasures(id.topic, id.partition, 0));
+            let push = move || {
+                erasures.filter_all(&mut batches).map_err(|error| TierError::Unreadable(error.to_string()))?;
+                writer.push(batches, &aborted).map(|()| writer)
+            };
+            writer = parts.env.blocking(push).await.map_err(|failure| unreadable(&failure))?;
+            is_whole = is_empty || writer.end() >= self.range.to;
+        }
+        let bytes = writer.bytes() as u64;
+        (self.range.from, self.range.bytes) = (writer.end(), self.range.bytes.saturating_sub(bytes));
+        self.bytes_left = self.bytes_left.saturating_sub(bytes);
+        Ok((writer, is_whole))
+    }
+}
+
+/// An image that the partitions have too, so that they know where their tiers end.
+async fn reconciled_image(parts: &TierParts) -> Arc<ClusterImage> {
+    let image = parts.metadata.image();
+    parts.partitions.reconciled_to(image.index.next_offset).await;
+    image
+}
+
+fn plan_copy(
+    parts: &TierParts,
+    image: &ClusterImage,
+    partition: &Arc<Partition>,
+    changes: &mut Vec<(RemoteId, LeaderEpoch, LogChange)>,
+    jobs: &mut Vec<UploadJob>,
+) {
+    let (Some(stable), Ok(offsets)) = (partition.stable_range(), partition.offsets()) else { return };
+    let (id, settings) = (partition.id(), partition.settings());
+    let [copy, draft] = [RemoteKind::Copy, RemoteKind::Draft].map(|kind| image.tier.log((kind, id)));
+    let is_own = internal_topics::is_internal(partition.topic())
+        || &**partition.topic() == parts.config.load().broker().ottla_registry_topic;
+    let is_copied =
+        is_own || (settings.cleanup_policy.compact && parts.config.load().broker().ottla_tier_copy_compacted);
+    let steps = if is_copied {
+        let (log_end, tombstone_ms, epoch_at) =
+            (offsets.log_end, settings.delete_retention_ms, &|at| partition.epoch_at(at));
+        CopiedLog { stable, log_end, epoch_at, tombstone_ms, copy, draft }.next_steps(parts.env.wall_ms())
+    } else {
+        let held = [copy.map(|_| RemoteKind::Copy), draft.map(|_| RemoteKind::Draft)];
+        held.into_iter().flatten().map(|kind| CopyStep::Change(kind, LogChange::Remove)).collect()
+    };
+    for step in steps {
+        match step {
+            CopyStep::Change(kind, change) => changes.push(((kind, id), stable.leader_epoch, change)),
+            CopyStep::Upload(kind, from, opens) => {
+                let bytes = if opens { stable.bytes } else { partition.bytes_between(from, stable.to) };
+                jobs.push(UploadJob::new(partition, kind, UploadRange { from, bytes, ..stable }, opens));
+            }
+        }
+    }
+}
+
+async fn change_logs(parts: &TierParts, changes: Vec<(RemoteId, LeaderEpoch, LogChange)>) -> Result<(), TierError> {
+    for changes in changes.chunks(CHANGES_AT_ONCE) {
+        let outcome = parts.change(TierChange::Logs(changes.to_vec())).await;
+        for ((_, id), ..) in changes.iter().filter(|((kind, _), ..)| *kind == RemoteKind::Tiered) {
+            parts.tier.meters().count(TierWork::Delete, id.topic, outcome.is_ok().then_some(0));
+        }
+        outcome?;
+    }
+    Ok(())
+}
+
+/// Commits a pack. Each upload comes with its partition if nothing more of that was due.
+async fn commit(
+    parts: &TierParts,
+    (shipment, uploads): (Shipment, Vec<(Upload, Option<Arc<Partition>>)>),
+) -> Result<(), TierError> {
+    let outcome = shipment.commit(parts, uploads.iter().map(|(upload, _)| upload.clone()).collect(), Vec::new()).await;
+    for (index, (upload, finished)) in uploads.iter().enumerate() {
+        let bytes = upload.runs.iter().map(|run| u64::from(run.bytes)).sum();
+        parts.tier.meters().count(TierWork::Copy, upload.id.1.topic, outcome.is_ok().then_some(bytes));
+        if let (Some(partition), Ok(Some(true))) = (finished, outcome.as_ref().map(|taken| taken.get(index))) {
+            partition.note_uploaded();
+        }
+    }
+    outcome.map(drop)
+}
