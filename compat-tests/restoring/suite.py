@@ -6,6 +6,7 @@ import shutil
 import subprocess
 import sys
 import time
+from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 from pathlib import Path
 from typing import Any
@@ -255,18 +256,18 @@ def three_nodes(work: Path, tier: dict[str, str]) -> None:
     first, second, late = with_late.nodes
     restore(first, code=1, says="Add --yes")
     assert not first.data.exists()
-    statement = restore(first, "--yes", says="generation 2")
+    statement = restore(first, "--yes")
     assert "local" in statement.split("come back empty")[1] and "torn" in statement, statement
     restore(first, "--yes", code=1, says="is not empty")
-    restore(second, "--yes", "--brokers", "1,2", code=1, says="--generation 3")
-    restore(second, says="generation 2")
+    restore(second, "--yes", "--brokers", "1,2", code=1, says="begins a new one")
+    restore(second, says=statement.splitlines()[1])
     try:
-        first.start()
-        second.start()
+        with ThreadPoolExecutor() as pool:
+            list(pool.map(Broker.start, [first, second]))
         send(Clients(first.bootstrap).producer(), "events", 1, ["early"])
         before[1]["events"].append((1, 20, b"early", PLANTED + b"early"))
         await_tier(first, {"events": [22, 21]})
-        restore(late, says="generation 2")
+        assert restore(late).splitlines()[:-1] == statement.splitlines()[:-1]
         late.start()
         check_restored(with_late, before)
         check_stopped(with_late)
@@ -335,7 +336,7 @@ def interrupted(work: Path, _report: Report) -> None:
         until("the directory is taken again", lambda: not mark.exists() or mark.read_text() != old)
         killed.kill()
     if mark.exists():
-        restore(broker, says="generation 2")
+        restore(broker)
     with broker:
         assert Clients(broker.bootstrap).read("table") == before
 

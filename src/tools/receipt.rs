@@ -11,6 +11,7 @@ use ottla_base::timestamps::timestamp_text;
 use ottla_facts::orders::{OrderAction, OrderFacts, OrderWork};
 
 const COPIES: &str = "what consumers have read, and other topics or clusters: dead letters, changelogs, mirrors";
+const MEMORY: &str = "the memory of a running broker, its swap and its core dumps";
 const OTHER_KEYS: &str = "the same data under other keys, and records with these keys that came after the order";
 const READABLE_BACKUPS: &str = "older backups, snapshots of disks, older versions of objects, and blocks that a disk \
                                 has freed: the records can still be read there";
@@ -47,8 +48,8 @@ impl Receipt {
             not_reached.push("the controller has not completed the order".to_owned());
         }
         let out_of_reach: &[&str] = match order.action {
-            OrderAction::Erase => &[READABLE_BACKUPS, COPIES, OTHER_KEYS],
-            OrderAction::EraseAndRetire => &[OLD_RINGS, PLAIN_BACKUPS, COPIES, OTHER_KEYS],
+            OrderAction::Erase => &[READABLE_BACKUPS, COPIES, OTHER_KEYS, MEMORY],
+            OrderAction::EraseAndRetire => &[OLD_RINGS, PLAIN_BACKUPS, COPIES, OTHER_KEYS, MEMORY],
             OrderAction::Retire | OrderAction::RetireDeleted => &[OLD_RINGS, PLAIN_BACKUPS],
             OrderAction::RotateRoot => &[OLD_ROOT],
             OrderAction::Rotate => &[],

@@ -26,6 +26,9 @@ const RETRY_PAUSES_S: [u64; 4] = [1, 2, 5, 15];
 /// Records in one batch of corrections.
 const CORRECTIONS_MAX: usize = 1000;
 
+const IF_REPLACED: &str = "If the restored cluster runs already, it has replaced this copy: empty the directories and \
+                           run `ottla storage format`, so that this node copies from the other brokers";
+
 /// The load of one replica.
 pub(super) struct LogLoad<'a> {
     pub env: &'a Env,
@@ -95,6 +98,7 @@ impl LogLoad<'_> {
         loop {
             match (self.packs.whole(self.id, run).await, pauses.next()) {
                 (Err(TierError::Unavailable(_)), Some(pause_s)) => self.env.sleep(Duration::from_secs(pause_s)).await,
+                (Err(missing @ TierError::Missing(_)), _) => return Err(format!("{missing}. {IF_REPLACED}")),
                 (outcome, _) => return outcome.map_err(|error| error.to_string()),
             }
         }
