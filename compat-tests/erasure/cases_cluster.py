@@ -36,10 +36,10 @@ def erase_while_away(cluster: Cluster, site: Site, *options: str) -> None:
     assert site.read("t") == kept
 
 
-def dump(work: Path, folder: Path, node: Broker, code: int = 0, says: str = "") -> str:
+def dump(work: Path, folder: Path, node: Broker, says: str = "") -> str:
     """The records in a folder, as whoever has the root key and the ring that the node has now can read them."""
     return ottla(work, "dump", folder, "--topic", "t", "--records", "--key-ring", node.data / "key-ring", "--override",
-                 f"ottla.encryption.root.key=file:{work / 'root.key'}", code=code, says=says)
+                 f"ottla.encryption.root.key=file:{work / 'root.key'}", says=says)
 
 
 def retired_keys(work: Path, _: Report) -> None:
@@ -55,7 +55,7 @@ def retired_keys(work: Path, _: Report) -> None:
             assert PLANTED.decode() in dump(work, backup, node)
         erase_while_away(cluster, site, "--retire-keys")
         for node, backup in backups.items():
-            assert PLANTED.decode() not in dump(work, backup, node, code=1, says="retired")
+            assert PLANTED.decode() not in dump(work, backup, node, says="which was retired")
         cluster.kill()
         for node in cluster.nodes:
             records = dump(work, node.data, node)
@@ -117,7 +117,7 @@ def deleted_topic(work: Path, _: Report) -> None:
         site.admin.delete_topics(["t"])["t"].result()
         assert PLANTED.decode() in dump(work, work / "backup", broker)
         assert len(site.order("encryption", "retire", "--deleted")["nodes"][0][1]["keys_destroyed"]) == 1
-        assert PLANTED.decode() not in dump(work, work / "backup", broker, code=1, says="retired")
+        assert PLANTED.decode() not in dump(work, work / "backup", broker, says="which was retired")
         broker.kill()
         broker.start()
         assert len(site.read("other")) == 20
