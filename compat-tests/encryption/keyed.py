@@ -11,6 +11,7 @@ from typing import Any
 
 from confluent_kafka import Consumer, KafkaError, Producer, TopicPartition
 
+from harness import load
 from harness.broker import Broker, Target
 from harness.cases import LIMIT_S, until
 from harness.speaker import Speaker
@@ -72,6 +73,11 @@ def digests(folder: Path) -> dict[Path, str]:
 def holders(value: bytes, *folders: Path) -> list[Path]:
     """The files that hold `value`."""
     return [path for path, data in contents(*folders).items() if value in data]
+
+
+def plant_in_metadata(bootstrap: str, value: bytes) -> None:
+    """Stores `value` as a password of broker 1."""
+    load.alter_broker(bootstrap, 1, {"listener.name.other.ssl.key.password": value.decode()})
 
 
 def producer(bootstrap: str, **settings: Any) -> Producer:

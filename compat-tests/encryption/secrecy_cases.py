@@ -1,10 +1,7 @@
 """Nothing is stored in the clear, no nonce is used twice, and nothing that was changed is served."""
 
 import json
-import os
-import random
 import shutil
-import subprocess
 import time
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
@@ -12,7 +9,7 @@ from pathlib import Path
 from confluent_kafka import Consumer, ConsumerGroupTopicPartitions, TopicPartition
 from confluent_kafka.admin import ConfigResource, ResourceType
 from keyed import (ENCRYPTED, ROOT, SMALL, append, contents, fetch, flags, holders, keyed_broker, numbered, ottla,
-                   planted, producer, read, root_key, send, with_crc)
+                   plant_in_metadata, planted, producer, read, root_key, send, with_crc)
 
 from bench import wire
 from harness import load
@@ -28,14 +25,9 @@ UNNOTICED = bytes.fromhex("f176ec0501")
 COMPACTED = {"cleanup.policy": "compact", "segment.ms": "50", "min.cleanable.dirty.ratio": "0"}
 
 
-def plant_in_metadata(bootstrap: str, value: bytes) -> None:
-    """Stores `value` as a password of broker 1."""
-    load.alter_broker(bootstrap, 1, {"listener.name.other.ssl.key.password": value.decode()})
-
-
 def planted_value(work: Path, _: Report) -> None:
     """Three nodes: records, a group and a password are in no file, backup or log line, and survive kills."""
-    secret, visible, key = planted(), planted(), root_key(work)
+    secret, visible, group, key = planted(), planted(), planted().decode(), root_key(work)
     cluster = Cluster(work, settings={**SMALL, **key, **ENCRYPTED, "ottla.seal.delay.ms": "0"})
     with cluster:
         load.create_topic(cluster.bootstrap, "secret", 1, replicas=3)
@@ -43,8 +35,8 @@ def planted_value(work: Path, _: Report) -> None:
         client, admin = producer(cluster.bootstrap), load.admin(cluster.bootstrap)
         send(client, "secret", numbered(secret, 500))
         send(client, "public", numbered(visible, 1))
-        offsets = ConsumerGroupTopicPartitions(secret.decode(), [TopicPartition("secret", 0, 7, secret.decode())])
-        admin.alter_consumer_group_offsets([offsets])[secret.decode()].result(LIMIT_S)
+        offsets = ConsumerGroupTopicPartitions(group, [TopicPartition("secret", 0, 7, secret.decode())])
+        admin.alter_consumer_group_offsets([offsets])[group].result(LIMIT_S)
         plant_in_metadata(cluster.bootstrap, secret)
         resource = ConfigResource(ResourceType.BROKER, "1")
         source = admin.describe_configs([resource])[resource].result(LIMIT_S)[ROOT]
@@ -56,9 +48,10 @@ def planted_value(work: Path, _: Report) -> None:
         assert not holders(secret, work), holders(secret, work)
         cluster.start()
         assert [record[1:] for record in read(cluster.bootstrap, "secret")] == numbered(secret, 500)
-        asked = admin.list_consumer_group_offsets([ConsumerGroupTopicPartitions(secret.decode())])
-        assert asked[secret.decode()].result(LIMIT_S).topic_partitions[0].metadata == secret.decode()
+        asked = admin.list_consumer_group_offsets([ConsumerGroupTopicPartitions(group)])
+        assert asked[group].result(LIMIT_S).topic_partitions[0].metadata == secret.decode()
     assert not holders(secret, work), holders(secret, work)
+    assert all(path.suffix == ".log" and path.parent == work for path in holders(group.encode(), work))
     assert holders((work / "root.key").read_bytes().split()[-1], work) == [work / "root.key"]
     assert not list(work.glob("backup-*/*/key-ring"))
 
@@ -205,55 +198,4 @@ def log_features(work: Path, _: Report) -> None:
     ottla("verify", *disks, *flags({ROOT: broker.settings[ROOT]}))
 
 
-def kill_while_it_starts(broker: Broker, within_s: float) -> None:
-    with open(broker.log, "ab") as out:
-        process = subprocess.Popen(broker.target.command(broker), stdout=out, stderr=out)
-    time.sleep(random.uniform(0, within_s))
-    process.kill()
-    process.wait()
-
-
-def switching_on(work: Path, report: Report, rounds: int = 1) -> None:
-    """A plain broker gets a root key and a topic gets encrypted, with kills: the old bytes leave, no record does."""
-    broker, in_records, in_metadata = keyed_broker(work), planted(), planted()
-    key = {ROOT: broker.settings.pop(ROOT)}
-    records = [(b"%d" % number, in_records + os.urandom(1000)) for number in range(3000)]
-    with broker:
-        load.create_topic(broker.bootstrap, "t", 1)
-        send(producer(broker.bootstrap, batch_size=20_000), "t", records)
-        offsets = ConsumerGroupTopicPartitions("g", [TopicPartition("t", 0, 7, in_records.decode())])
-        admin = load.admin(broker.bootstrap)
-        admin.alter_consumer_group_offsets([offsets])["g"].result(LIMIT_S)
-        plant_in_metadata(broker.bootstrap, in_metadata)
-        broker.kill()
-        start_s = broker.start()
-        broker.kill()
-    plain = broker.data
-    assert holders(in_records, plain) and holders(in_metadata, plain) and not (plain / "key-ring").exists()
-    broker.settings.update(key)
-    for _round in range(rounds):
-        broker.data = shutil.copytree(plain, work / "switched", ignore=shutil.ignore_patterns("*.sock"))
-        for step in range(1, 9):
-            kill_while_it_starts(broker, start_s * step / 8)
-        with broker:
-            assert not holders(in_metadata, broker.data), holders(in_metadata, broker.data)
-            load.alter_topic(broker.bootstrap, "t", ENCRYPTED)
-            for step in range(1, 4):
-                time.sleep(random.uniform(0, 0.4 * step))
-                broker.kill()
-                broker.start()
-            until("the plain bytes are gone", lambda: not holders(in_records, broker.data))
-            assert [record[1:] for record in read(broker.bootstrap, "t")] == records
-        ottla("verify", broker.data, *flags(key))
-        ottla("dump", broker.data, "--metadata", *flags(key), says="listener.name.other.ssl.key.password")
-        assert not broker.panics
-        shutil.rmtree(broker.data)
-    report.figure("kills", rounds * 11, "times")
-
-
-def switching_on_often(work: Path, report: Report) -> None:
-    switching_on(work, report, rounds=15)
-
-
-CASES = [planted_value, nonces_of_copies, nonces_of_a_truncation, changed_byte, log_features, switching_on]
-FULL = [switching_on_often]
+CASES = [planted_value, nonces_of_copies, nonces_of_a_truncation, changed_byte, log_features]
