@@ -13,7 +13,7 @@ use crate::health::{Health, cluster};
 use crate::history::NodeHistory;
 use crate::quorum_series::QuorumWindow;
 use crate::series::{describe, flag, histogram, set};
-use crate::{cluster_series, group_series, memory_series, mirror_series, share_groups};
+use crate::{cluster_series, group_series, memory_series, mirror_series, share_groups, tier_series};
 use ottla_api::Services;
 use ottla_api::table::APIS;
 use ottla_base::ids::{BrokerId, Offset, PartitionIndex, TopicIdPartition};
@@ -122,6 +122,7 @@ impl Collector {
             group_series::collect_times(&lag_times);
             share_groups::collect(&self.services);
             mirror_series::collect(&self.services);
+            tier_series::collect(&self.services, &image);
             self.transactions(transactions.into_iter().flatten());
             self.clients();
             self.process();

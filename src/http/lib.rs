@@ -16,6 +16,7 @@ mod pages;
 mod quorum_series;
 mod series;
 mod share_groups;
+mod tier_series;
 
 use std::sync::Arc;
 

@@ -16,6 +16,7 @@ mod nodes;
 mod orders;
 mod refusals;
 mod roles;
+mod tier;
 mod transactions;
 
 use bytes::Bytes;
@@ -35,6 +36,7 @@ use ottla_facts::nodes::NodeStatusInquiry;
 use ottla_facts::orders::{GiveOrder, KeysInquiry, LedEndsInquiry, OrdersInquiry};
 use ottla_facts::refusals::RefusalsInquiry;
 use ottla_facts::roles::RolesInquiry;
+use ottla_facts::tier::TierInquiry;
 use ottla_facts::transactions::{TransactionOwnersInquiry, UnstableWritesInquiry};
 use ottla_wire::header;
 use ottla_wire::reply::{Body, ResponseTo};
@@ -45,6 +47,7 @@ async fn route(ctx: &Context, name: &str, json: &[u8]) -> Result<Vec<u8>, ApiErr
         NodeStatusInquiry::NAME => run(ctx, json, nodes::status).await,
         TopicLoadsInquiry::NAME => run(ctx, json, loads::of_topics).await,
         PartitionLoadsInquiry::NAME => run(ctx, json, loads::of_partitions).await,
+        TierInquiry::NAME => run(ctx, json, tier::answer).await,
         UnstableWritesInquiry::NAME => run(ctx, json, transactions::unstable).await,
         TransactionOwnersInquiry::NAME => run(ctx, json, transactions::owners).await,
         ListGroupOverviews::NAME => run(ctx, json, groups::list).await,

@@ -10,6 +10,7 @@ mod mirrors;
 mod quorum;
 mod replicas;
 mod survey;
+mod tier;
 mod users;
 mod warnings;
 
@@ -23,6 +24,7 @@ use self::finding::{HealthFinding, counted};
 use self::mirrors::MirrorHealth;
 use self::quorum::{OwnIdentity, PULL_INTERVAL_MS, QuorumView};
 use self::replicas::ReplicaSurvey;
+use self::tier::TierHealth;
 use self::users::FormattedUsers;
 use self::warnings::{ConditionLog, CopyLog, CopyProgress};
 use ottla_api::Services;
@@ -48,6 +50,7 @@ pub struct Health {
     inquiry: QuorumInquiry,
     users: FormattedUsers,
     mirrors: MirrorHealth,
+    tier: TierHealth,
     survey: Mutex<Arc<ReplicaSurvey>>,
     /// With the image and the `min.insync.replicas` that it was made of.
     cluster_survey: Mutex<((ImageIndex, i32), ClusterSurvey)>,
@@ -76,12 +79,13 @@ impl Health {
         let is_first_start =
             services.metadata.voter_directory().is_some() && services.metadata.image().cluster_id.is_none();
         let users = FormattedUsers::new(formatted, is_first_start);
-        let (mirrors, survey, cluster_survey, last, voters, has_caught_up, has_been_voter) = Default::default();
+        let (mirrors, tier, survey, cluster_survey, last, voters, has_caught_up, has_been_voter) = Default::default();
         Health {
             services,
             inquiry,
             users,
             mirrors,
+            tier,
             survey,
             cluster_survey,
             last,
@@ -102,6 +106,7 @@ impl Health {
         }
         found.extend(self.users.findings(&self.services, &image));
         found.extend(self.mirrors.findings(&self.services));
+        found.extend(self.tier.findings(&self.services, &image));
         found
     }
 

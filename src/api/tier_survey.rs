@@ -1,0 +1,94 @@
+//! What this broker knows of the tier and of encryption, for the console, the metrics and the conditions of health.
+//!
+//! Invariants: a partition counts only on its leader, so a sum over all brokers is the truth. A survey walks the hosted
+//! partitions, never their runs; with neither a tier nor a root key it walks nothing.
+
+use std::sync::Arc;
+
+use crate::context::Services;
+use ottla_base::ids::{TopicId, WallMillis};
+use ottla_config::TopicSettings;
+use ottla_facts::tier::{BucketFacts, PartitionTierFacts, TierMode, TierSizes, TopicTierFacts};
+use ottla_metadata::tier::{PackState, RemoteKind};
+use ottla_metadata::{ClusterImage, ResourceKind};
+use ottla_partitions::Partition;
+
+/// The partitions that this broker leads of a topic that uses the tier or is encrypted.
+#[derive(Default)]
+pub struct LedTierTopic {
+    pub id: TopicId,
+    pub name: String,
+    pub facts: TopicTierFacts,
+    /// None unless the topic uses the tier.
+    pub partitions: Vec<PartitionTierFacts>,
+    pub runs: u64,
+    /// The chunks of the logs that are not uploaded.
+    pub lag_chunks: u64,
+}
+
+/// Of one topic, or of all.
+pub fn survey_tier(services: &Services, topic: Option<TopicId>) -> Vec<LedTierTopic> {
+    let (config, image) = (services.config.load(), services.metadata.image());
+    if services.partitions.replication().tier().is_none() && config.broker().root_key_source().is_none() {
+        return Vec::new();
+    }
+    let mut led = topic.map_or_else(|| services.partitions.all(), |topic| services.partitions.of_topic(topic));
+    led.retain(|partition| partition.leader_epoch().is_some());
+    let now_ms = services.env.wall_ms();
+    let surveyed = led.chunk_by(|one, next| one.topic_id() == next.topic_id()).map(|partitions| {
+        let mut topic = LedTierTopic::of(partitions, &image, now_ms);
+        topic.facts.is_encrypted = config.encrypts(&topic.name, &image.settings.of(ResourceKind::Topic, &topic.name));
+        topic
+    });
+    surveyed.filter(|topic| topic.facts.is_encrypted || topic.facts.mode != TierMode::Off).collect()
+}
+
+/// What the whole cluster has in the bucket; `None` without a tier. It walks the packs.
+pub fn survey_bucket(services: &Services) -> Option<BucketFacts> {
+    let (tier, image) = (services.partitions.replication().tier()?, services.metadata.image());
+    Some(BucketFacts {
+        place: tier.bucket().to_string(),
+        objects: image.tier.packs().filter(|(_, pack)| pack.state == PackState::Committed).count() as u64,
+        bytes: image.tier.stored_bytes(),
+        dead_bytes: image.tier.dead_bytes(),
+        restore_point_age_ms: tier.meters().restore_point_ms().map(|at_ms| (services.env.wall_ms() - at_ms).max(0)),
+    })
+}
+
+impl LedTierTopic {
+    fn of(partitions: &[Arc<Partition>], image: &ClusterImage, now_ms: WallMillis) -> LedTierTopic {
+        let (id, name) = (partitions[0].topic_id(), partitions[0].topic().to_string());
+        let (mut topic, settings) = (LedTierTopic { id, name, ..LedTierTopic::default() }, partitions[0].settings());
+        topic.facts.mode = mode(&settings, image.tier.of_topic(RemoteKind::Copy, id).next().is_some());
+        for partition in partitions {
+            let mut sizes = TierSizes { local_bytes: partition.size().0, ..TierSizes::default() };
+            if topic.facts.mode == TierMode::Copied {
+                sizes.tier_bytes = image.tier.log((RemoteKind::Copy, partition.id())).map_or(0, |copy| copy.bytes);
+            } else if let Some(figures) = partition.tier_figures() {
+                (sizes.tier_bytes, sizes.lag_bytes) = (figures.tier_bytes, figures.lag_bytes);
+                sizes.lag_ms = figures.due_since_ms.map_or(0, |since_ms| (now_ms - since_ms).max(0));
+                topic.runs += figures.runs as u64;
+                topic.lag_chunks += figures.lag_chunks as u64;
+                topic.partitions.push(PartitionTierFacts {
+                    partition: partition.index(),
+                    start: figures.log_start,
+                    local_start: figures.local_start,
+                    tier_end: (figures.runs > 0).then_some(figures.tier_end),
+                    sizes,
+                });
+            }
+            topic.facts.sizes.add(&sizes);
+        }
+        topic
+    }
+}
+
+fn mode(settings: &TopicSettings, has_copies: bool) -> TierMode {
+    match settings.remote_storage_enable {
+        true if settings.ottla_tier_fetch_back => TierMode::FetchingBack,
+        true if settings.remote_log_copy_disable => TierMode::ReadOnly,
+        true => TierMode::Tiered,
+        false if has_copies => TierMode::Copied,
+        false => TierMode::Off,
+    }
+}
