@@ -20,6 +20,7 @@ mod net;
 mod report;
 mod requests;
 mod run_state;
+mod store;
 mod workload;
 
 use std::sync::Mutex;
@@ -29,6 +30,7 @@ use cluster::balancing::run_balancing;
 use cluster::lost_majority::run_lost_majority;
 use cluster::mirroring::run_mirroring;
 use cluster::schemas::run_registry;
+use cluster::tiering::run_tiering;
 use cluster::{run_broker, run_cluster};
 #[cfg(feature = "sabotage")]
 use ottla::sabotage;
@@ -44,6 +46,8 @@ const REGISTRY_SEEDS: u64 = 6;
 const BALANCING_SEEDS: u64 = 8;
 /// Of two clusters, of which one mirrors the other.
 const MIRRORING_SEEDS: u64 = 6;
+/// Of a cluster with a tier.
+const TIERING_SEEDS: u64 = 12;
 /// And of the storage engine alone.
 const ENGINE_SEEDS: u64 = 300;
 /// Begins the line in which one process reports to another what came of a run.
@@ -136,6 +140,16 @@ fn mirroring_seeds_keep_every_invariant() {
 }
 
 #[test]
+fn tiering_seeds_keep_every_invariant() {
+    let Some(reports) = play_seeds("tiering_seeds_keep_every_invariant", TIERING_SEEDS, run_tiering) else { return };
+    let sum = |of: fn(&Report) -> u64| reports.iter().map(of).sum::<u64>();
+    let (count, reads) = (reports.len() as u64, sum(|report| report.tier_reads));
+    let (seconds, starts) = (sum(|report| report.simulated_ms) / 1000, sum(|report| u64::from(report.starts)));
+    println!("{count} seeds: {seconds} simulated seconds, {starts} starts, {reads} fetches from the tier");
+    assert!(reads / count > 10, "a tier that is not read proves nothing: {reads} fetches in {count} runs");
+}
+
+#[test]
 fn engine_seeds_keep_every_invariant() {
     let seeds =
         number_in("OTTLA_SEED").map_or(1..=number_in("OTTLA_SEEDS").unwrap_or(ENGINE_SEEDS), |seed| seed..=seed);
@@ -190,6 +204,7 @@ fn the_same_seed_gives_the_same_trace() {
     compare_traces("registry_seeds_give_no_id_twice", 1);
     compare_traces("balancing_seeds_come_to_rest", 1);
     compare_traces("mirroring_seeds_keep_every_invariant", 1);
+    compare_traces("tiering_seeds_keep_every_invariant", 1);
 }
 
 fn compare_traces(test: &str, seed: u64) {
@@ -249,6 +264,12 @@ fn every_sabotage_of_a_mirror_is_found() {
 
 #[cfg(feature = "sabotage")]
 #[test]
+fn every_sabotage_of_the_tier_is_found() {
+    find(sabotage::OF_TIERS, 60, run_tiering);
+}
+
+#[cfg(feature = "sabotage")]
+#[test]
 fn every_sabotage_of_the_engine_is_found() {
     find_with(sabotage::OF_ENGINES, 200, &|seed| engine::run_engine(seed).err());
 }
@@ -296,6 +317,7 @@ fn selected(faults: &[sabotage::Sabotage]) -> Vec<sabotage::Sabotage> {
                 sabotage::OF_REGISTRIES,
                 sabotage::OF_BALANCERS,
                 sabotage::OF_MIRRORS,
+                sabotage::OF_TIERS,
             ]
             .concat();
             let named = every.iter().find(|fault| format!("{fault:?}") == name);

@@ -19,13 +19,15 @@ pub struct Report {
     pub acknowledged: usize,
     /// Reassignments that the controller began by itself.
     pub moves: u64,
+    /// Fetches that brought records from the tier.
+    pub tier_reads: u64,
 }
 
 impl fmt::Display for Report {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Report { events, hash, simulated_ms, starts, acknowledged, moves } = self;
+        let Report { events, hash, simulated_ms, starts, acknowledged, moves, tier_reads } = self;
         write!(f, "events={events} hash={hash} simulated_ms={simulated_ms} starts={starts} ")?;
-        write!(f, "acknowledged={acknowledged} moves={moves}")
+        write!(f, "acknowledged={acknowledged} moves={moves} tier_reads={tier_reads}")
     }
 }
 
@@ -38,7 +40,8 @@ impl FromStr for Report {
         let mut next = || numbers.next().flatten().ok_or_else(|| format!("not a report: {line}"));
         let (events, hash, simulated_ms, starts, acknowledged, moves): (u64, u64, u64, u64, u64, u64) =
             (next()?, next()?, next()?, next()?, next()?, next()?);
-        Ok(Report { events, hash, simulated_ms, starts: starts as u32, acknowledged: acknowledged as usize, moves })
+        let (starts, acknowledged) = (starts as u32, acknowledged as usize);
+        Ok(Report { events, hash, simulated_ms, starts, acknowledged, moves, tier_reads: next()? })
     }
 }
 
@@ -107,7 +110,8 @@ pub fn report(
         Ok(simulated_ms) => {
             let (events, hash) = run.fingerprint();
             let acknowledged = run.checkers().logs.values().map(|log| log.acknowledged_count()).sum();
-            Ok(Report { events, hash, simulated_ms, starts: run.starts(), acknowledged, moves: run.moves() })
+            let (starts, moves, tier_reads) = (run.starts(), run.moves(), run.tier_reads());
+            Ok(Report { events, hash, simulated_ms, starts, acknowledged, moves, tier_reads })
         }
         Err(message) => Err(BrokenInvariant { test, seed, message, last_lines: run.last_lines() }),
     }

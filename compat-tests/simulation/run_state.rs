@@ -26,6 +26,7 @@ pub struct RunState {
     now_ms: Cell<u64>,
     starts: Cell<u32>,
     moves: Cell<u64>,
+    tier_reads: Cell<u64>,
     checkers: RefCell<Checkers>,
     trace: RefCell<Trace>,
     broken: RefCell<Option<String>>,
@@ -41,6 +42,7 @@ impl RunState {
             now_ms: Cell::new(0),
             starts: Cell::new(0),
             moves: Cell::new(0),
+            tier_reads: Cell::new(0),
             checkers: RefCell::default(),
             trace: RefCell::default(),
             broken: RefCell::default(),
@@ -75,6 +77,16 @@ impl RunState {
     /// How many reassignments the controller has begun by itself.
     pub fn moves(&self) -> u64 {
         self.moves.get()
+    }
+
+    /// A fetch has brought records that its broker has only in the tier.
+    pub fn count_tier_read(&self) {
+        self.tier_reads.set(self.tier_reads.get() + 1);
+    }
+
+    /// How many fetches have brought records from the tier.
+    pub fn tier_reads(&self) -> u64 {
+        self.tier_reads.get()
     }
 
     /// True until the clients are to come to an end.

@@ -7,6 +7,7 @@
 //!
 //! Invariant: what is not known is allowed. A request without an answer may have had its effect, or have it later.
 
+pub mod committed;
 pub mod deliveries;
 pub mod epochs;
 pub mod groups;

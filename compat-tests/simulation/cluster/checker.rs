@@ -19,6 +19,7 @@ use super::Cluster;
 use super::mirroring::FRAGILE;
 use super::moves::MoveChecker;
 use super::plan::Plan;
+use super::tiering::COMPACTED;
 use crate::checkers::{TopicPartition, Verdict, ensure};
 
 /// Proposals that are kept to be made once more.
@@ -234,8 +235,9 @@ impl ClusterChecker {
         let mut states: BTreeMap<TopicIdPartition, Vec<ReplicaState>> = BTreeMap::new();
         for node in &cluster.nodes {
             let Some(services) = node.services() else { continue };
-            for partition in services.partitions.all().into_iter().filter(|partition| &**partition.topic() != FRAGILE) {
-                let Some(offsets) = partition.offsets_if_any() else { continue };
+            let is_checked = |partition: &Arc<Partition>| ![FRAGILE, COMPACTED].contains(&&**partition.topic());
+            for partition in services.partitions.all().into_iter().filter(is_checked) {
+                let Some(offsets) = local_offsets(&partition) else { continue };
                 let (durable_end, leads_in) = (partition.durable_end(), partition.leader_epoch());
                 let id = partition.id();
                 states.entry(id).or_default().push(ReplicaState {
@@ -382,7 +384,7 @@ impl ClusterChecker {
         let id = TopicIdPartition { topic: known.topic, partition: tp.1 };
         for node in known.isr.iter().map(|id| &cluster.nodes[node_of(*id)]) {
             let hosted = node.services().and_then(|services| services.partitions.hosted(id).ok());
-            let start = hosted.and_then(|hosted| hosted.offsets_if_any()).map(|offsets| offsets.log_start);
+            let start = hosted.and_then(|hosted| local_offsets(&hosted)).map(|offsets| offsets.log_start);
             ensure(start.is_none_or(|start| start >= low_watermark), || {
                 format!("below {low_watermark} all is deleted, but the log of {} starts at {start:?}", node.name())
             })?;
@@ -434,7 +436,7 @@ impl ClusterChecker {
             let name = format!("{}-{}", topic.name, id.partition);
             let states = history.replicas.keys().filter_map(|node| {
                 let hosted = cluster.nodes[*node].services()?.partitions.hosted(*id).ok()?;
-                let offsets = hosted.offsets_if_any()?;
+                let offsets = local_offsets(&hosted)?;
                 Some((*node, hosted, offsets))
             });
             let states: Vec<(usize, Arc<Partition>, LogOffsets)> = states.collect();
@@ -507,7 +509,9 @@ impl PartitionHistory {
         ensure(replica.agreed <= *durable_end, || {
             format!("{name}: committed up to {}, now there is nothing behind {durable_end}", replica.agreed)
         })?;
-        ensure(replica.log_start <= log_start, || {
+        // A replica may fetch back what it has left to the tier.
+        let may_fall = cluster.plan.tier.and_then(|tier| tier.switch).is_some_and(|it| it.0 == &**partition.topic());
+        ensure(replica.log_start <= log_start || may_fall, || {
             format!("{name}: the log started at {}, and now it starts at {log_start}", replica.log_start)
         })?;
         let agreed = replica.agreed;
@@ -582,6 +586,13 @@ impl PartitionHistory {
     }
 }
 
+/// The offsets of a replica, whose log starts with what it has on its own disk.
+pub fn local_offsets(partition: &Partition) -> Option<LogOffsets> {
+    let offsets = partition.offsets_if_any()?;
+    let local_start = partition.tier_figures().map(|figures| figures.local_start);
+    Some(LogOffsets { log_start: local_start.unwrap_or(offsets.log_start), ..offsets })
+}
+
 /// The offsets of a batch: its first, and the one behind its last.
 fn span(batch: &Bytes) -> (i64, i64) {
     let base = number(batch, 0, 8);
@@ -596,7 +607,7 @@ fn number(batch: &Bytes, at: usize, size: usize) -> i64 {
 }
 
 /// The batches that hold `from..to`; none if the replica serves no reads. `None` if they are being deleted.
-fn read(partition: &Partition, from: i64, to: i64) -> Option<Vec<Bytes>> {
+pub fn read(partition: &Partition, from: i64, to: i64) -> Option<Vec<Bytes>> {
     let mut batches = Vec::new();
     let mut next = from;
     while next < to {
@@ -631,7 +642,7 @@ fn settled(cluster: &Cluster, id: TopicIdPartition, registration: &PartitionRegi
     // leader has removed, the others have removed.
     let ends = |node: usize| {
         let partition = cluster.nodes[node].services()?.partitions.hosted(id).ok()?;
-        let LogOffsets { high_watermark, log_end, log_start, .. } = partition.offsets_if_any()?;
+        let LogOffsets { high_watermark, log_end, log_start, .. } = local_offsets(&partition)?;
         Some(((high_watermark, log_end, partition.durable_end()), log_start))
     };
     let (of_leader, start) = ends(node_of(leader)).ok_or("its leader does not host it")?;

@@ -13,11 +13,13 @@ pub mod checker;
 pub mod copies;
 mod evenness;
 pub mod lost_majority;
+mod manifest;
 pub mod mirroring;
 pub mod moves;
 mod node;
 pub mod plan;
 pub mod schemas;
+pub mod tiering;
 
 use std::cell::{RefCell, RefMut};
 use std::collections::VecDeque;
@@ -35,9 +37,11 @@ use crate::checkers::{TOPICS, TopicPartition, topic_partitions};
 use crate::client::WALL_START_MS;
 use crate::report::{BrokenInvariant, Report, panicked, report};
 use crate::run_state::RunState;
+use crate::store::{SimulatedStore, StoreMood};
 use crate::workload;
 use crate::workload::auditor::{Description, audit};
 use checker::ClusterChecker;
+use manifest::TierChecker;
 use node::{Node, Process};
 use plan::{Fault, HOSTS, Plan, Target};
 
@@ -57,6 +61,7 @@ pub struct Cluster {
     pub plan: Rc<Plan>,
     pub nodes: Vec<Rc<Node>>,
     pub checker: RefCell<ClusterChecker>,
+    tier: Option<RefCell<TierChecker>>,
 }
 
 impl Cluster {
@@ -152,7 +157,8 @@ impl World {
     fn within(sim: Rc<RefCell<Sim<'static>>>, seed: u64, plan: Plan, run: Rc<RunState>, mut rng: ChaCha12Rng) -> World {
         let cluster_id = KafkaUuid(rng.random());
         let plan = Rc::new(plan);
-        let node = |index| Rc::new(Node::new(index, &plan, cluster_id, rng.random()));
+        let store = plan.tier.map(|_| SimulatedStore::new(seed));
+        let node = |index| Rc::new(Node::new(index, &plan, cluster_id, rng.random(), store.clone()));
         let nodes: Vec<Rc<Node>> = (0..plan.roles.len()).map(node).collect();
         for node in &nodes {
             let (run, node, plan) = (run.clone(), node.clone(), plan.clone());
@@ -160,7 +166,8 @@ impl World {
         }
         let faults = plan.faults.iter().cloned().collect();
         let checker = RefCell::new(ClusterChecker::new(&plan));
-        let cluster = Rc::new(Cluster { run, plan, nodes, checker });
+        let tier = store.map(|store| RefCell::new(TierChecker::new(store, cluster_id.to_string())));
+        let cluster = Rc::new(Cluster { run, plan, nodes, checker, tier });
         World {
             sim,
             beside: None,
@@ -295,6 +302,10 @@ impl World {
             self.logs_checked_ms = now_ms;
         }
         self.cluster.checker.borrow_mut().check_nodes(&self.cluster, checks_logs)?;
+        if let Some(mut tier) = self.cluster.tier.as_ref().map(RefCell::borrow_mut) {
+            tier.check(&self.cluster, checks_logs)?;
+            tier.check_store(&self.cluster)?;
+        }
         self.beside.as_mut().map_or(Ok(()), |beside| beside.check(now_ms))
     }
 
@@ -384,12 +395,17 @@ impl World {
             Fault::Isolate(index) => self.isolate(index),
             Fault::Rejoin => self.rejoin(),
             Fault::Mend(a, b) => self.mend(a, b),
-            Fault::Heal => self.heal_all()?,
+            Fault::Store(mood) => self.set_mood(mood),
+            Fault::Heal => {
+                self.set_mood(StoreMood::Sound);
+                self.heal_all()?;
+            }
         }
         Ok(())
     }
 
     fn crash(&mut self, node: &Node, records_kept: u8, metadata_kept: u8) -> Result<(), String> {
+        self.cluster.tier.iter().try_for_each(|tier| tier.borrow_mut().check(&self.cluster, true))?;
         self.cluster.checker.borrow_mut().before_end(&self.cluster, node.index)?;
         self.sim().crash(node.name());
         node.forget_process();
@@ -465,6 +481,10 @@ impl World {
         for node in std::mem::take(&mut self.isolated) {
             names.iter().filter(|name| **name != names[node]).for_each(|other| self.mend(names[node], other));
         }
+    }
+
+    fn set_mood(&self, mood: StoreMood) {
+        self.cluster.tier.iter().for_each(|tier| tier.borrow().store.set_mood(mood));
     }
 
     fn mend_disks(&self) {

@@ -20,6 +20,7 @@ use super::plan::Plan;
 use crate::client::WALL_START_MS;
 use crate::net::SimulatedNet;
 use crate::run_state::RunState;
+use crate::store::SimulatedStore;
 use crate::workload::assigned::SESSION_TIMEOUT_MS;
 
 /// What runs between a start and a crash.
@@ -41,6 +42,7 @@ pub struct Node {
     cluster_id: KafkaUuid,
     snapshot_log_bytes: u64,
     disks: RefCell<Rc<SimulatedDisks>>,
+    store: Option<SimulatedStore>,
     life: Cell<u32>,
     has_stopped: Cell<bool>,
     /// Words of the error with which it may end by itself.
@@ -51,13 +53,14 @@ pub struct Node {
 
 impl Node {
     /// A node with empty disks; their ids come from `lot`.
-    pub fn new(index: usize, plan: &Plan, cluster_id: KafkaUuid, lot: u64) -> Node {
+    pub fn new(index: usize, plan: &Plan, cluster_id: KafkaUuid, lot: u64, store: Option<SimulatedStore>) -> Node {
         let node = Node {
             index,
             name: plan.names()[index],
             cluster_id,
             snapshot_log_bytes: plan.snapshot_log_bytes,
             disks: RefCell::new(Rc::new(SimulatedDisks::new(cluster_id, KafkaUuid::ZERO))),
+            store,
             life: Cell::new(0),
             has_stopped: Cell::new(false),
             allowed_end: Cell::new(None),
@@ -76,6 +79,7 @@ impl Node {
         disks.snapshot_log_bytes = self.snapshot_log_bytes;
         // Small files and short delays: every run seals and reclaims many times.
         disks.value_file_bytes_max = 64 << 10;
+        disks.store = self.store.clone().map(|store| Arc::new(store) as _);
         *self.disks.borrow_mut() = Rc::new(disks);
     }
 
@@ -216,6 +220,7 @@ impl Node {
         if let Some(balancing) = &plan.balancing {
             settings.extend(balancing.settings(self.index));
         }
+        settings.extend(plan.tier.iter().flat_map(|tier| tier.settings()));
         if let Some(MirrorSide::Copy { refresh_ms, bytes_per_second }) = plan.mirror {
             settings.push(("mirror.metadata.refresh.interval.ms", refresh_ms.to_string()));
             settings.push(("mirror.replication.throttled.rate", bytes_per_second.to_string()));

@@ -12,6 +12,8 @@ use rand_chacha::ChaCha12Rng;
 
 use super::balancing::BalancingPlan;
 use super::mirroring::MirrorSide;
+use super::tiering::TierPlan;
+use crate::store::StoreMood;
 
 /// Every node that there may be; its id is its place, from 1.
 pub const NODES: [&str; 6] = ["node-1", "node-2", "node-3", "node-4", "node-5", "node-6"];
@@ -98,6 +100,8 @@ pub enum Fault {
     Rejoin,
     /// Everything is well between two hosts.
     Mend(&'static str, &'static str),
+    /// The object store is in this mood from now on.
+    Store(StoreMood),
     /// Everything is well everywhere.
     Heal,
 }
@@ -134,6 +138,8 @@ pub struct Plan {
     pub balancing: Option<BalancingPlan>,
     /// It is one of two clusters.
     pub mirror: Option<MirrorSide>,
+    /// It has a tier.
+    pub tier: Option<TierPlan>,
     /// What happens at which millisecond, in order.
     pub faults: Vec<(u64, Fault)>,
 }
@@ -257,6 +263,7 @@ impl Plan {
             check_logs_ms: 20,
             balancing: None,
             mirror: None,
+            tier: None,
             faults: Vec::new(),
         }
     }

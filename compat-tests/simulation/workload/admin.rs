@@ -30,7 +30,7 @@ pub const AGAIN: [i16; 4] =
 /// Topics that live beside those with records.
 const SIDE_TOPICS_MAX: usize = 4;
 /// The type of a topic in requests about settings.
-const TOPIC_RESOURCE: i8 = 2;
+pub const TOPIC_RESOURCE: i8 = 2;
 
 /// Runs until the load is over.
 pub async fn run(mut client: Client) {
@@ -188,7 +188,7 @@ async fn delete(client: &mut Client, name: &str) -> bool {
 }
 
 /// Asks for other replicas of one partition, two or three of them in any order, or calls a move off.
-async fn reassign(client: &mut Client) {
+pub async fn reassign(client: &mut Client) {
     let tp = client.any_partition();
     let mut brokers: Vec<BrokerId> = client.cluster.plan.brokers().map(|index| BrokerId(index as i32 + 1)).collect();
     brokers.shuffle(&mut client.rng);

@@ -17,6 +17,8 @@ mod producer;
 mod session;
 mod sharer;
 mod straggler;
+pub mod tier_admin;
+pub mod tier_reader;
 mod transactor;
 
 use std::future::Future;
@@ -29,16 +31,18 @@ use futures_util::future::join_all;
 use crate::client::Client;
 use crate::cluster::Cluster;
 use crate::cluster::mirroring::MirrorSide;
+use crate::cluster::tiering::TierPlan;
 
 type Part = Pin<Box<dyn Future<Output = ()>>>;
 
 /// Everything that the clients of one host do until the load is over.
 pub async fn play(cluster: Rc<Cluster>, seed: u64, host: usize) -> turmoil::Result {
     let client = |name: &str| Client::new(&cluster, seed, name);
-    let parts = match (&cluster.plan.balancing, cluster.plan.mirror) {
-        (Some(_), _) => while_balancing(&client, host),
-        (_, Some(side)) => while_mirroring(&client, host, side),
-        (None, None) => usual(&client, host, cluster.is_single()),
+    let parts = match (&cluster.plan.balancing, cluster.plan.mirror, cluster.plan.tier) {
+        (Some(_), ..) => while_balancing(&client, host),
+        (_, Some(side), _) => while_mirroring(&client, host, side),
+        (.., Some(plan)) => while_tiering(&client, host, plan),
+        (None, None, None) => usual(&client, host, cluster.is_single()),
     };
     join_all(parts).await;
     Ok(())
@@ -102,6 +106,22 @@ fn while_balancing(client: &dyn Fn(&str) -> Client, host: usize) -> Vec<Part> {
             Box::pin(consumer::run(client("reader-0"))),
             Box::pin(committer::run(client("solo-a"), "solo-a")),
         ],
+    }
+}
+
+fn while_tiering(client: &dyn Fn(&str) -> Client, host: usize, plan: TierPlan) -> Vec<Part> {
+    match host {
+        0 => vec![
+            Box::pin(tier_admin::run(client("admin"), plan)),
+            Box::pin(tier_admin::switch(client("switcher"), plan)),
+            Box::pin(tier_admin::write(client("plain-0"))),
+        ],
+        1 => vec![
+            Box::pin(producer::run_idempotent(client("sure-0"))),
+            Box::pin(transactor::run(client("payer-0"), "payer")),
+            Box::pin(transactor::run(client("payee-0"), "payee")),
+        ],
+        _ => vec![Box::pin(tier_reader::run(client("reader-0"), 0)), Box::pin(tier_reader::run(client("reader-1"), 1))],
     }
 }
 
