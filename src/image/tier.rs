@@ -237,6 +237,9 @@ impl Manifest {
 
     /// Replays the deletion of a topic.
     pub(crate) fn remove_topic(&mut self, topic: TopicId) {
+        if sabotage::on(sabotage::RunsDieWithoutRecord) {
+            self.logs.clone().keys().for_each(|id| self.remove(*id));
+        }
         for kind in [RemoteKind::Tiered, RemoteKind::Copy, RemoteKind::Draft] {
             let ids: Vec<RemoteId> = self.of_topic(kind, topic).map(|(id, _)| id).collect();
             ids.into_iter().for_each(|id| self.remove(id));

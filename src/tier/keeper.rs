@@ -26,8 +26,9 @@ use ottla_packs::{RestorePoint, RestorePointName, TierError, TierWork};
 
 /// The delay of deletions that an order waits for, and the pause between rounds meanwhile.
 const ORDER_DELAY: Duration = Duration::from_secs(1);
-/// A begun pack is abandoned after two delays, and after this at the earliest.
+/// A begun pack is abandoned after two delays, and at the earliest after this or so many rounds.
 const BEGUN_MIN: Duration = Duration::from_secs(20);
+const BEGUN_ROUNDS: u32 = 30;
 /// So many delays pass before a half dead pack is rewritten, and before an abandoned one is deleted.
 const LONG_DELAYS: u32 = 6;
 /// The bucket is compared with the manifest at the first restore point, and then once in so many.
@@ -85,7 +86,11 @@ impl Keeper {
         let urgent: BTreeSet<PackId> = against.iter().flatten().copied().collect();
         self.watch(&image, now);
         let overdue = self.concerns(PackConcern::Begun, now, |id| {
-            if urgent.contains(&id) { Duration::ZERO } else { BEGUN_MIN.max(2 * delay) }
+            if urgent.contains(&id) {
+                Duration::ZERO
+            } else {
+                BEGUN_MIN.min(BEGUN_ROUNDS * parts.interval()).max(2 * delay)
+            }
         });
         if !overdue.is_empty() {
             parts.change(TierChange::Abandon(overdue)).await?;
@@ -140,7 +145,7 @@ impl Keeper {
     fn watch(&mut self, image: &ClusterImage, now: Instant) {
         let concern = |pack: &Pack| match pack.state {
             PackState::Begun => Some(PackConcern::Begun),
-            _ if pack.is_dead() || sabotage::on(sabotage::RunsDieWithoutRecord) => Some(PackConcern::Dead),
+            _ if pack.is_dead() => Some(PackConcern::Dead),
             _ => (pack.live_bytes < pack.bytes / 2).then_some(PackConcern::HalfDead),
         };
         let since = |id, concern| self.watched.get(&id).filter(|(held, _)| *held == concern).map_or(now, |(_, at)| *at);
@@ -235,7 +240,7 @@ impl Keeper {
 
 /// True if a restore from this image needs the pack.
 fn names(image: &ClusterImage, id: PackId) -> bool {
-    !sabotage::on(sabotage::RunsDieWithoutRecord) && image.tier.pack(id).is_some_and(|pack| pack.live_bytes > 0)
+    image.tier.pack(id).is_some_and(|pack| pack.live_bytes > 0)
 }
 
 /// The keys that are retired, or whose topics are deleted, and that encrypt no live run. None unless it `is_time`.

@@ -95,6 +95,10 @@ impl ControllerRequest for ChangeTier {
         let state_of = |pack| image.tier.pack(pack).map(|pack| pack.state);
         let records: Vec<TierRecord> = match self.change {
             TierChange::Begin { pack, order, keys } => begin(image, pack, order, keys)?,
+            // Not the refusal of an abandoned pack, at which its sender deletes the object.
+            TierChange::Commit { pack, .. } if state_of(pack) == Some(PackState::Committed) => {
+                return Err(ApiError::new(ErrorCode::DuplicateResource, format!("the pack {pack} is committed")));
+            }
             TierChange::Commit { pack, bytes, uploads, rewrites } => {
                 let is_late =
                     sabotage::on(sabotage::AbandonedPackCommitted) && state_of(pack) == Some(PackState::Abandoned);
