@@ -1,11 +1,13 @@
 """Erasure wherever records may be: a replica that is away, one that has moved, an older backup, the tier."""
 
+import json
+import threading
 from pathlib import Path
 
 from rig import KEPT, KEY, PLANTED, QUIET, Site, holders, ottla, root_key, send, without_key
 
 from harness.broker import Broker, Target
-from harness.cases import until
+from harness.cases import LIMIT_S, until
 from harness.cluster import Cluster
 from harness.report import Report
 
@@ -42,6 +44,14 @@ def dump(work: Path, folder: Path, node: Broker, says: str = "") -> str:
                  f"ottla.encryption.root.key=file:{work / 'root.key'}", says=says)
 
 
+def prove(work: Path, node: Broker, folder: Path) -> None:
+    """`ottla verify` finds nothing of the receipt's records in a folder, nor in the node's tier."""
+    named = [f"{name}={node.settings[name]}" for name in ("ottla.encryption.root.key", "ottla.tier.url")
+             if name in node.settings]
+    rings = ["--key-ring", ring] if (ring := node.data / "key-ring").exists() else []
+    ottla(work, "verify", "--receipt", "receipt.json", folder, *rings, *(f"--override={one}" for one in named))
+
+
 def retired_keys(work: Path, _: Report) -> None:
     """With retired keys, no replica and no older backup gives the planted value, even with all keys that are left."""
     with Cluster(work, 3, {**QUIET, **root_key(work), "ottla.encrypt": "true"}) as cluster:
@@ -60,6 +70,9 @@ def retired_keys(work: Path, _: Report) -> None:
         for node in cluster.nodes:
             records = dump(work, node.data, node)
             assert KEPT.decode() in records and PLANTED.decode() not in records
+            prove(work, node, node.data)
+        for node, backup in backups.items():
+            prove(work, node, backup)
         assert not any(holders(needle, work) for needle in (KEY, PLANTED, KEPT))
 
 
@@ -79,6 +92,8 @@ def tiered(work: Path, *options: str) -> None:
         assert tier["records_removed"] >= 1000 // 7 and bool(tier["keys_destroyed"]) == bool(options), tier
         assert not holders(PLANTED, work) and not holders(KEY, work)
         assert not options or (keys and not any(key.exists() for key in keys))
+        cluster.kill()
+        prove(work, cluster.node(3), cluster.node(3).data)
 
 
 def tier_without_encryption(work: Path, _: Report) -> None:
@@ -106,6 +121,60 @@ def moved(work: Path, _: Report) -> None:
         assert site.read("t") == kept and not holders(PLANTED, work)
 
 
+def under_load(work: Path, _: Report) -> None:
+    """Keys are retired while a producer writes and the leader is killed: all else that was acknowledged is there."""
+    with Cluster(work, 3, {**QUIET, **root_key(work), "ottla.encrypt": "true"}) as cluster:
+        site = Site(work, cluster.bootstrap)
+        site.create("t", 2, 3)
+        producer = site.producer()
+        send(producer, "t", 4000, 2, padding=1000)
+        kept, written, stop = without_key(site.read("t")), list[bytes](), threading.Event()
+
+        def write() -> None:
+            while not stop.wait(0.002):
+                written.append(f"later {len(written)}".encode())
+                producer.produce("t", written[-1], b"bob", 0)
+
+        writer = threading.Thread(target=write)
+        writer.start()
+        try:
+            site.erase("t", "--retire-keys", "--timeout", 0, code=3)
+            leader = cluster.node(site.partitions("t")[0].leader)
+            leader.kill()
+            leader.start()
+            site.order("erase", "--order", 1, "--timeout", 100)
+        finally:
+            stop.set()
+            writer.join()
+        assert not producer.flush(LIMIT_S)
+        for first in ([1, 2, 3], [2, 3, 1], [3, 1, 2]):
+            site.reassign("t", first)
+            records = site.read("t")
+            assert [record for record in records if record[2] != b"bob"] == kept
+            assert [record[3] for record in records if record[2] == b"bob"] == written
+
+
+def new_root_key(work: Path, _: Report) -> None:
+    """A broker and a node that is only a controller take it while they run, and then start without the old one."""
+    cluster = Cluster(work, 1, {**QUIET, **root_key(work), "ottla.encrypt": "true", "min.insync.replicas": "1"},
+                      brokers=1)
+    cluster.node(1).settings["process.roles"] = "controller"
+    with cluster:
+        site = Site(work, cluster.node(2).bootstrap)
+        site.create("t")
+        send(site.producer(), "t", 20)
+        old = json.loads(site.run("encryption", "status", "--json"))["nodes"][0]["root"]
+        key, new = work / "root.key", ottla(work, "encryption", "new-root-key")
+        key.write_text(new + key.read_text())
+        site.order("encryption", "rotate-root")
+        until("the controller has reported", lambda: len(site.order("erase", "--order", 1)["nodes"]) == 2)
+        (root,) = {done["root"] for _node, done in site.order("erase", "--order", 1)["nodes"]}
+        cluster.kill()
+        key.write_text(new)
+        cluster.start()
+        assert root != old and len(site.read("t")) == 20
+
+
 def deleted_topic(work: Path, _: Report) -> None:
     """Its backup can be read until the keys of deleted topics are retired; other topics keep theirs."""
     with Broker(Target.from_env(), work, {**QUIET, **root_key(work), "ottla.encrypt": "true"}) as broker:
@@ -123,4 +192,4 @@ def deleted_topic(work: Path, _: Report) -> None:
         assert len(site.read("other")) == 20
 
 
-CASES = [retired_keys, tier_without_encryption, tier_with_retired_keys, moved, deleted_topic]
+CASES = [retired_keys, tier_without_encryption, tier_with_retired_keys, moved, under_load, new_root_key, deleted_topic]

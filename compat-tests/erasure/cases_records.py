@@ -9,6 +9,7 @@ from rig import KEPT, KEY, PLANTED, QUIET, Site, holders, ottla, root_key, send,
 from harness.broker import Broker, Target
 from harness.cases import LIMIT_S, until
 from harness.report import Report
+from harness.speaker import Speaker
 
 
 def batches_and_transactions(work: Path, _: Report) -> None:
@@ -32,6 +33,7 @@ def batches_and_transactions(work: Path, _: Report) -> None:
         next(iter(site.admin.delete_records([TopicPartition("t", 0, 3)]).values())).result(LIMIT_S)
         everything, stable = site.read("t"), site.read("t", "read_committed")
         assert holders(PLANTED, broker.data)
+        ottla(work, "backup", "--data-dir", broker.data, work.with_name("backup-before-erasure"))
 
         order = site.erase("t", "--receipt", "receipt.json")
         assert order["nodes"][0][1]["records_removed"] == 5 * 15 + 1 + 3 * 5, order
@@ -49,6 +51,8 @@ def batches_and_transactions(work: Path, _: Report) -> None:
         assert [record[2] for record in later] == [KEY] * 5, "sequences go on, and later records of the key stay"
         broker.stop()
         ottla(work, "verify", broker.data, says="sound")
+        ottla(work, "verify", "--receipt", "receipt.json", broker.data)
+        ottla(work, "verify", "--receipt", "receipt.json", work.with_name("backup-before-erasure"), code=1)
 
 
 def hidden_at_once(work: Path, _: Report) -> None:
@@ -91,6 +95,28 @@ def compacted(work: Path, _: Report) -> None:
         assert not holders(PLANTED, work)
 
 
+def moving_between_directories(work: Path, _: Report) -> None:
+    """The order waits for the move, whose copy has the records; then neither directory has them."""
+    old, new = work / "old", work / "new"
+    with Broker(Target.from_env(), work, {**QUIET, "log.dirs": f"{old},{new}"}) as broker:
+        site = Site(work, broker.bootstrap)
+        site.create("t")
+        send(site.producer(), "t", 5000, padding=1000)
+        kept = without_key(site.read("t"))
+        old, new = (old, new) if holders(PLANTED, old) else (new, old)
+        site.configure("1", "replica.alter.log.dirs.io.max.bytes.per.second", "1000", ResourceType.BROKER)
+        Speaker(broker.bootstrap).call("AlterReplicaLogDirs", 1,
+                                       dirs=[{"path": str(new), "topics": [{"name": "t", "partitions": [0]}]}])
+        until("the copy has begun", lambda: holders(PLANTED, new))
+        site.erase("t", "--timeout", 2, code=3)
+        assert site.read("t") == kept
+        site.configure("1", "replica.alter.log.dirs.io.max.bytes.per.second", "1000000000", ResourceType.BROKER)
+        broker.kill()
+        broker.start()
+        site.order("erase", "--order", 1)
+        assert site.read("t") == kept and not holders(PLANTED, work) and not holders(KEPT, old)
+
+
 def refusals(work: Path, _: Report) -> None:
     """An order that cannot be carried out is not taken."""
     with Broker(Target.from_env(), work, QUIET) as broker:
@@ -128,4 +154,4 @@ def rights(work: Path, _: Report) -> None:
         assert "order 2 given" in broker.log.read_text() and not holders(KEY, work)
 
 
-CASES = [batches_and_transactions, hidden_at_once, compacted, refusals, rights]
+CASES = [batches_and_transactions, hidden_at_once, compacted, moving_between_directories, refusals, rights]

@@ -99,9 +99,9 @@ class Site:
         self.admin.create_topics([NewTopic(topic, partitions, replicas, config=config)])[topic].result(LIMIT_S)
         until(f"{topic} is known", lambda: topic in self.admin.list_topics(timeout=LIMIT_S).topics)
 
-    def configure(self, topic: str, name: str, value: str) -> None:
+    def configure(self, of: str, name: str, value: str, kind: ResourceType = ResourceType.TOPIC) -> None:
         entry = ConfigEntry(name, value, incremental_operation=AlterConfigOpType.SET)
-        resource = ConfigResource(ResourceType.TOPIC, topic, incremental_configs=[entry])
+        resource = ConfigResource(kind, of, incremental_configs=[entry])
         self.admin.incremental_alter_configs([resource])[resource].result(LIMIT_S)
 
     def partitions(self, topic: str) -> list[Any]:

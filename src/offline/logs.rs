@@ -24,6 +24,7 @@ use ottla_storage::findings::Finding;
 use ottla_storage::keys::{self, Family, LogNumber, RowKind};
 use ottla_storage::producers::Producers;
 use ottla_storage::retention::Chunk;
+use ottla_storage::rewrite_progress::RewriteProgress;
 use ottla_storage::state::{self, LogRole, LogState};
 
 /// A log as its small rows describe it.
@@ -150,6 +151,12 @@ impl LogCheck<'_> {
         self.frozen.scan(Family::State, keys::kind_range(RowKind::Role), &mut |row| {
             if LogRole::decode(row.value).is_none() {
                 broken.push(format!("the role row {:?} is malformed", row.key));
+            }
+            true
+        })?;
+        self.frozen.scan(Family::State, keys::kind_range(RowKind::Rewritten), &mut |row| {
+            if RewriteProgress::decode(row.value).is_none() {
+                broken.push(format!("the rewritten row {:?} is malformed", row.key));
             }
             true
         })?;
