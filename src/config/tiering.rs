@@ -52,7 +52,8 @@ impl TopicSettings {
         (ms.local(), bytes.local())
     }
 
-    /// The age in milliseconds and the newer bytes from which a record is uploaded; 0 for no delay.
+    /// The age in milliseconds and the newer bytes from which a record is uploaded; 0 for no delay, negative for
+    /// no limit.
     pub fn copy_lag(&self) -> (i64, i64) {
         let [bytes, ms] = TierLimits::of(self);
         (ms.lag(), bytes.lag())
@@ -82,7 +83,7 @@ impl TierLimits {
     }
 
     fn lag(&self) -> i64 {
-        if self.lag == AS_LOCAL_RETENTION { self.local().max(0) } else { self.lag }
+        if self.lag == AS_LOCAL_RETENTION { self.local() } else { self.lag }
     }
 
     /// `prefix` makes a broker's key of a topic's.
@@ -162,7 +163,7 @@ mod tests {
     #[test]
     fn special_values_follow_the_next_limit() {
         let topic = |settings| config(&[URL]).topic(&tiered(settings));
-        assert_eq!((topic("").local_retention(), topic("").copy_lag()), ((604_800_000, -1), (0, 0)));
+        assert_eq!((topic("").local_retention(), topic("").copy_lag()), ((604_800_000, -1), (0, -1)));
         let limited = topic("local.retention.ms=5 retention.bytes=7 remote.copy.lag.ms=-1");
         assert_eq!((limited.local_retention(), limited.copy_lag()), ((5, 7), (5, 7)));
     }

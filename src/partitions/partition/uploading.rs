@@ -127,7 +127,7 @@ impl Core {
         let (leader_epoch, log) = (self.leading().ok().filter(|_| local_rules(settings).delete)?, self.log.as_ref()?);
         let (from, stable) = (self.tier_end(), self.stable_on_disk()?);
         let to = match settings.copy_lag() {
-            (0, _) | (_, 0) => stable,
+            (0, _) | (_, 0) | (..0, ..0) => stable,
             (retention_ms, retention_bytes) => {
                 log.retention_plan(&RetentionSettings { retention_ms, retention_bytes, delete: true }, now_ms, stable)?
             }
