@@ -3,6 +3,7 @@
 Invariant: consumers have `auto.offset.reset=error`, so an answer that would make a real one skip records fails a case.
 """
 
+import shutil
 import socket
 import struct
 import time
@@ -295,6 +296,14 @@ class Bed:
             self.write("clock", 1)
             end = self.books["clock", 0][-1].offset + 1
             until("a round of the tier", lambda: self.offset("clock", EARLIEST_LOCAL) == end)
+
+    def replace(self, node: Node) -> None:
+        """Gives a node an empty disk, and makes it the leader of topic t."""
+        assert node.stop() == 0
+        shutil.rmtree(node.data)
+        self.cluster.format(node)
+        node.start()
+        self.lead("t", node)
 
     def restart(self) -> None:
         """Kills all nodes and starts them. They have nothing of the tier in memory then."""

@@ -170,12 +170,8 @@ def slow_start_without_the_manifest(work: Path, _: Report) -> None:
         time.sleep(2)
         bed.cluster.start_missing()
         alone.join()
-        new = bed.nodes[2]
         bed.await_in_sync("t")
-        new.stop()
-        shutil.rmtree(new.data)
-        new.start()
-        bed.lead("t", new)
+        bed.replace(bed.nodes[2])
         bed.write("t", 100)
         with bed.reading("t") as reader:
             until("a fetch fails", lambda: reader.poll() or bed.metric("ottla_tier_failed_requests_total") > 5)

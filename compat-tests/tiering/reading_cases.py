@@ -1,6 +1,5 @@
 """A topic of ten times its local retention is read from every store, through new leaders and a replaced node."""
 
-import shutil
 import subprocess
 import zlib
 from pathlib import Path
@@ -53,6 +52,8 @@ def read_with_java(bed: Bed) -> None:
 def whole_story(work: Path, kind: str) -> None:
     """One producer writes all along, so its state must reach every new leader."""
     with tiered(work, kind, 3) as bed:
+        # A lookup by time also finds markers, which have the broker's time. So the records are later than those.
+        bed.first_ms += 1_800_000
         bed.create("t")
         producer = bed.producer(transactional_id="writer")
         producer.init_transactions(LIMIT_S)
@@ -65,11 +66,8 @@ def whole_story(work: Path, kind: str) -> None:
             bed.lead("t", bed.nodes[0])
         read_by_time(bed)
 
-        new, local = bed.nodes[2], bed.offset("t", EARLIEST_LOCAL)
-        assert new.stop() == 0
-        shutil.rmtree(new.data)
-        new.start()
-        bed.lead("t", new)
+        local = bed.offset("t", EARLIEST_LOCAL)
+        bed.replace(bed.nodes[2])
         assert bed.offset("t", EARLIEST_LOCAL) >= local, "the new replica has copied the tier"
         transact(bed, producer, 3)
         bed.await_tiered("t")

@@ -127,6 +127,8 @@ def delete_on_disable_off_on_and_off_again(work: Path, _: Report) -> None:
 def fetch_back(work: Path, _: Report) -> None:
     """Every replica gets all records again, aborted ones stay aborted, and the bucket is not needed any more."""
     with tiered(work, size=3) as bed:
+        # Behind a marker, which has the broker's time, segment.ms would not divide older records.
+        bed.first_ms += 1_800_000
         bed.create("t")
         producer = bed.producer(transactional_id="writer")
         producer.init_transactions(60)
