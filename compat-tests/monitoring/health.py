@@ -42,6 +42,8 @@ def single_node(work: Path) -> None:
                               ('kafka_topic_partition_current_offset{topic="orders",partition="1"}', 0),
                               ("kafka_controller_kafkacontroller_offlinepartitionscount", 0)):
             expect(series, metric(node, series) == value, metric(node, series))
+        of_tier = re.findall(r"ottla_tier_.*|brokertopicmetrics_remote.*", page(node, "/metrics")[1])
+        expect("no series of a tier", not of_tier, of_tier)
 
 
 def catching_up(work: Path) -> None:

@@ -8,7 +8,7 @@ from functools import partial
 from pathlib import Path
 
 from confluent_kafka import Consumer, ConsumerGroupTopicPartitions, Producer, TopicPartition
-from harness import load
+from harness import load, tiered
 from harness.cluster import Cluster
 from harness.stores import Stores, must, run
 from nodes import LIMIT_S, await_healthy, controller, expect, page, until
@@ -46,7 +46,7 @@ def prometheus(work: Path) -> None:
     stores.issue(days=25)  # it ends before its authority, which is part of its chain
     # Leaders must stay where they are, also on a busy machine.
     steady = {"broker.session.timeout.ms": "9000", "replica.lag.time.max.ms": "30000"}
-    cluster = Cluster(work, settings={**with_certificates(stores), **steady})
+    cluster = Cluster(work, settings={**with_certificates(stores), **steady, **tiered.tier_settings(work)})
     with Prometheus(work, cluster) as server, cluster:
         ledger = use(cluster)
         await_healthy(cluster.nodes)
@@ -74,7 +74,7 @@ def prometheus(work: Path) -> None:
 def use(cluster: Cluster) -> load.Ledger:
     """Writes a known number of records and commits some; returns a producer that goes on in another topic."""
     load.create_topic(cluster.bootstrap, "orders", PARTITIONS, replicas=3)
-    load.create_topic(cluster.bootstrap, "busy", 3, {"max.message.bytes": "100000"}, replicas=3)
+    load.create_topic(cluster.bootstrap, "busy", 3, {"max.message.bytes": "100000", **tiered.TIERED}, replicas=3)
     await_healthy(cluster.nodes)
     load.fill(cluster.bootstrap, "orders", PARTITIONS, PARTITIONS * RECORDS * 100, 100)
     offsets = [TopicPartition("orders", index, COMMITTED) for index in range(PARTITIONS)]

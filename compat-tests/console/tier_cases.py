@@ -1,0 +1,35 @@
+"""The tier and encryption, on the overview and on the pages of topics."""
+
+from pathlib import Path
+
+from harness import load, tiered
+from harness.report import Report
+from harness.web import Site
+from playwright.sync_api import expect
+from stage import Tab
+
+
+def tiered_topic(work: Path, _report: Report) -> None:
+    """Each page says what is in the tier, and a plain topic has nothing about it."""
+    settings = tiered.tier_settings(work) | tiered.root_key(work)
+    with Site(work, 1, settings) as own, Tab(None, own.url("console") + "/") as tab:
+        load.create_topic(own.bootstrap, "plain", 1)
+        tiered.uploaded_topic(own.bootstrap, "orders", {"ottla.encrypt": "true"})
+        tab.go("")
+        tab.shows("In the tier", "nothing is due", "Restore point", " old")
+        tab.audit("overview-tier")
+        tab.go("topics")
+        expect(tab.row("orders")).to_contain_text("Tiered Encrypted")
+        expect(tab.row("orders")).to_contain_text("KiB")
+        expect(tab.row("plain")).not_to_contain_text("Encrypted")
+        tab.audit("topics-tier")
+        tab.go("topics/orders")
+        tab.shows("Tiered Encrypted", "stored once", "Local from")
+        cells = tab.page.get_by_role("row").last.get_by_role("cell").all_inner_texts()
+        assert cells[-8:-4] == ["0", str(tiered.RECORDS), "0 B", str(tiered.RECORDS)], cells
+        tab.audit("topic-tier")
+        tab.go("topics/plain")
+        expect(tab.page.get_by_role("main")).not_to_contain_text("tier")
+
+
+CASES = [tiered_topic]
