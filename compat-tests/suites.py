@@ -512,7 +512,8 @@ SHORT = {
     "mirror": Part(),
     "security": Part(cases="beyond logins setups"),
     "runbooks": Part(cases="lost_majority_static old_voters_are_refused deleted_topic copy_served_alone"),
-    "monitoring": Part(cases="single_node catching_up separate_roles wrong_trust prometheus alert_rules admin_clients"),
+    "monitoring": Part(cases="single_node catching_up separate_roles wrong_trust prometheus alert_rules admin_clients "
+                             "tier_settings leaving_the_tier lost_bucket tier_series second_owner"),
     "rest": Part(),
     "commands": Part(),
     "migrate": Part(cases="a_copy_that_goes_on"),

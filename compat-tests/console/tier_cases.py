@@ -7,6 +7,7 @@ from harness.report import Report
 from harness.web import Site
 from playwright.sync_api import expect
 from stage import Tab
+from status_cases import opens_with
 
 
 def tiered_topic(work: Path, _report: Report) -> None:
@@ -15,8 +16,8 @@ def tiered_topic(work: Path, _report: Report) -> None:
     with Site(work, 1, settings) as own, Tab(None, own.url("console") + "/") as tab:
         load.create_topic(own.bootstrap, "plain", 1)
         tiered.uploaded_topic(own.bootstrap, "orders", {"ottla.encrypt": "true"})
-        tab.go("")
-        tab.shows("In the tier", "nothing is due", "Restore point", " old")
+        opens_with(tab, "", " old")
+        tab.shows("In the tier", "nothing is due", "Restore point")
         tab.audit("overview-tier")
         tab.go("topics")
         expect(tab.row("orders")).to_contain_text("Tiered Encrypted")
@@ -28,6 +29,8 @@ def tiered_topic(work: Path, _report: Report) -> None:
         cells = tab.page.get_by_role("row").last.get_by_role("cell").all_inner_texts()
         assert cells[-8:-4] == ["0", str(tiered.RECORDS), "0 B", str(tiered.RECORDS)], cells
         tab.audit("topic-tier")
+        tab.press("Delete topic")
+        tab.shows("cannot be undone", "In the tier")
         tab.go("topics/plain")
         expect(tab.page.get_by_role("main")).not_to_contain_text("tier")
 

@@ -22,7 +22,7 @@ CASES: list[Callable[[Path], None]] = [
     health.lagging_voter, health.rolling_restart,
     refusals.wrong_trust, refusals.not_super_user, refusals.node_by_acl, refusals.scram_on_one_node,
     scraping.prometheus, alerts.alert_rules, admin_log.admin_clients, admin_log.admin_tools,
-    tier.tier_settings, tier.leaving_the_tier, tier.tier_series, tier.second_owner,
+    tier.tier_settings, tier.leaving_the_tier, tier.lost_bucket, tier.tier_series, tier.second_owner,
 ]
 
 

@@ -11,7 +11,7 @@ from harness import load, tiered
 from harness.broker import Broker, Target
 from harness.stores import run
 from harness.tiered import PARTITIONS, RECORD_BYTES, RECORDS, TIERED
-from nodes import LIMIT_S, await_condition, expect, metric, page, until
+from nodes import LIMIT_S, await_condition, await_page, expect, metric, page, until
 
 REMOTE = "kafka_server_brokertopicmetrics_remote"
 BYTES = PARTITIONS * RECORDS * RECORD_BYTES
@@ -91,7 +91,7 @@ def leaving_the_tier(work: Path) -> None:
         export = [node.target.program, "export", node.data, "--data-dir", work / "kafka", "--override",
                   "controller.quorum.voters=1@127.0.0.1:9093"]
         code, said = run(*export)
-        expect("an export", code != 0 and "orders" in said and "ottla.tier.fetch.back" in said, said)
+        expect("an export", code != 0 and "records of orders are only in the tier" in said, said)
 
         node.settings = with_tier
         node.start()
@@ -101,10 +101,28 @@ def leaving_the_tier(work: Path) -> None:
         turn_off = partial(load.alter_topic, node.bootstrap, "orders", OFF)
         until("tiering is off", partial(refusal, turn_off), lambda said: not said)
         node.stop()
+        code, said = run(*export)
+        expect("an export of what is back", not code, said)
         node.settings = without
         node.start()
         records = len(list(load.scan(node.bootstrap, "orders", [(0, RECORDS)] * PARTITIONS)))
         expect("every record is back", records == PARTITIONS * RECORDS, records)
+
+
+def lost_bucket(work: Path) -> None:
+    """The way that the refused start names leads to a healthy broker, with the records that were still local."""
+    with Broker(Target.from_env(), work, tiered.tier_settings(work)) as node:
+        tiered.uploaded_topic(node.bootstrap, "orders")
+        load.alter_topic(node.bootstrap, "orders", {"remote.log.copy.disable": "true", "local.retention.ms": "-2"})
+        tiered.fill(node.bootstrap, "orders")
+        node.stop()
+        node.settings |= {"ottla.tier.url": "", "ottla.unclean.start.enable": "true"}
+        node.start()
+        await_page(node, "/health/ready", 200, "ottla.tier.url is not set on this broker")
+        load.alter_topic(node.bootstrap, "orders", OFF | {"remote.log.delete.on.disable": "true"})
+        await_ready(node)
+        until("the log starts at its local start", partial(load.watermarks, node.bootstrap, "orders", PARTITIONS),
+              lambda seen: seen == [(RECORDS, 2 * RECORDS)] * PARTITIONS)
 
 
 def tier_series(work: Path) -> None:

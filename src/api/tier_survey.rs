@@ -46,12 +46,13 @@ pub fn survey_tier(services: &Services, topic: Option<TopicId>) -> Vec<LedTierTo
 /// What the whole cluster has in the bucket; `None` without a tier. It walks the packs.
 pub fn survey_bucket(services: &Services) -> Option<BucketFacts> {
     let (tier, image) = (services.partitions.replication().tier()?, services.metadata.image());
+    let written_ms = tier.meters().written_restore_point_ms();
     Some(BucketFacts {
         place: tier.bucket().to_string(),
         objects: image.tier.packs().filter(|(_, pack)| pack.state == PackState::Committed).count() as u64,
         bytes: image.tier.stored_bytes(),
         dead_bytes: image.tier.dead_bytes(),
-        restore_point_age_ms: tier.meters().restore_point_ms().map(|at_ms| (services.env.wall_ms() - at_ms).max(0)),
+        restore_point_age_ms: written_ms.map(|at_ms| (services.env.wall_ms() - at_ms).max(0)),
     })
 }
 

@@ -56,8 +56,10 @@ fn print_topics(tier: &TierOverview, with_internal: bool) {
     topics.sort_by_key(|(_, topic)| Reverse(topic.sizes.tier_bytes.max(topic.sizes.local_bytes)));
     let rows = topics.iter().take(TOPICS_MAX).map(|(name, topic)| {
         let mut sizes = sizes(&topic.sizes);
-        if topic.mode == TierMode::Off {
-            sizes[1..].fill("-".into());
+        match topic.mode {
+            TierMode::Off => sizes[1..].fill("-".into()),
+            TierMode::Copied => sizes[2..].fill("-".into()),
+            _ => {}
         }
         let encrypted = if topic.is_encrypted { "yes" } else { "no" };
         [name.as_str(), encrypted, topic.mode.word()].map(str::to_owned).into_iter().chain(sizes).collect()

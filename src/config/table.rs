@@ -451,7 +451,7 @@ settings! {
         "cordoned.log.dirs" cordoned_log_dirs: Vec<String> = "", Distinct, PerBroker, Yes,
             "Data directories that take no new replicas.";
         "log.segment.bytes" log_segment_bytes: i32 = "1073741824", AtLeast(1048576), ClusterWide,
-            Partly("bounds the size of a batch, and how much of a compacted log is active"),
+            Partly("bounds the size of a batch, how much of a compacted log is active, and how much waits for the tier"),
             "Size of a log segment.";
         "log.roll.ms" log_roll_ms: Option<i64> = null, Any, ClusterWide,
             Partly("bounds the time that records stored together may span"),
@@ -1663,7 +1663,7 @@ settings! {
             "Random part of the age at which a segment is closed.",
             from &[("log.roll.jitter.ms", 1), ("log.roll.jitter.hours", HOUR_MS)];
         "segment.ms" segment_ms: i64 = "604800000", AtLeast(1), PerTopic,
-            Partly("bounds the time that records stored together, or uncompacted, may span"),
+            Partly("bounds the time that records stored together, uncompacted or waiting for the tier may span"),
             "Age at which a segment is closed.", from &[("log.roll.ms", 1), ("log.roll.hours", HOUR_MS)];
         "unclean.leader.election.enable" unclean_leader_election_enable: bool = "false", Any, PerTopic,
             Yes,

@@ -43,7 +43,7 @@ pub struct BucketFacts {
     pub bytes: u64,
     /// Those of `bytes` that no partition needs any more.
     pub dead_bytes: u64,
-    /// Known only to the broker that writes restore points, and only once there is one.
+    /// Known only to the broker that writes restore points, and only once it has written one.
     pub restore_point_age_ms: Option<i64>,
 }
 
@@ -80,7 +80,7 @@ pub struct TierSizes {
     /// Of one replica.
     pub local_bytes: u64,
     pub tier_bytes: u64,
-    /// Not uploaded yet.
+    /// Not uploaded yet; not measured for a copy.
     pub lag_bytes: u64,
     /// For how long the oldest of these has been due; 0 if none is.
     pub lag_ms: i64,

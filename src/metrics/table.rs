@@ -227,13 +227,13 @@ metrics! {
     TIER_FETCH_ERRORS Counter "kafka_server_brokertopicmetrics_remotefetcherrors_total" ["topic"]
         "Reads of the tier that failed.";
     TIER_DELETE_REQUESTS Counter "kafka_server_brokertopicmetrics_remotedeleterequests_total" ["topic"]
-        "Deletions in the tier.";
+        "Times that the start of a log was raised in the tier.";
     TIER_DELETE_ERRORS Counter "kafka_server_brokertopicmetrics_remotedeleteerrors_total" ["topic"]
-        "Deletions in the tier that failed.";
+        "Those that failed.";
     TIER_LAG_BYTES Gauge "kafka_server_brokertopicmetrics_remotecopylagbytes" ["topic"]
         "Bytes of led partitions that are not in the tier yet.";
     TIER_LAG_SEGMENTS Gauge "kafka_server_brokertopicmetrics_remotecopylagsegments" ["topic"]
-        "The same in whole segments of `segment.bytes`, of each partition.";
+        "The chunks of these bytes in the logs' time indexes (Kafka: segments).";
     TIER_DELETE_LAG Gauge "kafka_server_brokertopicmetrics_remotedeletelagbytes" []
         "Bytes of objects that wait for their deletion. From the live broker with the lowest id.";
     TIER_SIZE Gauge "kafka_server_brokertopicmetrics_remotelogsizebytes" ["topic"]
@@ -246,11 +246,11 @@ metrics! {
     TIER_FAILED Counter "ottla_tier_failed_requests_total" [] "Requests to the bucket that failed.";
     TIER_OBJECTS Gauge "ottla_tier_objects" []
         "Objects with records in the bucket. From the live broker with the lowest id.";
-    TIER_STORED Gauge "ottla_tier_stored_bytes" [] "Bytes of these objects. From the same broker.";
+    TIER_STORED Gauge "ottla_tier_stored_bytes" [] "Bytes of records in these objects. From the same broker.";
     TIER_DEAD Gauge "ottla_tier_dead_bytes" []
-        "Bytes of these objects that no partition needs any more. From the same broker.";
+        "Those of these bytes that no partition needs any more. From the same broker.";
     TIER_RESTORE_POINT_AGE Gauge "ottla_tier_restore_point_age_seconds" []
-        "Time since the restore point in the bucket was last up to date. From the same broker.";
+        "Time since a restore point was written. From the same broker; absent until it has written one.";
     CLIENT_INSTANCES Gauge "kafka_server_client_metrics_instance_count" []
         "Client instances that push metrics (KIP-714).";
     CLIENT_UNKNOWN Counter "kafka_server_client_metrics_unknown_subscription_request_count_total" []

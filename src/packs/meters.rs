@@ -42,6 +42,7 @@ struct TierReadings {
     totals: BTreeMap<TierWork, TierCounts>,
     failures: BTreeMap<TierWork, TierFailure>,
     restore_point_ms: Option<WallMillis>,
+    written_ms: Option<WallMillis>,
 }
 
 /// The meters of one broker's tier.
@@ -98,7 +99,18 @@ impl TierMeters {
         self.0.lock().restore_point_ms
     }
 
+    /// The same, but only once this keeper has written one.
+    pub fn written_restore_point_ms(&self) -> Option<WallMillis> {
+        let readings = self.0.lock();
+        readings.written_ms.filter(|_| readings.written_ms == readings.restore_point_ms)
+    }
+
     pub fn set_restore_point_ms(&self, at_ms: Option<WallMillis>) {
         self.0.lock().restore_point_ms = at_ms;
+    }
+
+    pub fn note_restore_point(&self, at_ms: WallMillis) {
+        let mut readings = self.0.lock();
+        (readings.restore_point_ms, readings.written_ms) = (Some(at_ms), Some(at_ms));
     }
 }

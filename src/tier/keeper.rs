@@ -176,7 +176,7 @@ impl Keeper {
         // If the PUT fails it may arrive all the same, so nothing is deleted until a newer one has replaced it.
         self.point = None;
         parts.packs().put_restore_point(name, bytes).await?;
-        parts.tier.meters().set_restore_point_ms(Some(parts.env.wall_ms()));
+        parts.tier.meters().note_restore_point(parts.env.wall_ms());
         for older in parts.packs().restore_points().await?.into_iter().filter(|other| *other < name) {
             parts.packs().delete_restore_point(older).await?;
         }

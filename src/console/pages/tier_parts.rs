@@ -30,7 +30,10 @@ pub(super) fn of_topic(topic: &TopicTierFacts) -> Markup {
         TierMode::FetchingBack => "being fetched back",
         TierMode::Copied => "a copy for a restore",
     };
-    html! { (stat("In the tier", byte_size(topic.sizes.tier_bytes), hint)) (to_upload(&topic.sizes)) }
+    html! {
+        (stat("In the tier", byte_size(topic.sizes.tier_bytes), hint))
+        @if topic.mode == TierMode::Tiered { (to_upload(&topic.sizes)) }
+    }
 }
 
 /// What stands behind a topic's name.

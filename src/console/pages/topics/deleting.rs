@@ -141,6 +141,7 @@ fn cuts_preview(visit: &Visit, cuts: &[PlannedCut]) -> Markup {
 
 async fn topic_deletion_page(visit: &Visit, topic: &TopicDescription) -> ConsolePage {
     let loads = visit.client().partition_loads(&topic.name).await;
+    let tier = visit.client().tier_overview(Some(&topic.name)).await.unwrap_or_default();
     let readers = readers(visit, &topic.name).await;
     let hint = format!("Type {} to confirm.", topic.name);
     let is_written = loads.as_ref().is_ok_and(|loads| loads.total.records_in_per_s > 0.0);
@@ -154,6 +155,7 @@ async fn topic_deletion_page(visit: &Visit, topic: &TopicDescription) -> Console
             (stat("Partitions", grouped(topic.partitions.len() as u64), ""))
             @if let Ok(loads) = &loads {
                 (stat("Size", byte_size(loads.total.bytes), ""))
+                @if tier.total.tier_bytes > 0 { (stat("In the tier", byte_size(tier.total.tier_bytes), "")) }
                 (stat("Offsets", grouped(loads.total.offsets), ""))
             }
         }
