@@ -117,6 +117,21 @@ def moving_between_directories(work: Path, _: Report) -> None:
         assert site.read("t") == kept and not holders(PLANTED, work) and not holders(KEPT, old)
 
 
+def encryption_off_and_on(work: Path, _: Report) -> None:
+    """What was written plain in between is encrypted too, and the broker says each time when it is done."""
+    with Broker(Target.from_env(), work, {**QUIET, **root_key(work)}) as broker:
+        site = Site(work, broker.bootstrap)
+        site.create("t", 2)
+        for _round in range(2):
+            send(site.producer(), "t", 50, 2)
+            assert holders(KEPT, broker.data)
+            site.configure("t", "ottla.encrypt", "true")
+            until("t is encrypted", lambda: site.is_wholly_encrypted("t"))
+            assert not holders(KEPT, work)
+            site.configure("t", "ottla.encrypt", "false")
+        assert len(site.read("t")) == 100 and broker.log.read_text().count("wholly encrypted on this node") == 2
+
+
 def refusals(work: Path, _: Report) -> None:
     """An order that cannot be carried out is not taken."""
     with Broker(Target.from_env(), work, QUIET) as broker:
@@ -154,4 +169,5 @@ def rights(work: Path, _: Report) -> None:
         assert "order 2 given" in broker.log.read_text() and not holders(KEY, work)
 
 
-CASES = [batches_and_transactions, hidden_at_once, compacted, moving_between_directories, refusals, rights]
+CASES = [batches_and_transactions, hidden_at_once, compacted, moving_between_directories, encryption_off_and_on,
+         refusals, rights]

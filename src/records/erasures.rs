@@ -1,8 +1,8 @@
 //! Erasure in batches: which records orders remove, and the batches without them. Pure.
 //!
-//! Invariants: a batch never vanishes. It keeps base offset, last offset, leader epoch and producer, also with no record
-//! left, so offsets, sequences and transactions stay as they are. Control batches are never changed. Filtering twice
-//! gives what filtering once gives.
+//! Invariants: a batch never vanishes. It keeps base offset, last offset, leader epoch and producer, also with no
+//! record left, so offsets, sequences and transactions stay as they are. Control batches are never changed. Filtering
+//! twice gives what filtering once gives.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -1,13 +1,14 @@
 //! What sealing and reclaiming do to the files, and what they cost. The simulation tests them under faults.
 
 use std::ops::Range;
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 
 use crate::engine::blocks::{SealedBlock, visit_blocks};
-use crate::engine::value_format::SEALED;
+use crate::engine::value_format::{SEALED, SPARE};
 use crate::engine::{Engine, EngineOptions, Frozen, Lifetime, MemoryDisk, UpkeepRules, Write, batch_rows};
 use crate::findings::Severity;
 use crate::keys::{self, Family, LogNumber};
@@ -199,35 +200,69 @@ async fn consumers_of_large_blocks_read_each_batch_once_and_in_order() {
     rig.engine.close(true);
 }
 
-/// The files that hold these bytes.
-fn holders(disk: &MemoryDisk, bytes: &[u8]) -> usize {
-    disk.files().iter().filter(|(_, file)| file.windows(bytes.len()).any(|window| window == bytes)).count()
+/// An engine that keeps spares.
+async fn with_spares() -> (Rig, MemoryDisk) {
+    let (env, disk) = (Env::simulated(1, 0, MemoryNetwork::new().host("rig")), MemoryDisk::new());
+    let rig = Rig { engine: Engine::in_memory(&env, &disk, &EngineOptions { preallocate: true, ..options() }), env };
+    rig.wait(1).await;
+    (rig, disk)
+}
+
+/// Begins log 1 with a planted value.
+async fn plant(rig: &Rig) {
+    let (mut write, mut secret) = (Write::new(), BatchBuilder::new(0));
+    secret.push(0, None, Some(b"planted"), &[]);
+    write.put_checked(keys::batch(1, 0), secret.build());
+    rig.engine.write(write).await.unwrap();
+}
+
+/// The files that hold the planted value.
+fn holders(disk: &MemoryDisk) -> Vec<PathBuf> {
+    let holding = disk.files().into_iter().filter(|(_, file)| file.windows(7).any(|window| window == b"planted"));
+    holding.map(|(path, _)| path).collect()
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_purge_reaches_the_open_file_sealed_files_and_spares_but_not_other_topics() {
+async fn a_purge_reaches_the_open_file_and_sealed_files_but_not_other_topics() {
     // Logs 0 and 1 are sealed in place, and 0 to 19 are copied. The waits leave the batch unsealed, or seal it.
     for (logs, seconds) in [(0..2, 0), (0..2, 40), (0..20, 0), (0..20, 40)] {
-        let (env, disk) = (Env::simulated(1, 0, MemoryNetwork::new().host("rig")), MemoryDisk::new());
-        let rig =
-            Rig { engine: Engine::in_memory(&env, &disk, &EngineOptions { preallocate: true, ..options() }), env };
-        rig.wait(1).await;
-        let (mut write, mut secret) = (Write::new(), BatchBuilder::new(0));
-        secret.push(0, None, Some(b"planted"), &[]);
-        write.put_checked(keys::batch(1, 0), secret.build());
-        rig.engine.write(write).await.unwrap();
+        let (rig, disk) = with_spares().await;
+        plant(&rig).await;
         rig.append(logs.clone(), 1..4000 / i64::from(logs.end), 900).await;
         rig.wait(seconds).await;
         rig.delete(1..2, 1).await;
         rig.delete(15..16, 2).await;
         rig.wait(1).await;
-        assert!(holders(&disk, b"planted") > 0);
+        assert!(!holders(&disk).is_empty());
         let foreign = rig.blocks(14);
         let (purged, ()) = tokio::join!(rig.engine.purge([KafkaUuid(0)].into()), rig.wait(2));
-        assert_eq!((purged, holders(&disk, b"planted")), (Ok(()), 0), "{logs:?} {seconds}");
+        assert_eq!((purged, holders(&disk)), (Ok(()), Vec::new()), "{logs:?} {seconds}");
         assert!(rig.blocks(14).starts_with(&foreign));
         for base in 1..4000 / i64::from(logs.end) {
             assert_eq!(rig.engine.value(Family::Batches, &keys::batch(1, base)), Ok(Some(batch(base, 900))));
         }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_purge_reaches_a_spare_and_the_file_that_was_made_of_one() {
+    for is_reused in [false, true] {
+        let (rig, disk) = with_spares().await;
+        let has_spare = || holders(&disk).iter().any(|path| path.to_string_lossy().ends_with(SPARE));
+        // The value lies far behind the start of its file, where a reuse overwrites it late.
+        rig.append(2..22, 0..25, 900).await;
+        plant(&rig).await;
+        for base in (25..100).take_while(|_| !has_spare()) {
+            rig.append(2..22, base..base + 1, 900).await;
+            rig.wait(1).await;
+        }
+        assert!(has_spare());
+        if is_reused {
+            rig.engine.0.store.values.want_roll();
+        }
+        rig.delete(1..2, 1).await;
+        assert_eq!((has_spare(), holders(&disk).len()), (!is_reused, 2));
+        let (purged, ()) = tokio::join!(rig.engine.purge([KafkaUuid(0)].into()), rig.wait(2));
+        assert_eq!((purged, holders(&disk)), (Ok(()), Vec::new()));
     }
 }
