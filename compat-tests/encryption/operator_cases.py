@@ -5,13 +5,14 @@ import time
 from pathlib import Path
 
 from confluent_kafka import KafkaException
+from confluent_kafka.admin import NewTopic
 from keyed import (ENCRYPTED, ROOT, SMALL, append, digests, fetch, flags, holders, keyed_broker, numbered, ottla,
                    planted, producer, read, root_key, send)
 
 from bench import wire
 from harness import load
 from harness.broker import Broker, Target
-from harness.cases import until
+from harness.cases import LIMIT_S, until
 from harness.cluster import Cluster
 from harness.report import Report
 
@@ -76,13 +77,13 @@ def a_node_without_the_key(work: Path, _: Report) -> None:
               "--bootstrap-server", keyed.bootstrap)
         until("the refusal", lambda: "ottla.encryption.root.key is not set" in rootless.log_tail())
         admin, batch = load.admin(cluster.bootstrap), wire.batch(secret, int(time.time() * 1000))
-        leader = cluster.node(admin.list_topics("t", 30).topics["t"].partitions[0].leader)
+        leader = cluster.node(admin.list_topics("t", LIMIT_S).topics["t"].partitions[0].leader)
         assert append(leader, "t", batch) == (0 if leader is keyed else KAFKA_STORAGE_ERROR)
         rootless.stop()
         assert not holders(secret, work)
         rootless.settings.update(key)
         rootless.start()
-        until("both are in sync", lambda: len(admin.list_topics("t", 30).topics["t"].partitions[0].isrs) == 2)
+        until("both are in sync", lambda: len(admin.list_topics("t", LIMIT_S).topics["t"].partitions[0].isrs) == 2)
         send(producer(cluster.bootstrap), "t", numbered(secret, 1))
     assert not holders(secret, work)
     ottla("dump", rootless.data, "--records", *flags(key), says=secret.decode())
@@ -127,6 +128,32 @@ def old_backup(work: Path, _: Report) -> None:
     assert "which was retired" in broker.log.read_text()
 
 
+def copies_before_an_erasure(work: Path, _: Report) -> None:
+    """Of two nodes with their own rings, the one with the records is copied before an order that the other knows."""
+    erased, kept, key = planted(), planted(), root_key(work)
+    cluster = Cluster(work, size=1, brokers=1, settings={**SMALL, **key, **ENCRYPTED, "min.insync.replicas": "1"})
+    controller, holder = cluster.nodes
+    backups, server = [work / "backup-1", work / "backup-2"], ("--bootstrap-server", cluster.bootstrap)
+    rings = [word for node in cluster.nodes for word in ("--key-ring", node.data / "key-ring")]
+    with cluster:
+        admin = load.admin(cluster.bootstrap)
+        admin.create_topics([NewTopic("t", 1, replica_assignment=[[holder.number]])])["t"].result(LIMIT_S)
+        send(producer(cluster.bootstrap, linger_ms=50), "t", [(b"leaver", erased), (b"other", kept)])
+        ottla("backup", "--data-dir", holder.data, backups[1])
+        ottla("erase", "--topic", "t", "--key", "leaver", "--yes", *server)
+        ottla("backup", "--data-dir", controller.data, backups[0])
+        ottla("restore-topic", *backups, "--topic", "t", "--as", "again", "--no-groups", *flags(key), *rings, *server)
+        assert read(cluster.bootstrap, "again") == [(1, b"other", kept)]
+    ottla("export", *backups, *rings, *settings_of(cluster, controller), *flags({"log.dirs": str(work / "exported")}))
+    assert holders(kept, work / "exported") and not holders(erased, work)
+
+
+def settings_of(cluster: Cluster, node: Broker) -> list[str]:
+    """The flags that a node starts with."""
+    words: list[str] = cluster.target.command(node)
+    return words[words.index(cluster.target.program) + 1:]
+
+
 def offline_tools(work: Path, _: Report) -> None:
     """Each works with the keys or says which it needs, and only an export writes anything in the clear."""
     cluster, secret = Cluster(work / "node", size=1, settings={**SMALL, **root_key(work), **ENCRYPTED}), planted()
@@ -152,8 +179,7 @@ def offline_tools(work: Path, _: Report) -> None:
     ottla("verify", backup, "--without-keys", says="without keys")
     ottla("verify", backup, *key, "--key-ring", ring, says="sound")
     ottla("dump", backup, "--records", *key, "--key-ring", ring, says=secret.decode())
-    command_line = cluster.target.command(node)
-    settings = command_line[command_line.index(cluster.target.program) + 1:]
+    settings = settings_of(cluster, node)
     rootless = flags({ROOT: "", "ottla.encrypt": "false"})
     ottla("recover", "--alone", "--yes", *settings, *rootless, code=1, says="ottla.encryption.root.key is not set")
     ottla("recover", "--alone", "--yes", *settings)
@@ -169,4 +195,5 @@ def offline_tools(work: Path, _: Report) -> None:
         assert read(node.bootstrap, "t") == written
 
 
-CASES = [refused_starts, without_a_root_key, a_node_without_the_key, unwritable_ring, old_backup, offline_tools]
+CASES = [refused_starts, without_a_root_key, a_node_without_the_key, unwritable_ring, old_backup,
+         copies_before_an_erasure, offline_tools]

@@ -1,21 +1,10 @@
-//! Which topics are encrypted at rest, and where the keys are. Pure.
+//! Which topics are encrypted at rest. Pure.
 
 use std::collections::BTreeMap;
 
 use super::layers::Config;
-use super::table::{BrokerSettings, topic_row};
+use super::table::topic_row;
 use ottla_base::ids::internal_topics;
-
-/// The refusal of `ottla.encrypt=true` on a node that has no root key.
-pub(super) const NO_ROOT_KEY: &str = "ottla.encrypt=true needs a root key. Set ottla.encryption.root.key on every \
-                                      node, for example to file:/etc/ottla/root.key, and restart them first";
-
-impl BrokerSettings {
-    /// `ottla.encryption.root.key`; `None` if it is empty. Never log it: a command may contain a token.
-    pub fn root_key_source(&self) -> Option<&str> {
-        self.ottla_encryption_root_key.as_ref().map(|source| source.reveal().trim()).filter(|text| !text.is_empty())
-    }
-}
 
 impl Config {
     /// True if this node must encrypt the records of the topic `name`, which has these settings of its own.
@@ -31,8 +20,8 @@ impl Config {
 #[cfg(test)]
 mod tests {
     use super::super::samples::{config, map};
-    use super::*;
     use crate::DynamicScope;
+    use crate::startup::NO_ROOT_KEY;
 
     const ROOT: (&str, &str) = ("ottla.encryption.root.key", "command:fetch --token s3cret");
 

@@ -10,13 +10,24 @@ use super::table::BrokerSettings;
 const HOUR_MS: i64 = 3_600_000;
 const MINUTE_MS: i64 = 60_000;
 
+/// The refusal of `ottla.encrypt=true` on a node that has no root key.
+pub(super) const NO_ROOT_KEY: &str = "ottla.encrypt=true needs a root key. Set ottla.encryption.root.key on every \
+                                      node, for example to file:/etc/ottla/root.key, and restart them first";
+
+impl BrokerSettings {
+    /// `ottla.encryption.root.key`; `None` if it is empty. Never log it: a command may contain a token.
+    pub fn root_key_source(&self) -> Option<&str> {
+        self.ottla_encryption_root_key.as_ref().map(|source| source.reveal().trim()).filter(|text| !text.is_empty())
+    }
+}
+
 /// The reasons not to start; none if all is well.
 pub fn refusals(broker: &BrokerSettings) -> Vec<String> {
     [ids(broker), logs(broker), replication(broker), network(broker), quorum(broker), authorizer(broker)]
         .into_iter()
         .flatten()
         .chain(super::group_limits::demands(broker))
-        .chain([(!broker.ottla_encrypt || broker.root_key_source().is_some(), super::encryption::NO_ROOT_KEY.into())])
+        .chain([(!broker.ottla_encrypt || broker.root_key_source().is_some(), NO_ROOT_KEY.into())])
         .filter(|(holds, _)| !holds)
         .map(|(_, why)| why)
         .collect()

@@ -6,10 +6,9 @@
 use std::collections::BTreeMap;
 
 use super::describe::{Described, Synonym};
-use super::encryption::NO_ROOT_KEY;
 use super::layers::{Config, SettingSource};
 use super::schema_settings::SubjectStrategy;
-use super::startup::lag_conflict;
+use super::startup::{NO_ROOT_KEY, lag_conflict};
 use super::table::{SettingRow, TOPIC_ROWS, TopicSettings, topic_row};
 use super::value::{SettingType, Valid};
 

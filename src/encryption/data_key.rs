@@ -21,7 +21,7 @@ pub const ENCRYPTION_OVERHEAD_BYTES: usize = 8 + size_of::<Salt>() + 8 + TAG_BYT
 /// The derived keys of earlier writers that are kept. Deriving one again takes about a microsecond.
 const READERS_MAX: usize = 4;
 
-pub(crate) type KeyMaterial = [u8; 32];
+pub(crate) type KeyBytes = [u8; 32];
 type Salt = [u8; 16];
 
 /// A key that encrypts data. Cheap to clone.
@@ -30,7 +30,7 @@ pub struct DataKey(Arc<LoadedKey>);
 
 struct LoadedKey {
     id: u64,
-    material: KeyMaterial,
+    material: KeyBytes,
     writer: OnceLock<KeyWriter>,
     readers: Mutex<VecDeque<(Salt, Arc<LessSafeKey>)>>,
 }
@@ -105,11 +105,11 @@ impl DataKey {
         .map_err(|_| KeyError::Changed)
     }
 
-    pub(crate) fn of(id: u64, material: KeyMaterial) -> DataKey {
+    pub(crate) fn of(id: u64, material: KeyBytes) -> DataKey {
         DataKey(Arc::new(LoadedKey { id, material, writer: OnceLock::new(), readers: Mutex::default() }))
     }
 
-    pub(crate) fn material(&self) -> &KeyMaterial {
+    pub(crate) fn material(&self) -> &KeyBytes {
         &self.0.material
     }
 

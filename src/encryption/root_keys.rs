@@ -9,7 +9,7 @@ use std::sync::Arc;
 use aws_lc_rs::hmac;
 use parking_lot::RwLock;
 
-use crate::data_key::{DataKey, KeyMaterial, key_id_of};
+use crate::data_key::{DataKey, KeyBytes, key_id_of};
 use crate::key_error::KeyError;
 use crate::root_source;
 
@@ -79,7 +79,7 @@ impl RootKeys {
         key.decrypt(associated, stored)
     }
 
-    fn of(source: Option<Arc<str>>, materials: Vec<KeyMaterial>) -> RootKeys {
+    fn of(source: Option<Arc<str>>, materials: Vec<KeyBytes>) -> RootKeys {
         RootKeys { source, keys: Arc::new(RwLock::new(materials.into_iter().map(root_key).collect())) }
     }
 
@@ -98,7 +98,7 @@ pub(crate) fn fingerprint(id: u64) -> String {
     format!("{id:016x}")
 }
 
-fn root_key(material: KeyMaterial) -> DataKey {
+fn root_key(material: KeyBytes) -> DataKey {
     let tag = hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, &material), b"ottla root key fingerprint");
     let id = tag.as_ref().first_chunk().expect("SHA-256 has 32 bytes");
     DataKey::of(u64::from_be_bytes(*id), material)

@@ -13,7 +13,7 @@ use base64::Engine;
 use base64::engine::general_purpose::{STANDARD_NO_PAD, URL_SAFE_NO_PAD};
 use rustix::process::{Pid, Signal, kill_process_group};
 
-use crate::data_key::KeyMaterial;
+use crate::data_key::KeyBytes;
 use crate::key_error::KeyError;
 
 /// A source that gives more is something else, such as `/dev/urandom`.
@@ -28,7 +28,7 @@ pub fn new_root_key() -> String {
 }
 
 /// The keys that `source` gives: at least one. Blocking.
-pub(crate) fn read(source: &str) -> Result<Vec<KeyMaterial>, KeyError> {
+pub(crate) fn read(source: &str) -> Result<Vec<KeyBytes>, KeyError> {
     let unusable = |why: String| KeyError::Unusable(format!("ottla.encryption.root.key: {why}"));
     let named = source.split_once(':').map(|(kind, name)| (kind.trim(), name.trim()));
     // A key that was pasted in the place of a name must not be printed as one.
@@ -53,7 +53,7 @@ pub(crate) fn read(source: &str) -> Result<Vec<KeyMaterial>, KeyError> {
 }
 
 /// The keys in a text: at least one. Blanks or commas separate them, and `#` begins a comment.
-pub(crate) fn parse(bytes: &[u8]) -> Result<Vec<KeyMaterial>, String> {
+pub(crate) fn parse(bytes: &[u8]) -> Result<Vec<KeyBytes>, String> {
     if bytes.len() as u64 > SOURCE_BYTES_MAX {
         return Err(format!("is too long for keys. {HOW}"));
     }
@@ -75,7 +75,7 @@ pub(crate) fn parse(bytes: &[u8]) -> Result<Vec<KeyMaterial>, String> {
     if keys.is_empty() { Err(format!("holds no key. {HOW}")) } else { Ok(keys) }
 }
 
-fn decode(word: &str) -> Option<KeyMaterial> {
+fn decode(word: &str) -> Option<KeyBytes> {
     let word = word.trim_matches(['"', '\'']);
     let bytes = match word.len() {
         64 => {

@@ -1,8 +1,8 @@
 //! One topic as backups hold it: its settings, the best copy of each partition, and the offsets of groups.
 //!
 //! Invariants: nothing is written. What is read is what a consumer of committed records would get: no marker, nothing
-//! of a transaction that was aborted or is open, nothing that the backup calls uncommitted. About [`WINDOW_BYTES`] of a
-//! log are held at a time.
+//! of a transaction that was aborted or is open, nothing that the backup calls uncommitted or erased. About
+//! [`WINDOW_BYTES`] of a log are held at a time.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::{ControlFlow, Range};
@@ -18,7 +18,7 @@ use ottla_coordinator::GroupRecord;
 use ottla_encryption::{KeyRing, KeySettings};
 use ottla_metadata::{ClusterImage, ResourceKind, SettingMap, Topic};
 use ottla_records::clean::AbortedRanges;
-use ottla_records::{BatchHeader, Record, RecordChoice};
+use ottla_records::{BatchHeader, Erasures, Record, RecordChoice};
 use ottla_storage::aborted::{AbortedSearch, AbortedTransaction};
 use ottla_storage::backups::Manifest;
 use ottla_storage::dirs::{Identity, LockedDir};
@@ -59,6 +59,8 @@ pub struct LogCopy {
     log_end: Offset,
     /// Producer and first offset of the transactions that have no marker.
     open: Vec<(ProducerId, Offset)>,
+    /// The copy may be older than an order to erase, which would not apply to the restored topic.
+    erasures: Erasures,
 }
 
 /// A data directory in a backup.
@@ -94,7 +96,10 @@ impl TopicBackup {
         let directories = open_directories(backups, keys)?;
         let (image, topic) = newest_with(&directories, name)?;
         let mut notes = Vec::new();
-        let logs = best_copies(&directories, topic, &mut notes)?;
+        let mut logs = best_copies(&directories, topic, &mut notes)?;
+        let images = directories.iter().filter_map(|directory| directory.image.as_ref());
+        let orders = &images.max_by_key(|image| image.orders.latest()).unwrap_or(image).orders;
+        logs.iter_mut().for_each(|log| log.erasures = orders.erasures(topic.id, log.id.partition, 0));
         let mut groups = BackedUpOffsets::new();
         if let Some(journals) = image.topics.by_name(internal_topics::CONSUMER_OFFSETS).filter(|_| with_groups) {
             // A backup from after the deletion has the tombstones of the topic's offsets.
@@ -260,7 +265,19 @@ impl CopiedDir {
             let LogState { id, log_start, log_end, high_watermark, bytes, .. } = state;
             let committed = self.manifest.as_ref().and_then(|manifest| manifest.committed_end(id)).unwrap_or(log_end);
             let offsets = log_start..committed.max(high_watermark).clamp(log_start, log_end);
-            Ok((id.partition, LogCopy { offsets, bytes, directory: self.clone(), id, number, log_end, open }))
+            Ok((
+                id.partition,
+                LogCopy {
+                    offsets,
+                    bytes,
+                    directory: self.clone(),
+                    id,
+                    number,
+                    log_end,
+                    open,
+                    erasures: Erasures::default(),
+                },
+            ))
         };
         states.into_iter().map(copy).collect()
     }
@@ -305,7 +322,11 @@ impl LogCopy {
         if let Some(Err(why)) = ring.as_ref().zip(envelope::key_id(&stored)).map(|(ring, id)| ring.key(id)) {
             return Err(format!("{}: the batch at offset {base} cannot be read: {why}", path.display()));
         }
-        open_batch(ring.as_ref(), self.id, stored, base).map_err(damaged)
+        let (header, batch) = open_batch(ring.as_ref(), self.id, stored, base).map_err(damaged)?;
+        match self.erasures.filter(&batch, &mut BTreeMap::new()).map_err(|why| damaged(why.to_string()))? {
+            Some(rest) => Ok((BatchHeader::parse(&rest).map_err(|why| damaged(why.to_string()))?, rest)),
+            None => Ok((header, batch)),
+        }
     }
 
     /// True if one of its batches is encrypted. Reads up to that batch, and nothing in a backup without keys.

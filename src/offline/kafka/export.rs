@@ -17,7 +17,7 @@ use ottla_base::env::Env;
 use ottla_base::ids::{BrokerId, LeaderEpoch, Offset, TopicIdPartition};
 use ottla_encryption::{KeyRing, KeySettings};
 use ottla_metadata::{ClusterImage, MirroredTopic, ResourceKind};
-use ottla_records::BatchHeader;
+use ottla_records::{BatchHeader, Erasures};
 use ottla_storage::dirs::{Identity, LockedDir};
 use ottla_storage::engine::{Frozen, Row};
 use ottla_storage::envelope;
@@ -195,7 +195,8 @@ fn write_logs(
             let folder = path.join(format!("{}-{}", topic.name, id.partition));
             let mut writer =
                 SegmentWriter::create(folder.clone(), topic.id, log_start, &settings).map_err(at(&folder))?;
-            log.copy(&mut writer, transfer.progress).map_err(at(&folder))?;
+            let erasures = source.orders.erasures(topic.id, id.partition, 0);
+            log.copy(&mut writer, &erasures, transfer.progress).map_err(at(&folder))?;
             writer.finish(log_end).map_err(at(&folder))?;
             starts.push(format!("{} {} {log_start}", topic.name, id.partition));
             ends.push(format!("{} {} {log_end}", topic.name, id.partition));
@@ -251,7 +252,8 @@ impl SourceDir {
 }
 
 impl SourceLog<'_> {
-    fn copy(&self, writer: &mut SegmentWriter, progress: &TransferProgress) -> Result<(), String> {
+    /// Writes the batches plain, and without the records that this replica has not erased yet.
+    fn copy(&self, writer: &mut SegmentWriter, erasures: &Erasures, progress: &TransferProgress) -> Result<(), String> {
         let range = (keys::batch(self.number, 0), keys::batch(self.number, self.state.log_end));
         let mut outcome = Ok(());
         let scanned = self.dir.frozen.scan(Family::Batches, range, &mut |row| {
@@ -269,6 +271,8 @@ impl SourceLog<'_> {
                 };
                 let batch =
                     envelope::open(self.dir.ring.as_ref(), self.state.id, batch).map_err(|why| unreadable(&why))?;
+                let batch =
+                    erasures.filter(&batch, &mut BTreeMap::new()).map_err(|why| unreadable(&why))?.unwrap_or(batch);
                 let header = BatchHeader::parse(&batch).map_err(|why| unreadable(&why))?;
                 writer.append(&header, &batch).map_err(|error| error.to_string())
             });
