@@ -205,3 +205,38 @@ groups:
           severity: warning
         annotations:
           description: 'The source is down or cut off, or it refuses the mirror''s login or a topic. The copy falls behind. Mend the source; the mirror tries again by itself. `ottla cluster-mirrors --alter` replaces its login. If the source is gone for good, `--stop --force` makes the topics writable.'
+      - alert: OttlaTierOtherOwner
+        expr: 'max by (job) (ottla_health_condition{job=~"ottla.*",condition="tier_other_owner"}) > 0'
+        for: 0m
+        labels:
+          severity: critical
+        annotations:
+          description: 'A cluster with the same id was restored from this bucket, or from a backup. This one uploads and deletes nothing, so its disks fill up. Stop one of the two for good. If this one stays, set `ottla.tier.take.over` to the generation that the line names.'
+      - alert: OttlaTierFails
+        expr: 'max by (job) (ottla_health_condition{job=~"ottla.*",condition="tier_fails"}) > 0'
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          description: 'The bucket is away, or it refuses the credentials. Old records cannot be read, and nothing leaves the disks. The line has the bucket''s answer. Mend the bucket or the credentials; the broker tries again by itself.'
+      - alert: OttlaTierUploadsLag
+        expr: 'max by (job) (ottla_health_condition{job=~"ottla.*",condition="tier_uploads_lag"}) > 0'
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          description: 'Records have been due for ten times `remote.log.manager.task.interval.ms`. They stay on the disks, and a restore would lack them. Normal for a while after tiering was turned on for old records. Else check the bucket, the network and `remote.log.manager.copy.max.bytes.per.second`.'
+      - alert: OttlaTierRestorePointOld
+        expr: 'max by (job) (ottla_health_condition{job=~"ottla.*",condition="tier_restore_point_old"}) > 0'
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          description: 'None was written for three times `ottla.tier.restore.point.interval.ms`. A restore from the bucket would lack what came since. The log of the live broker with the lowest id says why it cannot write to the bucket.'
+      - alert: OttlaOrderOpen
+        expr: 'max by (job) (ottla_health_condition{job=~"ottla.*",condition="order_open"}) > 0'
+        for: 0m
+        labels:
+          severity: warning
+        annotations:
+          description: 'A day after the order, a broker or the tier has not carried it out. The records or the old keys are still stored there. Start the broker that the line names, or unregister it and destroy its disks. For the tier, mend the bucket.'

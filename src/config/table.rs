@@ -451,7 +451,8 @@ settings! {
         "cordoned.log.dirs" cordoned_log_dirs: Vec<String> = "", Distinct, PerBroker, Yes,
             "Data directories that take no new replicas.";
         "log.segment.bytes" log_segment_bytes: i32 = "1073741824", AtLeast(1048576), ClusterWide,
-            Partly("bounds the size of a batch, how much of a compacted log is active, and how much waits for the tier"),
+            Partly("bounds the size of a batch, how much of a compacted log is active, and how much waits for the \
+                    tier"),
             "Size of a log segment.";
         "log.roll.ms" log_roll_ms: Option<i64> = null, Any, ClusterWide,
             Partly("bounds the time that records stored together may span"),
