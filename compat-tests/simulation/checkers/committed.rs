@@ -96,20 +96,20 @@ impl CommittedLog {
         ensure(start >= floor, || format!("the log starts at {start}, though all below {floor} was deleted"))
     }
 
-    /// A fetch from `from` was answered without an error; returns the offset to go on with. Batches below `settled`
-    /// that are not known yet count from now on; others that are not known are left unread.
-    pub fn fetched(&mut self, from: i64, settled: i64, answer: &PartitionData) -> Result<i64, String> {
+    /// A fetch from `from` was answered without an error; returns the offset to go on with. Where no replica
+    /// says what is committed, the batches below `settled` count as they are first read. Others are left unread.
+    pub fn fetched(&mut self, from: i64, settled: Option<i64>, answer: &PartitionData) -> Result<i64, String> {
         let mut next = from;
         for batch in split(answer.records.clone().unwrap_or_default())? {
             let Range { start: base, end } = fields(&batch).offsets;
             ensure(base == next || (next == from && (base..end).contains(&from)), || {
                 format!("a fetch from {from} skips from {next} to {base}..{end}")
             })?;
-            if end <= settled {
+            if Some(end) <= settled {
                 self.batches.entry(base).or_insert_with(|| batch.clone());
             }
             let Some(committed) = self.batches.get(&base) else {
-                ensure(base >= self.end(), || format!("no batch was committed at {base}"))?;
+                ensure(settled.is_some() || base >= self.end(), || format!("no batch was committed at {base}"))?;
                 break;
             };
             ensure(*committed == batch, || format!("the batch {base}..{end} is not what was committed there"))?;

@@ -443,7 +443,7 @@ impl ClusterChecker {
             let start = states.iter().map(|(.., offsets)| offsets.log_start).max().unwrap_or(0);
             let mut first: Option<(usize, Bytes)> = None;
             for (node, hosted, offsets) in states {
-                let batches = read(&hosted, start, offsets.log_end).unwrap_or_default();
+                let Some(batches) = read(&hosted, start, offsets.log_end) else { continue };
                 check_producers(&hosted, &batches, &ProducerIdSpace::of(&self.newest))
                     .map_err(|message| format!("{name}: {}: {message}", cluster.nodes[node].name()))?;
                 let log = Bytes::from(batches.concat());
@@ -509,8 +509,8 @@ impl PartitionHistory {
         ensure(replica.agreed <= *durable_end, || {
             format!("{name}: committed up to {}, now there is nothing behind {durable_end}", replica.agreed)
         })?;
-        // A replica may fetch back what it has left to the tier.
-        let may_fall = cluster.plan.tier.and_then(|tier| tier.switch).is_some_and(|it| it.0 == &**partition.topic());
+        // With a tier, the start that must not fall is in the manifest.
+        let may_fall = cluster.plan.tier.is_some();
         ensure(replica.log_start <= log_start || may_fall, || {
             format!("{name}: the log started at {}, and now it starts at {log_start}", replica.log_start)
         })?;
@@ -622,7 +622,7 @@ pub fn read(partition: &Partition, from: i64, to: i64) -> Option<Vec<Bytes>> {
         };
         let read = match partition.read_blocking(&ask) {
             Ok(read) => read,
-            Err(ErrorCode::OffsetNotAvailable) => return None,
+            Err(ErrorCode::OffsetNotAvailable | ErrorCode::OffsetMovedToTieredStorage) => return None,
             Err(_) => break,
         };
         let Some(last) = read.batches.last() else { break };

@@ -103,10 +103,10 @@ impl TierChecker {
     }
 
     /// Whether the tier has caught up and, in some seeds, its garbage is gone, or why not.
-    pub fn settled(&self, cluster: &Cluster) -> Verdict {
+    pub fn settled(&self, cluster: &Cluster, leaders: &[TieredPartition]) -> Verdict {
         let manifest = &self.image.tier;
-        for tp in tiered_partitions().chain([(COMPACTED, 0)]) {
-            let Some(leader) = TieredPartition::at_leader(cluster, tp) else { continue };
+        for leader in leaders {
+            let tp = leader.tp;
             let is = |key| self.setting(tp.0, key);
             let kind = match tp.0 {
                 COMPACTED => RemoteKind::Copy,

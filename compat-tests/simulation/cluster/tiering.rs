@@ -30,15 +30,14 @@ pub const REMADE: &str = "remade";
 /// A compacted topic, of which the bucket has a copy.
 pub const COMPACTED: &str = "table";
 pub const DELETE_DELAY_MS: u64 = 800;
-const LOAD_MS: u64 = 20_000;
+const LOAD_MS: u64 = 16_000;
 /// The tier must have caught up this long after the bucket is back.
-const CATCH_UP_MS: u64 = 120_000;
+const CATCH_UP_MS: u64 = 90_000;
 
 /// What a seed draws for the tier.
 #[derive(Clone, Copy, Debug)]
 pub struct TierPlan {
     interval_ms: u64,
-    segment_bytes: u32,
     /// Local retention is by time, else by size.
     pub is_local_by_time: bool,
     /// The same for the total retention of `events`.
@@ -95,11 +94,10 @@ impl TierPlan {
     fn draw(rng: &mut ChaCha12Rng, nodes: usize) -> TierPlan {
         let how =
             pick(rng, &[TierSwitch::FetchBack, TierSwitch::FetchBack, TierSwitch::Delete, TierSwitch::StopCopying]);
-        let switch = (pick(rng, &[TOPICS[0].0, LEDGER.0]), how, rng.random_range(7_000..LOAD_MS - 3_000));
+        let switch = (pick(rng, &[TOPICS[0].0, LEDGER.0]), how, rng.random_range(4_000..LOAD_MS - 3_000));
         let first = rng.random_range(0..nodes);
         TierPlan {
-            interval_ms: pick(rng, &[150, 250, 500]),
-            segment_bytes: pick(rng, &[1_000, 4_000, 20_000]),
+            interval_ms: pick(rng, &[200, 350, 500]),
             is_local_by_time: rng.random(),
             is_total_by_time: rng.random(),
             switch: rng.random_bool(0.5).then_some(switch),
@@ -125,9 +123,8 @@ impl TierPlan {
 
     /// What a topic is created with.
     pub fn topic_settings(&self, topic: &str) -> Vec<(&'static str, String)> {
-        let mut settings = vec![("internal.segment.bytes", self.segment_bytes.to_string())];
+        let mut settings = vec![("segment.ms", "500".to_owned())];
         let mut set = |key, value: &str| settings.push((key, value.to_owned()));
-        set("segment.ms", "500");
         if topic == COMPACTED {
             set("cleanup.policy", "compact");
             return settings;
@@ -150,7 +147,7 @@ impl TierPlan {
 
     /// `retention.ms` and `retention.bytes`, of a topic that has one of them.
     pub fn retention_of(&self, topic: &str) -> Option<(Option<i64>, Option<usize>)> {
-        (topic == TOPICS[1].0).then_some(if self.is_total_by_time { (Some(9_000), None) } else { (None, Some(24_000)) })
+        (topic == TOPICS[1].0).then_some(if self.is_total_by_time { (Some(7_000), None) } else { (None, Some(24_000)) })
     }
 }
 
@@ -162,16 +159,16 @@ impl Plan {
         let (tick, snapshot_log_bytes) = (Duration::from_millis(10), pick(rng, &[20_000, 1 << 20]));
         let large = Plan::draw_large(rng, roles, LOAD_MS);
         let mut plan = Plan { tier: Some(tier), tick, snapshot_log_bytes, leisure: 2, ..large };
-        plan.draw_episodes(rng, 4_000);
+        plan.draw_episodes(rng, 2_000);
         if plan.roles.len() > 3 {
-            let at = rng.random_range(8_000..LOAD_MS - 3_000);
+            let at = rng.random_range(5_000..LOAD_MS - 3_000);
             plan.crash(rng, at, super::plan::Target::Node(3), 500);
             plan.faults.push((at + 1, Fault::Wipe(3)));
         }
         if rng.random_bool(0.3) {
             plan.draw_unclean_elections(rng, tier.fragile_nodes);
         }
-        let mut at = rng.random_range(0..8_000);
+        let mut at = rng.random_range(0..5_000);
         while at < LOAD_MS {
             use StoreMood::{Flaky, Garbling, Refusing, Silent, Slow, Stalling};
             plan.faults
@@ -185,7 +182,7 @@ impl Plan {
 
     /// The two replicas of a partition take turns in being away, so each misses what the other writes.
     fn draw_unclean_elections(&mut self, rng: &mut ChaCha12Rng, [mut away, mut there]: [usize; 2]) {
-        let mut at = rng.random_range(3_000..5_000);
+        let mut at = rng.random_range(1_500..4_000);
         while at + 1_000 < self.calm_from() {
             self.faults.push((at, Fault::Leave(away)));
             at = (at + rng.random_range(3_500..6_000)).min(self.calm_from() - 1);
@@ -266,7 +263,9 @@ impl World {
     fn catch_up(&mut self) -> Verdict {
         let limit_ms = self.cluster.run.now_ms() + CATCH_UP_MS;
         loop {
-            let settled = self.cluster.tier_checker().settled(&self.cluster);
+            let all = tiered_partitions().chain([(COMPACTED, 0)]);
+            let leaders: Vec<_> = all.filter_map(|tp| TieredPartition::at_leader(&self.cluster, tp)).collect();
+            let settled = self.cluster.tier_checker().settled(&self.cluster, &leaders);
             if settled.is_ok() || self.cluster.run.now_ms() > limit_ms {
                 return settled.map_err(|why| format!("the bucket is back, and after {CATCH_UP_MS} ms still: {why}"));
             }

@@ -133,10 +133,10 @@ fn read(log: &mut CommittedLog, of: &TieredPartition, asked: (i64, i8), data: &P
     }
     if of.tp.0 == FRAGILE {
         // Unclean elections may replace what is not in the tier.
-        let next = log.fetched(from, of.tier_end, data)?;
+        let next = log.fetched(from, Some(of.tier_end), data)?;
         return Ok(if next >= of.tier_end { next.max(of.high_watermark) } else { next });
     }
-    let next = log.fetched(from, 0, data)?;
+    let next = log.fetched(from, None, data)?;
     if isolation == 1 {
         log.filtered(from..next, data)?;
     }
