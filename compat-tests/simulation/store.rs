@@ -36,6 +36,8 @@ pub enum StoreMood {
     Garbling,
     /// Requests are carried out up to [`LATE_MS_MAX`] later, and answered then.
     Stalling,
+    /// The same, only for the PUTs of packs.
+    Congested,
     /// Away: every request fails.
     Refusing,
     /// Away: no request is carried out or answered. They fail when it is back.
@@ -147,12 +149,14 @@ impl StoreState {
     /// Draws the fate of a request.
     fn accept(&mut self, operation: Operation, sender: oneshot::Sender<Result<Objects>>) {
         let (soon, late) = (self.rng.random_range(0..40), self.rng.random_range(500..LATE_MS_MAX));
+        let is_pack = matches!(&operation, Operation::Put { path, .. } if path.to_string().contains("/packs/"));
         let (effect_ms, failure_ms) = match (self.mood, self.rng.random_range(0..6)) {
             (StoreMood::Silent, _) => return self.unanswered.push(sender),
             (StoreMood::Refusing, _) | (StoreMood::Flaky, 0) => (None, Some(soon)),
             (StoreMood::Flaky, 1) => (Some(soon), Some(soon)),
             (StoreMood::Flaky, 2) => (Some(late), Some(soon)),
             (StoreMood::Stalling, _) => (Some(late), None),
+            (StoreMood::Congested, _) if is_pack => (Some(late), None),
             (StoreMood::Slow, _) => (Some(late / 13), None),
             _ => (Some(soon), None),
         };

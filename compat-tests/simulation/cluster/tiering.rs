@@ -170,9 +170,11 @@ impl Plan {
         }
         let mut at = rng.random_range(0..5_000);
         while at < LOAD_MS {
-            use StoreMood::{Flaky, Garbling, Refusing, Silent, Slow, Stalling};
-            plan.faults
-                .push((at, Fault::Store(pick(rng, &[Slow, Flaky, Garbling, Garbling, Stalling, Refusing, Silent]))));
+            use StoreMood::{Congested, Flaky, Garbling, Refusing, Silent, Slow, Stalling};
+            plan.faults.push((
+                at,
+                Fault::Store(pick(rng, &[Slow, Flaky, Garbling, Garbling, Stalling, Congested, Refusing, Silent])),
+            ));
             at += rng.random_range(200..4_000);
             plan.faults.push((at, Fault::Store(StoreMood::Sound)));
             at += rng.random_range(0..5_000);
