@@ -98,6 +98,8 @@ pub struct Pack {
     pub state: PackState,
     /// The newest order when it was begun.
     pub order: u32,
+    /// Once it is committed: the [`topic_bit`] of each topic that it was written with.
+    pub topics: u64,
     /// The lengths of the runs that it was written with, and of those that a log still has.
     pub bytes: u32,
     pub live_bytes: u32,
@@ -108,6 +110,21 @@ impl Pack {
     pub fn is_dead(&self) -> bool {
         self.state != PackState::Begun && self.live_bytes == 0
     }
+
+    /// The record that makes it, before its runs.
+    pub fn record(&self, id: PackId) -> TierRecord {
+        TierRecord::Pack { id, state: self.state, order: self.order, topics: self.topics, bytes: self.bytes }
+    }
+
+    /// False if its object certainly has no run of the topic that the manifest does not name.
+    pub fn may_hide(&self, topic: TopicId) -> bool {
+        self.state != PackState::Committed || (self.live_bytes < self.bytes && self.topics & topic_bit(topic) != 0)
+    }
+}
+
+/// One of 64 bits, which other topics share.
+pub fn topic_bit(topic: TopicId) -> u64 {
+    1 << (topic.0 % 64)
 }
 
 /// What a key in the bucket encrypts.
@@ -211,10 +228,10 @@ impl Manifest {
             TierRecord::Owner(owner) => self.owner = *owner,
             TierRecord::Key { id, key: Some(key) } => drop(self.keys.insert(*id, *key)),
             TierRecord::Key { id, key: None } => drop(self.keys.remove(id)),
-            TierRecord::Pack { id, state, order, bytes } => {
-                self.forget_pack(*id)?;
-                self.stored_bytes += u64::from(*bytes);
-                self.packs.insert(*id, Pack { state: *state, order: *order, bytes: *bytes, live_bytes: 0 });
+            &TierRecord::Pack { id, state, order, topics, bytes } => {
+                self.forget_pack(id)?;
+                self.stored_bytes += u64::from(bytes);
+                self.packs.insert(id, Pack { state, order, topics, bytes, live_bytes: 0 });
             }
             TierRecord::RemovePack { id } => self.forget_pack(*id)?,
             TierRecord::Open { id, start, opened_ms } => {
@@ -250,8 +267,7 @@ impl Manifest {
     pub(crate) fn records(&self) -> impl Iterator<Item = TierRecord> {
         let owner = (self.owner != TierOwner::default()).then_some(TierRecord::Owner(self.owner));
         let keys = self.keys().map(|(id, key)| TierRecord::Key { id, key: Some(key) });
-        let packs =
-            self.packs().map(|(id, &Pack { state, order, bytes, .. })| TierRecord::Pack { id, state, order, bytes });
+        let packs = self.packs().map(|(id, pack)| pack.record(id));
         let logs = self.logs().flat_map(|(id, log)| {
             let start = log.runs.first().map_or(log.start, |run| run.from);
             [

@@ -14,13 +14,13 @@ use tokio::time::Instant;
 
 use crate::ownership::Ownership;
 use crate::pack_keys::is_encrypted;
-use crate::rewrite_plan::{packs_against, plain_packs, runs_of, small_runs};
+use crate::rewrite_plan::{RunGroup, packs_against, plain_packs, runs_of, small_runs};
 use crate::rewriter::Rewriter;
 use crate::tier_parts::TierParts;
 use ottla_base::sabotage;
 use ottla_encryption::RootKeys;
 use ottla_facts::orders::OrderWork;
-use ottla_metadata::tier::{Pack, PackId, PackState, Run, TierKey};
+use ottla_metadata::tier::{Pack, PackId, PackState, TierKey};
 use ottla_metadata::{ClusterImage, Order, OrderKind, TierChange};
 use ottla_packs::{RestorePoint, RestorePointName, TierError, TierWork};
 
@@ -29,6 +29,8 @@ const ORDER_DELAY: Duration = Duration::from_secs(1);
 /// A begun pack is abandoned after two delays, and at the earliest after this or so many rounds.
 const BEGUN_MIN: Duration = Duration::from_secs(20);
 const BEGUN_ROUNDS: u32 = 30;
+/// Longer than the deadline of any PUT: what an order waits for a pack that is not committed.
+const PUT_TIME: Duration = Duration::from_secs(180);
 /// So many delays pass before a half dead pack is rewritten, and before an abandoned one is deleted.
 const LONG_DELAYS: u32 = 6;
 /// The bucket is compared with the manifest at the first restore point, and then once in so many.
@@ -42,6 +44,19 @@ enum PackConcern {
     Begun,
     HalfDead,
     Dead,
+}
+
+/// What is due in one round.
+struct KeeperPlan {
+    /// The open orders, each with the packs that must go first.
+    orders: Vec<(Arc<Order>, BTreeSet<PackId>)>,
+    /// The packs to abandon.
+    overdue: Vec<PackId>,
+    is_point_due: bool,
+    groups: Vec<RunGroup>,
+    /// The packs and keys to delete, once the restore point does not need them.
+    dead: Vec<PackId>,
+    keys: Vec<(u64, TierKey)>,
 }
 
 /// What the keeper remembers between rounds. A new one needs none of it.
@@ -80,65 +95,65 @@ impl Keeper {
     }
 
     async fn keep(&mut self, parts: &TierParts, image: Arc<ClusterImage>) -> Result<Duration, TierError> {
-        let (now, delay) = (parts.env.now(), parts.delete_delay());
-        let orders: Vec<Arc<Order>> = image.orders.open_in_tier().map(|state| state.order.clone()).collect();
-        let against: Vec<BTreeSet<PackId>> = orders.iter().map(|order| packs_against(&image, order)).collect();
-        let urgent: BTreeSet<PackId> = against.iter().flatten().copied().collect();
-        self.watch(&image, now);
-        let overdue = self.concerns(PackConcern::Begun, now, |id| {
-            if urgent.contains(&id) {
-                Duration::ZERO
-            } else {
-                BEGUN_MIN.min(BEGUN_ROUNDS * parts.interval()).max(2 * delay)
-            }
-        });
+        let KeeperPlan { orders, overdue, is_point_due, groups, dead, keys } = self.plan(parts, &image);
         if !overdue.is_empty() {
             parts.change(TierChange::Abandon(overdue)).await?;
         }
-        let is_point_due = self.point.as_ref().is_none_or(|(then, ..)| now >= *then + parts.restore_point_interval());
-        let mut moved = plain_packs(&image.tier, |topic| {
-            parts.packs().keys().root().is_some() && is_encrypted(parts, &image, topic)
-        });
-        moved.extend(
-            self.concerns(PackConcern::HalfDead, now, |_| LONG_DELAYS * delay).into_iter().chain(urgent.clone()),
-        );
-        let mut groups = runs_of(&image.tier, &moved);
-        if is_point_due {
-            self.rewriter.unreadable.clear();
-            let is_free = |(_, runs): &(_, Vec<Run>)| runs.iter().all(|run| !moved.contains(&run.pack));
-            groups.extend(small_runs(&image.tier).into_iter().filter(is_free));
-        }
-        let dead = self.concerns(PackConcern::Dead, now, |id| match image.tier.pack(id).map(|pack| pack.state) {
-            _ if urgent.contains(&id) => delay.min(ORDER_DELAY),
-            // Its PUT may still be on its way.
-            Some(PackState::Abandoned) => LONG_DELAYS * delay,
-            _ => delay,
-        });
         let is_named = |id: &PackId| self.point.as_ref().is_none_or(|(.., kept)| names(kept, *id));
         if !is_point_due && orders.is_empty() && groups.is_empty() && dead.iter().all(is_named) {
             return Ok(parts.interval());
         }
         let generation = self.ownership.confirm(parts).await?;
-        self.rewriter.keys.follow(parts, &image).await?;
         let is_outdated = |(_, of, kept): &(_, i64, Arc<ClusterImage>)| {
-            let hinders = |id: &PackId| urgent.contains(id) && names(kept, *id);
-            *of != generation
-                || (!orders.is_empty() && (kept.orders.latest() < image.orders.latest() || dead.iter().any(hinders)))
+            let waits = |(order, packs): &(Arc<Order>, BTreeSet<PackId>)| {
+                kept.orders.latest() < order.id || dead.iter().any(|id| packs.contains(id) && names(kept, *id))
+            };
+            *of != generation || orders.iter().any(waits)
         };
-        let keys = spent_keys(&image, !orders.is_empty() || is_point_due);
-        if is_point_due || !keys.is_empty() || self.point.as_ref().is_none_or(is_outdated) {
-            // The image has the claim by now.
-            self.write_point(parts, generation, parts.metadata.image()).await?;
+        let writes_point = is_point_due || !keys.is_empty() || self.point.as_ref().is_none_or(is_outdated);
+        // This image has the claim, and perhaps an order for a new root key.
+        let newest = parts.metadata.image();
+        self.rewriter.keys.follow(parts, &newest).await?;
+        if writes_point {
+            self.write_point(parts, generation, newest.clone()).await?;
         }
         self.delete(parts, &image, dead, keys).await?;
-        for (order, _) in orders.iter().zip(&against).filter(|(_, packs)| packs.is_empty()) {
+        for (order, _) in orders.iter().filter(|(_, packs)| packs.is_empty()) {
             self.report(parts, order).await?;
         }
-        let emptied = self.rewriter.rewrite(parts, &image, groups).await?;
-        for (order, packs) in orders.iter().zip(&against) {
+        let emptied = self.rewriter.rewrite(parts, &newest, groups).await?;
+        for (order, packs) in orders.iter().filter(|(_, packs)| !packs.is_empty()) {
             self.work.entry(order.id).or_default().places += packs.intersection(&emptied).count() as u64;
         }
         Ok(if emptied.is_empty() && orders.is_empty() { parts.interval() } else { parts.interval().min(ORDER_DELAY) })
+    }
+
+    fn plan(&mut self, parts: &TierParts, image: &ClusterImage) -> KeeperPlan {
+        let (now, delay) = (parts.env.now(), parts.delete_delay());
+        let open = image.orders.open_in_tier().map(|state| (state.order.clone(), packs_against(image, &state.order)));
+        let orders: Vec<_> = open.collect();
+        let urgent: BTreeSet<PackId> = orders.iter().flat_map(|(_, packs)| packs).copied().collect();
+        let hurried = |id, time: Duration, limit| if urgent.contains(&id) { time.min(limit) } else { time };
+        self.watch(image, now);
+        let begun_max = BEGUN_MIN.min(BEGUN_ROUNDS * parts.interval()).max(2 * delay);
+        let overdue = self.concerns(PackConcern::Begun, now, |id| hurried(id, begun_max, PUT_TIME));
+        let dead = self.concerns(PackConcern::Dead, now, |id| match image.tier.pack(id).map(|pack| pack.state) {
+            // Its PUT may still be on its way.
+            Some(PackState::Abandoned) => hurried(id, LONG_DELAYS * delay, PUT_TIME),
+            _ => hurried(id, delay, ORDER_DELAY),
+        });
+        let has_root = parts.packs().keys().root().is_some();
+        let mut moved = plain_packs(&image.tier, |topic| has_root && is_encrypted(parts, image, topic));
+        moved.extend(self.concerns(PackConcern::HalfDead, now, |_| LONG_DELAYS * delay).into_iter().chain(urgent));
+        let mut groups = runs_of(&image.tier, &moved);
+        let is_point_due = self.point.as_ref().is_none_or(|(then, ..)| now >= *then + parts.restore_point_interval());
+        if is_point_due {
+            self.rewriter.unreadable.clear();
+            let is_free = |(_, runs): &RunGroup| runs.iter().all(|run| !moved.contains(&run.pack));
+            groups.extend(small_runs(&image.tier).into_iter().filter(is_free));
+        }
+        let keys = if is_point_due || !orders.is_empty() { spent_keys(image) } else { Vec::new() };
+        KeeperPlan { orders, overdue, is_point_due, groups, dead, keys }
     }
 
     /// Notes the packs that have become a concern.
@@ -243,12 +258,12 @@ fn names(image: &ClusterImage, id: PackId) -> bool {
     image.tier.pack(id).is_some_and(|pack| pack.live_bytes > 0)
 }
 
-/// The keys that are retired, or whose topics are deleted, and that encrypt no live run. None unless it `is_time`.
-fn spent_keys(image: &ClusterImage, is_time: bool) -> Vec<(u64, TierKey)> {
+/// The keys that are retired, or whose topics are deleted, and that encrypt no live run.
+fn spent_keys(image: &ClusterImage) -> Vec<(u64, TierKey)> {
     let is_spent = |key: &TierKey| {
         image.topics.by_id(key.topic).is_none() || key.generation < image.orders.retired_below(key.topic)
     };
-    let mut spent: BTreeMap<u64, TierKey> = image.tier.keys().filter(|(_, key)| is_time && is_spent(key)).collect();
+    let mut spent: BTreeMap<u64, TierKey> = image.tier.keys().filter(|(_, key)| is_spent(key)).collect();
     for (_, log) in image.tier.logs() {
         if spent.is_empty() {
             break;

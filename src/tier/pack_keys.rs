@@ -39,15 +39,16 @@ impl PackKeys {
         Ok(())
     }
 
-    /// The key for new runs of a topic; `None` if they are plain.
+    /// The key for new runs of a topic; `None` if they are plain. What `was_encrypted` stays so.
     pub async fn of(
         &mut self,
         parts: &TierParts,
         image: &ClusterImage,
         topic: TopicId,
+        was_encrypted: bool,
     ) -> Result<Option<DataKey>, TierError> {
         let (wanted, keys) = (TierKey { topic, generation: image.orders.key_generation(topic) }, parts.packs().keys());
-        if !is_encrypted(parts, image, topic) {
+        if !was_encrypted && !is_encrypted(parts, image, topic) {
             return Ok(None);
         }
         if let Some(id) = self.known.get(&wanted) {

@@ -5,7 +5,7 @@
 use std::collections::BTreeSet;
 
 use ottla_base::ids::TopicId;
-use ottla_metadata::tier::{Manifest, PackId, PackState, RemoteId, RemoteKind, Run};
+use ottla_metadata::tier::{Manifest, PackId, RemoteId, RemoteKind, Run};
 use ottla_metadata::{ClusterImage, Order};
 use ottla_packs::BLOCK_BYTES;
 
@@ -21,10 +21,8 @@ pub fn packs_against(image: &ClusterImage, order: &Order) -> BTreeSet<PackId> {
     if !order.kind.erases() && !order.kind.retires() {
         return BTreeSet::new();
     }
-    let older = image.tier.packs().filter(|(_, pack)| pack.order < order.id);
-    // The manifest does not say whose the dead bytes were.
-    let unknown = older.filter(|(_, pack)| pack.state != PackState::Committed || pack.live_bytes < pack.bytes);
-    let mut packs: BTreeSet<PackId> = unknown.map(|(id, _)| id).collect();
+    let hiding = image.tier.packs().filter(|(_, pack)| pack.order < order.id && pack.may_hide(order.topic));
+    let mut packs: BTreeSet<PackId> = hiding.map(|(id, _)| id).collect();
     for kind in [RemoteKind::Tiered, RemoteKind::Copy, RemoteKind::Draft] {
         for ((_, id), log) in image.tier.of_topic(kind, order.topic) {
             let end = if order.kind.retires() { i64::MAX } else { order.erasure(id.partition).map_or(0, |it| it.end) };
@@ -34,19 +32,18 @@ pub fn packs_against(image: &ClusterImage, order: &Order) -> BTreeSet<PackId> {
     packs
 }
 
-/// The packs with plain runs of encrypted topics; if there are any, also those with dead bytes, which may be such runs.
+/// The packs with plain runs of encrypted topics, and those whose dead bytes may be such runs.
 pub fn plain_packs(manifest: &Manifest, mut is_encrypted: impl FnMut(TopicId) -> bool) -> BTreeSet<PackId> {
-    let mut packs = BTreeSet::new();
+    let (mut packs, mut topics) = (BTreeSet::new(), BTreeSet::new());
     for ((_, id), log) in manifest.logs() {
         let mut plain = log.runs.iter().filter(|run| run.key == 0).peekable();
         if plain.peek().is_some() && is_encrypted(id.topic) {
             packs.extend(plain.map(|run| run.pack));
+            topics.insert(id.topic);
         }
     }
-    if !packs.is_empty() {
-        packs.extend(manifest.packs().filter(|(_, pack)| pack.live_bytes < pack.bytes).map(|(id, _)| id));
-    }
-    packs
+    let hiding = manifest.packs().filter(|(_, pack)| topics.iter().any(|topic| pack.may_hide(*topic)));
+    packs.into_iter().chain(hiding.map(|(id, _)| id)).collect()
 }
 
 /// The live runs of these packs, by pack, so that one pack after the other dies.

@@ -60,7 +60,7 @@ impl Rewriter {
     ) -> Result<Vec<PackId>, TierError> {
         let (mut pack, mut reads) = (PackWriter::new(parts.env.random_uuid()), Vec::new());
         for ((_, id), runs) in groups {
-            let key = self.keys.of(parts, image, id.topic).await?;
+            let key = self.keys.of(parts, image, id.topic, runs.iter().any(|run| run.key != 0)).await?;
             let (from, now_ms) = (runs[0].from, runs.iter().map(|run| run.max_timestamp).max().unwrap_or(0));
             let plan = RunPlan { pack: pack.id(), id: *id, from, order: image.orders.latest(), key, now_ms };
             reads.push(copy(parts, image, plan, runs));

@@ -146,7 +146,7 @@ impl Uploader {
         let (mut pack, mut uploads) = (PackWriter::new(parts.env.random_uuid()), Vec::new());
         while let Some(mut job) = jobs.pop_front_if(|_| pack.room() > 0) {
             let (id, leader_epoch, opens) = (job.partition.id(), job.range.leader_epoch, job.opens);
-            let key = match self.keys.of(parts, image, id.topic).await {
+            let key = match self.keys.of(parts, image, id.topic, false).await {
                 Ok(key) => key,
                 Err(failure) => {
                     if matches!(failure, TierError::Unavailable(_)) {

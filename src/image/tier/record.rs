@@ -21,6 +21,7 @@ pub enum TierRecord {
         id: PackId,
         state: PackState,
         order: u32,
+        topics: u64,
         bytes: u32,
     },
     /// The object of a dead pack was deleted.
@@ -76,11 +77,12 @@ impl TierRecord {
                     out.u32(key.generation);
                 });
             }
-            TierRecord::Pack { id, state, order, bytes } => {
+            TierRecord::Pack { id, state, order, topics, bytes } => {
                 out.u8(3);
                 out.uuid(*id);
                 out.u8(*state as u8);
                 out.u32(*order);
+                out.u64(*topics);
                 out.u32(*bytes);
             }
             TierRecord::RemovePack { id } => {
@@ -125,6 +127,7 @@ impl TierRecord {
                 id: fields.uuid()?,
                 state: one_of([PackState::Begun, PackState::Committed, PackState::Abandoned], fields)?,
                 order: fields.u32()?,
+                topics: fields.u64()?,
                 bytes: fields.u32()?,
             },
             4 => TierRecord::RemovePack { id: fields.uuid()? },

@@ -11,7 +11,7 @@ fn run(pack: u128, from: Offset, to: Offset) -> Run {
 }
 
 fn committed(pack: u128, bytes: u32) -> TierRecord {
-    TierRecord::Pack { id: KafkaUuid(pack), state: PackState::Committed, order: 0, bytes }
+    TierRecord::Pack { id: KafkaUuid(pack), state: PackState::Committed, order: 0, topics: 1 << 7, bytes }
 }
 
 /// Applies the records by way of their bytes, and compares the result with what its own records build.
@@ -46,6 +46,8 @@ fn a_pack_dies_with_its_last_run() {
     check(&mut manifest, &[TierRecord::Start { id: ID, offset: 15 }]).unwrap();
     assert_eq!((dead(&manifest), manifest.dead_bytes()), (vec![], 100));
     assert_eq!(manifest.changed_since(&before), [PARTITION]);
+    let hides = |pack, topic| manifest.pack(KafkaUuid(pack)).unwrap().may_hide(KafkaUuid(topic));
+    assert_eq!([hides(1, 7), hides(1, 8), hides(2, 7)], [true, false, false]);
     check(&mut manifest, &[TierRecord::Start { id: ID, offset: 20 }, TierRecord::Start { id: ID, offset: 6 }]).unwrap();
     assert_eq!((dead(&manifest), manifest.log(ID).map(|log| (log.start, log.bytes))), (vec![1], Some((20, 90))));
     check(&mut manifest, &[TierRecord::Start { id: ID, offset: 1 << 41 }]).unwrap();

@@ -13,7 +13,9 @@ use ottla_base::sabotage;
 use ottla_image::ClusterImage;
 use ottla_image::record::MetadataRecord;
 use ottla_image::settings::{ResourceKind, SettingMap};
-use ottla_image::tier::{PackId, PackState, RemoteId, RemoteKind, Run, TierKey, TierOwner, TierRecord};
+use ottla_image::tier::{
+    Pack, PackId, PackState, RemoteId, RemoteKind, Run, TierKey, TierOwner, TierRecord, topic_bit,
+};
 
 const TIERED: &str = "remote.storage.enable";
 const FETCH_BACK: &str = "ottla.tier.fetch.back";
@@ -103,8 +105,12 @@ impl ControllerRequest for ChangeTier {
                 let is_late =
                     sabotage::on(sabotage::AbandonedPackCommitted) && state_of(pack) == Some(PackState::Abandoned);
                 let begun = image.tier.pack(pack).filter(|pack| pack.state == PackState::Begun || is_late);
-                let order = begun.ok_or_else(|| refused(format!("the pack {pack} was abandoned")))?.order;
-                decide(round, |_| Some(vec![TierRecord::Pack { id: pack, state: PackState::Committed, order, bytes }]));
+                let begun = *begun.ok_or_else(|| refused(format!("the pack {pack} was abandoned")))?;
+                let logs = uploads.iter().map(|it| it.id).chain(rewrites.iter().map(|it| it.id));
+                let topics = logs.fold(0, |bits, (_, id)| bits | topic_bit(id.topic));
+                decide(round, |_| {
+                    Some(vec![Pack { state: PackState::Committed, topics, bytes, ..begun }.record(pack)])
+                });
                 let mut taken = Vec::new();
                 taken.extend(uploads.into_iter().map(|it| decide(round, |image| upload(image, pack, it, now_ms))));
                 taken.extend(rewrites.into_iter().map(|it| decide(round, |image| rewrite(image, pack, it))));
@@ -117,11 +123,9 @@ impl ControllerRequest for ChangeTier {
                     .collect());
             }
             TierChange::Abandon(packs) => {
-                let begun = packs.into_iter().filter(|pack| state_of(*pack) == Some(PackState::Begun));
-                let order = |id| image.tier.pack(id).map_or(0, |pack| pack.order);
-                begun
-                    .map(|id| TierRecord::Pack { id, state: PackState::Abandoned, order: order(id), bytes: 0 })
-                    .collect()
+                let known = packs.into_iter().filter_map(|id| Some((id, *image.tier.pack(id)?)));
+                let begun = known.filter(|(_, pack)| pack.state == PackState::Begun);
+                begun.map(|(id, pack)| Pack { state: PackState::Abandoned, ..pack }.record(id)).collect()
             }
             TierChange::Deleted { packs, keys } => {
                 let dead = packs.into_iter().filter(|pack| image.tier.pack(*pack).is_some_and(|pack| pack.is_dead()));
@@ -177,7 +181,7 @@ fn begin(
         return Err(refused("there is a new order to erase records or to change keys"));
     }
     let new = keys.into_iter().filter(|(id, _)| image.tier.key(*id).is_none());
-    let begun = TierRecord::Pack { id: pack, state: PackState::Begun, order, bytes: 0 };
+    let begun = TierRecord::Pack { id: pack, state: PackState::Begun, order, topics: 0, bytes: 0 };
     Ok(new.map(|(id, key)| TierRecord::Key { id, key: Some(key) }).chain([begun]).collect())
 }
 
