@@ -151,6 +151,9 @@ impl RunCache {
             if !is_full {
                 next = head.blocks[index].to;
                 visit.parts.spend((run.pack, run.position, Some(index)));
+                // The marker may have been lost with the tail of the log. A consumer would then take the producer's
+                // later records in the same response for aborted, too.
+                is_full = next == run.to && bytes > 0 && head.aborted.iter().any(|it| it.last_offset >= run.to);
             }
         }
         visit.read_ahead(next, streak);
@@ -272,7 +275,9 @@ impl CacheVisit<'_> {
         let id = (run.pack, run.position, block.as_ref().map(|(_, index)| *index));
         let (bytes, bytes_max) = (length_of(run, block.as_ref()).max(PART_BYTES_MIN), self.cache.bytes_max);
         let may_ask = !self.parts.by_id.contains_key(&id) && (is_needed || self.parts.wanted_bytes < bytes_max / 2);
-        if !may_ask || !self.parts.shrink_to(bytes_max.saturating_sub(bytes), self.now) {
+        // A batch that is larger than the limit is read alone.
+        let is_alone = bytes > bytes_max / 2 && self.parts.wanted_bytes == 0;
+        if !may_ask || !(self.parts.shrink_to(bytes_max.saturating_sub(bytes), id, self.now) || is_alone) {
             return;
         }
         self.parts.insert(id, CachedPart { state: PartState::Loading, bytes, used: self.now, is_spent: false, streak });
@@ -311,10 +316,17 @@ impl CachedParts {
     }
 
     /// Drops spent and unwanted parts, those used longest ago first, until at most `bytes` are held; false if that is
-    /// not enough.
-    fn shrink_to(&mut self, bytes: usize, now: Instant) -> bool {
+    /// not enough. A block is found by its head, which therefore stays with it, and with the `next` one.
+    fn shrink_to(&mut self, bytes: usize, next: PartId, now: Instant) -> bool {
         if self.bytes > bytes {
-            let free = self.by_id.iter().filter(|(_, part)| part.is_spent || part.is_untouched(now, UNWANTED_AFTER));
+            let leads_on = |&(pack, position, block): &PartId| {
+                let mut blocks = self.by_id.range((pack, position, Some(0))..=(pack, position, Some(usize::MAX)));
+                block.is_none() && ((pack, position) == (next.0, next.1) || blocks.any(|(_, it)| !it.is_spent))
+            };
+            let free = self
+                .by_id
+                .iter()
+                .filter(|(id, it)| it.is_untouched(now, UNWANTED_AFTER) || (it.is_spent && !leads_on(id)));
             let mut free: Vec<_> = free.map(|(id, part)| (!part.is_spent, part.used, *id)).collect();
             free.sort_unstable_by(|a, b| b.cmp(a));
             while let Some((_, _, id)) = free.pop().filter(|_| self.bytes > bytes) {

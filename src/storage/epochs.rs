@@ -80,11 +80,11 @@ impl Epochs {
         changed
     }
 
-    /// Notes that the log starts at `start` now, with batches of `epoch` up to its old start, or with none.
-    pub fn extend_back(&mut self, epoch: Option<LeaderEpoch>, start: Offset) {
-        match (self.entries.first_mut(), epoch) {
-            (Some(first), _) if epoch.is_none_or(|epoch| epoch >= first.epoch) => first.start = start,
-            (_, Some(epoch)) if epoch >= 0 => self.entries.insert(0, EpochStart { epoch, start }),
+    /// Notes that the log starts at `start` now, with batches of `epoch` up to its old start.
+    pub fn extend_back(&mut self, epoch: LeaderEpoch, start: Offset) {
+        match self.entries.first_mut() {
+            Some(first) if epoch >= first.epoch => first.start = start,
+            _ if epoch >= 0 => self.entries.insert(0, EpochStart { epoch, start }),
             _ => {}
         }
     }

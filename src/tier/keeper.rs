@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::{StreamExt, stream};
+use futures_util::future::join_all;
 use tokio::time::Instant;
 
 use crate::ownership::Ownership;
@@ -69,6 +69,8 @@ pub struct Keeper {
     /// The only restore point in the bucket: when it was written, its generation, and its image.
     point: Option<(Instant, i64, Arc<ClusterImage>)>,
     points: u64,
+    /// The last round rewrote packs, and may have left more to merge.
+    has_rewritten: bool,
     /// What has been done for each open order.
     work: BTreeMap<u32, OrderWork>,
 }
@@ -117,14 +119,16 @@ impl Keeper {
         if writes_point {
             self.write_point(parts, generation, newest.clone()).await?;
         }
-        self.delete(parts, &image, dead, keys).await?;
+        let deleted = self.delete(parts, &image, dead, keys).await?;
         for (order, _) in orders.iter().filter(|(_, packs)| packs.is_empty()) {
             self.report(parts, order).await?;
         }
         let emptied = self.rewriter.rewrite(parts, &newest, groups).await?;
+        self.has_rewritten = !emptied.is_empty();
         for (order, packs) in orders.iter().filter(|(_, packs)| !packs.is_empty()) {
             self.work.entry(order.id).or_default().places += packs.intersection(&emptied).count() as u64;
         }
+        deleted.map_or(Ok(()), Err)?;
         Ok(if emptied.is_empty() && orders.is_empty() { parts.interval() } else { parts.interval().min(ORDER_DELAY) })
     }
 
@@ -149,6 +153,8 @@ impl Keeper {
         let is_point_due = self.point.as_ref().is_none_or(|(then, ..)| now >= *then + parts.restore_point_interval());
         if is_point_due {
             self.rewriter.unreadable.clear();
+        }
+        if is_point_due || self.has_rewritten {
             let is_free = |(_, runs): &RunGroup| runs.iter().all(|run| !moved.contains(&run.pack));
             groups.extend(small_runs(&image.tier).into_iter().filter(is_free));
         }
@@ -204,24 +210,34 @@ impl Keeper {
     }
 
     /// Deletes those of the `dead` packs that the restore point does not name, and `keys`, which it does not need.
+    /// Returns why a pack could not be deleted, which holds up nothing else.
     async fn delete(
         &mut self,
         parts: &TierParts,
         image: &ClusterImage,
         mut dead: Vec<PackId>,
         keys: Vec<(u64, TierKey)>,
-    ) -> Result<(), TierError> {
-        let Some((.., kept)) = &self.point else { return Ok(()) };
+    ) -> Result<Option<TierError>, TierError> {
+        let Some((.., kept)) = &self.point else { return Ok(None) };
         dead.retain(|id| !names(kept, *id) || sabotage::on(sabotage::PackDeletedEarly));
         dead.truncate(DELETIONS_PER_ROUND);
-        let deletions: Vec<_> = dead.iter().map(|id| parts.packs().delete(*id)).collect();
-        let outcomes: Vec<_> = stream::iter(deletions).buffered(DELETIONS_AT_ONCE).collect().await;
-        outcomes.into_iter().collect::<Result<(), _>>()?;
+        let (mut deleted, mut failure) = (Vec::new(), None);
+        for some in dead.chunks(DELETIONS_AT_ONCE) {
+            let outcomes = join_all(some.iter().map(|id| parts.packs().delete(*id))).await;
+            deleted.extend(some.iter().zip(&outcomes).filter(|(_, outcome)| outcome.is_ok()).map(|(id, _)| *id));
+            let is_away = outcomes.iter().all(Result::is_err);
+            failure = outcomes.into_iter().find_map(Result::err).or(failure);
+            if is_away {
+                break;
+            }
+        }
         for (id, _) in &keys {
             parts.packs().keys().delete(*id).await?;
         }
-        if !dead.is_empty() || !keys.is_empty() {
-            parts.change(TierChange::Deleted { packs: dead, keys: keys.iter().map(|(id, _)| *id).collect() }).await?;
+        if !deleted.is_empty() || !keys.is_empty() {
+            parts
+                .change(TierChange::Deleted { packs: deleted, keys: keys.iter().map(|(id, _)| *id).collect() })
+                .await?;
         }
         for order in image.orders.open_in_tier().map(|state| &state.order) {
             let is_its = |key: &TierKey| match order.kind {
@@ -231,7 +247,7 @@ impl Keeper {
             let destroyed = keys.iter().filter(|(_, key)| is_its(key)).map(|(id, _)| *id);
             self.work.entry(order.id).or_default().keys_destroyed.extend(destroyed);
         }
-        Ok(())
+        Ok(failure)
     }
 
     /// Reports an order against which no pack is left. Its keys were deleted in this round at the latest.

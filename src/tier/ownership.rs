@@ -7,7 +7,7 @@ use crate::tier_parts::TierParts;
 use ottla_base::ids::KafkaUuid;
 use ottla_metadata::TierChange;
 use ottla_metadata::tier::TierOwner;
-use ottla_packs::TierError;
+use ottla_packs::{RestorePointName, TierError};
 
 /// What the keeper does about the owner that the bucket names.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -35,6 +35,11 @@ impl Ownership {
             match next_step(&before, (generation, token), self.0, parts.config.load().broker().ottla_tier_take_over) {
                 ClaimStep::Keep => return Ok(generation),
                 ClaimStep::Create => parts.packs().claim(before.generation, before.token).await?,
+                ClaimStep::Claim if token == before.token && is_copy(parts, before).await? => {
+                    // No object has this token, so the bucket has another owner from now on.
+                    let after = TierOwner { token: parts.env.random_uuid(), other: Some(generation), ..before };
+                    parts.change(TierChange::Owner { before, after }).await?;
+                }
                 ClaimStep::Claim => {
                     let (own, generation) =
                         (parts.env.random_uuid(), before.generation.max(generation).saturating_add(1));
@@ -53,6 +58,40 @@ impl Ownership {
         }
         Err(TierError::Unavailable("the claim to the bucket keeps changing".to_owned()))
     }
+}
+
+/// True if the bucket has a restore point of this claim from a later time than this cluster's metadata: this cluster
+/// was copied from one that went on, and that may still be running.
+async fn is_copy(parts: &TierParts, claim: TierOwner) -> Result<bool, TierError> {
+    let points = parts.packs().restore_points().await?;
+    let is_later = || {
+        let own = RestorePointName { generation: claim.generation, offset: parts.metadata.image().index.next_offset };
+        points.iter().any(|point| point.generation == own.generation && *point > own)
+    };
+    if is_later() {
+        // This broker's image may just be behind.
+        parts.change(TierChange::Abandon(Vec::new())).await?;
+    }
+    Ok(is_later())
+}
+
+/// Fails unless this broker's bucket has the claim of the manifest, and so is the place that the other brokers use.
+/// False while the keeper has not claimed it yet.
+pub async fn check_place(parts: &TierParts, claim: &TierOwner) -> Result<bool, TierError> {
+    let (generation, token) = parts.packs().owner().await?;
+    if generation > 0 && (token == claim.token || token == claim.previous) {
+        return Ok(true);
+    }
+    // A new claim of the keeper is on its way to the bucket, or to this broker.
+    if (claim.generation <= 1 && parts.metadata.image().tier.packs().next().is_none()) || generation > claim.generation
+    {
+        return Ok(false);
+    }
+    Err(TierError::Unavailable(format!(
+        "{} lacks this cluster's owner/{:010}: ottla.tier.url must name the same place on every node",
+        parts.tier.bucket(),
+        claim.generation
+    )))
 }
 
 fn next_step(
@@ -76,7 +115,7 @@ fn lost(parts: &TierParts, claimed: i64, found: i64) -> String {
     let place = parts.tier.bucket();
     let cause = match found < claimed {
         true => format!("{place} lacks owner/{claimed:010}: check ottla.tier.url. To use this place from now on"),
-        false => format!("another cluster has taken over {place}. If that cluster is gone for good"),
+        false => format!("another cluster, or a later state of this one, owns {place}. If that is gone for good"),
     };
     format!("nothing is uploaded or deleted, because {cause}, set ottla.tier.take.over={found}")
 }

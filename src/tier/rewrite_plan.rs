@@ -59,7 +59,7 @@ pub fn runs_of(manifest: &Manifest, packs: &BTreeSet<PackId>) -> Vec<RunGroup> {
 /// The rows of small runs in tiered logs that are worth merging.
 pub fn small_runs(manifest: &Manifest) -> Vec<RunGroup> {
     let is_small = |run: &Run| (run.length as usize) < BLOCK_BYTES;
-    let mut groups = Vec::new();
+    let mut groups: Vec<RunGroup> = Vec::new();
     for (id, log) in manifest.logs().filter(|((kind, _), _)| *kind == RemoteKind::Tiered) {
         // A first run that is partly deleted will soon die, and must not keep its deleted records alive.
         let whole = &log.runs[log.runs.partition_point(|run| run.from < log.start)..];
@@ -67,14 +67,49 @@ pub fn small_runs(manifest: &Manifest) -> Vec<RunGroup> {
             whole.chunk_by(|earlier, later| is_small(earlier) && is_small(later) && earlier.epoch == later.epoch);
         for row in rows.filter(|row| row.len() >= MERGED_RUNS_MIN) {
             // Retention deletes whole runs, so a run stays a small part of its log.
-            let (bytes_max, mut bytes) = (MERGED_BYTES_MAX.min(log.bytes / 8), 0);
-            let count = row.iter().take_while(|run| {
-                bytes += u64::from(run.bytes);
-                bytes <= bytes_max
-            });
-            groups.push((id, row[..count.count()].to_vec()));
+            let (bytes_max, mut bytes) = (MERGED_BYTES_MAX.min(log.bytes / 8), u64::MAX);
+            for run in row {
+                bytes = bytes.saturating_add(u64::from(run.bytes));
+                match groups.last_mut().filter(|_| bytes <= bytes_max) {
+                    Some((_, runs)) => runs.push(*run),
+                    None => {
+                        bytes = u64::from(run.bytes);
+                        groups.push((id, vec![*run]));
+                    }
+                }
+            }
         }
     }
     groups.retain(|(_, runs)| runs.len() > 1);
     groups
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use ottla_base::ids::{KafkaUuid, TopicIdPartition};
+    use ottla_metadata::MetadataRecord;
+    use ottla_metadata::tier::{PackState, TierRecord};
+
+    /// The lengths of the groups of a log whose runs have these epochs and bytes.
+    fn merged(runs: impl Iterator<Item = (i32, u32)>) -> Vec<usize> {
+        let (pack, id) = (KafkaUuid(1), (RemoteKind::Tiered, TopicIdPartition { topic: KafkaUuid(7), partition: 0 }));
+        let run =
+            |(from, (epoch, bytes))| Run { pack, from, to: from + 1, epoch, bytes, length: bytes, ..Run::default() };
+        let records = [
+            TierRecord::Pack { id: pack, state: PackState::Committed, order: 0, topics: 0, bytes: u32::MAX },
+            TierRecord::Open { id, start: 0, opened_ms: 0 },
+            TierRecord::Append { id, runs: (0..).zip(runs).map(run).collect() },
+        ];
+        let image = ClusterImage::default().replay(&records.map(MetadataRecord::Tier));
+        small_runs(&image.tier).iter().map(|(_, runs)| runs.len()).collect()
+    }
+
+    #[test]
+    fn a_row_of_small_runs_is_merged_whole_in_eighths_of_its_log() {
+        let small = |count, epoch| std::iter::repeat_n((epoch, 1000), count);
+        assert_eq!(merged(small(23, 0)), [0; 0]);
+        assert_eq!(merged(small(160, 0)), [20; 8]);
+        assert_eq!(merged(small(30, 0).chain([(0, 8 << 20)]).chain(small(24, 0)).chain(small(23, 1))), [30, 24]);
+    }
 }

@@ -60,10 +60,13 @@ impl Rewriter {
     ) -> Result<Vec<PackId>, TierError> {
         let (mut pack, mut reads) = (PackWriter::new(parts.env.random_uuid()), Vec::new());
         for ((_, id), runs) in groups {
-            let key = self.keys.of(parts, image, id.topic, runs.iter().any(|run| run.key != 0)).await?;
+            let key = self.keys.of(parts, image, id.topic, runs.iter().any(|run| run.key != 0)).await;
+            if let Err(failure @ TierError::Unavailable(_)) = key {
+                return Err(failure);
+            }
             let (from, now_ms) = (runs[0].from, runs.iter().map(|run| run.max_timestamp).max().unwrap_or(0));
-            let plan = RunPlan { pack: pack.id(), id: *id, from, order: image.orders.latest(), key, now_ms };
-            reads.push(copy(parts, image, plan, runs));
+            let (pack, id, order) = (pack.id(), *id, image.orders.latest());
+            reads.push(copy(parts, image, key.map(|key| RunPlan { pack, id, from, order, key, now_ms }), runs));
         }
         let (mut copies, mut rewrites, mut removals) =
             (stream::iter(reads).buffered(GROUPS_AT_ONCE), Vec::new(), Vec::new());
@@ -92,13 +95,14 @@ impl Rewriter {
     }
 }
 
-/// Reads `runs` and writes them as one.
+/// Reads `runs` and writes them as one, unless there was no key to plan that with.
 async fn copy(
     parts: &TierParts,
     image: &ClusterImage,
-    plan: RunPlan,
+    plan: Result<RunPlan, TierError>,
     runs: &[Run],
 ) -> Result<(WrittenRun, RemovedRecords), TierError> {
+    let plan = plan?;
     let (id, mut writer, mut removed) = (plan.id, RunWriter::new(plan), RemovedRecords::new());
     for run in runs {
         let (head, blocks) = parts.packs().whole(id, run).await?;

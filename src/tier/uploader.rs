@@ -10,12 +10,13 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use crate::copies::{CopiedLog, CopyStep};
+use crate::ownership::check_place;
 use crate::pack_keys::PackKeys;
 use crate::shipping::Shipment;
 use crate::tier_parts::TierParts;
 use ottla_base::error::ErrorCode;
 use ottla_base::ids::{LeaderEpoch, internal_topics};
-use ottla_metadata::tier::{RemoteId, RemoteKind};
+use ottla_metadata::tier::{RemoteId, RemoteKind, TierOwner};
 use ottla_metadata::{ClusterImage, LogChange, TierChange, Upload};
 use ottla_packs::{BLOCK_BYTES, PACK_BYTES, PackWriter, RunPlan, RunWriter, TierError, TierWork};
 use ottla_partitions::{Partition, UploadRange};
@@ -39,6 +40,8 @@ struct UploadJob {
 #[derive(Default)]
 pub struct Uploader {
     keys: PackKeys,
+    /// The claim that was last found in this broker's bucket.
+    checked: Option<TierOwner>,
     /// When all that was due last went up, and when that included the copies.
     drained: Option<Instant>,
     copied: Option<Instant>,
@@ -79,6 +82,12 @@ impl Uploader {
         }));
         if let Some(other) = image.tier.owner.other.filter(|_| !jobs.is_empty()) {
             return Err(TierError::Unavailable(format!("the bucket has another owner, of generation {other}")));
+        }
+        if !jobs.is_empty() && self.checked != Some(image.tier.owner) {
+            if !check_place(parts, &image.tier.owner).await? {
+                return Ok(false);
+            }
+            self.checked = Some(image.tier.owner);
         }
         // Runs that expire at about the same time share packs, which then die whole.
         let lifetime =

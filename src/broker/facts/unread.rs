@@ -33,6 +33,8 @@ const READ_BYTES_MAX: usize = 64 << 20;
 const READ_BYTES: usize = 4096;
 /// The first estimate of the producers' pace comes from the timestamps of so long a time.
 const FIRST_PACE_MS: i64 = 15_000;
+/// How long an estimate waits for a bucket.
+const TIER_WAIT: Duration = Duration::from_millis(200);
 
 /// Looks into the logs that this broker leads.
 pub struct UnreadLookups {
@@ -137,8 +139,9 @@ impl UnreadLookups {
         let read = log.partition.read(request).await.ok()?;
         allowance.bytes += read.bytes();
         if read.batches.is_empty() {
-            // Compaction has left nothing, unless the batches are still on their way to the disk.
-            return (log.partition.durable_end() >= log.end()).then_some(FirstUnread::NotBefore(log.end()));
+            // Compaction has left nothing, unless the batches are still on their way to the disk or from the tier.
+            let is_all_there = log.partition.durable_end() >= log.end() && !log.partition.is_only_in_tier(from);
+            return is_all_there.then_some(FirstUnread::NotBefore(log.end()));
         }
         let is_plain = |batch: &Bytes| BatchHeader::parse(batch).is_ok_and(|it| it.codec() == Ok(Codec::None));
         let first = match read.batches.iter().all(is_plain) {
@@ -152,7 +155,10 @@ impl UnreadLookups {
     async fn estimate_pace(&self, log: &UnreadLog) {
         let (now, isolation) = (self.env.wall_ms(), Isolation::ReadUncommitted);
         let reader = OffsetReader { isolation, leader_epoch: -1, leader_only: true };
-        let Ok(found) = log.partition.offset_for_timestamp(now - FIRST_PACE_MS, reader).await else { return };
+        let lookup = log.partition.offset_for_timestamp(now - FIRST_PACE_MS, reader);
+        let is_tiered = log.partition.is_only_in_tier(log.offsets.log_start);
+        let found = if is_tiered { self.env.timeout(TIER_WAIT, lookup).await } else { Some(lookup.await) };
+        let Some(Ok(found)) = found else { return };
         let end_then = found.map_or(log.end(), |record| record.offset.min(log.end()));
         let mut pace = OffsetPace::new(now - FIRST_PACE_MS, end_then);
         pace.note(now, log.end());
@@ -194,7 +200,13 @@ impl KnownOfLogs {
             |(at, retention_ms): (WallMillis, i64)| at.saturating_add(retention_ms).saturating_sub(now).max(0);
         let too_much = |retention_bytes| {
             let offsets = (log.end() - log.from, log.offsets.log_end - log.offsets.log_start);
-            too_much_in_ms(log.partition.size().0, offsets, retention_bytes, written_per_second)
+            let tiered = log.partition.tier_figures().map(|tier| tier.tier_bytes + tier.lag_bytes);
+            too_much_in_ms(
+                tiered.unwrap_or_else(|| log.partition.size().0),
+                offsets,
+                retention_bytes,
+                written_per_second,
+            )
         };
         UnreadRecords {
             has_record: true,

@@ -260,7 +260,7 @@ impl Originals<'_> {
                 last_fetched_epoch: -1,
                 leader_only: false,
             };
-            let read = self.hosted.partition.read(asked).await.ok()?;
+            let read = self.hosted.partition.read_from_either_tier(asked).await.ok()?;
             (self.known, self.read) = (BTreeMap::new(), (offset, offset + 1));
             let choice = RecordChoice { offsets: offset..=Offset::MAX, record_bytes_max: self.record_bytes_max };
             let mut held_bytes = 0;

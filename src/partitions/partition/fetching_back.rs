@@ -10,9 +10,11 @@ use super::{Partition, Role};
 use ottla_base::error::ErrorCode;
 use ottla_base::ids::Offset;
 use ottla_metadata::tier::Run;
-use ottla_packs::RunHead;
+use ottla_packs::{AbortedRange, RunHead};
+use ottla_records::BatchHeader;
 use ottla_storage::aborted::AbortedTransaction;
-use ottla_storage::log::{Batches, EarlierBatches};
+use ottla_storage::engine::StorageFailure;
+use ottla_storage::log::{Batches, EarlierBatches, PartitionLog};
 
 impl Partition {
     /// The run with the next records to fetch back, and the local start, before which they go.
@@ -34,17 +36,31 @@ impl Partition {
         self: &Arc<Self>,
         (run, head): (&Run, &RunHead),
         (from, to): (Offset, Offset),
-        batches: Batches,
+        mut batches: Batches,
         order: u32,
     ) -> Result<(), ErrorCode> {
+        let mut aborted = aborted_of(run, head, from..to);
         let (plan, version) = {
             let core = self.core.lock();
-            (core.log.as_ref().ok_or(ErrorCode::UnknownTopicOrPartition)?.plan_prepending(), core.log_version)
+            let log = core.log.as_ref().ok_or(ErrorCode::UnknownTopicOrPartition)?;
+            let may_come = log.log_end()..if core.leading().is_ok() { 0 } else { core.leader_high_watermark };
+            if aborted.iter().any(|it| may_come.contains(&it.last_offset)) {
+                return Err(ErrorCode::OffsetNotAvailable);
+            }
+            (log.plan_prepending(), core.log_version)
         };
         self.all_synced().await?;
-        let measured = self.env.blocking(move || plan.measure()).await.map_err(|_| ErrorCode::KafkaStorageError)?;
-        let earlier =
-            EarlierBatches { from, to, batches, aborted: aborted_of(run, head, from..to), now_ms: run.max_timestamp };
+        let later: Vec<_> = aborted.extract_if(.., |it| it.last_offset >= to).collect();
+        let measure = move || Ok::<_, StorageFailure>((plan.split_by_marker(later)?, plan.measure()?));
+        let ((ended, torn), measured) = self.env.blocking(measure).await.map_err(|_| ErrorCode::KafkaStorageError)?;
+        // A restore or an unclean election has lost their markers. Without one, consumers would also pass over what the
+        // producer has committed since, so these aborted records do not come back.
+        let is_torn = |header: BatchHeader| {
+            torn.iter().any(|it| it.producer_id == header.producer_id && it.first_offset < header.next_offset())
+        };
+        batches.retain(|batch| !BatchHeader::parse(batch).is_ok_and(is_torn));
+        aborted.extend(ended);
+        let earlier = EarlierBatches { from, to, epoch: run.epoch, batches, aborted, now_ms: run.max_timestamp };
         let (done, write) = DiskWrite::new();
         {
             let mut core = self.core.lock();
@@ -60,10 +76,8 @@ impl Partition {
             return Err(ErrorCode::KafkaStorageError);
         }
         let mut core = self.core.lock();
-        if core.log.as_ref().is_some_and(|log| log.log_start() == from) {
-            core.durable_start = from;
-            core.wake_fetches();
-        }
+        core.durable_start = core.log.as_ref().map_or(to, PartitionLog::log_start).min(core.durable_start);
+        core.wake_fetches();
         Ok(())
     }
 }
@@ -71,7 +85,7 @@ impl Partition {
 /// The aborted transactions of a run that overlap `range`, as rows of a log.
 fn aborted_of(run: &Run, head: &RunHead, range: std::ops::Range<Offset>) -> Vec<AbortedTransaction> {
     let overlapping = head.aborted.iter().filter(|it| it.first_offset < range.end && it.last_offset >= range.start);
-    let row = |it: &ottla_packs::AbortedRange| {
+    let row = |it: &AbortedRange| {
         // The list is sorted by first offset, and knows nothing of transactions that begin behind the run.
         let still_open = head.aborted.iter().find(|other| other.last_offset > it.last_offset);
         let stable = still_open.map_or(run.to, |other| other.first_offset).min(it.last_offset + 1);

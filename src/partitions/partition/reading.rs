@@ -6,7 +6,6 @@
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::time::Duration;
 
 use bytes::Bytes;
 
@@ -156,9 +155,9 @@ impl Partition {
         Some((core.offsets().ok()?, open.map(|(id, producer)| ActiveProducer::new(id, producer)).collect()))
     }
 
-    /// Reads whole batches below the isolation's bound.
+    /// Reads whole batches below the isolation's bound. Those that have yet to come from the tier are left out; their
+    /// arrival is news.
     pub async fn read(self: &Arc<Self>, ask: ReadRequest) -> Result<Read, ErrorCode> {
-        self.wait_for_tier(ask.from, Duration::ZERO).await;
         if let Some(read) = self.read_now(&ask) {
             return read;
         }
@@ -205,7 +204,7 @@ impl Partition {
 
     fn read_stored(&self, ask: &ReadRequest) -> Result<Read, ErrorCode> {
         loop {
-            let directory = self.directory();
+            let (directory, local_start) = (self.directory(), self.local_start_if_tiered());
             match self.plan_read(ask)? {
                 Planned::Done(read) => return Ok(read),
                 Planned::InTier(read, remote) => {
@@ -222,7 +221,8 @@ impl Partition {
                     let (batches, aborted) = found.map_err(|failure| self.unreadable(&failure))?;
                     // An empty result may mean that the log has moved and was deleted in this directory. And if
                     // the offset has left the disk meanwhile, the read may have passed over it.
-                    if (!batches.is_empty() || self.directory() == directory) && !self.is_only_in_tier(ask.from) {
+                    let has_left = self.local_start_if_tiered() > local_start.max(ask.from);
+                    if (!batches.is_empty() || self.directory() == directory) && !has_left {
                         return Ok(Read { batches, aborted, ..read });
                     }
                 }
@@ -323,7 +323,7 @@ impl Partition {
             };
             let found = self.env.blocking(move || look(lookup)).await;
             // If the log has moved meanwhile, it may have been deleted in the directory of this lookup.
-            if self.directory() != directory || self.is_only_in_tier(local_start) {
+            if self.directory() != directory || self.local_start_if_tiered() > local_start {
                 continue;
             }
             let local = found.map_err(|failure| self.unreadable(&failure))?;

@@ -76,7 +76,26 @@ impl Partition {
         self.env.timeout(wait_max, arrived).await;
     }
 
-    pub(crate) fn is_only_in_tier(&self, offset: Offset) -> bool {
+    /// As [`Partition::read`], but waits for the tier, as long as this broker leads and the bucket is away.
+    pub async fn read_from_either_tier(self: &Arc<Self>, ask: ReadRequest) -> Result<Read, ErrorCode> {
+        loop {
+            self.wait_for_tier(ask.from, Duration::ZERO).await;
+            let read = self.read(ask).await;
+            let has_records = read.as_ref().is_ok_and(|read| !read.batches.is_empty());
+            if has_records || !self.is_only_in_tier(ask.from) || !self.serves(true) {
+                return read;
+            }
+            self.env.sleep(RETRY_DELAY).await;
+        }
+    }
+
+    /// Where the log on the disk starts; -1 on a broker without a tier, whose readers need not know.
+    pub(super) fn local_start_if_tiered(&self) -> Offset {
+        self.replication.tier().and_then(|_| Some(self.core.lock().log.as_ref()?.log_start())).unwrap_or(-1)
+    }
+
+    /// True if the record at `offset` is in the tier and not on the disk.
+    pub fn is_only_in_tier(&self, offset: Offset) -> bool {
         self.replication.tier().is_some() && self.remote_with(offset).is_some()
     }
 

@@ -15,13 +15,14 @@ use crate::envelope;
 use crate::keys::{self, Family, LogNumber, RowKind};
 use crate::retention::Chunk;
 use ottla_base::error::ErrorCode;
-use ottla_base::ids::{Offset, WallMillis};
-use ottla_records::BatchHeader;
+use ottla_base::ids::{LeaderEpoch, Offset, WallMillis};
+use ottla_records::{BatchHeader, EndMarker};
 
 /// Checked batches of one leader epoch that stand for `from..to`.
 pub struct EarlierBatches {
     pub from: Offset,
     pub to: Offset,
+    pub epoch: LeaderEpoch,
     pub batches: Vec<Bytes>,
     /// The aborted transactions that overlap them.
     pub aborted: Vec<AbortedTransaction>,
@@ -40,6 +41,25 @@ pub struct FirstChunk {
 }
 
 impl FirstChunk {
+    /// The transactions whose markers the log has, and the others. Blocking.
+    pub fn split_by_marker(
+        &self,
+        aborted: Vec<AbortedTransaction>,
+    ) -> Result<(Vec<AbortedTransaction>, Vec<AbortedTransaction>), StorageFailure> {
+        let (mut ended, mut torn) = (Vec::new(), Vec::new());
+        for transaction in aborted {
+            let [from, to] = [0, 1].map(|more| keys::batch(self.number, transaction.last_offset + more));
+            let mut has_marker = false;
+            self.home.engine.scan(Family::Batches, (from, to), &mut |_, batch| {
+                let is_its = BatchHeader::parse(&batch).is_ok_and(|it| it.producer_id == transaction.producer_id);
+                has_marker = is_its && EndMarker::read(&batch).is_ok_and(|it| it.is_some_and(|end| !end.committed));
+                false
+            })?;
+            if has_marker { ended.push(transaction) } else { torn.push(transaction) }
+        }
+        Ok((ended, torn))
+    }
+
     /// Finds out what it counts below the log start. All of it must be on disk. Blocking.
     pub fn measure(mut self) -> Result<FirstChunk, StorageFailure> {
         if self.chunk.base_offset < self.log_start {
@@ -74,17 +94,17 @@ impl PartitionLog {
     }
 
     /// Lowers the log start to `earlier.from`; `done` is called when that is on disk. `OffsetNotAvailable` if the log
-    /// has changed since `first` was planned, or does not have the markers of their transactions yet.
+    /// has changed since `first` was planned.
     pub fn prepend(
         &mut self,
         first: FirstChunk,
         earlier: EarlierBatches,
         done: impl FnOnce(Result<(), StorageFailure>) + Send + 'static,
     ) -> Result<(), ErrorCode> {
-        let EarlierBatches { from, to, batches, aborted, now_ms } = earlier;
+        let EarlierBatches { from, to, epoch, batches, aborted, now_ms } = earlier;
         let held = self.plan_prepending();
         let is_same = (held.log_start, held.chunk.base_offset) == (first.log_start, first.chunk.base_offset);
-        if !is_same || held.log_start != to || from >= to || aborted.iter().any(|it| it.last_offset >= self.log_end()) {
+        if !is_same || held.log_start != to || from >= to {
             return Err(ErrorCode::OffsetNotAvailable);
         }
         self.home.check_space(AppendOrigin::Replication)?;
@@ -126,7 +146,7 @@ impl PartitionLog {
             write.put(Family::State, keys::numbered(RowKind::Aborted, self.number, row.last_offset), row.encode());
             self.aborted.note_stored();
         }
-        self.epochs.extend_back(headers.first().map(|header| header.leader_epoch), from);
+        self.epochs.extend_back(epoch, from);
         (self.state.log_start, self.is_erased) = (from, false);
         // The tail cache may still have batches from before the old log start, but not their aborted transactions.
         self.home.tail.forget_below(self.number, to);
