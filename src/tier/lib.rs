@@ -17,33 +17,50 @@ mod shipping;
 mod tier_parts;
 mod uploader;
 
+use std::sync::Arc;
 use std::time::Duration;
 
-use ottla_base::env::BoxFuture;
+use tokio::sync::watch;
+
+use ottla_base::env::{BoxFuture, Env};
+use ottla_metadata::ClusterImage;
 pub use tier_parts::TierParts;
+
+const PAUSE_AFTER_PANIC: Duration = Duration::from_secs(5);
 
 /// Starts the tasks of a broker that has a tier.
 pub fn start(parts: &TierParts) {
-    parts.env.spawn(repeat(parts.clone(), |parts, mut uploader: uploader::Uploader| {
+    start_task(parts, |parts, mut uploader: uploader::Uploader| {
         Box::pin(async move { (uploader.round(&parts).await, uploader) })
-    }));
-    parts.env.spawn(repeat(parts.clone(), |parts, mut keeper: keeper::Keeper| {
+    });
+    start_task(parts, |parts, mut keeper: keeper::Keeper| {
         Box::pin(async move { (keeper.round(&parts).await, keeper) })
-    }));
-    parts.env.spawn(repeat(parts.clone(), |parts, ()| Box::pin(async move { (fetch_back::round(&parts).await, ()) })));
+    });
+    start_task(parts, |parts, ()| Box::pin(async move { (fetch_back::round(&parts).await, ()) }));
 }
 
-/// Runs rounds for ever. Each gives the pause before the next, which a new order ends early.
+/// A round of a task, which gives the pause before the next and what that remembers.
+type TaskRound<S> = BoxFuture<'static, (Duration, S)>;
+
+fn start_task<S: Default + Send + 'static>(parts: &TierParts, round: fn(TierParts, S) -> TaskRound<S>) {
+    let (env, images, parts) = (parts.env.clone(), parts.metadata.watch(), parts.clone());
+    env.spawn(repeat(env.clone(), images, move |state| round(parts.clone(), state)));
+}
+
+/// Runs rounds for ever. A new order ends a pause early.
 async fn repeat<S: Default + Send + 'static>(
-    parts: TierParts,
-    round: fn(TierParts, S) -> BoxFuture<'static, (Duration, S)>,
+    env: Env,
+    mut images: watch::Receiver<Arc<ClusterImage>>,
+    round: impl Fn(S) -> TaskRound<S>,
 ) {
-    let (mut state, mut images) = (S::default(), parts.metadata.watch());
+    let mut state = S::default();
     loop {
-        let (latest, pause) = (parts.metadata.image().orders.latest(), parts.interval());
-        let (pause, next) = parts.env.spawn(round(parts.clone(), state)).await.unwrap_or_else(|failure| {
-            tracing::error!(%failure, "a task of tiered storage failed, starting it again");
-            (pause, S::default())
+        let latest = images.borrow().orders.latest();
+        let (pause, next) = env.spawn(round(state)).await.unwrap_or_else(|failure| {
+            if failure.is_panic() {
+                tracing::error!(%failure, "a task of tiered storage failed, starting it again");
+            }
+            (PAUSE_AFTER_PANIC, S::default())
         });
         state = next;
         let ordered = async {
@@ -51,6 +68,28 @@ async fn repeat<S: Default + Send + 'static>(
                 std::future::pending::<()>().await;
             }
         };
-        parts.env.timeout(pause, ordered).await;
+        env.timeout(pause, ordered).await;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn after_a_panic_the_rounds_go_on_from_nothing() {
+        let (env, (tell, mut told)) = (Env::real(), tokio::sync::mpsc::channel(16));
+        let round = move |rounds: u32| -> TaskRound<u32> {
+            let tell = tell.clone();
+            Box::pin(async move {
+                tell.send(rounds).await.unwrap();
+                assert!(rounds < 2, "the uploader has a fault");
+                (Duration::from_secs(30), rounds + 1)
+            })
+        };
+        env.spawn(repeat(env.clone(), watch::channel(Arc::default()).1, round));
+        for expected in [0, 1, 2, 0, 1] {
+            assert_eq!(told.recv().await, Some(expected));
+        }
     }
 }

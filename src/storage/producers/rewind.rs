@@ -123,6 +123,18 @@ mod tests {
     }
 
     #[test]
+    fn a_replica_that_starts_behind_the_tier_knows_the_producers_before_it() {
+        let log =
+            [(1, 0, 0, false), (2, 0, 0, true), (3, 0, 0, false), (2, 0, -1, true), (3, 0, 1, false), (4, 0, 0, false)];
+        let field = noted(&log).encode_before(3);
+        let before = Producers::decode_all(&field).unwrap();
+        let known: Vec<_> = before.iter().map(|(id, it)| (id, it.last_offset(), it.txn_first_offset)).collect();
+        assert_eq!(known, [(1, Some(0), None), (2, Some(1), Some(1)), (3, Some(2), None)]);
+        assert_eq!(before.first_unstable(), Some(1));
+        assert!(Producers::decode_all(&field[..field.len() - 1]).is_err());
+    }
+
+    #[test]
     fn what_is_read_again_from_the_start_is_exact() {
         let log = [
             (1, 0, 0, false),
