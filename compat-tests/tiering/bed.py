@@ -15,7 +15,7 @@ from typing import Any, NamedTuple
 
 from confluent_kafka import Consumer, KafkaError, KafkaException, Producer, TopicPartition
 
-from harness import buckets, gauges, load
+from harness import buckets, load
 from harness.cases import LIMIT_S, until
 from harness.cluster import Cluster, Node
 from harness.speaker import Speaker
@@ -276,8 +276,9 @@ class Bed:
         until(f"{topic} leaves the bucket", lambda: not self.packs_with(topic))
 
     def metric(self, name: str) -> float:
-        """Summed over labels and nodes."""
-        return sum(gauges.metrics(node).get(name, 0) for node in self.running)
+        """The series without labels, which stands for all topics, summed over the nodes."""
+        lines = [line for node in self.running for line in ask(node, "/metrics").splitlines()]
+        return sum(float(line.split()[1]) for line in lines if line.startswith(f"{name} "))
 
     def has(self, condition: str) -> bool:
         """True while a node reports this condition of its health."""

@@ -15,6 +15,7 @@ from harness.cluster import Node
 from harness.report import Report, log
 
 LAG = "kafka_server_brokertopicmetrics_remotecopylagbytes"
+PUT_TIMEOUT_S = 16
 
 
 class Gate:
@@ -189,12 +190,15 @@ def paused_uploader_wakes_after_its_successor(work: Path, _: Report) -> None:
         gate.await_request()
         sleeper.signal(signal.SIGSTOP)
         bed.paused.append(sleeper)
+        wakes = time.monotonic() + PUT_TIMEOUT_S + 1
         bed.leader("t")
         bed.write("t")
         bed.await_tiered("t")
         # Its pack has been given up and deleted by now, and only then arrives.
         until("its pack is deleted", lambda: ("DELETE", gate.path) in bed.proxy.done)
         gate.open()
+        # Its own deadline has passed, so it never hears that the PUT was carried out.
+        time.sleep(max(0, wakes - time.monotonic()))
         sleeper.signal(signal.SIGCONT)
         bed.paused.clear()
         bed.lead("t", sleeper)
@@ -229,7 +233,7 @@ def second_cluster_on_the_prefix(work: Path, _: Report) -> None:
         bed.fill("t")
         bed.cluster.stop()
         clone = Bed(work / "clone", bed.store, bed.proxy, 1, bed.store.settings())
-        shutil.copytree(bed.nodes[0].data, clone.nodes[0].data)
+        shutil.copytree(bed.nodes[0].data, clone.nodes[0].data, ignore=shutil.ignore_patterns("*.sock"))
         bed.cluster.start()
         bed.await_rounds()
         with clone.cluster:

@@ -10,7 +10,7 @@ from bed import EARLIEST, EARLIEST_LOCAL, LATEST, LATEST_TIERED, TIERED, Bed, ne
 from harness.cases import LIMIT_S, until
 from harness.report import Report
 
-FAR = 3 << 30
+PACK_BYTES, FAR = 64 << 20, 3 << 30
 
 
 def switch_on(work: Path, report: Report, megabytes: int, rate: int) -> None:
@@ -31,7 +31,8 @@ def switch_on(work: Path, report: Report, megabytes: int, rate: int) -> None:
         took = time.monotonic() - began
         report.figure(f"old-data-{megabytes}-upload", round(megabytes / took), "MB/s")
         report.figure(f"old-data-{megabytes}-longest-write", round(longest * 1000), "ms")
-        assert took > megabytes * 1e6 / rate / 2, f"{megabytes} MB in {took:.1f} s is far above the quota"
+        # The pause comes behind each pack, so that of the last is not measured.
+        assert took > (megabytes * 1e6 - PACK_BYTES) / rate, f"{megabytes} MB in {took:.1f} s is above the quota"
         assert longest < took / 2, "the producer has waited for the upload"
         bed.await_tiered("t")
         bed.check("t")
@@ -39,7 +40,7 @@ def switch_on(work: Path, report: Report, megabytes: int, rate: int) -> None:
 
 def switched_on_for_old_data(work: Path, report: Report) -> None:
     """Aiven's plugin #699 and #521: the upload saturated the disk."""
-    switch_on(work, report, 60, 10_000_000)
+    switch_on(work, report, 140, 20_000_000)
 
 
 def switched_on_for_much_old_data(work: Path, report: Report) -> None:
@@ -125,10 +126,10 @@ def once_compacted_topic_with_gaps(work: Path, _: Report) -> None:
         for part in range(3):
             bed.write("t", 600, keys=[f"{part}-{n}" if n < 400 else "again" for n in range(600)])
             bed.restart()
-        bed.write("t", 1, keys=["again"])
+        bed.write("t", 400, keys=["again", *map(str, range(399))])
+        last = bed.books["t", 0][1799].value
         bed.books["t", 0] = [record for record in bed.books["t", 0] if record.offset % 600 < 400]
-        until("compaction", lambda: next_offset(bed.fetch("t", 1700)["records"] or b"", 1700) > 1800
-              and len(bed.fetch("t", 1700)["records"]) < 3000)
+        until("compaction", lambda: last not in (bed.fetch("t", 1799)["records"] or last))
         bed.alter("t", {**TIERED, "cleanup.policy": "delete", "local.retention.bytes": "1"})
         bed.write("t")
         bed.await_tiered("t")
@@ -140,7 +141,8 @@ def shift(bed: Bed, first: int) -> None:
     """Adds `FAR` to the offsets of topic t from `first` on, by way of Kafka's files. No CRC covers them."""
     (node,), kafka = bed.nodes, bed.work / "kafka"
     node.stop()
-    subprocess.run([os.environ["OTTLA_BIN"], "export", node.data, "--data-dir", kafka], check=True)
+    words = [word for name, value in node.settings.items() for word in ("--override", f"{name}={value}")]
+    subprocess.run([os.environ["OTTLA_BIN"], "export", node.data, "--data-dir", kafka, *words], check=True)
     (segment,) = kafka.glob("t-0/*.log")
     data, at, cut = bytearray(segment.read_bytes()), 0, 0
     while at < len(data):
@@ -153,7 +155,7 @@ def shift(bed: Bed, first: int) -> None:
     segment.write_bytes(data[:cut])
     segment.with_name(f"{first + FAR:020}.log").write_bytes(data[cut:])
     node.data = bed.work / "shifted"
-    subprocess.run([os.environ["OTTLA_BIN"], "import", kafka, "--data-dir", node.data], check=True)
+    subprocess.run([os.environ["OTTLA_BIN"], "import", kafka, "--data-dir", node.data, *words], check=True)
     bed.books["t", 0] = [one._replace(offset=one.offset + FAR * (one.offset >= first)) for one in bed.books["t", 0]]
 
 
@@ -168,7 +170,7 @@ def run_over_two_billion_offsets_is_merged(work: Path, _: Report) -> None:
         shift(bed, 100)
         bed.nodes[0].settings.update(bed.store.settings())
         bed.cluster.start()
-        settings = {**TIERED, "local.retention.bytes": "1"}
+        settings = {**TIERED, "local.retention.ms": "1"}
         changes = [{"name": name, "config_operation": 0, "value": value} for name, value in settings.items()]
         both = [{"resource_type": 2, "resource_name": topic, "configs": changes} for topic in ("t", "ballast")]
         bed.call("IncrementalAlterConfigs", 0, resources=both, validate_only=False)

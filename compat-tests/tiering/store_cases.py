@@ -160,7 +160,7 @@ def credentials_that_expire(work: Path, _: Report) -> None:
                 bed.create(source)
                 for _round in range(2):
                     issuer.serial += 1
-                    bed.write(source, 500)
+                    bed.write(source, 1000)
                     if source == "file":
                         until("an alarm", lambda: bed.has("tier_fails"))
                         keys.write_text(f"[default]\naws_access_key_id = {buckets.KEY}\n"
