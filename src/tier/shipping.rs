@@ -39,7 +39,9 @@ impl Shipment {
         rewrites: Vec<Rewrite>,
     ) -> Result<Vec<bool>, TierError> {
         let Shipment { pack, bytes, put } = self;
-        let failure = match put.await.unwrap_or_else(|failure| Err(TierError::Unavailable(failure.to_string()))) {
+        let put = put.await.unwrap_or_else(|failure| Err(TierError::Unavailable(failure.to_string())));
+        let may_be_committed = put.is_ok();
+        let failure = match put {
             Ok(()) => match parts.metadata.change_tier(TierChange::Commit { pack, bytes, uploads, rewrites }).await {
                 Ok(taken) => return Ok(taken),
                 Err(why) => {
@@ -53,7 +55,12 @@ impl Shipment {
             Err(failure) => failure,
         };
         // If this fails too, the keeper abandons the pack later.
-        let _ = parts.change(TierChange::Abandon(vec![pack])).await;
+        let abandoned = parts.change(TierChange::Abandon(vec![pack])).await;
+        let is_watched = abandoned.is_ok() && parts.metadata.image().tier.pack(pack).is_some();
+        if !may_be_committed && !is_watched {
+            // This process may have been paused for so long that its PUT arrived after the keeper's deletion.
+            let _ = parts.packs().delete(pack).await;
+        }
         Err(failure)
     }
 }
