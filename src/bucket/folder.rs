@@ -17,7 +17,7 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use tokio::sync::Semaphore;
 
-use crate::{BucketError, Shelf, StoredObject, failed, part_of, time_for, within};
+use crate::shelf::{BucketError, Shelf, StoredObject, failed, part_of, time_for, within};
 use ottla_base::env::Env;
 
 const THREADS_MAX: usize = 16;

@@ -10,6 +10,7 @@ mod credentials;
 mod folder;
 mod objects;
 mod settings;
+mod shelf;
 #[cfg(test)]
 mod tests;
 
@@ -20,7 +21,6 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use async_trait::async_trait;
 use bytes::Bytes;
 use object_store::ObjectStore;
 
@@ -29,17 +29,13 @@ use objects::ObjectShelf;
 use ottla_base::env::Env;
 use ottla_config::Config;
 use settings::BucketPlace;
+use shelf::{Shelf, TIMEOUT, failed, is_path, time_for, within};
 
 pub use object_store;
+pub use shelf::{BucketError, StoredObject};
 
-/// The time for a request without data.
-const TIMEOUT: Duration = Duration::from_secs(15);
 /// The time for all pages of a listing.
 const LIST_TIMEOUT: Duration = Duration::from_secs(300);
-/// The slowest transfer that is waited for.
-const BYTES_PER_SECOND_MIN: u64 = 512 << 10;
-/// The largest object, or part of one, that is read.
-const OBJECT_BYTES_MAX: u64 = 2 << 30;
 
 /// A bucket, or a folder in it. Cheap to clone. Names have `/` between their parts.
 #[derive(Clone)]
@@ -48,25 +44,6 @@ pub struct Bucket {
     /// Empty, or ends with `/`.
     prefix: Arc<str>,
     is_read_only: bool,
-}
-
-/// Why a request failed.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub enum BucketError {
-    /// The bucket is there, and has no such object.
-    NotFound,
-    /// The name is taken, perhaps by an earlier attempt whose answer was lost.
-    Exists,
-    /// Anything else. A write may still take effect, also later.
-    Failed(String),
-}
-
-/// One line of a listing.
-#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub struct StoredObject {
-    /// The name within the folder that was listed.
-    pub name: String,
-    pub bytes: u64,
 }
 
 /// The requests since the bucket was opened. All pages of a listing count as one.
@@ -90,18 +67,6 @@ struct SharedBucket {
     delete: AtomicU64,
     list: AtomicU64,
     failed: AtomicU64,
-}
-
-/// Where objects lie: in a store or in a folder. Paths are whole, and that of a folder has no `/` at its end.
-#[async_trait]
-trait Shelf: Send + Sync {
-    async fn write(&self, path: &str, parts: Vec<Bytes>, must_be_new: bool) -> Result<(), BucketError>;
-    /// Keeps its own deadline, since it is the first to know the size.
-    async fn read(&self, path: &str, range: Option<Range<u64>>) -> Result<Bytes, BucketError>;
-    async fn delete(&self, path: &str) -> Result<(), BucketError>;
-    /// Every object below `folder`, in any order.
-    async fn list(&self, folder: &str) -> Result<Vec<StoredObject>, BucketError>;
-    async fn folders(&self, folder: &str) -> Result<Vec<String>, BucketError>;
 }
 
 impl Bucket {
@@ -249,52 +214,7 @@ impl fmt::Debug for Bucket {
     }
 }
 
-impl fmt::Display for BucketError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            BucketError::NotFound => "the bucket has no such object",
-            BucketError::Exists => "the bucket has an object of that name already",
-            BucketError::Failed(why) => why,
-        })
-    }
-}
-
-impl std::error::Error for BucketError {}
-
-fn failed(why: impl fmt::Display) -> BucketError {
-    BucketError::Failed(why.to_string())
-}
-
 /// Names may come from a listing or from an object, so none may lead out of the bucket.
 fn checked(path: String) -> Result<String, BucketError> {
     if is_path(&path) { Ok(path) } else { Err(failed(format!("{path:?} is not the name of an object"))) }
-}
-
-fn is_path(path: &str) -> bool {
-    path.split('/').all(|part| !matches!(part, "" | "." | "..") && !part.contains(char::is_control))
-}
-
-/// The time that a request may take which moves so many bytes.
-fn time_for(bytes: u64) -> Duration {
-    TIMEOUT + Duration::from_secs(bytes.min(OBJECT_BYTES_MAX) / BYTES_PER_SECOND_MIN)
-}
-
-async fn within<T>(
-    env: &Env,
-    time: Duration,
-    request: impl Future<Output = Result<T, BucketError>>,
-) -> Result<T, BucketError> {
-    env.timeout(time, request).await.unwrap_or_else(|| Err(failed(format!("no answer within {} s", time.as_secs()))))
-}
-
-/// The bytes to read of an object of `size` bytes.
-fn part_of(size: u64, range: Option<Range<u64>>) -> Result<Range<u64>, BucketError> {
-    let range = range.unwrap_or(0..size);
-    if range.end > size {
-        return Err(failed(format!("it has {size} bytes, and should have at least {}", range.end)));
-    }
-    if range.end - range.start > OBJECT_BYTES_MAX {
-        return Err(failed(format!("it has more than {OBJECT_BYTES_MAX} bytes")));
-    }
-    Ok(range)
 }

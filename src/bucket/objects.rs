@@ -10,7 +10,7 @@ use object_store::path::Path;
 use object_store::{Error, GetOptions, ObjectStore, ObjectStoreExt, PutMode, PutPayload};
 
 use crate::connections::ObjectBody;
-use crate::{BucketError, Shelf, StoredObject, failed, part_of, time_for, within};
+use crate::shelf::{BucketError, Shelf, StoredObject, failed, part_of, time_for, within};
 use ottla_base::env::Env;
 
 /// The longest listing: 600 TB in packs of 64 MiB.

@@ -8,7 +8,7 @@ use std::path::PathBuf;
 use hyper::Uri;
 use object_store::signer::Url;
 
-use crate::is_path;
+use crate::shelf::is_path;
 use ottla_config::Config;
 
 /// The address at which the instances of all three clouds get their credentials.

@@ -1,7 +1,8 @@
 //! The series of the tier; none without one.
 //!
 //! Invariant: a partition counts only at its leader, and the bucket as a whole only at the live broker with the lowest
-//! id, so that a sum over all nodes is the truth. As in Kafka, the copies of compacted topics are in no gauge of topics.
+//! id, so that a sum over all nodes is the truth. As in Kafka, the copies of compacted topics are in no gauge of
+//! topics.
 
 use super::series::set;
 use ottla_api::{LedTierTopic, Services, survey_bucket, survey_tier};

@@ -37,7 +37,7 @@ pub use crate::record::MetadataRecord;
 use crate::record::RECORD_BYTES_MIN;
 pub use crate::settings::ResourceKind;
 use crate::settings::Settings;
-use crate::tier::Manifest;
+use crate::tier::TierManifest;
 use crate::tokens::DelegationTokens;
 use crate::topics::{Topic, Topics};
 use ottla_base::ids::{BrokerId, ClusterId, KafkaUuid, PartitionIndex, ProducerId};
@@ -75,7 +75,7 @@ pub struct ClusterImage {
     pub scram_credentials: ScramCredentials,
     pub delegation_tokens: DelegationTokens,
     pub orders: Orders,
-    pub tier: Manifest,
+    pub tier: TierManifest,
     /// The first producer id that no broker has been given yet.
     pub producer_ids: ProducerId,
 }

@@ -39,7 +39,7 @@ pub use controller::registrations::{Registration, incarnation_under, lock_of};
 pub use controller::rules::{ControllerSettings, FeatureRanges, Rules, SettingsCheck, TokenLifetimes, TopicDefaults};
 pub use controller::sessions::{Heartbeat, HeartbeatConnection};
 pub use controller::settings::{Alteration, CORDONED_DIRS, SettingAlteration, SettingChange};
-pub use controller::tier::{LogChange, Rewrite, TierChange, Upload};
+pub use controller::tier::{LogChange, RunRewrite, TierChange, Upload};
 pub use controller::tokens::TokenChange;
 pub use controller::topics::{CreatedTopic, NewTopic};
 pub use inquiry::{QuorumInquiry, Unreached};

@@ -2,8 +2,8 @@
 //!
 //! Invariants: a read never waits: what is missing is fetched by a task, which outlives the read and then wakes the
 //! partition. Readers of one block share one request. What is held and on its way stays within the limit. A block that
-//! a reader is still working on is not dropped for another's, so many readers take turns instead of starving each other.
-//! A read never passes over a part that is missing.
+//! a reader is still working on is not dropped for another's, so many readers take turns instead of starving each
+//! other. A read never passes over a part that is missing.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -11,7 +11,7 @@ use crate::tier_error::TierError;
 use ottla_base::env::Env;
 use ottla_bucket::Bucket;
 use ottla_encryption::{DataKey, RootKeys};
-use ottla_image::tier::Manifest;
+use ottla_image::tier::TierManifest;
 
 /// The keys of one cluster's tier.
 pub struct TierKeys {
@@ -69,7 +69,7 @@ impl TierKeys {
     }
 
     /// Drops from memory the keys that the manifest does not have.
-    pub fn forget_others(&self, manifest: &Manifest) {
+    pub fn forget_others(&self, manifest: &TierManifest) {
         self.known.lock().retain(|id, _| manifest.key(*id).is_some());
     }
 

@@ -1,7 +1,7 @@
 //! Restore points: `restore/<generation>-<metadata offset>` holds the image of the cluster, with its manifest.
 //!
-//! Layout: magic, time, the wrapped key or nothing, the snapshot, CRC-32C. With a root key, the snapshot is encrypted by
-//! a key of its own, since it holds the secrets of the metadata.
+//! Layout: magic, time, the wrapped key or nothing, the snapshot, CRC-32C. With a root key, the snapshot is encrypted
+//! by a key of its own, since it holds the secrets of the metadata.
 
 use std::fmt;
 

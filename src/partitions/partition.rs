@@ -27,14 +27,12 @@ pub(super) mod tiered;
 mod topic_settings;
 pub(super) mod uploading;
 
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 
 use arc_swap::ArcSwap;
 use parking_lot::Mutex;
 
-use self::erasing::Rewriting;
 use self::log_move::LogMove;
-use self::tiered::TierState;
 use super::active_producer::ActiveProducer;
 use super::replicas::Replicas;
 use super::replication::ReplicationContext;
@@ -45,11 +43,12 @@ use ottla_base::env::Env;
 use ottla_base::error::ErrorCode;
 use ottla_base::ids::{
     BrokerId, KafkaUuid, LeaderEpoch, Offset, PartitionIndex, ProducerIdentity, TopicId, TopicIdPartition, TopicName,
-    internal_topics,
+    WallMillis, internal_topics,
 };
 use ottla_base::sabotage;
 use ottla_base::verified::Verified;
 use ottla_config::TopicSettings;
+use ottla_metadata::tier::RemoteLog;
 use ottla_records::Erasures;
 use ottla_storage::engine::StorageFailure;
 use ottla_storage::log::PartitionLog;
@@ -105,11 +104,36 @@ struct Core {
     moving: LogMove,
     /// Those that the log has not carried out, or that are not complete everywhere.
     erasures: Erasures,
-    rewriting: Rewriting,
+    rewriting: RewriteStage,
     /// Transactions that may begin here, of a leader.
     verifications: Verifications,
     /// `None` unless the partition is tiered. Its log and `durable_start` then are the local part.
     tier: Option<Box<TierState>>,
+}
+
+/// What the rewriting of a log is doing.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum RewriteStage {
+    Idle,
+    Reading,
+    /// A truncation would count the bytes of the batches that this step replaces.
+    Writing,
+}
+
+/// What a tiered partition knows beside its log.
+#[derive(Default)]
+struct TierState {
+    /// The end of the metadata log in the image that `remote` is from.
+    version: Offset,
+    /// For a request to the bucket to wake when it ends.
+    partition: Weak<Partition>,
+    /// `None` until something was uploaded or deleted.
+    remote: Option<RemoteLog>,
+    /// On the leader: since when records wait for their upload, and since when they are due.
+    waiting_since_ms: Option<WallMillis>,
+    due_since_ms: Option<WallMillis>,
+    /// On a follower: the local start of its leader.
+    leader_start: Option<Offset>,
 }
 
 /// A partition that this broker hosts.
@@ -372,7 +396,7 @@ impl Core {
             mirror: MirrorMode::Off,
             moving: LogMove::default(),
             erasures: Erasures::default(),
-            rewriting: Rewriting::Idle,
+            rewriting: RewriteStage::Idle,
             verifications: Verifications::default(),
             tier: None,
         }

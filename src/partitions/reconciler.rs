@@ -34,7 +34,7 @@ use ottla_base::ids::{
     KafkaUuid, LeaderEpoch, PartitionIndex, ProducerId, TopicId, TopicIdPartition, TopicName, internal_topics,
 };
 use ottla_config::{Config, TopicSettings};
-use ottla_metadata::tier::Manifest;
+use ottla_metadata::tier::TierManifest;
 use ottla_metadata::{
     ClusterImage, MirroredTopic, Orders, PartitionRegistration, ProducerIdSpace, ResourceKind, Settings, Topic,
     TopicChanges, Topics, directory,
@@ -80,7 +80,7 @@ pub struct Reconciler {
     topics: Topics,
     settings: Settings,
     orders: Orders,
-    manifest: Manifest,
+    manifest: TierManifest,
 }
 
 impl Reconciler {
@@ -123,7 +123,7 @@ impl Reconciler {
             topics: Topics::default(),
             settings: Settings::default(),
             orders: Orders::default(),
-            manifest: Manifest::default(),
+            manifest: TierManifest::default(),
         })
     }
 
@@ -186,8 +186,8 @@ impl Reconciler {
         std::mem::take(&mut self.events)
     }
 
-    /// The topics that have changed since the last image, or have other settings or orders. All of them, if the broker's
-    /// settings have changed.
+    /// The topics that have changed since the last image, or have other settings or orders. All of them, if the
+    /// broker's settings have changed.
     fn changes(&mut self, image: &ClusterImage, defaults: &Arc<Config>) -> TopicChanges {
         let mut changes = image.topics.changes_since(&self.topics);
         if self.defaults.as_ref().is_some_and(|held| Arc::ptr_eq(held, defaults)) {

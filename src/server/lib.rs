@@ -161,8 +161,7 @@ impl Server {
         let began = env.now();
         let config = start.loaded.config.clone();
         let security = Box::pin(security::open(&env, &config)).await?;
-        let listeners =
-            Listeners::bind(&env, config.listeners()).await.map_err(|failure| format!("listeners: {failure}"))?;
+        let listeners = Listeners::bind(&env, config.listeners()).await.map_err(|why| format!("listeners: {why}"))?;
         let addresses: Vec<_> = listeners.addresses().map(|(name, address)| (name.to_owned(), address)).collect();
         let (data_paths, cluster_id) = (disks.paths(), disks.cluster_id.to_string());
         let (source, bucket) = (backup::BackupSource::of(&disks, &config), disks.bucket(&env, &config)?);

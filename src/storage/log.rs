@@ -11,7 +11,7 @@ mod cleaning;
 mod following;
 mod home;
 mod moving;
-mod prepending;
+pub mod prepending;
 mod reading;
 mod rewriting;
 mod stored;
@@ -22,7 +22,6 @@ use std::sync::Arc;
 pub use following::{FollowerBatches, FollowerRefused, PreparedTruncation, TruncationPlan};
 pub use home::LogHome;
 pub use moving::{Copied, CopyRead, CopyStep, Extent, next_step};
-pub use prepending::{EarlierBatches, FirstChunk};
 pub use reading::{Batches, ColdRead, FoundRecord, ReadFailure, TimestampLookup};
 pub(super) use reading::{sound_batch, visit_aborted};
 

@@ -26,22 +26,22 @@ pub struct CopiedLog<'a> {
 
 /// The next step for a copy.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum CopyStep {
+pub enum TierCopyStep {
     /// Upload from this offset on; true if the log has to be opened.
     Upload(RemoteKind, Offset, bool),
     Change(RemoteKind, LogChange),
 }
 
 impl CopiedLog<'_> {
-    pub fn next_steps(&self, now_ms: WallMillis) -> Vec<CopyStep> {
+    pub fn next_steps(&self, now_ms: WallMillis) -> Vec<TierCopyStep> {
         let UploadRange { from, to, .. } = self.stable;
-        let upload = |kind, at: Offset, opens| (at < to).then_some(CopyStep::Upload(kind, at, opens));
+        let upload = |kind, at: Offset, opens| (at < to).then_some(TierCopyStep::Upload(kind, at, opens));
         let steps = match (self.copy, self.draft) {
             (_, Some(draft)) if self.agrees(draft) => [upload(RemoteKind::Draft, draft.end, false), None],
-            (_, Some(_)) => [Some(CopyStep::Change(RemoteKind::Draft, LogChange::Remove)), None],
+            (_, Some(_)) => [Some(TierCopyStep::Change(RemoteKind::Draft, LogChange::Remove)), None],
             (None, None) => [upload(RemoteKind::Copy, from, true), None],
             (Some(copy), None) if !self.agrees(copy) && from == self.log_end => {
-                [Some(CopyStep::Change(RemoteKind::Copy, LogChange::Remove)), None]
+                [Some(TierCopyStep::Change(RemoteKind::Copy, LogChange::Remove)), None]
             }
             // A new leader may not know yet that all of the copy is stable.
             (Some(copy), None)
@@ -50,7 +50,7 @@ impl CopiedLog<'_> {
                 [upload(RemoteKind::Draft, from, true), None]
             }
             (Some(copy), None) => [
-                (copy.start < from).then_some(CopyStep::Change(RemoteKind::Copy, LogChange::Start(from))),
+                (copy.start < from).then_some(TierCopyStep::Change(RemoteKind::Copy, LogChange::Start(from))),
                 upload(RemoteKind::Copy, copy.end.max(from), false),
             ],
         };
@@ -75,7 +75,7 @@ impl CopiedLog<'_> {
 mod tests {
     use std::sync::Arc;
 
-    use super::CopyStep::{Change, Upload};
+    use super::TierCopyStep::{Change, Upload};
     use super::*;
     use ottla_metadata::tier::RemoteKind::{Copy, Draft};
     use ottla_metadata::tier::Run;
@@ -86,7 +86,7 @@ mod tests {
     }
 
     /// For a log of 100 bytes and epoch 1, stable in 5..20, that ends at 30 and keeps tombstones for a second.
-    fn check(copy: Option<RemoteLog>, draft: Option<RemoteLog>, now_ms: WallMillis, expected: &[CopyStep]) {
+    fn check(copy: Option<RemoteLog>, draft: Option<RemoteLog>, now_ms: WallMillis, expected: &[TierCopyStep]) {
         let stable = UploadRange { leader_epoch: 1, from: 5, to: 20, bytes: 100 };
         let (copy, draft) = (copy.as_ref(), draft.as_ref());
         let log = CopiedLog { stable, log_end: 30, epoch_at: &|_| 1, tombstone_ms: 1000, copy, draft };

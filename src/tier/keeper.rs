@@ -1,9 +1,9 @@
-//! The keeper: the one broker that writes restore points, rewrites packs, deletes objects, and carries out orders in the
-//! tier. It is the active broker with the lowest id.
+//! The keeper: the one broker that writes restore points, rewrites packs, deletes objects, and carries out orders in
+//! the tier. It is the active broker with the lowest id.
 //!
-//! Invariants: an object is deleted only if a committed record has made it unreachable, this keeper has seen that a delay
-//! ago, the one restore point that is kept does not name it, and the prefix is this keeper's. A listing decides nothing.
-//! Delays are measured by this process alone, so no clock of another can shorten them.
+//! Invariants: an object is deleted only if a committed record has made it unreachable, this keeper has seen that a
+//! delay ago, the one restore point that is kept does not name it, and the prefix is this keeper's. A listing decides
+//! nothing. Delays are measured by this process alone, so no clock of another can shorten them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

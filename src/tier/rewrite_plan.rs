@@ -5,7 +5,7 @@
 use std::collections::BTreeSet;
 
 use ottla_base::ids::TopicId;
-use ottla_metadata::tier::{Manifest, PackId, RemoteId, RemoteKind, Run};
+use ottla_metadata::tier::{PackId, RemoteId, RemoteKind, Run, TierManifest};
 use ottla_metadata::{ClusterImage, Order};
 use ottla_packs::BLOCK_BYTES;
 
@@ -33,7 +33,7 @@ pub fn packs_against(image: &ClusterImage, order: &Order) -> BTreeSet<PackId> {
 }
 
 /// The packs with plain runs of encrypted topics, and those whose dead bytes may be such runs.
-pub fn plain_packs(manifest: &Manifest, mut is_encrypted: impl FnMut(TopicId) -> bool) -> BTreeSet<PackId> {
+pub fn plain_packs(manifest: &TierManifest, mut is_encrypted: impl FnMut(TopicId) -> bool) -> BTreeSet<PackId> {
     let (mut packs, mut topics) = (BTreeSet::new(), BTreeSet::new());
     for ((_, id), log) in manifest.logs() {
         let mut plain = log.runs.iter().filter(|run| run.key == 0).peekable();
@@ -47,7 +47,7 @@ pub fn plain_packs(manifest: &Manifest, mut is_encrypted: impl FnMut(TopicId) ->
 }
 
 /// The live runs of these packs, by pack, so that one pack after the other dies.
-pub fn runs_of(manifest: &Manifest, packs: &BTreeSet<PackId>) -> Vec<RunGroup> {
+pub fn runs_of(manifest: &TierManifest, packs: &BTreeSet<PackId>) -> Vec<RunGroup> {
     let logs = manifest.logs().filter(|_| !packs.is_empty());
     let runs = logs.flat_map(|(id, log)| log.runs.iter().map(move |run| (id, run)));
     let mut groups: Vec<RunGroup> =
@@ -57,7 +57,7 @@ pub fn runs_of(manifest: &Manifest, packs: &BTreeSet<PackId>) -> Vec<RunGroup> {
 }
 
 /// The rows of small runs in tiered logs that are worth merging.
-pub fn small_runs(manifest: &Manifest) -> Vec<RunGroup> {
+pub fn small_runs(manifest: &TierManifest) -> Vec<RunGroup> {
     let is_small = |run: &Run| (run.length as usize) < BLOCK_BYTES;
     let mut groups: Vec<RunGroup> = Vec::new();
     for (id, log) in manifest.logs().filter(|((kind, _), _)| *kind == RemoteKind::Tiered) {

@@ -11,7 +11,7 @@ use crate::rewrite_plan::RunGroup;
 use crate::shipping::Shipment;
 use crate::tier_parts::TierParts;
 use ottla_metadata::tier::{PackId, Run};
-use ottla_metadata::{ClusterImage, Rewrite};
+use ottla_metadata::{ClusterImage, RunRewrite};
 use ottla_packs::{PACK_BYTES, PackWriter, RunPlan, RunWriter, TierError, WrittenRun};
 use ottla_records::RemovedRecords;
 
@@ -74,7 +74,7 @@ impl Rewriter {
             let sources: Vec<_> = runs.iter().map(|run| (run.pack, run.position)).collect();
             match copies.next().await {
                 Some(Ok((written, removed))) => {
-                    rewrites.extend(pack.add(vec![written]).pop().map(|run| Rewrite { id: *id, sources, run }));
+                    rewrites.extend(pack.add(vec![written]).pop().map(|run| RunRewrite { id: *id, sources, run }));
                     removals.push(removed);
                 }
                 Some(Err(failure @ TierError::Unavailable(_))) => return Err(failure),

@@ -8,7 +8,7 @@ use crate::pack_keys::PackKeys;
 use crate::tier_parts::TierParts;
 use ottla_base::error::ErrorCode;
 use ottla_metadata::tier::PackId;
-use ottla_metadata::{ClusterImage, Rewrite, TierChange, Upload};
+use ottla_metadata::{ClusterImage, RunRewrite, TierChange, Upload};
 use ottla_packs::{PackWriter, TierError};
 
 /// A pack whose PUT is under way.
@@ -36,7 +36,7 @@ impl Shipment {
         self,
         parts: &TierParts,
         uploads: Vec<Upload>,
-        rewrites: Vec<Rewrite>,
+        rewrites: Vec<RunRewrite>,
     ) -> Result<Vec<bool>, TierError> {
         let Shipment { pack, bytes, put } = self;
         let put = put.await.unwrap_or_else(|failure| Err(TierError::Unavailable(failure.to_string())));

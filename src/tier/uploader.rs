@@ -1,7 +1,7 @@
 //! The uploader: applies retention to the tiers of this broker's leaders, and sends up what is due, in shared packs.
 //!
-//! Invariants: packs are committed in the order in which they were made. A pack that is not full goes up at most once in
-//! two intervals. No partition gets more than a few packs in a round, so a backlog holds up no other.
+//! Invariants: packs are committed in the order in which they were made. A pack that is not full goes up at most once
+//! in two intervals. No partition gets more than a few packs in a round, so a backlog holds up no other.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use crate::copies::{CopiedLog, CopyStep};
+use crate::copies::{CopiedLog, TierCopyStep};
 use crate::ownership::check_place;
 use crate::pack_keys::PackKeys;
 use crate::shipping::Shipment;
@@ -251,12 +251,12 @@ fn plan_copy(
         CopiedLog { stable, log_end, epoch_at, tombstone_ms, copy, draft }.next_steps(parts.env.wall_ms())
     } else {
         let held = [copy.map(|_| RemoteKind::Copy), draft.map(|_| RemoteKind::Draft)];
-        held.into_iter().flatten().map(|kind| CopyStep::Change(kind, LogChange::Remove)).collect()
+        held.into_iter().flatten().map(|kind| TierCopyStep::Change(kind, LogChange::Remove)).collect()
     };
     for step in steps {
         match step {
-            CopyStep::Change(kind, change) => changes.push(((kind, id), stable.leader_epoch, change)),
-            CopyStep::Upload(kind, from, opens) => {
+            TierCopyStep::Change(kind, change) => changes.push(((kind, id), stable.leader_epoch, change)),
+            TierCopyStep::Upload(kind, from, opens) => {
                 let bytes = if opens { stable.bytes } else { partition.bytes_between(from, stable.to) };
                 jobs.push(UploadJob::new(partition, kind, UploadRange { from, bytes, ..stable }, opens));
             }

@@ -1,8 +1,8 @@
 //! A cluster with tiered topics among the usual faults, on a store that has its own.
 //!
 //! `manifest` checks the tier between the steps. Invariants checked here: without the bucket, all nodes start, elect
-//! leaders, take records and serve local ones; once it is back, the tier catches up, its garbage goes, and everything is
-//! read from the start.
+//! leaders, take records and serve local ones; once it is back, the tier catches up, its garbage goes, and everything
+//! is read from the start.
 
 use std::cell::RefMut;
 use std::rc::Rc;

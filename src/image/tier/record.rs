@@ -1,6 +1,6 @@
 //! The changes of the tier's manifest, and their bytes: a kind `u8`, then its fields. Pure.
 
-use super::{PackId, PackState, RemoteId, RemoteKind, Run, TierKey, TierOwner};
+use super::entries::{PackId, PackState, RemoteId, RemoteKind, Run, TierKey, TierOwner};
 use crate::fields::{FieldReader, FieldWriter, MalformedMetadata};
 use ottla_base::ids::{Offset, TopicIdPartition, WallMillis};
 

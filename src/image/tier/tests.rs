@@ -2,6 +2,7 @@
 
 use super::*;
 use crate::fields::{FieldReader, FieldWriter};
+use ottla_base::ids::KafkaUuid;
 
 const PARTITION: TopicIdPartition = TopicIdPartition { topic: KafkaUuid(7), partition: 0 };
 const ID: RemoteId = (RemoteKind::Tiered, PARTITION);
@@ -15,28 +16,28 @@ fn committed(pack: u128, bytes: u32) -> TierRecord {
 }
 
 /// Applies the records by way of their bytes, and compares the result with what its own records build.
-fn check(manifest: &mut Manifest, records: &[TierRecord]) -> Result<(), String> {
+fn check(manifest: &mut TierManifest, records: &[TierRecord]) -> Result<(), String> {
     for record in records {
         let mut out = FieldWriter::new();
         record.encode(&mut out);
         assert_eq!(TierRecord::decode(&mut FieldReader::new(&out.into_bytes())).as_ref(), Ok(record));
         manifest.apply(record)?;
     }
-    let mut rebuilt = Manifest::default();
+    let mut rebuilt = TierManifest::default();
     manifest.records().for_each(|record| rebuilt.apply(&record).unwrap());
     assert_eq!(&rebuilt, manifest);
     Ok(())
 }
 
-fn three_runs() -> Manifest {
+fn three_runs() -> TierManifest {
     let runs = vec![run(1, 5, 10), run(1, 10, 20), run(2, 20, 1 << 40)];
     let open = TierRecord::Open { id: ID, start: 5, opened_ms: 1 };
-    let mut manifest = Manifest::default();
+    let mut manifest = TierManifest::default();
     check(&mut manifest, &[committed(1, 200), committed(2, 100), open, TierRecord::Append { id: ID, runs }]).unwrap();
     manifest
 }
 
-fn dead(manifest: &Manifest) -> Vec<u128> {
+fn dead(manifest: &TierManifest) -> Vec<u128> {
     manifest.packs().filter(|(_, pack)| pack.is_dead()).map(|(id, _)| id.0).collect()
 }
 

@@ -35,7 +35,7 @@ pub enum TierChange {
         pack: PackId,
         bytes: u32,
         uploads: Vec<Upload>,
-        rewrites: Vec<Rewrite>,
+        rewrites: Vec<RunRewrite>,
     },
     Abandon(Vec<PackId>),
     /// The objects of these dead packs and of these keys were deleted.
@@ -66,7 +66,7 @@ pub struct Upload {
 
 /// A run that takes the place of others.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub struct Rewrite {
+pub struct RunRewrite {
     pub id: RemoteId,
     /// The pack and position of each run that it was made of.
     pub sources: Vec<(PackId, u32)>,
@@ -213,7 +213,7 @@ fn upload(image: &ClusterImage, pack: PackId, upload: Upload, now_ms: WallMillis
     (is_led(image, id, leader_epoch) && follows && is_sound).then(|| records.collect())
 }
 
-fn rewrite(image: &ClusterImage, pack: PackId, Rewrite { id, sources, run }: Rewrite) -> Option<Vec<TierRecord>> {
+fn rewrite(image: &ClusterImage, pack: PackId, RunRewrite { id, sources, run }: RunRewrite) -> Option<Vec<TierRecord>> {
     let log = image.tier.log(id)?;
     let old = log.runs.get(log.index_of(run.from)..log.index_of(run.to))?;
     let is_same = old.iter().map(|old| (old.pack, old.position)).eq(sources);

@@ -52,9 +52,10 @@ pub async fn run(link: Arc<MirrorLink>) {
         ordinary_at: None,
     };
     loop {
-        let (orders, began) = (Orders::of(&images.borrow_and_update(), &link.name), env.now());
+        let (orders, began) = (SyncOrders::of(&images.borrow_and_update(), &link.name), env.now());
         // A round may wait long for a source that is gone, and a forced stop must not wait for it.
-        let is_newly_forced = |image: &Arc<ClusterImage>| !orders.is_forced && Orders::of(image, &link.name).is_forced;
+        let is_newly_forced =
+            |image: &Arc<ClusterImage>| !orders.is_forced && SyncOrders::of(image, &link.name).is_forced;
         let waits_for = tokio::select! {
             biased;
             waits_for = syncer.round(&orders) => waits_for,
@@ -64,14 +65,14 @@ pub async fn run(link: Arc<MirrorLink>) {
         env.sleep(STOPPING_PAUSE).await;
         if !orders.is_stopping {
             let pause = link.refresh_interval().max(PAUSE_MAX.min((env.now() - began) * PAUSE_PER_ROUND));
-            env.timeout(pause, images.wait_for(|image| Orders::of(image, &link.name) != orders)).await;
+            env.timeout(pause, images.wait_for(|image| SyncOrders::of(image, &link.name) != orders)).await;
         }
     }
 }
 
 /// What of the metadata makes the next round begin at once.
 #[derive(PartialEq, Eq)]
-struct Orders {
+struct SyncOrders {
     definition: MirrorDefinition,
     /// The topics that are not stopped.
     closed: usize,
@@ -79,15 +80,15 @@ struct Orders {
     is_forced: bool,
 }
 
-impl Orders {
-    fn of(image: &ClusterImage, mirror: &str) -> Orders {
+impl SyncOrders {
+    fn of(image: &ClusterImage, mirror: &str) -> SyncOrders {
         let definition = MirrorDefinition::of(image, mirror).unwrap_or_default();
         let closed = MirroredTopic::existing(image, mirror).filter(|(_, note)| note.is_closed());
         let states: Vec<_> = closed.map(|(_, note)| (note.state, note.is_forced)).collect();
         let all = || states.iter().copied().chain([(definition.state, definition.is_forced)]);
         let is_stopping = all().any(|(state, _)| state == MirrorState::Stopping);
         let is_forced = all().any(|state| state == (MirrorState::Stopping, true));
-        Orders { closed: states.len(), is_stopping, is_forced, definition }
+        SyncOrders { closed: states.len(), is_stopping, is_forced, definition }
     }
 }
 
@@ -104,7 +105,7 @@ struct MirrorSyncer<'a> {
 
 impl MirrorSyncer<'_> {
     /// Returns what a stop waits for.
-    async fn round(&mut self, orders: &Orders) -> Option<MirrorNotice> {
+    async fn round(&mut self, orders: &SyncOrders) -> Option<MirrorNotice> {
         let link = self.link;
         if orders.is_forced {
             return stop::force(link, &self.local, &mut self.groups).await.err();
@@ -136,7 +137,12 @@ impl MirrorSyncer<'_> {
     }
 
     /// Copies topics, settings, ACLs, quotas and groups. The error is the first that would make a stop incomplete.
-    async fn copy_all(&mut self, view: &SourceView, orders: &Orders, round: GroupRound) -> Result<(), MirrorNotice> {
+    async fn copy_all(
+        &mut self,
+        view: &SourceView,
+        orders: &SyncOrders,
+        round: GroupRound,
+    ) -> Result<(), MirrorNotice> {
         let (link, local) = (self.link, &self.local);
         let topics = self.topics.follow(link, view, &orders.definition).await;
         let settings = topic_settings::copy(link, local, view).await;
@@ -146,7 +152,7 @@ impl MirrorSyncer<'_> {
     }
 
     /// One attempt of a stop that loses nothing.
-    async fn stop_if_drained(&mut self, view: &SourceView, orders: &Orders) -> Result<(), MirrorNotice> {
+    async fn stop_if_drained(&mut self, view: &SourceView, orders: &SyncOrders) -> Result<(), MirrorNotice> {
         let link = self.link;
         self.topics.follow(link, view, &orders.definition).await?;
         let stopping = stop::partitions(link, false)?;

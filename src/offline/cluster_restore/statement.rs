@@ -34,11 +34,11 @@ pub struct RestoreStatement {
     acls: usize,
     scram_credentials: usize,
     orders: u32,
-    topics: Vec<RestoredTopic>,
+    topics: Vec<StatedTopic>,
 }
 
 #[derive(Debug, Serialize)]
-struct RestoredTopic {
+struct StatedTopic {
     name: String,
     /// `tier`, `copy` or `nothing`.
     source: &'static str,
@@ -63,13 +63,13 @@ impl RestoreStatement {
             acls: image.acls.iter().count(),
             scram_credentials: image.scram_credentials.iter().count(),
             orders: image.orders.latest(),
-            topics: image.topics.iter().map(|topic| RestoredTopic::of(image, topic)).collect(),
+            topics: image.topics.iter().map(|topic| StatedTopic::of(image, topic)).collect(),
         }
     }
 }
 
-impl RestoredTopic {
-    fn of(image: &ClusterImage, topic: &Topic) -> RestoredTopic {
+impl StatedTopic {
+    fn of(image: &ClusterImage, topic: &Topic) -> StatedTopic {
         let ids = (0..).zip(&topic.partitions).map(|(partition, _)| TopicIdPartition { topic: topic.id, partition });
         let found: Vec<_> = ids.map(|id| in_bucket(image, id)).collect();
         let logs = || found.iter().flatten().map(|(_, log)| log);
@@ -79,7 +79,7 @@ impl RestoredTopic {
             None => "nothing",
         };
         let offsets = found.iter().map(|it| it.map(|(_, log)| RestoredOffsets { start: log.start, end: log.end }));
-        RestoredTopic {
+        StatedTopic {
             name: topic.name.to_string(),
             source,
             bytes: logs().map(|log| log.bytes).sum(),
@@ -89,7 +89,7 @@ impl RestoredTopic {
     }
 }
 
-impl fmt::Display for RestoredTopic {
+impl fmt::Display for StatedTopic {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let how = if self.source == "tier" { "read from the tier" } else { "loaded from its copy" };
         write!(f, "{}: {}, {how}", printable(&self.name), byte_size(self.bytes))?;

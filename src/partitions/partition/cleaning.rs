@@ -11,10 +11,9 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use super::disk_write::DiskWrite;
-use super::erasing::Rewriting;
 use super::reading::Isolation;
 use super::topic_settings::{chunk_span, segment_span};
-use super::{Core, Partition};
+use super::{Core, Partition, RewriteStage};
 use ottla_base::env::Env;
 use ottla_base::ids::{Offset, WallMillis};
 use ottla_records::clean::Horizon;
@@ -242,9 +241,10 @@ impl Core {
         self.log.as_mut().filter(|_| self.log_version == log_version).ok_or(CleaningError::Aborted)
     }
 
-    /// The log and its last stable offset; `None` if the partition is gone, moving or being rewritten, or its disk failed.
+    /// The log and its last stable offset; `None` if the partition is gone, moving or being rewritten, or its disk
+    /// failed.
     fn cleanable(&self) -> Option<(&PartitionLog, Offset)> {
-        let is_free = self.moving.is_over() && self.rewriting == Rewriting::Idle;
+        let is_free = self.moving.is_over() && self.rewriting == RewriteStage::Idle;
         let log = self.log.as_ref().filter(|log| !log.is_offline() && is_free)?;
         Some((log, self.offsets().ok()?.bound(Isolation::ReadCommitted)))
     }

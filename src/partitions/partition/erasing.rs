@@ -8,22 +8,13 @@ use std::sync::Arc;
 
 use super::disk_write::DiskWrite;
 use super::reading::Read;
-use super::{Core, MirrorMode, Partition};
+use super::{Core, MirrorMode, Partition, RewriteStage};
 use ottla_base::error::ErrorCode;
 use ottla_base::ids::{LeaderEpoch, Offset};
 use ottla_metadata::{OrderState, Orders};
 use ottla_records::Erasures;
 use ottla_storage::log::PartitionLog;
 use ottla_storage::rewrite_progress::{RewriteGoal, RewriteProgress};
-
-/// What the rewriting of a log is doing.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Rewriting {
-    Idle,
-    Reading,
-    /// A truncation would count the bytes of the batches that this step replaces.
-    Writing,
-}
 
 /// How a turn of [`Partition::rewrite`] ended.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -95,7 +86,7 @@ impl Partition {
             log.when_written(done).map_err(|failure| failure.0)?;
             let erasures = orders.erasures(self.id.topic, self.id.partition, log.rewritten().reached.order);
             // Ends a compaction that is under way.
-            (core.log_version, core.rewriting) = (core.log_version + 1, Rewriting::Reading);
+            (core.log_version, core.rewriting) = (core.log_version + 1, RewriteStage::Reading);
             (erasures, core.log_version)
         };
         let rules = (erasures, orders.retired_below(self.id.topic));
@@ -103,7 +94,7 @@ impl Partition {
             true => self.take_steps(rules, (log_version, steps), pause).await,
             false => Ok(RewriteTurn::Waiting),
         };
-        self.core.lock().rewriting = Rewriting::Idle;
+        self.core.lock().rewriting = RewriteStage::Idle;
         turn
     }
 
@@ -131,13 +122,13 @@ impl Partition {
                 let Ok(log) = core.log_of_version(log_version) else { break };
                 let run = run?;
                 let stored = (run.bytes_moved(), log.store_rewritten(run, step, done)?);
-                core.rewriting = Rewriting::Writing;
+                core.rewriting = RewriteStage::Writing;
                 stored
             };
             if is_queued && !write.succeeded().await {
                 return Ok(RewriteTurn::Waiting);
             }
-            self.core.lock().rewriting = Rewriting::Reading;
+            self.core.lock().rewriting = RewriteStage::Reading;
             pause(bytes).await;
         }
         Ok(RewriteTurn::More)

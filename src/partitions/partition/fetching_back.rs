@@ -14,7 +14,8 @@ use ottla_packs::{AbortedRange, RunHead};
 use ottla_records::BatchHeader;
 use ottla_storage::aborted::AbortedTransaction;
 use ottla_storage::engine::StorageFailure;
-use ottla_storage::log::{Batches, EarlierBatches, PartitionLog};
+use ottla_storage::log::prepending::EarlierBatches;
+use ottla_storage::log::{Batches, PartitionLog};
 
 impl Partition {
     /// The run with the next records to fetch back, and the local start, before which they go.

@@ -10,11 +10,10 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::disk_write::DiskWrite;
-use super::erasing::Rewriting;
 use super::leading::NewRole;
 use super::reading::Divergence;
 use super::topic_settings::chunk_span;
-use super::{Core, MirrorMode, Partition, Role};
+use super::{Core, MirrorMode, Partition, RewriteStage, Role};
 use crate::replication_quota::is_throttled;
 use ottla_base::error::ErrorCode;
 use ottla_base::ids::{BrokerId, LeaderEpoch, Offset};
@@ -423,7 +422,7 @@ impl Core {
     /// The same for a truncation, which also needs all of the log on disk.
     fn check_position(&self, at: &FetchPosition) -> Result<(), FollowerError> {
         self.check_append_position(at)?;
-        if self.durable_end >= at.from && self.rewriting != Rewriting::Writing {
+        if self.durable_end >= at.from && self.rewriting != RewriteStage::Writing {
             Ok(())
         } else {
             Err(FollowerError::Outdated)

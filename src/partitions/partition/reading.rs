@@ -9,7 +9,6 @@ use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
 
-use super::tier_reads::{TimeTarget, later_in_time};
 use super::{Core, MirrorMode, Partition};
 use crate::active_producer::ActiveProducer;
 use crate::news::{NewsList, NewsWatch};
@@ -131,6 +130,13 @@ pub(super) enum Planned {
     OnDisk(Read, ColdRead),
     /// All but the batches, which are only in the tier.
     InTier(Read, RemoteLog),
+}
+
+/// The record that a lookup is for.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum TimeTarget {
+    AtOrAfter(WallMillis),
+    Largest,
 }
 
 impl Partition {
@@ -429,4 +435,9 @@ impl Core {
         let last_stable = log.first_unstable().map_or(high_watermark, |first| first.min(high_watermark));
         Ok(LogOffsets { log_start: self.log_start(), last_stable, high_watermark, log_end: log.log_end() })
     }
+}
+
+/// The record with the larger timestamp; of equals, the one with the lower offset.
+pub(super) fn later_in_time(one: Option<FoundRecord>, other: Option<FoundRecord>) -> Option<FoundRecord> {
+    one.into_iter().chain(other).max_by_key(|it| (it.timestamp, std::cmp::Reverse(it.offset)))
 }

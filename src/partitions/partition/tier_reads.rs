@@ -7,7 +7,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use super::Partition;
-use super::reading::{Isolation, Read, ReadRequest};
+use super::reading::{Isolation, Read, ReadRequest, TimeTarget, later_in_time};
 use crate::waiters::FetchWait;
 use ottla_base::error::ErrorCode;
 use ottla_base::ids::{Offset, WallMillis};
@@ -18,13 +18,6 @@ use ottla_records::{BatchHeader, Erasures};
 use ottla_storage::log::FoundRecord;
 
 const RETRY_DELAY: Duration = Duration::from_millis(200);
-
-/// The record that a lookup is for.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum TimeTarget {
-    AtOrAfter(WallMillis),
-    Largest,
-}
 
 impl Partition {
     /// Adds to `read` what the tier has in memory for `ask`, and gives the erasures that must still be applied to it.
@@ -211,9 +204,4 @@ fn search_batches(batches: &[bytes::Bytes], start: Offset, target: TimeTarget) -
         TimeTarget::AtOrAfter(_) => found.next(),
         TimeTarget::Largest => found.fold(None, |best, it| later_in_time(best, Some(it))),
     }
-}
-
-/// The record with the larger timestamp; of equals, the one with the lower offset.
-pub(super) fn later_in_time(one: Option<FoundRecord>, other: Option<FoundRecord>) -> Option<FoundRecord> {
-    one.into_iter().chain(other).max_by_key(|it| (it.timestamp, std::cmp::Reverse(it.offset)))
 }

@@ -1,15 +1,15 @@
 //! A partition whose older records are in the tier: where it starts, and what may leave the disk.
 //!
-//! Invariants: `log start ≤ local start ≤ end of the tier`, where the log start is the manifest's. The leader drops local
-//! batches only below an end that it has read from the committed manifest, and followers only what the leader has
+//! Invariants: `log start ≤ local start ≤ end of the tier`, where the log start is the manifest's. The leader drops
+//! local batches only below an end that it has read from the committed manifest, and followers only what the leader has
 //! dropped. The log start rises in the manifest first. The tier never forks: a leader whose log lacks its end begins
 //! anew there.
 
-use std::sync::{Arc, Weak};
+use std::sync::Arc;
 
 use bytes::Bytes;
 
-use super::{Core, Partition};
+use super::{Core, Partition, TierState};
 use ottla_base::error::ErrorCode;
 use ottla_base::ids::{LeaderEpoch, Offset, WallMillis};
 use ottla_base::sabotage;
@@ -19,22 +19,6 @@ use ottla_metadata::{ClusterImage, LogChange, TierChange};
 use ottla_storage::log::PartitionLog;
 use ottla_storage::producers::Producers;
 use ottla_storage::retention::{self, Chunk, RetentionSettings};
-
-/// What a tiered partition knows beside its log.
-#[derive(Default)]
-pub(super) struct TierState {
-    /// The end of the metadata log in the image that `remote` is from.
-    version: Offset,
-    /// For a request to the bucket to wake when it ends.
-    pub partition: Weak<Partition>,
-    /// `None` until something was uploaded or deleted.
-    pub remote: Option<RemoteLog>,
-    /// On the leader: since when records wait for their upload, and since when they are due.
-    pub waiting_since_ms: Option<WallMillis>,
-    pub due_since_ms: Option<WallMillis>,
-    /// On a follower: the local start of its leader.
-    pub leader_start: Option<Offset>,
-}
 
 /// Where the records of a tiered partition are.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

@@ -59,7 +59,7 @@ struct Parcel {
 type RedriveTarget = (String, PartitionIndex);
 
 /// A run, from its first to its last record.
-struct Run<'a> {
+struct RedriveRun<'a> {
     plan: &'a RedrivePlan,
     scope: &'a RedriveScope,
     env: Env,
@@ -104,7 +104,7 @@ pub async fn run_as(
     scope: &RedriveScope,
     watch: &mut (dyn FnMut(RedriveProgress) -> ControlFlow<()> + Send),
 ) -> (RedriveReport, Result<(), String>) {
-    let mut run = Run {
+    let mut run = RedriveRun {
         plan,
         scope,
         env: client.env().clone(),
@@ -122,7 +122,7 @@ pub async fn run_as(
     (run.report, ended)
 }
 
-impl Run<'_> {
+impl RedriveRun<'_> {
     async fn topic(&mut self) -> Result<(), String> {
         let (plan, topic) = (self.plan, &*self.plan.topic);
         let found = self.client.topic(topic).await?.ok_or_else(|| format!("topic {topic} does not exist"))?;

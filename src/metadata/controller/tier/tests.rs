@@ -77,7 +77,7 @@ fn a_rewrite_needs_its_sources_and_a_release_all_records() {
     for (pack, is_taken) in [(3, true), (4, false)] {
         begin(round, pack);
         let sources = vec![(KafkaUuid(1), 0), (KafkaUuid(2), 0)];
-        let rewrites = vec![Rewrite { id: ID, sources, run: run(pack, 0, 20) }];
+        let rewrites = vec![RunRewrite { id: ID, sources, run: run(pack, 0, 20) }];
         let change = TierChange::Commit { pack: KafkaUuid(pack), bytes: 10, uploads: Vec::new(), rewrites };
         assert_eq!(ask(round, change), Ok(vec![is_taken]));
     }
