@@ -527,6 +527,7 @@ SHORT = {
     "encryption": Part(cases="planted_value nonces_of_copies changed_byte log_features switching_on refused_starts "
                              "unwritable_ring offline_tools"),
     "restoring": Part(cases="folder receipt"),
+    "tiering": Part(cases="on_versitygw on_moto special_offsets kafkas_rules wrong_body folder_is_not_mounted"),
     "restarts": Part(cases="killed moved twins"),
     "balancing": Part(cases="one_more_and_one_less"),
     "mirroring": Part(cases="copy_and_stop"),

@@ -4,11 +4,12 @@ import subprocess
 import zlib
 from pathlib import Path
 
-from confluent_kafka import Producer, TopicPartition
+from confluent_kafka import Producer, ShareConsumer, TopicPartition
+from confluent_kafka.admin import ResourceType
 
 from bed import (EARLIEST, EARLIEST_LOCAL, LARGEST_TIME, LATEST, LATEST_TIERED, OUT_OF_RANGE, PENDING_UPLOAD, TIERED,
                  Bed, tiered)
-from harness import toolchain
+from harness import load, toolchain
 from harness.cases import LIMIT_S, until
 from harness.report import Report
 from suites import KAFKA
@@ -125,6 +126,25 @@ def special_offsets(work: Path, _: Report) -> None:
         bed.check("t")
 
 
+def share_group(work: Path, _: Report) -> None:
+    """A member gets every record that is only in the tier, once."""
+    def has_all() -> bool:
+        got.extend((message.offset(), message.value()) for message in member.poll(0.2))
+        return len(got) >= len(bed.books["t", 0])
+
+    got: list[tuple[int, bytes]] = []
+    names = ("num.partitions", "replication.factor", "min.isr")
+    state = {f"share.coordinator.state.topic.{name}": "1" for name in names}
+    with tiered(work, settings=state) as bed:
+        bed.fill("t")
+        bed.proxy.delay_s = 0.05
+        load.alter(bed.bootstrap, ResourceType.GROUP, "queue", {"share.auto.offset.reset": "earliest"})
+        with ShareConsumer({"bootstrap.servers": bed.bootstrap, "group.id": "queue"}) as member:
+            member.subscribe(["t"])
+            until("the member has all records", has_all)
+        assert got == [(record.offset, record.value) for record in bed.books["t", 0]], "other records, or some twice"
+
+
 def retention_covers_both_tiers(work: Path, _: Report) -> None:
     """By size and by time; the objects go, too."""
     with tiered(work, "folder") as bed:
@@ -143,4 +163,4 @@ def retention_covers_both_tiers(work: Path, _: Report) -> None:
         bed.await_gone("t")
 
 
-CASES = [on_versitygw, on_moto, on_a_folder, special_offsets, retention_covers_both_tiers]
+CASES = [on_versitygw, on_moto, on_a_folder, special_offsets, share_group, retention_covers_both_tiers]

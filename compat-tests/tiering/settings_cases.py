@@ -1,5 +1,7 @@
 """Kafka's rules for the settings of tiered topics, and the ways to switch the tier off."""
 
+import os
+import subprocess
 from pathlib import Path
 
 from bed import EARLIEST, EARLIEST_LOCAL, INVALID_CONFIG, LATEST_TIERED, OUT_OF_RANGE, TIERED, Bed, tiered
@@ -64,6 +66,25 @@ def without_a_tier(work: Path, _: Report) -> None:
         bed.check("t")
     with tiered(work / "other", "folder", settings={"ottla.tier.url": ""}) as bed:
         assert_refused(bed.try_create("t", ON), "Tiered Storage functionality is disabled")
+
+
+def node_with_another_folder(work: Path, _: Report) -> None:
+    """It uploads nothing that the others could not read, so nothing leaves the disks while it leads."""
+    with tiered(work, "folder", 3, starts=False) as bed:
+        odd, other = bed.nodes[1], work / "other"
+        other.mkdir()
+        odd.settings["ottla.tier.url"] = f"file://{other}"
+        bed.cluster.start()
+        bed.fill("t")
+        bed.lead("t", odd)
+        bed.write("t")
+        bed.await_said("must name the same place on every node")
+        bed.await_rounds()
+        assert bed.offset("t", EARLIEST_LOCAL) <= 2000 and not list(other.iterdir()) and bed.has("tier_fails")
+        assert bed.fetch("t", 0)["error_code"] != OUT_OF_RANGE
+        bed.lead("t", bed.nodes[2])
+        bed.await_tiered("t")
+        bed.check("t")
 
 
 def uploads_are_held_back(work: Path, _: Report) -> None:
@@ -151,7 +172,10 @@ def fetch_back(work: Path, _: Report) -> None:
             bed.lead("t", node)
             assert bed.offset("t", EARLIEST) == 0, f"node {node.number} lacks records"
             bed.check("t")
+        bed.cluster.stop()
+        for node in bed.nodes:
+            subprocess.run([os.environ["OTTLA_BIN"], "verify", node.data], check=True)
 
 
-CASES = [kafkas_rules, without_a_tier, uploads_are_held_back, copy_disable, delete_on_disable_off_on_and_off_again,
-         fetch_back]
+CASES = [kafkas_rules, without_a_tier, node_with_another_folder, uploads_are_held_back, copy_disable,
+         delete_on_disable_off_on_and_off_again, fetch_back]
