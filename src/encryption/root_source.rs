@@ -105,6 +105,7 @@ fn read_bounded(source: impl Read) -> io::Result<Vec<u8>> {
 }
 
 /// What a shell command prints. Its errors go to this process's standard error.
+#[allow(clippy::disallowed_methods, reason = "it waits for another process, which no Env simulates")]
 pub(crate) fn run(command: &str, timeout: Duration) -> io::Result<Vec<u8>> {
     let mut shell = Command::new("/bin/sh");
     shell.args(["-c", command]).stdin(Stdio::null()).stdout(Stdio::piped()).process_group(0);

@@ -99,11 +99,6 @@ impl Pack {
         self.state != PackState::Begun && self.live_bytes == 0
     }
 
-    /// The record that makes it, before its runs.
-    pub fn record(&self, id: PackId) -> TierRecord {
-        TierRecord::Pack { id, state: self.state, order: self.order, topics: self.topics, bytes: self.bytes }
-    }
-
     /// False if its object certainly has no run of the topic that the manifest does not name.
     pub fn may_hide(&self, topic: TopicId) -> bool {
         self.state != PackState::Committed || (self.live_bytes < self.bytes && self.topics & topic_bit(topic) != 0)

@@ -1,6 +1,6 @@
 //! The changes of the tier's manifest, and their bytes: a kind `u8`, then its fields. Pure.
 
-use super::entries::{PackId, PackState, RemoteId, RemoteKind, Run, TierKey, TierOwner};
+use super::entries::{Pack, PackId, PackState, RemoteId, RemoteKind, Run, TierKey, TierOwner};
 use crate::fields::{FieldReader, FieldWriter, MalformedMetadata};
 use ottla_base::ids::{Offset, TopicIdPartition, WallMillis};
 
@@ -139,6 +139,13 @@ impl TierRecord {
             10 => TierRecord::Remove { id: take_log(fields)? },
             _ => return Err(MalformedMetadata("an unknown change of the tier: written by a newer release")),
         })
+    }
+}
+
+impl Pack {
+    /// The record that makes it, before its runs.
+    pub fn record(&self, id: PackId) -> TierRecord {
+        TierRecord::Pack { id, state: self.state, order: self.order, topics: self.topics, bytes: self.bytes }
     }
 }
 
