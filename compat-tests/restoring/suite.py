@@ -2,6 +2,7 @@
 
 import json
 import os
+import re
 import shutil
 import subprocess
 import sys
@@ -35,13 +36,19 @@ PLANTED = b"planted-value"
 Record = tuple[int, int, Any, Any]
 
 
-def ottla(*arguments: object, code: int = 0, says: str = "") -> str:
+def ottla(*arguments: object, code: int | None = 0, says: str = "") -> str:
     """Runs the program, which must end with `code` and say `says`. Returns its standard output."""
     done = subprocess.run([os.environ["OTTLA_BIN"], *map(str, arguments)], stdin=subprocess.DEVNULL,
                           capture_output=True, text=True, timeout=LIMIT_S, check=False)
     said = done.stdout + done.stderr
-    assert done.returncode == code and says in said, f"{arguments[0]}: code {done.returncode}: {said}"
+    assert code in (None, done.returncode) and says in said, f"{arguments[0]}: code {done.returncode}: {said}"
     return done.stdout
+
+
+def is_accepted(*arguments: object) -> bool:
+    """True if the program ends with 0."""
+    command = [os.environ["OTTLA_BIN"], *map(str, arguments)]
+    return subprocess.run(command, capture_output=True, timeout=LIMIT_S, check=False).returncode == 0
 
 
 def settings_of(node: Any) -> list[str]:
@@ -215,12 +222,13 @@ def lose_everything(work: Path, settings: dict[str, str]) -> tuple[Any, ...]:
 
 def check_restored(cluster: Cluster, before: tuple[Any, ...]) -> None:
     """All is back, no transaction hangs, and the cluster takes new records."""
-    clients, (metadata, records) = Clients(cluster.bootstrap), before
+    brokers = [node for node in cluster.nodes if "broker" in node.settings["process.roles"]]
+    clients, (metadata, records) = Clients(",".join(node.bootstrap for node in brokers)), before
     names = [*records, "local", "__consumer_offsets", "__transaction_state"]
     until("all replicas are in sync",
           lambda: all(len(it.isrs) == len(it.replicas) for name in names for it in clients.partitions(name)))
     assert clients.metadata() == metadata
-    assert [len(it.replicas) for it in clients.partitions("events")] == [len(cluster.nodes)] * 2
+    assert [len(it.replicas) for it in clients.partitions("events")] == [len(brokers)] * 2
     assert {name: clients.read(name) for name in records} == records and clients.read("local") == []
     assert clients.committed("readers") == {("events", 0): 7, ("events", 1): 20, ("local", 0): 0}
     assert clients.committed("copiers") == {("events", 0): 22, ("events", 1): 3}
@@ -237,7 +245,9 @@ def check_restored(cluster: Cluster, before: tuple[Any, ...]) -> None:
     for topic in ("events", "table", "local"):
         until(f"{topic} has the new records", partial(has_new, topic))
     assert clients.read("events", "readers") == [it for it in clients.read("events") if it[0] == 0 and it[1] >= 7]
-    await_tier(cluster.nodes[0], {name: clients.ends(name) for name in ("events", "table")})
+    until("all controllers vote", lambda: len(cluster.voting) == len(re.findall(
+        r"^\d+ +(voter|leader) ", ottla("status", "--bootstrap-server", clients.bootstrap, code=None), re.MULTILINE)))
+    await_tier(brokers[0], {name: clients.ends(name) for name in ("events", "table")})
 
 
 def check_stopped(cluster: Cluster) -> None:
@@ -245,7 +255,7 @@ def check_stopped(cluster: Cluster) -> None:
     cluster.stop()
     for node in cluster.nodes:
         assert not node.panics, node.log_tail()
-        ottla("verify", node.data)
+        ottla("verify", *node.settings.get("log.dirs", str(node.data)).split(","), *settings_of(node))
 
 
 def three_nodes(work: Path, tier: dict[str, str]) -> None:
@@ -299,13 +309,66 @@ def encrypted_on_other_nodes(work: Path, _report: Report) -> None:
     ottla("restore-cluster", "--yes", "--brokers", "11,12", *settings_of(cluster.nodes[0]), "--override",
           f"ottla.encryption.root.key=file:{work}/other.key", code=1, says="needs the root key with the fingerprint")
     restore(cluster.nodes[0], "--yes", code=1, says="--brokers")
-    for node in cluster.nodes:
-        restore(node, "--yes", "--brokers", "11,12")
+    with ThreadPoolExecutor() as pool:
+        statements = pool.map(lambda node: restore(node, "--yes", "--json", "--brokers", "11,12"), cluster.nodes)
+        assert len(set(statements)) == 1
     assert not files_with(PLANTED, work) and not files_with(b"alice", work) and not files_with(b"copiers", work)
     with cluster:
         check_restored(cluster, before)
         check_stopped(cluster)
     assert not files_with(PLANTED, work)
+
+
+def separate_roles(work: Path, _report: Report) -> None:
+    """A dynamic quorum of one controller, and two brokers with two directories each. They fetch the tier back."""
+    settings = {**SETTINGS, **folder_tier(work)}
+    before = lose_everything(work, settings)
+    cluster = Cluster(work / "new", size=1, brokers=2, settings=settings)
+    cluster.dynamic = True
+    controller, *brokers = cluster.nodes
+    controller.settings["process.roles"] = "controller"
+    restore(brokers[0], "--yes", "--brokers", "2,3", code=1, says="Restore a controller first")
+    restore(controller, "--yes", code=1, says="node 1 is no broker")
+    restore(controller, "--yes", "--brokers", "2,3")
+    for node in brokers:
+        node.settings["log.dirs"] = f"{node.data},{node.data}-more"
+        restore(node)
+    with cluster:
+        check_restored(cluster, before)
+        clients = Clients(brokers[0].bootstrap)
+        records = clients.read("events")
+        change = ("configs", "set", "--topic", "events", "--bootstrap-server", clients.bootstrap)
+        ottla(*change, "ottla.tier.fetch.back=true")
+        until("the tier is fetched back", lambda: is_accepted(*change, "remote.storage.enable=false"))
+        assert clients.read("events") == records, "transactions without their markers stay as they ended"
+        cluster.stop()
+        cluster.start()
+        until("the records are the same after a restart", lambda: clients.read("events") == records)
+        check_stopped(cluster)
+
+
+def unfinished_erasure(work: Path, _report: Report) -> None:
+    """The restore point has an order that the copy in the tier lacks."""
+    broker = Broker(Target.from_env(), work, {**SETTINGS, **folder_tier(work)})
+    with broker:
+        clients = Clients(broker.bootstrap)
+        clients.create("table", 1, 1, COMPACTED)
+        send(clients.producer(), "table", 0, ["alice", "bob"])
+        await_tier(broker, {"table": [2]})
+        (packs,) = (work / "bucket").glob("*/packs")
+        packs.rename(work / "away")
+        packs.touch()
+        ottla("erase", "--topic", "table", "--key", "bob", "--timeout", 0, "--receipt", work / "receipt",
+              "--bootstrap-server", broker.bootstrap, code=3, says="the tier has not finished")
+        until("the order is in the bucket", lambda: json.loads(restore(broker, "--dry-run", "--json"))["orders"])
+    packs.unlink()
+    (work / "away").rename(packs)
+    shutil.rmtree(broker.data)
+    restore(broker, "--yes")
+    assert files_with(PLANTED + b"alice", broker.data) and not files_with(PLANTED + b"bob", broker.data)
+    with broker:
+        ottla("erase", "--order", 1, "--receipt", work / "receipt", "--bootstrap-server", broker.bootstrap)
+    assert not files_with(PLANTED + b"bob", work)
 
 
 def interrupted(work: Path, _report: Report) -> None:
@@ -362,6 +425,10 @@ def receipt(work: Path, _report: Report) -> None:
         ottla(*retire, "--yes")
         ottla("erase", "--order", 2, "--receipt", work / "secret.json", *at, says="erase 1 key from topic secret")
         assert [it[2] for it in clients.read("plain")] == [b"carol", b"dave"]
+        ottla("encryption", "rotate-root", *at, code=1, says="has not changed")
+        ottla("restore-topic", work / "backup", "--topic", "plain", "--as", "again", "--no-groups", "--key-ring",
+              broker.data / "key-ring", *at, *settings_of(broker))
+        assert clients.read("again") == clients.read("plain")
         assert "secret" in ottla("encryption", "status", *at) and "plain" in ottla("erase", "--list", *at)
     plain, secret = (("verify", "--receipt", work / f"{it}.json", *settings_of(broker)) for it in ("plain", "secret"))
     ottla(*plain, broker.data, says="proved")
@@ -381,5 +448,5 @@ def receipt(work: Path, _report: Report) -> None:
 
 
 if __name__ == "__main__":
-    CASES = (folder, s3, encrypted_on_other_nodes, interrupted, receipt)
+    CASES = (folder, s3, encrypted_on_other_nodes, separate_roles, unfinished_erasure, interrupted, receipt)
     sys.exit(run_cases({case.__name__: case for case in CASES}, {}))

@@ -7,14 +7,17 @@ use clap::{ArgGroup, Args, Subcommand};
 use serde_json::json;
 
 use super::erase::PRICE_OF_RETIRING;
-use super::orders::OrderArgs;
+use super::orders::{OrderArgs, exit_code};
 use super::output::{confirm, print_json, print_table, warn_of_silent};
 use super::streaming::run_stream;
 use super::{print_error, print_line};
 use ottla_client::KafkaClient;
 use ottla_facts::Gathered;
 use ottla_facts::orders::{NodeKeys, OrderAction, TopicEncryption};
+use ottla_tools::receipt::root_keys;
 
+const SAME_ROOT: &str = "the root key has not changed, so do not remove it. Put the new key first in the source of \
+    every node. A variable changes only with a restart; after that, add --restarted";
 const PRICE_OF_DELETED: &str = "No backup of a topic that has been deleted can be read afterwards.";
 
 /// Show how far topics are encrypted at rest, and rotate or retire their keys.
@@ -61,7 +64,11 @@ enum EncryptionVerb {
         deleted: bool,
     },
     /// Wrap all keys under a new root key. First put it before the old one in the source of every node
-    RotateRoot,
+    RotateRoot {
+        /// The nodes were restarted with the new key, so it is no mistake if the fingerprint stays
+        #[arg(long)]
+        restarted: bool,
+    },
 }
 
 impl EncryptionArgs {
@@ -74,7 +81,9 @@ impl EncryptionArgs {
                     return Ok(ExitCode::SUCCESS);
                 }
                 Some(EncryptionVerb::Rotate { topic }) => (OrderAction::Rotate, topic.as_str(), None),
-                Some(EncryptionVerb::RotateRoot) => (OrderAction::RotateRoot, "", None),
+                Some(EncryptionVerb::RotateRoot { restarted }) => {
+                    return self.rotate_root(&self.shared.connect(&env).await?, *restarted).await;
+                }
                 Some(EncryptionVerb::Retire { topic: Some(topic), .. }) => {
                     (OrderAction::Retire, topic.as_str(), Some(PRICE_OF_RETIRING))
                 }
@@ -87,8 +96,20 @@ impl EncryptionArgs {
                 let cluster = self.shared.client.cluster_name();
                 confirm(&format!("Retire the encryption keys of {whose} in {cluster}?"), self.shared.yes)?;
             }
-            self.shared.give(&client, action, topic, &[]).await
+            self.shared.give(&client, action, topic, &[]).await.map(exit_code)
         })
+    }
+
+    /// A node whose source was not changed reports the order too, with the old key.
+    async fn rotate_root(&self, client: &KafkaClient, is_restarted: bool) -> Result<ExitCode, String> {
+        let before = client.keys().await?.answers;
+        let receipt = self.shared.give(client, OrderAction::RotateRoot, "", &[]).await?;
+        let roots = root_keys(&receipt.order);
+        let is_same = before.iter().all(|(_, keys)| roots.contains(keys.root.as_str()));
+        if receipt.is_complete && is_same && !is_restarted {
+            return Err(SAME_ROOT.into());
+        }
+        Ok(exit_code(receipt))
     }
 
     async fn status(&self, client: &KafkaClient) -> Result<ExitCode, String> {

@@ -5,7 +5,7 @@ use std::process::ExitCode;
 
 use clap::{ArgGroup, Args};
 
-use super::orders::OrderArgs;
+use super::orders::{OrderArgs, exit_code};
 use super::output::{confirm, print_json, print_table};
 use super::streaming::run_stream;
 use super::{print_error, read_text};
@@ -82,14 +82,14 @@ impl EraseArgs {
             let keys = self.read_keys()?;
             let client = self.shared.connect(&env).await?;
             match (&self.topic, self.order) {
-                (Some(topic), _) => self.erase(&client, topic, &keys).await,
-                (None, Some(id)) => self.shared.follow(&client, id).await,
+                (Some(topic), _) => self.erase(&client, topic, &keys).await.map(exit_code),
+                (None, Some(id)) => self.shared.follow(&client, id).await.map(exit_code),
                 (None, None) => self.print_list(&client).await.map(|()| ExitCode::SUCCESS),
             }
         })
     }
 
-    async fn erase(&self, client: &KafkaClient, topic: &str, keys: &[Vec<u8>]) -> Result<ExitCode, String> {
+    async fn erase(&self, client: &KafkaClient, topic: &str, keys: &[Vec<u8>]) -> Result<Receipt, String> {
         if !self.retire_keys {
             return self.shared.give(client, OrderAction::Erase, topic, keys).await;
         }

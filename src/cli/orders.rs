@@ -68,7 +68,7 @@ impl OrderArgs {
         action: OrderAction,
         topic: &str,
         keys: &[Vec<u8>],
-    ) -> Result<ExitCode, String> {
+    ) -> Result<Receipt, String> {
         let given = client.give_order(action, topic, keys).await?;
         for SilentNode { node, why } in &given.unconfirmed {
             warn(&format!("node {node} has not confirmed the order: {why}"));
@@ -79,7 +79,7 @@ impl OrderArgs {
     }
 
     /// Waits for an order, prints its receipt and stores it.
-    pub(super) async fn follow(&self, client: &KafkaClient, id: u32) -> Result<ExitCode, String> {
+    pub(super) async fn follow(&self, client: &KafkaClient, id: u32) -> Result<Receipt, String> {
         let receipt = self.wait(client, id).await?;
         if self.json {
             print_json(&receipt);
@@ -96,7 +96,7 @@ impl OrderArgs {
             })?;
             print_error(&format!("The receipt is in {shown}."));
         }
-        Ok(if receipt.is_complete { ExitCode::SUCCESS } else { ExitCode::from(NOT_REACHED) })
+        Ok(receipt)
     }
 
     async fn wait(&self, client: &KafkaClient, id: u32) -> Result<Receipt, String> {
@@ -129,6 +129,11 @@ impl OrderArgs {
         let are_away = !order.awaited.is_empty() && order.awaited.iter().all(|(_, is_away)| *is_away);
         order.completed_ms.is_some() || (self.timeout.is_none() && are_away && !order.awaits_tier)
     }
+}
+
+/// The exit code of a command that ends with this receipt.
+pub(super) fn exit_code(receipt: Receipt) -> ExitCode {
+    if receipt.is_complete { ExitCode::SUCCESS } else { ExitCode::from(NOT_REACHED) }
 }
 
 /// The file is closed to others, because its hashes confirm a guess of a key.

@@ -10,7 +10,8 @@ use super::client::{ClientArgs, run_client};
 use super::offline_keys::{KeyRingArgs, LoadConfig};
 use super::progress::with_progress;
 use super::{print_error, print_line, refuse};
-use ottla_offline::TopicBackup;
+use ottla_client::KafkaClient;
+use ottla_offline::{ErasureClaim, TopicBackup};
 use ottla_tools::topic_restore::{RestoredTopic, TopicRestore};
 
 /// Bring one topic from backups into a running cluster, with its offsets and those of its groups.
@@ -70,6 +71,8 @@ impl RestoreTopic {
             };
             let restored = async {
                 let mut backup = TopicBackup::open_with_keys(&self.backups, &self.topic, !self.no_groups, &keys)?;
+                let client = KafkaClient::new(cluster.0.clone(), cluster.1.clone(), "ottla-cli");
+                leave_out_erased(&client, &mut backup).await?;
                 backup.settings.extend(self.settings.iter().cloned());
                 total_bytes.store(backup.logs.iter().map(|log| log.bytes).sum(), Ordering::Relaxed);
                 Ok((TopicRestore::new(cluster, &backup, self.name(), &done_bytes).run().await?, backup))
@@ -102,4 +105,20 @@ impl RestoreTopic {
         let count = refused_groups.len();
         refuse(&format!("restore-topic: {count} groups are not set: stop their members and run this again"), 1)
     }
+}
+
+/// The restored topic gets a new id, to which the cluster's orders do not apply.
+async fn leave_out_erased(client: &KafkaClient, backup: &mut TopicBackup) -> Result<(), String> {
+    let list = match client.orders(None).await {
+        Err(error) if error.lacks_facts() => return Ok(()),
+        answer => answer?,
+    };
+    let topic_id = backup.id.to_string();
+    for order in list.orders.iter().filter(|order| order.topic_id == topic_id && order.keys > 0) {
+        let (id, topic) = (order.id, &order.topic);
+        let hidden = |_| format!("order {id} has erased records of {topic}; to leave them out takes Delete on {topic}");
+        backup.erase(&ErasureClaim::new(&list.cluster_id, order).map_err(hidden)?);
+        backup.notes.push(format!("the records that order {id} has erased are left out"));
+    }
+    Ok(())
 }

@@ -13,6 +13,7 @@ use bytes::Bytes;
 
 use super::directory;
 use super::logs::open_batch;
+use super::proof::ErasureClaim;
 use ottla_base::ids::{BrokerId, Offset, PartitionIndex, ProducerId, TopicId, TopicIdPartition, internal_topics};
 use ottla_coordinator::GroupRecord;
 use ottla_encryption::{KeyRing, KeySettings};
@@ -112,12 +113,26 @@ impl TopicBackup {
             }
             groups.retain(|_, offsets| !offsets.is_empty());
         }
+        for log in &logs {
+            if let Some(tiered) = image.tier.tiered(log.id).filter(|tiered| tiered.start < log.offsets.start) {
+                let (partition, from, to) = (log.id.partition, tiered.start, log.offsets.start);
+                notes.push(format!("{name}-{partition}: offsets {from}..{to} were only in the tier, and are left out"));
+            }
+        }
         let replicas = topic.partitions.iter().map(|it| it.replicas.len().saturating_sub(it.adding.len()));
         let mut settings = (*image.settings.of(ResourceKind::Topic, name)).clone();
         if logs.iter().any(LogCopy::is_encrypted) {
             settings.entry("ottla.encrypt".into()).or_insert_with(|| "true".into());
         }
         Ok(TopicBackup { id: topic.id, replication_factor: replicas.max().unwrap_or(1), settings, logs, groups, notes })
+    }
+
+    /// Also leaves out what an order has erased that the backups may be too old to know.
+    pub fn erase(&mut self, claim: &ErasureClaim) {
+        for log in &mut self.logs {
+            let more = claim.erasures_of(log.id).into_iter().flat_map(|erasures| erasures.iter());
+            log.erasures = log.erasures.iter().chain(more).cloned().collect();
+        }
     }
 }
 

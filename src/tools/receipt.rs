@@ -2,6 +2,7 @@
 //!
 //! Invariants: it claims only what a node or the tier has reported. It holds hashes of record keys, never a key. Pure.
 
+use std::collections::BTreeSet;
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
@@ -18,7 +19,10 @@ const READABLE_BACKUPS: &str = "older backups, snapshots of disks, older version
 const OLD_RINGS: &str = "older copies of a key ring or of the tier's keys: they open older backups until you rotate \
                          the root key and destroy the old one";
 const PLAIN_BACKUPS: &str = "backups, snapshots and freed blocks from before the topic was encrypted";
-const OLD_ROOT: &str = "the old root key at its source: remove it there once no backup that you need depends on it";
+const OLD_ROOT: &str = "the old root key at its source: remove it only when this receipt also lists every node that is \
+                        only a controller, and no backup that you need depends on it";
+const OTHER_ROOTS: &str = "the root keys above differ, so keep the old one: put the new key first in the source of \
+                           every node, restart those that read it from a variable, and rotate again";
 
 /// A receipt, as its file has it.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -44,6 +48,9 @@ impl Receipt {
         let departed = |node| format!("node {node} left the cluster without carrying out the order: wipe its disks");
         let mut not_reached: Vec<String> = awaited.chain(order.departed.iter().map(departed)).collect();
         not_reached.extend(order.awaits_tier.then(|| "the tier has not finished".to_owned()));
+        if order.action == OrderAction::RotateRoot && root_keys(&order).len() > 1 {
+            not_reached.push(OTHER_ROOTS.to_owned());
+        }
         if not_reached.is_empty() && order.completed_ms.is_none() {
             not_reached.push("the controller has not completed the order".to_owned());
         }
@@ -57,6 +64,12 @@ impl Receipt {
         let out_of_reach = out_of_reach.iter().map(ToString::to_string).collect();
         Receipt { cluster_id, is_complete: not_reached.is_empty(), reached, not_reached, out_of_reach, order }
     }
+}
+
+/// The fingerprints of the root keys that the nodes and the tier have reported.
+pub fn root_keys(order: &OrderFacts) -> BTreeSet<&str> {
+    let work = order.nodes.iter().map(|(_, work)| work).chain(&order.tier);
+    work.map(|work| work.root.as_str()).filter(|root| !root.is_empty()).collect()
 }
 
 /// What an order asks for: `erase 2 keys from topic orders`.

@@ -190,6 +190,10 @@ fn joined(
         Some(_) if has_brokers => None,
         _ => open.doubt(node, &choices.brokers, now_ms),
     };
+    // A dry run is also how one asks a cluster that runs what a loss would cost.
+    if doubt.is_some() && choices.is_dry_run && choices.generation.is_none() {
+        return Ok(None);
+    }
     doubt.map_or(Ok(Some(open)), |why| {
         Err(format!(
             "the restore of generation {generation} is not finished, but {why}. Nothing was changed. --generation \
@@ -206,13 +210,18 @@ fn new_plan(
     begun_ms: i64,
 ) -> Result<RestorePlan, String> {
     let (node, config) = (transfer.node(), transfer.config);
+    let (old, may_be_whole) = (old_brokers(image), config.is_alone() && config.has_role("broker"));
     let brokers = match choices.brokers.is_empty() {
-        _ if config.is_alone() && choices.brokers.iter().any(|id| *id != node) => {
-            return Err("--brokers names others, but the settings make this node a cluster of its own".into());
-        }
-        true if config.is_alone() => BTreeSet::from([node]),
-        true => old_brokers(image),
         false => choices.brokers.clone(),
+        true if !may_be_whole => old,
+        true if old.len() <= 1 => BTreeSet::from([node]),
+        true => {
+            return Err(format!(
+                "the lost cluster had the brokers {}, and the settings name no other node. Name the brokers of the new \
+                 one: --brokers {node} if this is the only one",
+                id_list(&old)
+            ));
+        }
     };
     let named = config.voters().into_iter().chain(config.initial_controllers()).map(|(id, ..)| BrokerId(id));
     let controllers: Vec<BrokerId> = config.has_role("controller").then_some(node).into_iter().chain(named).collect();

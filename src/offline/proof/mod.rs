@@ -69,10 +69,14 @@ impl ErasureClaim {
         read().ok_or_else(|| "it is damaged: its topic, salt, hashes or ends cannot be read".into())
     }
 
+    /// What the order removes from a partition.
+    pub(crate) fn erasures_of(&self, id: TopicIdPartition) -> Option<&Erasures> {
+        self.erasures.get(usize::try_from(id.partition).ok().filter(|_| id.topic == self.topic)?)
+    }
+
     /// How many erased records a plain batch of a partition holds.
     fn count_in(&self, id: TopicIdPartition, batch: &Bytes) -> Result<u64, String> {
-        let erasures = usize::try_from(id.partition).ok().and_then(|index| self.erasures.get(index));
-        erasures.map_or(Ok(0), |erasures| count(erasures, batch))
+        self.erasures_of(id).map_or(Ok(0), |erasures| count(erasures, batch))
     }
 }
 
