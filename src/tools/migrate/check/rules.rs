@@ -68,7 +68,8 @@ rules! {
         "Leave these settings out at the target. ACLs, quotas and /metrics may replace what the classes do.";
     TIERED Task "tiered-storage" "Tiered storage is on, and Ottla has a tier of its own: it does not read Kafka's",
         "The mirror copies the remote tier through the brokers: add it to the size and the time, which count only \
-         their disks. Set ottla.tier.url, and remote.storage.enable on the copies.";
+         their disks. Ottla's disks must hold all of it: a copy is uploaded only after its mirror has stopped, with \
+         ottla.tier.url and remote.storage.enable.";
     BROKER_SETTINGS Task "broker-settings" "Settings of brokers do not move, and the target may have other values",
         "Put those that you want to keep into the target's server.properties.";
     REFUSED_VALUE Task "refused-value" "Ottla refuses these values, so its own defaults would hold",
