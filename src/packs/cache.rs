@@ -72,6 +72,9 @@ pub enum TierRead {
 /// A run by its pack and position, and its head or one of its blocks.
 type PartId = (PackId, u32, Option<usize>);
 
+/// The head of a run, and the index and the batches of one of its blocks.
+type CachedBlock = (Arc<RunHead>, usize, Arc<[Bytes]>);
+
 #[derive(Clone)]
 enum PartState {
     Loading,
@@ -200,13 +203,8 @@ impl RunCache {
 }
 
 impl CacheVisit<'_> {
-    /// The head of a run, and the index and the batches of its block with `offset`; else what the reader is told.
-    fn block_at(
-        &mut self,
-        run: &Run,
-        offset: Offset,
-        streak: &mut u8,
-    ) -> Result<(Arc<RunHead>, usize, Arc<[Bytes]>), TierRead> {
+    /// The block of a run with `offset`; else what the reader is told.
+    fn block_at(&mut self, run: &Run, offset: Offset, streak: &mut u8) -> Result<CachedBlock, TierRead> {
         let PartState::Head(head) = self.touch(run, None, streak)? else { return Err(TierRead::Pending) };
         self.parts.spend((run.pack, run.position, None));
         let index = head.blocks.partition_point(|block| block.to <= offset);

@@ -143,7 +143,10 @@ impl Partition {
                         best.map_or(0, |it| it.timestamp.saturating_add(i64::from(it.offset < run.from)))
                     }
                 };
-                while run.max_timestamp >= least {
+                if run.max_timestamp < least {
+                    continue;
+                }
+                loop {
                     let outcome = self.search_run(access.tier.packs(), run, remote.start, (target, least)).await;
                     let failure = outcome.as_ref().err().map(TierError::to_string);
                     access.tier.meters().note(TierWork::Fetch, self.env.wall_ms(), failure);
