@@ -57,6 +57,8 @@ pub enum StoreChange {
 #[derive(Clone, Debug)]
 pub struct SimulatedStore(Arc<Mutex<StoreState>>);
 
+type StoreAnswer = oneshot::Sender<Result<Objects>>;
+
 #[derive(Debug)]
 struct StoreState {
     rng: ChaCha12Rng,
@@ -64,8 +66,8 @@ struct StoreState {
     now_ms: u64,
     objects: BTreeMap<Path, Bytes>,
     /// By the time at which they are carried out, and their number.
-    under_way: BTreeMap<(u64, u64), (Operation, Option<oneshot::Sender<Result<Objects>>>)>,
-    unanswered: Vec<oneshot::Sender<Result<Objects>>>,
+    under_way: BTreeMap<(u64, u64), (Operation, Option<StoreAnswer>)>,
+    unanswered: Vec<StoreAnswer>,
     requests: u64,
 }
 
@@ -147,7 +149,7 @@ impl SimulatedStore {
 
 impl StoreState {
     /// Draws the fate of a request.
-    fn accept(&mut self, operation: Operation, sender: oneshot::Sender<Result<Objects>>) {
+    fn accept(&mut self, operation: Operation, sender: StoreAnswer) {
         let (soon, late) = (self.rng.random_range(0..40), self.rng.random_range(500..LATE_MS_MAX));
         let is_pack = matches!(&operation, Operation::Put { path, .. } if path.to_string().contains("/packs/"));
         let (effect_ms, failure_ms) = match (self.mood, self.rng.random_range(0..6)) {

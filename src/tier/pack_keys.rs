@@ -3,6 +3,7 @@
 //! Invariant: a run of an encrypted topic is never written plain. Without its key it is not written.
 
 use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
 
 use crate::tier_parts::TierParts;
 use ottla_base::ids::TopicId;
@@ -54,10 +55,10 @@ impl PackKeys {
         if let Some(id) = self.known.get(&wanted) {
             return keys.get(*id).await.map(Some);
         }
-        if !self.made.contains_key(&wanted) {
-            self.made.insert(wanted, keys.create().await?);
-        }
-        Ok(self.made.get(&wanted).cloned())
+        Ok(Some(match self.made.entry(wanted) {
+            Entry::Occupied(made) => made.get().clone(),
+            Entry::Vacant(place) => place.insert(keys.create().await?).clone(),
+        }))
     }
 
     /// The keys that the manifest has to learn of.

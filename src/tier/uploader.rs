@@ -36,6 +36,9 @@ struct UploadJob {
     bytes_left: u64,
 }
 
+/// An upload, with its partition if nothing more of that was due.
+type PackedUpload = (Upload, Option<Arc<Partition>>);
+
 /// What the uploader remembers between rounds.
 #[derive(Default)]
 pub struct Uploader {
@@ -151,7 +154,7 @@ impl Uploader {
         parts: &TierParts,
         image: &ClusterImage,
         jobs: &mut VecDeque<UploadJob>,
-    ) -> (PackWriter, Vec<(Upload, Option<Arc<Partition>>)>) {
+    ) -> (PackWriter, Vec<PackedUpload>) {
         let (mut pack, mut uploads) = (PackWriter::new(parts.env.random_uuid()), Vec::new());
         while let Some(mut job) = jobs.pop_front_if(|_| pack.room() > 0) {
             let (id, leader_epoch, opens) = (job.partition.id(), job.range.leader_epoch, job.opens);
@@ -242,7 +245,7 @@ fn plan_copy(
     let (id, settings) = (partition.id(), partition.settings());
     let [copy, draft] = [RemoteKind::Copy, RemoteKind::Draft].map(|kind| image.tier.log((kind, id)));
     let is_own = internal_topics::is_internal(partition.topic())
-        || &**partition.topic() == parts.config.load().broker().ottla_registry_topic;
+        || **partition.topic() == *parts.config.load().broker().ottla_registry_topic;
     let is_copied =
         is_own || (settings.cleanup_policy.compact && parts.config.load().broker().ottla_tier_copy_compacted);
     let steps = if is_copied {
@@ -275,11 +278,7 @@ async fn change_logs(parts: &TierParts, changes: Vec<(RemoteId, LeaderEpoch, Log
     Ok(())
 }
 
-/// Commits a pack. Each upload comes with its partition if nothing more of that was due.
-async fn commit(
-    parts: &TierParts,
-    (shipment, uploads): (Shipment, Vec<(Upload, Option<Arc<Partition>>)>),
-) -> Result<(), TierError> {
+async fn commit(parts: &TierParts, (shipment, uploads): (Shipment, Vec<PackedUpload>)) -> Result<(), TierError> {
     let outcome = shipment.commit(parts, uploads.iter().map(|(upload, _)| upload.clone()).collect(), Vec::new()).await;
     for (index, (upload, finished)) in uploads.iter().enumerate() {
         let bytes = upload.runs.iter().map(|run| u64::from(run.bytes)).sum();

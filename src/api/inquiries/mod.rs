@@ -73,7 +73,7 @@ pub(crate) fn handle(ctx: Context, body: Bytes) -> DispatchOutcome {
     let env = ctx.services.env.clone();
     let answering = async move {
         let answer = match split_question(&body).filter(|_| body.len() <= QUESTION_BYTES_MAX) {
-            Some((name, json)) => timed(ctx.spent.as_deref(), route(&ctx, name, json)).await,
+            Some((name, json)) => timed(ctx.spent.as_deref(), Box::pin(route(&ctx, name, json))).await,
             None => Err(ApiError::new(ErrorCode::InvalidRequest, "the question is malformed or too large")),
         };
         let (error_code, rest) = match answer {
