@@ -106,6 +106,21 @@ def tier_with_retired_keys(work: Path, _: Report) -> None:
     tiered(work, "--retire-keys")
 
 
+def tier_given_up(work: Path, _: Report) -> None:
+    """Without ottla.tier.url an order still ends, and its receipt names the old bucket as not reached."""
+    (bucket := work / "bucket").mkdir()
+    with Broker(Target.from_env(), work, {**QUIET, **EAGER_TIER, "ottla.tier.url": f"file://{bucket}"}) as broker:
+        site = Site(work, broker.bootstrap)
+        site.create("t")
+        send(site.producer(), "t", 20)
+        until("the tier is used", lambda: list(bucket.rglob("restore/*")))
+        broker.stop()
+        del broker.settings["ottla.tier.url"]
+        broker.start()
+        site.run("erase", "--topic", "t", "--key", KEY.decode(), code=3, says="delete its prefix")
+        assert site.order("erase", "--order", 1, code=3)["completed_ms"] and not holders(PLANTED, broker.data)
+
+
 def moved(work: Path, _: Report) -> None:
     """A replica that has left a node, and one that has just been made, leave nothing either."""
     with Cluster(work, 1, {**QUIET, "min.insync.replicas": "1"}, brokers=1) as cluster:
@@ -192,4 +207,5 @@ def deleted_topic(work: Path, _: Report) -> None:
         assert len(site.read("other")) == 20
 
 
-CASES = [retired_keys, tier_without_encryption, tier_with_retired_keys, moved, under_load, new_root_key, deleted_topic]
+CASES = [retired_keys, tier_without_encryption, tier_with_retired_keys, tier_given_up, moved, under_load, new_root_key,
+         deleted_topic]

@@ -10,7 +10,8 @@ use tokio::time::Instant;
 use crate::FAILED_PAUSE;
 use crate::passes::Passes;
 use ottla_base::env::Env;
-use ottla_base::ids::TopicId;
+use ottla_base::ids::{KafkaUuid, TopicId};
+use ottla_config::Config;
 use ottla_encryption::KeyError;
 use ottla_metadata::{ClusterImage, Metadata, Order, OrderKind, OrderState, OrderWork, awaited_by};
 use ottla_partitions::Partitions;
@@ -19,24 +20,39 @@ pub(crate) struct Duties {
     env: Env,
     metadata: Metadata,
     is_broker: bool,
+    has_tier: bool,
     partitions: Partitions,
     /// The newest order that was looked at.
     seen: u32,
     /// The orders that this node has to carry out, and those that it has yet to report.
     owed: BTreeSet<u32>,
     done: BTreeMap<u32, OrderWork>,
+    /// An order for which this broker has yet to report that there is no tier any more.
+    given_up: Option<u32>,
     /// After a failure, when to try again.
     retry_at: Instant,
 }
 
 impl Duties {
-    pub(crate) fn new(env: &Env, metadata: Metadata, is_broker: bool, partitions: &Partitions) -> Duties {
+    pub(crate) fn new(env: &Env, metadata: Metadata, config: &Config, partitions: &Partitions) -> Duties {
+        let (is_broker, has_tier) = (config.has_role("broker"), config.has_tier());
         let (partitions, retry_at, (owed, done)) = (partitions.clone(), env.now(), Default::default());
-        Duties { env: env.clone(), metadata, is_broker, partitions, seen: 0, owed, done, retry_at }
+        Duties {
+            env: env.clone(),
+            metadata,
+            is_broker,
+            has_tier,
+            partitions,
+            seen: 0,
+            owed,
+            done,
+            given_up: None,
+            retry_at,
+        }
     }
 
     pub(crate) fn is_idle(&self) -> bool {
-        self.owed.is_empty() && self.done.is_empty()
+        self.owed.is_empty() && self.done.is_empty() && self.given_up.is_none()
     }
 
     /// Does all that the passes so far allow. `image` is in effect.
@@ -52,6 +68,7 @@ impl Duties {
             self.retry_at = self.env.now() + FAILED_PAUSE;
         }
         self.report(image).await;
+        self.give_up_tier(image).await;
     }
 
     /// A broker that had left the cluster reports what was completed without it. A controller has only a key ring.
@@ -78,7 +95,7 @@ impl Duties {
         // An order that fails holds up no other.
         let mut outcome = Ok(());
         for (order, work) in ready {
-            match self.change_keys(image, order).await {
+            match self.change_keys(order).await {
                 Ok(keys_destroyed) => {
                     let root = self.partitions.key_ring().map(|ring| ring.note().root).unwrap_or_default();
                     self.owed.remove(&order.id);
@@ -127,7 +144,7 @@ impl Duties {
     }
 
     /// Returns the ids of the keys that are destroyed.
-    async fn change_keys(&self, image: &ClusterImage, order: &Order) -> Result<Vec<u64>, KeyError> {
+    async fn change_keys(&self, order: &Order) -> Result<Vec<u64>, KeyError> {
         let Some(ring) = self.partitions.key_ring().cloned() else { return Ok(Vec::new()) };
         let retired = match order.kind {
             OrderKind::Erase | OrderKind::Rotate => return Ok(Vec::new()),
@@ -137,7 +154,8 @@ impl Duties {
             }
             OrderKind::EraseAndRetire | OrderKind::Retire => vec![(order.topic, order.id)],
             OrderKind::RetireDeleted => {
-                let deleted = ring.topics().into_iter().filter(|topic| image.topics.was_deleted(*topic));
+                let deleted =
+                    ring.topics().into_iter().filter(|&KafkaUuid(id)| order.hashes.binary_search(&id).is_ok());
                 deleted.map(|topic| (topic, u32::MAX)).collect()
             }
         };
@@ -145,6 +163,18 @@ impl Duties {
             retired.into_iter().map(|(topic, below)| ring.retire(topic, below)).collect()
         };
         self.env.blocking(retire).await.map(|ids| ids.concat())
+    }
+
+    /// The manifest outlives `ottla.tier.url`. The broker that would keep the tier then reports that none does.
+    async fn give_up_tier(&mut self, image: &ClusterImage) {
+        let keeper = || image.brokers.iter().map(|broker| broker.id).find(|id| image.brokers.is_active(*id));
+        let is_due = !self.has_tier && image.tier.is_used() && keeper() == Some(self.partitions.node());
+        self.given_up = image.orders.open_in_tier().next().filter(|_| is_due).map(|state| state.order.id);
+        let Some(order) = self.given_up else { return };
+        let work = OrderWork { is_given_up: true, ..OrderWork::default() };
+        if let Err(error) = self.metadata.report_order_of_tier(order, work).await {
+            tracing::debug!(order, ?error, "cannot report an order to the controller, retrying");
+        }
     }
 
     async fn report(&mut self, image: &ClusterImage) {

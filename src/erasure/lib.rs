@@ -38,9 +38,8 @@ impl Eraser {
     /// Runs for as long as the node does.
     pub async fn run(self) {
         let Eraser { env, config, metadata, partitions } = self;
-        let is_broker = config.load().has_role("broker");
         let (mut images, mut passes) = (metadata.watch(), Passes::new(&env, &config, &partitions));
-        let mut duties = Duties::new(&env, metadata, is_broker, &partitions);
+        let mut duties = Duties::new(&env, metadata, &config.load(), &partitions);
         loop {
             let image = images.borrow_and_update().clone();
             partitions.reconciled_to(image.index.next_offset).await;

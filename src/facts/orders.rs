@@ -112,6 +112,8 @@ pub struct OrderWork {
     pub places: u64,
     /// The ids of the keys that were destroyed.
     pub keys_destroyed: Vec<u64>,
+    /// Of the tier: `ottla.tier.url` is no longer set, so nothing was done there.
+    pub is_given_up: bool,
     /// The fingerprint of the current root key; empty without one.
     pub root: String,
 }

@@ -25,7 +25,7 @@ pub enum OrderKind {
     Retire,
     /// Read the source of the root key again, and wrap all keys under the first that it gives. It has no topic.
     RotateRoot,
-    /// Destroy the keys of all deleted topics. It has no topic.
+    /// Destroy the keys of the topics that were deleted before it was given. It has no topic.
     RetireDeleted,
 }
 
@@ -61,7 +61,7 @@ pub struct Order {
     /// Zero if the order has none.
     pub topic: TopicId,
     pub topic_name: String,
-    /// Of the record keys to erase, ascending.
+    /// Of the record keys to erase, ascending. For `RetireDeleted`, the ids of the topics instead.
     pub hashes: Arc<[u128]>,
     /// For an erasure, the log end and the leader epoch of each partition when it was given.
     pub ends: Vec<(Offset, LeaderEpoch)>,
@@ -78,6 +78,8 @@ pub struct OrderReport {
     pub places: u64,
     /// The ids of the keys that were destroyed.
     pub keys_destroyed: Vec<u64>,
+    /// Of the tier: `ottla.tier.url` is no longer set, so nothing was done there.
+    pub is_given_up: bool,
     /// The fingerprint of the current root key; empty without one.
     pub root: String,
 }
@@ -269,6 +271,7 @@ impl OrderChange {
                 out.u64(report.places);
                 out.list(report.keys_destroyed.iter(), |out, key| out.u64(*key));
                 out.str(&report.root);
+                out.bool(report.is_given_up);
             }
             OrderChange::Completed { id, at_ms } => {
                 out.u8(2);
@@ -290,6 +293,7 @@ impl OrderChange {
                     places: body.u64()?,
                     keys_destroyed: body.list(8, FieldReader::u64)?,
                     root: body.string()?,
+                    is_given_up: body.bool()?,
                 },
             },
             2 => OrderChange::Completed { id: body.u32()?, at_ms: body.i64()? },

@@ -194,7 +194,7 @@ impl Topics {
     }
 
     /// The ids of the newest deletions, oldest first.
-    pub(super) fn deletions(&self) -> impl Iterator<Item = TopicId> {
+    pub fn deletions(&self) -> impl Iterator<Item = TopicId> {
         self.deletions.iter().copied()
     }
 }

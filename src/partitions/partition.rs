@@ -116,7 +116,7 @@ struct Core {
 enum RewriteStage {
     Idle,
     Reading,
-    /// A truncation would count the bytes of the batches that this step replaces.
+    /// A truncation would count the batches that this step replaces, and a move would copy them.
     Writing,
 }
 

@@ -18,6 +18,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use arc_swap::ArcSwap;
 
@@ -163,7 +164,7 @@ impl Reconciler {
                 let id = TopicIdPartition { topic: topic.id, partition: index as i32 };
                 wanted.insert(id);
                 let partition = self.host(id, &topic.name, registration, &settings);
-                partition.follow_orders(&image.orders);
+                partition.follow_orders(&image.orders, mirrored.as_ref().is_some_and(|it| it.is_closed()));
                 partition.follow_manifest(image);
                 self.give_role(
                     partition,
@@ -398,7 +399,7 @@ impl Reconciler {
 
     /// Deletes the unhosted logs that are obsolete according to the metadata, and reports the others.
     fn delete_obsolete_logs(&mut self, image: &ClusterImage) {
-        let before = self.found.len();
+        let before = self.partitions.log_dirs().unclaimed.load(Ordering::Relaxed);
         let (obsolete, unclaimed) = unclaimed::split_obsolete(std::mem::take(&mut self.found), image);
         self.found = unclaimed;
         for logs in obsolete.into_values() {
@@ -541,6 +542,18 @@ mod tests {
         let events = reconciler.reconcile(&led);
         assert!(matches!(events[..], [PartitionEvent::Following(_, 1)]));
         assert_eq!(home(&reconciler), Some(KafkaUuid(1000)));
+    }
+
+    #[tokio::test]
+    async fn a_log_is_unclaimed_only_until_its_topic_is_back() {
+        let mut reconciler = reconciler(&Env::real());
+        let without = ClusterImage::default().replay(&[this_broker()]);
+        let with = without.replay(&topic(5));
+        let unclaimed = [&with, &without, &with].map(|image| {
+            reconciler.reconcile(image);
+            reconciler.partitions.log_dirs().has_unclaimed(KafkaUuid(5))
+        });
+        assert_eq!(unclaimed, [false, true, false]);
     }
 
     #[tokio::test]

@@ -23,6 +23,7 @@ const OLD_ROOT: &str = "the old root key at its source: remove it only when this
                         only a controller, and no backup that you need depends on it";
 const OTHER_ROOTS: &str = "the root keys above differ, so keep the old one: put the new key first in the source of \
                            every node, restart those that read it from a variable, and rotate again";
+const OLD_TIER: &str = "the bucket that this cluster once used, since ottla.tier.url is not set: delete its prefix";
 
 /// A receipt, as its file has it.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -40,7 +41,11 @@ pub struct Receipt {
 impl Receipt {
     pub fn new(cluster_id: String, order: OrderFacts) -> Receipt {
         let of_nodes = order.nodes.iter().map(|(node, work)| done(&order, &format!("node {node}"), work, "log"));
-        let reached = of_nodes.chain(order.tier.iter().map(|work| done(&order, "the tier", work, "pack"))).collect();
+        let reached = of_nodes
+            .chain(
+                order.tier.iter().filter(|work| !work.is_given_up).map(|work| done(&order, "the tier", work, "pack")),
+            )
+            .collect();
         let awaited = order.awaited.iter().map(|(node, is_away)| match is_away {
             true => format!("node {node} is away: it carries out the order when it returns"),
             false => format!("node {node} has not finished"),
@@ -51,6 +56,8 @@ impl Receipt {
         if order.action == OrderAction::RotateRoot && root_keys(&order).len() > 1 {
             not_reached.push(OTHER_ROOTS.to_owned());
         }
+        let is_given_up = order.action != OrderAction::Rotate && order.tier.as_ref().is_some_and(|it| it.is_given_up);
+        not_reached.extend(is_given_up.then(|| OLD_TIER.to_owned()));
         if not_reached.is_empty() && order.completed_ms.is_none() {
             not_reached.push("the controller has not completed the order".to_owned());
         }

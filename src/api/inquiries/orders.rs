@@ -132,7 +132,7 @@ fn facts_of(ctx: &Context, image: &ClusterImage, state: &OrderState) -> OrderFac
         given_ms: order.given_ms,
         topic: order.topic_name.clone(),
         topic_id: if order.topic.is_zero() { String::new() } else { order.topic.to_string() },
-        keys: order.hashes.len(),
+        keys: if order.kind.erases() { order.hashes.len() } else { 0 },
         salt: if shows_hashes { to_hex(order.salt) } else { String::new() },
         hashes: order.hashes.iter().filter(|_| shows_hashes).copied().map(to_hex).collect(),
         ends: (0..).zip(&order.ends).map(|(partition, &(end, epoch))| OrderedEnd { partition, end, epoch }).collect(),
@@ -146,8 +146,8 @@ fn facts_of(ctx: &Context, image: &ClusterImage, state: &OrderState) -> OrderFac
 }
 
 fn work_of(report: &OrderReport) -> OrderWork {
-    let OrderReport { at_ms, records_removed, places, keys_destroyed, root } = report.clone();
-    OrderWork { at_ms, records_removed, places, keys_destroyed, root }
+    let OrderReport { at_ms, records_removed, places, keys_destroyed, is_given_up, root } = report.clone();
+    OrderWork { at_ms, records_removed, places, keys_destroyed, is_given_up, root }
 }
 
 pub(super) async fn keys(ctx: &Context, _: KeysInquiry) -> Result<NodeKeys, ApiError> {

@@ -54,12 +54,12 @@ impl ControllerRequest for ChangeOrders {
         match self.request {
             OrderRequest::Give(order) => give(round, order, self.now_ms),
             OrderRequest::Report { id, node, work } => {
-                let OrderWork { records_removed, places, keys_destroyed, root, .. } = work;
+                let OrderWork { records_removed, places, keys_destroyed, is_given_up, root, .. } = work;
                 report(
                     round,
                     id,
                     node,
-                    OrderReport { at_ms: self.now_ms, records_removed, places, keys_destroyed, root },
+                    OrderReport { at_ms: self.now_ms, records_removed, places, keys_destroyed, is_given_up, root },
                 )
             }
         }
@@ -86,9 +86,13 @@ fn give(round: &mut Round, order: NewOrder, given_ms: WallMillis) -> Result<u32,
         OrderAction::RotateRoot => OrderKind::RotateRoot,
         OrderAction::RetireDeleted => OrderKind::RetireDeleted,
     };
+    if kind == OrderKind::RetireDeleted {
+        // A broker may carry it out weeks later, and must spare what was deleted since.
+        hashes = image.topics.deletions().map(|id| id.0).collect();
+    }
     hashes.sort_unstable();
     hashes.dedup();
-    let is_same = |it: &Order| it.salt == salt && it.kind == kind && *it.hashes == *hashes;
+    let is_same = |it: &Order| it.salt == salt && it.kind == kind && (!kind.erases() || *it.hashes == *hashes);
     if let Some(known) = image.orders.of_topic(topic).rfind(|state| is_same(&state.order)) {
         return Ok(known.order.id);
     }

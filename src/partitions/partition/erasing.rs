@@ -29,14 +29,16 @@ pub enum RewriteTurn {
 
 impl Partition {
     /// Takes the orders of the topic into effect, after its key. Queues the log if it needs a pass or a purge.
-    pub(crate) fn follow_orders(&self, orders: &Orders) {
+    /// A mirror filters its appends for ever, since its source keeps the records.
+    pub(crate) fn follow_orders(&self, orders: &Orders, is_mirror: bool) {
         let core = &mut *self.core.lock();
         let Some(log) = core.log.as_mut() else { return };
         let goal = goal_of(log, orders);
         // A refused write means a failed directory, which the engine has reported.
         let _ = log.aim_at(goal);
         let progress = log.rewritten();
-        let is_needed = |state: &&OrderState| state.completed_ms.is_none() || state.order.id > progress.reached.order;
+        let is_needed =
+            |state: &&OrderState| is_mirror || state.completed_ms.is_none() || state.order.id > progress.reached.order;
         let needed = orders.of_topic(self.id.topic).filter(is_needed);
         core.erasures = needed.filter_map(|state| state.order.erasure(self.id.partition)).collect();
         if !progress.has_reached(goal) || progress.is_wholly_encrypted != goal.is_encrypted {

@@ -74,11 +74,12 @@ impl Partition {
     /// Returns the new log end.
     pub fn append_mirrored(self: &Arc<Self>, at: &FetchPosition, sent: Bytes) -> Result<Offset, FollowerError> {
         let newest = if sabotage::on(sabotage::MirrorEpochBehind) { LeaderEpoch::MAX } else { at.epoch - 1 };
-        let batches = FollowerBatches::check(sent, newest)?;
+        let erasures = self.core.lock().erasures.clone();
+        let batches = FollowerBatches::check(sent, newest)?.without(&erasures)?;
         let (Some(end), bytes) = (batches.end(), batches.bytes()) else { return Ok(at.from) };
         let (now_ms, chunk_ms_max) = (self.env.wall_ms(), chunk_span(&self.settings.load()));
         let core = &mut *self.core.lock();
-        let is_there = |now: FetchPosition| (now.epoch, now.from) == (at.epoch, at.from);
+        let is_there = |now: FetchPosition| (now.epoch, now.from) == (at.epoch, at.from) && core.erasures == erasures;
         let log = core.mirror_position().is_some_and(is_there).then_some(core.log.as_mut()).flatten();
         let log = log.ok_or(FollowerError::Outdated)?;
         let (partition, directory) = (self.clone(), log.directory());

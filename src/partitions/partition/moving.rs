@@ -19,7 +19,7 @@ use tokio::sync::Semaphore;
 use super::disk_write::DiskWrite;
 use super::log_move::LogMove;
 use super::topic_settings::chunk_span;
-use super::{Core, Partition};
+use super::{Core, Partition, RewriteStage};
 use crate::replication::ReplicationContext;
 use ottla_base::env::Env;
 use ottla_base::error::ErrorCode;
@@ -216,6 +216,10 @@ impl Partition {
 
     fn next_move_step(&self) -> Result<MoveStep, String> {
         let mut core = self.core.lock();
+        if core.rewriting == RewriteStage::Writing {
+            // The disk still has the batches that the log's progress calls replaced.
+            return Ok(MoveStep::Nothing(MoveProgress::Waiting));
+        }
         let Core { log, moving, durable_end, log_version, truncations_under_way, .. } = &mut *core;
         let (Some(log), Some(future)) = (log.as_mut().filter(|log| !log.is_offline()), moving.future.as_mut()) else {
             moving.has_mover = false;

@@ -73,3 +73,15 @@ fn an_order_waits_for_every_broker_until_it_has_left() {
     assert_eq!((image.orders.by_id(1).unwrap().completed_ms, image.orders.open().count()), (Some(9), 0));
     assert_eq!(image.orders.changed_since(&before.orders).collect::<Vec<_>>(), [TOPIC]);
 }
+
+#[test]
+fn retiring_deleted_topics_names_those_that_are_deleted_by_then() {
+    let image = &mut cluster().replay(&[MetadataRecord::RemoveTopic { id: TOPIC }]);
+    let order =
+        NewOrder { action: OrderAction::RetireDeleted, salt: 1, topic: 0, hashes: Vec::new(), ends: Vec::new() };
+    assert_eq!(decide(image, OrderRequest::Give(order.clone())), Ok(1));
+    let id = KafkaUuid(6);
+    image.absorb(&[MetadataRecord::Topic { id, name: "later".into() }, MetadataRecord::RemoveTopic { id }]);
+    assert_eq!(decide(image, OrderRequest::Give(order)), Ok(1));
+    assert_eq!(*image.orders.by_id(1).unwrap().order.hashes, [TOPIC.0]);
+}

@@ -1,13 +1,18 @@
 //! Erased records on leaders and followers: before, during and after the pass.
 
 use bytes::Bytes;
+use tokio::sync::Semaphore;
 
 use super::*;
 use crate::partition::appending::{Acks, Origin};
+use crate::partition::mirroring::MirrorStanding;
+use crate::partition::moving::MoveProgress;
 use crate::partition::reading::Isolation;
-use crate::test_cluster::{ID, TestCluster, read_request};
-use ottla_metadata::{ClusterImage, MetadataRecord, Order, OrderChange, OrderKind};
+use crate::test_cluster::{ID, TestCluster, data_dir, read_request};
+use ottla_base::ids::{BrokerId, KafkaUuid};
+use ottla_metadata::{ClusterImage, MetadataRecord, Order, OrderChange, OrderKind, PartitionRegistration};
 use ottla_records::{BatchBuilder, BatchHeader, key_hash, records};
+use ottla_storage::engine::MemoryDisk;
 
 /// Appends batches of about 100 KB, each with the keys `a` and `b`.
 async fn produce(leader: &Arc<Partition>, batches: usize) {
@@ -65,7 +70,7 @@ async fn records_are_hidden_at_once_and_a_pass_goes_on_after_every_crash() {
     produce(cluster.partition(1), 1).await;
     let (bytes_before, mut crashes) = (cluster.partition(1).size().0, 0);
     loop {
-        cluster.partition(1).follow_orders(&orders);
+        cluster.partition(1).follow_orders(&orders, false);
         assert_eq!(served(cluster.partition(1)).await, (1, 36));
         if turn(cluster.partition(1), &orders, 1).await == RewriteTurn::Done {
             break;
@@ -87,7 +92,7 @@ async fn records_are_hidden_at_once_and_a_pass_goes_on_after_every_crash() {
 async fn a_follower_stores_no_erased_record_of_a_leader_that_lacks_the_order() {
     let cluster = led_by_1();
     produce(cluster.partition(1), 3).await;
-    cluster.partition(2).follow_orders(&erase_a(cluster.partition(1)));
+    cluster.partition(2).follow_orders(&erase_a(cluster.partition(1)), false);
     cluster.catch_up(&[2, 3]).await;
     assert!(cluster.partition(2).core.lock().hidden().is_empty());
     assert_eq!((served(cluster.partition(2)).await, served(cluster.partition(3)).await), ((0, 3), (3, 3)));
@@ -102,7 +107,7 @@ async fn a_replica_that_has_diverged_erases_beyond_the_end_and_can_still_truncat
     cluster.elect(2, &[2, 3], &[1, 2, 3]);
     let (orders, old) = (erase_a(cluster.partition(2)), cluster.partition(1));
     produce(cluster.partition(2), 1).await;
-    [old, cluster.partition(2)].into_iter().for_each(|replica| replica.follow_orders(&orders));
+    [old, cluster.partition(2)].into_iter().for_each(|replica| replica.follow_orders(&orders, false));
     while turn(old, &orders, 9).await != RewriteTurn::Done {}
     assert_eq!(served(old).await, (0, 4));
     cluster.catch_up(&[1]).await;
@@ -117,9 +122,38 @@ async fn a_truncation_ends_the_steps_and_nothing_comes_back() {
     produce(cluster.partition(1), 25).await;
     cluster.elect(2, &[2, 3], &[1, 2, 3]);
     let (orders, old) = (erase_a(cluster.partition(2)), cluster.partition(1));
-    old.follow_orders(&orders);
+    old.follow_orders(&orders, false);
     let truncate = |_| async { assert_eq!(cluster.fetch(1).await, Ok(false)) };
     assert_eq!(old.rewrite(&orders, 9, truncate).await, Ok(RewriteTurn::More));
     while turn(old, &orders, 9).await != RewriteTurn::Done {}
     assert_eq!((served(old).await, cluster.ends(1).1), ((0, 2), 4));
+}
+
+#[tokio::test]
+async fn a_move_copies_nothing_while_a_step_is_not_on_disk() {
+    let cluster = led_by_1();
+    let (leader, target) = (cluster.partition(1), data_dir(&cluster.env, &MemoryDisk::new(), KafkaUuid(10)));
+    produce(leader, 2).await;
+    leader.core.lock().rewriting = RewriteStage::Writing;
+    leader.move_to(&target, Ok(())).unwrap();
+    assert_eq!(leader.continue_move(&Semaphore::new(1)).await, Ok(MoveProgress::Waiting));
+    leader.core.lock().rewriting = RewriteStage::Idle;
+    assert_ne!(leader.continue_move(&Semaphore::new(1)).await, Ok(MoveProgress::Waiting));
+}
+
+#[tokio::test]
+async fn a_mirror_does_not_copy_erased_records_again() {
+    let cluster = led_by_1();
+    let (source, mirror) = (cluster.partition(1), cluster.partition(2));
+    produce(source, 3).await;
+    let completed = MetadataRecord::Order(OrderChange::Completed { id: 1, at_ms: 0 });
+    let orders = ClusterImage { orders: erase_a(source), ..ClusterImage::default() }.replay(&[completed]).orders;
+    mirror.follow_orders(&orders, true);
+    let leader = Some(BrokerId(2));
+    let registration =
+        PartitionRegistration { leader, leader_epoch: 9, partition_epoch: 9, ..cluster.registration.clone() };
+    mirror.apply_mirrored(&registration, MirrorStanding::Copying { is_stopping: false });
+    assert_eq!(mirror.append_mirrored(&mirror.mirror_position().unwrap(), cluster.bytes(1).await), Ok(6));
+    assert!(mirror.core.lock().hidden().is_empty());
+    assert_eq!(served(mirror).await, (0, 3));
 }
