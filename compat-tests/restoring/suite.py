@@ -105,10 +105,10 @@ def check_restored(cluster: Cluster, before: tuple[Any, ...]) -> None:
         producer.commit_transaction(LIMIT_S)
     for topic in ("events", "table", "local"):
         until(f"{topic} has the new records", partial(has_new, topic))
-    assert clients.read("events", "readers") == [it for it in clients.read("events") if it[0] == 0 and it[1] >= 7]
+    assert clients.read("events", "readers") == [it for it in clients.read("events") if it[1] >= (7, 20)[it[0]]]
     until("all controllers vote", lambda: len(cluster.voting) == len(re.findall(
         r"^\d+ +(voter|leader) ", ottla("status", "--bootstrap-server", clients.bootstrap, code=None), re.MULTILINE)))
-    await_tier(brokers[0], {name: clients.ends(name) for name in ("events", "table")})
+    await_tier(cluster.nodes[0], {name: clients.ends(name) for name in ("events", "table")})
 
 
 def check_stopped(cluster: Cluster) -> None:
