@@ -202,7 +202,7 @@ impl KnownOfLogs {
             let offsets = (log.end() - log.from, log.offsets.log_end - log.offsets.log_start);
             let tiered = log.partition.tier_figures().map(|tier| tier.tier_bytes + tier.lag_bytes);
             too_much_in_ms(
-                tiered.unwrap_or_else(|| log.partition.size().0),
+                tiered.unwrap_or(0).max(log.partition.size().0),
                 offsets,
                 retention_bytes,
                 written_per_second,

@@ -132,7 +132,7 @@ impl ControllerRequest for ChangeTier {
                 let keys = keys.into_iter().map(|id| TierRecord::Key { id, key: None });
                 dead.map(|id| TierRecord::RemovePack { id }).chain(keys).collect()
             }
-            TierChange::Owner { before, after } if image.tier.owner == before => vec![TierRecord::Owner(after)],
+            TierChange::Owner { before, after } if image.tier.owner == before => claim(image, after),
             TierChange::Owner { .. } => return Err(refused("another broker has changed the claim to the bucket")),
         };
         decide(round, |_| Some(records));
@@ -183,6 +183,19 @@ fn begin(
     let new = keys.into_iter().filter(|(id, _)| image.tier.key(*id).is_none());
     let begun = TierRecord::Pack { id: pack, state: PackState::Begun, order, topics: 0, bytes: 0 };
     Ok(new.map(|(id, key)| TierRecord::Key { id, key: Some(key) }).chain([begun]).collect())
+}
+
+/// A cluster that claims an empty place has no copies there, and no keys. It keeps those of tiered runs, whose objects may
+/// yet be brought there.
+fn claim(image: &ClusterImage, owner: TierOwner) -> Vec<TierRecord> {
+    let mut records = vec![TierRecord::Owner(owner)];
+    if owner.generation > image.tier.owner.generation && owner.previous.is_zero() {
+        let copies = image.tier.logs().filter(|((kind, _), _)| *kind != RemoteKind::Tiered);
+        records.extend(copies.map(|(id, _)| TierRecord::Remove { id }));
+        let keys = image.tier.keys().filter(|(_, key)| !image.tier.has_runs(key.topic));
+        records.extend(keys.map(|(id, _)| TierRecord::Key { id, key: None }));
+    }
+    records
 }
 
 /// True if the leader of this epoch may change the log.

@@ -29,7 +29,7 @@ pub struct TierFigures {
     pub tier_end: Offset,
     pub tier_bytes: u64,
     pub runs: usize,
-    /// Local bytes behind the end of the tier, and their chunks.
+    /// Local bytes behind the end of the tier, and their chunks; none while uploads are switched off.
     pub lag_bytes: u64,
     pub lag_chunks: usize,
     /// On the leader: since when an upload is due.
@@ -59,7 +59,8 @@ impl Partition {
         let core = self.core.lock();
         let (state, log, log_start) = (core.tier.as_ref()?, core.log.as_ref()?, core.log_start());
         let (tier_end, remote) = (core.tier_end(), state.remote.as_ref());
-        let (lag_bytes, lag_chunks) = pending(log, tier_end, log.log_end());
+        let is_uploading = local_rules(&self.settings.load()).delete;
+        let (lag_bytes, lag_chunks) = if is_uploading { pending(log, tier_end, log.log_end()) } else { (0, 0) };
         Some(TierFigures {
             log_start,
             local_start: core.durable_start.max(log_start),

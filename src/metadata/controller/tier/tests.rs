@@ -99,3 +99,18 @@ fn a_cluster_that_has_lost_the_bucket_begins_no_pack() {
     assert!(ask(round, TierChange::Owner { before, after: before }).is_err());
     assert!(ask(round, TierChange::Begin { pack: KafkaUuid(1), order: 0, keys: Vec::new() }).is_err());
 }
+
+#[test]
+fn the_claim_of_an_empty_place_forgets_the_copies_but_no_tiered_run() {
+    let round = &mut round();
+    assert!(uploads(round, run(1, 0, 10), EPOCH));
+    let (copy, key) = ((RemoteKind::Copy, PARTITION), Some(TierKey { topic: KafkaUuid(8), generation: 0 }));
+    let records = [TierRecord::Open { id: copy, start: 0, opened_ms: 0 }, TierRecord::Key { id: 5, key }];
+    round.accept(records.map(MetadataRecord::Tier).to_vec());
+    for (generation, previous, logs, keys) in [(1, 9, 2, 1), (2, 0, 1, 0)] {
+        let before = round.image().tier.owner;
+        let after = TierOwner { generation, token: KafkaUuid(3), previous: KafkaUuid(previous), other: None };
+        ask(round, TierChange::Owner { before, after }).unwrap();
+        assert_eq!((round.image().tier.logs().count(), round.image().tier.keys().count()), (logs, keys));
+    }
+}
