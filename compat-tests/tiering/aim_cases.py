@@ -1,5 +1,6 @@
 """Figures for docs/tiering.md. They need an optimised build and a quiet machine, so they are measured, not judged."""
 
+import itertools
 import subprocess
 import sys
 import threading
@@ -58,8 +59,8 @@ def reading_speed(work: Path, report: Report) -> None:
     with tiered(work, settings=calm) as bed:
         bed.create("live", {})
         bed.create("t", {"retention.ms": "-1"})
-        count = load.fill(bed.bootstrap, "t", 1, BYTES, RECORD_BYTES)
         report.figure("producer-p99-alone", round(read_beside_a_producer(bed, None)[1], 1), "ms")
+        count = load.fill(bed.bootstrap, "t", 1, BYTES, RECORD_BYTES)
         for place in ("disk", "tier"):
             if place == "tier":
                 bed.alter("t", {**TIERED, "segment.ms": "5000"})
@@ -76,20 +77,24 @@ def reading_speed(work: Path, report: Report) -> None:
 def puts_of_small_partitions(work: Path, report: Report) -> None:
     """10,000 partitions of 100 bytes a second on one node, for five minutes, with the default intervals.
 
+    Each gets a record of 1,000 bytes every ten seconds.
     By default a run is due after an hour. Here it is after a minute, which can only cause more PUTs.
     """
     def produce() -> None:
-        producer, due = bed.producer(batch_num_messages=10_000, linger_ms=100), time.monotonic()
-        while not has_ended.wait(max(0, (due := due + 1) - time.monotonic())):
-            for partition in range(10_000):
-                producer.produce("t", load.NOISE[partition:partition + 100], partition=partition)
+        producer, began = bed.producer(batch_num_messages=10_000, linger_ms=100), time.monotonic()
+        for second in itertools.count():
+            if has_ended.wait(max(0, began + second - time.monotonic())):
+                return
+            for partition in range(1000):
+                producer.produce(f"t{second % 10}", load.NOISE[partition:partition + 1000], partition=partition)
             producer.poll(0)
 
     defaults = {"remote.log.manager.task.interval.ms": "30000", "log.retention.check.interval.ms": "300000",
                 "ottla.tier.delete.delay.ms": "600000", "ottla.tier.restore.point.interval.ms": "300000"}
     has_ended, minutes = threading.Event(), 5
     with tiered(work, settings=defaults) as bed:
-        bed.create("t", {"remote.storage.enable": "true", "segment.ms": "60000"}, 10_000)
+        for number in range(10):
+            bed.create(f"t{number}", {"remote.storage.enable": "true", "segment.ms": "60000"}, 1000)
         threading.Thread(target=produce, daemon=True).start()
         time.sleep(60)
         bed.proxy.done.clear()
@@ -99,9 +104,9 @@ def puts_of_small_partitions(work: Path, report: Report) -> None:
         report.figure("puts", len(puts) / minutes, "a-minute")
         report.figure("puts-of-packs", sum("/packs/" in path for path in puts) / minutes, "a-minute")
         report.figure("stored", sum(bed.store.objects("packs").values()) // 10**6, "MB")
-        for partition in (0, 5000, 9999):
-            assert bed.offset("t", LATEST, partition) > minutes * 60, "the producer has not kept up"
-            assert bed.offset("t", LATEST_TIERED, partition) > 60, "few PUTs, because little was uploaded"
+        for topic, partition in [("t0", 0), ("t5", 500), ("t9", 999)]:
+            assert bed.offset(topic, LATEST, partition) > minutes * 6, "the producer has not kept up"
+            assert bed.offset(topic, LATEST_TIERED, partition) > 12, "few PUTs, because little was uploaded"
 
 
 FULL = [reading_speed, puts_of_small_partitions]
