@@ -318,8 +318,10 @@ impl Partition {
                 core.check_epoch(reader.leader_epoch, reader.leader_only)?;
                 let up_to = core.offsets()?.bound(reader.isolation);
                 let log = core.log.as_ref().ok_or(ErrorCode::UnknownTopicOrPartition)?;
-                let remote = core.remote().filter(|remote| remote.start < log.log_start()).cloned();
-                (log.timestamps(up_to), up_to, log.log_start(), remote)
+                // The disk has records that were fetched back only once that is durable.
+                let local_start = log.log_start().max(core.durable_start);
+                let remote = core.remote().filter(|remote| remote.start < local_start).cloned();
+                (log.timestamps(up_to), up_to, local_start, remote)
             };
             // The lookup reads the disk only.
             self.synced(up_to).await?;
