@@ -185,8 +185,8 @@ fn begin(
     Ok(new.map(|(id, key)| TierRecord::Key { id, key: Some(key) }).chain([begun]).collect())
 }
 
-/// A cluster that claims an empty place has no copies there, and no keys. It keeps those of tiered runs, whose objects may
-/// yet be brought there.
+/// A cluster that claims an empty place has no copies there, and no keys. It keeps those of tiered runs, whose
+/// objects may yet be brought there.
 fn claim(image: &ClusterImage, owner: TierOwner) -> Vec<TierRecord> {
     let mut records = vec![TierRecord::Owner(owner)];
     if owner.generation > image.tier.owner.generation && owner.previous.is_zero() {
