@@ -265,7 +265,7 @@ fn every_sabotage_of_a_mirror_is_found() {
 #[cfg(feature = "sabotage")]
 #[test]
 fn every_sabotage_of_the_tier_is_found() {
-    find(sabotage::OF_TIERS, 60, run_tiering);
+    find(sabotage::OF_TIERS, 200, run_tiering);
 }
 
 #[cfg(feature = "sabotage")]

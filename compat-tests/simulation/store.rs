@@ -36,7 +36,7 @@ pub enum StoreMood {
     Garbling,
     /// Requests are carried out up to [`LATE_MS_MAX`] later, and answered then.
     Stalling,
-    /// The same, only for the PUTs of packs.
+    /// Only the PUTs of packs are late: for so long that the keeper may abandon them, while their senders wait.
     Congested,
     /// Away: every request fails.
     Refusing,
@@ -158,7 +158,7 @@ impl StoreState {
             (StoreMood::Flaky, 1) => (Some(soon), Some(soon)),
             (StoreMood::Flaky, 2) => (Some(late), Some(soon)),
             (StoreMood::Stalling, _) => (Some(late), None),
-            (StoreMood::Congested, _) if is_pack => (Some(late), None),
+            (StoreMood::Congested, _) if is_pack => (Some(6_500 + late / 5), None),
             (StoreMood::Slow, _) => (Some(late / 13), None),
             _ => (Some(soon), None),
         };

@@ -79,7 +79,8 @@ impl CommittedLog {
 
     /// Retention may take the batches before `oldest_ms`, and those that have `bytes_kept` behind them.
     pub fn expire(&mut self, oldest_ms: Option<i64>, bytes_kept: Option<usize>) {
-        let living = || self.batches.range(self.deletable..).map(|(_, batch)| batch);
+        let first = self.batches.range(..=self.deletable).next_back().map_or(0, |(base, _)| *base);
+        let living = || self.batches.range(first..).map(|(_, batch)| batch);
         let old = living().map(fields).take_while(|batch| oldest_ms.is_some_and(|oldest| batch.timestamp < oldest));
         let mut behind = 0;
         let surplus = living().rev().find(|batch| {

@@ -179,6 +179,10 @@ impl Plan {
             plan.faults.push((at, Fault::Store(StoreMood::Sound)));
             at += rng.random_range(0..5_000);
         }
+        // With short rounds the keeper gives a pack up before its uploader does.
+        if tier.interval_ms == 200 && tier.waits_for_garbage {
+            plan.faults.extend([(1_500, Fault::Store(StoreMood::Congested)), (2_500, Fault::Store(StoreMood::Sound))]);
+        }
         plan.heal()
     }
 
