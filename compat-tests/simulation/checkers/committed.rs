@@ -103,7 +103,9 @@ impl CommittedLog {
         let mut next = from;
         for batch in split(answer.records.clone().unwrap_or_default())? {
             let Range { start: base, end } = fields(&batch).offsets;
-            ensure(base == next || (next == from && (base..end).contains(&from)), || {
+            // An unanswered DeleteRecords from before the topic was tiered may have reached only some replicas.
+            let is_deleted = (next..=self.deletable).contains(&base);
+            ensure(base == next || is_deleted || (next == from && (base..end).contains(&from)), || {
                 format!("a fetch from {from} skips from {next} to {base}..{end}")
             })?;
             if Some(end) <= settled {

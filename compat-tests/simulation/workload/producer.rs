@@ -247,6 +247,12 @@ impl IdempotentProducer {
                     sequence.acknowledged_end = sequence.acknowledged_end.max(base + batch.values.len() as i64);
                     sequence.last = Some(batch);
                 }
+                // A replica that began anew behind deleted records may have taken a late retry for the newest batch.
+                Answer::Refused(code::OUT_OF_ORDER)
+                    if deleted_to > 0 && self.producer.client.cluster.plan.tier.is_some() =>
+                {
+                    self.id = -1;
+                }
                 Answer::Refused(code) => {
                     let mut allowed = retriable();
                     // Only behind one that was not appended may there be a gap; and a deposed leader that has not heard

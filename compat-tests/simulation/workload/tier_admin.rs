@@ -172,6 +172,7 @@ async fn delete_records(client: &mut Client) {
     let Some(partition) = TieredPartition::at_leader(&client.cluster, tp) else { return };
     let (cluster, end) = (client.cluster.clone(), partition.high_watermark);
     let before = if client.rng.random_bool(0.2) { end } else { client.rng.random_range(0..=end / 2) };
+    client.judge(cluster.checker.borrow_mut().check_nodes(&cluster, true));
     client.judge(cluster.tier_checker().check(&cluster, true));
     cluster.tier_checker().log(partition.id).into_iter().for_each(|log| log.deletable = log.deletable.max(before));
     client.judge(cluster.tier_checker().check(&cluster, true));
