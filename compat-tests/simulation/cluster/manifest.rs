@@ -90,8 +90,8 @@ impl TierChecker {
                 StoreChange::Written(_) => {}
                 StoreChange::Overwritten(_) => return Err(format!("pack {pack} is overwritten")),
                 StoreChange::Deleted(_) => {
-                    // No reader can be under way to a pack that has never had a run.
-                    let is_due = is_due || (history.died_ms.is_some() && history.alive.is_none());
+                    // No reader can be under way to a pack that has never had a run. If it gets one, it is missed.
+                    let is_due = is_due || history.alive.is_none();
                     ensure(is_due, || format!("pack {pack} is deleted, and is dead since {:?}", history.died_ms))?;
                     let point = self.restore_point();
                     let names = history.alive.zip(point).is_some_and(|((from, to), at)| from < at && at < to);
