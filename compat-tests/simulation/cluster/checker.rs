@@ -35,6 +35,8 @@ struct PartitionHistory {
     /// What is committed, batch by batch, as far as it was looked at, and where it ends.
     committed: BTreeMap<i64, Bytes>,
     committed_end: i64,
+    /// Batches below this were deleted before they were looked at.
+    unseen_end: i64,
     /// The leader of each epoch, and in which life of its node it led.
     leaders: BTreeMap<i32, (usize, u32)>,
     replicas: BTreeMap<usize, Replica>,
@@ -531,6 +533,9 @@ impl PartitionHistory {
         if high_watermark <= self.committed_end {
             return Ok(());
         }
+        if log_start > self.committed_end {
+            self.unseen_end = log_start;
+        }
         for batch in read(&state.partition, self.committed_end.max(log_start), high_watermark).unwrap_or_default() {
             let (base, end) = span(&batch);
             if base >= self.committed_end && end <= high_watermark {
@@ -570,7 +575,7 @@ impl PartitionHistory {
             )
         })?;
         let replica = self.replicas.get_mut(node).expect("it was noted");
-        let (from, to) = (replica.agreed.max(offsets.log_start), must.min(self.committed_end));
+        let (from, to) = (replica.agreed.max(offsets.log_start).max(self.unseen_end), must.min(self.committed_end));
         if from >= to {
             return Ok(());
         }

@@ -68,10 +68,10 @@ impl TierChecker {
         if is_new {
             self.check_packs(cluster)?;
         }
-        if logs || is_new {
-            for tp in tiered_partitions() {
-                self.check_partition(cluster, &before, tp).map_err(|why| format!("{tp:?}: {why}"))?;
-            }
+        // Retention may take an old batch within a few steps of its commit.
+        let expires = |tp: &TopicPartition| cluster.plan.tier.is_some_and(|plan| plan.retention_of(tp.0).is_some());
+        for tp in tiered_partitions().filter(|tp| logs || is_new || expires(tp)) {
+            self.check_partition(cluster, &before, tp).map_err(|why| format!("{tp:?}: {why}"))?;
         }
         Ok(())
     }
