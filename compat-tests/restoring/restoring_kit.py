@@ -47,7 +47,7 @@ def settings_of(node: Any) -> list[str]:
     return command[command.index(node.target.program) + 1:]
 
 
-def restore(node: Any, *flags: object, code: int = 0, says: str = "") -> str:
+def restore(node: Any, *flags: object, code: int | None = 0, says: str = "") -> str:
     """`ottla restore-cluster` with the settings of a node."""
     return ottla("restore-cluster", *flags, *settings_of(node), code=code, says=says)
 

@@ -221,7 +221,8 @@ def unfinished_erasure(work: Path, _report: Report) -> None:
         packs.touch()
         ottla("erase", "--topic", "table", "--key", "bob", "--timeout", 0, "--receipt", work / "receipt",
               "--bootstrap-server", broker.bootstrap, code=3, says="the tier has not finished")
-        until("the order is in the bucket", lambda: json.loads(restore(broker, "--dry-run", "--json"))["orders"])
+        until("the order is in the bucket",
+              lambda: json.loads(restore(broker, "--dry-run", "--json", code=None) or "{}").get("orders"))
     packs.unlink()
     (work / "away").rename(packs)
     shutil.rmtree(broker.data)
@@ -263,6 +264,13 @@ def interrupted(work: Path, _report: Report) -> None:
         restore(broker)
     with broker:
         assert Clients(broker.bootstrap).read("table") == before
+    shutil.rmtree(broker.data)
+    for path in files_with(b"key 77", work / "bucket"):
+        path.unlink()
+    restore(broker, "--dry-run", code=1, says="with records of table")
+    restore(broker, "--yes", "--skip-topic", "table", says="come back empty")
+    with broker:
+        assert Clients(broker.bootstrap).read("table") == []
 
 
 def receipt(work: Path, _report: Report) -> None:
@@ -278,6 +286,8 @@ def receipt(work: Path, _report: Report) -> None:
         await_tier(broker, {"plain": [4], "secret": [4]})
         ottla("backup", "--copy", "--data-dir", broker.data, work / "backup")
         old_packs = {path: path.read_bytes() for path in (work / "bucket").glob("*/packs/*")}
+        (work / "keys").write_text("alice\rbob \r")
+        ottla("erase", "--topic", "plain", "--keys-file", work / "keys", *at, code=1, says="line 2 has blanks")
         (work / "keys").write_text(f"{b'alice'.hex()}\r\n{b'bob'.hex()}\r\n")
         ottla("erase", "--topic", "plain", "--hex", "--keys-file", work / "keys", "--receipt", work / "plain.json", *at,
               says="node 1, at")
@@ -286,6 +296,7 @@ def receipt(work: Path, _report: Report) -> None:
         ottla(*retire, "--yes")
         ottla("erase", "--order", 2, "--receipt", work / "secret.json", *at, says="erase 1 key from topic secret")
         assert [it[2] for it in clients.read("plain")] == [b"carol", b"dave"]
+        ottla("erase", "--topic", "plain", "--key", "eve", "--receipt", work / "none", *at, says="no record was")
         ottla("encryption", "rotate-root", *at, code=1, says="has not changed")
         ottla("restore-topic", work / "backup", "--topic", "plain", "--as", "again", "--no-groups", "--key-ring",
               broker.data / "key-ring", *at, *settings_of(broker))

@@ -11,6 +11,7 @@ use super::orders::{OrderArgs, exit_code};
 use super::output::{confirm, print_json, print_table, warn_of_silent};
 use super::streaming::run_stream;
 use super::{print_error, print_line};
+use ottla_base::error::ErrorCode;
 use ottla_client::KafkaClient;
 use ottla_facts::Gathered;
 use ottla_facts::orders::{NodeKeys, OrderAction, TopicEncryption};
@@ -18,12 +19,13 @@ use ottla_tools::receipt::root_keys;
 
 const SAME_ROOT: &str = "the root key has not changed, so do not remove it. Put the new key first in the source of \
     every node. A variable changes only with a restart; after that, add --restarted";
-const PRICE_OF_DELETED: &str = "No backup of a topic that has been deleted can be read afterwards.";
+const PRICE_OF_DELETED: &str = "No backup of an encrypted topic that has been deleted can be read afterwards.";
 
 /// Show how far topics are encrypted at rest, and rotate or retire their keys.
 ///
 /// Keys change while the brokers serve. Each change is an order, as an erasure is: it ends with a receipt, and `ottla
-/// erase --list` shows it. To look needs Describe on the cluster, and to change keys Alter.
+/// erase --list` shows it. To look needs Describe on the cluster, and to change keys Alter, with Describe on the
+/// topic for the receipt.
 #[derive(Args)]
 #[command(after_help = "\
 Exit codes: 0 done, 1 refused or not confirmed, 2 the command line is wrong, 3 something is not reached yet.
@@ -90,6 +92,11 @@ impl EncryptionArgs {
                 Some(EncryptionVerb::Retire { .. }) => (OrderAction::RetireDeleted, "", Some(PRICE_OF_DELETED)),
             };
             let client = self.shared.connect(&env).await?;
+            let found = if topic.is_empty() { None } else { Some(client.metadata(Some(&[topic])).await?) };
+            let denied = ErrorCode::TopicAuthorizationFailed.code();
+            if found.is_some_and(|found| found.topics.iter().any(|it| it.error_code == denied)) {
+                return Err(format!("you lack the right Describe on the topic {topic}, and nothing was changed"));
+            }
             if let Some(price) = price {
                 print_error(price);
                 let whose = if topic.is_empty() { "all deleted topics" } else { topic };

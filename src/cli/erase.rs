@@ -20,6 +20,9 @@ pub(super) const PRICE_OF_RETIRING: &str = "Retiring rewrites the whole topic un
     the old ones. Every older backup of this topic then cannot be read any more, for all of its records. Make a new \
     backup afterwards.";
 
+const PADDED: &str = "has blanks or quotes around it, which would count as part of the key. Nothing was changed. \
+    Remove them, or give such a key with --key or --hex";
+
 /// Remove the records with certain keys from a topic, on every replica and in the tier.
 ///
 /// Consumers stop getting them at once; then every broker rewrites what holds them. Offsets and transactions stay as
@@ -102,7 +105,12 @@ impl EraseArgs {
     /// Sorted, each once. No error repeats a key, since errors end up in logs.
     fn read_keys(&self) -> Result<Vec<Vec<u8>>, String> {
         let file = self.keys_file.as_deref().map(read_text).transpose().map_err(|why| format!("--keys-file {why}"))?;
-        let lines = file.iter().flat_map(|text| text.lines()).filter(|line| !line.is_empty());
+        let file = file.map(|text| text.replace("\r\n", "\n"));
+        let lines = file.iter().flat_map(|text| text.split(['\n', '\r']));
+        if let Some(index) = lines.clone().position(|line| !self.hex && is_padded(line)) {
+            return Err(format!("--keys-file: line {} {PADDED}", index + 1));
+        }
+        let lines = lines.filter(|line| !line.is_empty());
         let bytes = |(text, number): (&str, usize)| match self.hex {
             true => from_hex(text).ok_or(format!("--hex: key number {number} is not pairs of hexadecimal digits")),
             false => Ok(text.as_bytes().to_vec()),
@@ -134,6 +142,11 @@ impl EraseArgs {
         }
         Ok(())
     }
+}
+
+/// Such a line comes from an editor or a spreadsheet, and would match no record.
+fn is_padded(line: &str) -> bool {
+    line.trim() != line || ['"', '\''].into_iter().any(|quote| line.starts_with(quote) && line.ends_with(quote))
 }
 
 fn from_hex(text: &str) -> Option<Vec<u8>> {

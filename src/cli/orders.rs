@@ -18,6 +18,7 @@ use super::progress::ProgressLine;
 use super::streaming::warn;
 use super::{print_error, print_line};
 use ottla_base::env::Env;
+use ottla_base::error::ErrorCode;
 use ottla_client::KafkaClient;
 use ottla_facts::SilentNode;
 use ottla_facts::orders::{OrderAction, OrderFacts};
@@ -69,7 +70,11 @@ impl OrderArgs {
         topic: &str,
         keys: &[Vec<u8>],
     ) -> Result<Receipt, String> {
-        let given = client.give_order(action, topic, keys).await?;
+        let given = client.give_order(action, topic, keys).await.map_err(|error| match error.code() {
+            ErrorCode::TopicAuthorizationFailed => format!("you lack the right Delete on the topic {topic}"),
+            ErrorCode::ClusterAuthorizationFailed => "you lack the right Alter on the cluster".to_owned(),
+            _ => error.into(),
+        })?;
         for SilentNode { node, why } in &given.unconfirmed {
             warn(&format!("node {node} has not confirmed the order: {why}"));
         }
@@ -87,6 +92,10 @@ impl OrderArgs {
             print_line(&receipt);
         }
         let OrderFacts { topic, keys, .. } = &receipt.order;
+        let mut work = receipt.order.nodes.iter().map(|(_, work)| work).chain(&receipt.order.tier);
+        if *keys > 0 && receipt.is_complete && work.all(|work| work.records_removed == 0) {
+            warn("no record was removed. Keys must match byte for byte: check the topic, their spelling and encoding");
+        }
         // The name comes from the cluster, and must not lead into another folder.
         let default = || (*keys > 0).then(|| format!("erasure-{}-{id}.json", topic.replace('/', "_")).into());
         if let Some(file) = self.receipt.clone().or_else(default) {

@@ -43,6 +43,11 @@ pub(super) struct RestoreClusterArgs {
     #[arg(long, value_name = "NUMBER")]
     generation: Option<i64>,
 
+    /// Let this topic come back empty, for example because objects of it are missing. What the bucket has of it is
+    /// deleted after the start. May be given often.
+    #[arg(long, value_name = "NAME")]
+    skip_topic: Vec<String>,
+
     /// Show what would be restored and what would be missing. It only reads, and works beside a running cluster.
     #[arg(long, conflicts_with = "yes")]
     dry_run: bool,
@@ -76,11 +81,12 @@ impl RestoreClusterArgs {
     fn restore(&self, runtime: &tokio::runtime::Runtime, env: &Env, transfer: &Transfer<'_>) -> Result<(), String> {
         let brokers = self.brokers.iter().copied().map(BrokerId).collect();
         let (cluster_id, generation) = (self.cluster_id.clone(), self.generation);
-        let choices = RestoreChoices { cluster_id, brokers, generation, is_dry_run: self.dry_run };
+        let skipped = self.skip_topic.iter().cloned().collect();
+        let choices = RestoreChoices { cluster_id, brokers, generation, skipped, is_dry_run: self.dry_run };
         let restore = runtime.block_on(ClusterRestore::examine(env, transfer, &choices))?;
         if self.dry_run {
             self.print(&restore.statement(), "Nothing was changed.");
-            return Ok(());
+            return runtime.block_on(restore.check_packs());
         }
         restore.question().map_or(Ok(()), |question| confirm(&question, self.yes))?;
         let (progress, work) = (transfer.progress, || runtime.block_on(Box::pin(restore.carry_out())));

@@ -45,8 +45,9 @@ pub(super) fn restored_image(
     }
     let brokers = plan.brokers.iter().zip(before.index.next_offset..);
     records.extend(brokers.map(|(id, epoch)| MetadataRecord::RegisterBroker(Broker { epoch, ..Broker::plain(id.0) })));
-    let drafts = before.tier.logs().filter(|((kind, _), _)| *kind == RemoteKind::Draft);
-    records.extend(drafts.map(|(id, _)| MetadataRecord::Tier(TierRecord::Remove { id })));
+    let is_skipped = |topic| before.topics.by_id(topic).is_some_and(|topic| plan.skipped.contains(&*topic.name));
+    let unused = before.tier.logs().filter(|((kind, id), _)| *kind == RemoteKind::Draft || is_skipped(id.topic));
+    records.extend(unused.map(|(id, _)| MetadataRecord::Tier(TierRecord::Remove { id })));
     records.push(MetadataRecord::Tier(TierRecord::Owner(plan.owner)));
     let placed = ClusterImage::default().try_replay(&records).map_err(|misfit| misfit.to_string())?;
     let (node, id, now_ms) = (plan.voter, plan.owner.token, plan.begun_ms);

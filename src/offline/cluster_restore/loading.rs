@@ -27,7 +27,8 @@ const RETRY_PAUSES_S: [u64; 4] = [1, 2, 5, 15];
 const CORRECTIONS_MAX: usize = 1000;
 
 const IF_REPLACED: &str = "If the restored cluster runs already, it has replaced this copy: empty the directories and \
-                           run `ottla storage format`, so that this node copies from the other brokers";
+                           run `ottla storage format`, so that this node copies from the other brokers. If not, \
+                           --skip-topic lets the topic come back empty";
 
 /// The load of one replica.
 pub(super) struct LogLoad<'a> {

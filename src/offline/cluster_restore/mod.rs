@@ -22,6 +22,7 @@ use crate::kafka::{TargetDirs, Transfer, UnfinishedMark};
 use image::{old_brokers, restored_image};
 use ottla_base::env::Env;
 use ottla_base::ids::BrokerId;
+use ottla_base::phrases::counted;
 use ottla_base::timestamps::timestamp_text;
 use ottla_bucket::Bucket;
 use ottla_encryption::RootKeys;
@@ -40,6 +41,8 @@ pub struct RestoreChoices {
     /// Empty: those of the restore that is under way, or of the lost cluster.
     pub brokers: BTreeSet<BrokerId>,
     pub generation: Option<i64>,
+    /// Topics that come back empty, whatever the bucket has of them.
+    pub skipped: BTreeSet<String>,
     /// The bucket is opened read-only.
     pub is_dry_run: bool,
 }
@@ -97,6 +100,28 @@ impl<'a> ClusterRestore<'a> {
 
     pub fn statement(&self) -> RestoreStatement {
         RestoreStatement::new(&self.image, &self.plan, self.written_ms)
+    }
+
+    /// Fails if the bucket lacks packs that the restored cluster needs.
+    pub async fn check_packs(&self) -> Result<(), String> {
+        let listed = self.packs.list().await.map_err(|error| error.to_string())?;
+        let stored: BTreeSet<_> = listed.into_iter().filter_map(|(_, pack, _)| pack).collect();
+        let (mut missing, mut topics) = (BTreeSet::new(), BTreeSet::new());
+        for ((_, id), log) in self.image.tier.logs() {
+            for run in log.runs.iter().filter(|run| !stored.contains(&run.pack)) {
+                missing.insert(run.pack);
+                topics.extend(self.image.topics.by_id(id.topic).map(|topic| &*topic.name));
+            }
+        }
+        if missing.is_empty() {
+            return Ok(());
+        }
+        Err(format!(
+            "the bucket lacks {} with records of {}. Put the objects back, or let such a topic come back empty with \
+             --skip-topic. A tiered one can stay: its consumers then stop at the gap until you delete those records",
+            counted(missing.len(), "pack"),
+            Vec::from_iter(topics).join(", ")
+        ))
     }
 
     /// Takes the bucket and writes the directories. Returns the statement, and what to do next. It blocks its thread.
@@ -187,6 +212,7 @@ fn joined(
     let has_brokers = choices.brokers.is_empty() || choices.brokers == open.plan.brokers;
     let doubt = match choices.generation {
         Some(asked) if asked != generation => Some(format!("--generation says {asked}")),
+        _ if !choices.skipped.is_subset(&open.plan.skipped) => Some("it does not skip these topics".to_owned()),
         Some(_) if has_brokers => None,
         _ => open.doubt(node, &choices.brokers, now_ms),
     };
@@ -227,7 +253,10 @@ fn new_plan(
     let controllers: Vec<BrokerId> = config.has_role("controller").then_some(node).into_iter().chain(named).collect();
     let voter = *controllers.first().ok_or("the settings name no controller by its id. Restore a controller first")?;
     let nodes = brokers.iter().copied().chain(controllers).collect();
-    Ok(RestorePlan { owner, begun_ms, brokers, nodes, voter })
+    if let Some(name) = choices.skipped.iter().find(|name| image.topics.by_name(name).is_none()) {
+        return Err(format!("--skip-topic {name}: the restore point has no such topic"));
+    }
+    Ok(RestorePlan { owner, begun_ms, brokers, nodes, voter, skipped: choices.skipped.clone() })
 }
 
 fn check_node(transfer: &Transfer<'_>, plan: &RestorePlan, image: &ClusterImage) -> Result<(), String> {

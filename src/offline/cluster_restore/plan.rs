@@ -31,6 +31,8 @@ pub(super) struct RestorePlan {
     pub nodes: BTreeSet<BrokerId>,
     /// The controller that gets the metadata. The others take it from there.
     pub voter: BrokerId,
+    /// Topics that come back empty.
+    pub skipped: BTreeSet<String>,
 }
 
 /// The newest restore that some node has not finished.
@@ -148,7 +150,14 @@ mod tests {
     fn a_node_joins_unasked_only_a_recent_restore_that_waits_for_it() {
         let ids = |ids: &[i32]| BTreeSet::from_iter(ids.iter().copied().map(BrokerId));
         let (owner, voter) = (TierOwner::default(), BrokerId(1));
-        let plan = RestorePlan { owner, begun_ms: 0, brokers: ids(&[2, 3]), nodes: ids(&[1, 2, 3]), voter };
+        let plan = RestorePlan {
+            owner,
+            begun_ms: 0,
+            brokers: ids(&[2, 3]),
+            nodes: ids(&[1, 2, 3]),
+            voter,
+            skipped: [].into(),
+        };
         let open = OpenRestore { plan, point: Bytes::new(), done: ids(&[2]) };
         let joins = |node, brokers: &[i32], now_ms| open.doubt(BrokerId(node), &ids(brokers), now_ms).is_none();
         assert!(joins(1, &[], 0) && joins(3, &[2, 3], JOIN_MS_MAX));

@@ -44,7 +44,8 @@ pub fn prove_directories(
     read_bytes: &AtomicU64,
 ) -> Result<Proof, String> {
     let (paths, mut proof) = (directory::directories(paths)?, Proof::default());
-    for (path, ring) in paths.iter().zip(directory::rings(&paths, keys)?) {
+    let rings = directory::rings(&paths, keys).map_err(|why| format!("{why}. For a backup, add --key-ring FILE"))?;
+    for (path, ring) in paths.iter().zip(rings) {
         let _lock = directory::lock(path)?;
         if let Some(other) = Identity::read(path)?.filter(|identity| identity.cluster_id != claim.cluster_id) {
             return Err(at(path)(format!("is of cluster {}, the receipt of {}", other.cluster_id, claim.cluster_id)));
