@@ -33,7 +33,14 @@ impl Ownership {
         for _ in 0..4 {
             let (before, (generation, token)) = (parts.metadata.image().tier.owner, parts.packs().owner().await?);
             match next_step(&before, (generation, token), self.0, parts.config.load().broker().ottla_tier_take_over) {
-                ClaimStep::Keep => return Ok(generation),
+                ClaimStep::Keep => {
+                    if before.previous != token {
+                        // Else a keeper with a wrong URL would take the claim for unfinished, and create it there too.
+                        let after = TierOwner { previous: token, ..before };
+                        parts.change(TierChange::Owner { before, after }).await?;
+                    }
+                    return Ok(generation);
+                }
                 ClaimStep::Create => parts.packs().claim(before.generation, before.token).await?,
                 ClaimStep::Claim if token == before.token && is_copy(parts, before).await? => {
                     // No object has this token, so the bucket has another owner from now on.
@@ -79,12 +86,11 @@ async fn is_copy(parts: &TierParts, claim: TierOwner) -> Result<bool, TierError>
 /// False while the keeper has not claimed it yet.
 pub async fn check_place(parts: &TierParts, claim: &TierOwner) -> Result<bool, TierError> {
     let (generation, token) = parts.packs().owner().await?;
-    if generation > 0 && (token == claim.token || token == claim.previous) {
+    if generation > 0 && token == claim.token {
         return Ok(true);
     }
     // A new claim of the keeper is on its way to the bucket, or to this broker.
-    if (claim.generation <= 1 && parts.metadata.image().tier.packs().next().is_none()) || generation > claim.generation
-    {
+    if token == claim.previous || generation > claim.generation {
         return Ok(false);
     }
     Err(TierError::Unavailable(format!(

@@ -123,7 +123,7 @@ pub struct TierOwner {
     /// 0 before the first claim.
     pub generation: i64,
     pub token: KafkaUuid,
-    /// What the generation before holds.
+    /// What the generation before holds; the same as `token` once the keeper has found its own object.
     pub previous: KafkaUuid,
     /// The generation of another cluster that has taken the prefix.
     pub other: Option<i64>,
