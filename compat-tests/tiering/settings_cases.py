@@ -70,18 +70,23 @@ def without_a_tier(work: Path, _: Report) -> None:
 
 def node_with_another_folder(work: Path, _: Report) -> None:
     """It uploads nothing that the others could not read, so nothing leaves the disks while it leads."""
-    with tiered(work, "folder", 3, starts=False) as bed:
+    with tiered(work, "folder", 3) as bed:
+        bed.fill("t")
         odd, other = bed.nodes[1], work / "other"
         other.mkdir()
+        odd.stop()
         odd.settings["ottla.tier.url"] = f"file://{other}"
-        bed.cluster.start()
-        bed.fill("t")
+        odd.start()
         bed.lead("t", odd)
         bed.write("t")
         bed.await_said("must name the same place on every node")
         bed.await_rounds()
+        # It is the keeper, too, while node 1 is down.
+        bed.nodes[0].stop()
+        bed.await_said("check ottla.tier.url")
         assert bed.offset("t", EARLIEST_LOCAL) <= 2000 and not list(other.iterdir()) and bed.has("tier_fails")
         assert bed.fetch("t", 0)["error_code"] != OUT_OF_RANGE
+        bed.nodes[0].start()
         bed.lead("t", bed.nodes[2])
         bed.await_tiered("t")
         bed.check("t")
