@@ -72,7 +72,11 @@ impl Producer {
 /// counts as new to the log.
 fn merged(held: Option<Producer>, replayed: Option<Producer>) -> Option<Producer> {
     match (held, replayed) {
-        (Some(held), Some(replayed)) => {
+        (Some(held), Some(mut replayed)) => {
+            // Only a marker was replayed if the batches before it are in the tier, or deleted.
+            if replayed.batches.is_empty() && replayed.epoch == held.epoch {
+                replayed.batches = held.batches;
+            }
             // A transaction may have begun before the replayed range.
             let began = held.txn_first_offset.or(replayed.txn_first_offset);
             let ended = held.ended.or(replayed.ended);
@@ -132,6 +136,14 @@ mod tests {
         assert_eq!(known, [(1, Some(0), None), (2, Some(1), Some(1)), (3, Some(2), None)]);
         assert_eq!(before.first_unstable(), Some(1));
         assert!(Producers::decode_all(&field[..field.len() - 1]).is_err());
+    }
+
+    #[test]
+    fn a_marker_whose_batches_have_left_the_disk_keeps_their_sequence() {
+        let log = [(1, 0, 0, true), (1, 0, 1, true), (1, 0, -1, true), (1, 0, 2, true)];
+        let mut producers = noted(&log);
+        producers.rewind(3, &BTreeSet::from([1]), noted_from(&log[..3], 2));
+        assert_eq!(producers.by_id(1).map(Producer::last_sequence), Some(1));
     }
 
     #[test]
