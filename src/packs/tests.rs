@@ -65,7 +65,7 @@ async fn the_bytes_of_a_pack_stay_and_every_changed_one_is_refused() {
     let packs = packs();
     let run = upload(&packs, &[batch(0, 0, b"a"), batch(1, 0, b"b")], None).await[0];
     let object = packs.bucket().get(NAME).await.unwrap();
-    assert_eq!((object.len(), crc32c::crc32c(&object)), (327, 0));
+    assert_eq!((object.len(), crc32c::crc32c(&object)), (327, 2_415_504_580));
     let stored = object.slice(run.position as usize..(run.position + run.length) as usize);
     for at in 0..stored.len() {
         let mut changed = stored.to_vec();

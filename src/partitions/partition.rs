@@ -97,7 +97,7 @@ struct Core {
     leader: Option<BrokerId>,
     leader_high_watermark: Offset,
     /// Raised by every truncation and every move: what was read from the log before is out of date.
-    log_version: u64,
+    log_version: u32,
     /// Truncations that are not on disk yet: a crash would bring the truncated records back.
     truncations_under_way: u16,
     mirror: MirrorMode,

@@ -211,7 +211,7 @@ impl Partition {
         }
     }
 
-    async fn replace(&self, rewrite: Rewrite, log_version: u64) -> Result<(), CleaningError> {
+    async fn replace(&self, rewrite: Rewrite, log_version: u32) -> Result<(), CleaningError> {
         let settings = self.settings();
         let span_ms_max = if settings.cleanup_policy.delete { chunk_span(&settings) } else { i64::MAX };
         let (done, write) = DiskWrite::new();
@@ -223,7 +223,7 @@ impl Partition {
         if !is_queued || write.succeeded().await { Ok(()) } else { Err(CleaningError::Aborted) }
     }
 
-    async fn finish_pass(&self, cleaned_to: Offset, log_version: u64) -> Result<(), CleaningError> {
+    async fn finish_pass(&self, cleaned_to: Offset, log_version: u32) -> Result<(), CleaningError> {
         let (done, write) = DiskWrite::new();
         let finished = self.core.lock().log_of_version(log_version)?.finish_pass(cleaned_to, done);
         if finished.is_ok() && write.succeeded().await { Ok(()) } else { Err(CleaningError::Aborted) }
@@ -237,7 +237,7 @@ fn oldest_ms(batches: &[bytes::Bytes]) -> Option<WallMillis> {
 
 impl Core {
     /// The log, if it still has this version: otherwise what a pass has read may be out of date.
-    pub(super) fn log_of_version(&mut self, log_version: u64) -> Result<&mut PartitionLog, CleaningError> {
+    pub(super) fn log_of_version(&mut self, log_version: u32) -> Result<&mut PartitionLog, CleaningError> {
         self.log.as_mut().filter(|_| self.log_version == log_version).ok_or(CleaningError::Aborted)
     }
 

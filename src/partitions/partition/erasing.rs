@@ -103,7 +103,7 @@ impl Partition {
     async fn take_steps<F: Future<Output = ()>>(
         &self,
         (erasures, retired_below): (Erasures, u32),
-        (log_version, steps): (u64, u32),
+        (log_version, steps): (u32, u32),
         mut pause: impl FnMut(u64) -> F,
     ) -> Result<RewriteTurn, String> {
         for step in 0..steps {

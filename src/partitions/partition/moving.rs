@@ -57,9 +57,9 @@ enum MoveStep {
     Wait(DiskWrite),
     Truncate(TruncationPlan),
     /// Copies records; the log version at which they were read.
-    Copy(CopyRead, u64),
+    Copy(CopyRead, u32),
     /// Waits until the future log is prepared for this log version.
-    Prepare(DiskWrite, u64),
+    Prepare(DiskWrite, u32),
     Replace,
     Nothing(MoveProgress),
 }
@@ -287,7 +287,7 @@ impl Partition {
         Ok(MoveProgress::Copied(0))
     }
 
-    async fn copy_to_future(&self, read: CopyRead, log_version: u64) -> Result<MoveProgress, String> {
+    async fn copy_to_future(&self, read: CopyRead, log_version: u32) -> Result<MoveProgress, String> {
         let copied = self.env.blocking(move || read.run()).await.map_err(|failure| failure.to_string())?;
         let (bytes, span_ms_max) = (copied.bytes(), chunk_span(&self.settings.load()));
         let (done, write) = DiskWrite::new();
