@@ -65,7 +65,8 @@ def wrong_starts(work: Path, _: Report) -> None:
         port = taken.getsockname()[1]
         for words, code, said in [
             (["--port", str(port)], 1, f"127.0.0.1:{port}"),
-            (["--port", str(port), "--nodes", "3"], 1, f"127.0.0.1:{port}"),
+            # The next two ports may belong to outgoing connections, and be named first.
+            (["--port", str(port), "--nodes", "3"], 1, "cannot bind 127.0.0.1:"),
             (["a.b", "a_b"], 1, "a_b"),
             (["-o", "num.partitions=many"], 2, "num.partitions"),
             (["-o", f"log.dirs={work}"], 2, "log.dirs"),
