@@ -15,7 +15,7 @@ use crate::pack_keys::PackKeys;
 use crate::shipping::Shipment;
 use crate::tier_parts::TierParts;
 use ottla_base::error::ErrorCode;
-use ottla_base::ids::{LeaderEpoch, internal_topics};
+use ottla_base::ids::{KafkaUuid, LeaderEpoch, internal_topics};
 use ottla_metadata::tier::{RemoteId, RemoteKind, TierOwner};
 use ottla_metadata::{ClusterImage, LogChange, TierChange, Upload};
 use ottla_packs::{BLOCK_BYTES, PACK_BYTES, PackWriter, RunPlan, RunWriter, TierError, TierWork};
@@ -43,8 +43,8 @@ type PackedUpload = (Upload, Option<Arc<Partition>>);
 #[derive(Default)]
 pub struct Uploader {
     keys: PackKeys,
-    /// The claim that was last found in this broker's bucket.
-    checked: Option<TierOwner>,
+    /// The token of the claim that was last found in this broker's bucket.
+    checked: Option<KafkaUuid>,
     /// When all that was due last went up, and when that included the copies.
     drained: Option<Instant>,
     copied: Option<Instant>,
@@ -83,14 +83,13 @@ impl Uploader {
             let opens = image.tier.tiered(partition.id()).is_none();
             Some(UploadJob::new(partition, RemoteKind::Tiered, partition.due_for_tier()?, opens))
         }));
-        if let Some(other) = image.tier.owner.other.filter(|_| !jobs.is_empty()) {
-            return Err(TierError::Unavailable(format!("the bucket has another owner, of generation {other}")));
-        }
-        if !jobs.is_empty() && self.checked != Some(image.tier.owner) {
-            if !check_place(parts, &image.tier.owner).await? {
+        if !jobs.is_empty() {
+            let count = |_: &TierError| {
+                jobs.iter().for_each(|job| parts.tier.meters().count(TierWork::Copy, job.partition.topic_id(), None));
+            };
+            if !self.may_upload(parts, &image.tier.owner).await.inspect_err(count)? {
                 return Ok(false);
             }
-            self.checked = Some(image.tier.owner);
         }
         // Runs that expire at about the same time share packs, which then die whole.
         let lifetime =
@@ -107,6 +106,17 @@ impl Uploader {
             self.copied = Some(parts.env.now());
         }
         Ok(has_backlog && packs > 0)
+    }
+
+    /// True if this broker's bucket is the cluster's; false while a claim is on its way.
+    async fn may_upload(&mut self, parts: &TierParts, owner: &TierOwner) -> Result<bool, TierError> {
+        if let Some(other) = owner.other {
+            return Err(TierError::Unavailable(format!("the bucket has another owner, of generation {other}")));
+        }
+        if self.checked != Some(owner.token) && check_place(parts, owner).await? {
+            self.checked = Some(owner.token);
+        }
+        Ok(self.checked == Some(owner.token))
     }
 
     /// Sends full packs, and the rest too if it `drains`. Returns how many.
