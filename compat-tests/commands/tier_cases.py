@@ -1,6 +1,8 @@
 """What `ottla status` shows of the tier and of encryption."""
 
 import json
+import os
+import subprocess
 from pathlib import Path
 
 from harness import load, tiered
@@ -15,28 +17,40 @@ def row(said: str, first: str) -> list[str]:
     return [words for words in map(str.split, said.splitlines()) if words[:1] == [first]][-1]
 
 
+def status(site: Site, *words: str) -> str:
+    """What `ottla status` prints once the cluster is well. Right after an upload, a voter may be one entry behind."""
+    command = [os.environ["OTTLA_BIN"], "status", *words, "--bootstrap-server", site.bootstrap,
+               "--command-config", str(site.client_properties("admin"))]
+
+    def well() -> str:
+        ended = subprocess.run(command, capture_output=True, text=True, timeout=60, check=False)
+        return ended.stdout if ended.returncode == 0 else ""
+
+    return str(until("the cluster is well", well))
+
+
 def status_of_the_tier(work: Path, _report: Report) -> None:
     """Three leaders add up to one row, and a topic that is neither tiered nor encrypted has none."""
     with Site(work, 3, tiered.tier_settings(work) | tiered.root_key(work)) as site:
         load.create_topic(site.bootstrap, "plain", 1)
         load.create_topic(site.bootstrap, "secret", 1, {"ottla.encrypt": "true"})
         tiered.uploaded_topic(site.bootstrap, "orders", replicas=3)
-        until("a restore point", lambda: "the restore point is" in site.ottla("status"))
-        said = site.ottla("status")
+        until("a restore point", lambda: "the restore point is" in status(site))
+        said = status(site)
         assert f"Tier {(work / 'bucket').resolve().as_uri()}" in said and "\nplain " not in said, said
         assert row(said, "orders")[:5] == ["orders", "no", "tiered", "0", "B"], said
         assert row(said, "secret")[:3] == ["secret", "yes", "off"], said
-        in_tier = json.loads(site.ottla("status", "--json"))["tier"]["topics"]["orders"]["tier_bytes"]
+        in_tier = json.loads(status(site, "--json"))["tier"]["topics"]["orders"]["tier_bytes"]
         assert 1 <= in_tier / (PARTITIONS * RECORDS * RECORD_BYTES) < 1.2, in_tier
 
         load.alter_topic(site.bootstrap, "orders", {"remote.log.copy.disable": "true", "local.retention.ms": "-2"})
-        until("uploads stop", lambda: row(site.ottla("status"), "orders")[2:4] == ["read", "only"])
+        until("uploads stop", lambda: row(status(site), "orders")[2:4] == ["read", "only"])
         tiered.fill(site.bootstrap, "orders")
-        said = site.ottla("status", "--topic", "orders")
+        said = status(site, "--topic", "orders")
         assert row(said, "2")[:4] == ["2", "0", str(RECORDS), str(RECORDS)], said
         facts = tiered.status(site.bootstrap, "--topic", "orders")["partitions"]["2"]
         assert facts["local_bytes"] >= RECORDS * RECORD_BYTES and facts["lag_ms"] == 0, facts
-        assert "No leader of plain uses the tier" in site.ottla("status", "--topic", "plain")
+        assert "No leader of plain uses the tier" in status(site, "--topic", "plain")
         assert "there is no topic missing" in site.ottla("status", "--topic", "missing", code=1)
 
 

@@ -18,8 +18,7 @@ def tier_settings(work: Path) -> dict[str, str]:
     """Those of brokers whose tier is the folder `bucket`, and that do everything about it at once."""
     (work / "bucket").mkdir(parents=True, exist_ok=True)
     return {"ottla.tier.url": (work / "bucket").resolve().as_uri(), "remote.log.manager.task.interval.ms": "100",
-            "ottla.tier.restore.point.interval.ms": "1000", "log.retention.check.interval.ms": "200",
-            "log.initial.task.delay.ms": "0"}
+            "ottla.tier.restore.point.interval.ms": "1000", "log.retention.check.interval.ms": "200"}
 
 
 def root_key(work: Path) -> dict[str, str]:
