@@ -362,7 +362,7 @@ impl Partition {
         if core.mirror != MirrorMode::Off && epoch >= 0 && is_beyond {
             return Ok((epoch, log.log_end()));
         }
-        Ok(core.end_in_tier(epoch).unwrap_or_else(|| log.epochs().end_offset_for(epoch, log.log_end())))
+        Ok(core.end_of_epoch(log, epoch))
     }
 }
 
@@ -389,7 +389,7 @@ impl Core {
         let is_blank = self.mirror != MirrorMode::Off && log.epochs().latest().is_none() && ask.from == offsets.log_end;
         // Checked before the offset: a follower whose log is longer than this one must learn where they diverge.
         if ask.last_fetched_epoch >= 0 && !is_blank && !sabotage::on(sabotage::DivergenceIgnored) {
-            let (epoch, end_offset) = log.epochs().end_offset_for(ask.last_fetched_epoch, offsets.log_end);
+            let (epoch, end_offset) = self.end_of_epoch(log, ask.last_fetched_epoch);
             if epoch < 0 || end_offset < 0 {
                 return Err(ErrorCode::OffsetOutOfRange);
             }

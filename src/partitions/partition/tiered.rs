@@ -135,16 +135,15 @@ impl Core {
         self.remote().map_or(self.durable_start, |remote| remote.start.min(self.high_watermark))
     }
 
-    /// The largest epoch up to `epoch` and where it ends, if the tier has a later one.
-    pub(super) fn end_in_tier(&self, epoch: LeaderEpoch) -> Option<(LeaderEpoch, Offset)> {
-        let remote = self.remote().filter(|_| epoch >= 0)?;
+    /// The largest epoch up to `epoch` and where it ends. For one from before the local log only the tier knows that:
+    /// a follower would else keep uncommitted records below the local start, and serve them.
+    pub(super) fn end_of_epoch(&self, log: &PartitionLog, epoch: LeaderEpoch) -> (LeaderEpoch, Offset) {
+        let local = log.epochs().end_offset_for(epoch, log.log_end());
+        let is_earlier = || epoch >= 0 && log.epochs().entries().first().is_some_and(|first| first.epoch > epoch);
+        let Some(remote) = self.remote().filter(|_| is_earlier()) else { return local };
         let (earlier, later) = remote.runs.split_at(remote.runs.partition_point(|run| run.epoch <= epoch));
-        let end = match later.first() {
-            Some(next) => next.from.max(remote.start),
-            // The local log may begin with the next epoch.
-            None => self.log.as_ref()?.epochs().entries().first().filter(|first| first.epoch > epoch)?.start,
-        };
-        Some((earlier.last().map_or(epoch, |run| run.epoch), end))
+        let end = later.first().map_or(local.1, |next| next.from.max(remote.start));
+        (earlier.last().map_or(epoch, |run| run.epoch), end)
     }
 
     /// Where the next upload begins.
