@@ -115,7 +115,11 @@ impl TierChecker {
                 _ => continue,
             };
             let end = manifest.log((kind, leader.id)).map_or(leader.local_start, |log| log.end);
-            ensure(end == leader.high_watermark, || format!("{tp:?} is in the bucket up to {end}: {leader:?}"))?;
+            ensure(end == leader.high_watermark, || {
+                let services = cluster.nodes[leader.node].services();
+                let open = services.and_then(|it| it.partitions.hosted(leader.id).ok()?.open_transactions());
+                format!("{tp:?} is in the bucket up to {end}: {leader:?}, with the open transactions {open:?}")
+            })?;
             let must_go = kind == RemoteKind::Tiered && cluster.plan.tier.is_some_and(|plan| plan.is_local_by_time);
             ensure(!must_go || leader.local_start == end, || format!("{tp:?} keeps local records: {leader:?}"))?;
         }
