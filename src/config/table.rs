@@ -1413,7 +1413,7 @@ settings! {
             "Where the tier is: s3://BUCKET/PREFIX, gs://BUCKET/PREFIX, az://CONTAINER/PREFIX or file:///FOLDER; the \
              same on every node. Empty turns tiered storage off.";
         "ottla.tier.endpoint" ottla_tier_endpoint: String = "", Any, ReadOnly, Yes,
-            "The address of a store other than the cloud's own, such as https://minio.example.com:9000. The bucket \
+            "The address of a store other than the cloud's own, such as `https://s3.example.com:9000`. The bucket \
              then goes into the path.";
         "ottla.tier.region" ottla_tier_region: String = "us-east-1", Any, ReadOnly, Yes,
             "The region of an S3 bucket.";

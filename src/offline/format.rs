@@ -66,7 +66,7 @@ pub fn format(env: &Env, request: &FormatRequest) -> Result<String, String> {
     format_with_keys(env, request, &KeySettings::default())
 }
 
-/// As [`format`]. With a root key, the node gets its key ring, and its first metadata is encrypted.
+/// As [`format()`]. With a root key, the node gets its key ring, and its first metadata is encrypted.
 pub fn format_with_keys(env: &Env, request: &FormatRequest, keys: &KeySettings) -> Result<String, String> {
     let home_id = env.random_uuid();
     let voters = first_voters(request, home_id)?;
