@@ -29,7 +29,7 @@ pub struct Erasure {
 
 /// The erasures of one partition. Cheap to clone, and free if there is none.
 #[derive(Clone, Default, PartialEq, Eq, Debug)]
-pub struct Erasures(Option<Arc<[Erasure]>>);
+pub struct Erasures(Option<Arc<Vec<Erasure>>>);
 
 /// How many records were removed, by the id of the order.
 pub type RemovedRecords = BTreeMap<u32, u64>;

@@ -19,11 +19,21 @@ pub(super) struct LogMove {
     pub(super) prepared: Option<u32>,
     /// A task carries the move out.
     pub(super) has_mover: bool,
-    /// The directory in which the controller believes this replica to be.
-    pub(super) assigned: Option<KafkaUuid>,
+    /// [`LogMove::assigned`] in two fields, which take eight bytes less than an `Option`.
+    pub(super) assigned: KafkaUuid,
+    pub(super) is_assigned: bool,
 }
 
 impl LogMove {
+    /// The directory in which the controller believes this replica to be.
+    pub(super) fn assigned(&self) -> Option<KafkaUuid> {
+        self.is_assigned.then_some(self.assigned)
+    }
+
+    pub(super) fn assign(&mut self, directory: KafkaUuid) {
+        (self.assigned, self.is_assigned) = (directory, true);
+    }
+
     /// True if no move is under way, and the log is complete in its directory.
     pub(super) fn is_over(&self) -> bool {
         self.future.is_none() && (self.is_replacement_durable || self.replaced.is_none())
@@ -37,6 +47,6 @@ impl LogMove {
     /// True if a log in `directory` may note on its disk that it is leaving: one move ends before the next one does
     /// this, so that a start can find out which log is the last.
     pub(super) fn may_leave(&self, directory: KafkaUuid) -> bool {
-        self.replaced.is_none() && !self.is_deletion_pending && self.assigned == Some(directory)
+        self.replaced.is_none() && !self.is_deletion_pending && self.assigned() == Some(directory)
     }
 }

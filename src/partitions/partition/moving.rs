@@ -142,20 +142,20 @@ impl Partition {
 
     /// The directory in which the controller last believed this replica to be.
     pub fn assigned_directory(&self) -> Option<KafkaUuid> {
-        self.core.lock().moving.assigned
+        self.core.lock().moving.assigned()
     }
 
     /// Notes in which directory the controller believes this replica to be.
     pub fn set_assigned_directory(self: &Arc<Self>, directory: KafkaUuid) {
         let mut core = self.core.lock();
-        core.moving.assigned = Some(directory);
+        core.moving.assign(directory);
         self.delete_replaced_log(&mut core);
     }
 
     /// Deletes the log that a move has replaced, once no crash can make it current again.
     fn delete_replaced_log(self: &Arc<Self>, core: &mut Core) {
         let here = core.log.as_ref().map(PartitionLog::directory);
-        if !core.moving.is_replacement_durable || core.moving.assigned != here {
+        if !core.moving.is_replacement_durable || core.moving.assigned() != here {
             return;
         }
         let Some(replaced) = core.moving.replaced.take() else { return };
