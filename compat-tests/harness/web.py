@@ -232,7 +232,8 @@ class Site:
         login = ["--bootstrap-server", self.bootstrap, "--command-config", str(self.client_properties(user))]
         command = [os.environ["OTTLA_BIN"], *words, *login]
         ended = subprocess.run(command, input=given, capture_output=True, timeout=LIMIT_S, check=False)
-        assert ended.returncode == code, f"ottla {' '.join(words)}: exit code {ended.returncode}: {ended.stderr or ended.stdout!r}"
+        said = ended.stderr or ended.stdout
+        assert ended.returncode == code, f"ottla {' '.join(words)}: exit code {ended.returncode}: {said!r}"
         return (ended.stderr if code else ended.stdout).decode()
 
     def admin(self) -> Any:
