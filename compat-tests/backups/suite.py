@@ -20,6 +20,7 @@ from harness import load
 from harness.broker import Broker, Target, free_ports
 from harness.cases import LIMIT_S, run_cases, until
 from harness.cluster import Cluster
+from harness.reading import to_the_end
 from harness.report import Report
 from harness.stores import SECRET, Stores
 
@@ -103,21 +104,10 @@ class Topics:
         """Every record that a consumer gets, with all that it sees of it."""
         consumer = Consumer({**self.settings, "group.id": "reader", "enable.auto.commit": False, "check.crcs": True,
                              "enable.partition.eof": True, "isolation.level": isolation, "fetch.wait.max.ms": 20})
-        left = set(range(len(self.replicas(name))))
-        consumer.assign([TopicPartition(name, index, -2) for index in left])
-        records: list[Record] = []
-        deadline = time.monotonic() + LIMIT_S
-        while left:
-            assert time.monotonic() < deadline, f"{name}: partitions {left} have no end"
-            if (it := consumer.poll(1)) is None:
-                continue
-            if error := it.error():
-                assert error.code() == KafkaError._PARTITION_EOF, error
-                left.discard(it.partition())
-            else:
-                records.append((it.partition(), it.offset(), it.key(), it.value(), it.headers(), it.timestamp()))
-        consumer.close()
-        return sorted(records, key=lambda record: record[:2])
+        count = len(self.replicas(name))
+        consumer.assign([TopicPartition(name, index, -2) for index in range(count)])
+        return [(it.partition(), it.offset(), it.key(), it.value(), it.headers(), it.timestamp())
+                for it in to_the_end(consumer, name, count)]
 
     def state(self, name: str) -> tuple[Any, ...]:
         """All that a restore has to bring back."""

@@ -6,7 +6,6 @@ import random
 import socket
 import struct
 import subprocess
-import time
 from collections.abc import Iterable
 from pathlib import Path
 from typing import Any
@@ -16,6 +15,7 @@ from confluent_kafka.admin import (AdminClient, AlterConfigOpType, ConfigEntry, 
                                    ResourceType)
 
 from harness.cases import LIMIT_S, until
+from harness.reading import to_the_end
 from harness.speaker import Speaker
 
 # The record key that is erased, and what each of its values holds. Every other value holds KEPT.
@@ -143,18 +143,7 @@ class Site:
         """Every record that a consumer gets."""
         consumer = Consumer({**self.settings, "group.id": "reader", "enable.auto.commit": False, "check.crcs": True,
                              "enable.partition.eof": True, "isolation.level": isolation, "fetch.wait.max.ms": 20})
-        left = set(range(len(self.partitions(topic))))
-        consumer.assign([TopicPartition(topic, index, -2) for index in left])
-        records: list[Record] = []
-        deadline = time.monotonic() + LIMIT_S
-        while left:
-            assert time.monotonic() < deadline, f"{topic}: partitions {left} have no end"
-            if (it := consumer.poll(1)) is None:
-                continue
-            if error := it.error():
-                assert error.code() == KafkaError._PARTITION_EOF, error
-                left.discard(it.partition())
-            else:
-                records.append((it.partition(), it.offset(), it.key(), it.value(), it.headers(), it.timestamp()))
-        consumer.close()
-        return sorted(records, key=lambda record: record[:2])
+        count = len(self.partitions(topic))
+        consumer.assign([TopicPartition(topic, index, -2) for index in range(count)])
+        return [(it.partition(), it.offset(), it.key(), it.value(), it.headers(), it.timestamp())
+                for it in to_the_end(consumer, topic, count)]

@@ -2,7 +2,6 @@
 
 import os
 import subprocess
-import time
 from pathlib import Path
 from typing import Any
 
@@ -13,6 +12,7 @@ from confluent_kafka.admin import (AclBindingFilter, AclOperation, AclPermission
 
 from harness import load
 from harness.cases import LIMIT_S, until
+from harness.reading import to_the_end
 
 SETTINGS = {"remote.log.manager.task.interval.ms": "100", "ottla.tier.restore.point.interval.ms": "200",
             "broker.session.timeout.ms": "30000", "replica.lag.time.max.ms": "30000",
@@ -113,24 +113,13 @@ class Clients:
         consumer = Consumer({**self.settings, "group.id": group or "reader", "enable.auto.commit": False,
                              "check.crcs": True, "enable.partition.eof": True, "fetch.wait.max.ms": 20,
                              "auto.offset.reset": "error"})
-        left = set(range(len(self.partitions(name))))
+        count = len(self.partitions(name))
         if group:
             consumer.subscribe([name])
         else:
-            consumer.assign([TopicPartition(name, index, -2) for index in left])
-        records: list[Record] = []
-        deadline = time.monotonic() + LIMIT_S
-        while left:
-            assert time.monotonic() < deadline, f"{name}: partitions {left} have no end"
-            if (it := consumer.poll(1)) is None:
-                continue
-            if error := it.error():
-                assert error.code() == KafkaError._PARTITION_EOF, error
-                left.discard(it.partition())
-            else:
-                records.append((it.partition(), it.offset(), it.key(), it.value()))
-        consumer.close()
-        return sorted(records, key=lambda record: record[:2])
+            consumer.assign([TopicPartition(name, index, -2) for index in range(count)])
+        return [(it.partition(), it.offset(), it.key(), it.value())
+                for it in to_the_end(consumer, name, count)]
 
     def metadata(self) -> tuple[Any, ...]:
         """Topic ids and settings, ACLs and users."""
