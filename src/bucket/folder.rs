@@ -147,7 +147,7 @@ fn make_folders(root: &Path, path: &str) -> io::Result<()> {
         let folder = root.join(&path[..end]);
         match fs::create_dir(&folder) {
             Err(error) if error.kind() != ErrorKind::AlreadyExists => return Err(error),
-            // Also if it was there: whoever made it may not have got this far.
+            // Also if it was there: the process that made it may not have got this far.
             _ => sync_folder_of(&folder)?,
         }
     }

@@ -1,6 +1,6 @@
 //! The conditions of the tier and of orders.
 //!
-//! Invariant: no line names a topic, since it is shown to whoever may describe the cluster.
+//! Invariant: no line names a topic, since every principal with Describe on the cluster sees it.
 
 use parking_lot::Mutex;
 use tokio::time::Instant;

@@ -4,7 +4,7 @@
 //! the files that then hold dead bytes are rewritten. Of the sealed files it spares those that hold only logs of other
 //! topics, so its work follows the topics that it is asked for.
 //!
-//! Invariant: it keeps nothing on disk. Whoever needs it asks again after a restart.
+//! Invariant: it keeps nothing on disk. After a restart, the task of orders asks for the purge again.
 
 use std::collections::BTreeSet;
 
