@@ -4,15 +4,12 @@ use std::collections::BTreeMap;
 
 use super::layers::Config;
 use super::table::topic_row;
-use ottla_base::ids::internal_topics;
 
 impl Config {
     /// True if this node must encrypt the records of the topic `name`, which has these settings of its own.
     pub fn encrypts(&self, name: &str, overrides: &BTreeMap<String, String>) -> bool {
-        let broker = self.broker();
-        let is_internal = internal_topics::is_internal(name) || name == broker.ottla_registry_topic;
         let asked = || topic_row("ottla.encrypt").and_then(|row| self.own_or_inherited(row, overrides));
-        (is_internal && broker.root_key_source().is_some())
+        (self.is_own_topic(name) && self.broker().root_key_source().is_some())
             || asked().is_some_and(|text| text.trim().eq_ignore_ascii_case("true"))
     }
 }

@@ -15,7 +15,7 @@ use crate::pack_keys::PackKeys;
 use crate::shipping::Shipment;
 use crate::tier_parts::TierParts;
 use ottla_base::error::ErrorCode;
-use ottla_base::ids::{KafkaUuid, LeaderEpoch, internal_topics};
+use ottla_base::ids::{KafkaUuid, LeaderEpoch};
 use ottla_metadata::tier::{RemoteId, RemoteKind, TierOwner};
 use ottla_metadata::{ClusterImage, LogChange, TierChange, Upload};
 use ottla_packs::{BLOCK_BYTES, PACK_BYTES, PackWriter, RunPlan, RunWriter, TierError, TierWork};
@@ -254,10 +254,9 @@ fn plan_copy(
     let (Some(stable), Ok(offsets)) = (partition.stable_range(), partition.offsets()) else { return };
     let (id, settings) = (partition.id(), partition.settings());
     let [copy, draft] = [RemoteKind::Copy, RemoteKind::Draft].map(|kind| image.tier.log((kind, id)));
-    let is_own = internal_topics::is_internal(partition.topic())
-        || **partition.topic() == *parts.config.load().broker().ottla_registry_topic;
-    let is_copied =
-        is_own || (settings.cleanup_policy.compact && parts.config.load().broker().ottla_tier_copy_compacted);
+    let config = parts.config.load();
+    let is_copied = config.is_own_topic(partition.topic())
+        || (settings.cleanup_policy.compact && config.broker().ottla_tier_copy_compacted);
     let steps = if is_copied {
         let (log_end, tombstone_ms, epoch_at) =
             (offsets.log_end, settings.delete_retention_ms, &|at| partition.epoch_at(at));

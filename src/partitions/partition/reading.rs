@@ -17,7 +17,7 @@ use ottla_base::error::ErrorCode;
 use ottla_base::ids::{BrokerId, LeaderEpoch, Offset, ProducerId, WallMillis};
 use ottla_base::sabotage;
 use ottla_metadata::tier::RemoteLog;
-use ottla_records::BatchHeader;
+use ottla_records::{BatchHeader, Erasures};
 use ottla_storage::aborted::AbortedTransaction;
 use ottla_storage::log::{Batches, ColdRead, FoundRecord, ReadFailure, TimestampLookup};
 
@@ -171,52 +171,52 @@ impl Partition {
         self.env.blocking(move || partition.read_blocking(&ask)).await
     }
 
-    fn plan_read(&self, ask: &ReadRequest) -> Result<Planned, ErrorCode> {
+    /// The plan, and the erasures that the log has yet to carry out.
+    fn plan_read(&self, ask: &ReadRequest) -> Result<(Planned, Erasures), ErrorCode> {
         let mut core = self.core.lock();
         core.check_epoch(ask.leader_epoch, ask.leader_only)?;
-        match core.plan_read(ask)? {
+        let planned = match core.plan_read(ask)? {
             Planned::OnDisk(read, _) if ask.from >= core.durable_end => {
                 core.waiters.get_or_insert_default().has_read_behind_disk = true;
-                Ok(Planned::Done(read))
+                Planned::Done(read)
             }
             // No batch would fit.
             Planned::OnDisk(read, _) if ask.bytes_max < ottla_records::HEADER_BYTES && !ask.at_least_one => {
-                Ok(Planned::Done(read))
+                Planned::Done(read)
             }
-            planned => Ok(planned),
-        }
+            planned => planned,
+        };
+        Ok((planned, core.hidden()))
     }
 
     /// Reads from memory; `None` if the disk is needed, or erased records have to be taken out.
     pub fn read_now(&self, ask: &ReadRequest) -> Option<Result<Read, ErrorCode>> {
-        let hidden = self.core.lock().hidden();
-        match self.plan_read(ask) {
-            Ok(Planned::OnDisk(..)) => None,
-            Ok(Planned::InTier(read, remote)) => match self.read_tier(read, &remote, ask) {
-                Ok((read, erasures)) => erasures.is_empty().then_some(Ok(read)),
-                Err(code) => Some(Err(code)),
-            },
-            Ok(Planned::Done(read)) if read.batches.iter().any(|batch| hidden.may_change(batch)) => None,
-            Ok(Planned::Done(read)) => Some(Ok(read)),
-            Err(code) => Some(Err(code)),
+        let found = match self.plan_read(ask) {
+            Ok((Planned::OnDisk(..), _)) => return None,
+            Ok((Planned::InTier(read, remote), _)) => self.read_tier(read, &remote, ask),
+            Ok((Planned::Done(read), hidden)) => Ok((read, hidden)),
+            Err(code) => Err(code),
+        };
+        match found {
+            Ok((read, hidden)) if read.batches.iter().any(|batch| hidden.may_change(batch)) => None,
+            found => Some(found.map(|(read, _)| read)),
         }
     }
 
     /// Reads from memory or from disk. Blocking.
     pub fn read_blocking(&self, ask: &ReadRequest) -> Result<Read, ErrorCode> {
-        let hidden = self.core.lock().hidden();
-        self.filtered(self.read_stored(ask)?, &hidden)
+        let (read, hidden) = self.read_stored(ask)?;
+        self.filtered(read, &hidden)
     }
 
-    fn read_stored(&self, ask: &ReadRequest) -> Result<Read, ErrorCode> {
+    /// The batches as they are stored, and the erasures that must still be applied to them.
+    fn read_stored(&self, ask: &ReadRequest) -> Result<(Read, Erasures), ErrorCode> {
         loop {
             let (directory, local_start) = (self.directory(), self.local_start_if_tiered());
-            match self.plan_read(ask)? {
-                Planned::Done(read) => return Ok(read),
-                Planned::InTier(read, remote) => {
-                    let (mut read, erasures) = self.read_tier(read, &remote, ask)?;
-                    return erasures.filter_all(&mut read.batches).map(|_| read).map_err(|error| error.code());
-                }
+            let (planned, hidden) = self.plan_read(ask)?;
+            match planned {
+                Planned::Done(read) => return Ok((read, hidden)),
+                Planned::InTier(read, remote) => return self.read_tier(read, &remote, ask),
                 Planned::OnDisk(read, work) => {
                     let found = match read.aborted {
                         Some(_) => {
@@ -229,7 +229,7 @@ impl Partition {
                     // the offset has left the disk meanwhile, the read may have passed over it.
                     let has_left = self.local_start_if_tiered() > local_start.max(ask.from);
                     if (!batches.is_empty() || self.directory() == directory) && !has_left {
-                        return Ok(Read { batches, aborted, ..read });
+                        return Ok((Read { batches, aborted, ..read }, hidden));
                     }
                 }
             }
@@ -318,8 +318,7 @@ impl Partition {
                 core.check_epoch(reader.leader_epoch, reader.leader_only)?;
                 let up_to = core.offsets()?.bound(reader.isolation);
                 let log = core.log.as_ref().ok_or(ErrorCode::UnknownTopicOrPartition)?;
-                // The disk has records that were fetched back only once that is durable.
-                let local_start = log.log_start().max(core.durable_start);
+                let local_start = core.local_start();
                 let remote = core.remote().filter(|remote| remote.start < local_start).cloned();
                 (log.timestamps(up_to), up_to, local_start, remote)
             };
@@ -406,11 +405,10 @@ impl Core {
         let from = ask.from.max(log.log_start());
         match self.remote() {
             None if ask.from < from => return Err(ErrorCode::OffsetNotAvailable), // A crash may still bring it back.
-            Some(_) if ask.isolation == Isolation::LogEnd && ask.from < from.max(self.durable_start) => {
+            Some(_) if ask.isolation == Isolation::LogEnd && ask.from < self.local_start() => {
                 return Err(ErrorCode::OffsetMovedToTieredStorage);
             }
-            // The disk has records that were fetched back only once that is durable.
-            Some(remote) if (remote.start..remote.end.min(from.max(self.durable_start))).contains(&ask.from) => {
+            Some(remote) if (remote.start..remote.end.min(self.local_start())).contains(&ask.from) => {
                 return Ok(Planned::InTier(read, remote.clone()));
             }
             Some(_) if ask.from < from && self.leading().is_err() => return Err(ErrorCode::OffsetNotAvailable),

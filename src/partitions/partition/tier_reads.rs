@@ -109,7 +109,7 @@ impl Partition {
     /// The partition's part of the manifest, if `offset` is there and not on the disk.
     fn remote_with(&self, offset: Offset) -> Option<RemoteLog> {
         let core = self.core.lock();
-        let local_start = core.log.as_ref()?.log_start().max(core.durable_start);
+        let local_start = core.local_start();
         core.remote().filter(|remote| (remote.start..remote.end.min(local_start)).contains(&offset)).cloned()
     }
 

@@ -135,6 +135,11 @@ impl Core {
         self.remote().map_or(self.durable_start, |remote| remote.start.min(self.high_watermark))
     }
 
+    /// The first offset on the disk. Records that were fetched back count only once they are durable.
+    pub(super) fn local_start(&self) -> Offset {
+        self.log.as_ref().map_or(0, |log| log.log_start().max(self.durable_start))
+    }
+
     /// The largest epoch up to `epoch` and where it ends. For one from before the local log only the tier knows that:
     /// a follower would else keep uncommitted records below the local start, and serve them.
     pub(super) fn end_of_epoch(&self, log: &PartitionLog, epoch: LeaderEpoch) -> (LeaderEpoch, Offset) {
