@@ -28,6 +28,7 @@ use self::positions::{FetchPositions, FetcherPartitions};
 use self::writes::{FollowerWrite, FollowerWrites, WriteKind, WriteOutcome};
 use super::partition::Partition;
 use super::partition::following::{FetchPosition, FetchedRecords, FollowerError};
+use super::partition::reading::Divergence;
 use super::private_fields;
 use super::registry::Partitions;
 use ottla_base::env::{Env, ReusedTimer};
@@ -439,11 +440,19 @@ impl Fetcher {
     /// The leader does not have the next offset. If its log ends before this one, the leader was elected uncleanly, and
     /// the rest of this log is truncated. If its log starts after the end of this one, this log restarts there
     /// (`AbstractFetcherThread.fetchOffsetAndTruncate`).
+    ///
+    /// The leader answers the same to an epoch above its own, which a node has that was recovered by itself and has
+    /// rejoined. Such epochs go first.
     async fn handle_out_of_range(
         &mut self,
         partition: &Arc<Partition>,
         at: FetchPosition,
     ) -> Result<Option<FollowerWrite>, FetchFailure> {
+        if at.last_epoch > at.epoch {
+            let diverging = Divergence { epoch: at.epoch, end_offset: at.from };
+            let truncate = move |it: Arc<Partition>| async move { it.truncate_to_divergence(&at, diverging).await };
+            return Ok(Some(truncation(partition, at, truncate)));
+        }
         let end = self.offset(partition, &at, messages::LATEST).await?;
         if end < at.from {
             tracing::warn!(
