@@ -2,7 +2,7 @@
 //!
 //! Invariants: a step replaces a run of batches within one chunk, closed or open, by as many with the same offsets, so
 //! it never meets an append. Batches, chunk and progress change in one atomic write. A pass ends where the log ended
-//! when it began: what comes later is filtered, and has the newest key.
+//! when it began, or where it was truncated to: what comes later is filtered, and has the newest key.
 
 use std::sync::Arc;
 
@@ -63,7 +63,10 @@ impl PartitionLog {
     pub fn begin_rewrite(&mut self, goal: RewriteGoal, oldest_open: u32) -> RewritePass {
         let (progress, up_to) = (self.rewritten.get_or_insert_default(), self.state.log_end);
         progress.removed.retain(|order, _| *order >= oldest_open);
-        *progress.pass.get_or_insert(RewritePass { goal, next: 0, up_to })
+        let pass = progress.pass.get_or_insert(RewritePass { goal, next: 0, up_to });
+        // Behind a truncation lie new appends, which a step would replace before they are on disk.
+        pass.up_to = pass.up_to.min(up_to);
+        *pass
     }
 
     /// The next step of the pass; `None` at its end. What it reads must be on disk.

@@ -125,6 +125,8 @@ async fn a_truncation_ends_the_steps_and_nothing_comes_back() {
     old.follow_orders(&orders, false);
     let truncate = |_| async { assert_eq!(cluster.fetch(1).await, Ok(false)) };
     assert_eq!(old.rewrite(&orders, 9, truncate).await, Ok(RewriteTurn::More));
+    turn(old, &orders, 0).await;
+    assert_eq!(old.rewritten().unwrap().pass.map(|pass| pass.up_to), Some(4), "it would meet appends");
     while turn(old, &orders, 9).await != RewriteTurn::Done {}
     assert_eq!((served(old).await, cluster.ends(1).1), ((0, 2), 4));
 }
