@@ -1,9 +1,11 @@
 //! Orders to erase records and to change keys, and what each node has done of them (decision 31).
 //!
-//! Invariants: ids rise from 1, and an order stays for ever, since a replica may return at any time. An order holds
-//! hashes of record keys, never a key. A report and the completion are never taken back. Pure.
+//! Invariants: ids rise from 1, with gaps after a recovery, and an order stays for ever, since a replica may return
+//! at any time. An order holds hashes of record keys, never a key. A report and the completion are never taken back.
+//! Pure.
 
 use std::collections::BTreeMap;
+use std::ops::Bound;
 use std::sync::Arc;
 
 use imbl::{OrdMap, OrdSet};
@@ -133,6 +135,11 @@ impl Orders {
         self.by_id.values().map(|state| &**state)
     }
 
+    /// The orders with an id above this one.
+    pub fn after(&self, id: u32) -> impl Iterator<Item = &OrderState> {
+        self.by_id.range((Bound::Excluded(id), Bound::Unbounded)).map(|(_, state)| &**state)
+    }
+
     pub fn of_topic(&self, topic: TopicId) -> impl DoubleEndedIterator<Item = &OrderState> {
         self.by_topic.get(&topic).into_iter().flat_map(|ids| ids.iter()).filter_map(|id| self.by_id(*id))
     }
@@ -168,8 +175,7 @@ impl Orders {
     /// The topics of the orders that were given or completed since `before`.
     pub fn changed_since<'a>(&'a self, before: &'a Orders) -> impl Iterator<Item = TopicId> + 'a {
         let completed = before.open.iter().copied().filter(|id| !self.open.contains(id));
-        let given = (before.latest()..self.latest()).map(|id| id + 1);
-        completed.chain(given).filter_map(|id| Some(self.by_id(id)?.order.topic))
+        completed.filter_map(|id| self.by_id(id)).chain(self.after(before.latest())).map(|state| state.order.topic)
     }
 
     fn newest(&self, topic: TopicId, is_chosen: impl Fn(OrderKind) -> bool) -> u32 {
@@ -179,7 +185,7 @@ impl Orders {
     pub(super) fn apply(&mut self, change: &OrderChange) -> Result<(), String> {
         match change {
             OrderChange::Given(order) => {
-                if self.latest().checked_add(1) != Some(order.id) {
+                if order.id <= self.latest() {
                     return Err(format!("order {} does not follow {}", order.id, self.latest()));
                 }
                 let state = OrderState { order: order.clone(), nodes: BTreeMap::new(), tier: None, completed_ms: None };

@@ -102,7 +102,7 @@ impl TopicKeys {
         if self.config.replace(config.clone()).is_some_and(|held| Arc::ptr_eq(&held, config)) {
             let names = image.settings.changed_since(&self.settings, ResourceKind::Topic);
             changed.extend(names.iter().filter_map(|name| image.topics.by_name(name)).cloned());
-            let orders = (self.latest_order + 1..=image.orders.latest()).filter_map(|id| image.orders.by_id(id));
+            let orders = image.orders.after(self.latest_order);
             changed.extend(orders.filter_map(|state| image.topics.by_id(state.order.topic)).cloned());
         } else {
             changed = image.topics.iter().cloned().collect();

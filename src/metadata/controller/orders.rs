@@ -13,6 +13,7 @@ use ottla_base::error::{ApiError, ErrorCode};
 use ottla_base::ids::{BrokerId, KafkaUuid, LeaderEpoch, Offset, WallMillis};
 use ottla_facts::orders::{OrderAction, OrderWork};
 use ottla_image::ClusterImage;
+use ottla_image::history::History;
 use ottla_image::orders::{Order, OrderChange, OrderKind, OrderReport, OrderState};
 use ottla_image::record::MetadataRecord;
 use ottla_image::topics::Topic;
@@ -106,10 +107,18 @@ fn give(round: &mut Round, order: NewOrder, given_ms: WallMillis) -> Result<u32,
     if !fits {
         return Err(ApiError::new(ErrorCode::LeaderNotAvailable, "the leaders of the topic have changed meanwhile"));
     }
-    let (id, brokers) = (image.orders.latest() + 1, image.brokers.iter().map(|broker| broker.id).collect());
+    let (id, brokers) = (next_id(image), image.brokers.iter().map(|broker| broker.id).collect());
     let order = Order { id, kind, given_ms, salt, topic, topic_name, hashes: hashes.into(), ends, brokers };
     round.accept(vec![MetadataRecord::Order(OrderChange::Given(Arc::new(order)))]);
     Ok(id)
+}
+
+/// A recovery may have lost orders that logs and key rings remember by their ids, and would take a new one for done.
+/// So ids then continue at the controller's epoch, which a recovery raises above all that was.
+fn next_id(image: &ClusterImage) -> u32 {
+    let is_recovered = History::of(image).is_some_and(|history| !history.recoveries.is_empty());
+    let least = if is_recovered { image.index.controller_epoch.unsigned_abs() } else { 0 };
+    least.max(image.orders.latest() + 1)
 }
 
 /// True if each partition's end comes from its current leader: a deposed one does not know all records.

@@ -33,7 +33,7 @@ pub struct RestoreStatement {
     brokers: Vec<BrokerId>,
     acls: usize,
     scram_credentials: usize,
-    orders: u32,
+    orders: usize,
     topics: Vec<StatedTopic>,
 }
 
@@ -62,7 +62,7 @@ impl RestoreStatement {
             brokers: plan.brokers.iter().copied().collect(),
             acls: image.acls.iter().count(),
             scram_credentials: image.scram_credentials.iter().count(),
-            orders: image.orders.latest(),
+            orders: image.orders.iter().count(),
             topics: image.topics.iter().map(|topic| StatedTopic::of(image, topic)).collect(),
         }
     }

@@ -58,6 +58,18 @@ fn rotating_raises_the_generation_and_retiring_also_its_floor() {
 }
 
 #[test]
+fn a_recovered_cluster_uses_no_id_of_the_orders_that_it_has_lost() {
+    let mut before = cluster().replay(&[MetadataRecord::ClusterId { id: KafkaUuid(7).into() }]);
+    assert_eq!(decide(&mut before, order(OrderAction::Rotate, 1, &[])), Ok(1));
+    let (node, id) = (BrokerId(1), KafkaUuid(42));
+    let recovery = crate::Recovery { node, directories: Vec::new(), kraft_version: 1, is_alone: false, id, now_ms: 0 };
+    let image = &mut recovery.image(&before).unwrap();
+    let [first, second] = [2, 3].map(|salt| decide(image, order(OrderAction::Rotate, salt, &[])).unwrap());
+    assert!(first > 900_000 && second == first + 1, "{first}, {second}");
+    assert_eq!(image.orders.changed_since(&before.orders).collect::<Vec<_>>(), [TOPIC; 2]);
+}
+
+#[test]
 fn an_order_waits_for_every_broker_until_it_has_left() {
     let image = &mut cluster();
     decide(image, order(OrderAction::Erase, 1, &[(10, 4)])).unwrap();
