@@ -127,14 +127,20 @@ impl KeyRing {
     /// Destroys the keys of a topic with a generation below `below`. Returns the ids of all such keys, also of those
     /// that an earlier call destroyed. Blocking.
     pub fn retire(&self, topic: TopicId, below: u32) -> Result<Vec<u64>, KeyError> {
-        assert_ne!(topic, METADATA, "the key of the metadata is never retired");
+        self.retire_all(&[(topic, below)].into())
+    }
+
+    /// The same for many topics, with one write. Blocking.
+    pub fn retire_all(&self, below: &BTreeMap<TopicId, u32>) -> Result<Vec<u64>, KeyError> {
+        assert!(!below.contains_key(&METADATA), "the key of the metadata is never retired");
         let mut retired = Vec::new();
         self.change(|RingContents { by_id, live, .. }| {
             let before = live.len();
-            for (id, entry) in by_id.iter_mut().filter(|(_, entry)| entry.topic == topic && entry.generation < below) {
+            let is_retired = |topic, generation| below.get(&topic).is_some_and(|below| generation < *below);
+            for (id, entry) in by_id.iter_mut().filter(|(_, entry)| is_retired(entry.topic, entry.generation)) {
                 retired.push(*id);
                 entry.key = None;
-                live.remove(&(topic, entry.generation));
+                live.remove(&(entry.topic, entry.generation));
             }
             live.len() != before
         })?;

@@ -152,17 +152,14 @@ impl Duties {
                 let rewrap = move || ring.root().reload().and_then(|()| ring.rewrap());
                 return self.env.blocking(rewrap).await.map(|()| Vec::new());
             }
-            OrderKind::EraseAndRetire | OrderKind::Retire => vec![(order.topic, order.id)],
+            OrderKind::EraseAndRetire | OrderKind::Retire => BTreeMap::from([(order.topic, order.id)]),
             OrderKind::RetireDeleted => {
                 let deleted =
                     ring.topics().into_iter().filter(|&KafkaUuid(id)| order.hashes.binary_search(&id).is_ok());
                 deleted.map(|topic| (topic, u32::MAX)).collect()
             }
         };
-        let retire = move || -> Result<Vec<_>, _> {
-            retired.into_iter().map(|(topic, below)| ring.retire(topic, below)).collect()
-        };
-        self.env.blocking(retire).await.map(|ids| ids.concat())
+        self.env.blocking(move || ring.retire_all(&retired)).await
     }
 
     /// The manifest outlives `ottla.tier.url`. The broker that would keep the tier then reports that none does.
