@@ -93,6 +93,8 @@ pub use write::{Op, StorageFailure, Write};
 
 /// How often a purge is looked at while it is awaited.
 const PURGE_POLL: Duration = Duration::from_millis(100);
+/// A purge that does not get on in so many looks is reported as stuck.
+const PURGE_POLLS_MAX: u32 = 1200;
 
 struct EngineState {
     env: Env,
@@ -312,11 +314,17 @@ impl Engine {
     }
 
     /// Waits until no file holds the bytes of a batch of these topics, or of a deleted log, that has been deleted or
-    /// replaced by now. [`Engine::keep_up`] does the work. For one caller at a time.
+    /// replaced by now. [`Engine::keep_up`] does the work. Fails if that is stuck. For one caller at a time.
     pub async fn purge(&self, topics: BTreeSet<TopicId>) -> Result<(), StorageFailure> {
         self.write(Write::new()).await?;
         *self.0.upkeep.lock().await.purge() = Some(Purge::of(topics));
-        while self.0.upkeep.lock().await.purge().is_some() {
+        let (mut seen, mut polls) = (None, 0);
+        loop {
+            let Some(progress) = self.0.upkeep.lock().await.purge().as_ref().map(|it| it.progress) else { break };
+            polls = if seen.replace(progress) == Some(progress) { polls + 1 } else { 0 };
+            if polls == PURGE_POLLS_MAX {
+                return Err(StorageFailure("files cannot be rewritten: the disk lacks room, or one is damaged".into()));
+            }
             self.failure().or_else(|| self.is_closed().then(|| StorageFailure("closed".into()))).map_or(Ok(()), Err)?;
             self.0.env.sleep(PURGE_POLL).await;
         }

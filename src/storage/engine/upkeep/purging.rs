@@ -19,6 +19,8 @@ use ottla_base::ids::TopicId;
 pub(in crate::engine) struct Purge {
     topics: BTreeSet<TopicId>,
     stage: PurgeStage,
+    /// Changes whenever it gets on: the oldest file that is not sealed, and how many are left to rewrite.
+    pub progress: (Option<FileNumber>, usize),
 }
 
 enum PurgeStage {
@@ -31,7 +33,7 @@ enum PurgeStage {
 
 impl Purge {
     pub(in crate::engine) fn of(topics: BTreeSet<TopicId>) -> Purge {
-        Purge { topics, stage: PurgeStage::Asked }
+        Purge { topics, stage: PurgeStage::Asked, progress: (None, 0) }
     }
 
     pub(super) fn needs_sealing(&self) -> bool {
@@ -55,12 +57,14 @@ impl Purge {
                 values.want_roll();
                 work.commit(ledger, Edits::default()).await?;
             }
-            if !ledger.sealing.is_converted || values.backlog().0.is_some_and(|oldest| oldest.number <= last) {
+            self.progress.0 = values.backlog().0.map(|oldest| oldest.number);
+            if !ledger.sealing.is_converted || self.progress.0.is_some_and(|oldest| oldest <= last) {
                 return Ok(false);
             }
             self.stage = PurgeStage::Rewriting(self.files_with_dead_bytes(work, ledger)?);
         }
-        Ok(!ledger.garbage.keys().any(|file| self.needs_rewritten(*file)))
+        self.progress.1 = ledger.garbage.keys().filter(|file| self.needs_rewritten(**file)).count();
+        Ok(self.progress.1 == 0)
     }
 
     fn files_with_dead_bytes(&self, work: &Work<'_>, ledger: &Ledger) -> Result<BTreeSet<FileNumber>, StorageFailure> {
