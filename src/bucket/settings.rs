@@ -165,7 +165,10 @@ impl WrittenKeys {
             return Ok(WrittenKeys { secret: Some(text.to_owned()), ..WrittenKeys::default() });
         }
         let (mut counts, mut pairs) = (true, Vec::new());
-        for line in text.lines().map(str::trim) {
+        for line in text.split(['\n', '\r']) {
+            // No key has a blank in it, so this begins a comment.
+            let end = [" #", "\t#", " ;", "\t;"].into_iter().filter_map(|mark| line.find(mark)).min();
+            let line = line[..end.unwrap_or(line.len())].trim();
             if line.starts_with('[') {
                 counts = line == "[default]";
             }

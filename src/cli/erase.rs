@@ -20,8 +20,8 @@ pub(super) const PRICE_OF_RETIRING: &str = "Retiring rewrites the whole topic un
     the old ones. Every older backup of this topic then cannot be read any more, for all of its records. Make a new \
     backup afterwards.";
 
-const PADDED: &str = "has blanks or quotes around it, which would count as part of the key. Nothing was changed. \
-    Remove them, or give such a key with --key or --hex";
+const KEY_AS_WRITTEN: &str = "which would count as part of the key. Nothing was changed. Write one bare key in each \
+    line, or give such a key with --key or --hex";
 
 /// Remove the records with certain keys from a topic, on every replica and in the tier.
 ///
@@ -107,8 +107,9 @@ impl EraseArgs {
         let file = self.keys_file.as_deref().map(read_text).transpose().map_err(|why| format!("--keys-file {why}"))?;
         let file = file.map(|text| text.replace("\r\n", "\n"));
         let lines = file.iter().flat_map(|text| text.split(['\n', '\r']));
-        if let Some(index) = lines.clone().position(|line| !self.hex && is_padded(line)) {
-            return Err(format!("--keys-file: line {} {PADDED}", index + 1));
+        let mut flaws = lines.clone().zip(1..).filter_map(|(line, number)| Some((flaw_of(line)?, number)));
+        if let Some((flaw, number)) = flaws.next().filter(|_| !self.hex) {
+            return Err(format!("--keys-file: line {number} has {flaw}, {KEY_AS_WRITTEN}"));
         }
         let lines = lines.filter(|line| !line.is_empty());
         let bytes = |(text, number): (&str, usize)| match self.hex {
@@ -144,12 +145,34 @@ impl EraseArgs {
     }
 }
 
-/// Such a line comes from an editor or a spreadsheet, and would match no record.
-fn is_padded(line: &str) -> bool {
-    line.trim() != line || ['"', '\''].into_iter().any(|quote| line.starts_with(quote) && line.ends_with(quote))
+/// What an editor or a spreadsheet has added to a line, so that it would match no record.
+fn flaw_of(line: &str) -> Option<&'static str> {
+    let is_quoted = ['"', '\''].into_iter().any(|quote| line.starts_with(quote) && line.ends_with(quote));
+    if line.trim() != line || is_quoted {
+        Some("blanks or quotes around it")
+    } else if line.contains('\t') || line.ends_with([',', ';']) {
+        Some("a tab in it, or a comma or semicolon at its end")
+    } else {
+        line.contains(['\u{a0}', '\u{200b}', '\u{feff}']).then_some("an invisible character, such as a byte order mark")
+    }
 }
 
 fn from_hex(text: &str) -> Option<Vec<u8>> {
     let digits: Vec<u32> = text.trim().chars().map(|digit| digit.to_digit(16)).collect::<Option<_>>()?;
     digits.chunks(2).map(|pair| u8::try_from(pair.first()? * 16 + pair.get(1)?).ok()).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn lines_that_would_match_nothing_are_refused() {
+        for line in [" a", "a\u{a0}", "'a'", "a\tb", "a,", "a;", "\u{feff}a", "a\u{a0}b"] {
+            assert!(flaw_of(line).is_some(), "{line:?}");
+        }
+        for line in ["", "a b", "a,b", "#1", "{\"id\":1}", "Zoë"] {
+            assert_eq!(flaw_of(line), None, "{line:?}");
+        }
+    }
 }

@@ -66,7 +66,7 @@ pub(crate) fn parse(bytes: &[u8]) -> Result<Vec<KeyBytes>, String> {
         None => String::from_utf8_lossy(bytes).into_owned(),
     };
     let mut keys = Vec::new();
-    for (line, number) in text.lines().zip(1..) {
+    for (line, number) in text.replace("\r\n", "\n").split(['\n', '\r']).zip(1..) {
         let words = line.split('#').next().unwrap_or_default();
         for word in words.split(|c: char| c.is_whitespace() || c == ',' || c == '\u{feff}').filter(|w| !w.is_empty()) {
             keys.push(decode(word).ok_or_else(|| format!("has something in line {number} that is no key. {HOW}"))?);

@@ -67,6 +67,7 @@ fn a_root_key_is_read_however_it_was_saved() {
     let texts = [
         format!("{BASE64}\n"),
         format!("\u{feff}{HEX}\r\n\r\n"),
+        format!("# saved on an old Mac\r{HEX}\r"),
         format!("# made on Monday\n\n  {}\t # current\n{}\n", HEX.to_uppercase(), "ab".repeat(32)),
         format!("\"{BASE64}\",{}", "ab".repeat(32)),
         BASE64.trim_end_matches('=').to_owned(),

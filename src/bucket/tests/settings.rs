@@ -80,5 +80,6 @@ fn a_file_of_keys_is_a_profile_or_a_script() {
     let profiles = "[default]\r\naws_access_key_id = a\r\naws_secret_access_key = b=\r\n[other]\naws_access_key_id = c";
     assert_eq!(read(profiles).unwrap(), ["a", "b="]);
     assert_eq!(read("export AWS_ACCESS_KEY_ID=a\nexport AWS_SECRET_ACCESS_KEY='b'").unwrap(), ["a", "b"]);
+    assert_eq!(read("[default] # x\rAWS_ACCESS_KEY_ID=a # new\rAWS_SECRET_ACCESS_KEY=b#\t; c").unwrap(), ["a", "b#"]);
     assert!(read("AWS_ACCESS_KEY_ID=a\n# AWS_SECRET_ACCESS_KEY=b").is_err());
 }
