@@ -2,15 +2,19 @@
 //!
 //! Invariants: pure.
 
-use super::table::BROKER_ROWS;
+use super::table::{BROKER_ROWS, topic_row};
 
 const OLD_ADDRESS: &str = "Kafka 3.0 removed it; use listeners and advertised.listeners";
+const OWN_TIER: &str = "tiered storage is built in; see ottla.tier.url and ottla.tier.credentials";
 
 /// Keys that are no typing mistakes, with why they have no effect. One that ends with a dot is a prefix.
-const FOREIGN: [(&str, &str); 9] = [
+const FOREIGN: [(&str, &str); 12] = [
     ("zookeeper.", "ZooKeeper is not used; several nodes form one cluster through controller.quorum.voters"),
     ("jmx.", "there is no JVM; metrics are served over HTTP, see ottla.metrics.listener"),
     ("log4j.", "there is no JVM; the variable OTTLA_LOG says what is logged"),
+    ("rsm.config.", OWN_TIER),
+    ("rlmm.config.", "the list of what is in the tier is part of the cluster's metadata"),
+    ("confluent.tier.", OWN_TIER),
     ("security.protocol", "it is a setting of clients; a broker has listener.security.protocol.map"),
     ("cluster.id", "the id of a new cluster comes from the variable CLUSTER_ID, or from `ottla storage format`"),
     ("advertised.host.name", OLD_ADDRESS),
@@ -24,6 +28,10 @@ pub fn warning(name: &str, place: &str) -> String {
     let fits = |key: &str| name == key || (key.ends_with('.') && name.starts_with(key));
     if let Some((_, reason)) = FOREIGN.iter().find(|(key, _)| fits(key)) {
         return format!("`{name}`, set {place}, has no effect: {reason}");
+    }
+    if let Some(row) = topic_row(name).filter(|_| nearest(name).is_none()) {
+        let default = row.synonyms.first().map(|(key, _)| format!(", whose default is `{key}`")).unwrap_or_default();
+        return format!("`{name}`, set {place}, has no effect: it is a setting of topics{default}");
     }
     let guess = nearest(name).map(|known| format!("; did you mean `{known}`?")).unwrap_or_default();
     format!("`{name}`, set {place}, is not a setting known here and has no effect{guess}")
@@ -43,6 +51,8 @@ mod tests {
     fn keys_of_other_programs_are_explained() {
         let is_explained = |name| warning(name, "here").contains("set here, has no effect: ");
         assert_eq!(["zookeeper.connect", "jmx.port", "port"].map(is_explained), [true; 3]);
+        assert_eq!(["rsm.config.s3.region", "remote.storage.enable"].map(is_explained), [true; 2]);
+        assert!(warning("retention.ms", "here").ends_with("of topics, whose default is `log.retention.ms`"));
         assert_eq!(["zookeeper", "ports", "num.partitons"].map(is_explained), [false; 3]);
     }
 }
