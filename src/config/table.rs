@@ -246,6 +246,7 @@ const BY_FACTOR: &str = "a token is renewed by sasl.login.refresh.window.factor 
 const UNSIGNED: &str = "assertions are not made here, only read from sasl.oauthbearer.assertion.file";
 const NO_WARMUP: &str = "no task is warmed up, as in Kafka 4.4";
 const NO_JVM: &str = "classes of the JVM cannot be loaded";
+const SMALL_INDEX: &str = "there are no index files, but a small index makes the runs of a tiered topic small";
 const NO_SEGMENTS: &str = "logs are kept by the storage engine, without segments or indexes";
 const SYNCED: &str = "every acknowledgement is synced, see ottla.sync.before.ack";
 const NO_PURGATORY: &str = "a finished request leaves memory at once";
@@ -478,10 +479,10 @@ settings! {
             ClusterWide, Yes,
             "What happens to old records: delete, compact, both, or nothing.";
         "log.index.size.max.bytes" log_index_size_max_bytes: i32 = "10485760", AtLeast(4), ClusterWide,
-            Ignored(NO_SEGMENTS),
+            Partly(SMALL_INDEX),
             "Size of an offset index.";
         "log.index.interval.bytes" log_index_interval_bytes: i32 = "4096", AtLeast(0), ClusterWide,
-            Ignored(NO_SEGMENTS),
+            Partly(SMALL_INDEX),
             "Bytes of log between two index entries.";
         "log.flush.interval.messages" log_flush_interval_messages: i64 = "9223372036854775807", AtLeast(1),
             ClusterWide, Ignored(SYNCED),
@@ -1578,7 +1579,7 @@ settings! {
         "follower.replication.throttled.replicas" follower_replication_throttled_replicas: Vec<String> = "",
             Custom { check: rules::throttled_replicas, allowed: THROTTLED }, PerTopic, Yes,
             "Replicas whose copying is throttled at the follower.";
-        "index.interval.bytes" index_interval_bytes: i32 = "4096", AtLeast(0), PerTopic, Ignored(NO_SEGMENTS),
+        "index.interval.bytes" index_interval_bytes: i32 = "4096", AtLeast(0), PerTopic, Partly(SMALL_INDEX),
             "Bytes of log between two index entries.", from &[("log.index.interval.bytes", 1)];
         hidden "internal.segment.bytes" internal_segment_bytes: Option<i32> = null, Any, PerTopic,
             Partly("as segment.bytes"),
@@ -1656,9 +1657,9 @@ settings! {
             "Age after which records are deleted; -1 for never.",
             from &[("log.retention.ms", 1), ("log.retention.minutes", MINUTE_MS), ("log.retention.hours", HOUR_MS)];
         "segment.bytes" segment_bytes: i32 = "1073741824", AtLeast(1048576), PerTopic,
-            Partly("bounds the size of a batch, and how much of a compacted log is active"),
+            Partly("bounds a batch, a run in the tier, and how much of a compacted log is active"),
             "Size of a log segment.", from &[("log.segment.bytes", 1)];
-        "segment.index.bytes" segment_index_bytes: i32 = "10485760", AtLeast(4), PerTopic, Ignored(NO_SEGMENTS),
+        "segment.index.bytes" segment_index_bytes: i32 = "10485760", AtLeast(4), PerTopic, Partly(SMALL_INDEX),
             "Size of an offset index.", from &[("log.index.size.max.bytes", 1)];
         "segment.jitter.ms" segment_jitter_ms: i64 = "0", AtLeast(0), PerTopic, Ignored(NO_SEGMENTS),
             "Random part of the age at which a segment is closed.",

@@ -11,6 +11,9 @@ const AS_RETENTION: i64 = -2;
 /// A lag of copies that is the local retention.
 const AS_LOCAL_RETENTION: i64 = -1;
 const UNLIMITED: i64 = -1;
+/// An entry of Kafka's time index, of which a batch has at most one.
+const TIME_ENTRY_BYTES: i64 = 12;
+const BATCH_BYTES_MIN: i64 = 61;
 
 impl Config {
     /// True if `ottla.tier.url` names a bucket.
@@ -57,6 +60,13 @@ impl TopicSettings {
     pub fn copy_lag(&self) -> (i64, i64) {
         let [bytes, ms] = TierLimits::of(self);
         (ms.lag(), bytes.lag())
+    }
+
+    /// The size at which Kafka would close a segment, and upload it: `segment.bytes`, unless its index is full before.
+    pub fn tiered_segment_bytes(&self) -> u64 {
+        let entries = i64::from(self.segment_index_bytes) / TIME_ENTRY_BYTES;
+        let indexed = entries * i64::from(self.index_interval_bytes).max(BATCH_BYTES_MIN);
+        indexed.min(self.segment_bytes.into()).max(1).unsigned_abs()
     }
 }
 
@@ -166,6 +176,13 @@ mod tests {
         assert_eq!((topic("").local_retention(), topic("").copy_lag()), ((604_800_000, -1), (0, -1)));
         let limited = topic("local.retention.ms=5 retention.bytes=7 remote.copy.lag.ms=-1");
         assert_eq!((limited.local_retention(), limited.copy_lag()), ((5, 7), (5, 7)));
+    }
+
+    #[test]
+    fn a_segment_ends_at_its_size_or_with_its_index() {
+        let bytes = |settings| config(&[URL]).topic(&tiered(settings)).tiered_segment_bytes();
+        let settings = ["", "internal.segment.bytes=500", "segment.index.bytes=24 index.interval.bytes=1"];
+        assert_eq!(settings.map(bytes), [1 << 30, 500, 122]);
     }
 
     #[test]

@@ -25,6 +25,6 @@ pub use meters::{TierCounts, TierFailure, TierMeters, TierWork};
 pub use pack::{PACK_BYTES, PackWriter};
 pub use packs::Packs;
 pub use restore_point::{RestorePoint, RestorePointName};
-pub use run::{AbortedRange, BLOCK_BYTES, RunBlock, RunHead, RunPlan, RunWriter, WrittenRun};
+pub use run::{AbortedRange, BLOCK_BYTES, RunBlock, RunHead, RunLimits, RunPlan, RunWriter, WrittenRun};
 pub use tier::Tier;
 pub use tier_error::TierError;

@@ -64,6 +64,17 @@ pub struct RunPlan {
     pub now_ms: WallMillis,
 }
 
+/// How large a run may become, unless it is a single batch, and how far its timestamps may advance.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct RunLimits {
+    pub bytes: u64,
+    pub span_ms: i64,
+}
+
+impl RunLimits {
+    pub const NONE: RunLimits = RunLimits { bytes: u64::MAX, span_ms: i64::MAX };
+}
+
 /// A run that has no place in its pack yet, and its bytes.
 pub struct WrittenRun {
     pub(crate) id: TopicIdPartition,
@@ -71,10 +82,14 @@ pub struct WrittenRun {
     pub(crate) parts: Vec<Bytes>,
 }
 
-/// Turns consecutive batches of one partition into runs: one for each leader epoch.
+/// Turns consecutive batches of one partition into runs: one for each leader epoch, or more to keep the limits.
 pub struct RunWriter {
     plan: RunPlan,
+    limits: RunLimits,
     done: Vec<WrittenRun>,
+    /// The largest timestamp up to the first batch of this run that has one. It never falls, so timestamps in disorder
+    /// make few runs.
+    since_ms: WallMillis,
     /// The run being written, its closed blocks, and the open one.
     run: Run,
     blocks: Vec<(RunBlock, Bytes)>,
@@ -90,6 +105,8 @@ impl RunWriter {
         RunWriter {
             run: empty_run(&plan, plan.from),
             plan,
+            limits: RunLimits::NONE,
+            since_ms: -1,
             done: Vec::new(),
             blocks: Vec::new(),
             open: Vec::new(),
@@ -98,6 +115,15 @@ impl RunWriter {
             aborted: BTreeSet::new(),
             bytes: 0,
         }
+    }
+
+    pub fn within(self, limits: RunLimits) -> RunWriter {
+        RunWriter { limits, ..self }
+    }
+
+    /// How many runs are complete.
+    pub fn runs(&self) -> usize {
+        self.done.len()
     }
 
     /// The offset after the last batch.
@@ -118,10 +144,16 @@ impl RunWriter {
             if header.next_offset() <= self.run.to {
                 return Err(TierError::Unreadable(format!("the batch at {} is out of order", header.base_offset)));
             }
-            if header.leader_epoch != self.run.epoch {
+            let span_ms = header.max_timestamp.saturating_sub(self.since_ms);
+            let is_late = self.since_ms >= 0 && span_ms > self.limits.span_ms;
+            let is_full = u64::from(self.run.bytes) + batch.len() as u64 > self.limits.bytes;
+            if header.leader_epoch != self.run.epoch || is_late || is_full {
                 self.close_run();
             } else if self.open_bytes + batch.len() > BLOCK_BYTES {
                 self.close_block();
+            }
+            if self.run.bytes == 0 || self.since_ms < 0 {
+                self.since_ms = self.since_ms.max(header.max_timestamp);
             }
             (self.run.to, self.run.epoch) = (header.next_offset(), header.leader_epoch);
             self.run.bytes += batch.len() as u32;

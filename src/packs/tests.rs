@@ -60,6 +60,21 @@ async fn a_run_has_one_epoch_and_reads_back_with_its_aborted_transactions() {
     }
 }
 
+#[test]
+fn runs_keep_their_limits() {
+    let ends = |limits| {
+        let plan = RunPlan { pack: KafkaUuid(9), id: ID, from: 0, order: 0, key: None, now_ms: 0 };
+        let mut writer = RunWriter::new(plan).within(limits);
+        writer.push((0..7).map(|offset| batch(offset, 0, b"a")).collect(), &[]).unwrap();
+        PackWriter::new(KafkaUuid(9)).add(writer.finish()).iter().map(|run| run.to).collect::<Vec<_>>()
+    };
+    let bytes = batch(0, 0, b"a").len() as u64;
+    assert_eq!(ends(RunLimits::NONE), [7]);
+    assert_eq!(ends(RunLimits { span_ms: 2, ..RunLimits::NONE }), [3, 6, 7]);
+    assert_eq!(ends(RunLimits { bytes: 4 * bytes, ..RunLimits::NONE }), [4, 7]);
+    assert_eq!(ends(RunLimits { bytes: 1, ..RunLimits::NONE }), [1, 2, 3, 4, 5, 6, 7]);
+}
+
 #[tokio::test]
 async fn the_bytes_of_a_pack_stay_and_every_changed_one_is_refused() {
     let packs = packs();

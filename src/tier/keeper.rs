@@ -14,15 +14,16 @@ use tokio::time::Instant;
 
 use crate::ownership::Ownership;
 use crate::pack_keys::is_encrypted;
-use crate::rewrite_plan::{RunGroup, packs_against, plain_packs, runs_of, small_runs};
+use crate::rewrite_plan::{RunGroup, packs_against, plain_packs, run_limits, runs_of, small_runs};
 use crate::rewriter::Rewriter;
 use crate::tier_parts::TierParts;
+use ottla_base::ids::TopicId;
 use ottla_base::sabotage;
 use ottla_encryption::RootKeys;
 use ottla_facts::orders::OrderWork;
 use ottla_metadata::tier::{Pack, PackId, PackState, TierKey};
-use ottla_metadata::{ClusterImage, Order, OrderKind, TierChange};
-use ottla_packs::{RestorePoint, RestorePointName, TierError, TierWork};
+use ottla_metadata::{ClusterImage, Order, OrderKind, ResourceKind, TierChange};
+use ottla_packs::{RestorePoint, RestorePointName, RunLimits, TierError, TierWork};
 
 /// The delay of deletions that an order waits for, and the pause between rounds meanwhile.
 const ORDER_DELAY: Duration = Duration::from_secs(1);
@@ -156,7 +157,9 @@ impl Keeper {
         }
         if is_point_due || self.has_rewritten {
             let is_free = |(_, runs): &RunGroup| runs.iter().all(|run| !moved.contains(&run.pack));
-            groups.extend(small_runs(&image.tier).into_iter().filter(is_free));
+            let mut known = BTreeMap::new();
+            let limits = |topic| *known.entry(topic).or_insert_with(|| limits_of(parts, image, topic));
+            groups.extend(small_runs(&image.tier, limits).into_iter().filter(is_free));
         }
         let keys = if is_point_due || !orders.is_empty() { spent_keys(image) } else { Vec::new() };
         KeeperPlan { orders, overdue, is_point_due, groups, dead, keys }
@@ -267,6 +270,11 @@ impl Keeper {
         self.rewriter.removed.remove(&order.id);
         Ok(())
     }
+}
+
+fn limits_of(parts: &TierParts, image: &ClusterImage, topic: TopicId) -> RunLimits {
+    let own = image.topics.by_id(topic).map(|topic| image.settings.of(ResourceKind::Topic, &topic.name));
+    run_limits(&parts.config.load().topic(&own.unwrap_or_default()))
 }
 
 /// True if a restore from this image needs the pack.

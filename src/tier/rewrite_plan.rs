@@ -5,9 +5,10 @@
 use std::collections::BTreeSet;
 
 use ottla_base::ids::TopicId;
+use ottla_config::TopicSettings;
 use ottla_metadata::tier::{PackId, RemoteId, RemoteKind, Run, TierManifest};
 use ottla_metadata::{ClusterImage, Order};
-use ottla_packs::BLOCK_BYTES;
+use ottla_packs::{BLOCK_BYTES, RunLimits};
 
 /// Runs below a block are merged once there are so many in a row: those of a day, if each took an hour.
 const MERGED_RUNS_MIN: usize = 24;
@@ -56,8 +57,15 @@ pub fn runs_of(manifest: &TierManifest, packs: &BTreeSet<PackId>) -> Vec<RunGrou
     groups
 }
 
+/// Retention deletes whole runs, so one is at most a segment, and an eighth of what its topic keeps.
+pub fn run_limits(settings: &TopicSettings) -> RunLimits {
+    let by_retention = u64::try_from(settings.retention_bytes).map_or(u64::MAX, |bytes| (bytes / 8).max(1 << 20));
+    let span_ms = if settings.retention_ms < 0 { i64::MAX } else { (settings.retention_ms / 8).max(1000) };
+    RunLimits { bytes: by_retention.min(settings.tiered_segment_bytes().max(1 << 10)), span_ms }
+}
+
 /// The rows of small runs in tiered logs that are worth merging.
-pub fn small_runs(manifest: &TierManifest) -> Vec<RunGroup> {
+pub fn small_runs(manifest: &TierManifest, mut limits_of: impl FnMut(TopicId) -> RunLimits) -> Vec<RunGroup> {
     let is_small = |run: &Run| (run.length as usize) < BLOCK_BYTES;
     let mut groups: Vec<RunGroup> = Vec::new();
     for (id, log) in manifest.logs().filter(|((kind, _), _)| *kind == RemoteKind::Tiered) {
@@ -66,11 +74,12 @@ pub fn small_runs(manifest: &TierManifest) -> Vec<RunGroup> {
         let rows =
             whole.chunk_by(|earlier, later| is_small(earlier) && is_small(later) && earlier.epoch == later.epoch);
         for row in rows.filter(|row| row.len() >= MERGED_RUNS_MIN) {
-            // Retention deletes whole runs, so a run stays a small part of its log.
-            let (bytes_max, mut bytes) = (MERGED_BYTES_MAX.min(log.bytes / 8), u64::MAX);
+            let limits = limits_of(id.1.topic);
+            let (bytes_max, mut bytes) = (MERGED_BYTES_MAX.min(log.bytes / 8).min(limits.bytes), u64::MAX);
             for run in row {
                 bytes = bytes.saturating_add(u64::from(run.bytes));
-                match groups.last_mut().filter(|_| bytes <= bytes_max) {
+                let is_near = |first: &Run| run.max_timestamp.saturating_sub(first.max_timestamp) <= limits.span_ms;
+                match groups.last_mut().filter(|(_, runs)| bytes <= bytes_max && is_near(&runs[0])) {
                     Some((_, runs)) => runs.push(*run),
                     None => {
                         bytes = u64::from(run.bytes);
@@ -92,24 +101,35 @@ mod tests {
     use ottla_metadata::tier::{PackState, TierRecord};
 
     /// The lengths of the groups of a log whose runs have these epochs and bytes.
-    fn merged(runs: impl Iterator<Item = (i32, u32)>) -> Vec<usize> {
+    fn merged(runs: impl Iterator<Item = (i32, u32)>, limits: RunLimits) -> Vec<usize> {
         let (pack, id) = (KafkaUuid(1), (RemoteKind::Tiered, TopicIdPartition { topic: KafkaUuid(7), partition: 0 }));
-        let run =
-            |(from, (epoch, bytes))| Run { pack, from, to: from + 1, epoch, bytes, length: bytes, ..Run::default() };
+        let run = |(from, (epoch, bytes))| Run {
+            pack,
+            from,
+            to: from + 1,
+            epoch,
+            bytes,
+            length: bytes,
+            max_timestamp: from,
+            ..Run::default()
+        };
         let records = [
             TierRecord::Pack { id: pack, state: PackState::Committed, order: 0, topics: 0, bytes: u32::MAX },
             TierRecord::Open { id, start: 0, opened_ms: 0 },
             TierRecord::Append { id, runs: (0..).zip(runs).map(run).collect() },
         ];
         let image = ClusterImage::default().replay(&records.map(MetadataRecord::Tier));
-        small_runs(&image.tier).iter().map(|(_, runs)| runs.len()).collect()
+        small_runs(&image.tier, |_| limits).iter().map(|(_, runs)| runs.len()).collect()
     }
 
     #[test]
     fn a_row_of_small_runs_is_merged_whole_in_eighths_of_its_log() {
         let small = |count, epoch| std::iter::repeat_n((epoch, 1000), count);
-        assert_eq!(merged(small(23, 0)), [0; 0]);
-        assert_eq!(merged(small(160, 0)), [20; 8]);
-        assert_eq!(merged(small(30, 0).chain([(0, 8 << 20)]).chain(small(24, 0)).chain(small(23, 1))), [30, 24]);
+        assert_eq!(merged(small(23, 0), RunLimits::NONE), [0; 0]);
+        assert_eq!(merged(small(160, 0), RunLimits::NONE), [20; 8]);
+        assert_eq!(merged(small(160, 0), RunLimits { span_ms: 9, ..RunLimits::NONE }), [10; 16]);
+        assert_eq!(merged(small(160, 0), RunLimits { bytes: 1999, ..RunLimits::NONE }), [0; 0]);
+        let broken = small(30, 0).chain([(0, 8 << 20)]).chain(small(24, 0)).chain(small(23, 1));
+        assert_eq!(merged(broken, RunLimits::NONE), [30, 24]);
     }
 }

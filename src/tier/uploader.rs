@@ -12,17 +12,19 @@ use tokio::time::Instant;
 use crate::copies::{CopiedLog, TierCopyStep};
 use crate::ownership::check_place;
 use crate::pack_keys::PackKeys;
+use crate::rewrite_plan::run_limits;
 use crate::shipping::Shipment;
 use crate::tier_parts::TierParts;
 use ottla_base::error::ErrorCode;
 use ottla_base::ids::{KafkaUuid, LeaderEpoch};
 use ottla_metadata::tier::{RemoteId, RemoteKind, TierOwner};
 use ottla_metadata::{ClusterImage, LogChange, TierChange, Upload};
-use ottla_packs::{BLOCK_BYTES, PACK_BYTES, PackWriter, RunPlan, RunWriter, TierError, TierWork};
+use ottla_packs::{BLOCK_BYTES, PACK_BYTES, PackWriter, RunLimits, RunPlan, RunWriter, TierError, TierWork};
 use ottla_partitions::{Partition, UploadRange};
 
 const PARTITION_BYTES_PER_ROUND: u64 = 4 * PACK_BYTES as u64;
 const CHANGES_AT_ONCE: usize = 5000;
+const RUNS_AT_ONCE: usize = 1000;
 /// One PUT is under way for so much of the memory limit, up to four.
 const MEMORY_PER_PUT: usize = 1 << 30;
 
@@ -179,7 +181,9 @@ impl Uploader {
                 }
             };
             let (from, order, now_ms) = (job.range.from, image.orders.latest(), parts.env.wall_ms());
-            let writer = RunWriter::new(RunPlan { pack: pack.id(), id, from, order, key, now_ms });
+            let is_tiered = job.kind == RemoteKind::Tiered;
+            let limits = if is_tiered { run_limits(&job.partition.settings()) } else { RunLimits::NONE };
+            let writer = RunWriter::new(RunPlan { pack: pack.id(), id, from, order, key, now_ms }).within(limits);
             match job.read(parts, image, writer, pack.room()).await {
                 Ok((writer, is_whole)) => {
                     let runs = pack.add(parts.env.blocking(move || writer.finish()).await);
@@ -215,7 +219,7 @@ impl UploadJob {
         let (partition, id) = (&self.partition, self.partition.id());
         let unreadable = |why: &dyn std::fmt::Display| Some(TierError::Unreadable(format!("{partition:?}: {why}")));
         let mut is_whole = false;
-        while !is_whole && writer.bytes() < room {
+        while !is_whole && writer.bytes() < room && writer.runs() < RUNS_AT_ONCE {
             let read =
                 partition.read_for_upload(&self.range, writer.end(), BLOCK_BYTES.min(room - writer.bytes())).await;
             let (mut batches, aborted) = read.map_err(|code| match code {

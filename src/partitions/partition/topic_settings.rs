@@ -35,9 +35,15 @@ fn max_decoded_bytes(settings: &TopicSettings) -> usize {
     usize::try_from(settings.ottla_max_decompressed_batch_bytes).unwrap_or(following)
 }
 
+/// A tiered topic with smaller segments, which only tests ask for, has a chunk for each batch.
+const SEGMENT_BYTES_MIN: u64 = 1 << 20;
+
 /// How long the records of one chunk may span: a chunk expires as a whole, so it must be short against the retention,
 /// and the chunk being filled is not compacted.
 pub(super) fn chunk_span(settings: &TopicSettings) -> i64 {
+    if settings.remote_storage_enable && settings.tiered_segment_bytes() < SEGMENT_BYTES_MIN {
+        return i64::MIN;
+    }
     let retention_ms =
         if settings.remote_storage_enable { settings.local_retention().0 } else { settings.retention_ms };
     let by_retention = if retention_ms > 0 { (retention_ms / 8).max(1000) } else { i64::MAX };

@@ -56,7 +56,7 @@ impl Partition {
         let state = core.tier.as_mut()?;
         state.waiting_since_ms = range.map(|_| state.waiting_since_ms.map_or(now_ms, |since| since.min(now_ms)));
         let is_old = state.waiting_since_ms.is_some_and(|since| now_ms - since >= RUN_MS.min(settings.segment_ms));
-        let is_large = |range: &UploadRange| range.bytes >= RUN_BYTES.min(settings.segment_bytes.max(1) as u64);
+        let is_large = |range: &UploadRange| range.bytes >= RUN_BYTES.min(settings.tiered_segment_bytes());
         let due = range.filter(|range| is_wanted || is_old || is_large(range));
         state.due_since_ms = due.map(|_| state.due_since_ms.unwrap_or(now_ms));
         due
