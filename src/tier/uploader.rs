@@ -1,7 +1,8 @@
 //! The uploader: applies retention to the tiers of this broker's leaders, and sends up what is due, in shared packs.
 //!
 //! Invariants: packs are committed in the order in which they were made. A pack that is not full goes up at most once
-//! in two intervals. No partition gets more than a few packs in a round, so a backlog holds up no other.
+//! in two intervals. No partition gets more than a few packs in a round. A round that takes too long is cut short, and
+//! the next goes on behind the last partition served: a backlog holds up no other, and no retention.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -16,7 +17,7 @@ use crate::rewrite_plan::run_limits;
 use crate::shipping::Shipment;
 use crate::tier_parts::TierParts;
 use ottla_base::error::ErrorCode;
-use ottla_base::ids::{KafkaUuid, LeaderEpoch};
+use ottla_base::ids::{KafkaUuid, LeaderEpoch, TopicIdPartition};
 use ottla_metadata::tier::{RemoteId, RemoteKind, TierOwner};
 use ottla_metadata::{ClusterImage, LogChange, TierChange, Upload};
 use ottla_packs::{BLOCK_BYTES, PACK_BYTES, PackWriter, RunLimits, RunPlan, RunWriter, TierError, TierWork};
@@ -25,6 +26,8 @@ use ottla_partitions::{Partition, UploadRange};
 const PARTITION_BYTES_PER_ROUND: u64 = 4 * PACK_BYTES as u64;
 const CHANGES_AT_ONCE: usize = 5000;
 const RUNS_AT_ONCE: usize = 1000;
+/// A round begins no pack after an interval, or after this if that is longer.
+const ROUND_MIN: Duration = Duration::from_secs(5);
 /// One PUT is under way for so much of the memory limit, up to four.
 const MEMORY_PER_PUT: usize = 1 << 30;
 
@@ -37,6 +40,9 @@ struct UploadJob {
     /// What it may still take in this round.
     bytes_left: u64,
 }
+
+/// The order of jobs. Runs that expire at about the same time share packs, which then die whole.
+type JobRank = (RemoteKind, u32, TopicIdPartition);
 
 /// An upload, with its partition if nothing more of that was due.
 type PackedUpload = (Upload, Option<Arc<Partition>>);
@@ -52,6 +58,11 @@ pub struct Uploader {
     copied: Option<Instant>,
     /// The last failure to read a partition in this round, which does not stop the others.
     skipped: Option<TierError>,
+    /// When the last pack was begun, and its bytes.
+    sent: Option<(Instant, u32)>,
+    /// The last job that got into a pack, and whether its round has left others.
+    served: Option<JobRank>,
+    is_cut_short: bool,
 }
 
 impl Uploader {
@@ -93,14 +104,15 @@ impl Uploader {
                 return Ok(false);
             }
         }
-        // Runs that expire at about the same time share packs, which then die whole.
-        let lifetime =
-            |job: &UploadJob| u64::try_from(job.partition.settings().retention_ms).map_or(64, u64::leading_zeros);
-        jobs.sort_by_cached_key(|job| (job.kind, lifetime(job), job.partition.id()));
+        let served = self.served.filter(|_| self.is_cut_short);
+        jobs.sort_by_cached_key(|job| (Some(job.rank()) <= served, job.rank()));
         let has_backlog = jobs.iter().any(|job| job.range.bytes > job.bytes_left);
         let has_backlog_of_copies =
             jobs.iter().any(|job| job.kind != RemoteKind::Tiered && job.range.bytes > job.bytes_left);
         let packs = self.send(parts, &image, jobs.into(), drains).await?;
+        if self.is_cut_short {
+            return Ok(true);
+        }
         if drains && packs > 0 {
             self.drained = Some(parts.env.now());
         }
@@ -121,7 +133,7 @@ impl Uploader {
         Ok(self.checked == Some(owner.token))
     }
 
-    /// Sends full packs, and the rest too if it `drains`. Returns how many.
+    /// Sends full packs, and the rest too if it `drains`, until the round is over. Returns how many.
     async fn send(
         &mut self,
         parts: &TierParts,
@@ -131,44 +143,45 @@ impl Uploader {
     ) -> Result<usize, TierError> {
         let puts_max = (parts.env.memory().shares().limit_bytes / MEMORY_PER_PUT).clamp(1, 4);
         let (mut under_way, mut packs, mut outcome) = (VecDeque::new(), 0, self.keys.follow(parts, image).await);
+        let round_end = parts.env.now() + parts.interval().max(ROUND_MIN);
         loop {
+            let (now, rate) = (parts.env.now(), copy_rate(parts));
+            // Under a quota, a pack is what it allows in an interval.
+            let pack_bytes = ((rate * parts.interval().as_secs_f64().max(1.0)) as usize).min(PACK_BYTES);
+            let allowed = self.sent.map_or(now, |(at, bytes)| at + Duration::from_secs_f64(f64::from(bytes) / rate));
             let left: u64 = jobs.iter().map(|job| job.range.bytes.min(job.bytes_left)).sum();
-            let is_worth_it = !jobs.is_empty() && (drains || left >= PACK_BYTES as u64);
-            if outcome.is_ok() && is_worth_it && under_way.len() < puts_max {
-                let began = parts.env.now();
-                let (writer, uploads) = self.fill(parts, image, &mut jobs).await;
-                if uploads.is_empty() {
-                    continue;
+            let is_worth_it = !jobs.is_empty() && (drains || left >= pack_bytes as u64);
+            let goes_on = outcome.is_ok() && is_worth_it && now < round_end;
+            if goes_on && now >= allowed && under_way.len() < puts_max {
+                let (writer, uploads) = self.fill(parts, image, &mut jobs, pack_bytes).await;
+                if !uploads.is_empty() {
+                    (self.sent, packs) = (Some((now, writer.bytes())), packs + 1);
+                    let shipment = Shipment::begin(parts, image, writer, &self.keys).await;
+                    outcome = shipment.map(|it| under_way.push_back((it, uploads)));
                 }
-                let (bytes, rate) =
-                    (writer.bytes(), parts.config.load().broker().remote_log_manager_copy_max_bytes_per_second);
-                outcome = Shipment::begin(parts, image, writer, &self.keys)
-                    .await
-                    .map(|it| under_way.push_back((it, uploads)));
-                if rate < i64::MAX && outcome.is_ok() {
-                    while let Some(next) = under_way.pop_front() {
-                        outcome = outcome.and(commit(parts, next).await);
-                    }
-                    parts.env.sleep_until(began + Duration::from_secs_f64(f64::from(bytes) / rate.max(1) as f64)).await;
-                }
-                packs += 1;
             } else if let Some(next) = under_way.pop_front() {
                 outcome = outcome.and(commit(parts, next).await);
+            } else if goes_on {
+                parts.env.sleep_until(allowed.min(round_end)).await;
             } else {
+                self.is_cut_short = is_worth_it;
                 return outcome.map(|()| packs);
             }
         }
     }
 
-    /// Takes jobs off the front until a pack is full. The last one may stay, with its rest.
+    /// Takes jobs off the front until a pack is full, or has `bytes_max`. The last one may stay, with its rest.
     async fn fill(
         &mut self,
         parts: &TierParts,
         image: &ClusterImage,
         jobs: &mut VecDeque<UploadJob>,
+        bytes_max: usize,
     ) -> (PackWriter, Vec<PackedUpload>) {
         let (mut pack, mut uploads) = (PackWriter::new(parts.env.random_uuid()), Vec::new());
-        while let Some(mut job) = jobs.pop_front_if(|_| pack.room() > 0) {
+        let room = |pack: &PackWriter| pack.room().min(bytes_max.saturating_sub(pack.bytes() as usize));
+        while let Some(mut job) = jobs.pop_front_if(|_| room(&pack) > 0) {
+            self.served = Some(job.rank());
             let (id, leader_epoch, opens) = (job.partition.id(), job.range.leader_epoch, job.opens);
             let key = match self.keys.of(parts, image, id.topic, false).await {
                 Ok(key) => key,
@@ -184,7 +197,7 @@ impl Uploader {
             let is_tiered = job.kind == RemoteKind::Tiered;
             let limits = if is_tiered { run_limits(&job.partition.settings()) } else { RunLimits::NONE };
             let writer = RunWriter::new(RunPlan { pack: pack.id(), id, from, order, key, now_ms }).within(limits);
-            match job.read(parts, image, writer, pack.room()).await {
+            match job.read(parts, image, writer, room(&pack)).await {
                 Ok((writer, is_whole)) => {
                     let runs = pack.add(parts.env.blocking(move || writer.finish()).await);
                     if !runs.is_empty() {
@@ -205,6 +218,11 @@ impl Uploader {
 impl UploadJob {
     fn new(partition: &Arc<Partition>, kind: RemoteKind, range: UploadRange, opens: bool) -> UploadJob {
         UploadJob { partition: partition.clone(), kind, range, opens, bytes_left: PARTITION_BYTES_PER_ROUND }
+    }
+
+    fn rank(&self) -> JobRank {
+        let lifetime = u64::try_from(self.partition.settings().retention_ms).map_or(64, u64::leading_zeros);
+        (self.kind, lifetime, self.partition.id())
     }
 
     /// Reads up to about `room` bytes into `writer`; true if that was all. Fails without a reason if the partition has
@@ -239,6 +257,11 @@ impl UploadJob {
         self.bytes_left = self.bytes_left.saturating_sub(bytes);
         Ok((writer, is_whole))
     }
+}
+
+/// The bytes that may go up in a second.
+fn copy_rate(parts: &TierParts) -> f64 {
+    parts.config.load().broker().remote_log_manager_copy_max_bytes_per_second.max(1) as f64
 }
 
 /// An image that the partitions have too, so that they know where their tiers end.
