@@ -447,10 +447,11 @@ impl Replicas {
     }
 
     /// The follower in `candidates` that serves a consumer at `offset` best: the one with the highest offset, of equals
-    /// the one that was caught up last (Kafka's `ReplicaView.comparator`).
-    pub fn best_follower(&self, candidates: &[BrokerId], offset: Offset) -> Option<BrokerId> {
-        let serves =
-            |follower: &FollowerState| follower.offset.is_some_and(|end| end >= offset) && follower.log_start <= offset;
+    /// the one that was caught up last (Kafka's `ReplicaView.comparator`). All can read what is in the tier.
+    pub fn best_follower(&self, candidates: &[BrokerId], offset: Offset, is_in_tier: bool) -> Option<BrokerId> {
+        let serves = |follower: &FollowerState| {
+            follower.offset.is_some_and(|end| end >= offset) && (is_in_tier || follower.log_start <= offset)
+        };
         let able = self.followers.iter().filter(|(id, follower)| candidates.contains(id) && serves(follower));
         able.max_by_key(|(id, follower)| (follower.offset, follower.caught_up_ms, **id)).map(|(id, _)| *id)
     }

@@ -115,7 +115,7 @@ fn params(ctx: &Context, request: &FetchRequest, replica: i32, image: &ClusterIm
             (_, 1) => Isolation::ReadCommitted,
             _ => Isolation::ReadUncommitted,
         },
-        leader_only: follower.is_some() || version < FROM_FOLLOWERS_SINCE,
+        leader_only: follower.is_some() || (version < FROM_FOLLOWERS_SINCE && replica != DEBUGGING_CONSUMER),
         rack_brokers: match follower {
             Some(_) => Vec::new(),
             None => brokers_in_rack(&config, image, &request.rack_id, &ctx.connection.listener),

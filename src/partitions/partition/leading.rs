@@ -340,6 +340,8 @@ impl Partition {
         if candidates.is_empty() {
             return None;
         }
-        self.core.lock().replicas.as_ref()?.best_follower(candidates, offset)
+        let core = self.core.lock();
+        let is_in_tier = core.remote().is_some_and(|remote| (remote.start..remote.end).contains(&offset));
+        core.replicas.as_ref()?.best_follower(candidates, offset, is_in_tier)
     }
 }

@@ -335,7 +335,8 @@ impl Partition {
             }
             let local = found.map_err(|failure| self.unreadable(&failure))?;
             let Some(remote) = remote else { return Ok(local) };
-            let tiered = self.look_up_in_tier((&remote, local_start), target).await?.filter(|it| it.offset < up_to);
+            let tiered = self.look_up_in_tier((&remote, local_start), target, local).await?;
+            let tiered = tiered.filter(|it| it.offset < up_to);
             return Ok(if target == TimeTarget::Largest { later_in_time(tiered, local) } else { tiered.or(local) });
         }
     }
@@ -377,7 +378,9 @@ impl Core {
     pub(super) fn plan_read(&self, ask: &ReadRequest) -> Result<Planned, ErrorCode> {
         let mut offsets = self.offsets()?;
         let log_start = offsets.log_start;
-        if ask.isolation == Isolation::LogEnd {
+        // Any replica answers the debugging consumer.
+        let is_follower = ask.isolation == Isolation::LogEnd && ask.leader_only;
+        if is_follower {
             // Followers keep on their disks what the leader keeps on its own.
             offsets.log_start = self.durable_start;
         }
@@ -405,7 +408,7 @@ impl Core {
         let from = ask.from.max(log.log_start());
         match self.remote() {
             None if ask.from < from => return Err(ErrorCode::OffsetNotAvailable), // A crash may still bring it back.
-            Some(_) if ask.isolation == Isolation::LogEnd && ask.from < self.local_start() => {
+            Some(_) if is_follower && ask.from < self.local_start() => {
                 return Err(ErrorCode::OffsetMovedToTieredStorage);
             }
             Some(remote) if (remote.start..remote.end.min(self.local_start())).contains(&ask.from) => {

@@ -122,10 +122,12 @@ impl Partition {
     }
 
     /// Looks a record up in the runs of `remote` that begin below `local_start`. It may find one behind that offset.
+    /// For the largest timestamp it reads only the runs that can beat the `local` record.
     pub(super) async fn look_up_in_tier(
         &self,
         (remote, local_start): (&RemoteLog, Offset),
         target: TimeTarget,
+        local: Option<FoundRecord>,
     ) -> Result<Option<FoundRecord>, ErrorCode> {
         let access = self.replication.tier_access().ok_or(ErrorCode::KafkaStorageError)?;
         let timeout_ms = access.config.load().broker().remote_list_offsets_request_timeout_ms.max(1) as u64;
@@ -134,7 +136,7 @@ impl Partition {
             runs.sort_by_key(|run| (std::cmp::Reverse(run.max_timestamp), run.from));
         }
         let search = async {
-            let mut best: Option<FoundRecord> = None;
+            let mut best = local.filter(|_| target == TimeTarget::Largest);
             for run in runs {
                 let least = match (target, best) {
                     (TimeTarget::AtOrAfter(_), Some(_)) => break,

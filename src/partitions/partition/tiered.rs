@@ -160,7 +160,7 @@ impl Core {
     pub(super) fn local_retention_plan(&self, settings: &TopicSettings, now_ms: WallMillis) -> Option<Offset> {
         let (log, remote) = (self.log.as_ref().filter(|_| self.leading().is_ok())?, self.remote()?);
         let limit = if sabotage::on(sabotage::LocalDroppedEarly) { Offset::MAX } else { remote.end };
-        let planned = log.retention_plan(&local_rules(settings), now_ms, limit.min(self.high_watermark));
+        let planned = local_plan(log, &local_rules(settings), now_ms, limit.min(self.high_watermark));
         planned.max(Some(remote.start.min(self.high_watermark))).filter(|start| *start > log.log_start())
     }
 
@@ -187,6 +187,19 @@ pub(super) fn local_rules(settings: &TopicSettings) -> RetentionSettings {
     let (retention_ms, retention_bytes) = settings.local_retention();
     let delete = settings.remote_storage_enable && !settings.remote_log_copy_disable && !settings.ottla_tier_fetch_back;
     RetentionSettings { retention_ms, retention_bytes, delete }
+}
+
+/// Where `rules` would have a log start, at most at `limit`. A timestamp in the future counts as one that is as far in
+/// the past, or it would keep all later records on the disk.
+pub(super) fn local_plan(
+    log: &PartitionLog,
+    rules: &RetentionSettings,
+    now_ms: WallMillis,
+    limit: Offset,
+) -> Option<Offset> {
+    let mirrored = |time: WallMillis| time.min(now_ms.saturating_mul(2).saturating_sub(time).max(0));
+    let chunks = log.chunks_from(log.log_start()).map(|it| Chunk { max_timestamp: mirrored(it.max_timestamp), ..it });
+    retention::plan(&chunks.collect::<Vec<_>>(), rules, now_ms, limit, log.log_start())
 }
 
 /// About how many bytes a log has in `from..to`, and in how many chunks.

@@ -4,7 +4,7 @@
 
 use std::sync::Arc;
 
-use super::tiered::{local_rules, pending};
+use super::tiered::{local_plan, local_rules, pending};
 use super::{Core, Partition};
 use ottla_base::error::ErrorCode;
 use ottla_base::ids::{LeaderEpoch, Offset, WallMillis};
@@ -50,7 +50,7 @@ impl Partition {
         let range = core.uploadable(&settings, now_ms);
         let is_wanted = |range: UploadRange| {
             let log = core.log.as_ref();
-            log.and_then(|log| log.retention_plan(&local_rules(&settings), now_ms, range.to)) > Some(range.from)
+            log.and_then(|log| local_plan(log, &local_rules(&settings), now_ms, range.to)) > Some(range.from)
         };
         let is_wanted = range.is_some_and(is_wanted);
         let state = core.tier.as_mut()?;
@@ -129,7 +129,7 @@ impl Core {
         let to = match settings.copy_lag() {
             (0, _) | (_, 0) | (..0, ..0) => stable,
             (retention_ms, retention_bytes) => {
-                log.retention_plan(&RetentionSettings { retention_ms, retention_bytes, delete: true }, now_ms, stable)?
+                local_plan(log, &RetentionSettings { retention_ms, retention_bytes, delete: true }, now_ms, stable)?
             }
         };
         let bytes = pending(log, from, to).0;

@@ -250,11 +250,14 @@ fn a_consumer_is_sent_to_the_follower_with_most_records() {
     let mut leader = LeaderState::new(&[1, 2, 3], 10);
     leader.fetch(2, 9).unwrap();
     leader.fetch(3, 8).unwrap();
-    let best = |candidates: &[i32], offset| leader.replicas.best_follower(&ids(candidates), offset).map(|id| id.0);
+    let best =
+        |candidates: &[i32], offset| leader.replicas.best_follower(&ids(candidates), offset, false).map(|id| id.0);
     assert_eq!(best(&[2, 3], 5), Some(2));
     assert_eq!(best(&[3], 5), Some(3));
     assert_eq!(best(&[3], 9), None);
     assert_eq!(best(&[], 5), None);
+    let below_its_start = [false, true].map(|is_in_tier| leader.replicas.best_follower(&ids(&[3]), -1, is_in_tier));
+    assert_eq!(below_its_start, [None, Some(BrokerId(3))]);
 }
 
 #[test]
