@@ -233,6 +233,38 @@ def unfinished_erasure(work: Path, _report: Report) -> None:
     assert not files_with(PLANTED + b"bob", work)
 
 
+def packs_behind_the_restore_point(work: Path, _report: Report) -> None:
+    """The restored cluster does not know them, so an erasure waits until they are deleted."""
+    broker = Broker(Target.from_env(), work, {**SETTINGS, **folder_tier(work)})
+    with broker:
+        clients = Clients(broker.bootstrap)
+        clients.create("table", 1, 1, COMPACTED)
+        send(clients.producer(), "table", 0, ["alice"])
+        await_tier(broker, {"table": [1]})
+    shutil.copytree(work / "bucket", work / "earlier")
+    with broker:
+        send(Clients(broker.bootstrap).producer(), "table", 0, ["bob"])
+        await_tier(broker, {"table": [2]})
+    late = {path: path.read_bytes() for path in files_with(PLANTED + b"bob", work / "bucket")}
+    for lost in (broker.data, work / "bucket"):
+        shutil.rmtree(lost)
+    (work / "earlier").rename(work / "bucket")
+    for path, stored in late.items():
+        path.write_bytes(stored)
+    restore(broker, "--yes")
+    with broker:
+        at = ("--receipt", work / "receipt", "--bootstrap-server", broker.bootstrap)
+        ottla("erase", "--topic", "table", "--key", "bob", "--timeout", 0, *at, code=3)
+        until("the keeper names the pack", lambda: any(f"packs/{it.name}" in broker.log.read_text() for it in late))
+        order = json.loads((work / "receipt").read_text())["order"]["id"]
+        assert order > 1000, "the id of an order that the restore has lost may be used again"
+        ottla("erase", "--order", order, "--timeout", 0, *at, code=3, says="the tier has not finished")
+        for path in late:
+            path.unlink()
+        ottla("erase", "--order", order, *at)
+    assert not files_with(PLANTED + b"bob", work)
+
+
 def interrupted(work: Path, _report: Report) -> None:
     """A restore that is killed or lacks an object leaves nothing to start on, and can be repeated."""
     broker = Broker(Target.from_env(), work, {**SETTINGS, **folder_tier(work)})
@@ -320,5 +352,6 @@ def receipt(work: Path, _report: Report) -> None:
 
 
 if __name__ == "__main__":
-    CASES = (folder, s3, encrypted_on_other_nodes, separate_roles, unfinished_erasure, interrupted, receipt)
+    CASES = (folder, s3, encrypted_on_other_nodes, separate_roles, unfinished_erasure, packs_behind_the_restore_point,
+             interrupted, receipt)
     sys.exit(run_cases({case.__name__: case for case in CASES}, {}))

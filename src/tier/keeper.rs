@@ -2,8 +2,8 @@
 //! the tier. It is the active broker with the lowest id.
 //!
 //! Invariants: an object is deleted only if a committed record has made it unreachable, this keeper has seen that a
-//! delay ago, the one restore point that is kept does not name it, and the prefix is this keeper's. A listing decides
-//! nothing. Delays are measured by this process alone, so no clock of another can shorten them.
+//! delay ago, the one restore point that is kept does not name it, and the prefix is this keeper's.
+//! Delays are measured by this process alone, so no clock of another can shorten them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -12,9 +12,10 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use tokio::time::Instant;
 
+use crate::listing::{check_reach, compare, names};
 use crate::ownership::Ownership;
 use crate::pack_keys::is_encrypted;
-use crate::rewrite_plan::{RunGroup, packs_against, plain_packs, run_limits, runs_of, small_runs};
+use crate::rewrite_plan::{PlainRuns, RunGroup, packs_against, run_limits, runs_of, small_runs};
 use crate::rewriter::Rewriter;
 use crate::tier_parts::TierParts;
 use ottla_base::ids::TopicId;
@@ -109,7 +110,10 @@ impl Keeper {
         let generation = self.ownership.confirm(parts).await?;
         let is_outdated = |(_, of, kept): &(_, i64, Arc<ClusterImage>)| {
             let waits = |(order, packs): &(Arc<Order>, BTreeSet<PackId>)| {
-                kept.orders.latest() < order.id || dead.iter().any(|id| packs.contains(id) && names(kept, *id))
+                // A restore point is large, so one serves all packs of an order.
+                let is_rewritten = !packs.iter().any(|id| names(&image, *id));
+                kept.orders.latest() < order.id
+                    || (is_rewritten && dead.iter().any(|id| packs.contains(id) && names(kept, *id)))
             };
             *of != generation || orders.iter().any(waits)
         };
@@ -120,16 +124,16 @@ impl Keeper {
         if writes_point {
             self.write_point(parts, generation, newest.clone()).await?;
         }
-        let deleted = self.delete(parts, &image, dead, keys).await?;
+        let mut failure = self.delete(parts, &image, dead, keys).await?;
         for (order, _) in orders.iter().filter(|(_, packs)| packs.is_empty()) {
-            self.report(parts, order).await?;
+            failure = self.report(parts, order).await.err().or(failure);
         }
         let emptied = self.rewriter.rewrite(parts, &newest, groups).await?;
         self.has_rewritten = !emptied.is_empty();
         for (order, packs) in orders.iter().filter(|(_, packs)| !packs.is_empty()) {
             self.work.entry(order.id).or_default().places += packs.intersection(&emptied).count() as u64;
         }
-        deleted.map_or(Ok(()), Err)?;
+        failure.map_or(Ok(()), Err)?;
         Ok(if emptied.is_empty() && orders.is_empty() { parts.interval() } else { parts.interval().min(ORDER_DELAY) })
     }
 
@@ -148,9 +152,11 @@ impl Keeper {
             _ => hurried(id, delay, ORDER_DELAY),
         });
         let has_root = parts.packs().keys().root().is_some();
-        let mut moved = plain_packs(&image.tier, |topic| has_root && is_encrypted(parts, image, topic));
-        moved.extend(self.concerns(PackConcern::HalfDead, now, |_| LONG_DELAYS * delay).into_iter().chain(urgent));
+        let plain = PlainRuns::of(&image.tier, |topic| has_root && is_encrypted(parts, image, topic));
+        let mut moved = plain.packs(&image.tier);
+        moved.extend(self.concerns(PackConcern::HalfDead, now, |_| LONG_DELAYS * delay).iter().chain(&urgent));
         let mut groups = runs_of(&image.tier, &moved);
+        groups.sort_by_cached_key(|group| (!urgent.contains(&group.1[0].pack), plain.rank(group)));
         let is_point_due = self.point.as_ref().is_none_or(|(then, ..)| now >= *then + parts.restore_point_interval());
         if is_point_due {
             self.rewriter.unreadable.clear();
@@ -255,6 +261,7 @@ impl Keeper {
 
     /// Reports an order against which no pack is left. Its keys were deleted in this round at the latest.
     async fn report(&mut self, parts: &TierParts, order: &Order) -> Result<(), TierError> {
+        check_reach(parts, order).await?;
         let keys = parts.packs().keys();
         if order.kind == OrderKind::RotateRoot && keys.root().is_some() {
             for (id, _) in parts.metadata.image().tier.keys() {
@@ -277,11 +284,6 @@ fn limits_of(parts: &TierParts, image: &ClusterImage, topic: TopicId) -> RunLimi
     run_limits(&parts.config.load().topic(&own.unwrap_or_default()))
 }
 
-/// True if a restore from this image needs the pack.
-fn names(image: &ClusterImage, id: PackId) -> bool {
-    image.tier.pack(id).is_some_and(|pack| pack.live_bytes > 0)
-}
-
 /// The keys that are retired, or whose topics are deleted, and that encrypt no live run.
 fn spent_keys(image: &ClusterImage) -> Vec<(u64, TierKey)> {
     let is_spent = |key: &TierKey| {
@@ -297,28 +299,4 @@ fn spent_keys(image: &ClusterImage) -> Vec<(u64, TierKey)> {
         }
     }
     spent.into_iter().collect()
-}
-
-/// Reports the objects that the manifest does not know, and the live packs that the bucket does not have.
-async fn compare(parts: &TierParts) -> Result<(), TierError> {
-    let before = parts.metadata.image();
-    let (listed, after) = (parts.packs().list().await?, parts.metadata.image());
-    let is_known = |id: &PackId| before.tier.pack(*id).or(after.tier.pack(*id)).is_some();
-    let mut unknown = listed.iter().filter(|(_, id, _)| !id.as_ref().is_some_and(is_known));
-    if let Some((example, ..)) = unknown.next() {
-        let objects = 1 + unknown.count();
-        tracing::warn!(objects, example, "the bucket has packs that this cluster does not know, leaving them alone");
-    }
-    let found: BTreeSet<PackId> = listed.iter().filter_map(|(_, id, _)| *id).collect();
-    let mut missing =
-        before.tier.packs().filter(|(id, _)| names(&before, *id) && names(&after, *id) && !found.contains(id));
-    if let Some((id, _)) = missing.next() {
-        let (objects, example) = (1 + missing.count(), format!("{:032x}", { id.0 }));
-        tracing::error!(
-            objects,
-            example,
-            "packs with live records are missing in the bucket: check its lifecycle rules"
-        );
-    }
-    Ok(())
 }

@@ -9,6 +9,7 @@
 mod copies;
 mod fetch_back;
 mod keeper;
+mod listing;
 mod ownership;
 mod pack_keys;
 mod rewrite_plan;

@@ -17,6 +17,39 @@ const MERGED_BYTES_MAX: u64 = 16 << 20;
 /// Consecutive runs of one log and epoch that become one.
 pub type RunGroup = (RemoteId, Vec<Run>);
 
+/// The encrypted topics that still have plain runs, and the packs of those.
+#[derive(Default)]
+pub struct PlainRuns {
+    topics: BTreeSet<TopicId>,
+    packs: BTreeSet<PackId>,
+}
+
+impl PlainRuns {
+    pub fn of(manifest: &TierManifest, mut is_encrypted: impl FnMut(TopicId) -> bool) -> PlainRuns {
+        let mut found = PlainRuns::default();
+        for ((_, id), log) in manifest.logs() {
+            let mut plain = log.runs.iter().filter(|run| run.key == 0).peekable();
+            if plain.peek().is_some() && is_encrypted(id.topic) {
+                found.packs.extend(plain.map(|run| run.pack));
+                found.topics.insert(id.topic);
+            }
+        }
+        found
+    }
+
+    /// Their packs, and those whose dead bytes may be such runs.
+    pub fn packs(&self, manifest: &TierManifest) -> BTreeSet<PackId> {
+        let hiding = manifest.packs().filter(|(_, pack)| self.topics.iter().any(|topic| pack.may_hide(*topic)));
+        self.packs.iter().copied().chain(hiding.map(|(id, _)| id)).collect()
+    }
+
+    /// The order of rewrites: pack after pack. Only a live plain run tells of dead ones, so it and its pack go last.
+    pub fn rank(&self, ((_, id), runs): &RunGroup) -> (bool, PackId, bool, u32) {
+        let Run { pack, position, key, .. } = runs[0];
+        (self.packs.contains(&pack), pack, key == 0 && self.topics.contains(&id.topic), position)
+    }
+}
+
 /// The packs that must be gone before an order is done: all that may hold what it removes, dead or alive.
 pub fn packs_against(image: &ClusterImage, order: &Order) -> BTreeSet<PackId> {
     if !order.kind.erases() && !order.kind.retires() {
@@ -26,35 +59,22 @@ pub fn packs_against(image: &ClusterImage, order: &Order) -> BTreeSet<PackId> {
     let mut packs: BTreeSet<PackId> = hiding.map(|(id, _)| id).collect();
     for kind in [RemoteKind::Tiered, RemoteKind::Copy, RemoteKind::Draft] {
         for ((_, id), log) in image.tier.of_topic(kind, order.topic) {
-            let end = if order.kind.retires() { i64::MAX } else { order.erasure(id.partition).map_or(0, |it| it.end) };
-            packs.extend(log.runs.iter().filter(|run| run.order < order.id && run.from < end).map(|run| run.pack));
+            // A copy that has diverged from its log has records of earlier epochs beyond the end.
+            let erasure = order.erasure(id.partition);
+            let is_erased = |run: &Run| erasure.as_ref().is_some_and(|it| run.from < it.end || run.epoch < it.epoch);
+            let reached =
+                log.runs.iter().filter(|run| run.order < order.id && (order.kind.retires() || is_erased(run)));
+            packs.extend(reached.map(|run| run.pack));
         }
     }
     packs
 }
 
-/// The packs with plain runs of encrypted topics, and those whose dead bytes may be such runs.
-pub fn plain_packs(manifest: &TierManifest, mut is_encrypted: impl FnMut(TopicId) -> bool) -> BTreeSet<PackId> {
-    let (mut packs, mut topics) = (BTreeSet::new(), BTreeSet::new());
-    for ((_, id), log) in manifest.logs() {
-        let mut plain = log.runs.iter().filter(|run| run.key == 0).peekable();
-        if plain.peek().is_some() && is_encrypted(id.topic) {
-            packs.extend(plain.map(|run| run.pack));
-            topics.insert(id.topic);
-        }
-    }
-    let hiding = manifest.packs().filter(|(_, pack)| topics.iter().any(|topic| pack.may_hide(*topic)));
-    packs.into_iter().chain(hiding.map(|(id, _)| id)).collect()
-}
-
-/// The live runs of these packs, by pack, so that one pack after the other dies.
+/// The live runs of these packs.
 pub fn runs_of(manifest: &TierManifest, packs: &BTreeSet<PackId>) -> Vec<RunGroup> {
     let logs = manifest.logs().filter(|_| !packs.is_empty());
     let runs = logs.flat_map(|(id, log)| log.runs.iter().map(move |run| (id, run)));
-    let mut groups: Vec<RunGroup> =
-        runs.filter(|(_, run)| packs.contains(&run.pack)).map(|(id, run)| (id, vec![*run])).collect();
-    groups.sort_by_key(|(_, runs)| (runs[0].pack, runs[0].position));
-    groups
+    runs.filter(|(_, run)| packs.contains(&run.pack)).map(|(id, run)| (id, vec![*run])).collect()
 }
 
 /// Retention deletes whole runs, so one is at most a segment, and an eighth of what its topic keeps.
