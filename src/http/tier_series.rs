@@ -11,10 +11,12 @@ use ottla_metadata::ClusterImage;
 use ottla_metrics as table;
 use ottla_packs::{TierCounts, TierWork};
 
+const COUNTED: [TierWork; 4] = [TierWork::Copy, TierWork::Fetch, TierWork::Delete, TierWork::Start];
+
 pub fn collect(services: &Services, image: &ClusterImage) {
     let Some(tier) = services.partitions.replication().tier() else { return };
     let meters = tier.meters();
-    for work in [TierWork::Copy, TierWork::Fetch, TierWork::Delete] {
+    for work in COUNTED {
         counters(work, &[], meters.total(work));
     }
     let mut topics = survey_tier(services, None);
@@ -23,7 +25,7 @@ pub fn collect(services: &Services, image: &ClusterImage) {
     topics.iter().for_each(|topic| gauges(&[&topic.name], std::slice::from_ref(topic)));
     // Counters stay when a leadership goes, and followers read the tier too.
     for topic in image.topics.iter() {
-        for work in [TierWork::Copy, TierWork::Fetch, TierWork::Delete] {
+        for work in COUNTED {
             let counts = meters.of_topic(work, topic.id);
             if counts.requests > 0 {
                 counters(work, &[&topic.name], counts);
@@ -44,6 +46,7 @@ fn counters(work: TierWork, labels: &[&str], counts: TierCounts) {
     let (requests, errors, bytes) = match work {
         TierWork::Copy => (&table::TIER_COPY_REQUESTS, &table::TIER_COPY_ERRORS, Some(&table::TIER_COPY_BYTES)),
         TierWork::Fetch => (&table::TIER_FETCH_REQUESTS, &table::TIER_FETCH_ERRORS, Some(&table::TIER_FETCH_BYTES)),
+        TierWork::Start => (&table::TIER_START_REQUESTS, &table::TIER_START_ERRORS, None),
         _ => (&table::TIER_DELETE_REQUESTS, &table::TIER_DELETE_ERRORS, None),
     };
     set(requests, labels, counts.requests as f64);
@@ -67,6 +70,9 @@ fn whole_bucket(services: &Services, image: &ClusterImage) {
     set(&table::TIER_STORED, &[], bucket.bytes as f64);
     set(&table::TIER_DEAD, &[], bucket.dead_bytes as f64);
     let dead = image.tier.packs().filter(|(_, pack)| pack.is_dead());
-    set(&table::TIER_DELETE_LAG, &[], dead.map(|(_, pack)| u64::from(pack.bytes)).sum::<u64>() as f64);
+    let (count, bytes) =
+        dead.fold((0.0, 0.0), |(count, bytes), (_, pack)| (count + 1.0, bytes + f64::from(pack.bytes)));
+    set(&table::TIER_DELETE_LAG, &[], bytes);
+    set(&table::TIER_DELETE_LAG_PACKS, &[], count);
     bucket.restore_point_age_ms.into_iter().for_each(|ms| set(&table::TIER_RESTORE_POINT_AGE, &[], ms as f64 / 1000.0));
 }

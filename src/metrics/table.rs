@@ -230,12 +230,18 @@ metrics! {
         "Times that the start of a log was raised in the tier.";
     TIER_DELETE_ERRORS Counter "kafka_server_brokertopicmetrics_remotedeleteerrors_total" ["topic"]
         "Those that failed.";
+    TIER_START_REQUESTS Counter "kafka_server_brokertopicmetrics_buildremotelogauxstaterequests_total" ["topic"]
+        "Times that a follower asked its leader for the state behind the tier, to start there.";
+    TIER_START_ERRORS Counter "kafka_server_brokertopicmetrics_buildremotelogauxstateerrors_total" ["topic"]
+        "Those that failed.";
     TIER_LAG_BYTES Gauge "kafka_server_brokertopicmetrics_remotecopylagbytes" ["topic"]
         "Bytes of led partitions that are not in the tier yet.";
     TIER_LAG_SEGMENTS Gauge "kafka_server_brokertopicmetrics_remotecopylagsegments" ["topic"]
         "The chunks of these bytes in the logs' time indexes (Kafka: segments).";
     TIER_DELETE_LAG Gauge "kafka_server_brokertopicmetrics_remotedeletelagbytes" []
         "Bytes of objects that wait for their deletion. From the live broker with the lowest id.";
+    TIER_DELETE_LAG_PACKS Gauge "kafka_server_brokertopicmetrics_remotedeletelagsegments" []
+        "The number of these objects (Kafka: segments). From the same broker.";
     TIER_SIZE Gauge "kafka_server_brokertopicmetrics_remotelogsizebytes" ["topic"]
         "Bytes that led partitions have in the tier.";
     TIER_RUNS Gauge "kafka_server_brokertopicmetrics_remotelogmetadatacount" ["topic"]
