@@ -3,6 +3,7 @@
 Invariants: everything listens on loopback and has dummy keys; a server ends with the `with` that started it.
 """
 
+import glob
 import hashlib
 import hmac
 import http.client
@@ -64,7 +65,8 @@ class Store:
         """The sizes of the objects by their names behind the prefix; only those in a folder `kind`, such as packs."""
         found: dict[str, int] = {}
         if self.folder:
-            for file in self.folder.glob("[!.]*/*/*"):
+            # versitygw removes a folder with its last object, at which Path.glob fails.
+            for file in map(Path, glob.glob(f"{glob.escape(str(self.folder))}/*/*/*")):
                 try:
                     found[str(file.relative_to(self.folder))] = file.stat().st_size
                 except FileNotFoundError:

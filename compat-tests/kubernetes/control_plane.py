@@ -91,7 +91,9 @@ class ControlPlane:
         """Runs helm or kubectl. A warning, such as that of a pod below the security level, is an error."""
         done = subprocess.run([_program(program), *words], env={"HOME": self.folder, "KUBECONFIG": self.config},
                               input=given, text=True, capture_output=True, timeout=3 * LIMIT_S)
-        warnings = [line for line in done.stderr.splitlines() if "warning" in line.lower()]
+        # The client library of Kubernetes says so when helm itself ends a watch.
+        said = [line for line in done.stderr.splitlines() if "watch ended with error" not in line]
+        warnings = [line for line in said if "warning" in line.lower()]
         assert not warnings, f"{program} warns: {warnings}"
         return done
 

@@ -5,7 +5,7 @@ from collections import Counter
 from collections.abc import Iterable, Mapping
 from typing import Self
 
-from confluent_kafka import Consumer, KafkaException
+from confluent_kafka import Consumer, KafkaError, KafkaException
 from confluent_kafka.admin import AdminClient, NewTopic
 
 from harness import load
@@ -99,7 +99,9 @@ class Traffic:
         while not self.ledger.stopping.is_set():
             for message in self.consumer.consume(1000, 0.2):
                 if message.error():
-                    self.errors.append(f"the consumer: {message.error()}")
+                    # While the release is uninstalled, its names do not resolve.
+                    if message.error().code() != KafkaError._RESOLVE:
+                        self.errors.append(f"the consumer: {message.error()}")
                     continue
                 partition, number = load.number_of(message.value())
                 if number > self.read[partition]:
