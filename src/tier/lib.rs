@@ -16,6 +16,7 @@ mod rewrite_plan;
 mod rewriter;
 mod shipping;
 mod tier_parts;
+mod upload_turns;
 mod uploader;
 
 use std::sync::Arc;

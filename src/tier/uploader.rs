@@ -16,8 +16,9 @@ use crate::pack_keys::PackKeys;
 use crate::rewrite_plan::run_limits;
 use crate::shipping::Shipment;
 use crate::tier_parts::TierParts;
+use crate::upload_turns::{UploadRank, UploadTurns};
 use ottla_base::error::ErrorCode;
-use ottla_base::ids::{KafkaUuid, LeaderEpoch, TopicIdPartition};
+use ottla_base::ids::{KafkaUuid, LeaderEpoch};
 use ottla_metadata::tier::{RemoteId, RemoteKind, TierOwner};
 use ottla_metadata::{ClusterImage, LogChange, TierChange, Upload};
 use ottla_packs::{BLOCK_BYTES, PACK_BYTES, PackWriter, RunLimits, RunPlan, RunWriter, TierError, TierWork};
@@ -41,9 +42,6 @@ struct UploadJob {
     bytes_left: u64,
 }
 
-/// The order of jobs. Runs that expire at about the same time share packs, which then die whole.
-type JobRank = (RemoteKind, u32, TopicIdPartition);
-
 /// An upload, with its partition if nothing more of that was due.
 type PackedUpload = (Upload, Option<Arc<Partition>>);
 
@@ -60,9 +58,7 @@ pub struct Uploader {
     skipped: Option<TierError>,
     /// When the last pack was begun, and its bytes.
     sent: Option<(Instant, u32)>,
-    /// The last job that got into a pack, and whether its round has left others.
-    served: Option<JobRank>,
-    is_cut_short: bool,
+    turns: UploadTurns,
 }
 
 impl Uploader {
@@ -104,20 +100,21 @@ impl Uploader {
                 return Ok(false);
             }
         }
-        let served = self.served.filter(|_| self.is_cut_short);
-        jobs.sort_by_cached_key(|job| (Some(job.rank()) <= served, job.rank()));
+        jobs.sort_by_cached_key(|job| self.turns.key(job.rank()));
         let has_backlog = jobs.iter().any(|job| job.range.bytes > job.bytes_left);
         let has_backlog_of_copies =
             jobs.iter().any(|job| job.kind != RemoteKind::Tiered && job.range.bytes > job.bytes_left);
-        let packs = self.send(parts, &image, jobs.into(), drains).await?;
-        if self.is_cut_short {
+        let mut jobs = VecDeque::from(jobs);
+        let (packs, is_cut_short) = self.send(parts, &image, &mut jobs, drains).await?;
+        if copies && !has_backlog_of_copies && jobs.iter().all(|job| job.kind == RemoteKind::Tiered) {
+            self.copied = Some(parts.env.now());
+        }
+        if is_cut_short {
             return Ok(true);
         }
+        self.turns = UploadTurns::default();
         if drains && packs > 0 {
             self.drained = Some(parts.env.now());
-        }
-        if copies && !has_backlog_of_copies {
-            self.copied = Some(parts.env.now());
         }
         Ok(has_backlog && packs > 0)
     }
@@ -133,14 +130,15 @@ impl Uploader {
         Ok(self.checked == Some(owner.token))
     }
 
-    /// Sends full packs, and the rest too if it `drains`, until the round is over. Returns how many.
+    /// Sends full packs, and the rest too if it `drains`, until the round is over. Returns how many, and whether that
+    /// has cut it short.
     async fn send(
         &mut self,
         parts: &TierParts,
         image: &ClusterImage,
-        mut jobs: VecDeque<UploadJob>,
+        jobs: &mut VecDeque<UploadJob>,
         drains: bool,
-    ) -> Result<usize, TierError> {
+    ) -> Result<(usize, bool), TierError> {
         let puts_max = (parts.env.memory().shares().limit_bytes / MEMORY_PER_PUT).clamp(1, 4);
         let (mut under_way, mut packs, mut outcome) = (VecDeque::new(), 0, self.keys.follow(parts, image).await);
         let round_end = parts.env.now() + parts.interval().max(ROUND_MIN);
@@ -153,7 +151,7 @@ impl Uploader {
             let is_worth_it = !jobs.is_empty() && (drains || left >= pack_bytes as u64);
             let goes_on = outcome.is_ok() && is_worth_it && now < round_end;
             if goes_on && now >= allowed && under_way.len() < puts_max {
-                let (writer, uploads) = self.fill(parts, image, &mut jobs, pack_bytes).await;
+                let (writer, uploads) = self.fill(parts, image, jobs, pack_bytes).await;
                 if !uploads.is_empty() {
                     (self.sent, packs) = (Some((now, writer.bytes())), packs + 1);
                     let shipment = Shipment::begin(parts, image, writer, &self.keys).await;
@@ -164,8 +162,7 @@ impl Uploader {
             } else if goes_on {
                 parts.env.sleep_until(allowed.min(round_end)).await;
             } else {
-                self.is_cut_short = is_worth_it;
-                return outcome.map(|()| packs);
+                return outcome.map(|()| (packs, is_worth_it));
             }
         }
     }
@@ -181,7 +178,7 @@ impl Uploader {
         let (mut pack, mut uploads) = (PackWriter::new(parts.env.random_uuid()), Vec::new());
         let room = |pack: &PackWriter| pack.room().min(bytes_max.saturating_sub(pack.bytes() as usize));
         while let Some(mut job) = jobs.pop_front_if(|_| room(&pack) > 0) {
-            self.served = Some(job.rank());
+            self.turns.note_served(job.rank());
             let (id, leader_epoch, opens) = (job.partition.id(), job.range.leader_epoch, job.opens);
             let key = match self.keys.of(parts, image, id.topic, false).await {
                 Ok(key) => key,
@@ -220,7 +217,7 @@ impl UploadJob {
         UploadJob { partition: partition.clone(), kind, range, opens, bytes_left: PARTITION_BYTES_PER_ROUND }
     }
 
-    fn rank(&self) -> JobRank {
+    fn rank(&self) -> UploadRank {
         let lifetime = u64::try_from(self.partition.settings().retention_ms).map_or(64, u64::leading_zeros);
         (self.kind, lifetime, self.partition.id())
     }

@@ -1,0 +1,48 @@
+//! The order in which partitions are uploaded. Pure.
+//!
+//! Invariant: however short the rounds are cut, copies and tiered partitions take turns, and so do those of each kind.
+
+use ottla_base::ids::TopicIdPartition;
+use ottla_metadata::tier::RemoteKind;
+
+/// Kind, lifetime and partition. Runs that expire at about the same time share packs, which then die whole.
+pub type UploadRank = (RemoteKind, u32, TopicIdPartition);
+
+/// Where the rounds that were cut short have ended.
+#[derive(Default)]
+pub struct UploadTurns {
+    /// The last tiered partition that was served, and the last copy.
+    served: [Option<UploadRank>; 2],
+    has_ended_in_copies: bool,
+}
+
+impl UploadTurns {
+    /// Uploads go in the order of this.
+    pub fn key(&self, rank: UploadRank) -> (bool, bool, UploadRank) {
+        let is_copy = rank.0 != RemoteKind::Tiered;
+        (is_copy == self.has_ended_in_copies, Some(rank) <= self.served[usize::from(is_copy)], rank)
+    }
+
+    pub fn note_served(&mut self, rank: UploadRank) {
+        self.has_ended_in_copies = rank.0 != RemoteKind::Tiered;
+        self.served[usize::from(self.has_ended_in_copies)] = Some(rank);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use RemoteKind::{Copy, Tiered};
+    use ottla_base::ids::KafkaUuid;
+
+    #[test]
+    fn rounds_of_one_upload_serve_all() {
+        let rank = |(kind, partition)| (kind, 0, TopicIdPartition { topic: KafkaUuid(1), partition });
+        let (due, mut turns) = ([(Tiered, 0), (Tiered, 1), (Tiered, 2), (Copy, 3), (Copy, 4)], UploadTurns::default());
+        for expected in [3, 0, 4, 1, 3, 2, 4, 0] {
+            let next = due.map(rank).into_iter().min_by_key(|rank| turns.key(*rank)).unwrap();
+            assert_eq!(next.2.partition, expected);
+            turns.note_served(next);
+        }
+    }
+}
