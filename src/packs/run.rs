@@ -73,6 +73,11 @@ pub struct RunLimits {
 
 impl RunLimits {
     pub const NONE: RunLimits = RunLimits { bytes: u64::MAX, span_ms: i64::MAX };
+
+    /// A run may always be a thousandth of its log: every node holds all runs in memory.
+    pub fn for_log(self, log_bytes: u64) -> RunLimits {
+        RunLimits { bytes: self.bytes.max(log_bytes / 1000), ..self }
+    }
 }
 
 /// A run that has no place in its pack yet, and its bytes.

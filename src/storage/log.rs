@@ -47,6 +47,8 @@ use ottla_records::{BatchHeader, Checked, EndMarker, Timestamps};
 
 /// The size at which a chunk of the time index is closed.
 const CHUNK_BYTES: u64 = 1 << 20;
+/// A negative span asks for a chunk for each batch. A log with so many chunks gets one for each minute instead.
+const SINGLE_CHUNKS_MAX: usize = 4096;
 
 /// A validated batch that the leader is about to append. Its CRC was verified, and the checksum on disk is derived from
 /// that CRC.
@@ -356,6 +358,7 @@ impl PartitionLog {
         span_max: i64,
         write: &mut Write,
     ) {
+        let span_max = if span_max < 0 && self.closed.len() >= SINGLE_CHUNKS_MAX { 60_000 } else { span_max };
         let open = &mut self.state.open;
         let spans = self.open_since >= 0 && timestamp.saturating_sub(self.open_since) > span_max;
         if open.bytes > 0 && (open.bytes + bytes > CHUNK_BYTES || spans) {

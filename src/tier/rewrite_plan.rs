@@ -81,7 +81,7 @@ pub fn runs_of(manifest: &TierManifest, packs: &BTreeSet<PackId>) -> Vec<RunGrou
 pub fn run_limits(settings: &TopicSettings) -> RunLimits {
     let by_retention = u64::try_from(settings.retention_bytes).map_or(u64::MAX, |bytes| (bytes / 8).max(1 << 20));
     let span_ms = if settings.retention_ms < 0 { i64::MAX } else { (settings.retention_ms / 8).max(1000) };
-    RunLimits { bytes: by_retention.min(settings.tiered_segment_bytes().max(1 << 10)), span_ms }
+    RunLimits { bytes: by_retention.min(settings.tiered_segment_bytes()), span_ms }
 }
 
 /// The rows of small runs in tiered logs that are worth merging.
@@ -94,11 +94,14 @@ pub fn small_runs(manifest: &TierManifest, mut limits_of: impl FnMut(TopicId) ->
         let rows =
             whole.chunk_by(|earlier, later| is_small(earlier) && is_small(later) && earlier.epoch == later.epoch);
         for row in rows.filter(|row| row.len() >= MERGED_RUNS_MIN) {
-            let limits = limits_of(id.1.topic);
+            let limits = limits_of(id.1.topic).for_log(log.bytes);
             let (bytes_max, mut bytes) = (MERGED_BYTES_MAX.min(log.bytes / 8).min(limits.bytes), u64::MAX);
+            // A run has only its newest time, so a group begins at that of the run before it.
+            let time_before =
+                |run: &Run| log.runs[..log.index_of(run.from)].last().map_or(i64::MIN, |it| it.max_timestamp);
             for run in row {
                 bytes = bytes.saturating_add(u64::from(run.bytes));
-                let is_near = |first: &Run| run.max_timestamp.saturating_sub(first.max_timestamp) <= limits.span_ms;
+                let is_near = |first: &Run| run.max_timestamp.saturating_sub(time_before(first)) <= limits.span_ms;
                 match groups.last_mut().filter(|(_, runs)| bytes <= bytes_max && is_near(&runs[0])) {
                     Some((_, runs)) => runs.push(*run),
                     None => {
@@ -147,7 +150,7 @@ mod tests {
         let small = |count, epoch| std::iter::repeat_n((epoch, 1000), count);
         assert_eq!(merged(small(23, 0), RunLimits::NONE), [0; 0]);
         assert_eq!(merged(small(160, 0), RunLimits::NONE), [20; 8]);
-        assert_eq!(merged(small(160, 0), RunLimits { span_ms: 9, ..RunLimits::NONE }), [10; 16]);
+        assert_eq!(merged(small(160, 0), RunLimits { span_ms: 3, ..RunLimits::NONE }), [3; 53]);
         assert_eq!(merged(small(160, 0), RunLimits { bytes: 1999, ..RunLimits::NONE }), [0; 0]);
         let broken = small(30, 0).chain([(0, 8 << 20)]).chain(small(24, 0)).chain(small(23, 1));
         assert_eq!(merged(broken, RunLimits::NONE), [30, 24]);

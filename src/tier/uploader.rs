@@ -191,9 +191,8 @@ impl Uploader {
                 }
             };
             let (from, order, now_ms) = (job.range.from, image.orders.latest(), parts.env.wall_ms());
-            let is_tiered = job.kind == RemoteKind::Tiered;
-            let limits = if is_tiered { run_limits(&job.partition.settings()) } else { RunLimits::NONE };
-            let writer = RunWriter::new(RunPlan { pack: pack.id(), id, from, order, key, now_ms }).within(limits);
+            let writer =
+                RunWriter::new(RunPlan { pack: pack.id(), id, from, order, key, now_ms }).within(job.limits(image));
             match job.read(parts, image, writer, room(&pack)).await {
                 Ok((writer, is_whole)) => {
                     let runs = pack.add(parts.env.blocking(move || writer.finish()).await);
@@ -220,6 +219,14 @@ impl UploadJob {
     fn rank(&self) -> UploadRank {
         let lifetime = u64::try_from(self.partition.settings().retention_ms).map_or(64, u64::leading_zeros);
         (self.kind, lifetime, self.partition.id())
+    }
+
+    fn limits(&self, image: &ClusterImage) -> RunLimits {
+        if self.kind != RemoteKind::Tiered {
+            return RunLimits::NONE;
+        }
+        let tiered_bytes = image.tier.tiered(self.partition.id()).map_or(0, |log| log.bytes);
+        run_limits(&self.partition.settings()).for_log(tiered_bytes + self.range.bytes)
     }
 
     /// Reads up to about `room` bytes into `writer`; true if that was all. Fails without a reason if the partition has
