@@ -83,17 +83,17 @@ impl Duties {
 
     async fn carry_out(&mut self, image: &ClusterImage, passes: &mut Passes) -> Result<(), String> {
         let owed = self.owed.iter().filter_map(|id| image.orders.by_id(*id)).map(|state| &*state.order);
-        let ready: Vec<(&Order, OrderWork)> =
+        let mut ready: Vec<(&Order, OrderWork)> =
             owed.filter_map(|order| Some((order, self.work_in_logs(order)?))).collect();
         let removes = |order: &Order| !matches!(order.kind, OrderKind::Rotate | OrderKind::RotateRoot);
         let mut topics = passes.finished();
         topics.extend(ready.iter().filter(|(order, _)| removes(order)).map(|(order, _)| order.topic));
-        if !topics.is_empty() {
-            self.purge(image, &topics).await?;
-            passes.note_purged(&topics);
-        }
         // An order that fails holds up no other.
-        let mut outcome = Ok(());
+        let mut outcome = if topics.is_empty() { Ok(()) } else { self.purge(image, &topics).await };
+        match outcome {
+            Ok(()) => passes.note_purged(&topics),
+            Err(_) => ready.retain(|(order, _)| !removes(order)),
+        }
         for (order, work) in ready {
             match self.change_keys(order).await {
                 Ok(keys_destroyed) => {

@@ -49,7 +49,8 @@ pub async fn check_reach(parts: &TierParts, order: &Order) -> Result<(), TierErr
     for (name, id, bytes) in listed.iter().filter(|object| !is_known(object, [&before, &after])) {
         let Some(id) = id else { continue };
         let may_hold = match parts.packs().table(*id, *bytes).await {
-            Ok(runs) => runs.iter().any(|(of, _)| of.topic == order.topic),
+            // This broker's image may lack packs that were begun after the order. They have it applied.
+            Ok(runs) => runs.iter().any(|(of, run)| of.topic == order.topic && run.order < order.id),
             Err(TierError::Missing(_)) => false,
             Err(failure @ TierError::Unavailable(_)) => return Err(failure),
             Err(_) => true,
