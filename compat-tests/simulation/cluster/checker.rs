@@ -616,6 +616,9 @@ pub fn read(partition: &Partition, from: i64, to: i64) -> Option<Vec<Bytes>> {
     let mut batches = Vec::new();
     let mut next = from;
     while next < to {
+        if partition.is_only_in_tier(next) {
+            return None;
+        }
         let ask = ReadRequest {
             from: next,
             bytes_max: 1 << 20,
@@ -627,7 +630,7 @@ pub fn read(partition: &Partition, from: i64, to: i64) -> Option<Vec<Bytes>> {
         };
         let read = match partition.read_blocking(&ask) {
             Ok(read) => read,
-            Err(ErrorCode::OffsetNotAvailable | ErrorCode::OffsetMovedToTieredStorage) => return None,
+            Err(ErrorCode::OffsetNotAvailable) => return None,
             Err(_) => break,
         };
         let Some(last) = read.batches.last() else { break };
