@@ -14,7 +14,7 @@ use ottla_base::sabotage;
 use ottla_encryption::DataKey;
 use ottla_image::fields::{FieldReader, FieldWriter, MalformedMetadata};
 use ottla_image::tier::{PackId, Run};
-use ottla_records::{BatchHeader, MAGIC};
+use ottla_records::{BatchHeader, MAGIC, checksum};
 
 /// The most bytes of a block, unless it is a single batch: the unit of a GET, of checking and of encrypting.
 pub const BLOCK_BYTES: usize = 2 << 20;
@@ -181,7 +181,7 @@ impl RunWriter {
             return;
         }
         let stored = self.store(self.blocks.len() as u32, self.open.concat());
-        let (length, checksum) = (stored.len() as u32, crc32c::crc32c(&stored));
+        let (length, checksum) = (stored.len() as u32, checksum::of(&stored));
         let block = RunBlock { to: self.run.to, max_timestamp: self.open_max_timestamp, position: 0, length, checksum };
         self.blocks.push((block, stored));
         (self.open_bytes, self.open_max_timestamp) = (0, -1);
@@ -206,7 +206,7 @@ impl RunWriter {
         });
         let head = self.store(HEAD, out.into_bytes());
         let mut run = std::mem::replace(&mut self.run, empty_run(&self.plan, to));
-        (run.head_length, run.head_checksum) = (head.len() as u32, crc32c::crc32c(&head));
+        (run.head_length, run.head_checksum) = (head.len() as u32, checksum::of(&head));
         run.max_timestamp = if max_timestamp < 0 { self.plan.now_ms } else { max_timestamp };
         let parts: Vec<Bytes> = [head].into_iter().chain(self.blocks.drain(..).map(|(_, stored)| stored)).collect();
         run.length = parts.iter().map(|part| part.len() as u32).sum();
@@ -290,7 +290,7 @@ impl RunOpener {
     }
 
     fn open(&self, index: u32, stored: Bytes, checksum: u32) -> Result<Bytes, TierError> {
-        if crc32c::crc32c(&stored) != checksum && (index == HEAD || !sabotage::on(sabotage::TierBatchUnchecked)) {
+        if checksum::of(&stored) != checksum && (index == HEAD || !sabotage::on(sabotage::TierBatchUnchecked)) {
             return Err(self.unreadable("a checksum is wrong"));
         }
         let Some(key) = &self.key else { return Ok(stored) };
