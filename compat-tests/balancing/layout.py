@@ -46,12 +46,23 @@ def look(fleet: Fleet, after: str = "") -> Layout:
 
 def current(fleet: Fleet) -> Layout:
     """A layout with all that the controller had decided before this call: its broker knows a topic that is newer."""
-    fleet.forget_admin()  # the broker that Metadata has named as the controller may have stopped, or been removed
-    marker = f"{MARKER}{uuid4()}"
-    fleet.admin.create_topics([NewTopic(marker, 1, 1)])[marker].result(LIMIT_S)
+    marker = until("a broker takes a new topic", lambda: create_marker(fleet))
     layout = until("a broker knows the newest topic", lambda: look(fleet, marker))
     fleet.admin.delete_topics([marker])[marker].result(LIMIT_S)
     return layout
+
+
+def create_marker(fleet: Fleet) -> str | None:
+    """The name of a new topic; None if librdkafka gave the request up, because its broker has left Metadata."""
+    fleet.forget_admin()  # the broker that Metadata has named as the controller may have stopped, or been removed
+    marker = f"{MARKER}{uuid4()}"
+    try:
+        fleet.admin.create_topics([NewTopic(marker, 1, 1)])[marker].result(LIMIT_S)
+    except KafkaException as failure:
+        if failure.args[0].name() != "_DESTROY_BROKER":
+            raise
+        return None
+    return marker
 
 
 def await_layout(fleet: Fleet, what: str, holds: Callable[[Layout], object]) -> Layout:

@@ -48,6 +48,7 @@ def planted_value(work: Path, _: Report) -> None:
         assert not holders(secret, work), holders(secret, work)
         cluster.start()
         assert [record[1:] for record in read(cluster.bootstrap, "secret")] == numbered(secret, 500)
+        admin = load.admin(cluster.bootstrap)  # the old one may never connect to the coordinator that it remembers
         asked = admin.list_consumer_group_offsets([ConsumerGroupTopicPartitions(group)])
         assert asked[group].result(LIMIT_S).topic_partitions[0].metadata == secret.decode()
     assert not holders(secret, work), holders(secret, work)

@@ -127,7 +127,9 @@ def listening_sockets(broker: Broker) -> int:
 
 
 def variables(work: Path) -> None:
-    broker, url = Broker(Target.from_env(), work), f"http://127.0.0.1:{free_ports(1)[0]}"
+    # The console would listen only while no other broker has its default port.
+    broker = Broker(Target.from_env(), work, {"ottla.console.listener": ""})
+    url = f"http://127.0.0.1:{free_ports(1)[0]}"
 
     def given(**values: str) -> Broker:
         broker.env = {f"SCHEMA_REGISTRY_{name}": value for name, value in values.items()}

@@ -24,6 +24,7 @@ import java.util.TreeSet;
 import java.util.concurrent.CountDownLatch;
 import java.util.concurrent.ThreadLocalRandom;
 import java.util.concurrent.TimeUnit;
+import java.util.concurrent.atomic.AtomicInteger;
 import java.util.stream.Collectors;
 import kafka.server.KafkaConfig;
 import kafka.server.SharedServer;
@@ -31,6 +32,8 @@ import org.apache.kafka.common.Endpoint;
 
 /** One Ottla process, a broker, a controller or both, where Kafka would have a {@link SharedServer}. */
 final class Node {
+    /** Ports are taken in turn, since one that was chosen stays free until its node starts. */
+    private static final AtomicInteger NEXT_PORT = new AtomicInteger(ThreadLocalRandom.current().nextInt(10000));
     private static final long START_LIMIT_S = 60;
     private static final Map<SharedServer, Node> ALL = Collections.synchronizedMap(new IdentityHashMap<>());
     private static volatile String panic;
@@ -169,7 +172,7 @@ final class Node {
     /** A port below those that the system gives to outgoing connections, one of which could take it before the node. */
     private static int freePort() {
         while (true) {
-            int port = ThreadLocalRandom.current().nextInt(20000, 30000);
+            int port = 20000 + NEXT_PORT.getAndIncrement() % 10000;
             try (ServerSocket socket = new ServerSocket(port, 1, InetAddress.getLoopbackAddress())) {
                 return socket.getLocalPort();
             } catch (IOException taken) {
