@@ -299,7 +299,9 @@ class Reader(Worker):
                 assert error.code() in PASSING, f"{stream.topic}: {error}"
                 continue
             index, value = message.partition(), message.value()
-            where, (_, number) = f"{stream.topic}-{index}@{message.offset()}", load.number_of(value)
+            where = f"{stream.topic}-{index}@{message.offset()}"
+            assert value, f"{where}: no value; topic {message.topic()}, key {message.key()}, {message.timestamp()}"
+            _, number = load.number_of(value)
             assert value == load.value(index, number, stream.length), f"{where}: the value was not sent"
             assert message.key() == stream.key(number), f"{where}: the key was not sent"
             assert stream.is_visible(message, number), f"{where}: record {number} is aborted, or at a wrong offset"
