@@ -13,7 +13,8 @@ from keyed import ENCRYPTED, ROOT, flags, holders, keyed_broker, ottla, plant_in
 
 from harness import load
 from harness.cases import LIMIT_S, until
-from harness.report import Report, Skipped
+from harness.last_sync import killed_after_sync
+from harness.report import Report
 
 
 class Switch:
@@ -86,15 +87,11 @@ def switching_on(work: Path, _: Report) -> None:
 
 def killed_at_every_sync(work: Path, report: Report) -> None:
     """One copy for each sync between the start and the last plain byte, whose broker is killed right after it."""
-    if not shutil.which("cc"):
-        raise Skipped("cc is not installed")
-    library, source = work / "last_sync.so", Path(__file__).with_name("last_sync.c")
-    subprocess.run(["cc", "-O1", "-shared", "-fPIC", "-o", library, source], check=True)
     switch = Switch(work)
     switch.broker.settings.update(ENCRYPTED)
     for number in itertools.count(1):
         switch.copy()
-        process = switch.launch(LD_PRELOAD=str(library), LAST_SYNC=str(number))
+        process = switch.launch(**killed_after_sync(work, number))
         try:
             until("the kill, or the end of the work", lambda: process.poll() is not None or switch.is_done())
             code = process.poll()

@@ -1,4 +1,5 @@
 // Put between a broker and libc (LD_PRELOAD): the process is killed after the sync with the number LAST_SYNC.
+// Syncs count once the file ONCE_THERE exists.
 #define _GNU_SOURCE
 #include <signal.h>
 #include <stdatomic.h>
@@ -9,8 +10,9 @@
 static atomic_long syncs;
 
 static int counted(long call, int file) {
+    int counts = access(getenv("ONCE_THERE"), F_OK) == 0;
     int outcome = syscall(call, file);
-    if (++syncs == atol(getenv("LAST_SYNC"))) kill(getpid(), SIGKILL);
+    if (counts && ++syncs == atol(getenv("LAST_SYNC"))) kill(getpid(), SIGKILL);
     return outcome;
 }
 
