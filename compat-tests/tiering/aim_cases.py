@@ -1,6 +1,7 @@
 """Figures for docs/tiering.md. They need an optimised build and a quiet machine, so they are measured, not judged."""
 
 import itertools
+import os
 import subprocess
 import sys
 import threading
@@ -10,7 +11,9 @@ from pathlib import Path
 from bed import EARLIEST_LOCAL, LATEST, LATEST_TIERED, TIERED, Bed, tiered
 from harness import load
 from harness.cases import LIMIT_S, until
+from harness.cluster import Node
 from harness.report import Report
+from harness.volume import ask
 
 # In a process of its own, so that it does not share Python's lock with the proxy.
 PRODUCER = """
@@ -68,14 +71,20 @@ def reading_speed(work: Path, report: Report) -> None:
                 bed.restart()
                 bed.proxy.delay_s = 0.05
                 bed.proxy.counts.clear()
+            os.sync()  # versitygw shares the disk, and leaves its objects to the kernel's writeback
             rate, p99 = read_beside_a_producer(bed, "t")
             report.figure(f"read-from-{place}", round(rate), "MB/s")
             report.figure(f"producer-p99-beside-{place}", round(p99, 1), "ms")
         report.figure("gets", bed.proxy.counts["GET"], "requests")
 
 
-def puts_of_small_partitions(work: Path, report: Report) -> None:
-    """10,000 partitions of 100 bytes a second on one node, for five minutes, with the default intervals.
+def puts_of(node: Node) -> float:
+    """The PUTs that a node has sent since its start."""
+    return float(ask(node, "/metrics").split('ottla_tier_requests_total{kind="put"} ')[1].split()[0])
+
+
+def count_puts(work: Path, report: Report, nodes: int) -> None:
+    """10,000 partitions of 100 bytes a second, for ten minutes, with the default intervals.
 
     Each gets a record of 1,000 bytes every ten seconds.
     By default a run is due after an hour. Here it is after a minute, which can only cause more PUTs.
@@ -90,23 +99,36 @@ def puts_of_small_partitions(work: Path, report: Report) -> None:
             producer.poll(0)
 
     defaults = {"remote.log.manager.task.interval.ms": "30000", "log.retention.check.interval.ms": "300000",
-                "ottla.tier.delete.delay.ms": "600000", "ottla.tier.restore.point.interval.ms": "300000"}
-    has_ended, minutes = threading.Event(), 5
-    with tiered(work, settings=defaults) as bed:
+                "ottla.tier.delete.delay.ms": "600000", "ottla.tier.restore.point.interval.ms": "300000",
+                "replica.lag.time.max.ms": "30000", "log.cleaner.backoff.ms": "15000"}
+    has_ended, minutes = threading.Event(), 10
+    with tiered(work, size=nodes, settings=defaults) as bed:
         for number in range(10):
             bed.create(f"t{number}", {"remote.storage.enable": "true", "segment.ms": "60000"}, 1000)
         threading.Thread(target=produce, daemon=True).start()
         time.sleep(60)
         bed.proxy.done.clear()
+        before = {node: puts_of(node) for node in bed.nodes}
         time.sleep(minutes * 60)
         has_ended.set()
         puts = [path for method, path in bed.proxy.done if method == "PUT"]
         report.figure("puts", len(puts) / minutes, "a-minute")
         report.figure("puts-of-packs", sum("/packs/" in path for path in puts) / minutes, "a-minute")
+        report.figure("puts-of-the-busiest-node", max(puts_of(it) - before[it] for it in before) / minutes, "a-minute")
         report.figure("stored", sum(bed.store.objects("packs").values()) // 10**6, "MB")
         for topic, partition in [("t0", 0), ("t5", 500), ("t9", 999)]:
             assert bed.offset(topic, LATEST, partition) > minutes * 6, "the producer has not kept up"
-            assert bed.offset(topic, LATEST_TIERED, partition) > 12, "few PUTs, because little was uploaded"
+            assert bed.offset(topic, LATEST_TIERED, partition) > minutes * 4, "few PUTs, as little was uploaded"
 
 
-FULL = [reading_speed, puts_of_small_partitions]
+def puts_of_small_partitions(work: Path, report: Report) -> None:
+    """One node leads them all."""
+    count_puts(work, report, 1)
+
+
+def puts_on_three_nodes(work: Path, report: Report) -> None:
+    """Each node has a replica of every partition, and leads a third."""
+    count_puts(work, report, 3)
+
+
+FULL = [reading_speed, puts_of_small_partitions, puts_on_three_nodes]
