@@ -5,7 +5,7 @@ import shlex
 import time
 from typing import Any
 
-from confluent_kafka import Producer
+from confluent_kafka import KafkaException, Producer
 
 from harness.cases import LIMIT_S, until
 from harness.web import Site, bearer
@@ -24,7 +24,10 @@ def produce(settings: dict[str, Any], topic: str, value: bytes = b"x") -> str:
     """Sends one record with a new producer. Returns the name of its error, or "" if it was written."""
     outcomes: list[str] = []
     producer = Producer({**settings, "log_level": 0, "linger.ms": 0})
-    producer.produce(topic, value, on_delivery=lambda error, _: outcomes.append(error.name() if error else ""))
+    try:
+        producer.produce(topic, value, on_delivery=lambda error, _: outcomes.append(error.name() if error else ""))
+    except KafkaException as refused:  # the topic's metadata has come before the record was queued
+        return str(refused.args[0].name())
     producer.flush(LIMIT_S)
     return outcomes[0]
 
