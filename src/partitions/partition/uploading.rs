@@ -93,17 +93,18 @@ impl Partition {
             core.check_epoch(range.leader_epoch, true)?;
             Ok::<_, ErrorCode>((core.log_version, core.log.as_ref().map_or(0, PartitionLog::log_start).max(from)))
         };
-        let (before, planned) = {
+        let (before, work) = {
             let core = self.core.lock();
             let (before, log) = (version(&core)?, core.log.as_ref().ok_or(ErrorCode::UnknownTopicOrPartition)?);
             // A log begins behind the tier only if its records were deleted before it was tiered.
-            let read = log.read(before.1, range.to, bytes_max, true);
-            (before, read.map(|batches| (batches, log.aborted(before.1, range.to))))
+            if before.1 >= range.to {
+                return Ok(Default::default());
+            }
+            // Uploads lag by a segment of every partition, which is not worth that much memory.
+            (before, log.read_aside(before.1, range.to, bytes_max))
         };
-        let (batches, aborted) = match planned {
-            Ok(found) => found,
-            Err(work) => self.env.blocking(move || work.run_committed()).await.map_err(|it| self.unreadable(&it))?,
-        };
+        let read = self.env.blocking(move || work.run_committed()).await;
+        let (batches, aborted) = read.map_err(|failure| self.unreadable(&failure))?;
         if version(&self.core.lock())? != before {
             return Err(ErrorCode::OffsetNotAvailable);
         }

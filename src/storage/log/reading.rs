@@ -70,6 +70,8 @@ pub struct ColdRead {
     pub(super) up_to: Offset,
     pub(super) bytes_max: usize,
     pub(super) at_least_one: bool,
+    /// The reader has fallen behind, and the tail cache may grow for it.
+    pub(super) is_lag: bool,
 }
 
 /// A record found by its timestamp.
@@ -135,7 +137,7 @@ impl ColdRead {
             }
             broken.is_none()
         })?;
-        if let Some(back) = back {
+        if let Some(back) = back.filter(|_| self.is_lag) {
             self.home.tail.missed(back);
         }
         match broken {

@@ -51,6 +51,23 @@ fn value_file(root: &Path) -> PathBuf {
 }
 
 #[test]
+fn the_tail_cache_grows_for_a_consumer_but_not_for_a_read_aside() {
+    const MIB: usize = 1 << 20;
+    let root = tempfile::tempdir().unwrap();
+    let (engine, mut log) = log_in(root.path(), 64 * MIB);
+    let cached_after_appends = |log: &mut PartitionLog| {
+        (0..8).for_each(|_| append(log, MIB, 0));
+        log.home.tail.bytes()
+    };
+    let unread = cached_after_appends(&mut log);
+    let aside = log.read_aside(0, log.log_end(), 1).run().unwrap();
+    assert_eq!(cached_after_appends(&mut log), unread);
+    assert_eq!(read(&log, 0).unwrap(), aside);
+    assert!(cached_after_appends(&mut log) > 8 * MIB);
+    engine.close(true);
+}
+
+#[test]
 fn a_byte_flipped_anywhere_is_never_given_out() {
     let root = tempfile::tempdir().unwrap();
     let (engine, mut log) = log_in(root.path(), 0);
