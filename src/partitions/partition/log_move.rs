@@ -36,7 +36,12 @@ impl LogMove {
 
     /// True if no move is under way, and the log is complete in its directory.
     pub(super) fn is_over(&self) -> bool {
-        self.future.is_none() && (self.is_replacement_durable || self.replaced.is_none())
+        self.future.is_none() && !self.is_replacing()
+    }
+
+    /// True while the new directory may lack the last batches, and with them the aborts of transactions that it has.
+    pub(super) fn is_replacing(&self) -> bool {
+        self.replaced.is_some() && !self.is_replacement_durable
     }
 
     /// Every log besides the partition's own.

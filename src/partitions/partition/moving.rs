@@ -176,7 +176,7 @@ impl Partition {
     pub fn confirmed_directory(&self) -> Option<KafkaUuid> {
         let core = self.core.lock();
         let here = core.log.as_ref()?.directory();
-        (core.moving.is_replacement_durable || core.moving.replaced.is_none()).then_some(here)
+        (!core.moving.is_replacing()).then_some(here)
     }
 
     /// True if the partition is to move and no task carries that out yet. The caller then must, with
@@ -349,12 +349,13 @@ impl Partition {
 
     /// Called when the replacement by a log in `directory` that ends at `end` is on its disk, or has failed.
     fn replacement_written(self: &Arc<Self>, directory: KafkaUuid, end: Offset, outcome: &Result<(), StorageFailure>) {
-        self.written(directory, Some(end), outcome);
         if outcome.is_ok() {
             let mut core = self.core.lock();
             core.moving.is_replacement_durable = true;
             self.delete_replaced_log(&mut core);
         }
+        // This wakes the readers that wait for the replacement.
+        self.written(directory, Some(end), outcome);
     }
 }
 

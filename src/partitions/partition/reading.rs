@@ -175,8 +175,9 @@ impl Partition {
     fn plan_read(&self, ask: &ReadRequest) -> Result<(Planned, Erasures), ErrorCode> {
         let mut core = self.core.lock();
         core.check_epoch(ask.leader_epoch, ask.leader_only)?;
+        let may_miss_aborts = ask.isolation == Isolation::ReadCommitted && core.moving.is_replacing();
         let planned = match core.plan_read(ask)? {
-            Planned::OnDisk(read, _) if ask.from >= core.durable_end => {
+            Planned::OnDisk(read, _) if ask.from >= core.durable_end || may_miss_aborts => {
                 core.waiters.get_or_insert_default().has_read_behind_disk = true;
                 Planned::Done(read)
             }

@@ -96,6 +96,9 @@ impl Partition {
         let (before, work) = {
             let core = self.core.lock();
             let (before, log) = (version(&core)?, core.log.as_ref().ok_or(ErrorCode::UnknownTopicOrPartition)?);
+            if core.moving.is_replacing() {
+                return Err(ErrorCode::OffsetNotAvailable);
+            }
             // A log begins behind the tier only if its records were deleted before it was tiered.
             if before.1 >= range.to {
                 return Ok(Default::default());

@@ -16,9 +16,10 @@ use crate::test_cluster::read_request;
 use ottla_base::env::memory::MemoryNetwork;
 use ottla_base::ids::{BrokerId, LeaderEpoch, Offset, ProducerId, TopicIdPartition};
 use ottla_metadata::PartitionRegistration;
-use ottla_records::{BatchBuilder, BatchHeader};
+use ottla_records::{BatchBuilder, BatchHeader, EndMarker};
 use ottla_storage::dirs::DirOptions;
 use ottla_storage::engine::{EngineOptions, MemoryDisk, VALUE_FILE_BYTES_MAX};
+use ottla_storage::producers::TransactionMarker;
 
 const ID: TopicIdPartition = TopicIdPartition { topic: KafkaUuid(5), partition: 0 };
 const ME: BrokerId = BrokerId(1);
@@ -433,6 +434,35 @@ impl World {
             assert!(logs.iter().all(|log| log.role() == LogRole::Settled));
         }
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn no_reader_misses_an_abort_that_the_new_disk_has_yet_to_write() {
+    let world = World::new(1);
+    let (partition, turn) = (&world.life.partition, Semaphore::new(1));
+    let mut builder = BatchBuilder::new(1).producer(7, 0, 0).transactional();
+    builder.push(1, None, Some(&[7; 5000]), &[]); // Too large for the tail cache.
+    partition.append(builder.build(), Origin::Client, Acks::All).unwrap();
+    partition.all_synced().await.unwrap();
+    partition.move_to(&world.life.directories[1], Ok(())).unwrap();
+    while partition.core.lock().log.as_ref().unwrap().role() == LogRole::Settled {
+        partition.continue_move(&turn).await.unwrap();
+    }
+    let end = EndMarker { committed: false, coordinator_epoch: 0 };
+    let marker = TransactionMarker { producer_id: 7, producer_epoch: 0, end, transaction_version: 0 };
+    partition.append_marker(&marker, Origin::Client).unwrap();
+    partition.all_synced().await.unwrap();
+    let (range, ask) = (partition.stable_range().unwrap(), read_request(0, Isolation::ReadCommitted));
+    let meanwhile = async {
+        assert_eq!((partition.directory(), partition.durable_end()), (Some(directory_id(1)), 1));
+        assert!(partition.read_blocking(&ask).unwrap().batches.is_empty());
+        assert_eq!(partition.read_for_upload(&range, 0, 1 << 20).await.err(), Some(ErrorCode::OffsetNotAvailable));
+    };
+    let (progress, ()) = tokio::join!(biased; partition.continue_move(&turn), meanwhile);
+    assert!(matches!(progress, Ok(MoveProgress::Finished(_))));
+    assert_eq!(partition.read(ask).await.unwrap().aborted, Some(vec![(7, 0)]));
+    let (batches, aborted) = partition.read_for_upload(&range, 0, 1 << 20).await.unwrap();
+    assert_eq!((batches.len(), aborted.len()), (2, 1));
 }
 
 proptest! {
