@@ -208,6 +208,34 @@ def separate_roles(work: Path, _report: Report) -> None:
         check_stopped(cluster)
 
 
+def compacted_while_copied(work: Path, _report: Report) -> None:
+    """A quota makes each fresh copy take seconds, in which a key's last value is overwritten and removed."""
+    slow = {"remote.log.manager.copy.max.bytes.per.second": "500000", "log.cleaner.backoff.ms": "50"}
+    broker = Broker(Target.from_env(), work, {**SETTINGS, **folder_tier(work), **slow})
+    with broker:
+        clients, cold = Clients(broker.bootstrap), [f"{number:01000}" for number in range(600)]
+        clients.create("table", 1, 1, {**COMPACTED, "min.cleanable.dirty.ratio": "0", "delete.retention.ms": "1"})
+        producer = clients.producer()
+        for first in range(0, len(cold), 50):
+            send(producer, "table", 0, cold[first:first + 50])
+        send(producer, "table", 0, ["gone", "hot"])
+        await_tier(broker, {"table": [len(cold) + 2]})
+        producer.produce("table", None, b"gone", 0)
+
+        def overwrite() -> bool:
+            send(producer, "table", 0, ["hot"])
+            return len(files_with(cold[0].encode(), *(work / "bucket").glob("*/packs"))) >= 5
+
+        until("the fifth copy has begun", overwrite)
+        broker.kill()
+    shutil.rmtree(broker.data)
+    restore(broker, "--yes")
+    with broker:
+        table = {key.decode(): value for _, _, key, value in Clients(broker.bootstrap).read("table")}
+    wrong = {key for key, value in table.items() if value} ^ {*cold, "hot"}
+    assert not wrong, f"these keys are lost, or are back: {wrong}"
+
+
 def unfinished_erasure(work: Path, _report: Report) -> None:
     """The restore point has an order that the copy in the tier lacks."""
     broker = Broker(Target.from_env(), work, {**SETTINGS, **folder_tier(work)})
@@ -352,6 +380,6 @@ def receipt(work: Path, _report: Report) -> None:
 
 
 if __name__ == "__main__":
-    CASES = (folder, s3, encrypted_on_other_nodes, separate_roles, unfinished_erasure, packs_behind_the_restore_point,
-             interrupted, receipt)
+    CASES = (folder, s3, encrypted_on_other_nodes, separate_roles, compacted_while_copied, unfinished_erasure,
+             packs_behind_the_restore_point, interrupted, receipt)
     sys.exit(run_cases({case.__name__: case for case in CASES}, {}))

@@ -255,6 +255,10 @@ impl UploadJob {
             };
             writer = parts.env.blocking(push).await.map_err(|failure| unreadable(&failure))?;
             is_whole = is_empty || writer.end() >= self.range.to;
+            if is_whole && self.kind != RemoteKind::Tiered {
+                let to = partition.end_of_copy(self.range.to);
+                (is_whole, self.range.to) = (to == self.range.to, to);
+            }
         }
         let bytes = writer.bytes() as u64;
         (self.range.from, self.range.bytes) = (writer.end(), self.range.bytes.saturating_sub(bytes));

@@ -76,6 +76,14 @@ impl Partition {
         Some(UploadRange { leader_epoch, from: log.log_start(), to: core.stable_on_disk()?, bytes: log.bytes() })
     }
 
+    /// Where a copy that was read up to `to` has to end, so that it lacks no key: compaction may have removed records
+    /// meanwhile for the sake of later ones.
+    pub fn end_of_copy(&self, to: Offset) -> Offset {
+        let core = self.core.lock();
+        let is_overtaken = core.log.as_ref().is_some_and(|log| log.compaction_reach() > to);
+        core.stable_on_disk().filter(|_| is_overtaken).map_or(to, |stable| stable.max(to))
+    }
+
     /// About how many bytes the log has in `from..to`.
     pub fn bytes_between(&self, from: Offset, to: Offset) -> u64 {
         self.core.lock().log.as_ref().map_or(0, |log| pending(log, from, to).0)

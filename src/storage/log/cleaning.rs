@@ -22,6 +22,11 @@ impl PartitionLog {
         compaction::dirt(live.copied(), rules, from.max(self.state.log_start), stable, now_ms)
     }
 
+    /// No pass has seen a key from this offset on.
+    pub fn compaction_reach(&self) -> Offset {
+        self.state.open.base_offset
+    }
+
     /// Begins a pass over `dirt`, which [`PartitionLog::dirt`] has just found.
     pub fn pass(&self, dirt: Dirt, horizon: Horizon, keys: KeyOffsets) -> Pass {
         let chunks = self.closed.iter().filter(|chunk| chunk.next_offset <= dirt.up_to).copied().collect();
