@@ -7,8 +7,8 @@ from pathlib import Path
 from confluent_kafka import Producer, ShareConsumer, TopicPartition
 from confluent_kafka.admin import ResourceType
 
-from bed import (EARLIEST, EARLIEST_LOCAL, LARGEST_TIME, LATEST, LATEST_TIERED, OUT_OF_RANGE, PENDING_UPLOAD, TIERED,
-                 Bed, tiered)
+from bed import (EARLIEST, EARLIEST_LOCAL, LARGEST_TIME, LATEST, LATEST_TIERED, OUT_OF_RANGE, PENDING_UPLOAD,
+                 RECORD_BYTES, TIERED, Bed, tiered)
 from harness import load, toolchain
 from harness.cases import LIMIT_S, until
 from harness.report import Report
@@ -69,7 +69,9 @@ def whole_story(work: Path, kind: str) -> None:
 
         local = bed.offset("t", EARLIEST_LOCAL)
         bed.replace(bed.nodes[2])
-        assert bed.offset("t", EARLIEST_LOCAL) >= local, "the new replica has copied the tier"
+        assert bed.offset("t", EARLIEST_LOCAL) >= local
+        copied = bed.metric("kafka_server_brokertopicmetrics_replicationbytesin_total", bed.nodes[2])
+        assert 0 < copied < 0.75 * bed.written * RECORD_BYTES, f"the new replica has copied the tier: {copied} bytes"
         transact(bed, producer, 3)
         bed.await_tiered("t")
         bed.check("t")

@@ -27,10 +27,12 @@ def a_thousand_and_one_objects(work: Path, _: Report) -> None:
             file.write_bytes(b"x")
         bed.restart()
         until("a second page", lambda: any("continuation-token" in path for _, path in bed.proxy.done))
+        bed.await_said("objects=1001")
         bed.check("t")
         bed.delete("t")
         bed.await_gone("t")
         assert all(file.exists() for file in strangers)
+        assert "missing in the bucket" not in bed.nodes[0].log.read_text()
 
 
 def spoilt_reads(work: Path, fault: Fault) -> None:
