@@ -1,19 +1,17 @@
 """Figures for docs/tiering.md. They need an optimised build and a quiet machine, so they are measured, not judged."""
 
 import itertools
-import os
 import subprocess
 import sys
 import threading
 import time
 from pathlib import Path
+from tempfile import TemporaryDirectory
 
 from bed import EARLIEST_LOCAL, LATEST, LATEST_TIERED, TIERED, Bed, tiered
 from harness import load
 from harness.cases import LIMIT_S, until
-from harness.cluster import Node
 from harness.report import Report
-from harness.volume import ask
 
 # In a process of its own, so that it does not share Python's lock with the proxy.
 PRODUCER = """
@@ -39,6 +37,7 @@ while left > 0:
 print(time.monotonic() - began)
 """
 BYTES, RECORD_BYTES = 2_000_000_000, 50_000
+PUTS = 'ottla_tier_requests_total{kind="put"}'
 
 
 def read_beside_a_producer(bed: Bed, topic: str | None) -> tuple[float, float]:
@@ -59,7 +58,8 @@ def reading_speed(work: Path, report: Report) -> None:
     """2 GB of one partition, with 50 ms added to each request; for comparison, the same from the disk."""
     calm = {"remote.log.manager.task.interval.ms": "1000", "log.retention.check.interval.ms": "1000",
             "ottla.tier.restore.point.interval.ms": "300000"}
-    with tiered(work, settings=calm) as bed:
+    # The objects are in memory: on the broker's disk, their writeback would hold up its syncs.
+    with TemporaryDirectory(dir="/dev/shm") as memory, tiered(work, settings=calm, store_in=Path(memory)) as bed:
         bed.create("live", {})
         bed.create("t", {"retention.ms": "-1"})
         report.figure("producer-p99-alone", round(read_beside_a_producer(bed, None)[1], 1), "ms")
@@ -69,18 +69,14 @@ def reading_speed(work: Path, report: Report) -> None:
                 bed.alter("t", {**TIERED, "segment.ms": "5000"})
                 until("all is in the tier", lambda: bed.offset("t", EARLIEST_LOCAL) > count * 0.99)
                 bed.restart()
+                # A virtual machine that returns the old process's memory to its host stalls the disk meanwhile.
+                report.figure("producer-p99-after-restart", round(read_beside_a_producer(bed, None)[1], 1), "ms")
                 bed.proxy.delay_s = 0.05
                 bed.proxy.counts.clear()
-            os.sync()  # versitygw shares the disk, and leaves its objects to the kernel's writeback
             rate, p99 = read_beside_a_producer(bed, "t")
             report.figure(f"read-from-{place}", round(rate), "MB/s")
             report.figure(f"producer-p99-beside-{place}", round(p99, 1), "ms")
         report.figure("gets", bed.proxy.counts["GET"], "requests")
-
-
-def puts_of(node: Node) -> float:
-    """The PUTs that a node has sent since its start."""
-    return float(ask(node, "/metrics").split('ottla_tier_requests_total{kind="put"} ')[1].split()[0])
 
 
 def count_puts(work: Path, report: Report, nodes: int) -> None:
@@ -108,13 +104,15 @@ def count_puts(work: Path, report: Report, nodes: int) -> None:
         threading.Thread(target=produce, daemon=True).start()
         time.sleep(60)
         bed.proxy.done.clear()
-        before = {node: puts_of(node) for node in bed.nodes}
+        before = {node: bed.metric(PUTS, node) for node in bed.nodes}
         time.sleep(minutes * 60)
         has_ended.set()
         puts = [path for method, path in bed.proxy.done if method == "PUT"]
         report.figure("puts", len(puts) / minutes, "a-minute")
         report.figure("puts-of-packs", sum("/packs/" in path for path in puts) / minutes, "a-minute")
-        report.figure("puts-of-the-busiest-node", max(puts_of(it) - before[it] for it in before) / minutes, "a-minute")
+        most = max(bed.metric(PUTS, node) - count for node, count in before.items())
+        assert most > 0, f"no node counts {PUTS}"
+        report.figure("puts-of-the-busiest-node", most / minutes, "a-minute")
         report.figure("stored", sum(bed.store.objects("packs").values()) // 10**6, "MB")
         for topic, partition in [("t0", 0), ("t5", 500), ("t9", 999)]:
             assert bed.offset(topic, LATEST, partition) > minutes * 6, "the producer has not kept up"

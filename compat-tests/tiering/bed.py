@@ -275,9 +275,9 @@ class Bed:
         """Waits until no object holds records of a topic."""
         until(f"{topic} leaves the bucket", lambda: not self.packs_with(topic))
 
-    def metric(self, name: str) -> float:
-        """The series without labels, which stands for all topics, summed over the nodes."""
-        lines = [line for node in self.running for line in ask(node, "/metrics").splitlines()]
+    def metric(self, name: str, *nodes: Node) -> float:
+        """A series, summed over these nodes or all. The one without labels stands for all topics."""
+        lines = [line for node in nodes or self.running for line in ask(node, "/metrics").splitlines()]
         return sum(float(line.split()[1]) for line in lines if line.startswith(f"{name} "))
 
     def has(self, condition: str) -> bool:
@@ -370,10 +370,10 @@ def next_offset(records: bytes, offset: int) -> int:
 
 @contextmanager
 def tiered(work: Path, kind: str = "versitygw", size: int = 1, settings: Settings | None = None,
-           starts: bool = True) -> Iterator[Bed]:
+           starts: bool = True, store_in: Path | None = None) -> Iterator[Bed]:
     """A cluster on an empty bucket. No node may panic."""
     with ExitStack() as stack:
-        store = stack.enter_context(buckets.store(kind, work))
+        store = stack.enter_context(buckets.store(kind, store_in or work))
         proxy = stack.enter_context(buckets.FaultProxy(store))
         bed = Bed(work, store, proxy, size, {**store.settings(proxy), **(settings or {})})
         stack.callback(bed.cluster.kill)

@@ -61,11 +61,11 @@ def hundred_thousand_partitions(work: Path, report: Report) -> None:
         topics = [f"t{number}" for number in range(TOPICS)]
         for topic in topics:
             bed.create(topic, {"remote.storage.enable": "true", "local.retention.ms": "1"}, PARTITIONS)
-        producer = bed.producer(batch_num_messages=10_000)
         with busy(bed, report, "100000-partitions-upload"):
             for _ in range(2):
                 for topic in topics:
-                    bed.write(topic, 1, PARTITIONS, producer)
+                    # A producer for each topic: librdkafka looks at all its partitions for every request.
+                    bed.write(topic, 1, PARTITIONS)
                 for topic in topics:
                     last = bed.offset(topic, LATEST, PARTITIONS - 1) - 1
                     until(f"{topic} is uploaded", lambda: bed.offset(topic, LATEST_TIERED, PARTITIONS - 1) == last)
