@@ -22,6 +22,7 @@ use crate::net::SimulatedNet;
 use crate::run_state::RunState;
 use crate::store::SimulatedStore;
 use crate::workload::assigned::SESSION_TIMEOUT_MS;
+use crate::workload::sharer::LOCK_MS;
 
 /// What runs between a start and a crash.
 #[derive(Clone)]
@@ -185,7 +186,7 @@ impl Node {
             ("group.streams.min.heartbeat.interval.ms", "500".to_owned()),
             ("group.streams.heartbeat.interval.ms", "500".to_owned()),
             ("group.share.min.record.lock.duration.ms", "1000".to_owned()),
-            ("group.share.record.lock.duration.ms", "2000".to_owned()),
+            ("group.share.record.lock.duration.ms", LOCK_MS.to_string()),
             ("share.coordinator.state.topic.num.partitions", "2".to_owned()),
             ("ottla.seal.delay.ms", "1500".to_owned()),
             ("ottla.reclaim.delay.max.ms", "5000".to_owned()),

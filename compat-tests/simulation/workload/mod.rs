@@ -15,7 +15,7 @@ pub mod migrator;
 mod operator;
 mod producer;
 mod session;
-mod sharer;
+pub mod sharer;
 mod straggler;
 pub mod tier_admin;
 pub mod tier_reader;

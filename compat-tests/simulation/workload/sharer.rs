@@ -17,6 +17,9 @@ use crate::client::{Client, NOT_LEADING};
 use crate::requests::{code, text, topic_name, version};
 use crate::run_state::note;
 
+/// How long a record is locked, and how often it is delivered at most.
+pub const LOCK_MS: u64 = 2000;
+const DELIVERIES_MAX: i16 = 5;
 const ACCEPT: i8 = 1;
 const RELEASE: i8 = 2;
 const REJECT: i8 = 3;
@@ -32,6 +35,8 @@ struct Sharer {
     assigned: Vec<TopicPartition>,
     /// The epoch of the next request in the session with each broker.
     sessions: BTreeMap<usize, i32>,
+    /// When the latest fetch was sent.
+    fetched_ms: u64,
 }
 
 /// Runs until the load is over.
@@ -41,7 +46,7 @@ pub async fn run(mut client: Client, group: &'static str) {
     }
     let id = format!("{}-{}", client.name, client.rng.random::<u32>());
     let (coordinator, assigned, sessions) = (None, Vec::new(), BTreeMap::new());
-    let mut sharer = Sharer { client, group, id, epoch: 0, coordinator, assigned, sessions };
+    let mut sharer = Sharer { client, group, id, epoch: 0, coordinator, assigned, sessions, fetched_ms: 0 };
     while sharer.client.run.is_loading() {
         sharer.heartbeat().await;
         for tp in sharer.assigned.clone() {
@@ -94,6 +99,7 @@ impl Sharer {
     async fn fetch(&mut self, tp: TopicPartition) {
         let Some(leader) = self.client.leader(tp).await else { return };
         let epoch = self.sessions.get(&leader).copied().unwrap_or(0);
+        self.fetched_ms = self.client.run.now_ms();
         let wanted = FetchTopic::default().with_topic_id(self.topic_id(tp.0));
         let wanted = wanted.with_partitions(vec![FetchPartition::default().with_partition_index(tp.1)]);
         let request = ShareFetchRequest::default()
@@ -180,6 +186,11 @@ impl Sharer {
         if outcome != Some(code::NONE) {
             let allowed = [&NOT_LEADING[..], &COORDINATOR_ERRORS, &[code::INVALID_RECORD_STATE, -1]].concat();
             return self.client.expect("an acknowledgement", outcome.unwrap_or(0), &allowed);
+        }
+        // As in Kafka, the end of the last lock archives a record before that is written, and an acknowledgement below
+        // the start offset succeeds without a write.
+        if count == DELIVERIES_MAX && self.client.run.now_ms() >= self.fetched_ms + LOCK_MS {
+            return;
         }
         let mut checkers = self.client.run.checkers();
         for offset in first..=last {
