@@ -224,7 +224,10 @@ def compacted_while_copied(work: Path, _report: Report) -> None:
 
         def overwrite() -> bool:
             send(producer, "table", 0, ["hot"])
-            return len(files_with(cold[0].encode(), *(work / "bucket").glob("*/packs"))) >= 5
+            try:
+                return len(files_with(cold[0].encode(), *(work / "bucket").glob("*/packs"))) >= 5
+            except FileNotFoundError:  # a pack has got its final name since the listing
+                return False
 
         until("the fifth copy has begun", overwrite)
         broker.kill()
