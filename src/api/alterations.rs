@@ -14,6 +14,7 @@ use crate::config_views::resource;
 use crate::context::Context;
 use crate::forward;
 use crate::forwarded_alterations::forward_alterations;
+use crate::gated_requests;
 use ottla_base::error::{ApiError, ErrorCode};
 use ottla_base::ids::{BrokerId, check_topic_name};
 use ottla_broker::admin_log::{listed, made};
@@ -51,7 +52,9 @@ pub async fn alter(ctx: &Context, asked: &[RequestedAlteration<'_>], validate_on
             ctx.services.loggers.alter(asked.configs, validate_only)?;
             return Ok(None);
         }
-        alteration(ctx, &image, asked, changes).map(Some)
+        let alteration = alteration(ctx, &image, asked, changes)?;
+        gated_requests::check_alteration(ctx, &image, &alteration)?;
+        Ok(Some(alteration))
     };
     let mut checked: Vec<Result<Option<SettingAlteration>, ApiError>> = asked.iter().map(check).collect();
     for checked in &mut checked {

@@ -19,7 +19,7 @@ use crate::reply::Reply;
 use crate::sasl_session::Admission;
 use crate::table::{Admitted, Api, Route, admit, admit_old};
 use crate::throttling::{RequestTime, timed};
-use crate::{authentication, broker_envelope, inquiries};
+use crate::{authentication, broker_envelope, gated_requests, inquiries};
 use ottla_base::error::{ApiError, ErrorCode};
 use ottla_broker::facts::refusals::NO_API;
 use ottla_broker::quotas::Resource;
@@ -180,7 +180,11 @@ async fn quorum_message(services: Arc<Services>, connection: Arc<Connection>, fr
 /// The response of the active controller, or of this node if no controller takes the request.
 async fn forwarded(ctx: Context, api: &'static Api, frame: Bytes, body: Bytes) -> Option<Response> {
     loop {
-        match forward::forward(&ctx, frame.clone()).await {
+        let outcome = match gated_requests::is_rejected(&ctx, &body) {
+            true => Forwarded::NotTaken,
+            false => forward::forward(&ctx, frame.clone()).await,
+        };
+        match outcome {
             Forwarded::Answered(response) => {
                 ctx.services.api_stats.answered(api.key, ctx.services.env.now() - ctx.received);
                 ctx.note_forwarded(api, body, &response);

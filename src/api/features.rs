@@ -2,6 +2,8 @@
 //!
 //! Only what is built is listed. Levels are Kafka's numbers, because tools print them by Kafka's names.
 
+use ottla_base::version::{LATEST_LEVEL, OTTLA_VERSION};
+
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct SupportedFeature {
     pub name: &'static str,
@@ -19,6 +21,7 @@ pub struct SupportedFeature {
 /// `streams.version` 1 has streams groups (KIP-1071).
 /// `kraft.version` 1 is a quorum whose voters are in the log (KIP-853); a new cluster has it unless its settings name
 /// the voters.
+/// `ottla.version` gates Ottla's own features and formats.
 const SUPPORTED: &[SupportedFeature] = &[
     SupportedFeature { name: "kraft.version", min: 0, max: 1, initial: 1 },
     SupportedFeature { name: "metadata.version", min: 7, max: 33, initial: 33 },
@@ -27,6 +30,7 @@ const SUPPORTED: &[SupportedFeature] = &[
     SupportedFeature { name: "eligible.leader.replicas.version", min: 0, max: 1, initial: 1 },
     SupportedFeature { name: "share.version", min: 0, max: 2, initial: 2 },
     SupportedFeature { name: "streams.version", min: 0, max: 1, initial: 1 },
+    SupportedFeature { name: OTTLA_VERSION, min: 0, max: LATEST_LEVEL, initial: LATEST_LEVEL },
 ];
 
 pub fn supported_features() -> &'static [SupportedFeature] {

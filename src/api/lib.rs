@@ -32,6 +32,7 @@ pub mod features;
 pub mod fetch_body;
 pub mod forward;
 mod forwarded_alterations;
+mod gated_requests;
 mod group_descriptions;
 pub mod handlers;
 mod in_process;

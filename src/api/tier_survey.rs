@@ -9,6 +9,7 @@ use crate::context::Services;
 use ottla_base::ids::{TopicId, WallMillis};
 use ottla_config::TopicSettings;
 use ottla_facts::tier::{BucketFacts, PartitionTierFacts, TierMode, TierSizes, TopicTierFacts};
+use ottla_metadata::gate::capabilities::is_encrypted_everywhere;
 use ottla_metadata::tier::{PackState, RemoteKind};
 use ottla_metadata::{ClusterImage, ResourceKind};
 use ottla_partitions::Partition;
@@ -37,7 +38,11 @@ pub fn survey_tier(services: &Services, topic: Option<TopicId>) -> Vec<LedTierTo
     let now_ms = services.env.wall_ms();
     let surveyed = led.chunk_by(|one, next| one.topic_id() == next.topic_id()).map(|partitions| {
         let mut topic = LedTierTopic::of(partitions, &image, now_ms);
-        topic.facts.is_encrypted = config.encrypts(&topic.name, &image.settings.of(ResourceKind::Topic, &topic.name));
+        topic.facts.is_encrypted = config.encrypts(&topic.name, &image.settings.of(ResourceKind::Topic, &topic.name))
+            && image
+                .topics
+                .by_name(&topic.name)
+                .is_some_and(|it| is_encrypted_everywhere(&image, it, config.is_own_topic(&it.name)));
         topic
     });
     surveyed.filter(|topic| topic.facts.is_encrypted || topic.facts.mode != TierMode::Off).collect()

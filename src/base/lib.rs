@@ -6,6 +6,7 @@
 pub mod delivery;
 pub mod env;
 pub mod error;
+pub mod formats;
 pub mod ids;
 pub mod memory;
 pub mod meta_store;
@@ -15,3 +16,4 @@ pub mod spans;
 pub mod system;
 pub mod timestamps;
 pub mod verified;
+pub mod version;

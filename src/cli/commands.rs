@@ -11,7 +11,7 @@ use super::signals::Signals;
 
 /// In the order of `ottla --help`. A command `kafka-*` has the flags of Kafka's tool of that name, and is hidden.
 #[derive(Parser)]
-#[command(name = "ottla", version, max_term_width = 100)]
+#[command(name = "ottla", version = super::VERSION, max_term_width = 100)]
 pub(super) enum ClientCommand {
     Status(super::status::StatusArgs),
     Topics(Box<super::topics::TopicsArgs>),
@@ -28,6 +28,7 @@ pub(super) enum ClientCommand {
     Transactions(super::transactions::TransactionsArgs),
     Drain(super::drain::DrainArgs),
     Balance(super::balance::BalanceArgs),
+    Upgrade(super::upgrade::UpgradeArgs),
     ClusterMirrors(Box<super::cluster_mirrors::ClusterMirrorsArgs>),
     Migrate(Box<super::migrate::MigrateArgs>),
     Erase(Box<super::erase::EraseArgs>),
@@ -63,6 +64,7 @@ impl ClientCommand {
             ClientCommand::Drain(command) => command.run(signals),
             ClientCommand::Balance(command) => command.run(signals),
             ClientCommand::ClusterMirrors(command) => command.run(signals),
+            ClientCommand::Upgrade(command) => command.run(),
             ClientCommand::Migrate(command) => command.run(),
             ClientCommand::Erase(command) => command.run(),
             ClientCommand::Encryption(command) => command.run(),

@@ -35,7 +35,6 @@ pub(super) struct MirrorCommand<'a> {
 
 impl MirrorCommand<'_> {
     pub(super) async fn create(&self, source: MirrorSource) -> Result<(), String> {
-        mirrors::check_brokers(self.client).await?;
         self.give(MirrorAction::Create(source)).await?;
         self.done(format!("The mirror {} exists, and its source answers. --start begins to copy", self.name), &[])
     }

@@ -68,6 +68,7 @@ mod tier_view;
 mod topic_verbs;
 mod topics;
 mod transactions;
+mod upgrade;
 mod users;
 mod verify;
 
@@ -76,6 +77,9 @@ use ottla_config::{Config, Loaded, Machine, Sources};
 use ottla_peer::kubernetes;
 use ottla_server::{Server, Start, check_security};
 use signals::Signals;
+
+/// What `--version` prints after the name.
+const VERSION: &str = concat!(env!("CARGO_PKG_VERSION"), " (", env!("OTTLA_COMMIT"), ")");
 
 /// How long the process waits at its end for tasks and blocking work that use the disks.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -91,7 +95,7 @@ const MACHINE: Machine =
 /// KAFKA_CFG_* variables mean the same as KAFKA_*, which win if both set a key. CLUSTER_ID, or else
 /// KAFKA_KRAFT_CLUSTER_ID, is the id of a new cluster.
 #[derive(Parser)]
-#[command(name = "ottla", version, max_term_width = 100)]
+#[command(name = "ottla", version = VERSION, max_term_width = 100)]
 struct Cli {
     /// Kafka's own server.properties, in UTF-8, Latin-1 or UTF-16.
     #[arg(long, short = 'c', value_name = "FILE", global = true)]
@@ -146,6 +150,7 @@ enum Command {
 
 /// Runs the program.
 pub fn main() -> ExitCode {
+    ottla_base::version::set_commit(env!("OTTLA_COMMIT"));
     output::settle(commands::run_named().unwrap_or_else(run_with_broker_flags))
 }
 

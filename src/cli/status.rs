@@ -12,7 +12,9 @@ use super::tier_view::print_tier;
 use ottla_base::phrases::{byte_size, counted, grouped, printable, time_span};
 use ottla_client::facts::{ClusterGrade, ClusterStatus, NodeOverview, StatusSource, TierOverview, disk_state};
 use ottla_facts::nodes::QuorumFacts;
+use ottla_facts::upgrade::UpgradeStatus;
 use ottla_tools::balancing::BalancingOrders;
+use ottla_tools::upgrade;
 
 /// Say whether the cluster is well, and show its nodes, disks and quorum.
 ///
@@ -59,6 +61,8 @@ struct StatusWithOrders<'a> {
     balancing: Option<BalancingOrders>,
     #[serde(skip_serializing_if = "Option::is_none")]
     tier: Option<TierOverview>,
+    /// `None` without Describe on the cluster, or if no broker runs version 0.2 or later.
+    upgrade: Option<UpgradeStatus>,
 }
 
 impl StatusArgs {
@@ -67,7 +71,12 @@ impl StatusArgs {
         let code = run_command(async |env| {
             let client = self.client.connect(&env).await?;
             let topic = self.topic.as_deref();
-            let (status, tier) = tokio::join!(client.cluster_status(self.history), client.tier_overview(topic));
+            let (status, tier, upgrade) = tokio::join!(
+                client.cluster_status(self.history),
+                client.tier_overview(topic),
+                upgrade::status(&client)
+            );
+            let upgrade = upgrade.ok();
             let status = status?;
             let tier = match topic {
                 Some(topic) if client.describe_topics(Some(&[topic]), false).await?.is_empty() => {
@@ -81,9 +90,9 @@ impl StatusArgs {
                 _ => None,
             };
             if self.json {
-                print_json(&StatusWithOrders { status: &status, balancing: orders, tier })
+                print_json(&StatusWithOrders { status: &status, balancing: orders, tier, upgrade })
             } else {
-                print_status(&status, orders);
+                print_status(&status, orders, upgrade.as_ref());
                 tier.iter().for_each(|tier| print_tier(tier, topic));
             }
             grade = status.grade;
@@ -97,7 +106,7 @@ impl StatusArgs {
     }
 }
 
-fn print_status(status: &ClusterStatus, orders: Option<BalancingOrders>) {
+fn print_status(status: &ClusterStatus, orders: Option<BalancingOrders>, upgrade: Option<&UpgradeStatus>) {
     if status.problems.is_empty() {
         print_line(format_args!("{}.", status.sentence));
     }
@@ -111,13 +120,14 @@ fn print_status(status: &ClusterStatus, orders: Option<BalancingOrders>) {
     if let Some(sentence) = orders.and_then(|orders| orders.sentence()) {
         print_line(format_args!("{sentence}: `ottla balance --status` shows the progress."));
     }
+    upgrade.and_then(UpgradeStatus::pending).iter().for_each(print_line);
     let (topics, partitions) = (counted(status.topics, "topic"), counted(status.partitions, "partition"));
     let traffic = status
         .now
         .map(|now| format!("; {}/s in, {}/s out", byte_size(now.bytes_in as u64), byte_size(now.bytes_out as u64)));
     let (id, traffic) = (printable(&status.cluster_id), traffic.unwrap_or_default());
     print_line(format_args!("\nCluster {id}: {topics}, {partitions}{traffic}\n"));
-    print_nodes(status);
+    print_nodes(status, upgrade);
     print_disks(&status.nodes);
     status.quorum.iter().for_each(print_quorum);
     match status.source {
@@ -127,7 +137,7 @@ fn print_status(status: &ClusterStatus, orders: Option<BalancingOrders>) {
     }
 }
 
-fn print_nodes(status: &ClusterStatus) {
+fn print_nodes(status: &ClusterStatus, upgrade: Option<&UpgradeStatus>) {
     const HEADINGS: [&str; 11] = [
         "NODE",
         "ADDRESS",
@@ -151,7 +161,7 @@ fn print_nodes(status: &ClusterStatus) {
             Some(node.state().into()),
             broker.map(|broker| grouped(broker.led as u64)),
             broker.map(|broker| grouped(broker.hosted as u64)),
-            facts.map(|facts| facts.version.clone()),
+            upgrade.and_then(|upgrade| upgrade.build_of(node.id)).or(facts.map(|facts| facts.version.clone())),
             facts.map(|facts| time_span(facts.uptime_ms)),
             facts.map(|facts| grouped(facts.connections)),
             facts.and_then(|facts| facts.memory_bytes).map(byte_size),

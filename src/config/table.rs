@@ -1457,7 +1457,8 @@ settings! {
             "The file with this node's keys, which the root key wraps; empty means `key-ring` in the data directory \
              that holds the metadata. Backups lack it, and cannot be read without it.";
         "ottla.encrypt" ottla_encrypt: bool = "false", Any, ClusterWide, Yes,
-            "Whether topics are encrypted unless they say otherwise. Every node needs ottla.encryption.root.key.";
+            "Whether topics without their own value are encrypted. It is stored on each such topic, so turning it off \
+             decrypts nothing. Every node needs ottla.encryption.root.key.";
     }
     section "Mirrors" {
         hidden "mirror.metadata.refresh.interval.ms" mirror_metadata_refresh_interval_ms: i64 = "5000", AtLeast(100),

@@ -14,11 +14,12 @@ use crate::data_key::{DataKey, key_id_of, random};
 use crate::key_error::KeyError;
 use crate::ring_file::{RingNote, RingPlace};
 use crate::root_keys::{RootKeys, fingerprint};
+use ottla_base::formats;
 use ottla_base::ids::{KafkaUuid, TopicId};
 
 /// What the key of the metadata is filed under. No topic has this id.
 pub(crate) const METADATA: TopicId = KafkaUuid::ZERO;
-const MAGIC: &[u8; 8] = b"ottlakr1";
+const MAGIC: &[u8; 8] = formats::KEY_RING_1.marker();
 /// Magic, ring id and serial: not encrypted, but authenticated.
 const HEAD_BYTES: usize = 8 + 16 + 8;
 /// Key id, topic id, generation, whether it is retired, key.

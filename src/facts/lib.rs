@@ -21,6 +21,7 @@ pub mod refusals;
 pub mod roles;
 pub mod tier;
 pub mod transactions;
+pub mod upgrade;
 
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};

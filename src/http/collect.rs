@@ -18,6 +18,7 @@ use ottla_api::Services;
 use ottla_api::table::APIS;
 use ottla_base::ids::{BrokerId, Offset, PartitionIndex, TopicIdPartition};
 use ottla_base::system;
+use ottla_base::version;
 use ottla_broker::quotas::Resource;
 use ottla_coordinator::group::{GroupSummary, SummarizeGroups};
 use ottla_coordinator::transaction::{CountTransactions, TransactionCounts, TransactionState};
@@ -426,7 +427,7 @@ impl Collector {
     }
 
     fn process(&self) {
-        set(&table::BUILD, &[env!("CARGO_PKG_VERSION")], 1.0);
+        set(&table::BUILD, &[version::VERSION, version::commit()], 1.0);
         let traffic = system::disk_traffic();
         for (metric, value) in [
             (&table::MEMORY, system::resident_bytes().map(|bytes| bytes as f64)),

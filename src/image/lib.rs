@@ -40,6 +40,7 @@ use crate::settings::Settings;
 use crate::tier::TierManifest;
 use crate::tokens::DelegationTokens;
 use crate::topics::{Topic, Topics};
+use ottla_base::formats;
 use ottla_base::ids::{BrokerId, ClusterId, KafkaUuid, PartitionIndex, ProducerId};
 
 /// Where in the log an image stands. A raft entry stamped with another index has no effect.
@@ -99,7 +100,7 @@ impl From<ReplayError> for std::io::Error {
 }
 
 /// The version of the snapshot's bytes.
-const SNAPSHOT_VERSION: u8 = 0;
+const SNAPSHOT_VERSION: u8 = formats::IMAGE_SNAPSHOT_1.marker();
 
 impl ClusterImage {
     /// The image after `batch`, which was decided from this image: a record that does not fit is a broken invariant.

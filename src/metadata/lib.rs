@@ -8,7 +8,9 @@
 mod cluster_tests;
 mod controller;
 mod controller_connections;
+pub mod gate;
 mod inquiry;
+pub mod local_gate;
 mod mirror_notes;
 mod node;
 mod private_requests;

@@ -18,6 +18,7 @@ use crate::controller::round_loop::Controller;
 use crate::controller::rules::Rules;
 use crate::controller::sessions::Sessions;
 use crate::controller::tasks::ControllerTasks;
+use crate::controller::voter_levels;
 use crate::controller_connections::{ControllerConnections, MESSAGE_MARK};
 use crate::quorum::observer::Observer;
 use crate::quorum::published::Published;
@@ -198,6 +199,7 @@ impl Metadata {
         env.spawn(tasks.clone().run_periodic_tasks());
         env.spawn(balancing::task::run(tasks.clone()));
         env.spawn(tasks.clone().probe_suspect_brokers());
+        env.spawn(voter_levels::poll(tasks.clone(), quorum.clone()));
         let role = NodeRole::Controller { quorum, tasks, listener };
         let (env, connections, last_heartbeat) = (env.clone(), Arc::default(), Arc::default());
         Ok(Metadata { env, connector, published, role, ended, registration, cluster_id, connections, last_heartbeat })

@@ -17,6 +17,8 @@ use crate::controller::orders::{ChangeOrders, NewOrder, OrderRequest};
 use crate::controller::queue::not_controller;
 use crate::controller::tier::{ChangeTier, TierChange};
 use crate::controller_connections::MESSAGE_MARK;
+use crate::gate::features::{BALANCING, ERASURE, GatedFeature, MIRRORING, TIERING};
+use crate::local_gate::{check_features, is_controller_ungated};
 use crate::node::{Metadata, NodeRole};
 use ottla_base::error::{ApiError, ErrorCode};
 use ottla_base::ids::{BrokerId, Offset};
@@ -33,6 +35,18 @@ enum PrivateRequest {
     Mirror { name: String, change: MirrorChange },
     Order(OrderRequest),
     Tier(TierChange),
+}
+
+impl PrivateRequest {
+    /// The feature whose records the request writes.
+    fn feature(&self) -> Option<&'static GatedFeature> {
+        match self {
+            PrivateRequest::Usage { .. } | PrivateRequest::Inquiry(_) => None,
+            PrivateRequest::Mirror { .. } => Some(&MIRRORING),
+            PrivateRequest::Order(_) => Some(&ERASURE),
+            PrivateRequest::Tier(_) => Some(&TIERING),
+        }
+    }
 }
 
 #[derive(Serialize, Deserialize)]
@@ -62,9 +76,15 @@ impl Metadata {
 
     /// The plan of the active controller, and its progress.
     pub async fn balancing(&self, inquiry: BalancingInquiry) -> Result<BalancingReport, ApiError> {
-        match self.ask_privately(PrivateRequest::Inquiry(inquiry)).await? {
-            PrivateAnswer::Report(report) => Ok(*report),
-            _ => Err(other_release()),
+        let gated = check_features(self, [&BALANCING]).err();
+        match self.ask_privately(PrivateRequest::Inquiry(inquiry)).await {
+            Ok(PrivateAnswer::Report(report)) => {
+                let waiting = gated.filter(|_| report.partitions_left > 0);
+                let waiting = waiting.map(|why| why.message.trim_end_matches('.').to_owned());
+                Ok(BalancingReport { resting: waiting.or(report.resting), ..*report })
+            }
+            Ok(_) => Err(other_release()),
+            Err(why) => Err(gated.filter(|_| why.code == ErrorCode::UnsupportedVersion).unwrap_or(why)),
         }
     }
 
@@ -125,6 +145,9 @@ impl Metadata {
     async fn ask_privately(&self, request: PrivateRequest) -> Result<PrivateAnswer, ApiError> {
         if self.is_active() {
             return self.serve_privately(request).await;
+        }
+        if is_controller_ungated(self) {
+            check_features(self, request.feature())?;
         }
         let (_, address) = self.active_controller().ok_or_else(not_controller)?;
         let client_id = format!("broker-{}-to-controller", self.registration.id);

@@ -2,23 +2,19 @@
 
 use std::time::Duration;
 
-use kafka_protocol::messages::{ApiVersionsRequest, ApiVersionsResponse};
-use kafka_protocol::protocol::StrBytes;
-
+use crate::controller::voter_levels::supported_by;
 use crate::node::{Metadata, NodeRole};
 use crate::quorum::describe::QuorumState;
 use crate::quorum::raft_node::RaftNode;
 use crate::quorum::types::{Member, MemberEndpoint, VoterChange, VoterId};
 use ottla_base::error::{ApiError, ErrorCode};
 use ottla_base::ids::{BrokerId, KafkaUuid};
+use ottla_base::version::OTTLA_VERSION;
 use ottla_image::features::KRAFT_VERSION;
 use ottla_peer::Peer;
 
 /// How long a new voter may take to say what it supports.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(5);
-
-/// The version in which features with a lowest level of 0 are told (KAFKA-17011).
-const PROBE_VERSION: i16 = 4;
 
 impl Metadata {
     /// Refuses a request that names another cluster.
@@ -90,7 +86,7 @@ impl Metadata {
         self.check_identity(directory, Some(&member))?;
         let change = VoterChange::Update(member);
         quorum.check_voter_change(voter, &change)?;
-        self.check_range(voter, Some(supported))?;
+        self.check_range(voter, KRAFT_VERSION, Some(supported))?;
         quorum.change_voter(voter, change, PROBE_TIMEOUT, false).await
     }
 
@@ -122,40 +118,21 @@ impl Metadata {
     }
 
     async fn check_support(&self, voter: VoterId, peer: &Peer) -> Result<(), ApiError> {
-        let software = |text| StrBytes::from_static_str(text);
-        let request = ApiVersionsRequest::default()
-            .with_client_software_name(software("ottla"))
-            .with_client_software_version(software(env!("CARGO_PKG_VERSION")));
-        let answer = peer.call(PROBE_VERSION, &request, PROBE_TIMEOUT).await;
-        let answer = match answer {
-            Ok(answer) if answer.error_code == 0 => answer,
-            Ok(answer) => {
-                let code = ErrorCode::from_code(answer.error_code).name();
-                return Err(ApiError::new(
-                    ErrorCode::RequestTimedOut,
-                    format!("{voter} answers ApiVersions with {code}."),
-                ));
-            }
-            Err(failed) => {
-                let why = format!("New voter {voter} is not ready to receive requests: {failed}");
-                return Err(ApiError::new(ErrorCode::RequestTimedOut, why));
-            }
-        };
-        self.check_range(voter, supported(&answer))
+        let supported = supported_by(peer, PROBE_TIMEOUT).await.map_err(|failed| {
+            let why = format!("New voter {voter} is not ready to receive requests: {failed}");
+            ApiError::new(ErrorCode::RequestTimedOut, why)
+        })?;
+        let mut features = [KRAFT_VERSION, OTTLA_VERSION].into_iter();
+        features.try_for_each(|feature| self.check_range(voter, feature, supported.get(feature).copied()))
     }
 
-    fn check_range(&self, voter: VoterId, supported: Option<(i16, i16)>) -> Result<(), ApiError> {
-        let level = self.image().features.level(KRAFT_VERSION);
+    fn check_range(&self, voter: VoterId, feature: &str, supported: Option<(i16, i16)>) -> Result<(), ApiError> {
+        let level = self.image().features.level(feature);
         let (min, max) = supported.unwrap_or((0, 0));
         if (min..=max).contains(&level) {
             return Ok(());
         }
-        let why = format!("{voter} supports {KRAFT_VERSION} from {min} to {max}, the quorum is at {level}.");
+        let why = format!("{voter} supports {feature} from {min} to {max}, the quorum is at {level}.");
         Err(ApiError::new(ErrorCode::InvalidRequest, why))
     }
-}
-
-fn supported(answer: &ApiVersionsResponse) -> Option<(i16, i16)> {
-    let mut features = answer.supported_features.iter();
-    features.find(|feature| &*feature.name == KRAFT_VERSION).map(|feature| (feature.min_version, feature.max_version))
 }

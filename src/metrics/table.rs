@@ -343,7 +343,7 @@ metrics! {
     STORAGE_UPKEEP Gauge "ottla_storage_upkeep_running" [] "1 while a data directory is being sealed or reclaimed.";
     STORAGE_FORMAT Gauge "ottla_storage_format" []
         "The oldest storage format in a data directory: 1 until its conversion has ended, then 2.";
-    BUILD Gauge "ottla_build_info" ["version"] "1, with the version of the program.";
+    BUILD Gauge "ottla_build_info" ["version" "commit"] "Always 1; the labels identify the build.";
     HTTP_REQUESTS Counter "ottla_http_requests_total" ["service" "status"]
         "Answers of the schema registry (`registry`) and the REST proxy (`rest`).";
     HTTP_CONNECTIONS Gauge "ottla_http_connections" ["service"] "Open connections to the registry and the proxy.";

@@ -11,7 +11,9 @@ use super::credentials::scram_record;
 use super::features::{self, Feature, METADATA_VERSION, version_name};
 use ottla_base::env::Env;
 use ottla_base::ids::{BrokerId, KafkaUuid};
+use ottla_base::version::OTTLA_VERSION;
 use ottla_encryption::KeySettings;
+use ottla_metadata::gate::levels::{check_finalizable, declared_level};
 use ottla_metadata::{Member, MemberEndpoint, MetadataRecord, VoterId};
 use ottla_peer::Address;
 use ottla_storage::dirs::{Identity, LockedDir, NotTaken};
@@ -241,12 +243,14 @@ fn levels(request: &FormatRequest) -> Result<BTreeMap<String, i16>, String> {
     if release > features::LATEST_PRODUCTION {
         return Err(format!("metadata.version {version} is not yet stable."));
     }
+    let own_level = asked.remove(OTTLA_VERSION).or(declared_level(&request.supported)).unwrap_or(0);
+    check_finalizable(own_level).map_err(|why| format!("{OTTLA_VERSION} could not be set to {own_level}. {why}"))?;
     if let Some(name) = asked.keys().find(|name| Feature::named(name).is_none()) {
         let mut known: Vec<&str> = features::FEATURES.iter().map(|feature| feature.name).collect();
         known.sort_unstable();
         return Err(format!("Unsupported feature: {name}. Supported features are: {}", known.join(", ")));
     }
-    let mut levels = BTreeMap::from([(METADATA_VERSION.to_owned(), release)]);
+    let mut levels = BTreeMap::from([(METADATA_VERSION.to_owned(), release), (OTTLA_VERSION.to_owned(), own_level)]);
     for feature in features::FEATURES {
         let default = match feature.name {
             KRAFT_VERSION => i16::from(!request.static_voters),
@@ -300,8 +304,9 @@ fn shown(levels: &BTreeMap<String, i16>) -> String {
     };
     let release = levels.get(METADATA_VERSION).copied().unwrap_or(0);
     let first = levels.iter().filter(|(name, _)| *name == METADATA_VERSION);
-    // Kafka keeps the quorum's own level in the quorum's log.
-    let others = levels.iter().filter(|(name, _)| *name != METADATA_VERSION && *name != KRAFT_VERSION);
+    // Kafka keeps the quorum's own level in the quorum's log, and does not have Ottla's.
+    let others =
+        levels.iter().filter(|(name, _)| ![METADATA_VERSION, KRAFT_VERSION, OTTLA_VERSION].contains(&name.as_str()));
     let records: Vec<String> = first.chain(others).map(record).collect();
     format!(
         "BootstrapMetadata(records=[{}], metadataVersionLevel={release}, source=format command)",

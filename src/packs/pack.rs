@@ -6,6 +6,7 @@ use bytes::{Buf, Bytes};
 
 use crate::run::{BLOCK_BYTES, WrittenRun};
 use crate::tier_error::TierError;
+use ottla_base::formats;
 use ottla_base::ids::TopicIdPartition;
 use ottla_image::fields::{FieldReader, FieldWriter};
 use ottla_image::tier::{PackId, RUN_BYTES, Run};
@@ -15,7 +16,7 @@ pub const PACK_BYTES: usize = 64 << 20;
 /// It is also full with this many runs, which are committed by one entry of the metadata log.
 const RUNS_MAX: usize = 20_000;
 
-const MAGIC: [u8; 4] = *b"OTP1";
+const MAGIC: [u8; 4] = formats::TIER_PACK_1.marker();
 const HEADER_BYTES: usize = 20;
 pub(crate) const TRAILER_BYTES: usize = 12;
 

@@ -9,12 +9,13 @@ use bytes::Bytes;
 
 use crate::packs::Packs;
 use crate::tier_error::TierError;
+use ottla_base::formats;
 use ottla_base::ids::{Offset, WallMillis};
 use ottla_encryption::DataKey;
 use ottla_image::ClusterImage;
 use ottla_image::fields::{FieldReader, FieldWriter};
 
-const MAGIC: u32 = u32::from_be_bytes(*b"ORP1");
+const MAGIC: u32 = u32::from_be_bytes(formats::RESTORE_POINT_1.marker());
 /// The folder of restore points, and what their keys are wrapped for.
 const FOLDER: &str = "restore";
 

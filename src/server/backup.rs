@@ -84,7 +84,7 @@ impl BackupSource {
         }
         Ok(Manifest {
             format: 0,
-            program: format!("ottla {}", env!("CARGO_PKG_VERSION")),
+            program: format!("ottla {}", ottla_base::version::with_commit()),
             cluster_id: self.cluster_id.clone(),
             node_id: self.node_id,
             begun_ms,

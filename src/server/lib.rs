@@ -52,6 +52,7 @@ use ottla_config::{BrokerSettings, Config, Loaded};
 use ottla_coordinator::{CoordinatorOptions, GroupCoordinator, ShareCoordinator, TransactionCoordinator};
 use ottla_erasure::Eraser;
 use ottla_http::{Collector, Health, broker_state};
+use ottla_metadata::gate::capabilities::Capability;
 use ottla_metadata::{
     BrokerProfile, ControllerSettings, Endpoint, FeatureRanges, MetaStore, Metadata, MetadataOptions, QuorumInquiry,
     ResourceKind, Rules, SettingMap, TokenLifetimes, TopicDefaults, read_bootstrap,
@@ -422,7 +423,6 @@ async fn start_metadata(
         endpoints.push(Endpoint { listener: listener.name.clone(), host, port, protocol });
     }
     let supported = supported_features();
-    let features = feature_ranges();
     let bootstrap_features = supported.iter().filter(|feature| feature.initial > 0);
     let bootstrap_features: Vec<_> =
         bootstrap_features.map(|feature| (feature.name.to_owned(), feature.initial)).collect();
@@ -449,7 +449,7 @@ async fn start_metadata(
         broker: BrokerProfile {
             rack: broker.broker_rack.clone(),
             endpoints,
-            features,
+            features: feature_ranges().into_iter().chain(capabilities(config).map(Capability::declaration)).collect(),
             log_dirs: partitions.log_dirs().paths().map(|(id, _)| id).collect(),
             previous_epoch,
             incarnation: Some(incarnation),
@@ -494,6 +494,15 @@ async fn check_data(
 
 fn feature_ranges() -> FeatureRanges {
     supported_features().iter().map(|feature| (feature.name.to_owned(), (feature.min, feature.max))).collect()
+}
+
+/// What this broker's own configuration provides. The controller applies the dynamic settings.
+fn capabilities(config: &Config) -> impl Iterator<Item = Capability> {
+    Capability::ALL.into_iter().filter(|capability| match capability {
+        Capability::RootKey => config.broker().root_key_source().is_some(),
+        Capability::Tier => config.has_tier(),
+        Capability::EncryptByDefault => config.broker().ottla_encrypt,
+    })
 }
 
 fn controller_settings(config: &Config) -> ControllerSettings {

@@ -9,12 +9,13 @@ use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 
 use super::durable::create_durably;
+use ottla_base::formats;
 use ottla_base::ids::{Offset, PartitionIndex, TopicIdPartition, WallMillis};
 
 /// Name of the manifest's file.
 pub const MANIFEST: &str = "backup.json";
 
-const FORMAT: u32 = 1;
+const FORMAT: u32 = formats::BACKUP_1.marker();
 
 /// The folder that an empty ext4 volume has. Only root may enter it.
 const LOST_AND_FOUND: &str = "lost+found";

@@ -23,17 +23,18 @@ use super::log_keys::LogKeys;
 use super::reserve::{Reserve, ReserveChange, Space};
 use super::tail::TailCache;
 use ottla_base::env::Env;
+use ottla_base::formats;
 use ottla_base::ids::{KafkaUuid, TopicIdPartition};
 use ottla_base::system::{self, VolumeSpace};
 use ottla_encryption::KeyRing;
 
 /// Version of everything below a data directory. A newer one is refused. It is one more than the number of the storage
 /// format in the docs.
-pub const FORMAT_VERSION: u16 = 3;
+pub const FORMAT_VERSION: u16 = formats::STORAGE_2.marker();
 /// The version of a directory from its first use with a key ring on, so that programs without encryption refuse it.
-pub const FORMAT_VERSION_ENCRYPTED: u16 = 4;
+pub const FORMAT_VERSION_ENCRYPTED: u16 = formats::STORAGE_3.marker();
 /// The oldest version that is opened, and converted.
-pub const FORMAT_VERSION_MIN: u16 = 2;
+pub const FORMAT_VERSION_MIN: u16 = formats::STORAGE_1.marker();
 
 /// A marker file in a directory that was restored from a backup. It is deleted once a broker has registered.
 pub const RESTORED: &str = "restored";

@@ -9,6 +9,8 @@ use ottla_api::supported_features;
 use ottla_api::table::{self, Scope};
 use ottla_base::error::ErrorCode;
 use ottla_config::{BROKER_ROWS, GROUP_ROWS, SUBSCRIPTION_ROWS, SettingRow, TOPIC_ROWS, Update};
+use ottla_metadata::ResourceKind;
+use ottla_metadata::gate::features::GatedFeature;
 use ottla_offline::features::{FEATURES, LATEST_PRODUCTION, version_name};
 
 const FACTS: &str = include_str!("kafka.txt");
@@ -75,6 +77,14 @@ fn error_codes_are_those_of_kafka() {
 /// The prefixes of settings that are not Kafka's.
 /// `mirror.` is of KIP-1279, which no release of Kafka has yet.
 const VENDORS: [&str; 4] = ["ottla.", "confluent.", "redpanda.", "mirror."];
+
+#[test]
+fn every_topic_setting_that_kafka_lacks_belongs_to_a_gated_feature() {
+    for row in TOPIC_ROWS.iter().filter(|row| VENDORS.iter().any(|vendor| row.name.starts_with(vendor))) {
+        let feature = GatedFeature::of_setting(ResourceKind::Topic, "", row.name, "true");
+        assert!(feature.is_some(), "add {} to src/metadata/gate/features.rs", row.name);
+    }
+}
 
 /// Keys of plugins, and quotas that Kafka's table does not have although it knows them.
 const NOT_IN_THE_TABLE: [&str; 6] = [

@@ -11,7 +11,8 @@
 //! * [`records`]: lines become records, and records become lines;
 //! * [`redrive`]: dead letters go back to their topics;
 //! * [`remote_registry`]: the subjects and schemas of a schema registry;
-//! * [`topic_restore`]: one topic from backups into a live cluster.
+//! * [`topic_restore`]: one topic from backups into a live cluster;
+//! * [`upgrade`]: the state of a rolling upgrade, and its finalization.
 
 pub mod access;
 pub mod balancing;
@@ -25,3 +26,4 @@ pub mod records;
 pub mod redrive;
 pub mod remote_registry;
 pub mod topic_restore;
+pub mod upgrade;

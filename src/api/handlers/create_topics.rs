@@ -11,6 +11,7 @@ use kafka_protocol::messages::{CreateTopicsRequest, CreateTopicsResponse};
 
 use crate::config_views::created;
 use crate::context::Context;
+use crate::gated_requests;
 use crate::reply::Reply;
 use crate::translate::{message, our_broker_ids, topic_name};
 use ottla_base::error::{ApiError, ErrorCode};
@@ -52,6 +53,9 @@ async fn create(
 ) -> Vec<CreatableTopicResult> {
     if wanted.is_empty() {
         return Vec::new();
+    }
+    if let Err(why) = gated_requests::check_topics(ctx, request) {
+        return wanted.iter().map(|topic| failure(&topic.name, &why)).collect();
     }
     let services = &ctx.services;
     let (topics, validate_only, is_logged_elsewhere) = (wanted.clone(), request.validate_only, is_of_broker(ctx));

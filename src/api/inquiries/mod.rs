@@ -18,6 +18,7 @@ mod refusals;
 mod roles;
 mod tier;
 mod transactions;
+mod upgrade;
 
 use bytes::Bytes;
 
@@ -38,6 +39,7 @@ use ottla_facts::refusals::RefusalsInquiry;
 use ottla_facts::roles::RolesInquiry;
 use ottla_facts::tier::TierInquiry;
 use ottla_facts::transactions::{TransactionOwnersInquiry, UnstableWritesInquiry};
+use ottla_facts::upgrade::UpgradeInquiry;
 use ottla_wire::header;
 use ottla_wire::reply::{Body, ResponseTo};
 
@@ -63,6 +65,7 @@ async fn route(ctx: &Context, name: &str, json: &[u8]) -> Result<Vec<u8>, ApiErr
         OrdersInquiry::NAME => run(ctx, json, orders::list).await,
         LedEndsInquiry::NAME => run(ctx, json, orders::led_ends).await,
         KeysInquiry::NAME => run(ctx, json, orders::keys).await,
+        UpgradeInquiry::NAME => run(ctx, json, upgrade::report).await,
         _ => Err(ApiError::new(ErrorCode::UnsupportedVersion, "the broker runs a release that does not keep them")),
     }
 }

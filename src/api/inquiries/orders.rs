@@ -13,6 +13,8 @@ use ottla_facts::orders::{
     GiveOrder, KeysInquiry, LedEndsInquiry, NodeKeys, ORDER_KEYS_MAX, OrderAction, OrderFacts, OrderList, OrderWork,
     OrderedEnd, OrdersInquiry, TopicEncryption, from_hex, to_hex,
 };
+use ottla_metadata::gate::features::ERASURE;
+use ottla_metadata::local_gate::check_features;
 use ottla_metadata::{ClusterImage, NewOrder, OrderKind, OrderReport, OrderState, ResourceKind, Topic, awaited_by};
 use ottla_security::acl::{CLUSTER_NAME, Operation, ResourceType};
 
@@ -32,6 +34,8 @@ pub(super) async fn give(ctx: &Context, order: GiveOrder) -> Result<u32, ApiErro
     if hashes.is_empty() == erases || hashes.len() > ORDER_KEYS_MAX {
         return Err(invalid(format!("an erasure names 1 to {ORDER_KEYS_MAX} keys, and any other order none")));
     }
+    // An older leader would not report its log end, and the request would never reach the controller.
+    check_features(&ctx.services.metadata, [&ERASURE])?;
     let topic = topic_of(&ctx.services, action, &name)?;
     let change = ctx.administer(move |services, log| async move {
         let ends = match topic.as_ref().filter(|_| erases) {

@@ -80,7 +80,7 @@ impl PageFrame<'_> {
                 div.who {
                     strong { (name(&self.caller.name())) }
                     small title={ "Cluster " (self.state.cluster_id) } {
-                        "node " (self.state.node) " · " (env!("CARGO_PKG_VERSION"))
+                        "node " (self.state.node) " · " (ottla_base::version::with_commit())
                     }
                 }
                 button.quiet type="button" data-theme-switch aria-label="Switch between light and dark" hidden {

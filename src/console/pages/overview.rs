@@ -1,6 +1,6 @@
 //! The first page: one sentence that says whether the cluster is well, a few figures, and the last hour.
 
-use futures_util::future::join;
+use futures_util::future::join3;
 use maud::{Markup, html};
 
 use super::{PageRoutes, overview_tables, tier_parts};
@@ -11,6 +11,7 @@ use ottla_base::phrases::{byte_size, counted, grouped, shell_word};
 use ottla_client::facts::{ClusterGrade, ClusterProblem, ClusterStatus, NodeStanding, ProblemSubject, StatusSource};
 use ottla_facts::nodes::HistoryPoint;
 use ottla_security::acl::{CLUSTER_NAME, Operation, ResourceType};
+use ottla_tools::upgrade;
 
 /// After the first problem so many are listed; the tables show the rest.
 const FURTHER_PROBLEMS_MAX: usize = 6;
@@ -23,17 +24,21 @@ pub(super) fn routes() -> PageRoutes {
 
 async fn show(visit: Visit) -> PageOutcome {
     let client = visit.client();
-    let (status, tier) = join(client.cluster_status(true), client.tier_overview(None)).await;
+    let (status, tier, upgrade) =
+        join3(client.cluster_status(true), client.tier_overview(None), upgrade::status(client)).await;
+    let upgrade = upgrade.ok();
+    let pending = upgrade.as_ref().and_then(|upgrade| upgrade.pending());
     let (status, tier) = (status?, tier.unwrap_or_default());
     let body = html! {
         div.verdict { (verdict(&visit, &status)) }
         (figures(&visit, &status))
         // Each part keeps its place, so that a refresh changes only what differs.
+        div { @if let Some(text) = pending { (banner(Tone::Plain, "Upgrade in progress", html! { p { (text) } })) } }
         div { (tier_parts::of_cluster(&tier)) }
         div { @if status.source == StatusSource::Metadata { (without_facts(&visit)) } }
         div { @if status.topics == 0 && status.source == StatusSource::Facts { (first_steps(&visit, &status)) } }
         div.charts { (graphs(&status.history)) }
-        (overview_tables::all(&visit, &status))
+        (overview_tables::all(&visit, &status, upgrade.as_ref()))
     };
     let summary = html! { "Cluster " span.mono { (name(&status.cluster_id)) } };
     ConsolePage::new(MenuEntry::OVERVIEW, "Overview").summary(summary).body(body).live().show()

@@ -8,13 +8,14 @@ use crate::kit::{Listing, Visit};
 use ottla_base::phrases::{byte_size, grouped, time_span};
 use ottla_client::facts::{ClusterGrade, ClusterStatus, NodeOverview, NodeStanding, disk_state};
 use ottla_facts::nodes::{DiskFacts, QuorumFacts, QuorumMemberFacts};
+use ottla_facts::upgrade::UpgradeStatus;
 use ottla_security::acl::{CLUSTER_NAME, Operation, ResourceType};
 
-pub(super) fn all(visit: &Visit, status: &ClusterStatus) -> Markup {
+pub(super) fn all(visit: &Visit, status: &ClusterStatus, upgrade: Option<&UpgradeStatus>) -> Markup {
     let of_nodes = status.nodes.iter().flat_map(|node| node.disks.iter().map(|disk| (node.id, disk)));
     let all_disks: Vec<_> = of_nodes.collect();
     html! {
-        div #nodes { (nodes(visit, &status.nodes)) }
+        div #nodes { (nodes(visit, &status.nodes, upgrade)) }
         div.pair {
             @if !all_disks.is_empty() { div #disks { (disks(visit, &all_disks)) } }
             @if let Some(described) = &status.quorum { div { (quorum(visit, described)) } }
@@ -31,7 +32,7 @@ pub(super) fn tone(grade: ClusterGrade) -> Tone {
     }
 }
 
-fn nodes(visit: &Visit, nodes: &[NodeOverview]) -> Markup {
+fn nodes(visit: &Visit, nodes: &[NodeOverview], upgrade: Option<&UpgradeStatus>) -> Markup {
     let may_see_settings = visit.caller.may_see(Operation::DescribeConfigs, ResourceType::Cluster, CLUSTER_NAME);
     let balancing = html! { a.button.small href=(visit.link(&["balancing"])) { "Balance or drain" } };
     let listing = Listing::titled("Nodes", nodes)
@@ -63,7 +64,8 @@ fn nodes(visit: &Visit, nodes: &[NodeOverview]) -> Markup {
                     // Seconds would change at every refresh.
                     @let step_ms = if facts.uptime_ms < 60_000 { 1000 } else { 60_000 };
                     @let uptime = time_span(facts.uptime_ms / step_ms * step_ms);
-                    small.nowrap { "for " (uptime) " · " (name(&facts.version)) }
+                    @let build = upgrade.and_then(|upgrade| upgrade.build_of(node.id));
+                    small.nowrap { "for " (uptime) " · " (name(build.as_ref().unwrap_or(&facts.version))) }
                 }
             }
         });

@@ -5,7 +5,9 @@
 
 use crate::controller::round::{ControllerRequest, Round};
 use crate::controller::rules::{FeatureRanges, MIN_ISR};
+use crate::gate::levels::{NodeLevels, check_finalizable};
 use ottla_base::error::{ApiError, ErrorCode};
+use ottla_base::version::OTTLA_VERSION;
 use ottla_image::ClusterImage;
 use ottla_image::features::{ELR_VERSION, KRAFT_VERSION, METADATA_VERSION};
 use ottla_image::record::MetadataRecord;
@@ -50,7 +52,9 @@ impl ControllerRequest for UpdateFeatures {
             records = one_min_isr(image, round.rules().controller.min_insync_replicas);
         }
         for update in updates {
-            if let Err(why) = check(image, own, update).and_then(|()| check_dependencies(image, updates, update)) {
+            let checked = round.node_levels().map_or(Ok(()), |nodes| check_ottla_version(&nodes, update));
+            let checked = checked.and_then(|()| check(image, own, update));
+            if let Err(why) = checked.and_then(|()| check_dependencies(image, updates, update)) {
                 let message =
                     format!("The update failed for all features since the following feature had an error: {why}");
                 return Err(ApiError::new(ErrorCode::InvalidUpdateVersion, message));
@@ -64,6 +68,17 @@ impl ControllerRequest for UpdateFeatures {
         }
         Ok(())
     }
+}
+
+/// Unlike Kafka's features, `ottla.version` also waits for every voter, and is never lowered.
+fn check_ottla_version(nodes: &NodeLevels, update: &FeatureUpdate) -> Result<(), String> {
+    let FeatureUpdate { name, level, .. } = update;
+    let checked = match name.as_str() {
+        OTTLA_VERSION if *level < nodes.finalized => Err("A finalized upgrade cannot be rolled back.".to_owned()),
+        OTTLA_VERSION => check_finalizable(*level).and_then(|()| nodes.check_nodes(*level)),
+        _ => Ok(()),
+    };
+    checked.map_err(|why| format!("Invalid update version {level} for feature {name}: {why}"))
 }
 
 /// A level, and the level of another feature that it cannot do without.

@@ -17,6 +17,7 @@ use crate::controller::partitions::new_partition;
 use crate::controller::placement::place_in;
 use crate::controller::round::{ControllerRequest, REQUEST_RECORDS_MAX, Round};
 use crate::controller::topics::{NewTopic, create};
+use crate::gate::capabilities::ReplicaRequirements;
 use crate::mirror_notes::{
     MirrorCure, MirrorDefinition, MirrorFailure, MirroredTopic, PartitionStop, ProducerIdSpace, copies_record,
 };
@@ -289,7 +290,8 @@ impl MirrorRound<'_> {
         };
         let missing = topic.partitions.len() as PartitionIndex..source.epochs.len() as PartitionIndex;
         let factor = (first.replicas.len() - first.removing.len()) as i16;
-        let placed = place_in(image, missing.clone(), factor, note.id as u64).map_err(invalid)?;
+        let required = ReplicaRequirements::of_growth(image, topic);
+        let placed = place_in(image, &required, missing.clone(), factor, note.id as u64).map_err(invalid)?;
         missing.zip(placed).map(|(index, replicas)| new_partition(image, topic.id, index, replicas, false)).collect()
     }
 

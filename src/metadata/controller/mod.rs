@@ -32,4 +32,9 @@ pub mod tasks;
 pub mod tier;
 mod tiered_settings;
 pub mod tokens;
+mod topic_encryption;
 pub mod topics;
+pub mod voter_levels;
+
+#[cfg(test)]
+mod gate_tests;

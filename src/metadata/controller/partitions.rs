@@ -10,6 +10,7 @@ use crate::controller::balancing::orders::draining;
 use crate::controller::mirrored::check_not_mirrored;
 use crate::controller::placement;
 use crate::controller::round::{ControllerRequest, Round};
+use crate::gate::capabilities::ReplicaRequirements;
 use ottla_base::error::{ApiError, ErrorCode};
 use ottla_base::ids::{BrokerId, PartitionIndex, TopicId};
 use ottla_facts::balancing::DRAIN_BROKERS;
@@ -111,11 +112,13 @@ fn grow(round: &mut Round, growth: &Growth, seed: u64, quota: &MutationQuota) ->
     }
     // A partition that is being moved has its old and its new replicas.
     let factor = topic.partitions.first().map_or(1, |first| first.replicas.len() - first.removing.len());
+    let required = ReplicaRequirements::of_growth(image, topic);
     let replicas = match &growth.assignments {
         Some(assignments) => assigned_growth(image, assignments, growth.count - current, factor)?,
-        None => placement::place_in(image, current..growth.count, factor as i16, seed)
+        None => placement::place_in(image, &required, current..growth.count, factor as i16, seed)
             .map_err(|why| ApiError::new(ErrorCode::InvalidReplicationFactor, why))?,
     };
+    required.check(image, replicas.iter().flatten().copied()).map_err(bad_assignment)?;
     let assigned = growth.assignments.is_some();
     let partitions = (current..).zip(replicas);
     let records = partitions.map(|(index, replicas)| new_partition(image, topic.id, index, replicas, assigned));

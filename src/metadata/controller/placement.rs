@@ -4,7 +4,7 @@
 //! followers are the next brokers on it, first those of racks that the partition has the fewest replicas in, and each
 //! time every broker has led once the followers start one place further on, so that the partitions of one leader have
 //! different followers and brokers in racks of one size the same number of replicas. Brokers that are shutting down,
-//! and those that drain or take no partitions, are passed over; fenced ones come last.
+//! and those that drain, take no partitions or lack a capability, are passed over; fenced ones come last.
 //! Invariants: the same arguments give the same answer; no broker twice in a partition; no fenced leader. Pure.
 
 use std::collections::BTreeMap;
@@ -12,6 +12,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use crate::controller::balancing::orders::draining;
+use crate::gate::capabilities::ReplicaRequirements;
 use ottla_base::ids::{BrokerId, PartitionIndex};
 use ottla_facts::balancing::DRAIN_BROKERS;
 use ottla_image::ClusterImage;
@@ -22,15 +23,22 @@ use ottla_image::brokers::Broker;
 /// (`StripedReplicaPlacer`).
 pub fn place_in(
     image: &ClusterImage,
+    required: &ReplicaRequirements,
     partitions: Range<PartitionIndex>,
     factor: i16,
     seed: u64,
 ) -> Result<Vec<Vec<BrokerId>>, String> {
     let draining = draining(image);
-    let staying = image.brokers.iter().filter(|broker| !draining.contains(&broker.id));
-    place(&staying.cloned().collect::<Vec<_>>(), partitions, factor, seed).map_err(|why| match draining.is_empty() {
-        true => why,
-        false => format!("{why} The brokers in {DRAIN_BROKERS} do not count: {}.", join_brokers(&draining)),
+    let staying = || image.brokers.iter().filter(|broker| !draining.contains(&broker.id));
+    let capable: Vec<_> = staying().filter(|broker| required.unmet(image, broker.id).is_none()).cloned().collect();
+    place(&capable, partitions, factor, seed).map_err(|why| {
+        let drained = format!("The brokers in {DRAIN_BROKERS} do not count: {}.", join_brokers(&draining));
+        let incapable = required.check(image, staying().map(|broker| broker.id)).err();
+        [Some(why), (!draining.is_empty()).then_some(drained), incapable]
+            .into_iter()
+            .flatten()
+            .collect::<Vec<_>>()
+            .join(" ")
     })
 }
 

@@ -20,19 +20,19 @@ pub trait Queued: Send {
 
 struct QueuedChange<R: ControllerRequest> {
     request: Option<R>,
-    answer: Option<R::Answer>,
+    answer: Option<Result<R::Answer, ApiError>>,
     reply: oneshot::Sender<Result<R::Answer, ApiError>>,
 }
 
 impl<R: ControllerRequest> Queued for QueuedChange<R> {
     fn decide(&mut self, round: &mut Round) {
-        self.answer = self.request.take().map(|request| request.decide(round));
+        self.answer = self.request.take().map(|request| round.gated(|round| request.decide(round)));
     }
 
     fn release(self: Box<Self>, outcome: Result<(), ApiError>) {
         let QueuedChange { answer, reply, .. } = *self;
         // The sender may no longer wait.
-        let _ = reply.send(outcome.and_then(|()| answer.ok_or_else(not_controller)));
+        let _ = reply.send(outcome.and_then(|()| answer.ok_or_else(not_controller)?));
     }
 }
 

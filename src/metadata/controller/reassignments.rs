@@ -6,8 +6,9 @@
 
 use crate::controller::balancing::orders::on_reassignment;
 use crate::controller::partition_change::{Election, Plan, without};
-use crate::controller::partitions::{check_assignment, check_not_draining};
+use crate::controller::partitions::{bad_assignment, check_assignment, check_not_draining};
 use crate::controller::round::{ControllerRequest, Round};
+use crate::gate::capabilities::ReplicaRequirements;
 use ottla_base::error::{ApiError, ErrorCode};
 use ottla_base::ids::{BrokerId, PartitionIndex};
 use ottla_image::partitions::PartitionRegistration;
@@ -61,7 +62,10 @@ fn reassign(round: &mut Round, request: &Reassignment, factor_may_change: bool) 
         None => cancel(&mut plan)?,
         Some(target) => {
             check_assignment(image, target, None)?;
-            check_not_draining(image, &without(target, &partition.replicas))?;
+            let arriving = without(target, &partition.replicas);
+            check_not_draining(image, &arriving)?;
+            let required = ReplicaRequirements::of_moves(image, topic, &partition.replicas);
+            required.check(image, arriving).map_err(bad_assignment)?;
             if !factor_may_change {
                 check_factor(partition, target)?;
             }

@@ -13,8 +13,12 @@ use crate::controller::elections;
 use crate::controller::heartbeats::decide_heartbeat;
 use crate::controller::round::{ControllerRequest, Round};
 use crate::controller::sessions::{Heartbeat, Sessions};
+use crate::controller::topic_encryption;
+use crate::gate::features::GATED_FEATURES;
+use crate::gate::levels::declared_level;
 use ottla_base::error::{ApiError, ErrorCode};
 use ottla_base::ids::{BrokerId, KafkaUuid};
+use ottla_base::version::OTTLA_VERSION;
 use ottla_image::ClusterImage;
 use ottla_image::balancing::{removal_record, removed_incarnation};
 use ottla_image::brokers::{Broker, Endpoint};
@@ -123,6 +127,7 @@ impl ControllerRequest for UnregisterBroker {
         };
         elections::remove_from_isrs(round, id);
         round.accept(vec![MetadataRecord::UnregisterBroker { id, epoch }]);
+        topic_encryption::store_inherited(round);
         if draining(round.image()).contains(&id) {
             let ended = end_drains(round.image());
             round.accept(ended.into_iter().chain([removal_record(id, Some(incarnation))]).collect());
@@ -168,6 +173,7 @@ fn register(round: &mut Round, registration: Registration, clean: bool) -> Resul
     };
     let epoch = broker.epoch;
     round.accept(vec![MetadataRecord::RegisterBroker(broker)]);
+    topic_encryption::store_inherited(round);
     Ok(epoch)
 }
 
@@ -225,6 +231,14 @@ fn check_features(image: &ClusterImage, registration: &Registration) -> Result<(
         let why = "Request features do not contain 'metadata.version'";
         return Err(ApiError::new(ErrorCode::InvalidRegistration, why));
     }
-    let missing = image.features.iter().find(|(name, _)| !registration.features.contains_key(*name));
+    let mut missing = image.features.iter().filter(|(name, _)| !registration.features.contains_key(*name));
+    let missing = missing.find(|(name, _)| *name != OTTLA_VERSION || !may_join_undeclared(image, registration.id));
     missing.map_or(Ok(()), |(name, level)| Err(unsupported(name, level, (0, 0))))
+}
+
+/// A broker that declares only Kafka's features may join a finalized cluster that uses nothing else; the gate then
+/// keeps it that way. A broker that has declared a level cannot roll back.
+fn may_join_undeclared(image: &ClusterImage, id: BrokerId) -> bool {
+    image.brokers.by_id(id).is_none_or(|earlier| declared_level(&earlier.features).is_none())
+        && !GATED_FEATURES.iter().any(|feature| feature.is_used(image))
 }

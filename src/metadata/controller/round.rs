@@ -2,14 +2,20 @@
 //!
 //! Every request carries its rule. It decides on the round's image, so it sees what the requests before it decided.
 //! Invariants: what is random (ids, seeds) was drawn before the request was made; a request that is refused has
-//! accepted no record; nothing here waits.
+//! accepted no record; nothing here waits; no record is kept that a node of the cluster does not support.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
+
+use parking_lot::Mutex;
 
 use crate::controller::partition_change::Plan;
 use crate::controller::rules::Rules;
+use crate::gate::features::GatedFeature;
+use crate::gate::levels::{NodeLevels, declared_level};
 use ottla_base::error::{ApiError, ErrorCode};
 use ottla_base::ids::{BrokerId, PartitionIndex, TopicId};
+use ottla_base::version::LATEST_LEVEL;
 use ottla_image::ClusterImage;
 use ottla_image::brokers::Broker;
 use ottla_image::record::MetadataRecord;
@@ -30,11 +36,51 @@ pub struct Round {
     image: ClusterImage,
     records: Vec<MetadataRecord>,
     rules: Rules,
+    voters: Vec<BrokerId>,
+    /// The image before the round, and which gated features it was found to use.
+    before: ClusterImage,
+    used: Mutex<BTreeMap<&'static str, bool>>,
 }
 
 impl Round {
     pub fn new(image: ClusterImage, rules: Rules) -> Round {
-        Round { image, records: Vec::new(), rules }
+        Round { before: image.clone(), image, records: Vec::new(), rules, voters: Vec::new(), used: Mutex::default() }
+    }
+
+    /// Tells the feature gate the voters, which are not in the image.
+    pub(crate) fn with_voters(self, voters: Vec<BrokerId>) -> Round {
+        Round { voters, ..self }
+    }
+
+    /// The levels of all nodes. `None` if this controller declares no level itself, and so enforces no gate.
+    pub(crate) fn node_levels(&self) -> Option<NodeLevels> {
+        let level = declared_level(&self.rules.controller.features)?;
+        Some(NodeLevels::of(&self.image, &self.voters, self.image.controller.map(|active| (active.node, level))))
+    }
+
+    /// Rejects a feature that a node does not support.
+    pub(crate) fn check_feature(&self, feature: &GatedFeature) -> Result<(), ApiError> {
+        let is_used = || *self.used.lock().entry(feature.name).or_insert_with(|| feature.is_used(&self.before));
+        self.node_levels().map_or(Ok(()), |nodes| feature.check(&nodes, is_used))
+    }
+
+    /// Makes a decision, and drops all its records if one of them needs a feature that a node does not support. Every
+    /// request passes through here.
+    pub(crate) fn gated<T>(&mut self, decide: impl FnOnce(&mut Round) -> T) -> Result<T, ApiError> {
+        let is_open = self.node_levels().is_none_or(|nodes| nodes.check(LATEST_LEVEL, || false).is_ok());
+        let checkpoint = (!is_open).then(|| (self.image.clone(), self.records.len()));
+        let outcome = decide(self);
+        checkpoint.map_or(Ok(()), |(image, records)| self.check_or_reset(image, records)).map(|()| outcome)
+    }
+
+    fn check_or_reset(&mut self, image: ClusterImage, records: usize) -> Result<(), ApiError> {
+        let mut features = self.records[records..].iter().filter_map(GatedFeature::of_record);
+        let checked = features.try_for_each(|feature| self.check_feature(feature));
+        if checked.is_err() {
+            self.image = image;
+            self.records.truncate(records);
+        }
+        checked
     }
 
     /// The image with everything this round has accepted.
@@ -93,7 +139,7 @@ impl Round {
         let mut outcomes = Vec::with_capacity(count);
         let mut excessive = false;
         for item in items {
-            outcomes.push(decide(self, item));
+            outcomes.push(self.gated(|round| decide(round, item)).flatten());
             excessive = self.records.len() - records > REQUEST_RECORDS_MAX;
             if excessive {
                 let message = "Unable to perform excessively large batch operation.";

@@ -22,6 +22,7 @@ use crate::controller::rules::Rules;
 use crate::quorum::raft_node::{Proposed, RaftNode};
 use ottla_base::env::Env;
 use ottla_base::error::{ApiError, ErrorCode};
+use ottla_base::ids::BrokerId;
 use ottla_base::sabotage;
 use ottla_image::record::MetadataRecord;
 use ottla_image::{ActiveController, ImageIndex};
@@ -111,7 +112,8 @@ impl Controller {
             if !sabotage::on(sabotage::StampUnchecked) {
                 image = quorum.image();
             }
-            let mut round = Round::new((*image).clone(), self.rules.clone());
+            let voters = quorum.voters().into_keys().map(|voter| BrokerId(voter.node)).collect();
+            let mut round = Round::new((*image).clone(), self.rules.clone()).with_voters(voters);
             if image.index.controller_epoch != epoch {
                 first.release(Err(not_controller()));
                 return Ok(());

@@ -8,6 +8,9 @@ use crate::controller::round::{ControllerRequest, Round};
 use crate::controller::rules::MIN_ISR;
 use crate::controller::tier::on_topic_settings;
 use crate::controller::tiered_settings;
+use crate::controller::topic_encryption;
+use crate::gate::capabilities::{Capability, ReplicaRequirements, flag, replicas_of};
+use crate::gate::features::ENCRYPT;
 use ottla_base::error::{ApiError, ErrorCode};
 use ottla_base::ids::BrokerId;
 use ottla_image::ClusterImage;
@@ -79,7 +82,12 @@ impl ControllerRequest for AlterConfigs {
     type Answer = Vec<Result<(), ApiError>>;
 
     fn decide(self, round: &mut Round) -> Self::Answer {
-        round.each(self.alterations, self.validate, |round, request| alter(round, &request))
+        let changes_defaults = !self.validate && self.alterations.iter().any(|it| it.kind == ResourceKind::Broker);
+        let outcomes = round.each(self.alterations, self.validate, |round, request| alter(round, &request));
+        if changes_defaults {
+            topic_encryption::store_inherited(round);
+        }
+        outcomes
     }
 }
 
@@ -87,12 +95,16 @@ fn alter(round: &mut Round, request: &SettingAlteration) -> Result<(), ApiError>
     let SettingAlteration { kind, name, alteration } = request;
     let image = round.image();
     let current = image.settings.of(*kind, name);
-    let next = alteration.applied(&current);
+    let mut next = alteration.applied(&current);
     check_min_isr(image, request, &current, &next)?;
     check_cordons_allowed(image, request, &current)?;
     check_lengths(&current, &next)?;
     if *kind == ResourceKind::Topic {
-        tiered_settings::check_topic(image, round.rules(), name, &next)?;
+        // A controller without a root key can still change the other settings of an encrypted topic.
+        let mut checked = next.clone();
+        checked.retain(|key, value| key != ENCRYPT || current.get(key) != Some(value));
+        tiered_settings::check_topic(image, round.rules(), name, &checked)?;
+        keep_encryption(round, request, &current, &mut next);
         tiered_settings::check_turning_off(image, name, &current, &next)?;
     } else {
         round.rules().check(*kind, name, &next)?;
@@ -101,6 +113,7 @@ fn alter(round: &mut Round, request: &SettingAlteration) -> Result<(), ApiError>
         tiered_settings::check_default_policy(image, round.rules(), name, (&current, &next))?;
     }
     check_exists(image, *kind, name)?;
+    check_capabilities(image, request, &current, &next)?;
     let removed = current.keys().filter(|key| !next.contains_key(*key)).map(|key| (key, None));
     let set = next.iter().filter(|(key, value)| current.get(*key) != Some(value));
     let differences = removed.chain(set.map(|(key, value)| (key, Some(value))));
@@ -120,6 +133,37 @@ fn alter(round: &mut Round, request: &SettingAlteration) -> Result<(), ApiError>
     }
     round.accept(records);
     Ok(())
+}
+
+/// Deleting `ottla.encrypt` from a topic applies the brokers' default. A client that replaces all settings usually does
+/// not know this one, so omitting it does not decrypt the topic.
+fn keep_encryption(round: &Round, request: &SettingAlteration, current: &SettingMap, next: &mut SettingMap) {
+    match (flag(current, ENCRYPT), &request.alteration) {
+        (Some(true), Alteration::Replace(_)) => _ = next.entry(ENCRYPT.to_owned()).or_insert_with(|| "true".to_owned()),
+        (Some(_), _) => topic_encryption::inherit(round, &request.name, next),
+        (None, _) => {}
+    }
+}
+
+/// Rejects enabling encryption or tiering where a broker that it applies to could not store the records.
+fn check_capabilities(
+    image: &ClusterImage,
+    request: &SettingAlteration,
+    current: &SettingMap,
+    next: &SettingMap,
+) -> Result<(), ApiError> {
+    let before = ReplicaRequirements::of_settings(current);
+    let mut added = ReplicaRequirements::of_settings(next);
+    added.0.retain(|capability| !before.0.contains(capability));
+    let checked = match (request.kind, image.topics.by_name(&request.name)) {
+        (ResourceKind::Topic, Some(topic)) if !added.0.is_empty() => added.check(image, replicas_of(topic)),
+        (ResourceKind::Broker, _) if added.0.contains(&Capability::RootKey) => {
+            let brokers = image.brokers.iter().map(|broker| broker.id);
+            added.check(image, brokers.filter(|id| request.name.is_empty() || request.name == id.to_string()))
+        }
+        _ => Ok(()),
+    };
+    checked.map_err(|why| ApiError::new(ErrorCode::InvalidConfig, why))
 }
 
 /// Which replicas are eligible leaders depends on `min.insync.replicas`: another value makes the known ones void.

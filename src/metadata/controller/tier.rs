@@ -7,6 +7,8 @@
 use serde::{Deserialize, Serialize};
 
 use crate::controller::round::{ControllerRequest, Round};
+use crate::gate::capabilities::flag;
+use crate::gate::features::TIERED;
 use ottla_base::error::{ApiError, ErrorCode};
 use ottla_base::ids::{LeaderEpoch, Offset, TopicIdPartition, WallMillis};
 use ottla_base::sabotage;
@@ -17,7 +19,6 @@ use ottla_image::tier::{
     Pack, PackId, PackState, RemoteId, RemoteKind, Run, TierKey, TierOwner, TierRecord, topic_bit,
 };
 
-const TIERED: &str = "remote.storage.enable";
 const FETCH_BACK: &str = "ottla.tier.fetch.back";
 
 /// What a broker asks of the manifest.
@@ -148,7 +149,7 @@ pub(super) fn on_topic_settings(image: &ClusterImage, topic: &str, next: &Settin
 }
 
 fn is_on(settings: &SettingMap, key: &str) -> bool {
-    settings.get(key).is_some_and(|value| value.trim().eq_ignore_ascii_case("true"))
+    flag(settings, key) == Some(true)
 }
 
 fn topic_has(image: &ClusterImage, id: TopicIdPartition, key: &str) -> bool {

@@ -5,11 +5,12 @@
 //! asks for that.
 
 use crate::controller::rules::Rules;
+use crate::gate::capabilities::flag;
+use crate::gate::features::TIERED;
 use ottla_base::error::{ApiError, ErrorCode};
 use ottla_image::ClusterImage;
 use ottla_image::settings::{ResourceKind, SettingMap};
 
-const TIERED: &str = "remote.storage.enable";
 const POLICY: &str = "cleanup.policy";
 const DEFAULT_POLICY: &str = "log.cleanup.policy";
 /// What a tiered topic is checked for. The default of each is the broker's key with `log.` in front.
@@ -104,5 +105,5 @@ fn inheriting(own: &SettingMap, defaults: [&SettingMap; 2]) -> SettingMap {
 }
 
 fn is_on(settings: &SettingMap, key: &str) -> bool {
-    settings.get(key).is_some_and(|value| value.trim().eq_ignore_ascii_case("true"))
+    flag(settings, key) == Some(true)
 }

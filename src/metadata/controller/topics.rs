@@ -8,6 +8,8 @@ use crate::controller::placement;
 use crate::controller::round::{ControllerRequest, Round};
 use crate::controller::rules::{Rules, TopicDefaults};
 use crate::controller::tiered_settings;
+use crate::controller::topic_encryption;
+use crate::gate::capabilities::{Capability, ReplicaRequirements, follows_root_key};
 use ottla_base::error::{ApiError, ErrorCode};
 use ottla_base::ids::{BrokerId, PartitionIndex, TopicId, TopicName, check_topic_name};
 use ottla_image::ClusterImage;
@@ -109,13 +111,16 @@ pub fn create(
 ) -> Result<(Vec<MetadataRecord>, CreatedTopic), ApiError> {
     let (image, rules) = (round.image(), round.rules());
     check_new_name(image, &topic.name)?;
-    let configs = checked_configs(image, topic, rules)?;
+    let mut configs = checked_configs(image, topic, rules)?;
+    topic_encryption::inherit(round, &topic.name, &mut configs);
+    let required = ReplicaRequirements::of_new_topic(image, &topic.name, &configs);
     let assigned = !topic.assignments.is_empty();
     let replicas = if assigned {
         assigned_replicas(image, topic)?
     } else {
-        placed_replicas(image, topic, seed, rules.topic_defaults)?
+        placed_replicas(image, topic, &required, seed, rules.topic_defaults)?
     };
+    required.check(image, replicas.iter().flatten().copied()).map_err(bad_assignment)?;
     let created = CreatedTopic {
         id,
         name: topic.name.as_str().into(),
@@ -174,6 +179,7 @@ fn checked_configs(
 fn placed_replicas(
     image: &ClusterImage,
     topic: &NewTopic,
+    required: &ReplicaRequirements,
     seed: u64,
     defaults: TopicDefaults,
 ) -> Result<Vec<Vec<BrokerId>>, ApiError> {
@@ -187,7 +193,15 @@ fn placed_replicas(
     }
     let partitions = if topic.partitions == -1 { defaults.partitions } else { topic.partitions };
     let factor = if topic.replication_factor == -1 { defaults.replication_factor } else { topic.replication_factor };
-    placement::place_in(image, 0..partitions, factor, seed).map_err(|why| {
+    let place = |required: &ReplicaRequirements| placement::place_in(image, required, 0..partitions, factor, seed);
+    // An internal topic prefers brokers that encrypt it, but groups must also work while root keys are rolled out.
+    if follows_root_key(&topic.name)
+        && Capability::RootKey.is_declared_by_any(image)
+        && let Ok(replicas) = place(&ReplicaRequirements([&required.0[..], &[Capability::RootKey]].concat()))
+    {
+        return Ok(replicas);
+    }
+    place(required).map_err(|why| {
         let message = format!("Unable to replicate the partition {factor} time(s): {why}");
         ApiError::new(ErrorCode::InvalidReplicationFactor, message)
     })

@@ -22,6 +22,7 @@ use openraft::impls::leader_id_adv::LeaderId;
 use crate::quorum::types::{
     EncodedRound, LogEntry, LogId, Member, MemberEndpoint, Membership, SnapshotMeta, StoredMembership, Vote, VoterId,
 };
+use ottla_base::formats;
 use ottla_base::ids::{KafkaUuid, WallMillis};
 use ottla_image::ImageIndex;
 use ottla_image::fields::{FieldReader, FieldWriter, MalformedMetadata};
@@ -46,10 +47,10 @@ pub const KNOWN_VOTER_KEYS: (&[u8], &[u8]) = (b"k", b"l");
 /// The value of a row whose presence is its only information.
 pub const EMPTY_VALUE: &[u8] = &[VERSION];
 
-const VERSION: u8 = 0;
+const VERSION: u8 = formats::METADATA_LOG_1.marker();
 
 /// A snapshot whose members have endpoints; version 0 had only their ids.
-const SNAPSHOT_VERSION: u8 = 1;
+const SNAPSHOT_VERSION: u8 = formats::QUORUM_SNAPSHOT_1.marker();
 
 mod kind {
     pub const BLANK: u8 = 0;

@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 
 use super::transfer::listed;
 use ottla_base::ids::{BrokerId, KafkaUuid, LeaderEpoch, TopicIdPartition};
+use ottla_base::version::OTTLA_VERSION;
 use ottla_metadata::{CORDONED_DIRS, ClusterImage, MetadataRecord, PartitionRegistration, ResourceKind};
 use ottla_security::acl::Acl;
 
@@ -45,7 +46,7 @@ impl Heir<'_> {
                     is_carried
                 }
                 MetadataRecord::Topic { id, .. } => source.topics.by_id(*id).is_some(),
-                MetadataRecord::FeatureLevel { name, .. } => name != KRAFT_VERSION,
+                MetadataRecord::FeatureLevel { name, .. } => name != KRAFT_VERSION && name != OTTLA_VERSION,
                 MetadataRecord::ClusterId { .. }
                 | MetadataRecord::ProducerIds { .. }
                 | MetadataRecord::ClientQuota { .. }

@@ -20,8 +20,10 @@ use crate::features::METADATA_VERSION;
 use crate::recover::only_voter;
 use ottla_base::env::Env;
 use ottla_base::ids::{BrokerId, LeaderEpoch, Offset, ProducerId, TopicIdPartition};
+use ottla_base::version::OTTLA_VERSION;
 use ottla_config::{Config, broker_row, topic_row};
 use ottla_encryption::{KeyRing, RootKeys};
+use ottla_metadata::gate::levels::declared_level;
 use ottla_metadata::{
     Broker, ClusterImage, History, ImageIndex, MetadataRecord, PartitionRegistration, ResourceKind, Topic,
 };
@@ -274,6 +276,10 @@ impl Import<'_> {
             MetadataRecord::RegisterBroker(broker),
             MetadataRecord::ProducerIds { next: self.source.producer_ids.max(self.next_producer_id) },
             MetadataRecord::FeatureLevel { name: KRAFT_VERSION.into(), level: config.voters().is_empty().into() },
+            MetadataRecord::FeatureLevel {
+                name: OTTLA_VERSION.into(),
+                level: declared_level(&self.transfer.supported).unwrap_or(0),
+            },
             self.history().record(),
         ]);
         let image = ClusterImage::default().try_replay(&records).map_err(|misfit| misfit.to_string())?;

@@ -9,4 +9,4 @@ pub mod words;
 
 pub use choice::MirrorTopicChoice;
 pub use following::{MirrorStop, await_start};
-pub use orders::{check_brokers, delete, find, give, look, recover};
+pub use orders::{delete, find, give, look, recover};

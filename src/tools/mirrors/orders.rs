@@ -4,7 +4,6 @@ use super::choice::MirrorTopicChoice;
 use ottla_base::error::ErrorCode;
 use ottla_client::facts::ClusterMirrors;
 use ottla_client::{ClientError, Destination, KafkaClient};
-use ottla_facts::SilentNode;
 use ottla_facts::mirrors::{MirrorAction, MirrorFacts, MirrorOrder, TopicPatterns};
 
 /// All mirrors.
@@ -19,17 +18,6 @@ pub fn find(all: Vec<MirrorFacts>, name: &str, choice: &MirrorTopicChoice) -> Re
     mirror.topics.retain(|topic| choice.has(&topic.name));
     choice.check(mirror.topics.iter().map(|topic| topic.name.as_str()), &format!("the mirror {name}"))?;
     Ok(mirror)
-}
-
-/// Fails unless every live broker knows mirrors. One of an older release would let producers write to their topics.
-pub async fn check_brokers(client: &KafkaClient) -> Result<(), String> {
-    match look(client).await?.silent.first() {
-        None => Ok(()),
-        Some(SilentNode { node, why }) => Err(format!(
-            "Broker {node} has not confirmed that it knows mirrors: {why}.\nNo mirror was created, because a broker of \
-             an older release would let producers write to its topics. Upgrade the broker, or try again when it answers"
-        )),
-    }
 }
 
 /// Gives an order; returns the topics that it concerns.

@@ -10,6 +10,7 @@ use std::sync::Arc;
 use super::orders::Goals;
 use super::usage::ClusterUsage;
 use crate::controller::partition_change::without;
+use crate::gate::capabilities::{Capability, ReplicaRequirements};
 use ottla_base::ids::{BrokerId, PartitionIndex, TopicId};
 use ottla_base::sabotage;
 use ottla_image::ClusterImage;
@@ -41,6 +42,8 @@ pub struct ReplicaHost {
     pub margin: i128,
     /// Bytes that leave by reassignments that are under way.
     pub outgoing: i128,
+    /// The capabilities that it lacks.
+    pub missing: Vec<Capability>,
 }
 
 /// Why a partition cannot be moved now.
@@ -60,6 +63,7 @@ pub struct PartitionRow {
     pub now: Vec<usize>,
     /// [`PartitionNote::Had`].
     pub had: Vec<usize>,
+    pub required: Vec<Capability>,
     pub is_pinned: bool,
     pub frozen: Option<Immobility>,
 }
@@ -133,9 +137,14 @@ impl ClusterLayout {
         self.hosts[to].room >= i128::from(row.bytes)
     }
 
+    /// The capability that a broker lacks for a new replica of this partition.
+    pub fn unmet(&self, row: &PartitionRow, to: usize) -> Option<Capability> {
+        row.required.iter().copied().find(|capability| self.hosts[to].missing.contains(capability))
+    }
+
     /// True if a replica that could stay may go to the open broker `to`.
     pub fn may_move(&self, row: &PartitionRow, from: usize, to: usize) -> bool {
-        if row.now.contains(&to) || !self.keeps_racks(row, from, to) {
+        if row.now.contains(&to) || !self.keeps_racks(row, from, to) || self.unmet(row, to).is_some() {
             return false;
         }
         let spare = self.hosts[to].room - self.hosts[to].margin;
@@ -203,7 +212,18 @@ impl ClusterLayout {
             let target = without(&partition.replicas, &partition.removing);
             let before: Vec<usize> = target.into_iter().filter_map(|id| self.place_of(id)).collect();
             let (now, had) = (before.clone(), Vec::new());
-            self.rows.push(PartitionRow { topic: place, index, bytes, before, now, had, is_pinned: false, frozen });
+            let required = ReplicaRequirements::of_moves(image, topic, &partition.replicas).0;
+            self.rows.push(PartitionRow {
+                topic: place,
+                index,
+                bytes,
+                before,
+                now,
+                had,
+                required,
+                is_pinned: false,
+                frozen,
+            });
             self.tally(self.rows.len() - 1, 1);
         }
     }
@@ -255,7 +275,8 @@ fn hosts(image: &ClusterImage, goals: &Goals, usage: &ClusterUsage) -> Vec<Repli
         let disk = usage.of(id).and_then(|usage| Some((usage.capacity()?, usage.log_bytes())));
         let (capacity, used) = disk.map_or((u64::MAX.into(), 0), |(all, used)| (i128::from(all), i128::from(used)));
         let room = capacity * i128::from(goals.disk_percent_max) / 100 - used;
-        ReplicaHost { id, role, rack, room, margin: capacity * DISK_MARGIN_PERCENT / 100, outgoing: 0 }
+        let missing = Capability::ALL.into_iter().filter(|capability| capability.is_missing(image, id)).collect();
+        ReplicaHost { id, role, rack, room, missing, margin: capacity * DISK_MARGIN_PERCENT / 100, outgoing: 0 }
     };
     ids.into_iter().map(host).collect()
 }

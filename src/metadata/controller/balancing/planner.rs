@@ -14,6 +14,7 @@ use super::evening::{EveningReach, even_out};
 use super::layout::{ClusterLayout, Holding, HostRole, Immobility, PartitionRow};
 use super::orders::Goals;
 use super::usage::ClusterUsage;
+use crate::gate::capabilities::Capability;
 use ottla_base::ids::{BrokerId, PartitionIndex, TopicId, TopicIdPartition};
 use ottla_base::sabotage;
 use ottla_image::ClusterImage;
@@ -33,6 +34,8 @@ pub struct PlannedMove {
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum Hindrance {
     Brokers,
+    /// This broker could take it, if it had the capability.
+    Capability(BrokerId, Capability),
     Racks,
     Room,
     Offline,
@@ -135,7 +138,22 @@ impl ReplicaPlanner {
             None => {}
         }
         let layout = &self.layout;
-        let others = || self.open.iter().copied().filter(|to| !row.now.contains(to));
+        self.best_home(row, from, &|to| layout.unmet(row, to).is_none()).map_err(|why| {
+            let incapable = self.best_home(row, from, &|_| true).ok();
+            let named =
+                incapable.and_then(|to| Some(Hindrance::Capability(layout.hosts[to].id, layout.unmet(row, to)?)));
+            named.unwrap_or(why)
+        })
+    }
+
+    fn best_home(
+        &self,
+        row: &PartitionRow,
+        from: Option<usize>,
+        is_eligible: &dyn Fn(usize) -> bool,
+    ) -> Result<usize, Hindrance> {
+        let layout = &self.layout;
+        let others = || self.open.iter().copied().filter(|to| !row.now.contains(to) && is_eligible(*to));
         let fewest = others().map(|to| layout.in_rack(row, to, from)).min().ok_or(Hindrance::Brokers)?;
         let keeps_racks = |to: &usize| match from {
             Some(from) => layout.keeps_racks(row, from, *to),

@@ -6,6 +6,7 @@ use super::orders::{BalancePolicy, Goals, draining, run_factor};
 use super::planner::{Hindrance, MovePlan, PlannedMove, plan};
 use super::usage::ClusterUsage;
 use crate::controller::partition_change::without;
+use crate::gate::capabilities::explain_missing;
 use ottla_base::ids::{BrokerId, TopicId, TopicIdPartition};
 use ottla_facts::balancing::{BalancingReport, BrokerBalance, Obstacle, PartitionMove};
 use ottla_image::ClusterImage;
@@ -115,6 +116,7 @@ fn obstacle(
              choose a lower replication factor."
                 .to_owned(),
         ),
+        Hindrance::Capability(id, capability) => ("capability", explain_missing(image, id, capability)),
         Hindrance::Racks => (
             "racks",
             "They would be spread over fewer racks, or less evenly. Add a broker to this rack or to a new one, or \
@@ -151,7 +153,7 @@ fn obstacle(
         is_passing: match why {
             Hindrance::Reassigning => true,
             Hindrance::Offline => partitions.iter().all(waits_for_restart),
-            Hindrance::Brokers | Hindrance::Racks | Hindrance::Room => false,
+            Hindrance::Brokers | Hindrance::Capability(..) | Hindrance::Racks | Hindrance::Room => false,
         },
     }
 }

@@ -12,6 +12,7 @@ use super::planner::PlannedMove;
 use crate::controller::partition_change::{Election, Plan, without};
 use crate::controller::reassignments::{cancel, move_to};
 use crate::controller::round::{ControllerRequest, Round};
+use crate::gate::capabilities::ReplicaRequirements;
 use ottla_base::ids::{BrokerId, PartitionIndex, TopicId};
 use ottla_base::sabotage;
 use ottla_image::ClusterImage;
@@ -115,7 +116,10 @@ fn end_move(round: &mut Round, asked: &KeepNotes, (topic, index): (TopicId, Part
             |id: &BrokerId| image.brokers.by_id(*id).is_some_and(|it| !it.has_online(partition.directory(*id)));
         let may_return = |id: &BrokerId| !asked.absent.contains(id) && !goals.is_gone(image, *id);
         let has_source = partition.leader.is_some() || partition.isr.iter().chain(&partition.elr).any(may_return);
-        let goes_on = is_wanted && has_source && !partition.adding.iter().any(|id| cannot_take(id) || has_failed(id));
+        let goes_on = is_wanted
+            && has_source
+            && are_capable(image, &plan)
+            && !partition.adding.iter().any(|id| cannot_take(id) || has_failed(id));
         if partition.is_reassigning() && (goes_on || cancel(&mut plan).is_err()) {
             return;
         }
@@ -183,6 +187,9 @@ fn start(round: &mut Round, goals: &Goals, planned: PlannedMove) -> Option<Plann
     }
     let target = next_replicas(image, &planned);
     move_to(&mut plan, &target);
+    if !are_capable(image, &plan) {
+        return None;
+    }
     let mut records = Vec::new();
     if plan.adding.is_empty() {
         plan.election = Election::Preferred;
@@ -199,6 +206,12 @@ fn start(round: &mut Round, goals: &Goals, planned: PlannedMove) -> Option<Plann
     records.extend(plan.decide(&image.brokers));
     round.accept(records);
     Some(PlannedMove { from: target, ..planned })
+}
+
+/// False if a broker that gets a replica lacks a capability: it or the topic may have changed since the plan was made.
+fn are_capable(image: &ClusterImage, plan: &Plan<'_>) -> bool {
+    let required = ReplicaRequirements::of_moves(image, plan.topic, &plan.before.replicas);
+    plan.adding.iter().all(|id| required.unmet(image, *id).is_none())
 }
 
 fn reason(image: &ClusterImage, goals: &Goals, plan: &Plan<'_>) -> MoveReason {

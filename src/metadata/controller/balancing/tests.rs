@@ -56,7 +56,7 @@ impl MadeUpCluster {
 
     /// A topic as the controller places it.
     fn create(&mut self, partitions: i32, factor: i16, seed: u64) {
-        self.assign(place_in(&self.image, 0..partitions, factor, seed).unwrap());
+        self.assign(place_in(&self.image, &Default::default(), 0..partitions, factor, seed).unwrap());
     }
 
     /// A topic with a word for each partition, and a digit for each replica.
@@ -218,7 +218,11 @@ fn a_drain_moves_only_the_replicas_of_its_broker() {
     let mut cluster = MadeUpCluster::with("-----").topic("12 12 12 31");
     cluster.order(DRAIN_BROKERS, "3");
     assert_eq!((cluster.run(1), cluster.replicas().as_str()), (1, "12 12 12 41"));
-    assert!(place_in(&cluster.image, 0..1, 5, 0).unwrap_err().ends_with("ottla.drain.brokers do not count: 3."));
+    assert!(
+        place_in(&cluster.image, &Default::default(), 0..1, 5, 0)
+            .unwrap_err()
+            .ends_with("ottla.drain.brokers do not count: 3.")
+    );
 }
 
 #[test]

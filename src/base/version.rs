@@ -1,0 +1,35 @@
+//! The version and commit of this build, and the feature levels that it supports.
+//!
+//! The commit is set at startup rather than compiled in here, so that a new commit does not rebuild every crate.
+
+use std::sync::OnceLock;
+
+/// The version of Ottla, such as `0.2.0`.
+pub const VERSION: &str = env!("CARGO_PKG_VERSION");
+
+/// The name of Ottla's feature level among Kafka's (KIP-584).
+pub const OTTLA_VERSION: &str = "ottla.version";
+
+/// The features and formats of the last 0.1 build. Earlier builds lack some of them, and no 0.1 build declares a level.
+pub const LEVEL_0_1: i16 = 1;
+/// Version 0.2: nodes declare their level and capabilities.
+pub const LEVEL_0_2: i16 = 2;
+/// The highest level that this binary supports. New clusters start at it.
+pub const LATEST_LEVEL: i16 = LEVEL_0_2;
+
+static COMMIT: OnceLock<&'static str> = OnceLock::new();
+
+/// Sets what [`commit`] returns. Later calls have no effect.
+pub fn set_commit(commit: &'static str) {
+    COMMIT.get_or_init(|| commit);
+}
+
+/// The abbreviated Git commit that the binary was built from, or `unknown`.
+pub fn commit() -> &'static str {
+    COMMIT.get().copied().unwrap_or("unknown")
+}
+
+/// Both as `ottla --version` prints them: `0.2.0 (1a2b3c4d)`.
+pub fn with_commit() -> String {
+    format!("{VERSION} ({})", commit())
+}

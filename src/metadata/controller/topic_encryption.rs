@@ -1,0 +1,48 @@
+//! Stores `ottla.encrypt=true` on the topics that a broker's default encrypts. Pure.
+//!
+//! Invariant: once it is stored, only a request that names the setting ends the encryption of a topic. No broker's
+//! configuration file does.
+
+use std::collections::BTreeSet;
+
+use crate::controller::round::Round;
+use crate::gate::capabilities::{Capability, inherits_encryption, replicas_of};
+use crate::gate::features::{ENCRYPT, ENCRYPTION};
+use ottla_base::ids::BrokerId;
+use ottla_image::record::MetadataRecord;
+use ottla_image::settings::{ResourceKind, SettingMap};
+
+/// Adds the setting to those that a topic will have, if it inherits encryption and all nodes support it.
+pub fn inherit(round: &Round, topic: &str, settings: &mut SettingMap) {
+    if inherits_encryption(round.image(), topic, settings) && round.check_feature(&ENCRYPTION).is_ok() {
+        settings.insert(ENCRYPT.to_owned(), "true".to_owned());
+    }
+}
+
+/// Stores the setting on every existing topic that a broker encrypts by default, once all its brokers have a root key.
+///
+/// It runs when nodes or their defaults change. It scans all partitions only if a broker has that default.
+pub fn store_inherited(round: &mut Round) {
+    let image = round.image();
+    let brokers_with = |capability: Capability| -> BTreeSet<BrokerId> {
+        image.brokers.iter().filter(|broker| capability.is_declared(image, broker)).map(|broker| broker.id).collect()
+    };
+    let encrypting = brokers_with(Capability::EncryptByDefault);
+    if encrypting.is_empty() || round.check_feature(&ENCRYPTION).is_err() {
+        return;
+    }
+    let with_key = brokers_with(Capability::RootKey);
+    let topics = image.topics.iter().filter(|topic| {
+        inherits_encryption(image, &topic.name, &image.settings.of(ResourceKind::Topic, &topic.name))
+            && replicas_of(topic).any(|id| encrypting.contains(&id))
+            && replicas_of(topic).all(|id| with_key.contains(&id) || image.brokers.by_id(id).is_none())
+    });
+    let records = topics.map(|topic| MetadataRecord::Config {
+        kind: ResourceKind::Topic,
+        name: topic.name.to_string(),
+        key: ENCRYPT.to_owned(),
+        value: Some("true".to_owned()),
+    });
+    let records = records.collect();
+    round.accept(records);
+}
