@@ -4,6 +4,7 @@
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
+use std::pin::Pin;
 use std::process::ExitCode;
 use std::sync::OnceLock;
 use std::time::Duration;
@@ -184,8 +185,13 @@ pub(super) fn run_command(command: impl AsyncFnOnce(Env) -> Result<(), String>) 
 
 /// Runs a client to its end, on one thread.
 pub(super) fn run_client(client: impl AsyncFnOnce(Env) -> ExitCode) -> ExitCode {
+    block_on(Box::pin(client(Env::real())))
+}
+
+/// Not generic, so that the scheduler is compiled once rather than for each command.
+fn block_on(client: Pin<Box<dyn Future<Output = ExitCode> + '_>>) -> ExitCode {
     match tokio::runtime::Builder::new_current_thread().enable_all().build() {
-        Ok(runtime) => runtime.block_on(client(Env::real())),
+        Ok(runtime) => runtime.block_on(client),
         Err(failure) => refuse(&format!("cannot start the runtime: {failure}"), 1),
     }
 }

@@ -16,7 +16,7 @@ use parking_lot::Mutex;
 use crate::error::{BrokerAddress, ClientError, Refusal};
 use crate::text::text;
 use crate::transport::{EncodedRequest, Transport};
-use ottla_base::env::Env;
+use ottla_base::env::{BoxFuture, Env};
 use ottla_base::error::ErrorCode;
 use ottla_facts::framing::{INQUIRING_SOFTWARE, INQUIRY_API};
 use ottla_peer::{Address, PeerFailed};
@@ -104,33 +104,36 @@ impl Negotiator {
     }
 
     /// The versions that a broker serves.
-    pub(crate) async fn served(
-        &self,
-        broker: &BrokerAddress,
+    pub(crate) fn served<'a>(
+        &'a self,
+        broker: &'a BrokerAddress,
         timeout: Duration,
-    ) -> Result<ServedVersions, ClientError> {
-        if let Some(served) = self.served.lock().get(&broker.address) {
-            return Ok(Arc::clone(served));
-        }
-        let request = ApiVersionsRequest::default()
-            .with_client_software_name(text(INQUIRING_SOFTWARE))
-            .with_client_software_version(text(env!("CARGO_PKG_VERSION")));
-        let (mut version, mut body) = (3, self.exchange(broker, 3, &request, timeout).await?);
-        // Every version of the response begins with its error code.
-        if body.starts_with(&ErrorCode::UnsupportedVersion.code().to_be_bytes()) {
-            (version, body) = (0, self.exchange(broker, 0, &ApiVersionsRequest::default(), timeout).await?);
-        }
-        let response = decode::<ApiVersionsRequest>(broker, version, body)?;
-        let refused = |refusal| ClientError::Refused { broker: broker.clone(), api: ApiVersionsRequest::KEY, refusal };
-        Refusal::check(response.error_code, &broker.address).map_err(refused)?;
-        let apis = response.api_keys.iter().map(|api| (api.api_key, api.min_version..=api.max_version));
-        let served: ServedVersions = Arc::new(apis.collect());
-        let mut known = self.served.lock();
-        if known.len() >= BROKERS_MAX {
-            known.clear();
-        }
-        known.insert(broker.address.clone(), Arc::clone(&served));
-        Ok(served)
+    ) -> BoxFuture<'a, Result<ServedVersions, ClientError>> {
+        Box::pin(async move {
+            if let Some(served) = self.served.lock().get(&broker.address) {
+                return Ok(Arc::clone(served));
+            }
+            let request = ApiVersionsRequest::default()
+                .with_client_software_name(text(INQUIRING_SOFTWARE))
+                .with_client_software_version(text(env!("CARGO_PKG_VERSION")));
+            let (mut version, mut body) = (3, self.exchange(broker, 3, &request, timeout).await?);
+            // Every version of the response begins with its error code.
+            if body.starts_with(&ErrorCode::UnsupportedVersion.code().to_be_bytes()) {
+                (version, body) = (0, self.exchange(broker, 0, &ApiVersionsRequest::default(), timeout).await?);
+            }
+            let response = decode::<ApiVersionsRequest>(broker, version, body)?;
+            let refused =
+                |refusal| ClientError::Refused { broker: broker.clone(), api: ApiVersionsRequest::KEY, refusal };
+            Refusal::check(response.error_code, &broker.address).map_err(refused)?;
+            let apis = response.api_keys.iter().map(|api| (api.api_key, api.min_version..=api.max_version));
+            let served: ServedVersions = Arc::new(apis.collect());
+            let mut known = self.served.lock();
+            if known.len() >= BROKERS_MAX {
+                known.clear();
+            }
+            known.insert(broker.address.clone(), Arc::clone(&served));
+            Ok(served)
+        })
     }
 
     async fn exchange<Q: Request>(

@@ -24,9 +24,9 @@ pub use collect::{Collector, ServiceSeries, broker_state};
 pub use connections::serve as serve_router;
 pub use health::Health;
 
-use ottla_base::env::{Env, Listener};
+use ottla_base::env::{BoxFuture, Env, Listener};
 
 /// Serves the pages of `collector` on `listener`; never returns.
-pub async fn serve(env: Env, listener: Box<dyn Listener>, collector: Arc<Collector>) {
-    connections::serve(env, listener, pages::router(collector)).await;
+pub fn serve(env: Env, listener: Box<dyn Listener>, collector: Arc<Collector>) -> BoxFuture<'static, ()> {
+    Box::pin(connections::serve(env, listener, pages::router(collector)))
 }

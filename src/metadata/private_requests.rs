@@ -20,6 +20,7 @@ use crate::controller_connections::MESSAGE_MARK;
 use crate::gate::features::{BALANCING, ERASURE, GatedFeature, MIRRORING, TIERING};
 use crate::local_gate::{check_features, is_controller_ungated};
 use crate::node::{Metadata, NodeRole};
+use ottla_base::env::BoxFuture;
 use ottla_base::error::{ApiError, ErrorCode};
 use ottla_base::ids::{BrokerId, Offset};
 use ottla_facts::balancing::{BalancingInquiry, BalancingReport};
@@ -134,28 +135,32 @@ impl Metadata {
     }
 
     /// Answers a message that begins with the mark.
-    pub(crate) async fn answer_private_request(&self, body: &[u8]) -> Bytes {
-        let answer = match decode(body) {
-            Some(request) => self.serve_privately(request).await,
-            None => Err(other_release()),
-        };
-        encode(&answer.map_err(|why| (why.code.code(), why.message)))
+    pub(crate) fn answer_private_request<'a>(&'a self, body: &'a [u8]) -> BoxFuture<'a, Bytes> {
+        Box::pin(async move {
+            let answer = match decode(body) {
+                Some(request) => self.serve_privately(request).await,
+                None => Err(other_release()),
+            };
+            encode(&answer.map_err(|why| (why.code.code(), why.message)))
+        })
     }
 
-    async fn ask_privately(&self, request: PrivateRequest) -> Result<PrivateAnswer, ApiError> {
-        if self.is_active() {
-            return self.serve_privately(request).await;
-        }
-        if is_controller_ungated(self) {
-            check_features(self, request.feature())?;
-        }
-        let (_, address) = self.active_controller().ok_or_else(not_controller)?;
-        let client_id = format!("broker-{}-to-controller", self.registration.id);
-        let peer = self.connections.private.to(&self.connector, address, &client_id);
-        let answer = peer.call_raw(PRIVATE_API, 0, encode(&request), TIMEOUT).await;
-        let answer = answer.map_err(|failed| ApiError::new(ErrorCode::RequestTimedOut, failed.to_string()))?;
-        let answer: Result<_, (i16, String)> = decode(&answer).ok_or_else(other_release)?;
-        answer.map_err(|(code, message)| ApiError::new(ErrorCode::from_code(code), message))
+    fn ask_privately(&self, request: PrivateRequest) -> BoxFuture<'_, Result<PrivateAnswer, ApiError>> {
+        Box::pin(async move {
+            if self.is_active() {
+                return self.serve_privately(request).await;
+            }
+            if is_controller_ungated(self) {
+                check_features(self, request.feature())?;
+            }
+            let (_, address) = self.active_controller().ok_or_else(not_controller)?;
+            let client_id = format!("broker-{}-to-controller", self.registration.id);
+            let peer = self.connections.private.to(&self.connector, address, &client_id);
+            let answer = peer.call_raw(PRIVATE_API, 0, encode(&request), TIMEOUT).await;
+            let answer = answer.map_err(|failed| ApiError::new(ErrorCode::RequestTimedOut, failed.to_string()))?;
+            let answer: Result<_, (i16, String)> = decode(&answer).ok_or_else(other_release)?;
+            answer.map_err(|(code, message)| ApiError::new(ErrorCode::from_code(code), message))
+        })
     }
 
     async fn serve_privately(&self, request: PrivateRequest) -> Result<PrivateAnswer, ApiError> {

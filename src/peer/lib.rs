@@ -26,7 +26,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt, WriteHalf};
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::Instant;
 
-use ottla_base::env::{Duplex, Env};
+use ottla_base::env::{BoxFuture, Duplex, Env};
 use ottla_security::listeners::OutgoingSecurity;
 use ottla_wire::frame::{FrameBuffer, SIZE_BYTES};
 use ottla_wire::header::{self, RequestHead};
@@ -120,16 +120,18 @@ impl Connector {
     }
 
     /// A new connection, and how long its login counts.
-    async fn open_for(&self, address: &Address) -> io::Result<(Box<dyn Duplex>, Option<Duration>)> {
-        let mut stream = self.env.net().connect(&address.host, address.port).await?;
-        if let Some(tls) = &self.security.tls {
-            stream = tls.connect(&address.host, stream).await?;
-        }
-        let session = match self.security.credentials() {
-            Some(credentials) => login::log_in(&self.env, &mut *stream, &credentials).await?,
-            None => None,
-        };
-        Ok((stream, session))
+    fn open_for<'a>(&'a self, address: &'a Address) -> BoxFuture<'a, io::Result<(Box<dyn Duplex>, Option<Duration>)>> {
+        Box::pin(async move {
+            let mut stream = self.env.net().connect(&address.host, address.port).await?;
+            if let Some(tls) = &self.security.tls {
+                stream = tls.connect(&address.host, stream).await?;
+            }
+            let session = match self.security.credentials() {
+                Some(credentials) => login::log_in(&self.env, &mut *stream, &credentials).await?,
+                None => None,
+            };
+            Ok((stream, session))
+        })
     }
 }
 

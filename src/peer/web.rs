@@ -17,7 +17,7 @@ use hyper::http::uri::Authority;
 use hyper::{Method, Request, Response, StatusCode, Uri, header};
 use hyper_util::rt::TokioIo;
 
-use ottla_base::env::{Duplex, Env};
+use ottla_base::env::{BoxFuture, Duplex, Env};
 use ottla_config::Proxy;
 use ottla_security::Secret;
 use ottla_security::tls::TlsClient;
@@ -95,22 +95,27 @@ struct Exchange<'a> {
 }
 
 impl Exchange<'_> {
-    async fn follow(&self) -> Result<Response<Bytes>, WebFailure> {
-        let mut target = WebTarget::of(self.request.url)?;
-        for _ in 0..=REDIRECTS_MAX {
-            let answer = self.by_any_way(&target).await?;
-            let location = answer.headers().get(header::LOCATION).and_then(|location| location.to_str().ok());
-            let Some(location) = location.filter(|_| answer.status().is_redirection()) else {
-                return Ok(answer);
-            };
-            let next = WebTarget::of(&target.joined(location))?;
-            let has_credentials = self.request.authorization.is_some() || self.request.form.is_some();
-            if (target.is_encrypted && !next.is_encrypted) || (has_credentials && next.host != target.host) {
-                return Err(lasting(format!("the redirect to {} is not followed, because it is less safe", next.uri)));
+    fn follow(&self) -> BoxFuture<'_, Result<Response<Bytes>, WebFailure>> {
+        Box::pin(async move {
+            let mut target = WebTarget::of(self.request.url)?;
+            for _ in 0..=REDIRECTS_MAX {
+                let answer = self.by_any_way(&target).await?;
+                let location = answer.headers().get(header::LOCATION).and_then(|location| location.to_str().ok());
+                let Some(location) = location.filter(|_| answer.status().is_redirection()) else {
+                    return Ok(answer);
+                };
+                let next = WebTarget::of(&target.joined(location))?;
+                let has_credentials = self.request.authorization.is_some() || self.request.form.is_some();
+                if (target.is_encrypted && !next.is_encrypted) || (has_credentials && next.host != target.host) {
+                    return Err(lasting(format!(
+                        "the redirect to {} is not followed, because it is less safe",
+                        next.uri
+                    )));
+                }
+                target = next;
             }
-            target = next;
-        }
-        Err(lasting("it redirects too often"))
+            Err(lasting("it redirects too often"))
+        })
     }
 
     async fn by_any_way(&self, target: &WebTarget) -> Result<Response<Bytes>, WebFailure> {

@@ -121,24 +121,27 @@ impl Server {
         Server::start_on_disks((env, start), |store| Arc::new(UnsyncedStore(store)), seen, given_up).await
     }
 
-    async fn start_on_disks(
+    /// Boxed, so that the whole broker is compiled in this crate rather than in each crate that starts one.
+    fn start_on_disks<'a>(
         (env, start): (Env, Start),
         wrap: fn(Arc<dyn MetaStore>) -> Arc<dyn MetaStore>,
-        seen: &(dyn Fn(&Arc<Services>) + Sync),
-        given_up: BoxFuture<'_, ()>,
-    ) -> Result<Server, String> {
-        descriptors::raise_limit();
-        let config = &start.loaded.config;
-        memory::divide(&env, config, ottla_storage::idle_memory::limit());
-        let new = NewNode { cluster_id: start.cluster_id.clone(), has_peers: quorum::is_one_of_several(config) };
-        let disks = Box::pin(open_disks(&env, config.broker().clone(), new)).await?;
-        let (directories, disks) = (disks.directories.clone(), Disks { metadata: wrap(disks.metadata), ..disks });
-        let started = tokio::select! {
-            biased;
-            started = Box::pin(Server::start_on((env, start), disks, seen)) => started,
-            () = given_up => Err("the start was given up".into()),
-        };
-        started.inspect_err(|_| disks::close(&directories))
+        seen: &'a (dyn Fn(&Arc<Services>) + Sync),
+        given_up: BoxFuture<'a, ()>,
+    ) -> BoxFuture<'a, Result<Server, String>> {
+        Box::pin(async move {
+            descriptors::raise_limit();
+            let config = &start.loaded.config;
+            memory::divide(&env, config, ottla_storage::idle_memory::limit());
+            let new = NewNode { cluster_id: start.cluster_id.clone(), has_peers: quorum::is_one_of_several(config) };
+            let disks = Box::pin(open_disks(&env, config.broker().clone(), new)).await?;
+            let (directories, disks) = (disks.directories.clone(), Disks { metadata: wrap(disks.metadata), ..disks });
+            let started = tokio::select! {
+                biased;
+                started = Box::pin(Server::start_on((env, start), disks, seen)) => started,
+                () = given_up => Err("the start was given up".into()),
+            };
+            started.inspect_err(|_| disks::close(&directories))
+        })
     }
 
     /// Starts a broker on simulated disks. `seen` gets to see what is inside as soon as there is anything: long before
@@ -161,7 +164,7 @@ impl Server {
     ) -> Result<Server, String> {
         let began = env.now();
         let config = start.loaded.config.clone();
-        let security = Box::pin(security::open(&env, &config)).await?;
+        let security = security::open(&env, &config).await?;
         let listeners = Listeners::bind(&env, config.listeners()).await.map_err(|why| format!("listeners: {why}"))?;
         let addresses: Vec<_> = listeners.addresses().map(|(name, address)| (name.to_owned(), address)).collect();
         let (data_paths, cluster_id) = (disks.paths(), disks.cluster_id.to_string());

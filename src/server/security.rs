@@ -10,7 +10,7 @@ use tokio::sync::watch;
 
 use super::token_keys;
 use ottla_api::Services;
-use ottla_base::env::Env;
+use ottla_base::env::{BoxFuture, Env};
 use ottla_config::Config;
 use ottla_encryption::RootKeys;
 use ottla_peer::tokens;
@@ -28,19 +28,21 @@ pub async fn check_security(env: &Env, config: &Config) -> Result<Vec<String>, S
 }
 
 /// Reads stores and login files, and asks identity providers for their keys and for this node's first token.
-pub(super) async fn open(env: &Env, config: &Config) -> Result<SecuritySettings, String> {
-    let config = config.clone();
-    let security = env.blocking(move || SecuritySettings::of(&config, &|path: &str| std::fs::read(path))).await?;
-    for keys in security.token_keys() {
-        let count = token_keys::renew(env, &keys).await?;
-        tracing::info!(count, url = keys.url, "loaded JWKS from the identity provider");
-    }
-    for outgoing in [&security.to_brokers, &security.to_controllers] {
-        if let Some(Credentials::Token(source)) = outgoing.credentials().as_deref() {
-            tokens::token(env, source).await?;
+pub(super) fn open<'a>(env: &'a Env, config: &'a Config) -> BoxFuture<'a, Result<SecuritySettings, String>> {
+    Box::pin(async move {
+        let config = config.clone();
+        let security = env.blocking(move || SecuritySettings::of(&config, &|path: &str| std::fs::read(path))).await?;
+        for keys in security.token_keys() {
+            let count = token_keys::renew(env, &keys).await?;
+            tracing::info!(count, url = keys.url, "loaded JWKS from the identity provider");
         }
-    }
-    Ok(security)
+        for outgoing in [&security.to_brokers, &security.to_controllers] {
+            if let Some(Credentials::Token(source)) = outgoing.credentials().as_deref() {
+                tokens::token(env, source).await?;
+            }
+        }
+        Ok(security)
+    })
 }
 
 /// Warns of what is weak, and follows the files, the settings and the identity providers, for ever.

@@ -24,7 +24,7 @@ use crate::quorum::pull::LeaderHint;
 use crate::quorum::settings::Timing;
 use crate::quorum::state_machine::StateMachine;
 use crate::quorum::types::{QuorumTypes, RoundOutcome};
-use ottla_base::env::Env;
+use ottla_base::env::{BoxFuture, Env};
 use ottla_image::record::MetadataRecord;
 use ottla_image::{ClusterImage, ImageIndex};
 
@@ -260,8 +260,10 @@ impl RaftNode {
     }
 
     /// Ends raft in good order.
-    pub async fn shutdown(&self) {
-        // It fails only if the core task has panicked, and then it has ended, too.
-        let _ = self.raft.shutdown().await;
+    pub fn shutdown(&self) -> BoxFuture<'_, ()> {
+        Box::pin(async move {
+            // It fails only if the core task has panicked, and then it has ended, too.
+            let _ = self.raft.shutdown().await;
+        })
     }
 }

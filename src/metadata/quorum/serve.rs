@@ -15,6 +15,7 @@ use crate::quorum::messages::{
 };
 use crate::quorum::raft_node::RaftNode;
 use crate::quorum::types::{Vote, VoterId};
+use ottla_base::env::BoxFuture;
 use ottla_base::ids::BrokerId;
 use ottla_peer::Address;
 
@@ -26,12 +27,14 @@ const CHANGE_TIMEOUT: Duration = Duration::from_secs(30);
 
 impl RaftNode {
     /// Answers a message of the private API.
-    pub async fn answer(&self, body: Bytes) -> Bytes {
-        let answer = match messages::decode_request(&body) {
-            Ok((envelope, request)) => self.serve(envelope, request).await,
-            Err(malformed) => Err(malformed.to_string()),
-        };
-        messages::encode_response(&answer)
+    pub fn answer(&self, body: Bytes) -> BoxFuture<'_, Bytes> {
+        Box::pin(async move {
+            let answer = match messages::decode_request(&body) {
+                Ok((envelope, request)) => self.serve(envelope, request).await,
+                Err(malformed) => Err(malformed.to_string()),
+            };
+            messages::encode_response(&answer)
+        })
     }
 
     async fn serve(&self, envelope: Envelope, request: PeerRequest) -> Result<PeerResponse, String> {

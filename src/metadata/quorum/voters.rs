@@ -16,6 +16,7 @@ use tokio::sync::OwnedMutexGuard;
 
 use crate::quorum::raft_node::RaftNode;
 use crate::quorum::types::{Member, QuorumTypes, VoterChange, VoterId};
+use ottla_base::env::BoxFuture;
 use ottla_base::error::{ApiError, ErrorCode};
 use ottla_base::ids::KafkaUuid;
 use ottla_image::features::KRAFT_VERSION;
@@ -153,30 +154,32 @@ impl RaftNode {
         changing.map_err(|_| timed_out("Another change of the voters is under way."))
     }
 
-    async fn make_change(
+    fn make_change(
         &self,
         (id, change): (VoterId, VoterChange),
         changing: OwnedMutexGuard<()>,
         timeout: Duration,
         until_committed: bool,
-    ) -> Result<(), ApiError> {
-        let change = match change {
-            VoterChange::Add(member) => {
-                self.add_learner(id, member, timeout.min(CATCH_UP_TIMEOUT)).await?;
-                ChangeMembers::AddVoterIds(BTreeSet::from([id]))
+    ) -> BoxFuture<'_, Result<(), ApiError>> {
+        Box::pin(async move {
+            let change = match change {
+                VoterChange::Add(member) => {
+                    self.add_learner(id, member, timeout.min(CATCH_UP_TIMEOUT)).await?;
+                    ChangeMembers::AddVoterIds(BTreeSet::from([id]))
+                }
+                VoterChange::Remove => ChangeMembers::RemoveVoters(BTreeSet::from([id])),
+                VoterChange::Update(member) => ChangeMembers::SetNodes(BTreeMap::from([(id, member)])),
+            };
+            let changed = self.env.spawn(self.clone().change_membership(change, changing));
+            if !until_committed {
+                return Ok(());
             }
-            VoterChange::Remove => ChangeMembers::RemoveVoters(BTreeSet::from([id])),
-            VoterChange::Update(member) => ChangeMembers::SetNodes(BTreeMap::from([(id, member)])),
-        };
-        let changed = self.env.spawn(self.clone().change_membership(change, changing));
-        if !until_committed {
-            return Ok(());
-        }
-        match self.env.timeout(timeout, changed).await {
-            Some(Ok(outcome)) => outcome,
-            Some(Err(_)) => Err(timed_out("This node is ending.")),
-            None => Err(timed_out("The change of the voters was not committed in time.")),
-        }
+            match self.env.timeout(timeout, changed).await {
+                Some(Ok(outcome)) => outcome,
+                Some(Err(_)) => Err(timed_out("This node is ending.")),
+                None => Err(timed_out("The change of the voters was not committed in time.")),
+            }
+        })
     }
 
     /// Runs as a task of its own, so that it completes even if its request has timed out.

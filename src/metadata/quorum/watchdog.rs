@@ -11,6 +11,7 @@ use openraft::async_runtime::WatchReceiver;
 use crate::quorum::raft_node::RaftNode;
 use crate::quorum::types::VoterId;
 use crate::quorum::writer::StoreWriter;
+use ottla_base::env::BoxFuture;
 
 /// A leader whose write takes this long hands over.
 const HAND_OVER_AFTER: Duration = Duration::from_secs(5);
@@ -59,10 +60,12 @@ impl RaftNode {
 
     /// Hands the leadership to another voter, if there is one, and waits a moment for it. A leader does so before it
     /// stops.
-    pub async fn hand_over(&self) {
-        let Some(successor) = self.successor() else { return };
-        // An error here means that raft has ended.
-        let _ = self.raft.trigger().transfer_leader(successor).await;
-        self.env.timeout(HAND_OVER_TIMEOUT, self.wait_until_deposed()).await;
+    pub fn hand_over(&self) -> BoxFuture<'_, ()> {
+        Box::pin(async move {
+            let Some(successor) = self.successor() else { return };
+            // An error here means that raft has ended.
+            let _ = self.raft.trigger().transfer_leader(successor).await;
+            self.env.timeout(HAND_OVER_TIMEOUT, self.wait_until_deposed()).await;
+        })
     }
 }
