@@ -39,10 +39,7 @@ pub fn survey_tier(services: &Services, topic: Option<TopicId>) -> Vec<LedTierTo
     let surveyed = led.chunk_by(|one, next| one.topic_id() == next.topic_id()).map(|partitions| {
         let mut topic = LedTierTopic::of(partitions, &image, now_ms);
         topic.facts.is_encrypted = config.encrypts(&topic.name, &image.settings.of(ResourceKind::Topic, &topic.name))
-            && image
-                .topics
-                .by_name(&topic.name)
-                .is_some_and(|it| is_encrypted_everywhere(&image, it, config.is_own_topic(&it.name)));
+            && image.topics.by_name(&topic.name).is_some_and(|it| is_encrypted_everywhere(&image, it));
         topic
     });
     surveyed.filter(|topic| topic.facts.is_encrypted || topic.facts.mode != TierMode::Off).collect()

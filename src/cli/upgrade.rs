@@ -92,7 +92,7 @@ async fn finalize(client: &KafkaClient, status: &mut UpgradeStatus, is_dry_run: 
     status.finalized_level = level;
     status.finalized = true;
     status.can_roll_back = false;
-    Ok(format!("Finalized {OTTLA_VERSION} {level}. Older versions can no longer run on these nodes."))
+    Ok(format!("Finalized {OTTLA_VERSION} {level}. The nodes can no longer roll back."))
 }
 
 fn print_status(status: &UpgradeStatus) {

@@ -52,7 +52,7 @@ use ottla_config::{BrokerSettings, Config, Loaded};
 use ottla_coordinator::{CoordinatorOptions, GroupCoordinator, ShareCoordinator, TransactionCoordinator};
 use ottla_erasure::Eraser;
 use ottla_http::{Collector, Health, broker_state};
-use ottla_metadata::gate::capabilities::Capability;
+use ottla_metadata::gate::capabilities::{Capability, declarations};
 use ottla_metadata::{
     BrokerProfile, ControllerSettings, Endpoint, FeatureRanges, MetaStore, Metadata, MetadataOptions, QuorumInquiry,
     ResourceKind, Rules, SettingMap, TokenLifetimes, TopicDefaults, read_bootstrap,
@@ -452,7 +452,7 @@ async fn start_metadata(
         broker: BrokerProfile {
             rack: broker.broker_rack.clone(),
             endpoints,
-            features: feature_ranges().into_iter().chain(capabilities(config).map(Capability::declaration)).collect(),
+            features: feature_ranges().into_iter().chain(capabilities(config)).collect(),
             log_dirs: partitions.log_dirs().paths().map(|(id, _)| id).collect(),
             previous_epoch,
             incarnation: Some(incarnation),
@@ -500,12 +500,13 @@ fn feature_ranges() -> FeatureRanges {
 }
 
 /// What this broker's own configuration provides. The controller applies the dynamic settings.
-fn capabilities(config: &Config) -> impl Iterator<Item = Capability> {
-    Capability::ALL.into_iter().filter(|capability| match capability {
+fn capabilities(config: &Config) -> Vec<(String, (i16, i16))> {
+    let provided = Capability::ALL.into_iter().filter(|capability| match capability {
         Capability::RootKey => config.broker().root_key_source().is_some(),
         Capability::Tier => config.has_tier(),
         Capability::EncryptByDefault => config.broker().ottla_encrypt,
-    })
+    });
+    declarations(&provided.collect::<Vec<_>>(), &config.broker().ottla_registry_topic)
 }
 
 fn controller_settings(config: &Config) -> ControllerSettings {

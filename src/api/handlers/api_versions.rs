@@ -11,7 +11,8 @@
 //!
 //! The telemetry APIs are named while a client-metrics subscription exists. Kafka names them if a reporter that takes
 //! client metrics is configured; here the broker itself takes them. The private API for questions is named only to
-//! Ottla's own client.
+//! Ottla's own client. So is the feature `ottla.version`, unless an upgrade waits to be finalized: Kafka's tools
+//! and tests otherwise see exactly Kafka's features.
 
 use kafka_protocol::messages::api_versions_response::{ApiVersion, FinalizedFeatureKey, SupportedFeatureKey};
 use kafka_protocol::messages::{ApiVersionsRequest, ApiVersionsResponse, EnvelopeRequest};
@@ -24,6 +25,7 @@ use crate::features::{SupportedFeature, supported_features};
 use crate::reply::Reply;
 use crate::table::{self, APIS, Api};
 use ottla_base::error::ErrorCode;
+use ottla_base::version::OTTLA_VERSION;
 use ottla_facts::framing::{INQUIRING_SOFTWARE, INQUIRY_API};
 use ottla_metadata::{ClusterImage, ResourceKind};
 use ottla_wire::bridge;
@@ -53,10 +55,13 @@ pub async fn handle(ctx: &Context, request: ApiVersionsRequest) -> Reply<ApiVers
     }
     let old = ctx.services.serves_old_versions();
     let mut apis: Vec<_> = apis.into_iter().map(|api| range(api, unstable, old)).collect();
-    if !ctx.connection.controller && *request.client_software_name == *INQUIRING_SOFTWARE {
+    let is_own_client = *request.client_software_name == *INQUIRING_SOFTWARE;
+    if !ctx.connection.controller && is_own_client {
         apis.push(ApiVersion::default().with_api_key(INQUIRY_API));
     }
-    Reply::Now(response(version, apis, &feature_levels(&image)))
+    let mut features = feature_levels(&image);
+    features.levels.retain(|feature| feature.name != OTTLA_VERSION || is_own_client || feature.finalized < feature.max);
+    Reply::Now(response(version, apis, &features))
 }
 
 /// True if the client names a cluster without a node of it, or the other way round.

@@ -18,7 +18,7 @@ use super::tier::{ChangeTier, TierChange};
 use super::topics::{CreateTopics, NewTopic};
 use super::voter_levels::RecordVoterLevels;
 use crate::gate::capabilities::Capability::{self, EncryptByDefault, RootKey, Tier};
-use crate::gate::capabilities::{flag, replicas_of};
+use crate::gate::capabilities::{declarations, flag, replicas_of};
 use crate::gate::features::{ENCRYPT, TIERED};
 use crate::gate::levels::NodeLevels;
 use ottla_base::error::ApiError;
@@ -170,7 +170,7 @@ impl Cluster {
 fn features(declared: Declared) -> FeatureRanges {
     let mut features = FeatureRanges::from([("metadata.version".to_owned(), (7, 33))]);
     features.extend(declared.map(|_| (OTTLA_VERSION.to_owned(), (0, LATEST_LEVEL))));
-    features.extend(declared.unwrap_or_default().iter().map(|capability| capability.declaration()));
+    features.extend(declarations(declared.unwrap_or_default(), "registry"));
     features
 }
 
@@ -209,6 +209,11 @@ fn a_voter_counts_by_the_level_that_it_last_declared() {
     cluster.decide(RecordVoterLevels(BTreeMap::from([(BrokerId(9), LATEST_LEVEL)]))).unwrap();
     cluster.rotate_root().unwrap();
     cluster.decide(RecordVoterLevels(BTreeMap::new())).unwrap();
+    assert_rejected(cluster.claim_tier(), "node 9");
+
+    cluster.image.absorb(&[MetadataRecord::FeatureLevel { name: OTTLA_VERSION.into(), level: LATEST_LEVEL }]);
+    cluster.grant_role().unwrap();
+    cluster.decide(RecordVoterLevels(BTreeMap::from([(BrokerId(9), 0)]))).unwrap();
     assert_rejected(cluster.claim_tier(), "node 9");
 }
 
@@ -329,4 +334,36 @@ fn until_a_default_can_be_stored_no_move_decrypts_a_topic() {
     cluster.start(2, ENCRYPTING).unwrap();
     assert_eq!(cluster.stored_encryption("t"), Some(true));
     cluster.move_to("t", 3).unwrap();
+}
+
+#[test]
+fn the_registry_topic_is_known_by_its_configured_name() {
+    let mut cluster = Cluster::of(&[CAPABLE, PLAIN]);
+    cluster.create("registry", 1, &[]).unwrap();
+    assert_rejected(cluster.move_to("registry", 2), "broker 2 lacks");
+    cluster.start(1, ENCRYPTING).unwrap();
+    cluster.create("_schemas", 1, &[]).unwrap();
+    assert_eq!(cluster.stored_encryption("_schemas"), Some(true));
+}
+
+#[test]
+fn a_topic_that_moved_to_an_encrypting_broker_stays_encrypted() {
+    let mut cluster = Cluster::of(&[CAPABLE]);
+    cluster.create("t", 1, &[]).unwrap();
+    cluster.start(2, ENCRYPTING).unwrap();
+    assert_eq!(cluster.stored_encryption("t"), None);
+    cluster.move_to("t", 2).unwrap();
+    cluster.start(2, CAPABLE).unwrap();
+    assert_eq!(cluster.stored_encryption("t"), Some(true));
+}
+
+#[test]
+fn a_dynamic_default_protects_the_replicas_of_an_old_broker() {
+    let mut cluster = Cluster::of(&[OLD]);
+    cluster.create("t", 1, &[]).unwrap();
+    let value = Some("true".to_owned());
+    let default = MetadataRecord::Config { kind: ResourceKind::Broker, name: "1".into(), key: ENCRYPT.into(), value };
+    cluster.image.absorb(&[default]);
+    cluster.start(2, CAPABLE).unwrap();
+    assert_rejected(cluster.move_to("t", 2), "which broker 2 lacks");
 }

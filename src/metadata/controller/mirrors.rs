@@ -247,9 +247,9 @@ impl MirrorRound<'_> {
                 _ if self.definition.started.is_empty() => continue,
                 _ => self.creation(&source, (self.definition.state, self.definition.is_forced), fresh_id, now_ms),
             };
-            match records {
-                Ok(records) => self.round.accept(records.into_iter().map(|it| ahead_of(&source, it)).collect()),
-                Err(why) => refused.push((source.name, Some(why.message))),
+            let records = records.map(|records| records.into_iter().map(|it| ahead_of(&source, it)).collect());
+            if let Err(why) = records.and_then(|records| self.round.gated(|round| round.accept(records))) {
+                refused.push((source.name, Some(why.message)));
             }
         }
         refused

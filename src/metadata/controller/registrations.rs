@@ -126,8 +126,7 @@ impl ControllerRequest for UnregisterBroker {
             return Err(ApiError::new(ErrorCode::BrokerIdNotRegistered, message));
         };
         elections::remove_from_isrs(round, id);
-        round.accept(vec![MetadataRecord::UnregisterBroker { id, epoch }]);
-        topic_encryption::store_inherited(round);
+        topic_encryption::around(round, |round| round.accept(vec![MetadataRecord::UnregisterBroker { id, epoch }]));
         if draining(round.image()).contains(&id) {
             let ended = end_drains(round.image());
             round.accept(ended.into_iter().chain([removal_record(id, Some(incarnation))]).collect());
@@ -172,8 +171,7 @@ fn register(round: &mut Round, registration: Registration, clean: bool) -> Resul
         }
     };
     let epoch = broker.epoch;
-    round.accept(vec![MetadataRecord::RegisterBroker(broker)]);
-    topic_encryption::store_inherited(round);
+    topic_encryption::around(round, |round| round.accept(vec![MetadataRecord::RegisterBroker(broker)]));
     Ok(epoch)
 }
 

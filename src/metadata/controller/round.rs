@@ -15,7 +15,6 @@ use crate::gate::features::GatedFeature;
 use crate::gate::levels::{NodeLevels, declared_level};
 use ottla_base::error::{ApiError, ErrorCode};
 use ottla_base::ids::{BrokerId, PartitionIndex, TopicId};
-use ottla_base::version::LATEST_LEVEL;
 use ottla_image::ClusterImage;
 use ottla_image::brokers::Broker;
 use ottla_image::record::MetadataRecord;
@@ -40,11 +39,28 @@ pub struct Round {
     /// The image before the round, and which gated features it was found to use.
     before: ClusterImage,
     used: Mutex<BTreeMap<&'static str, bool>>,
+    violation: Option<GateViolation>,
+}
+
+/// The first records of a decision that the feature gate rejects, with the state of the round before them. No image is
+/// kept otherwise, because each later change would copy all partitions of its topic.
+struct GateViolation {
+    error: ApiError,
+    image: ClusterImage,
+    records: usize,
 }
 
 impl Round {
     pub fn new(image: ClusterImage, rules: Rules) -> Round {
-        Round { before: image.clone(), image, records: Vec::new(), rules, voters: Vec::new(), used: Mutex::default() }
+        Round {
+            before: image.clone(),
+            image,
+            records: Vec::new(),
+            rules,
+            voters: Vec::new(),
+            used: Mutex::default(),
+            violation: None,
+        }
     }
 
     /// Tells the feature gate the voters, which are not in the image.
@@ -67,20 +83,13 @@ impl Round {
     /// Makes a decision, and drops all its records if one of them needs a feature that a node does not support. Every
     /// request passes through here.
     pub(crate) fn gated<T>(&mut self, decide: impl FnOnce(&mut Round) -> T) -> Result<T, ApiError> {
-        let is_open = self.node_levels().is_none_or(|nodes| nodes.check(LATEST_LEVEL, || false).is_ok());
-        let checkpoint = (!is_open).then(|| (self.image.clone(), self.records.len()));
+        let start = self.records.len();
+        let of_enclosing = self.violation.take();
         let outcome = decide(self);
-        checkpoint.map_or(Ok(()), |(image, records)| self.check_or_reset(image, records)).map(|()| outcome)
-    }
-
-    fn check_or_reset(&mut self, image: ClusterImage, records: usize) -> Result<(), ApiError> {
-        let mut features = self.records[records..].iter().filter_map(GatedFeature::of_record);
-        let checked = features.try_for_each(|feature| self.check_feature(feature));
-        if checked.is_err() {
-            self.image = image;
-            self.records.truncate(records);
-        }
-        checked
+        let Some(violation) = std::mem::replace(&mut self.violation, of_enclosing) else { return Ok(outcome) };
+        self.records.truncate(start);
+        self.image = if violation.records == start { violation.image } else { self.before.replay(&self.records) };
+        Err(violation.error)
     }
 
     /// The image with everything this round has accepted.
@@ -104,6 +113,12 @@ impl Round {
 
     /// Makes decided records part of the round.
     pub fn accept(&mut self, records: Vec<MetadataRecord>) {
+        if self.violation.is_none() {
+            let mut features = records.iter().filter_map(GatedFeature::of_record);
+            let error = features.find_map(|feature| self.check_feature(feature).err());
+            self.violation =
+                error.map(|error| GateViolation { error, image: self.image.clone(), records: self.records.len() });
+        }
         self.image.absorb(&records);
         self.records.extend(records);
     }

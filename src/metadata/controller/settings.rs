@@ -83,11 +83,8 @@ impl ControllerRequest for AlterConfigs {
 
     fn decide(self, round: &mut Round) -> Self::Answer {
         let changes_defaults = !self.validate && self.alterations.iter().any(|it| it.kind == ResourceKind::Broker);
-        let outcomes = round.each(self.alterations, self.validate, |round, request| alter(round, &request));
-        if changes_defaults {
-            topic_encryption::store_inherited(round);
-        }
-        outcomes
+        let alter_all = |round: &mut Round| round.each(self.alterations, self.validate, |round, it| alter(round, &it));
+        if changes_defaults { topic_encryption::around(round, alter_all) } else { alter_all(round) }
     }
 }
 

@@ -19,6 +19,15 @@ pub fn inherit(round: &Round, topic: &str, settings: &mut SettingMap) {
     }
 }
 
+/// Makes a change to brokers or their defaults. It may end a default, so what that has encrypted is stored before. It
+/// may also begin one, or complete an upgrade.
+pub fn around<T>(round: &mut Round, change: impl FnOnce(&mut Round) -> T) -> T {
+    store_inherited(round);
+    let outcome = change(round);
+    store_inherited(round);
+    outcome
+}
+
 /// Stores the setting on every existing topic that a broker encrypts by default, once all its brokers have a root key.
 ///
 /// It runs when nodes or their defaults change. It scans all partitions only if a broker has that default.

@@ -195,7 +195,7 @@ fn placed_replicas(
     let factor = if topic.replication_factor == -1 { defaults.replication_factor } else { topic.replication_factor };
     let place = |required: &ReplicaRequirements| placement::place_in(image, required, 0..partitions, factor, seed);
     // An internal topic prefers brokers that encrypt it, but groups must also work while root keys are rolled out.
-    if follows_root_key(&topic.name)
+    if follows_root_key(image, &topic.name)
         && Capability::RootKey.is_declared_by_any(image)
         && let Ok(replicas) = place(&ReplicaRequirements([&required.0[..], &[Capability::RootKey]].concat()))
     {

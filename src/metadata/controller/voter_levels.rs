@@ -1,8 +1,7 @@
 //! Records the level of `ottla.version` of each voter that is not a broker, and therefore does not register.
 //!
 //! The active controller polls these voters with ApiVersions, which every version serves, so it also notices a
-//! rollback. Invariants: a voter that is unavailable keeps its last level. Nothing is polled once the latest level is
-//! finalized.
+//! rollback. Invariant: a voter that is unavailable keeps its last level.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -20,9 +19,12 @@ use crate::gate::levels::{declared_level, finalized_level, voter_level_record, v
 use crate::quorum::raft_node::RaftNode;
 use ottla_base::error::ErrorCode;
 use ottla_base::ids::BrokerId;
+use ottla_facts::framing::INQUIRING_SOFTWARE;
 use ottla_peer::Peer;
 
-const POLL_INTERVAL: Duration = Duration::from_millis(250);
+/// The pause between polls during an upgrade, and once it is finalized.
+const UPGRADE_INTERVAL: Duration = Duration::from_millis(250);
+const FINALIZED_INTERVAL: Duration = Duration::from_secs(5);
 const POLL_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The first version of ApiVersions that lists features whose lowest level is 0 (KAFKA-17011).
@@ -43,16 +45,15 @@ impl ControllerRequest for RecordVoterLevels {
     }
 }
 
-/// Polls the voters whenever this node is the active controller, until its own level is finalized.
+/// Polls the voters whenever this node is the active controller.
 pub async fn poll(tasks: ControllerTasks, quorum: RaftNode) {
     let Some(own_level) = declared_level(&tasks.settings.features) else { return };
     let mut active = tasks.requests.active.clone();
     let mut connections: BTreeMap<BrokerId, ControllerConnection> = BTreeMap::new();
     while active.wait_for(Option::is_some).await.is_ok() {
+        let is_finalized = finalized_level(&tasks.published.image()) >= own_level;
+        tasks.env().sleep(if is_finalized { FINALIZED_INTERVAL } else { UPGRADE_INTERVAL }).await;
         let image = tasks.published.image();
-        if finalized_level(&image) >= own_level {
-            return;
-        }
         let recorded = voter_levels(&image);
         let mut voters = quorum.controllers();
         voters.retain(|(id, _)| image.brokers.by_id(*id).is_none());
@@ -65,20 +66,20 @@ pub async fn poll(tasks: ControllerTasks, quorum: RaftNode) {
             let known = if is_this_node { Some(own_level) } else { recorded.get(&id).copied() };
             polls.push(async move { Some((id, level_of(peer.filter(|_| !is_this_node), known).await?)) });
         }
-        let levels: BTreeMap<BrokerId, i16> = join_all(polls).await.into_iter().flatten().collect();
+        let mut levels: BTreeMap<BrokerId, i16> = join_all(polls).await.into_iter().flatten().collect();
+        levels.retain(|_, level| *level != finalized_level(&image));
         if levels != recorded
             && let Err(why) = tasks.requests.request(RecordVoterLevels(levels)).await
         {
             tracing::debug!(%why, "cannot record the feature levels of the voters");
         }
-        tasks.env().sleep(POLL_INTERVAL).await;
     }
 }
 
 /// The features that another controller supports.
 pub async fn supported_by(peer: &Peer, timeout: Duration) -> Result<FeatureRanges, String> {
     let request = ApiVersionsRequest::default()
-        .with_client_software_name(StrBytes::from_static_str("ottla"))
+        .with_client_software_name(StrBytes::from_static_str(INQUIRING_SOFTWARE))
         .with_client_software_version(StrBytes::from_static_str(env!("CARGO_PKG_VERSION")));
     let response = peer.call(API_VERSIONS_VERSION, &request, timeout).await.map_err(|failed| failed.to_string())?;
     if response.error_code != 0 {
@@ -90,5 +91,5 @@ pub async fn supported_by(peer: &Peer, timeout: Duration) -> Result<FeatureRange
 
 async fn level_of(peer: Option<Peer>, known: Option<i16>) -> Option<i16> {
     let Some(peer) = peer else { return known };
-    supported_by(&peer, POLL_TIMEOUT).await.map_or(known, |features| declared_level(&features))
+    supported_by(&peer, POLL_TIMEOUT).await.map_or(known, |features| declared_level(&features).or(Some(0)))
 }

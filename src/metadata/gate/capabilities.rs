@@ -10,10 +10,11 @@ use ottla_base::version::OTTLA_VERSION;
 use ottla_image::ClusterImage;
 use ottla_image::brokers::Broker;
 use ottla_image::settings::{ResourceKind, SettingMap};
+use ottla_image::tier::RemoteKind;
 use ottla_image::topics::Topic;
 
-/// The default of `ottla.registry.topic`.
-const SCHEMAS_TOPIC: &str = "_schemas";
+/// With the value of `ottla.registry.topic` appended, declares that the broker always encrypts that topic.
+const ENCRYPTED_REGISTRY: &str = "ottla.encrypted.registry.";
 
 /// Something that a broker needs in order to host certain topics.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -41,20 +42,13 @@ impl Capability {
         }
     }
 
-    /// Its entry among the supported features of a registration.
-    pub fn declaration(self) -> (String, (i16, i16)) {
-        (self.feature().to_owned(), (0, 0))
-    }
-
     /// True if the broker is known to have it.
     pub fn is_declared(self, image: &ClusterImage, broker: &Broker) -> bool {
         let is_registered = broker.features.contains_key(self.feature());
         if self != Capability::EncryptByDefault {
             return is_registered;
         }
-        let dynamic = |name: &str| flag(&image.settings.of(ResourceKind::Broker, name), ENCRYPT);
-        Capability::RootKey.is_declared(image, broker)
-            && dynamic(&broker.id.to_string()).or_else(|| dynamic("")).unwrap_or(is_registered)
+        Capability::RootKey.is_declared(image, broker) && dynamic_default(image, broker).unwrap_or(is_registered)
     }
 
     /// True if any registered broker is known to have it.
@@ -109,18 +103,29 @@ impl ReplicaRequirements {
         required
     }
 
-    /// What a further replica of an existing partition requires, so that a move never decrypts it.
+    /// What a further replica of an existing partition requires, so that a move never decrypts it. A current
+    /// broker that declares nothing is assumed to be configured like the others.
     pub fn of_moves(image: &ClusterImage, topic: &Topic, replicas: &[BrokerId]) -> ReplicaRequirements {
         let settings = image.settings.of(ResourceKind::Topic, &topic.name);
         let mut required = ReplicaRequirements::of_settings(&settings);
-        let mut hosts = replicas.iter().filter_map(|id| image.brokers.by_id(*id));
-        if follows_root_key(&topic.name) {
-            let is_encrypted = hosts.any(|host| Capability::RootKey.is_declared(image, host));
-            required.0.extend(is_encrypted.then_some(Capability::RootKey));
-        } else if inherits_encryption(image, &topic.name, &settings)
-            && hosts.any(|it| may_encrypt_by_default(image, it))
-        {
+        let may_have = |capability: Capability| {
+            let mut hosts = replicas.iter().filter_map(|id| image.brokers.by_id(*id));
+            hosts.any(|host| match declared_level(&host.features) {
+                Some(_) => capability.is_declared(image, host),
+                None if capability == Capability::EncryptByDefault && dynamic_default(image, host) == Some(true) => {
+                    true
+                }
+                None => capability.is_declared_by_any(image),
+            })
+        };
+        if follows_root_key(image, &topic.name) {
+            required.0.extend(may_have(Capability::RootKey).then_some(Capability::RootKey));
+        } else if !settings.contains_key(ENCRYPT) && may_have(Capability::EncryptByDefault) {
             required.0.extend([Capability::RootKey, Capability::EncryptByDefault]);
+        }
+        // The tier also keeps copies of compacted and internal topics, which a restore depends on.
+        if image.tier.of_topic(RemoteKind::Copy, topic.id).next().is_some() && may_have(Capability::Tier) {
+            required.0.push(Capability::Tier);
         }
         required
     }
@@ -137,9 +142,16 @@ impl ReplicaRequirements {
     }
 }
 
+/// The entries that a broker adds to the supported features of its registration.
+pub fn declarations(capabilities: &[Capability], registry_topic: &str) -> Vec<(String, (i16, i16))> {
+    let registry = capabilities.contains(&Capability::RootKey).then(|| format!("{ENCRYPTED_REGISTRY}{registry_topic}"));
+    let names = capabilities.iter().map(|capability| capability.feature().to_owned()).chain(registry);
+    names.map(|name| (name, (0, 0))).collect()
+}
+
 /// Says in whole sentences why a broker cannot host a topic, and what to do.
 pub(crate) fn explain_missing(image: &ClusterImage, id: BrokerId, capability: Capability) -> String {
-    let topics = if capability == Capability::Tier { "A tiered topic" } else { "An encrypted topic" };
+    let topics = if capability == Capability::Tier { "A topic that uses the tier" } else { "An encrypted topic" };
     let setting = capability.setting();
     match image.brokers.by_id(id).and_then(|broker| declared_level(&broker.features)) {
         Some(_) => format!("{topics} requires {setting}, which broker {id} lacks. Set it and restart that broker."),
@@ -148,20 +160,24 @@ pub(crate) fn explain_missing(image: &ClusterImage, id: BrokerId, capability: Ca
 }
 
 /// True unless a replica of the topic, which this node encrypts, may be plaintext on another broker.
-pub fn is_encrypted_everywhere(image: &ClusterImage, topic: &Topic, is_own_topic: bool) -> bool {
-    let capability = if is_own_topic { Capability::RootKey } else { Capability::EncryptByDefault };
+pub fn is_encrypted_everywhere(image: &ClusterImage, topic: &Topic) -> bool {
+    let capability =
+        if follows_root_key(image, &topic.name) { Capability::RootKey } else { Capability::EncryptByDefault };
     flag(&image.settings.of(ResourceKind::Topic, &topic.name), ENCRYPT) == Some(true)
         || replicas_of(topic).filter_map(|id| image.brokers.by_id(id)).all(|it| capability.is_declared(image, it))
 }
 
 /// True if the topic has no `ottla.encrypt` of its own, and a broker's default encrypts it.
 pub(crate) fn inherits_encryption(image: &ClusterImage, name: &str, settings: &SettingMap) -> bool {
-    !settings.contains_key(ENCRYPT) && !follows_root_key(name) && Capability::EncryptByDefault.is_declared_by_any(image)
+    !settings.contains_key(ENCRYPT)
+        && !follows_root_key(image, name)
+        && Capability::EncryptByDefault.is_declared_by_any(image)
 }
 
 /// True for the topics that every broker with a root key encrypts, whatever their settings say.
-pub(crate) fn follows_root_key(topic: &str) -> bool {
-    internal_topics::is_internal(topic) || topic == SCHEMAS_TOPIC
+pub(crate) fn follows_root_key(image: &ClusterImage, topic: &str) -> bool {
+    let mut declared = image.brokers.iter().flat_map(|broker| broker.features.keys());
+    internal_topics::is_internal(topic) || declared.any(|name| name.strip_prefix(ENCRYPTED_REGISTRY) == Some(topic))
 }
 
 /// The broker of every replica of a topic, with repetitions.
@@ -174,6 +190,7 @@ pub(crate) fn flag(settings: &SettingMap, key: &str) -> Option<bool> {
     settings.get(key).map(|value| value.trim().eq_ignore_ascii_case("true"))
 }
 
-fn may_encrypt_by_default(image: &ClusterImage, broker: &Broker) -> bool {
-    declared_level(&broker.features).is_none() || Capability::EncryptByDefault.is_declared(image, broker)
+fn dynamic_default(image: &ClusterImage, broker: &Broker) -> Option<bool> {
+    let of = |name: &str| flag(&image.settings.of(ResourceKind::Broker, name), ENCRYPT);
+    of(&broker.id.to_string()).or_else(|| of(""))
 }

@@ -129,7 +129,9 @@ impl GatedFeature {
     /// True if the cluster already uses this feature. It may scan the settings of all topics, so the gate calls it only
     /// while a node declares no level.
     pub fn is_used(&self, image: &ClusterImage) -> bool {
-        let has_note = |note: &&'static str| image.settings.with_prefix(ResourceKind::Broker, note).next().is_some();
+        let has_note = |note: &&'static str| {
+            image.settings.with_prefix(ResourceKind::Broker, note).any(|(name, _)| is_listed(&[note], name))
+        };
         let topics = image.settings.with_prefix(ResourceKind::Topic, "");
         let mut of_topics = topics
             .flat_map(|(_, settings)| settings)

@@ -11,7 +11,8 @@ use ottla_image::ClusterImage;
 use ottla_image::record::MetadataRecord;
 use ottla_image::settings::ResourceKind;
 
-/// The controller's note on voters that are not registered as brokers: their highest level, by node ID.
+/// The controller's note on voters that are not registered as brokers: their highest level by node ID, or 0 if they
+/// declare none. A voter without an entry has the finalized level.
 const VOTER_LEVELS: &str = "voter.levels";
 
 /// The highest level of every registered broker and voter, running or not. `None` for a node that declares nothing.
@@ -27,8 +28,7 @@ impl NodeLevels {
     pub fn of(image: &ClusterImage, voters: &[BrokerId], own: Option<(BrokerId, i16)>) -> NodeLevels {
         let finalized = finalized_level(image);
         let noted = voter_levels(image);
-        // Every voter supported the level when it was finalized.
-        let voter_level = |id: &BrokerId| noted.get(id).copied().max((finalized > 0).then_some(finalized));
+        let voter_level = |id: &BrokerId| Some(noted.get(id).copied().unwrap_or(finalized)).filter(|level| *level > 0);
         let mut nodes: BTreeMap<_, _> = voters.iter().map(|id| (*id, voter_level(id))).collect();
         nodes.extend(image.brokers.iter().map(|broker| (broker.id, declared_level(&broker.features))));
         nodes.extend(own.map(|(id, level)| (id, Some(level))));

@@ -44,7 +44,12 @@ pub(super) fn restored_image(
         });
     }
     let brokers = plan.brokers.iter().zip(before.index.next_offset..);
-    records.extend(brokers.map(|(id, epoch)| MetadataRecord::RegisterBroker(Broker { epoch, ..Broker::plain(id.0) })));
+    records.extend(brokers.map(|(id, epoch)| {
+        // Without a level and capabilities, a node that starts late would count as version 0.1 until then.
+        let model = before.brokers.by_id(*id).or(before.brokers.iter().next());
+        let features = model.map(|broker| broker.features.clone()).unwrap_or_default();
+        MetadataRecord::RegisterBroker(Broker { epoch, features, ..Broker::plain(id.0) })
+    }));
     let is_skipped = |topic| before.topics.by_id(topic).is_some_and(|topic| plan.skipped.contains(&*topic.name));
     let unused = before.tier.logs().filter(|((kind, id), _)| *kind == RemoteKind::Draft || is_skipped(id.topic));
     records.extend(unused.map(|(id, _)| MetadataRecord::Tier(TierRecord::Remove { id })));
