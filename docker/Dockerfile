@@ -14,6 +14,8 @@ RUN apt-get update \
  && rm -rf /var/lib/apt/lists/*
 WORKDIR /src
 COPY . .
+# The build context has no .git. For `ottla --version`: --build-arg OTTLA_COMMIT="$(git rev-parse HEAD)"
+ARG OTTLA_COMMIT
 RUN CARGO_TARGET_DIR=/target cargo build --release --locked --bin ottla
 COPY LICENSE /doc/
 
