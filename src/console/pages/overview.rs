@@ -25,7 +25,7 @@ pub(super) fn routes() -> PageRoutes {
 async fn show(visit: Visit) -> PageOutcome {
     let client = visit.client();
     let (status, tier, upgrade) =
-        join3(client.cluster_status(true), client.tier_overview(None), upgrade::status(client)).await;
+        join3(client.cluster_status(true), client.tier_overview(None), upgrade::status(&client)).await;
     let upgrade = upgrade.ok();
     let pending = upgrade.as_ref().and_then(|upgrade| upgrade.pending());
     let (status, tier) = (status?, tier.unwrap_or_default());
