@@ -68,7 +68,10 @@ class RdTransactional:
     """A transactional producer."""
 
     def __init__(self, name):
-        self.inner = Producer({"bootstrap.servers": BOOTSTRAP, "transactional.id": name, "linger.ms": 5})
+        # After a re-bootstrap, send_offsets_to_transaction waits forever for the coordinator that it has cached:
+        # https://github.com/confluentinc/librdkafka/issues/5511
+        self.inner = Producer({"bootstrap.servers": BOOTSTRAP, "transactional.id": name, "linger.ms": 5,
+                               "metadata.recovery.strategy": "none"})
         self.inner.init_transactions(TIMEOUT_S * 2)
 
     def begin(self):
