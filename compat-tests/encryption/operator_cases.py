@@ -71,10 +71,14 @@ def a_node_without_the_key(work: Path, _: Report) -> None:
     secret, key = planted(), root_key(work)
     cluster = Cluster(work, size=1, brokers=1, settings={**SMALL, **key, "min.insync.replicas": "1"})
     keyed, rootless = cluster.nodes
-    del rootless.settings[ROOT]
     with cluster:
         ottla("topics", "create", "t", "--replication-factor", 2, "--config", "ottla.encrypt=true",
               "--bootstrap-server", keyed.bootstrap)
+        # No replica is placed on a broker without a key, but a replaced broker inherits its assignments.
+        rootless.stop()
+        shutil.rmtree(rootless.data)
+        del rootless.settings[ROOT]
+        rootless.start()
         until("the refusal", lambda: "ottla.encryption.root.key is not set" in rootless.log_tail())
         admin, batch = load.admin(cluster.bootstrap), wire.batch(secret, int(time.time() * 1000))
         leader = cluster.node(admin.list_topics("t", LIMIT_S).topics["t"].partitions[0].leader)
