@@ -2,15 +2,17 @@
 """Runs the compatibility suites: real clients and tools, unmodified, against a real broker process.
 
     compat-tests/run.py                          all suites, small sizes
-    compat-tests/run.py --short --jobs 3         what scripts/test runs: a part of most, three programs at a time
+    compat-tests/run.py --short --jobs 3         what scripts/test runs: the core suites, three programs at a time
     compat-tests/run.py --full kill retention    these two, at the sizes of a release
     compat-tests/run.py --against kafka java     the same suite against a real Apache Kafka
     compat-tests/run.py --compare tools          the tools against both, output compared line by line
     compat-tests/run.py --nodes 3 --compare tools  the tools of a cluster against three nodes of each
     compat-tests/run.py --nodes 3 kafkajs        a client against three nodes, of which one after the other is restarted
+    compat-tests/run.py --for src/tier           the suites that cover a path; --list only names them
     compat-tests/run.py --list
 
-The broker is `OTTLA_BIN`, or is built by scripts/run. Exit code: 0 all passed, 1 something failed, 2 wrong usage.
+The broker is `OTTLA_BIN`, or is built by scripts/run. Exit code: 0 passed, 1 something failed, 2 wrong usage.
+A check that could not run is a failure, except with --short and no suite or path, which only lists it.
 """
 
 import argparse
@@ -30,59 +32,35 @@ HERE = Path(__file__).resolve().parent
 sys.path.insert(0, str(HERE))
 sys.dont_write_bytecode = True  # the clone stays as it is
 
+from catalog import SUITES  # noqa: E402
 from harness import broker as brokers  # noqa: E402
 from harness import cluster as clusters  # noqa: E402
-from harness import control, toolchain  # noqa: E402
-from suites import SHORT, SUITES, Program, Suite  # noqa: E402
+from harness import control  # noqa: E402
+from harness.report import Unavailable  # noqa: E402
+from harness.seed import SEED  # noqa: E402
+from runner.outcome import Outcome, has_passed, summarize  # noqa: E402
+from runner.suite import Program, Suite  # noqa: E402
 
 # The programs that run now, to be ended with this one.
 RUNNING: set[subprocess.Popen] = set()
 ENDING = threading.Event()
 
 
-class Outcome:
-    """What one program reported."""
-
-    def __init__(self, label: str, is_live: bool = True):
-        self.label = label
-        self.is_live, self.held_back = is_live, []
-        self.ok, self.skipped, self.failed = [], [], []
-        self.figures = []
-        self.seconds = 0.0
-
-    def say(self, text: str) -> None:
-        """Prints at once, or at the end if other programs print too."""
-        if self.is_live:
-            print(text, flush=True)
-        else:
-            self.held_back.append(text)
-
-    def take(self, line):
-        """Notes a line of a program if it is a fact; see harness/report.py."""
-        words = line.split(maxsplit=3)
-        if len(words) >= 3 and words[0] == "check" and words[2] in ("ok", "failed", "skipped"):
-            why = words[3] if len(words) > 3 else ""
-            getattr(self, words[2]).append((words[1], why))
-        elif len(words) >= 3 and words[0] == "figure":
-            self.figures.append(line.split(maxsplit=1)[1])
-        else:
-            return False
-        return True
-
-    def verdict(self):
-        """One word for the summary."""
-        if self.failed:
-            return "FAILED"
-        return "ok" if self.ok else "skipped"
-
-
 def main():
     options = arguments()
     brokers.exit_on_sigterm()
+    selected = chosen(options)
     if options.list:
-        for suite in SUITES:
+        for suite in selected:
             print(f"{suite.name:18} {suite.what}")
         return 0
+    if options.list_tools:
+        print(*sorted({tool for suite in selected for tool in suite.tools.split()}))
+        return 0
+    if not selected:
+        print(f"no suite covers {' '.join(options.paths)}", file=sys.stderr)
+        return 1
+    os.environ["OTTLA_TEST_SEED"] = str(options.seed)
     os.environ["OTTLA_TARGET"] = options.against
     os.environ["OTTLA_KAFKA_SCRIPTS"] = str(Path(options.kafka_scripts).resolve())
     os.environ["PYTHONPATH"] = str(HERE)
@@ -92,13 +70,14 @@ def main():
     work = Path(tempfile.mkdtemp(prefix="ottla-compat-"))
     # Everything is built first: a compiler beside a suite would take its time away.
     programs, outcomes = [], []
-    for suite in chosen(options):
+    for suite in selected:
         programs += prepare(suite, options, outcomes)
     outcomes += run_all(programs, options.jobs, lambda program: run_and_tell(program, work / program.label, options))
-    print_summary(outcomes)
-    failed = any(outcome.failed for outcome in outcomes)
+    is_strict = bool(options.suites or options.paths or not options.short)
+    summarize(outcomes, is_strict)
+    failed = not has_passed(outcomes, is_strict)
     if failed or options.keep:
-        print(f"logs: {work}")
+        print(f"seed: {options.seed}\nlogs: {work}")
     else:
         shutil.rmtree(work, ignore_errors=True)
     return 1 if failed else 0
@@ -110,21 +89,25 @@ def arguments():
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("suites", nargs="*", metavar="suite", help=f"any of: {' '.join(names)} (default: all)")
     parser.add_argument("--full", action="store_true", help="sizes of a release: 50 kills, 5 GB, 100,000 frames")
-    parser.add_argument("--short", action="store_true", help="only the suites and cases of SHORT in suites.py")
+    parser.add_argument("--short", action="store_true", help="the short part of each suite (default: the plain suites)")
+    parser.add_argument("--for", dest="paths", metavar="PATH", type=in_repository, action="append", default=[],
+                        help="select the suites that cover this file or folder; may be repeated")
+    parser.add_argument("--seed", type=int, default=SEED, help="of random choices (default: OTTLA_TEST_SEED, or 1)")
     parser.add_argument("--jobs", type=int, default=1, help="how many programs run at a time")
     parser.add_argument("--against", choices=["ottla", "kafka"], default="ottla", help="the broker under test")
     parser.add_argument("--compare", action="store_true", help="tools: run them against a real Kafka too and compare")
     parser.add_argument("--kafka-scripts", default=HERE / "kafka", metavar="DIR", help="folder with run-kafka and tool")
     parser.add_argument("--nodes", type=int, default=1, help="nodes of the cluster that a client is run against")
     parser.add_argument("--through", type=int, default=1, help="the node whose address a client is given")
-    parser.add_argument("--cases", help="tools, operations, chaos, security: only these cases, as in 'quorum features'")
+    parser.add_argument("--cases", help="only these cases of the suite, as in 'quorum features'")
     parser.add_argument("--rounds", help="kill, cluster, conversion: kills; chaos: how often each scenario")
     parser.add_argument("--size", help="kill, retention, conversion: bytes stored, such as 500M or 5G")
     parser.add_argument("--partitions", help="many-partitions: how many")
     parser.add_argument("--minutes", help="long-life, endurance: how long it runs; chaos: how long all at once")
     parser.add_argument("--frames", help="hostile: how many mutated frames")
     parser.add_argument("--keep", action="store_true", help="keep logs and data even when all passed")
-    parser.add_argument("--list", action="store_true", help="list the suites")
+    parser.add_argument("--list", action="store_true", help="list the selected suites")
+    parser.add_argument("--list-tools", action="store_true", help="list the extra tools that the selected suites need")
     options = parser.parse_args()
     unknown = set(options.suites) - set(names)
     if not 1 <= options.through <= options.nodes:
@@ -135,8 +118,6 @@ def arguments():
         parser.error(f"--jobs {options.jobs}: at least 1")
     if options.short and (options.full or options.cases):
         parser.error("--short chooses sizes and cases itself")
-    if options.short and (long := set(options.suites) - set(SHORT)):
-        parser.error(f"not in the short run: {' '.join(sorted(long))}")
     return options
 
 
@@ -149,9 +130,14 @@ def build():
 
 def chosen(options: argparse.Namespace) -> list[Suite]:
     """The suites to run, in the order in which they start."""
-    by_name = {suite.name: suite for suite in SUITES}
-    names = SHORT if options.short else by_name
-    return [by_name[name] for name in names if not options.suites or name in options.suites]
+    if not options.suites and not options.paths:
+        return [suite for suite in SUITES if suite.plain or not options.short]
+    return [suite for suite in SUITES if suite.name in options.suites or any(map(suite.is_affected_by, options.paths))]
+
+
+def in_repository(path: str) -> str:
+    """A path of the command line, relative to the repository."""
+    return os.path.relpath(os.path.realpath(path), HERE.parent)
 
 
 def prepare(suite: Suite, options: argparse.Namespace, unprepared: list[Outcome]) -> list[Program]:
@@ -159,10 +145,11 @@ def prepare(suite: Suite, options: argparse.Namespace, unprepared: list[Outcome]
     print(f"== {suite.name}: {suite.what}", flush=True)
     outcome = Outcome(suite.name)
     try:
-        return SHORT[suite.name].of(suite, options) if options.short else suite.prepare(options)
-    except toolchain.Missing as why:
-        # Asked for by name it must run; as one of all it may be left out, and the summary says so.
-        (outcome.failed if options.suites else outcome.skipped).append(("toolchain", str(why)))
+        if programs := suite.programs(options):
+            return programs
+        outcome.failed.append(("cases", f"no such case: {options.cases}"))
+    except Unavailable as why:
+        outcome.unavailable.append(("toolchain", str(why)))
         print(f"   {why}", flush=True)
     except Exception as error:
         outcome.failed.append(("prepare", str(error)))
@@ -259,10 +246,7 @@ def watch(program, env, work, outcome):
             end_group(process, late)
     if late.is_set():
         outcome.failed.append(("time", f"not done after {program.limit_s} s"))
-    elif code != 0 and not outcome.failed:
-        outcome.failed.append(("exit", f"code {code}"))
-    elif not outcome.ok and not outcome.skipped and not outcome.failed:
-        outcome.failed.append(("checks", "the program reported none"))
+    outcome.finish(code)
     if outcome.failed:
         outcome.say("\n".join(["   --- end of its log ---", *("   " + line for line in tail)]))
 
@@ -279,21 +263,6 @@ def end_group(process, late):
         os.killpg(process.pid, signal.SIGKILL)  # its own session, hence its own group
     except ProcessLookupError:
         pass
-
-
-def print_summary(outcomes):
-    """The table at the end."""
-    print(f"\n{'program':20} {'result':8} {'ok':>4} {'failed':>7} {'skipped':>8} {'seconds':>8}")
-    for outcome in outcomes:
-        counts = f"{len(outcome.ok):>4} {len(outcome.failed):>7} {len(outcome.skipped):>8} {outcome.seconds:>8.0f}"
-        print(f"{outcome.label:20} {outcome.verdict():8} {counts}")
-    for outcome in outcomes:
-        for figure in outcome.figures:
-            print(f"  {outcome.label}: {figure}")
-    for outcome in outcomes:
-        for word, facts in (("failed", outcome.failed), ("skipped", outcome.skipped)):
-            for name, why in facts:
-                print(f"  {outcome.label}: {name} {word}: {why.splitlines()[0] if why else ''}")
 
 
 if __name__ == "__main__":

@@ -23,6 +23,18 @@ step() {
   say "== $what: $((SECONDS - began)) s"
 }
 
+# Reports a check that this machine cannot run. scripts/test lists these at the end, and fails for them when it is strict.
+could_not_run() {
+  say "could not run: $*"
+  [ -z "${OTTLA_NOT_RUN:-}" ] || printf '%s\n' "$*" >>"$OTTLA_NOT_RUN"
+}
+
+# Prints the files that differ from where this branch left main, whether committed, staged or new.
+changed_files() {
+  git -C "$root" diff --name-only --no-renames "$(git -C "$root" merge-base HEAD main 2>/dev/null || echo HEAD)"
+  git -C "$root" ls-files --others --exclude-standard
+}
+
 # True when bindgen, which generates the bindings to RocksDB, will find libclang and the headers that belong to it.
 # libclang-cpp is another library.
 have_libclang() {
@@ -82,7 +94,7 @@ need_rust() {
   keep_rocksdb
 }
 
-# What the compatibility suites need beyond the build. A suite whose tools cannot be had is left out and said to be.
+# What most compatibility suites need beyond the build. A suite that lacks a tool reports that it could not run.
 need_client_tools() {
   local missing=()
   have python3 || missing+=(python3)
@@ -92,16 +104,27 @@ need_client_tools() {
   have node || missing+=(nodejs)
   have npm || missing+=(npm)
   have go || missing+=(golang-go)
-  have chromium || missing+=(chromium)
+  have openssl || missing+=(openssl)
   # The commands of the manual use these.
   have curl || missing+=(curl)
   have jq || missing+=(jq)
-  # node-rdkafka compiles its librdkafka, with gzip if it finds this.
-  [ -e /usr/include/zlib.h ] || missing+=(zlib1g-dev)
   have ip || [ -x /usr/sbin/ip ] || missing+=(iproute2)
   have mkfs.ext4 || [ -x /usr/sbin/mkfs.ext4 ] || missing+=(e2fsprogs)
-  install_packages "${missing[@]}" || say "not all client toolchains could be installed; their suites will be left out"
-  need_prometheus || say "Prometheus could not be fetched; the checks that need it will be left out"
+  (install_packages "${missing[@]}") || say "not all client toolchains could be installed"
+}
+
+# Installs the extra tools that rows of compat-tests/catalog.py name.
+need_suite_tools() {
+  local missing=() tool
+  for tool in "$@"; do
+    case $tool in
+      prometheus) need_prometheus || say "Prometheus could not be fetched" ;;
+      # node-rdkafka compiles its librdkafka with the codecs whose headers it finds.
+      compression-headers) [[ -e /usr/include/zlib.h && -e /usr/include/zstd.h ]] || missing+=(zlib1g-dev libzstd-dev) ;;
+      *) have "$tool" || missing+=("$tool") ;;
+    esac
+  done
+  (install_packages "${missing[@]}") || say "could not install: ${missing[*]}"
 }
 
 # Unpacks Debian's Prometheus and promtool into the cache. To install the package would start a service.

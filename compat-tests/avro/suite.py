@@ -22,6 +22,7 @@ sys.path.insert(0, str(Path(__file__).resolve().parent.parent))
 from harness.broker import exit_on_sigterm  # noqa: E402
 from harness.cases import until  # noqa: E402
 from harness.report import Report  # noqa: E402
+from harness.seed import SEED  # noqa: E402
 from harness.web import Site, Web  # noqa: E402
 
 CLIENTS = 8
@@ -112,7 +113,7 @@ def main() -> int:
     exit_on_sigterm()
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--pairs", type=int, default=3000)
-    parser.add_argument("--seed", default="1")
+    parser.add_argument("--seed", default=str(SEED))
     options, report = parser.parse_args(), Report()
     java = ["java", "-Xmx256m", "-XX:+UseSerialGC", "-cp", os.environ["OTTLA_AVRO_CLASSES"], "ottla.compat.AvroCases"]
     with (Site(Path(os.environ.get("OTTLA_WORK", ".")).resolve()) as site,

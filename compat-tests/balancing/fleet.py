@@ -24,7 +24,7 @@ from confluent_kafka.admin import (
 from harness.cases import LIMIT_S, until
 from harness.cluster import Cluster, Node
 from harness.gauges import metrics
-from harness.report import Report, Skipped
+from harness.report import Report, Unavailable
 from harness.stores import NODE, Stores
 
 COMMAND_LIMIT_S = 900
@@ -111,7 +111,7 @@ class Fleet:
     def give_small_disk(self, number: int, size: int) -> None:
         """The broker's data directory will be a tmpfs that only its process sees, and that ends with it."""
         if os.geteuid() != 0 or subprocess.run(["unshare", "--mount", "true"], check=False).returncode != 0:
-            raise Skipped("a small disk takes root and a mount namespace")
+            raise Unavailable("a small disk takes root and a mount namespace")
         node = self.node(number)
         node.data.mkdir()
         node.prefix = ["unshare", "--mount", "sh", "-ec", 'mount -t tmpfs -o "size=$0" tmpfs "$1"; shift; exec "$@"',

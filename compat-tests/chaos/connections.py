@@ -6,7 +6,7 @@ import struct
 import subprocess
 import threading
 
-from harness.report import Skipped
+from harness.report import Unavailable
 
 ROUNDS, RESET, HALF_OPEN = 8, 200, 25
 # A client that says nothing for so long is sent away, and one that is silently gone with it.
@@ -20,7 +20,7 @@ def reset(bed, report):
     """39: every second 200 connections to a broker are reset in the middle of a request, those of the load among them,
     and 25 lose their other end. Fails if descriptors or memory grow, or a retry is taken for something new."""
     if not shutil.which("ss"):
-        raise Skipped("ss is not installed")
+        raise Unavailable("ss is not installed")
     bed.begin()
     node = bed.nodes[0]
     pause = threading.Event()

@@ -12,7 +12,7 @@ import subprocess
 import sys
 from pathlib import Path
 
-from harness.report import Skipped
+from harness.report import Unavailable
 
 CLIENTS = 100
 # Large packets, few of them: the switch is a Python program.
@@ -24,7 +24,7 @@ class Links:
 
     def __init__(self, cluster, _work):
         if os.geteuid() != 0 or not os.path.exists("/dev/net/tun") or not shutil.which("ip"):
-            raise Skipped("network namespaces take root, ip and /dev/net/tun")
+            raise Unavailable("network namespaces take root, ip and /dev/net/tun")
         self.tag = f"ot{os.getpid() % 100000}"
         self.net = f"10.213.{os.getpid() % 250}"
         self.spaces = [f"{self.tag}-{node.number}" for node in cluster.nodes]
@@ -95,4 +95,4 @@ def ip(*arguments):
     """Runs `ip`."""
     result = subprocess.run(["ip", *arguments], capture_output=True, text=True)
     if result.returncode != 0:
-        raise Skipped(f"ip {' '.join(arguments)}: {result.stderr.strip()}")
+        raise Unavailable(f"ip {' '.join(arguments)}: {result.stderr.strip()}")

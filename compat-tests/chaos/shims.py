@@ -9,7 +9,7 @@ import struct
 import subprocess
 from pathlib import Path
 
-from harness.report import Skipped
+from harness.report import Unavailable
 
 DELAY_US, FAILURES, PLACE, OFFSET_US, FAST_PPM, SYNCS, SYNCS_US, NUMBERS = range(8)
 ANYWHERE, RECORDS, METADATA = range(3)
@@ -20,7 +20,7 @@ class Shims:
 
     def __init__(self, cluster, work):
         if not shutil.which("cc"):
-            raise Skipped("cc is not installed")
+            raise Unavailable("cc is not installed")
         work.mkdir(parents=True, exist_ok=True)
         library = work / "shim.so"
         source = Path(__file__).parent / "shim.c"

@@ -23,6 +23,7 @@ import voters
 from bed import Bed
 from harness.broker import exit_on_sigterm
 from harness.report import Report, log
+from harness.seed import SEED
 
 GROUPS = [processes, networks, movements, voters, groups, transactions, connections, disks, clocks, upgrades, mix]
 
@@ -32,7 +33,7 @@ def main():
     parser.add_argument("--only", default="", help="names of scenarios, comma-separated; all if empty")
     parser.add_argument("--rounds", type=int, default=1, help="how often each is played")
     parser.add_argument("--mix", type=float, default=60, help="seconds of everything at once")
-    parser.add_argument("--seed", type=int, default=1, help="what is drawn for it")
+    parser.add_argument("--seed", type=int, default=SEED, help="what is drawn for it")
     options = parser.parse_args()
     exit_on_sigterm()
     report = Report()

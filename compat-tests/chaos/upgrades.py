@@ -8,7 +8,7 @@ from confluent_kafka import ConsumerGroupTopicPartitions, Producer, TopicPartiti
 import asks
 from bed import QUICK_CLIENT
 from harness import load
-from harness.report import Skipped
+from harness.report import Skipped, Unavailable
 
 # The release whose levels the cluster begins with, and metadata.version as this build knows it.
 BEFORE, NEWEST = "4.0", 33
@@ -20,8 +20,10 @@ class Older:
     def __init__(self, cluster, _work):
         self.cluster = cluster
         older = os.environ.get("OTTLA_OLD_BIN")
-        if cluster.target.kind != "ottla" or not older:
-            raise Skipped("OTTLA_OLD_BIN names no older program")
+        if cluster.target.kind != "ottla":
+            raise Skipped("it upgrades Ottla")
+        if not older:
+            raise Unavailable("OTTLA_OLD_BIN names no older program")
         self.newer, cluster.target.program = cluster.target.program, older
         for node in cluster.nodes:
             cluster.format(node, "--release-version", BEFORE)

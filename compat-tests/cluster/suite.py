@@ -16,6 +16,7 @@ from harness import load
 from harness.broker import exit_on_sigterm
 from harness.cluster import Cluster
 from harness.report import Report, log
+from harness.seed import SEED
 
 PARTITIONS = 6
 LENGTH = 300
@@ -25,7 +26,7 @@ STOP_LIMIT_S = 10
 def main():
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--rounds", type=int, default=3, help="how many kills")
-    parser.add_argument("--seed", type=int, default=1, help="decides who is killed, and when")
+    parser.add_argument("--seed", type=int, default=SEED, help="decides who is killed, and when")
     options = parser.parse_args()
     exit_on_sigterm()
     report = Report()

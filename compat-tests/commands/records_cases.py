@@ -18,7 +18,7 @@ from confluent_kafka import Consumer, Producer, TopicPartition
 from confluent_kafka.admin import NewPartitions, NewTopic, OffsetSpec
 
 from harness.cases import LIMIT_S, until
-from harness.report import Report, Skipped
+from harness.report import Report, Unavailable
 from harness.web import Site
 
 QUICK = {"group.initial.rebalance.delay.ms": "0", "offsets.topic.num.partitions": "1",
@@ -303,7 +303,7 @@ def records_through_failovers(work: Path, _: Report) -> None:
 def consume_beside_kcat(work: Path, report: Report) -> None:
     """Measures `ottla produce`, and `ottla consume` beside kcat. Both consumers must print the same lines."""
     if not shutil.which("kcat"):
-        raise Skipped("kcat is not installed")
+        raise Unavailable("kcat is not installed")
     count, pool = int(os.environ.get("OTTLA_LINES", "3000000")), random.Random(1).randbytes(50_000).hex()
     lines = work / "lines.txt"
     with lines.open("w") as file:

@@ -21,6 +21,7 @@ from confluent_kafka import Producer
 from harness import load
 from harness.broker import Broker, Target, exit_on_sigterm
 from harness.report import Report, log
+from harness.seed import SEED
 
 TOPIC = "updates"
 PARTITIONS = 4
@@ -72,7 +73,7 @@ def update(broker, options):
                 last[message.key()] = (message.partition(), message.offset(), message.value())
 
     began = time.monotonic()
-    draw = random.Random(4)
+    draw = random.Random(SEED)
     share = options.updates // len(CODECS)
     for codec in CODECS:
         producer = Producer({"bootstrap.servers": broker.bootstrap, "enable.idempotence": True, "linger.ms": 5,

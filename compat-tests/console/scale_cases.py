@@ -19,7 +19,7 @@ from bench import wire
 from confluent_kafka.admin import AclBinding, NewTopic
 from harness.broker import Broker, Target
 from harness.cases import LIMIT_S, until
-from harness.report import Report, Skipped
+from harness.report import Report, Unavailable
 from harness.web import Site, Web, password
 from hostile.frames import frame
 from topic_data import producer
@@ -176,7 +176,7 @@ def produce_cpu_us(broker: Broker, producers: list[wire.Connection]) -> float:
 def cost_of_facts(work: Path, report: Report) -> None:
     """Measures start, idle memory and the CPU time of a small produce request, in turns with another program."""
     if "OTTLA_OLD_BIN" not in os.environ:
-        raise Skipped("OTTLA_OLD_BIN is not set")
+        raise Unavailable("OTTLA_OLD_BIN is not set")
     # A copy has other pages in the cache than a file that a linker wrote, so both programs are copied.
     brokers = {name: Broker(Target("ottla", shutil.copy(os.environ[variable], work / name)), work, name=name)
                for name, variable in (("old", "OTTLA_OLD_BIN"), ("new", "OTTLA_BIN"))}

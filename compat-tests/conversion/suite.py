@@ -8,7 +8,6 @@ the time that a conversion takes, so that they hit all of its steps.
 import argparse
 import hashlib
 import os
-import random
 import shutil
 import subprocess
 import sys
@@ -22,7 +21,8 @@ from harness import load
 from harness.broker import Broker, Target, exit_on_sigterm
 from harness.cases import LIMIT_S, until
 from harness.gauges import metrics
-from harness.report import Report, Skipped, log
+from harness.report import Report, Unavailable, log
+from harness.seed import SEEDED
 
 SETTINGS = {"log.cleaner.backoff.ms": "200", "ottla.seal.delay.ms": "0", "offsets.topic.num.partitions": "2",
             "transaction.state.log.num.partitions": "2", "share.coordinator.state.topic.num.partitions": "2"}
@@ -44,7 +44,7 @@ def main() -> int:
     report, trial = Report(), None
     with report.check("written"):
         if not os.environ.get("OTTLA_OLD_BIN"):
-            raise Skipped("OTTLA_OLD_BIN names no older program")
+            raise Unavailable("OTTLA_OLD_BIN names no older program")
         trial = Trial(Path(os.environ["OTTLA_WORK"]), options.size, report)
     if trial:
         for name, check in (("served-at-once", trial.served_at_once), ("killed", lambda: trial.killed(options.kills)),
@@ -121,7 +121,7 @@ class Trial:
                 until("the end of the conversion", lambda: self._format() == 2)
                 self.conversion_s = time.monotonic() - began
             # Longer and longer, or a step that takes most of the time would never be finished.
-            time.sleep(random.uniform(0, self.conversion_s * (kills + 1) / 8))
+            time.sleep(SEEDED.uniform(0, self.conversion_s * (kills + 1) / 8))
             is_converted = self._format() == 2
             self.broker.kill()
             if is_converted:
@@ -129,7 +129,7 @@ class Trial:
             kills += 1
             assert kills < 50, "the conversion does not end"
             self._kill_while_it_starts()
-            if random.randrange(COMPARE_EVERY) == 0:
+            if SEEDED.randrange(COMPARE_EVERY) == 0:
                 self._compare_aside()
         self.broker.start()
         self._compare()
@@ -143,7 +143,7 @@ class Trial:
     def _kill_while_it_starts(self) -> None:
         with open(self.broker.log, "ab") as out:
             process = subprocess.Popen(self.new.command(self.broker), stdout=out, stderr=out)
-        time.sleep(random.uniform(0, 0.1))
+        time.sleep(SEEDED.uniform(0, 0.1))
         process.kill()
         process.wait()
 

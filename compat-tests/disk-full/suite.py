@@ -37,7 +37,7 @@ PAUSE_S = 0.0005
 def main():
     exit_on_sigterm()
     report = Report()
-    for kind in ("tmpfs", "ext4"):
+    for kind in sys.argv[1:] or ("tmpfs", "ext4"):
         with report.check(kind):
             with Volume(kind, Path(os.environ["OTTLA_WORK"]), VOLUME_BYTES) as volume:
                 fill_and_free(kind, volume, report)

@@ -2,7 +2,6 @@
 
 import itertools
 import os
-import random
 import shutil
 import subprocess
 import time
@@ -15,6 +14,7 @@ from harness import load
 from harness.cases import LIMIT_S, until
 from harness.last_sync import killed_after_sync
 from harness.report import Report
+from harness.seed import SEEDED
 
 
 class Switch:
@@ -73,13 +73,13 @@ def switching_on(work: Path, _: Report) -> None:
     switch.copy()
     for step in range(1, 9):
         process = switch.launch()
-        time.sleep(random.uniform(0, switch.start_s * step / 8))
+        time.sleep(SEEDED.uniform(0, switch.start_s * step / 8))
         process.kill()
         process.wait()
     with switch.broker as broker:
         load.alter_topic(broker.bootstrap, "t", ENCRYPTED)
         for step in range(1, 4):
-            time.sleep(random.uniform(0, 0.4 * step))
+            time.sleep(SEEDED.uniform(0, 0.4 * step))
             broker.kill()
             broker.start()
         switch.finish()

@@ -5,7 +5,6 @@ the broker still owes (`first_owed`); a consumer may miss any other. Nothing is 
 """
 
 import bisect
-import random
 import threading
 import time
 from array import array
@@ -15,6 +14,7 @@ from typing import Any
 from confluent_kafka import OFFSET_BEGINNING, Consumer, KafkaError, KafkaException, Producer, TopicPartition
 
 from harness import load
+from harness.seed import SEEDED
 
 TICK_S = 0.1
 # Clients are back soon after a kill, and do not log it.
@@ -278,7 +278,7 @@ class Reader(Worker):
                               for index in range(stream.partitions)])
 
     def step(self) -> None:
-        self.stopping.wait(random.uniform(0, self.lag_s))
+        self.stopping.wait(SEEDED.uniform(0, self.lag_s))
         self.catch_up()
         end = time.monotonic() + self.lag_s / 4
         while time.monotonic() < end and not self.stopping.is_set():

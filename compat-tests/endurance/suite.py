@@ -7,7 +7,6 @@ Disk, memory, open files and latency must be flat, removed values must leave the
 
 import argparse
 import os
-import random
 import statistics
 import subprocess
 import sys
@@ -18,6 +17,7 @@ from harness import load
 from harness.broker import Broker, Target, exit_on_sigterm
 from harness.gauges import open_files
 from harness.report import Report, log
+from harness.seed import SEEDED
 from streams import Bounded, Compacted, Expiring, Probe, Reader, Scattered, Stream, Transactional, Truncated, audit
 
 # In a run of full length: how long records are kept, the broker's two delays, and the pauses between kills and samples.
@@ -133,7 +133,7 @@ class Run:
             return True
 
     def _until_kill_s(self) -> float:
-        return random.uniform(2 / 3, 4 / 3) * KILL_S * self.scale
+        return SEEDED.uniform(2 / 3, 4 / 3) * KILL_S * self.scale
 
     def _sample(self, passed_s: float) -> None:
         latencies_ms, self.probe.latencies_ms = self.probe.latencies_ms, []

@@ -2,7 +2,6 @@
 
 import json
 import os
-import random
 import socket
 import struct
 import subprocess
@@ -16,6 +15,7 @@ from confluent_kafka.admin import (AdminClient, AlterConfigOpType, ConfigEntry, 
 
 from harness.cases import LIMIT_S, until
 from harness.reading import to_the_end
+from harness.seed import SEEDED
 from harness.speaker import Speaker
 
 # The record key that is erased, and what each of its values holds. Every other value holds KEPT.
@@ -65,7 +65,7 @@ def send(producer: Producer, topic: str, count: int, partitions: int = 1, paddin
     failed: list[KafkaError | None] = []
     for n in range(count):
         key = KEY if n % 7 == 0 else None if n % 7 == 1 and "compacted" not in topic else f"key {n % 50}".encode()
-        value = (PLANTED if key == KEY else KEPT) + random.randbytes(padding // 2).hex().encode()
+        value = (PLANTED if key == KEY else KEPT) + SEEDED.randbytes(padding // 2).hex().encode()
         producer.produce(topic, value, key, n % partitions, headers=[("n", str(n).encode())],
                          on_delivery=lambda error, _: failed.append(error))
     assert not producer.flush(LIMIT_S) and not any(failed), failed

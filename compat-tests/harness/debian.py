@@ -14,7 +14,7 @@ from collections.abc import Callable
 from pathlib import Path
 
 from harness import toolchain
-from harness.report import Skipped
+from harness.report import Unavailable
 
 LIMIT_S = 1200
 # Where a system has the certificate authorities of this machine, which may reach its registries through a proxy.
@@ -52,7 +52,7 @@ class System:
         try:
             self.run("true")
         except RuntimeError as error:
-            raise Skipped(f"this machine allows no overlay in namespaces: {str(error).splitlines()[-1]}") from error
+            raise Unavailable(f"cannot mount an overlay in a namespace: {str(error).splitlines()[-1]}") from error
 
     def path(self, inside: str) -> Path:
         """Where this machine sees a file that was put into the system, or that one of its commands wrote."""
@@ -85,12 +85,12 @@ class System:
 def base(suite: str) -> Path:
     """The root directory of a bare Debian, such as `bookworm`. It is for reading only."""
     if os.geteuid() != 0:
-        raise Skipped("a Debian of its own takes root")
+        raise Unavailable("a Debian of its own takes root")
 
     def make(folder: Path) -> None:
         if not shutil.which("debootstrap"):
             if not shutil.which("apt-get"):
-                raise Skipped("debootstrap is not installed")
+                raise Unavailable("debootstrap is not installed")
             install = ". scripts/lib.sh && install_packages debootstrap"
             toolchain.run(["bash", "-c", install], Path(__file__).resolve().parents[2])
         # If it is killed, what it has mounted goes away with the namespace.

@@ -1,6 +1,6 @@
 """The language in which a suite program tells the driver what it found: one line for each fact, on stdout.
 
-    check <name> ok|failed|skipped [why]
+    check <name> ok|failed|skipped|unavailable [why]
     figure <name> <value> <unit>
 
 Everything else a program prints is log. Clients in other languages print the same lines themselves.
@@ -13,7 +13,11 @@ from contextlib import contextmanager
 
 
 class Skipped(Exception):
-    """Raised inside a check that does not apply to this client; carries the reason."""
+    """Raised inside a check that does not apply to this client or broker, on any machine; carries the reason."""
+
+
+class Unavailable(Exception):
+    """Raised by a check or suite that could not run, because this machine lacks a tool or a permission."""
 
 
 class Report:
@@ -30,6 +34,8 @@ class Report:
             yield
         except Skipped as why:
             print(f"check {name} skipped {why}", flush=True)
+        except Unavailable as why:
+            print(f"check {name} unavailable {why}", flush=True)
         except Exception as error:
             self.failed += 1
             traceback.print_exc()

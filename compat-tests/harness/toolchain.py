@@ -14,13 +14,9 @@ import sys
 from contextlib import contextmanager
 from pathlib import Path
 
-from harness.report import Skipped
+from harness.report import Unavailable
 
 FETCH_LIMIT_S = 1200
-
-
-class Missing(Exception):
-    """A program that a suite needs is not installed; carries which one and what it is for."""
 
 
 def cache():
@@ -32,10 +28,10 @@ def cache():
 
 
 def need(*programs):
-    """Raises `Missing` for the first program that is not on the path."""
+    """Raises `Unavailable` for the first program that is not on the path."""
     for program in programs:
         if shutil.which(program) is None:
-            raise Missing(f"{program} is not installed (scripts/test installs it on Debian)")
+            raise Unavailable(f"{program} is not installed (scripts/test installs it on Debian)")
 
 
 def run(command, folder, env=None):
@@ -70,7 +66,7 @@ def python_with(name, requirements):
             try:
                 run([sys.executable, "-m", "venv", "--clear", folder / "venv"], folder)
             except RuntimeError as error:
-                raise Missing(f"python3-venv is not installed: {error}")
+                raise Unavailable(f"python3-venv is not installed: {error}")
             run([python, "-m", "pip", "install", "--quiet", "--disable-pip-version-check", "-r", requirements], folder)
     return python
 
@@ -80,21 +76,21 @@ def conda_programs(name: str, *packages: str) -> Path:
     with entry(name, extra=" ".join(packages)) as (folder, fresh):
         if fresh:
             if not shutil.which("micromamba"):
-                raise Skipped(f"micromamba is not installed, which fetches {' '.join(packages)}")
+                raise Unavailable(f"micromamba is not installed, which fetches {' '.join(packages)}")
             shutil.rmtree(folder / "env", ignore_errors=True)
             run(["micromamba", "create", "--yes", "--quiet", "--prefix", folder / "env", "--override-channels",
                  "--channel", "conda-forge", *packages], folder)
     return folder / "env" / "bin"
 
 
-def node_modules(source):
-    """The installed packages of a package.json with its lock file."""
+def node_modules(source, variant=""):
+    """The installed packages of a package.json with its lock file. Each `variant` is built separately."""
     need("node", "npm")
     files = [source / "package.json", source / ".npmrc"]
     lock = source / "package-lock.json"
     if lock.exists():
         files.append(lock)
-    with entry("node", *files) as (folder, fresh):
+    with entry("node", *files, extra=variant) as (folder, fresh):
         if fresh:
             for file in files:
                 shutil.copy(file, folder / file.name)
@@ -118,7 +114,7 @@ def go_program(source, *shared):
     version = subprocess.run(["go", "env", "GOVERSION"], stdout=subprocess.PIPE, check=True).stdout.decode()
     found = re.match(r"go1\.(\d+)", version)
     if found and int(found[1]) < 21:
-        raise Missing(f"Go 1.21 or newer is needed, this is {version.strip()}")
+        raise Unavailable(f"Go 1.21 or newer is needed, this is {version.strip()}")
     files = [file for folder in (source, *shared) for file in [*sorted(folder.glob("*.go")), folder / "go.mod"]]
     with entry("go", *files, source / "go.sum") as (folder, fresh):
         if fresh:

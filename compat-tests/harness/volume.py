@@ -9,7 +9,7 @@ import time
 import urllib.error
 import urllib.request
 
-from harness.report import Skipped
+from harness.report import Unavailable
 
 PATIENCE_S = 60
 # EXT4_IOC_SHUTDOWN, and the kind that does not even write the journal.
@@ -26,7 +26,7 @@ class Volume:
 
     def __enter__(self):
         if os.geteuid() != 0:
-            raise Skipped("mounting a file system takes root")
+            raise Unavailable("mounting a file system takes root")
         self.path.mkdir(parents=True)
         if self.kind == "tmpfs":
             command = ["mount", "-t", "tmpfs", "-o", f"size={self.size}", "tmpfs", self.path]
@@ -81,11 +81,11 @@ class Volume:
 
 
 def run(command):
-    """Runs a command; one that is not there or fails makes the check skipped."""
+    """Runs a command; if it is missing or fails, the check could not run."""
     try:
         subprocess.run(command, check=True, capture_output=True)
     except (FileNotFoundError, subprocess.CalledProcessError) as error:
-        raise Skipped(f"{command[0]}: {getattr(error, 'stderr', error) or error}") from error
+        raise Unavailable(f"{command[0]}: {getattr(error, 'stderr', error) or error}") from error
 
 
 def ask(broker, path):

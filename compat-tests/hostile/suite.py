@@ -18,6 +18,7 @@ from kafka import KafkaConsumer, KafkaProducer, TopicPartition
 import frames
 from harness.broker import Broker, Target, exit_on_sigterm
 from harness.report import Report, log
+from harness.seed import SEED
 
 WORKERS = 4
 ANSWER_LIMIT_S = 0.2
@@ -32,7 +33,7 @@ SLOW = 200
 def main():
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--frames", type=int, default=100000, help="how many mutated frames")
-    parser.add_argument("--seed", type=int, default=1)
+    parser.add_argument("--seed", type=int, default=SEED)
     options = parser.parse_args()
     exit_on_sigterm()
     report = Report()

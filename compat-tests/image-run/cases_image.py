@@ -7,7 +7,7 @@ from pathlib import Path
 import outside
 from cases_compose import FILES, OWN_FILE, client_of, outlive, serve, ssl_services
 from containers import Project, Service, image_config, image_root, read_compose, stop
-from harness.report import Report, Skipped
+from harness.report import Report, Unavailable
 from harness.stores import SECRET, Stores, must
 
 DATA = "/var/lib/kafka/data"
@@ -86,7 +86,7 @@ def certificates_of_version_1(work: Path, _: Report) -> None:
     key, request, old, authority = (stores.folder / name for name in ("new.key", "new.csr", "old.pem", "ca.pem"))
     must("openssl", "x509", "-req", "-in", request, "-CA", authority, "-CAkey", stores.folder / "ca.key", "-out", old)
     if "Version: 1 " not in must("openssl", "x509", "-in", old, "-noout", "-text"):
-        raise Skipped("this openssl issues no certificates of version 1")
+        raise Unavailable("this openssl issues no certificates of version 1")
     must("openssl", "pkcs12", "-export", "-name", "broker", "-inkey", key, "-in", old, "-certfile", authority,
          "-passout", f"pass:{SECRET}", "-out", stores.folder / "broker.p12")
     serve(work, ssl_services(stores), client_of(stores))

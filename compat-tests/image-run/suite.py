@@ -16,7 +16,7 @@ import cases_compose
 import containers
 from harness import debian, toolchain
 from harness.cases import listed_cases, run_cases
-from harness.report import Report, Skipped
+from harness.report import Report, Unavailable
 
 HERE = Path(__file__).resolve().parent
 ROOT = HERE.parent.parent
@@ -42,7 +42,7 @@ def main() -> int:
 def prepare(report: Report) -> None:
     """Does all that needs the network: installs the tools, builds the image, and unpacks it."""
     if os.geteuid() != 0 or subprocess.run([*NAMESPACES, "true"], check=False).returncode != 0:
-        raise Skipped("it takes root and namespaces")
+        raise Unavailable("it takes root and namespaces")
     missing = [package for program, package in PACKAGES.items() if not shutil.which(program)]
     toolchain.run(["bash", "-c", '. scripts/lib.sh && install_packages "$@"', "install", *missing], ROOT)
     os.environ["OTTLA_COMPOSE_BIN"] = str(toolchain.conda_programs("docker-compose", COMPOSE) / "docker-compose")

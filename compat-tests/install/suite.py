@@ -16,7 +16,7 @@ from pathlib import Path
 import users
 from harness import debian, toolchain
 from harness.cases import Case, run_cases
-from harness.report import Report, Skipped
+from harness.report import Report, Skipped, Unavailable
 from users import HOME, ROOT
 
 DEBIANS = {"12": "bookworm", "13": "trixie"}
@@ -41,7 +41,7 @@ def contents(work: Path, report: Report) -> None:
 def folder(work: Path, _: Report) -> None:
     """A release replaces an earlier one as a whole or not at all, and nothing else."""
     if not shutil.which("cc"):
-        raise Skipped("cc is not installed")
+        raise Unavailable("cc is not installed")
     output, small, script = work / "release", work / "small", work / "script"
     source = '#include <stdio.h>\nint main(void) { puts("ottla 0.0.2"); }'
     subprocess.run(["cc", "-x", "c", "-o", small, "-"], input=source, text=True, check=True)
@@ -98,14 +98,14 @@ def workflow(work: Path, _: Report) -> None:
 
 
 def as_user(use: Callable[[str, Path, Path], None], suite: str, work: Path, _: Report) -> None:
-    debian.base(suite)  # without root the case is skipped here, before a release is made for it
+    debian.base(suite)  # without root the case stops here, before a release is made for it
     use(suite, work, file(use.__name__))
 
 
 def old_libraries() -> list[Path]:
     """The libraries of the oldest glibc, and libgcc_s, from conda-forge: Debian's mirrors have dropped Debian 10."""
     if not shutil.which("micromamba"):
-        raise Skipped(f"micromamba, which fetches glibc {OLDEST_GLIBC}, is not installed")
+        raise Unavailable(f"micromamba, which fetches glibc {OLDEST_GLIBC}, is not installed")
     sysroot = f"sysroot_linux-{'aarch64' if users.is_arm() else '64'}={OLDEST_GLIBC}"
     with toolchain.entry("glibc", extra=sysroot) as (entry, fresh):
         if fresh:

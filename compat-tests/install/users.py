@@ -10,7 +10,7 @@ import tempfile
 from pathlib import Path
 
 from harness.debian import System
-from harness.report import Skipped
+from harness.report import Unavailable
 
 HERE = Path(__file__).resolve().parent
 ROOT = HERE.parent.parent
@@ -93,7 +93,7 @@ def main(suite: str, file: Path) -> None:
             system = bare(suite, Path(work), TOOLS, file, HERE / "service.sh")
             install(system, f"apt-get install ./{file.name}")
             print(system.run(f"cd {HOME}\n./service.sh {file.name}", online=False), end="")
-        except (Skipped, RuntimeError) as why:
+        except (Unavailable, RuntimeError) as why:
             sys.exit(str(why))
 
 

@@ -20,6 +20,7 @@ from confluent_kafka import Consumer, KafkaError, KafkaException, TopicPartition
 from harness import load
 from harness.broker import Broker, Target, exit_on_sigterm
 from harness.report import Report, log
+from harness.seed import SEED
 
 PARTITIONS = 6
 LENGTH = 300
@@ -70,8 +71,8 @@ class Commits:
 def main():
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--rounds", type=int, default=50, help="how many kills")
-    parser.add_argument("--stored", type=load.size_bytes, default=load.size_bytes("5G"), help="bytes stored at the end")
-    parser.add_argument("--seed", type=int, default=1, help="decides after how many acknowledgements each kill comes")
+    parser.add_argument("--stored", type=load.size_bytes, default=load.size_bytes("5G"), help="bytes for a timed start")
+    parser.add_argument("--seed", type=int, default=SEED, help="decides when each kill comes")
     options = parser.parse_args()
     exit_on_sigterm()
     report = Report()
@@ -86,8 +87,9 @@ def main():
                 with report.check(f"acknowledged-{ledger.topic}"):
                     load.verify(broker.bootstrap, ledger, exactly_once)
                 report.figure(f"acknowledged-{ledger.topic}", ledger.acked_total, "records")
-        with report.check("ready-with-data-stored"):
-            ready_with_data(broker, options.stored, report)
+        if options.stored:
+            with report.check("ready-with-data-stored"):
+                ready_with_data(broker, options.stored, report)
         with report.check("panics"):
             if broker.panics:
                 raise AssertionError(f"{broker.panics} panics in the broker's log")

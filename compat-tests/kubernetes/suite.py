@@ -15,7 +15,7 @@ from pathlib import Path
 import release
 from harness import toolchain
 from harness.cases import listed_cases, run_cases
-from harness.report import Report, Skipped
+from harness.report import Report, Unavailable
 
 HERE = Path(__file__).resolve().parent
 PACKAGES = ["kubernetes-server=1.34.3", "kubernetes-client=1.34.3", "kubernetes-helm=4.2.0", "etcd=3.4.16"]
@@ -31,7 +31,7 @@ def main() -> int:
     report = Report()
     with report.check("tools"):
         if sys.platform != "linux" or os.geteuid() != 0 or subprocess.run([*NAMESPACES, "true"]).returncode != 0:
-            raise Skipped("it takes root and namespaces")
+            raise Unavailable("it takes root and namespaces")
         os.environ["OTTLA_KUBERNETES_BIN"] = str(toolchain.conda_programs("kubernetes", *PACKAGES))
         os.execvp("unshare", [*NAMESPACES, sys.executable, *sys.argv])
     return report.exit_code()

@@ -14,7 +14,7 @@ from traffic import Traffic
 
 from harness.cases import LIMIT_S, until
 from harness.load import NOISE
-from harness.report import Report, Skipped
+from harness.report import Report, Unavailable
 from harness.stores import KEY, must
 from harness.volume import await_state
 from harness.web import SCRAM_USER, Site, password
@@ -165,7 +165,7 @@ def one_topic_is_denied(work: Path, _: Report) -> None:
 def disk_is_full(work: Path, _: Report) -> None:
     """The copy waits and says why, and goes on when there is room. The disk is a tmpfs that only the target sees."""
     if os.geteuid() != 0 or subprocess.run(["unshare", "--mount", "true"], check=False).returncode != 0:
-        raise Skipped("a small disk takes root and a mount namespace")
+        raise Unavailable("a small disk takes root and a mount namespace")
     ours, disk = site(work / "target", 1, {"ottla.disk.reserve.bytes": str(950 << 20)}), work / "disk"
     node = ours.node()
     disk.mkdir()

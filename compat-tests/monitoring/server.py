@@ -11,7 +11,7 @@ from typing import Any
 from harness import toolchain
 from harness.broker import free_ports
 from harness.cluster import Cluster
-from harness.report import Skipped
+from harness.report import Unavailable
 from nodes import LIMIT_S, until
 
 DOCS = Path(__file__).resolve().parents[2] / "docs"
@@ -22,7 +22,7 @@ def program(name: str) -> str:
     """`prometheus` or `promtool`: where scripts/test unpacks it, or on the path."""
     found = shutil.which(name, path=toolchain.cache() / "tools" / "prometheus") or shutil.which(name)
     if not found:
-        raise Skipped(f"{name} is not installed (scripts/test fetches it on Debian)")
+        raise Unavailable(f"{name} is not installed (scripts/test fetches it on Debian)")
     return found
 
 

@@ -5,7 +5,7 @@
 
 const assert = require('node:assert')
 const { growAndShrink } = require('../harness/js/group')
-const { LIMIT_MS, Skipped, check, control, exitCode } = require('../harness/js/report')
+const { LIMIT_MS, Unavailable, check, control, exitCode } = require('../harness/js/report')
 const { BASE_MS, number, numberOf, sample } = require('../harness/js/samples')
 const { Kafka, Producer, Reader, admin, call, create } = require('./support')
 const { transactions } = require('./transactions')
@@ -105,7 +105,7 @@ function record(i) {
 
 async function checkCodec(codec) {
   // Its librdkafka has zstd when the library was there as it was built.
-  if (codec === 'zstd' && !Kafka.features.includes('zstd')) throw new Skipped('this librdkafka was built without zstd')
+  if (codec === 'zstd' && !Kafka.features.includes('zstd')) throw new Unavailable('librdkafka was built without zstd')
   const topic = `codec-${codec}`
   await create(topic, PARTITIONS)
   const producer = await Producer.start(codec, false)

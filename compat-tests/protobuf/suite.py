@@ -16,6 +16,7 @@ from descriptors import Meaning, compiled, messages_of, pool_of
 from generated import Generator
 from google.protobuf.descriptor_pb2 import FileDescriptorProto
 from harness.report import Report
+from harness.seed import SEED
 from harness.web import Site, Web, segment
 
 FILES = Path(__file__).resolve().parent / "files"
@@ -92,7 +93,7 @@ def run(registry: Registry, count: int, work: Path) -> int:
         with report.check(name.replace("_", "-")):
             check_file(registry, f"{name}.proto", [FILES], work)
     with report.check("generated"):
-        for seed in range(count):
+        for seed in range(SEED - 1, SEED - 1 + count):
             (made / f"seed{seed}.proto").write_bytes(Generator(seed).file().encode())
             check_file(registry, f"seed{seed}.proto", [made, FILES], work)
     return report.exit_code()

@@ -22,7 +22,7 @@ from google.protobuf import descriptor_pb2, descriptor_pool, json_format, messag
 
 from harness import load
 from harness.cases import LIMIT_S, Case
-from harness.report import Report, Skipped
+from harness.report import Report, Unavailable
 from harness.stores import must
 from harness.web import Site, password
 
@@ -159,7 +159,7 @@ def driven(name: str, command: Callable[[], list[str]], formats: tuple[str, ...]
 def kcat(work: Path, _: Report) -> None:
     """It only reads, only Avro, and knows no references."""
     if not shutil.which("kcat") or "Avro" not in must("kcat", "-V"):
-        raise Skipped("no kcat with Avro is installed")
+        raise Unavailable("no kcat with Avro is installed")
     with Site(work) as site:
         values, context = [{"id": 1}, {"id": 2, "note": "n"}], SerializationContext("t", MessageField.VALUE)
         bodies = (avro("id:int"), avro("id:int", {"name": "note", "type": "string", "default": ""}))
@@ -177,5 +177,4 @@ CASES = {
     "go": driven("go", lambda: [os.environ["OTTLA_GO_CLIENT"]]),
     "java": driven("java", lambda: ["java", "-XX:TieredStopAtLevel=1", "-cp", os.environ["OTTLA_JAVA_CLIENT"],
                                     "ottla.compat.Schemas"], ("AVRO",)),
-    "kcat": kcat,
 }

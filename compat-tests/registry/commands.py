@@ -15,7 +15,7 @@ from stored import version, write
 
 from harness.broker import Broker, Target, free_ports
 from harness.cases import LIMIT_S
-from harness.report import Report, Skipped, log
+from harness.report import Report, Unavailable, log
 from harness.stores import must
 from harness.web import Site, Web, bearer, password
 
@@ -182,7 +182,7 @@ def follow(script: str, site: Site) -> str:
 def manual(work: Path, _: Report) -> None:
     """Every command of the manual."""
     if missing := [program for program in ("curl", "jq", "java", "mvn") if not shutil.which(program)]:
-        raise Skipped(f"{missing[0]} is not installed")
+        raise Unavailable(f"{missing[0]} is not installed")
     with Site(work / "first") as first, Site(work / "second") as second:
         start = script_of("Switching on", first).strip().removeprefix("ottla")
         assert start and start in " ".join(first.node().target.command(first.node())), start

@@ -23,7 +23,7 @@ from stored import version, write
 
 from harness.broker import Broker, Target
 from harness.cases import LIMIT_S, until
-from harness.report import Report, Skipped
+from harness.report import Report, Unavailable
 from harness.web import Site
 
 IS_FULL = "--full" in sys.argv
@@ -143,7 +143,7 @@ def flood(work: Path, report: Report) -> None:
 def switched_off(work: Path, report: Report) -> None:
     """Start time and idle memory beside those of OTTLA_OLD_BIN, a program without the two services."""
     if "OTTLA_OLD_BIN" not in os.environ:
-        raise Skipped("OTTLA_OLD_BIN is not set")
+        raise Unavailable("OTTLA_OLD_BIN is not set")
     brokers = [Broker(Target("ottla", os.environ[f"OTTLA_{name}"]), work, name=name) for name in ("OLD_BIN", "BIN")]
     for name in ("OLD_BIN", "BIN"):
         # A program that was just copied lies in larger pages of the cache, and has an eighth more of itself resident.

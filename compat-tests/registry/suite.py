@@ -34,4 +34,7 @@ CASES: dict[str, Case] = {
 }
 
 if __name__ == "__main__":
+    # Only on request: it needs a kcat that was built with libserdes, which Debian's is not.
+    if "kcat" in sys.argv:
+        CASES["kcat"] = clients.kcat
     sys.exit(run_cases(CASES, measures.CASES))

@@ -21,7 +21,7 @@ from harness import load
 from harness.broker import Target
 from harness.cases import run_cases, until
 from harness.cluster import Cluster, ClusterTarget, Node
-from harness.report import Report, Skipped, log
+from harness.report import Report, Unavailable, log
 
 DEFAULTS = {"broker.heartbeat.interval.ms": "2000", "broker.session.timeout.ms": "9000",
             "replica.lag.time.max.ms": "30000"}
@@ -135,7 +135,7 @@ def start_in_vain(node: Node) -> None:
 def old_program() -> Target:
     """The program to compare with."""
     if "OTTLA_OLD_BIN" not in os.environ:
-        raise Skipped("OTTLA_OLD_BIN is not set")
+        raise Unavailable("OTTLA_OLD_BIN is not set")
     return Target("ottla", os.environ["OTTLA_OLD_BIN"])
 
 
@@ -153,7 +153,7 @@ def mixed(work: Path, _: Report) -> None:
 def pauses(work: Path, report: Report) -> None:
     """The longest time without an acknowledgement for any partition; and from a kill without a restart to fencing."""
     programs = {"new": Target.from_env()}
-    with suppress(Skipped):
+    with suppress(Unavailable):
         programs["old"] = old_program()
     for name, target in programs.items():
         seconds: dict[str, list[float]] = {}

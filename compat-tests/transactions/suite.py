@@ -17,10 +17,11 @@ from pathlib import Path
 
 from confluent_kafka import Consumer, KafkaError, KafkaException, Producer, TopicPartition
 
-from harness import load
+from harness import cases, load
 from harness.broker import exit_on_sigterm
 from harness.cluster import Cluster
 from harness.report import Report, log
+from harness.seed import SEED
 
 TOOL = Path(__file__).resolve().parent.parent / "kafka" / "tool"
 PARTITIONS = 3
@@ -136,6 +137,8 @@ def copy(cluster, chaos, options, target, is_group):
     copiers = [copier(cluster.bootstrap, number, "input", target, is_group) for number in range(PARTITIONS)]
     for worker in copiers:
         worker.start()
+    # On a slow machine, all kills would otherwise be over before the first transaction begins.
+    cases.until(f"records in {target}", lambda: has_begun(cluster, copiers, target))
     until, deadline = chaos.kills + options.rounds, time.monotonic() + LIMIT_S
     # A copier ends when its share is done, or empty, while a killed member may still hold a partition. So one more
     # runs at the end, alone.
@@ -159,6 +162,13 @@ def copy(cluster, chaos, options, target, is_group):
             twice = sum(count - 1 for count in Counter(after).values())
             raise AssertionError(f"{target}-{partition}: {len(before)} records became {len(after)}, {twice} of them "
                                  f"repeated; in order: {after == sorted(after, key=lambda record: int(record[1]))}")
+
+
+def has_begun(cluster, copiers, target):
+    """Whether a copier has written to the topic."""
+    for worker in copiers:
+        worker.restart_if_ended()
+    return any(end for _, end in load.watermarks(cluster.bootstrap, target, PARTITIONS))
 
 
 def count_words(cluster, chaos, options):
@@ -204,7 +214,7 @@ def main():
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--rounds", type=int, default=8, help="how many processes are killed in each part")
     parser.add_argument("--records", type=int, default=20000, help="records per partition")
-    parser.add_argument("--seed", type=int, default=1, help="decides who is killed, and when")
+    parser.add_argument("--seed", type=int, default=SEED, help="decides who is killed, and when")
     parser.add_argument("--only", default="", help="names of parts, separated by commas")
     options = parser.parse_args()
     exit_on_sigterm()

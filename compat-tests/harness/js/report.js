@@ -7,8 +7,8 @@ const LIMIT_MS = 60_000
 
 let failed = 0
 
-// What a check throws that does not apply to this client; carries the reason.
-class Skipped extends Error {}
+// What a check throws that could not run on this machine; carries the reason.
+class Unavailable extends Error {}
 
 // Runs one check. A failure is reported and does not stop the checks that follow.
 async function check(name, body) {
@@ -17,8 +17,8 @@ async function check(name, body) {
     await body()
     console.log(`check ${name} ok ${((Date.now() - began) / 1000).toFixed(1)} s`)
   } catch (error) {
-    if (error instanceof Skipped) {
-      console.log(`check ${name} skipped ${error.message}`)
+    if (error instanceof Unavailable) {
+      console.log(`check ${name} unavailable ${error.message}`)
       return
     }
     failed++
@@ -55,4 +55,4 @@ function within(what, promise, limitMs = LIMIT_MS) {
 
 const exitCode = () => (failed ? 1 : 0)
 
-module.exports = { LIMIT_MS, Skipped, check, control, exitCode, within }
+module.exports = { LIMIT_MS, Unavailable, check, control, exitCode, within }

@@ -1,0 +1,59 @@
+"""Ways to prepare a suite that rows of catalog.py share: a pytest folder, and the binaries of earlier releases."""
+
+import os
+import subprocess
+import sys
+from argparse import Namespace
+from dataclasses import replace
+from pathlib import Path
+
+from harness import toolchain
+from harness.report import Unavailable
+from runner.suite import Prepare, Program
+
+TESTS = Path(__file__).resolve().parent.parent
+# The commit that is built if the variable names no binary.
+RELEASES = {"OTTLA_OLD_BIN": "1c1c712", "OTTLA_PREVIOUS_BIN": "928d2afa"}
+
+
+def pytest_folder(name: str) -> Prepare:
+    """Runs pytest on compat-tests/NAME, with that folder's requirements.txt if it has one."""
+    def prepare(options: Namespace) -> list[Program]:
+        owner = name if (TESTS / name / "requirements.txt").exists() else "runner"
+        python = toolchain.python_with(owner, TESTS / owner / "requirements.txt")
+        return [Program(name, pytest_command(TESTS / name, options.cases, python), limit_s=3600)]
+
+    return prepare
+
+
+def pytest_command(folder: Path, cases: str | None, python: str | Path = sys.executable) -> list[str | Path]:
+    """The command that runs the tests in `folder` whose names contain one of the words of `cases`, or all."""
+    return [python, "-m", "pytest", "-p", "runner.pytest_plugin", "-p", "no:cacheprovider", "--quiet", "--tb=short",
+            "--basetemp=cases", f"--rootdir={folder}", f"--cases={cases or ''}", folder]
+
+
+def with_releases(prepare: Prepare, variables: str = "OTTLA_OLD_BIN", cases: str = "", full: bool = False) -> Prepare:
+    """Also sets `variables`. If only some `cases` need them, only when those run; `full` if they need `--full`."""
+    def prepare_both(options: Namespace) -> list[Program]:
+        programs = prepare(options)
+        if cases and options.cases:
+            is_needed = bool(set(cases.split()) & set(options.cases.split()))
+        else:
+            is_needed = options.full or not full
+        if not is_needed or options.against != "ottla":
+            return programs
+        binaries = {variable: release_binary(variable) for variable in variables.split()}
+        return [replace(program, env={**program.env, **binaries}) for program in programs]
+
+    return prepare_both
+
+
+def release_binary(variable: str) -> str:
+    """The binary that the variable names, or else that of its release, which is built once."""
+    if given := os.environ.get(variable):
+        return os.path.abspath(given)
+    built = subprocess.run([TESTS.parent / "scripts" / "build-commit", RELEASES[variable]], stdout=subprocess.PIPE,
+                           text=True, check=False)
+    if built.returncode != 0:
+        raise Unavailable(f"scripts/build-commit {RELEASES[variable]} failed; set {variable} to use an existing binary")
+    return built.stdout.strip()

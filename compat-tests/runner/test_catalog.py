@@ -1,0 +1,36 @@
+"""The catalog maps every crate and every suite."""
+
+import re
+from pathlib import Path
+
+from catalog import SUITES
+
+ROOT = Path(__file__).resolve().parents[2]
+# Only Cargo's tests, scripts/fuzz or scripts/bench use these.
+WITHOUT_A_SUITE = {"src/tidy", "src/testing", "compat-tests/wire", "compat-tests/operator", "compat-tests/simulation",
+                   "compat-tests/fuzz", "compat-tests/bench"}
+
+
+def covering(path: str) -> set[str]:
+    return {suite.name for suite in SUITES if suite.is_affected_by(path)}
+
+
+def test_every_crate_and_test_folder_has_a_suite() -> None:
+    folders = {f"{parent}/{path.name}" for parent in ("src", "compat-tests") for path in (ROOT / parent).iterdir()
+               if path.is_dir() and path.name[0] not in "._"}
+    assert {folder for folder in folders if not covering(f"{folder}/any-file")} == WITHOUT_A_SUITE
+
+
+def test_every_suite_covers_existing_paths() -> None:
+    assert [suite.name for suite in SUITES if not suite.covers] == []
+    assert [path for suite in SUITES for path in suite.covers.split() if not (ROOT / path).exists()] == []
+
+
+def test_paths_match_by_whole_components() -> None:
+    assert covering("compat-tests/image-run/suite.py") == {"image-run"}
+    assert "balancing" in covering("src/metadata") - covering("src/metadata/lib.rs")
+
+
+def test_one_version_of_confluent_kafka() -> None:
+    files = [*ROOT.glob("compat-tests/*/requirements.txt"), *ROOT.glob("scripts/**/requirements.txt")]
+    assert len({it for file in files for it in re.findall(r"confluent-kafka.*==(.*)", file.read_text())}) == 1

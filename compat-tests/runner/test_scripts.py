@@ -1,0 +1,91 @@
+"""scripts/test and scripts/build-commit, in a small repository in which builds, checks and installations are stubs."""
+
+import os
+import re
+import shutil
+import subprocess
+from pathlib import Path
+
+import pytest
+
+SCRIPTS = Path(__file__).resolve().parents[2] / "scripts"
+STUBS = """
+need_build_tools() { :; }
+need_client_tools() { :; }
+need_suite_tools() { say "installs $*"; }
+cargo() {
+  say "cargo $* seed=${OTTLA_SEED:-} rocksdb=${ROCKSDB_LIB_DIR:-}"
+  [[ $* != *--list ]] || echo "cluster_seeds_hold: test"
+  mkdir -p "$CARGO_TARGET_DIR/release"
+  cp source "$CARGO_TARGET_DIR/release/ottla"
+}
+"""
+FILES = {
+    "scripts/check": '#!/usr/bin/env bash\nsource scripts/lib.sh\n'
+                     'say "scripts/check $* seeds=$OTTLA_TEST_SEED,$OTTLA_SAMPLE_SEED,$PROPTEST_RNG_SEED"\n'
+                     'eval "$IN_CHECK"\n',
+    "scripts/lint": "#!/bin/sh\n",
+    "compat-tests/run.py": "import sys\nprint('chromium' if '--list-tools' in sys.argv else ' '.join(sys.argv))\n",
+    "Cargo.lock": 'name = "librocksdb-sys"\nversion = "1+2"\n',
+    "source": "committed",
+}
+
+
+@pytest.fixture
+def clone(tmp_path: Path) -> Path:
+    clone = tmp_path / "clone"
+    for name, text in {**FILES, "scripts/lib.sh": (SCRIPTS / "lib.sh").read_text() + STUBS}.items():
+        (clone / name).parent.mkdir(parents=True, exist_ok=True)
+        (clone / name).write_text(text)
+        (clone / name).chmod(0o755)
+    for name in ("test", "build-commit"):
+        shutil.copy(SCRIPTS / name, clone / "scripts")
+    shell(clone, "git init -b main && git add . && git -c user.name=t -c user.email=t@localhost commit -m first")
+    return clone
+
+
+def shell(clone: Path, command: str, code: int = 0) -> str:
+    env = {"PATH": os.environ["PATH"], "HOME": str(clone.parent)}
+    done = subprocess.run(command, shell=True, cwd=clone, env=env, stdout=subprocess.PIPE, stderr=subprocess.STDOUT,
+                          text=True, check=False)
+    assert done.returncode == code, done.stdout
+    return done.stdout
+
+
+def test_plain_run_has_fixed_seeds_and_no_heavy_tools(clone: Path) -> None:
+    output = shell(clone, "scripts/test")
+    assert "seeds=,," in output and "--short" in output and "installs" not in output
+    assert output.endswith("all passed\n")
+
+
+@pytest.mark.parametrize(("option", "code"), [("--quick", 0), ("--all", 1), ("--full", 1)])
+def test_incomplete_run_never_says_all_passed(clone: Path, option: str, code: int) -> None:
+    output = shell(clone, f"IN_CHECK='could_not_run go vet' scripts/test {option}", code)
+    assert "could not run:\n  go vet" in output and "all passed" not in output
+
+
+def test_all_draws_a_seed_and_replays_it(clone: Path) -> None:
+    seed, other = (re.findall(r"--seed (\d+)\n$", shell(clone, "IN_CHECK=false scripts/test --all", 1))[0]
+                   for _ in range(2))
+    assert seed != other
+    output = shell(clone, f"scripts/test --all --seed {seed}")
+    assert f"scripts/check --all seeds={seed},{seed},{seed}" in output and f"cluster_seeds_hold seed={seed}" in output
+    assert "installs chromium" in output and "--short" not in output
+
+
+def test_changed_selects_by_path(clone: Path) -> None:
+    assert "nothing differs" in shell(clone, "scripts/test --changed", 1)
+    output = shell(clone, "echo edited >source && touch new && scripts/test --changed")
+    assert "scripts/check --changed" in output and f"--for {clone}/source --for {clone}/new" in output
+
+
+def test_commit_is_built_once_and_separately(clone: Path) -> None:
+    release = clone.parent / ".cache/ottla/target/release"
+    rocksdb = release / "build/librocksdb-sys-0/out"
+    rocksdb.mkdir(parents=True)
+    (rocksdb / "librocksdb.a").touch()
+    rocksdb.with_name("output").write_text("cargo:cargo_manifest_dir=/crates/librocksdb-sys-1+2\n")
+    assert f"rocksdb={rocksdb}" in shell(clone, "echo edited >source && scripts/build-commit HEAD")
+    assert Path(shell(clone, "scripts/build-commit HEAD").strip()).read_text() == "committed"
+    assert not (release / "ottla").exists()
+    assert "has no commit" in shell(clone, "scripts/build-commit 1234567", 1)
