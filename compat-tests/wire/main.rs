@@ -51,6 +51,8 @@ mod operator;
 mod order;
 mod produce_rules;
 mod producers;
+#[path = "../public-api/library.rs"]
+mod public_api;
 mod quirks;
 mod quotas;
 mod replicas;

@@ -2,6 +2,9 @@
 //!
 //! Invariant: a [`Context`] is cheap to clone, so that a later reply can take along what it needs.
 
+#[path = "../legacy/api.rs"]
+mod legacy;
+
 use std::future::Future;
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -93,6 +96,7 @@ pub struct Services {
     pub telemetry: Arc<Telemetry>,
     pub loggers: Loggers,
     pub api_stats: ApiStats,
+    legacy: legacy::ServicesSlot,
 }
 
 /// The parts that exist before the API.
@@ -155,6 +159,7 @@ impl Services {
             partitions: handles.partitions,
             groups: handles.groups,
             connector: handles.connector,
+            legacy: OnceLock::new(),
         }
     }
 
@@ -270,11 +275,6 @@ impl Context {
     /// the new controller has to be asked.
     pub fn take_not_controller(&self) -> bool {
         self.not_controller.as_ref().is_some_and(|not_controller| not_controller.swap(false, Ordering::Relaxed))
-    }
-
-    #[doc(hidden)]
-    pub fn take_not_taken(&self) -> bool {
-        self.take_not_controller()
     }
 
     /// The log of this request's changes.

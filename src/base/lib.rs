@@ -8,6 +8,8 @@ pub mod env;
 pub mod error;
 pub mod formats;
 pub mod ids;
+#[path = "../legacy/base.rs"]
+pub mod legacy;
 pub mod memory;
 pub mod meta_store;
 pub mod phrases;

@@ -24,7 +24,7 @@ const CHARACTERS_MAX: usize = 2000;
 const ABANDONED_CHANGES_MAX: usize = 1024;
 
 /// Logs the changes of one request.
-#[derive(Clone)]
+#[derive(Clone, Default)]
 pub struct AdminLog {
     /// `None`: the request changes nothing, or another node logs it.
     client: Option<(Arc<Principal>, IpAddr)>,

@@ -7,8 +7,6 @@ pub mod acl_authorizer;
 pub mod admin_log;
 pub mod audit_limit;
 pub mod authorizer;
-#[doc(hidden)]
-pub mod broker_peers;
 pub mod config_operation;
 pub mod deadlines;
 pub mod endpoints;
@@ -20,6 +18,8 @@ pub mod image_routes;
 pub mod internal_topics;
 pub mod journal;
 pub mod leader_offsets;
+#[path = "../legacy/broker.rs"]
+pub mod legacy;
 pub mod loggers;
 pub mod logins;
 pub mod offset_lookups;

@@ -10,6 +10,8 @@ mod controller;
 mod controller_connections;
 pub mod gate;
 mod inquiry;
+#[path = "../legacy/metadata.rs"]
+mod legacy;
 pub mod local_gate;
 mod mirror_notes;
 mod node;

@@ -15,6 +15,8 @@ mod disk_watch;
 mod fetch;
 mod fetcher;
 mod isr_changes;
+#[path = "../legacy/partitions.rs"]
+mod legacy;
 mod log_dir_contents;
 mod log_dirs;
 mod memory_use;
@@ -64,8 +66,6 @@ pub use partition::reading::{Divergence, Isolation, LogOffsets, OffsetReader, Re
 pub use partition::tiered::TierFigures;
 pub use partition::uploading::UploadRange;
 pub use reconciler::{PartitionEvent, Reconciler};
-#[doc(hidden)]
-pub use registration::DirRegistration as DirLife;
 pub use registration::DirRegistration;
 pub use registry::Partitions;
 pub use replicas::IsrProposal;
@@ -74,6 +74,4 @@ pub use retention_sweep::RetentionSweep;
 pub use topic_keys::TopicKeys;
 pub use traffic::{TrafficCounts, TrafficPeriod};
 pub use upkeep::StorageUpkeep;
-#[doc(hidden)]
-pub use upkeep::StorageUpkeep as Arranger;
 pub use waiters::{FetchWait, FetchWaits};

@@ -104,22 +104,6 @@ impl LogDirs {
     }
 }
 
-/// Earlier names, kept for users of the library.
-#[doc(hidden)]
-impl LogDirs {
-    pub fn remembered_life(&self) -> Option<LastRegistration> {
-        self.last_registration()
-    }
-
-    pub fn lives(&self) -> Vec<DirRegistration> {
-        self.registrations()
-    }
-
-    pub async fn begin_life(&self, registration: LastRegistration) {
-        self.put_pending_registration(registration).await;
-    }
-}
-
 /// Logs a failed write, without which the next start does not trust this run. The engine has logged the reason.
 fn report(directory: &DataDir, outcome: Result<(), StorageFailure>) {
     if let Err(failure) = outcome {

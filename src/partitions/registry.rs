@@ -3,7 +3,6 @@
 //! Invariant: only the reconciler adds and removes partitions.
 
 use std::collections::BTreeMap;
-use std::path::Path;
 use std::sync::Arc;
 
 use parking_lot::RwLock;
@@ -15,7 +14,7 @@ use super::partition::Partition;
 use super::replication::ReplicationContext;
 use super::traffic::{TrafficCounts, TrafficPeriod};
 use ottla_base::error::ErrorCode;
-use ottla_base::ids::{BrokerId, KafkaUuid, Offset, PartitionIndex, TopicId, TopicIdPartition};
+use ottla_base::ids::{BrokerId, Offset, PartitionIndex, TopicId, TopicIdPartition};
 use ottla_metadata::Topic;
 use ottla_storage::dirs::DataDir;
 
@@ -129,32 +128,13 @@ impl Partitions {
     }
 }
 
-/// Earlier names of methods of [`LogDirs`].
-#[doc(hidden)]
-impl Partitions {
-    pub fn directories(&self) -> impl Iterator<Item = (KafkaUuid, &Path)> {
-        self.log_dirs().paths()
-    }
-
-    pub fn offline_directories(&self) -> (usize, usize) {
-        self.log_dirs().offline()
-    }
-
-    pub fn failed_directories(&self) -> Vec<KafkaUuid> {
-        self.log_dirs().failed()
-    }
-
-    pub fn full_directories(&self) -> Vec<&Path> {
-        self.log_dirs().full()
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use futures_util::FutureExt;
 
     use super::*;
     use crate::test_cluster::{ID, TestCluster, data_dir};
+    use ottla_base::ids::KafkaUuid;
     use ottla_storage::engine::{MemoryDisk, Write};
     use ottla_storage::keys::{self, Family};
 

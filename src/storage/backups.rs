@@ -110,11 +110,16 @@ pub fn prepare(folder: &Path) -> io::Result<()> {
 
 /// Denies other users access to everything below `folder` and syncs it. Returns each file's path and size, sorted.
 pub fn close_and_sync(folder: &Path) -> io::Result<Vec<(PathBuf, u64)>> {
+    sync_files(folder, close)
+}
+
+/// Calls `visit` for everything below `folder` and then syncs it. Returns each file's path and size, sorted.
+pub(crate) fn sync_files(folder: &Path, visit: fn(&Path) -> io::Result<()>) -> io::Result<Vec<(PathBuf, u64)>> {
     let mut files = Vec::new();
     for path in entries(folder)? {
-        close(&path)?;
+        visit(&path)?;
         if path.is_dir() {
-            files.extend(close_and_sync(&path)?);
+            files.extend(sync_files(&path, visit)?);
         } else {
             let file = File::open(&path)?;
             file.sync_all()?;

@@ -239,9 +239,6 @@ fn space_of(path: &Path) -> Option<Space> {
     Some(Space { total_bytes, usable_bytes })
 }
 
-#[doc(hidden)]
-pub use self::LastRegistration as BrokerLife;
-
 /// The broker's last registration with the controller, as a data directory stores it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct LastRegistration {

@@ -25,10 +25,11 @@ pub mod epochs;
 pub mod findings;
 pub mod key_offsets;
 pub mod keys;
+#[path = "../legacy/storage.rs"]
+pub mod legacy;
 pub mod log;
 pub mod log_keys;
 pub mod meta_store;
-mod old_names;
 pub mod producers;
 pub mod reserve;
 pub mod retention;

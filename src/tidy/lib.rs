@@ -4,6 +4,8 @@
 //! complaints, with one test on the tree and one on a file that breaks the rule.
 
 #[cfg(test)]
+mod adapters;
+#[cfg(test)]
 mod crates;
 #[cfg(test)]
 mod cycles;

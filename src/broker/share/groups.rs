@@ -87,12 +87,12 @@ impl ShareGroups {
     }
 
     /// The time as share partitions count it.
-    pub(super) fn now_ms(&self) -> u64 {
+    pub(crate) fn elapsed_ms(&self) -> u64 {
         self.env.now().duration_since(self.born).as_millis() as u64
     }
 
     /// The moment of a time that share partitions count.
-    pub(super) fn instant(&self, at_ms: u64) -> Instant {
+    pub(crate) fn instant_at(&self, at_ms: u64) -> Instant {
         self.born + Duration::from_millis(at_ms)
     }
 
@@ -112,7 +112,7 @@ impl ShareGroups {
     }
 
     /// Counts acknowledged records for the metrics.
-    fn count(&self, acknowledgements: &[Acknowledgement]) {
+    pub(crate) fn count_acknowledged(&self, acknowledgements: &[Acknowledgement]) {
         for Acknowledgement { first, last, says } in acknowledgements {
             self.acknowledged[*says as usize].fetch_add((last - first + 1) as u64, Ordering::Relaxed);
         }
@@ -124,7 +124,7 @@ impl ShareGroups {
     }
 
     /// Removes a share partition that is closed.
-    pub(super) fn forget(&self, closed: &Arc<HostedSharePartition>) {
+    pub(crate) fn remove_closed(&self, closed: &Arc<HostedSharePartition>) {
         let mut hosted = self.hosted.lock();
         if hosted.get(&closed.key).is_some_and(|known| Arc::ptr_eq(known, closed)) {
             hosted.remove(&closed.key);
@@ -216,7 +216,7 @@ impl ShareGroups {
             self.partitions.hosted(id)?.offsets()?;
             return Err(ErrorCode::UnknownTopicOrPartition);
         };
-        self.count(acknowledgements);
+        self.count_acknowledged(acknowledgements);
         let written = hosted.acknowledge(self, &member.id, acknowledgements)?;
         Ok(Box::pin(async move {
             match written {
@@ -240,7 +240,7 @@ impl ShareGroups {
     }
 
     /// Frees the records of a member whose session is over, and closes the share partitions of a group without members.
-    fn leave(self: &Arc<Self>, member: &ShareMemberId) {
+    pub(crate) fn leave(self: &Arc<Self>, member: &ShareMemberId) {
         let is_last = !self.sessions.lock().has_group(&member.group);
         for hosted in self.of_group(&member.group) {
             hosted.release(self, &member.id);

@@ -163,7 +163,7 @@ impl HostedSharePartition {
 
     /// Gives records that were read to a member.
     pub fn acquire(self: &Arc<Self>, groups: &Arc<ShareGroups>, asked: &AcquireRequest<'_>) -> Acquired {
-        let now_ms = groups.now_ms();
+        let now_ms = groups.elapsed_ms();
         let acquired = {
             let mut state = self.state.lock();
             let limits = state.limits;
@@ -183,7 +183,7 @@ impl HostedSharePartition {
         member: &str,
         acknowledgements: &[Acknowledgement],
     ) -> Result<Option<oneshot::Receiver<Written>>, ErrorCode> {
-        let now_ms = groups.now_ms();
+        let now_ms = groups.elapsed_ms();
         let written = {
             let mut state = self.state.lock();
             let limits = state.limits;
@@ -237,7 +237,7 @@ impl HostedSharePartition {
             }
             state.close(ErrorCode::NotLeaderOrFollower);
         }
-        groups.forget(self);
+        groups.remove_closed(self);
     }
 
     /// Writes what has changed, unless a write is under way, which is followed by the next.
@@ -271,7 +271,7 @@ impl HostedSharePartition {
 
     /// Answers the acknowledgements that were written. Returns what is to be written next.
     fn written(&self, groups: &ShareGroups, outcome: Written) -> Option<WriteShareState> {
-        let now_ms = groups.now_ms();
+        let now_ms = groups.elapsed_ms();
         {
             let mut state = self.state.lock();
             let limits = state.limits;
@@ -337,8 +337,8 @@ impl HostedSharePartition {
         let (hosted, of_task) = (Arc::clone(self), Arc::clone(groups));
         groups.env.spawn(async move {
             while let Some(deadline_ms) = hosted.next_deadline_ms() {
-                of_task.env.sleep_until(of_task.instant(deadline_ms)).await;
-                let now_ms = of_task.now_ms();
+                of_task.env.sleep_until(of_task.instant_at(deadline_ms)).await;
+                let now_ms = of_task.elapsed_ms();
                 hosted.free(&of_task, |records, limits| records.expire(limits, now_ms));
             }
         });

@@ -26,7 +26,7 @@ mod pruning;
 mod sessions;
 
 pub use fetch::{ShareFetch, ShareTarget, SharedReads};
-pub use groups::{ShareConnection, ShareGroups};
+pub use groups::{ShareConnection, ShareGroups, ShareSettings};
 pub use hosted::HostedSharePartition;
 pub use offsets::{ShareOffsets, SharePartitionProgress};
 pub use persister::{ByTopic, SharePersister, ShareStateCall};

@@ -141,7 +141,10 @@ impl ShareOffsets {
 
     /// Has the share coordinators initialise share partitions, and tells the coordinator of the group the outcome for
     /// each of them.
-    async fn initialize(&self, initialization: ShareInitialization) -> Vec<(TopicIdPartition, Result<(), ErrorCode>)> {
+    pub(crate) async fn initialize(
+        &self,
+        initialization: ShareInitialization,
+    ) -> Vec<(TopicIdPartition, Result<(), ErrorCode>)> {
         let ShareInitialization { group, state_epoch, partitions } = initialization;
         let state = |(id, start)| InitializeShareState { key: SharePartitionKey::new(&group, id), state_epoch, start };
         let ids: Vec<_> = partitions.keys().copied().collect();

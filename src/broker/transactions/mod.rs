@@ -10,6 +10,8 @@
 //! received is sent again, or its failure is told to a client that repeats it.
 
 mod completion;
+#[path = "../../legacy/transactions.rs"]
+pub(crate) mod legacy;
 mod markers;
 mod membership;
 
@@ -54,7 +56,8 @@ pub struct TransactionManager {
     /// Partitions that a coordinator did not confirm, for metrics.
     pub failed_verifications: AtomicU64,
     /// The tasks that complete transactions, by partition of `__transaction_state`.
-    completing: Mutex<BTreeMap<PartitionIndex, AbortHandle>>,
+    pub completing: Mutex<BTreeMap<PartitionIndex, AbortHandle>>,
+    legacy: legacy::TransactionManagerSlot,
 }
 
 impl TransactionManager {
@@ -73,6 +76,7 @@ impl TransactionManager {
             leaders: handles.client(CLIENT_ID),
             failed_verifications: AtomicU64::new(0),
             completing: Mutex::default(),
+            legacy: handles.into(),
         }
     }
 

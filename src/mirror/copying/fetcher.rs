@@ -64,7 +64,7 @@ impl SourceFetcher<'_> {
     /// The partitions of the next fetch.
     async fn ready<'i>(&mut self, items: &'i [CopyItem]) -> Vec<AskedPartition<'i>> {
         let (link, began) = (&self.shared.link, self.shared.link.env().now());
-        if !link.parts.partitions.full_directories().is_empty() {
+        if !link.parts.partitions.log_dirs().full().is_empty() {
             items.iter().for_each(|item| item.progress.lock().error = Some("a disk of this broker is full".into()));
             return Vec::new();
         }

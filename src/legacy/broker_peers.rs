@@ -10,6 +10,7 @@ use ottla_metadata::ClusterImage;
 use ottla_peer::{Connector, Peer};
 
 /// Connections to other brokers, opened when they are needed first.
+#[deprecated(note = "use `KafkaClient`")]
 pub struct BrokerPeers {
     client_id: &'static str,
     transport: OnceLock<NetworkTransport>,
@@ -17,11 +18,13 @@ pub struct BrokerPeers {
 
 impl BrokerPeers {
     /// No connections yet. `client_id` names their purpose in the logs of the other brokers.
+    #[deprecated(note = "use `KafkaClient`")]
     pub fn new(client_id: &'static str) -> BrokerPeers {
         BrokerPeers { client_id, transport: OnceLock::new() }
     }
 
     /// The connection to a broker; `None` if it has no address on `listener`.
+    #[deprecated(note = "use `KafkaClient`")]
     pub fn to(&self, connector: &Connector, image: &ClusterImage, listener: &str, broker: BrokerId) -> Option<Peer> {
         let transport = self.transport.get_or_init(|| NetworkTransport::new(connector.clone(), self.client_id));
         Some(transport.connection(&address_of(image, listener, broker)?))
