@@ -137,6 +137,11 @@ SUITES = [
     Suite("feature-gate", "versions, finalizing, and replica placement by broker capabilities",
           pytest_folder("feature-gate"), covers="src/image src/metadata src/api compat-tests/harness",
           plain=True),
+    Suite("public-api", "flags, settings, metrics, routes, JSON fields and the packages' APIs against their list",
+          pytest_folder("public-api"),
+          covers="src/exports src/legacy src/build.rs src/cli src/config src/metrics src/facts src/client src/tools "
+                 "src/http src/registry src/rest src/console src/dev scripts docker",
+          plain=True),
     Suite("upgrade", "rolling upgrades from 1c1c712 and 928d2afa under load, with every gated feature; rollback",
           with_releases(pytest_folder("upgrade"), "OTTLA_OLD_BIN OTTLA_PREVIOUS_BIN"),
           covers="src/image src/metadata src/peer compat-tests/harness scripts/build-commit"),
