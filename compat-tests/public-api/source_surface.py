@@ -31,7 +31,7 @@ def declared(root: Path) -> Iterator[str]:
 
 def _production(src: Path, pattern: str) -> str:
     """The Rust code of the matching files, without tests, build scripts and comments."""
-    files = [it for it in src.glob(pattern) if not re.search(r"test|/build\.rs", str(it.relative_to(src)))]
+    files = [it for it in src.glob(pattern) if not re.search(r"test|\bbuild\.rs", str(it.relative_to(src)))]
     code = "\n".join(re.split(r"#\[cfg\(test\)\]\n.*mod \w+ \{", file.read_text())[0] for file in files)
     return re.sub(r"(?m)^ *//.*", "", code)
 

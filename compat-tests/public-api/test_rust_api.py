@@ -40,7 +40,7 @@ def run(folder: Path, old: str, new: str, *arguments: str) -> subprocess.Complet
     (folder / "inner").mkdir()
     for name, text in FILES.items():
         (folder / name).write_text(text.replace(old, new))
-    cargo = ["cargo", "check", "--quiet", "--offline", "--workspace", "--message-format=json"]
+    cargo = ["cargo", "clippy", "--quiet", "--offline", "--workspace", "--all-targets", "--message-format=json"]
     messages = subprocess.check_output(cargo, cwd=folder, env=os.environ | {"CARGO_TARGET_DIR": "target"}, text=True)
     command = [sys.executable, "-B", str(Path(__file__).with_name("rust_api.py")), *arguments]
     return subprocess.run(command, cwd=folder, input=messages, capture_output=True, text=True)
