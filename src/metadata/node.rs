@@ -140,81 +140,78 @@ impl Metadata {
         Ok(Metadata { env, connector, published, role, ended, registration, cluster_id, connections, last_heartbeat })
     }
 
+    /// Boxed, so that openraft and the controller are compiled only in this crate.
     fn start_controller(
         env: &Env,
         options: MetadataOptions,
         registration: Arc<Registration>,
     ) -> BoxFuture<'_, Result<Metadata, StartError>> {
-        Box::pin(async move {
-            let MetadataOptions { node, directory, snapshot_log_bytes, .. } = options;
-            let store = options.store.clone();
-            let read = move || Ok::<_, std::io::Error>((read_bootstrap(&*store)?, read_first_voters(&*store)?));
-            let (formatted, first_voters) = env.blocking(read).await?;
-            let quorum_options = QuorumOptions {
-                store: options.store,
-                node,
-                directory,
-                cluster_id: options.cluster_id.as_ref().map(ClusterId::uuid).unwrap_or_default(),
-                initial_voters: options.quorum.initial_voters(node, formatted.is_some(), first_voters)?,
-                member: options.quorum.member(),
-                auto_join: options.quorum.auto_join,
-                seeds: options.quorum.seeds(),
-                timing: options.quorum.timing,
-                snapshot_log_bytes,
-            };
-            let listener = options.quorum.endpoints.first().map(|endpoint| endpoint.listener.clone());
-            let is_dynamic = options.quorum.has_dynamic_voters();
-            let connector = Connector::new(env, &options.security);
-            let quorum = RaftNode::start(&connector, quorum_options).await?;
-            let known = quorum.image().cluster_id.clone();
-            let wanted = options.cluster_id.unwrap_or_else(|| known.clone());
-            if !known.is_none() && wanted != known {
-                quorum.shutdown().await;
-                return Err(StartError::Identity(format!("it is of cluster {known}, this is cluster {wanted}")));
-            }
-            let cluster_id = if wanted.is_none() { env.random_uuid().into() } else { wanted };
-            // Not that of the broker, which the next process may use again.
-            let identity = ActiveController { node, directory, incarnation: env.random_uuid() };
-            let mut features = options.bootstrap_features;
-            // Voters that are a setting are those of version 0.
-            features.retain(|(name, _)| is_dynamic || name != KRAFT_VERSION);
-            let bootstrap = bootstrap(cluster_id.clone(), formatted, features, options.bootstrap_settings);
-            let settings = Arc::new(options.rules.controller.clone());
-            let (controller, requests) = Controller::new(env, quorum.clone(), options.rules, identity, bootstrap);
-            let ended = supervise(env, controller);
-            let (published, sessions) = (quorum.published().clone(), Sessions::default());
-            let tasks = ControllerTasks {
-                connector: connector.clone(),
-                requests,
-                published: published.clone(),
-                sessions,
-                settings,
-                balancer: Arc::default(),
-            };
-            if quorum.is_only_voter()
-                && let Err(why) = active(&tasks, ended.clone()).await
-            {
-                quorum.shutdown().await;
-                return Err(StartError::Quorum(why));
-            }
-            env.spawn(tasks.clone().run_periodic_tasks());
-            env.spawn(balancing::task::run(tasks.clone()));
-            env.spawn(tasks.clone().probe_suspect_brokers());
-            env.spawn(voter_levels::poll(tasks.clone(), quorum.clone()));
-            let role = NodeRole::Controller { quorum, tasks, listener };
-            let (env, connections, last_heartbeat) = (env.clone(), Arc::default(), Arc::default());
-            Ok(Metadata {
-                env,
-                connector,
-                published,
-                role,
-                ended,
-                registration,
-                cluster_id,
-                connections,
-                last_heartbeat,
-            })
-        })
+        Box::pin(Metadata::join_quorum(env, options, registration))
+    }
+
+    async fn join_quorum(
+        env: &Env,
+        options: MetadataOptions,
+        registration: Arc<Registration>,
+    ) -> Result<Metadata, StartError> {
+        let MetadataOptions { node, directory, snapshot_log_bytes, .. } = options;
+        let store = options.store.clone();
+        let read = move || Ok::<_, std::io::Error>((read_bootstrap(&*store)?, read_first_voters(&*store)?));
+        let (formatted, first_voters) = env.blocking(read).await?;
+        let quorum_options = QuorumOptions {
+            store: options.store,
+            node,
+            directory,
+            cluster_id: options.cluster_id.as_ref().map(ClusterId::uuid).unwrap_or_default(),
+            initial_voters: options.quorum.initial_voters(node, formatted.is_some(), first_voters)?,
+            member: options.quorum.member(),
+            auto_join: options.quorum.auto_join,
+            seeds: options.quorum.seeds(),
+            timing: options.quorum.timing,
+            snapshot_log_bytes,
+        };
+        let listener = options.quorum.endpoints.first().map(|endpoint| endpoint.listener.clone());
+        let is_dynamic = options.quorum.has_dynamic_voters();
+        let connector = Connector::new(env, &options.security);
+        let quorum = RaftNode::start(&connector, quorum_options).await?;
+        let known = quorum.image().cluster_id.clone();
+        let wanted = options.cluster_id.unwrap_or_else(|| known.clone());
+        if !known.is_none() && wanted != known {
+            quorum.shutdown().await;
+            return Err(StartError::Identity(format!("it is of cluster {known}, this is cluster {wanted}")));
+        }
+        let cluster_id = if wanted.is_none() { env.random_uuid().into() } else { wanted };
+        // Not that of the broker, which the next process may use again.
+        let identity = ActiveController { node, directory, incarnation: env.random_uuid() };
+        let mut features = options.bootstrap_features;
+        // Voters that are a setting are those of version 0.
+        features.retain(|(name, _)| is_dynamic || name != KRAFT_VERSION);
+        let bootstrap = bootstrap(cluster_id.clone(), formatted, features, options.bootstrap_settings);
+        let settings = Arc::new(options.rules.controller.clone());
+        let (controller, requests) = Controller::new(env, quorum.clone(), options.rules, identity, bootstrap);
+        let ended = supervise(env, controller);
+        let (published, sessions) = (quorum.published().clone(), Sessions::default());
+        let tasks = ControllerTasks {
+            connector: connector.clone(),
+            requests,
+            published: published.clone(),
+            sessions,
+            settings,
+            balancer: Arc::default(),
+        };
+        if quorum.is_only_voter()
+            && let Err(why) = active(&tasks, ended.clone()).await
+        {
+            quorum.shutdown().await;
+            return Err(StartError::Quorum(why));
+        }
+        env.spawn(tasks.clone().run_periodic_tasks());
+        env.spawn(balancing::task::run(tasks.clone()));
+        env.spawn(tasks.clone().probe_suspect_brokers());
+        env.spawn(voter_levels::poll(tasks.clone(), quorum.clone()));
+        let role = NodeRole::Controller { quorum, tasks, listener };
+        let (env, connections, last_heartbeat) = (env.clone(), Arc::default(), Arc::default());
+        Ok(Metadata { env, connector, published, role, ended, registration, cluster_id, connections, last_heartbeat })
     }
 
     /// What this broker says of itself when it registers.

@@ -83,6 +83,9 @@ pub struct Connector {
     security: Arc<OutgoingSecurity>,
 }
 
+/// A connection, and the lifetime of its SASL session if that is limited.
+type OpenedConnection = (Box<dyn Duplex>, Option<Duration>);
+
 impl Connector {
     /// Connects to listeners that have this security.
     pub fn new(env: &Env, security: &OutgoingSecurity) -> Connector {
@@ -120,7 +123,7 @@ impl Connector {
     }
 
     /// A new connection, and how long its login counts.
-    fn open_for<'a>(&'a self, address: &'a Address) -> BoxFuture<'a, io::Result<(Box<dyn Duplex>, Option<Duration>)>> {
+    fn open_for<'a>(&'a self, address: &'a Address) -> BoxFuture<'a, io::Result<OpenedConnection>> {
         Box::pin(async move {
             let mut stream = self.env.net().connect(&address.host, address.port).await?;
             if let Some(tls) = &self.security.tls {
@@ -283,7 +286,7 @@ impl PeerConnection {
         }
     }
 
-    async fn connect(&self, deadline: Instant) -> Result<(Box<dyn Duplex>, Option<Duration>), String> {
+    async fn connect(&self, deadline: Instant) -> Result<OpenedConnection, String> {
         let timeout = deadline.saturating_duration_since(self.connector.env.now());
         match self.connector.env.timeout(timeout, self.connector.open_for(&self.address)).await {
             None => Err("connection setup timed out".into()),
