@@ -1,19 +1,47 @@
-//! The build script of the `ottla` package: sets `OTTLA_COMMIT` to the commit that is being built.
+//! The build script of the `ottla` package: sets `OTTLA_COMMIT`, and chooses linker options that shrink the binary.
 //!
-//! A value in the environment takes precedence, for builds outside a Git checkout.
+//! An `OTTLA_COMMIT` in the environment takes precedence, for builds outside a Git checkout.
 
 #![allow(clippy::print_stdout, reason = "Cargo reads a build script's standard output")]
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::{env, fs};
 
 const COMMIT_DIGITS: usize = 8;
 
+/// Stores identical functions once, which needs lld; and packs relocations, which needs glibc 2.36.
+const LINKER_OPTIONS: [&str; 2] = ["-Wl,--icf=all", "-Wl,-z,pack-relative-relocs"];
+
 fn main() {
     println!("cargo::rerun-if-env-changed=OTTLA_COMMIT");
-    let given = std::env::var("OTTLA_COMMIT").ok().filter(|commit| !commit.is_empty());
+    let given = env::var("OTTLA_COMMIT").ok().filter(|commit| !commit.is_empty());
     let commit = given.or_else(checked_out_commit).unwrap_or_else(|| "unknown".to_owned());
     println!("cargo::rustc-env=OTTLA_COMMIT={}", commit.chars().take(COMMIT_DIGITS).collect::<String>());
+    if is_native_linux_build() {
+        for option in LINKER_OPTIONS.into_iter().filter(|option| links_and_runs(option) == Some(true)) {
+            println!("cargo::rustc-link-arg-bins={option}");
+        }
+    }
+}
+
+/// A build with another compiler or linker, such as a release for an older glibc, may not be meant for this machine.
+fn is_native_linux_build() -> bool {
+    println!("cargo::rerun-if-env-changed=CC");
+    cfg!(target_os = "linux")
+        && env::var_os("HOST") == env::var_os("TARGET")
+        && ["CC", "RUSTC_LINKER"].iter().all(|name| env::var_os(name).is_none())
+}
+
+/// Tries a linker option on an empty program.
+fn links_and_runs(option: &str) -> Option<bool> {
+    let program = PathBuf::from(env::var_os("OUT_DIR")?).join("probe");
+    let source = program.with_extension("rs");
+    fs::write(&source, "fn main() {}").ok()?;
+    let flags = env::var("CARGO_ENCODED_RUSTFLAGS").unwrap_or_default();
+    let mut rustc = Command::new(env::var_os("RUSTC")?);
+    rustc.args(flags.split_terminator('\x1f')).arg(format!("-Clink-arg={option}")).arg(source).arg("-o").arg(&program);
+    Some(rustc.output().ok()?.status.success() && Command::new(program).output().ok()?.status.success())
 }
 
 fn checked_out_commit() -> Option<String> {
