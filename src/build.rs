@@ -2,7 +2,7 @@
 //!
 //! An `OTTLA_COMMIT` in the environment takes precedence, for builds outside a Git checkout.
 
-#![allow(clippy::print_stdout, reason = "Cargo reads a build script's standard output")]
+#![allow(clippy::print_stdout, clippy::disallowed_methods, reason = "Cargo talks to it by stdout and variables")]
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -28,7 +28,7 @@ fn main() {
 /// A build with another compiler or linker, such as a release for an older glibc, may not be meant for this machine.
 fn is_native_linux_build() -> bool {
     println!("cargo::rerun-if-env-changed=CC");
-    cfg!(target_os = "linux")
+    env::consts::OS == "linux"
         && env::var_os("HOST") == env::var_os("TARGET")
         && ["CC", "RUSTC_LINKER"].iter().all(|name| env::var_os(name).is_none())
 }
