@@ -19,13 +19,14 @@ use super::topics::{CreateTopics, NewTopic};
 use super::voter_levels::RecordVoterLevels;
 use crate::gate::capabilities::Capability::{self, EncryptByDefault, RootKey, Tier};
 use crate::gate::capabilities::{declarations, flag, replicas_of};
-use crate::gate::features::{ENCRYPT, TIERED};
+use crate::gate::features::{BALANCING, ENCRYPT, TIERED};
 use crate::gate::levels::NodeLevels;
 use ottla_base::error::ApiError;
 use ottla_base::ids::{BrokerId, KafkaUuid, internal_topics};
 use ottla_base::version::{LATEST_LEVEL, OTTLA_VERSION};
-use ottla_facts::balancing::DRAIN_BROKERS;
+use ottla_facts::balancing::{BALANCE_ONCE, DRAIN_BROKERS};
 use ottla_facts::orders::OrderAction;
+use ottla_image::balancing::BalancerNote;
 use ottla_image::brokers::BrokerChange;
 use ottla_image::tier::TierOwner;
 use ottla_image::{ClusterImage, MetadataRecord, ResourceKind};
@@ -366,4 +367,14 @@ fn a_dynamic_default_protects_the_replicas_of_an_old_broker() {
     cluster.image.absorb(&[default]);
     cluster.start(2, CAPABLE).unwrap();
     assert_rejected(cluster.move_to("t", 2), "which broker 2 lacks");
+}
+
+#[test]
+fn a_balancing_run_that_was_accepted_can_complete() {
+    let mut cluster = Cluster::of(&[PLAIN, OLD]);
+    let of_earlier_run = BalancerNote::Members.change(&cluster.image, Some("1,2".into())).unwrap();
+    cluster.image.absorb(&[of_earlier_run]);
+    cluster.set("", BALANCE_ONCE, "true").unwrap();
+    assert_eq!(BalancerNote::Members.of(&cluster.image), None);
+    assert!(BALANCING.is_used(&cluster.image));
 }

@@ -1,7 +1,7 @@
 //! The table of cluster-wide features: the level that each needs, and the records and settings that belong to it. Pure.
 //!
 //! Invariant: a feature counts as used only on evidence that a version without it cannot have written. Broker settings
-//! are no such evidence, because every version stores unknown ones.
+//! are no such evidence, because every version stores unknown ones; a balancing run is the one exception.
 
 use super::levels::NodeLevels;
 use ottla_base::error::{ApiError, ErrorCode};
@@ -28,7 +28,7 @@ pub struct GatedFeature {
     broker_keys: &'static [&'static str],
     /// The names of the controller's notes on it, matched like `topic_keys`.
     notes: &'static [&'static str],
-    /// Finds its records other than settings and notes.
+    /// Finds evidence of its use other than topic settings and notes.
     has_records: fn(&ClusterImage) -> bool,
 }
 
@@ -46,6 +46,11 @@ pub const MIRRORING: GatedFeature =
 pub const BALANCING: GatedFeature = GatedFeature {
     broker_keys: &[DRAIN_BROKERS, BALANCE_ONCE, "ottla.balance.enable"],
     notes: &["balancer"],
+    // A new run deletes the notes of the last one, and must still complete. At worst, its moves are not throttled.
+    has_records: |image| {
+        let settings = image.settings.of(ResourceKind::Broker, "");
+        settings.get(BALANCE_ONCE).is_some_and(|value| value.trim().eq_ignore_ascii_case("true"))
+    },
     ..row("draining or balancing", LEVEL_0_1)
 };
 const ROLES: GatedFeature = GatedFeature {

@@ -11,7 +11,7 @@
 mod evening;
 mod layout;
 pub mod orders;
-mod planner;
+pub(super) mod planner;
 mod presence;
 mod report;
 pub mod state;
