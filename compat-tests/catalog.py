@@ -13,8 +13,8 @@ from runner.suite import Part, Suite
 SUITES = [
     # Durability and replication
     Suite("transactions", "exactly once on three nodes while copiers, Streams jobs and nodes are killed",
-          suites.transactions, covers="src/coordinator src/partitions compat-tests/streams", plain=True,
-          short=Part(cases="copiers", arguments="--rounds 3 --records 3000")),
+          suites.transactions, covers="src/coordinator src/partitions src/broker/transactions compat-tests/streams",
+          plain=True, short=Part(cases="copiers", arguments="--rounds 3 --records 3000")),
     Suite("cluster", "three nodes: one after the other is killed, restarted, all are stopped; nothing is lost",
           suites.cluster,
           covers="src/partitions src/metadata src/image src/peer src/server src/base compat-tests/harness", plain=True),
@@ -135,7 +135,8 @@ SUITES = [
           suites.hostile, covers="src/network src/wire"),
     # Upgrades, migration and operations
     Suite("feature-gate", "versions, finalizing, and replica placement by broker capabilities",
-          pytest_folder("feature-gate"), covers="src/image src/metadata src/api compat-tests/harness",
+          pytest_folder("feature-gate"),
+          covers="src/image src/metadata src/api src/base/version.rs src/base/formats.rs compat-tests/harness",
           plain=True),
     Suite("public-api", "flags, settings, metrics, routes, JSON fields and the packages' APIs against their list",
           pytest_folder("public-api"),
@@ -144,7 +145,8 @@ SUITES = [
           plain=True),
     Suite("upgrade", "rolling upgrades from 1c1c712 and 928d2afa under load, with every gated feature; rollback",
           with_releases(pytest_folder("upgrade"), "OTTLA_OLD_BIN OTTLA_PREVIOUS_BIN"),
-          covers="src/image src/metadata src/peer compat-tests/harness scripts/build-commit"),
+          covers="src/image src/metadata src/peer src/storage src/base/version.rs src/base/formats.rs "
+                 "compat-tests/harness scripts/build-commit"),
     Suite("conversion", "a directory of OTTLA_OLD_BIN is served at once, and converted in spite of kills",
           with_releases(suites.conversion), covers="src/storage"),
     Suite("import", "the directories of a real Kafka are imported and exported, under running clients and after kills",
@@ -185,9 +187,8 @@ SUITES = [
     Suite("package", "what the Debian package and the archive hold",
           suites.package, covers="scripts/package scripts/debian"),
     Suite("fixtures", "the wheel and the npm package: their fixtures, the examples, tests that are killed",
-          suites.fixtures, covers="src/dev scripts/packaging docs/testing.md",
-          short=Part(cases="wheel_contents npm_contents python_api pytest_plugin node_api typescript python_crashes"
-                           " node_crashes page example_libraries")),
+          suites.fixtures, covers="src/dev scripts/packaging docs/testing.md", plain=True,
+          short=Part(cases="python_api pytest_plugin node_api")),
     Suite("install", "every file of a release is installed and used in a bare Debian 12 and 13; takes root",
           suites.install,
           covers="scripts/release scripts/package scripts/packaging scripts/debian docs/install.md "

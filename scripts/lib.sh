@@ -31,7 +31,10 @@ could_not_run() {
 
 # Prints the files that differ from where this branch left main, whether committed, staged or new.
 changed_files() {
-  git -C "$root" diff --name-only --no-renames "$(git -C "$root" merge-base HEAD main 2>/dev/null || echo HEAD)"
+  local base
+  base=$(git -C "$root" merge-base HEAD main 2>/dev/null || git -C "$root" merge-base HEAD origin/main 2>/dev/null) ||
+    die "cannot find where this branch left main: fetch main with its history"
+  git -C "$root" diff --name-only --no-renames "$base"
   git -C "$root" ls-files --others --exclude-standard
 }
 

@@ -85,6 +85,9 @@ def certificates_of_version_1(work: Path, _: Report) -> None:
     stores = Stores(work / "secrets")
     key, request, old, authority = (stores.folder / name for name in ("new.key", "new.csr", "old.pem", "ca.pem"))
     must("openssl", "x509", "-req", "-in", request, "-CA", authority, "-CAkey", stores.folder / "ca.key", "-out", old)
+    if "Version: 1 " not in must("openssl", "x509", "-in", old, "-noout", "-text"):  # OpenSSL 3.2 and later
+        must("openssl", "req", "-x509v1", "-config", "/dev/null", "-in", request, "-CA", authority,
+             "-CAkey", stores.folder / "ca.key", "-out", old)
     if "Version: 1 " not in must("openssl", "x509", "-in", old, "-noout", "-text"):
         raise Unavailable("this openssl issues no certificates of version 1")
     must("openssl", "pkcs12", "-export", "-name", "broker", "-inkey", key, "-in", old, "-certfile", authority,

@@ -62,6 +62,11 @@ def _scripts(root: Path) -> Iterator[str]:
                 yield f"script {name}"
                 for usage in re.findall(rf"(?m)^#? +{re.escape(name)}((?: \S+)+)", file.read_text()):
                     yield from (f"script {name} {flag}" for flag in re.findall(r"--[\w-]+", usage))
+                for arm in re.findall(r"(?m)^ +(--[\w| -]+)\)", file.read_text()):
+                    yield from (f"script-option {name} {flag}" for flag in re.findall(r"--[\w-]+", arm))
+    for file in (root / "compat-tests" / "bench").glob("*.py"):
+        flags = re.findall(r'add_argument\(\s*"(--[\w-]+)', file.read_text())
+        yield from (f"script-option scripts/bench {flag}" for flag in flags)
 
 
 def _python(package: Path) -> Iterator[str]:
