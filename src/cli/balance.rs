@@ -101,6 +101,7 @@ impl BalanceArgs {
         let plan = self.plan(client).await?;
         self.shared.print_plan(&plan, self.wait && !self.shared.dry_run, &[]);
         if self.shared.dry_run {
+            super::balancing_view::check_gate(&plan)?;
             self.shared.say("Nothing was changed");
             return Ok(ExitCode::SUCCESS);
         }

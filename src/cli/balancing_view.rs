@@ -20,6 +20,7 @@ use ottla_client::KafkaClient;
 use ottla_facts::balancing::{
     BALANCE_THROTTLE, BalancingReport, BrokerBalance, MOVES_NAMED_MAX, Obstacle, PartitionMove,
 };
+use ottla_metadata::gate::features::REJECTION;
 use ottla_tools::balancing::{self, words};
 
 /// The planned moves that are printed without `--all-moves`.
@@ -184,4 +185,9 @@ fn move_row(moved: &PartitionMove, state: String) -> Vec<String> {
     let [from, to] = [&moved.from, &moved.to].map(|ids| words::id_list(ids, ","));
     let size = words::size(moved).map_or("-".into(), byte_size);
     vec![moved.topic.clone(), moved.partition.to_string(), from, to, size, state]
+}
+
+/// Fails a dry run whose real run the feature gate would reject.
+pub(super) fn check_gate(plan: &BalancingReport) -> Result<(), String> {
+    plan.resting.clone().filter(|why| why.starts_with(REJECTION)).map_or(Ok(()), Err)
 }

@@ -111,6 +111,7 @@ impl DrainArgs {
             false => self.shared.print_plan(&plan, waits, &obstacles),
         }
         if self.shared.dry_run {
+            super::balancing_view::check_gate(&plan)?;
             return self.tell_of_dry_run(&leavers, &obstacles).map(|()| ExitCode::SUCCESS);
         }
         if !brokers.is_empty() {

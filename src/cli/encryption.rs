@@ -122,7 +122,16 @@ impl EncryptionArgs {
     async fn status(&self, client: &KafkaClient) -> Result<ExitCode, String> {
         let Gathered { answers, silent } = client.keys().await?;
         warn_of_silent(&silent);
-        let topics = joined(answers.iter().map(|(_, keys)| keys));
+        let mut topics = joined(answers.iter().map(|(_, keys)| keys));
+        // A broker that stores a topic in plaintext does not report it.
+        let described = client.describe_topics(None, false).await?;
+        let described: BTreeMap<_, _> = described.iter().map(|topic| (&topic.name, &topic.partitions)).collect();
+        for topic in &mut topics {
+            let replicas = described.get(&topic.name).copied().into_iter().flatten().flat_map(|it| &it.replicas);
+            let expected = replicas.filter(|id| answers.iter().any(|(node, _)| *node == id.0)).count();
+            topic.logs_pending += expected.saturating_sub(topic.logs);
+            topic.logs = topic.logs.max(expected);
+        }
         if self.shared.json {
             let nodes: Vec<_> = answers.iter().map(|(node, keys)| json!({"node": node, "root": keys.root})).collect();
             print_json(&json!({"nodes": nodes, "topics": topics}));

@@ -7,6 +7,7 @@ use clap::{Args, Subcommand};
 use super::client::{ClientArgs, run_command};
 use super::output::{print_json, print_table};
 use super::print_line;
+use ottla_base::error::ErrorCode;
 use ottla_base::ids::BrokerId;
 use ottla_base::version::OTTLA_VERSION;
 use ottla_client::KafkaClient;
@@ -85,7 +86,10 @@ async fn finalize(client: &KafkaClient, status: &mut UpgradeStatus, is_dry_run: 
     let nodes = status.nodes.iter().map(|node| (BrokerId(node.id), node.level)).collect();
     let supported = NodeLevels { finalized: status.finalized_level, nodes }.check_nodes(level);
     supported.map_err(|why| format!("cannot finalize {OTTLA_VERSION} {level}: {why}"))?;
-    upgrade::finalize(client, level, is_dry_run).await?;
+    upgrade::finalize(client, level, is_dry_run).await.map_err(|error| match error.code() {
+        ErrorCode::ClusterAuthorizationFailed => format!("finalizing requires Alter on the cluster: {error}"),
+        _ => error.into(),
+    })?;
     if is_dry_run {
         return Ok(format!("{OTTLA_VERSION} {level} can be finalized. Nothing was changed."));
     }
