@@ -164,7 +164,7 @@ keep_rocksdb() {
 
 # Builds the broker.
 build() {
-  [ -x "$binary" ] || say "first build: ten to 25 minutes on two cores, half of them for RocksDB and OpenSSL"
+  [ -x "$binary" ] || say "first build: about 20 minutes on two cores"
   (cd "$root" && cargo build --release --locked --bin ottla) >&2
 }
 
