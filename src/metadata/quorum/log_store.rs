@@ -162,6 +162,7 @@ impl RaftLogStorage<QuorumTypes> for LogStore {
 mod tests {
     use openraft::StorageError;
     use openraft::storage::RaftLogStorageExt;
+    use openraft::storage::{RaftSnapshotBuilder, RaftStateMachine};
     use openraft::testing::log::{StoreBuilder, Suite};
     use openraft_rt::deterministic_rng::DeterministicRng;
     use openraft_rt_tokio::TokioRuntime;
@@ -196,6 +197,21 @@ mod tests {
         let mut entry = format::decode_entry(&[0; 38]).unwrap();
         entry.log_id.index = index;
         entry
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_snapshot_with_one_voter_is_replaced_when_another_joins() {
+        let ((), _, mut machine) = Fresh.build().await.unwrap();
+        let mut are_due = Vec::new();
+        for count in 1..=3 {
+            let voters: BTreeMap<_, _> = (1..=count).map(|node| (VoterId::from(node), Default::default())).collect();
+            let membership = openraft::Membership::new(vec![voters.keys().copied().collect()], voters).unwrap();
+            let entry = LogEntry { payload: openraft::EntryPayload::Membership(membership), ..blank(count) };
+            machine.apply(futures_util::stream::iter([Ok((entry, None))])).await.unwrap();
+            are_due.push(machine.published().snapshot_is_due(1 << 20));
+            machine.get_snapshot_builder().await.build_snapshot().await.unwrap();
+        }
+        assert_eq!(are_due, [false, true, false]);
     }
 
     #[tokio::test(start_paused = true)]

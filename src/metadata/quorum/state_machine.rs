@@ -116,6 +116,12 @@ impl RaftStateMachine<QuorumTypes> for StateMachine {
                 EntryPayload::Blank => RoundOutcome::NotARound,
                 EntryPayload::Normal(round) => self.apply_round(round)?,
                 EntryPayload::Membership(membership) => {
+                    // After a recovery the snapshot names one voter. Sent to that node when it has a new disk, it would
+                    // let the node elect itself, so it is replaced as soon as there are others.
+                    let has_grown = self.membership.voter_ids().count() == 1 && membership.voter_ids().count() > 1;
+                    if has_grown && self.published.snapshot_bytes.load(Ordering::Relaxed) > 0 {
+                        self.published.log_weight.store(1 << 63, Ordering::Relaxed);
+                    }
                     self.note_membership(StoredMembership::new(Some(entry.log_id), membership));
                     RoundOutcome::NotARound
                 }
