@@ -69,8 +69,11 @@ impl Partition {
                 // The engine reports a failure.
                 let _ = log.join_chunks(limits, core.high_watermark);
             }
-            // The batches are read from the disk, so their deletion has to be there.
-            (log.deleted_part().filter(|_| core.durable_start == log.log_start()), core.log_version)
+            // The batches are read from the disk, so their deletion has to be there, and so has a batch that spans the
+            // log start: a new replica begins with one.
+            let is_on_disk = core.durable_start == log.log_start()
+                && (core.durable_end > log.log_start() || core.durable_end == log.log_end());
+            (log.deleted_part().filter(|_| is_on_disk), core.log_version)
         };
         let Some(deleted) = deleted else { return };
         // Readers of the log report a batch that cannot be read.
