@@ -185,8 +185,8 @@ def full(bed, report):
 
 
 def other_byte(bed, report):
-    """29: a byte of a stored record is another one after a restart. Fails if it is given to anybody, or if a copy from
-    the others does not mend it."""
+    """29: a byte of a stored record is another one after a restart. Fails if it is given to anybody, or if the node
+    does not repair itself from the others."""
     bed.begin()
     bed.ledger.await_acks(bed.ledger.acked_total + 1000)
     controller, _ = bed.quorum()
@@ -194,34 +194,30 @@ def other_byte(bed, report):
     partition, number = 0, 40
     node.kill()
     flip(node, load.value(partition, number, LENGTH))
-    try:
-        node.start()
-    except RuntimeError as refused:
-        if "is damaged" not in str(refused):
-            raise
-        report.figure("other-byte-noticed-at-start", 1, "times")
-    else:
-        never_served(bed, node, partition, number)
-        node.kill()
-    bed.led_by(bed.others(node))
-    replace(bed, node)
+    node.start()
+    never_served(bed, node, partition, number)
 
 
 def never_served(bed, node, partition, number):
-    """A node with a wrong byte leads a partition, which is read from its beginning."""
+    """A node that had a wrong byte is made the leader of a partition, which is read from its beginning."""
     bed.whole()
     order = [node.number, *[other.number for other in bed.others(node)]]
     asks.reassign(bed.quorum()[0], TOPIC, {partition: order})
     bed.until("it may lead", lambda: asks.reassigning(bed.quorum()[0]) == 0)
-    asks.elect(bed.quorum()[0], asks.PREFERRED, TOPIC, [partition])
-    bed.until("it leads", lambda: bed.parts()[partition].leader == node.number)
-    reader = Witness(bed.cluster.bootstrap, TOPIC, 1)
-    reader.start()
-    bed.until("it is noticed", lambda: reader.refused or bed.metric(node, "ottla_corrupt_reads_total"))
-    reader.stop()
-    wrong = [at for at, found in reader.read[partition].items() if found == number]
-    if wrong:
-        raise AssertionError(f"records at {wrong} were read where the byte is wrong")
+
+    def leads():
+        asks.elect(bed.quorum()[0], asks.PREFERRED, TOPIC, [partition])
+        return bed.parts()[partition].leader == node.number
+
+    # The first reader may be the one that finds the damage; the second reads the repaired copy.
+    for _ in range(2):
+        bed.until("it leads", leads)
+        reader = Witness(bed.cluster.bootstrap, TOPIC, 1)
+        reader.start()
+        bed.until("the record is read", lambda: number in list(reader.read[partition].values()))
+        reader.stop()
+        if reader.refused:
+            raise AssertionError("a consumer was sent a damaged batch, or an error that it does not retry")
 
 
 def flip(node, record):

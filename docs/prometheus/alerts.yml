@@ -51,6 +51,13 @@ groups:
           severity: critical
         annotations:
           description: 'The disk returned other bytes than were written. Nothing of them was served. Replace the disk.'
+      - alert: OttlaDamagedFiles
+        expr: 'increase(ottla_damaged_files_total{job=~"ottla.*"}[1h]) > 0'
+        for: 0m
+        labels:
+          severity: warning
+        annotations:
+          description: 'A data file was damaged or missing, and is repaired from other replicas. If this repeats, replace the disk.'
       - alert: OttlaDiskFillsUp
         expr: 'predict_linear(node_filesystem_avail_bytes{mountpoint="/var/lib/ottla"}[6h], 86400) < 0'
         for: 30m
@@ -170,6 +177,55 @@ groups:
           severity: warning
         annotations:
           description: 'Replicas of this node are not in the ISR: it was down, has a new disk, or is too slow. Wait for `/health/caught-up` before you stop another node. If the number of records does not fall, check the disk, the network and the replication quotas.'
+      - alert: OttlaDiskStalled
+        expr: 'max by (job) (ottla_health_condition{job=~"ottla.*",condition="disk_stalled"}) > 0'
+        for: 0m
+        labels:
+          severity: critical
+        annotations:
+          description: 'A read or write has taken longer than `ottla.disk.stall.timeout.ms`, or reads fail. The directory''s replicas have left the ISR, except where no other replica is in sync. Check the disk, its controller or its network storage. The replicas return by themselves when I/O completes again.'
+      - alert: OttlaRecordsUnreadable
+        expr: 'max by (job) (ottla_health_condition{job=~"ottla.*",condition="records_unreadable"}) > 0'
+        for: 0m
+        labels:
+          severity: critical
+        annotations:
+          description: 'No available replica has a good copy of the offsets. Consumers of this replica stop at them. Start the brokers that have other replicas; the repair is retried every few seconds. Otherwise restore the topic from a backup, or give the records up with `ottla skip-damaged`.'
+      - alert: OttlaIndexDamaged
+        expr: 'max by (job) (ottla_health_condition{job=~"ottla.*",condition="index_damaged"}) > 0'
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          description: 'The node restarts by itself to rebuild the index. The condition lasts if the disk has no room for that, or if a replica has lost its log and no other broker leads its partition. Free disk space, or start the brokers that have the other replicas. See "Damaged index" in docs/disk-faults.md.'
+      - alert: OttlaReplicaDamaged
+        expr: 'max by (job) (ottla_health_condition{job=~"ottla.*",condition="replica_damaged"}) > 0'
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          description: 'A reader or the scrubber has found wrong or missing bytes. The replica leaves the ISR, fetches the records from another one, and rejoins. Wait. If the condition lasts, check that the disk has free space. If it keeps returning, replace the disk.'
+      - alert: OttlaDiskOnProbation
+        expr: 'max by (job) (ottla_health_condition{job=~"ottla.*",condition="disk_probation"}) > 0'
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          description: 'Its replicas stay out of the ISR for a time that doubles with each stall, so that leadership does not flap. Wait. If the condition keeps returning, replace the disk.'
+      - alert: OttlaTaskPanicked
+        expr: 'max by (job) (ottla_health_condition{job=~"ottla.*",condition="task_panicked"}) > 0'
+        for: 0m
+        labels:
+          severity: warning
+        annotations:
+          description: 'A bug has ended a connection or a task, which was restarted. A panic in a task that the node depends on ends the process instead. Report the panic, with the message on the standard error. The condition ends after ten minutes.'
+      - alert: OttlaLogBlocked
+        expr: 'max by (job) (ottla_health_condition{job=~"ottla.*",condition="log_blocked"}) > 0'
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          description: 'Nothing reads the standard output of the process. The node keeps serving. Restart the program that collects the log, or redirect the output to a file.'
       - alert: OttlaNoScramUser
         expr: 'max by (job) (ottla_health_condition{job=~"ottla.*",condition="no_scram_user"}) > 0'
         for: 5m

@@ -7,7 +7,7 @@ mod legacy;
 
 use std::future::Future;
 use std::net::SocketAddr;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -346,6 +346,15 @@ pub struct Connection {
     pub response_pool: OnceLock<ResponsePool>,
     /// The timer of the last request that has waited.
     timer: Mutex<ReusedTimer>,
+    /// See [`take_retained_bytes`]; 0 if the last request has not set it.
+    pub(super) retained_bytes: AtomicUsize,
+}
+
+/// The memory that the request just dispatched on `connection` holds until its response is written, if it has handed
+/// the rest of its frame over.
+pub fn take_retained_bytes(connection: &Connection) -> Option<usize> {
+    let bytes = connection.retained_bytes.load(Ordering::Relaxed);
+    (bytes > 0).then(|| connection.retained_bytes.swap(0, Ordering::Relaxed))
 }
 
 type RegistrySlot = Arc<OnceLock<Option<RegisteredClient>>>;
@@ -380,6 +389,7 @@ impl Connection {
             sets_offsets_of: Mutex::new(None),
             throttled_until: ThrottledUntil::default(),
             timer: Mutex::default(),
+            retained_bytes: AtomicUsize::new(0),
         }
     }
 

@@ -12,6 +12,7 @@ mod duplex;
 #[doc(hidden)]
 pub mod memory;
 mod names;
+mod supervision;
 mod timer;
 
 use std::future::Future;
@@ -29,7 +30,7 @@ use parking_lot::Mutex;
 use rand::{Rng, RngCore, SeedableRng};
 use rand_chacha::ChaCha12Rng;
 use socket2::{Domain, Protocol, Socket, Type};
-use tokio::sync::Semaphore;
+use tokio::sync::{Semaphore, watch};
 use tokio::task::{AbortHandle, JoinHandle};
 use tokio::time::Instant;
 
@@ -40,6 +41,7 @@ use crate::system;
 pub use deferred::{deferring, notify_soon};
 pub use duplex::Duplex;
 pub use names::canonical_host_name;
+pub use supervision::{PanicRecord, record_panic, recorded_panics, run_vital, spawn_vital, vital_failure};
 pub use timer::ReusedTimer;
 
 /// A future on the heap.
@@ -85,6 +87,8 @@ struct Inner {
     blocking: Arc<Semaphore>,
     aside_turns: Semaphore,
     memory: MemoryBudget,
+    /// The first panic of a vital task.
+    vital_failure: watch::Sender<Option<String>>,
 }
 
 /// A thread, and a channel that closes when its body has returned.
@@ -141,6 +145,7 @@ impl Env {
             blocking,
             aside_turns: Semaphore::new(aside::TURNS as usize),
             memory,
+            vital_failure: watch::Sender::new(None),
         }))
     }
 

@@ -10,6 +10,7 @@ pub mod formats;
 pub mod ids;
 #[path = "../legacy/base.rs"]
 pub mod legacy;
+pub mod log_queue;
 pub mod memory;
 pub mod meta_store;
 pub mod phrases;

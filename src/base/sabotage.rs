@@ -111,14 +111,41 @@ sabotages! {
         DeposedLeaderBelieved;
 }
 
+/// A deliberate fault in the handling of sick disks. [`Sabotage`] is exported, and gets no more variants.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum RepairSabotage {
+    /// A stalled directory keeps its leaderships.
+    StallIgnored,
+    /// The controller lets the last in-sync replica resign.
+    LastReplicaResigns,
+    /// A damaged range is replaced with whatever a peer returns, even if that is nothing.
+    ReplacementUnchecked,
+    /// A replica empties its log while it is still eligible to lead.
+    RebuiltWhileEligible,
+    /// The scrubber reports no damage.
+    ScrubberBlind,
+    /// Compaction writes without a claim on the free space.
+    SpaceUnclaimed,
+}
+
 #[cfg(feature = "sabotage")]
 mod chosen {
     use std::cell::Cell;
 
-    use super::Sabotage;
+    use super::{RepairSabotage, Sabotage};
 
     thread_local! {
         static CHOSEN: Cell<Option<Sabotage>> = const { Cell::new(None) };
+        static CHOSEN_IN_REPAIR: Cell<Option<RepairSabotage>> = const { Cell::new(None) };
+    }
+
+    /// As [`choose`].
+    pub fn choose_in_repair(fault: Option<RepairSabotage>) {
+        CHOSEN_IN_REPAIR.set(fault);
+    }
+
+    pub fn on_in_repair(fault: RepairSabotage) -> bool {
+        CHOSEN_IN_REPAIR.get() == Some(fault)
     }
 
     /// Switches one fault on for this thread, or all off.
@@ -132,11 +159,18 @@ mod chosen {
 }
 
 #[cfg(feature = "sabotage")]
-pub use chosen::{choose, on};
+pub use chosen::{choose, choose_in_repair, on, on_in_repair};
 
 /// True if `fault` is switched on.
 #[cfg(not(feature = "sabotage"))]
 #[inline(always)]
 pub const fn on(_fault: Sabotage) -> bool {
+    false
+}
+
+/// As [`on`].
+#[cfg(not(feature = "sabotage"))]
+#[inline(always)]
+pub const fn on_in_repair(_fault: RepairSabotage) -> bool {
     false
 }

@@ -3,28 +3,65 @@
 //! `OTTLA_LOG` and the table of loggers name targets by their public paths, such as `ottla::storage`. A log line
 //! carries the name of its crate, `ottla_storage`. Either spelling works.
 
+use std::fs::File;
+use std::io::{self, Write};
+use std::os::fd::AsFd;
+use std::sync::Arc;
+use std::time::Duration;
+
 use tracing_subscriber::layer::SubscriberExt;
 use tracing_subscriber::util::SubscriberInitExt;
 use tracing_subscriber::{EnvFilter, reload};
 
 use crate::api::loggers::ApplyFilter;
+use ottla_base::env::{Env, record_panic};
+use ottla_base::log_queue::LogQueue;
 
 /// The beginning of a public path, and that of the modules behind it.
 const TARGETS: &[(&str, &str)] =
     &[("ottla::", "ottla_"), ("ottla::api", "ottla_broker"), ("ottla::env", "ottla_base::env")];
 
-/// Starts the log with the filter in `OTTLA_LOG`; returns that filter, and how to put another one in its place.
-pub(super) fn start() -> (String, ApplyFilter) {
+/// How long the end of the process waits for a blocked output.
+const FLUSH_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// The standard output, behind a queue unless its thread could not be started.
+struct LogOutput(Option<Arc<LogQueue>>);
+
+impl Write for &LogOutput {
+    fn write(&mut self, line: &[u8]) -> io::Result<usize> {
+        let Some(queue) = &self.0 else { return io::stdout().write(line) };
+        queue.push(line);
+        Ok(line.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+/// Starts the log of a broker with the filter in `OTTLA_LOG`, and the count of panics. Returns that filter, how to put
+/// another one in its place, and what to call before the process ends.
+pub(super) fn start() -> (String, ApplyFilter, impl Fn()) {
+    // Its thread never ends, so it must not belong to the broker's `Env`.
+    // A blocked write to `Stdout` would hold a lock that the end of the process needs.
+    let output = io::stdout().as_fd().try_clone_to_owned().map(File::from);
+    let queue = output.and_then(|output| LogQueue::start(&Env::real(), output)).ok().inspect(LogQueue::use_for_process);
+    let print_panic = std::panic::take_hook();
+    std::panic::set_hook(Box::new(move |panic| {
+        record_panic(panic.location().map(ToString::to_string).unwrap_or_default());
+        print_panic(panic);
+    }));
     let filter = filter_or("info,openraft=error");
     let (layer, handle) = reload::Layer::new(for_crates(&filter));
     let lines = tracing_subscriber::fmt::layer().with_target(false).with_ansi(false);
+    let lines = lines.with_writer(Arc::new(LogOutput(queue.clone())));
     tracing_subscriber::registry().with(layer).with(lines).init();
     let apply = move |filter: &str| {
         if let Err(failure) = handle.reload(for_crates(filter)) {
             tracing::error!(%failure, filter, "cannot change the log level");
         }
     };
-    (filter, Box::new(apply))
+    (filter, Box::new(apply), move || queue.iter().for_each(|queue| _ = queue.flush(FLUSH_TIMEOUT)))
 }
 
 /// Starts a log of warnings and errors on standard error, unless `OTTLA_LOG` has another filter. Returns what ends it.

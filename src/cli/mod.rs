@@ -60,7 +60,9 @@ mod restore_cluster;
 mod restore_topic;
 mod roles;
 mod schemas;
+mod serving;
 mod signals;
+mod skip_damaged;
 mod status;
 mod storage;
 mod streaming;
@@ -72,10 +74,10 @@ mod upgrade;
 mod users;
 mod verify;
 
-use ottla_base::env::{self, Env};
+use ottla_base::env;
 use ottla_config::{Config, Loaded, Machine, Sources};
 use ottla_peer::kubernetes;
-use ottla_server::{Server, Start, check_security};
+use ottla_server::check_security;
 use signals::Signals;
 
 /// What `--version` prints after the name.
@@ -213,7 +215,7 @@ fn run_with_broker_flags() -> ExitCode {
         Some(Command::Import(import)) => import.run(&with_host_name(loaded).config),
         Some(Command::Export(export)) => export.run(&with_host_name(loaded).config),
         Some(Command::Storage(storage)) => storage.run(&with_host_name(loaded)),
-        _ => start(with_host_name(loaded), cluster_id, signals),
+        _ => serving::serve(with_host_name(loaded), cluster_id, &signals),
     }
 }
 
@@ -324,37 +326,4 @@ fn print_config(loaded: &Loaded, of_security: &[String]) -> ExitCode {
         print_line(format!("# warning: {warning}"));
     }
     ExitCode::SUCCESS
-}
-
-fn start(loaded: Loaded, cluster_id: Option<String>, signals: Signals) -> ExitCode {
-    let (filter, apply) = logging::start();
-    let runtime = match tokio::runtime::Builder::new_multi_thread().enable_all().thread_name("ottla").build() {
-        Ok(runtime) => runtime,
-        Err(failure) => return refuse(&format!("cannot start the runtime: {failure}"), 1),
-    };
-    let env = Env::real();
-    let ended = runtime.block_on(async {
-        let server = Box::pin(Server::start(env.clone(), Start { loaded, cluster_id, announce: true })).await?;
-        server.services().loggers.attach(&filter, apply);
-        let outcome = tokio::select! {
-            biased;
-            signal = signals.next() => {
-                tracing::info!(signal, "shutting down");
-                Ok(())
-            }
-            reason = server.failed() => Err(reason),
-        };
-        server.stop().await;
-        env.timeout(CLOSE_TIMEOUT, env.end_aside()).await;
-        outcome
-    });
-    // The last handles of the disks go with the tasks that hold them. A process that ends before RocksDB is closed
-    // takes its statics away under its threads, which then abort.
-    runtime.shutdown_timeout(CLOSE_TIMEOUT);
-    // A start that was refused leaves threads behind that still open the other disks.
-    env.join_threads(CLOSE_TIMEOUT);
-    match ended {
-        Ok(()) => ExitCode::SUCCESS,
-        Err(reason) => refuse(&reason, 1),
-    }
 }

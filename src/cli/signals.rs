@@ -31,6 +31,11 @@ impl Signals {
         Signals { ends_at_once }
     }
 
+    /// Has them end the process again.
+    pub(super) fn end_at_once(&self) {
+        self.ends_at_once.store(true, Ordering::SeqCst);
+    }
+
     /// Waits for the next signal; returns its name.
     pub(super) async fn next(&self) -> &'static str {
         let (Ok(mut term), Ok(mut int)) = (signal(SignalKind::terminate()), signal(SignalKind::interrupt())) else {

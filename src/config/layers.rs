@@ -17,7 +17,7 @@ use super::origins::Origins;
 use super::providers::{Machine, Providers, ReadText, is_provider_key};
 use super::registry_variables::{Protection, RegistryVariables};
 use super::rules::{self, Voter};
-use super::table::{BrokerSettings, Honoured, SettingRow, broker_row, listener_key};
+use super::table::{BrokerSettings, Honoured, LaterSettings, SettingRow, broker_row, listener_key};
 use super::typed::ClientCertificates;
 use super::value::trim;
 use super::{env_vars, properties, startup, unknown};
@@ -134,6 +134,7 @@ pub(super) struct Layer {
 pub struct Config {
     layers: Vec<Layer>,
     broker: Arc<BrokerSettings>,
+    later: LaterSettings,
     listeners: Arc<[ListenerSetting]>,
     found: Arc<FoundAtStart>,
 }
@@ -178,8 +179,8 @@ impl Config {
             return Err(ConfigError { problems });
         }
         join_names(&mut layers);
-        let broker = typed_settings(&layers);
-        let mut config = Config { layers, broker, listeners: Arc::from([]), found: Arc::new(found) };
+        let (broker, later) = typed_settings(&layers);
+        let mut config = Config { layers, broker, later, listeners: Arc::from([]), found: Arc::new(found) };
         let mut problems = startup::refusals(&config.broker);
         problems.extend(config.check_tier_defaults().err());
         problems.extend(startup::misplaced_orders(|key| config.is_set(key)));
@@ -333,7 +334,8 @@ impl Config {
     /// Other layers, weakest first, with what was found at the start.
     pub(super) fn with_layers(&self, layers: Vec<Layer>) -> Config {
         let (listeners, found) = (self.listeners.clone(), self.found.clone());
-        Config { broker: typed_settings(&layers), layers, listeners, found }
+        let (broker, later) = typed_settings(&layers);
+        Config { broker, later, layers, listeners, found }
     }
 
     /// True if the schema registry gets this kind of security from the broker.
@@ -443,8 +445,14 @@ fn own_key(listener: &str, mechanism: Option<&str>, key: &str) -> String {
     format!("listener.name.{listener}.{mechanism}").to_lowercase() + key
 }
 
-fn typed_settings(layers: &[Layer]) -> Arc<BrokerSettings> {
-    Arc::new(BrokerSettings::read(&|name: &str| text_in(layers, name).map(str::to_owned)))
+/// The broker settings that [`Config::broker`] does not have.
+pub fn later_settings(config: &Config) -> &LaterSettings {
+    &config.later
+}
+
+fn typed_settings(layers: &[Layer]) -> (Arc<BrokerSettings>, LaterSettings) {
+    let text_of = |name: &str| text_in(layers, name).map(str::to_owned);
+    (Arc::new(BrokerSettings::read(&text_of)), LaterSettings::read(&text_of))
 }
 
 /// The texts that count.

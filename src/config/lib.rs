@@ -61,7 +61,7 @@ pub use env_vars::cluster_id;
 pub use groups::OffsetReset;
 pub use java_options::{JavaOptions, Proxy, file_of_url};
 pub use java_pattern::{JavaPattern, Replacement};
-pub use layers::{Config, ConfigError, Loaded, SettingSource, Sources};
+pub use layers::{Config, ConfigError, Loaded, SettingSource, Sources, later_settings};
 pub use listeners::{ListenerSetting, SecurityProtocol};
 pub use manual::configuration_markdown;
 pub use properties::parse as parse_properties;
@@ -70,8 +70,8 @@ pub use rules::duration_ms;
 pub use schema_settings::{HttpAddress, PublicUrl, SubjectStrategy};
 pub use subscriptions::{ClientAttribute, ClientSubscription};
 pub use table::{
-    BROKER_ROWS, BrokerSettings, GROUP_ROWS, GroupSettings, Honoured, SUBSCRIPTION_ROWS, SettingRow, TOPIC_ROWS,
-    TopicSettings, Update, broker_row, group_row, subscription_row, topic_row,
+    BROKER_ROWS, BrokerSettings, GROUP_ROWS, GroupSettings, Honoured, LaterSettings, SUBSCRIPTION_ROWS, SettingRow,
+    TOPIC_ROWS, TopicSettings, Update, broker_row, group_row, subscription_row, topic_row,
 };
 pub use typed::{ClassName, CleanupPolicy, ClientCertificates, CompressionType, Password, TimestampType};
 pub use value::{SettingType, SettingValue, Valid, trim};

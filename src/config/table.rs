@@ -261,11 +261,39 @@ const CHECKED_WHEN_PRODUCED: Honoured =
     Partly("checked when a batch is produced; stored records of any size are compacted and found by timestamp");
 const MOVES_MEASURED: &str = "moves are measured over eleven seconds";
 
+/// One row per broker key, in the order of the manual.
+pub static BROKER_ROWS: &[SettingRow] =
+    &joined::<{ EXPORTED_ROWS.len() + LATER_ROWS.len() }>(EXPORTED_ROWS, LATER_ROWS);
+
+const fn joined<const COUNT: usize>(first: &[SettingRow], second: &[SettingRow]) -> [SettingRow; COUNT] {
+    let mut rows = [first[0]; COUNT];
+    let (head, tail) = rows.split_at_mut(first.len());
+    head.copy_from_slice(first);
+    tail.copy_from_slice(second);
+    rows
+}
+
+settings! {
+    /// The broker settings that were added after version 0.2. [`BrokerSettings`] is exported, and gets no more fields.
+    struct LaterSettings;
+    rows LATER_ROWS;
+
+    section "Disk health" {
+        "ottla.disk.stall.timeout.ms" ottla_disk_stall_timeout_ms: i64 = "8000", AtLeast(0), ClusterWide, Yes,
+            "How long a read or write may take before its data directory counts as stalled, and its replicas give up \
+             leadership and leave the ISR; 0 disables the check.";
+        "ottla.scrub.bytes.per.second" ottla_scrub_bytes_per_second: i64 = "4194304", AtLeast(0), ClusterWide, Yes,
+            "The rate at which each data directory is read to find damage, and a quarter of it while clients use the \
+             disk; 0 disables the scrubber.";
+        "ottla.scrub.interval.ms" ottla_scrub_interval_ms: i64 = "30000", AtLeast(0), ClusterWide, Yes,
+            "The pause between two passes of the scrubber.";
+    }
+}
+
 settings! {
     /// The settings of a broker, typed, with every layer applied.
     struct BrokerSettings;
-    /// One row per broker key, in the order of the manual.
-    rows BROKER_ROWS;
+    rows EXPORTED_ROWS;
 
     section "Identity and listeners" {
         "process.roles" process_roles: Vec<String> = "broker,controller", NonEmptyListOf(&["broker", "controller"]),

@@ -4,11 +4,12 @@
 //! commands and the console ask every node through `ottla_client`, and join the answers.
 //!
 //! Invariants: nodes of different releases understand each other, so a field is never renamed, and one that is added
-//! has a default. A question changes nothing, but for the orders of `mirrors` and `orders`.
+//! has a default. A question changes nothing, but for the orders of `damage`, `mirrors` and `orders`.
 //! Every answer is bounded.
 
 pub mod balancing;
 pub mod clients;
+pub mod damage;
 pub mod framing;
 pub mod groups;
 pub mod loads;

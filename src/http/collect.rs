@@ -13,7 +13,7 @@ use crate::health::{Health, cluster};
 use crate::history::NodeHistory;
 use crate::quorum_series::QuorumWindow;
 use crate::series::{describe, flag, histogram, set};
-use crate::{cluster_series, group_series, memory_series, mirror_series, share_groups, tier_series};
+use crate::{cluster_series, disk_series, group_series, memory_series, mirror_series, share_groups, tier_series};
 use ottla_api::Services;
 use ottla_api::table::APIS;
 use ottla_base::ids::{BrokerId, Offset, PartitionIndex, TopicIdPartition};
@@ -26,7 +26,7 @@ use ottla_metadata::removed_incarnation;
 use ottla_metadata::{ClusterImage, PartitionRegistration, Topic};
 use ottla_metrics::{self as table, Condition};
 use ottla_network::Stats;
-use ottla_partitions::{LogOffsets, Partition};
+use ottla_partitions::{DiskCare, LogOffsets, Partition};
 
 /// Kafka's broker states (`BrokerState`).
 pub mod broker_state {
@@ -116,6 +116,7 @@ impl Collector {
             self.security();
             self.partitions(&image);
             self.cleaner();
+            disk_series::collect(&self.services);
             self.requests();
             self.quotas();
             self.groups(&groups);
@@ -154,8 +155,9 @@ impl Collector {
         if services.config.load().has_role("broker") && is_fenced() {
             return Some("fenced: the controller has not heard of this broker for broker.session.timeout.ms".into());
         }
-        match self.services.partitions.log_dirs().offline() {
-            (offline, all) if offline == all => Some(format!("{offline} data directories are offline")),
+        match (services.partitions.log_dirs().offline(), DiskCare(&services.partitions).stalled()) {
+            ((offline, all), _) if offline == all => Some(format!("{offline} data directories are offline")),
+            (_, (stalled, online)) if stalled >= online => Some("every data directory is stalled".into()),
             _ => None,
         }
     }

@@ -6,6 +6,7 @@
 mod cluster_series;
 mod collect;
 mod connections;
+mod disk_series;
 mod group_series;
 mod health;
 mod history;

@@ -20,6 +20,7 @@ mod quorum;
 mod recovery;
 mod remote;
 mod requests;
+pub mod resigning;
 #[cfg(test)]
 mod tests;
 mod voters;

@@ -27,7 +27,7 @@ use crate::quorum::settings::{QuorumSettings, StartError};
 use crate::quorum::start::QuorumOptions;
 use crate::quorum::stored::{read_bootstrap, read_first_voters};
 use crate::quorum::types::VoterId;
-use ottla_base::env::{BoxFuture, Env};
+use ottla_base::env::{BoxFuture, Env, spawn_vital};
 use ottla_base::error::ApiError;
 use ottla_base::ids::{BrokerId, ClusterId, KafkaUuid};
 use ottla_base::meta_store::MetaStore;
@@ -205,10 +205,10 @@ impl Metadata {
             quorum.shutdown().await;
             return Err(StartError::Quorum(why));
         }
-        env.spawn(tasks.clone().run_periodic_tasks());
-        env.spawn(balancing::task::run(tasks.clone()));
-        env.spawn(tasks.clone().probe_suspect_brokers());
-        env.spawn(voter_levels::poll(tasks.clone(), quorum.clone()));
+        spawn_vital(env, "controller timers", tasks.clone().run_periodic_tasks());
+        spawn_vital(env, "balancer", balancing::task::run(tasks.clone()));
+        spawn_vital(env, "broker probes", tasks.clone().probe_suspect_brokers());
+        spawn_vital(env, "voter levels", voter_levels::poll(tasks.clone(), quorum.clone()));
         let role = NodeRole::Controller { quorum, tasks, listener };
         let (env, connections, last_heartbeat) = (env.clone(), Arc::default(), Arc::default());
         Ok(Metadata { env, connector, published, role, ended, registration, cluster_id, connections, last_heartbeat })

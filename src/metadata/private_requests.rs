@@ -1,5 +1,5 @@
 //! Requests of a broker to the active controller that Kafka has no API for: those of the balancer, of mirrors, of
-//! orders and of the tier. They are a call in this process, or a message of the private API.
+//! orders, of the tier and of faulty disks. They are a call in this process, or a message of the private API.
 //!
 //! A message and its answer are [`MESSAGE_MARK`] and JSON. A controller of an older release takes the mark for an
 //! unknown version of the quorum's messages, and refuses it.
@@ -15,6 +15,7 @@ use crate::controller::balancing::usage::BrokerUsage;
 use crate::controller::mirrors::{ChangeMirror, MirrorChange, MirrorOutcome};
 use crate::controller::orders::{ChangeOrders, NewOrder, OrderRequest};
 use crate::controller::queue::not_controller;
+use crate::controller::resignations::Resign;
 use crate::controller::tier::{ChangeTier, TierChange};
 use crate::controller_connections::MESSAGE_MARK;
 use crate::gate::features::{BALANCING, ERASURE, GatedFeature, MIRRORING, TIERING};
@@ -36,13 +37,14 @@ enum PrivateRequest {
     Mirror { name: String, change: MirrorChange },
     Order(OrderRequest),
     Tier(TierChange),
+    Resign(Resign),
 }
 
 impl PrivateRequest {
     /// The feature whose records the request writes.
     fn feature(&self) -> Option<&'static GatedFeature> {
         match self {
-            PrivateRequest::Usage { .. } | PrivateRequest::Inquiry(_) => None,
+            PrivateRequest::Usage { .. } | PrivateRequest::Inquiry(_) | PrivateRequest::Resign(_) => None,
             PrivateRequest::Mirror { .. } => Some(&MIRRORING),
             PrivateRequest::Order(_) => Some(&ERASURE),
             PrivateRequest::Tier(_) => Some(&TIERING),
@@ -60,6 +62,8 @@ enum PrivateAnswer {
     Order(u32, Offset),
     /// Which parts of the change were taken, and the end of the metadata log after it.
     Tier(Vec<bool>, Offset),
+    /// Which replicas are out of their ISR, and the end of the metadata log after the change.
+    Resigned(Vec<bool>, Offset),
 }
 
 impl Metadata {
@@ -102,6 +106,13 @@ impl Metadata {
         let answer = self.ask_privately(PrivateRequest::Tier(change)).await?;
         let PrivateAnswer::Tier(taken, end) = answer else { return Err(other_release()) };
         self.receive_until(end).await.map(|()| taken)
+    }
+
+    pub(crate) async fn resign(&self, request: Resign) -> Result<(Vec<bool>, Offset), ApiError> {
+        match self.ask_privately(PrivateRequest::Resign(request)).await? {
+            PrivateAnswer::Resigned(resigned, end) => Ok((resigned, end)),
+            _ => Err(other_release()),
+        }
     }
 
     /// Gives an order; its id. Returns once this broker's image has it.
@@ -181,6 +192,10 @@ impl Metadata {
             PrivateRequest::Tier(change) => {
                 let taken = tasks.requests.request(ChangeTier { change, now_ms: env.wall_ms() }).await??;
                 Ok(PrivateAnswer::Tier(taken, self.image().index.next_offset))
+            }
+            PrivateRequest::Resign(request) => {
+                let resigned = tasks.requests.request(request).await??;
+                Ok(PrivateAnswer::Resigned(resigned, self.image().index.next_offset))
             }
             PrivateRequest::Order(request) => {
                 let id = tasks.requests.request(ChangeOrders { request, now_ms: env.wall_ms() }).await??;

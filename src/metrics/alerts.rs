@@ -28,6 +28,8 @@ const ALERTS: &[AlertRow<&str>] = &[
         "Producers wait. Free space or delete records"),
     ("OttlaCorruptRecords", "0m", "critical", r#"increase(ottla_corrupt_reads_total{JOB,topic=""}[10m]) > 0"#,
         "The disk returned other bytes than were written. Nothing of them was served. Replace the disk"),
+    ("OttlaDamagedFiles", "0m", "warning", "increase(ottla_damaged_files_total{JOB}[1h]) > 0",
+        "A data file was damaged or missing, and is repaired from other replicas. If this repeats, replace the disk"),
     ("OttlaDiskFillsUp", "30m", "warning",
         r#"predict_linear(node_filesystem_avail_bytes{mountpoint="/var/lib/ottla"}[6h], 86400) < 0"#,
         "The disk is full within a day. From node_exporter; use the mount point of `log.dirs`"),

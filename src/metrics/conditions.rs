@@ -71,6 +71,71 @@ impl Condition {
         solution: "Wait for `/health/caught-up` before you stop another node. If the number of records does not fall, \
                    check the disk, the network and the replication quotas",
     };
+    pub const DISK_STALLED: Condition = Condition {
+        name: "disk_stalled",
+        text: "a data directory is stalled",
+        sessions_unlogged: 0,
+        alert: ("OttlaDiskStalled", "0m", "critical"),
+        cause: "A read or write has taken longer than `ottla.disk.stall.timeout.ms`, or reads fail. The directory's \
+                replicas have left the ISR, except where no other replica is in sync",
+        solution: "Check the disk, its controller or its network storage. The replicas return by themselves when I/O \
+                   completes again",
+    };
+    pub const DISK_PROBATION: Condition = Condition {
+        name: "disk_probation",
+        text: "a data directory has just recovered from a stall",
+        sessions_unlogged: 0,
+        alert: ("OttlaDiskOnProbation", "5m", "warning"),
+        cause: "Its replicas stay out of the ISR for a time that doubles with each stall, so that leadership does not \
+                flap",
+        solution: "Wait. If the condition keeps returning, replace the disk",
+    };
+    pub const RECORDS_UNREADABLE: Condition = Condition {
+        name: "records_unreadable",
+        text: "damaged records cannot be repaired",
+        sessions_unlogged: 0,
+        alert: ("OttlaRecordsUnreadable", "0m", "critical"),
+        cause: "No available replica has a good copy of the offsets. Consumers of this replica stop at them",
+        solution: "Start the brokers that have other replicas; the repair is retried every few seconds. Otherwise \
+                   restore the topic from a backup, or give the records up with `ottla skip-damaged`",
+    };
+    pub const INDEX_DAMAGED: Condition = Condition {
+        name: "index_damaged",
+        text: "the index of a data directory is damaged",
+        sessions_unlogged: 0,
+        alert: ("OttlaIndexDamaged", "1m", "critical"),
+        cause: "The node restarts by itself to rebuild the index. The condition lasts if the disk has no room for \
+                that, or if a replica has lost its log and no other broker leads its partition",
+        solution: "Free disk space, or start the brokers that have the other replicas. See \"Damaged index\" in \
+                   docs/disk-faults.md",
+    };
+    pub const REPLICA_DAMAGED: Condition = Condition {
+        name: "replica_damaged",
+        text: "damaged data is being repaired",
+        sessions_unlogged: 3,
+        alert: ("OttlaReplicaDamaged", "10m", "warning"),
+        cause: "A reader or the scrubber has found wrong or missing bytes. The replica leaves the ISR, fetches the \
+                records from another one, and rejoins",
+        solution: "Wait. If the condition lasts, check that the disk has free space. If it keeps returning, replace \
+                   the disk",
+    };
+    pub const TASK_PANICKED: Condition = Condition {
+        name: "task_panicked",
+        text: "a task has panicked",
+        sessions_unlogged: 0,
+        alert: ("OttlaTaskPanicked", "0m", "warning"),
+        cause: "A bug has ended a connection or a task, which was restarted. A panic in a task that the node depends \
+                on ends the process instead",
+        solution: "Report the panic, with the message on the standard error. The condition ends after ten minutes",
+    };
+    pub const LOG_BLOCKED: Condition = Condition {
+        name: "log_blocked",
+        text: "log lines are being dropped",
+        sessions_unlogged: 0,
+        alert: ("OttlaLogBlocked", "5m", "warning"),
+        cause: "Nothing reads the standard output of the process. The node keeps serving",
+        solution: "Restart the program that collects the log, or redirect the output to a file",
+    };
     pub const NO_SCRAM_USER: Condition = Condition {
         name: "no_scram_user",
         text: "no user can log in by SCRAM",
@@ -165,14 +230,21 @@ impl Condition {
                    the bucket",
     };
 
-    /// Every condition: those of nodes, of mirrors, of the tier and of orders, each the gravest first.
-    pub const ALL: [&Condition; 16] = [
+    /// Every condition: those of the quorum, disks, users, mirrors, the tier and orders, each the gravest first.
+    pub const ALL: [&Condition; 23] = [
         &Condition::NO_CONTROLLER,
         &Condition::REFUSED,
         &Condition::OBSERVER,
         &Condition::VOTER_SILENT,
         &Condition::VOTER_LAGS,
         &Condition::CATCHING_UP,
+        &Condition::DISK_STALLED,
+        &Condition::RECORDS_UNREADABLE,
+        &Condition::INDEX_DAMAGED,
+        &Condition::REPLICA_DAMAGED,
+        &Condition::DISK_PROBATION,
+        &Condition::TASK_PANICKED,
+        &Condition::LOG_BLOCKED,
         &Condition::NO_SCRAM_USER,
         &Condition::SCRAM_UNUSED,
         &Condition::MIRROR_LATE,

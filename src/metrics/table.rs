@@ -327,6 +327,25 @@ metrics! {
     MEMORY_WAITING Gauge "ottla_memory_waiting_fetch_count" [] "Fetches that wait for memory for their responses.";
     FULL_DIRECTORIES Gauge "ottla_full_log_directory_count" []
         "Data directories that refuse records for want of room: less than ottla.disk.reserve.bytes is left.";
+    STALLED_DIRECTORIES Gauge "ottla_stalled_log_directory_count" []
+        "Data directories whose I/O hangs or fails, and whose replicas have left the ISR.";
+    DISK_STALLS Counter "ottla_disk_stalls_total" [] "Times that a data directory was found stalled.";
+    OLDEST_IO Gauge "ottla_disk_oldest_io_seconds" []
+        "The age of the oldest unfinished read or write in any data directory.";
+    DAMAGED_REPLICAS Gauge "ottla_damaged_replica_count" [] "Replicas on this broker with records that cannot be read.";
+    UNREPAIRABLE_REPLICAS Gauge "ottla_unrepairable_replica_count" []
+        "Damaged replicas for which no good copy was found.";
+    DAMAGED_FILES Gauge "ottla_damaged_file_count" [] "Damaged data files and indexes that are not replaced yet.";
+    DAMAGED_FILES_FOUND Counter "ottla_damaged_files_total" [] "Data files that were found damaged or missing.";
+    REPAIRED_RANGES Counter "ottla_repaired_ranges_total" [] "Ranges of damaged batches that were replaced.";
+    REBUILT_REPLICAS Counter "ottla_rebuilt_replicas_total" []
+        "Damaged replicas that were emptied and fetched again from their leader.";
+    SCRUBBED_BYTES Counter "ottla_scrub_bytes_total" [] "Bytes that the scrubber has read.";
+    SCRUB_PASSES Counter "ottla_scrub_passes_total" []
+        "Passes that the scrubber has completed over every data directory.";
+    PANICS Counter "ottla_panics_total" [] "Panics in any task or thread of this process.";
+    DROPPED_LOG_LINES Counter "ottla_dropped_log_lines_total" []
+        "Log lines that were dropped because the standard output was not read.";
     GROUP_COMMITS Counter "ottla_group_commits_total" [] "Group commits of the writer lanes: one sync each.";
     ARRANGED_BYTES Counter "ottla_arranged_bytes_total" []
         "Bytes of old batches that were written anew, one partition after the other.";

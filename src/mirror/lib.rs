@@ -26,6 +26,7 @@ use parking_lot::Mutex;
 pub use link::MirrorParts;
 
 use link::{MirrorLink, MirrorStatus, OwnedTask};
+use ottla_base::env::spawn_vital;
 use ottla_base::error::ApiError;
 use ottla_facts::mirrors::{MirrorOrder, MirrorSource, MirrorsReport};
 use ottla_metadata::{ClusterImage, MirrorDefinition};
@@ -48,7 +49,7 @@ impl Mirrors {
     pub fn start(parts: MirrorParts) -> Arc<Mirrors> {
         let mirrors = Arc::new(Mirrors { parts: Arc::new(parts), running: Mutex::default() });
         let (of_task, mut images) = (mirrors.clone(), mirrors.parts.metadata.watch());
-        mirrors.parts.env.spawn(async move {
+        spawn_vital(&mirrors.parts.env, "mirrors", async move {
             loop {
                 let image = images.borrow_and_update().clone();
                 of_task.follow(&image);

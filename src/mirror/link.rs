@@ -12,7 +12,7 @@ use tokio::time::Instant;
 
 use crate::copying::progress::PartitionCopy;
 use crate::settings::MirrorSettings;
-use ottla_base::env::Env;
+use ottla_base::env::{Env, spawn_vital};
 use ottla_base::ids::TopicIdPartition;
 use ottla_client::KafkaClient;
 use ottla_config::Config;
@@ -102,7 +102,7 @@ impl MirrorStatus {
 
 impl OwnedTask {
     pub fn spawn(env: &Env, task: impl Future<Output = ()> + Send + 'static) -> OwnedTask {
-        OwnedTask(env.spawn(task))
+        OwnedTask(spawn_vital(env, "mirror link", task))
     }
 
     pub fn has_ended(&self) -> bool {

@@ -1,7 +1,8 @@
 //! The memory budget of all requests in flight.
 //!
 //! A request is charged from the arrival of its bytes until its response is written, so a client that announces a large
-//! frame and sends little is charged little. Small frames never wait: the number of connections bounds them. Larger
+//! frame and sends little is charged little. A Produce request is charged for its batches only until they are appended,
+//! because it may then wait for another node. Small frames never wait: the number of connections bounds them. Larger
 //! frames wait for budget before each piece. Half-received frames could then hold the whole budget and deadlock, so one
 //! frame at a time may exceed the limit; that frame has to arrive soon.
 //!
@@ -89,6 +90,19 @@ impl Charge {
         }
     }
 
+    /// Lowers the charge to `bytes`, and gives the permit to exceed the limit back.
+    pub(super) fn lower_to(&mut self, bytes: usize) {
+        let (inner, less) = (&self.budget.0, self.bytes.saturating_sub(bytes));
+        // The permit is released before the waiters are woken to compete for it.
+        let was_overdrawn = self.overdraft.take().is_some();
+        let before = inner.used.fetch_sub(less, Ordering::AcqRel);
+        self.bytes -= less;
+        // No frame waits while budget is free, so most charges end without a wake-up.
+        if was_overdrawn || before >= inner.limit {
+            inner.freed.notify_waiters();
+        }
+    }
+
     /// True if it holds the one permit to exceed the limit.
     pub fn is_overdrawn(&self) -> bool {
         self.overdraft.is_some()
@@ -97,14 +111,7 @@ impl Charge {
 
 impl Drop for Charge {
     fn drop(&mut self) {
-        let inner = &self.budget.0;
-        // The permit is released before the waiters are woken to compete for it.
-        let was_overdrawn = self.overdraft.take().is_some();
-        let before = inner.used.fetch_sub(self.bytes, Ordering::AcqRel);
-        // No frame waits while budget is free, so most charges end without a wake-up.
-        if was_overdrawn || before >= inner.limit {
-            inner.freed.notify_waiters();
-        }
+        self.lower_to(0);
     }
 }
 

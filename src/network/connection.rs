@@ -28,7 +28,7 @@ use super::slots::LastUse;
 use super::stats::ListenerStats;
 use super::stream::SharedStream;
 use super::{NetworkLimits, NetworkPhase, NetworkState};
-use ottla_api::context::Connection;
+use ottla_api::context::{Connection, take_retained_bytes};
 use ottla_api::dispatch::DispatchOutcome;
 use ottla_base::env::{Duplex, ReusedTimer, deferring};
 use ottla_wire::frame::{FrameBuffer, SMALL_FRAME_BYTES, WINDOW_BYTES_MAX};
@@ -144,7 +144,7 @@ impl RequestReader<'_> {
                 () = &mut draining => return ReadEnd::Done,
                 next = self.next_frame() => next,
             };
-            let (frame, charge) = match next {
+            let (frame, mut charge) = match next {
                 Ok(next) => next,
                 Err(end) => return end,
             };
@@ -164,6 +164,7 @@ impl RequestReader<'_> {
                 DispatchOutcome::Silent => continue,
                 DispatchOutcome::Close => return ReadEnd::Done,
             };
+            take_retained_bytes(self.connection).into_iter().for_each(|bytes| charge.lower_to(bytes));
             self.backlog.push(PendingReply { answer, charge });
         }
     }

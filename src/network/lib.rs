@@ -43,7 +43,7 @@ use budget::Budget;
 use ottla_api::authentication::SaslSession;
 use ottla_api::context::{Connection, Services};
 use ottla_api::dispatch::{self, DispatchOutcome};
-use ottla_base::env::{BoxFuture, Duplex, Env, Listener};
+use ottla_base::env::{BoxFuture, Duplex, Env, Listener, spawn_vital};
 use ottla_broker::audit_limit::AuditLimit;
 use ottla_broker::facts::refusals::Refusals;
 use ottla_broker::quotas::Quotas;
@@ -157,7 +157,7 @@ impl Listeners {
             tracing::info!(listener = &*bound.name, address = %bound.address, "listening");
             let rate = ConnectionRate::new(shared.env.now());
             let accepting = Acceptor { shared: Arc::clone(&shared), bound, stats: Arc::clone(stats), rate };
-            shared.env.spawn(accepting.run());
+            spawn_vital(&shared.env, "listener", accepting.run());
         }
         Network { shared, stats }
     }

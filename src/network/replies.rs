@@ -25,7 +25,7 @@ const REPLIES_MAX: usize = 32;
 /// Bytes of finished responses on one connection above which no further request is read.
 const UNWRITTEN_BYTES_MAX: usize = 1024 * 1024;
 
-/// A reply in the queue. Its request stays charged until the response was written.
+/// A reply in the queue. What its request holds stays charged until the response was written.
 pub(super) struct PendingReply {
     pub answer: PendingResponse,
     pub charge: Charge,

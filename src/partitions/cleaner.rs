@@ -1,8 +1,8 @@
 //! The log cleaner: compacts the dirty logs of compacted topics, the dirtiest first (Kafka's `LogCleaner`).
 //!
 //! Invariants: at most one compaction of a partition runs at a time, and at most `log.cleaner.threads` in all. They
-//! share the memory for keys and the I/O limit. A partition whose compaction fails is left out until the next start;
-//! the others are not affected.
+//! share the memory for keys and the I/O limit. A partition whose compaction fails is left out until it is repaired
+//! or the broker restarts. A data directory that hangs or lacks space is left out, and does not hold up the others.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -59,7 +59,10 @@ impl Cleaner {
             if uncleanable.contains(&partition.id()) {
                 continue;
             }
-            let Some(dirty) = partition.dirty().await else { continue };
+            let health = &self.partitions.replication().health;
+            let Some(Some(dirty)) = health.unless_blocked(partition.directory(), partition.dirty()).await else {
+                continue;
+            };
             dirtiest = dirtiest.max(dirty.dirt.ratio());
             latest_ms = latest_ms.max(dirty.overdue_ms);
             if dirty.due {
@@ -81,20 +84,25 @@ impl Cleaner {
         let figures = &self.partitions.log_dirs().cleaner;
         let throttle = Arc::new(CleanerThrottle::new(&self.env, broker.log_cleaner_io_max_bytes_per_second));
         let (mut slowest, mut fullest) = (Duration::ZERO, 0.0f64);
+        let mut without_space = Vec::new();
         for group in due.chunks(threads) {
             let mut passes = Vec::new();
-            for partition in group {
+            for partition in group.iter().filter(|partition| !without_space.contains(&partition.directory())) {
                 let keys_bytes = usize::try_from(broker.log_cleaner_dedupe_buffer_size).unwrap_or(0);
                 let keys_bytes = keys_bytes.min(self.env.memory().shares().compaction_bytes) / threads;
                 let seed = [self.env.random_u64(), self.env.random_u64()];
                 let keys = KeyOffsets::new(keys_bytes, broker.log_cleaner_io_buffer_load_factor, seed);
                 let (partition, throttle, began) = (partition.clone(), throttle.clone(), self.env.now());
-                let id = partition.id();
+                let (id, directory, context) =
+                    (partition.id(), partition.directory(), self.partitions.replication().clone());
                 // In a task of its own, so that a panic does not stop the others.
-                let pass = self.env.spawn(async move { partition.clean(keys, &throttle).await });
-                passes.push((id, began, pass));
+                let pass = self.env.spawn(async move {
+                    let pass = context.health.unless_blocked(directory, partition.clean(keys, &throttle));
+                    pass.await.unwrap_or(Err(CleaningError::Aborted))
+                });
+                passes.push((id, directory, began, pass));
             }
-            for (id, began, pass) in passes {
+            for (id, directory, began, pass) in passes {
                 match pass.await {
                     Ok(Ok(done)) => {
                         slowest = slowest.max(self.env.now().duration_since(began));
@@ -104,6 +112,7 @@ impl Cleaner {
                         tracing::debug!(partition = ?id, ?done, "log compaction completed");
                     }
                     Ok(Err(CleaningError::Aborted)) => {}
+                    Ok(Err(CleaningError::NoSpace)) => without_space.push(directory),
                     Ok(Err(CleaningError::Uncleanable(reason))) => self.set_aside(id, &reason),
                     Err(failure) => self.set_aside(id, &failure.to_string()),
                 }

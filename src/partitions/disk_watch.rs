@@ -1,18 +1,19 @@
 //! Watches the data directories: how much space they have, and whether they have failed.
 //!
-//! Invariant: a failed directory takes its own partitions offline, and no others. The last one stops the broker.
+//! Invariants: a failed directory takes its own partitions offline, and no others. The last one stops the broker. A
+//! directory that hangs delays no check of another.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use tokio::time::Instant;
 
 use super::registry::Partitions;
 use ottla_base::env::Env;
 use ottla_base::ids::KafkaUuid;
-use ottla_storage::dirs::DataDir;
+use ottla_storage::dirs::{DataDir, DirCare};
 
 /// The longest interval between two free-space checks. The directory itself counts the bytes written in between.
 const PAUSE: Duration = Duration::from_secs(1);
@@ -26,37 +27,42 @@ pub struct DiskWatch {
 impl DiskWatch {
     /// Watches for ever.
     pub async fn run(self) {
-        let mut offline = BTreeSet::new();
+        let spaces = join_all(self.partitions.log_dirs().open.iter().map(|directory| self.watch_space(directory)));
+        tokio::join!(spaces, self.watch_failures());
+    }
+
+    async fn watch_failures(&self) {
+        let (mut offline, log_dirs) = (BTreeSet::new(), self.partitions.log_dirs());
         loop {
-            let log_dirs = self.partitions.log_dirs().clone();
-            let check_free_space = move || {
-                for directory in &log_dirs.open {
-                    directory.check_free_space();
-                    directory.fit_caches();
-                }
-            };
-            self.env.priority_blocking(check_free_space).await;
             self.take_offline(&mut offline);
-            let log_dirs = self.partitions.log_dirs();
             if !log_dirs.open.is_empty() && offline.len() == log_dirs.open.len() {
                 log_dirs.all_failed.send_replace(true);
             }
-            let until = self.env.now() + PAUSE;
-            join_all(log_dirs.open.iter().map(|directory| self.check_when_due(directory, until))).await;
-            self.env.sleep_until(until).await;
+            self.env.sleep(PAUSE).await;
         }
     }
 
-    /// Checks a directory's free space whenever its write volume makes a check due.
-    async fn check_when_due(&self, directory: &Arc<DataDir>, until: Instant) {
+    /// Checks a directory's free space every second, and whenever its write volume makes a check due.
+    async fn watch_space(&self, directory: &Arc<DataDir>) {
         loop {
-            tokio::select! {
-                biased;
-                () = self.env.sleep_until(until) => return,
-                () = directory.free_space_check_due() => {}
+            let is_metadata_blocked = self.partitions.replication().health.is_metadata_blocked.load(Ordering::Relaxed);
+            let of_check = Arc::clone(directory);
+            let check = move || {
+                DirCare(&of_check).tend_ballast(is_metadata_blocked);
+                of_check.check_free_space();
+                of_check.fit_caches();
+            };
+            self.env.priority_blocking(check).await;
+            let until = self.env.now() + PAUSE;
+            loop {
+                tokio::select! {
+                    biased;
+                    () = self.env.sleep_until(until) => break,
+                    () = directory.free_space_check_due() => {}
+                }
+                let directory = Arc::clone(directory);
+                self.env.priority_blocking(move || directory.check_free_space()).await;
             }
-            let directory = Arc::clone(directory);
-            self.env.priority_blocking(move || directory.check_free_space()).await;
         }
     }
 

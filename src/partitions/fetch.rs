@@ -20,6 +20,7 @@ use std::time::Duration;
 use super::partition::Partition;
 use super::partition::leading::FollowerThrottle;
 use super::partition::reading::{Isolation, Read, ReadRequest};
+use super::partition::withdrawing::unless_abandoned;
 use super::replicas::FollowerFetch;
 use super::waiters::FetchWait;
 use ottla_base::env::Env;
@@ -269,15 +270,26 @@ impl Fetch {
     /// Takes a new round through all partitions. Returns it with its bytes.
     async fn read_round(self: &Arc<Self>, mut round: FetchRound) -> (FetchRound, usize) {
         if !self.read_on(&mut round, Partition::read_now) {
-            let fetch = self.clone();
-            let read_rest = move || {
-                fetch.read_on(&mut round, |partition, ask| Some(partition.read_blocking(ask)));
-                round
-            };
-            round = self.env.blocking(read_rest).await;
+            round = Box::pin(self.read_rest(round)).await;
         }
         let bytes = round.bytes;
         (round, bytes)
+    }
+
+    /// Finishes a round on a blocking thread. If the disk hangs, the round is repeated with what is in memory.
+    async fn read_rest(self: &Arc<Self>, mut round: FetchRound) -> FetchRound {
+        let mut again =
+            FetchRound { admitted: round.admitted.clone(), bytes_max: round.bytes_max, ..FetchRound::default() };
+        let fetch = self.clone();
+        let read = self.env.blocking(move || {
+            fetch.read_on(&mut round, |partition, ask| Some(partition.read_blocking(ask)));
+            round
+        });
+        let is_abandoned = || self.hosted().any(|(partition, _)| partition.has_left_disk());
+        unless_abandoned(&self.env, read, is_abandoned).await.unwrap_or_else(|code| {
+            self.read_on(&mut again, |partition, ask| partition.read_now(ask).or(Some(Err(code))));
+            again
+        })
     }
 
     /// What the partitions say to the follower that fetches, in order; nothing for a consumer.

@@ -31,7 +31,7 @@ use super::partition::following::{FetchPosition, FetchedRecords, FollowerError};
 use super::partition::reading::Divergence;
 use super::private_fields;
 use super::registry::Partitions;
-use ottla_base::env::{Env, ReusedTimer};
+use ottla_base::env::{Env, ReusedTimer, spawn_vital};
 use ottla_base::error::ErrorCode;
 use ottla_base::ids::{BrokerId, LeaderEpoch, TopicIdPartition};
 use ottla_config::Config;
@@ -111,8 +111,7 @@ impl Fetchers {
         });
         for (id, assignment) in std::mem::take(&mut wanted) {
             match self.running.get(&id) {
-                // A fetcher that has panicked is replaced.
-                Some(running) if !running.task.is_finished() => {
+                Some(running) => {
                     running.assigned.send_if_modified(|held| {
                         let changes = !held.is_like(&assignment);
                         if changes {
@@ -121,7 +120,7 @@ impl Fetchers {
                         changes
                     });
                 }
-                _ => drop(self.running.insert(id, self.start(id.0, assignment))),
+                None => drop(self.running.insert(id, self.start(id.0, assignment))),
             }
         }
     }
@@ -152,12 +151,12 @@ impl Fetchers {
     fn start(&self, leader: BrokerId, assignment: Assignment) -> RunningFetcher {
         let (assigned, assignments) = watch::channel(Arc::new(assignment));
         let fetcher = Fetcher::new(&self.connector, &self.partitions, self.config.clone(), leader, assignments);
-        let task = self.connector.env().spawn(fetcher.run());
+        let task = spawn_vital(self.connector.env(), "replica fetcher", fetcher.run());
         RunningFetcher { assigned, task }
     }
 }
 
-fn address(image: &ClusterImage, id: BrokerId, listener: &str) -> Option<Address> {
+pub(super) fn address(image: &ClusterImage, id: BrokerId, listener: &str) -> Option<Address> {
     let endpoints = &image.brokers.by_id(id)?.endpoints;
     let endpoint = endpoints.iter().find(|endpoint| endpoint.listener == listener)?;
     Some(Address { host: endpoint.host.clone(), port: endpoint.port })

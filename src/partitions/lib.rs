@@ -3,7 +3,8 @@
 //! [`Partitions`] finds a partition, and [`Partition`] appends, reads and replicates. [`Fetch`] reads several
 //! partitions for a client. Tasks do the rest: the [`Reconciler`] alone creates and deletes partitions and gives them
 //! their roles; [`Fetchers`] fetch from leaders; [`RetentionSweep`] and [`Cleaner`] delete what a topic's policy says;
-//! [`Moves`] takes logs to other directories. News travels upwards as [`PartitionEvent`]s, in order per partition.
+//! [`Moves`] takes logs to other directories; [`DiskCare`] watches, scrubs and repairs them. News travels upwards as
+//! [`PartitionEvent`]s, in order per partition.
 //!
 //! The files import each other without a circle. So each imports a type from the file that defines it, never from here.
 
@@ -11,6 +12,8 @@ mod active_producer;
 mod cleaner;
 mod cleaner_figures;
 mod directory_reports;
+mod disk_care;
+mod disk_health;
 mod disk_watch;
 mod fetch;
 mod fetcher;
@@ -29,11 +32,13 @@ pub mod private_fields;
 mod reconciler;
 mod registration;
 mod registry;
+mod repairs;
 mod replicas;
 mod replication;
 mod replication_quota;
 mod retention_sweep;
 pub mod share;
+mod stall_watch;
 mod stored_logs;
 #[cfg(test)]
 mod test_cluster;
@@ -48,6 +53,8 @@ mod waiters;
 pub use active_producer::ActiveProducer;
 pub use cleaner::Cleaner;
 pub use directory_reports::DirectoryReports;
+pub use disk_care::{DamagedReplica, DiskCare, DiskCounters, DiskReport};
+pub use disk_health::{DirectoryFault, RepairFailure};
 pub use disk_watch::DiskWatch;
 pub use fetch::{Fetch, FetchParams, FetchTarget, PartitionFetch, Reads, ReservedReads, brokers_in_rack};
 pub use fetcher::Fetchers;
@@ -68,6 +75,7 @@ pub use partition::uploading::UploadRange;
 pub use reconciler::{PartitionEvent, Reconciler};
 pub use registration::DirRegistration;
 pub use registry::Partitions;
+pub use repairs::describe_offsets;
 pub use replicas::IsrProposal;
 pub use replication::ReplicationContext;
 pub use retention_sweep::RetentionSweep;

@@ -18,7 +18,7 @@ use ottla_storage::reserve::Space;
 pub struct LogDir {
     pub path: PathBuf,
     pub online: bool,
-    /// `None` if the file system does not tell.
+    /// `None` if the file system does not tell, or hangs.
     pub space: Option<Space>,
     /// What is hosted there, in the order of topic ids and indexes.
     pub logs: Vec<HostedLog>,
@@ -41,8 +41,11 @@ impl Partitions {
         let partitions = self.clone();
         env.blocking(move || {
             let hosted = partitions.all();
+            let is_stalled =
+                |it: &DataDir| partitions.replication().health.is_blocked(Some(it.id)) && !it.engine().is_full();
             let open = partitions.log_dirs().open.iter();
-            let mut log_dirs: Vec<LogDir> = open.map(|directory| log_dir(directory, &hosted)).collect();
+            let mut log_dirs: Vec<LogDir> =
+                open.map(|directory| log_dir(directory, &hosted, is_stalled(directory))).collect();
             for lost in &partitions.log_dirs().lost {
                 let (path, logs) = (absolute(&lost.path), Vec::new());
                 log_dirs.insert(lost.index.min(log_dirs.len()), LogDir { path, online: false, space: None, logs });
@@ -53,7 +56,7 @@ impl Partitions {
     }
 }
 
-fn log_dir(directory: &DataDir, hosted: &[Arc<Partition>]) -> LogDir {
+fn log_dir(directory: &DataDir, hosted: &[Arc<Partition>], is_stalled: bool) -> LogDir {
     let logs = hosted.iter().flat_map(|partition| {
         let log = (partition.directory() == Some(directory.id)).then(|| {
             let lag = partition.offsets_if_any().map(|offsets| (offsets.high_watermark - offsets.log_end).max(0));
@@ -68,7 +71,7 @@ fn log_dir(directory: &DataDir, hosted: &[Arc<Partition>]) -> LogDir {
     LogDir {
         path: absolute(&directory.path),
         online: directory.engine().failure().is_none(),
-        space: directory.space(),
+        space: if is_stalled { None } else { directory.space() },
         logs: logs.collect(),
     }
 }

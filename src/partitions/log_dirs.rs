@@ -18,7 +18,7 @@ use ottla_base::error::ErrorCode;
 use ottla_base::ids::{KafkaUuid, PartitionIndex, TopicId, TopicName};
 use ottla_config::Config;
 use ottla_metrics::HistogramReading;
-use ottla_storage::dirs::{DataDir, LockedDir};
+use ottla_storage::dirs::{DataDir, DirCare, LockedDir};
 use ottla_storage::engine::{StorageFigures, Write};
 
 /// Most preferred directories that are remembered; a new one then replaces the oldest.
@@ -69,13 +69,23 @@ pub struct LogDirs {
     pub unclaimed: AtomicUsize,
     /// The topics of those logs.
     pub(super) unclaimed_topics: Mutex<BTreeSet<TopicId>>,
+    /// The directories with records that were set aside at startup, because their index was damaged.
+    pub(super) set_aside: Mutex<Vec<KafkaUuid>>,
+    /// The previous run could not rebuild a damaged index.
+    pub(super) has_failed_rebuild: bool,
+    /// This run ends in order to rebuild one.
+    pub(super) is_rebuilding: AtomicBool,
     /// Figures of the log cleaner.
     pub cleaner: CleanerFigures,
 }
 
 impl LogDirs {
     pub fn new(open: Vec<Arc<DataDir>>, lost: Vec<LostDir>) -> LogDirs {
+        let set_aside = open.iter().filter(|directory| DirCare(directory).has_set_aside()).map(|it| it.id).collect();
         LogDirs {
+            set_aside: Mutex::new(set_aside),
+            has_failed_rebuild: open.iter().filter(|directory| DirCare(directory).take_failed_rebuild()).count() > 0,
+            is_rebuilding: AtomicBool::new(false),
             open,
             lost,
             preferred: Mutex::default(),
@@ -187,9 +197,10 @@ impl LogDirs {
         purges.into_iter().try_for_each(|purged| purged.map_err(|failure| failure.to_string()))
     }
 
-    /// True if a log of the topic is kept here that no partition uses.
+    /// True if a log of the topic may be kept here that no partition uses.
     pub fn has_unclaimed(&self, topic: TopicId) -> bool {
-        self.unclaimed_topics.lock().contains(&topic)
+        let has_set_aside = !self.set_aside.lock().is_empty();
+        has_set_aside || self.unclaimed_topics.lock().contains(&topic)
     }
 
     /// Bytes of old batches that were put in the order of their partitions since the start.

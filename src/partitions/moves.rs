@@ -14,7 +14,7 @@ use super::log_dirs::{LogDirs, is_cordoned};
 use super::partition::Partition;
 use super::partition::moving::MoveProgress;
 use super::registry::Partitions;
-use ottla_base::env::Env;
+use ottla_base::env::{Env, spawn_vital};
 use ottla_base::error::ErrorCode;
 use ottla_base::ids::{PartitionIndex, TopicIdPartition, TopicName};
 use ottla_config::Config;
@@ -60,7 +60,7 @@ impl Moves {
         let threads = self.config.load().broker().num_replica_alter_log_dirs_threads;
         let threads = threads.and_then(|threads| usize::try_from(threads).ok()).filter(|threads| *threads > 0);
         for _ in 0..threads.unwrap_or(self.partitions.log_dirs().open.len()) {
-            self.env.spawn(self.clone().move_some());
+            spawn_vital(&self.env, "replica moves", self.clone().move_some());
         }
     }
 

@@ -1,5 +1,5 @@
 //! One hosted partition: its role, its log, its high watermark, and the requests that wait for them. The files of the
-//! folder add what a partition does: append, read, lead, follow, mirror, delete, compact, move.
+//! folder add what a partition does: append, read, lead, follow, mirror, delete, compact, move, repair.
 //!
 //! Invariants: `log_start ≤ last_stable ≤ high_watermark ≤ durable_end ≤ log_end`. The high watermark never passes what
 //! is on stable storage here, so no consumer sees a record that a power cut can take away; only with
@@ -17,15 +17,19 @@ mod fetching_back;
 pub(super) mod following;
 pub(super) mod leading;
 mod log_move;
+mod log_work;
 pub(super) mod mirroring;
 pub(super) mod moving;
 pub(super) mod reading;
+pub(super) mod repairing;
+mod running_work;
 #[cfg(test)]
 mod tests;
 mod tier_reads;
 pub(super) mod tiered;
 mod topic_settings;
 pub(super) mod uploading;
+pub(super) mod withdrawing;
 
 use std::sync::{Arc, Weak};
 
@@ -33,6 +37,7 @@ use arc_swap::ArcSwap;
 use parking_lot::Mutex;
 
 use self::log_move::LogMove;
+use self::log_work::RunningWork;
 use super::active_producer::ActiveProducer;
 use super::replicas::Replicas;
 use super::replication::ReplicationContext;
@@ -96,28 +101,21 @@ struct Core {
     /// The leader that a follower follows, and the high watermark that it last sent.
     leader: Option<BrokerId>,
     leader_high_watermark: Offset,
-    /// Raised by every truncation and every move: what was read from the log before is out of date.
-    log_version: u32,
+    /// Raised by work that interrupts other work ([`log_work`]): what was read from the log before is out of date.
+    log_version: u16,
     /// Truncations that are not on disk yet: a crash would bring the truncated records back.
     truncations_under_way: u16,
     mirror: MirrorMode,
     moving: LogMove,
     /// Those that the log has not carried out, or that are not complete everywhere.
     erasures: Erasures,
-    rewriting: RewriteStage,
+    work: RunningWork,
+    /// The set of [`withdrawing::WithdrawalCause`]s that hold.
+    withdrawals: u8,
     /// Transactions that may begin here, of a leader.
     verifications: Verifications,
     /// `None` unless the partition is tiered. Its log and `durable_start` then are the local part.
     tier: Option<Box<TierState>>,
-}
-
-/// What the rewriting of a log is doing.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum RewriteStage {
-    Idle,
-    Reading,
-    /// A truncation would count the batches that this step replaces, and a move would copy them.
-    Writing,
 }
 
 /// What a tiered partition knows beside its log.
@@ -396,7 +394,8 @@ impl Core {
             mirror: MirrorMode::Off,
             moving: LogMove::default(),
             erasures: Erasures::default(),
-            rewriting: RewriteStage::Idle,
+            work: RunningWork::default(),
+            withdrawals: 0,
             verifications: Verifications::default(),
             tier: None,
         }
@@ -405,8 +404,8 @@ impl Core {
     /// The epoch in which this replica leads, or the error for a request to a leader.
     fn leading(&self) -> Result<LeaderEpoch, ErrorCode> {
         match self.role {
-            Role::Leading(epoch) => Ok(epoch),
-            Role::Following(_) => Err(ErrorCode::NotLeaderOrFollower),
+            Role::Leading(epoch) if !self.steps_aside() => Ok(epoch),
+            Role::Leading(_) | Role::Following(_) => Err(ErrorCode::NotLeaderOrFollower),
             Role::Offline(code) => Err(code),
         }
     }

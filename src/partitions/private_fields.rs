@@ -17,6 +17,8 @@ pub const DURABLE_ENDS_TAG: u32 = 0x6f74_6d00;
 const SYNC_REPORT_TAG: u32 = DURABLE_ENDS_TAG + 1;
 /// In the answer of ListOffsets for one partition: the producers before that offset.
 pub const PRODUCERS_TAG: u32 = DURABLE_ENDS_TAG + 2;
+/// In a request of the debugging consumer, empty: a broker reads for a repair, with the permissions of a follower.
+const REPAIR_TAG: u32 = DURABLE_ENDS_TAG + 3;
 
 /// The field with the producers in a leader's answer; empty without it.
 pub(super) fn producers(answer: &ListOffsetsPartitionResponse) -> Bytes {
@@ -34,6 +36,15 @@ pub fn durable_ends(request: &FetchRequest) -> Option<impl Iterator<Item = Offse
 /// True if a follower's request only reports what it has synced.
 pub fn is_sync_report(request: &FetchRequest) -> bool {
     request.unknown_tagged_fields.contains_key(&(SYNC_REPORT_TAG as i32))
+}
+
+/// True if a request is marked as the read of a repair.
+pub fn is_repair(request: &FetchRequest) -> bool {
+    request.unknown_tagged_fields.contains_key(&(REPAIR_TAG as i32))
+}
+
+pub(super) fn mark_as_repair(request: &mut FetchRequest) {
+    request.unknown_tagged_fields.insert(REPAIR_TAG as i32, Bytes::new());
 }
 
 pub(super) fn put_durable_ends(request: &mut FetchRequest, ends: impl Iterator<Item = Offset>) {

@@ -11,6 +11,7 @@
 //!   the disk counts as replaced: then an empty log is created elsewhere and fetched from the leader
 //!   (`Partition.createLogInAssignedDirectoryId`). If the controller names none and a directory was lost at the start,
 //!   the partition is offline, too. An unclean election may name another directory: the log begins anew there.
+//! * A replica whose log may have been set aside with a damaged index gets a new one only while another broker leads.
 //! * Images are ignored until one has this broker's current registration. An older one may lack topics whose logs are
 //!   here, or name this broker the leader of an epoch that it held before a restart.
 //! * A topic that has not changed since the last image, settings included, is skipped.
@@ -40,7 +41,7 @@ use ottla_metadata::{
     ClusterImage, MirroredTopic, Orders, PartitionRegistration, ProducerIdSpace, ResourceKind, Settings, Topic,
     TopicChanges, Topics, directory,
 };
-use ottla_storage::dirs::DataDir;
+use ottla_storage::dirs::{DataDir, DirCare};
 use ottla_storage::log::PartitionLog;
 
 /// What changed about a hosted partition.
@@ -73,6 +74,10 @@ pub struct Reconciler {
     some_missing: bool,
     /// Partitions of the next image may have logs in such a directory.
     may_lack_logs: bool,
+    /// The directories with records that were set aside, until the first image is applied.
+    set_aside: Vec<KafkaUuid>,
+    /// The replicas whose logs may be among those records.
+    missing_logs: BTreeSet<TopicIdPartition>,
     /// What each topic was last configured with.
     configured: BTreeMap<TopicId, Configured>,
     /// The broker's settings when topics were last configured.
@@ -108,6 +113,9 @@ impl Reconciler {
             return Err(failure);
         }
         let missing = partitions.log_dirs().offline().0 > 0;
+        let accepts_loss = config.load().broker().ottla_unclean_start_enable;
+        let set_aside = partitions.log_dirs().open.iter().filter(|it| !accepts_loss && DirCare(it).awaits_verdict());
+        let set_aside = set_aside.map(|directory| directory.id).collect();
         let (env, partitions) = (env.clone(), partitions.clone());
         Ok(Reconciler {
             env,
@@ -119,6 +127,8 @@ impl Reconciler {
             has_checked_unclaimed: false,
             some_missing: missing,
             may_lack_logs: missing,
+            set_aside,
+            missing_logs: BTreeSet::new(),
             configured: BTreeMap::new(),
             defaults: None,
             topics: Topics::default(),
@@ -183,8 +193,15 @@ impl Reconciler {
             self.delete_obsolete_logs(image);
         }
         self.may_lack_logs = false;
+        self.publish_missing_logs();
         self.partitions.set_reconciled(image.index.next_offset);
         std::mem::take(&mut self.events)
+    }
+
+    fn publish_missing_logs(&mut self) {
+        self.set_aside.clear();
+        self.missing_logs.retain(|id| self.partitions.hosted(*id).is_ok_and(|held| held.directory().is_none()));
+        *self.partitions.replication().health.missing_logs.lock() = Some(self.missing_logs.clone());
     }
 
     /// The topics that have changed since the last image, or have other settings or orders. All of them, if the
@@ -247,7 +264,9 @@ impl Reconciler {
         (settings, changed): &(Arc<TopicSettings>, bool),
     ) -> Arc<Partition> {
         let hosted = self.partitions.hosted(id).ok();
-        let gets_log = |held: &Partition| self.is_replaced(registration) || self.begins_anew(held, registration);
+        let is_refetched = self.missing_logs.contains(&id) && self.is_led_elsewhere(registration);
+        let gets_log =
+            |held: &Partition| is_refetched || self.is_replaced(registration) || self.begins_anew(held, registration);
         let partition = match hosted.filter(|held| held.directory().is_some() || !gets_log(held)) {
             Some(partition) => {
                 if *changed {
@@ -295,8 +314,13 @@ impl Reconciler {
     ) -> Partition {
         let StoredLogs { log, future, replaced, obsolete, unknown } = self.stored_logs_of(id, registration);
         destroy(obsolete, "the log was replaced, or is an unfinished copy");
+        let assigned = registration.directory(self.partitions.node());
+        if log.is_none() && self.set_aside.iter().any(|it| *it == assigned || directory::is_reserved(assigned)) {
+            self.missing_logs.insert(id);
+            self.partitions.replication().health.has_missed_logs.store(true, Ordering::Relaxed);
+        }
         let stored = log.or_else(|| {
-            if unknown {
+            if unknown || (self.missing_logs.contains(&id) && !self.is_led_elsewhere(registration)) {
                 None
             } else {
                 self.create_log(id, topic, self.directory_for(topic, id.partition, registration)?)
@@ -345,9 +369,12 @@ impl Reconciler {
         let node = self.partitions.node();
         let assigned = registration.directory(node);
         let is_here = self.partitions.log_dirs().paths().any(|(directory, _)| directory == assigned);
-        let is_led_elsewhere = registration.leader.is_some_and(|leader| leader != node);
         let all_online = self.partitions.log_dirs().offline().0 == 0;
-        is_led_elsewhere && all_online && !is_here && !directory::is_reserved(assigned)
+        self.is_led_elsewhere(registration) && all_online && !is_here && !directory::is_reserved(assigned)
+    }
+
+    fn is_led_elsewhere(&self, registration: &PartitionRegistration) -> bool {
+        registration.leader.is_some_and(|leader| leader != self.partitions.node())
     }
 
     /// True if an unclean election has given up the directory of this replica, and named one that is online.

@@ -8,6 +8,7 @@ use std::time::Duration;
 use arc_swap::ArcSwap;
 use tokio::time::Instant;
 
+use super::disk_health::DiskHealth;
 use super::move_throttle::MoveThrottle;
 use super::partition_queue::PartitionQueue;
 use super::replicas::ActiveBrokers;
@@ -70,6 +71,7 @@ pub struct ReplicationContext {
     pub queues: PartitionQueues,
     pub(super) move_throttle: MoveThrottle,
     pub(super) traffic: RecentTraffic,
+    pub(super) health: DiskHealth,
     active: ArcSwap<ActiveBrokers>,
     tier: OnceLock<TierAccess>,
 }
@@ -86,6 +88,7 @@ impl ReplicationContext {
             queues: PartitionQueues::default(),
             move_throttle: MoveThrottle::default(),
             traffic: RecentTraffic::default(),
+            health: DiskHealth::default(),
             active: ArcSwap::default(),
             tier: OnceLock::new(),
         })

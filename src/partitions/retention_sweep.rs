@@ -1,4 +1,6 @@
 //! The periodic task that applies retention to every partition.
+//!
+//! Invariant: every data directory has a loop of its own, so one that hangs or is full holds up no other.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -6,8 +8,10 @@ use std::time::Duration;
 use arc_swap::ArcSwap;
 use futures_util::future::join_all;
 
+use super::partition::Partition;
 use super::registry::Partitions;
 use ottla_base::env::Env;
+use ottla_base::ids::KafkaUuid;
 use ottla_config::Config;
 
 /// Kafka's `LogManager.InitialTaskDelayMs`.
@@ -26,11 +30,17 @@ pub struct RetentionSweep {
 impl RetentionSweep {
     /// Sweeps every `log.retention.check.interval.ms`, for ever.
     pub async fn run(self) {
+        join_all(self.partitions.log_dirs().open.iter().map(|directory| self.sweep_for_ever(directory.id))).await;
+    }
+
+    async fn sweep_for_ever(&self, directory: KafkaUuid) {
         let interval =
             |config: &Config| Duration::from_millis(config.broker().log_retention_check_interval_ms.max(1) as u64);
         self.env.sleep(FIRST_SWEEP.min(interval(&self.config.load()))).await;
         loop {
-            self.sweep().await;
+            let mut partitions = self.partitions.all();
+            partitions.retain(|partition| partition.directory() == Some(directory));
+            expire(partitions).await;
             self.env.sleep(interval(&self.config.load())).await;
         }
     }
@@ -49,8 +59,12 @@ impl RetentionSweep {
 
     /// One pass over all partitions.
     pub async fn sweep(&self) {
-        for partitions in self.partitions.all().chunks(PARTITIONS_AT_ONCE) {
-            join_all(partitions.iter().map(|partition| partition.expire())).await;
-        }
+        expire(self.partitions.all()).await;
+    }
+}
+
+async fn expire(partitions: Vec<Arc<Partition>>) {
+    for partitions in partitions.chunks(PARTITIONS_AT_ONCE) {
+        join_all(partitions.iter().map(|partition| partition.expire())).await;
     }
 }

@@ -108,6 +108,11 @@ pub(super) fn rebuild_with(batch: &[u8], codec: Codec, encoder: Encoder) -> Resu
     Ok(BatchHeader { attributes, last_offset_delta, ..header }.seal(&body))
 }
 
+/// A batch that takes one offset and has no record, like those that compaction leaves.
+pub fn without_records() -> Bytes {
+    BatchHeader { last_offset_delta: 0, ..BatchBuilder::new(NO_TIMESTAMP).header }.seal(&[])
+}
+
 /// Builds a small batch: what coordinators write.
 pub struct BatchBuilder {
     header: BatchHeader,

@@ -19,7 +19,7 @@ use crate::record::RawRecord;
 use crate::scope::RegistrySettings;
 use crate::state::RegistryState;
 use crate::topic_client::{ClientMaker, REQUEST_TIMEOUT, TopicClient};
-use ottla_base::env::Env;
+use ottla_base::env::{Env, spawn_vital};
 use ottla_base::error::ErrorCode;
 use ottla_base::ids::{Offset, TopicId};
 use ottla_base::sabotage;
@@ -115,7 +115,7 @@ impl TopicFollower {
 
     /// A state with everything that was acknowledged before this call.
     pub(crate) async fn caught_up(self: &Arc<Self>, deadline: Instant) -> Result<Replayed, WebError> {
-        self.started.call_once(|| drop(self.parts.env.spawn(Arc::clone(self).follow())));
+        self.started.call_once(|| drop(spawn_vital(&self.parts.env, "schema registry", Arc::clone(self).follow())));
         let env = &self.parts.env;
         let caught_up = env.timeout(deadline.saturating_duration_since(env.now()), Box::pin(self.catch_up())).await;
         caught_up.ok_or_else(|| errors::no_leader(&self.topic, &*self.last_failure.lock()))

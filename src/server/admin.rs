@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 
-use ottla_base::env::{Duplex, Env};
+use ottla_base::env::{Duplex, Env, spawn_vital};
 use ottla_partitions::Partitions;
 
 use super::backup::BackupSource;
@@ -50,7 +50,7 @@ pub(super) fn serve(env: &Env, source: Arc<BackupSource>, partitions: &Partition
         }
     };
     let (of_task, partitions) = (env.clone(), partitions.clone());
-    env.spawn(async move {
+    spawn_vital(env, "admin socket", async move {
         loop {
             match listener.accept().await {
                 Ok(stream) => serve_connection(&of_task, &source, &partitions, stream).await,

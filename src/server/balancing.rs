@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ottla_api::Services;
+use ottla_base::env::spawn_vital;
 use ottla_config::BrokerSettings;
 use ottla_metadata::{BalancePolicy, BrokerUsage};
 
@@ -15,7 +16,7 @@ pub(super) fn start(services: &Arc<Services>) {
     let config = services.config.clone();
     services.metadata.balance_by(move || policy(config.load().broker()));
     if services.config.load().has_role("broker") {
-        services.env.spawn(report_usage(services.clone()));
+        spawn_vital(&services.env, "usage reports", report_usage(services.clone()));
     }
 }
 

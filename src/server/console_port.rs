@@ -7,7 +7,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
 use ottla_api::Services;
-use ottla_base::env::Env;
+use ottla_base::env::{Env, spawn_vital};
 use ottla_broker::deadlines::millis;
 use ottla_config::{Config, HttpAddress, PublicUrl};
 use ottla_console::{Console, ConsoleParts};
@@ -55,7 +55,11 @@ impl ConsolePort {
     }
 
     pub(super) fn open(&self, env: &Env) {
-        env.spawn(Arc::clone(&self.listener).serve_site(self.console.clone(), Arc::clone(&self.gate)));
+        spawn_vital(
+            env,
+            "console listener",
+            Arc::clone(&self.listener).serve_site(self.console.clone(), Arc::clone(&self.gate)),
+        );
     }
 }
 

@@ -16,7 +16,7 @@ use ottla_config::{BrokerSettings, Config};
 use ottla_encryption::{EncryptedStore, KeyRing, KeySettings, MemoryRing, RingPlace, RootKeys};
 use ottla_metadata::{MemoryStore, MetaStore, MetadataRecord, write_bootstrap};
 use ottla_partitions::LostDir;
-use ottla_storage::dirs::{DataDir, DirOptions, Identity, LockedDir, NotTaken};
+use ottla_storage::dirs::{DataDir, DirOptions, Identity, LockedDir, NotTaken, open_repaired};
 use ottla_storage::engine::{EngineOptions, MemoryDisk, VALUE_FILE_BYTES_MAX};
 use ottla_storage::meta_store::RocksMetaStore;
 use ottla_storage::survey::{Survey, UNFINISHED_IMPORT};
@@ -125,7 +125,7 @@ impl Disks {
         let opened = || opening.recv().map_err(|_| "the metadata store was not opened".to_owned())?;
         // Records without metadata are taken for a loss, so a new node has its metadata first.
         let early = if is_new_home { Some(opened()?) } else { None };
-        let directories = open_records(env, identified, &options, ring.as_ref(), &mut lost)?;
+        let directories = open_records(env, identified, (&options, new.has_peers), ring.as_ref(), &mut lost)?;
         lost.sort_by_key(|lost| lost.index);
         // The metadata is encrypted only now that the directories keep older programs out.
         let metadata = early.map_or_else(opened, Ok).and_then(|store| {
@@ -153,13 +153,13 @@ fn take_ring(settings: &BrokerSettings, locked: &[(usize, LockedDir)], home: &Pa
 fn open_records(
     env: &Env,
     identified: Vec<(usize, LockedDir)>,
-    options: &DirOptions,
+    (options, has_peers): (&DirOptions, bool),
     ring: Option<&KeyRing>,
     lost: &mut Vec<LostDir>,
 ) -> Result<Vec<Arc<DataDir>>, String> {
     let (mut directories, mut failures) = (Vec::new(), Vec::new());
     for (index, locked) in identified {
-        match DataDir::open(env, &locked, options).and_then(|directory| with_ring(directory, ring)) {
+        match open_repaired(env, &locked, options, has_peers).and_then(|directory| with_ring(directory, ring)) {
             Ok(directory) => directories.push(directory),
             Err(why) => failures.push((index, locked, why)),
         }

@@ -21,7 +21,7 @@ use ottla_coordinator::group::DeleteTopicOffsets;
 use ottla_coordinator::share::DeleteTopicShareState;
 use ottla_coordinator::{Coordinators, GroupCoordinator, Journal, ShareCoordinator};
 use ottla_metadata::{ClusterImage, ResourceKind, Topics};
-use ottla_partitions::{Fetchers, PartitionEvent, Reconciler, TopicKeys};
+use ottla_partitions::{DiskCare, Fetchers, Partition, PartitionEvent, Partitions, Reconciler, TopicKeys};
 
 /// Times that shards are told to delete the offsets of deleted topics; each time they write a batch of tombstones.
 const DELETE_ROUNDS_MAX: usize = 1000;
@@ -64,6 +64,7 @@ pub(super) struct ImageFollower {
     /// The topics of the last image.
     topics: Topics,
     keys: TopicKeys,
+    partitions: Partitions,
     reconciler: Reconciler,
     fetchers: Fetchers,
     groups: GroupCoordinator,
@@ -88,6 +89,7 @@ impl ImageFollower {
             quotas: services.quotas.clone(),
             topics: Topics::default(),
             keys: TopicKeys::new(&services.env, &services.partitions),
+            partitions: services.partitions.clone(),
             reconciler,
             fetchers: Fetchers::new(&services.connector, &services.partitions, services.config.clone()),
             groups: services.groups.clone(),
@@ -104,6 +106,7 @@ impl ImageFollower {
 
     /// Follows every newer image, for ever.
     pub(super) async fn run(mut self, mut images: watch::Receiver<Arc<ClusterImage>>) {
+        let partitions = self.partitions.clone();
         loop {
             let image = images.borrow_and_update().clone();
             self.follow(&image).await;
@@ -114,10 +117,24 @@ impl ImageFollower {
                     () = self.env.sleep(KEYS_PAUSE) => self.keys.prepare().await,
                 }
             }
-            if images.changed().await.is_err() {
-                return;
+            loop {
+                tokio::select! {
+                    biased;
+                    changed = images.changed() => if changed.is_ok() { break } else { return },
+                    resumed = DiskCare(&partitions).withdrawal_changes() => self.follow_withdrawals(&image, resumed),
+                }
             }
         }
+    }
+
+    /// A coordinator unloads when its partition rejects a read or a write, and so has to load when that has `resumed`.
+    fn follow_withdrawals(&mut self, image: &ClusterImage, resumed: Vec<Arc<Partition>>) {
+        for partition in resumed {
+            if let Some(epoch) = partition.leader_epoch() {
+                self.change_leadership(PartitionEvent::Leading(partition, epoch));
+            }
+        }
+        self.fetchers.follow(image);
     }
 
     /// Takes one image into effect.

@@ -23,6 +23,7 @@ mod mirrors;
 mod quorum;
 mod restored;
 mod security;
+mod stopping;
 mod tier;
 mod token_keys;
 mod unsynced;
@@ -42,9 +43,10 @@ use tokio::sync::watch;
 
 pub use admin::{AdminCommand, AdminResponse, SOCKET};
 pub use disks::SimulatedDisks;
+pub use stopping::AfterStop;
 
 use ottla_api::{ServiceParts, Services, supported_features};
-use ottla_base::env::{BoxFuture, Env};
+use ottla_base::env::{BoxFuture, Env, spawn_vital, vital_failure};
 use ottla_base::ids::{BrokerId, ClusterId, KafkaUuid, internal_topics};
 use ottla_broker::principal::Principal;
 use ottla_client::KafkaClient;
@@ -59,7 +61,7 @@ use ottla_metadata::{
 };
 use ottla_network::{Listeners, Network, NetworkLimits, dispatch_to};
 use ottla_partitions::{
-    Cleaner, DirectoryReports, DiskWatch, IsrChanges, Moves, Partitions, Reconciler, ReplicationContext,
+    Cleaner, DirectoryReports, DiskCare, DiskWatch, IsrChanges, Moves, Partitions, Reconciler, ReplicationContext,
     RetentionSweep, StorageUpkeep, shrink_isrs,
 };
 use ottla_security::listeners::OutgoingSecurity;
@@ -201,7 +203,7 @@ impl Server {
         let mut follower = ImageFollower::new(&services, reconciler);
         follower.follow(&metadata.image()).await;
         let settings = follower.settings();
-        env.spawn(follower.run(metadata.watch()));
+        spawn_vital(&env, "metadata follower", follower.run(metadata.watch()));
         start_partition_tasks(&services);
         let health = health(&services, disks.metadata, &addresses).await?;
         let web = Box::pin(WebServices::bind(&services, &cluster_id, start.announce)).await?;
@@ -210,7 +212,7 @@ impl Server {
         let lifecycle = is_broker.then(|| Lifecycle::of(&services, settings).start());
         match &lifecycle {
             Some(lifecycle) => {
-                env.spawn(show_state(lifecycle.states(), collector.clone()));
+                spawn_vital(&env, "broker state", show_state(lifecycle.states(), collector.clone()));
                 until_leading(lifecycle, &services).await?;
             }
             None => collector.state.store(broker_state::RUNNING, Ordering::Relaxed),
@@ -254,8 +256,9 @@ impl Server {
     pub async fn failed(&self) -> String {
         tokio::select! {
             biased;
+            why = vital_failure(&self.env) => why,
             why = self.services.metadata.ended() => why,
-            why = self.services.partitions.log_dirs().all_failed() => why,
+            why = stopping::disks_failed(&self.services) => why,
             why = async {
                 match &self.lifecycle {
                     Some(lifecycle) => lifecycle.failed().await,
@@ -279,9 +282,7 @@ impl Server {
             lifecycle.shut_down().await;
         }
         self.network.stop(GRACE).await;
-        self.services.metadata.shutdown().await;
-        let log_dirs = self.services.partitions.log_dirs().clone();
-        self.env.blocking(move || log_dirs.close(true)).await;
+        Box::pin(stopping::close_disks(&self.services)).await;
         self.env.abort_all();
     }
 
@@ -317,7 +318,7 @@ fn serve(services: &Arc<Services>, listeners: Listeners, settings: watch::Receiv
     let listeners = listeners.secured(&services.logins.settings.listeners).reporting_to(&services.refusals);
     let network = listeners.serve(limits, quotas, dispatch_to(services.clone()));
     security::follow(services, settings.clone());
-    services.env.spawn(limit(network.clone(), settings));
+    spawn_vital(&services.env, "connection limits", limit(network.clone(), settings));
     network
 }
 
@@ -325,23 +326,44 @@ fn serve(services: &Arc<Services>, listeners: Listeners, settings: watch::Receiv
 fn start_partition_tasks(services: &Arc<Services>) {
     let (env, partitions, config) = (&services.env, &services.partitions, &services.config);
     let sweep = RetentionSweep { env: env.clone(), partitions: partitions.clone(), config: config.clone() };
-    env.spawn(sweep.clone().forget_producers());
-    env.spawn(sweep.run());
-    env.spawn(DiskWatch { env: env.clone(), partitions: partitions.clone() }.run());
-    env.spawn(StorageUpkeep { env: env.clone(), partitions: partitions.clone(), config: config.clone() }.run());
-    env.spawn(Moves { env: env.clone(), partitions: partitions.clone(), config: config.clone() }.run());
+    spawn_vital(env, "producer expiration", sweep.clone().forget_producers());
+    spawn_vital(env, "retention", sweep.run());
+    spawn_vital(env, "disk space", DiskWatch { env: env.clone(), partitions: partitions.clone() }.run());
+    spawn_vital(
+        env,
+        "storage upkeep",
+        StorageUpkeep { env: env.clone(), partitions: partitions.clone(), config: config.clone() }.run(),
+    );
+    spawn_vital(
+        env,
+        "replica moves",
+        Moves { env: env.clone(), partitions: partitions.clone(), config: config.clone() }.run(),
+    );
     let metadata = services.metadata.clone();
-    env.spawn(Eraser { env: env.clone(), config: config.clone(), metadata, partitions: partitions.clone() }.run());
-    env.spawn(shrink_isrs(env.clone(), partitions.clone()));
-    env.spawn(services.share_state.clone().prune());
-    env.spawn(services.share_groups.clone().follow_connections());
-    env.spawn(report_to_controller(env.clone(), partitions.clone(), services.metadata.clone()));
+    spawn_vital(
+        env,
+        "erasure",
+        Eraser { env: env.clone(), config: config.clone(), metadata, partitions: partitions.clone() }.run(),
+    );
+    spawn_vital(env, "ISR expiration", shrink_isrs(env.clone(), partitions.clone()));
+    spawn_vital(env, "share state", services.share_state.clone().prune());
+    spawn_vital(env, "share connections", services.share_groups.clone().follow_connections());
+    spawn_vital(
+        env,
+        "controller reports",
+        report_to_controller(env.clone(), partitions.clone(), services.metadata.clone()),
+    );
+    DiskCare(partitions).start(&services.connector, &services.metadata, config);
     balancing::start(services);
     if config.load().has_role("broker") {
         mirrors::start(services);
     }
     if config.load().broker().log_cleaner_enable {
-        env.spawn(Cleaner { env: env.clone(), partitions: partitions.clone(), config: config.clone() }.run());
+        spawn_vital(
+            env,
+            "log cleaner",
+            Cleaner { env: env.clone(), partitions: partitions.clone(), config: config.clone() }.run(),
+        );
     }
 }
 
@@ -575,12 +597,12 @@ async fn observe(
     collector.further.get_or_init(|| Box::new(move || web.readings()));
     let address = serve_metrics(env, &config, &collector).await?;
     if announces || address.is_some() {
-        env.spawn(collector.clone().watch());
+        spawn_vital(env, "health", collector.clone().watch());
     }
     collector.answer_inquiries();
     // A simulation runs for hours of its own time, and has no use for the history.
     if !env.is_simulated() {
-        env.spawn(collector.clone().keep_history());
+        spawn_vital(env, "history", collector.clone().keep_history());
     }
     Ok((collector, address))
 }
@@ -597,7 +619,7 @@ async fn serve_metrics(env: &Env, config: &Config, collector: &Arc<Collector>) -
     match env.net().bind(host.trim_matches(['[', ']']), port).await {
         Ok(listener) => {
             let address = listener.local_addr().map_err(|failure| format!("{KEY}={wanted}: {failure}"))?;
-            env.spawn(ottla_http::serve(env.clone(), listener, collector.clone()));
+            spawn_vital(env, "metrics listener", ottla_http::serve(env.clone(), listener, collector.clone()));
             Ok(Some(address))
         }
         // A second broker on one machine must not fail because of the default port.

@@ -16,12 +16,12 @@ use tokio::time::Instant;
 
 use crate::full_disk::FullDiskFencing;
 use ottla_api::Services;
-use ottla_base::env::Env;
+use ottla_base::env::{Env, spawn_vital};
 use ottla_base::error::ErrorCode;
 use ottla_base::ids::KafkaUuid;
 use ottla_config::Config;
 use ottla_metadata::{Heartbeat, Metadata, Registration, incarnation_under, lock_of, removed_incarnation};
-use ottla_partitions::Partitions;
+use ottla_partitions::{DiskCare, Partitions};
 use ottla_storage::dirs::LastRegistration;
 
 /// Pause before a failed request is retried; it doubles up to the interval of heartbeats.
@@ -140,7 +140,11 @@ impl Lifecycle {
         let (shut_down, shutting_down) = watch::channel(false);
         let (state, states) = watch::channel(LifecycleState::Registering);
         let env = self.env.clone();
-        env.spawn(LifecycleTask { of: self, shutting_down, state, fencing: FullDiskFencing::default() }.run());
+        spawn_vital(
+            &env,
+            "broker lifecycle",
+            LifecycleTask { of: self, shutting_down, state, fencing: FullDiskFencing::default() }.run(),
+        );
         LifecycleHandle { state: states, shut_down }
     }
 }
@@ -340,7 +344,9 @@ impl LifecycleTask {
             id: registration.id,
             epoch,
             metadata_offset: partitions.reconciled() - 1,
-            want_fence: self.fencing.wants_fence(env.now(), is_full, &metadata.image(), registration.id),
+            // With frozen metadata, it would not serve the partitions that it is elected for.
+            want_fence: self.fencing.wants_fence(env.now(), is_full, &metadata.image(), registration.id)
+                || DiskCare(partitions).is_metadata_stalled(),
             want_shut_down,
             offline_dirs: partitions.log_dirs().failed(),
             cordoned_dirs: Some(match metadata.image().features.has_cordoned_dirs() {

@@ -10,7 +10,7 @@ use tokio::sync::watch;
 
 use super::token_keys;
 use ottla_api::Services;
-use ottla_base::env::{BoxFuture, Env};
+use ottla_base::env::{BoxFuture, Env, spawn_vital};
 use ottla_config::Config;
 use ottla_encryption::RootKeys;
 use ottla_peer::tokens;
@@ -53,9 +53,9 @@ pub(super) fn follow(services: &Arc<Services>, mut settings: watch::Receiver<Arc
     let (env, services) = (&services.env, services.clone());
     services.logins.settings.warnings(env.wall_ms()).iter().for_each(|warning| tracing::warn!("{warning}"));
     for keys in services.logins.settings.token_keys() {
-        env.spawn(token_keys::follow(env.clone(), keys));
+        spawn_vital(env, "token keys", token_keys::follow(env.clone(), keys));
     }
-    env.spawn(async move {
+    spawn_vital(env, "security settings", async move {
         loop {
             tokio::select! {
                 biased;

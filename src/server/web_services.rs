@@ -8,6 +8,7 @@ use std::sync::{Arc, LazyLock};
 
 use super::console_port::ConsolePort;
 use ottla_api::{Services, in_process_client};
+use ottla_base::env::spawn_vital;
 use ottla_broker::deadlines::millis;
 use ottla_broker::principal::Principal;
 use ottla_config::HttpAddress;
@@ -56,10 +57,14 @@ impl WebServices {
     pub(super) fn open(&self, services: &Services) {
         if let Some(listener) = &self.registry_listener {
             self.registry.start();
-            services.env.spawn(Arc::clone(listener).serve(Arc::new(SchemaRegistry::clone(&self.registry))));
+            spawn_vital(
+                &services.env,
+                "schema registry listener",
+                Arc::clone(listener).serve(Arc::new(SchemaRegistry::clone(&self.registry))),
+            );
         }
         if let Some((listener, proxy)) = &self.proxy {
-            services.env.spawn(Arc::clone(listener).serve(proxy.clone()));
+            spawn_vital(&services.env, "REST proxy listener", Arc::clone(listener).serve(proxy.clone()));
         }
         self.console.iter().for_each(|console| console.open(&services.env));
     }

@@ -4,6 +4,10 @@
 //! `meta.properties` is Kafka's (version=1, cluster.id, node.id, directory.id), because official tools read it; a
 //! directory of another cluster, of another node or of a newer format is refused before anything is written.
 
+mod ballast;
+mod care;
+mod salvage;
+
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Read};
 use std::os::unix::fs::MetadataExt;
@@ -15,8 +19,12 @@ use bytes::{BufMut, Bytes, BytesMut};
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
+pub use care::{DirCare, PerIo};
+pub use salvage::{SetAsideVerdict, open_repaired};
+
 use super::durable::{create_durably, write_durably};
 use super::engine::{Engine, EngineOptions, MemoryDisk, StorageFailure, UpkeepRules, Write};
+use super::index_loss::IndexLoss;
 use super::keys::{self, Family, LogNumber};
 use super::log::{LogHome, PartitionLog};
 use super::log_keys::LogKeys;
@@ -118,6 +126,7 @@ impl LockedDir {
             Err(fs::TryLockError::Error(e)) => return Err(unwritable(path, &format!("lock {shown}"), &e)),
         }
         let identity = read_identity(&path.join("meta.properties"))?;
+        space_of(path).into_iter().for_each(|space| ballast::release_if_full(path, space));
         Ok(LockedDir { path: path.to_owned(), identity, lock })
     }
 
@@ -336,6 +345,14 @@ enum Holder {
 impl DataDir {
     /// Opens the engine of a locked directory. Blocking.
     pub fn open(env: &Env, locked: &LockedDir, options: &DirOptions) -> Result<DataDir, String> {
+        if IndexLoss::read(&locked.path).is_ok_and(|loss| loss.is_some()) {
+            let shown = locked.path.display();
+            return Err(format!("log.dirs: the index of {shown} is being rebuilt. Start the broker to complete that"));
+        }
+        DataDir::open_unchecked(env, locked, options)
+    }
+
+    fn open_unchecked(env: &Env, locked: &LockedDir, options: &DirOptions) -> Result<DataDir, String> {
         let shown = locked.path.display();
         let identity = locked.identity.as_ref().ok_or_else(|| format!("{shown}: has no identity"))?;
         let lock = locked.lock.try_clone().map_err(|e| format!("log.dirs: cannot hold the lock of {shown}: {e}"))?;
@@ -367,7 +384,8 @@ impl DataDir {
         holder: Holder,
         options: &DirOptions,
     ) -> Result<DataDir, String> {
-        let row = engine.value(Family::State, &keys::format()).map_err(|failure| failure.to_string())?;
+        let row = engine.value(Family::State, &keys::format());
+        let row = row.inspect_err(|_| engine.close_and_release()).map_err(|failure| failure.to_string())?;
         let (stored_version, next_number) = match row.as_deref() {
             None => (FORMAT_VERSION, 1),
             Some(&[high, low, a, b, c, d, ..]) => (u16::from_be_bytes([high, low]), u32::from_be_bytes([a, b, c, d])),
@@ -554,14 +572,22 @@ impl DataDir {
 
     /// See [`Engine::keep_up`]. What the rules say about the disk is measured here.
     pub async fn keep_up(self: &Arc<Self>, env: &Env, mut rules: UpkeepRules) -> Result<bool, StorageFailure> {
-        let directory = self.clone();
+        let (directory, engine, reserve) = (self.clone(), &self.home.engine, &self.home.reserve);
+        let is_starved = reserve.is_starved();
+        engine.set_space_wanted(is_starved);
         if let Some(space) = env.priority_blocking(move || directory.space()).await {
             // Live batches are copied before their old files are deleted. Only reclaiming may use the reserve for that.
-            let beyond_reserve = space.usable_bytes.saturating_sub(self.home.reserve.bytes());
-            rules.is_short_of_space = self.is_full() || beyond_reserve < 4 * self.home.engine.file_bytes();
-            rules.room_bytes = if rules.is_short_of_space { space.usable_bytes / 2 } else { beyond_reserve / 2 };
+            let beyond_reserve = space.usable_bytes.saturating_sub(reserve.bytes());
+            rules.is_short_of_space = is_starved || self.is_full() || beyond_reserve < 4 * engine.file_bytes();
+            rules.room_bytes = (beyond_reserve / 2).max((2 * engine.file_bytes()).min(space.usable_bytes / 2));
         }
-        self.home.engine.keep_up(rules).await
+        let has_more = engine.keep_up(rules).await?;
+        if is_starved && !has_more {
+            let directory = self.clone();
+            env.priority_blocking(move || directory.check_free_space()).await;
+            reserve.grant_credit(engine.file_bytes());
+        }
+        Ok(has_more)
     }
 
     /// Copies the directory, without the metadata store, to the folder `to`, while writes continue. Blocking.

@@ -23,6 +23,7 @@ pub mod engine;
 pub mod envelope;
 pub mod epochs;
 pub mod findings;
+mod index_loss;
 pub mod key_offsets;
 pub mod keys;
 #[path = "../legacy/storage.rs"]

@@ -13,6 +13,8 @@ mod home;
 mod moving;
 pub mod prepending;
 mod reading;
+pub(crate) mod reconciling;
+pub mod repairing;
 mod rewriting;
 mod stored;
 
@@ -22,7 +24,7 @@ use std::sync::Arc;
 pub use following::{FollowerBatches, FollowerRefused, PreparedTruncation, TruncationPlan};
 pub use home::LogHome;
 pub use moving::{Copied, CopyRead, CopyStep, Extent, next_step};
-pub use reading::{Batches, ColdRead, FoundRecord, ReadFailure, TimestampLookup};
+pub use reading::{Batches, ColdRead, FoundRecord, ReadFailure, TimestampLookup, lacks_key};
 pub(super) use reading::{sound_batch, visit_aborted};
 
 use bytes::Bytes;
@@ -467,7 +469,7 @@ impl PartitionLog {
 
     fn drop_chunks(&mut self, write: &mut Write) {
         let log_start = self.state.log_start;
-        let mut kept_from = None;
+        let (first, mut kept_from) = (self.closed.front().unwrap_or(&self.state.open).base_offset, None);
         while let Some(chunk) = self.closed.front().copied() {
             if chunk.next_offset > log_start {
                 kept_from = Some(chunk.base_offset);
@@ -485,10 +487,10 @@ impl PartitionLog {
             self.open_since = -1;
         }
         let end = kept_from.unwrap_or(self.state.open.base_offset);
-        // Each range tombstone starts at offset 0, so RocksDB's next compaction drops the log's earlier ones.
-        if end > 0 {
-            write.delete_range(Family::Batches, (keys::batch(self.number, 0), keys::batch(self.number, end)));
-            self.delete_aborted((0, end), write);
+        // Range tombstones must not nest: RocksDB needs n²/2 entries for n that do.
+        if end > first {
+            write.delete_range(Family::Batches, (keys::batch(self.number, first), keys::batch(self.number, end)));
+            self.delete_aborted((first, end), write);
         }
     }
 

@@ -3,6 +3,9 @@
 //! On a completely full disk even deletions fail. Produce requests are therefore rejected once free space falls below
 //! the reserve, while everything that frees space continues. Coordinators may use half of the reserve.
 //!
+//! Compaction and erasure write new batches before the old ones are freed. They claim their bytes first, and wait for
+//! the upkeep when space is short.
+//!
 //! Invariants: an append is refused before it gets an offset; bytes written since the last free-space check count as
 //! used. Rejection ends a little above the level where it began (hysteresis), so that it does not flap.
 
@@ -51,6 +54,10 @@ pub struct Reserve {
     low: AtomicBool,
     /// See [`Reserve::pretend_reached`].
     is_pretended: AtomicBool,
+    /// The free space that the last rejected claim needed; 0 if there was none since the last credit.
+    wanted: AtomicU64,
+    /// What may be claimed although space is short.
+    credit: AtomicU64,
     check_due: Notify,
 }
 
@@ -58,8 +65,8 @@ impl Reserve {
     /// A reserve as set by `ottla.disk.reserve.bytes`. It admits everything until the first check.
     pub fn new(setting: i64) -> Reserve {
         let (bytes, since, check_due) = (AtomicU64::new(0), AtomicU64::new(0), Notify::new());
-        let (low, is_pretended) = (AtomicBool::new(false), AtomicBool::new(false));
-        Reserve { setting, bytes, free: AtomicU64::new(u64::MAX), since, low, is_pretended, check_due }
+        let (free, (low, is_pretended, wanted, credit)) = (AtomicU64::new(u64::MAX), Default::default());
+        Reserve { setting, bytes, free, since, low, is_pretended, wanted, credit, check_due }
     }
 
     /// Refuses records as on a full disk, whatever space is free, or stops that. A fault of `ottla dev`.
@@ -105,6 +112,32 @@ impl Reserve {
             AppendOrigin::Coordinator => self.left() >= bytes / 2,
             AppendOrigin::Client | AppendOrigin::Replication => !self.is_low() && self.left() >= bytes,
         }
+    }
+
+    /// Counts `bytes` of a background writer, if they leave the reserve and room to rewrite two files of `file_bytes`.
+    /// With less, it needs credit, and leaves half of the reserve.
+    pub(crate) fn claim(&self, bytes: u64, file_bytes: u64) -> bool {
+        let (left, reserve) = (self.left().saturating_sub(bytes), self.bytes());
+        let spend = |credit: u64| (credit > 0).then(|| credit.saturating_sub(bytes));
+        let is_granted = left >= reserve.saturating_add(2 * file_bytes)
+            || (left > reserve / 2 && self.credit.try_update(Ordering::Relaxed, Ordering::Relaxed, spend).is_ok());
+        if is_granted {
+            self.note(bytes)
+        } else {
+            self.wanted.store(reserve.saturating_add(2 * file_bytes + bytes), Ordering::Relaxed)
+        }
+        is_granted
+    }
+
+    /// True if a background writer waits for space.
+    pub(crate) fn is_starved(&self) -> bool {
+        self.left() < self.wanted.load(Ordering::Relaxed)
+    }
+
+    /// Lets background writers fill up to one file. Call it when nothing is left to reclaim.
+    pub(crate) fn grant_credit(&self, file_bytes: u64) {
+        self.credit.store(file_bytes.min(self.left().saturating_sub(self.bytes() / 2) / 4), Ordering::Relaxed);
+        self.wanted.store(0, Ordering::Relaxed);
     }
 
     /// Whether records are refused, as of the last check.
@@ -190,6 +223,26 @@ mod tests {
             };
             assert_eq!((1..100).find(is_due), due_after_mib, "{setting}");
         }
+    }
+
+    #[test]
+    fn a_background_writer_needs_credit_near_the_reserve_and_never_takes_half_of_it() {
+        let reserve = Reserve::new(100);
+        reserve.note_free_space(space(170), 0);
+        assert!(reserve.claim(30, 20) && !reserve.is_starved());
+        assert!(!reserve.claim(1, 20) && reserve.is_starved(), "two files must fit");
+        let mut claimed = 0;
+        for _ in 0..100 {
+            reserve.grant_credit(20);
+            let before = claimed;
+            while reserve.claim(5, 20) {
+                claimed += 5;
+            }
+            assert!(claimed - before <= 20 && reserve.is_starved());
+        }
+        assert_eq!(claimed, 85);
+        reserve.note_free_space(space(170), 0);
+        assert!(!reserve.is_starved(), "a topic was deleted");
     }
 
     #[test]

@@ -4,7 +4,7 @@ use crate::rules::{assert_none, example, production};
 use crate::sources::{SourceFiles, sources};
 
 /// The folders that may name adapters, this crate, which quotes them, and a caller of a deprecated RocksDB API.
-const EXEMPT: &[&str] = &["src/legacy/", "src/exports/", "src/tidy/", "src/storage/engine/frozen.rs"];
+const EXEMPT: &[&str] = &["src/legacy/", "src/exports/", "src/tidy/", "src/storage/engine/rocks.rs"];
 const ITEMS: &[&str] = &["pub fn ", "pub async fn ", "pub const ", "pub struct ", "pub enum ", "pub type "];
 
 fn undeprecated(files: &SourceFiles) -> Vec<String> {

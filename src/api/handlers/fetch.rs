@@ -7,7 +7,7 @@
 //!   (KIP-392).
 //! * Above a client quota the response is empty, as if nothing had been fetched: the client repeats its request later.
 //!   Followers are under no client quota.
-//! * Not in Kafka: a follower may give its durable ends, or only report them ([`private_fields`]).
+//! * Not in Kafka: a follower gives or only reports its durable ends; a broker reads for a repair ([`private_fields`]).
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -44,7 +44,8 @@ const PARTITION_BYTES: usize = 40;
 pub async fn handle(ctx: &Context, request: FetchRequest) -> Reply<Body> {
     let (version, services) = (ctx.request.version, ctx.services.clone());
     let replica = if version >= 15 { request.replica_state.replica_id.0 } else { request.replica_id.0 };
-    let is_follower = replica >= 0;
+    let (is_follower, is_repair) = (replica >= 0, replica == DEBUGGING_CONSUMER && private_fields::is_repair(&request));
+    let is_broker = is_follower || is_repair;
     let clock = (services.env.wall_ms() as u64, services.env.random_u64());
     let asked = SessionRequest::read(&request, version, is_follower, clock);
     let image = services.metadata.image();
@@ -73,10 +74,11 @@ pub async fn handle(ctx: &Context, request: FetchRequest) -> Reply<Body> {
     let ctx = ctx.clone();
     Reply::Later(Box::pin(async move {
         let (fetch, (reads, memory)) =
-            plan.run(&services.env, params, reader, |wanted| find(&ctx, is_follower, wanted)).await;
+            plan.run(&services.env, params, reader, |wanted| find(&ctx, is_broker, wanted)).await;
         let with_records = reads.iter().flatten().map(Read::bytes).filter(|bytes| *bytes > 0);
         let bytes = RESPONSE_BYTES + with_records.map(|bytes| bytes + PARTITION_BYTES).sum::<usize>();
-        let throttle_ms = if is_follower { 0 } else { ctx.throttle_fetch(bytes) };
+        ottla_partitions::DiskCare(&services.partitions).note_fetch(&services.env, is_repair && bytes > RESPONSE_BYTES);
+        let throttle_ms = if is_broker { 0 } else { ctx.throttle_fetch(bytes) };
         if throttle_ms > 0 {
             // A session that the client knows continues where it was. The client never learns of a new one.
             if !plan.is_incremental {
@@ -128,10 +130,10 @@ fn params(ctx: &Context, request: &FetchRequest, replica: i32, image: &ClusterIm
 }
 
 /// The partitions of `wanted` that the client may read, and that are hosted here.
-fn find(ctx: &Context, is_follower: bool, wanted: &[(FetchKey, PartitionFetch)]) -> Vec<FetchTarget> {
+fn find(ctx: &Context, is_broker: bool, wanted: &[(FetchKey, PartitionFetch)]) -> Vec<FetchTarget> {
     // The image is taken first: the rights must know every topic that it has.
     let image = ctx.services.metadata.image();
-    let mut authorize = ctx.fetch_rights(is_follower);
+    let mut authorize = ctx.fetch_rights(is_broker);
     let mut find = |key: &FetchKey| {
         authorize(&key.topic, key.topic_id.into())?;
         hosted(ctx, &image, key)

@@ -18,10 +18,12 @@
 //!   A topic may demand that keys or values name a registered schema (INVALID_RECORD).
 
 use std::collections::BTreeMap;
+use std::sync::atomic::Ordering;
 
+use bytes::Bytes;
 use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use kafka_protocol::messages::produce_response::TopicProduceResponse;
-use kafka_protocol::messages::{ProduceRequest, ProduceResponse};
+use kafka_protocol::messages::{ProduceRequest, ProduceResponse, TopicName};
 
 use crate::authorizer::{Operation, ResourceType};
 use crate::context::Context;
@@ -29,17 +31,21 @@ use crate::produce_response::{Appending, TopicAppends, respond, wait_for_acks};
 use crate::refusals::batches::SentBatch;
 use crate::reply::Reply;
 use crate::transactional_batches::verify_produced;
+use crate::translate::text;
 use ottla_base::error::ErrorCode;
 use ottla_base::ids::internal_topics;
 use ottla_broker::deadlines::write_timeout;
 use ottla_metadata::{ClusterImage, Topic};
 use ottla_partitions::{Acks, Verified};
 use ottla_records::{BatchHeader, Codec, restored};
+use ottla_wire::frame::SMALL_FRAME_BYTES;
 
 /// The client id that may write to internal topics (Kafka's `AdminUtils.ADMIN_CLIENT_ID`).
 const ADMIN_CLIENT_ID: &str = "__admin_client";
 /// From this version on a producer may use zstd (KIP-110).
 const ZSTD_SINCE: i16 = 7;
+/// An upper bound for what a topic or a partition of a waiting request holds in memory.
+const RETAINED_BYTES_PER_ITEM: usize = 512;
 
 pub async fn handle(ctx: &Context, request: ProduceRequest) -> Reply<ProduceResponse> {
     let acks = check_request(&request);
@@ -51,6 +57,8 @@ pub async fn handle(ctx: &Context, request: ProduceRequest) -> Reply<ProduceResp
         Err(_) => BTreeMap::new(),
     };
     let mut topics = Vec::with_capacity(request.topic_data.len());
+    let batches = request.topic_data.iter().flat_map(|topic| &topic.partition_data);
+    let is_large = batches.map(|data| data.records.as_ref().map_or(0, Bytes::len)).sum::<usize>() > SMALL_FRAME_BYTES;
     for (topic_data, topic) in request.topic_data.into_iter().zip(found) {
         let mut partitions = Vec::with_capacity(topic_data.partition_data.len());
         for data in topic_data.partition_data {
@@ -69,7 +77,9 @@ pub async fn handle(ctx: &Context, request: ProduceRequest) -> Reply<ProduceResp
             }
             partitions.push((index, outcome));
         }
-        let response = TopicProduceResponse::default().with_name(topic_data.name).with_topic_id(topic_data.topic_id);
+        // The name is a slice of the frame, and would keep all of it in memory.
+        let name = if is_large { TopicName(text(topic_data.name.as_str())) } else { topic_data.name };
+        let response = TopicProduceResponse::default().with_name(name).with_topic_id(topic_data.topic_id);
         topics.push(TopicAppends { response, id: topic.ok().map(|topic| topic.id), partitions });
     }
     let wait_ms = ctx.throttle_produce();
@@ -78,6 +88,11 @@ pub async fn handle(ctx: &Context, request: ProduceRequest) -> Reply<ProduceResp
         let refusals = outcomes.filter_map(|(_, outcome)| outcome.as_ref().err());
         let failed = refusals.inspect(|refused| ctx.count_error(refused.code)).count();
         return if failed > 0 { Reply::Close } else { Reply::Silent };
+    }
+    if is_large {
+        // The write queue accounts for the batches now. A wait for a slow follower must not hold up other producers.
+        let items: usize = topics.iter().map(|topic| 1 + topic.partitions.len()).sum();
+        ctx.connection.retained_bytes.store(items * RETAINED_BYTES_PER_ITEM, Ordering::Relaxed);
     }
     let (services, connection) = (ctx.services.clone(), ctx.connection.clone());
     Reply::Later(Box::pin(async move {

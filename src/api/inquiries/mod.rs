@@ -9,6 +9,7 @@
 
 mod balancing;
 mod clients;
+mod damage;
 mod groups;
 mod loads;
 mod mirrors;
@@ -29,6 +30,7 @@ use ottla_base::error::{ApiError, ErrorCode};
 use ottla_facts::Inquiry;
 use ottla_facts::balancing::BalancingInquiry;
 use ottla_facts::clients::ClientsInquiry;
+use ottla_facts::damage::SkipDamaged;
 use ottla_facts::framing::{ANSWER_BYTES_MAX, AnswerHead, INQUIRY_API, QUESTION_BYTES_MAX, split_question};
 use ottla_facts::groups::{FindUnread, InspectGroup, ListGroupOverviews};
 use ottla_facts::loads::{PartitionLoadsInquiry, TopicLoadsInquiry};
@@ -66,6 +68,7 @@ async fn route(ctx: &Context, name: &str, json: &[u8]) -> Result<Vec<u8>, ApiErr
         LedEndsInquiry::NAME => run(ctx, json, orders::led_ends).await,
         KeysInquiry::NAME => run(ctx, json, orders::keys).await,
         UpgradeInquiry::NAME => run(ctx, json, upgrade::report).await,
+        SkipDamaged::NAME => run(ctx, json, damage::skip).await,
         _ => Err(ApiError::new(ErrorCode::UnsupportedVersion, "the broker runs a release that does not keep them")),
     }
 }

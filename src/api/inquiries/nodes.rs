@@ -3,7 +3,11 @@
 use crate::context::Context;
 use ottla_base::error::{ApiError, ErrorCode};
 use ottla_facts::nodes::{NodeReport, NodeStatusInquiry};
+use ottla_partitions::DiskCare;
 use ottla_security::acl::{CLUSTER_NAME, Operation, ResourceType};
+
+/// The conditions whose details name damaged replicas.
+const NAMING_REPLICAS: [&str; 3] = ["records_unreadable", "replica_damaged", "index_damaged"];
 
 pub(super) async fn status(ctx: &Context, asked: NodeStatusInquiry) -> Result<Option<NodeReport>, ApiError> {
     if !ctx.may(Operation::Describe, ResourceType::Cluster, CLUSTER_NAME) {
@@ -20,7 +24,18 @@ pub(super) async fn status(ctx: &Context, asked: NodeStatusInquiry) -> Result<Op
     if of_mirrors.peek().is_some() && !may_describe_mirrored_topics(ctx) {
         of_mirrors.for_each(|it| it.details = "the details need Describe on all mirrored topics".into());
     }
+    let mut of_damage =
+        report.own.conditions.iter_mut().filter(|it| NAMING_REPLICAS.contains(&it.name.as_str())).peekable();
+    if of_damage.peek().is_some() && !may_describe_damaged_topics(ctx) {
+        of_damage.for_each(|it| it.details = "the details need Describe on all damaged topics".into());
+    }
     Ok(Some(report))
+}
+
+fn may_describe_damaged_topics(ctx: &Context) -> bool {
+    let report = DiskCare(&ctx.services.partitions).report();
+    let mut partitions = report.replicas.into_iter().map(|replica| replica.partition).chain(report.missing_logs);
+    partitions.all(|partition| ctx.may(Operation::Describe, ResourceType::Topic, partition.topic()))
 }
 
 /// The details of a mirror's conditions are sentences that name topics.

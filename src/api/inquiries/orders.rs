@@ -179,12 +179,12 @@ fn is_encrypted(services: &Services, image: &ClusterImage, topic: &str) -> bool 
     services.config.load().encrypts(topic, &image.settings.of(ResourceKind::Topic, topic))
 }
 
-fn demand_of_topic(ctx: &Context, needed: Operation, topic: &str) -> Result<(), ApiError> {
+pub(super) fn demand_of_topic(ctx: &Context, needed: Operation, topic: &str) -> Result<(), ApiError> {
     let denied = || ApiError::new(ErrorCode::TopicAuthorizationFailed, format!("that needs {needed:?} on the topic"));
     ctx.may(needed, ResourceType::Topic, topic).then_some(()).ok_or_else(denied)
 }
 
-fn demand_of_cluster(ctx: &Context, needed: Operation) -> Result<(), ApiError> {
+pub(super) fn demand_of_cluster(ctx: &Context, needed: Operation) -> Result<(), ApiError> {
     let denied =
         || ApiError::new(ErrorCode::ClusterAuthorizationFailed, format!("that needs {needed:?} on the cluster"));
     ctx.may(needed, ResourceType::Cluster, CLUSTER_NAME).then_some(()).ok_or_else(denied)

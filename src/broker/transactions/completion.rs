@@ -11,7 +11,7 @@ use futures_util::future::join_all;
 use futures_util::stream::{FuturesUnordered, StreamExt};
 
 use super::{TransactionManager, partitions_of, push_partition};
-use ottla_base::env::BoxFuture;
+use ottla_base::env::{BoxFuture, spawn_vital};
 use ottla_base::error::ErrorCode;
 use ottla_base::ids::{BrokerId, LeaderEpoch, PartitionIndex};
 use ottla_base::sabotage;
@@ -42,7 +42,9 @@ type NextTransactions = BoxFuture<'static, Result<Vec<PreparedTransaction>, Erro
 impl TransactionManager {
     /// This broker leads a partition of `__transaction_state` in this epoch now, or does not any longer.
     pub fn leadership_changed(self: &Arc<Self>, shard: PartitionIndex, epoch: Option<LeaderEpoch>) {
-        let task = epoch.map(|epoch| self.env.spawn(Arc::clone(self).complete_all(shard, epoch)).abort_handle());
+        let task = epoch.map(|epoch| {
+            spawn_vital(&self.env, "transaction completion", Arc::clone(self).complete_all(shard, epoch)).abort_handle()
+        });
         let mut completing = self.completing.lock();
         let before = match task {
             Some(task) => completing.insert(shard, task),

@@ -19,6 +19,10 @@ const NO_CONTROLLER: &str = "no_controller";
 const CATCHING_UP: &str = "catching_up";
 /// The quorum's own description tells this, for controllers without a broker too.
 const VOTER_SILENT: &str = "voter_silent";
+const DISK_STALLED: &str = "disk_stalled";
+/// The conditions whose details differ from node to node.
+const OF_ONE_NODE: [&str; 6] =
+    [DISK_STALLED, "disk_probation", "records_unreadable", "index_damaged", "replica_damaged", "task_panicked"];
 
 /// How well a cluster is.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize)]
@@ -130,6 +134,11 @@ impl NodeOverview {
         })
     }
 
+    fn details_of(&self, name: &str) -> Vec<String> {
+        let found = self.facts.iter().flat_map(|facts| &facts.conditions).filter(|condition| condition.name == name);
+        found.map(|condition| format!("node {}: {}", self.id, condition.details)).collect()
+    }
+
     fn condition(&self, name: &str) -> Option<&NodeCondition> {
         self.facts.as_ref()?.conditions.iter().find(|condition| condition.name == name)
     }
@@ -196,7 +205,7 @@ impl ProblemFinder<'_> {
     /// Why partitions miss their replicas, and what to do.
     fn cause(&self, troubled: &TroubledPartitions) -> (String, &'static str) {
         type NodeTest = fn(&NodeOverview) -> bool;
-        let causes: [(NodeTest, [&str; 2], &str); 5] = [
+        let causes: [(NodeTest, [&str; 2], &str); 6] = [
             (
                 |node| node.standing == NodeStanding::Fenced,
                 ["is down", "are down"],
@@ -208,6 +217,11 @@ impl ProblemFinder<'_> {
                 |node| node.disks.iter().any(|disk| disk.is_offline),
                 ["has lost a disk", "have lost disks"],
                 "Replace the disk, and restart the node",
+            ),
+            (
+                |node| node.condition(DISK_STALLED).is_some(),
+                ["has a stalled disk", "have stalled disks"],
+                "Check the disk: its replicas return when it responds again",
             ),
             (|_| true, ["has not caught up", "have not caught up"], "If this lasts, check the disks and the network"),
         ];
@@ -280,7 +294,11 @@ impl ProblemFinder<'_> {
             };
             let grade = if condition.is_critical { ClusterGrade::Impaired } else { ClusterGrade::Degraded };
             let problem = ClusterProblem::new(grade, ProblemSubject::Nodes, sentence, &condition.solution);
-            ClusterProblem { details: vec![condition.details.clone()], ..problem }
+            let details = match OF_ONE_NODE.contains(&name) {
+                true => nodes.iter().flat_map(|node| node.details_of(name)).collect(),
+                false => vec![condition.details.clone()],
+            };
+            ClusterProblem { details, ..problem }
         })
     }
 }

@@ -5,6 +5,7 @@
 //! another node. A node that has caught up stays so. What is not known is a reason not to stop.
 
 pub mod cluster;
+mod disks;
 mod finding;
 mod mirrors;
 mod quorum;
@@ -104,6 +105,7 @@ impl Health {
             let details = format!("{replicas} not in sync, at least {records} records behind");
             found.push(HealthFinding { condition: &Condition::CATCHING_UP, details });
         }
+        found.extend(disks::findings(&self.services));
         found.extend(self.users.findings(&self.services, &image));
         found.extend(self.mirrors.findings(&self.services));
         found.extend(self.tier.findings(&self.services, &image));
@@ -209,7 +211,7 @@ impl Health {
         let applied_end = self.services.metadata.applied_end();
         let (image, me) = (self.services.metadata.image(), self.identity());
         let (survey, mut objections) = (self.survey(&image), view.objections(me, &image));
-        objections.extend(survey.objections.iter().cloned());
+        objections.extend(survey.objections.iter().cloned().chain(disks::objection(&self.services)));
         if applied_end < view.committed {
             objections.push("this node lacks metadata, so the ISRs are not known".into());
         }

@@ -23,6 +23,7 @@ pub mod producer_ids;
 pub mod queue;
 pub mod reassignments;
 pub mod registrations;
+pub mod resignations;
 pub mod round;
 pub mod round_loop;
 pub mod rules;

@@ -9,6 +9,7 @@ use crate::quorum::pull::{LeaderHint, Puller};
 use crate::quorum::roster::Roster;
 use crate::quorum::settings::{QuorumSettings, StartError};
 use crate::quorum::types::VoterId;
+use ottla_base::env::spawn_vital;
 use ottla_base::ids::{BrokerId, KafkaUuid};
 use ottla_base::meta_store::MetaStore;
 use ottla_image::ClusterImage;
@@ -52,7 +53,7 @@ impl Observer {
             founding: Arc::default(),
         };
         let leader = LeaderHint::default();
-        connector.env().spawn(Puller::new(sender, seeds, leader.clone()).run(|| true));
+        spawn_vital(connector.env(), "metadata fetcher", Puller::new(sender, seeds, leader.clone()).run(|| true));
         Ok(Observer { published, leader, guard })
     }
 

@@ -24,6 +24,7 @@ use crate::quorum::pull::LeaderHint;
 use crate::quorum::settings::Timing;
 use crate::quorum::state_machine::StateMachine;
 use crate::quorum::types::{QuorumTypes, RoundOutcome};
+use crate::quorum::writer::StoreWriter;
 use ottla_base::env::{BoxFuture, Env};
 use ottla_image::record::MetadataRecord;
 use ottla_image::{ClusterImage, ImageIndex};
@@ -56,6 +57,7 @@ pub struct RaftNode {
     pub(super) env: Env,
     pub(super) published: Arc<Published>,
     pub(super) sender: Sender,
+    pub(super) writer: StoreWriter,
     pub(super) incoming_snapshot: Arc<IncomingSnapshot>,
     pub(super) observers: Arc<Observers>,
     /// The leader that others name while this node is no member.

@@ -29,7 +29,7 @@ use crate::quorum::types::{Member, VoterId};
 use crate::quorum::voter_updater::VoterUpdater;
 use crate::quorum::writer::StoreWriter;
 use crate::quorum::{static_voters, watchdog};
-use ottla_base::env::Env;
+use ottla_base::env::{Env, spawn_vital};
 use ottla_base::ids::{BrokerId, KafkaUuid};
 use ottla_base::meta_store::MetaStore;
 use ottla_base::sabotage;
@@ -86,6 +86,7 @@ impl RaftNode {
             env: env.clone(),
             published,
             sender,
+            writer,
             incoming_snapshot: Arc::default(),
             observers: Arc::default(),
             leader_hint: LeaderHint::default(),
@@ -102,16 +103,16 @@ impl RaftNode {
             quorum.shutdown().await;
             return Err(error);
         }
-        env.spawn(succession::watch(quorum.clone()));
-        env.spawn(watchdog::watch(quorum.clone(), writer));
+        spawn_vital(env, "quorum succession", succession::watch(quorum.clone()));
+        spawn_vital(env, "quorum watchdog", watchdog::watch(quorum.clone()));
         if is_dynamic {
             let auto_join = options.auto_join || quorum.was_static_voter();
-            env.spawn(VoterUpdater { quorum: quorum.clone(), member, auto_join }.run());
+            spawn_vital(env, "voter updates", VoterUpdater { quorum: quorum.clone(), member, auto_join }.run());
             let puller = Puller::new(quorum.sender.clone(), options.seeds, quorum.leader_hint.clone());
             let of_puller = quorum.clone();
-            env.spawn(puller.run(move || !of_puller.is_member()));
+            spawn_vital(env, "metadata fetcher", puller.run(move || !of_puller.is_member()));
         } else {
-            env.spawn(static_voters::keep(quorum.clone(), fixed));
+            spawn_vital(env, "static voters", static_voters::keep(quorum.clone(), fixed));
         }
         Ok(quorum)
     }

@@ -10,14 +10,10 @@ use openraft::async_runtime::WatchReceiver;
 
 use crate::quorum::raft_node::RaftNode;
 use crate::quorum::types::VoterId;
-use crate::quorum::writer::StoreWriter;
 use ottla_base::env::BoxFuture;
 
 /// A leader whose write takes this long hands over.
 const HAND_OVER_AFTER: Duration = Duration::from_secs(5);
-
-/// A process whose write takes this long ends.
-const END_AFTER: Duration = Duration::from_secs(20);
 
 /// How long a leader that stops waits until another one leads.
 const HAND_OVER_TIMEOUT: Duration = Duration::from_secs(1);
@@ -25,23 +21,23 @@ const HAND_OVER_TIMEOUT: Duration = Duration::from_secs(1);
 const PAUSE: Duration = Duration::from_secs(1);
 
 /// Watches for ever.
-pub(super) async fn watch(quorum: RaftNode, writer: StoreWriter) {
+pub(super) async fn watch(quorum: RaftNode) {
+    let mut has_warned = false;
     loop {
         quorum.env.sleep(PAUSE).await;
         // This notes when the others last had everything, for later descriptions.
         let _ = quorum.describe();
         // A leader checks this with each proposal, a follower only here.
         quorum.snapshot_if_due().await;
-        let Some(since) = writer.busy_since() else { continue };
-        let stalled = quorum.env.now().saturating_duration_since(since);
+        let stalled = quorum.write_age();
         if stalled < HAND_OVER_AFTER || quorum.is_only_voter() {
+            has_warned = false;
             continue;
         }
-        if stalled >= END_AFTER {
-            return quorum.stop_with_error(format!("metadata disk has not completed a write for {stalled:?}"));
-        }
         if let Some(successor) = quorum.successor() {
-            tracing::warn!(?stalled, %successor, "metadata disk is stalled, transferring quorum leadership");
+            if !std::mem::replace(&mut has_warned, true) {
+                tracing::warn!(?stalled, %successor, "metadata disk is stalled, transferring quorum leadership");
+            }
             // An error here means that raft has ended, which `ended` reports.
             let _ = quorum.raft.trigger().transfer_leader(successor).await;
         }
@@ -49,6 +45,11 @@ pub(super) async fn watch(quorum: RaftNode, writer: StoreWriter) {
 }
 
 impl RaftNode {
+    /// How long the write that is under way has taken; zero if there is none.
+    pub(crate) fn write_age(&self) -> Duration {
+        self.writer.busy_since().map_or(Duration::ZERO, |since| self.env.now().saturating_duration_since(since))
+    }
+
     /// The other voter that has most of the log, if this node leads.
     fn successor(&self) -> Option<VoterId> {
         let metrics = self.raft.metrics();

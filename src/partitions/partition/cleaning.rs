@@ -11,21 +11,25 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use super::disk_write::DiskWrite;
+use super::log_work::LogWork;
 use super::reading::Isolation;
 use super::topic_settings::{chunk_span, segment_span};
-use super::{Core, Partition, RewriteStage};
+use super::{Core, Partition};
 use ottla_base::env::Env;
 use ottla_base::ids::{Offset, WallMillis};
 use ottla_records::clean::Horizon;
 use ottla_storage::compaction::{Dirt, DirtRules, Pass, Rewrite};
 use ottla_storage::key_offsets::KeyOffsets;
 use ottla_storage::log::{ColdRead, PartitionLog};
+use ottla_storage::retention::Chunk;
 
 /// Why a compaction ended early.
 #[derive(Debug)]
 pub enum CleaningError {
     /// The partition is gone, its disk failed, or its policy changed: nothing is wrong with the log.
     Aborted,
+    /// The disk has no room for the rewritten batches.
+    NoSpace,
     /// The log cannot be compacted, for this reason.
     Uncleanable(String),
 }
@@ -144,7 +148,7 @@ impl Partition {
         };
         let mut figures = PassFigures::default();
         for chunk in pass.dirty_chunks() {
-            let (held, learnt) = self.step(pass, move |pass| pass.learn(&chunk)).await?;
+            let (held, learnt) = self.step(pass, chunk, Pass::learn).await?;
             pass = held;
             figures.bytes_read += chunk.bytes;
             throttle.wait(&self.env, chunk.bytes).await;
@@ -159,7 +163,7 @@ impl Partition {
             ));
         }
         for chunk in pass.chunks() {
-            let (held, rewrite) = self.step(pass, move |pass| pass.rewrite(&chunk)).await?;
+            let (held, rewrite) = self.step(pass, chunk, Pass::rewrite).await?;
             pass = held;
             let written = rewrite.bytes_written();
             figures.bytes_read += chunk.bytes;
@@ -181,6 +185,7 @@ impl Partition {
         };
         for chunk in chunks {
             let split = self.env.blocking(move || chunk.split()).await;
+            let split = split.inspect_err(|_| self.suspect(0..Offset::MAX));
             let split = split.map_err(|failure| CleaningError::Uncleanable(failure.0))?;
             self.core.lock().log_of_version(log_version)?.split_chunk(split).map_err(|_| CleaningError::Aborted)?;
         }
@@ -191,7 +196,8 @@ impl Partition {
     async fn step<T: Send + 'static>(
         &self,
         mut pass: Pass,
-        work: impl FnOnce(&mut Pass) -> Result<T, String> + Send + 'static,
+        chunk: Chunk,
+        work: fn(&mut Pass, &Chunk) -> Result<T, String>,
     ) -> Result<(Pass, T), CleaningError> {
         if !self.settings().cleanup_policy.compact {
             return Err(CleaningError::Aborted);
@@ -199,7 +205,7 @@ impl Partition {
         let (pass, outcome) = self
             .env
             .blocking(move || {
-                let outcome = work(&mut pass);
+                let outcome = work(&mut pass, &chunk);
                 (pass, outcome)
             })
             .await;
@@ -207,13 +213,19 @@ impl Partition {
             Ok(outcome) => Ok((pass, outcome)),
             // Records of a deleted partition or on a failed disk cannot be read: nothing is wrong with the log.
             Err(_) if self.core.lock().cleanable().is_none() => Err(CleaningError::Aborted),
-            Err(reason) => Err(CleaningError::Uncleanable(reason)),
+            Err(reason) => {
+                self.suspect(chunk.base_offset..chunk.next_offset);
+                Err(CleaningError::Uncleanable(reason))
+            }
         }
     }
 
-    async fn replace(&self, rewrite: Rewrite, log_version: u32) -> Result<(), CleaningError> {
+    async fn replace(&self, rewrite: Rewrite, log_version: u16) -> Result<(), CleaningError> {
         let settings = self.settings();
         let span_ms_max = if settings.cleanup_policy.delete { chunk_span(&settings) } else { i64::MAX };
+        if !self.claim_space(rewrite.bytes_written()).await {
+            return Err(CleaningError::NoSpace);
+        }
         let (done, write) = DiskWrite::new();
         let is_queued = {
             let mut core = self.core.lock();
@@ -223,7 +235,7 @@ impl Partition {
         if !is_queued || write.succeeded().await { Ok(()) } else { Err(CleaningError::Aborted) }
     }
 
-    async fn finish_pass(&self, cleaned_to: Offset, log_version: u32) -> Result<(), CleaningError> {
+    async fn finish_pass(&self, cleaned_to: Offset, log_version: u16) -> Result<(), CleaningError> {
         let (done, write) = DiskWrite::new();
         let finished = self.core.lock().log_of_version(log_version)?.finish_pass(cleaned_to, done);
         if finished.is_ok() && write.succeeded().await { Ok(()) } else { Err(CleaningError::Aborted) }
@@ -237,15 +249,14 @@ fn oldest_ms(batches: &[bytes::Bytes]) -> Option<WallMillis> {
 
 impl Core {
     /// The log, if it still has this version: otherwise what a pass has read may be out of date.
-    pub(super) fn log_of_version(&mut self, log_version: u32) -> Result<&mut PartitionLog, CleaningError> {
+    pub(super) fn log_of_version(&mut self, log_version: u16) -> Result<&mut PartitionLog, CleaningError> {
         self.log.as_mut().filter(|_| self.log_version == log_version).ok_or(CleaningError::Aborted)
     }
 
-    /// The log and its last stable offset; `None` if the partition is gone, moving or being rewritten, or its disk
-    /// failed.
+    /// The log and its last stable offset; `None` if the partition is gone, its disk failed, or compaction has to
+    /// wait for other work.
     fn cleanable(&self) -> Option<(&PartitionLog, Offset)> {
-        let is_free = self.moving.is_over() && self.rewriting == RewriteStage::Idle;
-        let log = self.log.as_ref().filter(|log| !log.is_offline() && is_free)?;
+        let log = self.log.as_ref().filter(|log| !log.is_offline() && self.may_run(LogWork::Compaction))?;
         Some((log, self.offsets().ok()?.bound(Isolation::ReadCommitted)))
     }
 }

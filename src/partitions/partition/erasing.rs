@@ -1,19 +1,20 @@
 //! A partition's part in orders: it hides erased records at once, and rewrites its log in steps (decision 31).
 //!
 //! Invariants: reads are filtered until the log has carried out an order, and a follower's appends also until the
-//! order is complete everywhere. Steps exclude compaction, and end when the log is truncated or begins to move. They
-//! wait for a move to end, since its copy would miss them.
+//! order is complete everywhere. [`super::log_work`] says what other work a pass excludes.
 
 use std::sync::Arc;
 
 use super::disk_write::DiskWrite;
+use super::log_work::LogWork;
 use super::reading::Read;
-use super::{Core, MirrorMode, Partition, RewriteStage};
+use super::{Core, MirrorMode, Partition};
 use ottla_base::error::ErrorCode;
 use ottla_base::ids::{LeaderEpoch, Offset};
 use ottla_metadata::{OrderState, Orders};
 use ottla_records::Erasures;
 use ottla_storage::log::PartitionLog;
+use ottla_storage::log::repairing::bytes_to_store;
 use ottla_storage::rewrite_progress::{RewriteGoal, RewriteProgress};
 
 /// How a turn of [`Partition::rewrite`] ended.
@@ -23,7 +24,7 @@ pub enum RewriteTurn {
     Done,
     /// More can be done at once.
     More,
-    /// The log is moving or offline.
+    /// The log is moving, being repaired or offline, or its disk hangs.
     Waiting,
 }
 
@@ -73,11 +74,13 @@ impl Partition {
         steps: u32,
         pause: impl FnMut(u64) -> F,
     ) -> Result<RewriteTurn, String> {
-        let (done, earlier_writes) = DiskWrite::new();
-        let (erasures, log_version) = {
+        let ((done, earlier_writes), directory, health) =
+            (DiskWrite::new(), self.directory(), &self.replication.health);
+        let is_blocked = health.is_blocked(directory);
+        let (erasures, log_version, _work) = {
             let core = &mut *self.core.lock();
-            let is_settled = core.moving.future.is_none() && core.moving.replaced.is_none();
-            let Some(log) = core.log.as_mut().filter(|log| is_settled && !log.is_offline()) else {
+            let may_run = core.may_run(LogWork::Erasure) && !is_blocked;
+            let Some(log) = core.log.as_mut().filter(|log| may_run && !log.is_offline()) else {
                 return Ok(RewriteTurn::Waiting);
             };
             let goal = goal_of(log, orders);
@@ -87,50 +90,56 @@ impl Partition {
             log.begin_rewrite(goal, orders.open().next().map_or(u32::MAX, |state| state.order.id));
             log.when_written(done).map_err(|failure| failure.0)?;
             let erasures = orders.erasures(self.id.topic, self.id.partition, log.rewritten().reached.order);
-            // Ends a compaction that is under way.
-            (core.log_version, core.rewriting) = (core.log_version + 1, RewriteStage::Reading);
-            (erasures, core.log_version)
+            let work = self.begin_work(core, LogWork::Erasure);
+            (erasures, core.log_version, work)
         };
         let rules = (erasures, orders.retired_below(self.id.topic));
-        let turn = match earlier_writes.succeeded().await {
-            true => self.take_steps(rules, (log_version, steps), pause).await,
-            false => Ok(RewriteTurn::Waiting),
+        let turn = async {
+            match earlier_writes.succeeded().await {
+                true => self.take_steps(rules, (log_version, steps), pause).await,
+                false => Ok(RewriteTurn::Waiting),
+            }
         };
-        self.core.lock().rewriting = RewriteStage::Idle;
-        turn
+        health.unless_blocked(directory, turn).await.unwrap_or(Ok(RewriteTurn::Waiting))
     }
 
     async fn take_steps<F: Future<Output = ()>>(
-        &self,
+        self: &Arc<Self>,
         (erasures, retired_below): (Erasures, u32),
-        (log_version, steps): (u32, u32),
+        (log_version, steps): (u16, u32),
         mut pause: impl FnMut(u64) -> F,
     ) -> Result<RewriteTurn, String> {
         for step in 0..steps {
-            let read = {
+            let (read, from) = {
                 let mut core = self.core.lock();
                 let Ok(log) = core.log_of_version(log_version) else { break };
                 let Some(read) = log.plan_rewrite() else {
                     log.finish_rewrite().map_err(|failure| failure.0)?;
                     break;
                 };
-                read
+                (read, log.rewritten().pass.map_or(0, |pass| pass.next))
             };
             let erasures = erasures.clone();
             let run = self.env.blocking(move || read.run(&erasures, retired_below)).await;
-            let (done, write) = DiskWrite::new();
+            match &run {
+                Ok(run) if !self.claim_space(bytes_to_store(run)).await => return Err("the disk is full".into()),
+                Ok(_) => {}
+                Err(_) => self.suspect(from..from + 1),
+            }
+            let (done, write) = self.replacement_write();
             let (bytes, is_queued) = {
                 let mut core = self.core.lock();
                 let Ok(log) = core.log_of_version(log_version) else { break };
                 let run = run?;
                 let stored = (run.bytes_moved(), log.store_rewritten(run, step, done)?);
-                core.rewriting = RewriteStage::Writing;
+                if stored.1 {
+                    core.note_replacement();
+                }
                 stored
             };
             if is_queued && !write.succeeded().await {
                 return Ok(RewriteTurn::Waiting);
             }
-            self.core.lock().rewriting = RewriteStage::Reading;
             pause(bytes).await;
         }
         Ok(RewriteTurn::More)

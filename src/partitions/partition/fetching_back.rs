@@ -6,6 +6,7 @@
 use std::sync::Arc;
 
 use super::disk_write::DiskWrite;
+use super::log_work::LogWork;
 use super::{Partition, Role};
 use ottla_base::error::ErrorCode;
 use ottla_base::ids::Offset;
@@ -68,10 +69,13 @@ impl Partition {
             // The pass of a newer order may be over by now.
             let is_clean =
                 self.replication.tier_access().is_some_and(|it| it.metadata.image().orders.latest() == order);
-            let is_still = is_clean && core.log_version == version && core.durable_start == to && core.moving.is_over();
+            let is_still = is_clean
+                && core.log_version == version
+                && core.durable_start == to
+                && core.may_run(LogWork::TierFetchBack);
             let log = core.log.as_mut().filter(|_| is_still).ok_or(ErrorCode::OffsetNotAvailable)?;
             log.prepend(measured, earlier, done)?;
-            core.log_version += 1;
+            core.interrupt_work();
         }
         if !write.succeeded().await {
             return Err(ErrorCode::KafkaStorageError);

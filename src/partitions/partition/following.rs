@@ -11,9 +11,10 @@ use bytes::Bytes;
 
 use super::disk_write::DiskWrite;
 use super::leading::NewRole;
+use super::log_work::LogWork;
 use super::reading::Divergence;
 use super::topic_settings::chunk_span;
-use super::{Core, MirrorMode, Partition, RewriteStage, Role};
+use super::{Core, MirrorMode, Partition, Role};
 use crate::replication_quota::is_throttled;
 use ottla_base::error::ErrorCode;
 use ottla_base::ids::{BrokerId, LeaderEpoch, Offset};
@@ -89,12 +90,12 @@ impl Partition {
         Some(NewRole::Following(registration.leader_epoch))
     }
 
-    /// The leader that this partition follows, and its epoch. `None` if the partition leads, is offline, or has no
-    /// leader.
+    /// The leader that this partition follows, and its epoch. `None` if the partition leads, is offline, has
+    /// withdrawn, or has no leader.
     pub fn following(&self) -> Option<(BrokerId, LeaderEpoch)> {
         let core = self.core.lock();
         match core.role {
-            Role::Following(epoch) => Some((core.leader?, epoch)),
+            Role::Following(epoch) if !core.steps_aside() => Some((core.leader?, epoch)),
             _ => None,
         }
     }
@@ -259,6 +260,7 @@ impl Partition {
                     partition = %self.name(), %failure,
                     "log truncation failed: cannot read the batch at the truncation offset"
                 );
+                self.suspect(0..Offset::MAX);
                 OFFLINE
             })?;
             if truncation.to() <= self.core.lock().durable_start {
@@ -327,7 +329,7 @@ impl Partition {
         core.durable_start = core.durable_start.min(offset);
         (core.durable_end, core.from_memory_since) = (offset, Offset::MAX);
         core.high_watermark = offset;
-        core.log_version += 1;
+        core.interrupt_work();
         core.truncations_under_way += 1;
         core.wake_fetches();
         Ok(write)
@@ -346,7 +348,7 @@ impl Partition {
         }
         core.replicas.iter_mut().for_each(|replicas| replicas.start_over(end, self.now_ms()));
         (core.durable_end, core.from_memory_since) = (core.durable_end.min(end), Offset::MAX);
-        core.log_version += 1;
+        core.interrupt_work();
         core.truncations_under_way += 1;
         core.wake_fetches();
     }
@@ -380,7 +382,7 @@ fn unsynced(code: ErrorCode) -> FollowerError {
 
 impl Core {
     fn fetch_position(&self) -> Option<FetchPosition> {
-        let (log, leader) = (self.log.as_ref()?, self.leader?);
+        let (log, leader) = (self.log.as_ref()?, self.leader.filter(|_| !self.steps_aside())?);
         let Role::Following(epoch) = self.role else { return None };
         let (from, skips_sync) = (log.log_end(), sabotage::on(sabotage::FollowerAcksUnsynced));
         let durable_end = if skips_sync { from } else { self.acknowledged_end().min(from) };
@@ -422,7 +424,7 @@ impl Core {
     /// The same for a truncation, which also needs all of the log on disk.
     fn check_position(&self, at: &FetchPosition) -> Result<(), FollowerError> {
         self.check_append_position(at)?;
-        if self.durable_end >= at.from && self.rewriting != RewriteStage::Writing {
+        if self.durable_end >= at.from && self.may_run(LogWork::Truncation) {
             Ok(())
         } else {
             Err(FollowerError::Outdated)

@@ -16,7 +16,7 @@ pub(super) struct LogMove {
     /// The deletion of the replaced log is not on disk yet, or has failed.
     pub(super) is_deletion_pending: bool,
     /// The log version at which the disk had the copy with the log's producers, and no other log of the partition.
-    pub(super) prepared: Option<u32>,
+    pub(super) prepared: Option<u16>,
     /// A task carries the move out.
     pub(super) has_mover: bool,
     /// [`LogMove::assigned`] in two fields, which take eight bytes less than an `Option`.

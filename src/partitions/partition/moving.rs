@@ -18,8 +18,9 @@ use tokio::sync::Semaphore;
 
 use super::disk_write::DiskWrite;
 use super::log_move::LogMove;
+use super::log_work::LogWork;
 use super::topic_settings::chunk_span;
-use super::{Core, Partition, RewriteStage};
+use super::{Core, Partition};
 use crate::replication::ReplicationContext;
 use ottla_base::env::Env;
 use ottla_base::error::ErrorCode;
@@ -56,10 +57,10 @@ pub enum MoveProgress {
 enum MoveStep {
     Wait(DiskWrite),
     Truncate(TruncationPlan),
-    /// Copies records; the log version at which they were read.
-    Copy(CopyRead, u32),
+    /// Copies records: their first offset, and the log version at which they were read.
+    Copy(CopyRead, Offset, u16),
     /// Waits until the future log is prepared for this log version.
-    Prepare(DiskWrite, u32),
+    Prepare(DiskWrite, u16),
     Replace,
     Nothing(MoveProgress),
 }
@@ -87,8 +88,7 @@ impl Partition {
             "replica move between log directories started"
         );
         core.moving.future = Some(Box::new(future));
-        // Ends a compaction that is under way.
-        core.log_version += 1;
+        core.interrupt_work();
         self.replication.queues.moving.add(self.id);
         Ok(())
     }
@@ -199,7 +199,7 @@ impl Partition {
                 Ok(MoveProgress::Copied(0))
             }
             MoveStep::Truncate(plan) => self.truncate_future(plan).await,
-            MoveStep::Copy(read, log_version) => self.copy_to_future(read, log_version).await,
+            MoveStep::Copy(read, from, log_version) => self.copy_to_future(read, from, log_version).await,
             MoveStep::Prepare(write, log_version) => {
                 if write.succeeded().await {
                     self.core.lock().moving.prepared = Some(log_version);
@@ -216,8 +216,7 @@ impl Partition {
 
     fn next_move_step(&self) -> Result<MoveStep, String> {
         let mut core = self.core.lock();
-        if core.rewriting == RewriteStage::Writing {
-            // The disk still has the batches that the log's progress calls replaced.
+        if !core.may_run(LogWork::Move) {
             return Ok(MoveStep::Nothing(MoveProgress::Waiting));
         }
         let Core { log, moving, durable_end, log_version, truncations_under_way, .. } = &mut *core;
@@ -246,7 +245,7 @@ impl Partition {
         if log.rest(from).is_none() {
             // What is not on disk yet is in memory, unless there is very much of it.
             let is_readable = *durable_end > from;
-            let copy = || MoveStep::Copy(log.plan_copy(from, *durable_end), *log_version);
+            let copy = || MoveStep::Copy(log.plan_copy(from, *durable_end), from, *log_version);
             return Ok(if is_readable { copy() } else { MoveStep::Nothing(MoveProgress::Waiting) });
         }
         let to = future.directory();
@@ -287,8 +286,9 @@ impl Partition {
         Ok(MoveProgress::Copied(0))
     }
 
-    async fn copy_to_future(&self, read: CopyRead, log_version: u32) -> Result<MoveProgress, String> {
-        let copied = self.env.blocking(move || read.run()).await.map_err(|failure| failure.to_string())?;
+    async fn copy_to_future(&self, read: CopyRead, from: Offset, log_version: u16) -> Result<MoveProgress, String> {
+        let copied = self.env.blocking(move || read.run()).await.inspect_err(|_| self.suspect(from..from + 1));
+        let copied = copied.map_err(|failure| failure.to_string())?;
         let (bytes, span_ms_max) = (copied.bytes(), chunk_span(&self.settings.load()));
         let (done, write) = DiskWrite::new();
         {
@@ -311,6 +311,7 @@ impl Partition {
         let (bytes, write) = {
             let mut core = self.core.lock();
             let core = &mut *core;
+            let is_free = core.may_run(LogWork::Move);
             let may_leave = core.log.as_ref().is_some_and(|log| core.moving.may_leave(log.directory()));
             let (Some(log), Some(future)) = (&mut core.log, core.moving.future.as_mut()) else {
                 return Ok(MoveProgress::Copied(0));
@@ -320,6 +321,7 @@ impl Partition {
                 && log.role() == (LogRole::Leaving { to })
                 && core.moving.prepared == Some(core.log_version)
                 && may_leave
+                && is_free
                 && core.truncations_under_way == 0;
             let Some(rest) = log.rest(future.log_end()).filter(|_| is_ready) else {
                 return Ok(MoveProgress::Copied(0));
@@ -337,7 +339,7 @@ impl Partition {
             (core.moving.is_replacement_durable, core.moving.has_mover) = (false, false);
             // Only what the new disk has counts from now on. What was committed stays so: the old disk has it.
             core.durable_end = durable_end;
-            core.log_version += 1;
+            core.interrupt_work();
             tracing::info!(partition = %self.name(), %to, end, "replica move between log directories completed");
             (bytes, write)
         };

@@ -4,6 +4,7 @@
 //! returned at once; a read from disk holds no lock, and is repeated if the log has moved meanwhile. It ends at
 //! the durable end, so it skips nothing that the engine has yet to write.
 
+use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
@@ -19,7 +20,7 @@ use ottla_base::sabotage;
 use ottla_metadata::tier::RemoteLog;
 use ottla_records::{BatchHeader, Erasures};
 use ottla_storage::aborted::AbortedTransaction;
-use ottla_storage::log::{Batches, ColdRead, FoundRecord, ReadFailure, TimestampLookup};
+use ottla_storage::log::{Batches, ColdRead, FoundRecord, ReadFailure, TimestampLookup, lacks_key};
 
 /// Which records a reader may see (KIP-98 and Fetch's replica id).
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -168,13 +169,16 @@ impl Partition {
             return read;
         }
         let partition = self.clone();
-        self.env.blocking(move || partition.read_blocking(&ask)).await
+        Box::pin(self.read_disk(move || partition.read_blocking(&ask))).await?
     }
 
     /// The plan, and the erasures that the log has yet to carry out.
     fn plan_read(&self, ask: &ReadRequest) -> Result<(Planned, Erasures), ErrorCode> {
         let mut core = self.core.lock();
         core.check_epoch(ask.leader_epoch, ask.leader_only)?;
+        if core.steps_aside() && !compares_replicas(ask) {
+            return Err(ErrorCode::NotLeaderOrFollower);
+        }
         let may_miss_aborts = ask.isolation == Isolation::ReadCommitted && core.moving.is_replacing();
         let planned = match core.plan_read(ask)? {
             Planned::OnDisk(read, _) if ask.from >= core.durable_end || may_miss_aborts => {
@@ -225,7 +229,10 @@ impl Partition {
                         }
                         None => work.run().map(|batches| (batches, None)),
                     };
-                    let (batches, aborted) = found.map_err(|failure| self.unreadable(&failure))?;
+                    let (batches, aborted) = found.map_err(|failure| {
+                        let code = self.unreadable(&failure, ask.from..ask.from + 1);
+                        if compares_replicas(ask) { failure.code() } else { code }
+                    })?;
                     // An empty result may mean that the log has moved and was deleted in this directory. And if
                     // the offset has left the disk meanwhile, the read may have passed over it.
                     let has_left = self.local_start_if_tiered() > local_start.max(ask.from);
@@ -237,13 +244,19 @@ impl Partition {
         }
     }
 
-    /// Reports a failed read and returns the error for the client.
-    pub(super) fn unreadable(&self, failure: &ReadFailure) -> ErrorCode {
+    /// Reports a failed read of `offsets` and returns the error for the client: a retriable one while another replica
+    /// may be able to repair them.
+    pub(super) fn unreadable(&self, failure: &ReadFailure, offsets: Range<Offset>) -> ErrorCode {
         if matches!(failure, ReadFailure::Corrupt(_)) {
             self.meters.corrupt_reads.fetch_add(1, Ordering::Relaxed);
         }
         tracing::error!(partition = %self.name(), %failure, "cannot read partition log from disk");
-        failure.code()
+        let may_be_repaired = !lacks_key(failure) && self.replication.health.suspect(self.id, offsets);
+        if may_be_repaired && self.core.lock().has_other_replicas() {
+            ErrorCode::NotLeaderOrFollower
+        } else {
+            failure.code()
+        }
     }
 
     /// Bytes that a read would return now, at most `bytes_max`; 0 if it would fail.
@@ -329,12 +342,12 @@ impl Partition {
                 TimeTarget::AtOrAfter(time) => lookup.at_or_after(time),
                 TimeTarget::Largest => lookup.largest(),
             };
-            let found = self.env.blocking(move || look(lookup)).await;
+            let found = self.read_disk(move || look(lookup)).await?;
             // If the log has moved meanwhile, it may have been deleted in the directory of this lookup.
             if self.directory() != directory || self.local_start_if_tiered() > local_start {
                 continue;
             }
-            let local = found.map_err(|failure| self.unreadable(&failure))?;
+            let local = found.map_err(|failure| self.unreadable(&failure, 0..Offset::MAX))?;
             let Some(remote) = remote else { return Ok(local) };
             let tiered = self.look_up_in_tier((&remote, local_start), target, local).await?;
             let tiered = tiered.filter(|it| it.offset < up_to);
@@ -365,6 +378,11 @@ impl Partition {
         }
         Ok(core.end_of_epoch(log, epoch))
     }
+}
+
+/// True for the debugging consumer, and for the repair of another replica.
+fn compares_replicas(ask: &ReadRequest) -> bool {
+    ask.isolation == Isolation::LogEnd && !ask.leader_only
 }
 
 /// The producer and the first offset of each transaction.

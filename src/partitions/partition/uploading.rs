@@ -115,7 +115,7 @@ impl Partition {
             (before, log.read_aside(before.1, range.to, bytes_max))
         };
         let read = self.env.blocking(move || work.run_committed()).await;
-        let (batches, aborted) = read.map_err(|failure| self.unreadable(&failure))?;
+        let (batches, aborted) = read.map_err(|failure| self.unreadable(&failure, before.1..before.1 + 1))?;
         if version(&self.core.lock())? != before {
             return Err(ErrorCode::OffsetNotAvailable);
         }

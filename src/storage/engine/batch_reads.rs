@@ -76,6 +76,10 @@ impl BatchRead<'_, '_> {
     /// Returns the place of the first batch.
     fn run(mut self) -> Result<Option<ValuePlace>, StorageFailure> {
         let (mut is_first, mut missing) = (true, None);
+        if self.store.files.reading().is_stalled() {
+            // Each further read would block one more thread.
+            return Err(StorageFailure("reads from the disk hang".into()));
+        }
         while !self.ids.is_empty() {
             let left = self.fetch.and_then(|fetch| fetch.bytes.checked_sub(self.bytes));
             let step = left.map_or(self.bytes.max(STEP_BYTES_MIN), |left| left.saturating_add(1)).min(STEP_BYTES_MAX);
@@ -93,6 +97,7 @@ impl BatchRead<'_, '_> {
                     if let Some(place) =
                         std::mem::replace(&mut missing, located.place()).filter(|p| missing == Some(*p))
                     {
+                        self.store.files.damage().report(place.file, &"the file is missing");
                         return Err(StorageFailure(format!(
                             "{} is missing",
                             self.store.files.path(place.file).display()
@@ -115,6 +120,7 @@ impl BatchRead<'_, '_> {
     }
 
     fn plan(&mut self, step: u64, is_first: bool) -> Result<ReadPlan, StorageFailure> {
+        let _pending = self.store.files.reading().begin();
         let view = self.store.view_for_readers()?;
         // A lookup of one batch is no consumer that goes on.
         let ahead = if self.fetch.is_some_and(|fetch| fetch.bytes >= STEP_BYTES_MIN) { AHEAD_BYTES } else { 0 };

@@ -18,7 +18,7 @@ use super::write::{Op, StorageFailure};
 use crate::keys::{Family, Key};
 use ottla_base::ids::WallMillis;
 
-const BLOCK_ROW: u8 = 1;
+pub(super) const BLOCK_ROW: u8 = 1;
 const VERSION: u8 = 1;
 const ROW_BYTES: usize = 1 + 3 * 8 + ValuePlace::BYTES + 4 + 8;
 /// A batch begins with its base offset, the length of what follows that length, and its leader epoch.

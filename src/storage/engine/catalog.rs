@@ -75,8 +75,13 @@ impl FileRow {
     }
 
     pub(super) fn read(view: &dyn RowView, file: FileNumber) -> Result<FileRow, StorageFailure> {
+        FileRow::find(view, file)?.ok_or_else(|| malformed("row", file))
+    }
+
+    /// `None` if the file has no row.
+    pub(super) fn find(view: &dyn RowView, file: FileNumber) -> Result<Option<FileRow>, StorageFailure> {
         let row = view.value(Family::Blocks, &key(FILE_ROW, file))?;
-        row.as_deref().and_then(FileRow::decode).ok_or_else(|| malformed("row", file))
+        row.map(|row| FileRow::decode(&row).ok_or_else(|| malformed("row", file))).transpose()
     }
 }
 

@@ -18,7 +18,7 @@ use super::write::{Op, StorageFailure};
 use crate::keys::{Family, Key};
 use ottla_base::sabotage;
 
-const CUT_ROW: u8 = 2;
+pub(super) const CUT_ROW: u8 = 2;
 /// A cut over several logs has a tag of its own, so that a search for the others can end with its log.
 const WIDE_CUT_ROW: u8 = 6;
 
@@ -33,6 +33,13 @@ impl Cuts {
 
     pub(super) fn all(&self) -> Vec<Range<BatchId>> {
         self.0.iter().map(|(end, start)| *start..*end).collect()
+    }
+
+    /// The rows of all cuts.
+    pub(super) fn rows(&self) -> Vec<Op> {
+        let mut ops = Vec::new();
+        self.all().into_iter().for_each(|cut| Cuts::default().put(cut, &mut ops));
+        ops
     }
 
     pub(super) fn is_empty(&self) -> bool {

@@ -10,8 +10,11 @@ use std::sync::Arc;
 
 use parking_lot::{Mutex, MutexGuard};
 
+use super::damaged_files::DamagedFiles;
 use super::disk::{Disk, DiskFile, OpenMode, unless_missing};
-use super::value_format::{self, COMPLETE, DRAFT, FileNumber, SEALED, SPARE, folder_of, path_in, path_of};
+use super::io_watch::IoWatch;
+use super::value_format::{self, COMPLETE, DRAFT, FileNumber, SEALED, SPARE, VALUES, folder_of, path_in, path_of};
+use super::watched_file::{ReadWatch, WatchedFile};
 use crate::backups;
 use ottla_base::env::Env;
 
@@ -35,12 +38,46 @@ pub(super) struct DataFiles {
     open: Mutex<OpenFiles>,
     /// Held while a file is added or removed, and during a backup.
     names: Mutex<()>,
+    watch: Arc<ReadWatch>,
 }
 
 impl DataFiles {
     pub(super) fn new(env: &Env, disk: Arc<dyn Disk>, folder: &Path, direct: bool) -> DataFiles {
         let (open, names) = Default::default();
-        DataFiles { env: env.clone(), disk, folder: folder.to_owned(), direct, open, names }
+        let watch = Arc::new(ReadWatch { pending: IoWatch::new(env), damage: DamagedFiles::new(folder) });
+        DataFiles { env: env.clone(), disk, folder: folder.to_owned(), direct, open, names, watch }
+    }
+
+    pub(super) fn env(&self) -> &Env {
+        &self.env
+    }
+
+    /// The reads that are in progress.
+    pub(super) fn reading(&self) -> &IoWatch {
+        &self.watch.pending
+    }
+
+    pub(super) fn damage(&self) -> &DamagedFiles {
+        &self.watch.damage
+    }
+
+    /// The value files and the sealed files that exist, ascending.
+    pub(super) fn list(&self) -> io::Result<Vec<FileNumber>> {
+        let mut numbers = value_format::list(&*self.disk, &folder_of(&self.folder, 0), VALUES)?;
+        let sealed = value_format::list(&*self.disk, &folder_of(&self.folder, SEALED), COMPLETE)?;
+        numbers.extend(sealed.into_iter().map(|number| number | SEALED));
+        Ok(numbers)
+    }
+
+    /// Opens a file for reads in whole blocks. Unlike one from [`DataFiles::get`], it may be truncated or overwritten
+    /// once it is dead.
+    pub(super) fn open_directly(&self, number: FileNumber) -> io::Result<Arc<dyn DiskFile>> {
+        self.open_watched(number, OpenMode::Read(self.direct))
+    }
+
+    pub(super) fn open_watched(&self, number: FileNumber, mode: OpenMode) -> io::Result<Arc<dyn DiskFile>> {
+        let file = self.watch.run(number, || self.disk.open(&self.path(number), mode))?;
+        Ok(Arc::new(WatchedFile { number, file, watch: self.watch.clone() }))
     }
 
     pub(super) fn folder(&self) -> &Path {
@@ -67,8 +104,7 @@ impl DataFiles {
                 }
                 open.removals
             };
-            let opened = self.disk.open(&self.path(number), OpenMode::Read(self.direct));
-            let Some(file) = unless_missing(opened)? else { return Ok(None) };
+            let Some(file) = unless_missing(self.open_directly(number))? else { return Ok(None) };
             let open = &mut *self.open.lock();
             // The file may be the one that was removed meanwhile.
             if open.removals == removals {
@@ -110,15 +146,18 @@ impl DataFiles {
             let _changing = self.hold();
             unless_missing(self.disk.rename(&path, &removed))?
         };
-        if renamed.is_none() && number & SEALED == 0 {
-            // An earlier call has removed it, and it may be a spare by now.
-            return Ok(false);
-        }
         let shared = {
             let mut open = self.open.lock();
             open.removals += 1;
             open.files.remove(&number)
         };
+        // The sectors of a damaged file are not used again.
+        let as_spare = as_spare && !self.damage().contains(number);
+        self.damage().forget(number);
+        if renamed.is_none() && number & SEALED == 0 {
+            // An earlier call has removed it, and it may be a spare by now.
+            return Ok(false);
+        }
         let is_read = shared.is_some_and(|(file, _)| Arc::strong_count(&file) > 1);
         let Some(file) = unless_missing(self.disk.open(&removed, OpenMode::Read(false)))? else { return Ok(false) };
         if as_spare && !is_read && !file.is_linked()? {

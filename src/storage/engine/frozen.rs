@@ -14,13 +14,13 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use parking_lot::Mutex;
-use rocksdb::{BlockBasedOptions, Cache, ColumnFamilyDescriptor, DB, InfoLogger, LogLevel, Options, ReadOptions};
+use rocksdb::{DB, ReadOptions};
 
 use super::batch_rows::{BatchId, BatchRow, id_of, key_of};
 use super::disk::{Disk, DiskFile, KernelDisk, OpenMode};
 use super::groups::{StoredFile, ValueGroup};
 use super::plan::{BatchSource, PlanLimits, plan};
-use super::rocks::{FAMILIES, failed, family_of, name_of_family};
+use super::rocks::{FAMILIES, everything, failed, family_of, open_read_only, quiet_options};
 use super::row_changes::{self, RowChange};
 use super::rows::{RowView, RowVisitor};
 use super::sealed_file::examine_sealed;
@@ -28,7 +28,7 @@ use super::small_store::KeyAndValue;
 use super::value_format::{self, FileNumber, Position, SEALED, VALUES, VALUES_FOLDER, ValuePlace, path_of};
 use super::write::StorageFailure;
 use super::{audit, catalog, rocks_files};
-use crate::findings::Finding;
+use crate::findings::{Finding, Severity};
 use crate::keys::{self, Family, Key};
 use ottla_base::ids::WallMillis;
 
@@ -105,20 +105,6 @@ pub struct Frozen {
     overlays: BTreeMap<Family, Overlay>,
 }
 
-fn quiet_options() -> Options {
-    let mut options = Options::default();
-    options.set_info_logger(InfoLogger::new_callback_logger(LogLevel::Fatal, |_, _| {}));
-    options.set_max_open_files(256);
-    options.set_skip_stats_update_on_db_open(true);
-    options.set_paranoid_checks(true);
-    // Iterators step through every version of a row, including superseded ones.
-    options.set_max_sequential_skip_in_iterations(u64::MAX);
-    let mut tables = BlockBasedOptions::default();
-    tables.set_block_cache(&Cache::new_lru_cache(8 << 20));
-    options.set_block_based_table_factory(&tables);
-    options
-}
-
 impl Frozen {
     /// Opens the `records` folder and reads the commits that recovery would replay. With `thorough`, every commit of
     /// the value log is checked.
@@ -133,12 +119,8 @@ impl Frozen {
         findings: &mut Vec<Finding>,
         read_bytes: &AtomicU64,
     ) -> Result<Frozen, StorageFailure> {
-        let options = quiet_options();
-        let families = FAMILIES.map(|family| ColumnFamilyDescriptor::new(name_of_family(family), options.clone()));
         let rows = folder.join("rows");
-        rocks_files::check_openable(&rows)?;
-        let db = DB::open_cf_descriptors_read_only(&options, &rows, families, false);
-        let db = db.map_err(|failure| StorageFailure(format!("{}: {failure}", rows.display())))?;
+        let db = open_read_only(&rows, &quiet_options())?;
         let overlays = FAMILIES.map(|family| (family, Overlay::default())).into();
         let (open, groups) = Default::default();
         let mut frozen = Frozen { folder: folder.to_owned(), rows: db, open, groups, position: None, overlays };
@@ -389,18 +371,39 @@ fn apply(overlays: &mut BTreeMap<Family, Overlay>, changes: &[RowChange<'_>]) {
     }
 }
 
-/// Read options that verify checksums, ignore range deletions and do not fill the cache.
-#[allow(deprecated, reason = "there is no other way to read blocks whose rows are all deleted")]
-fn everything() -> ReadOptions {
-    let mut options = ReadOptions::default();
-    options.set_verify_checksums(true);
-    options.set_ignore_range_deletions(true);
-    options.fill_cache(false);
-    options
-}
-
 fn examine(folder: &Path) -> Result<Vec<Finding>, StorageFailure> {
     rocks_files::examine(folder).map_err(|e| StorageFailure(format!("{}: {e}", folder.display())))
+}
+
+/// The flushed rows of an index that may be damaged. A table that cannot be opened fails the reads that need it.
+pub(super) struct DamagedRows(DB);
+
+impl DamagedRows {
+    pub(super) fn open(folder: &Path) -> Result<DamagedRows, StorageFailure> {
+        // RocksDB would drop the damaged end of its manifest, and with it tables, without an error.
+        let is_manifest = |it: &Finding| it.severity == Severity::Damage && it.file.extension().is_none();
+        if let Some(finding) = examine(folder)?.into_iter().find(is_manifest) {
+            return Err(StorageFailure(finding.to_string()));
+        }
+        let mut options = quiet_options();
+        options.set_paranoid_checks(false);
+        open_read_only(folder, &options).map(DamagedRows)
+    }
+}
+
+impl RowView for DamagedRows {
+    fn visit(&self, family: Family, range: (Key, Key), visit: &mut RowVisitor<'_>) -> Result<(), StorageFailure> {
+        let mut rows = self.0.raw_iterator_cf(family_of(&self.0, family)?);
+        rows.seek(range.0);
+        while rows.item().is_some_and(|(key, row)| key < range.1.as_slice() && visit(key, row)) {
+            rows.next();
+        }
+        rows.status().map_err(failed("scan"))
+    }
+
+    fn value(&self, family: Family, key: &Key) -> Result<Option<Vec<u8>>, StorageFailure> {
+        self.0.get_cf(family_of(&self.0, family)?, key).map_err(failed("read"))
+    }
 }
 
 /// The metadata store (see [`super::SmallStore`]) of a broker that is not running.

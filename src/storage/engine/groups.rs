@@ -101,7 +101,11 @@ pub(super) type VisitGroup<'a> = dyn FnMut(&ValueGroup, &[u8]) -> io::Result<()>
 impl StoredFile {
     pub(super) fn open(disk: &dyn Disk, folder: &Path, number: FileNumber) -> io::Result<StoredFile> {
         let path = value_format::path_in(folder, number, VALUES);
-        let file = disk.open(&path, OpenMode::Cached)?;
+        StoredFile::over(disk.open(&path, OpenMode::Cached)?, path, number)
+    }
+
+    /// `file` must allow reads at any position.
+    pub(super) fn over(file: Arc<dyn DiskFile>, path: PathBuf, number: FileNumber) -> io::Result<StoredFile> {
         let mut stored = [0; FILE_HEADER_BYTES];
         let is_complete = file.read(&mut stored, 0)? == stored.len();
         let salt = u32::from_be_bytes([stored[8], stored[9], stored[10], stored[11]]);

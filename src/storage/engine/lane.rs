@@ -15,7 +15,8 @@ use tokio::sync::Notify;
 
 use super::commit_delay::CommitDelay;
 use super::full::Fullness;
-use super::write::{StorageFailure, Write};
+use super::write::{Op, StorageFailure, Write};
+use crate::keys::Family;
 use ottla_base::env::notify_soon;
 use ottla_metrics::TimeHistogram;
 
@@ -50,6 +51,8 @@ pub(super) struct Lane {
     /// The duration of each commit.
     pub(super) commit_times: TimeHistogram,
     fullness: Fullness,
+    /// The watchdog has found that writes hang.
+    is_stalled: AtomicBool,
     ended: Mutex<bool>,
     ended_signal: Condvar,
 }
@@ -203,11 +206,29 @@ impl Lane {
         outcome.await.unwrap_or_else(|_| Err(StorageFailure("closed".into())))
     }
 
-    /// Waits until the queue is within its bound. Returns at once if the disk is full.
+    pub(super) fn set_stalled(&self, is_stalled: bool) {
+        if self.is_stalled.swap(is_stalled, Ordering::AcqRel) != is_stalled {
+            // Waiting producers hold request memory that those of other directories need: they are woken and refused.
+            self.drained.notify_waiters();
+        }
+    }
+
+    /// True if writes hang and the queue is beyond its bound.
+    pub(super) fn is_overloaded(&self) -> bool {
+        self.is_stalled.load(Ordering::Acquire) && self.queued_bytes() > self.queue_bytes_max
+    }
+
+    /// True if a write that deletes batches waits for a commit.
+    pub(super) fn has_queued_deletion(&self) -> bool {
+        let queue = self.queue.lock();
+        queue.writes.iter().flat_map(|write| &write.ops).any(|op| matches!(op, Op::DeleteRange(Family::Batches, ..)))
+    }
+
+    /// Waits until the queue is within its bound. Returns at once if the disk is full or stalled.
     pub(super) async fn wait_for_capacity(&self) {
         loop {
             let drained = self.drained.notified();
-            if self.queued_bytes() <= self.queue_bytes_max || self.is_full() {
+            if self.queued_bytes() <= self.queue_bytes_max || self.is_full() || self.is_overloaded() {
                 return;
             }
             drained.await;

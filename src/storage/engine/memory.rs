@@ -20,6 +20,8 @@ use ottla_base::env::Env;
 
 /// The unit that a disk writes whole or not at all.
 const SECTOR: usize = 512;
+/// How often a write that hangs looks whether the disk is back.
+const HUNG_PAUSE: Duration = Duration::from_millis(50);
 
 type Inode = u64;
 
@@ -54,11 +56,15 @@ struct DiskState {
     /// A bit is flipped in one of this many reads, or in none if it is 0.
     flip_every: u64,
     reads: u64,
+    is_hung: bool,
 }
 
 /// A simulated disk. It outlives the engine that runs on it, as a disk outlives a process.
 #[derive(Clone, Default)]
 pub struct MemoryDisk(Arc<Mutex<DiskState>>);
+
+/// The faults of a simulated disk that [`MemoryDisk`] has no method for, because it is exported.
+pub struct DiskFaults<'a>(pub &'a MemoryDisk);
 
 /// The disk as one process sees it.
 #[derive(Clone)]
@@ -165,18 +171,8 @@ impl MemoryDisk {
     }
 
     /// Flips one stored bit, drawn from `seed`. Returns the file; `None` if the disk is empty.
-    pub fn flip_stored(&self, mut seed: u64) -> Option<PathBuf> {
-        let state = &mut *self.0.lock();
-        let mut at = draw(&mut seed).checked_rem(state.visible.used_bytes())? as usize;
-        let bit = 1 << (draw(&mut seed) % 8);
-        let (path, inode) =
-            state.visible.names.clone().into_iter().find(|(_, inode)| {
-                at.checked_sub(state.visible.bytes_of(*inode).len()).map(|rest| at = rest).is_none()
-            })?;
-        for contents in [&mut state.visible, &mut state.durable] {
-            contents.files.get_mut(&inode).and_then(|file| file.get_mut(at)).into_iter().for_each(|byte| *byte ^= bit);
-        }
-        Some(path)
+    pub fn flip_stored(&self, seed: u64) -> Option<PathBuf> {
+        DiskFaults(self).flip_among(seed, &|_| true)
     }
 
     /// The free space of the disk, if it is limited.
@@ -253,10 +249,47 @@ impl MemoryDisk {
 
     /// Waits as long as one write or one sync takes.
     pub(super) async fn pause(&self, env: &Env) {
+        while DiskFaults(self).is_hung() {
+            env.sleep(HUNG_PAUSE).await;
+        }
         let most = self.0.lock().delay_max.as_micros() as u64;
         if most > 0 {
             env.sleep(Duration::from_micros(env.random_below(most))).await;
         }
+    }
+}
+
+impl DiskFaults<'_> {
+    /// While the disk hangs, no commit completes.
+    pub fn set_hung(&self, is_hung: bool) {
+        self.0.0.lock().is_hung = is_hung;
+    }
+
+    pub fn is_hung(&self) -> bool {
+        self.0.0.lock().is_hung
+    }
+
+    /// As [`MemoryDisk::flip_stored`], in one of the files that are `chosen`.
+    pub fn flip_among(&self, mut seed: u64, chosen: &dyn Fn(&Path) -> bool) -> Option<PathBuf> {
+        let state = &mut *self.0.0.lock();
+        let files = state.visible.names.iter().filter(|(path, _)| chosen(path));
+        let files: Vec<_> =
+            files.map(|(path, inode)| (path.clone(), *inode, state.visible.bytes_of(*inode).len())).collect();
+        let mut at = draw(&mut seed).checked_rem(files.iter().map(|(.., length)| *length as u64).sum())? as usize;
+        let bit = 1 << (draw(&mut seed) % 8);
+        let (path, inode, _) =
+            files.into_iter().find(|(.., length)| at.checked_sub(*length).map(|rest| at = rest).is_none())?;
+        for contents in [&mut state.visible, &mut state.durable] {
+            contents.files.get_mut(&inode).and_then(|file| file.get_mut(at)).into_iter().for_each(|byte| *byte ^= bit);
+        }
+        Some(path)
+    }
+
+    /// Deletes a file behind the engine's back.
+    pub fn remove(&self, path: &Path) {
+        let state = &mut *self.0.0.lock();
+        state.visible.names.remove(path);
+        state.durable.names.remove(path);
     }
 }
 

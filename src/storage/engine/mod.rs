@@ -22,16 +22,20 @@ mod batch_reads;
 mod batch_rows;
 mod blocking;
 mod blocks;
+mod care;
 mod catalog;
 mod checked;
 mod commit_delay;
 mod cuts;
+mod damaged_files;
 mod direct;
 mod disk;
 mod files;
 mod frozen;
 mod full;
 mod groups;
+mod inspection;
+mod io_watch;
 mod lane;
 mod memory;
 mod memory_rows;
@@ -40,11 +44,14 @@ mod pending;
 mod plan;
 mod read_cache;
 mod reads;
+mod reindexing;
 mod rocks;
 mod rocks_files;
 mod row_changes;
 mod rows;
+mod salvaging;
 mod scattered;
+mod scrubbing;
 mod sealed_file;
 mod small_store;
 mod store;
@@ -52,6 +59,7 @@ mod upkeep;
 mod value_format;
 mod values;
 mod volume;
+mod watched_file;
 mod write;
 mod writers;
 
@@ -74,6 +82,7 @@ use ottla_base::env::Env;
 use ottla_base::ids::{TopicId, WallMillis};
 use ottla_metrics::HistogramReading;
 use rocks::RocksRows;
+use scrubbing::Scrubber;
 use store::{Medium, Store};
 use upkeep::purging::Purge;
 use upkeep::schedule::Upkeep;
@@ -81,12 +90,15 @@ use upkeep::work::Work;
 use value_format::{SEALED_FOLDER, VALUES_FOLDER};
 use writers::LaneTask;
 
+pub use damaged_files::DamageCounts;
 pub use frozen::{Batch, Frozen, FrozenStore, Row};
 pub use groups::examine_values;
-pub use memory::MemoryDisk;
+pub(crate) use inspection::StoredBatch;
+pub use memory::{DiskFaults, MemoryDisk};
 #[doc(hidden)]
 pub use options::Arrangement;
 pub use options::{EngineOptions, VALUE_FILE_BYTES_MAX};
+pub(crate) use salvaging::is_damage;
 pub use small_store::SmallStore;
 pub use upkeep::rules::{Lifetime, Lifetimes, StorageFigures, UpkeepRules};
 pub use write::{Op, StorageFailure, Write};
@@ -103,6 +115,7 @@ struct EngineState {
     /// False on a simulated disk.
     has_threads: bool,
     upkeep: tokio::sync::Mutex<Upkeep>,
+    scrubber: Mutex<Scrubber>,
     /// The figures that the upkeep counts.
     figures: Mutex<StorageFigures>,
     log_keys: Arc<LogKeys>,
@@ -143,10 +156,11 @@ impl Engine {
 
     fn over(env: &Env, medium: Medium<'_>, options: &EngineOptions) -> Result<Engine, StorageFailure> {
         let (has_threads, store) = (medium.has_threads, Arc::new(Store::open(env, medium, options)?));
-        let figures = StorageFigures { is_converting: !store.first_sealing.is_converted, ..StorageFigures::default() };
+        let is_converting = !store.first_sealing.lock().is_converted;
+        let figures = StorageFigures { is_converting, ..StorageFigures::default() };
         let lane = Arc::new(Lane::new(env.memory().shares().write_queue_bytes));
-        let (env, figures, upkeep) = (env.clone(), Mutex::new(figures), Default::default());
-        Ok(Engine(Arc::new(EngineState { env, lane, store, has_threads, upkeep, figures, log_keys: Arc::default() })))
+        let (env, figures, (upkeep, scrubber, log_keys)) = (env.clone(), Mutex::new(figures), Default::default());
+        Ok(Engine(Arc::new(EngineState { env, lane, store, has_threads, upkeep, scrubber, figures, log_keys })))
     }
 
     /// The keys of the logs in this engine, which only keeps them: it never encrypts or decrypts.
@@ -164,7 +178,7 @@ impl Engine {
         self.0.lane.write(write).await
     }
 
-    /// Waits until the lane's queue is within its bound. Returns at once if the disk is full.
+    /// Waits until the lane's queue is within its bound. Returns at once if the disk is full or stalled.
     pub async fn wait_for_capacity(&self) {
         self.0.lane.wait_for_capacity().await;
     }
@@ -367,13 +381,14 @@ impl Engine {
         }
     }
 
-    /// Writes what is queued and stops the lane; with `wait`, blocks until it and the upkeep have stopped.
+    /// Writes what is queued and stops the lane; with `wait`, blocks until all background work has stopped.
     pub fn close(&self, wait: bool) {
         self.0.lane.close();
         // The lane of a simulated disk is a task, perhaps on this thread, so it is not waited for.
         if wait && self.0.has_threads {
             self.0.lane.wait_for_end();
             drop(block_on(self.0.upkeep.lock()));
+            drop(self.0.scrubber.lock());
         }
     }
 }

@@ -6,12 +6,15 @@
 
 use std::io;
 use std::path::Path;
+use std::sync::OnceLock;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use rocksdb::checkpoint::Checkpoint;
 use rocksdb::statistics::{StatsLevel, Ticker};
 use rocksdb::{
     BlockBasedOptions, BottommostLevelCompaction, Cache, ColumnFamily, ColumnFamilyDescriptor, CompactOptions, DB,
-    DBCompressionType, DBRawIterator, FlushOptions, Options, ReadOptions, Snapshot, WriteBatch, WriteOptions,
+    DBCompressionType, DBRawIterator, FlushOptions, InfoLogger, LogLevel, Options, ReadOptions, Snapshot, WriteBatch,
+    WriteOptions,
 };
 
 use super::full::Failure;
@@ -19,12 +22,15 @@ use super::row_changes::RowChange;
 use super::rows::{ChangeList, RowStore, RowView, RowVisitor};
 use super::write::StorageFailure;
 use super::{rocks_files, volume};
+use crate::findings::Severity;
 use crate::keys::{Family, Key};
 
 pub(super) const FAMILIES: [Family; 3] = [Family::Blocks, Family::State, Family::Batches];
 pub(super) const MEMTABLE_BYTES: usize = 8 << 20;
 /// The number of level 0 files of batch rows that triggers a compaction.
 const L0_FILES: i32 = 12;
+/// RocksDB reports `EIO` only as text.
+const IO_ERROR: &str = "Input/output error";
 
 pub(super) fn failed(context: &str) -> impl Fn(rocksdb::Error) -> StorageFailure + '_ {
     move |failure| StorageFailure(format!("{context}: {failure}"))
@@ -94,10 +100,13 @@ pub(super) struct RocksRows {
     rows: DB,
     /// Holds the statistics.
     settings: Options,
+    damage: OnceLock<String>,
+    io_errors: AtomicU64,
+    is_stopped: AtomicBool,
 }
 
 struct RocksView<'a> {
-    rows: &'a DB,
+    of: &'a RocksRows,
     snapshot: Snapshot<'a>,
 }
 
@@ -128,7 +137,41 @@ impl RocksRows {
         let families = FAMILIES.into_iter().map(describe).collect::<Result<Vec<_>, StorageFailure>>()?;
         rocks_files::check_openable(folder)?;
         let rows = DB::open_cf_descriptors(&settings, folder, families).map_err(failed("open"))?;
-        Ok(RocksRows { rows, settings })
+        Ok(RocksRows {
+            rows,
+            settings,
+            damage: OnceLock::new(),
+            io_errors: AtomicU64::new(0),
+            is_stopped: false.into(),
+        })
+    }
+
+    /// Remembers an error that means damage, or a failing disk.
+    fn checked<T>(&self, outcome: Result<T, rocksdb::Error>) -> Result<T, rocksdb::Error> {
+        outcome.inspect_err(|error| disk_trouble(error.to_string()).into_iter().for_each(|why| self.report(why)))
+    }
+
+    /// After such an error in a flush or a compaction, RocksDB rejects all writes until it is opened again.
+    fn checked_write(&self, outcome: Result<(), rocksdb::Error>) -> Result<(), rocksdb::Error> {
+        if let Some(reason) = outcome.as_ref().err().and_then(|error| disk_trouble(error.to_string())) {
+            self.is_stopped.store(true, Ordering::Relaxed);
+            self.report_damage(reason);
+        }
+        outcome
+    }
+
+    fn report(&self, reason: String) {
+        match reason.contains(IO_ERROR) {
+            true => _ = self.io_errors.fetch_add(1, Ordering::Relaxed),
+            false => self.report_damage(reason),
+        }
+    }
+
+    fn report_damage(&self, reason: String) {
+        self.damage.get_or_init(|| {
+            tracing::error!(index = %self.rows.path().display(), reason, "the index of a log directory is damaged");
+            reason
+        });
     }
 
     /// The column families in the order of [`FAMILIES`].
@@ -154,18 +197,18 @@ impl RowStore for RocksRows {
         });
         let mut unlogged = WriteOptions::default();
         unlogged.disable_wal(true);
-        self.rows.write_opt(batch, &unlogged).map_err(failure("write"))
+        self.checked_write(self.rows.write_opt(batch, &unlogged)).map_err(failure("write"))
     }
 
     fn view(&self) -> Box<dyn RowView + '_> {
-        Box::new(RocksView { rows: &self.rows, snapshot: self.rows.snapshot() })
+        Box::new(RocksView { of: self, snapshot: self.rows.snapshot() })
     }
 
     fn flush(&self, wait: bool) -> Result<(), Failure> {
         let mut options = FlushOptions::default();
         options.set_wait(wait);
         let [blocks, state, batches] = self.families()?;
-        self.rows.flush_cfs_opt(&[&blocks, &state, &batches], &options).map_err(failure("flush"))
+        self.checked_write(self.rows.flush_cfs_opt(&[&blocks, &state, &batches], &options)).map_err(failure("flush"))
     }
 
     fn purge(&self, (from, to): (Key, Key)) {
@@ -191,6 +234,26 @@ impl RowStore for RocksRows {
         volume::check_quota(self.rows.path()).map_err(|e: io::Error| Failure::DiskFull(format!("flush: {e}")))
     }
 
+    fn scrub(&self, pace: &dyn Fn(u64) -> bool) {
+        // A flush or a compaction may change the files during a check, but not twice in the same way.
+        let check = || find_damage(&self.rows, pace);
+        if let Some(reason) = check().filter(|first| check().as_ref() == Some(first)) {
+            self.report(reason);
+        }
+    }
+
+    fn is_stopped(&self) -> bool {
+        self.is_stopped.load(Ordering::Relaxed)
+    }
+
+    fn io_errors(&self) -> u64 {
+        self.io_errors.load(Ordering::Relaxed)
+    }
+
+    fn damage(&self) -> Option<String> {
+        self.damage.get().cloned()
+    }
+
     fn stop(&self) {
         self.rows.cancel_all_background_work(true);
     }
@@ -201,7 +264,7 @@ impl RocksView<'_> {
         let mut options = ReadOptions::default();
         options.set_iterate_lower_bound(from.min(to).as_slice());
         options.set_iterate_upper_bound(to.as_slice());
-        Ok(self.snapshot.raw_iterator_cf_opt(&family_of(self.rows, family)?, options))
+        Ok(self.snapshot.raw_iterator_cf_opt(&family_of(&self.of.rows, family)?, options))
     }
 }
 
@@ -212,21 +275,92 @@ impl RowView for RocksView<'_> {
         while rows.item().is_some_and(|(key, row)| visit(key, row)) {
             rows.next();
         }
-        rows.status().map_err(failed("scan"))
+        self.of.checked(rows.status()).map_err(failed("scan"))
     }
 
     fn visit_last(&self, family: Family, range: (Key, Key), visit: &mut RowVisitor<'_>) -> Result<(), StorageFailure> {
         let mut rows = self.iterator(family, range)?;
         rows.seek_to_last();
         rows.item().into_iter().for_each(|(key, row)| _ = visit(key, row));
-        rows.status().map_err(failed("seek"))
+        self.of.checked(rows.status()).map_err(failed("seek"))
     }
 
     fn value(&self, family: Family, key: &Key) -> Result<Option<Vec<u8>>, StorageFailure> {
-        self.snapshot.get_cf(&family_of(self.rows, family)?, key).map_err(failed("read"))
+        self.of.checked(self.snapshot.get_cf(&family_of(&self.of.rows, family)?, key)).map_err(failed("read"))
     }
 }
 
 pub(super) fn checkpoint(rows: &DB, to: &Path) -> Result<(), StorageFailure> {
     Checkpoint::new(rows).and_then(|checkpoint| checkpoint.create_checkpoint(to)).map_err(failed("backup of the rows"))
+}
+
+/// Options for reading without an info log.
+pub(super) fn quiet_options() -> Options {
+    let mut options = Options::default();
+    options.set_info_logger(InfoLogger::new_callback_logger(LogLevel::Fatal, |_, _| {}));
+    options.set_max_open_files(256);
+    options.set_skip_stats_update_on_db_open(true);
+    options.set_paranoid_checks(true);
+    // Iterators step through every version of a row, including superseded ones.
+    options.set_max_sequential_skip_in_iterations(u64::MAX);
+    let mut tables = BlockBasedOptions::default();
+    tables.set_block_cache(&Cache::new_lru_cache(8 << 20));
+    options.set_block_based_table_factory(&tables);
+    options
+}
+
+/// Read options that verify checksums, ignore range deletions and do not fill the cache.
+#[allow(deprecated, reason = "there is no other way to read blocks whose rows are all deleted")]
+pub(super) fn everything() -> ReadOptions {
+    let mut options = ReadOptions::default();
+    options.set_verify_checksums(true);
+    options.set_ignore_range_deletions(true);
+    options.fill_cache(false);
+    options
+}
+
+pub(super) fn open_read_only(folder: &Path, options: &Options) -> Result<DB, StorageFailure> {
+    let families = FAMILIES.map(|family| ColumnFamilyDescriptor::new(name_of_family(family), options.clone()));
+    rocks_files::check_openable(folder)?;
+    let opened = DB::open_cf_descriptors_read_only(options, folder, families, false);
+    opened.map_err(|failure| StorageFailure(format!("{}: {failure}", folder.display())))
+}
+
+/// Checks the files of a RocksDB as a new process would read them. The open one has parts of each table in memory, and
+/// would not notice that they are damaged on disk.
+fn find_damage(open: &DB, pace: &dyn Fn(u64) -> bool) -> Option<String> {
+    const STEP_BYTES: usize = 256 << 10;
+    let (folder, live) = (open.path(), open.live_files().ok()?);
+    // A flush or a compaction writes its table under the final name.
+    let is_complete = |file: &Path| {
+        file.extension().is_none_or(|it| it != "sst") || live.iter().any(|it| file.ends_with(it.name.trim_matches('/')))
+    };
+    let mut findings = rocks_files::examine(folder).ok()?.into_iter();
+    if let Some(finding) = findings.find(|it| it.severity == Severity::Damage && is_complete(&it.file)) {
+        return Some(finding.to_string());
+    }
+    let db = match open_read_only(folder, &quiet_options()) {
+        Ok(db) => db,
+        Err(failure) => return disk_trouble(failure.0),
+    };
+    for family in FAMILIES {
+        let (mut rows, mut bytes) = (db.raw_iterator_cf_opt(family_of(&db, family).ok()?, everything()), 0);
+        rows.seek_to_first();
+        while let Some((key, row)) = rows.item() {
+            bytes += key.len() + row.len();
+            if bytes >= STEP_BYTES && !pace(std::mem::take(&mut bytes) as u64) {
+                return None;
+            }
+            rows.next();
+        }
+        if let Err(error) = rows.status() {
+            return disk_trouble(error.to_string());
+        }
+    }
+    None
+}
+
+/// The text of an error of RocksDB, if it means wrong bytes or a failing disk.
+fn disk_trouble(reason: String) -> Option<String> {
+    (reason.contains("Corruption:") || reason.contains(IO_ERROR)).then_some(reason)
 }

@@ -6,6 +6,7 @@
 
 use std::fs;
 use std::io;
+use std::os::unix::fs::FileExt;
 use std::path::Path;
 
 use super::write::StorageFailure;
@@ -183,10 +184,11 @@ fn was_whole(rest: &[u8], length: usize) -> bool {
 
 /// What is wrong with the footer of a table: checksum kind, two block handles as varints, zeros, version, magic.
 fn footer(path: &Path) -> io::Result<Option<&'static str>> {
-    let bytes = fs::read(path)?;
-    let Some(footer) = bytes.len().checked_sub(FOOTER_BYTES).map(|from| &bytes[from..]) else {
+    let (file, mut footer) = (fs::File::open(path)?, [0; FOOTER_BYTES]);
+    let Some(from) = file.metadata()?.len().checked_sub(FOOTER_BYTES as u64) else {
         return Ok(Some("is too short for a table"));
     };
+    file.read_exact_at(&mut footer, from)?;
     let (front, back) = footer.split_at(FOOTER_BYTES - 12);
     let version = u32::from_le_bytes([back[0], back[1], back[2], back[3]]);
     let magic = back[4..].iter().rev().fold(0u64, |magic, &byte| magic << 8 | u64::from(byte));

@@ -31,6 +31,20 @@ pub(super) trait RowStore: Send + Sync {
     fn written_bytes(&self) -> u64;
     /// Fails if a disk quota leaves no space for a flush.
     fn check_quota(&self) -> Result<(), Failure>;
+    /// Reads every stored byte, and calls `pace` with their number until it returns false. See [`RowStore::damage`].
+    fn scrub(&self, _pace: &dyn Fn(u64) -> bool) {}
+    /// True if an error has ended all writes, and with them the reads that need the newest rows.
+    fn is_stopped(&self) -> bool {
+        false
+    }
+    /// How many calls have returned an I/O error of the disk.
+    fn io_errors(&self) -> u64 {
+        0
+    }
+    /// The first error that showed stored bytes to be wrong.
+    fn damage(&self) -> Option<String> {
+        None
+    }
     /// Ends background work.
     fn stop(&self);
 }

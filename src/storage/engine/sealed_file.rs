@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use bytes::{Buf, BufMut};
 
-use super::batch_rows::{BatchFrame, BatchId, log_of_id};
+use super::batch_rows::{BatchFrame, BatchId, id_in, log_of_id};
 use super::blocks::SealedBlock;
 use super::direct::Appender;
 use super::disk::DiskFile;
@@ -97,21 +97,50 @@ impl SealedWriter {
     }
 }
 
-/// Checks every byte of a sealed file. Returns the position and the description of what is wrong; `note_read` gets the
-/// bytes as they are read.
+/// The position and the description of something that is wrong with a sealed file.
+type SealedFlaw = (u64, &'static str);
+
+/// Checks every byte of a sealed file. `note_read` gets the bytes as they are read.
 pub(super) fn examine_sealed(
     file: &dyn DiskFile,
     number: FileNumber,
     note_read: &dyn Fn(u64),
-) -> io::Result<Vec<(u64, &'static str)>> {
-    let read = |at: u64, length: usize| {
-        let mut bytes = vec![0; length];
-        note_read(length as u64);
-        file.read_exact(&mut bytes, at).map(|()| bytes)
-    };
+) -> io::Result<Vec<SealedFlaw>> {
+    examine_blocks(file, number, note_read, &|_, _| true)
+}
+
+/// As [`examine_sealed`]. `is_sound` also judges the bytes of each block.
+pub(super) fn examine_blocks(
+    file: &dyn DiskFile,
+    number: FileNumber,
+    note_read: &dyn Fn(u64),
+    is_sound: &dyn Fn(&SealedBlock, &[u8]) -> bool,
+) -> io::Result<Vec<SealedFlaw>> {
+    let mut wrong = Vec::new();
+    match read_table(file, number, note_read)? {
+        Err(flaw) => wrong.push(flaw),
+        Ok(blocks) => {
+            for (block, sum) in blocks {
+                let bytes = read(file, (block.place.at, block.place.length as usize), note_read)?;
+                if crc32c::crc32c(&bytes) != sum || !is_sound(&block, &bytes) {
+                    wrong.push((block.place.at, "the checksum of a block is wrong"));
+                }
+            }
+        }
+    }
+    Ok(wrong)
+}
+
+/// The blocks that a sealed file was made with, each with the checksum of its bytes.
+pub(super) fn read_table(
+    file: &dyn DiskFile,
+    number: FileNumber,
+    note_read: &dyn Fn(u64),
+) -> io::Result<Result<Vec<(SealedBlock, u32)>, SealedFlaw>> {
+    let read = |at: u64, length: usize| read(file, (at, length), note_read);
     let length = file.length()?;
     if length < BLOCK as u64 || read(0, FILE_HEADER_BYTES)? != file_header(MAGIC, number, 0) {
-        return Ok(vec![(0, "this is not the header of this sealed file")]);
+        return Ok(Err((0, "this is not the header of this sealed file")));
     }
     let trailer_at = length - TRAILER_BYTES as u64;
     let trailer = read(trailer_at, TRAILER_BYTES)?;
@@ -121,19 +150,26 @@ pub(super) fn examine_sealed(
     let table_bytes = trailer_at.checked_sub(table_at).filter(|bytes| bytes / BLOCK as u64 <= count as u64);
     let table = table_bytes.filter(|_| magic == MAGIC).map(|bytes| read(table_at, bytes as usize + 12)).transpose()?;
     let Some(table) = table.filter(|table| crc32c::crc32c(table) == sum && table.len() >= count * ENTRY_BYTES) else {
-        return Ok(vec![(trailer_at, "the file is cut off, or its table of blocks is damaged")]);
+        return Ok(Err((trailer_at, "the file is cut off, or its table of blocks is damaged")));
     };
-    let (mut wrong, mut next) = (Vec::new(), FILE_HEADER_BYTES as u64);
-    for entry in table.chunks(ENTRY_BYTES).take(count) {
-        let mut fields = &entry[28..];
-        let (at, bytes, key, _frames) = (fields.get_u64(), fields.get_u32(), fields.get_u32(), fields.get_u32());
-        if at != next || at + u64::from(bytes) > table_at || key != NO_KEY {
-            return Ok(vec![(table_at, "the table of blocks is not understood")]);
+    let (mut blocks, mut next) = (Vec::with_capacity(count), FILE_HEADER_BYTES as u64);
+    for mut fields in table.chunks(ENTRY_BYTES).take(count) {
+        let log = fields.get_u32();
+        let [first, last] = [(); 2].map(|()| id_in(log, fields.get_u64()));
+        let (max_timestamp, at) = (fields.get_i64(), fields.get_u64());
+        let [length, key, frames, sum] = [(); 4].map(|()| fields.get_u32());
+        if at != next || at + u64::from(length) > table_at || key != NO_KEY || last < first {
+            return Ok(Err((table_at, "the table of blocks is not understood")));
         }
-        if crc32c::crc32c(&read(at, bytes as usize)?) != fields.get_u32() {
-            wrong.push((at, "the checksum of a block is wrong"));
-        }
-        next += u64::from(bytes);
+        let place = ValuePlace { file: number, at, length };
+        blocks.push((SealedBlock { ids: first..last + 1, first, last, place, frames, max_timestamp }, sum));
+        next = place.end();
     }
-    Ok(wrong)
+    Ok(Ok(blocks))
+}
+
+fn read(file: &dyn DiskFile, (at, length): (u64, usize), note_read: &dyn Fn(u64)) -> io::Result<Vec<u8>> {
+    let mut bytes = vec![0; length];
+    note_read(length as u64);
+    file.read_exact(&mut bytes, at).map(|()| bytes)
 }

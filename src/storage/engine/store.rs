@@ -19,11 +19,12 @@ use super::direct::Appender;
 use super::disk::Disk;
 use super::files::DataFiles;
 use super::full::Failure;
+use super::io_watch::IoWatch;
 use super::options::EngineOptions;
 use super::pending::{self, NewBatchRows, PendingRows, is_append};
 use super::reads::PlaceReader;
 use super::rocks::MEMTABLE_BYTES;
-use super::row_changes;
+use super::row_changes::{self, RowChange};
 use super::rows::{RowStore, RowView};
 use super::value_format::{Position, SEALED_FOLDER, VALUES_FOLDER};
 use super::values::{NewGroup, ValueLog};
@@ -36,6 +37,9 @@ const UNFLUSHED_BYTES_MAX: u64 = 256 << 20;
 /// If commits are not synced, rows are flushed after this many bytes of rows, before RocksDB flushes a full memtable by
 /// itself: durable rows must not point to unsynced batches. A row takes two to three times its size in a memtable.
 const UNSYNCED_ROW_BYTES_MAX: u64 = MEMTABLE_BYTES as u64 / 4;
+/// Rows are flushed after this many range deletions. RocksDB splits those of a memtable again after every write, and
+/// needs n²/2 entries for n that are nested.
+const UNFLUSHED_RANGES_MAX: u64 = 2048;
 
 /// What an engine runs on.
 pub(super) struct Medium<'a> {
@@ -58,10 +62,15 @@ pub(super) struct Store {
     /// The directory was empty, and its first commit has yet to say so.
     is_new: AtomicBool,
     /// The progress of sealing when the directory was opened.
-    pub first_sealing: Sealing,
+    pub first_sealing: Mutex<Sealing>,
+    /// The commits that are in progress.
+    pub writing: IoWatch,
+    /// A background writer waits for free space.
+    pub is_space_wanted: AtomicBool,
     pending: Mutex<PendingRows>,
     unflushed: AtomicU64,
     unflushed_rows: AtomicU64,
+    unflushed_ranges: AtomicU64,
     /// Bytes of the batches that this run has committed.
     appended: AtomicU64,
     /// A write to the value log exceeded a disk quota. RocksDB must not hit it: it would treat that as fatal.
@@ -75,10 +84,11 @@ pub(super) struct PlacedCommit {
     is_appends: bool,
 }
 
-/// Puts encoded row changes into the memtables, all or none.
-fn apply(rows: &dyn RowStore, changes: &[u8]) -> Result<(), Failure> {
+/// Puts encoded row changes into the memtables, all or none. Returns the number of range deletions among them.
+fn apply(rows: &dyn RowStore, changes: &[u8]) -> Result<u64, Failure> {
     let changes = row_changes::read(changes).map_err(|why| StorageFailure(why.into()))?;
-    rows.apply(&mut |add| changes.iter().copied().for_each(add))
+    rows.apply(&mut |add| changes.iter().copied().for_each(add))?;
+    Ok(changes.iter().filter(|change| matches!(change, RowChange::DeleteRange(..))).count() as u64)
 }
 
 impl Store {
@@ -88,10 +98,16 @@ impl Store {
         let malformed = || StorageFailure("malformed position row".into());
         let flushed = rows.view().value(Family::State, &keys::position())?;
         let from = flushed.map(|row| Position::decode(&row).ok_or_else(malformed)).transpose()?;
-        let mut unflushed = 0;
+        let (mut unflushed, mut ranges) = (0, 0);
         let values = ValueLog::open(env, (disk.clone(), &folder.join(VALUES_FOLDER)), options, from, &mut |group| {
             unflushed += group.len() as u64;
-            apply(&*rows, group).map_err(|failure| io::Error::other(StorageFailure::from(failure).0))
+            let failed = |failure| io::Error::other(StorageFailure::from(failure).0);
+            ranges += apply(&*rows, group).map_err(failed)?;
+            if ranges > UNFLUSHED_RANGES_MAX {
+                ranges = 0;
+                rows.flush(true).map_err(failed)?;
+            }
+            Ok(())
         });
         let values = values.map_err(io_failed("value log"))?;
         let (is_new, cuts) = (unflushed == 0, Cuts::load(&*rows.view())?);
@@ -104,10 +120,13 @@ impl Store {
             reader: PlaceReader::new(env, options.read_cache_bytes, has_threads),
             cuts: Mutex::new(cuts),
             is_new: AtomicBool::new(is_new),
-            first_sealing,
+            first_sealing: Mutex::new(first_sealing),
+            writing: IoWatch::new(env),
+            is_space_wanted: AtomicBool::new(false),
             pending: Mutex::default(),
             unflushed: AtomicU64::new(unflushed),
             unflushed_rows: AtomicU64::new(0),
+            unflushed_ranges: AtomicU64::new(ranges),
             appended: AtomicU64::new(0),
             lacks_quota: AtomicBool::new(false),
         })
@@ -122,7 +141,7 @@ impl Store {
     pub(super) fn place(&self, writes: &mut [Write], may_overlap: bool) -> Result<PlacedCommit, StorageFailure> {
         if let (true, [first, ..]) = (self.is_new.load(Ordering::Relaxed), &mut *writes) {
             self.is_new.store(false, Ordering::Relaxed);
-            first.ops.insert(0, self.first_sealing.put());
+            first.ops.insert(0, self.first_sealing.lock().put());
         }
         let mut is_appends = true;
         for write in writes.iter_mut().filter(|write| !is_append(write)) {
@@ -159,7 +178,7 @@ impl Store {
             }
             match is_appends {
                 true => pending.add(writes, batches, group.position),
-                false => apply(&*self.rows, &group.rows)?,
+                false => _ = self.unflushed_ranges.fetch_add(apply(&*self.rows, &group.rows)?, Ordering::Relaxed),
             }
             self.values.publish(group);
         }
@@ -167,7 +186,9 @@ impl Store {
         let add = |total: &AtomicU64, bytes: u64| total.fetch_add(bytes, Ordering::Relaxed) + bytes;
         let (bytes, row_bytes) =
             (add(&self.unflushed, group.bytes()), add(&self.unflushed_rows, group.rows.len() as u64));
-        if bytes > UNFLUSHED_BYTES_MAX || (!self.options.sync && row_bytes > UNSYNCED_ROW_BYTES_MAX) {
+        let has_many_ranges = self.unflushed_ranges.load(Ordering::Relaxed) > UNFLUSHED_RANGES_MAX;
+        if bytes > UNFLUSHED_BYTES_MAX || has_many_ranges || (!self.options.sync && row_bytes > UNSYNCED_ROW_BYTES_MAX)
+        {
             match self.try_flush(false) {
                 // RocksDB retries the flush itself, and recovery needs only the value log.
                 Err(Failure::DiskFull(why)) => {
@@ -237,6 +258,7 @@ impl Store {
         self.apply_buffer(&mut pending)?;
         self.unflushed.store(0, Ordering::Relaxed);
         self.unflushed_rows.store(0, Ordering::Relaxed);
+        self.unflushed_ranges.store(0, Ordering::Relaxed);
         if self.options.sync {
             drop(pending);
             return self.rows.flush(wait);
@@ -259,6 +281,11 @@ impl Store {
     /// Bytes of the batches that this run has committed.
     pub(super) fn appended_bytes(&self) -> u64 {
         self.appended.load(Ordering::Relaxed)
+    }
+
+    /// A number that changes whenever clients write or read batches.
+    pub(super) fn used_by_clients(&self) -> u64 {
+        self.appended_bytes() + self.reader.reads()
     }
 
     /// Copies everything published so far to the folder `to`.

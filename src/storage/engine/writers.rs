@@ -21,7 +21,7 @@ use super::lane::Lane;
 use super::memory::MemoryDisk;
 use super::store::{PlacedCommit, Store};
 use super::write::{StorageFailure, Write};
-use ottla_base::env::Env;
+use ottla_base::env::{Env, run_vital};
 
 /// The most commits that are in flight at once.
 const IN_FLIGHT_MAX: u32 = 5;
@@ -65,7 +65,7 @@ pub(super) fn start_thread(env: &Env, lane: Arc<Lane>, store: Arc<Store>) -> std
     let (taking, finished, turn_passed) = Default::default();
     let threads = Arc::new(LaneThreads { env: env.clone(), lane: lane.clone(), store, taking, finished, turn_passed });
     env.thread("ottla-lane", move || {
-        threads.run();
+        threads.run_supervised();
         let others = threads.taking.lock().others.take();
         // Nothing is ever sent.
         let _ = others.map(|others| others.recv());
@@ -85,6 +85,12 @@ fn finish(lane: &Lane, store: &Store) {
 }
 
 impl LaneThreads {
+    fn run_supervised(self: &Arc<Self>) {
+        if let Err(why) = run_vital(&self.env, "disk writer", || self.run()) {
+            self.lane.fail_with(StorageFailure(why));
+        }
+    }
+
     fn run(self: &Arc<Self>) {
         let (mut appender, mut kept) = (Appender::default(), None);
         loop {
@@ -92,6 +98,7 @@ impl LaneThreads {
             let (usual, last_taken) = (self.slow_commit_time(), taking.last_taken);
             let spacing = || usual.map(|usual| self.time_to_next(usual, last_taken));
             let Some(mut writes) = self.lane.next_commit_blocking(&mut taking.delay, spacing) else { return };
+            let _pending = self.store.writing.begin();
             let (turn, count, begun) = (taking.taken, writes.len(), self.env.now());
             (taking.taken, taking.last_taken) = (turn + 1, Some(begun));
             let placed = self.place(turn, &mut writes, usual.is_some());
@@ -152,7 +159,7 @@ impl LaneThreads {
             for _ in 1..IN_FLIGHT_MAX {
                 let (threads, running) = (self.clone(), running.clone());
                 let run = move || {
-                    threads.run();
+                    threads.run_supervised();
                     drop((threads, running));
                 };
                 if let Err(error) = self.env.thread("ottla-lane", run) {
@@ -202,6 +209,7 @@ impl LaneTask {
     pub(super) async fn run(self) {
         let mut appender = Appender::default();
         while let Some(writes) = self.lane.next_commit().await {
+            let _pending = self.store.writing.begin();
             let (mut taken, mut placed) = (vec![writes], Vec::new());
             let mut outcome = self.write(&mut taken, &mut placed, &mut appender).await;
             let mut placed = placed.into_iter();

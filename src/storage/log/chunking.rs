@@ -102,8 +102,8 @@ impl PartitionLog {
             return Ok(());
         }
         self.is_erased = true;
-        let mut write = Write::new();
-        write.delete_range(Family::Batches, (keys::batch(self.number, 0), keys::batch(self.number, end)));
+        let (first, mut write) = (self.closed.front().unwrap_or(&self.state.open).base_offset, Write::new());
+        write.delete_range(Family::Batches, (keys::batch(self.number, first.min(end)), keys::batch(self.number, end)));
         self.home.engine.submit(write)
     }
 }

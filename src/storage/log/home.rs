@@ -37,9 +37,9 @@ impl LogHome {
         start
     }
 
-    /// Refuses an append if the disk is full, or the reserve does not admit its origin.
+    /// Refuses an append if the disk is full or stalled with a full queue, or the reserve does not admit its origin.
     pub(super) fn check_space(&self, origin: AppendOrigin) -> Result<(), ErrorCode> {
-        match !self.engine.is_full() && self.reserve.admits(origin) {
+        match !self.engine.is_full() && !self.engine.is_overloaded() && self.reserve.admits(origin) {
             true => Ok(()),
             false => Err(origin.no_room()),
         }

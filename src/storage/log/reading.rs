@@ -21,6 +21,9 @@ use ottla_base::error::ErrorCode;
 use ottla_base::ids::{LeaderEpoch, Offset, TopicIdPartition, WallMillis};
 use ottla_records::BatchHeader;
 
+/// Part of the error for an envelope that does not open.
+const UNOPENED: &str = "cannot be read:";
+
 /// The complete batches of one read.
 pub type Batches = Vec<Bytes>;
 
@@ -160,10 +163,16 @@ impl ColdRead {
     }
 }
 
+/// True if a read failed because an intact batch has no usable key. No other replica could repair that.
+pub fn lacks_key(failure: &ReadFailure) -> bool {
+    let is_changed = |why: &str| why.ends_with(&ottla_encryption::KeyError::Changed.to_string());
+    matches!(failure, ReadFailure::Corrupt(why) if why.contains(UNOPENED) && !is_changed(why))
+}
+
 /// The plain batch of a stored one that has this header.
 fn opened(home: &LogHome, id: TopicIdPartition, header: &BatchHeader, stored: Bytes) -> Result<Bytes, String> {
     envelope::open(home.engine.log_keys().ring(), id, stored)
-        .map_err(|error| format!("the batch at {} cannot be read: {error}", header.base_offset))
+        .map_err(|error| format!("the batch at {} {UNOPENED} {error}", header.base_offset))
 }
 
 /// Visits the aborted transactions of a log whose markers lie in `from..to`, in order, until `visit` returns false.

@@ -34,9 +34,9 @@ pub struct RewriteRead {
 pub struct RewrittenRun {
     from: Offset,
     to: Offset,
-    batches: Vec<(Offset, Bytes)>,
+    pub(super) batches: Vec<(Offset, Bytes)>,
     bytes_before: u64,
-    is_changed: bool,
+    pub(super) is_changed: bool,
     removed: RemovedRecords,
 }
 
@@ -98,7 +98,7 @@ impl PartitionLog {
         let mut write = Write::new();
         // Retention may have deleted the chunk.
         if is_changed && chunk.base_offset <= from {
-            self.home.check_space(AppendOrigin::Replication).map_err(|_| "the disk is full")?;
+            self.home.check_space(AppendOrigin::Coordinator).map_err(|_| "the disk is full")?;
             let bytes: u64 = batches.iter().map(|(_, batch)| batch.len() as u64).sum();
             write.delete_range(Family::Batches, (keys::batch(self.number, from), keys::batch(self.number, to)));
             batches.into_iter().for_each(|(base, batch)| write.put_checked(keys::batch(self.number, base), batch));
@@ -183,7 +183,7 @@ impl PartitionLog {
     }
 
     /// Replaces the closed chunk at this index, or the open one.
-    fn resize_chunk(&mut self, at: usize, chunk: Chunk, write: &mut Write) {
+    pub(super) fn resize_chunk(&mut self, at: usize, chunk: Chunk, write: &mut Write) {
         if at < self.closed.len() {
             self.put_chunk(&chunk, write);
         }

@@ -136,10 +136,10 @@ async fn a_move_copies_nothing_while_a_step_is_not_on_disk() {
     let cluster = led_by_1();
     let (leader, target) = (cluster.partition(1), data_dir(&cluster.env, &MemoryDisk::new(), KafkaUuid(10)));
     produce(leader, 2).await;
-    leader.core.lock().rewriting = RewriteStage::Writing;
+    leader.core.lock().note_replacement();
     leader.move_to(&target, Ok(())).unwrap();
     assert_eq!(leader.continue_move(&Semaphore::new(1)).await, Ok(MoveProgress::Waiting));
-    leader.core.lock().rewriting = RewriteStage::Idle;
+    leader.core.lock().work = Default::default();
     assert_ne!(leader.continue_move(&Semaphore::new(1)).await, Ok(MoveProgress::Waiting));
 }
 

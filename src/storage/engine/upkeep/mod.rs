@@ -7,6 +7,7 @@
 mod output;
 pub(super) mod purging;
 mod reclaiming;
+mod replacing;
 pub(super) mod rules;
 pub(super) mod schedule;
 mod sealing;

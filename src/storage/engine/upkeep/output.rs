@@ -63,31 +63,27 @@ impl CopySources {
         if let Some(file) = self.files.get(&number) {
             return Ok(file.clone());
         }
-        let file = work.store.files.disk.open(&work.store.files.path(number), OpenMode::Cached)?;
+        let file = work.store.files.open_watched(number, OpenMode::Cached)?;
         Ok(self.files.entry(number).or_insert(file).clone())
     }
 
-    /// Reads a place. Bytes that `is_sound` refuses are read from the disk once more, and then returned as they are:
-    /// a damaged batch stays damaged in its copy, where its readers find out.
+    /// Reads a place, and says whether `is_sound` accepts the bytes. If not, they are read from the disk once more.
     pub(super) fn read(
         &mut self,
         work: &Work<'_>,
         place: ValuePlace,
         is_sound: impl Fn(&[u8]) -> bool,
-    ) -> Result<&[u8], StorageFailure> {
+    ) -> Result<(&[u8], bool), StorageFailure> {
         let failed = |error| StorageFailure(format!("{}: {error}", work.store.files.path(place.file).display()));
         let file = self.file(work, place.file).map_err(failed)?;
         self.bytes.resize(self.bytes.len().max(place.length as usize), 0);
         let bytes = &mut self.bytes[..place.length as usize];
         file.read_exact(bytes, place.at).map_err(failed)?;
-        if !is_sound(bytes) {
-            file.forget_cached().and_then(|()| file.read_exact(bytes, place.at)).map_err(failed)?;
-            if !is_sound(bytes) {
-                let (file, at) = (work.store.files.path(place.file), place.at);
-                tracing::error!(file = %file.display(), at, "found a corrupt batch, copying it as it is");
-            }
+        if is_sound(bytes) {
+            return Ok((bytes, true));
         }
-        Ok(bytes)
+        file.forget_cached().and_then(|()| file.read_exact(bytes, place.at)).map_err(failed)?;
+        Ok((bytes, is_sound(bytes)))
     }
 }
 
@@ -96,12 +92,6 @@ impl Drop for CopySources {
         // If this fails, the kernel drops the pages when it needs the memory.
         self.files.values().for_each(|file| _ = file.forget_cached());
     }
-}
-
-/// True if `bytes` are the batch `id`, as far as they and what is `known` of it can tell.
-pub(super) fn is_sound_batch(id: BatchId, known: Option<BatchFrame>, bytes: &[u8]) -> bool {
-    BatchFrame::of(id, bytes).is_some_and(|found| known.is_none_or(|known| known == found))
-        && ottla_records::crc_matches(bytes)
 }
 
 /// The sealed files of one copying.
@@ -115,6 +105,8 @@ pub(super) struct SealedOutput {
     /// What the blocks of this file replace: ranges of rows, and other blocks.
     rows: Vec<Range<BatchId>>,
     replaced: Vec<SealedBlock>,
+    /// A damaged batch was copied into this file as it is, so that it holds up no other.
+    pub has_damage: bool,
 }
 
 impl SealedOutput {
@@ -200,6 +192,9 @@ impl SealedOutput {
         }
         let stored = add_blocks(&mut edits, writer.number, &writer.blocks, &self.rows, self.expires_ms).stored;
         work.commit(ledger, edits).await?;
+        if self.has_damage {
+            work.store.files.damage().report(writer.number, &"a corrupt batch was copied into it");
+        }
         let mut figures = work.figures.lock();
         figures.sealed_bytes += written;
         figures.arranged_bytes += stored;

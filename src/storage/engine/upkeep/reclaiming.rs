@@ -4,12 +4,13 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-use super::output::{CopySources, SealedOutput, in_order, is_sound_batch};
+use super::output::{CopySources, SealedOutput, in_order};
 use super::work::{Edits, Ledger, Work};
-use crate::engine::batch_rows::{BatchFrame, BatchId, key_of, log_of_id};
+use crate::engine::batch_rows::{BatchId, key_of, log_of_id};
 use crate::engine::blocks::{SealedBlock, keys_ending_in, visit_blocks};
 use crate::engine::catalog;
 use crate::engine::cuts::outside;
+use crate::engine::inspection::{checked_batches, is_sound_batch};
 use crate::engine::value_format::{FileNumber, SEALED};
 use crate::engine::write::{Op, StorageFailure, io_failed};
 use crate::keys::{Family, LogNumber};
@@ -77,7 +78,7 @@ fn apply_cut(
 }
 
 /// The blocks that point to `file`.
-fn blocks_of(work: &Work<'_>, file: FileNumber) -> Result<Vec<SealedBlock>, StorageFailure> {
+pub(super) fn blocks_of(work: &Work<'_>, file: FileNumber) -> Result<Vec<SealedBlock>, StorageFailure> {
     let (view, mut blocks, mut rows) = (work.store.view()?, Vec::new(), 0);
     for ids in catalog::ranges_of(&*view, file)? {
         visit_blocks(&*view, &ids, |block| {
@@ -119,7 +120,7 @@ pub(super) async fn delete_dead_files(work: &mut Work<'_>, ledger: &mut Ledger) 
     Ok(())
 }
 
-/// Copies the live blocks of `files` into new ones.
+/// Copies the live blocks of `files` into new ones. A block that cannot be read stays, until it is repaired.
 pub(super) async fn rewrite(
     work: &mut Work<'_>,
     ledger: &mut Ledger,
@@ -141,15 +142,19 @@ pub(super) async fn rewrite(
         let mut blocks = logs.remove(&log).unwrap_or_default();
         blocks.sort_by_key(|block| block.ids.start);
         for block in blocks {
-            output.prepare(work, ledger, group).await?;
             let is_sound = |bytes: &[u8]| {
-                let is_unknown = block.max_timestamp == BatchFrame::UNKNOWN.max_timestamp;
-                let batches = if is_unknown { block.batches(bytes) } else { block.framed_batches(bytes) };
-                batches.is_some_and(|batches| {
-                    batches.into_iter().all(|(id, range)| is_sound_batch(id, None, &bytes[range]))
-                })
+                let is_fine = |(id, range)| !block.ids.contains(&id) || is_sound_batch(id, None, &bytes[range]);
+                checked_batches(&block, bytes).is_some_and(|batches| batches.into_iter().all(is_fine))
             };
-            let bytes = sources.read(work, block.place, is_sound)?;
+            let (bytes, is_sound) = match sources.read(work, block.place, is_sound) {
+                Ok(read) => read,
+                Err(failure) => {
+                    work.store.files.damage().report(block.place.file, &failure.0);
+                    continue;
+                }
+            };
+            output.prepare(work, ledger, group).await?;
+            output.has_damage |= !is_sound;
             output.push_block(work, block, bytes).map_err(io_failed("write a sealed file"))?;
             output.note_lifetime(work, &lifetime);
             work.pause().await?;

@@ -11,6 +11,7 @@ use tokio::time::Instant;
 
 use super::purging::Purge;
 use super::reclaiming::{apply_cuts, delete_dead_files, rewrite};
+use super::replacing::replace_damaged;
 use super::sealing::{SOON_MS, remove_value_files, seal_files, seal_rows};
 use super::survey::{Holdings, IN_ROWS, survey};
 use super::work::{Edits, Ledger, Work};
@@ -50,6 +51,8 @@ struct UpkeepSchedule {
     /// The time and the appended bytes of the last measurement of the load.
     load: Option<(Instant, u64)>,
     purge: Option<Purge>,
+    /// Cuts were applied since the damaged files were last looked at.
+    has_cut: bool,
 }
 
 impl Upkeep {
@@ -72,7 +75,7 @@ impl Upkeep {
         let outcome = self.schedule.run(work, ledger).await;
         if outcome.is_err() {
             // Cuts may have been applied, and the files of the survey may be half sealed.
-            self.schedule.is_suspect = true;
+            (self.schedule.is_suspect, self.schedule.has_cut) = (true, true);
             self.schedule.holdings = Holdings::default();
         }
         outcome
@@ -84,8 +87,9 @@ impl UpkeepSchedule {
         self.follow_load(work, ledger)?;
         // On a full disk no cut can be applied until this has made room.
         delete_dead_files(work, ledger).await?;
-        self.is_suspect |= apply_cuts(work, ledger).await?;
+        self.apply_cuts(work, ledger).await?;
         delete_dead_files(work, ledger).await?;
+        self.replace_damaged(work, ledger).await?;
         if let Some(purge) = &mut self.purge
             && purge.advance(work, ledger).await?
         {
@@ -106,6 +110,24 @@ impl UpkeepSchedule {
         }
         let has_sealed = self.is_sealing_due(work, ledger) && self.seal(work, ledger).await?;
         Ok(has_sealed || !rewritten.is_empty())
+    }
+
+    async fn apply_cuts(&mut self, work: &mut Work<'_>, ledger: &mut Ledger) -> Result<(), StorageFailure> {
+        let has_cut = apply_cuts(work, ledger).await?;
+        self.is_suspect |= has_cut;
+        self.has_cut |= has_cut;
+        Ok(())
+    }
+
+    /// Plans the sealing or the rewrite of the damaged files that no longer hold a damaged live batch.
+    async fn replace_damaged(&mut self, work: &mut Work<'_>, ledger: &mut Ledger) -> Result<(), StorageFailure> {
+        let replaceable = replace_damaged(work, ledger, self.has_cut).await?;
+        self.has_cut = false;
+        replaceable.due.iter().for_each(|file| _ = self.postponed.remove(file));
+        if let Some(last) = replaceable.unsealed {
+            self.erasure = Some((self.erasure.map_or(last, |(planned, _)| planned.max(last)), work.env.now()));
+        }
+        Ok(())
     }
 
     /// Adds to the allowance, and keeps as many spares as the lane needs until more files are sealed.
@@ -136,7 +158,7 @@ impl UpkeepSchedule {
         let (now_ms, rules) = (work.env.wall_ms(), work.rules);
         let has_passed = |since_ms: i64, time: Duration| now_ms.abs_diff(since_ms) >= time.as_millis() as u64;
         let is_needed = |row: &FileRow| match rules.is_short_of_space {
-            true => row.dead() * 10 >= row.stored,
+            true => row.dead() * 10 >= row.stored || (work.is_space_wanted() && row.dead() > 0),
             false => row.dead() * 4 >= row.stored && has_passed(row.changed_ms, rules.seal_delay / 6),
         };
         // Retention may be late by its check interval, or have been changed since.
@@ -178,7 +200,8 @@ impl UpkeepSchedule {
         let stored = |file: &UnsealedFile| file.values_bytes.unwrap_or(file.bytes);
         let dead_bytes: u64 = kept.iter().map(|file| stored(file).saturating_sub(live(file))).sum();
         let stored_bytes: u64 = kept.iter().map(stored).sum();
-        let wait = if work.rules.is_short_of_space && dead_bytes * 10 >= stored_bytes.max(1) {
+        let is_worthwhile = dead_bytes * 10 >= stored_bytes.max(1) || (work.is_space_wanted() && dead_bytes > 0);
+        let wait = if work.rules.is_short_of_space && is_worthwhile {
             Some(Duration::ZERO)
         } else if dead_bytes >= (stored_bytes / 4).max(work.file_bytes() / 64) {
             Some(work.rules.seal_delay / 6)
@@ -216,7 +239,7 @@ impl UpkeepSchedule {
         }
         let files = work.store.values.unsealed();
         let Some((last, closed)) = files.split_last() else { return Ok(false) };
-        self.is_suspect |= apply_cuts(work, ledger).await?;
+        self.apply_cuts(work, ledger).await?;
         let needed_end = match seals_rows {
             true => IN_ROWS,
             false if is_last_wanted => last.number - 1,

@@ -6,12 +6,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
-use super::output::{CopySources, SealedOutput, add_blocks, expiry, in_order, is_sound_batch};
+use super::output::{CopySources, SealedOutput, add_blocks, expiry, in_order};
 use super::rules::{Lifetime, Lifetimes};
 use super::survey::{Holdings, IN_ROWS, LogShare, Sealable, SealableRows};
 use super::work::{Edits, Ledger, Work};
 use crate::engine::batch_rows::{BatchFrame, BatchId, BatchRow, ID_END, key_of, log_of_id};
 use crate::engine::blocks::{BLOCK_BYTES_MAX, SealedBlock};
+use crate::engine::inspection::is_sound_batch;
 use crate::engine::value_format::ValuePlace;
 use crate::engine::values::UnsealedFile;
 use crate::engine::write::{StorageFailure, io_failed};
@@ -248,7 +249,12 @@ fn copy(
             let read = sources.read(work, place, |bytes| {
                 parts().all(|(batch, range)| is_sound_batch(batch.id, batch.row.frame(), &bytes[range]))
             });
-            read.inspect_err(|_| _ = ledger.unreadable.insert(place.file))?
+            let (bytes, is_sound) = read.inspect_err(|failure| {
+                ledger.unreadable.insert(place.file);
+                work.store.files.damage().report(place.file, &failure.0);
+            })?;
+            output.has_damage |= !is_sound;
+            bytes
         }
     };
     let pushed = parts().try_for_each(|(batch, range)| output.push_row(work, batch.id, &bytes[range], batch.follows));

@@ -1,6 +1,7 @@
 //! What every step of the upkeep has: the catalog, commits, and pauses that leave the disk to clients.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use parking_lot::Mutex;
@@ -63,7 +64,8 @@ impl Ledger {
         work.store.values.find_unsealed(&|file| in_place.contains(&file)).map_err(io_failed("value log"))?;
         let mut figures = work.figures.lock();
         (figures.files, figures.dead_bytes) = (files, garbage.values().map(FileRow::dead).sum());
-        Ok(Ledger { sealing: work.store.first_sealing, garbage, unreadable: BTreeSet::new(), spares_wanted: 0 })
+        let sealing = *work.store.first_sealing.lock();
+        Ok(Ledger { sealing, garbage, unreadable: BTreeSet::new(), spares_wanted: 0 })
     }
 }
 
@@ -130,7 +132,7 @@ impl Work<'_> {
 
     /// Leaves the disk to clients for a while, less the later sealing is. Fails once the engine is closed.
     pub(super) async fn pause(&mut self) -> Result<(), StorageFailure> {
-        let (worked, used) = (self.env.now() - self.resumed.0, self.used_by_clients());
+        let (worked, used) = (self.env.now() - self.resumed.0, self.store.used_by_clients());
         if !self.has_thread {
             self.env.sleep(Duration::from_millis(self.env.random_below(8))).await;
         } else if worked < STEP_MIN {
@@ -144,8 +146,9 @@ impl Work<'_> {
         if self.lane.is_closed() { Err(StorageFailure("closed".into())) } else { Ok(()) }
     }
 
-    fn used_by_clients(&self) -> u64 {
-        self.store.appended_bytes() + self.store.reader.reads()
+    /// True if a background writer waits for free space, so that every dead byte is worth reclaiming.
+    pub(super) fn is_space_wanted(&self) -> bool {
+        self.store.is_space_wanted.load(Ordering::Relaxed)
     }
 
     /// Falls from [`LEFT_TO_CLIENTS`] to nothing while the oldest unsealed file ages from one to three delays. What an

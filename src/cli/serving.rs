@@ -1,0 +1,84 @@
+//! The life of a broker's process: from its start to its exit, or to the restart that rebuilds a damaged index.
+
+use std::os::unix::process::CommandExt;
+use std::pin::pin;
+use std::process::{Command, ExitCode};
+use std::time::Duration;
+
+use super::signals::Signals;
+use super::{CLOSE_TIMEOUT, logging, refuse};
+use crate::api::loggers::ApplyFilter;
+use ottla_base::env::Env;
+use ottla_config::Loaded;
+use ottla_server::{AfterStop, Server, Start};
+
+pub(super) fn serve(loaded: Loaded, cluster_id: Option<String>, signals: &Signals) -> ExitCode {
+    let (filter, apply, flush_log) = logging::start();
+    let runtime = match tokio::runtime::Builder::new_multi_thread().enable_all().thread_name("ottla").build() {
+        Ok(runtime) => runtime,
+        Err(failure) => return refuse(&format!("cannot start the runtime: {failure}"), 1),
+    };
+    let (env, start) = (Env::real(), Start { loaded, cluster_id, announce: true });
+    let (ended, after) = runtime.block_on(run(&env, start, (filter, apply), signals));
+    if after == AfterStop::Abandon {
+        flush_log();
+        signal_hook::low_level::exit(1);
+    }
+    // The last handles of the disks go with the tasks that hold them. A process that ends before RocksDB is closed
+    // takes its statics away under its threads, which then abort.
+    runtime.shutdown_timeout(CLOSE_TIMEOUT);
+    // A start that was refused leaves threads behind that still open the other disks.
+    env.join_threads(CLOSE_TIMEOUT);
+    let ended = ended.inspect_err(|reason| {
+        if after == AfterStop::Restart {
+            tracing::warn!(reason, "restarting to rebuild a damaged index");
+        }
+    });
+    flush_log();
+    match ended {
+        Ok(()) => ExitCode::SUCCESS,
+        Err(reason) if after == AfterStop::Restart => refuse(&format!("{reason}. Cannot restart: {}", restart()), 1),
+        Err(reason) => refuse(&reason, 1),
+    }
+}
+
+/// Runs the broker until a signal or a failure, and stops it.
+async fn run(
+    env: &Env,
+    start: Start,
+    (filter, apply): (String, ApplyFilter),
+    signals: &Signals,
+) -> (Result<(), String>, AfterStop) {
+    let server = match Box::pin(Server::start(env.clone(), start)).await {
+        Ok(server) => server,
+        Err(reason) => return (Err(reason), AfterStop::Exit),
+    };
+    let (services, mut signal) = (server.services().clone(), pin!(signals.next()));
+    services.loggers.attach(&filter, apply);
+    let outcome = tokio::select! {
+        biased;
+        signal = &mut signal => {
+            tracing::info!(signal, "shutting down");
+            Ok(())
+        }
+        reason = server.failed() => Err(reason),
+    };
+    server.stop().await;
+    let after = AfterStop::of(&services);
+    if after != AfterStop::Abandon {
+        env.timeout(CLOSE_TIMEOUT, env.end_aside()).await;
+    }
+    if after != AfterStop::Restart || outcome.is_ok() {
+        return (outcome, after);
+    }
+    signals.end_at_once();
+    // A signal that came during the shutdown cancels the restart.
+    (if env.timeout(Duration::from_millis(1), signal).await.is_some() { Ok(()) } else { outcome }, after)
+}
+
+/// Replaces this process by a new one of the same program and arguments. Returns only if that fails.
+fn restart() -> std::io::Error {
+    // This fails if the file has been replaced: a restart must not carry out an upgrade that is not due yet.
+    let (program, mut arguments) = (std::env::current_exe().unwrap_or_default(), std::env::args_os());
+    Command::new(program).arg0(arguments.next().unwrap_or_default()).args(arguments).exec()
+}

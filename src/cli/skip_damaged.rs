@@ -1,0 +1,78 @@
+//! `ottla skip-damaged`: gives up the records of a partition that no replica can read.
+
+use std::process::ExitCode;
+
+use clap::Args;
+
+use super::client::{ClientArgs, run_command};
+use super::output::print_json;
+use super::print_line;
+use ottla_base::ids::PartitionIndex;
+use ottla_client::{ClientError, Destination};
+use ottla_facts::damage::SkipDamaged;
+
+/// Give up the damaged records of a partition, so that consumers can read past them.
+///
+/// A broker repairs damaged records from another replica by itself. If no replica has a good copy, `ottla status` names
+/// the partition and the offsets, and consumers stop there. This command tries the repair once more, and then replaces
+/// the records by a gap. They are lost. All other records keep their offsets.
+///
+/// Requires Alter on the cluster and Delete on the topic.
+#[derive(Args)]
+#[command(after_help = "\
+Exit codes: 0 the leader has no damaged records left, 1 the request failed or was rejected, 2 invalid command line.
+
+Examples:
+  ottla skip-damaged --topic orders --partition 3
+  ottla skip-damaged --topic orders --partition 3 --force")]
+pub(super) struct SkipDamagedArgs {
+    /// The topic
+    #[arg(long)]
+    topic: String,
+
+    /// The partition
+    #[arg(long, value_parser = clap::value_parser!(PartitionIndex).range(0..))]
+    partition: PartitionIndex,
+
+    /// Skip the records even if an unavailable replica may still have them
+    #[arg(long)]
+    force: bool,
+
+    /// Print the first and last offset of each skipped range as one line of JSON
+    #[arg(long)]
+    json: bool,
+
+    #[command(flatten)]
+    client: ClientArgs,
+}
+
+impl SkipDamagedArgs {
+    pub(super) fn run(self) -> ExitCode {
+        run_command(async |env| {
+            let client = self.client.connect(&env).await?;
+            let (topic, partition) = (&self.topic, self.partition);
+            let order = SkipDamaged { topic: topic.clone(), partition, is_forced: self.force };
+            let skipped = client.ask(Destination::Leader(topic, partition), &order).await.map_err(|error| {
+                let reason = match error {
+                    ClientError::Refused { refusal, .. } if !refusal.message.is_empty() => {
+                        format!("{} ({})", refusal.message, refusal.code.name())
+                    }
+                    error => String::from(error),
+                };
+                format!("cannot skip the damaged records of {topic}-{partition}: {reason}")
+            })?;
+            match &skipped[..] {
+                _ if self.json => print_json(&skipped),
+                [] => print_line(format_args!(
+                    "The leader of {topic}-{partition} has no known damage. Nothing was skipped."
+                )),
+                ranges => ranges.iter().for_each(|(first, last)| {
+                    print_line(format_args!(
+                        "Skipped offsets {first} to {last} of {topic}-{partition}. Their records are lost."
+                    ));
+                }),
+            }
+            Ok(())
+        })
+    }
+}

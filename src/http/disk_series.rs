@@ -1,0 +1,31 @@
+//! The series of disk health, and of the process's own faults.
+
+use crate::series::set;
+use ottla_api::Services;
+use ottla_base::env::recorded_panics;
+use ottla_base::log_queue::log_output_figures;
+use ottla_metrics as table;
+use ottla_partitions::DiskCare;
+
+pub(crate) fn collect(services: &Services) {
+    let care = DiskCare(&services.partitions);
+    let (report, counters) = (care.report(), care.counters());
+    let unrepairable = report.replicas.iter().filter(|replica| replica.failure.is_some()).count();
+    for (metric, value) in [
+        (&table::STALLED_DIRECTORIES, care.stalled().0 as u64),
+        (&table::DISK_STALLS, counters.stalls),
+        (&table::DAMAGED_REPLICAS, (report.replicas.len() + report.missing_logs.len()) as u64),
+        (&table::UNREPAIRABLE_REPLICAS, unrepairable as u64),
+        (&table::DAMAGED_FILES, (report.damaged_files + report.damaged_indexes.len()) as u64),
+        (&table::DAMAGED_FILES_FOUND, counters.damaged_files),
+        (&table::REPAIRED_RANGES, counters.repaired_ranges),
+        (&table::REBUILT_REPLICAS, counters.rebuilt_replicas),
+        (&table::SCRUBBED_BYTES, counters.scrubbed_bytes),
+        (&table::SCRUB_PASSES, counters.scrub_passes),
+        (&table::PANICS, recorded_panics().map_or(0, |panics| panics.count)),
+        (&table::DROPPED_LOG_LINES, log_output_figures().dropped_lines),
+    ] {
+        set(metric, &[], value as f64);
+    }
+    set(&table::OLDEST_IO, &[], care.oldest_io().as_secs_f64());
+}

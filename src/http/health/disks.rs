@@ -1,0 +1,75 @@
+//! The conditions of this node's disks, and of its process.
+
+use std::time::Duration;
+
+use crate::health::finding::{HealthFinding, counted};
+use ottla_api::Services;
+use ottla_base::env::recorded_panics;
+use ottla_base::log_queue::log_output_figures;
+use ottla_metrics::Condition;
+use ottla_partitions::{DamagedReplica, DirectoryFault, DiskCare, DiskReport, describe_offsets};
+
+/// Partitions that are named; the others are counted.
+const NAMED_MAX: usize = 10;
+/// How long a panic shows.
+const PANIC_SHOWN: Duration = Duration::from_secs(600);
+
+pub(super) fn findings(services: &Services) -> Vec<HealthFinding> {
+    let DiskReport { faults, replicas, damaged_files, damaged_indexes, missing_logs } =
+        DiskCare(&services.partitions).report();
+    let mut found = Vec::new();
+    let mut add = |condition, details| found.push(HealthFinding { condition, details });
+    for (path, fault) in faults {
+        let (condition, what) = match fault {
+            DirectoryFault::WritesHang => (&Condition::DISK_STALLED, "a write does not complete"),
+            DirectoryFault::ReadsHang => (&Condition::DISK_STALLED, "a read does not complete"),
+            DirectoryFault::ReadsFail => (&Condition::DISK_STALLED, "reads return I/O errors"),
+            DirectoryFault::MetadataHangs => {
+                (&Condition::DISK_STALLED, "a write of this node's metadata does not complete")
+            }
+            DirectoryFault::Probation => (&Condition::DISK_PROBATION, "its replicas rejoin the ISR within two minutes"),
+        };
+        add(condition, format!("{}: {what}", path.display()));
+    }
+    let (stuck, repairing): (Vec<_>, Vec<_>) = replicas.into_iter().partition(|replica| replica.failure.is_some());
+    named(&stuck, describe).into_iter().for_each(|line| add(&Condition::RECORDS_UNREADABLE, line));
+    named(&repairing, describe).into_iter().for_each(|line| add(&Condition::REPLICA_DAMAGED, line));
+    if damaged_files > 0 && stuck.is_empty() && repairing.is_empty() {
+        add(&Condition::REPLICA_DAMAGED, format!("{} to check and replace", counted(damaged_files, "data file")));
+    }
+    for (path, why) in damaged_indexes {
+        add(&Condition::INDEX_DAMAGED, format!("{}: {why}", path.display()));
+    }
+    let lost =
+        named(&missing_logs, |partition| format!("{partition:?} has lost its log, and no other broker leads it"));
+    lost.into_iter().for_each(|line| add(&Condition::INDEX_DAMAGED, line));
+    if let Some(panic) = recorded_panics().filter(|panic| services.env.now() < panic.at + PANIC_SHOWN) {
+        add(&Condition::TASK_PANICKED, format!("{} since startup, the last at {}", panic.count, panic.location));
+    }
+    if let figures @ ottla_base::log_queue::LogOutputFigures { is_dropping: true, .. } = log_output_figures() {
+        add(&Condition::LOG_BLOCKED, format!("{} lines dropped since startup", figures.dropped_lines));
+    }
+    found
+}
+
+/// The reason not to stop this node that the ISRs do not show.
+pub(super) fn objection(services: &Services) -> Option<String> {
+    let is_needed = DiskCare(&services.partitions).is_repair_source(&services.env);
+    is_needed
+        .then(|| "another broker repairs a damaged replica from this node, which may have the last good copy".into())
+}
+
+fn named<T>(all: &[T], line: impl Fn(&T) -> String) -> Vec<String> {
+    let more = (all.len() > NAMED_MAX).then(|| format!("and {} more", counted(all.len() - NAMED_MAX, "partition")));
+    all.iter().take(NAMED_MAX).map(line).chain(more).collect()
+}
+
+fn describe(DamagedReplica { partition, offsets, failure }: &DamagedReplica) -> String {
+    let place = format!("{partition:?}, offsets {}", describe_offsets(offsets));
+    let Some(failure) = failure else { return place };
+    let (topic, index) = (partition.topic(), partition.index());
+    if failure.may_have_copy {
+        return format!("{place}: {}. A good copy may still exist", failure.reason);
+    }
+    format!("{place}: {}. To give them up: ottla skip-damaged --topic {topic} --partition {index}", failure.reason)
+}

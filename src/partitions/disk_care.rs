@@ -1,0 +1,246 @@
+//! The interface of disk health: it starts the watchdog, the scrubber and the repairs of each data directory, and
+//! reports what they have found.
+
+use std::ops::Range;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use arc_swap::ArcSwap;
+use tokio::sync::oneshot;
+
+use super::disk_health::{DirectoryFault, DiskHealth, RepairFailure, SkipOrder};
+use super::log_dirs::absolute;
+use super::partition::Partition;
+use super::registry::Partitions;
+use super::repairs::{RETRY_PAUSE, Repairs};
+use super::stall_watch::StallWatch;
+use ottla_base::env::{Env, spawn_vital};
+use ottla_base::ids::{Offset, TopicIdPartition};
+use ottla_config::{Config, later_settings};
+use ottla_metadata::Metadata;
+use ottla_peer::Connector;
+use ottla_storage::dirs::{DataDir, DirCare};
+
+/// The first pass of the scrubber leaves the disk to startup.
+const FIRST_SCRUB: Duration = Duration::from_secs(2);
+const PAUSE: Duration = Duration::from_secs(1);
+/// After a rebuild of an index has failed, the node runs this long before it restarts for the next.
+const REBUILD_RETRY: Duration = Duration::from_secs(600);
+
+/// The disk health of a broker. These are not methods of [`Partitions`], because that type is exported.
+#[derive(Clone, Copy)]
+pub struct DiskCare<'a>(pub &'a Partitions);
+
+/// A replica with offsets that cannot be read.
+#[derive(Clone, Debug)]
+pub struct DamagedReplica {
+    pub partition: Arc<Partition>,
+    pub offsets: Vec<Range<Offset>>,
+    /// `None` during the first attempt to repair it.
+    pub failure: Option<RepairFailure>,
+}
+
+/// The state of all data directories.
+#[derive(Clone, Default, Debug)]
+pub struct DiskReport {
+    pub faults: Vec<(PathBuf, DirectoryFault)>,
+    pub replicas: Vec<DamagedReplica>,
+    /// Data files that are damaged and not replaced yet.
+    pub damaged_files: usize,
+    /// The directories whose index is damaged, each with the first error.
+    pub damaged_indexes: Vec<(PathBuf, String)>,
+    /// Replicas whose logs were set aside, and that no other broker leads.
+    pub missing_logs: Vec<Arc<Partition>>,
+}
+
+/// Counters since startup; each as the metric of its name.
+#[derive(Clone, Copy, Default, Debug)]
+pub struct DiskCounters {
+    pub stalls: u64,
+    pub damaged_files: u64,
+    pub repaired_ranges: u64,
+    pub rebuilt_replicas: u64,
+    pub scrubbed_bytes: u64,
+    /// Of the directory that has completed the fewest.
+    pub scrub_passes: u64,
+}
+
+impl<'a> DiskCare<'a> {
+    fn health(self) -> &'a DiskHealth {
+        &self.0.replication().health
+    }
+
+    /// Starts the tasks of every directory.
+    pub fn start(self, connector: &Connector, metadata: &Metadata, config: &Arc<ArcSwap<Config>>) {
+        let env = connector.env();
+        for directory in &self.0.log_dirs().open {
+            let parts = || (env.clone(), directory.clone(), self.0.clone(), metadata.clone(), config.clone());
+            let (of_task, directory, partitions, metadata, config) = parts();
+            spawn_vital(
+                env,
+                "disk watchdog",
+                StallWatch { env: of_task, directory, partitions, metadata, config }.run(),
+            );
+            let ((of_task, directory, partitions, metadata, config), connector) = (parts(), connector.clone());
+            spawn_vital(
+                env,
+                "repair",
+                Repairs { env: of_task, directory, partitions, metadata, connector, config }.run(),
+            );
+            let (of_task, directory, partitions, _, config) = parts();
+            spawn_vital(env, "scrubber", scrub(of_task, directory, partitions, config));
+        }
+    }
+
+    pub fn report(self) -> DiskReport {
+        let (health, open, mut report) = (self.health(), &self.0.log_dirs().open, DiskReport::default());
+        for directory in open {
+            let (care, path) = (DirCare(directory), || absolute(&directory.path));
+            report.faults.extend(health.faults.lock().get(&directory.id).map(|fault| (path(), *fault)));
+            report.damaged_indexes.extend(care.index_damage().map(|why| (path(), why)));
+            report.damaged_files +=
+                if directory.engine().failure().is_none() { care.damage_counts().current } else { 0 };
+        }
+        let known = health.replicas.lock();
+        let damaged = known.iter().filter(|(_, damage)| !damage.unreadable.is_empty());
+        let damaged: Vec<_> = damaged.map(|(id, it)| (*id, it.unreadable.clone(), it.failure.clone())).collect();
+        drop(known);
+        for (id, offsets, failure) in damaged {
+            report.replicas.extend(self.0.hosted(id).map(|partition| DamagedReplica { partition, offsets, failure }));
+        }
+        let missing = health.missing_logs.lock().clone().unwrap_or_default();
+        report.missing_logs = missing.into_iter().filter_map(|id| self.0.hosted(id).ok()).collect();
+        report
+    }
+
+    pub fn counters(self) -> DiskCounters {
+        let (health, log_dirs) = (self.health(), self.0.log_dirs());
+        let (counters, of) = (&health.counters, |counter: &AtomicU64| counter.load(Ordering::Relaxed));
+        let passes = |directory: &Arc<DataDir>| health.scrub_passes.lock().get(&directory.id).copied().unwrap_or(0);
+        DiskCounters {
+            stalls: of(&counters.stalls),
+            damaged_files: log_dirs.open.iter().map(|directory| DirCare(directory).damage_counts().found).sum(),
+            repaired_ranges: of(&counters.repaired_ranges),
+            rebuilt_replicas: of(&counters.rebuilt_replicas),
+            scrubbed_bytes: of(&counters.scrubbed_bytes),
+            scrub_passes: log_dirs.online().map(passes).min().unwrap_or(0),
+        }
+    }
+
+    /// How many online directories are stalled, and how many are online.
+    pub fn stalled(self) -> (usize, usize) {
+        let faults = self.health().faults.lock();
+        (faults.values().filter(|it| **it != DirectoryFault::Probation).count(), self.0.log_dirs().online().count())
+    }
+
+    /// True if this node has not been able to store metadata for so long that it no longer knows who leads.
+    pub fn is_metadata_stalled(self) -> bool {
+        self.health().is_metadata_stalled.load(Ordering::Relaxed)
+    }
+
+    /// The age of the oldest unfinished read or write in any directory.
+    pub fn oldest_io(self) -> Duration {
+        let ages = self.0.log_dirs().online().map(|directory| DirCare(directory).io_ages());
+        ages.map(|ages| ages.writes.max(ages.reads)).max().unwrap_or_default()
+    }
+
+    /// Waits until replicas have withdrawn or returned. Returns those that serve again without a new leader epoch.
+    pub async fn withdrawal_changes(self) -> Vec<Arc<Partition>> {
+        self.health().withdrawal_changes().await.into_iter().filter_map(|id| self.0.hosted(id).ok()).collect()
+    }
+
+    /// Records that another broker reads from this one for a repair.
+    pub fn note_fetch(self, env: &Env, has_served_repair: bool) {
+        if has_served_repair {
+            *self.health().last_repair_read.lock() = Some(env.now());
+        }
+    }
+
+    /// True if another broker has just used this one's copy for a repair, and may need it again.
+    pub fn is_repair_source(self, env: &Env) -> bool {
+        self.health().last_repair_read.lock().is_some_and(|at| env.now() < at + RETRY_PAUSE + 2 * PAUSE)
+    }
+
+    /// Tries once more to repair a replica, and gives up the records for which that fails. Returns their offsets.
+    pub async fn skip(self, id: TopicIdPartition, is_forced: bool) -> Result<Vec<Range<Offset>>, String> {
+        let (outcome, skipped) = oneshot::channel();
+        match self.health().replicas.lock().get_mut(&id) {
+            Some(damage) => (damage.skip, damage.retry_at) = (Some(SkipOrder { is_forced, outcome }), None),
+            None => return Ok(Vec::new()),
+        }
+        self.health().work_added.send_replace(());
+        skipped.await.unwrap_or_else(|_| Err("the replica is gone, or another order has replaced this one".into()))
+    }
+
+    /// Waits until the node has to restart to rebuild a damaged index, and returns the reason.
+    pub async fn index_rebuild_due(self, env: &Env) -> String {
+        let (log_dirs, began) = (self.0.log_dirs(), self.0.replication().began);
+        loop {
+            for directory in &log_dirs.open {
+                let Some(why) = DirCare(directory).index_damage() else { continue };
+                let of_check = directory.clone();
+                let is_postponed = log_dirs.has_failed_rebuild && env.now() < began + REBUILD_RETRY;
+                let is_possible = move || DirCare(&of_check).can_read() && DirCare(&of_check).has_room_for_rebuild();
+                if !is_postponed && env.priority_blocking(is_possible).await {
+                    log_dirs.is_rebuilding.store(true, Ordering::Relaxed);
+                    return format!("log.dirs: the index of {} is damaged ({why})", directory.path.display());
+                }
+            }
+            env.sleep(PAUSE).await;
+        }
+    }
+
+    /// True once [`DiskCare::index_rebuild_due`] has returned.
+    pub fn is_rebuilding_index(self) -> bool {
+        self.0.log_dirs().is_rebuilding.load(Ordering::Relaxed)
+    }
+
+    /// Closes the directories. If a rebuild is due, prepares new indexes for the next startup. Blocking.
+    pub fn close(self) {
+        let log_dirs = self.0.log_dirs();
+        if !self.is_rebuilding_index() {
+            return log_dirs.close(true);
+        }
+        // Without their partitions the logs no longer change, so after the close they are what the disk has.
+        let logs: Vec<_> = self.0.all().iter().flat_map(|partition| partition.release()).collect();
+        log_dirs.close(true);
+        for directory in log_dirs.open.iter().filter(|directory| DirCare(directory).index_damage().is_some()) {
+            if let Err(reason) = DirCare(directory).rebuild_index(&logs) {
+                let path = directory.path.display();
+                tracing::error!(%path, reason, "cannot rebuild the index of a log directory");
+            }
+        }
+    }
+}
+
+/// Scrubs one directory until it is closed or has failed.
+async fn scrub(env: Env, directory: Arc<DataDir>, partitions: Partitions, config: Arc<ArcSwap<Config>>) {
+    let (health, engine) = (&partitions.replication().health, directory.engine());
+    let interval = || Duration::from_millis(later_settings(&config.load()).ottla_scrub_interval_ms.unsigned_abs());
+    env.sleep(FIRST_SCRUB.min(interval())).await;
+    while !engine.is_closed() && engine.failure().is_none() {
+        let rate = later_settings(&config.load()).ottla_scrub_bytes_per_second.unsigned_abs();
+        if rate == 0 || health.is_blocked(Some(directory.id)) {
+            env.sleep(PAUSE).await;
+            continue;
+        }
+        let of_step = directory.clone();
+        match env.priority_blocking(move || DirCare(&of_step).scrub(rate)).await {
+            Ok((bytes, is_complete)) => {
+                health.counters.scrubbed_bytes.fetch_add(bytes, Ordering::Relaxed);
+                *health.scrub_passes.lock().entry(directory.id).or_default() += u64::from(is_complete);
+                // The setting is read again, so that a shorter interval takes effect at once.
+                let ended = env.now();
+                while is_complete && env.now() - ended < interval().max(PAUSE / 10) {
+                    env.sleep(interval().clamp(PAUSE / 10, 5 * PAUSE)).await;
+                }
+            }
+            Err(failure) => {
+                tracing::debug!(path = %directory.path.display(), reason = failure.0, "a step of the scrubber failed");
+                env.sleep(PAUSE).await;
+            }
+        }
+    }
+}

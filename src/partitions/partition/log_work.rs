@@ -1,0 +1,73 @@
+//! The kinds of work that change a log other than at its end, and which of them may run together.
+//!
+//! Each kind reads without the partition's lock and then writes under it. There are two ways to keep that safe:
+//! * A kind *waits* while another one runs ([`LogWork::waits_for`]).
+//! * A kind *interrupts* the others by raising the log version: what they have read is then discarded. All do, except
+//!   compaction, mirroring and uploads.
+
+/// One kind of work on a log.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum LogWork {
+    Compaction,
+    /// A pass that erases records or encrypts them again.
+    Erasure,
+    /// The copy to another data directory, until it has replaced the log.
+    Move,
+    /// The log is a copy of one in another cluster.
+    Mirroring,
+    /// Records from the tier are put before the log start. Uploads only read, and exclude nothing.
+    TierFetchBack,
+    /// Damaged batches are replaced.
+    Repair,
+    Truncation,
+    /// A write of an erasure or a repair that is queued, and not on disk yet.
+    Replacement,
+}
+
+impl LogWork {
+    /// True if `self` must not begin or continue while `running` is under way.
+    pub(super) fn waits_for(self, running: LogWork) -> bool {
+        use LogWork::*;
+        match (self, running) {
+            // The copy of a move would miss the change.
+            (Compaction | Erasure | TierFetchBack, Move) => true,
+            // Both replace batches, and what one has read would undo the other.
+            (Compaction, Erasure) | (Compaction | Erasure | TierFetchBack | Repair, Repair) => true,
+            // A mirror keeps what its source has.
+            (Compaction, Mirroring) => true,
+            // The disk still has the batches that are being replaced.
+            (Compaction | Move | Truncation, Replacement) => true,
+            // In particular a repair waits for no other kind: they may be unable to finish without it.
+            _ => false,
+        }
+    }
+}
+
+/// The running kinds that the rest of a partition's state does not show.
+#[derive(Clone, Copy, Default)]
+pub(super) struct RunningWork(u8);
+
+impl RunningWork {
+    pub(super) fn has(self, work: LogWork) -> bool {
+        self.0 & 1 << work as u8 != 0
+    }
+
+    pub(super) fn set(&mut self, work: LogWork, is_running: bool) {
+        self.0 = self.0 & !(1 << work as u8) | u8::from(is_running) << work as u8;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::LogWork::{self, *};
+
+    const ALL: [LogWork; 8] = [Compaction, Erasure, Move, Mirroring, TierFetchBack, Repair, Truncation, Replacement];
+
+    #[test]
+    fn no_two_kinds_wait_for_each_other() {
+        for (one, other) in ALL.into_iter().flat_map(|one| ALL.map(|other| (one, other))) {
+            assert!(one == other || !(one.waits_for(other) && other.waits_for(one)), "{one:?} and {other:?}");
+        }
+        assert!(ALL.into_iter().all(|running| running == Repair || !Repair.waits_for(running)));
+    }
+}

@@ -1,0 +1,87 @@
+//! A replica that withdraws from its partition, because its disk is faulty or its log is being repaired.
+//!
+//! It stops fetching and rejects requests at once, without waiting for the controller: a node whose disk hangs may
+//! never learn that it was replaced. Invariant: a leader that is alone in its ISR keeps serving.
+
+use std::pin::pin;
+use std::time::Duration;
+
+use super::{Core, Partition, Role};
+use ottla_base::env::Env;
+use ottla_base::error::ErrorCode;
+
+/// How often a request that waits for the disk checks whether its replica has withdrawn.
+const CHECK_PAUSE: Duration = Duration::from_secs(1);
+
+/// Beside the causes: the replica stepped aside when they were last set.
+const STEPPED_ASIDE: u8 = 4;
+
+/// Why a replica withdraws.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum WithdrawalCause {
+    DiskFault = 1,
+    Repair = 2,
+}
+
+impl Partition {
+    pub(crate) fn set_withdrawn(&self, cause: WithdrawalCause, is_withdrawn: bool) {
+        let has_resumed = {
+            let mut core = self.core.lock();
+            let (before, was_aside) = (core.withdrawals, core.withdrawals & STEPPED_ASIDE != 0);
+            let causes = before & !STEPPED_ASIDE;
+            core.withdrawals = if is_withdrawn { causes | cause as u8 } else { causes & !(cause as u8) };
+            // A leader whose ISR has shrunk to itself serves again, although the cause remains.
+            let is_aside = core.steps_aside();
+            core.withdrawals |= if is_aside { STEPPED_ASIDE } else { 0 };
+            if (before == 0) == (core.withdrawals == 0) && was_aside == is_aside {
+                return;
+            }
+            if is_aside {
+                core.fail_waits(ErrorCode::NotLeaderOrFollower);
+            }
+            before != 0 && !is_aside && core.has_other_replicas()
+        };
+        self.replication.health.note_withdrawal_change(has_resumed.then_some(self.id));
+    }
+
+    /// True if this replica has stepped aside for a fault of its disk.
+    pub(crate) fn has_left_disk(&self) -> bool {
+        let core = self.core.lock();
+        core.withdrawals & WithdrawalCause::DiskFault as u8 != 0 && core.steps_aside()
+    }
+
+    /// Runs `read` on a blocking thread. If it hangs, the client is sent to the next leader.
+    pub(super) async fn read_disk<T: Send + 'static>(
+        &self,
+        read: impl FnOnce() -> T + Send + 'static,
+    ) -> Result<T, ErrorCode> {
+        unless_abandoned(&self.env, self.env.blocking(read), || self.has_left_disk()).await
+    }
+}
+
+/// Waits for a read of the disk, but not once it `is_abandoned`.
+pub(crate) async fn unless_abandoned<T>(
+    env: &Env,
+    read: impl Future<Output = T>,
+    is_abandoned: impl Fn() -> bool,
+) -> Result<T, ErrorCode> {
+    let mut read = pin!(read);
+    loop {
+        match env.timeout(CHECK_PAUSE, read.as_mut()).await {
+            Some(outcome) => return Ok(outcome),
+            None if is_abandoned() => return Err(ErrorCode::NotLeaderOrFollower),
+            None => {}
+        }
+    }
+}
+
+impl Core {
+    /// True if this replica rejects requests and fetches nothing.
+    pub(super) fn steps_aside(&self) -> bool {
+        self.withdrawals != 0 && self.replicas.as_ref().is_none_or(|replicas| replicas.isr().len() > 1)
+    }
+
+    pub(super) fn has_other_replicas(&self) -> bool {
+        matches!(self.role, Role::Following(_)) || self.replicas.as_ref().is_some_and(|it| !it.is_only_replica())
+    }
+}

@@ -1,0 +1,147 @@
+//! Reading a range of a partition from another replica, whether that leads or follows.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+use std::time::Duration;
+
+use bytes::Bytes;
+use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic, ReplicaState};
+use kafka_protocol::messages::{BrokerId as WireBrokerId, FetchRequest};
+use parking_lot::Mutex;
+
+use crate::private_fields;
+use ottla_base::error::ErrorCode;
+use ottla_base::ids::{BrokerId, Offset, TopicIdPartition};
+use ottla_peer::Peer;
+
+const VERSION: i16 = 18;
+/// Kafka's `FetchRequest.DEBUGGING_CONSUMER_ID`, which followers also respond to.
+const DEBUGGING_CONSUMER: i32 = -2;
+const FETCH_BYTES: i32 = 1 << 20;
+/// The wait for records that the other replica has to get from the tier.
+const WAIT_MS: i32 = 1000;
+const TIMEOUT: Duration = Duration::from_secs(5);
+/// The most bytes that replace one extent. If the other replica has more there, the whole log is fetched again.
+const COPY_BYTES_MAX: usize = 64 << 20;
+
+/// Why another replica has not provided a range.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum NoCopy {
+    Unreachable,
+    Refused(ErrorCode),
+    /// Its log ends before the range does.
+    Incomplete,
+    /// Its batches do not fit the damaged log.
+    Different,
+}
+
+impl NoCopy {
+    /// True if asking again cannot help.
+    pub(super) fn is_final(self) -> bool {
+        matches!(self, NoCopy::Refused(ErrorCode::CorruptMessage | ErrorCode::OffsetOutOfRange) | NoCopy::Incomplete)
+    }
+
+    /// True if the replica's log differs from this one, and may still be sound.
+    pub(super) fn has_other_log(self) -> bool {
+        matches!(self, NoCopy::Different | NoCopy::Incomplete | NoCopy::Refused(ErrorCode::OffsetOutOfRange))
+    }
+
+    pub(super) fn describe(self, broker: BrokerId) -> String {
+        match self {
+            NoCopy::Unreachable => format!("broker {broker} is unavailable"),
+            NoCopy::Refused(ErrorCode::CorruptMessage) => format!("the copy on broker {broker} is damaged too"),
+            NoCopy::Refused(ErrorCode::OffsetOutOfRange) | NoCopy::Incomplete => {
+                format!("broker {broker} does not have these offsets")
+            }
+            NoCopy::Refused(code) => format!("broker {broker} responds with {}", code.name()),
+            NoCopy::Different => format!("the copy on broker {broker} has different batches"),
+        }
+    }
+}
+
+/// The connections of one round of repairs. A broker that fails to respond is not asked again in that round.
+pub(super) struct OtherReplicas(pub Mutex<BTreeMap<BrokerId, Peer>>);
+
+impl OtherReplicas {
+    /// The batches that `broker` has in `offsets`.
+    pub(super) async fn copy(
+        &self,
+        broker: BrokerId,
+        id: TopicIdPartition,
+        offsets: Range<Offset>,
+    ) -> Result<Vec<Bytes>, NoCopy> {
+        let (mut copy, mut bytes, mut next) = (Vec::new(), 0, offsets.start);
+        while next < offsets.end {
+            let (batches, _) = self.fetch(broker, id, next).await?;
+            next = batches.last().ok_or(NoCopy::Incomplete)?.0.end;
+            for (_, batch) in batches.into_iter().filter(|(batch, _)| batch.start < offsets.end) {
+                bytes += batch.len();
+                copy.push(batch);
+            }
+            if bytes > COPY_BYTES_MAX {
+                return Err(NoCopy::Different);
+            }
+        }
+        Ok(copy)
+    }
+
+    /// Whether `broker` can read all its committed records from `next` on, which is advanced; `None` if that is not
+    /// known when `may_continue` turns false.
+    pub(super) async fn read_on(
+        &self,
+        broker: BrokerId,
+        id: TopicIdPartition,
+        next: &mut Offset,
+        may_continue: impl Fn() -> bool,
+    ) -> Option<bool> {
+        let mut end = None;
+        while may_continue() {
+            let Ok((batches, high_watermark)) = self.fetch(broker, id, *next).await else { return Some(false) };
+            let end = *end.get_or_insert(high_watermark);
+            *next = batches.last().map_or(*next, |(last, _)| last.end);
+            if *next >= end || batches.is_empty() {
+                return Some(*next >= end);
+            }
+        }
+        None
+    }
+
+    /// The next batches with their offsets, and the high watermark.
+    async fn fetch(
+        &self,
+        broker: BrokerId,
+        id: TopicIdPartition,
+        from: Offset,
+    ) -> Result<(Vec<(Range<Offset>, Bytes)>, Offset), NoCopy> {
+        let peer = self.0.lock().get(&broker).cloned().ok_or(NoCopy::Unreachable)?;
+        let response = peer.call(VERSION, &request(id, from), TIMEOUT).await.map_err(|failed| {
+            tracing::debug!(%broker, %failed, "fetch for a repair failed");
+            self.0.lock().remove(&broker);
+            NoCopy::Unreachable
+        })?;
+        let data = response.responses.into_iter().flat_map(|topic| topic.partitions).next();
+        let data = data.ok_or(NoCopy::Refused(ErrorCode::from_code(response.error_code)))?;
+        if data.error_code != 0 {
+            return Err(NoCopy::Refused(ErrorCode::from_code(data.error_code)));
+        }
+        let batches = ottla_records::batches(data.records.unwrap_or_default()).map_while(Result::ok);
+        let batches = batches.map(|(header, batch)| (header.base_offset..header.next_offset(), batch));
+        Ok((batches.filter(|(offsets, _)| offsets.end > from).collect(), data.high_watermark))
+    }
+}
+
+fn request(id: TopicIdPartition, from: Offset) -> FetchRequest {
+    let wanted = FetchPartition::default()
+        .with_partition(id.partition)
+        .with_fetch_offset(from)
+        .with_partition_max_bytes(FETCH_BYTES);
+    let mut request = FetchRequest::default()
+        .with_replica_state(ReplicaState::default().with_replica_id(WireBrokerId(DEBUGGING_CONSUMER)))
+        .with_topics(vec![FetchTopic::default().with_topic_id(id.topic.into()).with_partitions(vec![wanted])])
+        .with_max_wait_ms(WAIT_MS)
+        .with_min_bytes(1)
+        .with_max_bytes(FETCH_BYTES)
+        .with_session_epoch(-1);
+    private_fields::mark_as_repair(&mut request);
+    request
+}

@@ -1,0 +1,91 @@
+//! The operations on a data directory that keep it healthy: watching its I/O, scrubbing it, and locating damage.
+
+use std::ops::Range;
+use std::time::Duration;
+
+use super::{DataDir, Holder, ballast};
+use crate::engine::{DamageCounts, DiskFaults, StorageFailure, Write};
+use crate::keys::LogNumber;
+use ottla_base::ids::Offset;
+
+/// The health operations of a directory. They are not methods of [`DataDir`], because that type is exported.
+#[derive(Clone, Copy)]
+pub struct DirCare<'a>(pub &'a DataDir);
+
+/// One value for the writes of a directory, and one for its reads.
+#[derive(Clone, Copy, Default, PartialEq, Eq, Debug)]
+pub struct PerIo<T> {
+    pub writes: T,
+    pub reads: T,
+}
+
+impl DirCare<'_> {
+    /// The age of the oldest unfinished operation. A write that waits for free space has none.
+    pub fn io_ages(self) -> PerIo<Duration> {
+        let (writes, reads) = self.0.engine().io_ages();
+        PerIo { writes, reads }
+    }
+
+    /// While writes are stalled, appends are rejected once the queue is full. While reads are, they fail at once.
+    pub fn set_stalled(self, stalled: PerIo<bool>) {
+        self.0.engine().set_stalled((stalled.writes, stalled.reads));
+    }
+
+    /// False if a small read returns an I/O error, which is counted. Blocking.
+    pub fn can_read(self) -> bool {
+        matches!(self.0.holder, Holder::Memory(_)) || self.0.engine().can_read()
+    }
+
+    /// True if the index serves nothing until it is rebuilt.
+    pub fn is_index_stopped(self) -> bool {
+        self.0.engine().is_index_stopped()
+    }
+
+    /// Touches an idle disk, so that [`DirCare::io_ages`] reveals a hang before a client does. Blocking.
+    pub fn probe(self) {
+        let engine = self.0.engine();
+        let is_sound = match &self.0.holder {
+            Holder::Disk { lock } => {
+                let sync = || if engine.syncs_commits() { lock.sync_all() } else { Ok(()) };
+                engine.watch_write(|| lock.set_len(0).and_then(|()| sync())).is_ok()
+            }
+            Holder::Memory(disk) => !DiskFaults(disk).is_hung(),
+        };
+        if !is_sound && !engine.is_full() {
+            // A commit tells a failed disk from a full one. A refusal means that the directory has failed already.
+            let _ = engine.submit(Write::new());
+        }
+    }
+
+    /// Creates the ballast file when it is needed, and deletes it if a full disk blocks a deletion of records or
+    /// `is_metadata_blocked`. Blocking.
+    pub fn tend_ballast(self, is_metadata_blocked: bool) {
+        let (Holder::Disk { .. }, Some(space)) = (&self.0.holder, self.0.space()) else { return };
+        let engine = self.0.engine();
+        let is_exhausted = engine.is_full() || space.usable_bytes < 1 << 20;
+        if is_exhausted && (is_metadata_blocked || engine.has_pending_deletion()) {
+            ballast::release_if_full(&self.0.path, space);
+        } else if engine.failure().is_none() {
+            ballast::create_if_needed(&self.0.path, space, self.0.reserve().bytes());
+        }
+    }
+
+    pub fn damage_counts(self) -> DamageCounts {
+        self.0.engine().damage_counts()
+    }
+
+    /// The ranges of base offsets with damaged batches that were located since the last call.
+    pub fn take_damaged_ranges(self) -> Vec<(LogNumber, Range<Offset>)> {
+        self.0.engine().take_damaged_ranges()
+    }
+
+    /// The first error that showed the index to be damaged.
+    pub fn index_damage(self) -> Option<String> {
+        self.0.engine().index_damage()
+    }
+
+    /// One step of the scrubber. Returns the bytes that it has read, and whether a pass is complete. Blocking.
+    pub fn scrub(self, bytes_per_second: u64) -> Result<(u64, bool), StorageFailure> {
+        self.0.engine().scrub(bytes_per_second)
+    }
+}

@@ -1,0 +1,210 @@
+//! The engine's operations for the health of its directory: stalls, damage, scrubbing and the salvage of its index.
+
+use std::collections::BTreeMap;
+use std::ops::{Range, RangeInclusive};
+use std::path::Path;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use super::Engine;
+use super::batch_rows::{BatchId, ID_END, id_in, id_of, log_of_id};
+use super::blocking::block_on;
+use super::damaged_files::DamageCounts;
+use super::direct;
+use super::frozen::DamagedRows;
+use super::inspection::{Inspector, StoredBatch};
+use super::plan::{BatchSource, PlanLimits, plan};
+use super::scrubbing::ScrubPace;
+use super::write::{Op, StorageFailure, Write};
+use super::{blocks, cuts, reindexing, salvaging};
+use crate::index_loss::{KeyGap, key_at};
+use crate::keys::{Family, Key, LogNumber};
+use ottla_base::ids::{Offset, WallMillis};
+
+const EIO: i32 = 5;
+
+impl Engine {
+    /// The age of the oldest unfinished write, and that of the oldest read. A write that waits for free space has none.
+    pub(crate) fn io_ages(&self) -> (Duration, Duration) {
+        let store = &self.0.store;
+        (if self.is_full() { Duration::ZERO } else { store.writing.oldest() }, store.files.reading().oldest())
+    }
+
+    /// While writes are stalled, nobody waits for the queue. While reads are, no further one begins.
+    pub(crate) fn set_stalled(&self, (writes, reads): (bool, bool)) {
+        self.0.lane.set_stalled(writes);
+        self.0.store.files.reading().set_stalled(reads);
+    }
+
+    /// True if writes are stalled and the queue is beyond its bound.
+    pub(crate) fn is_overloaded(&self) -> bool {
+        self.0.lane.is_overloaded()
+    }
+
+    /// Runs a write that bypasses the lane under the watchdog.
+    pub(crate) fn watch_write<T>(&self, write: impl FnOnce() -> T) -> T {
+        let _pending = self.0.store.writing.begin();
+        write()
+    }
+
+    pub(crate) fn syncs_commits(&self) -> bool {
+        self.0.store.options.sync
+    }
+
+    /// Closes the engine, and waits for its threads to end, so that dropping it closes the index. Blocking.
+    pub(crate) fn close_and_release(&self) {
+        self.close(true);
+        while self.0.has_threads && Arc::strong_count(&self.0.store) > 1 {
+            self.0.env.sleep_blocking(Duration::from_millis(1));
+        }
+    }
+
+    /// Fails if a row in `range` cannot be read.
+    pub(crate) fn check_rows(&self, family: Family, range: (Key, Key)) -> Result<(), StorageFailure> {
+        self.0.store.view()?.visit(family, range, &mut |_, _| true)
+    }
+
+    /// True if a write that deletes batches has not completed.
+    pub(crate) fn has_pending_deletion(&self) -> bool {
+        self.0.lane.has_queued_deletion() || !self.0.store.cuts.lock().is_empty()
+    }
+
+    /// While this is set, the upkeep reclaims every dead byte, because a writer waits for space.
+    pub(crate) fn set_space_wanted(&self, is_wanted: bool) {
+        self.0.store.is_space_wanted.store(is_wanted, Ordering::Relaxed);
+    }
+
+    pub(crate) fn damage_counts(&self) -> DamageCounts {
+        let counts = self.0.store.files.damage().counts();
+        DamageCounts { unreadable: counts.unreadable + self.0.store.rows.io_errors(), ..counts }
+    }
+
+    /// The ranges of base offsets with damaged batches that were located since the last call.
+    pub(crate) fn take_damaged_ranges(&self) -> Vec<(LogNumber, Range<Offset>)> {
+        let taken = self.0.store.files.damage().take_batches().into_iter();
+        taken.map(|ids| (log_of_id(ids.start), ids.start as Offset..ids.end as Offset)).collect()
+    }
+
+    /// True if the index serves nothing until it is rebuilt.
+    pub(crate) fn is_index_stopped(&self) -> bool {
+        self.0.store.rows.is_stopped()
+    }
+
+    /// Reads the beginning of the newest value file from the disk. False if that returns an I/O error. Blocking.
+    pub(crate) fn can_read(&self) -> bool {
+        let store = &self.0.store;
+        let read = store.files.open_directly(store.values.end().file).and_then(|it| direct::read_exact(&*it, 0, 1));
+        let has_failed = read.is_err_and(|error| error.raw_os_error() == Some(EIO));
+        if has_failed {
+            store.files.damage().count_io_error();
+        }
+        !has_failed
+    }
+
+    /// The first error that showed the index to be damaged.
+    pub(crate) fn index_damage(&self) -> Option<String> {
+        self.0.store.rows.damage()
+    }
+
+    /// Reads a log's batches below `up_to` from the disk, from one at or before `from`, until `visit` returns false.
+    pub(crate) fn inspect(
+        &self,
+        log: LogNumber,
+        (from, up_to): (Offset, Offset),
+        visit: &mut dyn FnMut(Offset, StoredBatch) -> bool,
+    ) -> Result<(), StorageFailure> {
+        let (ids, at) = (id_in(log, 0)..id_in(log, up_to as u64), id_in(log, from as u64));
+        Inspector::new(&self.0.store).visit(ids, at, &mut |id, batch| visit(id as Offset, batch))
+    }
+
+    /// The ranges of base offsets within `offsets` that each file holds, the oldest file first.
+    pub(crate) fn runs_by_file(
+        &self,
+        log: LogNumber,
+        offsets: Range<Offset>,
+    ) -> Result<Vec<Vec<Range<Offset>>>, StorageFailure> {
+        let ids = id_in(log, offsets.start as u64)..id_in(log, offsets.end as u64);
+        let limits = PlanLimits { row_bytes: u64::MAX, block_bytes: u64::MAX, since: WallMillis::MIN };
+        let mut files = BTreeMap::<_, Vec<_>>::new();
+        for source in plan(&*self.0.store.view()?, ids.clone(), limits)?.located {
+            let age = (matches!(source, BatchSource::Batch(..)), source.place().map_or(u32::MAX, |place| place.file));
+            let Range { start, end } = source.ids();
+            files.entry(age).or_default().push(start.max(ids.start) as Offset..end.min(ids.end) as Offset);
+        }
+        Ok(files.into_values().collect())
+    }
+
+    /// Drops cached bytes, which a faulty read may have put there.
+    pub(crate) fn forget_cached(&self) {
+        self.0.store.reader.empty_cache();
+    }
+
+    /// One step of the scrubber. Returns the bytes that it has read, and whether a pass is complete. Blocking.
+    pub(crate) fn scrub(&self, bytes_per_second: u64) -> Result<(u64, bool), StorageFailure> {
+        let mut scrubber = self.0.scrubber.lock();
+        if self.is_closed() {
+            return Ok((0, false));
+        }
+        let (lane, store) = (self.0.lane.clone(), self.0.store.clone());
+        let progress = (0, store.used_by_clients()).into();
+        let bytes_per_second = self.0.has_threads.then_some(bytes_per_second);
+        let pace = Arc::new(ScrubPace { lane, store, bytes_per_second, progress });
+        let is_complete = scrubber.step(&pace)?;
+        Ok((pace.progress.lock().0, is_complete))
+    }
+
+    /// Copies the readable rows of a closed engine into a new index at `to`, with the `known` ones and the cuts.
+    pub(crate) fn salvage_rows(&self, to: &Path, mut known: Vec<Op>) -> Result<Vec<KeyGap>, StorageFailure> {
+        let store = &self.0.store;
+        // Otherwise memory is ahead of the rows.
+        let is_flushed = self.failure().is_none();
+        if is_flushed {
+            known.extend(store.cuts.lock().rows());
+        }
+        salvaging::copy_rows(&*store.rows.view(), (store.files.folder(), to), &known, is_flushed)
+    }
+
+    /// The same for the folder `records` of an engine that does not open.
+    pub(crate) fn salvage_stored_rows(records: &Path, to: &Path) -> Result<Vec<KeyGap>, StorageFailure> {
+        salvaging::copy_rows(&DamagedRows::open(&records.join("rows"))?, (records, to), &[], false)
+    }
+
+    /// Restores what the data files tell of the rows in `gaps`. Returns the ranges, by log and base offset, whose
+    /// batches may now be incomplete or obsolete. Call it before the first upkeep. Blocking.
+    pub(crate) fn reindex(&self, gaps: &[KeyGap]) -> Result<Vec<RangeInclusive<(LogNumber, u64)>>, StorageFailure> {
+        let ids = |family, tag| gaps.iter().filter_map(|gap| lost_ids(gap, family, tag)).collect::<Vec<_>>();
+        let (of_blocks, of_batches) = (ids(Family::Blocks, Some(blocks::BLOCK_ROW)), ids(Family::Batches, None));
+        let (write, sealing) = reindexing::restore_rows(&self.0.store, (&of_blocks, &of_batches))?;
+        self.write_flushed(write)?;
+        *self.0.store.first_sealing.lock() = sealing;
+        self.0.figures.lock().is_converting = !sealing.is_converted;
+        let affected = [of_blocks, of_batches, ids(Family::Blocks, Some(cuts::CUT_ROW))].concat();
+        let split = |id: BatchId| (log_of_id(id), id as u64);
+        Ok(affected.into_iter().map(|ids| split(ids.start)..=split(ids.end)).collect())
+    }
+
+    /// Writes, and makes the rows durable without the value log. Blocking; not for a simulated disk.
+    pub(crate) fn write_flushed(&self, write: Write) -> Result<(), StorageFailure> {
+        block_on(self.write(write))?;
+        self.0.store.flush()
+    }
+}
+
+/// The batches whose rows in `family`, with keys that begin with `tag`, may lie in `gap`.
+fn lost_ids(gap: &KeyGap, family: Family, tag: Option<u8>) -> Option<Range<BatchId>> {
+    let id_at = |place: u128| {
+        let key = key_at(place);
+        let mut bytes = key.as_slice().to_vec();
+        bytes.resize(13, 0);
+        match tag {
+            None => id_of(&bytes[..12]),
+            Some(tag) if bytes[0] == tag => id_of(&bytes[1..]),
+            Some(tag) if bytes[0] < tag => 0,
+            Some(_) => ID_END,
+        }
+    };
+    let places = gap.places(family)?;
+    let (first, last) = (id_at(*places.start()), id_at(*places.end()));
+    (last > 0 && first < ID_END).then(|| first..(last + 1).min(ID_END))
+}

@@ -1,0 +1,137 @@
+//! Reading batches from the disk past every cache, to tell the sound ones from the damaged ones.
+//!
+//! Invariant: a batch counts as damaged only if a second read fails too, and its row has not changed in between. The
+//! upkeep may delete or reuse a file at any time.
+
+use std::io;
+use std::ops::Range;
+use std::sync::Arc;
+
+use bytes::Bytes;
+
+use super::batch_rows::{BatchFrame, BatchId, BatchRow};
+use super::blocks::SealedBlock;
+use super::direct;
+use super::disk::DiskFile;
+use super::full::is_full;
+use super::plan::{self, BatchSource, PlanLimits};
+use super::store::Store;
+use super::value_format::{FileNumber, ValuePlace};
+use super::write::{StorageFailure, io_failed};
+use ottla_base::ids::WallMillis;
+
+/// The bytes that one plan covers.
+const STEP: PlanLimits = PlanLimits { row_bytes: 1 << 20, block_bytes: 1 << 20, since: WallMillis::MIN };
+
+/// What is stored from one key on.
+#[derive(Clone, Debug)]
+pub(crate) enum StoredBatch {
+    Sound(Bytes),
+    /// One batch, or all those of a block, with their stored size if that is known.
+    Damaged(Option<u64>),
+}
+
+/// Reads batches and blocks. It keeps the last file open.
+pub(super) struct Inspector<'a> {
+    store: &'a Store,
+    open: Option<(FileNumber, Arc<dyn DiskFile>)>,
+}
+
+impl Inspector<'_> {
+    pub(super) fn new(store: &Store) -> Inspector<'_> {
+        Inspector { store, open: None }
+    }
+
+    /// Visits the batches in `ids` in order until `visit` returns false. The first is at or before `at`, if any is.
+    pub(super) fn visit(
+        &mut self,
+        mut ids: Range<BatchId>,
+        at: BatchId,
+        visit: &mut dyn FnMut(BatchId, StoredBatch) -> bool,
+    ) -> Result<(), StorageFailure> {
+        let floor = plan::floor(&*self.store.view()?, ids.start..(at + 1).min(ids.end))?;
+        ids.start = floor.unwrap_or(at.max(ids.start));
+        while !ids.is_empty() {
+            let next = plan::plan(&*self.store.view()?, ids.clone(), STEP)?;
+            ids.start = next.end;
+            for source in &next.located {
+                let Some(batches) = self.confirmed(source)? else {
+                    ids.start = source.ids().start;
+                    break;
+                };
+                if !batches.into_iter().all(|(id, batch)| visit(id, batch)) {
+                    return Ok(());
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// The batches of `source`; `None` if its row has changed. Reports a damaged file.
+    pub(super) fn confirmed(
+        &mut self,
+        source: &BatchSource,
+    ) -> Result<Option<Vec<(BatchId, StoredBatch)>>, StorageFailure> {
+        let is_sound = |batches: &[(_, StoredBatch)]| batches.iter().all(|it| matches!(it.1, StoredBatch::Sound(_)));
+        let mut batches = self.read(source)?;
+        if !is_sound(&batches) {
+            self.open = None;
+            batches = self.read(source)?;
+        }
+        let Some(place) = source.place().filter(|_| !is_sound(&batches)) else { return Ok(Some(batches)) };
+        let now = plan::plan(&*self.store.view()?, source.ids(), STEP)?;
+        let is_current = now.located.first().is_some_and(|it| it.ids() == source.ids() && it.place() == Some(place));
+        if is_current {
+            self.store.files.damage().report(place.file, &format_args!("the batch at byte {} is unreadable", place.at));
+        }
+        Ok(is_current.then_some(batches))
+    }
+
+    fn read(&mut self, source: &BatchSource) -> Result<Vec<(BatchId, StoredBatch)>, StorageFailure> {
+        let judge = |id, known, bytes: Bytes| match is_sound_batch(id, known, &bytes) {
+            true => (id, StoredBatch::Sound(bytes)),
+            false => (id, StoredBatch::Damaged(Some(bytes.len() as u64))),
+        };
+        let block = match source {
+            BatchSource::Batch(id, BatchRow::Inline(bytes)) => return Ok(vec![judge(*id, None, bytes.clone())]),
+            BatchSource::Batch(id, BatchRow::At(place, known)) => {
+                let damaged = (*id, StoredBatch::Damaged(Some(source.bytes())));
+                return Ok(vec![self.bytes_at(*place)?.map_or(damaged, |bytes| judge(*id, *known, bytes))]);
+            }
+            BatchSource::Block(block) => block,
+        };
+        let bytes = self.bytes_at(block.place)?;
+        let Some((batches, bytes)) = bytes.and_then(|bytes| Some((checked_batches(block, &bytes)?, bytes))) else {
+            return Ok(vec![(block.ids.start, StoredBatch::Damaged(block.is_whole().then(|| source.bytes())))]);
+        };
+        let live = batches.into_iter().filter(|(id, _)| block.ids.contains(id));
+        Ok(live.map(|(id, range)| judge(id, None, bytes.slice(range))).collect())
+    }
+
+    /// `None` if the bytes cannot be read. Fails if that is no fault of the file.
+    fn bytes_at(&mut self, place: ValuePlace) -> Result<Option<Bytes>, StorageFailure> {
+        let mut read = || -> io::Result<Bytes> {
+            let file = match self.open.take().filter(|(number, _)| *number == place.file) {
+                Some((_, file)) => file,
+                None => self.store.files.open_directly(place.file)?,
+            };
+            direct::read_exact(&*self.open.insert((place.file, file)).1, place.at, place.length as usize)
+        };
+        match read() {
+            Err(error) if is_full(&error) => Err(io_failed("read a batch")(error)),
+            outcome => Ok(outcome.ok()),
+        }
+    }
+}
+
+/// The batches in the bytes of a block; `None` if the first bytes of one are damaged.
+pub(super) fn checked_batches(block: &SealedBlock, bytes: &[u8]) -> Option<Vec<(BatchId, Range<usize>)>> {
+    let is_unframed = block.max_timestamp == BatchFrame::UNKNOWN.max_timestamp;
+    if is_unframed { block.batches(bytes) } else { block.framed_batches(bytes) }
+}
+
+/// True if `bytes` are the batch `id`, as far as they and what is `known` of it can tell.
+pub(super) fn is_sound_batch(id: BatchId, known: Option<BatchFrame>, bytes: &[u8]) -> bool {
+    BatchFrame::of(id, bytes).is_some_and(|found| known.is_none_or(|known| known == found))
+        && ottla_records::crc_matches(bytes)
+}

@@ -1,0 +1,58 @@
+//! The age of a data directory's oldest unfinished I/O. A disk that hangs returns no error, so only this reveals it.
+
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use tokio::time::Instant;
+
+use ottla_base::env::Env;
+
+/// The reads, or the writes, that are in progress.
+pub(super) struct IoWatch {
+    env: Env,
+    /// When each began, oldest first. There are no more than threads.
+    begun: Mutex<Vec<Instant>>,
+    is_stalled: AtomicBool,
+}
+
+/// One operation. It ends when this is dropped.
+pub(super) struct PendingIo<'a> {
+    watch: &'a IoWatch,
+    begun: Instant,
+}
+
+impl IoWatch {
+    pub(super) fn new(env: &Env) -> IoWatch {
+        IoWatch { env: env.clone(), begun: Mutex::default(), is_stalled: AtomicBool::new(false) }
+    }
+
+    pub(super) fn begin(&self) -> PendingIo<'_> {
+        let begun = self.env.now();
+        self.begun.lock().push(begun);
+        PendingIo { watch: self, begun }
+    }
+
+    /// The age of the oldest operation; zero if there is none.
+    pub(super) fn oldest(&self) -> Duration {
+        self.begun.lock().first().map_or(Duration::ZERO, |begun| self.env.now().saturating_duration_since(*begun))
+    }
+
+    /// The verdict of the watchdog.
+    pub(super) fn is_stalled(&self) -> bool {
+        self.is_stalled.load(Ordering::Relaxed)
+    }
+
+    pub(super) fn set_stalled(&self, is_stalled: bool) {
+        self.is_stalled.store(is_stalled, Ordering::Relaxed);
+    }
+}
+
+impl Drop for PendingIo<'_> {
+    fn drop(&mut self) {
+        let mut all = self.watch.begun.lock();
+        if let Some(index) = all.iter().position(|begun| *begun == self.begun) {
+            all.remove(index);
+        }
+    }
+}

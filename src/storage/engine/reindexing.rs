@@ -1,0 +1,195 @@
+//! Restoring the rows of batches and blocks that a damaged index has lost, from the data files, and the catalog.
+//!
+//! A sealed file has a table of its blocks, and a value file has the rows of its commits. Neither says which batches
+//! were deleted or replaced later.
+//!
+//! Invariant: a restored row never overlaps a surviving or a newer one. It may still be obsolete, so every log with
+//! restored rows must be compared with its chunks before it is read.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io;
+use std::ops::Range;
+
+use super::batch_rows::{BatchFrame, BatchId, BatchRow, ID_END, key_of};
+use super::blocks::{SealedBlock, visit_blocks};
+use super::catalog::{self, FileRow, Sealing};
+use super::cuts::outside;
+use super::disk::OpenMode;
+use super::groups::StoredFile;
+use super::row_changes::{self, RowChange};
+use super::rows::{RowView, visit_decoded};
+use super::sealed_file::read_table;
+use super::store::Store;
+use super::value_format::{FileNumber, SEALED, folder_of};
+use super::write::{StorageFailure, Write, io_failed};
+use crate::keys::Family;
+
+/// Ranges of batches that do not overlap: the end of each by its start.
+#[derive(Default)]
+struct Coverage(BTreeMap<BatchId, BatchId>);
+
+/// What the rows say of each file.
+#[derive(Default)]
+struct FileUse {
+    /// The live bytes of the blocks that have survived.
+    live: BTreeMap<FileNumber, u64>,
+    restored: BTreeMap<FileNumber, Vec<SealedBlock>>,
+    /// The files that rows of unsealed batches point to.
+    unsealed: BTreeSet<FileNumber>,
+    rows: BTreeMap<FileNumber, FileRow>,
+    /// Only within the gaps.
+    covered: Coverage,
+}
+
+impl Coverage {
+    /// Adds the parts of `ids` that are not covered yet, and returns them.
+    fn add(&mut self, ids: Range<BatchId>) -> Vec<Range<BatchId>> {
+        let earlier = self.0.range(..ids.end).rev().take_while(|(_, end)| **end > ids.start);
+        let mut overlapping: Vec<_> = earlier.map(|(start, end)| *start..*end).collect();
+        overlapping.reverse();
+        let parts = outside(ids, &overlapping);
+        parts.iter().for_each(|part| _ = self.0.insert(part.start, part.end));
+        parts
+    }
+}
+
+impl FileUse {
+    fn read(view: &dyn RowView, gaps: &[Range<BatchId>]) -> Result<FileUse, StorageFailure> {
+        let mut found = FileUse::default();
+        visit_blocks(view, &(0..ID_END), |block| {
+            within(&block.ids, gaps).into_iter().for_each(|ids| _ = found.covered.add(ids));
+            *found.live.entry(block.place.file).or_default() += block.live_bytes();
+            true
+        })?;
+        visit_decoded(view, (Family::Batches, (key_of(0), key_of(ID_END))), BatchRow::decode, |(id, row)| {
+            within(&(id..id + 1), gaps).into_iter().for_each(|ids| _ = found.covered.add(ids));
+            found.unsealed.extend(row.place().map(|place| place.file));
+            true
+        })?;
+        catalog::visit_files(view, |file, row| _ = found.rows.insert(file, row))?;
+        Ok(found)
+    }
+
+    fn live_bytes(&self, file: FileNumber) -> u64 {
+        let restored = self.restored.get(&file).into_iter().flatten().map(SealedBlock::live_bytes);
+        restored.chain(self.live.get(&file).copied()).sum()
+    }
+}
+
+/// The write that restores the rows of the blocks and of the unsealed batches in these ranges, and then the catalog.
+/// Also returns the progress of sealing.
+pub(super) fn restore_rows(
+    store: &Store,
+    (of_blocks, of_batches): (&[Range<BatchId>], &[Range<BatchId>]),
+) -> Result<(Write, Sealing), StorageFailure> {
+    let (mut found, mut write) = (FileUse::read(&*store.view()?, &[of_blocks, of_batches].concat())?, Write::new());
+    let (listed, last) = (store.files.list().map_err(io_failed("list the data files"))?, store.values.end().file);
+    let holds_blocks = |found: &FileUse, file| found.rows.contains_key(&file) || found.live.contains_key(&file);
+    // Newest first: unsealed batches, then sealed files, then the value files that were sealed in place.
+    for &file in listed.iter().rev().filter(|file| !of_batches.is_empty() && *file & SEALED == 0) {
+        if holds_blocks(&found, file) {
+            continue;
+        }
+        for block in stored_blocks(store, file).into_iter().filter(|it| !within(&it.ids, of_batches).is_empty()) {
+            let opened = store.files.open_directly(file);
+            let read =
+                opened.and_then(|it| super::direct::read_exact(&*it, block.place.at, block.place.length as usize));
+            if let Some(batch) = read.ok().filter(|_| !found.covered.add(block.ids.clone()).is_empty()) {
+                write.put(Family::Batches, key_of(block.first), batch.to_vec().into());
+            }
+        }
+    }
+    for &file in listed.iter().rev().filter(|_| !of_blocks.is_empty()) {
+        let is_complete = found.rows.get(&file).is_some_and(|row| row.live == found.live_bytes(file));
+        if is_complete || (file & SEALED == 0 && (file >= last || found.unsealed.contains(&file))) {
+            continue;
+        }
+        for block in stored_blocks(store, file) {
+            for ids in within(&block.ids, of_blocks).into_iter().flat_map(|ids| found.covered.add(ids)) {
+                let restored = SealedBlock { ids, ..block.clone() };
+                write.ops.push(restored.put());
+                found.restored.entry(file).or_default().push(restored);
+            }
+        }
+    }
+    let sealing = restore_catalog(store, found, &listed, &mut write)?;
+    Ok((write, sealing))
+}
+
+/// The parts of `ids` that lie in `gaps`.
+fn within(ids: &Range<BatchId>, gaps: &[Range<BatchId>]) -> Vec<Range<BatchId>> {
+    gaps.iter().map(|gap| gap.start.max(ids.start)..gap.end.min(ids.end)).filter(|part| !part.is_empty()).collect()
+}
+
+/// The blocks that were ever written to a file, the newest first. Each batch of a value file counts as one.
+fn stored_blocks(store: &Store, number: FileNumber) -> Vec<SealedBlock> {
+    let (files, mut blocks) = (&store.files, Vec::new());
+    let mut read = || -> io::Result<()> {
+        if number & SEALED != 0 {
+            let table = read_table(&*files.disk.open(&files.path(number), OpenMode::Cached)?, number, &|_| {})?;
+            blocks.extend(table.into_iter().flatten().map(|(block, _)| block));
+            return Ok(());
+        }
+        let file = StoredFile::open(&*files.disk, &folder_of(files.folder(), number), number)?;
+        let walked = file.walk(0, true, &mut |_, rows| {
+            for change in row_changes::read(rows).unwrap_or_default() {
+                if let RowChange::Put(Family::Batches, key, row) = change
+                    && let Some((id, BatchRow::At(place, frame))) = BatchRow::decode(key, row)
+                {
+                    blocks.push(SealedBlock::of(id, place, frame.unwrap_or(BatchFrame::UNKNOWN)));
+                }
+            }
+            Ok(())
+        });
+        walked.map(drop)
+    };
+    if let Err(error) = read() {
+        tracing::warn!(file = %files.path(number).display(), %error, "cannot restore index rows from a data file");
+    }
+    blocks.reverse();
+    blocks
+}
+
+/// Gives every file that holds blocks, and every sealed file, the counts and ranges that its blocks imply.
+fn restore_catalog(
+    store: &Store,
+    mut found: FileUse,
+    listed: &[FileNumber],
+    write: &mut Write,
+) -> Result<Sealing, StorageFailure> {
+    let sealed = listed.iter().filter(|file| *file & SEALED != 0);
+    let used = found.rows.keys().chain(found.live.keys()).chain(found.restored.keys());
+    let files: BTreeSet<FileNumber> = used.chain(sealed).copied().collect();
+    let (view, mut changed) = (store.view()?, BTreeMap::new());
+    let mut sealing = Sealing::read(&*view)?;
+    // Only the blocks of the files that have changed are held in memory.
+    for file in files {
+        let live = found.live_bytes(file);
+        let is_intact = found.rows.get(&file).is_some_and(|row| row.live == live)
+            && (live == 0 || !catalog::ranges_of(&*view, file)?.is_empty());
+        if !is_intact {
+            changed.insert(file, (live, found.restored.remove(&file).unwrap_or_default()));
+        }
+        sealing.next_file = sealing.next_file.max(file + 1);
+    }
+    visit_blocks(&*view, &(0..ID_END), |block| {
+        if let Some((_, blocks)) = changed.get_mut(&block.place.file) {
+            blocks.push(block);
+        }
+        true
+    })?;
+    for (file, (live, mut blocks)) in changed {
+        let length = || store.files.open_directly(file).and_then(|it| it.length()).unwrap_or(0);
+        let old = found.rows.get(&file).copied().unwrap_or_else(|| FileRow { stored: length(), ..FileRow::EMPTY });
+        let mut row = FileRow { live, stored: old.stored.max(live), ..old };
+        if live < row.stored {
+            row.note_deletion(store.files.env().wall_ms());
+        }
+        blocks.sort_by_key(|block| block.ids.start);
+        // The ranges are made of the first and the last batch of each log, which a partial block also holds.
+        blocks.iter_mut().for_each(|block| (block.first, block.last) = (block.ids.start, block.ids.end - 1));
+        write.ops.extend([row.put(file), catalog::put_ranges(file, &blocks)]);
+    }
+    write.ops.push(sealing.put());
+    Ok(sealing)
+}

@@ -1,0 +1,117 @@
+//! Salvaging a damaged index: the rows that can be read are copied into a new one, and the others are listed.
+//!
+//! Invariant: every row is copied, or its key lies in a listed gap. A gap may also hold keys that never existed.
+
+use std::path::Path;
+
+use super::disk::{Disk, KernelDisk, OpenMode};
+use super::rocks::{FAMILIES, RocksRows};
+use super::row_changes::RowChange;
+use super::rows::{RowStore, RowView};
+use super::value_format::{self, Position, VALUES, VALUES_FOLDER, path_in};
+use super::write::{Op, StorageFailure, io_failed};
+use crate::index_loss::{KEY_END, KeyGap, key_at, place_of_key};
+use crate::keys::{self, Family};
+
+/// Rows that are written at once.
+const STEP_ROWS: usize = 4096;
+/// More than the commits that a running broker leaves unflushed.
+const UNFLUSHED_BYTES_MAX: u64 = 1 << 30;
+
+/// Copies the rows of the folder `records` into a new index at `to`, and adds the `known` ones. Returns the gaps.
+/// `is_flushed`: the view has every commit of the value log.
+pub(super) fn copy_rows(
+    view: &dyn RowView,
+    (records, to): (&Path, &Path),
+    known: &[Op],
+    is_flushed: bool,
+) -> Result<Vec<KeyGap>, StorageFailure> {
+    let (rows, mut gaps) = (RocksRows::open(to)?, Vec::new());
+    for family in FAMILIES {
+        gaps.extend(copy_family(view, family, &rows)?);
+    }
+    let is_position_lost = gaps.iter().any(|gap| gap.overlaps(Family::State, (keys::position(), keys::position())));
+    let position = match is_position_lost {
+        true => Some(replay_start(records, if is_flushed { 0 } else { UNFLUSHED_BYTES_MAX })?.encode()),
+        false => None,
+    };
+    rows.apply(&mut |add| {
+        for op in known {
+            if let Op::Put(family, key, row) = op {
+                add(RowChange::Put(*family, key.as_slice(), row));
+            }
+        }
+        position.iter().for_each(|row| add(RowChange::Put(Family::State, keys::position().as_slice(), row)));
+    })?;
+    rows.flush(true)?;
+    rows.stop();
+    Ok(gaps)
+}
+
+fn copy_family(view: &dyn RowView, family: Family, rows: &dyn RowStore) -> Result<Vec<KeyGap>, StorageFailure> {
+    let (mut gaps, mut next) = (Vec::new(), 0);
+    while next < KEY_END {
+        let mut read = Vec::new();
+        let outcome = view.visit(family, (key_at(next), key_at(KEY_END)), &mut |key, row| {
+            read.push((key.to_vec(), row.to_vec()));
+            read.len() < STEP_ROWS
+        });
+        rows.apply(&mut |add| read.iter().for_each(|(key, row)| add(RowChange::Put(family, key, row))))?;
+        next = read.last().map_or(next, |(key, _)| place_of_key(key) + 1);
+        match outcome {
+            Ok(()) if read.len() < STEP_ROWS => break,
+            Ok(()) => {}
+            Err(failure) if !is_damage(&failure) => return Err(failure),
+            // The error may be that of a later row: it counts only if it is the first thing that a scan meets.
+            Err(_) if !read.is_empty() => {}
+            Err(_) => {
+                let from = next;
+                next = first_readable(view, family, from);
+                gaps.push(KeyGap::new(family, from..=next));
+            }
+        }
+    }
+    Ok(gaps)
+}
+
+/// A place after `failing` from which rows can be read again. It is the first if the damage is in one piece.
+fn first_readable(view: &dyn RowView, family: Family, mut failing: u128) -> u128 {
+    let mut readable = KEY_END;
+    while failing + 1 < readable {
+        let middle = failing.midpoint(readable);
+        match view.visit(family, (key_at(middle), key_at(KEY_END)), &mut |_, _| false) {
+            Ok(()) => readable = middle,
+            Err(_) => failing = middle,
+        }
+    }
+    readable
+}
+
+/// A position that is at least `bytes` before the end of the value log, or as far back as no file is missing. To replay
+/// commits that the rows have already changes nothing.
+fn replay_start(records: &Path, bytes: u64) -> Result<Position, StorageFailure> {
+    let (folder, failed) = (records.join(VALUES_FOLDER), io_failed("value log"));
+    let mut numbers = value_format::list(&KernelDisk, &folder, VALUES).map_err(&failed)?;
+    let (mut file, mut behind) = (numbers.pop().unwrap_or(0), 0);
+    // The last file may be empty, so the count begins before it.
+    while behind < bytes
+        && let Some(earlier) = numbers.pop_if(|earlier| *earlier + 1 == file)
+    {
+        let opened = KernelDisk.open(&path_in(&folder, earlier, VALUES), OpenMode::Cached);
+        (file, behind) = (earlier, behind + opened.and_then(|it| it.length()).map_err(&failed)?);
+    }
+    Ok(Position { file, at: 0 })
+}
+
+/// True if an error of the engine means that stored bytes are wrong or missing, and not that the disk refuses access.
+pub(crate) fn is_damage(failure: &StorageFailure) -> bool {
+    const SIGNS: [&str; 6] = [
+        "Corruption:",
+        "is damaged",
+        "is missing",
+        "is shorter than",
+        "is not the header",
+        "No such file or directory",
+    ];
+    SIGNS.iter().any(|sign| failure.0.contains(sign))
+}

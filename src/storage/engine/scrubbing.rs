@@ -1,0 +1,244 @@
+//! The scrubber: it reads every byte of a data directory at a limited rate, and reports the files that are damaged.
+//!
+//! A pass checks the index, looks for missing files, and then reads one file after the other from start to end, past
+//! every cache. It applies the checksums that `ottla verify` applies.
+//!
+//! Invariant: it changes nothing. A file that the upkeep deletes meanwhile is not reported.
+
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use parking_lot::Mutex;
+use tokio::time::Instant;
+
+use super::batch_rows::{BatchRow, ID_END, key_of};
+use super::blocks::SealedBlock;
+use super::catalog::{self, FileRow};
+use super::direct::{self, block_start};
+use super::disk::{DiskFile, unless_missing};
+use super::groups::StoredFile;
+use super::inspection::{checked_batches, is_sound_batch};
+use super::lane::Lane;
+use super::rows::visit_decoded;
+use super::sealed_file::examine_blocks;
+use super::store::Store;
+use super::value_format::{self, FileNumber, SEALED, VALUES, folder_of};
+use super::write::{StorageFailure, io_failed};
+use crate::keys::Family;
+use ottla_base::sabotage::{self, RepairSabotage};
+
+/// The size of one read.
+const WINDOW_BYTES: u64 = 256 << 10;
+/// While clients use the disk, the rate is divided by this.
+const BUSY_DIVISOR: f64 = 4.0;
+/// A long pass looks for missing files again after this many files.
+const FILES_PER_CENSUS: usize = 8;
+/// A long pass checks the index again after this time.
+const INDEX_INTERVAL: Duration = Duration::from_secs(6 * 3600);
+/// Unsealed rows that are read between two pauses, and the bytes that each counts as.
+const STEP_ROWS: usize = 8192;
+const ROW_BYTES: u64 = 48;
+
+/// The progress of the scrubber in one data directory.
+#[derive(Default)]
+pub(super) struct Scrubber {
+    /// The files that are left in this pass, the next one last.
+    files: Vec<FileNumber>,
+    index_checked: Option<Instant>,
+}
+
+/// Limits the rate of one step.
+pub(super) struct ScrubPace {
+    pub lane: Arc<Lane>,
+    pub store: Arc<Store>,
+    /// `None` on a simulated disk, where nothing may block.
+    pub bytes_per_second: Option<u64>,
+    /// The bytes that were read, and the clients' use of the disk at the last pause.
+    pub progress: Mutex<(u64, u64)>,
+}
+
+/// A file that is read in aligned windows, at the pace of the scrubber.
+struct PacedFile {
+    file: Arc<dyn DiskFile>,
+    length: u64,
+    window: Mutex<(u64, Bytes)>,
+    pace: Arc<ScrubPace>,
+}
+
+impl Scrubber {
+    /// Begins a pass, or checks its next file. Returns true if the pass is complete. Blocking.
+    pub(super) fn step(&mut self, pace: &Arc<ScrubPace>) -> Result<bool, StorageFailure> {
+        let store = &*pace.store;
+        match self.files.pop() {
+            None => {
+                store.files.damage().locate_again();
+                self.check_index(pace);
+                self.files = value_files(pace)?;
+                self.files.extend(cataloged_files(store)?.into_iter().filter(|file| file & SEALED != 0).rev());
+                // On a large disk a pass takes longer than a node runs, so each begins elsewhere.
+                let first = store.files.env().random_below(self.files.len().max(1) as u64);
+                self.files.rotate_left(first as usize);
+            }
+            Some(file) => {
+                if self.files.len() % FILES_PER_CENSUS == FILES_PER_CENSUS - 1 {
+                    cataloged_files(store)?;
+                }
+                if self.index_checked.is_some_and(|at| store.files.env().now() >= at + INDEX_INTERVAL) {
+                    self.check_index(pace);
+                }
+                check_file(pace, file)?;
+            }
+        }
+        Ok(self.files.is_empty())
+    }
+
+    fn check_index(&mut self, pace: &ScrubPace) {
+        pace.store.rows.scrub(&|bytes| pace.wait(bytes).is_ok());
+        self.index_checked = Some(pace.store.files.env().now());
+    }
+}
+
+impl ScrubPace {
+    /// Waits as long as `bytes` take. Fails once the engine is closed.
+    fn wait(&self, bytes: u64) -> io::Result<()> {
+        let used = self.store.used_by_clients();
+        let (read, before) = *self.progress.lock();
+        *self.progress.lock() = (read + bytes, used);
+        let Some(rate) = self.bytes_per_second else { return Ok(()) };
+        let seconds = bytes as f64 / rate.max(1) as f64 * if used == before { 1.0 } else { BUSY_DIVISOR };
+        // The limit keeps a step short enough for a change of the rate to take effect.
+        let is_open = self.lane.sleep_unless_closed(Duration::from_secs_f64(seconds.min(10.0)));
+        if is_open { Ok(()) } else { Err(io::ErrorKind::ConnectionAborted.into()) }
+    }
+}
+
+/// The value files, newest first. Reports those that are missing, and those with a placeholder for lost batches.
+fn value_files(pace: &ScrubPace) -> Result<Vec<FileNumber>, StorageFailure> {
+    let Store { files, values, .. } = &*pace.store;
+    let last = values.end().file;
+    let listed = value_format::list(&*files.disk, &folder_of(files.folder(), 0), VALUES);
+    let mut listed = listed.map_err(io_failed("list the value files"))?;
+    // A row that is read after the listing points to a file that the upkeep had not deleted then.
+    let is_missing = |file: FileNumber| file <= last && listed.binary_search(&file).is_err();
+    if last > 0 && is_missing(last) && values.end().file == last {
+        report(&pace.store, last, "the file is missing");
+    }
+    let mut from = Some(0);
+    while let Some(start) = from.take() {
+        let mut count = 0;
+        let rows = (Family::Batches, (key_of(start), key_of(ID_END)));
+        visit_decoded(&*pace.store.view()?, rows, BatchRow::decode, |(id, row)| {
+            match row.place() {
+                Some(place) if is_missing(place.file) => report(&pace.store, place.file, "the file is missing"),
+                Some(place) if row.frame().is_none() && row.bytes() < ottla_records::HEADER_BYTES as u64 => {
+                    report(&pace.store, place.file, "batches were lost with a part of the index");
+                }
+                _ => {}
+            }
+            count += 1;
+            from = (count == STEP_ROWS).then_some(id + 1);
+            from.is_none()
+        })?;
+        pace.wait(count as u64 * ROW_BYTES).map_err(io_failed("scrub"))?;
+    }
+    listed.retain(|file| *file <= last);
+    listed.reverse();
+    Ok(listed)
+}
+
+/// The files that hold live blocks. Reports those that are missing.
+fn cataloged_files(store: &Store) -> Result<Vec<FileNumber>, StorageFailure> {
+    let mut live = Vec::new();
+    catalog::visit_files(&*store.view()?, |file, row| live.extend((row.live > 0).then_some(file)))?;
+    let listed = store.files.list().map_err(io_failed("list the data files"))?;
+    for file in live.iter().filter(|file| listed.binary_search(file).is_err()) {
+        if FileRow::read(&*store.view()?, *file).is_ok_and(|row| row.live > 0) {
+            report(store, *file, "the file is missing");
+        }
+    }
+    Ok(live)
+}
+
+fn check_file(pace: &Arc<ScrubPace>, number: FileNumber) -> Result<(), StorageFailure> {
+    let files = &pace.store.files;
+    if files.damage().contains(number) {
+        return Ok(());
+    }
+    let wrong = match examine(pace, number) {
+        Ok(wrong) => wrong,
+        Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => Some("the file is too short".into()),
+        // An error of the disk was reported by the read.
+        Err(error) if error.kind() == io::ErrorKind::NotFound || files.damage().contains(number) => None,
+        Err(error) => return Err(io_failed("scrub")(error)),
+    };
+    if let Some(reason) = wrong
+        && unless_missing(files.open_directly(number)).is_ok_and(|file| file.is_some())
+    {
+        report(&pace.store, number, &reason);
+    }
+    Ok(())
+}
+
+/// The first thing that is wrong with a file.
+fn examine(pace: &Arc<ScrubPace>, number: FileNumber) -> io::Result<Option<String>> {
+    let Store { files, values, .. } = &*pace.store;
+    let (end, file) = (values.end(), files.open_directly(number)?);
+    let length = if number == end.file { end.at } else { file.length()? };
+    let file = PacedFile { file, length, window: Mutex::default(), pace: pace.clone() };
+    if number & SEALED == 0 {
+        let findings = StoredFile::over(Arc::new(file), files.path(number), number)?.walk(0, false, &mut |_, _| Ok(()));
+        return Ok(findings?.first().map(|it| format!("at byte {}: {}", it.at.unwrap_or(0), it.what)));
+    }
+    // Sealing copies a damaged batch as it is, so the checksum of its block is right.
+    let is_sound = |block: &SealedBlock, bytes: &[u8]| {
+        let batches = checked_batches(block, bytes);
+        batches.is_some_and(|batches| batches.into_iter().all(|(id, range)| is_sound_batch(id, None, &bytes[range])))
+    };
+    let wrong = examine_blocks(&file, number, &|_| {}, &is_sound)?;
+    Ok(wrong.first().map(|(at, what)| format!("at byte {at}: {what}")))
+}
+
+fn report(store: &Store, file: FileNumber, reason: &str) {
+    if !sabotage::on_in_repair(RepairSabotage::ScrubberBlind) {
+        store.files.damage().report(file, &reason);
+    }
+}
+
+impl DiskFile for PacedFile {
+    fn read(&self, buffer: &mut [u8], at: u64) -> io::Result<usize> {
+        let (start, window) = &mut *self.window.lock();
+        let count = self.length.saturating_sub(at).min(buffer.len() as u64) as usize;
+        let mut filled = 0;
+        while filled < count {
+            let next = at + filled as u64;
+            if !(*start..*start + window.len() as u64).contains(&next) {
+                let (from, bytes) = (block_start(next), WINDOW_BYTES.min(self.length - block_start(next)));
+                (*start, *window) = (from, direct::read_exact(&*self.file, from, bytes as usize)?);
+                self.pace.wait(bytes)?;
+            }
+            let available = &window[(next - *start) as usize..];
+            let part = available.len().min(count - filled);
+            buffer[filled..filled + part].copy_from_slice(&available[..part]);
+            filled += part;
+        }
+        Ok(count)
+    }
+
+    fn length(&self) -> io::Result<u64> {
+        Ok(self.length)
+    }
+
+    fn write(&self, _bytes: &[u8], _at: u64) -> io::Result<()> {
+        Err(io::ErrorKind::Unsupported.into())
+    }
+
+    fn set_length(&self, _length: u64) -> io::Result<()> {
+        Err(io::ErrorKind::Unsupported.into())
+    }
+
+    fn sync(&self) -> io::Result<()> {
+        Ok(())
+    }
+}

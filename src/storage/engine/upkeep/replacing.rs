@@ -1,0 +1,122 @@
+//! Replacing damaged files. The live batches that are affected are located, so that their replicas can repair them.
+//! Once no row points to one of them, the rest is copied and the file is deleted.
+//!
+//! Invariant: the value log is rolled and the rows are flushed first, so that recovery never needs a damaged file.
+
+use std::ops::Range;
+
+use super::reclaiming::blocks_of;
+use super::survey::SealableRows;
+use super::work::{Edits, Ledger, Work};
+use crate::engine::batch_rows::{BatchId, ID_END};
+use crate::engine::catalog::FileRow;
+use crate::engine::inspection::{Inspector, StoredBatch};
+use crate::engine::plan::{BatchSource, PlanLimits, plan};
+use crate::engine::value_format::{FileNumber, SEALED};
+use crate::engine::write::StorageFailure;
+use ottla_base::ids::WallMillis;
+
+/// The most files that one run reads.
+const LOCATED_FILES_MAX: usize = 16;
+
+/// The damaged files without a damaged live batch.
+#[derive(Default)]
+pub(super) struct Replaceable {
+    /// The newest of those that are not sealed yet.
+    pub unsealed: Option<FileNumber>,
+    /// Those that hold blocks, and have just become due for a rewrite.
+    pub due: Vec<FileNumber>,
+}
+
+/// Advances the replacement of every damaged file. `has_cut`: batches were deleted or replaced since the last call.
+pub(super) async fn replace_damaged(
+    work: &mut Work<'_>,
+    ledger: &mut Ledger,
+    has_cut: bool,
+) -> Result<Replaceable, StorageFailure> {
+    let (damage, mut replaceable, mut located) = (work.store.files.damage(), Replaceable::default(), 0);
+    for (file, known) in damage.all() {
+        let batches = match known {
+            None if located == LOCATED_FILES_MAX => continue,
+            None => {
+                located += 1;
+                locate(work, ledger, file).await?
+            }
+            Some(batches) if has_cut => still_in(work, file, batches)?,
+            Some(batches) => batches,
+        };
+        let is_free = batches.is_empty();
+        damage.set_batches(file, batches);
+        if !is_free {
+            continue;
+        }
+        if work.store.values.unsealed().iter().any(|unsealed| unsealed.number == file) {
+            replaceable.unsealed = Some(file);
+            continue;
+        }
+        let row = FileRow::find(&*work.store.view()?, file)?;
+        match row {
+            None => damage.forget(file),
+            // A file that has held deleted batches for so long is rewritten at once, also after a restart.
+            Some(row) if row.dead_since_ms != 0 => {
+                let files = [(file, Some(FileRow { dead_since_ms: 0, ..row }))].into();
+                work.commit(ledger, Edits { ops: Vec::new(), files }).await?;
+                replaceable.due.push(file);
+            }
+            Some(_) => {}
+        }
+    }
+    Ok(replaceable)
+}
+
+/// Reads every live batch of a file, and returns the damaged ones.
+async fn locate(
+    work: &mut Work<'_>,
+    ledger: &mut Ledger,
+    file: FileNumber,
+) -> Result<Vec<Range<BatchId>>, StorageFailure> {
+    let mut sources: Vec<_> = blocks_of(work, file)?.into_iter().map(BatchSource::Block).collect();
+    if file & SEALED == 0 {
+        if file >= work.store.values.end().file {
+            work.store.values.want_roll();
+            work.commit(ledger, Edits::default()).await?;
+        }
+        work.store.flush()?;
+        let mut rows = SealableRows::new(0..ID_END);
+        while let Some(batches) = rows.next(work, &|number| number == file)? {
+            sources.extend(batches.into_iter().map(|batch| BatchSource::Batch(batch.id, batch.row)));
+        }
+    }
+    let (mut inspector, mut damaged) = (Inspector::new(work.store), Vec::new());
+    for source in sources {
+        // A block whose row has changed is under a cut, and what is left of it has to be looked at again.
+        let batches = inspector.confirmed(&source)?;
+        if batches.is_none_or(|batches| batches.iter().any(|(_, batch)| matches!(batch, StoredBatch::Damaged(_)))) {
+            damaged.push(source.ids());
+        }
+        work.pause().await?;
+    }
+    Ok(damaged)
+}
+
+/// Those of the ranges in which a damaged batch still lies in `file`.
+fn still_in(
+    work: &Work<'_>,
+    file: FileNumber,
+    ranges: Vec<Range<BatchId>>,
+) -> Result<Vec<Range<BatchId>>, StorageFailure> {
+    let limits = PlanLimits { row_bytes: u64::MAX, block_bytes: u64::MAX, since: WallMillis::MIN };
+    let (mut inspector, mut left) = (Inspector::new(work.store), Vec::new());
+    for ids in ranges {
+        let sources = plan(&*work.store.view()?, ids.clone(), limits)?.located;
+        for source in sources.iter().filter(|source| source.place().is_some_and(|place| place.file == file)) {
+            // What is left of a block may be sound.
+            let is_damaged = source.ids() == ids
+                || inspector
+                    .confirmed(source)?
+                    .is_none_or(|batches| batches.iter().any(|(_, batch)| matches!(batch, StoredBatch::Damaged(_))));
+            left.extend(is_damaged.then(|| source.ids()));
+        }
+    }
+    Ok(left)
+}

@@ -1,0 +1,66 @@
+//! A data file that is open for reading, whose reads are timed and whose I/O errors are reported.
+
+use std::io;
+use std::sync::Arc;
+
+use super::damaged_files::DamagedFiles;
+use super::disk::DiskFile;
+use super::full::is_full;
+use super::io_watch::IoWatch;
+use super::value_format::FileNumber;
+
+/// What observes the reads of a data directory.
+pub(super) struct ReadWatch {
+    pub pending: IoWatch,
+    pub damage: DamagedFiles,
+}
+
+pub(super) struct WatchedFile {
+    pub number: FileNumber,
+    pub file: Arc<dyn DiskFile>,
+    pub watch: Arc<ReadWatch>,
+}
+
+impl ReadWatch {
+    /// Runs one read operation on a file.
+    pub(super) fn run<T>(&self, file: FileNumber, read: impl FnOnce() -> io::Result<T>) -> io::Result<T> {
+        let _pending = self.pending.begin();
+        read().inspect_err(|error| {
+            if is_disk_error(error) {
+                self.damage.report_unreadable(file, error);
+            }
+        })
+    }
+}
+
+/// True for an error of the device or of the file system, as opposed to a missing file or a lack of resources.
+pub(super) fn is_disk_error(error: &io::Error) -> bool {
+    let is_harmless = matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::OutOfMemory) || is_full(error);
+    error.raw_os_error().is_some() && !is_harmless
+}
+
+impl DiskFile for WatchedFile {
+    fn read(&self, buffer: &mut [u8], at: u64) -> io::Result<usize> {
+        self.watch.run(self.number, || self.file.read(buffer, at))
+    }
+
+    fn length(&self) -> io::Result<u64> {
+        self.watch.run(self.number, || self.file.length())
+    }
+
+    fn forget_cached(&self) -> io::Result<()> {
+        self.file.forget_cached()
+    }
+
+    fn write(&self, _bytes: &[u8], _at: u64) -> io::Result<()> {
+        Err(io::ErrorKind::Unsupported.into())
+    }
+
+    fn set_length(&self, _length: u64) -> io::Result<()> {
+        Err(io::ErrorKind::Unsupported.into())
+    }
+
+    fn sync(&self) -> io::Result<()> {
+        Ok(())
+    }
+}
