@@ -27,13 +27,17 @@ use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use cluster::balancing::run_balancing;
+use cluster::full_disk::run_full_disk;
 use cluster::lost_majority::run_lost_majority;
 use cluster::mirroring::run_mirroring;
 use cluster::schemas::run_registry;
+use cluster::sick_disks::run_sick_disks;
 use cluster::tiering::run_tiering;
 use cluster::{run_broker, run_cluster};
 #[cfg(feature = "sabotage")]
 use ottla::sabotage;
+#[cfg(feature = "sabotage")]
+use ottla_base::sabotage::{RepairSabotage, choose_in_repair};
 use report::{BrokenInvariant, Report};
 
 /// Seeds of an everyday run: of one broker, of a cluster, and of a cluster that loses most of its voters.
@@ -48,6 +52,9 @@ const BALANCING_SEEDS: u64 = 8;
 const MIRRORING_SEEDS: u64 = 6;
 /// Of a cluster with a tier.
 const TIERING_SEEDS: u64 = 12;
+/// Of a cluster whose disks hang and are damaged, and of a broker whose disk is full.
+const SICK_DISK_SEEDS: u64 = 30;
+const FULL_DISK_SEEDS: u64 = 8;
 /// And of the storage engine alone.
 const ENGINE_SEEDS: u64 = 300;
 /// Begins the line in which one process reports to another what came of a run.
@@ -147,6 +154,16 @@ fn tiering_seeds_keep_every_invariant() {
     let (seconds, starts) = (sum(|report| report.simulated_ms) / 1000, sum(|report| u64::from(report.starts)));
     println!("{count} seeds: {seconds} simulated seconds, {starts} starts, {reads} fetches from the tier");
     assert!(reads / count > 10, "a tier that is not read proves nothing: {reads} fetches in {count} runs");
+}
+
+#[test]
+fn sick_disk_seeds_recover_by_themselves() {
+    keep_every_invariant("sick_disk_seeds_recover_by_themselves", SICK_DISK_SEEDS, run_sick_disks);
+}
+
+#[test]
+fn full_disk_seeds_can_be_freed() {
+    play_seeds("full_disk_seeds_can_be_freed", FULL_DISK_SEEDS, run_full_disk);
 }
 
 #[test]
@@ -275,6 +292,27 @@ fn every_sabotage_of_the_engine_is_found() {
 }
 
 #[cfg(feature = "sabotage")]
+const OF_SICK_DISKS: [RepairSabotage; 6] = {
+    use RepairSabotage::*;
+    [StallIgnored, LastReplicaResigns, ReplacementUnchecked, RebuiltWhileEligible, ScrubberBlind, SpaceUnclaimed]
+};
+
+#[cfg(feature = "sabotage")]
+#[test]
+fn every_sabotage_of_sick_disks_is_found() {
+    let wanted = std::env::var("OTTLA_SABOTAGE").unwrap_or_else(|_| "all".to_owned());
+    let is_wanted = |fault: &&RepairSabotage| ["all", "sample", &format!("{fault:?}")].contains(&&*wanted);
+    for fault in OF_SICK_DISKS.iter().filter(is_wanted) {
+        let run = if *fault == RepairSabotage::SpaceUnclaimed { run_full_disk } else { run_sick_disks };
+        choose_in_repair(Some(*fault));
+        let found = (1..=200).find_map(|seed| run(seed, false).err());
+        choose_in_repair(None);
+        let BrokenInvariant { seed, message, .. } = found.unwrap_or_else(|| panic!("{fault:?} is not found"));
+        println!("{fault:?}: seed {seed}: {message}");
+    }
+}
+
+#[cfg(feature = "sabotage")]
 fn find(faults: &[sabotage::Sabotage], seeds: u64, run: Run) {
     let shown = |BrokenInvariant { seed, message, .. }| format!("seed {seed}: {message}");
     find_with(faults, seeds, &|seed| run(seed, false).err().map(shown));
@@ -308,6 +346,7 @@ fn selected(faults: &[sabotage::Sabotage]) -> Vec<sabotage::Sabotage> {
             let mut random = rand_chacha::ChaCha12Rng::seed_from_u64(number_in("OTTLA_SAMPLE_SEED").unwrap_or(1));
             faults.choose_multiple(&mut random, faults.len().div_ceil(5)).copied().collect()
         }
+        name if OF_SICK_DISKS.iter().any(|fault| format!("{fault:?}") == name) => Vec::new(),
         name => {
             let every = [
                 sabotage::OF_BROKERS,

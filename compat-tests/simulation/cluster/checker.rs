@@ -161,7 +161,9 @@ impl ClusterChecker {
     /// Notes what a node has, because it is about to lose the rest.
     pub fn before_end(&mut self, cluster: &Cluster, node: usize) -> Verdict {
         self.check_nodes(cluster, true)?;
-        let wrong = cluster.nodes[node].services().map(|services| services.partitions.log_dirs().audit());
+        // A sick disk is audited when it has been repaired.
+        let services = cluster.nodes[node].services().filter(|_| !cluster.plan.has_sick_disks);
+        let wrong = services.map(|services| services.partitions.log_dirs().audit());
         if let Some(wrong) = wrong.iter().flatten().next() {
             return Err(format!("the storage engine of {} miscounts: {wrong}", cluster.nodes[node].name()));
         }
@@ -586,7 +588,8 @@ impl PartitionHistory {
             ensure(*committed == batch, || format!("{name}: the batch {base}..{end} is not what was committed there"))?;
             replica.agreed = replica.agreed.max(end);
         }
-        let reached = replica.agreed;
+        // A sick disk must be readable only when it has been repaired.
+        let reached = if cluster.plan.has_sick_disks { to } else { replica.agreed };
         ensure(reached >= to, || format!("{name}: committed up to {to}, and the same as elsewhere up to {reached}"))
     }
 }

@@ -111,7 +111,7 @@ impl World {
     }
 
     /// Steps until `is_over`. The checker of a cluster is left out: it knows only one history.
-    fn watch(&mut self, otherwise: &str, is_over: impl Fn(&World) -> Result<bool, String>) -> Verdict {
+    pub(super) fn watch(&mut self, otherwise: &str, is_over: impl Fn(&World) -> Result<bool, String>) -> Verdict {
         let limit_ms = self.cluster.run.now_ms() + PHASE_MS;
         while !is_over(self)? {
             let now_ms = self.sim().elapsed().as_millis() as u64;

@@ -12,6 +12,7 @@ pub mod balancing;
 pub mod checker;
 pub mod copies;
 mod evenness;
+pub mod full_disk;
 pub mod lost_majority;
 mod manifest;
 pub mod mirroring;
@@ -19,6 +20,7 @@ pub mod moves;
 mod node;
 pub mod plan;
 pub mod schemas;
+pub mod sick_disks;
 pub mod tiering;
 
 use std::cell::{RefCell, RefMut};

@@ -218,6 +218,9 @@ impl Node {
             settings.push(("ottla.registry.listener", format!("0.0.0.0:{}", super::schemas::PORT)));
             settings.push(("ottla.registry.timeout.ms", "3000".to_owned()));
         }
+        if plan.has_sick_disks {
+            settings.extend(super::sick_disks::settings());
+        }
         if let Some(balancing) = &plan.balancing {
             settings.extend(balancing.settings(self.index));
         }

@@ -130,6 +130,8 @@ pub struct Plan {
     pub stops_at_once: bool,
     /// The brokers serve the schema registry, and its topic takes the place of the others.
     pub has_registry: bool,
+    /// Stalls are detected, disks are scrubbed and logs are compacted within seconds.
+    pub has_sick_disks: bool,
     /// Clients rest so many times as long as usual.
     pub leisure: u64,
     /// How often the logs are checked.
@@ -259,6 +261,7 @@ impl Plan {
             is_quiet: rng.random_bool(0.05),
             stops_at_once: rng.random(),
             has_registry: false,
+            has_sick_disks: false,
             leisure: 1,
             check_logs_ms: 20,
             balancing: None,
