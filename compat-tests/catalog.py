@@ -7,7 +7,7 @@ need a heavy toolchain either. The longest come first.
 from functools import partial
 
 import suites
-from runner.preparation import pytest_folder, with_releases
+from runner.preparation import operations_fuzzer, pytest_folder, with_releases
 from runner.suite import Part, Suite
 
 SUITES = [
@@ -18,8 +18,16 @@ SUITES = [
     Suite("cluster", "three nodes: one after the other is killed, restarted, all are stopped; nothing is lost",
           suites.cluster,
           covers="src/partitions src/metadata src/image src/peer src/server src/base compat-tests/harness", plain=True),
+    Suite("operations-fuzzer", "random operator actions and disk faults under load, checked against a model",
+          operations_fuzzer,
+          covers="src/storage src/partitions src/metadata src/offline src/server src/facts compat-tests/harness",
+          plain=True),
     Suite("disk-full", "a small disk is filled; producers wait, nothing is lost; takes root",
           suites.disk_full, covers="src/storage", plain=True, short=Part(arguments="tmpfs")),
+    Suite("sick-disks", "disks that hang, fail reads, flip bits or fill up: failover, repair, and what status says",
+          pytest_folder("sick-disks"),
+          covers="src/storage src/partitions src/server src/http src/network compat-tests/harness", plain=True,
+          short=Part(cases="flipped_bit idle_disk without_a_good_copy rebuilds_its_damaged_index")),
     Suite("compaction", "the last value of each key stays, at its offset, and nothing else",
           suites.compaction, covers="src/storage src/records", plain=True,
           short=Part(arguments="--updates 50K --keys 1K")),

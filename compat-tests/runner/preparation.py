@@ -48,6 +48,16 @@ def with_releases(prepare: Prepare, variables: str = "OTTLA_OLD_BIN", cases: str
     return prepare_both
 
 
+def operations_fuzzer(options: Namespace) -> list[Program]:
+    """Two fixed seeds, or with `--full` fifty, of which some start on the previous release."""
+    prepare = pytest_folder("operations-fuzzer")
+    if not options.full:
+        return prepare(options)
+    (program,) = with_releases(prepare, "OTTLA_PREVIOUS_BIN")(options)
+    seeds = os.environ.get("OTTLA_FUZZ_SEEDS", "50")
+    return [replace(program, env={**program.env, "OTTLA_FUZZ_SEEDS": seeds}, limit_s=4 * 3600)]
+
+
 def release_binary(variable: str) -> str:
     """The binary that the variable names, or else that of its release, which is built once."""
     if given := os.environ.get(variable):

@@ -1,0 +1,59 @@
+"""Every action of the fuzzer, one row each.
+
+To add one, write a function that performs it on a healthy cluster, takes every choice from its `Random`, and tells the
+model of any loss that the action announces. It returns what it did, or None if it had no effect. It must end its fault
+before it returns; `checks.check_all` runs next.
+"""
+
+from collections.abc import Callable
+from dataclasses import dataclass
+from random import Random
+
+import backup_actions
+import disk_actions
+import node_actions
+import topic_actions
+from deployment import Deployment, Need
+
+
+@dataclass(frozen=True)
+class Action:
+    name: str
+    # `--only` and `--exclude` accept this as well as the name.
+    group: str
+    run: Callable[[Deployment, Random], str | None]
+    # How often it is drawn, relative to the others.
+    weight: int = 2
+    need: Need | None = None
+    # It is drawn only after this action.
+    after: str | None = None
+    # Whether it may run while nodes have the previous release.
+    during_upgrade: bool = False
+
+
+ACTIONS = {action.name: action for action in [
+    Action("restart", "nodes", node_actions.restart, 3, during_upgrade=True),
+    Action("kill", "nodes", node_actions.kill, 4, during_upgrade=True),
+    Action("replace-disk", "nodes", node_actions.replace_disk),
+    # `plan.draw` places the steps of an upgrade itself.
+    Action("upgrade", "nodes", node_actions.upgrade, 0, Need.PREVIOUS_RELEASE, during_upgrade=True),
+    Action("drain", "nodes", node_actions.drain),
+    Action("undrain", "nodes", node_actions.undrain, 3, after="drain"),
+    Action("backup", "backups", backup_actions.backup, 4, during_upgrade=True),
+    Action("restore", "backups", backup_actions.restore, 3, after="backup"),
+    Action("restore-topic", "backups", backup_actions.restore_topic, 3, after="backup"),
+    Action("recover", "backups", backup_actions.recover),
+    Action("recreate-topic", "topics", topic_actions.recreate_topic, during_upgrade=True),
+    Action("delete-records", "topics", topic_actions.delete_records, 3, during_upgrade=True),
+    Action("retention", "topics", topic_actions.retention, during_upgrade=True),
+    Action("compaction", "topics", topic_actions.compaction, 3, during_upgrade=True),
+    Action("seal", "disks", disk_actions.seal, 3),
+    Action("full-disk", "disks", disk_actions.full_disk, 1, Need.VOLUMES),
+    Action("full-compaction", "sick-disk", disk_actions.full_compaction, 1, Need.VOLUMES),
+    Action("hung-disk", "sick-disk", disk_actions.hung_disk, 2, Need.COMPILER),
+    Action("read-errors", "sick-disk", disk_actions.read_errors, 1, Need.COMPILER),
+    Action("corrupt-values", "sick-disk", disk_actions.corrupt_values, 1),
+    Action("corrupt-sealed", "sick-disk", disk_actions.corrupt_sealed, 2),
+    Action("corrupt-index", "sick-disk", disk_actions.corrupt_index, 1),
+    Action("missing-sealed", "sick-disk", disk_actions.missing_sealed, 1),
+]}

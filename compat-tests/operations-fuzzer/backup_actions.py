@@ -1,0 +1,111 @@
+"""Backups, restores and `ottla recover`, as in the runbooks of docs/operations.md."""
+
+import copy
+import re
+import shutil
+from random import Random
+
+from checks import compare_leaders
+from deployment import TOPICS, Backup, Deployment
+from failures import Violation, eventually, require
+from harness.cluster import Node
+from model import PARTITIONS
+
+
+def backup(cluster: Deployment, chance: Random) -> str:
+    """Backs up every node, under the load of the producer and the consumer.
+
+    Transactions pause: the backups differ in age, so a restore could tear a transaction or leave it open.
+    """
+    def require_no_open_transaction() -> None:
+        for topic, index, partition in cluster.model.partitions():
+            log = cluster.reader.read(cluster.reader.placement(topic, index).leader, topic, index)
+            require(log.last_stable_offset == log.high_watermark, f"{partition.name} has an open transaction")
+
+    shutil.rmtree(cluster.work / "backup", ignore_errors=True)
+    (cluster.work / "backup").mkdir()
+    folders = {node.number: cluster.work / "backup" / f"node-{node.number}" for node in cluster.nodes}
+    with cluster.workload.stopped(cluster.workload.transactions):
+        eventually("unserved", require_no_open_transaction)
+        eventually("unserved", lambda: compare_leaders(cluster))
+        before = cluster.model.expectations()
+        for node in chance.sample(cluster.nodes, len(cluster.nodes)):
+            # Hard links would share the damage that later steps do to the node's files.
+            cluster.ottla_on(node, "backup", "--copy", folders[node.number])
+        cluster.backup = Backup(folders, cluster.model.as_of(before), cluster.drained)
+    for folder in folders.values():
+        cluster.verify(folder)
+    return f"nodes {list(folders)}"
+
+
+def restore(cluster: Deployment, _: Random) -> str | None:
+    """Returns the whole cluster to its last backup."""
+    if not (saved := cluster.backup):
+        return None
+    with cluster.workload.stopped():
+        cluster.kill()
+        for node in cluster.nodes:
+            shutil.rmtree(node.data)
+        cluster.nodes = [node for node in (*cluster.voting, cluster.spare) if node.number in saved.folders]
+        for node in cluster.nodes:
+            cluster.ottla_on(node, "restore", saved.folders[node.number], node.data)
+        cluster.model.topics = copy.deepcopy(saved.topics)
+        cluster.drained = saved.drained
+        newest = _recover_newest(cluster)
+        eventually("unhealthy", cluster.require_healthy)
+        eventually("unserved", lambda: compare_leaders(cluster))
+    return f"recovered on node {newest.number}"
+
+
+def restore_topic(cluster: Deployment, chance: Random) -> str | None:
+    """Deletes a topic, and restores it from the last backup."""
+    if not (saved := cluster.backup):
+        return None
+    topic = chance.choice(list(TOPICS))
+    with cluster.workload.stopped():
+        cluster.delete_topic(topic)
+        output = cluster.ottla("restore-topic", *saved.folders.values(), "--topic", topic)
+        cluster.model.topics[topic] = copy.deepcopy(saved.topics[topic])
+        cluster.await_topic(topic, PARTITIONS)
+        if f"restored {topic}: {PARTITIONS} partitions" not in output:
+            raise Violation("command", f"`ottla restore-topic` exits with code 0, but prints: {output}")
+        eventually("unserved", lambda: compare_leaders(cluster))
+    return topic
+
+
+def recover(cluster: Deployment, chance: Random) -> str:
+    """Recovers the quorum while the clients run. All replicas were in sync, so no record may be lost."""
+    if chance.random() < 0.5:
+        for node in cluster.voting:
+            node.kill()
+        return f"on node {_recover_newest(cluster).number}; the others rejoin"
+    survivor, *lost = chance.sample(cluster.voting, len(cluster.voting))
+    for node in lost:
+        node.kill()
+    survivor.kill()
+    _recover_on(cluster, survivor)
+    for node in lost:
+        cluster.replace_disk(node)
+    cluster.start_missing()
+    return f"on node {survivor.number}; the others have new disks"
+
+
+def _recover_newest(cluster: Deployment) -> Node:
+    """Recovers the stopped voter with the newest metadata, lets the others rejoin, and starts all nodes."""
+    def metadata_end(node: Node) -> int:
+        plan = cluster.ottla_on(node, "recover", "--dry-run")
+        return int(re.findall(r"metadata ends at offset (\d+)", plan)[0])
+
+    newest = max(cluster.voting, key=metadata_end)
+    _recover_on(cluster, newest)
+    for node in cluster.voting:
+        if node is not newest:
+            cluster.ottla_on(node, "recover", "--rejoin", "--yes")
+    cluster.start_missing()
+    return newest
+
+
+def _recover_on(cluster: Deployment, node: Node) -> None:
+    """The node becomes ready while the other voters are stopped, which proves that it is the only voter."""
+    cluster.ottla_on(node, "recover", "--yes")
+    node.start()

@@ -1,0 +1,203 @@
+"""The system under test: the nodes with their disks, Ottla's commands, the clients, and the model of its contents."""
+
+import shutil
+import subprocess
+import urllib.error
+import urllib.request
+from contextlib import ExitStack
+from dataclasses import dataclass
+from enum import Enum
+from pathlib import Path
+
+from failures import LIMIT_S, NotYet, Violation, eventually, require
+from harness.broker import Target
+from harness.cluster import Cluster, ClusterTarget, Node
+from harness.sick_disk import SickDisk
+from harness.volume import Volume
+from model import PARTITIONS, Model, Topics
+from reader import TIMEOUT_S, Reader
+from workload import Workload
+
+EVENTS, STATE = "events", "state"
+TOPICS = {
+    EVENTS: {"retention.ms": "-1", "segment.ms": "500"},
+    # A ratio of 1 defers compaction until the action `compaction` lowers it.
+    STATE: {"cleanup.policy": "compact", "segment.ms": "500", "min.cleanable.dirty.ratio": "1"},
+}
+VOLUME_BYTES = 128 << 20
+STATUS_LIMIT_S = 15
+SETTINGS = {
+    "auto.create.topics.enable": "false",
+    "ottla.console.listener": "",
+    "offsets.topic.num.partitions": "2",
+    "transaction.state.log.num.partitions": "2",
+    # Long enough that a busy machine fences no node. A process that exits is detected without them.
+    "broker.session.timeout.ms": "6000",
+    "replica.lag.time.max.ms": "6000",
+    "group.min.session.timeout.ms": "4000",
+    "group.consumer.min.session.timeout.ms": "4000",
+    "group.consumer.session.timeout.ms": "4000",
+    "log.retention.check.interval.ms": "500",
+    "log.cleaner.backoff.ms": "500",
+    "ottla.seal.delay.ms": "1000",
+    # Without caches, reads reach the disk and its faults.
+    "ottla.tail.cache.bytes": "16384",
+    "ottla.read.cache.bytes": "0",
+    "ottla.idle.memory.percent": "0",
+    # A binary that does not know these only logs a warning.
+    "ottla.disk.stall.timeout.ms": "3000",
+    "ottla.scrub.interval.ms": "1000",
+}
+
+
+class Need(Enum):
+    """What an action requires of the machine. A deployment sets up only what its steps need."""
+
+    COMPILER = "a C compiler"
+    VOLUMES = "root, to mount small volumes"
+    PREVIOUS_RELEASE = "OTTLA_PREVIOUS_BIN"
+
+
+@dataclass(frozen=True)
+class Backup:
+    folders: dict[int, Path]
+    topics: Topics
+    drained: int | None
+
+
+class Deployment(Cluster):
+    """Three nodes that are brokers and voters. The first drain adds `spare`, which is only a broker."""
+
+    def __init__(self, work: Path, needs: set[Need], previous_binary: str | None) -> None:
+        super().__init__(work, 3, SETTINGS, brokers=1)
+        self.work = work
+        self.needs = needs
+        self.spare: Node = self.nodes.pop()
+        self.model = Model()
+        self.workload = Workload(self.model, self.bootstrap)
+        self.reader = Reader(lambda: {node.number: node.bootstrap for node in self.nodes if node.process})
+        self.disks: dict[int, SickDisk] = {}
+        self.volumes: dict[int, Volume] = {}
+        self.backup: Backup | None = None
+        self.drained: int | None = None
+        self.cleanup = ExitStack()
+        if Need.PREVIOUS_RELEASE in needs:
+            for node in self.nodes:
+                node.target = ClusterTarget(Target("ottla", previous_binary))
+
+    def launch(self) -> None:
+        """Starts the nodes, creates the topics and starts the clients. Call `close` even if this fails."""
+        for node in (*self.nodes, self.spare):
+            if Need.VOLUMES in self.needs:
+                volume = self.cleanup.enter_context(Volume("tmpfs", self.work / f"node-{node.number}", VOLUME_BYTES))
+                self.volumes[node.number] = volume
+                node.data = volume.path / "data"
+            if Need.COMPILER in self.needs:
+                self.disks[node.number] = SickDisk(node)
+        self.start()
+        eventually("unhealthy", self.require_healthy)
+        for topic in TOPICS:
+            self.create_topic(topic)
+        self.workload.start()
+
+    def close(self) -> None:
+        for client in self.workload.clients:
+            client.stopping.set()
+        self.kill()
+        self.cleanup.close()
+
+    def outdated(self) -> list[Node]:
+        """The nodes that still run the previous release."""
+        return [node for node in self.nodes if node.target.program != self.target.program]
+
+    def ottla(self, *words: str | Path) -> str:
+        """Runs a command against the cluster, which must succeed. Returns its output."""
+        return _succeed(self._client_command(*words))
+
+    def ottla_on(self, node: Node, *words: str | Path) -> str:
+        """Runs a command with the binary and the settings of a node, which must succeed. Returns its output."""
+        command = node.target.command(node)
+        return _succeed([node.target.program, *words, *command[command.index(node.target.program) + 1:]])
+
+    def verify(self, folder: Path) -> None:
+        _succeed([self.target.program, "verify", folder], "damaged-files")
+
+    def alarm(self) -> str | None:
+        """What `ottla status` reports, unless it exits with code 0."""
+        code, output = _run(self._client_command("status"), STATUS_LIMIT_S)
+        return f"`ottla status` exits with code {code}: {output.split('Cluster ')[0].strip()}" if code != 0 else None
+
+    def require_healthy(self) -> None:
+        self.check_processes()
+        if alarm := self.alarm():
+            raise NotYet(alarm)
+
+    def check_processes(self) -> None:
+        for node in self.nodes:
+            if node.panics or node.process and not node.alive():
+                raise Violation("crash", f"node {node.number} panicked or exited by itself:\n{node.log_tail(10)}")
+
+    def page(self, node: Node, path: str) -> str:
+        """A page of the node's metrics listener. Raises `NotYet` unless its status is 200."""
+        try:
+            with urllib.request.urlopen(f"http://{node.host}:{node.second_port}{path}", timeout=TIMEOUT_S) as response:
+                return str(response.read().decode())
+        except urllib.error.HTTPError as error:
+            raise NotYet(f"{path} of node {node.number}: {error.read().decode()}") from None
+        except OSError as error:
+            raise NotYet(f"{path} of node {node.number}: {error}") from None
+
+    def metrics(self, node: Node) -> dict[str, float]:
+        """The node's metrics, each summed over its labels."""
+        sums: dict[str, float] = {}
+        for line in self.page(node, "/metrics").splitlines():
+            if line and not line.startswith("#"):
+                name = line.split("{")[0].split()[0]
+                sums[name] = sums.get(name, 0) + float(line.split()[-1])
+        return sums
+
+    def create_topic(self, topic: str) -> None:
+        settings = [f"--config={name}={value}" for name, value in TOPICS[topic].items()]
+        self.ottla("topics", "create", topic, f"--partitions={PARTITIONS}", *settings)
+        self.model.create(topic, topic == STATE)
+        self.await_topic(topic, PARTITIONS)
+
+    def delete_topic(self, topic: str) -> None:
+        self.ottla("topics", "delete", topic, "--yes")
+        self.await_topic(topic, 0)
+
+    def await_topic(self, topic: str, partitions: int) -> None:
+        def require_known() -> None:
+            for number in self.reader.addresses():
+                count = len(self.reader.placements(number).get(topic, []))
+                require(count == partitions, f"node {number} lists {count} partitions of {topic}")
+
+        eventually("command", require_known)
+
+    def stop_node(self, node: Node) -> None:
+        if (code := node.stop()) != 0:
+            raise Violation("crash", f"node {node.number} exits with code {code} after SIGTERM:\n{node.log_tail(10)}")
+
+    def replace_disk(self, node: Node) -> None:
+        """Gives a stopped node an empty, formatted directory."""
+        shutil.rmtree(node.data)
+        self.format(node)
+
+    def _client_command(self, *words: str | Path) -> list[str | Path]:
+        return [self.target.program, *words, "--bootstrap-server", ",".join(self.reader.addresses().values())]
+
+
+def _succeed(command: list[str | Path], kind: str = "command") -> str:
+    code, output = _run(command, LIMIT_S)
+    if code != 0:
+        raise Violation(kind, f"`ottla {' '.join(map(str, command[1:4]))}` exits with code {code}: {output[-1500:]}")
+    return output
+
+
+def _run(command: list[str | Path], limit_s: float) -> tuple[int | None, str]:
+    try:
+        done = subprocess.run(command, stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=limit_s,
+                              check=False)
+    except subprocess.TimeoutExpired:
+        return None, f"no result within {limit_s} s"
+    return done.returncode, done.stdout + (done.stderr if done.returncode else "")
