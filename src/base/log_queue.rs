@@ -1,8 +1,8 @@
 //! A bounded queue between the threads that log and the output, so that an unread pipe does not block the broker.
 //!
 //! Invariants: lines are written whole and in order. While the output keeps up, [`LogQueue::push`] returns after its
-//! line was written, so a crash loses none. Once a write takes longer than [`WRITE_TIMEOUT`] no caller waits, and lines
-//! beyond [`QUEUED_BYTES_MAX`] are dropped and counted.
+//! line was written, so a crash loses none. Once a write takes longer than `WRITE_TIMEOUT` no caller waits, and lines
+//! beyond `QUEUED_BYTES_MAX` are dropped and counted.
 
 use std::io::{self, Write};
 use std::sync::{Arc, OnceLock};

@@ -65,9 +65,12 @@ impl Engine {
         self.0.store.view()?.visit(family, range, &mut |_, _| true)
     }
 
-    /// True if a write that deletes batches has not completed.
+    /// True if a write that deletes batches has not completed, or their files wait for a flush.
     pub(crate) fn has_pending_deletion(&self) -> bool {
-        self.0.lane.has_queued_deletion() || !self.0.store.cuts.lock().is_empty()
+        let store = &self.0.store;
+        self.0.lane.has_queued_deletion()
+            || !store.cuts.lock().is_empty()
+            || store.is_flush_blocked.load(Ordering::Relaxed)
     }
 
     /// While this is set, the upkeep reclaims every dead byte, because a writer waits for space.

@@ -67,6 +67,8 @@ pub(super) struct Store {
     pub writing: IoWatch,
     /// A background writer waits for free space.
     pub is_space_wanted: AtomicBool,
+    /// The last [`Store::flush`] found the disk full. No value file can be deleted until one succeeds.
+    pub is_flush_blocked: AtomicBool,
     pending: Mutex<PendingRows>,
     unflushed: AtomicU64,
     unflushed_rows: AtomicU64,
@@ -123,6 +125,7 @@ impl Store {
             first_sealing: Mutex::new(first_sealing),
             writing: IoWatch::new(env),
             is_space_wanted: AtomicBool::new(false),
+            is_flush_blocked: AtomicBool::new(false),
             pending: Mutex::default(),
             unflushed: AtomicU64::new(unflushed),
             unflushed_rows: AtomicU64::new(0),
@@ -246,7 +249,9 @@ impl Store {
 
     /// Makes all published commits durable in the rows, so that recovery needs no closed value file.
     pub(super) fn flush(&self) -> Result<(), StorageFailure> {
-        Ok(self.try_flush(true)?)
+        let outcome = self.try_flush(true);
+        self.is_flush_blocked.store(matches!(outcome, Err(Failure::DiskFull(_))), Ordering::Relaxed);
+        Ok(outcome?)
     }
 
     fn try_flush(&self, wait: bool) -> Result<(), Failure> {
