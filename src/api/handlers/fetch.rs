@@ -45,10 +45,8 @@ pub async fn handle(ctx: &Context, request: FetchRequest) -> Reply<Body> {
     let (version, services) = (ctx.request.version, ctx.services.clone());
     let replica = if version >= 15 { request.replica_state.replica_id.0 } else { request.replica_id.0 };
     let (is_follower, is_repair) = (replica >= 0, replica == DEBUGGING_CONSUMER && private_fields::is_repair(&request));
-    let is_broker = is_follower || is_repair;
-    let clock = (services.env.wall_ms() as u64, services.env.random_u64());
+    let (clock, image) = ((services.env.wall_ms() as u64, services.env.random_u64()), services.metadata.image());
     let asked = SessionRequest::read(&request, version, is_follower, clock);
-    let image = services.metadata.image();
     let params = params(ctx, &request, replica, &image);
     if is_follower && private_fields::is_sync_report(&request) {
         // It takes effect here, while the follower's fetch before it may still wait.
@@ -74,11 +72,11 @@ pub async fn handle(ctx: &Context, request: FetchRequest) -> Reply<Body> {
     let ctx = ctx.clone();
     Reply::Later(Box::pin(async move {
         let (fetch, (reads, memory)) =
-            plan.run(&services.env, params, reader, |wanted| find(&ctx, is_broker, wanted)).await;
+            plan.run(&services.env, params, reader, |wanted| find(&ctx, is_follower || is_repair, wanted)).await;
         let with_records = reads.iter().flatten().map(Read::bytes).filter(|bytes| *bytes > 0);
         let bytes = RESPONSE_BYTES + with_records.map(|bytes| bytes + PARTITION_BYTES).sum::<usize>();
         ottla_partitions::DiskCare(&services.partitions).note_fetch(&services.env, is_repair && bytes > RESPONSE_BYTES);
-        let throttle_ms = if is_broker { 0 } else { ctx.throttle_fetch(bytes) };
+        let throttle_ms = if is_follower || is_repair { 0 } else { ctx.throttle_fetch(bytes) };
         if throttle_ms > 0 {
             // A session that the client knows continues where it was. The client never learns of a new one.
             if !plan.is_incremental {
