@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::fs;
 use std::os::unix::fs::FileExt;
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
@@ -202,18 +203,23 @@ fn on_changed_bytes(end: fn(Broker)) -> BTreeMap<&'static str, usize> {
         let outcome = match Broker::try_start(copy.path(), &[]) {
             None => "refused to start",
             Some(broker) => {
-                let mut client = broker.client();
-                let mut whole = true;
-                for ((topic, partitions), sound) in topics.iter().zip(&sound) {
-                    for index in 0..*partitions {
-                        let sound = &sound[index as usize];
-                        let found = stored(&mut client, topic, index);
-                        let wrong = found.iter().find(|(base, batch)| sound.get(base) != Some(batch));
-                        assert!(wrong.is_none(), "{} at {at}: {}-{index} {wrong:?}", path.display(), topic.name);
-                        whole &= found.len() == sound.len();
+                let mut found = Vec::new();
+                let read = catch_unwind(AssertUnwindSafe(|| {
+                    let mut client = broker.client();
+                    for (topic, partitions) in &topics {
+                        (0..*partitions).for_each(|index| found.push(stored(&mut client, topic, index)));
                     }
-                }
+                }));
                 broker.kill();
+                // A broker restarts to rebuild a damaged index. Nothing else may end a connection.
+                let of_index = path.starts_with(root.path().join("records/rows"));
+                assert!(read.is_ok() || of_index, "{} at {at}: the broker has stopped serving", path.display());
+                let mut whole = read.is_ok();
+                for (found, sound) in found.iter().zip(sound.iter().flatten()) {
+                    let wrong = found.iter().find(|(base, batch)| sound.get(base) != Some(batch));
+                    assert!(wrong.is_none(), "{} at {at}: {wrong:?}", path.display());
+                    whole &= found.len() == sound.len();
+                }
                 let of_metadata = path.starts_with(root.path().join("metadata"));
                 assert!(whole || !of_metadata, "{} at {at}: something was forgotten", path.display());
                 if whole { "all was read" } else { "something was not read" }
