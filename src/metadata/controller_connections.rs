@@ -23,10 +23,11 @@ impl ControllerConnection {
 }
 
 /// The connections to the active controller. Heartbeats have their own: they must not wait behind other requests.
-/// Nor must these wait behind a plan of the balancer.
+/// Nor must resignations, and nothing waits behind a plan of the balancer.
 #[derive(Default)]
 pub struct ControllerConnections {
     pub heartbeats: ControllerConnection,
+    pub resignations: ControllerConnection,
     pub private: ControllerConnection,
     pub others: ControllerConnection,
 }

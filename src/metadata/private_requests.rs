@@ -29,6 +29,8 @@ use ottla_facts::orders::OrderWork;
 use ottla_wire::PRIVATE_API;
 
 const TIMEOUT: Duration = Duration::from_secs(15);
+/// Producers wait for a resignation, so a connection that has lost one is replaced sooner.
+const RESIGN_TIMEOUT: Duration = Duration::from_secs(3);
 
 #[derive(Serialize, Deserialize)]
 enum PrivateRequest {
@@ -166,8 +168,12 @@ impl Metadata {
             }
             let (_, address) = self.active_controller().ok_or_else(not_controller)?;
             let client_id = format!("broker-{}-to-controller", self.registration.id);
-            let peer = self.connections.private.to(&self.connector, address, &client_id);
-            let answer = peer.call_raw(PRIVATE_API, 0, encode(&request), TIMEOUT).await;
+            let (connection, timeout) = match request {
+                PrivateRequest::Resign(_) => (&self.connections.resignations, RESIGN_TIMEOUT),
+                _ => (&self.connections.private, TIMEOUT),
+            };
+            let peer = connection.to(&self.connector, address, &client_id);
+            let answer = peer.call_raw(PRIVATE_API, 0, encode(&request), timeout).await;
             let answer = answer.map_err(|failed| ApiError::new(ErrorCode::RequestTimedOut, failed.to_string()))?;
             let answer: Result<_, (i16, String)> = decode(&answer).ok_or_else(other_release)?;
             answer.map_err(|(code, message)| ApiError::new(ErrorCode::from_code(code), message))
