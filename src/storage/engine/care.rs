@@ -16,13 +16,12 @@ use super::frozen::DamagedRows;
 use super::inspection::{Inspector, StoredBatch};
 use super::plan::{BatchSource, PlanLimits, plan};
 use super::scrubbing::ScrubPace;
+use super::watched_file::is_disk_error;
 use super::write::{Op, StorageFailure, Write};
 use super::{blocks, cuts, reindexing, salvaging};
 use crate::index_loss::{KeyGap, key_at};
 use crate::keys::{Family, Key, LogNumber};
-use ottla_base::ids::{Offset, WallMillis};
-
-const EIO: i32 = 5;
+use ottla_base::ids::Offset;
 
 impl Engine {
     /// The age of the oldest unfinished write, and that of the oldest read. A write that waits for free space has none.
@@ -98,7 +97,7 @@ impl Engine {
     pub(crate) fn can_read(&self) -> bool {
         let store = &self.0.store;
         let read = store.files.open_directly(store.values.end().file).and_then(|it| direct::read_exact(&*it, 0, 1));
-        let has_failed = read.is_err_and(|error| error.raw_os_error() == Some(EIO));
+        let has_failed = read.is_err_and(|error| is_disk_error(&error));
         if has_failed {
             store.files.damage().count_io_error();
         }
@@ -128,9 +127,8 @@ impl Engine {
         offsets: Range<Offset>,
     ) -> Result<Vec<Vec<Range<Offset>>>, StorageFailure> {
         let ids = id_in(log, offsets.start as u64)..id_in(log, offsets.end as u64);
-        let limits = PlanLimits { row_bytes: u64::MAX, block_bytes: u64::MAX, since: WallMillis::MIN };
         let mut files = BTreeMap::<_, Vec<_>>::new();
-        for source in plan(&*self.0.store.view()?, ids.clone(), limits)?.located {
+        for source in plan(&*self.0.store.view()?, ids.clone(), PlanLimits::NONE)?.located {
             let age = (matches!(source, BatchSource::Batch(..)), source.place().map_or(u32::MAX, |place| place.file));
             let Range { start, end } = source.ids();
             files.entry(age).or_default().push(start.max(ids.start) as Offset..end.min(ids.end) as Offset);

@@ -56,6 +56,11 @@ pub(super) struct PlanLimits {
     pub since: WallMillis,
 }
 
+impl PlanLimits {
+    pub(super) const NONE: PlanLimits =
+        PlanLimits { row_bytes: u64::MAX, block_bytes: u64::MAX, since: WallMillis::MIN };
+}
+
 /// The first batches of a range, in order.
 pub(super) struct ReadPlan {
     pub located: Vec<BatchSource>,

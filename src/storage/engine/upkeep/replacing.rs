@@ -14,7 +14,6 @@ use crate::engine::inspection::{Inspector, StoredBatch};
 use crate::engine::plan::{BatchSource, PlanLimits, plan};
 use crate::engine::value_format::{FileNumber, SEALED};
 use crate::engine::write::StorageFailure;
-use ottla_base::ids::WallMillis;
 
 /// The most files that one run reads.
 const LOCATED_FILES_MAX: usize = 16;
@@ -105,10 +104,9 @@ fn still_in(
     file: FileNumber,
     ranges: Vec<Range<BatchId>>,
 ) -> Result<Vec<Range<BatchId>>, StorageFailure> {
-    let limits = PlanLimits { row_bytes: u64::MAX, block_bytes: u64::MAX, since: WallMillis::MIN };
     let (mut inspector, mut left) = (Inspector::new(work.store), Vec::new());
     for ids in ranges {
-        let sources = plan(&*work.store.view()?, ids.clone(), limits)?.located;
+        let sources = plan(&*work.store.view()?, ids.clone(), PlanLimits::NONE)?.located;
         for source in sources.iter().filter(|source| source.place().is_some_and(|place| place.file == file)) {
             // What is left of a block may be sound.
             let is_damaged = source.ids() == ids
