@@ -23,8 +23,9 @@ use crate::run_state::RunState;
 const TOPIC: &str = "state";
 const PARTITIONS: i32 = 16;
 const CAPACITY: u64 = 4 << 20;
-/// A quarter of the default reserve.
-const FREE_BYTES_MIN: u64 = CAPACITY / 80;
+/// Compaction leaves half of the default reserve, and a rewrite copies at most half of the rest. The copy's table and
+/// its two commits take a disk block each.
+const FREE_BYTES_MIN: u64 = CAPACITY / 80 - 3 * 4096;
 /// The age at which records are compacted. Filling the disk takes less.
 const COMPACTED_AFTER_MS: u64 = 12_000;
 

@@ -33,6 +33,7 @@ use crate::run_state::RunState;
 const STALL_TIMEOUT_MS: u64 = 1_500;
 /// Detection, the election, a client's timeout and its search for the leader.
 const FAILOVER_MS: u64 = STALL_TIMEOUT_MS + 4_500;
+const FETCH_TIMEOUT_MS: u64 = 2_000;
 const EPISODES: usize = 3;
 const COMPACTED: &str = TOPICS[1].0;
 
@@ -67,7 +68,8 @@ struct SickWorld {
 /// Plays one seed to its end. With `prints_trace` the trace is printed.
 pub fn run_sick_disks(seed: u64, prints_trace: bool) -> Result<Report, BrokenInvariant> {
     let mut rng = ChaCha12Rng::seed_from_u64(seed ^ 0x51c4_0000);
-    let plan = Plan { has_sick_disks: true, fetch_timeout_ms: 2_000, ..Plan::draw_large(&mut rng, vec![BOTH; 3], 0) };
+    let plan = Plan::draw_large(&mut rng, vec![BOTH; 3], 0);
+    let plan = Plan { has_sick_disks: true, fetch_timeout_ms: FETCH_TIMEOUT_MS, ..plan };
     let plan = Plan { latency_max: plan.latency_max.min(Duration::from_millis(10)), ..plan };
     let (run, acknowledged) = (Rc::new(RunState::new(0, prints_trace)), Rc::new(Acknowledged::default()));
     let played = report("sick_disk_seeds", seed, &run, || {
@@ -158,6 +160,9 @@ impl SickWorld {
             let left = registrations(cluster).into_iter().find(|(.., it)| it.isr.len() < it.replicas.len());
             left.map_or(Ok(()), |(tp, ..)| Err(format!("a short hang has changed the ISR of {tp:?}")))
         };
+        // A fetch that was lost in an earlier network partition may still cost its follower the ISR.
+        self.pass(FETCH_TIMEOUT_MS)?;
+        self.recover()?;
         self.set_hung(node, true);
         self.pass_while(STALL_TIMEOUT_MS * 2 / 3, all_in_sync)?;
         self.set_hung(node, false);
