@@ -4,6 +4,7 @@ A trial has its own process, so that several can run at once, and so that a bloc
 It logs its steps to `trial.log`, and writes its result to `result.json`.
 """
 
+import faulthandler
 import json
 import os
 import shutil
@@ -81,6 +82,8 @@ def perform(steps: list[Step], work: Path) -> Result:
                 result.effects.append(step.action)
         cluster.check_processes()
     except Violation as violation:
+        # A client that hangs looks like a cluster that serves nothing.
+        faulthandler.dump_traceback()
         result.failure, result.message = violation.kind, str(violation)
     except Exception as error:
         traceback.print_exc()

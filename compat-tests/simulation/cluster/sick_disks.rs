@@ -34,6 +34,8 @@ const STALL_TIMEOUT_MS: u64 = 1_500;
 /// Detection, the election, a client's timeout and its search for the leader.
 const FAILOVER_MS: u64 = STALL_TIMEOUT_MS + 4_500;
 const FETCH_TIMEOUT_MS: u64 = 2_000;
+/// Each replica may resign and be elected again, once for its fault and once after its probation.
+const ELECTIONS_MAX: i32 = 12;
 const EPISODES: usize = 3;
 const COMPACTED: &str = TOPICS[1].0;
 
@@ -186,10 +188,17 @@ impl SickWorld {
     }
 
     fn hang_all(&mut self) -> Verdict {
+        let before = registrations(&self.world.cluster);
+        let is_steady = |cluster: &Cluster| {
+            let mut both = before.iter().zip(registrations(cluster));
+            let flapping =
+                both.find(|((.., before), (.., now))| now.leader_epoch > before.leader_epoch + ELECTIONS_MAX);
+            flapping.map_or(Ok(()), |((tp, ..), _)| Err(format!("the leader of {tp:?} flaps while all disks hang")))
+        };
         (0..3).for_each(|node| self.set_hung(node, true));
         for node in 0..3 {
             let duration_ms = self.rng.random_range(if node == 0 { 2_500..5_000 } else { 0..1_000 });
-            self.pass(duration_ms)?;
+            self.pass_while(duration_ms, is_steady)?;
             self.set_hung(node, false);
         }
         Ok(())
