@@ -57,8 +57,19 @@ def produce(topic, now_ms, partitions=(0,)):
 
 def create_topic(topic, partitions, replicas=1, settings=None):
     """A topic; one that is there already is as good."""
+    return creation(topic, struct.pack(">ihi", partitions, replicas, 0), settings)
+
+
+def create_assigned(topic: str, replicas: list[list[int]], settings: dict[str, str]) -> Step:
+    """A topic with these replicas for each partition, the leader first."""
+    lists = [struct.pack(f">ii{len(ids)}i", partition, len(ids), *ids) for partition, ids in enumerate(replicas)]
+    return creation(topic, struct.pack(">ihi", -1, -1, len(lists)) + b"".join(lists), settings)
+
+
+def creation(topic: str, layout: bytes, settings: dict[str, str] | None) -> Step:
+    """`layout`: the number of partitions, the replication factor and the assignments, encoded."""
     entries = [text(name) + text(value) for name, value in (settings or {}).items()]
-    body = struct.pack(">i", 1) + text(topic) + struct.pack(">ihii", partitions, replicas, 0, len(entries))
+    body = struct.pack(">i", 1) + text(topic) + layout + struct.pack(">i", len(entries))
     body += b"".join(entries) + struct.pack(">ib", ANSWER_LIMIT_S * 1000, 0)
 
     def refusal(answer):
