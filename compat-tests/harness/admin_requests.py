@@ -52,10 +52,10 @@ def partitions(address: str) -> dict[str, list[dict[str, Any]]]:
     return {topic["name"]: topic["partitions"] for topic in response["topics"]}
 
 
-def reassign(address: str, topic: str, replicas: list[int]) -> None:
-    """Starts a reassignment of partition 0."""
-    partition = struct.pack(f">BiB{len(replicas)}i3x", 2, 0, len(replicas) + 1, *replicas)
-    response = _call(address, 45, 0, struct.pack(">iB", TIMEOUT_MS, 2) + _text(topic) + partition)
+def reassign(address: str, topic: str, replicas: list[int], partition: int = 0) -> None:
+    """Starts a reassignment of one partition."""
+    assignment = struct.pack(f">BiB{len(replicas)}i3x", 2, partition, len(replicas) + 1, *replicas)
+    response = _call(address, 45, 0, struct.pack(">iB", TIMEOUT_MS, 2) + _text(topic) + assignment)
     # The partition's own error follows the topic name, the partition count and the partition index.
     _check(response.split(_text(topic), 1)[1][5:])
 

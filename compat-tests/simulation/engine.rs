@@ -1,5 +1,5 @@
-//! The storage engine alone, beside a model: appends, deletions and compactions while it seals and reclaims, on a disk
-//! that is slow, fills up, flips bits and loses power.
+//! The storage engine alone, beside a model: appends, deletions and compactions while it seals, merges and reclaims,
+//! on a disk that is slow or saturated, fills up, flips bits and loses power.
 //!
 //! What must hold: after a power cut the batches are those of some prefix of the writes that has all acknowledged ones;
 //! every read returns what the model has; the engine's counts agree with a full pass; deleted batches leave the disk;
@@ -17,6 +17,7 @@ use ottla::ids::KafkaUuid;
 use ottla::records::{self, BatchBuilder, Timestamps};
 use ottla::storage::engine::{Engine, EngineOptions, Lifetime, MemoryDisk, Op, UpkeepRules, Write};
 use ottla::storage::keys::{self, Family, Key};
+use ottla_storage::engine::EngineLayout;
 use rand::{Rng, SeedableRng};
 use rand_chacha::ChaCha12Rng;
 
@@ -34,6 +35,8 @@ pub struct EngineRun {
     pub power_cuts: u64,
     pub sealed_bytes: u64,
     pub reads: u64,
+    /// Reads while some batches waited to be sorted.
+    pub unsorted_reads: u64,
 }
 
 struct World {
@@ -180,6 +183,12 @@ impl World {
         self.writes.drain(..).take((count - self.earlier) as usize).for_each(|ops| apply(&mut self.opened, &ops));
         (self.model, self.earlier, self.acknowledged) = (self.opened.clone(), count, Arc::new(count.into()));
         self.check(&engine)?;
+        if self.rng.random_ratio(3, 4) {
+            EngineLayout(&engine).allow_packed_rows();
+        }
+        if self.rng.random_ratio(1, 3) {
+            EngineLayout(&engine).assume_saturated();
+        }
         let (kept, rules, clock) = (engine.clone(), self.rules.clone(), env.clone());
         env.spawn(async move {
             loop {
@@ -204,7 +213,12 @@ impl World {
         let range = |from: i64, to: i64| Op::DeleteRange(Family::Batches, keys::batch(log, from), keys::batch(log, to));
         let ops = match self.rng.random_range(0..100) {
             0..50 => {
-                let (count, bytes) = if self.rng.random_ratio(1, 8) { (12, 2000) } else { (4, 400) };
+                let (count, bytes) = match log {
+                    // A slow partition.
+                    LOGS => (2, 40),
+                    _ if self.rng.random_ratio(1, 8) => (12, 2000),
+                    _ => (4, 400),
+                };
                 let count = self.rng.random_range(1..count);
                 // A log's end is lowered only by a truncation.
                 let is_lower = self.ends.insert(log, end + 3 * count).is_none_or(|before| end < before);
@@ -281,6 +295,7 @@ impl World {
         let count = if found.last().is_some_and(|(key, _)| *key >= at) { found.len() } else { usize::MAX };
         compare(&found, self.model.range(floor..range.1).take(count)).map_err(|what| format!("from {from}: {what}"))?;
         self.done.reads += 1;
+        self.done.unsorted_reads += u64::from(EngineLayout(engine).figures().unsorted_bytes > 0);
         self.check(engine)
     }
 

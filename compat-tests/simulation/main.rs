@@ -173,7 +173,12 @@ fn engine_seeds_keep_every_invariant() {
     let runs: Vec<_> = seeds.map(|seed| engine::run_engine(seed).unwrap_or_else(|what| panic!("{what}"))).collect();
     let sum = |of: fn(&engine::EngineRun) -> u64| runs.iter().map(of).sum::<u64>();
     let (power_cuts, sealed, reads) = (sum(|run| run.power_cuts), sum(|run| run.sealed_bytes), sum(|run| run.reads));
-    println!("{} seeds: {power_cuts} power cuts, {sealed} bytes sealed, {reads} reads", runs.len());
+    let unsorted = sum(|run| run.unsorted_reads);
+    println!(
+        "{} seeds: {power_cuts} power cuts, {sealed} bytes sealed, {reads} reads, {unsorted} unsorted",
+        runs.len()
+    );
+    assert!(runs.len() < 100 || unsorted > 0, "no file was left unsorted");
     assert!(runs.len() == 1 || sealed / runs.len() as u64 > 50_000, "a run that seals nothing proves nothing");
 }
 
@@ -289,6 +294,12 @@ fn every_sabotage_of_the_tier_is_found() {
 #[test]
 fn every_sabotage_of_the_engine_is_found() {
     find_with(sabotage::OF_ENGINES, 200, &|seed| engine::run_engine(seed).err());
+    for fault in [RepairSabotage::MergedOverGap, RepairSabotage::CopiesForgotten] {
+        choose_in_repair(Some(fault));
+        let found = (1..=ENGINE_SEEDS).find_map(|seed| engine::run_engine(seed).err());
+        choose_in_repair(None);
+        println!("{fault:?}: {}", found.unwrap_or_else(|| panic!("{fault:?} is not found")));
+    }
 }
 
 #[cfg(feature = "sabotage")]

@@ -85,6 +85,8 @@ struct Inner {
     is_aborted: AtomicBool,
     gate: Arc<Mutex<Gate>>,
     blocking: Arc<Semaphore>,
+    /// The part of them that [`Env::delayable_blocking`] may take.
+    delayable: Arc<Semaphore>,
     aside_turns: Semaphore,
     memory: MemoryBudget,
     /// The first panic of a vital task.
@@ -131,7 +133,8 @@ impl Env {
     fn build(wall: Wall, rng: ChaCha12Rng, net: Arc<dyn Net>, simulated: bool) -> Env {
         let tasks = Mutex::new(Vec::new());
         let memory = MemoryBudget::default();
-        let blocking = Arc::new(Semaphore::new(memory.shares().blocking_threads));
+        let [blocking, delayable] =
+            [1, 2].map(|part| Arc::new(Semaphore::new(memory.shares().blocking_threads / part)));
         let (rng, threads, gate) = (Mutex::new(rng), Mutex::default(), Arc::default());
         Env(Arc::new(Inner {
             wall,
@@ -143,6 +146,7 @@ impl Env {
             is_aborted: AtomicBool::new(false),
             gate,
             blocking,
+            delayable,
             aside_turns: Semaphore::new(aside::TURNS as usize),
             memory,
             vital_failure: watch::Sender::new(None),
@@ -157,8 +161,10 @@ impl Env {
     /// Puts the shares of the memory limit in force. Call it before any blocking work.
     pub fn divide_memory(&self, shares: MemoryShares) {
         let before = self.0.memory.shares().blocking_threads;
-        self.0.blocking.add_permits(shares.blocking_threads.saturating_sub(before));
-        self.0.blocking.forget_permits(before.saturating_sub(shares.blocking_threads));
+        for (threads, part) in [(&self.0.blocking, 1), (&self.0.delayable, 2)] {
+            threads.add_permits((shares.blocking_threads / part).saturating_sub(before / part));
+            threads.forget_permits((before / part).saturating_sub(shares.blocking_threads / part));
+        }
         self.0.memory.divide(shares);
     }
 
@@ -275,6 +281,15 @@ impl Env {
             work()
         };
         self.priority_blocking(work).await
+    }
+
+    /// As [`Env::blocking`], for reads that the I/O scheduler may delay. They take at most half of the threads.
+    pub async fn delayable_blocking<T: Send + 'static>(&self, work: impl FnOnce() -> T + Send + 'static) -> T {
+        if self.0.simulated {
+            return work();
+        }
+        let permit = Arc::clone(&self.0.delayable).acquire_owned().await;
+        self.blocking(move || (work(), permit).0).await
     }
 
     /// As [`Env::blocking`], for the few jobs that must not queue behind client reads, such as writes of the metadata

@@ -3,7 +3,7 @@
 //! Invariant: a writer gets a format's marker only by passing the finalized level, so an upgraded node writes nothing
 //! that prevents a rollback. The formats of version 0.1 need no finalized level.
 
-use crate::version::LEVEL_0_1;
+use crate::version::{LEVEL_0_1, LEVEL_PACKED_ROWS};
 
 /// One version of something that is stored. `M` is the number or magic value that identifies it.
 #[derive(Clone, Copy, Debug)]
@@ -18,6 +18,8 @@ pub const STORAGE_1: StoredFormat<u16> = StoredFormat { marker: 2, level: 0 };
 pub const STORAGE_2: StoredFormat<u16> = StoredFormat { marker: 3, level: LEVEL_0_1 };
 /// A data directory in storage format 3, which has been used with a root key.
 pub const STORAGE_3: StoredFormat<u16> = StoredFormat { marker: 4, level: LEVEL_0_1 };
+/// A data directory in storage format 4, whose index may have packed rows: without a root key, and with one.
+pub const STORAGE_4: StoredFormat<[u16; 2]> = StoredFormat { marker: [5, 6], level: LEVEL_PACKED_ROWS };
 pub const KEY_RING_1: StoredFormat<&[u8; 8]> = StoredFormat { marker: b"ottlakr1", level: LEVEL_0_1 };
 pub const BACKUP_1: StoredFormat<u32> = StoredFormat { marker: 1, level: 0 };
 /// The values of the metadata store other than its snapshot.

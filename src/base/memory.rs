@@ -9,7 +9,7 @@ mod shares;
 use parking_lot::Mutex;
 
 pub use pool::{Reservation, ResponsePool};
-pub use shares::{MemorySettings, MemoryShares};
+pub use shares::{MemorySettings, MemoryShares, sorting_bytes};
 
 /// The limit if none is known, as in a simulation.
 pub const ASSUMED_LIMIT_BYTES: usize = 8 << 30;

@@ -111,7 +111,7 @@ sabotages! {
         DeposedLeaderBelieved;
 }
 
-/// A deliberate fault in the handling of sick disks. [`Sabotage`] is exported, and gets no more variants.
+/// A deliberate fault in the care of disks and their files. [`Sabotage`] is exported, and gets no more variants.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum RepairSabotage {
     /// A stalled directory keeps its leaderships.
@@ -126,6 +126,10 @@ pub enum RepairSabotage {
     ScrubberBlind,
     /// Compaction writes without a claim on the free space.
     SpaceUnclaimed,
+    /// Small blocks are merged although something lies between them.
+    MergedOverGap,
+    /// A file keeps no record of the batches that were copied out of it.
+    CopiesForgotten,
 }
 
 #[cfg(feature = "sabotage")]

@@ -14,8 +14,10 @@ pub const OTTLA_VERSION: &str = "ottla.version";
 pub const LEVEL_0_1: i16 = 1;
 /// Version 0.2: nodes declare their level and capabilities.
 pub const LEVEL_0_2: i16 = 2;
+/// Storage format 4: the index may have packed rows.
+pub const LEVEL_PACKED_ROWS: i16 = 3;
 /// The highest level that this binary supports. New clusters start at it.
-pub const LATEST_LEVEL: i16 = LEVEL_0_2;
+pub const LATEST_LEVEL: i16 = LEVEL_PACKED_ROWS;
 
 static COMMIT: OnceLock<&'static str> = OnceLock::new();
 

@@ -1348,8 +1348,8 @@ settings! {
              may lose it. Transactions, compacted topics and internal topics always wait for the sync. Turn it on \
              only when every controller runs a version that has this setting.";
         "ottla.arrange.batches" ottla_arrange_batches: bool = "true", Any, ReadOnly, Yes,
-            "Whether sealing copies batches, once, one partition after the other, so that a consumer of one of many \
-             partitions reads them quickly. If not, only batches of less than 4 KiB are copied.";
+            "Whether batches are sorted by partition when the disk has bandwidth to spare, so that a consumer of one \
+             of many partitions reads them quickly. If not, only batches of less than 4 KiB are copied.";
         "ottla.authorizer.log.rate.max" ottla_authorizer_log_rate_max: i32 = "100", AtLeast(1), ReadOnly, Yes,
             "Denials that the authorizer logs in a second at most; the next line says how many were left out.";
         "ottla.direct.io" ottla_direct_io: bool = "true", Any, ReadOnly, Yes,
@@ -1389,8 +1389,8 @@ settings! {
             "The claim of a token that lists the groups of its holder, such as `groups` or `realm_access.roles`. ACLs \
              name them as `Group:name`. Without it no client has groups.";
         "ottla.seal.delay.ms" ottla_seal_delay_ms: i64 = "30000", AtLeast(0), ClusterWide, Yes,
-            "The age at which batches are sealed. A longer time puts more of each partition side by side, and \
-             keeps more rows in RocksDB.";
+            "The age at which batches are sealed at the latest. Above one minute, they are not sealed earlier from \
+             memory: that puts more of each partition side by side, but reads every byte back.";
         "ottla.socket.coalesce.ms" ottla_socket_coalesce_ms: i32 = "3", Between(0, 100), ReadOnly,
             Ignored("every request is read as soon as it has arrived"),
             "How long the requests of a producer may gather in its socket.";

@@ -1,6 +1,6 @@
 //! The logs that need a pass. They take turns, so that a large one holds up no order of another topic.
 //!
-//! Invariant: one step runs at a time, and is followed by a pause of at least its own length.
+//! Invariant: one step runs at a time, within `log.cleaner.io.max.bytes.per.second`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -97,10 +97,10 @@ impl Passes {
     }
 }
 
-/// How long to leave the node to its clients after a step. A rate of 0 or below is no limit.
+/// How long to wait after a step to keep to the rate. A rate of 0 or below is no limit.
 fn pause_after(worked: Duration, bytes: u64, bytes_per_second: f64) -> Duration {
     let at_rate = Duration::try_from_secs_f64(bytes as f64 / bytes_per_second).unwrap_or_default();
-    at_rate.saturating_sub(worked).max(worked).min(PAUSE_MAX)
+    at_rate.saturating_sub(worked).min(PAUSE_MAX)
 }
 
 #[cfg(test)]
@@ -108,8 +108,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_step_takes_at_most_half_of_the_time_and_keeps_to_the_rate() {
+    fn a_step_keeps_to_the_rate() {
         let pause_ms = |rate| pause_after(Duration::from_millis(10), 1000, rate).as_millis();
-        assert_eq!([f64::MAX, 0.0, -1.0, 1000.0].map(pause_ms), [10, 10, 10, 990]);
+        assert_eq!([f64::MAX, 0.0, -1.0, 1000.0].map(pause_ms), [0, 0, 0, 990]);
     }
 }

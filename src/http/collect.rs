@@ -4,15 +4,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 
-use metrics::with_local_recorder;
-use metrics_exporter_prometheus::PrometheusBuilder;
 use parking_lot::Mutex;
 
 use crate::group_series::{GROUPS_TIMEOUT, GroupProgress};
 use crate::health::{Health, cluster};
 use crate::history::NodeHistory;
 use crate::quorum_series::QuorumWindow;
-use crate::series::{describe, flag, histogram, set};
+use crate::series::{self, flag, histogram, set};
 use crate::{cluster_series, disk_series, group_series, memory_series, mirror_series, share_groups, tier_series};
 use ottla_api::Services;
 use ottla_api::table::APIS;
@@ -103,13 +101,11 @@ impl Collector {
         let answers = self.services.env.timeout(GROUPS_TIMEOUT, answers).await.unwrap_or_default();
         let groups: Vec<GroupSummary> = answers.into_iter().flatten().flatten().collect();
         let counted = self.services.transactions.coordinator.send_to_all(&CountTransactions);
-        let transactions = self.services.env.timeout(GROUPS_TIMEOUT, counted).await.unwrap_or_default();
+        let mut transactions = self.services.env.timeout(GROUPS_TIMEOUT, counted).await.unwrap_or_default();
         self.ask_leaders(&groups).await;
         let shared = share_groups::progress(&self.services, &groups).await;
         let lag_times = self.services.group_lags.lag_times().await;
-        let recorder = PrometheusBuilder::new().build_recorder();
-        with_local_recorder(&recorder, || {
-            describe();
+        let page = series::render(&mut || {
             let image = self.services.metadata.image();
             self.cluster(&image);
             self.conditions();
@@ -125,7 +121,7 @@ impl Collector {
             share_groups::collect(&self.services);
             mirror_series::collect(&self.services);
             tier_series::collect(&self.services, &image);
-            self.transactions(transactions.into_iter().flatten());
+            self.transactions(std::mem::take(&mut transactions).into_iter().flatten());
             self.clients();
             self.process();
             memory_series::collect(&self.services, &self.network);
@@ -134,7 +130,7 @@ impl Collector {
             }
         });
         let pushed = self.services.telemetry.page(self.services.env.wall_ms());
-        recorder.handle().render() + &self.histograms() + &pushed
+        page + &self.histograms() + &pushed
     }
 
     /// Why this broker should get no traffic now; `None` if it is ready.

@@ -1,4 +1,4 @@
-//! The series of disk health, and of the process's own faults.
+//! The series of disk health and I/O scheduling, and of the process's own faults.
 
 use crate::series::set;
 use ottla_api::Services;
@@ -26,6 +26,11 @@ pub(crate) fn collect(services: &Services) {
         (&table::DROPPED_LOG_LINES, log_output_figures().dropped_lines),
     ] {
         set(metric, &[], value as f64);
+    }
+    let layout = care.layout();
+    set(&table::STORAGE_UNSORTED, &[], layout.unsorted_bytes as f64);
+    for (class, waited) in ["consumer", "reclaim", "optional"].into_iter().zip(&layout.waited[1..]) {
+        set(&table::STORAGE_IO_WAIT, &[class], waited.as_millis() as f64);
     }
     set(&table::OLDEST_IO, &[], care.oldest_io().as_secs_f64());
 }

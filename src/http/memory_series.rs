@@ -2,12 +2,14 @@
 
 use crate::series::set;
 use ottla_api::Services;
+use ottla_base::memory::sorting_bytes;
 use ottla_metrics as table;
 use ottla_network::Stats;
+use ottla_partitions::DiskCare;
 
 pub(super) fn collect(services: &Services, network: &Stats) {
     let (memory, storage) = (services.env.memory(), services.partitions.log_dirs().memory());
-    let shares = memory.shares();
+    let (shares, held_bytes) = (memory.shares(), DiskCare(&services.partitions).layout().held_bytes);
     set(&table::MEMORY_LIMIT, &[], shares.limit_bytes as f64);
     set(&table::MEMORY_WAITING, &[], (memory.consumers.waiting() + memory.followers.waiting()) as f64);
     for (kind, share, used) in [
@@ -18,6 +20,7 @@ pub(super) fn collect(services: &Services, network: &Stats) {
         ("replica_fetchers", shares.replica_fetcher_bytes, None),
         ("tail_cache", shares.tail_cache_bytes * storage.directories, Some(storage.tail_cache_bytes)),
         ("read_cache", shares.read_cache_bytes * storage.directories, Some(storage.read_cache_bytes)),
+        ("sorting", sorting_bytes(&shares) * storage.directories, Some(held_bytes as usize)),
         ("compaction", shares.compaction_bytes, None),
     ] {
         set(&table::MEMORY_SHARE, &[kind], share as f64);

@@ -356,6 +356,10 @@ metrics! {
          amplification.";
     STORAGE_UNSEALED Gauge "ottla_storage_unsealed_bytes" []
         "Bytes of the value files that wait to be sealed. It grows while the disk cannot keep up.";
+    STORAGE_UNSORTED Gauge "ottla_storage_unsorted_bytes" []
+        "Bytes of batches that were left where they were written because the disk was busy, and wait to be sorted.";
+    STORAGE_IO_WAIT Counter "ottla_storage_io_wait_milliseconds_total" ["class"]
+        "Time for which the I/O scheduler delayed work in favor of producers: consumer, reclaim, optional.";
     STORAGE_DEAD Gauge "ottla_storage_dead_bytes" [] "Bytes of deleted batches that sealed files still hold.";
     STORAGE_FILES Gauge "ottla_storage_files" [] "Files that hold sealed batches.";
     STORAGE_ROWS_READ Counter "ottla_storage_upkeep_rows_read_total" [] "Rows that sealing and reclaiming have read.";

@@ -16,7 +16,7 @@ use ottla_base::ids::{Offset, TopicIdPartition};
 use ottla_encryption::{KeyError, KeyRing};
 use ottla_records::{BatchHeader, EndMarker};
 use ottla_storage::aborted::AbortedTransaction;
-use ottla_storage::dirs::{FORMAT_VERSION_ENCRYPTED, FORMAT_VERSION_MIN};
+use ottla_storage::dirs::{FORMAT_VERSION_MIN, FORMAT_VERSIONS_PACKED};
 use ottla_storage::engine::{Batch, Frozen, StorageFailure};
 use ottla_storage::envelope;
 use ottla_storage::epochs::Epochs;
@@ -175,7 +175,7 @@ impl LogCheck<'_> {
         self.frozen.scan(Family::State, keys::kind_range(RowKind::Format), &mut |row| {
             match row.value.split_first_chunk().map(|(version, number)| (version, <[u8; 4]>::try_from(number))) {
                 Some((version, Ok(number)))
-                    if (FORMAT_VERSION_MIN..=FORMAT_VERSION_ENCRYPTED).contains(&u16::from_be_bytes(*version)) =>
+                    if (FORMAT_VERSION_MIN..=FORMAT_VERSIONS_PACKED[1]).contains(&u16::from_be_bytes(*version)) =>
                 {
                     next = Some(u32::from_be_bytes(number));
                 }

@@ -22,6 +22,7 @@ use ottla_config::{Config, later_settings};
 use ottla_metadata::Metadata;
 use ottla_peer::Connector;
 use ottla_storage::dirs::{DataDir, DirCare};
+use ottla_storage::engine::{EngineLayout, LayoutFigures};
 
 /// The first pass of the scrubber leaves the disk to startup.
 const FIRST_SCRUB: Duration = Duration::from_secs(2);
@@ -127,6 +128,16 @@ impl<'a> DiskCare<'a> {
             scrubbed_bytes: of(&counters.scrubbed_bytes),
             scrub_passes: log_dirs.online().map(passes).min().unwrap_or(0),
         }
+    }
+
+    /// The sums over all directories.
+    pub fn layout(self) -> LayoutFigures {
+        let each = self.0.log_dirs().open.iter().map(|directory| EngineLayout(directory.engine()).figures());
+        each.fold(LayoutFigures::default(), |sum, one| LayoutFigures {
+            unsorted_bytes: sum.unsorted_bytes + one.unsorted_bytes,
+            held_bytes: sum.held_bytes + one.held_bytes,
+            waited: std::array::from_fn(|class| sum.waited[class] + one.waited[class]),
+        })
     }
 
     /// How many online directories are stalled, and how many are online.

@@ -8,6 +8,7 @@
 //! * A follower does not wait either if it has yet to learn of a high watermark (KIP-1166) or of a log start.
 //! * A round reads no more than the memory that it could reserve, and waits if there is none. A fetch that waits for
 //!   records holds no memory.
+//! * A round that has records stops reading from the disk after 200 ms.
 //! * A fetch session does its own waiting, and has a new [`Fetch`] of its partitions with news for each round.
 //!
 //! Invariants: batches are returned as they are stored, without a copy, and nothing is allocated per record. Partitions
@@ -16,6 +17,8 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
+
+use tokio::time::Instant;
 
 use super::partition::Partition;
 use super::partition::leading::FollowerThrottle;
@@ -30,9 +33,12 @@ use ottla_base::memory::Reservation;
 use ottla_config::Config;
 use ottla_metadata::ClusterImage;
 use ottla_records::BatchHeader;
+use ottla_storage::engine::IoClass;
 
 /// The name of the replica selector that looks at racks, without its package.
 const RACK_AWARE: &str = "RackAwareReplicaSelector";
+/// After this time on the disk, a round that has records gives its later partitions only what is in memory.
+const DISK_TIME_MAX: Duration = Duration::from_millis(200);
 
 /// What holds for all partitions of a fetch (Kafka's `FetchParams`).
 #[derive(Clone, Debug)]
@@ -281,10 +287,17 @@ impl Fetch {
         let mut again =
             FetchRound { admitted: round.admitted.clone(), bytes_max: round.bytes_max, ..FetchRound::default() };
         let fetch = self.clone();
-        let read = self.env.blocking(move || {
+        let read = move || {
+            round.deadline = Some(fetch.env.now() + DISK_TIME_MAX);
             fetch.read_on(&mut round, |partition, ask| Some(partition.read_blocking(ask)));
             round
-        });
+        };
+        let read = async {
+            match self.params.follower {
+                Some(_) => self.env.blocking(read).await,
+                None => self.env.delayable_blocking(read).await,
+            }
+        };
         let is_abandoned = || self.hosted().any(|(partition, _)| partition.has_left_disk());
         unless_abandoned(&self.env, read, is_abandoned).await.unwrap_or_else(|code| {
             self.read_on(&mut again, |partition, ask| partition.read_now(ask).or(Some(Err(code))));
@@ -327,9 +340,12 @@ impl Fetch {
             // A consumer that is sent to another replica gets no records from this one.
             let ask = if preferred_replica.is_some() { ask.without_records() } else { ask };
             // A disk read costs a whole block, even if nothing in it fits into what is left of the response.
-            let read = match round.is_full {
+            let is_late = round.bytes > 0 && round.deadline.is_some_and(|deadline| self.env.now() >= deadline);
+            let is_replication = round.deadline.and(self.params.follower).is_some_and(|it| partition.has_in_isr(it.0));
+            let read = match round.is_full || is_late {
                 true => partition.read_now(&ask).or_else(|| read(partition, &ask.without_records())),
-                false => read(partition, &ask),
+                false if is_replication => read(partition, &ask),
+                false => IoClass::Consumer.run(|| read(partition, &ask)),
             };
             let Some(read) = read else { return false };
             let read = read.map(|read| Read { preferred_replica, ..read });
@@ -371,6 +387,8 @@ struct FetchRound {
     bytes_max: usize,
     /// That limit has cut a read short, so later partitions get only what is in memory.
     is_full: bool,
+    /// Set once the round reads from the disk.
+    deadline: Option<Instant>,
     /// The answer must not wait, however few bytes it has.
     is_urgent: bool,
     /// What the partitions said to the follower.

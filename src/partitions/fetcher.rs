@@ -1,5 +1,6 @@
 //! Fetching from leaders: `num.replica.fetchers` tasks per leader, each with one request under way for all its
-//! partitions (Kafka's `ReplicaFetcherManager`, `AbstractFetcherThread`).
+//! partitions (Kafka's `ReplicaFetcherManager`, `AbstractFetcherThread`). Replicas that are not in sync have fetchers
+//! of their own, so that no acknowledgement waits for the disk reads of one that catches up.
 //!
 //! Invariants: a partition is with at most one fetcher. A request acknowledges only what is on disk; a sync that ends
 //! while the request is under way is reported at once. A partition whose fetch failed pauses alone; one whose epoch is
@@ -40,8 +41,10 @@ use ottla_packs::TierWork;
 use ottla_peer::{Address, Connector, Peer, PeerFailed};
 use ottla_storage::producers::Producers;
 
-/// When partitions are added, the request under way is abandoned if it takes longer than this.
+/// When partitions are added, the request under way is abandoned if it takes longer than this, and this much more for
+/// each of its partitions: the next one has to list them all again.
 const ABANDON_AFTER: Duration = Duration::from_millis(20);
+const ABANDON_AFTER_EACH: Duration = Duration::from_micros(20);
 /// How long a request may wait at the leader while partitions are left out of it until their disk has written.
 const HELD_WAIT_MAX: Duration = Duration::from_millis(10);
 
@@ -77,8 +80,8 @@ struct RunningFetcher {
     task: JoinHandle<()>,
 }
 
-/// A leader, and the number of one of its fetchers.
-type FetcherId = (BrokerId, u64);
+/// A leader, the number of one of its fetchers, and whether that is for replicas that catch up.
+type FetcherId = (BrokerId, u64, bool);
 
 /// The fetchers of this broker.
 pub struct Fetchers {
@@ -135,7 +138,9 @@ impl Fetchers {
             let Some((leader, epoch)) = partition.following() else { continue };
             let id = partition.id();
             let number = (id.topic.0 as u64).wrapping_mul(31).wrapping_add(id.partition as u64) % fetchers;
-            let assignment = wanted.entry((leader, number)).or_insert_with(|| Assignment {
+            let registration = image.topics.by_id(id.topic).and_then(|topic| topic.partition(id.partition));
+            let catches_up = registration.is_some_and(|it| !it.isr.contains(&self.partitions.node()));
+            let assignment = wanted.entry((leader, number, catches_up)).or_insert_with(|| Assignment {
                 address: address(image, leader, &listener),
                 broker_epoch,
                 ..Assignment::default()
@@ -323,7 +328,8 @@ impl Fetcher {
                 changed = self.assignments.changed() => {
                     changed.ok()?;
                     if self.assignments.borrow().exceeds(&self.assignment) {
-                        return self.env.timeout(ABANDON_AFTER, &mut call).await;
+                        let wait = ABANDON_AFTER + ABANDON_AFTER_EACH * self.assignment.partitions.len() as u32;
+                        return self.env.timeout(wait, &mut call).await;
                     }
                 }
             }

@@ -36,6 +36,7 @@ use ottla_base::ids::{
     KafkaUuid, LeaderEpoch, PartitionIndex, ProducerId, TopicId, TopicIdPartition, TopicName, internal_topics,
 };
 use ottla_config::{Config, TopicSettings};
+use ottla_metadata::gate::levels::finalized_level;
 use ottla_metadata::tier::TierManifest;
 use ottla_metadata::{
     ClusterImage, MirroredTopic, Orders, PartitionRegistration, ProducerIdSpace, ResourceKind, Settings, Topic,
@@ -161,6 +162,8 @@ impl Reconciler {
         let active = image.brokers.iter().filter(|broker| image.brokers.is_active(broker.id));
         let active = ActiveBrokers::new(active.map(|broker| (broker.id, broker.epoch)));
         self.partitions.replication().set_active(active);
+        let directories = self.partitions.log_dirs().open.iter();
+        directories.for_each(|directory| DirCare(directory).set_finalized_level(finalized_level(image)));
         for topic in changed {
             let mirrored = MirroredTopic::of(image, &topic);
             let given = mirrored.as_ref().map(|_| ProducerIdSpace::of(image).given).unwrap_or_default();

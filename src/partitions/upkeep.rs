@@ -12,12 +12,12 @@ use super::registry::Partitions;
 use ottla_base::env::Env;
 use ottla_config::Config;
 use ottla_storage::dirs::DataDir;
-use ottla_storage::engine::UpkeepRules;
+use ottla_storage::engine::{EngineLayout, UpkeepRules};
 
 /// The pause when nothing is due, and the longest one after failures.
 const PAUSE: Duration = Duration::from_secs(1);
 const FAILED_PAUSE_MAX: Duration = Duration::from_secs(30);
-/// Sorting uses the page cache, up to one part in this many of the broker's memory.
+/// Sorting what is read back uses the page cache, up to one part in this many of the broker's memory.
 const SORT_SHARE: u64 = 4;
 
 /// The upkeep of all data directories.
@@ -36,7 +36,10 @@ impl StorageUpkeep {
     async fn keep_up(&self, directory: &Arc<DataDir>) {
         let mut pause = PAUSE;
         loop {
-            self.env.sleep(pause).await;
+            match pause {
+                PAUSE => _ = self.env.timeout(pause, EngineLayout(directory.engine()).sealing_due()).await,
+                _ => self.env.sleep(pause).await,
+            }
             pause = match directory.keep_up(&self.env, self.rules(directory)).await {
                 Ok(true) => Duration::ZERO,
                 Err(failure) if !directory.engine().is_closed() => {

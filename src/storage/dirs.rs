@@ -13,7 +13,7 @@ use std::io::{self, Read};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU16, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicI16, AtomicU16, AtomicUsize, Ordering};
 
 use bytes::{BufMut, Bytes, BytesMut};
 use parking_lot::Mutex;
@@ -23,7 +23,7 @@ pub use care::{DirCare, PerIo};
 pub use salvage::{SetAsideVerdict, open_repaired};
 
 use super::durable::{create_durably, write_durably};
-use super::engine::{Engine, EngineOptions, MemoryDisk, StorageFailure, UpkeepRules, Write};
+use super::engine::{Engine, EngineLayout, EngineOptions, MemoryDisk, StorageFailure, UpkeepRules, Write};
 use super::index_loss::IndexLoss;
 use super::keys::{self, Family, LogNumber};
 use super::log::{LogHome, PartitionLog};
@@ -34,6 +34,7 @@ use ottla_base::env::Env;
 use ottla_base::formats;
 use ottla_base::ids::{KafkaUuid, TopicIdPartition};
 use ottla_base::system::{self, VolumeSpace};
+use ottla_base::version::LATEST_LEVEL;
 use ottla_encryption::KeyRing;
 
 /// Version of everything below a data directory. A newer one is refused. It is one more than the number of the storage
@@ -41,6 +42,8 @@ use ottla_encryption::KeyRing;
 pub const FORMAT_VERSION: u16 = formats::STORAGE_2.marker();
 /// The version of a directory from its first use with a key ring on, so that programs without encryption refuse it.
 pub const FORMAT_VERSION_ENCRYPTED: u16 = formats::STORAGE_3.marker();
+/// The two versions of storage format 4, which a directory gets before its first packed row: plain and encrypted.
+pub const FORMAT_VERSIONS_PACKED: [u16; 2] = formats::STORAGE_4.marker_at(LATEST_LEVEL).expect("a supported level");
 /// The oldest version that is opened, and converted.
 pub const FORMAT_VERSION_MIN: u16 = formats::STORAGE_1.marker();
 
@@ -320,6 +323,8 @@ pub struct DataDir {
     next_number: Mutex<LogNumber>,
     /// The version in the format row. It changes under the lock of `next_number`.
     version: AtomicU16,
+    /// The cluster's finalized level of `ottla.version`.
+    finalized_level: AtomicI16,
     logs_open: AtomicUsize,
     /// The share of idle memory that each cache may take.
     idle_memory_percent: u8,
@@ -391,15 +396,18 @@ impl DataDir {
             Some(&[high, low, a, b, c, d, ..]) => (u16::from_be_bytes([high, low]), u32::from_be_bytes([a, b, c, d])),
             Some(_) => return Err(format!("log.dirs: {}: malformed format row", path.display())),
         };
-        if stored_version > FORMAT_VERSION_ENCRYPTED {
+        let [_, newest] = FORMAT_VERSIONS_PACKED;
+        if stored_version > newest {
             return Err(format!(
-                "log.dirs: {} has format {stored_version}, this program reads up to {FORMAT_VERSION_ENCRYPTED}: use \
-                 the newer program",
+                "log.dirs: {} has format {stored_version}, this program reads up to {newest}: use the newer program",
                 path.display()
             ));
         }
         if stored_version < FORMAT_VERSION {
             engine.submit(format_row(FORMAT_VERSION, next_number)).map_err(|failure| failure.to_string())?;
+        }
+        if FORMAT_VERSIONS_PACKED.contains(&stored_version) {
+            EngineLayout(&engine).allow_packed_rows();
         }
         let version = AtomicU16::new(stored_version.max(FORMAT_VERSION));
         let tail = Arc::new(TailCache::new(options.tail_bytes));
@@ -414,6 +422,7 @@ impl DataDir {
             home,
             next_number,
             version,
+            finalized_level: AtomicI16::new(0),
             logs_open,
             idle_memory_percent,
             grown_cache_bytes: 0,
@@ -431,9 +440,11 @@ impl DataDir {
     /// knows no encryption. Blocking.
     pub fn use_key_ring(&self, ring: &KeyRing) -> Result<(), StorageFailure> {
         let next = self.next_number.lock();
-        if self.version.swap(FORMAT_VERSION_ENCRYPTED, Ordering::Relaxed) != FORMAT_VERSION_ENCRYPTED {
+        let is_packed = FORMAT_VERSIONS_PACKED.contains(&self.version.load(Ordering::Relaxed));
+        let version = if is_packed { FORMAT_VERSIONS_PACKED[1] } else { FORMAT_VERSION_ENCRYPTED };
+        if self.version.swap(version, Ordering::Relaxed) != version {
             let (tell, told) = std::sync::mpsc::sync_channel(1);
-            let write = format_row(FORMAT_VERSION_ENCRYPTED, *next).when_done(move |outcome| drop(tell.send(outcome)));
+            let write = format_row(version, *next).when_done(move |outcome| drop(tell.send(outcome)));
             self.home.engine.submit(write)?;
             // The lane of a simulated disk is a task of this thread. It, too, writes the row before any envelope.
             if matches!(self.holder, Holder::Disk { .. }) && !self.home.engine.is_full() {
@@ -446,7 +457,7 @@ impl DataDir {
 
     /// True if the directory was ever used with a key ring.
     pub fn is_encrypted(&self) -> bool {
-        self.version.load(Ordering::Relaxed) == FORMAT_VERSION_ENCRYPTED
+        [FORMAT_VERSION_ENCRYPTED, FORMAT_VERSIONS_PACKED[1]].contains(&self.version.load(Ordering::Relaxed))
     }
 
     pub fn log_keys(&self) -> &LogKeys {
@@ -574,6 +585,7 @@ impl DataDir {
     pub async fn keep_up(self: &Arc<Self>, env: &Env, mut rules: UpkeepRules) -> Result<bool, StorageFailure> {
         let (directory, engine, reserve) = (self.clone(), &self.home.engine, &self.home.reserve);
         let is_starved = reserve.is_starved();
+        DirCare(self).raise_format()?;
         engine.set_space_wanted(is_starved);
         if let Some(space) = env.priority_blocking(move || directory.space()).await {
             // Live batches are copied before their old files are deleted. Only reclaiming may use the reserve for that.

@@ -1,9 +1,9 @@
 //! How the memory limit is divided among its uses. Pure.
 //!
 //! The program and each data directory need a fixed amount. An eighth of the rest is left to the allocator, which
-//! returns freed pages late. Each use gets its weight of the remainder, but no more than it has a use for, and the
-//! caches may grow into what is then left. A setting takes the place of a weight, and may take up to half of the other
-//! shares.
+//! returns freed pages late. Each use gets its weight of the remainder, but no more than it has a use for, and
+//! sorting and the caches may use what is then left. A setting takes the place of a weight, and may take up to half of
+//! the other shares.
 //!
 //! Invariant: fixed amounts + Σ shares ≤ limit, unless the fixed amounts are above three quarters of the limit.
 
@@ -12,6 +12,8 @@ const MIB: usize = 1 << 20;
 const PROGRAM_BYTES: usize = 32 * MIB;
 /// RocksDB's memtables and block cache, and the buffers of sealing.
 const DIRECTORY_BYTES: usize = 70 * MIB;
+/// The most that a data directory holds for sorting: one value file, and half of the next.
+const SORTING_BYTES_MAX: usize = 192 * MIB;
 /// The stack of a blocking thread, and its buffers for reading and decompressing.
 const THREAD_BYTES: usize = MIB;
 /// Long jobs, such as compaction and backups, must leave some threads to reads.
@@ -94,6 +96,7 @@ impl MemoryShares {
         ];
         let granted = grant(available, claims);
         let spare = available.saturating_sub(granted.iter().sum());
+        let spare = spare - (spare / 2).min(directories * SORTING_BYTES_MAX);
         let [requests, writes, consumers, followers, fetchers, tail, read, compaction, threads] = granted;
         MemoryShares {
             limit_bytes,
@@ -109,6 +112,13 @@ impl MemoryShares {
             blocking_threads: (threads / THREAD_BYTES).clamp(THREADS_MIN, THREADS_MAX),
         }
     }
+}
+
+/// The batches that each data directory may hold until they are sorted: half of what no other use claims. It is no
+/// field, because [`MemoryShares`] is exported.
+pub fn sorting_bytes(shares: &MemoryShares) -> usize {
+    let growth = shares.grown_cache_bytes.saturating_sub(shares.tail_cache_bytes.min(shares.read_cache_bytes) + 1);
+    (2 * growth).min(SORTING_BYTES_MAX)
 }
 
 /// The bytes for each claim, together at most `available`.
@@ -135,7 +145,8 @@ mod tests {
     fn total(shares: &MemoryShares, directories: usize) -> usize {
         let caches = [shares.tail_cache_bytes, shares.read_cache_bytes].map(|own| own.max(shares.grown_cache_bytes));
         PROGRAM_BYTES
-            + directories * (DIRECTORY_BYTES + shares.write_queue_bytes + caches[0] + caches[1])
+            + directories * (DIRECTORY_BYTES + shares.write_queue_bytes + sorting_bytes(shares))
+            + directories * (caches[0] + caches[1])
             + shares.request_bytes / 3 * 4
             + 2 * (shares.consumer_response_bytes + shares.follower_response_bytes)
             + shares.replica_fetcher_bytes
@@ -164,6 +175,7 @@ mod tests {
         assert_eq!((shares.tail_cache_bytes, shares.read_cache_bytes), (64 * MIB, 64 * MIB));
         assert_eq!((shares.request_bytes.div_ceil(MIB), shares.blocking_threads), (512, THREADS_MAX));
         assert!(shares.grown_cache_bytes > 4 << 30 && shares.compaction_bytes > 128 * MIB);
+        assert_eq!(sorting_bytes(&shares), SORTING_BYTES_MAX);
     }
 
     #[test]

@@ -19,6 +19,7 @@ use ottla_base::env::Env;
 use ottla_base::ids::{Offset, WallMillis};
 use ottla_records::clean::Horizon;
 use ottla_storage::compaction::{Dirt, DirtRules, Pass, Rewrite};
+use ottla_storage::engine::IoClass;
 use ottla_storage::key_offsets::KeyOffsets;
 use ottla_storage::log::{ColdRead, PartitionLog};
 use ottla_storage::retention::Chunk;
@@ -184,7 +185,7 @@ impl Partition {
             (log.large_chunks(stable), core.log_version)
         };
         for chunk in chunks {
-            let split = self.env.blocking(move || chunk.split()).await;
+            let split = self.env.blocking(move || IoClass::Reclaim.run(|| chunk.split())).await;
             let split = split.inspect_err(|_| self.suspect(0..Offset::MAX));
             let split = split.map_err(|failure| CleaningError::Uncleanable(failure.0))?;
             self.core.lock().log_of_version(log_version)?.split_chunk(split).map_err(|_| CleaningError::Aborted)?;
@@ -205,7 +206,7 @@ impl Partition {
         let (pass, outcome) = self
             .env
             .blocking(move || {
-                let outcome = work(&mut pass, &chunk);
+                let outcome = IoClass::Reclaim.run(|| work(&mut pass, &chunk));
                 (pass, outcome)
             })
             .await;

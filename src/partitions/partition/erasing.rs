@@ -13,6 +13,7 @@ use ottla_base::error::ErrorCode;
 use ottla_base::ids::{LeaderEpoch, Offset};
 use ottla_metadata::{OrderState, Orders};
 use ottla_records::Erasures;
+use ottla_storage::engine::IoClass;
 use ottla_storage::log::PartitionLog;
 use ottla_storage::log::repairing::bytes_to_store;
 use ottla_storage::rewrite_progress::{RewriteGoal, RewriteProgress};
@@ -120,7 +121,7 @@ impl Partition {
                 (read, log.rewritten().pass.map_or(0, |pass| pass.next))
             };
             let erasures = erasures.clone();
-            let run = self.env.blocking(move || read.run(&erasures, retired_below)).await;
+            let run = self.env.blocking(move || IoClass::Reclaim.run(|| read.run(&erasures, retired_below))).await;
             match &run {
                 Ok(run) if !self.claim_space(bytes_to_store(run)).await => return Err("the disk is full".into()),
                 Ok(_) => {}

@@ -174,6 +174,10 @@ impl Partition {
         })
     }
 
+    pub(crate) fn has_in_isr(&self, replica: BrokerId) -> bool {
+        self.core.lock().replicas.as_ref().is_some_and(|replicas| replicas.isr().contains(&replica))
+    }
+
     /// Counts bytes of records that are sent to a follower or to a consumer, for metrics.
     pub fn count_sent(&self, bytes: u64, to_follower: bool) {
         if !to_follower && bytes > 0 {

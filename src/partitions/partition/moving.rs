@@ -27,6 +27,7 @@ use ottla_base::error::ErrorCode;
 use ottla_base::ids::{KafkaUuid, Offset, TopicName};
 use ottla_config::TopicSettings;
 use ottla_storage::dirs::DataDir;
+use ottla_storage::engine::IoClass;
 use ottla_storage::engine::StorageFailure;
 use ottla_storage::log::{Copied, CopyRead, CopyStep, PartitionLog, TruncationPlan, next_step};
 use ottla_storage::state::LogRole;
@@ -287,8 +288,8 @@ impl Partition {
     }
 
     async fn copy_to_future(&self, read: CopyRead, from: Offset, log_version: u16) -> Result<MoveProgress, String> {
-        let copied = self.env.blocking(move || read.run()).await.inspect_err(|_| self.suspect(from..from + 1));
-        let copied = copied.map_err(|failure| failure.to_string())?;
+        let copied = self.env.blocking(move || IoClass::Reclaim.run(|| read.run())).await;
+        let copied = copied.inspect_err(|_| self.suspect(from..from + 1)).map_err(|failure| failure.to_string())?;
         let (bytes, span_ms_max) = (copied.bytes(), chunk_span(&self.settings.load()));
         let (done, write) = DiskWrite::new();
         {

@@ -11,6 +11,7 @@ use ottla_base::ids::{LeaderEpoch, Offset, WallMillis};
 use ottla_config::TopicSettings;
 use ottla_metadata::LogChange;
 use ottla_packs::AbortedRange;
+use ottla_storage::engine::IoClass;
 use ottla_storage::log::{Batches, PartitionLog};
 use ottla_storage::retention::RetentionSettings;
 
@@ -114,7 +115,7 @@ impl Partition {
             // Uploads lag by a segment of every partition, which is not worth that much memory.
             (before, log.read_aside(before.1, range.to, bytes_max))
         };
-        let read = self.env.blocking(move || work.run_committed()).await;
+        let read = self.env.blocking(move || IoClass::Reclaim.run(|| work.run_committed())).await;
         let (batches, aborted) = read.map_err(|failure| self.unreadable(&failure, before.1..before.1 + 1))?;
         if version(&self.core.lock())? != before {
             return Err(ErrorCode::OffsetNotAvailable);

@@ -1,11 +1,13 @@
-//! The operations on a data directory that keep it healthy: watching its I/O, scrubbing it, and locating damage.
+//! The upkeep of a data directory as a whole: watching its I/O, scrubbing it, locating damage, and raising its format.
 
 use std::ops::Range;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use super::{DataDir, Holder, ballast};
-use crate::engine::{DamageCounts, DiskFaults, StorageFailure, Write};
+use super::{DataDir, Holder, ballast, format_row};
+use crate::engine::{DamageCounts, DiskFaults, EngineLayout, StorageFailure, Write};
 use crate::keys::LogNumber;
+use ottla_base::formats;
 use ottla_base::ids::Offset;
 
 /// The health operations of a directory. They are not methods of [`DataDir`], because that type is exported.
@@ -68,6 +70,27 @@ impl DirCare<'_> {
         } else if engine.failure().is_none() {
             ballast::create_if_needed(&self.0.path, space, self.0.reserve().bytes());
         }
+    }
+
+    /// Lets the directory use the storage formats up to this level of `ottla.version`.
+    pub fn set_finalized_level(self, level: i16) {
+        self.0.finalized_level.store(level, Ordering::Relaxed);
+    }
+
+    /// Changes to storage format 4 once sealing has a use for it, and the cluster allows it.
+    pub(super) fn raise_format(self) -> Result<(), StorageFailure> {
+        let (directory, layout) = (self.0, EngineLayout(self.0.engine()));
+        let allowed = formats::STORAGE_4.marker_at(directory.finalized_level.load(Ordering::Relaxed));
+        let Some(versions) = allowed.filter(|_| layout.wants_packed_rows()) else { return Ok(()) };
+        let next = directory.next_number.lock();
+        let version = versions[usize::from(directory.is_encrypted())];
+        if directory.version.swap(version, Ordering::Relaxed) != version {
+            // Writes are applied in order, so no packed row is durable before this one.
+            directory.engine().submit(format_row(version, *next))?;
+            layout.allow_packed_rows();
+            tracing::info!(path = %directory.path.display(), "log directory now uses storage format 4");
+        }
+        Ok(())
     }
 
     pub fn damage_counts(self) -> DamageCounts {

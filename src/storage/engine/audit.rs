@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 
 use super::batch_rows::{BatchId, ID_END, log_of_id};
-use super::blocks::visit_blocks;
+use super::block_rows::visit_block_rows;
 use super::catalog::{self, Sealing};
 use super::plan::{PlanLimits, plan};
 use super::rows::RowView;
@@ -21,15 +21,17 @@ pub(super) fn audit(
     // By file: the live bytes, the end of the last block, and the range of batches in each log.
     let mut counted: BTreeMap<FileNumber, (u64, u64, Vec<Range<BatchId>>)> = BTreeMap::new();
     let mut end = 0;
-    visit_blocks(view, &(0..ID_END), |block| {
-        if block.ids.start < std::mem::replace(&mut end, block.ids.end) {
-            wrong.push((block.place.file, format!("{} overlaps the block before it", shown(block.ids.start))));
+    visit_block_rows(view, &(0..ID_END), &mut |row| {
+        let ids = row.ids();
+        if ids.start < std::mem::replace(&mut end, ids.end) {
+            wrong.push((row.file(), format!("{} overlaps the block before it", shown(ids.start))));
         }
-        let (live, length, ranges) = counted.entry(block.place.file).or_default();
-        (*live, *length) = (*live + block.live_bytes(), block.place.end().max(*length));
-        match ranges.last_mut().filter(|last| log_of_id(last.start) == log_of_id(block.first)) {
-            Some(last) => last.end = block.ids.end,
-            None => ranges.push(block.ids),
+        let (live, length, ranges) = counted.entry(row.file()).or_default();
+        *live += row.live_bytes();
+        *length = row.blocks().iter().map(|block| block.place.end()).fold(*length, u64::max);
+        match ranges.last_mut().filter(|last| log_of_id(last.start) == log_of_id(ids.start)) {
+            Some(last) => last.end = ids.end,
+            None => ranges.push(ids),
         }
         true
     })?;

@@ -4,15 +4,17 @@
 //! first bytes are damaged comes as one empty value, which no caller takes for a batch.
 
 use std::ops::Range;
+use std::time::Duration;
 
 use bytes::Bytes;
 
 use super::batch_rows::{BatchId, BatchRow, key_of};
 use super::blocks::SealedBlock;
+use super::io_budget::IoClass;
 use super::plan::{self, BatchSource, PlanLimits, ReadPlan};
-use super::reads::{PAGE_SHARE, WantedPlace};
+use super::reads::{GAP_MAX, Layout, PAGE_SHARE, WantedPlace};
 use super::store::Store;
-use super::value_format::ValuePlace;
+use super::value_format::{SEALED, ValuePlace};
 use super::write::{StorageFailure, io_failed};
 use ottla_base::ids::WallMillis;
 
@@ -24,6 +26,15 @@ const AHEAD_BYTES: u64 = 3 << 20;
 /// The maximum distance in the value log between the batches of one fetch, if they are read in whole pages. It keeps
 /// consumers of interleaved partitions close together, so that each finds the pages that the others have read.
 const READ_SPAN_MAX: u64 = 8 << 20;
+/// One step makes at most so many separate reads. A fetch ends after one that did, or after this time.
+const STEP_READS_MAX: usize = 128;
+const FETCH_TIME_MAX: Duration = Duration::from_millis(100);
+/// The size and the reads of a step while the I/O scheduler slows them, so that a fetch still ends in time.
+const SLOWED_STEP: (u64, usize) = (512 << 10, 8);
+/// In a value file, a smaller block is read like an unsealed batch. Below the second size, reading it alone wastes more
+/// than half as many bytes again.
+const SORTED_BYTES_MIN: u32 = 64 << 10;
+const DIRECT_BYTES_MIN: u32 = 8 << 10;
 
 /// A visitor that gets a batch's key and bytes, and returns whether to go on.
 pub(super) type BatchVisitor<'a> = dyn FnMut(&[u8], Bytes) -> bool + 'a;
@@ -75,16 +86,20 @@ struct BatchRead<'a, 'b> {
 impl BatchRead<'_, '_> {
     /// Returns the place of the first batch.
     fn run(mut self) -> Result<Option<ValuePlace>, StorageFailure> {
-        let (mut is_first, mut missing) = (true, None);
+        let (mut is_first, mut missing, env) = (true, None, self.store.files.env());
+        let deadline = env.now() + FETCH_TIME_MAX;
         if self.store.files.reading().is_stalled() {
             // Each further read would block one more thread.
             return Err(StorageFailure("reads from the disk hang".into()));
         }
+        let is_slowed = IoClass::of_thread() == IoClass::Consumer && self.store.files.scheduler().is_limiting();
+        let (bytes_max, reads_max) = if is_slowed { SLOWED_STEP } else { (STEP_BYTES_MAX, STEP_READS_MAX) };
         while !self.ids.is_empty() {
             let left = self.fetch.and_then(|fetch| fetch.bytes.checked_sub(self.bytes));
-            let step = left.map_or(self.bytes.max(STEP_BYTES_MIN), |left| left.saturating_add(1)).min(STEP_BYTES_MAX);
+            let step = left.map_or(self.bytes.max(STEP_BYTES_MIN), |left| left.saturating_add(1)).min(bytes_max);
             let ReadPlan { located, end } = self.plan(step, std::mem::take(&mut is_first))?;
-            let (now, later) = located.split_at(self.count_to_read(&located, step));
+            let (count, reads) = self.count_to_read(&located, step, reads_max);
+            let (now, later) = located.split_at(count);
             self.ids.start = later.first().map_or(end, |next| next.ids().start);
             let mut read = self.read(now, later)?.into_iter();
             for located in now {
@@ -110,8 +125,10 @@ impl BatchRead<'_, '_> {
                     return Ok(self.begin);
                 }
             }
-            let is_past_floor = self.fetch.is_some_and(|fetch| fetch.is_past_floor);
-            if is_past_floor && later.first().is_some_and(|next| self.may_end(self.bytes, self.begin, next)) {
+            let is_at_end = later.first().is_some_and(|next| self.may_end(self.bytes, self.begin, next));
+            if self.fetch.is_some_and(|fetch| fetch.is_past_floor)
+                && (is_at_end || reads == STEP_READS_MAX || env.now() >= deadline)
+            {
                 break;
             }
         }
@@ -143,27 +160,36 @@ impl BatchRead<'_, '_> {
         }
     }
 
-    /// How many of `located` are read in a step of about `step` bytes.
-    fn count_to_read(&self, located: &[BatchSource], step: u64) -> usize {
-        let (mut bytes, mut begin) = (0, self.begin);
-        let is_read = |next: &&BatchSource| {
-            let is_read = bytes == 0 || (bytes < step && !self.may_end(self.bytes + bytes, begin, next));
-            (bytes, begin) = (bytes + next.bytes(), begin.or(next.place()));
-            is_read
-        };
-        located.iter().take_while(is_read).count()
+    /// How many of `located` are read in a step of about `step` bytes, and in how many separate reads.
+    fn count_to_read(&self, located: &[BatchSource], step: u64, reads_max: usize) -> (usize, usize) {
+        let (mut bytes, mut begin, mut reads, mut last) = (0, self.begin, 0, None::<ValuePlace>);
+        for (index, next) in located.iter().enumerate() {
+            let is_near = |(last, next): (ValuePlace, ValuePlace)| {
+                last.file == next.file && (last.end()..=last.end() + GAP_MAX).contains(&next.at)
+            };
+            let needed = usize::from(next.place().is_some() && !last.zip(next.place()).is_some_and(is_near));
+            let is_full = bytes >= step || reads + needed > reads_max;
+            if bytes > 0 && (is_full || self.may_end(self.bytes + bytes, begin, next)) {
+                return (index, reads);
+            }
+            (bytes, reads) = (bytes + next.bytes(), reads + needed);
+            (begin, last) = (begin.or(next.place()), next.place());
+        }
+        (located.len(), reads)
     }
 
     /// True if a fetch that has `bytes` bytes from `begin` on had better end before `next`.
     fn may_end(&self, bytes: u64, begin: Option<ValuePlace>, next: &BatchSource) -> bool {
         let Some(fetch) = self.fetch else { return false };
-        match (next, begin) {
+        match (wanted(next), begin) {
             // The next fetch would read the same block again.
-            (BatchSource::Block(_), _) => bytes + next.bytes() > fetch.bytes && 2 * bytes >= fetch.bytes,
-            (BatchSource::Batch(_, BatchRow::At(place, _)), Some(begin)) if bytes >= STEP_BYTES_MIN => {
+            (Some(WantedPlace { layout: Layout::Sorted, .. }), _) => {
+                bytes + next.bytes() > fetch.bytes && 2 * bytes >= fetch.bytes
+            }
+            (Some(WantedPlace { place, .. }), Some(begin)) if bytes >= STEP_BYTES_MIN => {
                 let file_bytes = self.store.options.value_file_bytes_max;
                 let position = |place: &ValuePlace| u64::from(place.file) * file_bytes + place.at;
-                let span = position(place).abs_diff(position(&begin));
+                let span = position(&place).abs_diff(position(&begin));
                 span > READ_SPAN_MAX && bytes * PAGE_SHARE > span
             }
             _ => false,
@@ -171,12 +197,9 @@ impl BatchRead<'_, '_> {
     }
 
     fn read(&self, now: &[BatchSource], later: &[BatchSource]) -> Result<Vec<Option<Bytes>>, StorageFailure> {
-        let wanted = |located: &BatchSource| {
-            located.place().map(|place| WantedPlace { place, is_block: matches!(located, BatchSource::Block(_)) })
-        };
         let now: Vec<_> = now.iter().filter_map(wanted).collect();
-        let later: Vec<_> =
-            later.iter().map_while(wanted).take_while(|next| next.is_block).map(|next| next.place).collect();
+        let later = later.iter().map_while(wanted).take_while(|next| next.layout == Layout::Sorted);
+        let later: Vec<_> = later.map(|next| next.place).collect();
         let Store { reader, files, values, .. } = self.store;
         reader.read((files, values.end()), &now, &later).map_err(io_failed("read a batch"))
     }
@@ -219,4 +242,15 @@ impl BatchRead<'_, '_> {
     fn release_held(&mut self) -> bool {
         self.held.take().is_none_or(|(id, batch)| (self.visit)(key_of(id).as_slice(), batch))
     }
+}
+
+/// `None` for a batch that lies in its row.
+fn wanted(located: &BatchSource) -> Option<WantedPlace> {
+    let place = located.place()?;
+    let layout = match located {
+        BatchSource::Block(_) if place.file & SEALED != 0 || place.length >= SORTED_BYTES_MIN => Layout::Sorted,
+        BatchSource::Block(_) if place.length >= DIRECT_BYTES_MIN => Layout::InterleavedOld,
+        _ => Layout::Interleaved,
+    };
+    Some(WantedPlace { place, layout })
 }

@@ -1,7 +1,7 @@
 //! Blocks: consecutive batches of one log that lie side by side in a file, verbatim, and have one row together.
 //!
 //! A block's row has the key 1, log u32, end offset i64. It names the base offsets of the block that still count, so a
-//! deletion inside a block changes only its row.
+//! deletion inside a block changes only its row. Several blocks may share a row ([`super::block_rows`]).
 //!
 //! Invariants: the ranges of two rows never overlap. A block of several batches is split by their own headers, whose
 //! offsets, lengths and leader epochs the row has a checksum of; the batches' CRCs cover the rest. A block of one batch
@@ -11,10 +11,9 @@ use std::ops::Range;
 
 use bytes::{Buf, BufMut, Bytes};
 
-use super::batch_rows::{BatchFrame, BatchId, end_of_log, id_in, id_of, keys_after, log_of_id, tagged_key};
-use super::rows::{RowView, visit_decoded};
+use super::batch_rows::{BatchFrame, BatchId, id_in, id_of, log_of_id, tagged_key};
 use super::value_format::ValuePlace;
-use super::write::{Op, StorageFailure};
+use super::write::Op;
 use crate::keys::{Family, Key};
 use ottla_base::ids::WallMillis;
 
@@ -29,7 +28,7 @@ const LENGTH_END: usize = 12;
 /// and a fetch that ends in the middle of one reads little in vain.
 pub(super) const BLOCK_BYTES_MAX: u64 = 255 << 10;
 
-/// The row of a block.
+/// A block, as its row describes it.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct SealedBlock {
     /// The batches that count.
@@ -121,34 +120,6 @@ impl SealedBlock {
         let is_sound = first <= start && start < end && end <= last + 1;
         is_sound.then_some(SealedBlock { ids: start..end, first, last, place, frames, max_timestamp })
     }
-}
-
-/// The keys of the rows that end after `ids.start` and not after `ids.end`.
-pub(super) fn keys_ending_in(ids: &Range<BatchId>) -> (Key, Key) {
-    keys_after(BLOCK_ROW, ids)
-}
-
-/// Visits the blocks that overlap `ids`, in order, until `visit` returns false.
-pub(super) fn visit_blocks(
-    view: &dyn RowView,
-    ids: &Range<BatchId>,
-    mut visit: impl FnMut(SealedBlock) -> bool,
-) -> Result<(), StorageFailure> {
-    let keys = keys_ending_in(&(ids.start..end_of_log(ids.end.saturating_sub(1))));
-    visit_decoded(view, (Family::Blocks, keys), SealedBlock::decode, |block| block.ids.start < ids.end && visit(block))
-}
-
-/// The last block that overlaps `ids`.
-pub(super) fn last_block(view: &dyn RowView, ids: &Range<BatchId>) -> Result<Option<SealedBlock>, StorageFailure> {
-    let mut found = None;
-    visit_blocks(view, &(ids.end - 1..ids.end), |block| found.replace(block).is_some())?;
-    if found.is_none() {
-        view.visit_last(Family::Blocks, keys_ending_in(ids), &mut |key, row| {
-            found = SealedBlock::decode(key, row);
-            false
-        })?;
-    }
-    Ok(found)
 }
 
 #[cfg(test)]

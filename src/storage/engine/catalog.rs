@@ -5,6 +5,7 @@
 //! | 3, file u32 | [`FileRow`] |
 //! | 4, file u32 | the ranges of batches that the file was made with: log u32, first and last base offset i64 |
 //! | 5 | [`Sealing`] |
+//! | 7, file u32 | nothing: the value file was sealed in place for lack of bandwidth, and waits to be sorted |
 //!
 //! Invariants: a sealed file has its row before it is created, and until it is deleted. The counts only decide when a
 //! file is looked at: it is deleted once its ranges are found to hold no block of it.
@@ -24,7 +25,9 @@ use ottla_base::ids::WallMillis;
 const FILE_ROW: u8 = 3;
 const RANGES_ROW: u8 = 4;
 const SEALING_ROW: u8 = 5;
+const UNSORTED_ROW: u8 = 7;
 const VERSION: u8 = 1;
+const RANGE_BYTES: usize = 4 + 8 + 8;
 
 /// The counts of a file that holds blocks.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -36,7 +39,7 @@ pub(super) struct FileRow {
     /// When it first held a deleted batch, or -1; and when the last one was deleted.
     pub dead_since_ms: WallMillis,
     pub changed_ms: WallMillis,
-    /// When retention by time should have deleted all of it.
+    /// When retention is expected to have deleted all of it.
     pub expires_ms: WallMillis,
 }
 
@@ -150,15 +153,40 @@ pub(super) fn put_ranges(file: FileNumber, blocks: &[SealedBlock]) -> Op {
 /// The ranges in which blocks may point to `file`.
 pub(super) fn ranges_of(view: &dyn RowView, file: FileNumber) -> Result<Vec<Range<BatchId>>, StorageFailure> {
     let Some(row) = view.value(Family::Blocks, &key(RANGES_ROW, file))? else { return Ok(Vec::new()) };
-    let ranges = row.strip_prefix(&[VERSION]).filter(|rest| rest.len() % 20 == 0);
+    let ranges = row.strip_prefix(&[VERSION]).filter(|rest| rest.len() % RANGE_BYTES == 0);
     let decode = |mut range: &[u8]| {
         let log = range.get_u32();
         id_in(log, range.get_u64())..id_in(log, range.get_u64()) + 1
     };
-    Ok(ranges.ok_or_else(|| malformed("list of ranges", file))?.chunks(20).map(decode).collect())
+    Ok(ranges.ok_or_else(|| malformed("list of ranges", file))?.chunks(RANGE_BYTES).map(decode).collect())
+}
+
+/// Visits the number of logs that each file was made with, in order.
+pub(super) fn visit_log_counts(
+    view: &dyn RowView,
+    visit: &mut dyn FnMut(FileNumber, u64),
+) -> Result<(), StorageFailure> {
+    visit_numbered(view, RANGES_ROW, &mut |file, row| visit(file, (row.len() / RANGE_BYTES) as u64))
+}
+
+/// Marks a value file as unsorted. This row belongs to storage format 4.
+pub(super) fn put_unsorted(file: FileNumber) -> Op {
+    Op::Put(Family::Blocks, key(UNSORTED_ROW, file), Bytes::new())
+}
+
+pub(super) fn visit_unsorted(view: &dyn RowView, visit: &mut dyn FnMut(FileNumber)) -> Result<(), StorageFailure> {
+    visit_numbered(view, UNSORTED_ROW, &mut |file, _| visit(file))
+}
+
+fn visit_numbered(view: &dyn RowView, tag: u8, visit: &mut dyn FnMut(FileNumber, &[u8])) -> Result<(), StorageFailure> {
+    view.visit(Family::Blocks, (Key::of(&[&[tag]]), Key::of(&[&[tag + 1]])), &mut |key, row| {
+        key[1..].try_into().into_iter().for_each(|file| visit(u32::from_be_bytes(file), row));
+        true
+    })
 }
 
 /// Deletes the rows of a file.
-pub(super) fn delete_file(file: FileNumber) -> [Op; 2] {
-    [FILE_ROW, RANGES_ROW].map(|tag| Op::Delete(Family::Blocks, key(tag, file)))
+pub(super) fn delete_file(file: FileNumber) -> impl Iterator<Item = Op> {
+    let tags = [FILE_ROW, RANGES_ROW].into_iter().chain((file & SEALED == 0).then_some(UNSORTED_ROW));
+    tags.map(move |tag| Op::Delete(Family::Blocks, key(tag, file)))
 }

@@ -12,7 +12,9 @@ use parking_lot::{Mutex, MutexGuard};
 
 use super::damaged_files::DamagedFiles;
 use super::disk::{Disk, DiskFile, OpenMode, unless_missing};
+use super::io_budget::IoClass;
 use super::io_watch::IoWatch;
+use super::scheduler::{IoScheduler, ScheduledFile};
 use super::value_format::{self, COMPLETE, DRAFT, FileNumber, SEALED, SPARE, VALUES, folder_of, path_in, path_of};
 use super::watched_file::{ReadWatch, WatchedFile};
 use crate::backups;
@@ -42,9 +44,15 @@ pub(super) struct DataFiles {
 }
 
 impl DataFiles {
-    pub(super) fn new(env: &Env, disk: Arc<dyn Disk>, folder: &Path, direct: bool) -> DataFiles {
-        let (open, names) = Default::default();
-        let watch = Arc::new(ReadWatch { pending: IoWatch::new(env), damage: DamagedFiles::new(folder) });
+    pub(super) fn new(
+        env: &Env,
+        disk: Arc<dyn Disk>,
+        folder: &Path,
+        direct: bool,
+        scheduler: IoScheduler,
+    ) -> DataFiles {
+        let ((open, names), scheduler) = (Default::default(), Arc::new(scheduler));
+        let watch = Arc::new(ReadWatch { pending: IoWatch::new(env), damage: DamagedFiles::new(folder), scheduler });
         DataFiles { env: env.clone(), disk, folder: folder.to_owned(), direct, open, names, watch }
     }
 
@@ -55,6 +63,10 @@ impl DataFiles {
     /// The reads that are in progress.
     pub(super) fn reading(&self) -> &IoWatch {
         &self.watch.pending
+    }
+
+    pub(super) fn scheduler(&self) -> &IoScheduler {
+        &self.watch.scheduler
     }
 
     pub(super) fn damage(&self) -> &DamagedFiles {
@@ -125,9 +137,10 @@ impl DataFiles {
     }
 
     /// Creates the draft of a sealed file.
-    pub(super) fn draft(&self, number: FileNumber) -> io::Result<Arc<dyn DiskFile>> {
+    pub(super) fn draft(&self, number: FileNumber, class: IoClass) -> io::Result<Arc<dyn DiskFile>> {
         let file = self.disk.open(&self.path_as(number, DRAFT), OpenMode::Write(self.direct))?;
-        file.set_length(0).map(|()| file)
+        file.set_length(0)?;
+        Ok(Arc::new(ScheduledFile { file, scheduler: self.watch.scheduler.clone(), class }))
     }
 
     /// Gives a complete draft its name, on stable storage.

@@ -22,6 +22,8 @@ use ottla_metrics::TimeHistogram;
 
 /// Most bytes that one group commit takes from the queue: bounds the latency of the writes behind it.
 const COMMIT_BYTES_MAX: usize = 8 << 20;
+/// Commits are not split below this size.
+const PART_BYTES_MIN: usize = 384 << 10;
 /// With this many queued bytes the writer is woken at once, even if the connection has more requests to read.
 const DEFERRED_BYTES_MAX: usize = 512 << 10;
 
@@ -62,12 +64,12 @@ impl Lane {
         Lane { queue_bytes_max, ..Lane::default() }
     }
 
-    fn take_commit(&self, queue: &mut Queue) -> Vec<Write> {
+    fn take_commit(&self, queue: &mut Queue, bytes_max: usize) -> Vec<Write> {
         queue.wanted = None;
         let mut group = Vec::with_capacity(queue.writes.len().min(256));
         let mut bytes = 0;
         while let Some(write) = queue.writes.front() {
-            if !group.is_empty() && bytes + write.bytes > COMMIT_BYTES_MAX {
+            if !group.is_empty() && bytes + write.bytes > bytes_max {
                 break;
             }
             bytes += write.bytes;
@@ -77,11 +79,13 @@ impl Lane {
     }
 
     /// Waits for the writes of the next commit; `None` once the engine is closed and the queue is empty. A first write
-    /// waits for others as long as `spacing` says, or else as `delay` does.
+    /// waits for others as long as `spacing` says, or else as `delay` does. A spaced commit takes one part in `parts`
+    /// of the unfinished bytes, unless that is small.
     pub(super) fn next_commit_blocking(
         &self,
         delay: &mut CommitDelay,
         spacing: impl FnOnce() -> Option<Duration>,
+        parts: usize,
     ) -> Option<Vec<Write>> {
         let mut queue = self.queue.lock();
         queue.wanted = Some(1);
@@ -96,7 +100,8 @@ impl Lane {
             if !pause.is_zero() {
                 self.filled.wait_while_for(&mut queue, |queue| !queue.closed, pause);
             }
-            return Some(self.take_commit(&mut queue));
+            let bytes_max = (self.queued_bytes() / parts).clamp(PART_BYTES_MIN, COMMIT_BYTES_MAX);
+            return Some(self.take_commit(&mut queue, bytes_max));
         }
         // No commit is in progress, so `queued_bytes` counts only writes that are still in the queue.
         let (queued, bytes) = (queue.writes.len(), self.queued_bytes.load(Ordering::Acquire));
@@ -107,7 +112,7 @@ impl Lane {
             self.filled.wait_while_for(&mut queue, |queue| queue.writes.len() < wanted && !queue.closed, pause);
             delay.waited(queued, queue.writes.len());
         }
-        Some(self.take_commit(&mut queue))
+        Some(self.take_commit(&mut queue, COMMIT_BYTES_MAX))
     }
 
     pub(super) async fn next_commit(&self) -> Option<Vec<Write>> {
@@ -117,7 +122,7 @@ impl Lane {
                 queue.task = Some(context.waker().clone());
                 return Poll::Pending;
             }
-            Poll::Ready((!queue.writes.is_empty()).then(|| self.take_commit(&mut queue)))
+            Poll::Ready((!queue.writes.is_empty()).then(|| self.take_commit(&mut queue, COMMIT_BYTES_MAX)))
         });
         next.await
     }

@@ -1,7 +1,8 @@
 //! One engine per data directory: ordered rows, atomic writes, one lane with group commit.
 //!
 //! Batches are written to the value log, with a row each. The upkeep later seals them: it sorts them by log into blocks
-//! with one row each, in files that die whole. Readers do not notice which of the two a batch is in.
+//! with one row each, in files that die whole, or indexes them where they are if the disk is too busy for that. Readers
+//! do not notice where a batch is.
 //!
 //! The contract:
 //! * Writes are applied in the order of [`Engine::submit`], each of them whole or not at all, also after a crash.
@@ -20,12 +21,15 @@
 mod audit;
 mod batch_reads;
 mod batch_rows;
+mod block_rows;
 mod blocking;
 mod blocks;
+mod capacity;
 mod care;
 mod catalog;
 mod checked;
 mod commit_delay;
+mod commit_pace;
 mod cuts;
 mod damaged_files;
 mod direct;
@@ -34,7 +38,9 @@ mod files;
 mod frozen;
 mod full;
 mod groups;
+mod held;
 mod inspection;
+mod io_budget;
 mod io_watch;
 mod lane;
 mod memory;
@@ -51,6 +57,7 @@ mod row_changes;
 mod rows;
 mod salvaging;
 mod scattered;
+mod scheduler;
 mod scrubbing;
 mod sealed_file;
 mod small_store;
@@ -66,6 +73,7 @@ mod writers;
 use std::collections::BTreeSet;
 use std::path::Path;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -77,6 +85,7 @@ use super::log_keys::LogKeys;
 use batch_rows::id_of;
 use blocking::block_on;
 use disk::{KernelDisk, OpenMode};
+use io_budget::PerClass;
 use lane::Lane;
 use ottla_base::env::Env;
 use ottla_base::ids::{TopicId, WallMillis};
@@ -94,6 +103,7 @@ pub use damaged_files::DamageCounts;
 pub use frozen::{Batch, Frozen, FrozenStore, Row};
 pub use groups::examine_values;
 pub(crate) use inspection::StoredBatch;
+pub use io_budget::IoClass;
 pub use memory::{DiskFaults, MemoryDisk};
 #[doc(hidden)]
 pub use options::Arrangement;
@@ -118,6 +128,7 @@ struct EngineState {
     scrubber: Mutex<Scrubber>,
     /// The figures that the upkeep counts.
     figures: Mutex<StorageFigures>,
+    unsorted_bytes: AtomicU64,
     log_keys: Arc<LogKeys>,
 }
 
@@ -159,8 +170,10 @@ impl Engine {
         let is_converting = !store.first_sealing.lock().is_converted;
         let figures = StorageFigures { is_converting, ..StorageFigures::default() };
         let lane = Arc::new(Lane::new(env.memory().shares().write_queue_bytes));
-        let (env, figures, (upkeep, scrubber, log_keys)) = (env.clone(), Mutex::new(figures), Default::default());
-        Ok(Engine(Arc::new(EngineState { env, lane, store, has_threads, upkeep, scrubber, figures, log_keys })))
+        let (env, figures) = (env.clone(), Mutex::new(figures));
+        let (upkeep, scrubber, unsorted_bytes, log_keys) = Default::default();
+        let state = EngineState { env, lane, store, has_threads, upkeep, scrubber, figures, unsorted_bytes, log_keys };
+        Ok(Engine(Arc::new(state)))
     }
 
     /// The keys of the logs in this engine, which only keeps them: it never encrypts or decrypts.
@@ -269,8 +282,9 @@ impl Engine {
 
     /// Visits batches in order, from the last one with `range.0 ≤ key ≤ at` (from `at` if there is none) to `range.1`.
     /// Stops when `visit` returns false. After a batch at or behind `at` it may also stop where the next read had
-    /// better begin: before a block that does not fit into `bytes`, or before a batch that is far from the first on
-    /// disk. Returns how many bytes have been written since the first batch; for a sealed one, the largest number.
+    /// better begin: before a block that does not fit into `bytes`, before a batch that is far from the first on
+    /// disk, or after many or slow reads. Returns how many bytes have been written since the first batch; for a sealed
+    /// one, the largest number.
     pub fn batches_from_floor(
         &self,
         (from, to): (Key, Key),
@@ -303,10 +317,12 @@ impl Engine {
         if lane.is_closed() || lane.failure().is_some() {
             return Ok(false);
         }
-        let mut work = Work { env, lane, store, rules, figures, has_thread: *has_threads, resumed: (env.now(), 0) };
+        let mut work = Work { env, lane, store, rules, figures, has_thread: *has_threads, class: IoClass::Reclaim };
         figures.lock().is_running = true;
         let outcome = upkeep.run(&mut work).await;
-        figures.lock().is_running = outcome == Ok(true);
+        let unsorted_bytes = upkeep.unsorted_bytes(rules);
+        self.0.unsorted_bytes.store(unsorted_bytes, Ordering::Relaxed);
+        figures.lock().is_running = outcome == Ok(true) || (unsorted_bytes > 0 && !rules.is_short_of_space);
         outcome
     }
 
@@ -395,3 +411,46 @@ impl Engine {
 
 #[cfg(test)]
 pub(super) mod tests;
+
+/// The controls and figures of sorting and I/O scheduling. They are not methods of [`Engine`], because that is
+/// exported.
+#[derive(Clone, Copy)]
+pub struct EngineLayout<'a>(pub &'a Engine);
+
+#[derive(Clone, Copy, Default, Debug)]
+pub struct LayoutFigures {
+    /// Bytes of batches that were sealed in place for lack of bandwidth.
+    pub unsorted_bytes: u64,
+    /// Bytes of batches that are held in memory for sorting.
+    pub held_bytes: u64,
+    /// How long each [`IoClass`] has waited for the scheduler.
+    pub waited: PerClass<Duration>,
+}
+
+impl EngineLayout<'_> {
+    /// Waits until a value file has been closed that can be sealed at once.
+    pub async fn sealing_due(self) {
+        self.0.0.store.rolled.notified().await;
+    }
+
+    /// True if sealing has had to write plain rows where packed ones would have been smaller.
+    pub fn wants_packed_rows(self) -> bool {
+        self.0.0.store.is_packing_wanted.load(Ordering::Relaxed)
+    }
+
+    /// Lets later commits have the rows of storage format 4.
+    pub fn allow_packed_rows(self) {
+        self.0.0.store.may_pack.store(true, Ordering::Relaxed);
+    }
+
+    /// Acts as if sorting had just fallen behind. For simulated disks, which have no bandwidth to run out of.
+    pub fn assume_saturated(self) {
+        self.0.0.store.capacity.lock().note_behind(self.0.0.env.now(), Default::default());
+    }
+
+    pub fn figures(self) -> LayoutFigures {
+        let store = &self.0.0.store;
+        let unsorted_bytes = self.0.0.unsorted_bytes.load(Ordering::Relaxed);
+        LayoutFigures { unsorted_bytes, held_bytes: store.held.bytes(), waited: store.files.scheduler().waited() }
+    }
+}

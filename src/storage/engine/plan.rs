@@ -4,7 +4,8 @@
 use std::ops::Range;
 
 use super::batch_rows::{BatchId, BatchRow, key_of};
-use super::blocks::{SealedBlock, last_block, visit_blocks};
+use super::block_rows::{last_block, visit_blocks};
+use super::blocks::SealedBlock;
 use super::cuts::{outside, stored_cuts};
 use super::rows::{RowView, visit_decoded};
 use super::value_format::ValuePlace;

@@ -20,13 +20,14 @@ use parking_lot::{Condvar, Mutex};
 use super::checked::{CheckedValues, HeldBuffer};
 use super::direct::{LARGE_PAGE, Pool};
 use super::disk::DiskFile;
+use super::io_budget::IoClass;
 use super::value_format::FileNumber;
 use super::volume::BLOCK;
 use ottla_base::env::Env;
 
-/// A page was worth reading if readers used one part in this many of it: of interleaved batches, and of blocks.
+/// A page was worth reading if readers used one part in this many of it, or this share if it needs full use.
 const USED_SHARE: usize = 8;
-const USED_SHARE_OF_BLOCKS: f32 = 0.75;
+pub(super) const FULL_USE: f32 = 0.75;
 /// Once wasted pages outnumber useful ones by `WASTED_MAX`, only one speculative read in `TRIED_SHARE` is made.
 const WASTED_MAX: u32 = 16;
 const TRIED_SHARE: u32 = 64;
@@ -46,8 +47,8 @@ pub(super) struct PageRead {
     pub number: FileNumber,
     pub file: Arc<dyn DiskFile>,
     pub range: Range<u64>,
-    /// It holds blocks of one log, not interleaved batches.
-    pub is_blocks: bool,
+    /// What it holds can also be read directly with little waste, so it pays only if most of it is used.
+    pub needs_full_use: bool,
 }
 
 struct CachedPage {
@@ -98,7 +99,7 @@ pub(super) struct ReadCache {
     pages: Arc<SharedPages>,
     pages_min: usize,
     /// The thread starts with the first sequential reader and ends with the cache.
-    ahead: OnceLock<SyncSender<PageRead>>,
+    ahead: OnceLock<SyncSender<(PageRead, IoClass)>>,
 }
 
 impl ReadCache {
@@ -168,14 +169,14 @@ impl ReadCache {
         let is_useful = self.pages.cached.lock().wasted < WASTED_MAX / 2;
         let Some(env) = self.env.as_ref().filter(|_| is_useful && self.pages_min >= 4) else { return };
         let queue = self.ahead.get_or_init(|| {
-            let ((queue, asked), pages) = (sync_channel(AHEAD_QUEUE_MAX), self.pages.clone());
-            let read = move || asked.into_iter().for_each(|read| _ = pages.load(&read));
+            let ((queue, asked), pages) = (sync_channel::<(_, IoClass)>(AHEAD_QUEUE_MAX), self.pages.clone());
+            let read = move || asked.into_iter().for_each(|(read, class)| _ = class.run(|| pages.load(&read)));
             if let Err(error) = env.thread("ottla-ahead", read) {
                 tracing::warn!(%error, "cannot start the read-ahead thread, continuing without read-ahead");
             }
             queue
         });
-        let _ = queue.try_send(read);
+        let _ = queue.try_send((read, IoClass::of_thread()));
     }
 
     /// Drops all pages.
@@ -230,8 +231,8 @@ impl SharedPages {
         cached.reading.remove(&key);
         self.finished.notify_all();
         let bytes = self.pool.share(buffer).slice(..filled?.min(length));
-        let unused = match read.is_blocks {
-            true => (bytes.len() as f32 * USED_SHARE_OF_BLOCKS) as usize,
+        let unused = match read.needs_full_use {
+            true => (bytes.len() as f32 * FULL_USE) as usize,
             false => bytes.len() / USED_SHARE,
         };
         cached.clock += 1;
@@ -296,7 +297,7 @@ mod tests {
     const PAGE: u64 = LARGE_PAGE as u64;
 
     fn page(file: &Arc<dyn DiskFile>, index: u64) -> PageRead {
-        PageRead { number: 1, file: file.clone(), range: index * PAGE..(index + 1) * PAGE, is_blocks: false }
+        PageRead { number: 1, file: file.clone(), range: index * PAGE..(index + 1) * PAGE, needs_full_use: false }
     }
 
     fn file_of(pages: u64) -> Arc<dyn DiskFile> {

@@ -15,7 +15,7 @@ use bytes::Bytes;
 use super::direct::{LARGE_PAGE, block_start};
 use super::disk::DiskFile;
 use super::files::DataFiles;
-use super::read_cache::{PageRead, ReadCache};
+use super::read_cache::{FULL_USE, PageRead, ReadCache};
 use super::scattered::{Piece, ReadHelpers};
 use super::value_format::{FileNumber, Position, ValuePlace};
 use super::volume::BLOCK;
@@ -23,7 +23,7 @@ use ottla_base::env::Env;
 
 const PAGE: u64 = LARGE_PAGE as u64;
 /// Places separated by at most this many bytes are fetched with one read.
-const GAP_MAX: u64 = 32 << 10;
+pub(super) const GAP_MAX: u64 = 32 << 10;
 /// A page of interleaved batches is never read whole if a read wants less than one part in this many of it.
 pub(super) const PAGE_SHARE: u64 = 64;
 /// A read that wants one part in this many of such a page does not speculate on other readers.
@@ -37,7 +37,18 @@ const AHEAD_PAGES: u64 = 4;
 #[derive(Clone, Copy)]
 pub(super) struct WantedPlace {
     pub place: ValuePlace,
-    pub is_block: bool,
+    pub layout: Layout,
+}
+
+/// What lies around a place.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Layout {
+    /// More of the same log.
+    Sorted,
+    /// Other logs, whose readers are probably near: the batch is new, or too small to be read alone.
+    Interleaved,
+    /// Other logs, whose readers may be anywhere.
+    InterleavedOld,
 }
 
 /// Reads the batches and blocks of one data directory.
@@ -58,6 +69,8 @@ struct FileRead<'a> {
     readable: u64,
     /// The cached bytes that were used last, from their position on, and how many of them were.
     recent: Option<(u64, Bytes, usize)>,
+    /// See [`PageRead::needs_full_use`]; of the pages of interleaved batches.
+    needs_full_use: bool,
 }
 
 impl PlaceReader {
@@ -106,7 +119,8 @@ impl PlaceReader {
         self.reads.fetch_add(1, Ordering::Relaxed);
         let open = |number: FileNumber| -> io::Result<Option<FileRead<'_>>> {
             let readable = if number == end.file { end.at } else { u64::MAX };
-            Ok(files.get(number)?.map(|file| FileRead { cache: &self.cache, number, file, readable, recent: None }))
+            let (cache, recent, needs_full_use) = (&self.cache, None, false);
+            Ok(files.get(number)?.map(|file| FileRead { cache, number, file, readable, recent, needs_full_use }))
         };
         let (mut found, mut uncached) = (Vec::with_capacity(wanted.len()), Vec::new());
         for in_file in wanted.chunk_by(|one, next| one.place.file == next.place.file) {
@@ -177,13 +191,14 @@ impl FileRead<'_> {
         found: &mut [Option<Bytes>],
     ) -> io::Result<()> {
         let mut considered = 0..0;
-        for (index, WantedPlace { place, is_block }) in wanted.iter().enumerate() {
+        for (index, WantedPlace { place, layout }) in wanted.iter().enumerate() {
             found[index] = self.find(place.at..place.end());
             if found[index].is_some() || u64::from(place.length) > PAGE / 2 {
                 continue;
             }
             let rest = wanted[index..].iter().map(|wanted| wanted.place);
-            if !is_block {
+            if *layout != Layout::Sorted {
+                self.needs_full_use = *layout == Layout::InterleavedOld;
                 found[index] = self.out_of_pages(place.at..place.end(), rest, &mut considered)?;
             } else if !considered.contains(&place.at) {
                 let page = self.page_of_blocks(rest.chain(later.iter().copied()));
@@ -194,7 +209,8 @@ impl FileRead<'_> {
                 }
             }
         }
-        if let Some(last) = wanted.last().filter(|last| !last.is_block && self.recent.is_some()) {
+        if let Some(last) = wanted.last().filter(|last| last.layout != Layout::Sorted && self.recent.is_some()) {
+            self.needs_full_use = last.layout == Layout::InterleavedOld;
             self.read_pages_ahead(last.place.at / PAGE);
         }
         self.leave_recent();
@@ -235,8 +251,8 @@ impl FileRead<'_> {
                 let in_page =
                     rest.clone().take_while(|place| place.at < page.range.end && place.end() > page.range.start);
                 let share: u64 = in_page.map(|place| u64::from(place.length)).sum();
-                let is_worthwhile =
-                    share * SURE_SHARE >= PAGE || (share * PAGE_SHARE >= PAGE && self.cache.may_speculate());
+                let sure = if self.needs_full_use { (PAGE as f32 * FULL_USE) as u64 } else { PAGE / SURE_SHARE };
+                let is_worthwhile = share >= sure || (share * PAGE_SHARE >= PAGE && self.cache.may_speculate());
                 match is_worthwhile && self.cache.load(&page)? {
                     true => bytes = self.find(part),
                     false => *considered = page.range,
@@ -261,7 +277,7 @@ impl FileRead<'_> {
 
     fn page(&self, index: u64) -> PageRead {
         let range = index * PAGE..self.readable.min((index + 1) * PAGE);
-        PageRead { number: self.number, file: self.file.clone(), range, is_blocks: false }
+        PageRead { number: self.number, file: self.file.clone(), range, needs_full_use: self.needs_full_use }
     }
 
     /// The page that begins with the first of `blocks`, if enough of the others follow it.
@@ -269,6 +285,6 @@ impl FileRead<'_> {
         let (_, range) = neighbours(blocks)?;
         let range = block_start(range.start)..range.end;
         let is_worthwhile = (BLOCKS_BYTES_MIN..=PAGE).contains(&(range.end - range.start));
-        is_worthwhile.then(|| PageRead { number: self.number, file: self.file.clone(), range, is_blocks: true })
+        is_worthwhile.then(|| PageRead { number: self.number, file: self.file.clone(), range, needs_full_use: true })
     }
 }

@@ -11,7 +11,8 @@ use std::io;
 use std::ops::Range;
 
 use super::batch_rows::{BatchFrame, BatchId, BatchRow, ID_END, key_of};
-use super::blocks::{SealedBlock, visit_blocks};
+use super::block_rows::{visit_block_rows, visit_blocks};
+use super::blocks::SealedBlock;
 use super::catalog::{self, FileRow, Sealing};
 use super::cuts::outside;
 use super::disk::OpenMode;
@@ -56,9 +57,9 @@ impl Coverage {
 impl FileUse {
     fn read(view: &dyn RowView, gaps: &[Range<BatchId>]) -> Result<FileUse, StorageFailure> {
         let mut found = FileUse::default();
-        visit_blocks(view, &(0..ID_END), |block| {
-            within(&block.ids, gaps).into_iter().for_each(|ids| _ = found.covered.add(ids));
-            *found.live.entry(block.place.file).or_default() += block.live_bytes();
+        visit_block_rows(view, &(0..ID_END), &mut |row| {
+            within(&row.ids(), gaps).into_iter().for_each(|ids| _ = found.covered.add(ids));
+            *found.live.entry(row.file()).or_default() += row.live_bytes();
             true
         })?;
         visit_decoded(view, (Family::Batches, (key_of(0), key_of(ID_END))), BatchRow::decode, |(id, row)| {

@@ -14,6 +14,7 @@ use parking_lot::{Condvar, Mutex};
 
 use super::direct::{self, LARGE_PAGE, Pool};
 use super::disk::DiskFile;
+use super::io_budget::IoClass;
 use super::volume::BLOCK;
 use ottla_base::env::Env;
 
@@ -57,6 +58,7 @@ pub(super) struct ReadHelpers {
 struct SharedRead {
     pieces: Vec<Piece>,
     pools: Arc<PiecePools>,
+    class: IoClass,
     /// The first piece that no thread has taken.
     next: AtomicUsize,
     progress: Mutex<Progress>,
@@ -93,6 +95,7 @@ impl ReadHelpers {
         let shared = Arc::new(SharedRead {
             pieces,
             pools: self.pools.clone(),
+            class: IoClass::of_thread(),
             next: AtomicUsize::new(0),
             progress: Mutex::default(),
             helper_left: Condvar::new(),
@@ -149,7 +152,7 @@ impl SharedRead {
             progress.helping += 1;
         }
         let _leaving = HelperGuard(self);
-        self.take_pieces();
+        self.class.run(|| self.take_pieces());
     }
 
     /// Reads pieces that no thread has taken, until all are taken.
@@ -258,7 +261,8 @@ mod tests {
         let pieces = (0..4).map(|at| Piece { file: file.clone(), at: at * 1000, length: 1000 }).collect();
         let (next, progress) = (AtomicUsize::new(0), Mutex::default());
         let pools = ReadHelpers::new(&Env::real(), true).pools;
-        let shared = SharedRead { pieces, pools, next, progress, helper_left: Condvar::new() };
+        let shared =
+            SharedRead { pieces, pools, class: IoClass::Immediate, next, progress, helper_left: Condvar::new() };
         // It takes a piece and ends without having read it.
         shared.progress.lock().helping += 1;
         let leaving = HelperGuard(&shared);

@@ -20,6 +20,7 @@ use super::direct::{self, block_start};
 use super::disk::{DiskFile, unless_missing};
 use super::groups::StoredFile;
 use super::inspection::{checked_batches, is_sound_batch};
+use super::io_budget::IoClass;
 use super::lane::Lane;
 use super::rows::visit_decoded;
 use super::sealed_file::examine_blocks;
@@ -215,7 +216,8 @@ impl DiskFile for PacedFile {
             let next = at + filled as u64;
             if !(*start..*start + window.len() as u64).contains(&next) {
                 let (from, bytes) = (block_start(next), WINDOW_BYTES.min(self.length - block_start(next)));
-                (*start, *window) = (from, direct::read_exact(&*self.file, from, bytes as usize)?);
+                *window = IoClass::Optional.run(|| direct::read_exact(&*self.file, from, bytes as usize))?;
+                *start = from;
                 self.pace.wait(bytes)?;
             }
             let available = &window[(next - *start) as usize..];

@@ -10,15 +10,20 @@ use std::io;
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::time::Duration;
 
 use parking_lot::Mutex;
+use tokio::sync::Notify;
+use tokio::time::Instant;
 
+use super::capacity::SortCapacity;
 use super::catalog::Sealing;
 use super::cuts::Cuts;
 use super::direct::Appender;
 use super::disk::Disk;
 use super::files::DataFiles;
 use super::full::Failure;
+use super::held::HeldValues;
 use super::io_watch::IoWatch;
 use super::options::EngineOptions;
 use super::pending::{self, NewBatchRows, PendingRows, is_append};
@@ -26,14 +31,20 @@ use super::reads::PlaceReader;
 use super::rocks::MEMTABLE_BYTES;
 use super::row_changes::{self, RowChange};
 use super::rows::{RowStore, RowView};
-use super::value_format::{Position, SEALED_FOLDER, VALUES_FOLDER};
+use super::scheduler::IoScheduler;
+use super::value_format::{FILE_HEADER_BYTES, Position, SEALED_FOLDER, VALUES_FOLDER};
 use super::values::{NewGroup, ValueLog};
 use super::write::{StorageFailure, Write, io_failed};
 use crate::keys::{self, Family};
 use ottla_base::env::Env;
+use ottla_base::memory::sorting_bytes;
 
 /// Rows are flushed after this many bytes of commits. That bounds what recovery has to replay.
 const UNFLUSHED_BYTES_MAX: u64 = 256 << 20;
+/// They are flushed sooner, after these bytes and this time, while that writes at most one part in this many again.
+const UNFLUSHED_BYTES_MIN: u64 = 32 << 20;
+const FLUSH_PAUSE_MIN: Duration = Duration::from_millis(250);
+const FLUSH_SHARE: u64 = 64;
 /// If commits are not synced, rows are flushed after this many bytes of rows, before RocksDB flushes a full memtable by
 /// itself: durable rows must not point to unsynced batches. A row takes two to three times its size in a memtable.
 const UNSYNCED_ROW_BYTES_MAX: u64 = MEMTABLE_BYTES as u64 / 4;
@@ -59,6 +70,13 @@ pub(super) struct Store {
     pub files: DataFiles,
     pub reader: PlaceReader,
     pub cuts: Mutex<Cuts>,
+    pub held: HeldValues,
+    pub capacity: Mutex<SortCapacity>,
+    /// Signalled when a value file is closed.
+    pub rolled: Notify,
+    /// Sealing may write packed rows; it had to do without them.
+    pub may_pack: AtomicBool,
+    pub is_packing_wanted: AtomicBool,
     /// The directory was empty, and its first commit has yet to say so.
     is_new: AtomicBool,
     /// The progress of sealing when the directory was opened.
@@ -73,10 +91,18 @@ pub(super) struct Store {
     unflushed: AtomicU64,
     unflushed_rows: AtomicU64,
     unflushed_ranges: AtomicU64,
+    last_flush: Mutex<LastFlush>,
     /// Bytes of the batches that this run has committed.
     appended: AtomicU64,
     /// A write to the value log exceeded a disk quota. RocksDB must not hit it: it would treat that as fatal.
     lacks_quota: AtomicBool,
+}
+
+struct LastFlush {
+    at: Instant,
+    /// The bytes that RocksDB had written by then, and their moving average between two flushes.
+    written_bytes: u64,
+    cost_bytes: u64,
 }
 
 /// A commit that has its place in the value log.
@@ -114,13 +140,20 @@ impl Store {
         let values = values.map_err(io_failed("value log"))?;
         let (is_new, cuts) = (unflushed == 0, Cuts::load(&*rows.view())?);
         let first_sealing = if is_new { Sealing::first(true) } else { Sealing::read(&*rows.view())? };
+        let file_bytes = options.value_file_bytes_max;
+        let capacity = SortCapacity::new(file_bytes, sorting_bytes(&env.memory().shares()) as u64);
         Ok(Store {
             options: options.clone(),
             rows,
             values,
-            files: DataFiles::new(env, disk, folder, options.direct),
+            files: DataFiles::new(env, disk, folder, options.direct, IoScheduler::new(env, has_threads)),
             reader: PlaceReader::new(env, options.read_cache_bytes, has_threads),
             cuts: Mutex::new(cuts),
+            held: HeldValues::new(file_bytes, capacity.hold_limits(0.0)),
+            capacity: Mutex::new(capacity),
+            rolled: Notify::new(),
+            may_pack: AtomicBool::new(false),
+            is_packing_wanted: AtomicBool::new(false),
             is_new: AtomicBool::new(is_new),
             first_sealing: Mutex::new(first_sealing),
             writing: IoWatch::new(env),
@@ -130,6 +163,7 @@ impl Store {
             unflushed: AtomicU64::new(unflushed),
             unflushed_rows: AtomicU64::new(0),
             unflushed_ranges: AtomicU64::new(ranges),
+            last_flush: Mutex::new(LastFlush { at: env.now(), written_bytes: 0, cost_bytes: 0 }),
             appended: AtomicU64::new(0),
             lacks_quota: AtomicBool::new(false),
         })
@@ -190,8 +224,7 @@ impl Store {
         let (bytes, row_bytes) =
             (add(&self.unflushed, group.bytes()), add(&self.unflushed_rows, group.rows.len() as u64));
         let has_many_ranges = self.unflushed_ranges.load(Ordering::Relaxed) > UNFLUSHED_RANGES_MAX;
-        if bytes > UNFLUSHED_BYTES_MAX || has_many_ranges || (!self.options.sync && row_bytes > UNSYNCED_ROW_BYTES_MAX)
-        {
+        if self.is_flush_due(bytes) || has_many_ranges || (!self.options.sync && row_bytes > UNSYNCED_ROW_BYTES_MAX) {
             match self.try_flush(false) {
                 // RocksDB retries the flush itself, and recovery needs only the value log.
                 Err(Failure::DiskFull(why)) => {
@@ -201,6 +234,35 @@ impl Store {
             }
         }
         Ok(())
+    }
+
+    /// Tells the scheduler of a commit that was acknowledged after `taken`, and keeps its batches for sealing.
+    pub(super) fn complete(&self, commit: &PlacedCommit, taken: Duration) {
+        let PlacedCommit { group, is_appends, .. } = commit;
+        if *is_appends && group.values_bytes > 0 {
+            self.files.scheduler().note_commit(group.values_bytes, taken);
+        }
+        if self.held.hold(group.position, &group.values) {
+            self.values.want_roll();
+        }
+        // A file counts as closed once the next one has a commit.
+        if group.position.at == FILE_HEADER_BYTES as u64 && self.held.has_closed_file(group.position.file) {
+            self.rolled.notify_one();
+        }
+    }
+
+    fn is_flush_due(&self, unflushed_bytes: u64) -> bool {
+        let is_cheap = |last: &LastFlush| {
+            unflushed_bytes >= last.cost_bytes * FLUSH_SHARE && self.files.env().now() >= last.at + FLUSH_PAUSE_MIN
+        };
+        unflushed_bytes > UNFLUSHED_BYTES_MAX
+            || (unflushed_bytes > UNFLUSHED_BYTES_MIN && is_cheap(&self.last_flush.lock()))
+    }
+
+    fn note_flush(&self) {
+        let (last, written_bytes) = (&mut *self.last_flush.lock(), self.rows.written_bytes());
+        let cost_bytes = (15 * last.cost_bytes + written_bytes.saturating_sub(last.written_bytes)) / 16;
+        *last = LastFlush { at: self.files.env().now(), written_bytes, cost_bytes };
     }
 
     /// Applies buffered rows after a commit was acknowledged, while clients prepare their next requests. Does so if the
@@ -264,6 +326,7 @@ impl Store {
         self.unflushed.store(0, Ordering::Relaxed);
         self.unflushed_rows.store(0, Ordering::Relaxed);
         self.unflushed_ranges.store(0, Ordering::Relaxed);
+        self.note_flush();
         if self.options.sync {
             drop(pending);
             return self.rows.flush(wait);

@@ -69,8 +69,8 @@ impl NewValue {
 pub(super) struct NewGroup {
     pub position: Position,
     pub rows: Vec<u8>,
-    values: Vec<NewValue>,
-    values_bytes: u64,
+    pub values: Vec<NewValue>,
+    pub values_bytes: u64,
     end: u64,
     flags: u8,
     /// Bytes of the file before the group that were not known to be synced when it got its place.
@@ -136,6 +136,8 @@ pub(super) struct ValueLog {
     is_roll_wanted: AtomicBool,
     /// The active file is a reused one.
     has_old_bytes: AtomicBool,
+    /// The disk has no bandwidth to spare for zeros.
+    pub is_saturated: AtomicBool,
     /// Bytes that went to the disk, with padding and zeros.
     disk_bytes: AtomicU64,
 }
@@ -221,6 +223,7 @@ impl ValueLog {
             unsealed: Mutex::new(unsealed),
             is_roll_wanted: AtomicBool::new(false),
             has_old_bytes: AtomicBool::new(false),
+            is_saturated: AtomicBool::new(false),
             disk_bytes: AtomicU64::new(0),
         })
     }
@@ -294,7 +297,7 @@ impl ValueLog {
         let end = position.first_value() + values_bytes + rows.len() as u64;
         let end = if is_padded { end.next_multiple_of(BLOCK as u64) } else { end };
         let mut disk_bytes = end.next_multiple_of(BLOCK as u64) - direct::block_start(position.at);
-        if self.options.sync && self.options.preallocate {
+        if self.options.sync && self.options.preallocate && !self.is_saturated.load(Ordering::Relaxed) {
             values.first().into_iter().for_each(|first| active.prepared.note_log(first.log));
             let zeros = active.prepared.extend(&*active.file, position.at..end, self.options.value_file_bytes_max);
             disk_bytes += zeros.map_err(broken)?;

@@ -1,4 +1,4 @@
-//! A data file that is open for reading, whose reads are timed and whose I/O errors are reported.
+//! A data file that is open for reading, whose reads are scheduled and timed, and whose I/O errors are reported.
 
 use std::io;
 use std::sync::Arc;
@@ -6,13 +6,16 @@ use std::sync::Arc;
 use super::damaged_files::DamagedFiles;
 use super::disk::DiskFile;
 use super::full::is_full;
+use super::io_budget::IoClass;
 use super::io_watch::IoWatch;
+use super::scheduler::IoScheduler;
 use super::value_format::FileNumber;
 
 /// What observes the reads of a data directory.
 pub(super) struct ReadWatch {
     pub pending: IoWatch,
     pub damage: DamagedFiles,
+    pub scheduler: Arc<IoScheduler>,
 }
 
 pub(super) struct WatchedFile {
@@ -41,7 +44,9 @@ pub(super) fn is_disk_error(error: &io::Error) -> bool {
 
 impl DiskFile for WatchedFile {
     fn read(&self, buffer: &mut [u8], at: u64) -> io::Result<usize> {
-        self.watch.run(self.number, || self.file.read(buffer, at))
+        self.watch.scheduler.transfer(IoClass::of_thread(), buffer.len(), &mut |part| {
+            self.watch.run(self.number, || self.file.read(&mut buffer[part.clone()], at + part.start as u64))
+        })
     }
 
     fn length(&self) -> io::Result<u64> {

@@ -15,6 +15,7 @@ use parking_lot::{Condvar, Mutex, MutexGuard};
 use tokio::time::Instant;
 
 use super::commit_delay::CommitDelay;
+use super::commit_pace::CommitPace;
 use super::direct::Appender;
 use super::full::{FULL_DISK_PAUSE, Failure, retry_while_full};
 use super::lane::Lane;
@@ -29,13 +30,18 @@ const IN_FLIGHT_MAX: u32 = 5;
 /// commits slow, but only a slow disk makes all of them so.
 const SLOW_COMMIT: Duration = Duration::from_micros(700);
 const TIMED_COMMITS: usize = 16;
-/// Overlapping commits begin at least this far apart, since a network volume limits the operations per second.
+/// Overlapping commits are spread over the time that one takes. They begin at least this far apart, since a network
+/// volume limits the operations per second.
 const SPACING_MIN: Duration = Duration::from_micros(400);
+/// Under a heavy load they have equal sizes, and may be this far apart. Otherwise each sync waits behind the writes of
+/// the others, all end together, and the disk is idle until the producers have sent more.
+const HEAVY_SPACING_MAX: Duration = Duration::from_millis(20);
 
 /// What the thread that takes the next commit owns.
 #[derive(Default)]
 struct Taking {
     delay: CommitDelay,
+    pace: CommitPace,
     /// The number of commits taken so far, and when the last one was.
     taken: u64,
     last_taken: Option<Instant>,
@@ -96,11 +102,19 @@ impl LaneThreads {
         loop {
             let mut taking = kept.take().unwrap_or_else(|| self.taking.lock());
             let (usual, last_taken) = (self.slow_commit_time(), taking.last_taken);
-            let spacing = || usual.map(|usual| self.time_to_next(usual, last_taken));
-            let Some(mut writes) = self.lane.next_commit_blocking(&mut taking.delay, spacing) else { return };
+            let is_staggered = usual.is_some() && taking.pace.is_heavy();
+            let overlapping = usual.map(|usual| match is_staggered {
+                true => (self.median_commit_time() / IN_FLIGHT_MAX).clamp(SPACING_MIN, HEAVY_SPACING_MAX),
+                false => (usual / IN_FLIGHT_MAX).clamp(SPACING_MIN, 2 * SPACING_MIN),
+            });
+            let parts = if is_staggered { IN_FLIGHT_MAX as usize } else { 1 };
+            let spacing = overlapping.max(taking.pace.spacing());
+            let spacing = || spacing.map(|spacing| self.time_to_next(spacing, last_taken));
+            let Some(mut writes) = self.lane.next_commit_blocking(&mut taking.delay, spacing, parts) else { return };
             let _pending = self.store.writing.begin();
             let (turn, count, begun) = (taking.taken, writes.len(), self.env.now());
             (taking.taken, taking.last_taken) = (turn + 1, Some(begun));
+            taking.pace.note_commit(begun, writes.iter().map(|write| write.bytes as u64).sum());
             let placed = self.place(turn, &mut writes, usual.is_some());
             match usual {
                 Some(_) => self.hand_over(taking),
@@ -130,9 +144,14 @@ impl LaneThreads {
         finished.times.iter().copied().min().filter(|shortest| may_overlap && *shortest >= SLOW_COMMIT)
     }
 
-    /// How long the next commit waits, so that those in flight are spread over the time that one takes.
-    fn time_to_next(&self, usual: Duration, last_taken: Option<Instant>) -> Duration {
-        let spacing = (usual / IN_FLIGHT_MAX).clamp(SPACING_MIN, 2 * SPACING_MIN);
+    fn median_commit_time(&self) -> Duration {
+        let mut times = Vec::from(self.finished.lock().times.clone());
+        times.sort_unstable();
+        times.get(times.len() / 2).copied().unwrap_or_default()
+    }
+
+    /// How long the next commit waits to begin `spacing` after the last one.
+    fn time_to_next(&self, spacing: Duration, last_taken: Option<Instant>) -> Duration {
         last_taken.map_or(Duration::ZERO, |last| spacing.saturating_sub(self.env.now() - last))
     }
 
@@ -184,9 +203,11 @@ impl LaneThreads {
     ) {
         self.wait_for(turn);
         let written = self.lane.failure().map_or(written, Err);
-        let outcome = written.and_then(|mut commit| self.retry(|| self.store.publish(&mut commit, &mut writes)));
+        let published =
+            written.and_then(|mut commit| self.retry(|| self.store.publish(&mut commit, &mut writes)).map(|()| commit));
         self.lane.commit_times.note(taken);
-        self.lane.finish(writes, outcome);
+        self.lane.finish(writes, published.as_ref().map(drop).map_err(Clone::clone));
+        published.into_iter().for_each(|commit| self.store.complete(&commit, taken));
         let mut finished = self.finished.lock();
         finished.commits += 1;
         if finished.times.len() == TIMED_COMMITS {
@@ -255,7 +276,9 @@ impl LaneTask {
             self.disk.pause(&self.env).await;
         }
         self.store.sync(commit)?;
-        self.retry(|| self.store.publish(commit, writes)).await
+        self.retry(|| self.store.publish(commit, writes)).await?;
+        self.store.complete(commit, Duration::ZERO);
+        Ok(())
     }
 
     async fn retry(&self, mut attempt: impl FnMut() -> Result<(), Failure>) -> Result<(), StorageFailure> {

@@ -1,31 +1,33 @@
 //! Writing sealed files, for sealing and for reclaiming: which logs share a file, and the commit that makes one count.
 //!
 //! Invariants: logs come by class of lifetime, then by topic, then by number, and the batches of each in order. A file
-//! holds one class. A topic with much data gets files of its own, so that they die whole when it does.
+//! holds one class. A topic with much data gets files of its own, so that they die whole when it does. Logs with
+//! little data get files of their own too, so that their blocks can be merged without copying the others.
 
 use std::collections::BTreeMap;
 use std::io;
 use std::ops::Range;
-use std::sync::Arc;
 
 use super::rules::{Lifetime, Lifetimes};
-use super::work::{Edits, Ledger, Work};
-use crate::engine::batch_rows::{BatchFrame, BatchId, key_of};
+use super::survey::Sealable;
+use super::work::{Edits, Fragment, Ledger, Work};
+use crate::engine::batch_rows::{BatchFrame, BatchId, key_of, log_of_id};
+use crate::engine::block_rows::BlockRow;
 use crate::engine::blocks::{BLOCK_BYTES_MAX, SealedBlock};
 use crate::engine::catalog::{self, FileRow};
-use crate::engine::disk::{DiskFile, OpenMode};
 use crate::engine::sealed_file::SealedWriter;
-use crate::engine::value_format::{FileNumber, ValuePlace};
+use crate::engine::value_format::FileNumber;
 use crate::engine::write::{Op, StorageFailure, io_failed};
-use crate::keys::{Family, LogNumber};
+use crate::keys::{Family, Key, LogNumber};
 use ottla_base::ids::{KafkaUuid, WallMillis};
 use ottla_base::sabotage;
 
 /// The most blocks in a file: their rows are one commit, which producers may queue behind.
 const BLOCKS_MAX: usize = 8192;
 
-/// What the logs that share a file have in common: the class of their lifetimes, and a large topic.
-type FileGroup = ((bool, bool, Option<u32>), Option<KafkaUuid>);
+/// What the logs that share a file have in common: the class of their lifetimes, whether they have little data, and a
+/// large topic.
+pub(super) type FileGroup = ((bool, bool, Option<u32>), bool, Option<KafkaUuid>);
 
 /// The logs with their bytes, in the order in which they are written, each with its group and lifetime.
 pub(super) fn in_order(
@@ -33,13 +35,18 @@ pub(super) fn in_order(
     lifetimes: &Lifetimes,
     logs: impl Iterator<Item = (LogNumber, u64)>,
 ) -> Vec<(FileGroup, LogNumber, Lifetime)> {
-    let logs: Vec<_> =
-        logs.map(|(log, bytes)| (log, bytes, *lifetimes.get(&log).unwrap_or(&Lifetime::UNKNOWN))).collect();
-    let mut topics: BTreeMap<KafkaUuid, u64> = BTreeMap::new();
-    logs.iter().for_each(|(_, bytes, lifetime)| *topics.entry(lifetime.topic).or_default() += bytes);
+    let lifetime = |log| *lifetimes.get(&log).unwrap_or(&Lifetime::UNKNOWN);
+    // Each further file takes some blocks of the disk.
+    let is_small = |bytes| work.is_small_run(bytes) && !work.rules.is_short_of_space;
+    let logs: Vec<_> = logs.map(|(log, bytes)| (log, bytes, lifetime(log), is_small(bytes))).collect();
+    let mut topics: BTreeMap<(KafkaUuid, bool), u64> = BTreeMap::new();
+    logs.iter().for_each(|(_, bytes, it, is_small)| *topics.entry((it.topic, *is_small)).or_default() += bytes);
     let large = (topics.values().sum::<u64>() / 32).max(work.file_bytes() / 16);
-    let group = |lifetime: &Lifetime| (lifetime.class(), Some(lifetime.topic).filter(|topic| topics[topic] >= large));
-    let mut ordered: Vec<_> = logs.into_iter().map(|(log, _, lifetime)| (group(&lifetime), log, lifetime)).collect();
+    let with_group = |(log, _, lifetime, is_small): (_, _, Lifetime, _)| {
+        let own_files = Some(lifetime.topic).filter(|topic| topics[&(*topic, is_small)] >= large);
+        ((lifetime.class(), is_small, own_files), log, lifetime)
+    };
+    let mut ordered: Vec<_> = logs.into_iter().map(with_group).collect();
     ordered.sort_by_key(|(group, log, lifetime)| (*group, lifetime.topic, *log));
     ordered
 }
@@ -51,49 +58,6 @@ pub(super) fn expiry(block: &SealedBlock, lifetime: &Lifetime, now_ms: WallMilli
     if lifetime.retention_ms < 0 { WallMillis::MAX } else { newest.saturating_add(lifetime.retention_ms) }
 }
 
-/// The files that batches are copied from. They are read through the page cache, because the order is not theirs.
-#[derive(Default)]
-pub(super) struct CopySources {
-    files: BTreeMap<FileNumber, Arc<dyn DiskFile>>,
-    bytes: Vec<u8>,
-}
-
-impl CopySources {
-    pub(super) fn file(&mut self, work: &Work<'_>, number: FileNumber) -> io::Result<Arc<dyn DiskFile>> {
-        if let Some(file) = self.files.get(&number) {
-            return Ok(file.clone());
-        }
-        let file = work.store.files.open_watched(number, OpenMode::Cached)?;
-        Ok(self.files.entry(number).or_insert(file).clone())
-    }
-
-    /// Reads a place, and says whether `is_sound` accepts the bytes. If not, they are read from the disk once more.
-    pub(super) fn read(
-        &mut self,
-        work: &Work<'_>,
-        place: ValuePlace,
-        is_sound: impl Fn(&[u8]) -> bool,
-    ) -> Result<(&[u8], bool), StorageFailure> {
-        let failed = |error| StorageFailure(format!("{}: {error}", work.store.files.path(place.file).display()));
-        let file = self.file(work, place.file).map_err(failed)?;
-        self.bytes.resize(self.bytes.len().max(place.length as usize), 0);
-        let bytes = &mut self.bytes[..place.length as usize];
-        file.read_exact(bytes, place.at).map_err(failed)?;
-        if is_sound(bytes) {
-            return Ok((bytes, true));
-        }
-        file.forget_cached().and_then(|()| file.read_exact(bytes, place.at)).map_err(failed)?;
-        Ok((bytes, is_sound(bytes)))
-    }
-}
-
-impl Drop for CopySources {
-    fn drop(&mut self) {
-        // If this fails, the kernel drops the pages when it needs the memory.
-        self.files.values().for_each(|file| _ = file.forget_cached());
-    }
-}
-
 /// The sealed files of one copying.
 #[derive(Default)]
 pub(super) struct SealedOutput {
@@ -102,9 +66,9 @@ pub(super) struct SealedOutput {
     expires_ms: WallMillis,
     /// The last block may take more batches.
     is_open: bool,
-    /// What the blocks of this file replace: ranges of rows, and other blocks.
+    /// What the blocks of this file replace: ranges of unsealed batches, and rows of blocks with their file and bytes.
     rows: Vec<Range<BatchId>>,
-    replaced: Vec<SealedBlock>,
+    replaced: Vec<(Key, FileNumber, u64)>,
     /// A damaged batch was copied into this file as it is, so that it holds up no other.
     pub has_damage: bool,
 }
@@ -127,24 +91,30 @@ impl SealedOutput {
             let edits = Edits { ops: vec![ledger.sealing.put()], files: [(number, Some(FileRow::EMPTY))].into() };
             work.commit(ledger, edits).await?;
             work.figures.lock().files += 1;
-            let file = work.store.files.draft(number).map_err(io_failed("create a sealed file"))?;
+            let file = work.store.files.draft(number, work.class).map_err(io_failed("create a sealed file"))?;
             *self = SealedOutput { writer: Some(SealedWriter::new(number, file)), group, ..SealedOutput::default() };
         }
         Ok(())
     }
 
-    /// Adds a batch that has a row of its own. If it `follows` the last one, no other row or block lies between them.
-    pub(super) fn push_row(&mut self, work: &Work<'_>, id: BatchId, batch: &[u8], follows: bool) -> io::Result<()> {
+    /// Adds a batch that has a row of its own.
+    pub(super) fn push_row(&mut self, work: &Work<'_>, sealable: &Sealable, batch: &[u8]) -> io::Result<()> {
+        let Sealable { id, follows, .. } = *sealable;
         match self.rows.last_mut().filter(|_| follows) {
             Some(rows) => rows.end = id + 1,
             None => self.rows.push(id..id + 1),
         }
-        self.push_batch(work, id, batch, follows)
+        // No checksum of the batch covers its first bytes. If they are damaged, the row's frame tells the readers.
+        let Some(known) = sealable.row.frame().filter(|known| BatchFrame::of(id, batch) != Some(*known)) else {
+            return self.push_batch(work, id, batch, follows);
+        };
+        self.is_open = false;
+        self.writer.as_mut().ok_or(io::ErrorKind::NotFound)?.push(id, batch, known, false)
     }
 
     fn push_batch(&mut self, work: &Work<'_>, id: BatchId, batch: &[u8], follows: bool) -> io::Result<()> {
         let writer = self.writer.as_mut().ok_or(io::ErrorKind::NotFound)?;
-        let (frame, bytes_max) = (BatchFrame::of(id, batch), BLOCK_BYTES_MAX.min(work.file_bytes() / 8));
+        let (frame, bytes_max) = (BatchFrame::of(id, batch), block_bytes_max(work));
         let fits =
             writer.blocks.last().is_some_and(|last| u64::from(last.place.length) + batch.len() as u64 <= bytes_max);
         let joins = follows && fits && self.is_open && frame.is_some();
@@ -152,19 +122,42 @@ impl SealedOutput {
         writer.push(id, batch, frame.unwrap_or(BatchFrame::UNKNOWN), joins)
     }
 
-    /// Adds the batches of a block that still count.
-    pub(super) fn push_block(&mut self, work: &Work<'_>, block: SealedBlock, bytes: &[u8]) -> io::Result<()> {
-        match block.batches(bytes).filter(|_| !block.is_whole()) {
-            Some(batches) => {
-                let live = batches.into_iter().filter(|(id, _)| block.ids.contains(id));
-                let live = live.skip(sabotage::on(sabotage::TrimmedTooFar).into());
-                live.enumerate()
-                    .try_for_each(|(index, (id, range))| self.push_batch(work, id, &bytes[range], index > 0))?;
+    /// True if the first batches of `block` might be added to the last block.
+    pub(super) fn has_room_in_block(&self, work: &Work<'_>, block: &SealedBlock) -> bool {
+        let last = self.writer.as_ref().and_then(|writer| writer.blocks.last());
+        last.is_some_and(|last| u64::from(last.place.length) + block.live_bytes() <= block_bytes_max(work))
+    }
+
+    /// Adds the batches of a row that still count. `read` has the bytes of each block, and whether they are sound. If
+    /// the row `follows` the last one, no other row or block lies between them.
+    pub(super) fn push_blocks(
+        &mut self,
+        work: &Work<'_>,
+        row: BlockRow,
+        read: &[(Vec<u8>, bool)],
+        mut follows: bool,
+    ) -> io::Result<()> {
+        for (block, (bytes, is_sound)) in row.blocks().iter().zip(read) {
+            self.has_damage |= !is_sound;
+            // A damaged block keeps its checksum, so that its readers still find out.
+            let Some(batches) = block.batches(bytes).filter(|_| *is_sound || !block.is_whole()) else {
+                self.writer.as_mut().ok_or(io::ErrorKind::NotFound)?.push_block(block, bytes)?;
+                self.is_open = false;
+                continue;
+            };
+            let live = batches.into_iter().filter(|(id, _)| block.ids.contains(id));
+            for (id, range) in live.skip((sabotage::on(sabotage::TrimmedTooFar) && !block.is_whole()).into()) {
+                self.push_batch(work, id, &bytes[range], std::mem::replace(&mut follows, true))?;
             }
-            None => self.writer.as_mut().ok_or(io::ErrorKind::NotFound)?.push_block(&block, bytes)?,
         }
-        self.replaced.push(block);
+        // A part of a block may hold no batch, and then the next row does not follow the last block.
+        self.is_open &= follows;
+        self.replaced.push((row.key(), row.file(), row.live_bytes()));
         Ok(())
+    }
+
+    pub(super) fn limit_expiry(&mut self, expires_ms: WallMillis) {
+        self.expires_ms = self.expires_ms.min(expires_ms);
     }
 
     /// Records the lifetime of the last block.
@@ -179,19 +172,29 @@ impl SealedOutput {
         let Some(mut writer) = self.writer.take() else { return Ok(()) };
         let failed = io_failed("write a sealed file");
         let written = writer.finish().map_err(&failed)?;
-        work.pause().await?;
+        work.end_step().await?;
         if !sabotage::on(sabotage::SealedUnsynced) {
             writer.sync().map_err(&failed)?;
         }
         work.store.files.add(writer.number).map_err(&failed)?;
         let mut edits = Edits::default();
-        for block in self.replaced.drain(..) {
-            let source = edits.file(work, block.place.file)?;
-            source.live = source.live.saturating_sub(block.live_bytes());
-            edits.ops.push(Op::Delete(Family::Blocks, block.key()));
+        for (key, file, bytes) in self.replaced.drain(..) {
+            let source = edits.file(work, file)?;
+            source.live = source.live.saturating_sub(bytes);
+            if !source.has_garbage() {
+                source.note_deletion(work.env.wall_ms());
+            }
+            edits.ops.push(Op::Delete(Family::Blocks, key));
         }
-        let stored = add_blocks(&mut edits, writer.number, &writer.blocks, &self.rows, self.expires_ms).stored;
+        edits.ops.extend(writer.blocks.iter().map(SealedBlock::put));
+        let stored = add_file(&mut edits, writer.number, &writer.blocks, &self.rows, self.expires_ms).stored;
         work.commit(ledger, edits).await?;
+        let logs = writer.blocks.chunk_by(|one, next| log_of_id(one.first) == log_of_id(next.first)).count();
+        ledger.stored_bytes += stored;
+        // A file that is full of blocks which could not be joined would only be copied again and again.
+        if writer.blocks.len() < BLOCKS_MAX.max(2 * logs) {
+            ledger.note_sealed(work, writer.number, Fragment { bytes: stored, logs: logs as u64 });
+        }
         if self.has_damage {
             work.store.files.damage().report(writer.number, &"a corrupt batch was copied into it");
         }
@@ -202,8 +205,12 @@ impl SealedOutput {
     }
 }
 
-/// Adds the rows of a file with `blocks`, which replace the rows of the batches in `rows`. Returns the file's row.
-pub(super) fn add_blocks<'a>(
+fn block_bytes_max(work: &Work<'_>) -> u64 {
+    BLOCK_BYTES_MAX.min(work.file_bytes() / 8)
+}
+
+/// Adds the catalog rows of a file with `blocks`, and deletes those of the batches in `rows`. Returns the file's row.
+pub(super) fn add_file<'a>(
     edits: &'a mut Edits,
     file: FileNumber,
     blocks: &[SealedBlock],
@@ -211,7 +218,7 @@ pub(super) fn add_blocks<'a>(
     expires_ms: WallMillis,
 ) -> &'a mut FileRow {
     edits.ops.extend(rows.iter().map(|ids| Op::Sealed(key_of(ids.start), key_of(ids.end))));
-    edits.ops.extend(blocks.iter().map(SealedBlock::put).chain([catalog::put_ranges(file, blocks)]));
+    edits.ops.push(catalog::put_ranges(file, blocks));
     let live = blocks.iter().map(SealedBlock::live_bytes).sum();
     edits.files.entry(file).or_default().insert(FileRow { stored: live, live, expires_ms, ..FileRow::EMPTY })
 }

@@ -1,23 +1,19 @@
-//! Reclaiming: cuts are applied to the blocks, files without blocks are deleted, and the live blocks of files with
-//! deleted batches are copied so that those can be deleted too.
+//! Reclaiming: cuts are applied to the blocks, and files without blocks are deleted.
 
-use std::collections::BTreeMap;
 use std::ops::Range;
 
-use super::output::{CopySources, SealedOutput, in_order};
 use super::work::{Edits, Ledger, Work};
-use crate::engine::batch_rows::{BatchId, key_of, log_of_id};
-use crate::engine::blocks::{SealedBlock, keys_ending_in, visit_blocks};
+use crate::engine::batch_rows::{BatchId, key_of};
+use crate::engine::block_rows::{BlockRow, keys_ending_in, visit_block_rows};
 use crate::engine::catalog;
-use crate::engine::cuts::outside;
-use crate::engine::inspection::{checked_batches, is_sound_batch};
 use crate::engine::value_format::{FileNumber, SEALED};
-use crate::engine::write::{Op, StorageFailure, io_failed};
-use crate::keys::{Family, LogNumber};
+use crate::engine::write::{Op, StorageFailure};
+use crate::keys::Family;
 use ottla_base::sabotage;
 
-/// Blocks and cuts that one commit deals with.
+/// Rows and cuts that one commit deals with, and blocks that are read at once.
 const STEP_ROWS: usize = 2048;
+const STEP_BLOCKS: usize = 16 * STEP_ROWS;
 /// Files whose rows one commit deletes.
 const STEP_FILES: usize = 64;
 
@@ -28,8 +24,8 @@ pub(super) async fn apply_cuts(work: &mut Work<'_>, ledger: &mut Ledger) -> Resu
     cuts.reverse();
     while !cuts.is_empty() {
         let (mut edits, mut rows) = (Edits::default(), 0);
-        // Two cuts may meet one block, and the second has to see what the first has left of it.
-        let mut left: Option<SealedBlock> = None;
+        // Two cuts may meet one row, and the second has to see what the first has left of it.
+        let mut left = None;
         while rows < STEP_ROWS
             && let Some(cut) = cuts.pop()
         {
@@ -39,56 +35,63 @@ pub(super) async fn apply_cuts(work: &mut Work<'_>, ledger: &mut Ledger) -> Resu
         }
         work.note_rows(rows);
         work.commit(ledger, edits).await?;
-        work.pause().await?;
+        work.end_step().await?;
     }
     Ok(any)
 }
 
-/// Removes the first blocks under `cut`. Returns their number, and where the rest of the cut begins. `left` is the part
-/// of a block that is left behind the previous cut of this commit.
+/// Removes the first rows under `cut`. Returns their number, and where the rest of the cut begins. `left` is the part
+/// of a row that is left behind the previous cut of this commit.
 fn apply_cut(
     work: &Work<'_>,
     cut: &Range<BatchId>,
-    left: &mut Option<SealedBlock>,
+    left: &mut Option<BlockRow>,
     edits: &mut Edits,
 ) -> Result<(usize, BatchId), StorageFailure> {
-    let mut blocks = Vec::new();
-    visit_blocks(&*work.store.view()?, cut, |block| {
-        blocks.push(left.take_if(|left| left.ids.end == block.ids.end).unwrap_or(block));
-        blocks.len() < STEP_ROWS
+    let (mut rows, mut blocks, mut end) = (Vec::new(), 0, cut.end);
+    visit_block_rows(&*work.store.view()?, cut, &mut |row| {
+        let row = left.take_if(|left| left.ids().end == row.ids().end).unwrap_or(row);
+        blocks += row.blocks().len();
+        let is_last = rows.len() + 1 == STEP_ROWS || blocks >= STEP_BLOCKS;
+        end = if is_last { row.ids().end.min(cut.end) } else { cut.end };
+        rows.push(row);
+        !is_last
     })?;
-    let (count, end) = (blocks.len(), blocks.get(STEP_ROWS - 1).map_or(cut.end, |last| last.ids.end.min(cut.end)));
-    if let (Some(first), Some(last)) = (blocks.first(), blocks.last()) {
-        let (from, to) = keys_ending_in(&(first.ids.start..last.ids.end));
+    if let (Some(first), Some(last)) = (rows.first(), rows.last()) {
+        let (from, to) = keys_ending_in(&(first.ids().start..last.ids().end));
         edits.ops.push(Op::DeleteRange(Family::Blocks, from, to));
     }
-    for block in blocks {
-        let parts = outside(block.ids.clone(), std::slice::from_ref(cut));
-        let parts: Vec<_> = parts.into_iter().map(|ids| SealedBlock { ids, ..block.clone() }).collect();
-        edits.ops.extend(parts.iter().map(SealedBlock::put));
-        let kept =
-            if sabotage::on(sabotage::LiveMiscounted) { 0 } else { parts.iter().map(SealedBlock::live_bytes).sum() };
-        let file = edits.file(work, block.place.file)?;
-        file.live = (file.live + kept).saturating_sub(block.live_bytes());
+    for row in &rows {
+        let parts = row.around(cut);
+        edits.ops.extend(parts.iter().flatten().map(BlockRow::put));
+        let kept = parts.iter().flatten().filter(|_| !sabotage::on(sabotage::LiveMiscounted));
+        let file = edits.file(work, row.file())?;
+        file.live = (file.live + kept.map(BlockRow::live_bytes).sum::<u64>()).saturating_sub(row.live_bytes());
         file.note_deletion(work.env.wall_ms());
-        *left = parts.into_iter().find(|part| part.ids.start >= cut.end);
+        [_, *left] = parts;
     }
     edits.ops.push(Op::Uncut(key_of(cut.start), key_of(end)));
-    Ok((count, end))
+    Ok((rows.len(), end))
 }
 
-/// The blocks that point to `file`.
-pub(super) fn blocks_of(work: &Work<'_>, file: FileNumber) -> Result<Vec<SealedBlock>, StorageFailure> {
-    let (view, mut blocks, mut rows) = (work.store.view()?, Vec::new(), 0);
+/// Visits the rows that point to `file`, each with the range of the file's list that it lies in.
+pub(super) fn visit_rows_of(
+    work: &Work<'_>,
+    file: FileNumber,
+    visit: &mut dyn FnMut(&Range<BatchId>, BlockRow),
+) -> Result<(), StorageFailure> {
+    let (view, mut rows) = (work.store.view()?, 0);
     for ids in catalog::ranges_of(&*view, file)? {
-        visit_blocks(&*view, &ids, |block| {
+        visit_block_rows(&*view, &ids, &mut |row| {
             rows += 1;
-            blocks.extend((block.place.file == file).then_some(block));
+            if row.file() == file {
+                visit(&ids, row);
+            }
             true
         })?;
     }
     work.note_rows(rows + 1);
-    Ok(blocks)
+    Ok(())
 }
 
 /// Deletes the files whose counts say that they hold no block, if that is true.
@@ -100,7 +103,7 @@ pub(super) async fn delete_dead_files(work: &mut Work<'_>, ledger: &mut Ledger) 
     for dead in dead.rchunks(STEP_FILES) {
         let mut edits = Edits::default();
         for &(file, mut row) in dead.iter().rev() {
-            row.live = blocks_of(work, file)?.iter().map(SealedBlock::live_bytes).sum();
+            visit_rows_of(work, file, &mut |_, blocks| row.live += blocks.live_bytes())?;
             edits.files.insert(file, Some(row).filter(|row| row.live > 0));
             if row.live > 0 {
                 let path = work.store.files.path(file);
@@ -111,54 +114,11 @@ pub(super) async fn delete_dead_files(work: &mut Work<'_>, ledger: &mut Ledger) 
                 work.store.flush()?;
             }
             work.remove_file(ledger, file, row.stored)?;
-            work.pause().await?;
+            work.end_step().await?;
         }
         let deleted = edits.files.values().filter(|row| row.is_none()).count();
         work.commit(ledger, edits).await?;
         work.figures.lock().files -= deleted as u64;
     }
     Ok(())
-}
-
-/// Copies the live blocks of `files` into new ones. A block that cannot be read stays, until it is repaired.
-pub(super) async fn rewrite(
-    work: &mut Work<'_>,
-    ledger: &mut Ledger,
-    files: &[FileNumber],
-) -> Result<(), StorageFailure> {
-    let (mut logs, mut counted) = (BTreeMap::<LogNumber, Vec<SealedBlock>>::new(), Edits::default());
-    for file in files {
-        let blocks = blocks_of(work, *file)?;
-        // A count that is too high would never reach zero.
-        counted.file(work, *file)?.live = blocks.iter().map(SealedBlock::live_bytes).sum();
-        blocks.into_iter().for_each(|block| logs.entry(log_of_id(block.first)).or_default().push(block));
-    }
-    if counted.files.iter().any(|(file, row)| ledger.garbage.get(file) != row.as_ref()) {
-        work.commit(ledger, counted).await?;
-    }
-    let sizes = logs.iter().map(|(log, blocks)| (*log, blocks.iter().map(SealedBlock::live_bytes).sum()));
-    let (mut output, mut sources) = (SealedOutput::default(), CopySources::default());
-    for (group, log, lifetime) in in_order(work, &(work.rules.lifetimes)(), sizes) {
-        let mut blocks = logs.remove(&log).unwrap_or_default();
-        blocks.sort_by_key(|block| block.ids.start);
-        for block in blocks {
-            let is_sound = |bytes: &[u8]| {
-                let is_fine = |(id, range)| !block.ids.contains(&id) || is_sound_batch(id, None, &bytes[range]);
-                checked_batches(&block, bytes).is_some_and(|batches| batches.into_iter().all(is_fine))
-            };
-            let (bytes, is_sound) = match sources.read(work, block.place, is_sound) {
-                Ok(read) => read,
-                Err(failure) => {
-                    work.store.files.damage().report(block.place.file, &failure.0);
-                    continue;
-                }
-            };
-            output.prepare(work, ledger, group).await?;
-            output.has_damage |= !is_sound;
-            output.push_block(work, block, bytes).map_err(io_failed("write a sealed file"))?;
-            output.note_lifetime(work, &lifetime);
-            work.pause().await?;
-        }
-    }
-    output.finish(work, ledger).await
 }

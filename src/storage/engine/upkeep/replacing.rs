@@ -5,7 +5,7 @@
 
 use std::ops::Range;
 
-use super::reclaiming::blocks_of;
+use super::reclaiming::visit_rows_of;
 use super::survey::SealableRows;
 use super::work::{Edits, Ledger, Work};
 use crate::engine::batch_rows::{BatchId, ID_END};
@@ -74,7 +74,8 @@ async fn locate(
     ledger: &mut Ledger,
     file: FileNumber,
 ) -> Result<Vec<Range<BatchId>>, StorageFailure> {
-    let mut sources: Vec<_> = blocks_of(work, file)?.into_iter().map(BatchSource::Block).collect();
+    let mut sources = Vec::new();
+    visit_rows_of(work, file, &mut |_, row| sources.extend(row.blocks().iter().cloned().map(BatchSource::Block)))?;
     if file & SEALED == 0 {
         if file >= work.store.values.end().file {
             work.store.values.want_roll();
@@ -93,7 +94,7 @@ async fn locate(
         if batches.is_none_or(|batches| batches.iter().any(|(_, batch)| matches!(batch, StoredBatch::Damaged(_)))) {
             damaged.push(source.ids());
         }
-        work.pause().await?;
+        work.end_step().await?;
     }
     Ok(damaged)
 }

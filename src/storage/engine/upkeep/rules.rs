@@ -25,6 +25,14 @@ impl Lifetime {
     pub(super) const UNKNOWN: Lifetime =
         Lifetime { topic: KafkaUuid(0), retention_ms: -1, retention_bytes: -1, is_compacted: false };
 
+    /// With the time in which `retention.bytes` arrive at this rate, if that is shorter than the retention time.
+    pub(super) fn at_rate(&self, bytes_per_second: f64) -> Lifetime {
+        let by_size_ms = self.retention_bytes as f64 / bytes_per_second * 1000.0;
+        let is_sooner = self.retention_ms < 0 || by_size_ms < self.retention_ms as f64;
+        let applies = self.retention_bytes >= 0 && bytes_per_second >= 1.0 && is_sooner;
+        Lifetime { retention_ms: if applies { by_size_ms as i64 } else { self.retention_ms }, ..*self }
+    }
+
     /// Logs of one class may share a file: their retention times differ by less than a factor of two.
     pub(super) fn class(&self) -> (bool, bool, Option<u32>) {
         (self.is_compacted, self.retention_bytes >= 0, u64::try_from(self.retention_ms).ok().map(u64::leading_zeros))
@@ -34,13 +42,13 @@ impl Lifetime {
 /// The settings of the upkeep, and the state of its disk.
 #[derive(Clone)]
 pub struct UpkeepRules {
-    /// The age at which value files are sealed (`ottla.seal.delay.ms`).
+    /// The age at which value files are sealed at the latest (`ottla.seal.delay.ms`).
     pub seal_delay: Duration,
     /// The longest time that deleted batches stay in a sealed file (`ottla.reclaim.delay.max.ms`).
     pub reclaim_delay_max: Duration,
     /// Whether batches are copied for the sake of their readers (`ottla.arrange.batches`).
     pub may_arrange: bool,
-    /// The most bytes that are sorted at once. They pass through the page cache.
+    /// The most bytes that are read back and sorted at once. They pass through the page cache.
     pub sort_bytes: u64,
     /// The most bytes that copies may take before their originals are deleted.
     pub room_bytes: u64,

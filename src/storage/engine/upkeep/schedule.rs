@@ -1,32 +1,36 @@
 //! When the upkeep does what.
 //!
-//! Value files are sealed once they are old enough and there are enough of them. A file that holds blocks is deleted
-//! when none is left, and rewritten when a quarter of it is dead. Any other deleted batch leaves the disk as soon as an
-//! allowance for such copying permits, and at the latest after the longest delay.
+//! Deletions come first, then the rewrites that give space back ([`super::garbage`]), then sealing. Sorting and merging
+//! follow when nothing else is due. A file that holds blocks is deleted when none is left. Any other deleted batch
+//! leaves the disk as soon as an allowance for such copying permits, and at the latest after the longest delay.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use tokio::time::Instant;
 
+use super::garbage::{GarbageJudge, RewriteReason, expires_soon};
+use super::merging::{MergeScope, files_to_merge};
 use super::purging::Purge;
-use super::reclaiming::{apply_cuts, delete_dead_files, rewrite};
+use super::reclaiming::{apply_cuts, delete_dead_files};
 use super::replacing::replace_damaged;
-use super::sealing::{SOON_MS, remove_value_files, seal_files, seal_rows};
-use super::survey::{Holdings, IN_ROWS, survey};
-use super::work::{Edits, Ledger, Work};
-use crate::engine::catalog::FileRow;
+use super::rewriting::rewrite;
+use super::rules::UpkeepRules;
+use super::sealing_schedule::SealingSchedule;
+use super::work::{Fragment, Ledger, Work};
+use crate::engine::io_budget::IoClass;
 use crate::engine::value_format::FileNumber;
-use crate::engine::values::UnsealedFile;
 use crate::engine::write::{StorageFailure, io_failed};
 use ottla_base::ids::WallMillis;
 
-/// Looking for deleted batches among the unsealed ones takes at most one part in this many of the time.
-const SURVEY_SHARE: u32 = 50;
 /// The allowance grows by one part in this many of the appended bytes, and by a file an hour, up to two files.
-const ALLOWANCE_SHARE: u64 = 10;
+const ALLOWANCE_SHARE: u64 = 32;
 /// The longest time after which a file is tried again that could not be rewritten.
 const POSTPONED_MS_MAX: u64 = 120_000;
+/// The most files that are rewritten together.
+const REWRITTEN_FILES_MAX: usize = 64;
+/// The shortest pause after which sealing, or the load that kept files from being sorted, counts as ended.
+const QUIET_MIN: Duration = Duration::from_secs(3);
 
 /// What the upkeep of a data directory remembers between its runs.
 #[derive(Default)]
@@ -37,13 +41,7 @@ pub(in crate::engine) struct Upkeep {
 
 #[derive(Default)]
 struct UpkeepSchedule {
-    /// The last survey, for the files that have not been sealed since.
-    holdings: Holdings,
-    /// Unsealed batches may have been deleted since the last survey for them, and when the next may be made.
-    is_suspect: bool,
-    next_survey: Option<Instant>,
-    /// The files up to this one hold deleted batches, and are sealed at this time.
-    erasure: Option<(FileNumber, Instant)>,
+    sealing: SealingSchedule,
     /// Files that are not rewritten before a time.
     postponed: BTreeMap<FileNumber, WallMillis>,
     /// Bytes of the allowance that are used up.
@@ -51,8 +49,12 @@ struct UpkeepSchedule {
     /// The time and the appended bytes of the last measurement of the load.
     load: Option<(Instant, u64)>,
     purge: Option<Purge>,
-    /// Cuts were applied since the damaged files were last looked at.
-    has_cut: bool,
+    /// When a file with small blocks was last added, unless all were merged since.
+    last_fragment: Option<Instant>,
+    /// The largest merge that has been looked for in the tiers that have not changed since.
+    merge_bytes_tried: u64,
+    /// When the disk was last saturated, or read by busy consumers; or when the upkeep started.
+    last_pressure: Option<Instant>,
 }
 
 impl Upkeep {
@@ -61,22 +63,27 @@ impl Upkeep {
         &mut self.schedule.purge
     }
 
+    /// The live bytes of the files that wait to be sorted.
+    pub(in crate::engine) fn unsorted_bytes(&self, rules: &UpkeepRules) -> u64 {
+        let unsorted = self.ledger.iter().filter(|_| rules.may_arrange).flat_map(|ledger| ledger.unsorted.values());
+        unsorted.map(|row| row.live).sum()
+    }
+
     /// Does what is due. Returns whether more may be due at once.
     pub(in crate::engine) async fn run(&mut self, work: &mut Work<'_>) -> Result<bool, StorageFailure> {
         let ledger = match &mut self.ledger {
             Some(ledger) => ledger,
             empty => {
                 let ledger = empty.insert(Ledger::load(work)?);
-                self.schedule.is_suspect =
+                self.schedule.sealing.is_suspect =
                     work.store.values.backlog().0.is_some_and(|file| file.values_bytes.is_none());
                 ledger
             }
         };
         let outcome = self.schedule.run(work, ledger).await;
         if outcome.is_err() {
-            // Cuts may have been applied, and the files of the survey may be half sealed.
-            (self.schedule.is_suspect, self.schedule.has_cut) = (true, true);
-            self.schedule.holdings = Holdings::default();
+            ledger.has_cut = true;
+            self.schedule.sealing.forget_survey();
         }
         outcome
     }
@@ -87,7 +94,9 @@ impl UpkeepSchedule {
         self.follow_load(work, ledger)?;
         // On a full disk no cut can be applied until this has made room.
         delete_dead_files(work, ledger).await?;
-        self.apply_cuts(work, ledger).await?;
+        if apply_cuts(work, ledger).await? {
+            (self.sealing.is_suspect, ledger.has_cut) = (true, true);
+        }
         delete_dead_files(work, ledger).await?;
         self.replace_damaged(work, ledger).await?;
         if let Some(purge) = &mut self.purge
@@ -95,43 +104,49 @@ impl UpkeepSchedule {
         {
             self.purge = None;
         }
-        let rewritten = self.files_to_rewrite(work, ledger);
-        if !rewritten.is_empty() {
-            // If this fails, each waits for a time of its own, so that an unreadable file holds up nothing else.
-            let postponed =
-                |file: &FileNumber| (*file, work.env.wall_ms() + work.env.random_below(POSTPONED_MS_MAX) as i64);
-            self.postponed.extend(rewritten.iter().map(postponed));
-            rewrite(work, ledger, &rewritten).await?;
-            delete_dead_files(work, ledger).await?;
-        }
-        let may_survey = work.rules.is_short_of_space || self.next_survey.is_none_or(|at| at <= work.env.now());
-        if self.is_suspect && may_survey {
-            self.find_deleted(work, ledger).await?;
-        }
-        let has_sealed = self.is_sealing_due(work, ledger) && self.seal(work, ledger).await?;
-        Ok(has_sealed || !rewritten.is_empty())
+        let urgent = if work.rules.is_short_of_space { IoClass::Immediate } else { IoClass::Reclaim };
+        let needed = self.files_to_rewrite(work, ledger, false);
+        let has_rewritten = self.rewrite(work, ledger, &needed, urgent).await?;
+        work.class = urgent;
+        let has_sealed = self.sealing.run(work, ledger, self.purge.as_ref().is_some_and(Purge::needs_sealing)).await?;
+        SealingSchedule::instruct_lane(work);
+        let is_idle = !has_sealed && !has_rewritten;
+        let optional = self.optional_files(work, ledger, is_idle)?;
+        Ok(self.rewrite(work, ledger, &optional, IoClass::Optional).await? || !is_idle)
     }
 
-    async fn apply_cuts(&mut self, work: &mut Work<'_>, ledger: &mut Ledger) -> Result<(), StorageFailure> {
-        let has_cut = apply_cuts(work, ledger).await?;
-        self.is_suspect |= has_cut;
-        self.has_cut |= has_cut;
-        Ok(())
+    /// Returns whether there were files.
+    async fn rewrite(
+        &mut self,
+        work: &mut Work<'_>,
+        ledger: &mut Ledger,
+        files: &[FileNumber],
+        class: IoClass,
+    ) -> Result<bool, StorageFailure> {
+        if files.is_empty() {
+            return Ok(false);
+        }
+        // If this fails or gives way, each waits for a time of its own, so that one file holds up no other.
+        let postponed =
+            |file: &FileNumber| (*file, work.env.wall_ms() + work.env.random_below(POSTPONED_MS_MAX) as i64);
+        self.postponed.extend(files.iter().map(postponed));
+        work.class = class;
+        rewrite(work, ledger, files).await?;
+        delete_dead_files(work, ledger).await.map(|()| true)
     }
 
     /// Plans the sealing or the rewrite of the damaged files that no longer hold a damaged live batch.
     async fn replace_damaged(&mut self, work: &mut Work<'_>, ledger: &mut Ledger) -> Result<(), StorageFailure> {
-        let replaceable = replace_damaged(work, ledger, self.has_cut).await?;
-        self.has_cut = false;
+        let replaceable = replace_damaged(work, ledger, ledger.has_cut).await?;
+        ledger.has_cut = false;
         replaceable.due.iter().for_each(|file| _ = self.postponed.remove(file));
-        if let Some(last) = replaceable.unsealed {
-            self.erasure = Some((self.erasure.map_or(last, |(planned, _)| planned.max(last)), work.env.now()));
-        }
+        replaceable.unsealed.into_iter().for_each(|last| self.sealing.hurry(last, work.env.now()));
         Ok(())
     }
 
     /// Adds to the allowance, and keeps as many spares as the lane needs until more files are sealed.
     fn follow_load(&mut self, work: &Work<'_>, ledger: &mut Ledger) -> Result<(), StorageFailure> {
+        SealingSchedule::instruct_lane(work);
         let (now, appended, file_bytes) = (work.env.now(), work.store.appended_bytes(), work.file_bytes());
         let (then, before) = *self.load.get_or_insert((now, appended));
         let (elapsed, delay) = ((now - then).as_secs_f64(), work.rules.seal_delay.as_secs_f64().max(1.0));
@@ -139,10 +154,13 @@ impl UpkeepSchedule {
             let earned = (appended - before) / ALLOWANCE_SHARE + (elapsed / 3600.0 * file_bytes as f64) as u64;
             (self.spent, self.load) = (self.spent.saturating_sub(earned), Some((now, appended)));
             let per_delay = ((appended - before) as f64 / elapsed * delay) as u64;
-            let wanted = if per_delay < file_bytes / 8 { 0 } else { per_delay / file_bytes + 2 };
+            let needed = if work.sorts_from_memory() { 1 } else { per_delay / file_bytes + 2 };
+            let wanted = if per_delay < file_bytes / 8 { 0 } else { needed };
             ledger.spares_wanted = wanted.min(work.rules.room_bytes / 4 / file_bytes).min(10) as usize;
         }
-        if work.rules.is_short_of_space || !work.store.options.preallocate || self.purge.is_some() {
+        // Large commits gain little from a spare, and a start after a crash has to search its old bytes.
+        let is_saturated = work.is_saturated();
+        if work.rules.is_short_of_space || !work.store.options.preallocate || self.purge.is_some() || is_saturated {
             ledger.spares_wanted = 0;
         }
         while work.store.values.spares() > ledger.spares_wanted
@@ -150,36 +168,44 @@ impl UpkeepSchedule {
         {
             work.store.files.remove_spare(spare).map_err(io_failed("delete a file"))?;
         }
+        if is_saturated || work.has_busy_readers() || self.last_pressure.is_none() {
+            self.last_pressure = Some(now);
+        }
+        self.postponed.retain(|_, until_ms| *until_ms > work.env.wall_ms());
         Ok(())
     }
 
-    /// The files that are rewritten now, those with the least to copy for each dead byte first.
-    fn files_to_rewrite(&mut self, work: &Work<'_>, ledger: &Ledger) -> Vec<FileNumber> {
-        let (now_ms, rules) = (work.env.wall_ms(), work.rules);
-        let has_passed = |since_ms: i64, time: Duration| now_ms.abs_diff(since_ms) >= time.as_millis() as u64;
-        let is_needed = |row: &FileRow| match rules.is_short_of_space {
-            true => row.dead() * 10 >= row.stored || (work.is_space_wanted() && row.dead() > 0),
-            false => row.dead() * 4 >= row.stored && has_passed(row.changed_ms, rules.seal_delay / 6),
+    /// The files that are rewritten now for their dead bytes: by urgency, then those with the least to copy first.
+    fn files_to_rewrite(&mut self, work: &Work<'_>, ledger: &Ledger, is_optional: bool) -> Vec<FileNumber> {
+        let dead_bytes = work.figures.lock().dead_bytes;
+        let mut judge = GarbageJudge {
+            rules: work.rules,
+            now_ms: work.env.wall_ms(),
+            file_bytes: work.file_bytes(),
+            live_bytes: ledger.stored_bytes.saturating_sub(dead_bytes),
+            dead_bytes,
+            is_saturated: work.is_saturated(),
+            is_space_wanted: work.is_space_wanted(),
         };
-        // Retention may be late by its check interval, or have been changed since.
-        let expires_soon =
-            |row: &FileRow| !rules.is_short_of_space && row.expires_ms.abs_diff(now_ms) <= SOON_MS as u64;
-        let is_late = |row: &FileRow| has_passed(row.dead_since_ms, rules.reclaim_delay_max);
-        let is_wanted = |row: &FileRow| !rules.is_short_of_space && has_passed(row.dead_since_ms, rules.seal_delay);
-        let is_due = |row: &FileRow| is_late(row) || (!expires_soon(row) && (is_needed(row) || is_wanted(row)));
         let is_purged = |file: &FileNumber| self.purge.as_ref().is_some_and(|purge| purge.needs_rewritten(*file));
-        let garbage = ledger.garbage.iter();
-        let mut due: Vec<_> = garbage.filter(|(file, row)| row.live > 0 && (is_due(row) || is_purged(file))).collect();
-        self.postponed.retain(|file, until_ms| *until_ms > now_ms && ledger.garbage.contains_key(file));
-        due.retain(|(file, _)| !self.postponed.contains_key(file));
-        due.sort_by_key(|(_, row)| (!is_late(row), 1000 * row.live / row.stored.max(1), row.live));
-        let (mut files, mut bytes) = (Vec::new(), 0);
+        let candidates = ledger.garbage.iter().filter(|(file, row)| row.live > 0 && !self.postponed.contains_key(file));
+        let mut due: Vec<_> = candidates.filter(|(file, row)| is_purged(file) || judge.reason(row).is_some()).collect();
+        due.sort_by_cached_key(|(_, row)| {
+            let reason = judge.reason(row);
+            let late_since = (reason == Some(RewriteReason::Late)).then_some(row.dead_since_ms);
+            (reason, late_since, 1000 * row.live / row.stored.max(1), row.live)
+        });
+        let (mut files, mut bytes, job_bytes) = (Vec::new(), 0, job_bytes_max(work));
         for (file, row) in due {
-            let is_optional = !is_late(row) && !is_needed(row) && !is_purged(file);
-            let is_allowed = !is_optional || self.spent + row.live <= 2 * work.file_bytes();
-            let limit = if files.is_empty() { rules.room_bytes } else { work.window_bytes() };
-            if is_allowed && bytes + row.live <= limit && files.len() < 64 {
+            let reason = if is_purged(file) { Some(RewriteReason::Needed) } else { judge.reason(row) };
+            let is_chosen = match reason {
+                Some(RewriteReason::Wanted) => is_optional && self.spent + row.live <= 2 * work.file_bytes(),
+                reason => !is_optional && reason.is_some(),
+            };
+            let limit = if files.is_empty() && !is_optional { work.rules.room_bytes } else { job_bytes };
+            if is_chosen && bytes + row.live <= limit && files.len() < REWRITTEN_FILES_MAX {
                 self.spent += if is_optional { row.live } else { 0 };
+                judge.dead_bytes = judge.dead_bytes.saturating_sub(row.dead());
                 bytes += row.live;
                 files.push(*file);
             }
@@ -187,100 +213,68 @@ impl UpkeepSchedule {
         files
     }
 
-    /// Deletes the unsealed files without live batches, and plans the sealing of those with deleted ones.
-    async fn find_deleted(&mut self, work: &mut Work<'_>, ledger: &Ledger) -> Result<(), StorageFailure> {
-        let (begun, files) = (work.env.now(), work.store.values.unsealed());
-        let Some((last, closed)) = files.split_last() else { return Ok(()) };
-        self.holdings = survey(work, last.end()).await?;
-        let now = work.env.now();
-        (self.is_suspect, self.next_survey) = (false, Some(now + (now - begun) * SURVEY_SHARE));
-        let live = |file: &UnsealedFile| self.holdings.live.get(&file.number).copied().unwrap_or(0);
-        let (dead, mut kept): (Vec<_>, Vec<_>) = closed.iter().copied().partition(|file| live(file) == 0);
-        kept.push(*last);
-        let stored = |file: &UnsealedFile| file.values_bytes.unwrap_or(file.bytes);
-        let dead_bytes: u64 = kept.iter().map(|file| stored(file).saturating_sub(live(file))).sum();
-        let stored_bytes: u64 = kept.iter().map(stored).sum();
-        let is_worthwhile = dead_bytes * 10 >= stored_bytes.max(1) || (work.is_space_wanted() && dead_bytes > 0);
-        let wait = if work.rules.is_short_of_space && is_worthwhile {
-            Some(Duration::ZERO)
-        } else if dead_bytes >= (stored_bytes / 4).max(work.file_bytes() / 64) {
-            Some(work.rules.seal_delay / 6)
-        } else {
-            (dead_bytes > 0 || work.store.values.has_old_bytes()).then(|| 2 * work.rules.seal_delay)
-        };
-        if let Some(at) = wait.map(|wait| now + wait.min(work.rules.reclaim_delay_max)) {
-            self.erasure = Some((last.number, self.erasure.map_or(at, |(_, planned)| planned.min(at))));
+    /// The files of the next job that nothing depends on. Only tiers are merged unless the upkeep `is_idle`.
+    fn optional_files(
+        &mut self,
+        work: &Work<'_>,
+        ledger: &mut Ledger,
+        is_idle: bool,
+    ) -> Result<Vec<FileNumber>, StorageFailure> {
+        if work.rules.is_short_of_space || self.purge.is_some() || !ledger.sealing.is_converted {
+            return Ok(Vec::new());
         }
-        remove_value_files(work, ledger, &dead).await
-    }
-
-    fn is_sealing_due(&mut self, work: &Work<'_>, ledger: &Ledger) -> bool {
-        let (Some(oldest), bytes) = work.store.values.backlog() else { return false };
-        let now = work.env.now();
-        self.erasure = self.erasure.filter(|(last, _)| oldest.number <= *last);
-        let is_old = now >= oldest.begun + work.rules.seal_delay && bytes >= work.file_bytes() / 8;
-        let has_batches = bytes > oldest.bytes || oldest.values_bytes != Some(0);
-        let is_wanted = !work.rules.is_short_of_space && has_batches && (is_old || work.rules.seals_all);
-        let is_purged = self.purge.as_ref().is_some_and(Purge::needs_sealing);
-        is_wanted || is_purged || !ledger.sealing.is_converted || self.erasure.is_some_and(|(_, at)| at <= now)
-    }
-
-    /// Seals the oldest files. Returns false if there is no room for that.
-    async fn seal(&mut self, work: &mut Work<'_>, ledger: &mut Ledger) -> Result<bool, StorageFailure> {
-        let files = work.store.values.unsealed();
-        // The files of storage format 1 come first, then the batches in its rows, then everything else.
-        let has_old_files = files.first().is_some_and(|file| file.values_bytes.is_none());
-        let seals_rows = !ledger.sealing.is_converted && !has_old_files;
-        let closed_bytes: u64 = files.iter().rev().skip(1).map(|file| file.bytes).sum();
-        let is_last_wanted = files.len() == 1 || closed_bytes < work.window_bytes().min(4 * work.file_bytes());
-        if !seals_rows && is_last_wanted && work.rules.room_bytes >= work.file_bytes() / 8 {
-            work.store.values.want_roll();
-            work.commit(ledger, Edits::default()).await?;
+        let has_room = is_idle && !work.is_saturated() && !work.has_busy_readers();
+        let (now, quiet) = (work.env.now(), work.rules.seal_delay.max(QUIET_MIN));
+        let bytes_max = if work.is_saturated() { work.file_bytes() / 4 } else { job_bytes_max(work) };
+        let is_allowed = |file: FileNumber| !self.postponed.contains_key(&file);
+        if std::mem::take(&mut ledger.has_new_fragments) {
+            self.last_fragment = Some(now);
         }
-        let files = work.store.values.unsealed();
-        let Some((last, closed)) = files.split_last() else { return Ok(false) };
-        self.apply_cuts(work, ledger).await?;
-        let needed_end = match seals_rows {
-            true => IN_ROWS,
-            false if is_last_wanted => last.number - 1,
-            false => closed.first().map_or(IN_ROWS, |file| file.number),
-        };
-        if self.holdings.shares_end <= needed_end {
-            self.holdings = survey(work, last.end()).await?;
+        if bytes_max / 2 >= self.merge_bytes_tried {
+            ledger.changed_tiers.extend(ledger.fragments.values().map(Fragment::tier));
+            self.merge_bytes_tried = bytes_max;
         }
-        if seals_rows {
-            return self.convert(work, ledger).await;
-        }
-        let live = |file: &UnsealedFile| self.holdings.live.get(&file.number).copied().unwrap_or(0);
-        let surveyed = closed.iter().take_while(|file| file.number < self.holdings.shares_end);
-        let (mut taken, mut bytes) = (Vec::new(), 0);
-        for file in surveyed.take_while(|file| ledger.sealing.is_converted || file.values_bytes.is_none()) {
-            // A file without live batches is only deleted, and the others are read whole.
-            let (size, limit) = if live(file) == 0 { (0, u64::MAX) } else { (file.bytes, work.window_bytes()) };
-            if (bytes > 0 && bytes + size / 2 > limit) || (bytes == 0 && live(file) > work.rules.room_bytes) {
-                break;
+        while let Some(&tier) = ledger.changed_tiers.first() {
+            if let Some((files, _)) = files_to_merge(work, ledger, (MergeScope::Tier(tier), &is_allowed), bytes_max)? {
+                return Ok(files);
             }
-            bytes += size;
-            taken.push(*file);
+            ledger.changed_tiers.remove(&tier);
+            self.merge_bytes_tried = self.merge_bytes_tried.min(bytes_max);
         }
-        seal_files(work, ledger, &taken, &mut self.holdings).await?;
-        taken.iter().for_each(|file| _ = self.holdings.live.remove(&file.number));
-        Ok(!taken.is_empty())
+        if !has_room {
+            return Ok(Vec::new());
+        }
+        if self.last_fragment.is_some_and(|last| now >= last + quiet * 3 / 2) {
+            let bytes_max = bytes_max.min((2 * work.file_bytes()).saturating_sub(self.spent));
+            if let Some((files, bytes)) = files_to_merge(work, ledger, (MergeScope::All, &is_allowed), bytes_max)? {
+                self.spent += bytes;
+                return Ok(files);
+            }
+            self.last_fragment = None;
+        }
+        let is_calm = work.rules.may_arrange && self.last_pressure.is_some_and(|last| now >= last + quiet);
+        let unsorted = if is_calm { files_to_sort(work, ledger, &is_allowed) } else { Vec::new() };
+        Ok(if unsorted.is_empty() { self.files_to_rewrite(work, ledger, true) } else { unsorted })
     }
+}
 
-    /// Seals some of the batches that lie in their rows, and records the end of the conversion after the last.
-    async fn convert(&mut self, work: &mut Work<'_>, ledger: &mut Ledger) -> Result<bool, StorageFailure> {
-        let shares = self.holdings.shares.entry(IN_ROWS).or_default();
-        if !shares.is_empty() && work.rules.room_bytes < work.file_bytes() / 8 {
-            return Ok(false);
-        }
-        if seal_rows(work, ledger, shares).await? {
-            ledger.sealing.is_converted = true;
-            work.commit(ledger, Edits { ops: vec![ledger.sealing.put()], ..Edits::default() }).await?;
-            work.figures.lock().is_converting = false;
-            let directory = work.store.files.folder().parent().unwrap_or(work.store.files.folder());
-            tracing::info!(directory = %directory.display(), "converted to storage format 2");
-        }
-        Ok(true)
+/// The most bytes of one rewrite. Sealing waits for it, so the batches that arrive meanwhile must fit into memory.
+fn job_bytes_max(work: &Work<'_>) -> u64 {
+    if work.is_saturated() {
+        return work.file_bytes().min(work.rules.room_bytes);
     }
+    let by_memory = work.store.capacity.lock().job_bytes_max(work.load().write_rate);
+    if work.sorts_from_memory() && work.has_thread { by_memory.min(work.window_bytes()) } else { work.window_bytes() }
+}
+
+/// The newest files that wait to be sorted: they live longest. Beside producers, those that expire soon are left out.
+fn files_to_sort(work: &Work<'_>, ledger: &Ledger, is_allowed: &dyn Fn(FileNumber) -> bool) -> Vec<FileNumber> {
+    let (now_ms, is_busy, mut left) = (work.env.wall_ms(), work.is_busy(), job_bytes_max(work));
+    let unsorted = ledger.unsorted.iter().rev().filter(|(file, _)| is_allowed(**file));
+    let fitting = unsorted.filter(|(_, row)| !(is_busy && expires_soon(row, now_ms))).map_while(|(file, row)| {
+        // The last commit of a file goes beyond its size.
+        left = left.checked_sub(row.live.min(work.file_bytes()))?;
+        Some(*file)
+    });
+    fitting.take(REWRITTEN_FILES_MAX).collect()
 }

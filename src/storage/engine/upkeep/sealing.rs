@@ -1,84 +1,200 @@
-//! Sealing: the batches of closed value files become blocks. Most are copied into sealed files, sorted by log. Those
-//! that lie together already, or that will soon expire, become blocks where they are.
+//! Sealing: the batches of closed value files become blocks. They are copied into sealed files, sorted by log, or stay
+//! where they are ([`super::placement`]).
 //!
 //! Invariant: every cut that was made before these files were closed has been applied, so no block overlaps their rows.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
+use std::sync::atomic::Ordering;
 
-use super::output::{CopySources, SealedOutput, add_blocks, expiry, in_order};
-use super::rules::{Lifetime, Lifetimes};
+use super::in_place::InPlaceFiles;
+use super::output::{SealedOutput, in_order};
+use super::placement::{FilePlacement, Placing, StayReason, busy_shares};
+use super::rules::Lifetimes;
+use super::sources::CopySources;
 use super::survey::{Holdings, IN_ROWS, LogShare, Sealable, SealableRows};
-use super::work::{Edits, Ledger, Work};
-use crate::engine::batch_rows::{BatchFrame, BatchId, BatchRow, ID_END, key_of, log_of_id};
-use crate::engine::blocks::{BLOCK_BYTES_MAX, SealedBlock};
+use super::work::{CopyJob, Ledger, Work};
+use crate::engine::batch_rows::{BatchId, BatchRow, ID_END, key_of, log_of_id};
+use crate::engine::blocks::BLOCK_BYTES_MAX;
 use crate::engine::inspection::is_sound_batch;
-use crate::engine::value_format::ValuePlace;
+use crate::engine::io_budget::IoClass;
+use crate::engine::value_format::{FileNumber, ValuePlace};
 use crate::engine::values::UnsealedFile;
 use crate::engine::write::{StorageFailure, io_failed};
 use crate::keys::LogNumber;
-use ottla_base::ids::KafkaUuid;
 use ottla_base::sabotage;
 
-/// Batches with a retention of at most this time are not worth copying.
-pub(super) const SOON_MS: i64 = 10 * 60_000;
-/// Bytes of a file that are read into the page cache between two pauses.
-const PREFETCH_BYTES: u64 = 1 << 20;
-/// Up to this many logs in a file, each reader uses much of what it reads.
-const FEW_LOGS: usize = 4;
+/// A file that is being sealed.
+struct SealingFile {
+    file: UnsealedFile,
+    shares: Vec<LogShare>,
+    placement: FilePlacement,
+}
 
-/// Seals `files`, the oldest unsealed ones, and deletes those that were copied.
+/// The files that are sealed together.
+struct SealingWindow {
+    files: BTreeMap<FileNumber, SealingFile>,
+    lifetimes: Lifetimes,
+}
+
+/// Seals `files`, the oldest unsealed ones, and deletes those that were copied. If that `is_needed`, the copy keeps the
+/// class of `work`.
 pub(super) async fn seal_files(
     work: &mut Work<'_>,
     ledger: &mut Ledger,
-    files: &[UnsealedFile],
+    (files, is_needed): (&[UnsealedFile], bool),
     holdings: &mut Holdings,
 ) -> Result<(), StorageFailure> {
-    let lifetimes = (work.rules.lifetimes)();
-    let (mut copied, mut sources) = (BTreeSet::new(), CopySources::default());
-    let mut logs: BTreeMap<LogNumber, (Range<BatchId>, u64)> = BTreeMap::new();
-    for file in files {
-        let shares = holdings.shares.remove(&file.number).unwrap_or_default();
-        if stays_in_place(work, &lifetimes, &shares) || (ledger.unreadable.contains(&file.number) && !shares.is_empty())
-        {
-            seal_in_place(work, ledger, file, &shares, &lifetimes).await?;
-            continue;
+    let mut sources = CopySources::default();
+    sources.held = files.iter().map(|file| (file.number, work.store.held.take(file.number))).collect();
+    let mut window = SealingWindow::plan(work, ledger, files, (holdings, &sources));
+    if !window.copy(work, ledger, sources, is_needed).await? {
+        for SealingFile { placement, .. } in window.files.values_mut().filter(|it| it.is_copied_whole()) {
+            *placement = FilePlacement::InPlace { reason: StayReason::Saturated, copied: BTreeSet::new() };
         }
-        copied.insert(file.number);
-        for share in &shares {
-            let (ids, bytes) = logs.entry(log_of_id(share.ids.start)).or_insert((share.ids.clone(), 0));
+    }
+    work.store.held.set_skipped(window.logs_that_stay());
+    let (mut in_place, mut copied) = (InPlaceFiles::default(), Vec::new());
+    for SealingFile { file, shares, placement } in window.files.values() {
+        match placement {
+            FilePlacement::Copied { .. } => copied.push(*file),
+            FilePlacement::InPlace { reason, .. } => {
+                in_place.add(work, ledger, (file, shares, *reason != StayReason::Needless), &window.lifetimes).await?;
+            }
+        }
+    }
+    in_place.commit(work, ledger).await?;
+    window.check_copied(work)?;
+    remove_value_files(work, ledger, &copied).await
+}
+
+impl SealingFile {
+    fn is_copied_whole(&self) -> bool {
+        matches!(self.placement, FilePlacement::Copied { .. }) && !self.shares.is_empty()
+    }
+
+    fn is_copied(&self, log: LogNumber) -> bool {
+        match &self.placement {
+            FilePlacement::Copied { .. } => true,
+            FilePlacement::InPlace { copied, .. } => copied.contains(&log),
+        }
+    }
+}
+
+impl SealingWindow {
+    fn plan(
+        work: &Work<'_>,
+        ledger: &Ledger,
+        files: &[UnsealedFile],
+        (holdings, sources): (&mut Holdings, &CopySources),
+    ) -> SealingWindow {
+        let lifetimes = (work.rules.lifetimes)();
+        let placing = Placing {
+            rules: work.rules,
+            lifetimes: &lifetimes,
+            file_bytes: work.file_bytes(),
+            may_pack: work.store.may_pack.load(Ordering::Relaxed),
+            is_saturated: work.is_saturated(),
+            is_memory_filling: work.sorts_from_memory() && work.is_busy(),
+        };
+        let plan = |file: &UnsealedFile| {
+            let shares = holdings.shares.remove(&file.number).unwrap_or_default();
+            let placement = match ledger.unreadable.contains(&file.number) && !shares.is_empty() {
+                true => FilePlacement::InPlace { reason: StayReason::Needless, copied: BTreeSet::new() },
+                false => placing.place(&shares, &sources.held[&file.number]),
+            };
+            (file.number, SealingFile { file: *file, shares, placement })
+        };
+        SealingWindow { files: files.iter().map(plan).collect(), lifetimes }
+    }
+
+    /// The range and the bytes of each log in the shares that `is_wanted`.
+    fn logs(&self, is_wanted: fn(&SealingFile, LogNumber) -> bool) -> BTreeMap<LogNumber, (Range<BatchId>, u64)> {
+        let mut logs = BTreeMap::new();
+        for share in self.files.values().flat_map(|file| file.shares.iter().filter(|it| is_wanted(file, it.log()))) {
+            let (ids, bytes) = logs.entry(share.log()).or_insert((share.ids.clone(), 0));
             (*ids, *bytes) = (ids.start.min(share.ids.start)..ids.end.max(share.ids.end), *bytes + share.bytes);
         }
-        if shares.iter().map(|share| share.bytes).sum::<u64>() >= file.bytes / 8 {
-            prefetch(work, &mut sources, file).await?;
-        }
+        logs
     }
-    // Small batches of storage format 1 go with their neighbours.
-    let wanted = |file| file == IN_ROWS || copied.contains(&file);
-    let mut output = SealedOutput::default();
-    for (group, log, lifetime) in in_order(work, &lifetimes, logs.iter().map(|(log, (_, bytes))| (*log, *bytes))) {
-        let mut rows = SealableRows::new(logs[&log].0.clone());
-        while let Some(batches) = rows.next(work, &wanted)? {
-            for run in runs(&batches) {
-                output.prepare(work, ledger, group).await?;
-                copy(work, ledger, &mut sources, &mut output, run)?;
-                output.note_lifetime(work, &lifetime);
-                work.pause().await?;
+
+    /// Copies what does not stay in place. Returns false if that fell behind the producers, and was abandoned.
+    async fn copy(
+        &self,
+        work: &mut Work<'_>,
+        ledger: &mut Ledger,
+        mut sources: CopySources,
+        is_needed: bool,
+    ) -> Result<bool, StorageFailure> {
+        let (logs, mut output) = (self.logs(SealingFile::is_copied), SealedOutput::default());
+        let whole: Vec<_> = self.files.values().filter(|file| file.is_copied_whole()).collect();
+        // A small remainder is copied in any case, so it does not decide.
+        let is_optional = |it: &&SealingFile| it.placement == FilePlacement::Copied { may_stay: true };
+        let is_small =
+            |it: &&SealingFile| it.file.bytes < work.file_bytes() / 4 && it.shares.iter().all(|s| s.is_framed);
+        let may_abandon = whole.iter().any(is_optional) && whole.iter().all(|it| is_optional(it) || is_small(it));
+        work.class = if may_abandon && !is_needed { IoClass::Optional } else { work.class };
+        let job = CopyJob::begin(work, logs.values().map(|(_, bytes)| bytes).sum());
+        let is_behind = |work: &Work<'_>| may_abandon && job.shows_saturation(work);
+        for SealingFile { file, shares, .. } in &whole {
+            let held = &sources.held[&file.number];
+            let missing: u64 = shares.iter().map(|share| share.bytes.saturating_sub(held.bytes_of(share.log()))).sum();
+            if missing >= file.bytes / 8 && !sources.prefetch(work, file.number, &is_behind).await? {
+                return Ok(false);
             }
         }
-    }
-    output.finish(work, ledger).await?;
-    drop(sources);
-    for (ids, _) in logs.into_values() {
-        let mut rows = SealableRows::new(ids);
-        while let Some(left) = rows.next(work, &|file| copied.contains(&file))? {
-            if let Some(place) = left.first().and_then(|left| left.row.place()) {
-                return Err(StorageFailure(format!("a batch still lies in value file {}", place.file)));
+        let window_bytes = self.files.values().map(|it| it.file.bytes).sum();
+        for (group, log, lifetime) in in_order(work, &self.lifetimes, logs.iter().map(|(log, it)| (*log, it.1))) {
+            let (ids, bytes) = logs[&log].clone();
+            let lifetime = lifetime.at_rate(work.write_rate_of(bytes, window_bytes));
+            // Small batches of storage format 1 go with their neighbours.
+            let wanted = |file| file == IN_ROWS || self.files.get(&file).is_some_and(|file| file.is_copied(log));
+            let mut rows = SealableRows::new(ids);
+            while let Some(batches) = rows.next(work, &wanted)? {
+                for run in runs(&batches) {
+                    if is_behind(work) {
+                        return output.finish(work, ledger).await.map(|()| false);
+                    }
+                    output.prepare(work, ledger, group).await?;
+                    copy(work, ledger, &mut sources, &mut output, run)?;
+                    output.note_lifetime(work, &lifetime);
+                    work.end_step().await?;
+                }
             }
         }
+        // The memory is free for the next window while the last file is synced.
+        drop(sources);
+        output.finish(work, ledger).await?;
+        job.complete(work);
+        Ok(true)
     }
-    let copied: Vec<_> = files.iter().filter(|file| copied.contains(&file.number)).copied().collect();
-    remove_value_files(work, ledger, &copied).await
+
+    /// The logs that need not be held in memory, judging by the newest file.
+    fn logs_that_stay(&self) -> BTreeSet<LogNumber> {
+        match self.files.values().rfind(|file| !file.shares.is_empty()) {
+            Some(SealingFile { shares, placement: FilePlacement::InPlace { reason, copied }, .. })
+                if *reason != StayReason::NotHeld =>
+            {
+                busy_shares(shares).map(LogShare::log).filter(|log| !copied.contains(log)).collect()
+            }
+            _ => BTreeSet::new(),
+        }
+    }
+
+    /// Fails if a row still points to a file that is about to be deleted.
+    fn check_copied(&self, work: &Work<'_>) -> Result<(), StorageFailure> {
+        for (ids, _) in self.logs(|file, _| file.is_copied_whole()).into_values() {
+            let mut rows = SealableRows::new(ids);
+            while let Some(left) =
+                rows.next(work, &|file| self.files.get(&file).is_some_and(|it| it.is_copied_whole()))?
+            {
+                if let Some(place) = left.first().and_then(|left| left.row.place()) {
+                    return Err(StorageFailure(format!("a batch still lies in value file {}", place.file)));
+                }
+            }
+        }
+        Ok(())
+    }
 }
 
 /// Removes closed value files that no row points to.
@@ -92,7 +208,7 @@ pub(super) async fn remove_value_files(
     }
     for file in files {
         work.remove_file(ledger, file.number, file.bytes)?;
-        work.pause().await?;
+        work.end_step().await?;
     }
     Ok(())
 }
@@ -119,7 +235,7 @@ pub(super) async fn seal_rows(
                 output.note_lifetime(work, &lifetime);
                 left = left.saturating_sub(run[0].row.bytes());
             }
-            work.pause().await?;
+            work.end_step().await?;
             if left == 0 {
                 break;
             }
@@ -134,84 +250,6 @@ pub(super) async fn seal_rows(
     work.store.flush()?;
     work.store.rows.purge((key_of(purged.start), key_of(purged.end)));
     Ok(shares.is_empty())
-}
-
-/// True if the batches of a file become blocks without being copied. The limits are parts of the size of a file: 4, 16,
-/// 64 and 256 KiB by default.
-fn stays_in_place(work: &Work<'_>, lifetimes: &Lifetimes, shares: &[LogShare]) -> bool {
-    let (mut topics, mut short_lived) = (BTreeMap::<KafkaUuid, u64>::new(), 0);
-    for share in shares {
-        let lifetime = lifetimes.get(&log_of_id(share.ids.start)).unwrap_or(&Lifetime::UNKNOWN);
-        *topics.entry(lifetime.topic).or_default() += share.bytes;
-        let is_small = u64::try_from(lifetime.retention_bytes).is_ok_and(|kept| kept <= 8 * share.bytes);
-        short_lived += if is_small || (0..=SOON_MS).contains(&lifetime.retention_ms) { share.bytes } else { 0 };
-    }
-    let bytes: u64 = topics.values().sum();
-    let is_most = |part: u64| 10 * part >= 9 * bytes;
-    let run = bytes / shares.iter().map(|share| share.runs).sum::<u64>().max(1);
-    let has_runs = |parts: u64| run > 0 && run >= (work.file_bytes() / parts).max(512);
-    let lies_together =
-        topics.into_values().any(is_most) && has_runs(if shares.len() <= FEW_LOGS { 2048 } else { 512 });
-    let is_worth_keeping = bytes >= work.file_bytes() / 8 && !work.rules.is_short_of_space;
-    let is_unwanted = !work.rules.may_arrange && has_runs(32_768);
-    let is_framed = shares.iter().all(|share| share.is_framed);
-    is_unwanted || (is_framed && is_worth_keeping && (lies_together || (is_most(short_lived) && has_runs(8192))))
-}
-
-async fn seal_in_place(
-    work: &mut Work<'_>,
-    ledger: &mut Ledger,
-    file: &UnsealedFile,
-    shares: &[LogShare],
-    lifetimes: &Lifetimes,
-) -> Result<(), StorageFailure> {
-    let (mut blocks, mut ranges, mut expires_ms) = (Vec::<SealedBlock>::new(), Vec::<Range<BatchId>>::new(), 0);
-    let now_ms = work.env.wall_ms();
-    for share in shares {
-        let (first, mut rows, mut is_open) = (blocks.len(), SealableRows::new(share.ids.clone()), false);
-        while let Some(batches) = rows.next(work, &|number| number == file.number)? {
-            for Sealable { id, row, follows } in batches {
-                let BatchRow::At(place, frame) = row else { continue };
-                let is_next = |block: &&mut SealedBlock| {
-                    let fits = u64::from(block.place.length) + u64::from(place.length) <= BLOCK_BYTES_MAX;
-                    follows && is_open && fits && block.place.end() == place.at
-                };
-                match (blocks.last_mut().filter(is_next), frame) {
-                    (Some(block), Some(frame)) => block.push(id, place.length, frame),
-                    _ => blocks.push(SealedBlock::of(id, place, frame.unwrap_or(BatchFrame::UNKNOWN))),
-                }
-                is_open = frame.is_some();
-                match ranges.last_mut().filter(|_| follows) {
-                    Some(range) => range.end = id + 1,
-                    None => ranges.push(id..id + 1),
-                }
-            }
-        }
-        let lifetime = lifetimes.get(&log_of_id(share.ids.start)).unwrap_or(&Lifetime::UNKNOWN);
-        expires_ms = blocks[first..].iter().map(|block| expiry(block, lifetime, now_ms)).fold(expires_ms, i64::max);
-    }
-    let mut edits = Edits::default();
-    let row = add_blocks(&mut edits, file.number, &blocks, &ranges, expires_ms);
-    if file.values_bytes != Some(row.live) {
-        row.stored = row.live.max(file.values_bytes.unwrap_or(file.bytes));
-        // The deletion may be as old as the file.
-        row.note_deletion(now_ms - (work.env.now() - file.begun).as_millis() as i64);
-    }
-    work.commit(ledger, edits).await?;
-    work.figures.lock().files += 1;
-    work.store.values.forget(file.number);
-    work.pause().await
-}
-
-/// Reads a file into the page cache from its start to its end, which takes far fewer reads than its batches would.
-async fn prefetch(work: &mut Work<'_>, sources: &mut CopySources, file: &UnsealedFile) -> Result<(), StorageFailure> {
-    for at in (0..file.bytes).step_by(PREFETCH_BYTES as usize) {
-        let length = PREFETCH_BYTES.min(file.bytes - at) as u32;
-        // Only the batches have to be readable.
-        let _ = sources.read(work, ValuePlace { file: file.number, at, length }, |_| true);
-        work.pause().await?;
-    }
-    Ok(())
 }
 
 /// Splits batches into runs that lie side by side, of at most the size of a block.
@@ -243,10 +281,10 @@ fn copy(
         })
     };
     let bytes = match &run[0].row {
-        BatchRow::Inline(batch) => batch,
+        BatchRow::Inline(batch) => batch[..].into(),
         BatchRow::At(first, _) => {
             let place = ValuePlace { length: run.iter().map(|batch| batch.row.bytes() as u32).sum(), ..*first };
-            let read = sources.read(work, place, |bytes| {
+            let read = sources.read(work, place, &|bytes| {
                 parts().all(|(batch, range)| is_sound_batch(batch.id, batch.row.frame(), &bytes[range]))
             });
             let (bytes, is_sound) = read.inspect_err(|failure| {
@@ -257,6 +295,6 @@ fn copy(
             bytes
         }
     };
-    let pushed = parts().try_for_each(|(batch, range)| output.push_row(work, batch.id, &bytes[range], batch.follows));
+    let pushed = parts().try_for_each(|(batch, range)| output.push_row(work, batch, &bytes[range]));
     pushed.map_err(io_failed("write a sealed file"))
 }

@@ -5,15 +5,15 @@ use std::ops::Range;
 
 use super::work::Work;
 use crate::engine::batch_rows::{BatchId, BatchRow, ID_END, key_of, log_of_id};
-use crate::engine::blocks::visit_blocks;
+use crate::engine::block_rows::visit_blocks;
 use crate::engine::rows::{RowView, visit_decoded};
 use crate::engine::value_format::{FileNumber, Position};
 use crate::engine::write::StorageFailure;
-use crate::keys::Family;
+use crate::keys::{Family, LogNumber};
 
 /// Stands for a file where batches lie in their rows, as storage format 1 has the small ones.
 pub(super) const IN_ROWS: FileNumber = 0;
-/// Rows that are read between two pauses.
+/// Rows that are read in one step.
 const STEP_ROWS: usize = 8192;
 /// A survey keeps one share for this many of the bytes that may be sorted at once. Later files wait for the next one.
 const BYTES_PER_SHARE: u64 = 1024;
@@ -29,6 +29,12 @@ pub(super) struct LogShare {
     end: u64,
     /// Each is known to be framed, so that blocks can be made of them unread.
     pub is_framed: bool,
+}
+
+impl LogShare {
+    pub(super) fn log(&self) -> LogNumber {
+        log_of_id(self.ids.start)
+    }
 }
 
 /// The result of a pass.
@@ -96,7 +102,7 @@ pub(super) async fn survey(work: &mut Work<'_>, end: Position) -> Result<Holding
         {
             (found.shares_end, count) = (file, count - shares.len());
         }
-        work.pause().await?;
+        work.end_step().await?;
     }
     Ok(found)
 }

@@ -7,7 +7,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
-use crate::engine::blocks::{SealedBlock, visit_blocks};
+use crate::engine::block_rows::visit_blocks;
+use crate::engine::blocks::SealedBlock;
+use crate::engine::capacity::SortCapacity;
 use crate::engine::value_format::{SEALED, SPARE};
 use crate::engine::{Engine, EngineOptions, Frozen, Lifetime, MemoryDisk, UpkeepRules, Write, batch_rows};
 use crate::findings::Severity;
@@ -16,6 +18,8 @@ use ottla_base::env::Env;
 use ottla_base::env::memory::MemoryNetwork;
 use ottla_base::ids::KafkaUuid;
 use ottla_records::{BatchBuilder, Timestamps};
+
+mod layout;
 
 const FILE_BYTES: u64 = 1 << 20;
 
@@ -47,6 +51,13 @@ impl Rig {
     fn new() -> Rig {
         let env = Env::simulated(1, 0, MemoryNetwork::new().host("rig"));
         Rig { engine: Engine::in_memory(&env, &MemoryDisk::new(), &options()), env }
+    }
+
+    /// As with a memory limit that leaves nothing for sorting: files wait for the seal delay, and are read back.
+    fn hold_nothing(&self) {
+        let store = &self.engine.0.store;
+        *store.capacity.lock() = SortCapacity::new(FILE_BYTES, 0);
+        store.held.set_limits(Default::default());
     }
 
     /// One commit for each offset, with a batch for each log.
@@ -83,6 +94,7 @@ impl Rig {
 #[tokio::test(start_paused = true)]
 async fn batches_of_a_partition_lie_side_by_side_and_the_old_files_are_gone() {
     let rig = Rig::new();
+    rig.hold_nothing();
     rig.append(0..20, 0..500, 130).await;
     rig.wait(29).await;
     assert_eq!(rig.blocks(3), []);
@@ -227,6 +239,7 @@ async fn a_purge_reaches_the_open_file_and_sealed_files_but_not_other_topics() {
     // Logs 0 and 1 are sealed in place, and 0 to 19 are copied. The waits leave the batch unsealed, or seal it.
     for (logs, seconds) in [(0..2, 0), (0..2, 40), (0..20, 0), (0..20, 40)] {
         let (rig, disk) = with_spares().await;
+        rig.hold_nothing();
         plant(&rig).await;
         rig.append(logs.clone(), 1..4000 / i64::from(logs.end), 900).await;
         rig.wait(seconds).await;

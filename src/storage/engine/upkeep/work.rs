@@ -1,4 +1,4 @@
-//! What every step of the upkeep has: the catalog, commits, and pauses that leave the disk to clients.
+//! What every step of the upkeep has: the catalog, commits, and the state of the disk.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::Ordering;
@@ -9,26 +9,59 @@ use tokio::time::Instant;
 
 use super::rules::{StorageFigures, UpkeepRules};
 use crate::engine::catalog::{self, FileRow, Sealing};
+use crate::engine::io_budget::{DiskLoad, IoClass};
 use crate::engine::lane::Lane;
 use crate::engine::store::Store;
 use crate::engine::value_format::{FileNumber, SEALED};
 use crate::engine::write::{Op, StorageFailure, Write, io_failed};
 use ottla_base::env::Env;
 
-/// While clients use the disk and nothing is late, each step is followed by a pause of this many times its duration.
-const LEFT_TO_CLIENTS: f64 = 4.0;
-const STEP_MIN: Duration = Duration::from_millis(2);
-const PAUSE_MAX: Duration = Duration::from_secs(1);
+/// With a longer `ottla.seal.delay.ms`, the operator wants sealing to wait, so nothing is held in memory for it.
+const EARLY_SEAL_DELAY_MAX: Duration = Duration::from_secs(60);
+/// Optional work gives way to deletions after this time.
+const OPTIONAL_TIME_MAX: Duration = Duration::from_secs(30);
+/// Producers or consumers are busy if they move one part in this many of a file each second: 4 MiB/s by default.
+const BUSY_SHARE: f64 = 32.0;
+/// A log's run in a file is small below one part in this many of a file, and a file below the second: 32 KiB, 2 MiB.
+const SMALL_RUN_SHARE: u64 = 4096;
+const SMALL_FILE_SHARE: u64 = 64;
 
 /// The part of the catalog that is kept in memory.
 pub(super) struct Ledger {
     pub sealing: Sealing,
     /// The files that hold deleted batches.
     pub garbage: BTreeMap<FileNumber, FileRow>,
+    /// The bytes of all files with blocks, dead or alive.
+    pub stored_bytes: u64,
+    /// The value files that wait to be sorted.
+    pub unsorted: BTreeMap<FileNumber, FileRow>,
+    /// The sealed files that are small or have small blocks, and whether one was added since they were looked at.
+    pub fragments: BTreeMap<FileNumber, Fragment>,
+    pub has_new_fragments: bool,
+    /// The tiers of those files in which a merge may be due.
+    pub changed_tiers: BTreeSet<u32>,
+    /// Cuts were applied since the damaged files were last looked at.
+    pub has_cut: bool,
     /// Value files that could not be read. They are sealed in place, so that they hold up no other.
     pub unreadable: BTreeSet<FileNumber>,
     /// How many dead value files are kept as spares.
     pub spares_wanted: usize,
+}
+
+/// The bytes that a sealed file was made with, and the number of its logs.
+#[derive(Clone, Copy)]
+pub(super) struct Fragment {
+    pub bytes: u64,
+    pub logs: u64,
+}
+
+/// One copy of many batches, which is measured against the producers.
+#[derive(Clone, Copy)]
+pub(super) struct CopyJob {
+    bytes: u64,
+    begun: Instant,
+    /// What had been appended by then.
+    appended_bytes: u64,
 }
 
 /// One run of the upkeep.
@@ -38,10 +71,10 @@ pub(in crate::engine) struct Work<'a> {
     pub store: &'a Store,
     pub rules: &'a UpkeepRules,
     pub figures: &'a Mutex<StorageFigures>,
-    /// Pauses block the thread; otherwise they are timers.
+    /// False on a simulated disk.
     pub has_thread: bool,
-    /// When the last pause ended, and what clients had read and written then.
-    pub resumed: (Instant, u64),
+    /// The priority of the current job's reads and writes.
+    pub class: IoClass,
 }
 
 /// The changes of one commit.
@@ -55,17 +88,101 @@ pub(super) struct Edits {
 impl Ledger {
     /// Reads the rows of the files, and finds the value files that are not sealed.
     pub(super) fn load(work: &Work<'_>) -> Result<Ledger, StorageFailure> {
-        let (mut garbage, mut in_place, mut files) = (BTreeMap::new(), BTreeSet::new(), 0);
-        catalog::visit_files(&*work.store.view()?, |file, row| {
-            files += 1;
-            in_place.extend((file & SEALED == 0).then_some(file));
-            garbage.extend(row.has_garbage().then_some((file, row)));
+        let (view, sealing) = (work.store.view()?, *work.store.first_sealing.lock());
+        let mut ledger = Ledger {
+            sealing,
+            garbage: BTreeMap::new(),
+            stored_bytes: 0,
+            unsorted: BTreeMap::new(),
+            fragments: BTreeMap::new(),
+            has_new_fragments: false,
+            changed_tiers: BTreeSet::new(),
+            has_cut: false,
+            unreadable: BTreeSet::new(),
+            spares_wanted: 0,
+        };
+        let mut rows = BTreeMap::new();
+        catalog::visit_files(&*view, |file, row| {
+            ledger.stored_bytes += row.stored;
+            ledger.garbage.extend(row.has_garbage().then_some((file, row)));
+            rows.insert(file, row);
         })?;
-        work.store.values.find_unsealed(&|file| in_place.contains(&file)).map_err(io_failed("value log"))?;
+        let live = |file| rows.get(&file).copied().filter(|row| row.live > 0);
+        catalog::visit_unsorted(&*view, &mut |file| ledger.unsorted.extend(live(file).map(|row| (file, row))))?;
+        catalog::visit_log_counts(&*view, &mut |file, logs| {
+            if let Some(row) = live(file).filter(|_| file & SEALED != 0) {
+                ledger.note_sealed(work, file, Fragment { bytes: row.stored, logs });
+            }
+        })?;
+        work.store.values.find_unsealed(&|file| rows.contains_key(&file)).map_err(io_failed("value log"))?;
         let mut figures = work.figures.lock();
-        (figures.files, figures.dead_bytes) = (files, garbage.values().map(FileRow::dead).sum());
-        let sealing = *work.store.first_sealing.lock();
-        Ok(Ledger { sealing, garbage, unreadable: BTreeSet::new(), spares_wanted: 0 })
+        (figures.files, figures.dead_bytes) = (rows.len() as u64, ledger.garbage.values().map(FileRow::dead).sum());
+        Ok(ledger)
+    }
+
+    /// Remembers a sealed file if it is a candidate for merging.
+    pub(super) fn note_sealed(&mut self, work: &Work<'_>, file: FileNumber, size: Fragment) {
+        let is_small = size.bytes < work.file_bytes() / SMALL_FILE_SHARE || work.is_small_run(size.run_bytes());
+        if is_small && size.logs > 0 {
+            self.fragments.insert(file, size);
+            self.changed_tiers.insert(size.tier());
+            self.has_new_fragments = true;
+        }
+    }
+
+    /// Takes over a file's committed row, or its deletion. Returns the dead bytes that it had, and those that it has.
+    fn update(&mut self, file: FileNumber, row: Option<FileRow>) -> (u64, u64) {
+        let (before, after) = (self.garbage.remove(&file), row.filter(FileRow::has_garbage));
+        self.garbage.extend(after.map(|row| (file, row)));
+        match row.filter(|row| row.live > 0) {
+            Some(row) => _ = self.unsorted.entry(file).and_modify(|known| *known = row),
+            None => _ = (self.unsorted.remove(&file), self.fragments.remove(&file)),
+        }
+        if row.is_none() {
+            self.stored_bytes = self.stored_bytes.saturating_sub(before.map_or(0, |row| row.stored));
+        }
+        (before.map_or(0, |row| row.dead()), after.map_or(0, |row| row.dead()))
+    }
+}
+
+impl Fragment {
+    pub(super) fn run_bytes(&self) -> u64 {
+        (self.bytes / self.logs.max(1)).max(1)
+    }
+
+    pub(super) fn tier(&self) -> u32 {
+        self.run_bytes().ilog(4)
+    }
+}
+
+impl CopyJob {
+    pub(super) fn begin(work: &Work<'_>, bytes: u64) -> CopyJob {
+        CopyJob { bytes, begun: work.env.now(), appended_bytes: work.store.appended_bytes() }
+    }
+
+    /// True if a sealing is too slow to go on. The disk then counts as saturated.
+    pub(super) fn shows_saturation(&self, work: &Work<'_>) -> bool {
+        let is_behind = self.is_behind(work);
+        if is_behind {
+            work.store.capacity.lock().note_behind(work.env.now(), work.load());
+        }
+        is_behind
+    }
+
+    /// True if the job is optional, and producers, deletions or, if it `is_sorting`, consumers need the disk.
+    pub(super) fn must_give_way(&self, work: &Work<'_>, is_sorting: bool) -> bool {
+        work.class == IoClass::Optional && (self.is_behind(work) || (is_sorting && work.has_busy_readers()))
+    }
+
+    /// True once producers have written more than the job copies, or it is optional and holds up deletions.
+    fn is_behind(&self, work: &Work<'_>) -> bool {
+        let is_slow = work.class == IoClass::Optional && work.env.now() >= self.begun + OPTIONAL_TIME_MAX;
+        work.store.appended_bytes() - self.appended_bytes > self.bytes.max(work.file_bytes())
+            || (is_slow && !work.store.cuts.lock().is_empty())
+    }
+
+    pub(super) fn complete(self, work: &Work<'_>) {
+        work.store.capacity.lock().note_completed(self.bytes, work.env.now() - self.begun);
     }
 }
 
@@ -110,11 +227,8 @@ impl Work<'_> {
         self.store.values.sync().map_err(io_failed("value log"))?;
         let mut figures = self.figures.lock();
         for (file, row) in files {
-            figures.dead_bytes -= ledger.garbage.remove(&file).map_or(0, |row| row.dead());
-            if let Some(row) = row.filter(FileRow::has_garbage) {
-                figures.dead_bytes += row.dead();
-                ledger.garbage.insert(file, row);
-            }
+            let (before, after) = ledger.update(file, row);
+            figures.dead_bytes = figures.dead_bytes - before + after;
         }
         Ok(())
     }
@@ -127,21 +241,14 @@ impl Work<'_> {
             values.add_spare(file);
         }
         values.forget(file);
+        drop(self.store.held.take(file));
         Ok(())
     }
 
-    /// Leaves the disk to clients for a while, less the later sealing is. Fails once the engine is closed.
-    pub(super) async fn pause(&mut self) -> Result<(), StorageFailure> {
-        let (worked, used) = (self.env.now() - self.resumed.0, self.store.used_by_clients());
+    /// Fails once the engine is closed. On a simulated disk, where I/O takes no time, other tasks get their turn here.
+    pub(super) async fn end_step(&mut self) -> Result<(), StorageFailure> {
         if !self.has_thread {
             self.env.sleep(Duration::from_millis(self.env.random_below(8))).await;
-        } else if worked < STEP_MIN {
-            return Ok(());
-        } else {
-            let share =
-                if used == self.resumed.1 || self.rules.is_short_of_space { 0.0 } else { self.left_to_clients() };
-            self.lane.sleep_unless_closed(worked.mul_f64(share).min(PAUSE_MAX));
-            self.resumed = (self.env.now(), used);
         }
         if self.lane.is_closed() { Err(StorageFailure("closed".into())) } else { Ok(()) }
     }
@@ -151,12 +258,39 @@ impl Work<'_> {
         self.store.is_space_wanted.load(Ordering::Relaxed)
     }
 
-    /// Falls from [`LEFT_TO_CLIENTS`] to nothing while the oldest unsealed file ages from one to three delays. What an
-    /// earlier run has left may be terabytes, and never gets more than half of the time.
-    fn left_to_clients(&self) -> f64 {
-        let (Some(oldest), _) = self.store.values.backlog() else { return LEFT_TO_CLIENTS };
-        let delays = (self.env.now() - oldest.begun).as_secs_f64() / self.rules.seal_delay.as_secs_f64().max(0.001);
-        let least = if oldest.values_bytes.is_none() { 1.0 } else { 0.0 };
-        (LEFT_TO_CLIENTS * (3.0 - delays) / 2.0).clamp(least, LEFT_TO_CLIENTS)
+    pub(super) fn load(&self) -> DiskLoad {
+        self.store.files.scheduler().load()
+    }
+
+    /// True if producers write more than a trickle.
+    pub(super) fn is_busy(&self) -> bool {
+        self.load().write_rate * BUSY_SHARE >= self.file_bytes() as f64
+    }
+
+    /// True if consumers read more than a trickle from the disk.
+    pub(super) fn has_busy_readers(&self) -> bool {
+        self.load().read_rate * BUSY_SHARE >= self.file_bytes() as f64
+    }
+
+    pub(super) fn is_saturated(&self) -> bool {
+        self.store.capacity.lock().is_saturated(self.env.now(), self.load())
+    }
+
+    /// True if files are sealed as soon as they are closed.
+    pub(super) fn seals_early(&self) -> bool {
+        self.rules.seal_delay <= EARLY_SEAL_DELAY_MAX && !self.rules.is_short_of_space
+    }
+
+    pub(super) fn sorts_from_memory(&self) -> bool {
+        self.seals_early() && self.store.capacity.lock().sorts_from_memory()
+    }
+
+    /// The current write rate of a log that has `bytes` of `all_bytes`.
+    pub(super) fn write_rate_of(&self, bytes: u64, all_bytes: u64) -> f64 {
+        self.load().write_rate * bytes as f64 / all_bytes.max(1) as f64
+    }
+
+    pub(super) fn is_small_run(&self, bytes: u64) -> bool {
+        bytes < (self.file_bytes() / SMALL_RUN_SHARE).max(512)
     }
 }

@@ -5,6 +5,7 @@ use std::fs::{self, File};
 use super::*;
 use crate::engine::disk::KernelDisk;
 use crate::engine::files::DataFiles;
+use crate::engine::scheduler::IoScheduler;
 
 impl ValueLog {
     /// The position of the next group.
@@ -223,7 +224,13 @@ fn a_deleted_file_is_emptied_or_reused_unless_a_backup_or_a_reader_has_it() {
         if has_backup {
             log.back_up(backup.path()).unwrap();
         }
-        let files = DataFiles::new(&Env::real(), Arc::new(KernelDisk), root.path(), true);
+        let files = DataFiles::new(
+            &Env::real(),
+            Arc::new(KernelDisk),
+            root.path(),
+            true,
+            IoScheduler::new(&Env::real(), false),
+        );
         let _reader = files.get(1).unwrap().filter(|_| has_reader);
         assert_eq!(files.remove(1, as_spare).unwrap(), as_spare && !is_used);
         assert!(!path(&folder).exists() && files.get(1).unwrap().is_none());

@@ -1,0 +1,205 @@
+//! How much of a disk is left beside its producers, and who gets it. Pure: time is an argument.
+//!
+//! Commits are never delayed. All other I/O shares one rate limit, which falls while most commits take much longer than
+//! they recently could, and rises again when they do not. Classes take from it in the order of their priority.
+//!
+//! Invariants: without producers nothing is limited. Every class keeps a minimum rate.
+
+use std::time::Duration;
+
+use tokio::time::Instant;
+
+const MB: f64 = 1e6;
+/// The limit is adjusted after each interval.
+const INTERVAL: Duration = Duration::from_millis(100);
+/// The base latency is the lowest mean of an interval in the last one or two periods of this length.
+const BASE_PERIOD: Duration = Duration::from_secs(60);
+/// A commit is late if it takes this much longer than one and a half times the base latency.
+const LATENCY_SLACK: Duration = Duration::from_millis(1);
+/// A large commit may take as long as its bytes need at this rate.
+const EXPECTED_BYTES_PER_SECOND: f64 = 500.0 * MB;
+/// A disk with this base latency is probably a network volume, where a large operation delays every commit behind it.
+const SLOW_DISK: Duration = Duration::from_micros(700);
+/// Producers count as active for this time after a commit.
+const ACTIVE_FOR: Duration = Duration::from_millis(500);
+/// Less I/O than this is not the cause of late commits.
+const HARMLESS_RATE: f64 = 4.0 * MB;
+/// The limit rises slowly for this time after it was lowered, and ends above the highest rate.
+const CAUTIOUS_FOR: Duration = Duration::from_secs(1);
+const LIMIT_MAX: f64 = 2000.0 * MB;
+/// An operation costs at least this many bytes, because volumes also limit the operations per second.
+const OPERATION_BYTES: u64 = 32 << 10;
+const WAIT_MAX: Duration = Duration::from_secs(1);
+/// Producers wait for the disk if commits of this size follow each other without a gap.
+const FULL_COMMIT_BYTES: u64 = 256 << 10;
+
+/// The priority of a read or a write, highest first.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum IoClass {
+    /// In-sync replication, repairs and lookups. Like commits, they never wait.
+    Immediate,
+    /// Fetches of consumers, and of replicas that are not in sync.
+    Consumer,
+    /// Work that frees space or must complete: rewriting files, compaction, erasure, uploads and moves.
+    Reclaim,
+    /// Sorting, merging and scrubbing.
+    Optional,
+}
+
+/// One value for each [`IoClass`].
+pub type PerClass<T> = [T; 4];
+
+/// What producers and consumers ask of a disk, averaged over about half a second.
+#[derive(Clone, Copy, Default, Debug)]
+pub(super) struct DiskLoad {
+    /// Bytes per second.
+    pub write_rate: f64,
+    pub read_rate: f64,
+    /// The share of the time in which producers could have written more.
+    pub backlog_share: f64,
+}
+
+#[derive(Default)]
+struct Interval {
+    commits: u32,
+    late_commits: u32,
+    /// The sum of the commits' durations, with and without the time that their bytes may take.
+    busy: Duration,
+    latency: Duration,
+    written: u64,
+    used: PerClass<u64>,
+}
+
+/// The state of one disk's I/O scheduler.
+pub(super) struct IoBudget {
+    interval: Interval,
+    interval_begun: Instant,
+    /// Of the current period and of the one before.
+    base: [Duration; 2],
+    period_begun: Instant,
+    last_commit: Option<Instant>,
+    load: DiskLoad,
+    /// The rates of the last interval.
+    used: PerClass<f64>,
+    /// The rate that all classes share, and when it was last lowered.
+    limit: Option<(f64, Instant)>,
+    next_turn: PerClass<Instant>,
+}
+
+impl IoBudget {
+    pub(super) fn new(now: Instant) -> IoBudget {
+        IoBudget {
+            interval: Interval::default(),
+            interval_begun: now,
+            base: [Duration::MAX; 2],
+            period_begun: now,
+            last_commit: None,
+            load: DiskLoad::default(),
+            used: [0.0; 4],
+            limit: None,
+            next_turn: [now; 4],
+        }
+    }
+
+    /// Records a commit that appended `bytes` of batches.
+    pub(super) fn note_commit(&mut self, now: Instant, bytes: u64, taken: Duration) {
+        let latency = taken.saturating_sub(Duration::from_secs_f64(bytes as f64 / EXPECTED_BYTES_PER_SECOND));
+        let base = self.base_latency();
+        let interval = &mut self.interval;
+        interval.commits += 1;
+        interval.late_commits += u32::from(latency > base.saturating_add(base / 2).saturating_add(LATENCY_SLACK));
+        interval.busy += taken;
+        interval.latency += latency;
+        interval.written += bytes;
+        self.last_commit = Some(now);
+        self.advance(now);
+    }
+
+    /// Counts an operation of `bytes`, and returns how long it has to wait.
+    pub(super) fn reserve(&mut self, now: Instant, class: IoClass, bytes: u64) -> Duration {
+        self.advance(now);
+        let cost = bytes.max(OPERATION_BYTES);
+        self.interval.used[class as usize] += cost;
+        let Some(rate) = self.rate_of(class).filter(|_| self.has_producers(now)) else { return Duration::ZERO };
+        let turn = self.next_turn[class as usize].clamp(now, now + WAIT_MAX);
+        self.next_turn[class as usize] = turn + Duration::from_secs_f64(cost as f64 / rate);
+        turn - now
+    }
+
+    /// True if large operations should be split, so that commits do not queue behind them.
+    pub(super) fn wants_small_operations(&self, now: Instant) -> bool {
+        self.has_producers(now) && (self.limit.is_some() || self.base_latency() >= SLOW_DISK)
+    }
+
+    pub(super) fn is_limiting(&self, now: Instant) -> bool {
+        self.has_producers(now) && self.limit.is_some()
+    }
+
+    pub(super) fn load(&mut self, now: Instant) -> DiskLoad {
+        self.advance(now);
+        self.load
+    }
+
+    fn has_producers(&self, now: Instant) -> bool {
+        self.last_commit.is_some_and(|last| now < last + ACTIVE_FOR)
+    }
+
+    fn base_latency(&self) -> Duration {
+        self.base[0].min(self.base[1])
+    }
+
+    fn rate_of(&self, class: IoClass) -> Option<f64> {
+        let consumers_min = (self.load.write_rate / 4.0).max(8.0 * MB);
+        let above: f64 = self.used[IoClass::Consumer as usize..(class as usize).max(1)].iter().sum();
+        let left = self.limit.map(|(limit, _)| limit - above);
+        match class {
+            IoClass::Immediate => None,
+            IoClass::Consumer => left.map(|left| left.max(consumers_min)),
+            IoClass::Reclaim => left.map(|left| left.max(consumers_min / 2.0)),
+            // A steady stream disturbs producers less than bursts, also where the disk could take them.
+            IoClass::Optional => Some(left.unwrap_or(f64::MAX).clamp(MB, (4.0 * self.load.write_rate).max(128.0 * MB))),
+        }
+    }
+
+    fn advance(&mut self, now: Instant) {
+        let elapsed = now.saturating_duration_since(self.interval_begun);
+        if elapsed < INTERVAL {
+            return;
+        }
+        let (ended, seconds) = (std::mem::take(&mut self.interval), elapsed.as_secs_f64());
+        self.interval_begun = now;
+        self.used = ended.used.map(|bytes| bytes as f64 / seconds);
+        let is_backlogged =
+            ended.busy >= elapsed * 4 / 5 && ended.written >= u64::from(ended.commits) * FULL_COMMIT_BYTES;
+        let weight = 1.0 - (-2.0 * seconds).exp();
+        let average = |mean: &mut f64, sample: f64| *mean += (sample - *mean) * weight;
+        average(&mut self.load.write_rate, ended.written as f64 / seconds);
+        average(&mut self.load.read_rate, self.used[IoClass::Consumer as usize]);
+        average(&mut self.load.backlog_share, f64::from(is_backlogged));
+        if ended.commits > 0 {
+            if now >= self.period_begun + BASE_PERIOD {
+                (self.base, self.period_begun) = ([Duration::MAX, self.base[0]], now);
+            }
+            self.base[0] = self.base[0].min(ended.latency / ended.commits);
+        }
+        self.limit = self.next_limit(now, &ended, elapsed);
+    }
+
+    fn next_limit(&self, now: Instant, ended: &Interval, elapsed: Duration) -> Option<(f64, Instant)> {
+        let used: f64 = self.used[IoClass::Consumer as usize..].iter().sum();
+        if 2 * ended.late_commits > ended.commits {
+            let lowered = |limit: f64| (limit * 0.6, now);
+            return match self.limit {
+                Some((limit, _)) => Some(lowered(if used >= HARMLESS_RATE { limit.min(used) } else { limit })),
+                None => (used >= HARMLESS_RATE).then(|| lowered(used)),
+            };
+        }
+        let (limit, lowered) = self.limit?;
+        let factor: f64 = if now < lowered + CAUTIOUS_FOR { 1.05 } else { 1.25 };
+        let raised = (limit + MB) * factor.powf(elapsed.div_duration_f64(INTERVAL));
+        (raised < LIMIT_MAX).then_some((raised, lowered))
+    }
+}
+
+#[cfg(test)]
+mod tests;

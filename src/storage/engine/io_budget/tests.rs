@@ -1,0 +1,67 @@
+//! The budget beside a model of a volume that serves all operations in order.
+
+use super::IoClass::*;
+use super::*;
+use ottla_base::env::Env;
+
+const SLICE: u64 = 256 << 10;
+
+/// The rates in MB/s that `classes` get in the second half of 20 s, and the mean latency of commits in ms. Producers
+/// commit `write_mb` MB/s, once per millisecond. Each class has one operation under way.
+fn share(disk_mb: f64, write_mb: u64, classes: &[IoClass]) -> (Vec<f64>, f64) {
+    let began = Env::real().now();
+    let (mut budget, mut free_at) = (IoBudget::new(began), began);
+    let mut serve = |now: Instant, bytes: u64| {
+        free_at = free_at.max(now) + Duration::from_secs_f64(bytes as f64 / (disk_mb * MB));
+        free_at + Duration::from_millis(1)
+    };
+    // When each class continues, and whether it has waited for its turn.
+    let mut readers = vec![(began + Duration::from_secs(2), false); classes.len()];
+    let (mut bytes, mut latency) = (vec![0; classes.len()], Duration::ZERO);
+    for ms in 0..20_000 {
+        let (now, counts) = (began + Duration::from_millis(ms), u32::from(ms >= 10_000));
+        if write_mb > 0 {
+            let taken = serve(now, write_mb * 1000) - now;
+            budget.note_commit(now, write_mb * 1000, taken);
+            latency += taken * counts;
+        }
+        for (index, (at, has_turn)) in readers.iter_mut().enumerate().filter(|(_, (at, _))| *at <= now) {
+            *at = if *has_turn { serve(now, SLICE) } else { now + budget.reserve(now, classes[index], SLICE) };
+            bytes[index] += SLICE * u64::from(counts) * u64::from(*has_turn);
+            *has_turn = !*has_turn;
+        }
+    }
+    (bytes.into_iter().map(|bytes| bytes as f64 / 10.0 / MB).collect(), latency.as_secs_f64() / 10.0)
+}
+
+#[test]
+fn background_work_takes_what_producers_leave() {
+    let (_, alone_ms) = share(125.0, 95, &[]);
+    let (_, unscheduled_ms) = share(125.0, 95, &[Immediate; 3]);
+    let (rates, scheduled_ms) = share(125.0, 95, &[Optional; 3]);
+    assert!(unscheduled_ms > 5.0 * alone_ms && scheduled_ms < 2.0 * alone_ms, "{unscheduled_ms} {scheduled_ms}");
+    assert!(rates.iter().sum::<f64>() > 10.0, "{rates:?}");
+}
+
+#[test]
+fn consumers_come_first_and_no_class_starves() {
+    let (rates, _) = share(125.0, 80, &[Consumer, Reclaim, Optional]);
+    assert!(rates[0] > rates[1] && rates[1] > 8.0 && rates[1] > rates[2] && rates[2] > 0.8, "{rates:?}");
+}
+
+#[test]
+fn nothing_waits_without_producers_or_on_a_disk_with_room() {
+    for (disk_mb, write_mb) in [(125.0, 0), (3000.0, 95)] {
+        assert_eq!(share(disk_mb, write_mb, &[Consumer]).0, share(disk_mb, write_mb, &[Immediate]).0);
+    }
+}
+
+#[test]
+fn the_load_follows_the_producers_and_decays() {
+    let began = Env::real().now();
+    let (mut budget, at) = (IoBudget::new(began), |ms| began + Duration::from_millis(ms));
+    (1..=300).for_each(|number| budget.note_commit(at(10 * number), 1_000_000, Duration::from_millis(10)));
+    let load = budget.load(at(3000));
+    assert!((99.0..101.0).contains(&(load.write_rate / MB)) && load.backlog_share > 0.9, "{load:?}");
+    assert!(budget.load(at(8000)).write_rate < MB / 10.0);
+}

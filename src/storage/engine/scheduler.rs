@@ -1,0 +1,144 @@
+//! The I/O scheduler of a data directory. Reads and background writes wait here for their turn ([`super::io_budget`]).
+//!
+//! Invariant: on a simulated disk nothing waits, because no thread may block there.
+
+use std::cell::Cell;
+use std::io;
+use std::ops::Range;
+use std::sync::Arc;
+use std::time::Duration;
+
+use parking_lot::Mutex;
+
+use super::disk::DiskFile;
+use super::io_budget::{DiskLoad, IoBudget, IoClass, PerClass};
+use ottla_base::env::Env;
+
+/// The size into which operations are split: 2 ms of a volume with 125 MB/s.
+const SLICE_BYTES: usize = 256 << 10;
+
+thread_local! {
+    static CLASS: Cell<IoClass> = const { Cell::new(IoClass::Immediate) };
+}
+
+pub(super) struct IoScheduler {
+    env: Env,
+    may_block: bool,
+    /// With the time that each class has waited.
+    state: Mutex<(IoBudget, PerClass<Duration>)>,
+}
+
+/// A file whose writes are scheduled.
+pub(super) struct ScheduledFile {
+    pub file: Arc<dyn DiskFile>,
+    pub scheduler: Arc<IoScheduler>,
+    pub class: IoClass,
+}
+
+/// Restores the class of a thread, also after a panic.
+struct OuterClass(IoClass);
+
+impl IoClass {
+    /// Runs blocking `work`, whose reads of batches from the disk have this class.
+    pub fn run<T>(self, work: impl FnOnce() -> T) -> T {
+        let _outer = OuterClass(CLASS.replace(self));
+        work()
+    }
+
+    pub(super) fn of_thread() -> IoClass {
+        CLASS.get()
+    }
+}
+
+impl Drop for OuterClass {
+    fn drop(&mut self) {
+        CLASS.set(self.0);
+    }
+}
+
+impl IoScheduler {
+    pub(super) fn new(env: &Env, may_block: bool) -> IoScheduler {
+        IoScheduler { env: env.clone(), may_block, state: Mutex::new((IoBudget::new(env.now()), Default::default())) }
+    }
+
+    /// Records a commit that appended `bytes` of batches.
+    pub(super) fn note_commit(&self, bytes: u64, taken: Duration) {
+        self.state.lock().0.note_commit(self.env.now(), bytes, taken);
+    }
+
+    pub(super) fn load(&self) -> DiskLoad {
+        self.state.lock().0.load(self.env.now())
+    }
+
+    /// True while reads and background writes are slowed for the producers.
+    pub(super) fn is_limiting(&self) -> bool {
+        self.state.lock().0.is_limiting(self.env.now())
+    }
+
+    pub(super) fn waited(&self) -> PerClass<Duration> {
+        self.state.lock().1
+    }
+
+    /// Transfers `length` bytes, in one part or several. `transfer` returns the bytes of its part, fewer at the end of
+    /// the file. Blocking.
+    pub(super) fn transfer(
+        &self,
+        class: IoClass,
+        length: usize,
+        transfer: &mut dyn FnMut(Range<usize>) -> io::Result<usize>,
+    ) -> io::Result<usize> {
+        if class == IoClass::Immediate || !self.may_block {
+            return transfer(0..length);
+        }
+        let mut done = 0;
+        while done < length {
+            let end = done + self.wait_for_turn(class, length - done);
+            done += transfer(done..end)?;
+            if done < end {
+                break;
+            }
+        }
+        Ok(done)
+    }
+
+    /// Returns how many of the `wanted` bytes may be transferred now.
+    fn wait_for_turn(&self, class: IoClass, wanted: usize) -> usize {
+        let mut state = self.state.lock();
+        let now = self.env.now();
+        let is_split = wanted > SLICE_BYTES * 3 / 2 && state.0.wants_small_operations(now);
+        let bytes = if is_split { SLICE_BYTES } else { wanted };
+        let wait = state.0.reserve(now, class, bytes as u64);
+        state.1[class as usize] += wait;
+        drop(state);
+        if !wait.is_zero() {
+            self.env.sleep_blocking(wait);
+        }
+        bytes
+    }
+}
+
+impl DiskFile for ScheduledFile {
+    fn read(&self, buffer: &mut [u8], at: u64) -> io::Result<usize> {
+        self.file.read(buffer, at)
+    }
+
+    fn write(&self, bytes: &[u8], at: u64) -> io::Result<()> {
+        let mut write = |part: Range<usize>| {
+            self.file.write(&bytes[part.clone()], at + part.start as u64)?;
+            Ok(part.len())
+        };
+        self.scheduler.transfer(self.class, bytes.len(), &mut write).map(drop)
+    }
+
+    fn length(&self) -> io::Result<u64> {
+        self.file.length()
+    }
+
+    fn set_length(&self, length: u64) -> io::Result<()> {
+        self.file.set_length(length)
+    }
+
+    fn sync(&self) -> io::Result<()> {
+        self.file.sync()
+    }
+}

@@ -1,0 +1,106 @@
+//! Which files are rewritten for their dead bytes, and how urgently. Pure.
+//!
+//! The dead bytes of a directory are kept within a third of its live bytes plus one file, and within three times the
+//! live bytes plus one file while its disk is saturated (`docs/sizing.md`). Below that, files are left to die by
+//! themselves, because copying what retention is about to delete is wasted.
+
+use std::time::Duration;
+
+use super::placement::SOON_MS;
+use super::rules::UpkeepRules;
+use crate::engine::catalog::FileRow;
+use ottla_base::ids::WallMillis;
+
+/// Why a file is rewritten, most urgent first.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub(super) enum RewriteReason {
+    /// The directory has too many dead bytes.
+    Needed,
+    /// It has held deleted batches for `ottla.reclaim.delay.max.ms`.
+    Late,
+    /// Only if the allowance covers it.
+    Wanted,
+}
+
+/// The state of a directory's space.
+pub(super) struct GarbageJudge<'a> {
+    pub rules: &'a UpkeepRules,
+    pub now_ms: WallMillis,
+    pub file_bytes: u64,
+    pub live_bytes: u64,
+    pub dead_bytes: u64,
+    pub is_saturated: bool,
+    /// A background writer waits for space.
+    pub is_space_wanted: bool,
+}
+
+/// True if retention is about to empty a file. It may be late by its check interval, or have been changed since.
+pub(super) fn expires_soon(row: &FileRow, now_ms: WallMillis) -> bool {
+    row.expires_ms.abs_diff(now_ms) <= SOON_MS as u64
+}
+
+impl GarbageJudge<'_> {
+    /// `None` if the file is left alone.
+    pub(super) fn reason(&self, row: &FileRow) -> Option<RewriteReason> {
+        let is_late = self.has_passed(row.dead_since_ms, self.rules.reclaim_delay_max);
+        self.reason_of_space(row).into_iter().chain(is_late.then_some(RewriteReason::Late)).min()
+    }
+
+    fn has_passed(&self, since_ms: WallMillis, time: Duration) -> bool {
+        self.now_ms.abs_diff(since_ms) >= time.as_millis() as u64
+    }
+
+    fn reason_of_space(&self, row: &FileRow) -> Option<RewriteReason> {
+        if self.rules.is_short_of_space {
+            let is_needed = row.dead() * 10 >= row.stored || (self.is_space_wanted && row.dead() > 0);
+            return is_needed.then_some(RewriteReason::Needed);
+        }
+        let is_old = self.has_passed(row.dead_since_ms, self.rules.seal_delay);
+        let is_expiring = expires_soon(row, self.now_ms);
+        // More deletions often follow the first.
+        let is_settled = is_old || self.has_passed(row.changed_ms, self.rules.seal_delay / 6);
+        let is_ripe = row.dead() * 4 >= row.stored * if is_settled { 1 } else { 3 };
+        let tolerated = match (row.dead() * 10 >= row.stored * 9, is_expiring) {
+            (true, false) => 0,
+            (false, _) if self.is_saturated => 3 * self.live_bytes + self.file_bytes,
+            (false, true) => self.live_bytes / 4 + self.file_bytes,
+            _ => self.live_bytes / 8,
+        };
+        if is_ripe && self.dead_bytes > tolerated {
+            return Some(RewriteReason::Needed);
+        }
+        ((is_ripe || is_old) && !is_expiring && !self.is_saturated).then_some(RewriteReason::Wanted)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::RewriteReason::*;
+    use super::*;
+
+    const NOW_MS: WallMillis = 100_000_000;
+
+    /// The verdict on a file of 100 bytes that last changed 10 s ago, in a directory with 1,000 live bytes.
+    fn verdict((dead, expires_ms): (u64, WallMillis), dead_bytes: u64, is_saturated: bool) -> Option<RewriteReason> {
+        let changed_ms = NOW_MS - 10_000;
+        let row = FileRow { stored: 100, live: 100 - dead, dead_since_ms: changed_ms, changed_ms, expires_ms };
+        let (rules, live_bytes, is_space_wanted) = (&UpkeepRules::default(), 1000, false);
+        GarbageJudge { rules, now_ms: NOW_MS, file_bytes: 100, live_bytes, dead_bytes, is_saturated, is_space_wanted }
+            .reason(&row)
+    }
+
+    #[test]
+    fn a_file_is_rewritten_when_the_directory_exceeds_its_bound() {
+        let never = WallMillis::MAX;
+        assert_eq!([125, 126].map(|dead| verdict((25, never), dead, false)), [Some(Wanted), Some(Needed)]);
+        assert_eq!([350, 351].map(|dead| verdict((25, NOW_MS), dead, false)), [None, Some(Needed)], "it expires");
+        assert_eq!([3100, 3101].map(|dead| verdict((70, never), dead, true)), [None, Some(Needed)], "saturated");
+        assert_eq!(verdict((24, never), 9999, false), None);
+    }
+
+    #[test]
+    fn a_file_that_is_nearly_dead_is_cheap_enough_for_a_saturated_disk() {
+        assert_eq!(verdict((90, WallMillis::MAX), 90, true), Some(Needed));
+        assert_eq!([125, 126].map(|dead| verdict((90, NOW_MS), dead, true)), [None, Some(Needed)]);
+    }
+}

@@ -1,0 +1,110 @@
+//! Sealing in place: the batches of a value file become blocks without being read or copied.
+
+use std::collections::BTreeSet;
+use std::ops::Range;
+use std::sync::atomic::Ordering;
+
+use super::output::{add_file, expiry};
+use super::rules::{Lifetime, Lifetimes};
+use super::survey::{LogShare, Sealable, SealableRows};
+use super::work::{Edits, Ledger, Work};
+use crate::engine::batch_rows::{BatchFrame, BatchId, BatchRow};
+use crate::engine::block_rows::BlockRow;
+use crate::engine::blocks::{BLOCK_BYTES_MAX, SealedBlock};
+use crate::engine::catalog;
+use crate::engine::value_format::FileNumber;
+use crate::engine::values::UnsealedFile;
+use crate::engine::write::StorageFailure;
+use ottla_base::sabotage::{self, RepairSabotage};
+
+/// Files share a commit up to this many row changes, because a busy lane takes long for each commit.
+const COMMIT_OPS: usize = 8192;
+/// A file with fewer blocks is no reason to change the format of its directory.
+const PACKED_BLOCKS_MIN: usize = 1024;
+
+/// The files whose rows are not committed yet.
+#[derive(Default)]
+pub(super) struct InPlaceFiles {
+    edits: Edits,
+    unsorted: BTreeSet<FileNumber>,
+}
+
+impl InPlaceFiles {
+    /// Seals the batches that still lie in `file`. A file that `is_unsorted` is sorted when the disk has room.
+    pub(super) async fn add(
+        &mut self,
+        work: &mut Work<'_>,
+        ledger: &mut Ledger,
+        (file, shares, is_unsorted): (&UnsealedFile, &[LogShare], bool),
+        lifetimes: &Lifetimes,
+    ) -> Result<(), StorageFailure> {
+        let (now_ms, may_pack) = (work.env.wall_ms(), work.store.may_pack.load(Ordering::Relaxed));
+        let (mut blocks, mut ranges, mut expires_ms) = (Vec::new(), Vec::new(), 0);
+        for share in shares {
+            let lifetime = lifetimes.get(&share.log()).unwrap_or(&Lifetime::UNKNOWN);
+            let lifetime = lifetime.at_rate(work.write_rate_of(share.bytes, file.bytes));
+            for run in runs_of_blocks(work, file.number, share.ids.clone())? {
+                expires_ms = run.iter().map(|block| expiry(block, &lifetime, now_ms)).fold(expires_ms, i64::max);
+                self.edits.ops.extend(BlockRow::of_run(&run, may_pack).map(|row| row.put()));
+                ranges.push(run[0].ids.start..run[run.len() - 1].ids.end);
+                blocks.extend(run);
+            }
+        }
+        work.store.is_packing_wanted.fetch_or(blocks.len() >= PACKED_BLOCKS_MIN, Ordering::Relaxed);
+        if is_unsorted {
+            self.unsorted.insert(file.number);
+            self.edits.ops.extend(may_pack.then(|| catalog::put_unsorted(file.number)));
+        }
+        let row = add_file(&mut self.edits, file.number, &blocks, &ranges, expires_ms);
+        if file.values_bytes != Some(row.live) && !sabotage::on_in_repair(RepairSabotage::CopiesForgotten) {
+            // A batch that was copied out counts as deleted here: its copy may be deleted at any time.
+            row.stored = row.live.max(file.values_bytes.unwrap_or(file.bytes));
+            row.note_deletion(now_ms - (work.env.now() - file.begun).as_millis() as i64);
+        }
+        if self.edits.ops.len() >= COMMIT_OPS { self.commit(work, ledger).await } else { Ok(()) }
+    }
+
+    pub(super) async fn commit(&mut self, work: &mut Work<'_>, ledger: &mut Ledger) -> Result<(), StorageFailure> {
+        let InPlaceFiles { edits, unsorted } = std::mem::take(self);
+        let rows: Vec<_> = edits.files.iter().filter_map(|(file, row)| Some((*file, (*row)?))).collect();
+        if rows.is_empty() {
+            return Ok(());
+        }
+        work.commit(ledger, edits).await?;
+        for (file, row) in rows {
+            ledger.stored_bytes += row.stored;
+            ledger.unsorted.extend((unsorted.contains(&file) && row.live > 0).then_some((file, row)));
+            work.figures.lock().files += 1;
+            work.store.values.forget(file);
+        }
+        work.end_step().await
+    }
+}
+
+/// The blocks of the batches in `ids` that lie in `file`. Nothing else lies between the blocks of one run.
+fn runs_of_blocks(
+    work: &Work<'_>,
+    file: FileNumber,
+    ids: Range<BatchId>,
+) -> Result<Vec<Vec<SealedBlock>>, StorageFailure> {
+    let (mut runs, mut rows, mut is_open) = (Vec::<Vec<SealedBlock>>::new(), SealableRows::new(ids), false);
+    while let Some(batches) = rows.next(work, &|number| number == file)? {
+        for Sealable { id, row, follows } in batches {
+            let BatchRow::At(place, frame) = row else { continue };
+            let is_next = |block: &&mut SealedBlock| {
+                let fits = u64::from(block.place.length) + u64::from(place.length) <= BLOCK_BYTES_MAX;
+                is_open && fits && block.place.end() == place.at
+            };
+            let alone = || SealedBlock::of(id, place, frame.unwrap_or(BatchFrame::UNKNOWN));
+            match runs.last_mut().filter(|_| follows) {
+                Some(run) => match (run.last_mut().filter(is_next), frame) {
+                    (Some(block), Some(frame)) => block.push(id, place.length, frame),
+                    _ => run.push(alone()),
+                },
+                None => runs.push(vec![alone()]),
+            }
+            is_open = frame.is_some();
+        }
+    }
+    Ok(runs)
+}

@@ -1,0 +1,146 @@
+//! Which batches of a closed value file are copied when it is sealed, and which stay where they are. Pure.
+//!
+//! Sizes are parts of the size of a file; the comments give them for the default of 128 MiB.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::rules::{Lifetime, Lifetimes, UpkeepRules};
+use super::survey::LogShare;
+use crate::engine::held::HeldFile;
+use crate::keys::LogNumber;
+use ottla_base::ids::KafkaUuid;
+
+/// Batches with a retention of at most this time are not worth copying.
+pub(super) const SOON_MS: i64 = 10 * 60_000;
+/// Up to this many logs in a file, each reader uses much of what it reads.
+const FEW_LOGS: usize = 4;
+/// At most one part in this many is copied out of a file that stays in place.
+const MINORITY_SHARE: u64 = 16;
+/// A log is slow if the typical byte of the file belongs to a log with this many times as much.
+const SLOW_FACTOR: u64 = 8;
+
+/// Why the batches of a file stay in place.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum StayReason {
+    /// Sorting them would gain little, or is turned off.
+    Needless,
+    /// The disk has no bandwidth to spare.
+    Saturated,
+    /// They did not fit into memory, and reading them back would hold up the sorting of the next ones.
+    NotHeld,
+}
+
+/// What is done with a file.
+#[derive(PartialEq, Eq, Debug)]
+pub(super) enum FilePlacement {
+    /// With `may_stay`, the copy can be abandoned.
+    Copied { may_stay: bool },
+    /// All but the `copied` logs stay.
+    InPlace { reason: StayReason, copied: BTreeSet<LogNumber> },
+}
+
+/// What the placement depends on, apart from the file.
+pub(super) struct Placing<'a> {
+    pub rules: &'a UpkeepRules,
+    pub lifetimes: &'a Lifetimes,
+    pub file_bytes: u64,
+    pub may_pack: bool,
+    pub is_saturated: bool,
+    /// Producers are filling the memory for sorting.
+    pub is_memory_filling: bool,
+}
+
+/// The number of logs that most of the bytes belong to.
+pub(super) fn busy_logs(shares: &[LogShare]) -> u64 {
+    total(shares.iter()) / typical_bytes(shares).max(1)
+}
+
+/// The shares of the logs that are not slow.
+pub(super) fn busy_shares(shares: &[LogShare]) -> impl Iterator<Item = &LogShare> {
+    let slow_bytes = typical_bytes(shares) / SLOW_FACTOR;
+    shares.iter().filter(move |share| share.bytes >= slow_bytes)
+}
+
+impl Placing<'_> {
+    pub(super) fn place(&self, shares: &[LogShare], held: &HeldFile) -> FilePlacement {
+        let minority = if self.rules.may_arrange { self.minority(shares) } else { BTreeSet::new() };
+        let majority: Vec<&LogShare> = shares.iter().filter(|share| !minority.contains(&share.log())).collect();
+        let missing = |share: &LogShare| share.bytes.saturating_sub(held.bytes_of(share.log()));
+        // Without packed rows, runs of 4 KiB keep the index at about 1 % of the bytes.
+        let has_index = self.has_runs(&majority, if self.may_pack { u64::MAX } else { 32_768 });
+        let may_stay = self.is_worth_keeping(&majority) && has_index && !self.rules.seals_all;
+        let reason = if self.is_sorting_needless(&majority) {
+            StayReason::Needless
+        } else if may_stay && self.is_saturated {
+            StayReason::Saturated
+        } else if may_stay && self.is_memory_filling && shares.iter().map(missing).sum::<u64>() > self.file_bytes / 4 {
+            StayReason::NotHeld
+        } else {
+            return FilePlacement::Copied { may_stay };
+        };
+        let is_cheap = |share: &&LogShare| reason == StayReason::Needless || missing(share) == 0;
+        let copied = shares.iter().filter(is_cheap).map(LogShare::log).filter(|log| minority.contains(log)).collect();
+        FilePlacement::InPlace { reason, copied }
+    }
+
+    /// The logs that would keep the file alive for little data, or have tiny blocks in it: the smallest of those that
+    /// are slow, or have another lifetime than most bytes.
+    fn minority(&self, shares: &[LogShare]) -> BTreeSet<LogNumber> {
+        let mut classes = BTreeMap::<_, u64>::new();
+        shares.iter().for_each(|share| *classes.entry(self.lifetime(share).class()).or_default() += share.bytes);
+        let main_class = classes.into_iter().max_by_key(|(_, bytes)| *bytes).map(|(class, _)| class);
+        let slow_bytes = typical_bytes(shares) / SLOW_FACTOR;
+        let is_odd = |share: &&LogShare| share.bytes < slow_bytes || Some(self.lifetime(share).class()) != main_class;
+        let odd: BTreeSet<_> = shares.iter().filter(is_odd).map(|share| (share.bytes, share.log())).collect();
+        let mut left = total(shares.iter()) / MINORITY_SHARE;
+        let fitting = odd.into_iter().map_while(|(bytes, log)| {
+            left = left.checked_sub(bytes)?;
+            Some(log)
+        });
+        fitting.collect()
+    }
+
+    /// True for one topic in runs of 256 KiB, or 64 KiB with few logs; for a short retention and runs of 16 KiB; and
+    /// for runs of 4 KiB if arranging is off.
+    fn is_sorting_needless(&self, shares: &[&LogShare]) -> bool {
+        let (mut topics, mut short_lived) = (BTreeMap::<KafkaUuid, u64>::new(), 0);
+        for share in shares {
+            let lifetime = self.lifetime(share);
+            *topics.entry(lifetime.topic).or_default() += share.bytes;
+            let is_small = u64::try_from(lifetime.retention_bytes).is_ok_and(|kept| kept <= 8 * share.bytes);
+            short_lived += if is_small || (0..=SOON_MS).contains(&lifetime.retention_ms) { share.bytes } else { 0 };
+        }
+        let bytes: u64 = topics.values().sum();
+        let is_most = |part: u64| 10 * part >= 9 * bytes;
+        let long_runs = if shares.len() <= FEW_LOGS { 2048 } else { 512 };
+        let lies_together = topics.into_values().any(is_most) && self.has_runs(shares, long_runs);
+        let is_unwanted = !self.rules.may_arrange && self.has_runs(shares, 32_768);
+        let expires_soon = is_most(short_lived) && self.has_runs(shares, 8192);
+        is_unwanted || (self.is_worth_keeping(shares) && (lies_together || expires_soon))
+    }
+
+    fn is_worth_keeping(&self, shares: &[&LogShare]) -> bool {
+        let is_large = total(shares.iter().copied()) >= self.file_bytes / 8;
+        is_large && !self.rules.is_short_of_space && shares.iter().all(|share| share.is_framed)
+    }
+
+    /// True if the batches lie in runs of one part in `parts` of a file, and of at least 512 bytes.
+    fn has_runs(&self, shares: &[&LogShare], parts: u64) -> bool {
+        let run = total(shares.iter().copied()) / shares.iter().map(|share| share.runs).sum::<u64>().max(1);
+        run >= (self.file_bytes / parts).max(512)
+    }
+
+    fn lifetime(&self, share: &LogShare) -> &Lifetime {
+        self.lifetimes.get(&share.log()).unwrap_or(&Lifetime::UNKNOWN)
+    }
+}
+
+fn total<'a>(shares: impl Iterator<Item = &'a LogShare>) -> u64 {
+    shares.map(|share| share.bytes).sum()
+}
+
+/// The size of the share that the average byte belongs to.
+fn typical_bytes(shares: &[LogShare]) -> u64 {
+    let squares: u128 = shares.iter().map(|share| u128::from(share.bytes).pow(2)).sum();
+    (squares / u128::from(total(shares.iter()).max(1))) as u64
+}

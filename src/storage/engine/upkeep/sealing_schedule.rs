@@ -1,0 +1,235 @@
+//! When value files are sealed, and how much is held in memory until then.
+//!
+//! A closed file is sealed at once if its batches are in memory, or if the disk is saturated. Otherwise files are
+//! sealed once they are old enough and there are enough of them, or when they hold deleted batches.
+
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use tokio::time::Instant;
+
+use super::placement::busy_logs;
+use super::reclaiming::apply_cuts;
+use super::sealing::{remove_value_files, seal_files, seal_rows};
+use super::survey::{Holdings, IN_ROWS, survey};
+use super::work::{Edits, Ledger, Work};
+use crate::engine::held::HoldLimits;
+use crate::engine::io_budget::IoClass;
+use crate::engine::value_format::FileNumber;
+use crate::engine::values::UnsealedFile;
+use crate::engine::write::StorageFailure;
+
+/// Looking for deleted batches among the unsealed ones takes at most one part in this many of the time.
+const SURVEY_SHARE: u32 = 50;
+/// Copies are dropped if their file has not filled in this time.
+const HELD_TIME_MAX: Duration = Duration::from_secs(60);
+/// The most windows that are sealed in one run, while other work waits.
+const WINDOWS_MAX: usize = 8;
+
+#[derive(Default)]
+pub(super) struct SealingSchedule {
+    /// The last survey, for the files that have not been sealed since.
+    holdings: Holdings,
+    /// Unsealed batches may have been deleted since the last survey for them, and when the next may be made.
+    pub is_suspect: bool,
+    next_survey: Option<Instant>,
+    /// The files up to this one hold deleted batches, and are sealed at this time.
+    erasure: Option<(FileNumber, Instant)>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum SealingTrigger {
+    /// A closed file can be sealed without reading it back.
+    Closed,
+    /// Also the active file may have to be sealed.
+    Due,
+    /// As `Due`, and an erasure or the conversion waits for it.
+    Needed,
+}
+
+impl SealingSchedule {
+    /// Seals what is due, and returns whether anything was. `is_purged`: a purge waits for all files.
+    pub(super) async fn run(
+        &mut self,
+        work: &mut Work<'_>,
+        ledger: &mut Ledger,
+        is_purged: bool,
+    ) -> Result<bool, StorageFailure> {
+        let may_survey = work.rules.is_short_of_space || self.next_survey.is_none_or(|at| at <= work.env.now());
+        if self.is_suspect && may_survey {
+            self.find_deleted(work, ledger).await?;
+        }
+        let (class, mut windows) = (work.class, 0);
+        while let Some(trigger) = self.due(work, ledger, is_purged)
+            && self.seal(work, ledger, trigger).await?
+        {
+            (work.class, windows) = (class, windows + 1);
+            // Sealing in place is quick, and catches up with what has arrived during a slow rewrite.
+            if windows == WINDOWS_MAX || trigger != SealingTrigger::Closed || !work.is_saturated() {
+                break;
+            }
+        }
+        Ok(windows > 0)
+    }
+
+    /// Has the files up to `last` sealed now.
+    pub(super) fn hurry(&mut self, last: FileNumber, now: Instant) {
+        self.erasure = Some((self.erasure.map_or(last, |(planned, _)| planned.max(last)), now));
+    }
+
+    /// After a failure, cuts may have been applied, and the files of the survey may be half sealed.
+    pub(super) fn forget_survey(&mut self) {
+        (self.is_suspect, self.holdings) = (true, Holdings::default());
+    }
+
+    /// Tells the lane what to hold, and whether it has bandwidth to spare.
+    pub(super) fn instruct_lane(work: &Work<'_>) {
+        let (store, is_saturated, is_busy) = (work.store, work.is_saturated(), work.is_busy());
+        let is_stale = store.values.backlog().0.is_some_and(|oldest| work.env.now() >= oldest.begun + HELD_TIME_MAX);
+        // On a saturated disk, only the logs that are copied out of the files are held.
+        let holds = work.sorts_from_memory() || (is_saturated && work.seals_early());
+        let limits = match holds && work.rules.may_arrange && (is_busy || !is_stale) {
+            true => store.capacity.lock().hold_limits(work.load().write_rate),
+            false => HoldLimits::default(),
+        };
+        store.held.set_limits(limits);
+        if is_saturated || !is_busy {
+            store.held.free_unused();
+        }
+        if store.values.is_saturated.swap(is_saturated, Ordering::Relaxed) && !is_saturated && is_busy && holds {
+            // The next attempt to sort needs a file that is held from its start.
+            store.held.set_skipped(Default::default());
+            store.values.want_roll();
+        }
+    }
+
+    /// Deletes the unsealed files without live batches, and plans the sealing of those with deleted ones.
+    async fn find_deleted(&mut self, work: &mut Work<'_>, ledger: &Ledger) -> Result<(), StorageFailure> {
+        let (begun, files) = (work.env.now(), work.store.values.unsealed());
+        let Some((last, closed)) = files.split_last() else { return Ok(()) };
+        self.holdings = survey(work, last.end()).await?;
+        let now = work.env.now();
+        (self.is_suspect, self.next_survey) = (false, Some(now + (now - begun) * SURVEY_SHARE));
+        let live = |file: &UnsealedFile| self.holdings.live.get(&file.number).copied().unwrap_or(0);
+        let (dead, mut kept): (Vec<_>, Vec<_>) = closed.iter().copied().partition(|file| live(file) == 0);
+        kept.push(*last);
+        let stored = |file: &UnsealedFile| file.values_bytes.unwrap_or(file.bytes);
+        let dead_bytes: u64 = kept.iter().map(|file| stored(file).saturating_sub(live(file))).sum();
+        let stored_bytes: u64 = kept.iter().map(stored).sum();
+        let is_worthwhile = dead_bytes * 10 >= stored_bytes.max(1) || (work.is_space_wanted() && dead_bytes > 0);
+        let wait = if work.rules.is_short_of_space && is_worthwhile {
+            Some(Duration::ZERO)
+        } else if dead_bytes >= (stored_bytes / 4).max(work.file_bytes() / 64) {
+            Some(work.rules.seal_delay / 6)
+        } else {
+            (dead_bytes > 0 || work.store.values.has_old_bytes()).then(|| 2 * work.rules.seal_delay)
+        };
+        if let Some(at) = wait.map(|wait| now + wait.min(work.rules.reclaim_delay_max)) {
+            self.erasure = Some((last.number, self.erasure.map_or(at, |(_, planned)| planned.min(at))));
+        }
+        remove_value_files(work, ledger, &dead).await
+    }
+
+    fn due(&mut self, work: &Work<'_>, ledger: &Ledger, is_purged: bool) -> Option<SealingTrigger> {
+        let (Some(oldest), bytes) = work.store.values.backlog() else { return None };
+        let (now, active) = (work.env.now(), work.store.values.end().file);
+        self.erasure = self.erasure.filter(|(last, _)| oldest.number <= *last);
+        let is_old = now >= oldest.begun + work.rules.seal_delay && bytes >= work.file_bytes() / 8;
+        let has_batches = bytes > oldest.bytes || oldest.values_bytes != Some(0);
+        let is_wanted = !work.rules.is_short_of_space && has_batches && (is_old || work.rules.seals_all);
+        let is_needed = is_purged || !ledger.sealing.is_converted || self.erasure.is_some_and(|(_, at)| at <= now);
+        let is_early = work.seals_early() && oldest.number < active;
+        if is_needed {
+            Some(SealingTrigger::Needed)
+        } else if is_early && (work.is_saturated() || work.store.held.has_closed_file(active)) {
+            Some(SealingTrigger::Closed)
+        } else {
+            is_wanted.then_some(SealingTrigger::Due)
+        }
+    }
+
+    /// Seals the oldest files. Returns false if there is no room for that, or if they had better wait.
+    async fn seal(
+        &mut self,
+        work: &mut Work<'_>,
+        ledger: &mut Ledger,
+        trigger: SealingTrigger,
+    ) -> Result<bool, StorageFailure> {
+        let files = work.store.values.unsealed();
+        // The files of storage format 1 come first, then the batches in its rows, then everything else.
+        let has_old_files = files.first().is_some_and(|file| file.values_bytes.is_none());
+        let seals_rows = !ledger.sealing.is_converted && !has_old_files;
+        let closed_bytes: u64 = files.iter().rev().skip(1).map(|file| file.bytes).sum();
+        let is_last_wanted = trigger != SealingTrigger::Closed
+            && (files.len() == 1 || closed_bytes < work.window_bytes().min(4 * work.file_bytes()));
+        if !seals_rows && is_last_wanted && work.rules.room_bytes >= work.file_bytes() / 8 {
+            work.store.values.want_roll();
+            work.commit(ledger, Edits::default()).await?;
+        }
+        let files = work.store.values.unsealed();
+        let Some((last, closed)) = files.split_last() else { return Ok(false) };
+        if apply_cuts(work, ledger).await? {
+            (self.is_suspect, ledger.has_cut) = (true, true);
+        }
+        let needs_oldest = trigger != SealingTrigger::Closed && !is_last_wanted;
+        let needed_end = match seals_rows {
+            true => IN_ROWS,
+            false if needs_oldest => closed.first().map_or(IN_ROWS, |file| file.number),
+            false => last.number - 1,
+        };
+        if self.holdings.shares_end <= needed_end {
+            self.holdings = survey(work, last.end()).await?;
+        }
+        if seals_rows {
+            return self.convert(work, ledger).await;
+        }
+        let taken = self.window(work, ledger, closed);
+        let newest = taken.iter().rfind(|file| file.bytes >= work.file_bytes() / 8);
+        if let Some(shares) = newest.and_then(|file| self.holdings.shares.get(&file.number)) {
+            work.store.capacity.lock().busy_logs = busy_logs(shares);
+        }
+        if trigger == SealingTrigger::Closed && !work.is_saturated() && !work.sorts_from_memory() {
+            work.store.held.set_limits(HoldLimits::default());
+            return Ok(false);
+        }
+        // What cannot stay in place must not fall behind for good.
+        let is_late = taken.first().is_some_and(|file| work.env.now() >= file.begun + 3 * work.rules.seal_delay);
+        work.class = if is_late && ledger.sealing.is_converted { IoClass::Immediate } else { work.class };
+        seal_files(work, ledger, (&taken, trigger == SealingTrigger::Needed), &mut self.holdings).await?;
+        taken.iter().for_each(|file| _ = self.holdings.live.remove(&file.number));
+        Ok(!taken.is_empty())
+    }
+
+    /// The oldest of the `closed` files that are sealed together.
+    fn window(&self, work: &Work<'_>, ledger: &Ledger, closed: &[UnsealedFile]) -> Vec<UnsealedFile> {
+        let live = |file: &UnsealedFile| self.holdings.live.get(&file.number).copied().unwrap_or(0);
+        let surveyed = closed.iter().take_while(|file| file.number < self.holdings.shares_end);
+        let (mut taken, mut bytes) = (Vec::new(), 0);
+        for file in surveyed.take_while(|file| ledger.sealing.is_converted || file.values_bytes.is_none()) {
+            // A file without live batches is only deleted, and the others are read whole.
+            let (size, limit) = if live(file) == 0 { (0, u64::MAX) } else { (file.bytes, work.window_bytes()) };
+            if (bytes > 0 && bytes + size / 2 > limit) || (bytes == 0 && live(file) > work.rules.room_bytes) {
+                break;
+            }
+            bytes += size;
+            taken.push(*file);
+        }
+        taken
+    }
+
+    /// Seals some of the batches that lie in their rows, and records the end of the conversion after the last.
+    async fn convert(&mut self, work: &mut Work<'_>, ledger: &mut Ledger) -> Result<bool, StorageFailure> {
+        let shares = self.holdings.shares.entry(IN_ROWS).or_default();
+        if !shares.is_empty() && work.rules.room_bytes < work.file_bytes() / 8 {
+            return Ok(false);
+        }
+        if seal_rows(work, ledger, shares).await? {
+            ledger.sealing.is_converted = true;
+            work.commit(ledger, Edits { ops: vec![ledger.sealing.put()], ..Edits::default() }).await?;
+            work.figures.lock().is_converting = false;
+            let directory = work.store.files.folder().parent().unwrap_or(work.store.files.folder());
+            tracing::info!(directory = %directory.display(), "converted to storage format 2");
+        }
+        Ok(true)
+    }
+}

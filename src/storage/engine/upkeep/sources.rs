@@ -1,0 +1,100 @@
+//! The files that the upkeep copies batches from.
+//!
+//! Batches come from memory if sound copies are held. Otherwise they are read through the page cache, because they are
+//! needed in another order than the file's.
+
+use std::borrow::Cow;
+use std::collections::{BTreeMap, BTreeSet};
+use std::io;
+use std::sync::Arc;
+
+use super::work::Work;
+use crate::engine::disk::{DiskFile, OpenMode};
+use crate::engine::held::HeldFile;
+use crate::engine::io_budget::IoClass;
+use crate::engine::value_format::{FileNumber, ValuePlace};
+use crate::engine::write::StorageFailure;
+
+/// Bytes of a file that are read into the page cache in one step.
+const PREFETCH_BYTES: u64 = 1 << 20;
+
+#[derive(Default)]
+pub(super) struct CopySources {
+    pub held: BTreeMap<FileNumber, HeldFile>,
+    files: BTreeMap<FileNumber, Arc<dyn DiskFile>>,
+    /// Reads of these files do not reach the disk.
+    prefetched: BTreeSet<FileNumber>,
+    bytes: Vec<u8>,
+}
+
+impl CopySources {
+    /// Reads a file into the page cache from its start to its end, which takes far fewer reads than its batches would.
+    /// Returns false if `is_abandoned` has ended that.
+    pub(super) async fn prefetch(
+        &mut self,
+        work: &mut Work<'_>,
+        number: FileNumber,
+        is_abandoned: &(dyn Fn(&Work<'_>) -> bool + Sync),
+    ) -> Result<bool, StorageFailure> {
+        // Only the batches have to be readable.
+        let Ok((length, file)) = open(&mut self.files, work, number).and_then(|file| Ok((file.length()?, file))) else {
+            return Ok(true);
+        };
+        for at in (0..length).step_by(PREFETCH_BYTES as usize) {
+            let _ = work.class.run(|| file.read_exact(self.buffer(PREFETCH_BYTES.min(length - at)), at));
+            work.end_step().await?;
+            if is_abandoned(work) {
+                return Ok(false);
+            }
+        }
+        self.prefetched.insert(number);
+        Ok(true)
+    }
+
+    /// Reads a place, and says whether `is_sound` accepts the bytes. If not, they are read from the disk once more.
+    pub(super) fn read(
+        &mut self,
+        work: &Work<'_>,
+        place: ValuePlace,
+        is_sound: &dyn Fn(&[u8]) -> bool,
+    ) -> Result<(Cow<'_, [u8]>, bool), StorageFailure> {
+        if let Some(bytes) = self.held.get(&place.file).and_then(|held| held.read(place)).filter(|it| is_sound(it)) {
+            return Ok((bytes, true));
+        }
+        let failed = |error| StorageFailure(format!("{}: {error}", work.store.files.path(place.file).display()));
+        let class = if self.prefetched.contains(&place.file) { IoClass::Immediate } else { work.class };
+        let file = open(&mut self.files, work, place.file).map_err(failed)?;
+        self.bytes.resize(self.bytes.len().max(place.length as usize), 0);
+        let bytes = &mut self.bytes[..place.length as usize];
+        class.run(|| file.read_exact(bytes, place.at)).map_err(failed)?;
+        if is_sound(bytes) {
+            return Ok((Cow::Borrowed(bytes), true));
+        }
+        file.forget_cached().and_then(|()| file.read_exact(bytes, place.at)).map_err(failed)?;
+        Ok((Cow::Borrowed(bytes), is_sound(bytes)))
+    }
+
+    fn buffer(&mut self, length: u64) -> &mut [u8] {
+        self.bytes.resize(self.bytes.len().max(length as usize), 0);
+        &mut self.bytes[..length as usize]
+    }
+}
+
+impl Drop for CopySources {
+    fn drop(&mut self) {
+        // If this fails, the kernel drops the pages when it needs the memory.
+        self.files.values().for_each(|file| _ = file.forget_cached());
+    }
+}
+
+fn open(
+    files: &mut BTreeMap<FileNumber, Arc<dyn DiskFile>>,
+    work: &Work<'_>,
+    number: FileNumber,
+) -> io::Result<Arc<dyn DiskFile>> {
+    if let Some(file) = files.get(&number) {
+        return Ok(file.clone());
+    }
+    let file = work.store.files.open_watched(number, OpenMode::Cached)?;
+    Ok(files.entry(number).or_insert(file).clone())
+}

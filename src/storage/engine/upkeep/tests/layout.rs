@@ -1,0 +1,94 @@
+//! Sorting from memory, sealing in place on a saturated disk, and merging.
+
+use super::*;
+use crate::engine::EngineLayout;
+use crate::engine::block_rows::visit_block_rows;
+
+impl Rig {
+    /// The number of rows that hold the blocks of `log`.
+    fn rows(&self, log: LogNumber) -> usize {
+        let (mut rows, ids) = (0, batch_rows::id_in(log, 0)..batch_rows::id_in(log + 1, 0));
+        visit_block_rows(&*self.engine.0.store.view().unwrap(), &ids, &mut |_| (rows += 1, true).1).unwrap();
+        rows
+    }
+
+    fn check_batches(&self, log: LogNumber, offsets: Range<i64>, bytes: usize) {
+        let mut found = Vec::new();
+        let range = (keys::batch(log, 0), keys::batches_end(log));
+        self.engine.scan(Family::Batches, range, &mut |_, batch| (found.push(batch), true).1).unwrap();
+        assert!(found.into_iter().eq(offsets.map(|base| batch(base, bytes))), "log {log}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_steady_load_is_sorted_without_reading_the_disk() {
+    let (rig, disk) = with_spares().await;
+    for base in (0..300).step_by(10) {
+        // Only the first commit is not held.
+        disk.flip_every((base >= 50).into());
+        rig.append(0..20, base..base + 10, 900).await;
+        rig.wait(1).await;
+    }
+    disk.flip_every(0);
+    assert!(rig.engine.figures().arranged_bytes > 4 * FILE_BYTES);
+    assert_eq!(rig.engine.damage_counts().found, 0);
+    rig.check_batches(7, 0..300, 900);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_saturated_disk_copies_only_slow_logs_and_sorts_the_rest_later() {
+    for may_pack in [false, true] {
+        let (rig, _) = with_spares().await;
+        let layout = EngineLayout(&rig.engine);
+        may_pack.then(|| layout.allow_packed_rows());
+        layout.assume_saturated();
+        for base in 0..8 {
+            rig.append(0..20, 20 * base..20 * base + 20, 900).await;
+            rig.append(30..31, base..base + 1, 30).await;
+            rig.wait(1).await;
+        }
+        let (blocks, figures) = (rig.blocks(3), rig.engine.figures());
+        assert!(blocks.len() > 100 && blocks.iter().all(|block| block.place.file & SEALED == 0));
+        assert_eq!(rig.rows(3) < 5, may_pack);
+        assert!((1..1000).contains(&figures.arranged_bytes) && figures.is_running, "{figures:?}");
+        assert!(layout.figures().unsorted_bytes > 2_000_000);
+        rig.delete(3..4, 7).await;
+        rig.wait(1).await;
+        rig.check_batches(3, 7..160, 900);
+        rig.wait(45).await;
+        assert_eq!((layout.figures().unsorted_bytes, rig.engine.figures().is_running), (0, false));
+        assert!(rig.blocks(3).len() <= 4, "{:?}", rig.blocks(3));
+        rig.check_batches(3, 7..160, 900);
+        rig.check_batches(30, 0..8, 30);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn small_blocks_are_merged_and_each_is_copied_a_few_times() {
+    let env = Env::simulated(1, 0, MemoryNetwork::new().host("rig"));
+    let options = EngineOptions { preallocate: false, ..EngineOptions::default() };
+    let rig = Rig { engine: Engine::in_memory(&env, &MemoryDisk::new(), &options), env };
+    for base in 0..100 {
+        rig.append(0..5, base..base + 1, 100).await;
+        while rig.engine.keep_up(UpkeepRules { seals_all: true, ..rules() }).await.unwrap() {}
+        assert!(rig.blocks(2).len() <= 10, "{base}");
+    }
+    rig.wait(50).await;
+    let figures = rig.engine.figures();
+    assert_eq!((rig.blocks(2).len(), figures.files), (1, 1));
+    assert!(figures.arranged_bytes <= 6 * figures.appended_bytes, "{figures:?}");
+    rig.check_batches(2, 0..100, 100);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_fetch_of_scattered_batches_ends_after_a_bounded_number_of_reads() {
+    let rig = Rig::new();
+    for base in 0..150 {
+        rig.append(0..1, base..base + 1, 10).await;
+        rig.append(1..2, base..base + 1, 33_000).await;
+    }
+    let (range, mut count) = ((keys::batch(0, 0), keys::batches_end(0)), 0);
+    rig.engine.batches_from_floor(range, range.0, 1 << 20, &mut |_, _| (count += 1, true).1).unwrap();
+    assert_eq!(count, 128);
+    rig.check_batches(0, 0..150, 10);
+}
