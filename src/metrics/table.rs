@@ -363,7 +363,7 @@ metrics! {
     STORAGE_DEAD Gauge "ottla_storage_dead_bytes" [] "Bytes of deleted batches that sealed files still hold.";
     STORAGE_FILES Gauge "ottla_storage_files" [] "Files that hold sealed batches.";
     STORAGE_ROWS_READ Counter "ottla_storage_upkeep_rows_read_total" [] "Rows that sealing and reclaiming have read.";
-    STORAGE_UPKEEP Gauge "ottla_storage_upkeep_running" [] "1 while a data directory is being sealed or reclaimed.";
+    STORAGE_UPKEEP Gauge "ottla_storage_upkeep_running" [] "1 while sealing, sorting or reclaiming has work.";
     STORAGE_FORMAT Gauge "ottla_storage_format" []
         "The oldest storage format in a data directory: 1 until its conversion has ended, then 2.";
     BUILD Gauge "ottla_build_info" ["version" "commit"] "Always 1; the labels identify the build.";

@@ -433,7 +433,7 @@ impl EngineLayout<'_> {
         self.0.0.store.rolled.notified().await;
     }
 
-    /// True if sealing has had to write plain rows where packed ones would have been smaller.
+    /// True if sealing has missed the rows of storage format 4: packed ones, or the mark of an unsorted file.
     pub fn wants_packed_rows(self) -> bool {
         self.0.0.store.is_packing_wanted.load(Ordering::Relaxed)
     }

@@ -6,6 +6,7 @@ use std::cell::Cell;
 use std::io;
 use std::ops::Range;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use parking_lot::Mutex;
@@ -24,6 +25,8 @@ thread_local! {
 pub(super) struct IoScheduler {
     env: Env,
     may_block: bool,
+    /// The disk is nearly full, so work that frees space does not wait.
+    pub is_short_of_space: AtomicBool,
     /// With the time that each class has waited.
     state: Mutex<(IoBudget, PerClass<Duration>)>,
 }
@@ -58,7 +61,8 @@ impl Drop for OuterClass {
 
 impl IoScheduler {
     pub(super) fn new(env: &Env, may_block: bool) -> IoScheduler {
-        IoScheduler { env: env.clone(), may_block, state: Mutex::new((IoBudget::new(env.now()), Default::default())) }
+        let state = Mutex::new((IoBudget::new(env.now()), Default::default()));
+        IoScheduler { env: env.clone(), may_block, is_short_of_space: AtomicBool::new(false), state }
     }
 
     /// Records a commit that appended `bytes` of batches.
@@ -87,7 +91,8 @@ impl IoScheduler {
         length: usize,
         transfer: &mut dyn FnMut(Range<usize>) -> io::Result<usize>,
     ) -> io::Result<usize> {
-        if class == IoClass::Immediate || !self.may_block {
+        let is_urgent = class == IoClass::Reclaim && self.is_short_of_space.load(Ordering::Relaxed);
+        if class == IoClass::Immediate || is_urgent || !self.may_block {
             return transfer(0..length);
         }
         let mut done = 0;

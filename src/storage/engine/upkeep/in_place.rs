@@ -19,7 +19,7 @@ use ottla_base::sabotage::{self, RepairSabotage};
 
 /// Files share a commit up to this many row changes, because a busy lane takes long for each commit.
 const COMMIT_OPS: usize = 8192;
-/// A file with fewer blocks is no reason to change the format of its directory.
+/// A file with fewer blocks is no reason to change the format of its directory, unless it is to be marked as unsorted.
 const PACKED_BLOCKS_MIN: usize = 1024;
 
 /// The files whose rows are not committed yet.
@@ -50,7 +50,7 @@ impl InPlaceFiles {
                 blocks.extend(run);
             }
         }
-        work.store.is_packing_wanted.fetch_or(blocks.len() >= PACKED_BLOCKS_MIN, Ordering::Relaxed);
+        work.store.is_packing_wanted.fetch_or(is_unsorted || blocks.len() >= PACKED_BLOCKS_MIN, Ordering::Relaxed);
         if is_unsorted {
             self.unsorted.insert(file.number);
             self.edits.ops.extend(may_pack.then(|| catalog::put_unsorted(file.number)));

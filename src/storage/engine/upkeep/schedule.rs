@@ -5,6 +5,7 @@
 //! leaves the disk as soon as an allowance for such copying permits, and at the latest after the longest delay.
 
 use std::collections::BTreeMap;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use tokio::time::Instant;
@@ -91,6 +92,7 @@ impl Upkeep {
 
 impl UpkeepSchedule {
     async fn run(&mut self, work: &mut Work<'_>, ledger: &mut Ledger) -> Result<bool, StorageFailure> {
+        work.store.files.scheduler().is_short_of_space.store(work.rules.is_short_of_space, Ordering::Relaxed);
         self.follow_load(work, ledger)?;
         // On a full disk no cut can be applied until this has made room.
         delete_dead_files(work, ledger).await?;
@@ -104,10 +106,9 @@ impl UpkeepSchedule {
         {
             self.purge = None;
         }
-        let urgent = if work.rules.is_short_of_space { IoClass::Immediate } else { IoClass::Reclaim };
         let needed = self.files_to_rewrite(work, ledger, false);
-        let has_rewritten = self.rewrite(work, ledger, &needed, urgent).await?;
-        work.class = urgent;
+        let has_rewritten = self.rewrite(work, ledger, &needed, IoClass::Reclaim).await?;
+        work.class = IoClass::Reclaim;
         let has_sealed = self.sealing.run(work, ledger, self.purge.as_ref().is_some_and(Purge::needs_sealing)).await?;
         SealingSchedule::instruct_lane(work);
         let is_idle = !has_sealed && !has_rewritten;
