@@ -540,7 +540,11 @@ impl DataDir {
 
     /// Measures the free space, and logs when it falls below the reserve or recovers. Blocking.
     pub fn check_free_space(&self) {
-        let Some(space) = self.space() else { return };
+        self.checked_space();
+    }
+
+    fn checked_space(&self) -> Option<Space> {
+        let space = self.space()?;
         let (reserve, path) = (&self.home.reserve, self.path.display());
         let (usable_bytes, queued_bytes) = (space.usable_bytes, self.home.engine.queued_bytes() as u64);
         match reserve.note_free_space(space, queued_bytes) {
@@ -556,6 +560,7 @@ impl DataDir {
             }
             None => {}
         }
+        Some(space)
     }
 
     /// Waits until so much was written that it is time for [`DataDir::check_free_space`].
@@ -587,7 +592,8 @@ impl DataDir {
         let is_starved = reserve.is_starved();
         DirCare(self).raise_format()?;
         engine.set_space_wanted(is_starved);
-        if let Some(space) = env.priority_blocking(move || directory.space()).await {
+        // The reserve counts only appends, so it has to learn what the last run has written.
+        if let Some(space) = env.priority_blocking(move || directory.checked_space()).await {
             // Live batches are copied before their old files are deleted. Only reclaiming may use the reserve for that.
             let beyond_reserve = space.usable_bytes.saturating_sub(reserve.bytes());
             rules.is_short_of_space = is_starved || self.is_full() || beyond_reserve < 4 * engine.file_bytes();
