@@ -85,7 +85,7 @@ struct Inner {
     is_aborted: AtomicBool,
     gate: Arc<Mutex<Gate>>,
     blocking: Arc<Semaphore>,
-    /// The part of them that [`Env::delayable_blocking`] may take.
+    /// The part of them that [`delayable_blocking`] may take.
     delayable: Arc<Semaphore>,
     aside_turns: Semaphore,
     memory: MemoryBudget,
@@ -283,15 +283,6 @@ impl Env {
         self.priority_blocking(work).await
     }
 
-    /// As [`Env::blocking`], for reads that the I/O scheduler may delay. They take at most half of the threads.
-    pub async fn delayable_blocking<T: Send + 'static>(&self, work: impl FnOnce() -> T + Send + 'static) -> T {
-        if self.0.simulated {
-            return work();
-        }
-        let permit = Arc::clone(&self.0.delayable).acquire_owned().await;
-        self.blocking(move || (work(), permit).0).await
-    }
-
     /// As [`Env::blocking`], for the few jobs that must not queue behind client reads, such as writes of the metadata
     /// quorum.
     pub async fn priority_blocking<T: Send + 'static>(&self, work: impl FnOnce() -> T + Send + 'static) -> T {
@@ -405,6 +396,15 @@ impl Env {
     pub fn net(&self) -> &dyn Net {
         &*self.0.net
     }
+}
+
+/// As [`Env::blocking`], for reads that the I/O scheduler may delay. They take at most half of the threads.
+pub async fn delayable_blocking<T: Send + 'static>(env: &Env, work: impl FnOnce() -> T + Send + 'static) -> T {
+    if env.0.simulated {
+        return work();
+    }
+    let permit = Arc::clone(&env.0.delayable).acquire_owned().await;
+    env.blocking(move || (work(), permit).0).await
 }
 
 /// A Unix socket listener for processes of the same user and of root.

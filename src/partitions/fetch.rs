@@ -26,7 +26,7 @@ use super::partition::reading::{Isolation, Read, ReadRequest};
 use super::partition::withdrawing::unless_abandoned;
 use super::replicas::FollowerFetch;
 use super::waiters::FetchWait;
-use ottla_base::env::Env;
+use ottla_base::env::{Env, delayable_blocking};
 use ottla_base::error::ErrorCode;
 use ottla_base::ids::{BrokerId, LeaderEpoch, Offset};
 use ottla_base::memory::Reservation;
@@ -295,7 +295,7 @@ impl Fetch {
         let read = async {
             match self.params.follower {
                 Some(_) => self.env.blocking(read).await,
-                None => self.env.delayable_blocking(read).await,
+                None => delayable_blocking(&self.env, read).await,
             }
         };
         let is_abandoned = || self.hosted().any(|(partition, _)| partition.has_left_disk());
