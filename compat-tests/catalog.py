@@ -29,7 +29,7 @@ SUITES = [
           covers="src/storage src/partitions src/server src/http src/network compat-tests/harness", plain=True,
           short=Part(cases="flipped_bit idle_disk without_a_good_copy rebuilds_its_damaged_index")),
     Suite("disk-traffic", "bytes written and read per byte, on a fast and a saturated disk; disk use with retention",
-          pytest_folder("disk-traffic"), covers="src/storage/engine src/partitions/fetcher.rs compat-tests/bench"),
+          pytest_folder("disk-traffic"), covers="src/storage/engine src/partitions/fetcher.rs"),
     Suite("compaction", "the last value of each key stays, at its offset, and nothing else",
           suites.compaction, covers="src/storage src/records", plain=True,
           short=Part(arguments="--updates 50K --keys 1K")),
