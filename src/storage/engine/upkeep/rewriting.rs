@@ -1,8 +1,8 @@
 //! Rewriting: the live blocks of some files are copied into new ones, sorted by log, and neighbours are merged. That
 //! gives dead bytes back, sorts files that were sealed in place, and merges small blocks.
 //!
-//! Invariants: a row is replaced as a whole, or not at all. Two blocks are merged only if no block and no unsealed batch
-//! lies between them. A rewrite may end after any row.
+//! Invariants: a row is replaced as a whole, or not at all. Two blocks are merged only if no block and no unsealed
+//! batch lies between them. A rewrite may end after any row.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
