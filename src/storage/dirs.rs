@@ -42,6 +42,8 @@ use ottla_encryption::KeyRing;
 pub const FORMAT_VERSION: u16 = formats::STORAGE_2.marker();
 /// The version of a directory from its first use with a key ring on, so that programs without encryption refuse it.
 pub const FORMAT_VERSION_ENCRYPTED: u16 = formats::STORAGE_3.marker();
+/// What a copy takes beyond its batches: a table, padding and two commits.
+const COPY_OVERHEAD_BYTES: u64 = 16 << 10;
 /// The two versions of storage format 4, which a directory gets before its first packed row: plain and encrypted.
 pub const FORMAT_VERSIONS_PACKED: [u16; 2] = formats::STORAGE_4.marker_at(LATEST_LEVEL).expect("a supported level");
 /// The oldest version that is opened, and converted.
@@ -597,7 +599,8 @@ impl DataDir {
             // Live batches are copied before their old files are deleted. Only reclaiming may use the reserve for that.
             let beyond_reserve = space.usable_bytes.saturating_sub(reserve.bytes());
             rules.is_short_of_space = is_starved || self.is_full() || beyond_reserve < 4 * engine.file_bytes();
-            rules.room_bytes = (beyond_reserve / 2).max((2 * engine.file_bytes()).min(space.usable_bytes / 2));
+            let half = (space.usable_bytes / 2).saturating_sub(COPY_OVERHEAD_BYTES);
+            rules.room_bytes = (beyond_reserve / 2).max((2 * engine.file_bytes()).min(half));
         }
         let has_more = engine.keep_up(rules).await?;
         if is_starved && !has_more {
