@@ -401,7 +401,7 @@ impl DataDir {
         let [_, newest] = FORMAT_VERSIONS_PACKED;
         if stored_version > newest {
             return Err(format!(
-                "log.dirs: {} has format {stored_version}, this program reads up to {newest}: use the newer program",
+                "log.dirs: {} has format {stored_version}, but this binary supports up to {newest}: upgrade Ottla",
                 path.display()
             ));
         }
