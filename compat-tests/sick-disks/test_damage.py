@@ -350,24 +350,33 @@ def await_scrubbed_once(node: Node) -> None:
     until("a pass of the scrubber", lambda: gauges(node)["ottla_scrub_passes_total"])
 
 
-def test_a_rebuilt_index_has_the_latest_values_of_a_compacted_topic(tmp_path: Path) -> None:
+@pytest.mark.parametrize("stays_in_place", [False, True])
+def test_a_rebuilt_index_has_the_latest_values_of_a_compacted_topic(tmp_path: Path, stays_in_place: bool) -> None:
     settings = {**SEALS_AT_ONCE, **SCRUBS_OFTEN, "log.cleaner.backoff.ms": "200"}
     with SickCluster(tmp_path, 1, settings=settings) as cluster:
         node = cluster.entry
-        cluster.create("table", {"retention.ms": "-1", "segment.ms": "1000"})
-        cluster.create("ballast")
-        # The dropped batches are a small part of their sealed file, which therefore stays.
-        cluster.fill("table", 10, 10)
-        cluster.fill("table", 20, 10)
+        # The dropped batches are a small part of a file that expires soon, and that is therefore not rewritten.
+        cluster.create("table", {"retention.ms": "500000", "segment.ms": "1000"})
+        cluster.create("ballast", {"retention.ms": "500000"})
+        dropped = cluster.fill("table", 10, 2000)[0]
+        kept = cluster.fill("table", 20, 20_000)[0]
         cluster.seal(cluster.fill("ballast", 100, 50_000)[-1])
-        compacted = {"cleanup.policy": "compact", "min.cleanable.dirty.ratio": "0.01", "max.compaction.lag.ms": "1"}
-        admin_requests.alter_topic(node.bootstrap, "table", compacted)
+        if stays_in_place:
+            node.stop()
+            node.settings["ottla.arrange.batches"] = "false"
+            node.start()
+        eager = {"min.cleanable.dirty.ratio": "0.01", "max.compaction.lag.ms": "1"}
+        admin_requests.alter_topic(node.bootstrap, "table", {"cleanup.policy": "compact,delete", **eager})
         until("the compaction", lambda: cluster.fill("table", 1, 10) and cluster.messages("table")[0].offset() >= 10)
-        cluster.seal(cluster.fill("ballast", 1)[-1])
+        newest = cluster.fill("ballast", 1, 900_000)[-1]
+        cluster.provoke_sealing()
+        until("the sealing", lambda: gauges(node)["ottla_storage_unsealed_bytes"] < len(newest))
         node.stop()
-        node.start()
-        for table in files_of(node, "rows"):
+        assert locate(node, "values" if stays_in_place else "sealed", kept) and locate(node, "sealed", dropped)
+        # The rows of blocks are in the default column family, which the properties of a table name.
+        for table in [table for table in files_of(node, "rows") if b"namedefault" in table.read_bytes()]:
             flip_bit(table, 20)
+        node.start()
         until("the rebuild", lambda: "rebuilt the index" in node.log.read_text())
         cluster.await_repaired()
         read = cluster.messages("table")

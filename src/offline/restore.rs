@@ -75,7 +75,7 @@ fn copy_tree(source: &Path, target: &Path, wanted: &dyn Fn(&str) -> bool) -> io:
             backups::prepare(&to)?;
             copy_tree(&from, &to, &|_| true)?;
         } else if entry.file_name().to_str().is_some_and(wanted) {
-            fs::copy(&from, &to)?;
+            backups::copy_with_time(&from, &to)?;
         }
     }
     Ok(())

@@ -136,7 +136,7 @@ pub fn link_or_copy(from: &Path, to: &Path) -> io::Result<()> {
     match fs::hard_link(from, to) {
         Ok(()) => Ok(()),
         Err(failure) if failure.kind() == io::ErrorKind::NotFound => Err(failure),
-        Err(_) => fs::copy(from, to).map(drop),
+        Err(_) => copy_with_time(from, to),
     }
 }
 
@@ -147,10 +147,19 @@ pub fn own_copies(folder: &Path) -> io::Result<()> {
             own_copies(&path)?;
         } else if fs::metadata(&path)?.nlink() > 1 {
             let copy = path.with_extension("copy");
-            fs::copy(&path, &copy)?;
+            copy_with_time(&path, &copy)?;
             fs::rename(&copy, &path)?;
         }
     }
+    Ok(())
+}
+
+/// Copies a file with its modification time, by which a rebuild of the index tells the newer of two copies of a batch.
+pub fn copy_with_time(from: &Path, to: &Path) -> io::Result<()> {
+    let modified = fs::metadata(from)?.modified()?;
+    fs::copy(from, to)?;
+    // Some network file systems cannot set times, and the copy is complete without.
+    let _ = fs::File::open(to).and_then(|copy| copy.set_modified(modified));
     Ok(())
 }
 

@@ -120,20 +120,21 @@ impl Engine {
         Inspector::new(&self.0.store).visit(ids, at, &mut |id, batch| visit(id as Offset, batch))
     }
 
-    /// The ranges of base offsets within `offsets` that each file holds, the oldest file first.
+    /// The ranges of base offsets within `offsets` that each file holds, the newest file first.
     pub(crate) fn runs_by_file(
         &self,
         log: LogNumber,
         offsets: Range<Offset>,
     ) -> Result<Vec<Vec<Range<Offset>>>, StorageFailure> {
         let ids = id_in(log, offsets.start as u64)..id_in(log, offsets.end as u64);
-        let mut files = BTreeMap::<_, Vec<_>>::new();
+        let [mut unsealed, mut sealed] = [(); 2].map(|()| BTreeMap::<_, Vec<_>>::new());
         for source in plan(&*self.0.store.view()?, ids.clone(), PlanLimits::NONE)?.located {
-            let age = (matches!(source, BatchSource::Batch(..)), source.place().map_or(u32::MAX, |place| place.file));
-            let Range { start, end } = source.ids();
-            files.entry(age).or_default().push(start.max(ids.start) as Offset..end.min(ids.end) as Offset);
+            let files = if matches!(source, BatchSource::Batch(..)) { &mut unsealed } else { &mut sealed };
+            let (file, Range { start, end }) = (source.place().map_or(u32::MAX, |place| place.file), source.ids());
+            files.entry(file).or_default().push(start.max(ids.start) as Offset..end.min(ids.end) as Offset);
         }
-        Ok(files.into_values().collect())
+        let order = reindexing::newest_first(&self.0.store, &sealed.keys().copied().collect::<Vec<_>>());
+        Ok(unsealed.into_values().rev().chain(order.iter().filter_map(|file| sealed.remove(file))).collect())
     }
 
     /// Drops cached bytes, which a faulty read may have put there.

@@ -7,8 +7,9 @@
 //! restored rows must be compared with its chunks before it is read.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::io;
 use std::ops::Range;
+use std::time::{Duration, UNIX_EPOCH};
+use std::{fs, io};
 
 use super::batch_rows::{BatchFrame, BatchId, BatchRow, ID_END, key_of};
 use super::block_rows::{visit_block_rows, visit_blocks};
@@ -86,7 +87,7 @@ pub(super) fn restore_rows(
     let (mut found, mut write) = (FileUse::read(&*store.view()?, &[of_blocks, of_batches].concat())?, Write::new());
     let (listed, last) = (store.files.list().map_err(io_failed("list the data files"))?, store.values.end().file);
     let holds_blocks = |found: &FileUse, file| found.rows.contains_key(&file) || found.live.contains_key(&file);
-    // Newest first: unsealed batches, then sealed files, then the value files that were sealed in place.
+    // Newest first: unsealed batches, then the files with blocks.
     for &file in listed.iter().rev().filter(|file| !of_batches.is_empty() && *file & SEALED == 0) {
         if holds_blocks(&found, file) {
             continue;
@@ -100,7 +101,7 @@ pub(super) fn restore_rows(
             }
         }
     }
-    for &file in listed.iter().rev().filter(|_| !of_blocks.is_empty()) {
+    for file in newest_first(store, &listed).into_iter().filter(|_| !of_blocks.is_empty()) {
         let is_complete = found.rows.get(&file).is_some_and(|row| row.live == found.live_bytes(file));
         if is_complete || (file & SEALED == 0 && (file >= last || found.unsealed.contains(&file))) {
             continue;
@@ -115,6 +116,20 @@ pub(super) fn restore_rows(
     }
     let sealing = restore_catalog(store, found, &listed, &mut write)?;
     Ok((write, sealing))
+}
+
+/// Orders `files`, which are ascending, by age. Value files and sealed files are numbered separately, so only their
+/// modification times tell how the two sequences interleave. A wrong time cannot change the order within a sequence.
+pub(super) fn newest_first(store: &Store, files: &[FileNumber]) -> Vec<FileNumber> {
+    let (mut aged, mut latest) = (Vec::new(), [Duration::MAX; 2]);
+    for &file in files.iter().rev() {
+        let modified = fs::metadata(store.files.path(file)).and_then(|it| it.modified()).ok();
+        let time = &mut latest[usize::from(file & SEALED != 0)];
+        *time = modified.and_then(|at| at.duration_since(UNIX_EPOCH).ok()).map_or(*time, |own| own.min(*time));
+        aged.push((*time, file));
+    }
+    aged.sort_unstable();
+    aged.into_iter().rev().map(|(_, file)| file).collect()
 }
 
 /// The parts of `ids` that lie in `gaps`.

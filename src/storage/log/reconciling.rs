@@ -128,13 +128,14 @@ fn delete_superseded(
 ) -> Result<bool, StorageFailure> {
     let place = |offset: Offset| sizes.partition_point(|(base, _)| *base < offset);
     let bytes_in = |run: &Range<Offset>| sizes[place(run.start)..place(run.end)].iter().map(|it| it.1).sum::<u64>();
-    let (mut files, mut bytes) = (log.home.engine.runs_by_file(log.number, chunk.base_offset..chunk.next_offset)?, 0);
+    let mut files = log.home.engine.runs_by_file(log.number, chunk.base_offset..chunk.next_offset)?.into_iter();
+    let mut bytes = 0;
     while bytes < chunk.bytes
-        && let Some(newest) = files.pop()
+        && let Some(newest) = files.next()
     {
         bytes += newest.iter().map(bytes_in).sum::<u64>();
     }
-    for run in files.into_iter().flatten().filter(|_| bytes == chunk.bytes) {
+    for run in files.flatten().filter(|_| bytes == chunk.bytes) {
         write.delete_range(Family::Batches, (keys::batch(log.number, run.start), keys::batch(log.number, run.end)));
     }
     Ok(bytes == chunk.bytes)
