@@ -4,17 +4,12 @@ import os
 from pathlib import Path
 
 import pytest
-from traffic import MIB, create, produce, run, running, settle, storage
+from traffic import FORMAT_4, MIB, SATURATING_MB, SMALL_VOLUME, create, produce, run, running, settle, storage
 
 from bench.sustained import bytes_in
-from bench.volume import Volume
 from harness.cases import until
 from harness.gauges import io_of, metrics, peak_memory_bytes
 from harness.stores import must
-
-FORMAT_4 = "log directory now uses storage format 4"
-# A volume of this size is saturated by a load that a slow machine can produce.
-SMALL_VOLUME, SATURATING_MB = Volume(bytes_per_s=62_500_000), 48
 
 
 def test_a_disk_with_room_is_sorted_from_memory(tmp_path: Path) -> None:

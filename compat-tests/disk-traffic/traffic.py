@@ -16,6 +16,9 @@ from harness.operated import OperatedCluster
 MIB = 1 << 20
 BATCHES = {"record": 1000, "batch": 16384}
 SLOW_PARTITIONS = 200
+FORMAT_4 = "log directory now uses storage format 4"
+# A volume of this size is saturated by a load that a slow machine can produce.
+SMALL_VOLUME, SATURATING_MB = Volume(bytes_per_s=62_500_000), 48
 
 
 @contextmanager
