@@ -1,5 +1,5 @@
-//! The body of a Fetch answer, encoded by hand so that record batches are never copied: our own bytes, then slices of
-//! theirs.
+//! The body of a Fetch answer, encoded by hand so that large record batches are never copied: our own bytes, then
+//! slices of theirs.
 //!
 //! Invariant: for every version the bytes equal what the protocol crate would encode; a test compares them.
 
@@ -14,6 +14,9 @@ use ottla_partitions::private_fields::DURABLE_ENDS_TAG;
 
 /// From this version on an answer names the leaders of partitions that are led elsewhere (KIP-951).
 pub const NAMES_LEADERS_SINCE: i16 = 16;
+
+/// Up to this many bytes of batches are copied into a response, which is cheaper than a slice for each.
+const COPIED_BYTES_MAX: usize = 3 << 10;
 
 /// One partition's part.
 pub struct FetchedPartition {
@@ -66,6 +69,7 @@ pub(super) struct BodyWriter {
     version: i16,
     done: Vec<Bytes>,
     pub(super) current: BytesMut,
+    copied_bytes_left: usize,
 }
 
 impl Fetched {
@@ -111,7 +115,8 @@ fn same_topic(one: &FetchKey, other: &FetchKey) -> bool {
 impl BodyWriter {
     /// A body with the lengths and tags of this version of Fetch.
     pub(super) fn new(version: i16) -> BodyWriter {
-        BodyWriter { version, done: Vec::new(), current: BytesMut::with_capacity(256) }
+        let current = BytesMut::with_capacity(256 + COPIED_BYTES_MAX);
+        BodyWriter { version, done: Vec::new(), current, copied_bytes_left: COPIED_BYTES_MAX }
     }
 
     fn flexible(&self) -> bool {
@@ -256,10 +261,12 @@ impl BodyWriter {
         } else {
             self.current.put_i32(length as i32);
         }
-        for batch in batches {
-            self.cut();
-            self.done.push(batch);
+        if length <= self.copied_bytes_left {
+            self.copied_bytes_left -= length;
+            return batches.iter().for_each(|batch| self.current.put_slice(batch));
         }
+        self.cut();
+        self.done.extend(batches);
     }
 
     fn cut(&mut self) {
@@ -296,7 +303,7 @@ mod tests {
             diverging: (partition == 2).then_some(Divergence { epoch: 3, end_offset: 4 }),
             preferred: (partition == 1).then_some(BrokerId(6)),
             leader: (partition != 1).then_some((BrokerId(300), 7)),
-            batches: vec![Bytes::from_static(b"one"), Bytes::from(vec![7u8; 200])],
+            batches: vec![Bytes::from_static(b"one"), Bytes::from(vec![7u8; COPIED_BYTES_MAX / 2])],
         }
     }
 

@@ -129,17 +129,16 @@ impl TailCache {
                 return Tail::Miss;
             }
         };
-        let start = batches.partition_point(|cached| cached.next <= from);
-        let mut found = Vec::new();
-        let mut bytes = 0;
+        let start = index_of(batches, from);
+        let (mut end, mut bytes) = (start, 0);
         for cached in batches.range(start..) {
-            let fits = bytes + cached.batch.len() <= bytes_max || (found.is_empty() && at_least_one);
-            if cached.base >= up_to || !fits {
+            bytes += cached.batch.len();
+            if cached.base >= up_to || (bytes > bytes_max && !(end == start && at_least_one)) {
                 break;
             }
-            bytes += cached.batch.len();
-            found.push(cached.batch.clone());
+            end += 1;
         }
+        let found = batches.range(start..end).map(|cached| cached.batch.clone()).collect();
         if let Some(first) = batches.get(start) {
             state.reach.read((state.appended - first.at) as usize);
         }
@@ -158,9 +157,8 @@ impl TailCache {
         if batches.front()?.base > from {
             return None;
         }
-        let start = batches.partition_point(|cached| cached.next <= from);
         let mut bytes = 0;
-        for cached in batches.range(start..).take_while(|cached| cached.base < up_to) {
+        for cached in batches.range(index_of(batches, from)..).take_while(|cached| cached.base < up_to) {
             bytes += cached.batch.len();
             if bytes >= bytes_max {
                 return Some(bytes_max);
@@ -198,6 +196,17 @@ impl TailCache {
     pub fn bytes(&self) -> usize {
         self.state.lock().bytes
     }
+}
+
+/// The index of the first batch that ends after `offset`. Each step of a binary search misses the CPU's cache, so the
+/// place that it has among batches of equal length is tried first.
+fn index_of(batches: &VecDeque<Cached>, offset: Offset) -> usize {
+    let guess = batches.front().zip(batches.back()).and_then(|(first, last)| {
+        let scaled = offset.checked_sub(first.base)?.checked_mul(batches.len() as Offset)?;
+        usize::try_from(scaled.checked_div(last.next - first.base)?).ok()
+    });
+    let holds = |index: &usize| batches.get(*index).is_some_and(|cached| (cached.base..cached.next).contains(&offset));
+    guess.filter(holds).unwrap_or_else(|| batches.partition_point(|cached| cached.next <= offset))
 }
 
 impl CachedLogs {
