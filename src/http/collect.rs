@@ -94,8 +94,8 @@ impl Collector {
         self.health.watch(|| self.quorum.sample(&self.services)).await;
     }
 
-    /// The page for Prometheus.
-    pub async fn render(&self) -> String {
+    /// The page for Prometheus: its length, and its parts.
+    pub(crate) async fn render(&self) -> (usize, impl Iterator<Item = String> + use<>) {
         let answers = self.services.groups.send_to_all(&SummarizeGroups);
         // A scrape does not wait for shards that are still loading.
         let answers = self.services.env.timeout(GROUPS_TIMEOUT, answers).await.unwrap_or_default();
@@ -105,7 +105,7 @@ impl Collector {
         self.ask_leaders(&groups).await;
         let shared = share_groups::progress(&self.services, &groups).await;
         let lag_times = self.services.group_lags.lag_times().await;
-        let page = series::render(&mut || {
+        let page = series::collect(&mut || {
             let image = self.services.metadata.image();
             self.cluster(&image);
             self.conditions();
@@ -129,8 +129,8 @@ impl Collector {
                 set(metric, &labels.iter().map(String::as_str).collect::<Vec<_>>(), value as f64);
             }
         });
-        let pushed = self.services.telemetry.page(self.services.env.wall_ms());
-        page + &self.histograms() + &pushed
+        let rest = self.histograms() + &self.services.telemetry.page(self.services.env.wall_ms());
+        (page.text_bytes() + rest.len(), page.chain([rest]))
     }
 
     /// Why this broker should get no traffic now; `None` if it is ready.

@@ -1,17 +1,21 @@
 //! The routes of the metrics listener, and the text of their answers.
 
+use std::convert::Infallible;
 use std::sync::Arc;
 
 use axum::Router;
+use axum::body::Body;
 use axum::extract::State;
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
+use futures_util::{FutureExt, StreamExt, stream};
 
 use crate::collect::Collector;
 
 /// The status of a health check that fails.
 const NO: StatusCode = StatusCode::SERVICE_UNAVAILABLE;
+const PLAIN_TEXT: &str = "text/plain; version=0.0.4; charset=utf-8";
 
 pub(crate) fn router(collector: Arc<Collector>) -> Router {
     let paths = "try /metrics, /health/live, /health/ready, /health/caught-up or /health/may-stop\n";
@@ -28,7 +32,10 @@ pub(crate) fn router(collector: Arc<Collector>) -> Router {
 
 async fn metrics(State(collector): State<Arc<Collector>>) -> Response {
     let env = collector.services.env.clone();
-    text(StatusCode::OK, env.aside(async move { collector.render().await }).await)
+    let (bytes, parts) = env.aside(async move { collector.render().await }).await;
+    // Other tasks of this worker get their turn between two parts.
+    let parts = stream::iter(parts).then(|part| tokio::task::yield_now().map(|()| Ok::<_, Infallible>(part)));
+    ([(header::CONTENT_TYPE, PLAIN_TEXT)], [(header::CONTENT_LENGTH, bytes)], Body::from_stream(parts)).into_response()
 }
 
 async fn ready(State(collector): State<Arc<Collector>>) -> Response {
@@ -58,5 +65,5 @@ fn lines(verdict: &str, reasons: &[String]) -> String {
 }
 
 fn text(status: StatusCode, body: impl Into<String>) -> Response {
-    (status, [(header::CONTENT_TYPE, "text/plain; version=0.0.4; charset=utf-8")], body.into()).into_response()
+    (status, [(header::CONTENT_TYPE, PLAIN_TEXT)], body.into()).into_response()
 }

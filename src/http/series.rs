@@ -4,7 +4,7 @@
 //! per topic). A page has each series once. Nothing is allocated per series, because a large node has a million.
 
 use std::cell::RefCell;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::fmt::Write;
 use std::ops::Range;
 
@@ -12,43 +12,48 @@ use metrics_exporter_prometheus::formatting::{write_help_line, write_type_line};
 
 use ottla_metrics::{HistogramReading, Metric, MetricKind};
 
+/// The text of a page is made in parts of about this size, while it is sent.
+const PART_BYTES: usize = 128 << 10;
+
 thread_local! {
-    /// The page that [`render`] is collecting on this thread, by metric name.
-    static PAGE: RefCell<BTreeMap<&'static str, SeriesFamily>> = const { RefCell::new(BTreeMap::new()) };
+    /// The page that [`collect`] is filling on this thread.
+    static PAGE: RefCell<SeriesPage> = RefCell::default();
+}
+
+/// The series of a scrape. As an iterator, it yields their text.
+#[derive(Default)]
+pub(super) struct SeriesPage {
+    /// The labels of all series as they are printed, and the place of each set. Series that are set in a row share one.
+    text: String,
+    labels: Vec<Range<u32>>,
+    families: BTreeMap<&'static str, SeriesFamily>,
 }
 
 /// The series of one metric.
 struct SeriesFamily {
-    help: &'static str,
+    /// Its lines of help and type, until they are printed.
+    head: String,
     is_counter: bool,
-    /// The labels of all series, as they are printed.
-    labels: String,
-    series: Vec<(Range<u32>, f64)>,
+    /// The index of the labels, and the value.
+    series: VecDeque<(u32, f64)>,
 }
 
-/// The page with the series that `collect` sets.
-pub(super) fn render(collect: &mut dyn FnMut()) -> String {
+/// The page with the series that `set_all` sets.
+pub(super) fn collect(set_all: &mut dyn FnMut()) -> SeriesPage {
     PAGE.take();
-    collect();
-    let mut page = String::new();
-    PAGE.take().into_iter().for_each(|(name, family)| family.write(name, &mut page));
+    set_all();
+    let mut page = PAGE.take();
+    page.sort();
     page
 }
 
 /// Sets one series. Counters are set to their total: they live in the broker, not in the page.
 pub(super) fn set(metric: &Metric, labels: &[&str], value: f64) {
     debug_assert!(labels.is_empty() || labels.len() == metric.labels.len(), "{}", metric.name);
-    let is_counter = match metric.kind {
-        MetricKind::Counter => true,
-        MetricKind::Gauge => false,
-        MetricKind::Histogram => unreachable!("{} is written by `histogram`", metric.name),
-    };
     PAGE.with_borrow_mut(|page| {
-        let new = || SeriesFamily { help: metric.help, is_counter, labels: String::new(), series: Vec::new() };
-        let family = page.entry(metric.name).or_insert_with(new);
-        let start = family.labels.len() as u32;
-        write_labels(&mut family.labels, metric.labels, labels);
-        family.series.push((start..family.labels.len() as u32, if is_counter { value as u64 as f64 } else { value }));
+        let labels = page.add_labels(metric.labels, labels);
+        let family = page.families.entry(metric.name).or_insert_with(|| SeriesFamily::of(metric));
+        family.series.push_back((labels, if family.is_counter { value as u64 as f64 } else { value }));
     });
 }
 
@@ -75,27 +80,105 @@ pub(super) fn histogram(metric: &Metric, readings: impl Iterator<Item = (&'stati
     page + "\n"
 }
 
-impl SeriesFamily {
-    fn write(self, name: &str, page: &mut String) {
-        write_help_line(page, name, None, None, self.help);
-        write_type_line(page, name, None, None, if self.is_counter { "counter" } else { "gauge" });
-        let labels = |range: &Range<u32>| &self.labels[range.start as usize..range.end as usize];
-        let mut series = self.series;
-        series.sort_by(|one, other| labels(&one.0).cmp(labels(&other.0)));
-        page.reserve(self.labels.len() + series.len() * (name.len() + 8));
-        for same in series.chunk_by(|one, next| labels(&one.0) == labels(&next.0)) {
-            let values = same.iter().map(|(_, value)| *value);
-            let value = if self.is_counter { values.fold(0.0, f64::max) } else { same[same.len() - 1].1 };
-            page.extend([name, labels(&same[0].0)]);
-            // Printing an integer is several times faster.
-            let _ = if value == value as i64 as f64 {
-                writeln!(page, " {}", value as i64)
-            } else {
-                writeln!(page, " {value}")
-            };
+impl SeriesPage {
+    /// The length of the text that is left.
+    pub(super) fn text_bytes(&self) -> usize {
+        let (mut bytes, mut number) = (0, String::new());
+        for (name, family) in &self.families {
+            bytes += family.head.len() + 1;
+            for (labels, value) in &family.series {
+                number.clear();
+                write_value(&mut number, *value);
+                bytes += name.len() + self.labels[*labels as usize].len() + number.len();
+            }
         }
-        page.push('\n');
+        bytes
     }
+
+    fn add_labels(&mut self, names: &[&str], values: &[&str]) -> u32 {
+        let start = self.text.len();
+        write_labels(&mut self.text, names, values);
+        if self.labels.last().is_some_and(|last| self.text[last.start as usize..start] == self.text[start..]) {
+            self.text.truncate(start);
+        } else {
+            self.labels.push(start as u32..self.text.len() as u32);
+        }
+        self.labels.len() as u32 - 1
+    }
+
+    /// Orders the series of each metric by their labels, and keeps one of those with the same.
+    fn sort(&mut self) {
+        let text_of = |index: &u32| part_of(&self.text, &self.labels[*index as usize]);
+        let mut order: Vec<u32> = (0..self.labels.len() as u32).collect();
+        order.sort_by_key(text_of);
+        let (mut ranks, mut distinct) = (vec![0; order.len()], Vec::new());
+        for same in order.chunk_by(|one, next| text_of(one) == text_of(next)) {
+            same.iter().for_each(|index| ranks[*index as usize] = distinct.len() as u32);
+            distinct.push(self.labels[same[0] as usize].clone());
+        }
+        self.labels = distinct;
+        for family in self.families.values_mut() {
+            let mut series = Vec::from(std::mem::take(&mut family.series));
+            series.iter_mut().for_each(|(labels, _)| *labels = ranks[*labels as usize]);
+            series.sort_by_key(|(labels, _)| *labels);
+            series.dedup_by(|later, kept| {
+                let is_same = later.0 == kept.0;
+                if is_same && (!family.is_counter || later.1 > kept.1) {
+                    kept.1 = later.1;
+                }
+                is_same
+            });
+            family.series = series.into();
+        }
+    }
+}
+
+impl Iterator for SeriesPage {
+    type Item = String;
+
+    fn next(&mut self) -> Option<String> {
+        let mut part = String::new();
+        while part.len() < PART_BYTES
+            && let Some(mut first) = self.families.first_entry()
+        {
+            let (name, family) = (*first.key(), first.get_mut());
+            part.push_str(&std::mem::take(&mut family.head));
+            while part.len() < PART_BYTES
+                && let Some((labels, value)) = family.series.pop_front()
+            {
+                part.extend([name, part_of(&self.text, &self.labels[labels as usize])]);
+                write_value(&mut part, value);
+            }
+            if family.series.is_empty() {
+                part.push('\n');
+                first.remove();
+            }
+        }
+        (!part.is_empty()).then_some(part)
+    }
+}
+
+impl SeriesFamily {
+    fn of(metric: &Metric) -> SeriesFamily {
+        let is_counter = match metric.kind {
+            MetricKind::Counter => true,
+            MetricKind::Gauge => false,
+            MetricKind::Histogram => unreachable!("{} is written by `histogram`", metric.name),
+        };
+        let mut head = String::new();
+        write_help_line(&mut head, metric.name, None, None, metric.help);
+        write_type_line(&mut head, metric.name, None, None, if is_counter { "counter" } else { "gauge" });
+        SeriesFamily { head, is_counter, series: VecDeque::new() }
+    }
+}
+
+fn part_of<'a>(text: &'a str, range: &Range<u32>) -> &'a str {
+    &text[range.start as usize..range.end as usize]
+}
+
+/// Ends a line with its value. Printing an integer is several times faster.
+fn write_value(text: &mut String, value: f64) {
+    let _ = if value == value as i64 as f64 { writeln!(text, " {}", value as i64) } else { writeln!(text, " {value}") };
 }
 
 fn write_labels(text: &mut String, names: &[&str], values: &[&str]) {
@@ -114,6 +197,29 @@ fn write_labels(text: &mut String, names: &[&str], values: &[&str]) {
 mod tests {
     use super::*;
     use ottla_metrics as table;
+
+    fn render(set_all: &mut dyn FnMut()) -> String {
+        let page = collect(set_all);
+        let (bytes, text) = (page.text_bytes(), page.collect::<String>());
+        assert_eq!(bytes, text.len());
+        text
+    }
+
+    #[test]
+    fn a_page_of_many_parts_has_every_line_once() {
+        let groups: Vec<_> = (0..10_000).map(|number| format!("group-{number:05}")).collect();
+        let page = render(&mut || {
+            for group in groups.iter().rev() {
+                set(&table::GROUP_LAG_SUM, &[group, "t"], 7.0);
+                set(&table::GROUP_OFFSET_SUM, &[group, "t"], 7.0);
+            }
+        });
+        assert!(page.len() > 4 * PART_BYTES && page.lines().filter(|line| line.starts_with('#')).count() == 4);
+        for name in [table::GROUP_LAG_SUM.name, table::GROUP_OFFSET_SUM.name] {
+            let expected = groups.iter().map(|group| format!(r#"{{consumergroup="{group}",topic="t"}} 7"#));
+            assert!(page.lines().filter_map(|line| line.strip_prefix(name)).eq(expected), "{name}");
+        }
+    }
 
     #[test]
     fn labels_are_escaped() {
