@@ -14,7 +14,7 @@ use super::damaged_files::DamageCounts;
 use super::direct;
 use super::frozen::DamagedRows;
 use super::inspection::{Inspector, StoredBatch};
-use super::plan::{BatchSource, PlanLimits, plan};
+use super::plan::{BatchSource, locate_all};
 use super::scrubbing::ScrubPace;
 use super::watched_file::is_disk_error;
 use super::write::{Op, StorageFailure, Write};
@@ -128,7 +128,7 @@ impl Engine {
     ) -> Result<Vec<Vec<Range<Offset>>>, StorageFailure> {
         let ids = id_in(log, offsets.start as u64)..id_in(log, offsets.end as u64);
         let [mut unsealed, mut sealed] = [(); 2].map(|()| BTreeMap::<_, Vec<_>>::new());
-        for source in plan(&*self.0.store.view()?, ids.clone(), PlanLimits::NONE)?.located {
+        for source in locate_all(&*self.0.store.view()?, ids.clone())? {
             let files = if matches!(source, BatchSource::Batch(..)) { &mut unsealed } else { &mut sealed };
             let (file, Range { start, end }) = (source.place().map_or(u32::MAX, |place| place.file), source.ids());
             files.entry(file).or_default().push(start.max(ids.start) as Offset..end.min(ids.end) as Offset);

@@ -57,11 +57,6 @@ pub(super) struct PlanLimits {
     pub since: WallMillis,
 }
 
-impl PlanLimits {
-    pub(super) const NONE: PlanLimits =
-        PlanLimits { row_bytes: u64::MAX, block_bytes: u64::MAX, since: WallMillis::MIN };
-}
-
 /// The first batches of a range, in order.
 pub(super) struct ReadPlan {
     pub located: Vec<BatchSource>,
@@ -105,6 +100,18 @@ pub(super) fn plan(view: &dyn RowView, ids: Range<BatchId>, limits: PlanLimits) 
     Ok(ReadPlan { located, end })
 }
 
+/// Where all batches of a range lie, however many plans that takes.
+pub(super) fn locate_all(view: &dyn RowView, mut ids: Range<BatchId>) -> Result<Vec<BatchSource>, StorageFailure> {
+    let limits = PlanLimits { row_bytes: u64::MAX, block_bytes: u64::MAX, since: WallMillis::MIN };
+    let mut all = Vec::new();
+    while !ids.is_empty() {
+        let ReadPlan { located, end } = plan(view, ids.clone(), limits)?;
+        all.extend(located);
+        ids.start = end;
+    }
+    Ok(all)
+}
+
 /// A place from which a plan finds the last batch in `ids`, after few others; `None` if no batch can be in it.
 pub(super) fn floor(view: &dyn RowView, mut ids: Range<BatchId>) -> Result<Option<BatchId>, StorageFailure> {
     let mut found = None;
@@ -137,4 +144,24 @@ pub(super) fn floor(view: &dyn RowView, mut ids: Range<BatchId>) -> Result<Optio
         ids.end = hidden;
     }
     Ok(found)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::engine::batch_rows::{BatchFrame, id_in};
+    use crate::engine::memory_rows::MemoryRows;
+    use crate::engine::rows::RowStore;
+    use crate::engine::write::Op;
+
+    #[test]
+    fn more_blocks_than_fit_into_a_plan_are_all_located() {
+        let ids = id_in(1, 0)..id_in(1, 2 * BLOCKS_MAX as u64 + 1);
+        let row = |id| match SealedBlock::of(id, ValuePlace { file: 1, at: 0, length: 1 }, BatchFrame::UNKNOWN).put() {
+            Op::Put(family, key, row) => ((family, key), row),
+            _ => panic!("a put"),
+        };
+        let rows = MemoryRows::new(ids.clone().map(row).collect(), Box::new(|_| Ok(())));
+        assert!(locate_all(&*rows.view(), ids.clone()).unwrap().iter().map(|found| found.ids().start).eq(ids));
+    }
 }

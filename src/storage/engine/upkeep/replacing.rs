@@ -11,7 +11,7 @@ use super::work::{Edits, Ledger, Work};
 use crate::engine::batch_rows::{BatchId, ID_END};
 use crate::engine::catalog::FileRow;
 use crate::engine::inspection::{Inspector, StoredBatch};
-use crate::engine::plan::{BatchSource, PlanLimits, plan};
+use crate::engine::plan::{BatchSource, locate_all};
 use crate::engine::value_format::{FileNumber, SEALED};
 use crate::engine::write::StorageFailure;
 
@@ -107,7 +107,7 @@ fn still_in(
 ) -> Result<Vec<Range<BatchId>>, StorageFailure> {
     let (mut inspector, mut left) = (Inspector::new(work.store), Vec::new());
     for ids in ranges {
-        let sources = plan(&*work.store.view()?, ids.clone(), PlanLimits::NONE)?.located;
+        let sources = locate_all(&*work.store.view()?, ids.clone())?;
         for source in sources.iter().filter(|source| source.place().is_some_and(|place| place.file == file)) {
             // What is left of a block may be sound.
             let is_damaged = source.ids() == ids
