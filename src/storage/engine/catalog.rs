@@ -161,12 +161,12 @@ pub(super) fn ranges_of(view: &dyn RowView, file: FileNumber) -> Result<Vec<Rang
     Ok(ranges.ok_or_else(|| malformed("list of ranges", file))?.chunks(RANGE_BYTES).map(decode).collect())
 }
 
-/// Visits the number of logs that each file was made with, in order.
+/// Visits the number of logs that each sealed file was made with, in order.
 pub(super) fn visit_log_counts(
     view: &dyn RowView,
     visit: &mut dyn FnMut(FileNumber, u64),
 ) -> Result<(), StorageFailure> {
-    visit_numbered(view, RANGES_ROW, &mut |file, row| visit(file, (row.len() / RANGE_BYTES) as u64))
+    visit_numbered(view, (RANGES_ROW, SEALED), &mut |file, row| visit(file, (row.len() / RANGE_BYTES) as u64))
 }
 
 /// Marks a value file as unsorted. This row belongs to storage format 4.
@@ -175,11 +175,15 @@ pub(super) fn put_unsorted(file: FileNumber) -> Op {
 }
 
 pub(super) fn visit_unsorted(view: &dyn RowView, visit: &mut dyn FnMut(FileNumber)) -> Result<(), StorageFailure> {
-    visit_numbered(view, UNSORTED_ROW, &mut |file, _| visit(file))
+    visit_numbered(view, (UNSORTED_ROW, 0), &mut |file, _| visit(file))
 }
 
-fn visit_numbered(view: &dyn RowView, tag: u8, visit: &mut dyn FnMut(FileNumber, &[u8])) -> Result<(), StorageFailure> {
-    view.visit(Family::Blocks, (Key::of(&[&[tag]]), Key::of(&[&[tag + 1]])), &mut |key, row| {
+fn visit_numbered(
+    view: &dyn RowView,
+    (tag, first): (u8, FileNumber),
+    visit: &mut dyn FnMut(FileNumber, &[u8]),
+) -> Result<(), StorageFailure> {
+    view.visit(Family::Blocks, (key(tag, first), Key::of(&[&[tag + 1]])), &mut |key, row| {
         key[1..].try_into().into_iter().for_each(|file| visit(u32::from_be_bytes(file), row));
         true
     })

@@ -36,8 +36,9 @@ const WINDOW_BYTES: u64 = 256 << 10;
 const BUSY_DIVISOR: f64 = 4.0;
 /// A long pass looks for missing files again after this many files.
 const FILES_PER_CENSUS: usize = 8;
-/// A long pass checks the index again after this time.
+/// A long pass checks the index again after this time, but spends at most one part in this many on it.
 const INDEX_INTERVAL: Duration = Duration::from_secs(6 * 3600);
+const INDEX_SHARE: u32 = 10;
 /// Unsealed rows that are read between two pauses, and the bytes that each counts as.
 const STEP_ROWS: usize = 8192;
 const ROW_BYTES: u64 = 48;
@@ -47,7 +48,7 @@ const ROW_BYTES: u64 = 48;
 pub(super) struct Scrubber {
     /// The files that are left in this pass, the next one last.
     files: Vec<FileNumber>,
-    index_checked: Option<Instant>,
+    index_due: Option<Instant>,
 }
 
 /// Limits the rate of one step.
@@ -86,7 +87,7 @@ impl Scrubber {
                 if self.files.len() % FILES_PER_CENSUS == FILES_PER_CENSUS - 1 {
                     cataloged_files(store)?;
                 }
-                if self.index_checked.is_some_and(|at| store.files.env().now() >= at + INDEX_INTERVAL) {
+                if self.index_due.is_some_and(|at| store.files.env().now() >= at) {
                     self.check_index(pace);
                 }
                 check_file(pace, file)?;
@@ -96,8 +97,10 @@ impl Scrubber {
     }
 
     fn check_index(&mut self, pace: &ScrubPace) {
+        let begun = pace.store.files.env().now();
         pace.store.rows.scrub(&|bytes| pace.wait(bytes).is_ok());
-        self.index_checked = Some(pace.store.files.env().now());
+        let now = pace.store.files.env().now();
+        self.index_due = Some(now + INDEX_INTERVAL.max((now - begun) * INDEX_SHARE));
     }
 }
 
@@ -192,7 +195,7 @@ fn examine(pace: &Arc<ScrubPace>, number: FileNumber) -> io::Result<Option<Strin
         let findings = StoredFile::over(Arc::new(file), files.path(number), number)?.walk(0, false, &mut |_, _| Ok(()));
         return Ok(findings?.first().map(|it| format!("at byte {}: {}", it.at.unwrap_or(0), it.what)));
     }
-    // Sealing copies a damaged batch as it is, so the checksum of its block is right.
+    // Sealing copies a damaged batch as it is, so the checksum of its block may be right.
     let is_sound = |block: &SealedBlock, bytes: &[u8]| {
         let batches = checked_batches(block, bytes);
         batches.is_some_and(|batches| batches.into_iter().all(|(id, range)| is_sound_batch(id, None, &bytes[range])))

@@ -41,7 +41,7 @@ pub(super) fn files_to_merge(
     bytes_max: u64,
 ) -> Result<Option<(Vec<FileNumber>, u64)>, StorageFailure> {
     let is_in_scope = |fragment: &Fragment| match scope {
-        MergeScope::Tier(tier) => fragment.tier() == tier,
+        MergeScope::Tier(tier) => fragment.tier() == tier && fragment.bytes <= bytes_max / 4,
         MergeScope::All => work.is_small_run(fragment.run_bytes()),
     };
     let files = ledger.fragments.iter().rev().filter(|(file, it)| is_in_scope(it) && is_allowed(**file));

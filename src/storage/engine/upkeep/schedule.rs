@@ -19,6 +19,7 @@ use super::rewriting::rewrite;
 use super::rules::UpkeepRules;
 use super::sealing_schedule::SealingSchedule;
 use super::work::{Fragment, Ledger, Work};
+use crate::engine::catalog::FileRow;
 use crate::engine::io_budget::IoClass;
 use crate::engine::value_format::FileNumber;
 use crate::engine::write::{StorageFailure, io_failed};
@@ -190,7 +191,12 @@ impl UpkeepSchedule {
         };
         let is_purged = |file: &FileNumber| self.purge.as_ref().is_some_and(|purge| purge.needs_rewritten(*file));
         let candidates = ledger.garbage.iter().filter(|(file, row)| row.live > 0 && !self.postponed.contains_key(file));
-        let mut due: Vec<_> = candidates.filter(|(file, row)| is_purged(file) || judge.reason(row).is_some()).collect();
+        let is_due = |(file, row): &(&FileNumber, &FileRow)| match judge.reason(row) {
+            Some(RewriteReason::Wanted) if is_optional => self.spent + row.live <= 2 * work.file_bytes(),
+            Some(RewriteReason::Wanted) | None => is_purged(file),
+            Some(_) => true,
+        };
+        let mut due: Vec<_> = candidates.filter(is_due).collect();
         due.sort_by_cached_key(|(_, row)| {
             let reason = judge.reason(row);
             let late_since = (reason == Some(RewriteReason::Late)).then_some(row.dead_since_ms);

@@ -110,7 +110,7 @@ impl Ledger {
         let live = |file| rows.get(&file).copied().filter(|row| row.live > 0);
         catalog::visit_unsorted(&*view, &mut |file| ledger.unsorted.extend(live(file).map(|row| (file, row))))?;
         catalog::visit_log_counts(&*view, &mut |file, logs| {
-            if let Some(row) = live(file).filter(|_| file & SEALED != 0) {
+            if let Some(row) = live(file) {
                 ledger.note_sealed(work, file, Fragment { bytes: row.stored, logs });
             }
         })?;
