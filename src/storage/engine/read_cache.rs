@@ -59,6 +59,8 @@ struct CachedPage {
     age: u64,
     /// Bytes that readers have yet to use for the page to have been worth reading.
     unused: usize,
+    /// It was passed over by an eviction once.
+    is_spared: bool,
 }
 
 #[derive(Default)]
@@ -195,11 +197,12 @@ impl ReadCache {
         let mut cached = self.pages.cached.lock();
         cached.unread = if cached.clock == cached.clock_then { cached.unread.saturating_add(1) } else { 0 };
         let is_unread = cached.unread >= UNREAD_MAX;
-        (cached.bound_max, cached.clock_then) = (bound_max, cached.clock);
+        cached.bound_max = bound_max;
         cached.bound = cached.bound.min(if is_unread { least } else { bound_max });
         while cached.held.len() > if is_unread { 0 } else { cached.bound } {
             cached.evict();
         }
+        cached.clock_then = cached.clock;
         if is_unread {
             cached.wasted = 0;
             self.pages.pool.clear();
@@ -238,7 +241,7 @@ impl SharedPages {
         cached.clock += 1;
         let age = cached.clock;
         cached.ages.insert(age, key);
-        let page = CachedPage { _checked: self.checked.hold(&bytes), bytes, age, unused };
+        let page = CachedPage { _checked: self.checked.hold(&bytes), bytes, age, unused, is_spared: false };
         if let Some(shorter) = cached.held.insert(key, page) {
             cached.ages.remove(&shorter.age);
         }
@@ -274,8 +277,15 @@ impl CachedPages {
         Some(&page.bytes)
     }
 
-    /// Evicts the page that was used least recently; false if there is none.
+    /// Evicts the page that was used least recently; false if there is none. A page that was read ahead is older than
+    /// those that its reader has used since, so one that is still unused gets a second chance.
     fn evict(&mut self) -> bool {
+        while let Some((_, &key)) = self.ages.first_key_value()
+            && let Some(page) = self.held.get_mut(&key).filter(|page| page.unused > 0 && !page.is_spared)
+        {
+            page.is_spared = true;
+            self.take_up(key);
+        }
         let Some((_, key)) = self.ages.pop_first() else { return false };
         if self.held.remove(&key).is_some_and(|page| page.unused > 0) {
             self.wasted = WASTED_MAX.min(self.wasted + 1);
@@ -333,6 +343,18 @@ mod tests {
         assert_eq!(held(), 2);
         (0..UNREAD_MAX).for_each(|_| cache.fit(&|_| 0));
         assert_eq!(held(), 0);
+    }
+
+    #[test]
+    fn an_unused_page_outlives_a_used_one_once() {
+        let (file, cache) = (file_of(4), ReadCache::new(None, 2 * LARGE_PAGE));
+        let held_after = |index: u64, used: usize| {
+            assert!(cache.load(&page(&file, index)).unwrap());
+            cache.note_used(1, index * PAGE, used);
+            (0..4).filter(|index| cache.has(1, index * PAGE..index * PAGE + 1)).collect::<Vec<_>>()
+        };
+        let held = [(0, 0), (1, LARGE_PAGE), (2, LARGE_PAGE), (3, 0)].map(|(index, used)| held_after(index, used));
+        assert_eq!(held[2..], [[0, 2], [2, 3]]);
     }
 
     #[test]

@@ -30,6 +30,9 @@ pub(super) const PAGE_SHARE: u64 = 64;
 const SURE_SHARE: u64 = 8;
 /// Fewer bytes of blocks are not worth a page of the cache.
 const BLOCKS_BYTES_MIN: u64 = 512 << 10;
+/// The next page of blocks is read when less than this is cached ahead of a reader. Earlier, too few of the following
+/// blocks are known to fill it.
+const AHEAD_BYTES_MIN: u64 = PAGE / 8 * 5;
 /// Pages of interleaved batches that are read ahead of a reader.
 const AHEAD_PAGES: u64 = 4;
 
@@ -133,6 +136,7 @@ impl PlaceReader {
         }
         self.read_directly(wanted, &uncached, &mut found)?;
         if let Some(next) = later.iter().position(|place| !self.cache.has(place.file, place.at..place.end()))
+            && later[..next].iter().map(|place| u64::from(place.length)).sum::<u64>() < AHEAD_BYTES_MIN
             && let Some(read) = open(later[next].file)?
             && let Some(page) = read.page_of_blocks(later[next..].iter().copied())
         {
