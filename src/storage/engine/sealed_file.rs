@@ -15,6 +15,7 @@ use super::direct::Appender;
 use super::disk::DiskFile;
 use super::value_format::{FILE_HEADER_BYTES, FileNumber, ValuePlace, file_header};
 use super::volume::BLOCK;
+use ottla_records::checksum::continued_over_batch;
 
 /// `OSF1`: the first and the last bytes of a sealed file.
 const MAGIC: u32 = 0x4f53_4631;
@@ -48,13 +49,14 @@ impl SealedWriter {
         self.appender.end()
     }
 
-    /// Adds a batch: to the last block if `joins`, else as the first of a new one.
+    /// Adds a batch: to the last block if `joins`, else as the first of a new one. The checksum of a block is continued
+    /// with the CRC in the batch, so a corrupt batch that joins makes it wrong.
     pub(super) fn push(&mut self, id: BatchId, batch: &[u8], frame: BatchFrame, joins: bool) -> io::Result<()> {
         let place = self.place_of(batch);
         match (self.blocks.last_mut(), self.sums.last_mut()) {
             (Some(block), Some(sum)) if joins => {
                 block.push(id, place.length, frame);
-                *sum = crc32c::crc32c_append(*sum, batch);
+                *sum = continued_over_batch(*sum, batch);
                 self.appender.put(&*self.file, batch)
             }
             _ => self.push_block(&SealedBlock::of(id, place, frame), batch),

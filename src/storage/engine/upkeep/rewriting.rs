@@ -156,7 +156,7 @@ fn read(work: &Work<'_>, sources: &mut CopySources, row: &BlockRow) -> Option<Ve
             let is_fine = |(id, range)| !block.ids.contains(&id) || is_sound_batch(id, None, &bytes[range]);
             checked_batches(block, bytes).is_some_and(|batches| batches.into_iter().all(is_fine))
         };
-        let read = sources.read(work, block.place, &is_sound).map(|(bytes, is_sound)| (bytes.into_owned(), is_sound));
+        let read = sources.read(work, block.place, &is_sound).map(|(bytes, is_sound)| (bytes.to_vec(), is_sound));
         read.inspect_err(|failure| work.store.files.damage().report(block.place.file, &failure.0)).ok()
     };
     row.blocks().iter().map(read).collect()

@@ -14,7 +14,7 @@ use super::rules::Lifetimes;
 use super::sources::CopySources;
 use super::survey::{Holdings, IN_ROWS, LogShare, Sealable, SealableRows};
 use super::work::{CopyJob, Ledger, Work};
-use crate::engine::batch_rows::{BatchId, BatchRow, ID_END, key_of, log_of_id};
+use crate::engine::batch_rows::{BatchFrame, BatchId, BatchRow, ID_END, key_of, log_of_id};
 use crate::engine::blocks::BLOCK_BYTES_MAX;
 use crate::engine::inspection::is_sound_batch;
 use crate::engine::io_budget::IoClass;
@@ -280,21 +280,26 @@ fn copy(
             Some((batch, from..*at))
         })
     };
-    let bytes = match &run[0].row {
-        BatchRow::Inline(batch) => batch[..].into(),
-        BatchRow::At(first, _) => {
-            let place = ValuePlace { length: run.iter().map(|batch| batch.row.bytes() as u32).sum(), ..*first };
-            let read = sources.read(work, place, &|bytes| {
-                parts().all(|(batch, range)| is_sound_batch(batch.id, batch.row.frame(), &bytes[range]))
-            });
-            let (bytes, is_sound) = read.inspect_err(|failure| {
-                ledger.unreadable.insert(place.file);
-                work.store.files.damage().report(place.file, &failure.0);
-            })?;
-            output.has_damage |= !is_sound;
-            bytes
-        }
+    let push = |output: &mut SealedOutput, bytes: &[u8]| {
+        let pushed = parts().try_for_each(|(batch, range)| output.push_row(work, batch, &bytes[range]));
+        pushed.map_err(io_failed("write a sealed file"))
     };
-    let pushed = parts().try_for_each(|(batch, range)| output.push_row(work, batch, &bytes[range]));
-    pushed.map_err(io_failed("write a sealed file"))
+    let place = match &run[0].row {
+        BatchRow::Inline(batch) => return push(output, batch),
+        BatchRow::At(first, _) => ValuePlace { length: run.iter().map(|it| it.row.bytes() as u32).sum(), ..*first },
+    };
+    // Held batches have never left the memory, so their CRCs are not computed again.
+    let has_frames = |bytes: &[u8]| {
+        parts().all(|(it, range)| it.row.frame().is_some_and(|own| BatchFrame::of(it.id, &bytes[range]) == Some(own)))
+    };
+    if let Some(bytes) = sources.held.get(&place.file).and_then(|held| held.read(place)).filter(|it| has_frames(it)) {
+        return push(output, &bytes);
+    }
+    let is_sound = |bytes: &[u8]| parts().all(|(it, range)| is_sound_batch(it.id, it.row.frame(), &bytes[range]));
+    let (bytes, is_sound) = sources.read(work, place, &is_sound).inspect_err(|failure| {
+        ledger.unreadable.insert(place.file);
+        work.store.files.damage().report(place.file, &failure.0);
+    })?;
+    output.has_damage |= !is_sound;
+    push(output, bytes)
 }

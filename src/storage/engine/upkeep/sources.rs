@@ -1,9 +1,8 @@
 //! The files that the upkeep copies batches from.
 //!
-//! Batches come from memory if sound copies are held. Otherwise they are read through the page cache, because they are
+//! Batches come from memory if copies are held. Otherwise they are read through the page cache, because they are
 //! needed in another order than the file's.
 
-use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::sync::Arc;
@@ -57,10 +56,7 @@ impl CopySources {
         work: &Work<'_>,
         place: ValuePlace,
         is_sound: &dyn Fn(&[u8]) -> bool,
-    ) -> Result<(Cow<'_, [u8]>, bool), StorageFailure> {
-        if let Some(bytes) = self.held.get(&place.file).and_then(|held| held.read(place)).filter(|it| is_sound(it)) {
-            return Ok((bytes, true));
-        }
+    ) -> Result<(&[u8], bool), StorageFailure> {
         let failed = |error| StorageFailure(format!("{}: {error}", work.store.files.path(place.file).display()));
         let class = if self.prefetched.contains(&place.file) { IoClass::Immediate } else { work.class };
         let file = open(&mut self.files, work, place.file).map_err(failed)?;
@@ -68,10 +64,10 @@ impl CopySources {
         let bytes = &mut self.bytes[..place.length as usize];
         class.run(|| file.read_exact(bytes, place.at)).map_err(failed)?;
         if is_sound(bytes) {
-            return Ok((Cow::Borrowed(bytes), true));
+            return Ok((bytes, true));
         }
         file.forget_cached().and_then(|()| file.read_exact(bytes, place.at)).map_err(failed)?;
-        Ok((Cow::Borrowed(bytes), is_sound(bytes)))
+        Ok((bytes, is_sound(bytes)))
     }
 
     fn buffer(&mut self, length: u64) -> &mut [u8] {
