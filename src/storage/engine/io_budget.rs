@@ -121,6 +121,8 @@ impl IoBudget {
         let cost = bytes.max(OPERATION_BYTES);
         self.interval.used[class as usize] += cost;
         let Some(rate) = self.rate_of(class).filter(|_| self.has_producers(now)) else { return Duration::ZERO };
+        // Small operations cost no more than their bytes until producers have suffered from them.
+        let cost = if self.limit.is_some() { cost } else { bytes };
         let turn = self.next_turn[class as usize].clamp(now, now + WAIT_MAX);
         self.next_turn[class as usize] = turn + Duration::from_secs_f64(cost as f64 / rate);
         turn - now
@@ -152,12 +154,13 @@ impl IoBudget {
         let consumers_min = (self.load.write_rate / 4.0).max(8.0 * MB);
         let above: f64 = self.used[IoClass::Consumer as usize..(class as usize).max(1)].iter().sum();
         let left = self.limit.map(|(limit, _)| limit - above);
+        // A steady stream disturbs producers less than bursts, also where the disk could take them.
+        let steady = (4.0 * self.load.write_rate).max(128.0 * MB);
         match class {
             IoClass::Immediate => None,
             IoClass::Consumer => left.map(|left| left.max(consumers_min)),
-            IoClass::Reclaim => left.map(|left| left.max(consumers_min / 2.0)),
-            // A steady stream disturbs producers less than bursts, also where the disk could take them.
-            IoClass::Optional => Some(left.unwrap_or(f64::MAX).clamp(MB, (4.0 * self.load.write_rate).max(128.0 * MB))),
+            IoClass::Reclaim => Some(left.unwrap_or(f64::MAX).clamp(consumers_min / 2.0, 2.0 * steady)),
+            IoClass::Optional => Some(left.unwrap_or(f64::MAX).clamp(MB, steady)),
         }
     }
 

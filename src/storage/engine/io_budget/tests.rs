@@ -57,6 +57,18 @@ fn nothing_waits_without_producers_or_on_a_disk_with_room() {
 }
 
 #[test]
+fn background_work_is_a_steady_stream_beside_producers() {
+    let rate_of = |class, write_mb| share(30_000.0, write_mb, &[class; 4]).0.iter().sum::<f64>().round();
+    assert_eq!([rate_of(Optional, 1), rate_of(Reclaim, 1), rate_of(Optional, 50)], [128.0, 256.0, 200.0]);
+    assert!(rate_of(Reclaim, 0) > 300.0);
+    let now = Env::real().now();
+    let mut budget = IoBudget::new(now);
+    budget.note_commit(now, 1000, Duration::from_millis(1));
+    let waits = (0..1000).map(|_| budget.reserve(now, Reclaim, 1000));
+    assert_eq!(waits.max().map(|wait| wait.as_millis()), Some(3), "small reads count with their bytes");
+}
+
+#[test]
 fn the_load_follows_the_producers_and_decays() {
     let began = Env::real().now();
     let (mut budget, at) = (IoBudget::new(began), |ms| began + Duration::from_millis(ms));
