@@ -328,7 +328,7 @@ mod tests {
                 .with_high_watermark(10)
                 .with_last_stable_offset(9)
                 .with_preferred_read_replica((-1).into())
-                .with_records(Some(Bytes::from([b"one".as_slice(), &[7u8; 200]].concat())));
+                .with_records(Some(Bytes::from([b"one".as_slice(), &[7u8; COPIED_BYTES_MAX / 2]].concat())));
             data.log_start_offset = if version >= 5 { 1 } else { -1 };
             let aborted = [(5, 6), (7, 8)].map(|(producer, first)| {
                 AbortedTransaction::default().with_producer_id(producer.into()).with_first_offset(first)
