@@ -365,7 +365,7 @@ metrics! {
     STORAGE_ROWS_READ Counter "ottla_storage_upkeep_rows_read_total" [] "Rows that sealing and reclaiming have read.";
     STORAGE_UPKEEP Gauge "ottla_storage_upkeep_running" [] "1 while sealing, sorting or reclaiming has work.";
     STORAGE_FORMAT Gauge "ottla_storage_format" []
-        "The oldest storage format in a data directory: 1 until its conversion has ended, then 2.";
+        "1 while a data directory is being converted from storage format 1; otherwise 2, also for later formats.";
     BUILD Gauge "ottla_build_info" ["version" "commit"] "Always 1; the labels identify the build.";
     HTTP_REQUESTS Counter "ottla_http_requests_total" ["service" "status"]
         "Answers of the schema registry (`registry`) and the REST proxy (`rest`).";

@@ -84,6 +84,9 @@ pub(super) struct IoBudget {
     /// The rate that all classes share, and when it was last lowered.
     limit: Option<(f64, Instant)>,
     next_turn: PerClass<Instant>,
+    /// While the upkeep frees space: the bytes that producers may still write before it counts as behind. It then gets
+    /// twice their rate, which is enough to rewrite files of which three quarters are dead.
+    pub reclaim_patience: Option<u64>,
 }
 
 impl IoBudget {
@@ -98,6 +101,7 @@ impl IoBudget {
             used: [0.0; 4],
             limit: None,
             next_turn: [now; 4],
+            reclaim_patience: None,
         }
     }
 
@@ -112,6 +116,7 @@ impl IoBudget {
         interval.latency += latency;
         interval.written += bytes;
         self.last_commit = Some(now);
+        self.reclaim_patience = self.reclaim_patience.map(|left| left.saturating_sub(bytes));
         self.advance(now);
     }
 
@@ -156,10 +161,12 @@ impl IoBudget {
         let left = self.limit.map(|(limit, _)| limit - above);
         // A steady stream disturbs producers less than bursts, also where the disk could take them.
         let steady = (4.0 * self.load.write_rate).max(128.0 * MB);
+        let behind_min = if self.reclaim_patience == Some(0) { 2.0 * self.load.write_rate } else { 0.0 };
+        let reclaim_min = behind_min.max(consumers_min / 2.0);
         match class {
             IoClass::Immediate => None,
             IoClass::Consumer => left.map(|left| left.max(consumers_min)),
-            IoClass::Reclaim => Some(left.unwrap_or(f64::MAX).clamp(consumers_min / 2.0, 2.0 * steady)),
+            IoClass::Reclaim => Some(left.unwrap_or(f64::MAX).clamp(reclaim_min, 2.0 * steady)),
             IoClass::Optional => Some(left.unwrap_or(f64::MAX).clamp(MB, steady)),
         }
     }

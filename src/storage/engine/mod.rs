@@ -319,9 +319,8 @@ impl Engine {
         }
         let mut work = Work { env, lane, store, rules, figures, has_thread: *has_threads, class: IoClass::Reclaim };
         figures.lock().is_running = true;
-        let outcome = upkeep.run(&mut work).await;
-        let unsorted_bytes = upkeep.unsorted_bytes(rules);
-        self.0.unsorted_bytes.store(unsorted_bytes, Ordering::Relaxed);
+        let outcome = upkeep.run(&mut work, &self.0.unsorted_bytes).await;
+        let unsorted_bytes = self.0.unsorted_bytes.load(Ordering::Relaxed);
         figures.lock().is_running = outcome == Ok(true) || (unsorted_bytes > 0 && !rules.is_short_of_space);
         outcome
     }

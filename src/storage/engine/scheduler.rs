@@ -70,6 +70,11 @@ impl IoScheduler {
         self.state.lock().0.note_commit(self.env.now(), bytes, taken);
     }
 
+    /// See [`IoBudget::reclaim_patience`].
+    pub(super) fn set_reclaim_patience(&self, bytes: Option<u64>) {
+        self.state.lock().0.reclaim_patience = bytes;
+    }
+
     pub(super) fn load(&self) -> DiskLoad {
         self.state.lock().0.load(self.env.now())
     }

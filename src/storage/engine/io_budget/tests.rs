@@ -69,6 +69,18 @@ fn background_work_is_a_steady_stream_beside_producers() {
 }
 
 #[test]
+fn reclaiming_that_is_behind_gets_twice_the_rate_of_producers() {
+    let now = Env::real().now();
+    let mut budget = IoBudget::new(now);
+    (budget.limit, budget.load.write_rate, budget.reclaim_patience) = (Some((MB, now)), 40.0 * MB, Some(1000));
+    let rates = [999, 1].map(|bytes| {
+        budget.note_commit(now, bytes, Duration::ZERO);
+        budget.rate_of(Reclaim)
+    });
+    assert_eq!(rates, [Some(5.0 * MB), Some(80.0 * MB)]);
+}
+
+#[test]
 fn the_load_follows_the_producers_and_decays() {
     let began = Env::real().now();
     let (mut budget, at) = (IoBudget::new(began), |ms| began + Duration::from_millis(ms));

@@ -15,6 +15,7 @@ use super::work::{CopyJob, Edits, Ledger, Work};
 use crate::engine::batch_rows::{BatchId, key_of, log_of_id};
 use crate::engine::block_rows::{BlockRow, visit_block_rows};
 use crate::engine::blocks::SealedBlock;
+use crate::engine::catalog::FileRow;
 use crate::engine::inspection::{checked_batches, is_sound_batch};
 use crate::engine::value_format::{FileNumber, SEALED};
 use crate::engine::write::{StorageFailure, io_failed};
@@ -62,8 +63,7 @@ pub(super) async fn rewrite(
     let (sources, output) = Default::default();
     let is_sorting = files.iter().any(|file| file & SEALED == 0);
     let mut rewrite = FileRewrite { files, job, is_sorting, sources, output, expires_ms, end: None };
-    let has_small_blocks = |file: &FileNumber| file & SEALED == 0 || ledger.fragments.contains_key(file);
-    for (file, _) in rows.iter().filter(|(file, row)| has_small_blocks(file) && row.live >= row.stored / 4) {
+    for (file, _) in rows.iter().filter(|(file, row)| is_read_whole(ledger, *file, row)) {
         if !rewrite.sources.prefetch(work, *file, &|work| job.must_give_way(work, is_sorting)).await? {
             return Ok(());
         }
@@ -78,6 +78,11 @@ pub(super) async fn rewrite(
         }
     }
     rewrite.output.finish(work, ledger).await
+}
+
+/// True if a file has so many small live blocks that it is read from its start to its end.
+pub(super) fn is_read_whole(ledger: &Ledger, file: FileNumber, row: &FileRow) -> bool {
+    (file & SEALED == 0 || ledger.fragments.contains_key(&file)) && row.live >= row.stored / 4
 }
 
 /// The blocks of the files by log, and the files' rows with their counts corrected: one that is too high would never

@@ -5,7 +5,7 @@
 //! leaves the disk as soon as an allowance for such copying permits, and at the latest after the longest delay.
 
 use std::collections::BTreeMap;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use tokio::time::Instant;
@@ -15,8 +15,7 @@ use super::merging::{MergeScope, files_to_merge};
 use super::purging::Purge;
 use super::reclaiming::{apply_cuts, delete_dead_files};
 use super::replacing::replace_damaged;
-use super::rewriting::rewrite;
-use super::rules::UpkeepRules;
+use super::rewriting::{is_read_whole, rewrite};
 use super::sealing_schedule::SealingSchedule;
 use super::work::{Fragment, Ledger, Work};
 use crate::engine::catalog::FileRow;
@@ -65,24 +64,32 @@ impl Upkeep {
         &mut self.schedule.purge
     }
 
-    /// The live bytes of the files that wait to be sorted.
-    pub(in crate::engine) fn unsorted_bytes(&self, rules: &UpkeepRules) -> u64 {
-        let unsorted = self.ledger.iter().filter(|_| rules.may_arrange).flat_map(|ledger| ledger.unsorted.values());
-        unsorted.map(|row| row.live).sum()
-    }
-
-    /// Does what is due. Returns whether more may be due at once.
-    pub(in crate::engine) async fn run(&mut self, work: &mut Work<'_>) -> Result<bool, StorageFailure> {
+    /// Does what is due. Returns whether more may be due at once. `unsorted_bytes` is set to the live bytes of the
+    /// files that wait to be sorted, also before the first run, which may be long.
+    pub(in crate::engine) async fn run(
+        &mut self,
+        work: &mut Work<'_>,
+        unsorted_bytes: &AtomicU64,
+    ) -> Result<bool, StorageFailure> {
+        let (may_arrange, scheduler) = (work.rules.may_arrange, work.store.files.scheduler());
+        let publish = |ledger: &Ledger| {
+            let live = ledger.unsorted.values().filter(|_| may_arrange).map(|row| row.live);
+            unsorted_bytes.store(live.sum(), Ordering::Relaxed);
+        };
         let ledger = match &mut self.ledger {
             Some(ledger) => ledger,
             empty => {
                 let ledger = empty.insert(Ledger::load(work)?);
+                publish(ledger);
                 self.schedule.sealing.is_suspect =
                     work.store.values.backlog().0.is_some_and(|file| file.values_bytes.is_none());
                 ledger
             }
         };
+        scheduler.set_reclaim_patience(Some(work.file_bytes()));
         let outcome = self.schedule.run(work, ledger).await;
+        scheduler.set_reclaim_patience(None);
+        publish(ledger);
         if outcome.is_err() {
             ledger.has_cut = true;
             self.schedule.sealing.forget_survey();
@@ -112,6 +119,7 @@ impl UpkeepSchedule {
         work.class = IoClass::Reclaim;
         let has_sealed = self.sealing.run(work, ledger, self.purge.as_ref().is_some_and(Purge::needs_sealing)).await?;
         SealingSchedule::instruct_lane(work);
+        work.store.files.scheduler().set_reclaim_patience(None);
         let is_idle = !has_sealed && !has_rewritten;
         let optional = self.optional_files(work, ledger, is_idle)?;
         Ok(self.rewrite(work, ledger, &optional, IoClass::Optional).await? || !is_idle)
@@ -209,11 +217,15 @@ impl UpkeepSchedule {
                 Some(RewriteReason::Wanted) => is_optional && self.spent + row.live <= 2 * work.file_bytes(),
                 reason => !is_optional && reason.is_some(),
             };
-            let limit = if files.is_empty() && !is_optional { work.rules.room_bytes } else { job_bytes };
-            if is_chosen && bytes + row.live <= limit && files.len() < REWRITTEN_FILES_MAX {
+            let read_bytes = if is_read_whole(ledger, *file, row) { row.stored } else { row.live };
+            let fits = match files.is_empty() {
+                true => row.live <= if is_optional { job_bytes } else { work.rules.room_bytes },
+                false => bytes + read_bytes <= job_bytes,
+            };
+            if is_chosen && fits && files.len() < REWRITTEN_FILES_MAX {
                 self.spent += if is_optional { row.live } else { 0 };
                 judge.dead_bytes = judge.dead_bytes.saturating_sub(row.dead());
-                bytes += row.live;
+                bytes += read_bytes;
                 files.push(*file);
             }
         }
