@@ -1,21 +1,26 @@
 """The CPU time of producing and fetching, and idle memory, relative to another build of Ottla.
 
 Both builds run during a round and take short turns, because the speed of a shared machine changes within seconds. Each
-figure is the median of the rounds' ratios.
+figure is the median of the rounds' ratios. Producing includes the sealing of the records: one build may do that at
+once, and the other half a minute later.
 """
 
 import dataclasses
 import os
 import shutil
 from argparse import Namespace
+from collections.abc import Callable
 from contextlib import ExitStack
+from functools import partial
 from pathlib import Path
 
 from bench import replay, wire
 from bench.progress import say
 from bench.results import Results
+from bench.settling import has_upkeep_left
 from bench.subject import Contestant, Subject
 from bench.table import AtMost, Row
+from harness import admin_requests
 from harness.broker import Target
 
 PARTITIONS, CONNECTIONS = 12, 4
@@ -56,6 +61,8 @@ def rows(_: Namespace) -> list[Row]:
     """The lines of the table."""
     lines = [Row(f"{verb}-{load.name}", f"CPU to {verb} {load.name} batches", "", 2, AtMost(CPU_RATIO_MAX))
              for load in LOADS for verb in ("produce", "fetch")]
+    lines += [Row(f"burst-{load.name}", f"CPU to produce {load.name} batches, without later sealing", "", 2)
+              for load in LOADS]
     lines.append(Row("idle-mb", "idle memory", "", 2))
     return [row.under("previous", "ratio to OTTLA_OLD_BIN") for row in lines]
 
@@ -72,18 +79,37 @@ def play(subjects: list[Subject], size: int) -> dict[str, dict[str, float]]:
             common = {"partitions": PARTITIONS, "connections": CONNECTIONS}
             produce = {**common, "bytes": total // TURNS, "record": load.record_bytes, "batch": load.batch_bytes}
             fetch = {**common, "bytes": total, "max": load.fetch_bytes, "wait": 20}
-            for verb, options in (("produce", produce), ("fetch", fetch)):
-                for name, seconds in cpu_s(subjects, load.name, verb, options).items():
-                    figures[name][f"{verb}-{load.name}"] = seconds
+            burst = cpu_s(subjects, partial(take_turns, subjects, load.name, "produce", produce))
+            later = {subject.name: sealing_cpu_s(subject) for subject in subjects}
+            fetched = cpu_s(subjects, partial(take_turns, subjects, load.name, "fetch", fetch))
+            for name, own in figures.items():
+                own |= {f"burst-{load.name}": burst[name], f"produce-{load.name}": burst[name] + later[name],
+                        f"fetch-{load.name}": fetched[name]}
     for subject in subjects:
         shutil.rmtree(subject.data)
     return figures
 
 
-def cpu_s(subjects: list[Subject], topic: str, command: str, options: dict[str, int]) -> dict[str, float]:
-    """Each broker's CPU time while the driver runs a command `TURNS` times against each, including its idle turns."""
+def cpu_s(subjects: list[Subject], work: Callable[[], None]) -> dict[str, float]:
+    """Each broker's CPU time during `work`."""
     before = {subject.name: subject.cpu_s() for subject in subjects}
+    work()
+    return {subject.name: float(subject.cpu_s() - before[subject.name]) for subject in subjects}
+
+
+def take_turns(subjects: list[Subject], topic: str, command: str, options: dict[str, int]) -> None:
+    """Runs a command of the driver `TURNS` times against each broker."""
     for turn in range(TURNS):
         for subject in subjects[::-1 if turn % 2 else 1]:
             replay.wait(replay.start(subject, topic, command, options), options["bytes"], 0)
-    return {subject.name: float(subject.cpu_s() - before[subject.name]) for subject in subjects}
+
+
+def sealing_cpu_s(subject: Subject) -> float:
+    """The CPU time of the sealing that a broker has put off. It is hurried, so that little idle time counts."""
+    if not has_upkeep_left(subject):
+        return 0
+    before = subject.cpu_s()
+    admin_requests.alter_cluster(subject.bootstrap, {"ottla.seal.delay.ms": "0"})
+    after = subject.quiet_cpu_s()
+    admin_requests.alter_cluster(subject.bootstrap, {"ottla.seal.delay.ms": "30000"})
+    return float(after - before)

@@ -9,7 +9,7 @@ from harness.cluster import CLUSTER_ID
 from harness.speaker import Speaker
 
 TIMEOUT_MS = 60_000
-TOPIC = 2
+TOPIC, BROKER = 2, 4
 UPGRADE, UNSAFE_DOWNGRADE = 1, 3
 
 
@@ -34,9 +34,12 @@ def create_partitions(address: str, topic: str, total: int, replicas: list[int] 
 
 
 def alter_topic(address: str, topic: str, settings: dict[str, str]) -> None:
-    configs = [{"name": name, "config_operation": 0, "value": value} for name, value in settings.items()]
-    resource = {"resource_type": TOPIC, "resource_name": topic, "configs": configs}
-    _change(address, "IncrementalAlterConfigs", 0, "responses", resources=[resource])
+    _alter(address, TOPIC, topic, settings)
+
+
+def alter_cluster(address: str, settings: dict[str, str]) -> None:
+    """Sets defaults of all brokers."""
+    _alter(address, BROKER, "", settings)
 
 
 def own_settings(address: str, topic: str) -> dict[str, str]:
@@ -74,6 +77,12 @@ def register_old_broker(controller: str, number: int, port: int) -> None:
     # No rack, no migration from ZooKeeper, one log directory.
     rest = b"\0\0\2" + uuid.uuid4().bytes + b"\0"
     _call(controller, 62, 2, identity + b"\2" + listener + bytes([len(names) + 1]) + features + rest)
+
+
+def _alter(address: str, kind: int, resource: str, settings: dict[str, str]) -> None:
+    configs = [{"name": name, "config_operation": 0, "value": value} for name, value in settings.items()]
+    resources = [{"resource_type": kind, "resource_name": resource, "configs": configs}]
+    _change(address, "IncrementalAlterConfigs", 0, "responses", resources=resources)
 
 
 def _change(address: str, api: str, version: int, results: str, **fields: Any) -> None:
