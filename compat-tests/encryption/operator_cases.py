@@ -69,7 +69,9 @@ def without_a_root_key(work: Path, _: Report) -> None:
 def a_node_without_the_key(work: Path, _: Report) -> None:
     """A follower that has no root key stores nothing of an encrypted topic, and catches up once it has one."""
     secret, key = planted(), root_key(work)
-    cluster = Cluster(work, size=1, brokers=1, settings={**SMALL, **key, "min.insync.replicas": "1"})
+    # While the log is empty, the follower counts as in sync and could be elected.
+    settings = {**SMALL, **key, "min.insync.replicas": "1", "auto.leader.rebalance.enable": "false"}
+    cluster = Cluster(work, size=1, brokers=1, settings=settings)
     keyed, rootless = cluster.nodes
     with cluster:
         ottla("topics", "create", "t", "--replication-factor", 2, "--config", "ottla.encrypt=true",
@@ -81,8 +83,7 @@ def a_node_without_the_key(work: Path, _: Report) -> None:
         rootless.start()
         until("the refusal", lambda: "ottla.encryption.root.key is not set" in rootless.log_tail())
         admin, batch = load.admin(cluster.bootstrap), wire.batch(secret, int(time.time() * 1000))
-        leader = cluster.node(admin.list_topics("t", LIMIT_S).topics["t"].partitions[0].leader)
-        assert append(leader, "t", batch) == (0 if leader is keyed else KAFKA_STORAGE_ERROR)
+        assert append(keyed, "t", batch) == 0
         rootless.stop()
         assert not holders(secret, work)
         rootless.settings.update(key)
