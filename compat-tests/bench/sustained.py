@@ -100,7 +100,8 @@ def create(nodes: Sequence[Broker], partitions: int, options: Namespace) -> list
             # Kafka deletes whole segments, which must be smaller than the retention.
             settings = {"retention.bytes": str(kept), "segment.bytes": str(min(1 << 30, max(1 << 20, kept // 8)))}
             steps = [wire.create_assigned(topic, [replicas] * each, settings), wire.topic_ready(topic, each)]
-            wire.insist(leader, steps, LEADERS_LIMIT_S)
+            # Kafka names a leader before that accepts requests.
+            wire.insist(leader, [*steps, wire.produce(topic, int(time.time() * 1000), range(each))], LEADERS_LIMIT_S)
             streams.append(Stream(leader, topic, each, min(each, max(1, CONNECTIONS // count)), options.rate // count))
     return streams
 
