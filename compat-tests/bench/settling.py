@@ -12,7 +12,6 @@ from harness.broker import Broker
 from harness.gauges import io_of, metrics
 
 UNSEALED, RUNNING = "ottla_storage_unsealed_bytes", "ottla_storage_upkeep_running"
-UNSORTED = "ottla_storage_unsorted_bytes"
 # Less than this is not sealed.
 UNSEALED_BYTES_MIN = 16 << 20
 # Seconds of idleness: longer than the wait before a file is rewritten, or than two pauses of an older release.
@@ -23,9 +22,9 @@ LIMIT_S, TELL_S = 1800, 15
 
 
 def has_upkeep_left(broker: Broker) -> bool:
-    """True if the broker says that it seals or reclaims, or that it will seal or sort."""
+    """True if the broker says that it seals or reclaims, or that it will seal."""
     now = metrics(broker)
-    return now.get(UNSEALED, 0) >= UNSEALED_BYTES_MIN or now.get(RUNNING, 0) > 0 or now.get(UNSORTED, 0) > 0
+    return now.get(UNSEALED, 0) >= UNSEALED_BYTES_MIN or now.get(RUNNING, 0) > 0
 
 
 def settle(brokers: Sequence[Broker]) -> None:
