@@ -16,8 +16,9 @@ use ottla_metadata::{ClusterImage, own_moves};
 /// What was produced during a longer pause of the follower is backlog like any other.
 const CREDIT_PAUSE_MAX_MS: u64 = 5000;
 
-/// A response is as small as the rate permits, since the follower's other partitions wait for it. It is no smaller
-/// than a block on the disk.
+/// A response holds what the rate permits in this time, since producers on the follower wait while it is written. It is
+/// no smaller than a block on the disk.
+const PORTION_MS: i128 = 20;
 const PORTION_BYTES_MIN: usize = 256 << 10;
 
 /// The throttle of one leader.
@@ -59,10 +60,11 @@ impl MoveThrottle {
             let earned = feed.allowance + rate * i128::from(now_ms.saturating_sub(feed.at_ms));
             (feed.allowance, feed.at_ms) = (earned.min(feed.allowance.max(saved_max)), now_ms);
             let last = feed.partitions.insert(id, Some((now_ms, produced))).flatten();
-            if let Some((_, before)) = last.filter(|(at_ms, _)| now_ms.saturating_sub(*at_ms) <= CREDIT_PAUSE_MAX_MS) {
-                feed.allowance += i128::from(produced.saturating_sub(before)) * 1000;
-            }
-            let bytes = usize::try_from(feed.allowance / 1000).unwrap_or(usize::MAX).max(PORTION_BYTES_MIN);
+            let last = last.filter(|(at_ms, _)| now_ms.saturating_sub(*at_ms) <= CREDIT_PAUSE_MAX_MS);
+            let credit = last.map_or(0, |(_, before)| i128::from(produced.saturating_sub(before)) * 1000);
+            feed.allowance += credit;
+            let portion = feed.allowance.min(rate * PORTION_MS + credit);
+            let bytes = usize::try_from(portion / 1000).unwrap_or(usize::MAX).max(PORTION_BYTES_MIN);
             if feed.allowance < 0 { 0 } else { bytes }
         })
     }
@@ -129,11 +131,11 @@ mod tests {
     }
 
     #[test]
-    fn a_portion_is_what_was_earned_since_the_move_began() {
+    fn a_portion_is_small_however_much_was_earned() {
         let throttle = MoveThrottle::default();
         throttle.share(&[(id(0), BrokerId(1), BrokerId(4))], BrokerId(1), 50_000_000);
-        let allowed = [5000, 5001, 5100, 9000].map(|ms| throttle.allowed(id(0), BrokerId(4), 0, ms));
-        assert_eq!(allowed, [PORTION_BYTES_MIN, PORTION_BYTES_MIN, 5_000_000, 50_000_000].map(Some));
+        let allowed = [5000, 5001, 5010, 9000].map(|ms| throttle.allowed(id(0), BrokerId(4), 0, ms));
+        assert_eq!(allowed, [PORTION_BYTES_MIN, PORTION_BYTES_MIN, 500_000, 1_000_000].map(Some));
     }
 
     #[test]

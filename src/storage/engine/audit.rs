@@ -67,7 +67,7 @@ pub(super) fn audit(
 
 /// Finds the rows of batches that lie inside a block.
 fn audit_unsealed(view: &dyn RowView, wrong: &mut Vec<(FileNumber, String)>) -> Result<(), StorageFailure> {
-    let limits = PlanLimits { row_bytes: 4 << 20, block_bytes: u64::MAX, since: WallMillis::MIN };
+    let limits = PlanLimits { row_bytes: 4 << 20, block_bytes: u64::MAX, ahead_bytes: 0, since: WallMillis::MIN };
     let (mut from, mut end) = (0, 0);
     while from < ID_END {
         let next = plan(view, from..ID_END, limits)?;

@@ -141,7 +141,7 @@ impl BatchRead<'_, '_> {
         let view = self.store.view_for_readers()?;
         // A lookup of one batch is no consumer that goes on.
         let ahead = if self.fetch.is_some_and(|fetch| fetch.bytes >= STEP_BYTES_MIN) { AHEAD_BYTES } else { 0 };
-        let limits = PlanLimits { row_bytes: step, block_bytes: step + ahead, since: self.since };
+        let limits = PlanLimits { row_bytes: step, block_bytes: step, ahead_bytes: ahead, since: self.since };
         let Some(FetchLimits { at, .. }) = self.fetch.filter(|_| is_first) else {
             return plan::plan(&*view, self.ids.clone(), limits);
         };

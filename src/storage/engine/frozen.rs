@@ -236,7 +236,7 @@ impl Frozen {
         if family != Family::Batches {
             return self.visit(family, range, &mut |key, value| visit(Row { key, value }));
         }
-        let limits = PlanLimits { row_bytes: 4 << 20, block_bytes: 16 << 20, since: WallMillis::MIN };
+        let limits = PlanLimits { row_bytes: 4 << 20, block_bytes: 16 << 20, ahead_bytes: 0, since: WallMillis::MIN };
         let (mut ids, mut encoded) = (id_of(range.0.as_slice())..id_of(range.1.as_slice()), Vec::new());
         while !ids.is_empty() {
             let next = plan(self, ids.clone(), limits)?;

@@ -21,7 +21,8 @@ use super::write::{StorageFailure, io_failed};
 use ottla_base::ids::WallMillis;
 
 /// The bytes that one plan covers.
-const STEP: PlanLimits = PlanLimits { row_bytes: 1 << 20, block_bytes: 1 << 20, since: WallMillis::MIN };
+const STEP: PlanLimits =
+    PlanLimits { row_bytes: 1 << 20, block_bytes: 1 << 20, ahead_bytes: 0, since: WallMillis::MIN };
 
 /// What is stored from one key on.
 #[derive(Clone, Debug)]

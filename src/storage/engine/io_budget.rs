@@ -30,6 +30,10 @@ const LIMIT_MAX: f64 = 2000.0 * MB;
 /// An operation costs at least this many bytes, because volumes also limit the operations per second.
 const OPERATION_BYTES: u64 = 32 << 10;
 const WAIT_MAX: Duration = Duration::from_secs(1);
+/// The smallest size into which operations are split: 2 ms of a volume with 125 MB/s.
+const SLICE_BYTES: usize = 256 << 10;
+/// Beside producers, a slice grows by that size for each multiple of this write rate, to limit the cost in CPU time.
+const SLICE_RATE: f64 = 32.0 * MB;
 /// Producers wait for the disk if commits of this size follow each other without a gap.
 const FULL_COMMIT_BYTES: u64 = 256 << 10;
 
@@ -87,6 +91,8 @@ pub(super) struct IoBudget {
     /// While the upkeep frees space: the bytes that producers may still write before it counts as behind. It then gets
     /// twice their rate, which is enough to rewrite files of which three quarters are dead.
     pub reclaim_patience: Option<u64>,
+    /// The time that commits take is known to limit the throughput of fast producers.
+    pub limits_producers: bool,
 }
 
 impl IoBudget {
@@ -102,6 +108,7 @@ impl IoBudget {
             limit: None,
             next_turn: [now; 4],
             reclaim_patience: None,
+            limits_producers: false,
         }
     }
 
@@ -133,9 +140,18 @@ impl IoBudget {
         turn - now
     }
 
-    /// True if large operations should be split, so that commits do not queue behind them.
-    pub(super) fn wants_small_operations(&self, now: Instant) -> bool {
-        self.has_producers(now) && (self.limit.is_some() || self.base_latency() >= SLOW_DISK)
+    /// The size into which large operations are split, so that commits do not queue behind them.
+    pub(super) fn slice_bytes(&self, now: Instant, class: IoClass) -> Option<usize> {
+        if !self.has_producers(now) {
+            return None;
+        }
+        if self.limit.is_some() || self.base_latency() >= SLOW_DISK {
+            return Some(SLICE_BYTES);
+        }
+        match class {
+            IoClass::Consumer => (self.load.write_rate < HARMLESS_RATE).then_some(2 * SLICE_BYTES),
+            _ => Some(SLICE_BYTES * (1 + (self.load.write_rate / SLICE_RATE) as usize)),
+        }
     }
 
     pub(super) fn is_limiting(&self, now: Instant) -> bool {
@@ -179,8 +195,11 @@ impl IoBudget {
         let (ended, seconds) = (std::mem::take(&mut self.interval), elapsed.as_secs_f64());
         self.interval_begun = now;
         self.used = ended.used.map(|bytes| bytes as f64 / seconds);
-        let is_backlogged =
-            ended.busy >= elapsed * 4 / 5 && ended.written >= u64::from(ended.commits) * FULL_COMMIT_BYTES;
+        let has_full_commits = ended.written >= u64::from(ended.commits) * FULL_COMMIT_BYTES;
+        let is_backlogged = match self.limits_producers {
+            true => ended.busy >= elapsed / 3,
+            false => ended.busy >= elapsed * 4 / 5 && has_full_commits,
+        };
         let weight = 1.0 - (-2.0 * seconds).exp();
         let average = |mean: &mut f64, sample: f64| *mean += (sample - *mean) * weight;
         average(&mut self.load.write_rate, ended.written as f64 / seconds);

@@ -53,6 +53,8 @@ pub(super) struct PlanLimits {
     /// Bytes of batches with rows of their own, and of blocks. The last of each goes beyond its limit.
     pub row_bytes: u64,
     pub block_bytes: u64,
+    /// Bytes of further blocks, which are only a hint for reading ahead: batches between them may be missing.
+    pub ahead_bytes: u64,
     /// Batches and blocks whose timestamps are known to be all lower are left out.
     pub since: WallMillis,
 }
@@ -67,7 +69,7 @@ pub(super) struct ReadPlan {
 pub(super) fn plan(view: &dyn RowView, ids: Range<BatchId>, limits: PlanLimits) -> Result<ReadPlan, StorageFailure> {
     let (mut blocks, mut bytes, mut end) = (Vec::new(), 0, ids.end);
     visit_blocks(view, &ids, |block| {
-        if bytes >= limits.block_bytes || blocks.len() == BLOCKS_MAX {
+        if bytes >= limits.block_bytes.saturating_add(limits.ahead_bytes) || blocks.len() == BLOCKS_MAX {
             end = block.ids.start;
             return false;
         }
@@ -77,20 +79,27 @@ pub(super) fn plan(view: &dyn RowView, ids: Range<BatchId>, limits: PlanLimits) 
         }
         true
     })?;
+    let cuts = if blocks.is_empty() { Vec::new() } else { stored_cuts(view, &(ids.start..end))? };
+    // Rows of sealed batches may still have to be skipped one by one, so they are not searched for a mere read-ahead.
+    let ahead = if cuts.is_empty() { first_beyond(&blocks, limits.block_bytes) } else { None };
     let (mut located, mut bytes) = (Vec::new(), 0);
-    visit_decoded(view, (Family::Batches, (key_of(ids.start), key_of(end))), BatchRow::decode, |(id, row)| {
-        if bytes >= limits.row_bytes {
-            end = id;
-            return false;
-        }
-        if row.frame().is_none_or(|frame| frame.max_timestamp >= limits.since) {
-            bytes += row.bytes().max(1);
-            located.push(BatchSource::Batch(id, row));
-        }
-        true
-    })?;
+    visit_decoded(
+        view,
+        (Family::Batches, (key_of(ids.start), key_of(ahead.unwrap_or(end)))),
+        BatchRow::decode,
+        |(id, row)| {
+            if bytes >= limits.row_bytes {
+                end = id;
+                return false;
+            }
+            if row.frame().is_none_or(|frame| frame.max_timestamp >= limits.since) {
+                bytes += row.bytes().max(1);
+                located.push(BatchSource::Batch(id, row));
+            }
+            true
+        },
+    )?;
     if !blocks.is_empty() {
-        let cuts = stored_cuts(view, &(ids.start..end))?;
         for block in blocks {
             let parts = outside(block.ids.start.max(ids.start)..block.ids.end.min(end), &cuts);
             located.extend(parts.into_iter().map(|ids| BatchSource::Block(SealedBlock { ids, ..block.clone() })));
@@ -100,9 +109,21 @@ pub(super) fn plan(view: &dyn RowView, ids: Range<BatchId>, limits: PlanLimits) 
     Ok(ReadPlan { located, end })
 }
 
+/// The start of the first block that has at least `bytes` of `blocks` before it.
+fn first_beyond(blocks: &[SealedBlock], bytes: u64) -> Option<BatchId> {
+    let mut before = 0;
+    for block in blocks {
+        if before >= bytes.max(1) {
+            return Some(block.ids.start);
+        }
+        before += u64::from(block.place.length);
+    }
+    None
+}
+
 /// Where all batches of a range lie, however many plans that takes.
 pub(super) fn locate_all(view: &dyn RowView, mut ids: Range<BatchId>) -> Result<Vec<BatchSource>, StorageFailure> {
-    let limits = PlanLimits { row_bytes: u64::MAX, block_bytes: u64::MAX, since: WallMillis::MIN };
+    let limits = PlanLimits { row_bytes: u64::MAX, block_bytes: u64::MAX, ahead_bytes: 0, since: WallMillis::MIN };
     let mut all = Vec::new();
     while !ids.is_empty() {
         let ReadPlan { located, end } = plan(view, ids.clone(), limits)?;

@@ -15,9 +15,6 @@ use super::disk::DiskFile;
 use super::io_budget::{DiskLoad, IoBudget, IoClass, PerClass};
 use ottla_base::env::Env;
 
-/// The size into which operations are split: 2 ms of a volume with 125 MB/s.
-const SLICE_BYTES: usize = 256 << 10;
-
 thread_local! {
     static CLASS: Cell<IoClass> = const { Cell::new(IoClass::Immediate) };
 }
@@ -27,6 +24,8 @@ pub(super) struct IoScheduler {
     may_block: bool,
     /// The disk is nearly full, so work that frees space does not wait.
     pub is_short_of_space: AtomicBool,
+    /// See [`IoBudget::limits_producers`].
+    pub limits_producers: AtomicBool,
     /// With the time that each class has waited.
     state: Mutex<(IoBudget, PerClass<Duration>)>,
 }
@@ -62,12 +61,15 @@ impl Drop for OuterClass {
 impl IoScheduler {
     pub(super) fn new(env: &Env, may_block: bool) -> IoScheduler {
         let state = Mutex::new((IoBudget::new(env.now()), Default::default()));
-        IoScheduler { env: env.clone(), may_block, is_short_of_space: AtomicBool::new(false), state }
+        let (is_short_of_space, limits_producers) = Default::default();
+        IoScheduler { env: env.clone(), may_block, is_short_of_space, limits_producers, state }
     }
 
     /// Records a commit that appended `bytes` of batches.
     pub(super) fn note_commit(&self, bytes: u64, taken: Duration) {
-        self.state.lock().0.note_commit(self.env.now(), bytes, taken);
+        let budget = &mut self.state.lock().0;
+        budget.limits_producers = self.limits_producers.load(Ordering::Relaxed);
+        budget.note_commit(self.env.now(), bytes, taken);
     }
 
     /// See [`IoBudget::reclaim_patience`].
@@ -115,8 +117,7 @@ impl IoScheduler {
     fn wait_for_turn(&self, class: IoClass, wanted: usize) -> usize {
         let mut state = self.state.lock();
         let now = self.env.now();
-        let is_split = wanted > SLICE_BYTES * 3 / 2 && state.0.wants_small_operations(now);
-        let bytes = if is_split { SLICE_BYTES } else { wanted };
+        let bytes = state.0.slice_bytes(now, class).filter(|slice| wanted > slice * 3 / 2).unwrap_or(wanted);
         let wait = state.0.reserve(now, class, bytes as u64);
         state.1[class as usize] += wait;
         drop(state);

@@ -17,10 +17,10 @@ pub(super) const BLOCK: usize = 4096;
 const FLUSH_BYTES: u64 = 32 << 20;
 /// Bytes of a deleted file that are freed at a time.
 const FREED_BYTES: u64 = 2 << 20;
-/// Each such step is followed by a pause of this many times its duration.
+/// Each such step is followed by a pause of this many times its duration, as far as the time permits.
 const LEFT_TO_OTHERS: u32 = 2;
 /// After this time the rest of a file is freed at once: deletions have to keep up with producers.
-const FREEING_MAX: Duration = Duration::from_millis(250);
+const FREEING_MAX: Duration = Duration::from_millis(400);
 
 /// Fails if a disk quota leaves no space for a flush. RocksDB treats an exceeded quota as a fatal error, so it must not
 /// be asked to write until there is space.
@@ -46,11 +46,9 @@ pub(super) fn free_in_steps(env: &Env, file: &File) -> io::Result<()> {
     for steps_left in (1..metadata.len().div_ceil(FREED_BYTES)).rev() {
         let begun = env.now();
         file.set_len(steps_left * FREED_BYTES)?;
-        let pause = (env.now() - begun) * LEFT_TO_OTHERS;
-        if env.now() + pause > deadline {
-            break;
-        }
-        env.sleep_blocking(pause);
+        let (taken, Some(left)) = (env.now() - begun, deadline.checked_duration_since(env.now())) else { break };
+        let spare = left.div_f64(steps_left as f64).saturating_sub(taken);
+        env.sleep_blocking(spare.min(taken * LEFT_TO_OTHERS));
     }
     Ok(())
 }

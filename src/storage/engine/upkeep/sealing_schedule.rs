@@ -23,6 +23,8 @@ use crate::engine::write::StorageFailure;
 const SURVEY_SHARE: u32 = 50;
 /// Copies are dropped if their file has not filled in this time.
 const HELD_TIME_MAX: Duration = Duration::from_secs(60);
+/// A window that is read back is just large enough to give each log one part in this many of a file: 2 MiB by default.
+const READ_BACK_RUN_SHARE: u64 = 64;
 /// The most windows that are sealed in one run, while other work waits.
 const WINDOWS_MAX: usize = 8;
 
@@ -204,10 +206,14 @@ impl SealingSchedule {
     fn window(&self, work: &Work<'_>, ledger: &Ledger, closed: &[UnsealedFile]) -> Vec<UnsealedFile> {
         let live = |file: &UnsealedFile| self.holdings.live.get(&file.number).copied().unwrap_or(0);
         let surveyed = closed.iter().take_while(|file| file.number < self.holdings.shares_end);
-        let (mut taken, mut bytes) = (Vec::new(), 0);
+        let (mut taken, mut bytes, mut logs) = (Vec::new(), 0, 0);
         for file in surveyed.take_while(|file| ledger.sealing.is_converted || file.values_bytes.is_none()) {
+            logs = self.holdings.shares.get(&file.number).map_or(0, Vec::len).max(logs);
+            // Filling and freeing much of the page cache stalls commits.
+            let wanted = (logs as u64 * work.file_bytes() / READ_BACK_RUN_SHARE).max(work.file_bytes());
             // A file without live batches is only deleted, and the others are read whole.
-            let (size, limit) = if live(file) == 0 { (0, u64::MAX) } else { (file.bytes, work.window_bytes()) };
+            let (size, limit) =
+                if live(file) == 0 { (0, u64::MAX) } else { (file.bytes, wanted.min(work.window_bytes())) };
             if (bytes > 0 && bytes + size / 2 > limit) || (bytes == 0 && live(file) > work.rules.room_bytes) {
                 break;
             }
