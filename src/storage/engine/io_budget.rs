@@ -30,10 +30,8 @@ const LIMIT_MAX: f64 = 2000.0 * MB;
 /// An operation costs at least this many bytes, because volumes also limit the operations per second.
 const OPERATION_BYTES: u64 = 32 << 10;
 const WAIT_MAX: Duration = Duration::from_secs(1);
-/// The smallest size into which operations are split: 2 ms of a volume with 125 MB/s.
+/// The size into which operations are split: 2 ms of a volume with 125 MB/s.
 const SLICE_BYTES: usize = 256 << 10;
-/// Beside producers, a slice grows by that size for each multiple of this write rate, to limit the cost in CPU time.
-const SLICE_RATE: f64 = 32.0 * MB;
 /// Producers wait for the disk if commits of this size follow each other without a gap.
 const FULL_COMMIT_BYTES: u64 = 256 << 10;
 
@@ -142,16 +140,10 @@ impl IoBudget {
 
     /// The size into which large operations are split, so that commits do not queue behind them.
     pub(super) fn slice_bytes(&self, now: Instant, class: IoClass) -> Option<usize> {
-        if !self.has_producers(now) {
-            return None;
-        }
-        if self.limit.is_some() || self.base_latency() >= SLOW_DISK {
-            return Some(SLICE_BYTES);
-        }
-        match class {
-            IoClass::Consumer => (self.load.write_rate < HARMLESS_RATE).then_some(2 * SLICE_BYTES),
-            _ => Some(SLICE_BYTES * (1 + (self.load.write_rate / SLICE_RATE) as usize)),
-        }
+        // On a quick disk, slices cost more CPU time than they are worth to busy producers, or beside consumers.
+        let is_cheap = class != IoClass::Consumer && self.load.write_rate < HARMLESS_RATE;
+        let is_split = is_cheap || self.limit.is_some() || self.base_latency() >= SLOW_DISK;
+        (is_split && self.has_producers(now)).then_some(SLICE_BYTES)
     }
 
     pub(super) fn is_limiting(&self, now: Instant) -> bool {
