@@ -143,9 +143,11 @@ impl FetchSession {
         let known = Some(offsets.unwrap_or((-1, -1)));
         let has_records = read.as_ref().is_ok_and(|read| !read.batches.is_empty());
         let is_special = read.as_ref().map_or(true, Read::is_special);
-        // A follower may have dropped the last response, because its role had just changed.
+        // A follower may have dropped the last response, because its role had just changed, or it had just fetched
+        // records back from the tier.
         let is_behind = known.is_some_and(|(high_watermark, log_start)| {
-            cached.wanted.high_watermark < high_watermark || (0..log_start).contains(&cached.wanted.log_start)
+            let has_other_start = cached.wanted.log_start >= 0 && cached.wanted.log_start != log_start;
+            cached.wanted.high_watermark < high_watermark || has_other_start
         }) && !sabotage::on(sabotage::ToldWithDivergence);
         let changed = has_records || is_special || is_behind || cached.known != known;
         cached.known = known.filter(|_| !is_special || sabotage::on(sabotage::ToldWithDivergence));
@@ -401,7 +403,7 @@ mod tests {
     fn a_follower_is_told_the_log_start_until_it_has_it() {
         let offsets = LogOffsets { log_start: 5, last_stable: 9, high_watermark: 9, log_end: 9 };
         let mut session = FetchSession::default();
-        for (log_start, is_told) in [(0, true), (0, true), (5, false), (-1, false)] {
+        for (log_start, is_told) in [(0, true), (0, true), (7, true), (5, false), (-1, false)] {
             session.put(key(0), PartitionFetch { log_start, ..wanted(9) });
             assert_eq!(session.update(&key(0), &Ok(Read::empty(offsets))), is_told);
         }
