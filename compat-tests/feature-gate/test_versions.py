@@ -15,7 +15,7 @@ from harness.operated import OperatedCluster, rejected
 from harness.stores import must
 from harness.volume import ask
 
-FEATURE, LATEST = "ottla.version", 3
+FEATURE, LATEST = "ottla.version", 4
 
 
 def test_version_and_commit_are_reported(tmp_path: Path) -> None:

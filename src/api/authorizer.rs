@@ -14,6 +14,7 @@ use crate::context::{Connection, Services};
 use crate::faults::FaultTarget;
 use crate::refusals::acls::{DeniedClient, denied};
 use ottla_base::error::ErrorCode;
+use ottla_base::ids::ORDER_ARCHIVE_TOPIC;
 use ottla_base::ids::TopicId;
 use ottla_broker::authorizer::{Question, Requester};
 use ottla_metadata::ClusterImage;
@@ -97,6 +98,9 @@ impl Access {
 
     fn answer(&self, required: Requirement, name: &str, concern: Concern) -> bool {
         let Requirement { operation, resource_type, or_on_cluster } = required;
+        if name == ORDER_ARCHIVE_TOPIC && resource_type == ResourceType::Topic && !self.may_use_archive(operation) {
+            return false;
+        }
         let allows = |question| self.services.authorizer.get().is_none_or(|it| it.authorize(&self.requester, question));
         let is_explicit = self.is_audited && concern != Concern::Listed;
         let is_allowed = or_on_cluster.is_some_and(|operation| {
@@ -107,6 +111,15 @@ impl Access {
             self.denied_client().note(required, name, concern == Concern::ById);
         }
         is_allowed
+    }
+
+    /// Only brokers change the archive of orders. Its hashes confirm guesses of keys, so only administrators read it.
+    fn may_use_archive(&self, operation: Operation) -> bool {
+        match operation {
+            _ if self.requester.principal.is_service() => true,
+            Operation::Read => self.may(Operation::Alter, ResourceType::Cluster, CLUSTER_NAME),
+            _ => matches!(operation, Operation::Describe | Operation::DescribeConfigs),
+        }
     }
 
     fn denied_client(&self) -> DeniedClient<'_> {

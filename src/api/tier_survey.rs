@@ -10,7 +10,7 @@ use ottla_base::ids::{TopicId, WallMillis};
 use ottla_config::TopicSettings;
 use ottla_facts::tier::{BucketFacts, PartitionTierFacts, TierMode, TierSizes, TopicTierFacts};
 use ottla_metadata::gate::capabilities::is_encrypted_everywhere;
-use ottla_metadata::tier::{PackState, RemoteKind};
+use ottla_metadata::tier::{PackState, RemoteKind, indexes_of};
 use ottla_metadata::{ClusterImage, ResourceKind};
 use ottla_partitions::Partition;
 
@@ -49,9 +49,11 @@ pub fn survey_tier(services: &Services, topic: Option<TopicId>) -> Vec<LedTierTo
 pub fn survey_bucket(services: &Services) -> Option<BucketFacts> {
     let (tier, image) = (services.partitions.replication().tier()?, services.metadata.image());
     let written_ms = tier.meters().written_restore_point_ms();
+    let committed = image.tier.packs().filter(|(_, pack)| pack.state == PackState::Committed).count() as u64;
+    let indexed: u64 = indexes_of(&image.tier).summaries().map(|(_, index)| u64::from(index.packs)).sum();
     Some(BucketFacts {
         place: tier.bucket().to_string(),
-        objects: image.tier.packs().filter(|(_, pack)| pack.state == PackState::Committed).count() as u64,
+        objects: committed + indexed,
         bytes: image.tier.stored_bytes(),
         dead_bytes: image.tier.dead_bytes(),
         restore_point_age_ms: written_ms.map(|at_ms| (services.env.wall_ms() - at_ms).max(0)),

@@ -3,7 +3,7 @@
 //! Invariant: a writer gets a format's marker only by passing the finalized level, so an upgraded node writes nothing
 //! that prevents a rollback. The formats of version 0.1 need no finalized level.
 
-use crate::version::{LEVEL_0_1, LEVEL_PACKED_ROWS};
+use crate::version::{LEVEL_0_1, LEVEL_PACKED_ROWS, LEVEL_TIER_INDEXES};
 
 /// One version of something that is stored. `M` is the number or magic value that identifies it.
 #[derive(Clone, Copy, Debug)]
@@ -28,6 +28,7 @@ pub const METADATA_LOG_1: StoredFormat<u8> = StoredFormat { marker: 0, level: 0 
 pub const QUORUM_SNAPSHOT_1: StoredFormat<u8> = StoredFormat { marker: 1, level: 0 };
 pub const IMAGE_SNAPSHOT_1: StoredFormat<u8> = StoredFormat { marker: 0, level: 0 };
 pub const TIER_PACK_1: StoredFormat<[u8; 4]> = StoredFormat { marker: *b"OTP1", level: LEVEL_0_1 };
+pub const TIER_INDEX_1: StoredFormat<u8> = StoredFormat { marker: 1, level: LEVEL_TIER_INDEXES };
 pub const RESTORE_POINT_1: StoredFormat<[u8; 4]> = StoredFormat { marker: *b"ORP1", level: LEVEL_0_1 };
 
 impl<M: Copy> StoredFormat<M> {

@@ -16,8 +16,10 @@ pub const LEVEL_0_1: i16 = 1;
 pub const LEVEL_0_2: i16 = 2;
 /// Storage format 4: the index may have packed rows.
 pub const LEVEL_PACKED_ROWS: i16 = 3;
+/// Tier format 2: old runs are listed in indexes in the bucket, and completed orders in an archive topic.
+pub const LEVEL_TIER_INDEXES: i16 = 4;
 /// The highest level that this binary supports. New clusters start at it.
-pub const LATEST_LEVEL: i16 = LEVEL_PACKED_ROWS;
+pub const LATEST_LEVEL: i16 = LEVEL_TIER_INDEXES;
 
 static COMMIT: OnceLock<&'static str> = OnceLock::new();
 

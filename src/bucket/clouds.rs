@@ -24,7 +24,7 @@ use crate::connections::{StoreConnections, http_error};
 use crate::credentials::{FromKeys, GoogleInstance, KeysInFile, SharedCredentials};
 use crate::settings::{Cloud, CloudPlace, CredentialSource, WrittenKeys};
 use ottla_base::env::Env;
-use ottla_config::Config;
+use ottla_config::{Config, LaterSettings, later_settings};
 use ottla_security::web_access::WebAccess;
 
 /// What the three have in common.
@@ -34,7 +34,7 @@ struct StoreParts<'a> {
     connections: StoreConnections,
 }
 
-/// Adds `Content-MD5` to uploads, which `object_store` sends to GCS and Azure without a checksum.
+/// Adds `Content-MD5` to uploads, which `object_store` sends without it. S3 requires it in a bucket with object lock.
 #[derive(Clone, Debug)]
 struct Md5Uploads {
     connections: StoreConnections,
@@ -54,17 +54,19 @@ pub(crate) fn store(env: &Env, config: &Config, place: &CloudPlace) -> Result<Ar
     let access = access.map_err(|why| why.replace("ssl.truststore.location", "ottla.tier.ca.file"))?;
     let parts = StoreParts { env, place, connections: StoreConnections::new(env, access) };
     match place.cloud {
-        Cloud::S3 => parts.s3(&settings.ottla_tier_region),
+        Cloud::S3 => parts.s3(&settings.ottla_tier_region, later_settings(config)),
         Cloud::Google => parts.google(),
-        Cloud::Azure => parts.azure(&settings.ottla_tier_azure_account),
+        Cloud::Azure => {
+            parts.azure(&settings.ottla_tier_azure_account, &later_settings(config).ottla_tier_azure_client_id)
+        }
     }
 }
 
 impl StoreParts<'_> {
-    /// The signature of a request covers the SHA-256 of its body, which the store checks.
-    fn s3(&self, region: &str) -> Result<Arc<dyn ObjectStore>, String> {
+    fn s3(&self, region: &str, settings: &LaterSettings) -> Result<Arc<dyn ObjectStore>, String> {
         let builder = AmazonS3Builder::new().with_bucket_name(&self.place.bucket).with_region(region);
-        let builder = builder.with_retry(no_retries()).with_http_connector(self.connections.clone());
+        let uploads = Md5Uploads { connections: self.connections.clone(), signer: None };
+        let builder = with_encryption(builder.with_retry(no_retries()).with_http_connector(uploads), settings)?;
         let builder = match &self.place.endpoint {
             Some(endpoint) => builder.with_endpoint(endpoint),
             // AWS's certificate does not cover a name with dots.
@@ -111,7 +113,7 @@ impl StoreParts<'_> {
         Ok(Arc::new(builder.with_credentials(credentials).with_http_connector(uploads).build().map_err(refused)?))
     }
 
-    fn azure(&self, account: &str) -> Result<Arc<dyn ObjectStore>, String> {
+    fn azure(&self, account: &str, identity: &str) -> Result<Arc<dyn ObjectStore>, String> {
         let builder = MicrosoftAzureBuilder::new().with_account(account).with_container_name(&self.place.bucket);
         let builder = builder.with_retry(no_retries()).with_http_connector(self.connections.clone());
         let of = |login: MicrosoftAzureBuilder| login.build().map(|store| Arc::clone(store.credentials()));
@@ -123,7 +125,9 @@ impl StoreParts<'_> {
                 .with_client_id(role)
                 .with_tenant_id(tenant))
             .map_err(refused)?,
-            CredentialSource::Instance(address) => of((builder.clone().with_credential_type("managed_identity"))
+            CredentialSource::Instance(address) => of((Some(identity).filter(|id| !id.is_empty()).into_iter())
+                .fold(builder.clone(), MicrosoftAzureBuilder::with_client_id)
+                .with_credential_type("managed_identity")
                 .with_msi_endpoint(format!("{address}/metadata/identity/oauth2/token")))
             .map_err(refused)?,
             _ => self.of_keys(Box::new(|keys| azure_credential(keys).map(fixed)))?,
@@ -175,7 +179,22 @@ impl HttpService for Md5Uploads {
     }
 }
 
-/// Its retries would sleep on the real clock, and the tier has its own.
+/// Has uploads ask for the server-side encryption of the settings.
+fn with_encryption(mut builder: AmazonS3Builder, settings: &LaterSettings) -> Result<AmazonS3Builder, String> {
+    let key = Some(settings.ottla_tier_sse_kms_key_id.as_str()).filter(|key| !key.is_empty());
+    let kind = settings.ottla_tier_sse.as_deref().or(key.map(|_| "aws:kms"));
+    if kind == Some("AES256") && key.is_some() {
+        return Err("ottla.tier.sse.kms.key.id requires ottla.tier.sse=aws:kms or aws:kms:dsse, not AES256".into());
+    }
+    for (name, value) in [("aws_server_side_encryption", kind), ("aws_sse_kms_key_id", key)] {
+        if let Some(value) = value {
+            builder = builder.with_config(name.parse().map_err(refused)?, value);
+        }
+    }
+    Ok(builder)
+}
+
+/// Its retries would sleep on the real clock, and [`crate::Bucket`] has its own.
 fn no_retries() -> RetryConfig {
     RetryConfig { max_retries: 0, ..RetryConfig::default() }
 }

@@ -9,18 +9,23 @@
 use std::fs::{self, File};
 use std::io::{self, ErrorKind, Write};
 use std::ops::Range;
-use std::os::unix::fs::{FileExt, MetadataExt};
+use std::os::unix::fs::{DirBuilderExt, FileExt, MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::time::Duration;
 
 use async_trait::async_trait;
 use bytes::Bytes;
 use tokio::sync::Semaphore;
 
-use crate::shelf::{BucketError, Shelf, StoredObject, failed, part_of, time_for, within};
+use crate::shelf::{BucketError, ObjectVisitor, Shelf, StoredObject, failed, part_of, time_for, within};
 use ottla_base::env::Env;
 
 const THREADS_MAX: usize = 16;
+const LIST_TIMEOUT: Duration = Duration::from_secs(1800);
+/// Records and metadata are closed to other users, as in a data directory.
+const FILE_MODE: u32 = 0o660;
+const FOLDER_MODE: u32 = 0o770;
 /// The folder in the root in which files are written.
 const PARTIAL: &str = ".partial";
 /// After this time, the writer of a partial file has died.
@@ -103,9 +108,9 @@ impl Shelf for FolderShelf {
         self.run(move |root| delete(root).map_err(failed)).await
     }
 
-    async fn list(&self, folder: &str) -> Result<Vec<StoredObject>, BucketError> {
+    async fn list(&self, folder: &str, _: Option<&str>, visit: &mut ObjectVisitor<'_>) -> Result<(), BucketError> {
         let folder = folder.to_owned();
-        self.run(move |root| {
+        let listing = self.run(move |root| {
             let (mut objects, mut open) = (Vec::new(), vec![String::new()]);
             while let Some(below) = open.pop() {
                 for (name, found) in entries(&root.join(&folder).join(&below)).map_err(failed)? {
@@ -117,8 +122,9 @@ impl Shelf for FolderShelf {
                 }
             }
             Ok(objects)
-        })
-        .await
+        });
+        within(&self.env, LIST_TIMEOUT, listing).await?.into_iter().for_each(visit);
+        Ok(())
     }
 
     async fn folders(&self, folder: &str) -> Result<Vec<String>, BucketError> {
@@ -145,7 +151,7 @@ fn partial_prefix(path: &str) -> String {
 fn make_folders(root: &Path, path: &str) -> io::Result<()> {
     for (end, _) in path.match_indices('/') {
         let folder = root.join(&path[..end]);
-        match fs::create_dir(&folder) {
+        match fs::DirBuilder::new().mode(FOLDER_MODE).create(&folder) {
             Err(error) if error.kind() != ErrorKind::AlreadyExists => return Err(error),
             // Also if it was there: the process that made it may not have got this far.
             _ => sync_folder_of(&folder)?,
@@ -155,7 +161,7 @@ fn make_folders(root: &Path, path: &str) -> io::Result<()> {
 }
 
 fn write_synced(path: &Path, parts: &[Bytes]) -> io::Result<()> {
-    let mut file = File::create(path)?;
+    let mut file = File::options().write(true).create(true).truncate(true).mode(FILE_MODE).open(path)?;
     parts.iter().try_for_each(|part| file.write_all(part))?;
     file.sync_all()
 }

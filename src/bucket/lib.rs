@@ -1,8 +1,8 @@
 //! The bucket that holds the tier: S3 and compatible stores, GCS, Azure, or a folder.
 //!
-//! Invariants: nothing is tried twice here, and every request has a deadline. `NotFound` and an empty listing are
-//! answers of a bucket that is there; a bucket that is missing or away is a failure. Credentials come from the one
-//! source that the settings name. No error shows a secret.
+//! Invariants: every request, and every page of a listing, has a deadline, and is repeated a few times after a
+//! transient failure. `NotFound` and an empty listing are responses of a bucket that exists; a missing or unavailable
+//! bucket is a failure. Credentials come from the one source that the settings name. No error shows a secret.
 
 mod clouds;
 mod connections;
@@ -28,14 +28,19 @@ use folder::FolderShelf;
 use objects::ObjectShelf;
 use ottla_base::env::Env;
 use ottla_config::Config;
-use settings::BucketPlace;
-use shelf::{Shelf, TIMEOUT, failed, is_path, time_for, within};
+use settings::{BucketPlace, Cloud};
+use shelf::{Shelf, TIMED_OUT, TIMEOUT, failed, is_path, time_for, within};
 
 pub use object_store;
 pub use shelf::{BucketError, StoredObject};
 
-/// The time for all pages of a listing.
-const LIST_TIMEOUT: Duration = Duration::from_secs(300);
+/// The time for listing the clusters in a bucket.
+const FOLDERS_TIMEOUT: Duration = Duration::from_secs(300);
+/// The attempts of one request. The pause between them triples, and is up to twice as long by chance.
+const ATTEMPTS_MAX: u32 = 4;
+const FIRST_PAUSE_MS: u64 = 40;
+/// The longest listing that is held in memory: 600 TB in packs of 64 MiB.
+const LISTED_MAX: usize = 10_000_000;
 
 /// A bucket, or a folder in it. Cheap to clone. Names have `/` between their parts.
 #[derive(Clone)]
@@ -79,14 +84,17 @@ impl Bucket {
                 Bucket::of(env, Box::new(FolderShelf::new(env, root)), &place)
             }
             BucketPlace::Cloud(cloud) => {
-                Bucket::on(env, clouds::store(env, config, &cloud)?, &cloud.to_string()).below(&cloud.prefix)
+                // Google gives every object a generation, whether or not the bucket keeps old ones.
+                let (store, shows_versions) = (clouds::store(env, config, &cloud)?, cloud.cloud != Cloud::Google);
+                let shelf = ObjectShelf { env: env.clone(), store, shows_versions };
+                Bucket::of(env, Box::new(shelf), &cloud.to_string()).below(&cloud.prefix)
             }
         }))
     }
 
     /// A bucket on any store, for tests and the simulation. Messages call it `place`.
     pub fn on(env: &Env, store: Arc<dyn ObjectStore>, place: &str) -> Bucket {
-        Bucket::of(env, Box::new(ObjectShelf { env: env.clone(), store }), place)
+        Bucket::of(env, Box::new(ObjectShelf { env: env.clone(), store, shows_versions: false }), place)
     }
 
     /// A folder of this bucket.
@@ -114,7 +122,7 @@ impl Bucket {
     /// A whole object.
     pub async fn get(&self, name: &str) -> Result<Bytes, BucketError> {
         let path = self.path(name)?;
-        self.counted(&self.shared.get, "read", &path, self.shared.shelf.read(&path, None)).await
+        self.read(&path, None).await
     }
 
     /// Exactly this part of an object.
@@ -123,32 +131,60 @@ impl Bucket {
         if range.is_empty() {
             return Ok(Bytes::new());
         }
-        self.counted(&self.shared.get, "read", &path, self.shared.shelf.read(&path, Some(range))).await
+        self.read(&path, Some(range)).await
     }
 
     /// Deletes an object, if it is there.
     pub async fn delete(&self, name: &str) -> Result<(), BucketError> {
         let path = self.path_to_change(name)?;
-        let request = within(&self.shared.env, TIMEOUT, self.shared.shelf.delete(&path));
-        self.counted(&self.shared.delete, "delete", &path, request).await
+        let request = self.retried(&self.shared.delete, || self.shared.shelf.delete(&path));
+        self.explained("delete", &path, within(&self.shared.env, TIMEOUT, request).await)
     }
 
     /// Every object below `folder`, sorted by name. The empty name lists everything.
     pub async fn list(&self, folder: &str) -> Result<Vec<StoredObject>, BucketError> {
-        let path = self.below(folder).own_path()?;
-        let request = within(&self.shared.env, LIST_TIMEOUT, self.shared.shelf.list(&path));
-        let mut objects = self.counted(&self.shared.list, "list", &path, request).await?;
+        let mut objects = Vec::new();
+        self.visit(folder, &mut |object| objects.extend((objects.len() <= LISTED_MAX).then_some(object))).await?;
+        if objects.len() > LISTED_MAX {
+            return Err(failed(format!("cannot list {self}/{folder}: it has more than {LISTED_MAX} objects")));
+        }
         objects.sort();
         Ok(objects)
+    }
+
+    /// Shows every object below `folder`, in any order. After a failed page, the listing continues where it was.
+    pub async fn visit(&self, folder: &str, visit: &mut (dyn FnMut(StoredObject) + Send)) -> Result<(), BucketError> {
+        let (path, mut last, mut failures) = (self.below(folder).own_path()?, None::<String>, 0);
+        loop {
+            self.shared.list.fetch_add(1, Ordering::Relaxed);
+            let after = last.clone();
+            let mut note = |object: StoredObject| {
+                last = Some(object.name.clone());
+                visit(object);
+            };
+            let outcome = self.shared.shelf.list(&path, after.as_deref(), &mut note).await;
+            failures = if last == after { failures + 1 } else { 1 };
+            // A page that hangs in the middle of a long listing is worth another attempt.
+            if !self.pause_for_retry(&outcome, failures, last.is_some()).await {
+                return self.explained("list", &path, outcome);
+            }
+        }
     }
 
     /// The folders directly in this one, sorted.
     pub async fn folders(&self) -> Result<Vec<String>, BucketError> {
         let path = self.own_path()?;
-        let request = within(&self.shared.env, LIST_TIMEOUT, self.shared.shelf.folders(&path));
-        let mut folders = self.counted(&self.shared.list, "list", &path, request).await?;
+        let request = self.retried(&self.shared.list, || self.shared.shelf.folders(&path));
+        let mut folders = self.explained("list", &path, within(&self.shared.env, FOLDERS_TIMEOUT, request).await)?;
         folders.sort();
         Ok(folders)
+    }
+
+    /// True if the store shows that it keeps older versions of this object, and so of deleted ones.
+    pub async fn has_versions(&self, name: &str) -> Result<bool, BucketError> {
+        let path = self.path(name)?;
+        let request = self.retried(&self.shared.get, || self.shared.shelf.has_versions(&path));
+        self.explained("read", &path, within(&self.shared.env, TIMEOUT, request).await)
     }
 
     /// The requests of this bucket and of all that were made from it.
@@ -168,20 +204,48 @@ impl Bucket {
     async fn write(&self, name: &str, parts: Vec<Bytes>, must_be_new: bool) -> Result<(), BucketError> {
         let path = self.path_to_change(name)?;
         let time = time_for(parts.iter().map(|part| part.len() as u64).sum());
-        let request = within(&self.shared.env, time, self.shared.shelf.write(&path, parts, must_be_new));
-        self.counted(&self.shared.put, "write", &path, request).await
+        let request = self.retried(&self.shared.put, || self.shared.shelf.write(&path, parts.clone(), must_be_new));
+        self.explained("write", &path, within(&self.shared.env, time, request).await)
     }
 
-    /// Counts a request, and says in its failure what was tried.
-    async fn counted<T>(
-        &self,
-        count: &AtomicU64,
-        verb: &str,
-        path: &str,
-        request: impl Future<Output = Result<T, BucketError>>,
-    ) -> Result<T, BucketError> {
-        count.fetch_add(1, Ordering::Relaxed);
-        request.await.map_err(|error| {
+    async fn read(&self, path: &str, range: Option<Range<u64>>) -> Result<Bytes, BucketError> {
+        let outcome = self.retried(&self.shared.get, || self.shared.shelf.read(path, range.clone())).await;
+        self.explained("read", path, outcome)
+    }
+
+    /// Makes a request until it succeeds or is not worth repeating, and counts each attempt.
+    async fn retried<T, F>(&self, count: &AtomicU64, attempt: impl Fn() -> F) -> Result<T, BucketError>
+    where
+        F: Future<Output = Result<T, BucketError>>,
+    {
+        let mut failures = 0;
+        loop {
+            count.fetch_add(1, Ordering::Relaxed);
+            let outcome = attempt().await;
+            failures += 1;
+            let failure = outcome.as_ref().map(drop).map_err(Clone::clone);
+            if !self.pause_for_retry(&failure, failures, false).await {
+                return outcome;
+            }
+        }
+    }
+
+    /// Returns true, after a pause, if a request that has now failed so many times in a row should be repeated.
+    async fn pause_for_retry(&self, outcome: &Result<(), BucketError>, failures: u32, repeats_timeouts: bool) -> bool {
+        let Err(BucketError::Failed(why)) = outcome else { return false };
+        let is_transient = self.shared.shelf.is_transient(why) && (repeats_timeouts || !why.starts_with(TIMED_OUT));
+        if !is_transient || failures >= ATTEMPTS_MAX {
+            return false;
+        }
+        self.shared.failed.fetch_add(1, Ordering::Relaxed);
+        let pause_ms = FIRST_PAUSE_MS * 3u64.pow(failures - 1);
+        self.shared.env.sleep(Duration::from_millis(pause_ms + self.shared.env.random_below(pause_ms))).await;
+        true
+    }
+
+    /// Counts a failure, and says in it what was tried.
+    fn explained<T>(&self, verb: &str, path: &str, outcome: Result<T, BucketError>) -> Result<T, BucketError> {
+        outcome.map_err(|error| {
             let BucketError::Failed(why) = error else { return error };
             self.shared.failed.fetch_add(1, Ordering::Relaxed);
             failed(format!("cannot {verb} {}/{path}: {why}", self.shared.place))

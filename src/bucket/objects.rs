@@ -2,19 +2,22 @@
 
 use std::ops::Range;
 use std::sync::Arc;
+use std::time::Duration;
 
 use async_trait::async_trait;
 use bytes::{Bytes, BytesMut};
-use futures_util::TryStreamExt;
+use futures_util::{TryFutureExt, TryStreamExt};
 use object_store::path::Path;
 use object_store::{Error, GetOptions, ObjectStore, ObjectStoreExt, PutMode, PutPayload};
 
 use crate::connections::ObjectBody;
-use crate::shelf::{BucketError, Shelf, StoredObject, failed, part_of, time_for, within};
+use crate::shelf::{BucketError, ObjectVisitor, Shelf, StoredObject, failed, part_of, time_for, within};
 use ottla_base::env::Env;
 
-/// The longest listing: 600 TB in packs of 64 MiB.
-const LISTED_MAX: usize = 10_000_000;
+/// The time for one page of a listing.
+const PAGE_TIMEOUT: Duration = Duration::from_secs(60);
+/// How the status of a response is introduced in a failure.
+const STATUS: &str = "the answer is";
 /// The memory that is taken on the store's word for the size of an object.
 const RESERVED_BYTES_MAX: usize = 128 << 20;
 /// What the stores say with a 404 when the whole bucket is missing.
@@ -23,6 +26,8 @@ const NO_BUCKET: [&str; 3] = ["NoSuchBucket", "ContainerNotFound", "bucket does 
 pub(crate) struct ObjectShelf {
     pub env: Env,
     pub store: Arc<dyn ObjectStore>,
+    /// An object has a version only if the bucket keeps older ones.
+    pub shows_versions: bool,
 }
 
 #[async_trait]
@@ -73,16 +78,31 @@ impl Shelf for ObjectShelf {
         }
     }
 
-    async fn list(&self, folder: &str) -> Result<Vec<StoredObject>, BucketError> {
+    async fn list(&self, folder: &str, after: Option<&str>, visit: &mut ObjectVisitor<'_>) -> Result<(), BucketError> {
         let prefix = Path::parse(folder).map_err(failed)?;
-        let (mut listing, mut objects) = (self.store.list(Some(&prefix)), Vec::new());
-        while let Some(object) = listing.try_next().await.map_err(|error| explained(&error))? {
-            if objects.len() == LISTED_MAX {
-                return Err(failed(format!("it has more than {LISTED_MAX} objects")));
-            }
-            objects.extend(name_in(folder, &object.location).map(|name| StoredObject { name, bytes: object.size }));
+        let mut listing = match after.map(|name| Path::parse(format!("{folder}/{name}"))).transpose().map_err(failed)? {
+            Some(offset) => self.store.list_with_offset(Some(&prefix), &offset),
+            None => self.store.list(Some(&prefix)),
+        };
+        while let Some(object) =
+            within(&self.env, PAGE_TIMEOUT, listing.try_next().map_err(|it| explained(&it))).await?
+        {
+            name_in(folder, &object.location)
+                .into_iter()
+                .for_each(|name| visit(StoredObject { name, bytes: object.size }));
         }
-        Ok(objects)
+        Ok(())
+    }
+
+    async fn has_versions(&self, path: &str) -> Result<bool, BucketError> {
+        let answer = self.store.get(&Path::parse(path).map_err(failed)?).await.map_err(|it| missing_or_failed(&it))?;
+        Ok(self.shows_versions && answer.meta.version.is_some_and(|version| version != "null"))
+    }
+
+    /// Of the statuses 4xx, only a timeout, a conflict and throttling are.
+    fn is_transient(&self, why: &str) -> bool {
+        let status = why.split_once(STATUS).and_then(|(_, rest)| rest.trim_start().get(..3)?.parse::<u16>().ok());
+        status.is_none_or(|status| matches!(status, 408 | 409 | 429 | 500..) || why.contains("RequestTimeout"))
     }
 
     async fn folders(&self, folder: &str) -> Result<Vec<String>, BucketError> {
@@ -113,7 +133,7 @@ fn explained(error: &Error) -> BucketError {
     while let Some(inner) = cause.source() {
         cause = inner;
     }
-    let said = cause.to_string().replace("Server returned non-2xx status code:", "the answer is");
+    let said = cause.to_string().replace("Server returned non-2xx status code:", STATUS);
     let has = |words: &[&str]| words.iter().any(|word| said.contains(word));
     let advice = match () {
         () if has_no_bucket(&said) => "; create the bucket, or correct ottla.tier.url",

@@ -75,6 +75,10 @@ impl BucketPlace {
         // The value is not repeated: a wrong one may hold a password.
         let wrong = || format!("ottla.tier.url must be {URL_FORMS}, without keys or a query");
         let (scheme, rest) = settings.ottla_tier_url.trim_end_matches('/').split_once("://").ok_or_else(wrong)?;
+        let later = ottla_config::later_settings(config);
+        if scheme != "s3" && (later.ottla_tier_sse.is_some() || !later.ottla_tier_sse_kms_key_id.is_empty()) {
+            return Err("ottla.tier.sse and ottla.tier.sse.kms.key.id require an ottla.tier.url with s3://".into());
+        }
         let cloud = match scheme {
             "file" if rest.starts_with('/') => return Ok(Some(BucketPlace::Folder(rest.into()))),
             "s3" => Cloud::S3,

@@ -12,6 +12,8 @@ use ottla_base::env::Env;
 
 /// The time for a request without data.
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(15);
+/// How the failure of a request begins that has reached its deadline.
+pub(crate) const TIMED_OUT: &str = "no answer within";
 /// The slowest transfer that is waited for.
 const BYTES_PER_SECOND_MIN: u64 = 512 << 10;
 /// The largest object, or part of one, that is read.
@@ -43,10 +45,22 @@ pub(crate) trait Shelf: Send + Sync {
     /// Keeps its own deadline, since it is the first to know the size.
     async fn read(&self, path: &str, range: Option<Range<u64>>) -> Result<Bytes, BucketError>;
     async fn delete(&self, path: &str) -> Result<(), BucketError>;
-    /// Every object below `folder`, in any order.
-    async fn list(&self, folder: &str) -> Result<Vec<StoredObject>, BucketError>;
+    /// Shows the objects below `folder` whose names come `after` one that an earlier call has shown. Keeps its own
+    /// deadlines.
+    async fn list(&self, folder: &str, after: Option<&str>, visit: &mut ObjectVisitor<'_>) -> Result<(), BucketError>;
     async fn folders(&self, folder: &str) -> Result<Vec<String>, BucketError>;
+
+    async fn has_versions(&self, _path: &str) -> Result<bool, BucketError> {
+        Ok(false)
+    }
+
+    /// True if a request that failed for this reason may succeed at once.
+    fn is_transient(&self, _why: &str) -> bool {
+        false
+    }
 }
+
+pub(crate) type ObjectVisitor<'a> = dyn FnMut(StoredObject) + Send + 'a;
 
 impl fmt::Display for BucketError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -78,7 +92,7 @@ pub(crate) async fn within<T>(
     time: Duration,
     request: impl Future<Output = Result<T, BucketError>>,
 ) -> Result<T, BucketError> {
-    env.timeout(time, request).await.unwrap_or_else(|| Err(failed(format!("no answer within {} s", time.as_secs()))))
+    env.timeout(time, request).await.unwrap_or_else(|| Err(failed(format!("{TIMED_OUT} {} s", time.as_secs()))))
 }
 
 /// The bytes to read of an object of `size` bytes.

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::process::ExitCode;
 
 use clap::{ArgGroup, Args, Subcommand};
+use serde::Serialize;
 use serde_json::json;
 
 use super::erase::PRICE_OF_RETIRING;
@@ -14,7 +15,7 @@ use super::{print_error, print_line};
 use ottla_base::error::ErrorCode;
 use ottla_client::KafkaClient;
 use ottla_facts::Gathered;
-use ottla_facts::orders::{NodeKeys, OrderAction, TopicEncryption};
+use ottla_facts::orders::{NodeKeys, OrderAction, TierRootKey, TopicEncryption};
 use ottla_tools::receipt::root_keys;
 
 const SAME_ROOT: &str = "the root key has not changed, so do not remove it. Put the new key first in the source of \
@@ -132,14 +133,29 @@ impl EncryptionArgs {
             topic.logs_pending += expected.saturating_sub(topic.logs);
             topic.logs = topic.logs.max(expected);
         }
+        let needed = needed_root_keys(&answers);
+        let verdict = needed.iter().find(|it| !it.missing_on.is_empty()).map_or(Ok(ExitCode::SUCCESS), |it| {
+            Err(format!(
+                "the bucket needs the root key {}, which not every node has. Add it to the source of \
+                 ottla.encryption.root.key, after the current key",
+                it.tier.fingerprint
+            ))
+        });
         if self.shared.json {
             let nodes: Vec<_> = answers.iter().map(|(node, keys)| json!({"node": node, "root": keys.root})).collect();
-            print_json(&json!({"nodes": nodes, "topics": topics}));
-            return Ok(ExitCode::SUCCESS);
+            print_json(&json!({"nodes": nodes, "topics": topics, "needed_root_keys": needed}));
+            return verdict;
         }
         let root = |keys: &NodeKeys| if keys.root.is_empty() { "none".to_owned() } else { keys.root.clone() };
         print_table(&["NODE", "ROOT KEY"], answers.iter().map(|(node, keys)| vec![node.to_string(), root(keys)]));
         print_line("");
+        if !needed.is_empty() {
+            print_table(
+                &["NEEDED ROOT KEY", "NODES", "KEYS IN THE TIER", "RESTORE POINTS", "MISSING ON"],
+                needed.iter().map(NeededRootKey::row),
+            );
+            print_line("");
+        }
         let row = |topic: &TopicEncryption| {
             let done = format!("{} of {}", topic.logs.saturating_sub(topic.logs_pending), topic.logs);
             vec![topic.name.clone(), topic.generation.to_string(), done]
@@ -148,8 +164,55 @@ impl EncryptionArgs {
             true => print_line("No topic is encrypted. That takes ottla.encryption.root.key and ottla.encrypt=true."),
             false => print_table(&["TOPIC", "KEY OF ORDER", "REPLICAS WHOLLY ENCRYPTED"], topics.iter().map(row)),
         }
-        Ok(ExitCode::SUCCESS)
+        verdict
     }
+}
+
+/// A root key that opens key rings of nodes, or objects in the bucket.
+#[derive(Default, Serialize)]
+struct NeededRootKey {
+    #[serde(flatten)]
+    tier: TierRootKey,
+    /// The nodes whose key ring it wraps.
+    nodes: Vec<i32>,
+    /// The nodes that have not loaded it, although the bucket needs it.
+    missing_on: Vec<i32>,
+}
+
+impl NeededRootKey {
+    fn row(&self) -> Vec<String> {
+        let ids = |ids: &[i32]| {
+            if ids.is_empty() { "-".into() } else { Vec::from_iter(ids.iter().map(i32::to_string)).join(",") }
+        };
+        let TierRootKey { fingerprint, data_keys, restore_points } = &self.tier;
+        vec![
+            fingerprint.clone(),
+            ids(&self.nodes),
+            data_keys.to_string(),
+            restore_points.to_string(),
+            ids(&self.missing_on),
+        ]
+    }
+}
+
+fn needed_root_keys(answers: &[(i32, NodeKeys)]) -> Vec<NeededRootKey> {
+    let mut needed: BTreeMap<&str, NeededRootKey> = BTreeMap::new();
+    for (node, keys) in answers {
+        if !keys.root.is_empty() {
+            let key = needed.entry(&keys.root).or_default();
+            key.tier.fingerprint.clone_from(&keys.root);
+            key.nodes.push(*node);
+        }
+        for tier in keys.tier_roots.iter().flatten() {
+            // An older release does not report what it has loaded.
+            let lacks =
+                |keys: &NodeKeys| !keys.loaded_roots.is_empty() && !keys.loaded_roots.contains(&tier.fingerprint);
+            let key = needed.entry(&tier.fingerprint).or_default();
+            key.tier = tier.clone();
+            key.missing_on = answers.iter().filter(|(_, keys)| lacks(keys)).map(|(node, _)| *node).collect();
+        }
+    }
+    needed.into_values().collect()
 }
 
 /// Each topic once, with the logs of all nodes.

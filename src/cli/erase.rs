@@ -12,6 +12,8 @@ use super::{print_error, read_text};
 use ottla_base::phrases::{counted, grouped};
 use ottla_base::timestamps::timestamp_text;
 use ottla_client::KafkaClient;
+use ottla_client::facts::all_orders;
+use ottla_facts::orders::OrderPageInquiry;
 use ottla_facts::orders::{ORDER_KEYS_MAX, OrderAction};
 use ottla_tools::receipt::{Receipt, order_text};
 
@@ -131,7 +133,7 @@ impl EraseArgs {
     }
 
     async fn print_list(&self, client: &KafkaClient) -> Result<(), String> {
-        let list = client.orders(None).await?;
+        let list = all_orders(client, OrderPageInquiry { with_hashes: self.shared.json, ..Default::default() }).await?;
         let receipts: Vec<_> = list.orders.into_iter().map(|it| Receipt::new(list.cluster_id.clone(), it)).collect();
         let row = |Receipt { order, is_complete, .. }: &Receipt| {
             let state = if *is_complete { "complete" } else { "not complete" };

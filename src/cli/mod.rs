@@ -66,6 +66,7 @@ mod skip_damaged;
 mod status;
 mod storage;
 mod streaming;
+mod tier;
 mod tier_view;
 mod topic_verbs;
 mod topics;

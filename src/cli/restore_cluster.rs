@@ -4,7 +4,7 @@ use std::process::ExitCode;
 
 use clap::Args;
 
-use super::output::{confirm, print_json};
+use super::output::{confirm, print_json, print_table};
 use super::progress::with_progress;
 use super::storage::controller_endpoints;
 use super::streaming::complain;
@@ -12,8 +12,13 @@ use super::{CLOSE_TIMEOUT, print_error, print_line, refuse};
 use ottla_api::supported_features;
 use ottla_base::env::Env;
 use ottla_base::ids::BrokerId;
+use ottla_base::phrases::byte_size;
+use ottla_base::timestamps::timestamp_text;
 use ottla_config::Config;
-use ottla_offline::{ClusterRestore, RestoreChoices, RestoreStatement, Transfer, TransferProgress};
+use ottla_offline::{
+    ClusterRestore, ListedPoint, RestoreChoices, RestoreStatement, Transfer, TransferProgress, examine_restore_point,
+    list_restore_points,
+};
 
 /// Make the data directories of a new node from the tier, after all disks of a cluster are lost.
 ///
@@ -47,6 +52,14 @@ pub(super) struct RestoreClusterArgs {
     /// deleted after the start. May be given often.
     #[arg(long, value_name = "NAME")]
     skip_topic: Vec<String>,
+
+    /// Print the restore points that the bucket holds, and change nothing.
+    #[arg(long, conflicts_with_all = ["yes", "dry_run", "restore_point"])]
+    list: bool,
+
+    /// Restore this point, as --list names it, for example one from before a topic was deleted [default: the newest]
+    #[arg(long, value_name = "NAME")]
+    restore_point: Option<String>,
 
     /// Show what would be restored and what would be missing. It only reads, and works beside a running cluster.
     #[arg(long, conflicts_with = "yes")]
@@ -82,8 +95,15 @@ impl RestoreClusterArgs {
         let brokers = self.brokers.iter().copied().map(BrokerId).collect();
         let (cluster_id, generation) = (self.cluster_id.clone(), self.generation);
         let skipped = self.skip_topic.iter().cloned().collect();
-        let choices = RestoreChoices { cluster_id, brokers, generation, skipped, is_dry_run: self.dry_run };
-        let restore = runtime.block_on(ClusterRestore::examine(env, transfer, &choices))?;
+        let choices =
+            RestoreChoices { cluster_id, brokers, generation, skipped, is_dry_run: self.dry_run || self.list };
+        if self.list {
+            return runtime.block_on(list_restore_points(env, transfer, &choices)).map(|it| self.print_points(&it));
+        }
+        let restore = match &self.restore_point {
+            Some(name) => runtime.block_on(examine_restore_point(env, transfer, &choices, name))?,
+            None => runtime.block_on(ClusterRestore::examine(env, transfer, &choices))?,
+        };
         if self.dry_run {
             self.print(&restore.statement(), "Nothing was changed.");
             return runtime.block_on(restore.check_packs());
@@ -93,6 +113,21 @@ impl RestoreClusterArgs {
         let (statement, next_steps) = with_progress("restore-cluster", || progress.read(), work)?;
         self.print(&statement, &next_steps);
         Ok(())
+    }
+
+    fn print_points(&self, points: &[ListedPoint]) {
+        let row = |point: &ListedPoint| {
+            let topics = point.topics.map(|count| count.to_string());
+            let cells =
+                [point.written_ms.map(timestamp_text), topics, point.tier_bytes.map(byte_size), point.error.clone()];
+            [point.name.clone()].into_iter().chain(cells.map(|cell| cell.unwrap_or_else(|| "-".into()))).collect()
+        };
+        match self.json {
+            true => print_json(&points),
+            false => {
+                print_table(&["RESTORE POINT", "WRITTEN", "TOPICS", "IN THE TIER", "ERROR"], points.iter().map(row))
+            }
+        }
     }
 
     fn print(&self, statement: &RestoreStatement, last: &str) {

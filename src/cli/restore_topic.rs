@@ -11,7 +11,9 @@ use super::offline_keys::{KeyRingArgs, LoadConfig};
 use super::progress::with_progress;
 use super::{print_error, print_line, refuse};
 use ottla_client::KafkaClient;
-use ottla_offline::{ErasureClaim, TopicBackup};
+use ottla_client::facts::all_orders;
+use ottla_facts::orders::OrderPageInquiry;
+use ottla_offline::{TopicBackup, leave_out_order};
 use ottla_tools::topic_restore::{RestoredTopic, TopicRestore};
 
 /// Bring one topic from backups into a running cluster, with its offsets and those of its groups.
@@ -72,7 +74,7 @@ impl RestoreTopic {
             let restored = async {
                 let mut backup = TopicBackup::open_with_keys(&self.backups, &self.topic, !self.no_groups, &keys)?;
                 let client = KafkaClient::new(cluster.0.clone(), cluster.1.clone(), "ottla-cli");
-                leave_out_erased(&client, &mut backup).await?;
+                leave_out_erased(&client, &mut backup, [&self.topic, self.name()]).await?;
                 backup.settings.extend(self.settings.iter().cloned());
                 total_bytes.store(backup.logs.iter().map(|log| log.bytes).sum(), Ordering::Relaxed);
                 Ok((TopicRestore::new(cluster, &backup, self.name(), &done_bytes).run().await?, backup))
@@ -107,18 +109,16 @@ impl RestoreTopic {
     }
 }
 
-/// The restored topic gets a new id, to which the cluster's orders do not apply.
-async fn leave_out_erased(client: &KafkaClient, backup: &mut TopicBackup) -> Result<(), String> {
-    let list = match client.orders(None).await {
+/// The restored topic gets a new id, to which the cluster's orders do not apply. `names` are the old and the new one.
+async fn leave_out_erased(client: &KafkaClient, backup: &mut TopicBackup, names: [&str; 2]) -> Result<(), String> {
+    let topics: Vec<String> = names.into_iter().map(String::from).chain([backup.id.to_string()]).collect();
+    let list = match all_orders(client, OrderPageInquiry { after: 0, topics: topics.clone(), with_hashes: true }).await
+    {
         Err(error) if error.lacks_facts() => return Ok(()),
         answer => answer?,
     };
-    let topic_id = backup.id.to_string();
-    for order in list.orders.iter().filter(|order| order.topic_id == topic_id && order.keys > 0) {
-        let (id, topic) = (order.id, &order.topic);
-        let hidden = |_| format!("order {id} has erased records of {topic}; to leave them out takes Delete on {topic}");
-        backup.erase(&ErasureClaim::new(&list.cluster_id, order).map_err(hidden)?);
-        backup.notes.push(format!("the records that order {id} has erased are left out"));
+    for order in list.orders.iter().filter(|order| topics.contains(&order.topic) || topics.contains(&order.topic_id)) {
+        leave_out_order(backup, &list.cluster_id, order)?;
     }
     Ok(())
 }

@@ -29,7 +29,10 @@ a restart.
 pub fn configuration_markdown() -> String {
     let mut text = INTRODUCTION.to_owned();
     let mut section = "";
-    for row in BROKER_ROWS {
+    let mut rows: Vec<_> = BROKER_ROWS.iter().collect();
+    // Settings of later releases have a table of their own, and join the section of the same name.
+    rows.sort_by_key(|row| BROKER_ROWS.iter().position(|first| first.section == row.section));
+    for row in rows {
         if row.section != section {
             section = row.section;
             text.push_str(&format!("\n## {section}\n\n"));

@@ -288,6 +288,23 @@ settings! {
         "ottla.scrub.interval.ms" ottla_scrub_interval_ms: i64 = "30000", AtLeast(0), ClusterWide, Yes,
             "The pause between two passes of the scrubber.";
     }
+    section "Tiered storage" {
+        "ottla.tier.restore.point.retention.ms" ottla_tier_restore_point_retention_ms: i64 = "-1", AtLeast(-1),
+            ClusterWide, Yes,
+            "How long older restore points, and the objects that they need, are kept; at most a third of \
+             ottla.reclaim.delay.max.ms. With -1 it is that third, or six times ottla.tier.delete.delay.ms if that \
+             setting was lowered.";
+        "ottla.tier.metadata.runs" ottla_tier_metadata_runs: i32 = "8192", AtLeast(1), ClusterWide, Yes,
+            "How many runs of tiered partitions the cluster metadata lists, or two for each partition if that is \
+             more. Older runs are listed in the bucket.";
+        "ottla.tier.sse" ottla_tier_sse: Option<String> = null, OneOf(&["AES256", "aws:kms", "aws:kms:dsse"]), ReadOnly,
+            Yes, "The server-side encryption that uploads to S3 request, for bucket policies that require it.";
+        "ottla.tier.sse.kms.key.id" ottla_tier_sse_kms_key_id: String = "", Any, ReadOnly, Yes,
+            "The ID or ARN of the KMS key for ottla.tier.sse, which then defaults to aws:kms; empty: the key that AWS \
+             manages.";
+        "ottla.tier.azure.client.id" ottla_tier_azure_client_id: String = "", Any, ReadOnly, Yes,
+            "For the source instance on Azure: the client ID of a user-assigned managed identity.";
+    }
 }
 
 settings! {

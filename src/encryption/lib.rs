@@ -18,7 +18,7 @@ pub use key_error::KeyError;
 pub use key_ring::KeyRing;
 pub use key_settings::KeySettings;
 pub use ring_file::{KEY_RING_FILE, MemoryRing, RING_NOTE_FILE, RingNote, RingPlace};
-pub use root_keys::RootKeys;
+pub use root_keys::{RootKeys, fingerprint, fingerprints};
 pub use root_source::new_root_key;
 
 #[cfg(test)]

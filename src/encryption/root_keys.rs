@@ -94,7 +94,8 @@ impl fmt::Debug for RootKeys {
     }
 }
 
-pub(crate) fn fingerprint(id: u64) -> String {
+/// The fingerprint of the root key with this id.
+pub fn fingerprint(id: u64) -> String {
     format!("{id:016x}")
 }
 
@@ -102,4 +103,9 @@ fn root_key(material: KeyBytes) -> DataKey {
     let tag = hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, &material), b"ottla root key fingerprint");
     let id = tag.as_ref().first_chunk().expect("SHA-256 has 32 bytes");
     DataKey::of(u64::from_be_bytes(*id), material)
+}
+
+/// The fingerprints of all keys that `root` can unwrap with, the current one first.
+pub fn fingerprints(root: &RootKeys) -> Vec<String> {
+    root.keys.read().iter().map(|key| fingerprint(key.id())).collect()
 }

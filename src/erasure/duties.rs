@@ -13,7 +13,7 @@ use ottla_base::env::Env;
 use ottla_base::ids::{KafkaUuid, TopicId};
 use ottla_config::Config;
 use ottla_encryption::KeyError;
-use ottla_metadata::{ClusterImage, Metadata, Order, OrderKind, OrderState, OrderWork, awaited_by};
+use ottla_metadata::{ClusterImage, Metadata, Order, OrderKind, OrderState, OrderWork, awaited_by, earlier_ids};
 use ottla_partitions::Partitions;
 
 pub(crate) struct Duties {
@@ -87,7 +87,9 @@ impl Duties {
             owed.filter_map(|order| Some((order, self.work_in_logs(order)?))).collect();
         let removes = |order: &Order| !matches!(order.kind, OrderKind::Rotate | OrderKind::RotateRoot);
         let mut topics = passes.finished();
-        topics.extend(ready.iter().filter(|(order, _)| removes(order)).map(|(order, _)| order.topic));
+        for (order, _) in ready.iter().filter(|(order, _)| removes(order)) {
+            topics.extend(earlier_ids(&image.topics, &order.topic_name, order.topic).into_iter().chain([order.topic]));
+        }
         // An order that fails holds up no other.
         let mut outcome = if topics.is_empty() { Ok(()) } else { self.purge(image, &topics).await };
         match outcome {
@@ -95,7 +97,7 @@ impl Duties {
             Err(_) => ready.retain(|(order, _)| !removes(order)),
         }
         for (order, work) in ready {
-            match self.change_keys(order).await {
+            match self.change_keys(image, order).await {
                 Ok(keys_destroyed) => {
                     let root = self.partitions.key_ring().map(|ring| ring.note().root).unwrap_or_default();
                     self.owed.remove(&order.id);
@@ -144,7 +146,7 @@ impl Duties {
     }
 
     /// Returns the ids of the keys that are destroyed.
-    async fn change_keys(&self, order: &Order) -> Result<Vec<u64>, KeyError> {
+    async fn change_keys(&self, image: &ClusterImage, order: &Order) -> Result<Vec<u64>, KeyError> {
         let Some(ring) = self.partitions.key_ring().cloned() else { return Ok(Vec::new()) };
         let retired = match order.kind {
             OrderKind::Erase | OrderKind::Rotate => return Ok(Vec::new()),
@@ -152,7 +154,11 @@ impl Duties {
                 let rewrap = move || ring.root().reload().and_then(|()| ring.rewrap());
                 return self.env.blocking(rewrap).await.map(|()| Vec::new());
             }
-            OrderKind::EraseAndRetire | OrderKind::Retire => BTreeMap::from([(order.topic, order.id)]),
+            OrderKind::EraseAndRetire | OrderKind::Retire => {
+                // The operator means a name, whose older backups may hold it under other ids.
+                let earlier = earlier_ids(&image.topics, &order.topic_name, order.topic);
+                earlier.into_iter().map(|topic| (topic, u32::MAX)).chain([(order.topic, order.id)]).collect()
+            }
             OrderKind::RetireDeleted => {
                 let deleted =
                     ring.topics().into_iter().filter(|&KafkaUuid(id)| order.hashes.binary_search(&id).is_ok());

@@ -65,6 +65,33 @@ pub struct OrderList {
     pub orders: Vec<OrderFacts>,
 }
 
+/// Asks one broker for some orders, archived ones included, with the permissions of [`OrdersInquiry`].
+#[derive(Clone, Default, Debug, Serialize, Deserialize)]
+#[serde(default)]
+pub struct OrderPageInquiry {
+    /// The page begins after the order with this id.
+    pub after: u32,
+    /// Only the orders of topics with one of these names or ids; empty for all.
+    pub topics: Vec<String>,
+    /// Without it, salts, hashes and ends are left out.
+    pub with_hashes: bool,
+}
+
+impl Inquiry for OrderPageInquiry {
+    const NAME: &'static str = "order-page";
+    type Answer = OrderPage;
+}
+
+/// Orders in ascending order.
+#[derive(Clone, Default, Debug, Serialize, Deserialize)]
+#[serde(default)]
+pub struct OrderPage {
+    pub cluster_id: String,
+    pub orders: Vec<OrderFacts>,
+    /// The `after` of the next page; `None` on the last.
+    pub next: Option<u32>,
+}
+
 /// All that the cluster knows of an order: what a receipt is made of.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct OrderFacts {
@@ -146,6 +173,19 @@ pub struct NodeKeys {
     pub root: String,
     /// The encrypted topics with a log here that the client may describe, by name.
     pub topics: Vec<TopicEncryption>,
+    /// The fingerprints of all root keys that the broker has loaded.
+    pub loaded_roots: Vec<String>,
+    /// The root keys that objects in the bucket need. Only the broker that maintains the tier reports them.
+    pub tier_roots: Option<Vec<TierRootKey>>,
+}
+
+/// How many objects in the bucket one root key opens.
+#[derive(Clone, Default, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(default)]
+pub struct TierRootKey {
+    pub fingerprint: String,
+    pub data_keys: u64,
+    pub restore_points: u64,
 }
 
 /// An encrypted topic on one broker.

@@ -125,3 +125,24 @@ impl TierMode {
         }
     }
 }
+
+/// Starts a rebuild of the manifest from the objects in the bucket, or asks how far it is. It needs Alter on the cluster.
+#[derive(Clone, Default, Debug, Serialize, Deserialize)]
+#[serde(default)]
+pub struct RebuildTier {
+    pub starts: bool,
+}
+
+impl Inquiry for RebuildTier {
+    const NAME: &'static str = "rebuild-tier";
+    type Answer = RebuildProgress;
+}
+
+/// The state of the last rebuild.
+#[derive(Clone, Default, Debug, Serialize, Deserialize)]
+#[serde(default)]
+pub struct RebuildProgress {
+    pub is_running: bool,
+    /// The ranges of offsets that no object holds.
+    pub missing_ranges: u64,
+}

@@ -9,6 +9,7 @@ pub mod acls;
 pub mod balancing;
 pub mod brokers;
 pub mod client_quotas;
+pub mod cluster_record;
 pub mod credentials;
 pub mod features;
 pub mod fields;
@@ -28,6 +29,7 @@ use std::io;
 use crate::acls::Acls;
 use crate::brokers::Brokers;
 use crate::client_quotas::ClientQuotas;
+pub use crate::cluster_record::ClusterRecord;
 use crate::credentials::ScramCredentials;
 use crate::features::Features;
 use crate::fields::{FieldReader, FieldWriter, MalformedMetadata};
@@ -181,7 +183,8 @@ impl ClusterImage {
 
     /// The image as bytes: its index, then the records that build it from nothing.
     pub fn encode_snapshot(&self) -> Vec<u8> {
-        let records: Vec<MetadataRecord> = self.records();
+        let base = self.records().into_iter().map(ClusterRecord::Base);
+        let records: Vec<ClusterRecord> = base.chain(later_records(self)).collect();
         let mut out = FieldWriter::new();
         out.u8(SNAPSHOT_VERSION);
         out.i32(self.index.controller_epoch);
@@ -190,7 +193,7 @@ impl ClusterImage {
         out.into_bytes()
     }
 
-    /// The records that build the image from nothing.
+    /// The records that build the image from nothing, apart from the tier's indexes.
     pub fn records(&self) -> Vec<MetadataRecord> {
         let mut records = Vec::new();
         if let Some(ActiveController { node, directory, incarnation }) = self.controller {
@@ -204,8 +207,8 @@ impl ClusterImage {
         records.extend(self.features.iter().map(level));
         records.extend(self.brokers.iter().map(|broker| MetadataRecord::RegisterBroker((**broker).clone())));
         // A deletion becomes a topic that is created and deleted, which every release can replay.
-        records.extend(self.topics.deletions().flat_map(|id| {
-            [MetadataRecord::Topic { id, name: "deleted".to_owned() }, MetadataRecord::RemoveTopic { id }]
+        records.extend(topics::deleted_names(&self.topics).flat_map(|(id, name)| {
+            [MetadataRecord::Topic { id, name: name.to_owned() }, MetadataRecord::RemoveTopic { id }]
         }));
         records.extend(self.topics.iter().flat_map(|topic| topic_records(topic)));
         records.extend(self.settings.iter().map(|(kind, name, key, value)| {
@@ -240,15 +243,34 @@ impl ClusterImage {
             return Err(MalformedMetadata("a snapshot of an unknown version").into());
         }
         let index = ImageIndex { controller_epoch: fields.i32()?, next_offset: fields.i64()? };
-        let records = fields.list(RECORD_BYTES_MIN, MetadataRecord::decode)?;
+        let records = fields.list(RECORD_BYTES_MIN, ClusterRecord::decode)?;
         if !fields.is_empty() {
             return Err(MalformedMetadata("bytes behind the last record of a snapshot").into());
         }
         let mut empty = ClusterImage::default();
         // The claim in a snapshot is the newest one of many, and raises the epoch from its predecessor.
         empty.index.controller_epoch = index.controller_epoch.saturating_sub(1);
-        Ok(ClusterImage { index, ..empty.try_replay(&records)? })
+        Ok(ClusterImage { index, ..replay_records(empty, &records)? })
     }
+}
+
+/// As [`ClusterImage::try_replay`], for all kinds of records.
+pub fn replay_records(mut image: ClusterImage, batch: &[ClusterRecord]) -> Result<ClusterImage, ReplayError> {
+    for record in batch {
+        match record {
+            ClusterRecord::Base(record) => image.apply(record),
+            ClusterRecord::TierIndex(record) => image.tier.apply_index(record),
+            ClusterRecord::OrderArchived { id, keeps_summary } => image.orders.archive(*id, *keeps_summary),
+        }
+        .map_err(ReplayError)?;
+        image.index.next_offset += 1;
+    }
+    Ok(image)
+}
+
+/// The records that add to [`ClusterImage::records`] what those cannot express.
+pub fn later_records(image: &ClusterImage) -> impl Iterator<Item = ClusterRecord> {
+    image.tier.index_records().map(ClusterRecord::TierIndex)
 }
 
 fn topic_records(topic: &Topic) -> impl Iterator<Item = MetadataRecord> {

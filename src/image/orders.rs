@@ -1,8 +1,8 @@
 //! Orders to erase records and to change keys, and what each node has done of them (decision 31).
 //!
-//! Invariants: ids rise from 1, with gaps after a recovery, and an order stays for ever, since a replica may return
-//! at any time. An order holds hashes of record keys, never a key. A report and the completion are never taken back.
-//! Pure.
+//! Invariants: ids rise from 1, with gaps after a recovery. An order holds hashes of record keys, never a key. A report
+//! and the completion are never taken back. A replica may return at any time, so a completed order leaves the image
+//! only for the archive topic, and the newest of each topic and kind stays as a *summary* without hashes. Pure.
 
 use std::collections::BTreeMap;
 use std::ops::Bound;
@@ -11,7 +11,9 @@ use std::sync::Arc;
 use imbl::{OrdMap, OrdSet};
 
 use crate::fields::{FieldReader, FieldWriter, MalformedMetadata};
-use ottla_base::ids::{BrokerId, KafkaUuid, LeaderEpoch, Offset, PartitionIndex, TopicId, WallMillis};
+use ottla_base::ids::{
+    BrokerId, KafkaUuid, LeaderEpoch, Offset, PartitionIndex, TopicId, TopicIdPartition, WallMillis,
+};
 use ottla_records::{Erasure, Erasures};
 
 /// What an order asks for.
@@ -112,7 +114,7 @@ pub enum OrderChange {
     },
 }
 
-/// All orders that the cluster was ever given.
+/// The orders that are not archived, and the summaries.
 #[derive(Clone, PartialEq, Default, Debug)]
 pub struct Orders {
     by_id: OrdMap<u32, Arc<OrderState>>,
@@ -205,6 +207,24 @@ impl Orders {
         Ok(())
     }
 
+    pub(super) fn archive(&mut self, id: u32, keeps_summary: bool) -> Result<(), String> {
+        let state = self.state(id)?;
+        if state.completed_ms.is_none() {
+            return Err(format!("order {id} is not complete"));
+        }
+        state.order = Arc::new(Order { hashes: Arc::default(), ends: Vec::new(), ..(*state.order).clone() });
+        if !keeps_summary {
+            let topic = state.order.topic;
+            self.by_id.remove(&id);
+            let ids = Arc::make_mut(self.by_topic.entry(topic).or_default());
+            ids.retain(|other| *other != id);
+            if ids.is_empty() {
+                self.by_topic.remove(&topic);
+            }
+        }
+        Ok(())
+    }
+
     fn state(&mut self, id: u32) -> Result<&mut OrderState, String> {
         self.by_id.get_mut(&id).map(Arc::make_mut).ok_or_else(|| format!("there is no order {id}"))
     }
@@ -222,6 +242,38 @@ impl Orders {
         }
         changes
     }
+}
+
+/// The id of the newest erasure of `topic` whose hashes are only in the archive; 0 if there is none.
+pub fn newest_archived(orders: &Orders, topic: TopicId) -> u32 {
+    orders.of_topic(topic).rfind(|state| is_summary(&state.order)).map_or(0, |state| state.order.id)
+}
+
+/// True for an erasure whose hashes are only in the archive.
+pub fn is_summary(order: &Order) -> bool {
+    order.kind.erases() && order.hashes.is_empty()
+}
+
+/// `orders` with completed erasures from the archive, in place of their summaries.
+pub fn with_archived(orders: &Orders, archived: &[Arc<Order>]) -> Orders {
+    let mut orders = orders.clone();
+    for order in archived.iter().cloned() {
+        let ids = Arc::make_mut(orders.by_topic.entry(order.topic).or_default());
+        if let Err(at) = ids.binary_search(&order.id) {
+            ids.insert(at, order.id);
+        }
+        let (id, completed_ms) = (order.id, Some(order.given_ms));
+        orders.by_id.insert(id, Arc::new(OrderState { order, nodes: BTreeMap::new(), tier: None, completed_ms }));
+    }
+    orders
+}
+
+/// What must still be removed from a run of the tier that was written after the order `after`. Orders that the tier has
+/// reported were applied to every run, or matched nothing in it.
+pub fn erasures_in_tier(orders: &Orders, id: TopicIdPartition, after: u32) -> Erasures {
+    let is_pending =
+        |state: &&OrderState| state.order.id > after && state.tier.as_ref().is_none_or(|it| it.is_given_up);
+    orders.of_topic(id.topic).filter(is_pending).filter_map(|state| state.order.erasure(id.partition)).collect()
 }
 
 impl Order {

@@ -5,9 +5,8 @@
 //! behind its fields. An unknown tag is refused, never skipped: a voter that leaves out a fact is no longer the same as
 //! the others. Pure.
 //!
-//! To add a kind of record: give it a variant, a tag and its bytes here, a file of its own beside this one with its
-//! type, its bytes and its part of the image, a line in `ClusterImage::apply` and one in `ClusterImage::records`, and
-//! the request that writes it a file in `controller/`. `scripts/records.golden` pins the bytes.
+//! This enum is frozen: a new kind of record goes into [`crate::cluster_record`]. `record/records.golden` pins the
+//! bytes.
 
 use crate::brokers::{Broker, BrokerChange};
 use crate::client_quotas::{QuotaEntity, QuotaValue};
@@ -208,9 +207,14 @@ impl MetadataRecord {
 
     /// Takes one record off the front of `fields`.
     pub fn decode(fields: &mut FieldReader<'_>) -> Result<MetadataRecord, MalformedMetadata> {
-        let tag = fields.u8()?;
-        let version = fields.u8()?;
-        let mut body = fields.body()?;
+        MetadataRecord::decode_tagged(fields.u8()?, fields.u8()?, fields.body()?)
+    }
+
+    pub(crate) fn decode_tagged(
+        tag: u8,
+        version: u8,
+        mut body: FieldReader<'_>,
+    ) -> Result<MetadataRecord, MalformedMetadata> {
         let record = MetadataRecord::decode_body(tag, version, &mut body)?;
         if version <= newest_version(tag) && !body.is_empty() {
             return Err(MalformedMetadata("bytes behind the fields of a known version"));

@@ -106,6 +106,11 @@ impl Settings {
     }
 }
 
+/// Every setting of every resource, in order.
+pub fn all_settings(settings: &Settings) -> impl Iterator<Item = (ResourceKind, &str, &str, &str)> {
+    settings.iter()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -1,10 +1,12 @@
 //! The manifest of the tier: which packs exist in the bucket, and which runs of which partition they hold.
 //!
-//! Invariants: the runs of a log cover `start..end` exactly once, and the first may begin below `start`; `start` never
-//! falls; every run lies in a committed pack; a committed pack gets no further runs, so one without runs stays dead.
-//! Runs end only by a record. Pure.
+//! Invariants: the runs of a log, after those of its span ([`IndexedSpan`]), cover `start..end` exactly once, and the
+//! first may begin below `start`; `start` never falls; every run lies in a committed pack; a committed pack gets no
+//! further runs, so one without runs stays dead. Runs end only by a record. Pure.
 
 mod entries;
+mod index;
+mod notes;
 mod record;
 #[cfg(test)]
 mod tests;
@@ -15,6 +17,8 @@ use imbl::OrdMap;
 use imbl::ordmap::DiffItem;
 
 pub use entries::{Pack, PackId, PackState, RemoteId, RemoteKind, RemoteLog, Run, TierKey, TierOwner, topic_bit};
+pub use index::{FirstRun, IndexRecord, IndexSummary, IndexedSpan, TierIndexes, indexes_of};
+pub use notes::{TierNote, TierStanding};
 use ottla_base::ids::{Offset, PartitionIndex, TopicId, TopicIdPartition};
 use ottla_base::sabotage;
 pub use record::{RUN_BYTES, TierRecord};
@@ -26,7 +30,8 @@ pub struct TierManifest {
     logs: OrdMap<RemoteId, RemoteLog>,
     packs: OrdMap<PackId, Pack>,
     keys: OrdMap<u64, TierKey>,
-    /// The sums of [`Pack::bytes`] and [`Pack::live_bytes`].
+    indexes: TierIndexes,
+    /// The sums of [`Pack::bytes`] and [`Pack::live_bytes`], including the packs that indexes list.
     stored_bytes: u64,
     live_bytes: u64,
 }
@@ -59,7 +64,7 @@ impl TierManifest {
 
     /// True if consumers of the topic may need the tier.
     pub fn has_runs(&self, topic: TopicId) -> bool {
-        self.of_topic(RemoteKind::Tiered, topic).any(|(_, log)| !log.runs.is_empty())
+        self.of_topic(RemoteKind::Tiered, topic).any(|(_, log)| log.start < log.end)
     }
 
     /// The tiered partitions that differ from `before`. Costs what has changed.
@@ -67,7 +72,10 @@ impl TierManifest {
         let changed = before.logs.diff(&self.logs).map(|item| match item {
             DiffItem::Add(id, _) | DiffItem::Remove(id, _) | DiffItem::Update { new: (id, _), .. } => *id,
         });
-        changed.filter(|(kind, _)| *kind == RemoteKind::Tiered).map(|(_, id)| id).collect()
+        let spans = before.indexes.spans.diff(&self.indexes.spans).map(|item| match item {
+            DiffItem::Add(id, _) | DiffItem::Remove(id, _) | DiffItem::Update { new: (id, _), .. } => *id,
+        });
+        changed.filter(|(kind, _)| *kind == RemoteKind::Tiered).map(|(_, id)| id).chain(spans).collect()
     }
 
     pub fn pack(&self, id: PackId) -> Option<&Pack> {
@@ -130,19 +138,23 @@ impl TierManifest {
         if sabotage::on(sabotage::RunsDieWithoutRecord) {
             self.logs.clone().keys().for_each(|id| self.remove(*id));
         }
+        let tiered: Vec<RemoteId> = self.of_topic(RemoteKind::Tiered, topic).map(|(id, _)| id).collect();
+        if let Some(first) = tiered.into_iter().filter_map(|(_, id)| self.take_span(id)).min() {
+            self.indexes.note_removal(first, topic_bit(topic));
+        }
         for kind in [RemoteKind::Tiered, RemoteKind::Copy, RemoteKind::Draft] {
             let ids: Vec<RemoteId> = self.of_topic(kind, topic).map(|(id, _)| id).collect();
             ids.into_iter().for_each(|id| self.remove(id));
         }
     }
 
-    /// The records that build the manifest from nothing.
+    /// The records that build the manifest from nothing, without its indexes.
     pub(crate) fn records(&self) -> impl Iterator<Item = TierRecord> {
         let owner = (self.owner != TierOwner::default()).then_some(TierRecord::Owner(self.owner));
         let keys = self.keys().map(|(id, key)| TierRecord::Key { id, key: Some(key) });
         let packs = self.packs().map(|(id, pack)| pack.record(id));
         let logs = self.logs().flat_map(|(id, log)| {
-            let start = log.runs.first().map_or(log.start, |run| run.from);
+            let start = log.runs.first().map_or(log.end, |run| run.from);
             [
                 TierRecord::Open { id, start, opened_ms: log.opened_ms },
                 TierRecord::Append { id, runs: log.runs.to_vec() },
@@ -180,13 +192,16 @@ impl TierManifest {
         log.end = log.end.max(offset);
         let below = 0..log.index_of(log.start);
         self.splice(id, below, None);
+        if id.0 == RemoteKind::Tiered && self.indexes.span(id.1).is_some_and(|span| span.to <= offset) {
+            self.drop_span(id.1);
+        }
         Ok(())
     }
 
     fn replace(&mut self, id: RemoteId, run: &Run) -> Result<(), String> {
         let log = self.logs.get(&id).ok_or("a run of a log that is not open")?;
         let old = log.runs.get(log.index_of(run.from)..log.index_of(run.to)).unwrap_or_default();
-        if old.first().map(|first| first.from) != Some(run.from) || old.last().map(|last| last.to) != Some(run.to) {
+        if !replaces_exactly(old, run, log.start) {
             return Err(format!("no runs cover exactly {}..{}", run.from, run.to));
         }
         let replaced = log.index_of(run.from)..log.index_of(run.to);
@@ -196,6 +211,9 @@ impl TierManifest {
     }
 
     fn remove(&mut self, id: RemoteId) {
+        if id.0 == RemoteKind::Tiered {
+            self.drop_span(id.1);
+        }
         let count = self.logs.get(&id).map_or(0, |log| log.runs.len());
         self.splice(id, 0..count, None);
         self.logs.remove(&id);
@@ -205,12 +223,17 @@ impl TierManifest {
     fn splice(&mut self, id: RemoteId, range: std::ops::Range<usize>, new: Option<Run>) {
         let Some(log) = self.logs.get_mut(&id).filter(|_| !range.is_empty()) else { return };
         log.bytes += new.map_or(0, |run| u64::from(run.bytes));
-        for run in Arc::make_mut(&mut log.runs).splice(range, new) {
-            log.bytes -= u64::from(run.bytes);
-            self.live_bytes -= u64::from(run.length);
-            if let Some(pack) = self.packs.get_mut(&run.pack) {
-                pack.live_bytes -= run.length;
-            }
+        let runs = Arc::make_mut(&mut log.runs);
+        let removed: Vec<Run> = runs.splice(range, new).collect();
+        runs.shrink_to_fit();
+        log.bytes -= removed.iter().map(|run| u64::from(run.bytes)).sum::<u64>();
+        removed.iter().for_each(|run| self.count_dead(run));
+    }
+
+    fn count_dead(&mut self, run: &Run) {
+        self.live_bytes -= u64::from(run.length);
+        if let Some(pack) = self.packs.get_mut(&run.pack) {
+            pack.live_bytes -= run.length;
         }
     }
 
@@ -222,4 +245,10 @@ impl TierManifest {
         self.live_bytes += u64::from(run.length);
         Ok(())
     }
+}
+
+/// True if `new` stands for the same offsets as `old`, apart from those below the log's `start`.
+pub fn replaces_exactly(old: &[Run], new: &Run, start: Offset) -> bool {
+    let begins = old.first().is_some_and(|first| (first.from..=first.from.max(start)).contains(&new.from));
+    begins && old.last().is_some_and(|last| last.to == new.to)
 }

@@ -10,7 +10,7 @@ use imbl::{OrdMap, OrdSet, Vector};
 use crate::partitions::{PartitionChange, PartitionRegistration};
 use ottla_base::ids::{PartitionIndex, TopicId, TopicName};
 
-/// Deleted topics whose ids are remembered, the newest ones: 160 KB of them. A broker that was down while more were
+/// Deleted topics whose ids are remembered, the newest ones. A broker that was down while more were
 /// deleted keeps the logs of the older ones and reports them.
 const DELETED_MAX: usize = 10_000;
 
@@ -49,8 +49,8 @@ pub struct Topics {
     partitions: usize,
     /// The newest deletions, oldest first: proof that a log may go.
     deletions: Vector<TopicId>,
-    /// The same ids, as a set.
-    deleted: OrdSet<TopicId>,
+    /// The names of the same topics. One that an older release has put into a snapshot is called `deleted`.
+    deleted: OrdMap<TopicId, TopicName>,
 }
 
 impl Topics {
@@ -65,7 +65,7 @@ impl Topics {
     /// True if the metadata log says that this topic was deleted. False for one that it never had, and for one that was
     /// deleted more than `DELETED_MAX` deletions ago.
     pub fn was_deleted(&self, id: TopicId) -> bool {
-        self.deleted.contains(&id)
+        self.deleted.contains_key(&id)
     }
 
     /// Every topic, in the order of names.
@@ -137,7 +137,7 @@ impl Topics {
             }
         }
         self.deletions.push_back(id);
-        self.deleted.insert(id);
+        self.deleted.insert(id, topic.name.clone());
         if self.deletions.len() > DELETED_MAX
             && let Some(oldest) = self.deletions.pop_front()
         {
@@ -197,6 +197,17 @@ impl Topics {
     pub fn deletions(&self) -> impl Iterator<Item = TopicId> {
         self.deletions.iter().copied()
     }
+}
+
+/// The ids and names of the newest deletions, oldest first.
+pub fn deleted_names(topics: &Topics) -> impl Iterator<Item = (TopicId, &str)> {
+    topics.deletions().filter_map(|id| Some((id, &**topics.deleted.get(&id)?)))
+}
+
+/// The ids that the name `name` had before the topic `id` got it.
+pub fn earlier_ids(topics: &Topics, name: &str, id: TopicId) -> Vec<TopicId> {
+    let earlier = deleted_names(topics).take_while(|(deleted, _)| *deleted != id);
+    earlier.filter(|(_, old)| *old == name).map(|(id, _)| id).collect()
 }
 
 fn unknown(id: TopicId) -> String {

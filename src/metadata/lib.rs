@@ -35,7 +35,9 @@ pub use controller::elections::Elected;
 pub use controller::features::{FeatureUpdate, UpgradeType};
 pub use controller::heartbeats::HeartbeatAnswer;
 pub use controller::isr::{AlterPartition, Altered, AlteredPartition};
+pub use controller::manifest::{IndexCommit, ManifestChange, SpanChange};
 pub use controller::mirrors::{MIRROR_EPOCH_LEAD, MirrorChange, MirrorOutcome, SourceTopic};
+pub use controller::order_archive::archived_up_to;
 pub use controller::orders::{NewOrder, awaited_by};
 pub use controller::partition_change::Election;
 pub use controller::partitions::{Growth, MutationQuota};
@@ -50,7 +52,7 @@ pub use controller::topics::{CreatedTopic, NewTopic};
 pub use inquiry::{QuorumInquiry, Unreached};
 pub use mirror_notes::{
     MirrorCure, MirrorDefinition, MirrorFailure, MirroredTopic, PartitionStop, ProducerIdSpace, WHOLE_TOPIC,
-    mirrored_copies,
+    mirrored_copies, mirrors_without_secrets,
 };
 pub use node::{BrokerProfile, Metadata, MetadataOptions, SNAPSHOT_LOG_BYTES};
 pub use ottla_base::meta_store::{MemoryStore, MetaStore, StoreWrite};
@@ -68,11 +70,14 @@ pub use ottla_image::history::History;
 pub use ottla_image::orders::{Order, OrderChange, OrderKind, OrderReport, OrderState, Orders};
 pub use ottla_image::partitions::{PartitionChange, PartitionRegistration, directory};
 pub use ottla_image::record::MetadataRecord;
-pub use ottla_image::settings::{ResourceKind, SettingMap, Settings};
+pub use ottla_image::settings::{ResourceKind, SettingMap, Settings, all_settings};
 pub use ottla_image::tier;
 pub use ottla_image::tokens::{DelegationToken, DelegationTokens};
 pub use ottla_image::topics::{Topic, TopicChanges, Topics};
+pub use ottla_image::topics::{deleted_names, earlier_ids};
 pub use ottla_image::{ActiveController, ClusterImage, ImageIndex, ReplayError};
+pub use ottla_image::{ClusterRecord, fields, later_records, orders, replay_records};
+pub use private_requests::{archive_orders, change_manifest};
 pub use quorum::describe::{QuorumReplica, QuorumState};
 pub use quorum::figures::QuorumFigures;
 pub use quorum::rewrite::{write_joining, write_only_voter};

@@ -109,6 +109,16 @@ impl MirrorDefinition {
     }
 }
 
+/// The records that remove passwords, keys and certificates from the definitions of all mirrors.
+pub fn mirrors_without_secrets(image: &ClusterImage) -> impl Iterator<Item = MetadataRecord> {
+    MirrorDefinition::all(image).map(|(name, mut mirror)| {
+        let is_secret = |key: &str| ["password", "secret", "jaas", ".key", "token"].iter().any(|it| key.contains(it));
+        mirror.source.settings.retain(|key, _| !is_secret(key));
+        mirror.source.files.clear();
+        MirrorDefinition::record(name, Some(&mirror))
+    })
+}
+
 impl MirroredTopic {
     /// The note under a name; its topic may have been deleted.
     pub fn named(image: &ClusterImage, name: &str) -> Option<MirroredTopic> {

@@ -12,7 +12,9 @@ use serde::{Deserialize, Serialize};
 
 use crate::controller::balancing::orders::BalancePolicy;
 use crate::controller::balancing::usage::BrokerUsage;
+use crate::controller::manifest::ManifestChange;
 use crate::controller::mirrors::{ChangeMirror, MirrorChange, MirrorOutcome};
+use crate::controller::order_archive::ArchiveOrders;
 use crate::controller::orders::{ChangeOrders, NewOrder, OrderRequest};
 use crate::controller::queue::not_controller;
 use crate::controller::resignations::Resign;
@@ -40,6 +42,8 @@ enum PrivateRequest {
     Order(OrderRequest),
     Tier(TierChange),
     Resign(Resign),
+    Manifest(ManifestChange),
+    ArchiveOrders(u32),
 }
 
 impl PrivateRequest {
@@ -48,8 +52,8 @@ impl PrivateRequest {
         match self {
             PrivateRequest::Usage { .. } | PrivateRequest::Inquiry(_) | PrivateRequest::Resign(_) => None,
             PrivateRequest::Mirror { .. } => Some(&MIRRORING),
-            PrivateRequest::Order(_) => Some(&ERASURE),
-            PrivateRequest::Tier(_) => Some(&TIERING),
+            PrivateRequest::Order(_) | PrivateRequest::ArchiveOrders(_) => Some(&ERASURE),
+            PrivateRequest::Tier(_) | PrivateRequest::Manifest(_) => Some(&TIERING),
         }
     }
 }
@@ -66,6 +70,8 @@ enum PrivateAnswer {
     Tier(Vec<bool>, Offset),
     /// Which replicas are out of their ISR, and the end of the metadata log after the change.
     Resigned(Vec<bool>, Offset),
+    /// The end of the metadata log after the change.
+    Changed(Offset),
 }
 
 impl Metadata {
@@ -138,6 +144,11 @@ impl Metadata {
         self.receive_until(end).await.map(|()| id)
     }
 
+    async fn change_privately(&self, request: PrivateRequest) -> Result<(), ApiError> {
+        let PrivateAnswer::Changed(end) = self.ask_privately(request).await? else { return Err(other_release()) };
+        self.receive_until(end).await
+    }
+
     /// Waits until this broker's image reaches `end`.
     async fn receive_until(&self, end: Offset) -> Result<(), ApiError> {
         let mut images = self.watch();
@@ -199,6 +210,14 @@ impl Metadata {
                 let taken = tasks.requests.request(ChangeTier { change, now_ms: env.wall_ms() }).await??;
                 Ok(PrivateAnswer::Tier(taken, self.image().index.next_offset))
             }
+            PrivateRequest::Manifest(change) => {
+                tasks.requests.request(change).await??;
+                Ok(PrivateAnswer::Changed(self.image().index.next_offset))
+            }
+            PrivateRequest::ArchiveOrders(up_to) => {
+                tasks.requests.request(ArchiveOrders(up_to)).await??;
+                Ok(PrivateAnswer::Changed(self.image().index.next_offset))
+            }
             PrivateRequest::Resign(request) => {
                 let resigned = tasks.requests.request(request).await??;
                 Ok(PrivateAnswer::Resigned(resigned, self.image().index.next_offset))
@@ -214,6 +233,16 @@ impl Metadata {
             }
         }
     }
+}
+
+/// Changes the manifest of the tier. Returns once this broker's image has the change.
+pub async fn change_manifest(metadata: &Metadata, change: ManifestChange) -> Result<(), ApiError> {
+    metadata.change_privately(PrivateRequest::Manifest(change)).await
+}
+
+/// Takes the orders up to this id, which the archive topic has, out of the image.
+pub async fn archive_orders(metadata: &Metadata, up_to: u32) -> Result<(), ApiError> {
+    metadata.change_privately(PrivateRequest::ArchiveOrders(up_to)).await
 }
 
 fn encode(value: &impl Serialize) -> Bytes {

@@ -10,7 +10,8 @@ use ottla_image::features::KRAFT_VERSION;
 use ottla_image::history::History;
 use ottla_image::partitions::{PartitionRegistration, directory};
 use ottla_image::record::MetadataRecord;
-use ottla_image::{ClusterImage, ImageIndex};
+use ottla_image::tier::{TierOwner, TierRecord, TierStanding};
+use ottla_image::{ClusterImage, ClusterRecord, ImageIndex, later_records, replay_records};
 
 /// How far epochs, and how far offsets and producer ids, rise at least.
 const EPOCH_STRIDE: i32 = 1_000_000;
@@ -99,12 +100,29 @@ impl Recovery {
         }
         records.push(MetadataRecord::FeatureLevel { name: KRAFT_VERSION.to_owned(), level: self.kraft_version });
         records.push(self.history(before).record());
+        records.extend(self.tier(before));
+        let records: Vec<_> = records.into_iter().map(ClusterRecord::Base).chain(later_records(before)).collect();
         let index = ImageIndex {
             controller_epoch: self.epoch_after(before.index.controller_epoch)?,
             next_offset: self.id_after(before.index.next_offset)?,
         };
-        let image = ClusterImage::default().try_replay(&records).map_err(|misfit| misfit.to_string())?;
+        let image = replay_records(ClusterImage::default(), &records).map_err(|misfit| misfit.to_string())?;
         Ok(ClusterImage { index, ..image })
+    }
+
+    /// The bucket may be ahead of the survivor, so the cluster gives up its claim: no object has the new token.
+    fn tier(&self, before: &ClusterImage) -> Vec<MetadataRecord> {
+        if !before.tier.is_used() {
+            return Vec::new();
+        }
+        let standing = match TierStanding::of(before) {
+            _ if self.is_alone => TierStanding::ReadOnly,
+            TierStanding::Owner => TierStanding::Recovered(before.index.next_offset),
+            standing => standing,
+        };
+        let owner = before.tier.owner;
+        let owner = TierOwner { token: self.id, previous: self.id, other: Some(owner.generation), ..owner };
+        standing.records(before).into_iter().chain([MetadataRecord::Tier(TierRecord::Owner(owner))]).collect()
     }
 
     /// A node that leaves is no relation of its cluster, whose voters would otherwise take themselves for superseded.

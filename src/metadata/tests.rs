@@ -434,10 +434,10 @@ async fn a_stale_stamp_has_no_effect() {
         incarnation: KafkaUuid(incarnation),
     };
     let start = quorum.image().index;
-    assert_eq!(quorum.propose(start, vec![claim(1, 1)]).await, Proposed::Applied { next: 1 });
+    assert_eq!(quorum.propose(start, vec![claim(1, 1).into()]).await, Proposed::Applied { next: 1 });
     let after = quorum.image();
-    assert_eq!(quorum.propose(start, vec![claim(1, 2)]).await, Proposed::Stale, "the epoch is taken");
-    let ids = |next| vec![MetadataRecord::ProducerIds { next }];
+    assert_eq!(quorum.propose(start, vec![claim(1, 2).into()]).await, Proposed::Stale, "the epoch is taken");
+    let ids = |next| vec![MetadataRecord::ProducerIds { next }.into()];
     let wrong_offset = ImageIndex { next_offset: 0, ..after.index };
     assert_eq!(quorum.propose(wrong_offset, ids(7)).await, Proposed::Stale);
     assert_eq!(quorum.image(), after);
@@ -464,7 +464,7 @@ async fn a_controller_with_an_old_claim_changes_nothing() {
         directory: KafkaUuid(10),
         incarnation: KafkaUuid(99),
     };
-    assert!(matches!(metadata.quorum().propose(index, vec![claim]).await, Proposed::Applied { .. }));
+    assert!(matches!(metadata.quorum().propose(index, vec![claim.into()]).await, Proposed::Applied { .. }));
     assert_eq!(create(&metadata, "a").await.unwrap_err().code, ErrorCode::NotController);
     assert!(create(&metadata, "a").await.is_ok(), "it has claimed anew");
     assert_eq!(metadata.image().index.controller_epoch, index.controller_epoch + 2);

@@ -185,10 +185,10 @@ impl Condition {
         text: "another cluster owns the tier",
         sessions_unlogged: 0,
         alert: ("OttlaTierOtherOwner", "0m", "critical"),
-        cause: "A cluster with the same id was restored from this bucket, or from a backup. This one uploads and \
-                deletes nothing, so its disks fill up",
-        solution: "Stop one of the two for good. If this one stays, set `ottla.tier.take.over` to the generation that \
-                   the line names",
+        cause: "This cluster is a copy or was just restored, or another one with the same id has claimed the bucket. \
+                It uploads and deletes nothing, so its disks fill up",
+        solution: "After a restore or a recovery, wait: the line says for what. Otherwise stop one of the two clusters \
+                   permanently. If this one stays, set `ottla.tier.take.over` to the generation that the line names",
     };
     pub const TIER_FAILS: Condition = Condition {
         name: "tier_fails",

@@ -15,7 +15,7 @@ use ottla_config::{SettingRow, broker_row};
 use ottla_coordinator::GroupRecord;
 use ottla_coordinator::transaction::TransactionRecord;
 use ottla_encryption::{KeyRing, KeySettings};
-use ottla_metadata::{MetadataRecord, ResourceKind, StoredEntry, StoredMetadata, StoredPayload};
+use ottla_metadata::{MetadataRecord, ResourceKind, StoredEntry, StoredMetadata, StoredPayload, later_records};
 use ottla_records::{BatchHeader, Record, RecordChoice};
 use ottla_storage::engine::{Batch, Frozen, StorageFailure};
 use ottla_storage::envelope;
@@ -289,8 +289,8 @@ impl Dump<'_> {
                 })
             },
         );
-        for record in stored.snapshot_image.records() {
-            let text = metadata_record(&record);
+        let later = later_records(&stored.snapshot_image).map(|record| format!("{record:?}"));
+        for text in stored.snapshot_image.records().into_iter().map(|record| metadata_record(&record)).chain(later) {
             self.line(|| format!("snapshot: {text}"), || json!({"kind": "snapshotRecord", "record": text}));
         }
         for entry in &stored.entries {

@@ -15,8 +15,10 @@ use super::directory;
 use super::logs::open_batch;
 use super::proof::ErasureClaim;
 use ottla_base::ids::{BrokerId, Offset, PartitionIndex, ProducerId, TopicId, TopicIdPartition, internal_topics};
+use ottla_base::ids::{LeaderEpoch, ORDER_ARCHIVE_TOPIC, WallMillis};
 use ottla_coordinator::GroupRecord;
 use ottla_encryption::{KeyRing, KeySettings};
+use ottla_facts::orders::{OrderAction, OrderFacts, OrderedEnd};
 use ottla_metadata::{ClusterImage, ResourceKind, SettingMap, Topic};
 use ottla_records::clean::AbortedRanges;
 use ottla_records::{BatchHeader, Erasures, Record, RecordChoice};
@@ -62,6 +64,8 @@ pub struct LogCopy {
     open: Vec<(ProducerId, Offset)>,
     /// The copy may be older than an order to erase, which would not apply to the restored topic.
     erasures: Erasures,
+    /// When the newest order that the backups know was given.
+    ordered_ms: WallMillis,
 }
 
 /// A data directory in a backup.
@@ -100,7 +104,10 @@ impl TopicBackup {
         let mut logs = best_copies(&directories, topic, &mut notes)?;
         let images = directories.iter().filter_map(|directory| directory.image.as_ref());
         let orders = &images.max_by_key(|image| image.orders.latest()).unwrap_or(image).orders;
-        logs.iter_mut().for_each(|log| log.erasures = orders.erasures(topic.id, log.id.partition, 0));
+        for log in &mut logs {
+            log.erasures = orders.erasures(topic.id, log.id.partition, 0);
+            log.ordered_ms = orders.iter().map(|state| state.order.given_ms).max().unwrap_or(WallMillis::MIN);
+        }
         let mut groups = BackedUpOffsets::new();
         if let Some(journals) = image.topics.by_name(internal_topics::CONSUMER_OFFSETS).filter(|_| with_groups) {
             // A backup from after the deletion has the tombstones of the topic's offsets.
@@ -134,6 +141,28 @@ impl TopicBackup {
             log.erasures = log.erasures.iter().chain(more).cloned().collect();
         }
     }
+}
+
+/// Leaves out of `backup` what `order` has erased: from this very topic, or from a later one that may have been restored
+/// from it. The offsets of another topic say nothing of this one, so then all records with those keys are left out.
+pub fn leave_out_order(backup: &mut TopicBackup, cluster_id: &str, order: &OrderFacts) -> Result<(), String> {
+    let (id, topic, is_same) = (order.id, &order.topic, order.topic_id == backup.id.to_string());
+    let is_later = backup.logs.iter().any(|log| order.given_ms > log.ordered_ms);
+    if !matches!(order.action, OrderAction::Erase | OrderAction::EraseAndRetire) || !(is_same || is_later) {
+        return Ok(());
+    }
+    if order.keys == 0 {
+        return Err(format!("order {id} has erased records of {topic}, but {ORDER_ARCHIVE_TOPIC} has lost its keys"));
+    }
+    let mut order = order.clone();
+    if !is_same {
+        let unbounded = |partition| OrderedEnd { partition, end: Offset::MAX, epoch: LeaderEpoch::MAX };
+        (order.topic_id, order.ends) = (backup.id.to_string(), (0..backup.logs.len() as i32).map(unbounded).collect());
+    }
+    let hidden = |_| format!("order {id} has erased records of {topic}; to leave them out takes Delete on {topic}");
+    backup.erase(&ErasureClaim::new(cluster_id, &order).map_err(hidden)?);
+    backup.notes.push(format!("the records that order {id} has erased are left out"));
+    Ok(())
 }
 
 fn open_directories(backups: &[PathBuf], keys: &KeySettings) -> Result<Vec<Arc<CopiedDir>>, String> {
@@ -291,6 +320,7 @@ impl CopiedDir {
                     log_end,
                     open,
                     erasures: Erasures::default(),
+                    ordered_ms: WallMillis::MIN,
                 },
             ))
         };

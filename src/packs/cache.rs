@@ -30,8 +30,10 @@ const REQUESTS_AT_ONCE: usize = 64;
 const PART_BYTES_MIN: usize = 64 << 10;
 /// A part that could not be fetched is asked for again after this.
 const RETRY_DELAY: Duration = Duration::from_millis(500);
-/// A part that no reader has touched for so long makes room for one that a reader waits for.
+/// A part that no reader has touched for so long makes room for another, unless its reader comes within the second
+/// time after that room was first needed: a slow consumer asks for all of its partitions in one fetch.
 const UNWANTED_AFTER: Duration = Duration::from_secs(5);
+const CONTESTED_FOR: Duration = Duration::from_secs(1);
 const IDLE_AFTER: Duration = Duration::from_secs(30);
 
 /// Tells a partition that a request for it has ended.
@@ -99,6 +101,8 @@ struct CachedParts {
     bytes: usize,
     /// Of the parts that are not spent.
     wanted_bytes: usize,
+    /// Since when, and until when, readers have needed room without a pause.
+    contested: Option<(Instant, Instant)>,
 }
 
 pub(crate) struct RunCache {
@@ -317,14 +321,15 @@ impl CachedParts {
     /// not enough. A block is found by its head, which therefore stays with it, and with the `next` one.
     fn shrink_to(&mut self, bytes: usize, next: PartId, now: Instant) -> bool {
         if self.bytes > bytes {
+            let since = self.contested.filter(|(_, last)| now < *last + UNWANTED_AFTER / 2).map_or(now, |it| it.0);
+            self.contested = Some((since, now));
+            let is_unwanted =
+                |part: &CachedPart| now >= since + CONTESTED_FOR && part.is_untouched(now, UNWANTED_AFTER);
             let leads_on = |&(pack, position, block): &PartId| {
                 let mut blocks = self.by_id.range((pack, position, Some(0))..=(pack, position, Some(usize::MAX)));
                 block.is_none() && ((pack, position) == (next.0, next.1) || blocks.any(|(_, it)| !it.is_spent))
             };
-            let free = self
-                .by_id
-                .iter()
-                .filter(|(id, it)| it.is_untouched(now, UNWANTED_AFTER) || (it.is_spent && !leads_on(id)));
+            let free = self.by_id.iter().filter(|(id, it)| is_unwanted(it) || (it.is_spent && !leads_on(id)));
             let mut free: Vec<_> = free.map(|(id, part)| (!part.is_spent, part.used, *id)).collect();
             free.sort_unstable_by(|a, b| b.cmp(a));
             while let Some((_, _, id)) = free.pop().filter(|_| self.bytes > bytes) {

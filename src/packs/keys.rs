@@ -1,7 +1,7 @@
 //! The keys of the tier: `keys/<id>`, each wrapped by the root key, which all nodes have.
 //!
 //! Invariants: a key is in the bucket before it encrypts anything. Its object is written again only to wrap it with a
-//! new root key. Unwrapped keys stay in memory until the manifest no longer has them.
+//! new root key, or because it was lost. Unwrapped keys stay in memory until the manifest no longer has them.
 
 use std::collections::BTreeMap;
 
@@ -10,7 +10,7 @@ use parking_lot::Mutex;
 use crate::tier_error::TierError;
 use ottla_base::env::Env;
 use ottla_bucket::Bucket;
-use ottla_encryption::{DataKey, RootKeys};
+use ottla_encryption::{DataKey, RootKeys, key_id_of};
 use ottla_image::tier::TierManifest;
 
 /// The keys of one cluster's tier.
@@ -44,7 +44,9 @@ impl TierKeys {
     /// A new key, which is in the bucket.
     pub async fn create(&self) -> Result<DataKey, TierError> {
         let key = DataKey::generate();
-        self.put(&key).await.map(|()| key)
+        self.put(&key).await?;
+        self.known.lock().insert(key.id(), key.clone());
+        Ok(key)
     }
 
     /// Wraps a key with the current root key, unless it is so wrapped.
@@ -55,6 +57,21 @@ impl TierKeys {
             true => Ok(()),
             false => self.put(&self.unwrap(&wrapped, &name).await?).await,
         }
+    }
+
+    /// Opens the object of a key, whether or not the key is in memory. Returns the id of the root key that wraps it,
+    /// even if it does not open.
+    pub async fn open_stored(&self, id: u64) -> Result<(Option<u64>, Result<(), TierError>), TierError> {
+        let name = name_of(id);
+        let wrapped = self.bucket.get(&name).await.map_err(|error| TierError::of(&name, error))?;
+        let opened = self.unwrap(&wrapped, &name).await;
+        Ok((key_id_of(&wrapped), opened.map(|key| _ = self.known.lock().insert(id, key))))
+    }
+
+    /// Writes a key from memory into the bucket again; false if it is not in memory.
+    pub async fn put_again(&self, id: u64) -> Result<bool, TierError> {
+        let Some(key) = self.known.lock().get(&id).cloned() else { return Ok(false) };
+        self.put(&key).await.map(|()| true)
     }
 
     pub async fn delete(&self, id: u64) -> Result<(), TierError> {

@@ -15,8 +15,19 @@ pub enum TierWork {
     Delete,
     /// A new replica starts from the tier.
     Start,
-    /// What the keeper does: restore points, deleting objects, rewriting packs.
+    /// Claiming the bucket, writing restore points and deleting objects.
     Keep,
+    /// Searching and rewriting packs, and writing indexes.
+    Rewrite,
+    /// Comparing the bucket with the manifest, and opening its keys.
+    Audit,
+}
+
+/// How many objects in the bucket one root key opens.
+#[derive(Clone, Copy, Default, PartialEq, Eq, Debug)]
+pub struct RootKeyUse {
+    pub keys: u64,
+    pub restore_points: u64,
 }
 
 /// Counts since the start of the broker.
@@ -43,6 +54,7 @@ struct TierReadings {
     failures: BTreeMap<TierWork, TierFailure>,
     restore_point_ms: Option<WallMillis>,
     written_ms: Option<WallMillis>,
+    root_keys: Option<BTreeMap<u64, RootKeyUse>>,
 }
 
 /// The meters of one broker's tier.
@@ -103,6 +115,15 @@ impl TierMeters {
     pub fn written_restore_point_ms(&self) -> Option<WallMillis> {
         let readings = self.0.lock();
         readings.written_ms.filter(|_| readings.written_ms == readings.restore_point_ms)
+    }
+
+    /// On the keeper, once it has checked the bucket: the root keys that are needed there, by id.
+    pub fn root_keys(&self) -> Option<BTreeMap<u64, RootKeyUse>> {
+        self.0.lock().root_keys.clone()
+    }
+
+    pub fn set_root_keys(&self, root_keys: Option<BTreeMap<u64, RootKeyUse>>) {
+        self.0.lock().root_keys = root_keys;
     }
 
     pub fn set_restore_point_ms(&self, at_ms: Option<WallMillis>) {

@@ -1,6 +1,6 @@
 //! The bytes of a pack: magic and id, the runs, their table, and a trailer. Pure.
 //!
-//! A broker finds runs by the manifest. The table lets `ottla verify` read every run of an object, also dead ones.
+//! Readers find runs by the manifest. The table also names the dead ones, and lets a manifest be rebuilt.
 
 use bytes::{Buf, Bytes};
 
@@ -83,6 +83,16 @@ impl PackWriter {
         }
         if is_small { self.joined.extend_from_slice(&part) } else { self.parts.push(part) }
     }
+}
+
+/// Where the table of a pack with so many bytes of runs begins.
+pub(crate) fn table_position(run_bytes: u32) -> u64 {
+    HEADER_BYTES as u64 + u64::from(run_bytes)
+}
+
+/// The length of a table that begins with the number of its runs.
+pub(crate) fn table_length(start: &[u8]) -> Result<u64, TierError> {
+    Ok(start.len() as u64 + u64::from(FieldReader::new(start).u32()?) * (20 + RUN_BYTES) as u64)
 }
 
 /// The length and the checksum of the table before a trailer.

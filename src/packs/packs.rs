@@ -11,7 +11,7 @@ use crate::run::{RunHead, RunOpener};
 use crate::tier_error::TierError;
 use ottla_base::env::Env;
 use ottla_base::ids::{KafkaUuid, TopicIdPartition};
-use ottla_bucket::Bucket;
+use ottla_bucket::{Bucket, StoredObject};
 use ottla_encryption::RootKeys;
 use ottla_image::tier::{PackId, Run};
 
@@ -33,6 +33,10 @@ impl Packs {
         &self.bucket
     }
 
+    pub(crate) fn env(&self) -> &Env {
+        &self.env
+    }
+
     pub fn keys(&self) -> &TierKeys {
         &self.keys
     }
@@ -50,8 +54,33 @@ impl Packs {
     /// Every object in the folder of packs: its name there, its id if that is one, and its bytes.
     pub async fn list(&self) -> Result<Vec<(String, Option<PackId>, u64)>, TierError> {
         let listed = self.bucket.list("packs").await.map_err(|error| TierError::of("packs", error))?;
-        let id = |name: &str| u128::from_str_radix(name, 16).ok().filter(|_| name.len() == 32).map(KafkaUuid);
-        Ok(listed.into_iter().map(|object| (object.name.clone(), id(&object.name), object.bytes)).collect())
+        Ok(listed.into_iter().map(|object| (object.name.clone(), id_of(&object.name), object.bytes)).collect())
+    }
+
+    /// Shows the id and the size of every pack, without holding the listing.
+    pub async fn visit(&self, visit: &mut (dyn FnMut(PackId, u64) + Send)) -> Result<(), TierError> {
+        let mut objects = 0u64;
+        let mut visit = |object: StoredObject| match id_of(&object.name) {
+            Some(id) => visit(id, object.bytes),
+            None => objects += 1,
+        };
+        self.bucket.visit("packs", &mut visit).await.map_err(|error| TierError::of("packs", error))?;
+        if objects > 0 {
+            tracing::warn!(
+                objects,
+                "the folder packs in the bucket has objects that are not packs, leaving them alone"
+            );
+        }
+        Ok(())
+    }
+
+    /// As [`Packs::table`], for a pack whose runs are known to have `run_bytes`.
+    pub async fn table_after(&self, pack: PackId, run_bytes: u32) -> Result<Vec<(TopicIdPartition, Run)>, TierError> {
+        let start = pack::table_position(run_bytes);
+        let length = pack::table_length(&self.get(pack, start..start + 4).await?)?;
+        let mut table = self.get(pack, start..start + length + TRAILER_BYTES as u64).await?;
+        let (_, checksum) = pack::read_trailer(&table.split_off(table.len() - TRAILER_BYTES))?;
+        pack::read_table(&table, checksum, start)
     }
 
     /// All runs in a pack of `bytes`, by its own table.
@@ -124,6 +153,10 @@ impl Packs {
         let key = if run.key == 0 { None } else { Some(self.keys.get(run.key).await?) };
         Ok(RunOpener { id, run: *run, key })
     }
+}
+
+fn id_of(name: &str) -> Option<PackId> {
+    u128::from_str_radix(name, 16).ok().filter(|_| name.len() == 32).map(KafkaUuid)
 }
 
 fn name_of(pack: PackId) -> String {

@@ -16,6 +16,8 @@ use ottla_image::ClusterImage;
 use ottla_image::fields::{FieldReader, FieldWriter};
 
 const MAGIC: u32 = u32::from_be_bytes(formats::RESTORE_POINT_1.marker());
+/// The magic, the time, the length of the wrapped key, and the id of the root key with which that begins.
+const HEAD_BYTES: u64 = 24;
 /// The folder of restore points, and what their keys are wrapped for.
 const FOLDER: &str = "restore";
 
@@ -39,15 +41,44 @@ pub struct RestorePoint {
     pub image: ClusterImage,
 }
 
+/// What the first bytes of a restore point say. No checksum covers them alone.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct RestorePointHead {
+    pub written_ms: WallMillis,
+    /// The id of the root key that opens it; `None` if it is not encrypted.
+    pub root: Option<u64>,
+}
+
+impl RestorePointName {
+    /// Reads `GENERATION-OFFSET`, with or without the folder.
+    pub fn parse(text: &str) -> Option<RestorePointName> {
+        let (generation, offset) = text.strip_prefix("restore/").unwrap_or(text).split_once('-')?;
+        Some(RestorePointName { generation: generation.parse().ok()?, offset: offset.parse().ok()? })
+    }
+}
+
 impl Packs {
+    pub async fn restore_point_head(&self, name: RestorePointName) -> Result<RestorePointHead, TierError> {
+        let name = name.to_string();
+        let bytes = self.bucket().get_range(&name, 0..HEAD_BYTES).await.map_err(|error| TierError::of(&name, error))?;
+        let mut fields = FieldReader::new(&bytes);
+        let (magic, written_ms, wrapped_bytes, root) = (fields.u32()?, fields.i64()?, fields.u32()?, fields.u64()?);
+        match magic == MAGIC {
+            true => Ok(RestorePointHead { written_ms, root: (wrapped_bytes > 0).then_some(root) }),
+            false => Err(TierError::Unreadable(format!("{name} is damaged, or was written by a newer release"))),
+        }
+    }
+
+    /// Reads, checks and opens a restore point.
+    pub async fn read_restore_point(&self, name: RestorePointName) -> Result<RestorePoint, TierError> {
+        let (packs, bytes) = (self.clone(), self.get_restore_point(name).await?);
+        self.env().aside(async move { packs.decode_restore_point(&bytes).await }).await
+    }
+
     /// The restore points in the bucket, oldest first.
     pub async fn restore_points(&self) -> Result<Vec<RestorePointName>, TierError> {
         let listed = self.bucket().list(FOLDER).await.map_err(|error| TierError::of(FOLDER, error))?;
-        let parse = |name: &str| {
-            let (generation, offset) = name.split_once('-')?;
-            Some(RestorePointName { generation: generation.parse().ok()?, offset: offset.parse().ok()? })
-        };
-        let mut names: Vec<_> = listed.iter().filter_map(|object| parse(&object.name)).collect();
+        let mut names: Vec<_> = listed.iter().filter_map(|object| RestorePointName::parse(&object.name)).collect();
         names.sort_unstable();
         Ok(names)
     }

@@ -74,7 +74,7 @@ pub struct RunLimits {
 impl RunLimits {
     pub const NONE: RunLimits = RunLimits { bytes: u64::MAX, span_ms: i64::MAX };
 
-    /// A run may always be a thousandth of its log: every node holds all runs in memory.
+    /// A run may always be a thousandth of its log, so that a large log has few runs.
     pub fn for_log(self, log_bytes: u64) -> RunLimits {
         RunLimits { bytes: self.bytes.max(log_bytes / 1000), ..self }
     }
@@ -251,7 +251,7 @@ impl RunOpener {
             return Err(self.unreadable("its head was written by a newer release"));
         }
         let mut next = self.run.head_length;
-        let blocks = fields.list(24, |fields| {
+        let mut blocks = fields.list(24, |fields| {
             let (to, max_timestamp, length, checksum) = (fields.i64()?, fields.i64()?, fields.u32()?, fields.u32()?);
             let position = next;
             next = next.checked_add(length).ok_or(MalformedMetadata("a block of an impossible length"))?;
@@ -260,7 +260,10 @@ impl RunOpener {
         let aborted = fields.list(24, |fields| {
             Ok(AbortedRange { first_offset: fields.i64()?, last_offset: fields.i64()?, producer_id: fields.i64()? })
         })?;
-        let is_whole = next == self.run.length && blocks.last().is_some_and(|last| last.to == self.run.to);
+        let is_whole = next == self.run.length && blocks.last().is_some_and(|last| last.to >= self.run.to);
+        // The manifest of a cluster that went back in time may name only the first part of a run.
+        blocks.truncate(1 + blocks.partition_point(|block| block.to < self.run.to));
+        blocks.last_mut().into_iter().for_each(|last| last.to = self.run.to);
         match is_whole && blocks.is_sorted_by(|earlier, later| earlier.to < later.to) {
             true => Ok(RunHead { blocks, aborted }),
             false => Err(self.unreadable("its head does not fit the manifest")),
@@ -275,6 +278,9 @@ impl RunOpener {
         let mut batches = Vec::new();
         for batch in ottla_records::batches(plain) {
             let (header, batch) = batch.map_err(|error| self.unreadable(&error.to_string()))?;
+            if end == self.run.to {
+                break;
+            }
             let is_next = header.next_offset() > end && (header.base_offset >= end || end == self.run.from);
             let is_sound = || header.magic == MAGIC && header.leader_epoch == self.run.epoch && is_next;
             if !(sabotage::on(sabotage::TierBatchUnchecked) || is_sound() && ottla_records::crc_matches(&batch)) {

@@ -138,3 +138,55 @@ async fn a_restore_point_needs_its_root_key_and_all_its_bytes() {
     let refused = Packs::new(&Env::real(), packs.bucket().clone(), None).decode_restore_point(&bytes).await;
     assert!(refused.unwrap_err().to_string().contains("ottla.encryption.root.key"));
 }
+
+/// Three indexes with 3,000 runs each of [`ID`], of ten offsets. Timestamps are offsets, but for one early outlier.
+async fn indexed_image(packs: &Packs) -> ClusterImage {
+    use ottla_image::tier::{IndexRecord, IndexSummary, IndexedSpan, PackState, RemoteKind, TierRecord};
+    use ottla_image::{ClusterRecord, MetadataRecord};
+    let run = |at: i64| Run {
+        from: 10 * at,
+        to: 10 * at + 10,
+        max_timestamp: if at == 4000 { 70_005 } else { 10 * at },
+        ..Run::default()
+    };
+    let of_tier = |record| ClusterRecord::Base(MetadataRecord::Tier(record));
+    let mut records = vec![of_tier(TierRecord::Open { id: (RemoteKind::Tiered, ID), start: 90_000, opened_ms: 0 })];
+    let mut span = IndexedSpan::before(0, &run(0));
+    for number in 0..3 {
+        let runs: Vec<Run> = (3000 * number..3000 * (number + 1)).map(run).collect();
+        runs.iter().for_each(|run| span.push(run));
+        let log = IndexedLog { end: span.to, max_timestamp: span.max_timestamp, runs };
+        let neighbour = (TopicIdPartition { partition: 2, ..ID }, log.clone());
+        let contents = IndexContents { logs: [(ID, log), neighbour].into(), ..IndexContents::default() };
+        let (id, state) = (KafkaUuid(100 + number as u128), PackState::Committed);
+        let mut pack = PackWriter::new(id);
+        let place = pack.add(vec![contents.encode(id)])[0];
+        packs.put(pack).await.unwrap();
+        assert_eq!(IndexReader::new(packs.env(), packs.clone()).contents(place).await.unwrap(), contents);
+        let summary = Some(IndexSummary { place, ..IndexSummary::default() });
+        records.push(of_tier(TierRecord::Pack { id, state, order: 0, topics: 0, bytes: place.length }));
+        records.push(ClusterRecord::TierIndex(IndexRecord::Index { number: 2 * number as u32, summary }));
+    }
+    records.push(ClusterRecord::TierIndex(IndexRecord::Span { id: ID, start: 0, span: Some(Arc::new(span)) }));
+    ottla_image::replay_records(ClusterImage::default(), &records).unwrap()
+}
+
+#[tokio::test]
+async fn indexes_give_the_run_of_an_offset_and_the_first_run_with_a_timestamp() {
+    let packs = packs();
+    let (image, reader) = (indexed_image(&packs).await, IndexReader::new(packs.env(), packs.clone()));
+    let indexes = ottla_image::tier::indexes_of(&image.tier);
+    for offset in (0..90_000).step_by(997).chain([29_999, 30_000, 89_999]) {
+        let (number, runs) = reader.locate(indexes, RunQuery::at(ID, offset)).await.unwrap().unwrap();
+        assert!(number == 2 * (offset / 30_000) as u32 && runs.iter().any(|run| (run.from..run.to).contains(&offset)));
+    }
+    assert_eq!(reader.locate(indexes, RunQuery::at(ID, 90_000)).await, Ok(None));
+    for (since_ms, from) in [(0, 0), (35_001, 35_010), (60_000, 40_000), (70_006, 70_010)] {
+        let (_, runs) = reader.locate(indexes, RunQuery { id: ID, offset: 0, since_ms }).await.unwrap().unwrap();
+        assert_eq!(runs.iter().find(|run| run.max_timestamp >= since_ms).map(|run| run.from), Some(from));
+    }
+    assert_eq!(reader.locate(indexes, RunQuery { id: ID, offset: 0, since_ms: 90_000 }).await, Ok(None));
+    let place = indexes.summary(0).unwrap().place;
+    let damaged = Run { head_checksum: !place.head_checksum, ..place };
+    assert!(matches!(reader.contents(damaged).await, Err(TierError::Unreadable(_))));
+}

@@ -9,6 +9,7 @@
 //! The files import each other without a circle. So each imports a type from the file that defines it, never from here.
 
 mod active_producer;
+mod archived_orders;
 mod cleaner;
 mod cleaner_figures;
 mod directory_reports;
@@ -51,6 +52,7 @@ mod verifications;
 mod waiters;
 
 pub use active_producer::ActiveProducer;
+pub use archived_orders::ArchivedOrders;
 pub use cleaner::Cleaner;
 pub use directory_reports::DirectoryReports;
 pub use disk_care::{DamagedReplica, DiskCare, DiskCounters, DiskReport};
@@ -68,9 +70,10 @@ pub use ottla_base::verified::Verified;
 pub use partition::Partition;
 pub use partition::appending::{Acks, AppendRefused, Origin, Produced};
 pub use partition::erasing::RewriteTurn;
+pub use partition::fetching_back::next_offset_to_fetch_back;
 pub use partition::following::{FetchPosition, FollowerError};
 pub use partition::reading::{Divergence, Isolation, LogOffsets, OffsetReader, Read, ReadRequest};
-pub use partition::tiered::TierFigures;
+pub use partition::tiered::{TierFigures, missing_offsets};
 pub use partition::uploading::UploadRange;
 pub use reconciler::{PartitionEvent, Reconciler};
 pub use registration::DirRegistration;

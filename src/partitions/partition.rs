@@ -13,7 +13,7 @@ pub(super) mod cleaning;
 mod deleting;
 mod disk_write;
 pub(super) mod erasing;
-mod fetching_back;
+pub(super) mod fetching_back;
 pub(super) mod following;
 pub(super) mod leading;
 mod log_move;
@@ -53,7 +53,7 @@ use ottla_base::ids::{
 use ottla_base::sabotage;
 use ottla_base::verified::Verified;
 use ottla_config::TopicSettings;
-use ottla_metadata::tier::RemoteLog;
+use ottla_metadata::tier::{IndexedSpan, RemoteLog};
 use ottla_records::Erasures;
 use ottla_storage::engine::StorageFailure;
 use ottla_storage::log::PartitionLog;
@@ -109,6 +109,8 @@ struct Core {
     moving: LogMove,
     /// Those that the log has not carried out, or that are not complete everywhere.
     erasures: Erasures,
+    /// The newest order that the log lacks and that has yet to be loaded from the archive; 0 if there is none.
+    lacked_order: u32,
     work: RunningWork,
     /// The set of [`withdrawing::WithdrawalCause`]s that hold.
     withdrawals: u8,
@@ -127,6 +129,12 @@ struct TierState {
     partition: Weak<Partition>,
     /// `None` until something was uploaded or deleted.
     remote: Option<RemoteLog>,
+    /// The runs before those of `remote`, which indexes in the bucket list.
+    span: Option<Arc<IndexedSpan>>,
+    /// The bucket may hold records that `remote` lacks: see `TierStanding::awaits_manifest`.
+    awaits_manifest: bool,
+    /// That was so since this replica last began an epoch as leader.
+    has_awaited_manifest: bool,
     /// On the leader: since when records wait for their upload, and since when they are due.
     waiting_since_ms: Option<WallMillis>,
     due_since_ms: Option<WallMillis>,
@@ -398,6 +406,7 @@ impl Core {
             withdrawals: 0,
             verifications: Verifications::default(),
             tier: None,
+            lacked_order: 0,
         }
     }
 

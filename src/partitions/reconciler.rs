@@ -37,7 +37,7 @@ use ottla_base::ids::{
 };
 use ottla_config::{Config, TopicSettings};
 use ottla_metadata::gate::levels::finalized_level;
-use ottla_metadata::tier::TierManifest;
+use ottla_metadata::tier::{TierManifest, TierStanding};
 use ottla_metadata::{
     ClusterImage, MirroredTopic, Orders, PartitionRegistration, ProducerIdSpace, ResourceKind, Settings, Topic,
     TopicChanges, Topics, directory,
@@ -88,6 +88,7 @@ pub struct Reconciler {
     settings: Settings,
     orders: Orders,
     manifest: TierManifest,
+    awaits_manifest: bool,
 }
 
 impl Reconciler {
@@ -136,6 +137,7 @@ impl Reconciler {
             settings: Settings::default(),
             orders: Orders::default(),
             manifest: TierManifest::default(),
+            awaits_manifest: false,
         })
     }
 
@@ -208,10 +210,12 @@ impl Reconciler {
     }
 
     /// The topics that have changed since the last image, or have other settings or orders. All of them, if the
-    /// broker's settings have changed.
+    /// broker's settings have changed, or the cluster has begun or ceased to wait for the manifest of its tier.
     fn changes(&mut self, image: &ClusterImage, defaults: &Arc<Config>) -> TopicChanges {
         let mut changes = image.topics.changes_since(&self.topics);
-        if self.defaults.as_ref().is_some_and(|held| Arc::ptr_eq(held, defaults)) {
+        let awaited_manifest = std::mem::replace(&mut self.awaits_manifest, TierStanding::of(image).awaits_manifest());
+        let has_same_defaults = self.defaults.as_ref().is_some_and(|held| Arc::ptr_eq(held, defaults));
+        if has_same_defaults && awaited_manifest == self.awaits_manifest {
             let names = image.settings.changed_since(&self.settings, ResourceKind::Topic);
             let mirrored = MirroredTopic::changed(&image.settings, &self.settings);
             let names = names.iter().map(|name| &**name).chain(mirrored.iter().map(String::as_str));

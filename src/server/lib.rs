@@ -52,9 +52,10 @@ use ottla_broker::principal::Principal;
 use ottla_client::KafkaClient;
 use ottla_config::{BrokerSettings, Config, Loaded};
 use ottla_coordinator::{CoordinatorOptions, GroupCoordinator, ShareCoordinator, TransactionCoordinator};
+use ottla_encryption::fingerprints;
 use ottla_erasure::Eraser;
 use ottla_http::{Collector, Health, broker_state};
-use ottla_metadata::gate::capabilities::{Capability, declarations};
+use ottla_metadata::gate::capabilities::{Capability, declarations, root_key_declaration};
 use ottla_metadata::{
     BrokerProfile, ControllerSettings, Endpoint, FeatureRanges, MetaStore, Metadata, MetadataOptions, QuorumInquiry,
     ResourceKind, Rules, SettingMap, TokenLifetimes, TopicDefaults, read_bootstrap,
@@ -199,7 +200,7 @@ impl Server {
             share_coordinator: ShareCoordinator::new(coordinated(internal_topics::SHARE_GROUP_STATE)),
         }));
         seen(&services);
-        tier::start(&services, bucket, &cluster_id);
+        Box::pin(tier::start(&services, bucket, &cluster_id)).await?;
         let mut follower = ImageFollower::new(&services, reconciler);
         follower.follow(&metadata.image()).await;
         let settings = follower.settings();
@@ -357,6 +358,7 @@ fn start_partition_tasks(services: &Arc<Services>) {
     balancing::start(services);
     if config.load().has_role("broker") {
         mirrors::start(services);
+        spawn_vital(env, "order archive", ottla_api::keep_order_archive(services.clone()));
     }
     if config.load().broker().log_cleaner_enable {
         spawn_vital(
@@ -474,7 +476,7 @@ async fn start_metadata(
         broker: BrokerProfile {
             rack: broker.broker_rack.clone(),
             endpoints,
-            features: feature_ranges().into_iter().chain(capabilities(config)).collect(),
+            features: feature_ranges().into_iter().chain(capabilities(config, partitions)).collect(),
             log_dirs: partitions.log_dirs().paths().map(|(id, _)| id).collect(),
             previous_epoch,
             incarnation: Some(incarnation),
@@ -522,13 +524,16 @@ fn feature_ranges() -> FeatureRanges {
 }
 
 /// What this broker's own configuration provides. The controller applies the dynamic settings.
-fn capabilities(config: &Config) -> Vec<(String, (i16, i16))> {
+fn capabilities(config: &Config, partitions: &Partitions) -> Vec<(String, (i16, i16))> {
     let provided = Capability::ALL.into_iter().filter(|capability| match capability {
         Capability::RootKey => config.broker().root_key_source().is_some(),
         Capability::Tier => config.has_tier(),
         Capability::EncryptByDefault => config.broker().ottla_encrypt,
     });
-    declarations(&provided.collect::<Vec<_>>(), &config.broker().ottla_registry_topic)
+    let mut declared = declarations(&provided.collect::<Vec<_>>(), &config.broker().ottla_registry_topic);
+    let root_keys = partitions.key_ring().filter(|_| config.has_tier()).map(|ring| fingerprints(ring.root()));
+    declared.extend(root_keys.iter().flatten().map(|fingerprint| root_key_declaration(fingerprint)));
+    declared
 }
 
 fn controller_settings(config: &Config) -> ControllerSettings {

@@ -9,6 +9,12 @@ use ottla_storage::dirs::is_unrecovered_copy;
 const ADVICE: &str = "To serve the copy without its cluster, run `ottla recover --alone` first. To restore a whole \
                       cluster, run `ottla recover` on one node and `ottla recover --rejoin` on the others";
 
+/// True for a restored node that is the only voter, and therefore starts without `ottla recover`.
+pub(super) fn is_single_node_copy(partitions: &Partitions, metadata: &Metadata) -> bool {
+    let is_copy = partitions.log_dirs().paths().any(|(_, path)| is_unrecovered_copy(path));
+    is_copy && metadata.controllers().iter().map(|(node, _)| *node).eq([partitions.node()])
+}
+
 /// Refuses a copy that would disturb its cluster, and warns of one that needs it.
 pub(super) fn check(partitions: &Partitions, metadata: &Metadata, quorum: &QuorumSettings) -> Result<(), String> {
     let Some((_, path)) = partitions.log_dirs().paths().find(|(_, path)| is_unrecovered_copy(path)) else {

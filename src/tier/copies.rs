@@ -18,7 +18,7 @@ pub struct CopiedLog<'a> {
     pub stable: UploadRange,
     pub log_end: Offset,
     pub epoch_at: &'a dyn Fn(Offset) -> LeaderEpoch,
-    /// `delete.retention.ms`.
+    /// `delete.retention.ms`, or less if the copy holds records that compaction has removed.
     pub tombstone_ms: i64,
     pub copy: Option<&'a RemoteLog>,
     pub draft: Option<&'a RemoteLog>,

@@ -8,9 +8,10 @@ use futures_util::{StreamExt, stream};
 
 use crate::tier_parts::TierParts;
 use ottla_base::ids::{Offset, TopicIdPartition};
-use ottla_metadata::tier::Run;
-use ottla_packs::{RunHead, TierError, TierWork};
-use ottla_partitions::Partition;
+use ottla_metadata::orders::erasures_in_tier;
+use ottla_metadata::tier::{Run, indexes_of};
+use ottla_packs::{RunHead, RunQuery, TierError, TierWork};
+use ottla_partitions::{Partition, next_offset_to_fetch_back};
 use ottla_records::BatchHeader;
 
 const PARTITIONS_AT_ONCE: usize = 4;
@@ -19,7 +20,7 @@ const RUNS_PER_ROUND: usize = 32;
 
 /// Returns the pause before the next round.
 pub async fn round(parts: &TierParts) -> Duration {
-    let wanted = parts.partitions.all().into_iter().filter(|partition| partition.next_to_fetch_back().is_some());
+    let wanted = parts.partitions.all().into_iter().filter(|partition| next_offset_to_fetch_back(partition).is_some());
     let fetches: Vec<_> = wanted.map(|partition| fetch_runs(parts, partition)).collect();
     let progress: Vec<bool> = stream::iter(fetches).buffered(PARTITIONS_AT_ONCE).collect().await;
     if progress.contains(&true) { Duration::ZERO } else { parts.interval() }
@@ -28,8 +29,8 @@ pub async fn round(parts: &TierParts) -> Duration {
 /// True if the local start has moved.
 async fn fetch_runs(parts: &TierParts, partition: Arc<Partition>) -> bool {
     for fetched in 0..RUNS_PER_ROUND {
-        let Some((run, local_start)) = partition.next_to_fetch_back() else { return fetched > 0 };
-        let outcome = fetch_run(parts, &partition, &run, local_start).await;
+        let Some(offset) = next_offset_to_fetch_back(&partition) else { return fetched > 0 };
+        let outcome = fetch_run(parts, &partition, offset + 1).await;
         parts.note(TierWork::Fetch, &outcome);
         if outcome != Ok(true) {
             return fetched > 0;
@@ -39,13 +40,11 @@ async fn fetch_runs(parts: &TierParts, partition: Arc<Partition>) -> bool {
 }
 
 /// Fetches the part of a run before `local_start`; false if the partition does not take it now.
-async fn fetch_run(
-    parts: &TierParts,
-    partition: &Arc<Partition>,
-    run: &Run,
-    local_start: Offset,
-) -> Result<bool, TierError> {
-    let (id, packs) = (partition.id(), parts.packs());
+async fn fetch_run(parts: &TierParts, partition: &Arc<Partition>, local_start: Offset) -> Result<bool, TierError> {
+    let (id, packs, image) = (partition.id(), parts.packs(), parts.metadata.image());
+    let indexed = parts.tier.indexes().locate(indexes_of(&image.tier), RunQuery::at(id, local_start - 1)).await?;
+    let runs = indexed.map(|(_, runs)| runs).or_else(|| Some(image.tier.tiered(id)?.runs.clone())).unwrap_or_default();
+    let Some(run) = runs.iter().find(|run| (run.from..run.to).contains(&(local_start - 1))) else { return Ok(false) };
     let head = Arc::new(packs.head(id, run).await?);
     let start = parts.metadata.image().tier.tiered(id).map_or(run.from, |log| log.start);
     let from_of = |index: usize| index.checked_sub(1).map_or(run.from, |before| head.blocks[before].to).max(start);
@@ -56,8 +55,8 @@ async fn fetch_run(
         let (index, mut batches) = block?;
         let from = from_of(index);
         batches.retain(|it| BatchHeader::parse(it).is_ok_and(|it| it.next_offset() > from && it.base_offset < to));
-        let orders = parts.metadata.image().orders.clone();
-        let erasures = orders.erasures(id.topic, id.partition, run.order);
+        // The run is as old as this image. With a newer order, the partition refuses the block.
+        let (orders, erasures) = (&image.orders, erasures_in_tier(&image.orders, id, run.order));
         let filtered = parts.env.blocking(move || erasures.filter_all(&mut batches).map(|_| batches)).await;
         let batches = filtered.map_err(|error| TierError::Unreadable(error.to_string()))?;
         if partition.prepend((run, &head), (from, to), batches, orders.latest()).await.is_err() {

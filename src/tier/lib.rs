@@ -1,20 +1,29 @@
 //! The tasks of the tier (decision 29).
 //!
-//! On every broker, the *uploader* sends up what its leaders have, and another task fetches tiers back. On one broker,
-//! the *keeper* writes restore points, rewrites packs and deletes objects.
+//! On every broker, the *uploader* uploads what its leaders have, the *reclaimer* rewrites its share of the packs, and
+//! another task fetches tiers back. On one broker, the *keeper* writes restore points and deletes objects, and the
+//! *auditor* compares the bucket with the manifest and reports orders.
 //!
-//! Invariants: only the keeper deletes what the manifest names. No task here holds up a producer, an election or a
-//! start. A round that panics is logged, and the next one begins from the manifest.
+//! Invariants: only the keeper deletes what the manifest names. No task here holds up an election or a start, nor a
+//! producer unless the cluster went back in time. A round that panics is logged, and the next begins from the manifest.
 
+mod adoption;
+mod auditor;
 mod copies;
 mod fetch_back;
+mod index_edit;
+mod indexer;
 mod keeper;
-mod listing;
+mod key_audit;
 mod ownership;
 mod pack_keys;
+mod reclaimer;
+mod restore_points;
 mod rewrite_plan;
 mod rewriter;
+mod search;
 mod shipping;
+mod tally;
 mod tier_parts;
 mod upload_turns;
 mod uploader;
@@ -26,7 +35,7 @@ use tokio::sync::watch;
 
 use ottla_base::env::{BoxFuture, Env};
 use ottla_metadata::ClusterImage;
-pub use tier_parts::TierParts;
+pub use tier_parts::{TierFindings, TierParts};
 
 const PAUSE_AFTER_PANIC: Duration = Duration::from_secs(5);
 
@@ -37,6 +46,12 @@ pub fn start(parts: &TierParts) {
     });
     start_task(parts, |parts, mut keeper: keeper::Keeper| {
         Box::pin(async move { (keeper.round(&parts).await, keeper) })
+    });
+    start_task(parts, |parts, mut reclaimer: reclaimer::Reclaimer| {
+        Box::pin(async move { (reclaimer.round(&parts).await, reclaimer) })
+    });
+    start_task(parts, |parts, mut auditor: auditor::Auditor| {
+        Box::pin(async move { (auditor.round(&parts).await, auditor) })
     });
     start_task(parts, |parts, ()| Box::pin(async move { (fetch_back::round(&parts).await, ()) }));
 }
@@ -49,7 +64,7 @@ fn start_task<S: Default + Send + 'static>(parts: &TierParts, round: fn(TierPart
     env.spawn(repeat(env.clone(), images, move |state| round(parts.clone(), state)));
 }
 
-/// Runs rounds for ever. A new order ends a pause early.
+/// Runs rounds for ever. A new order, or a change of the claim, ends a pause early.
 async fn repeat<S: Default + Send + 'static>(
     env: Env,
     mut images: watch::Receiver<Arc<ClusterImage>>,
@@ -57,7 +72,8 @@ async fn repeat<S: Default + Send + 'static>(
 ) {
     let mut state = S::default();
     loop {
-        let latest = images.borrow().orders.latest();
+        let news_of = |image: &ClusterImage| (image.orders.latest(), image.tier.owner.other);
+        let seen = news_of(&images.borrow());
         let (pause, next) = env.spawn(round(state)).await.unwrap_or_else(|failure| {
             if failure.is_panic() {
                 tracing::error!(%failure, "a task of tiered storage failed, starting it again");
@@ -66,7 +82,7 @@ async fn repeat<S: Default + Send + 'static>(
         });
         state = next;
         let ordered = async {
-            if images.wait_for(|image| image.orders.latest() != latest).await.is_err() {
+            if images.wait_for(|image| news_of(image) != seen).await.is_err() {
                 std::future::pending::<()>().await;
             }
         };

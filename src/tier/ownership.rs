@@ -2,12 +2,25 @@
 //!
 //! Each keeper claims the next generation: first in the manifest, then by creating its object. Of two clusters with the
 //! same metadata, as after a cloned disk, one loses, and no longer uploads or deletes.
+//!
+//! Invariants: a cluster that went back in time writes nothing before it has adopted the newest manifest. It takes the
+//! prefix unasked only after `ottla recover` or `ottla restore`, and only if the last owner has stayed silent since.
 
+use std::time::Duration;
+
+use tokio::time::Instant;
+
+use crate::adoption::{AdoptionScope, adopt};
 use crate::tier_parts::TierParts;
-use ottla_base::ids::KafkaUuid;
-use ottla_metadata::TierChange;
-use ottla_metadata::tier::TierOwner;
-use ottla_packs::{RestorePointName, TierError};
+use ottla_base::ids::{KafkaUuid, WallMillis};
+use ottla_base::phrases::time_span;
+use ottla_metadata::tier::{TierNote, TierOwner, TierStanding};
+use ottla_metadata::{ClusterImage, ManifestChange, TierChange};
+use ottla_packs::{RestorePointName, TierError, TierWork};
+
+/// An owner that has written no restore point for so many of its intervals, and at least for this time, has stopped.
+const SILENT_INTERVALS: i64 = 3;
+const SILENCE_MS_MIN: i64 = 5000;
 
 /// What the keeper does about the owner that the bucket names.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -18,65 +31,216 @@ enum ClaimStep {
     Create,
     /// Claim the next generation.
     Claim,
+    /// The same from another cluster, or in another bucket, because the operator says so.
+    TakeOver,
     /// It is another cluster, or this is another bucket.
     Stop,
 }
 
-/// The token of this keeper's claim.
+/// What the keeper remembers of the claim.
 #[derive(Default)]
-pub struct Ownership(Option<KafkaUuid>);
+pub struct Ownership {
+    /// The token of its own.
+    token: Option<KafkaUuid>,
+    /// Since when it has seen no newer restore point than the adopted one.
+    silent_since: Option<Instant>,
+    /// When it last followed the manifest of another owner.
+    followed: Option<Instant>,
+}
+
+/// Whether a broker's bucket is the cluster's, and the cluster's metadata is not older than the bucket.
+#[derive(Default)]
+pub struct PlaceCheck {
+    /// The token of the claim for which that was found.
+    checked: Option<KafkaUuid>,
+}
 
 impl Ownership {
     /// Makes sure that this keeper owns the prefix now. Returns its generation.
     pub async fn confirm(&mut self, parts: &TierParts) -> Result<i64, TierError> {
-        // An earlier keeper's claim is completed, then this one's is made, completed and found.
-        for _ in 0..4 {
-            let (before, (generation, token)) = (parts.metadata.image().tier.owner, parts.packs().owner().await?);
-            match next_step(&before, (generation, token), self.0, parts.config.load().broker().ottla_tier_take_over) {
-                ClaimStep::Keep => {
-                    if before.previous != token {
+        // A manifest is adopted, an earlier keeper's claim is completed, then this one's is made, completed and found.
+        for _ in 0..6 {
+            let (image, found) = (parts.metadata.image(), parts.packs().owner().await?);
+            let (before, take_over) = (image.tier.owner, parts.config.load().broker().ottla_tier_take_over);
+            let (step, standing) = (next_step(&before, found, self.token, take_over), TierStanding::of(&image));
+            match (standing, step) {
+                _ if standing.awaits_manifest() && (found.0 > 0 || step == ClaimStep::TakeOver) => {
+                    catch_up(parts, &image, found.0).await?;
+                }
+                (TierStanding::Adopted(point_ms), ClaimStep::Stop) if found.0 > 0 => {
+                    self.claim_if_silent(parts, &image, found, point_ms).await?;
+                }
+                (_, ClaimStep::Keep) => {
+                    if before.previous != found.1 {
                         // Else a keeper with a wrong URL would take the claim for unfinished, and create it there too.
-                        let after = TierOwner { previous: token, ..before };
+                        let after = TierOwner { previous: found.1, ..before };
                         parts.change(TierChange::Owner { before, after }).await?;
                     }
-                    return Ok(generation);
+                    return Ok(found.0);
                 }
-                ClaimStep::Create => parts.packs().claim(before.generation, before.token).await?,
-                ClaimStep::Claim if token == before.token && is_copy(parts, before).await? => {
+                (_, ClaimStep::Create) => parts.packs().claim(before.generation, before.token).await?,
+                (_, ClaimStep::Claim) if is_past_state(parts, true).await? => {
                     // No object has this token, so the bucket has another owner from now on.
-                    let after = TierOwner { token: parts.env.random_uuid(), other: Some(generation), ..before };
+                    let token = parts.env.random_uuid();
+                    let after = TierOwner { token, previous: token, other: Some(found.0), ..before };
                     parts.change(TierChange::Owner { before, after }).await?;
                 }
-                ClaimStep::Claim => {
-                    let (own, generation) =
-                        (parts.env.random_uuid(), before.generation.max(generation).saturating_add(1));
-                    let after = TierOwner { generation, token: own, previous: token, other: None };
+                (_, ClaimStep::Claim) => {
+                    let after = self.next_claim(parts, before, found);
                     parts.change(TierChange::Owner { before, after }).await?;
-                    self.0 = Some(own);
                 }
-                ClaimStep::Stop => {
-                    if before.other != Some(generation) {
-                        let after = TierOwner { other: Some(generation), ..before };
-                        parts.change(TierChange::Owner { before, after }).await?;
-                    }
-                    return Err(TierError::Unavailable(lost(parts, before.generation, generation)));
-                }
+                (_, ClaimStep::TakeOver) => self.take_over(parts, before, found).await?,
+                (_, ClaimStep::Stop) => return Err(self.stay_read_only(parts, before, found.0).await?),
             }
         }
         Err(TierError::Unavailable("the claim to the bucket keeps changing".to_owned()))
     }
+
+    fn next_claim(&mut self, parts: &TierParts, before: TierOwner, found: (i64, KafkaUuid)) -> TierOwner {
+        let token = *self.token.insert(parts.env.random_uuid());
+        TierOwner {
+            generation: before.generation.max(found.0).saturating_add(1),
+            token,
+            previous: found.1,
+            other: None,
+        }
+    }
+
+    async fn take_over(
+        &mut self,
+        parts: &TierParts,
+        before: TierOwner,
+        found: (i64, KafkaUuid),
+    ) -> Result<(), TierError> {
+        if before.other.is_none() {
+            let after = TierOwner { other: Some(found.0), ..before };
+            return parts.change(TierChange::Owner { before, after }).await.map(drop);
+        }
+        if found.0 > 0 {
+            adopt(parts, AdoptionScope::OwnOffsets).await?;
+        }
+        self.start_history(parts, before, found).await
+    }
+
+    /// Claims the prefix from another owner, whose restore points then stay.
+    async fn start_history(
+        &mut self,
+        parts: &TierParts,
+        before: TierOwner,
+        found: (i64, KafkaUuid),
+    ) -> Result<(), TierError> {
+        let after = self.next_claim(parts, before, found);
+        parts.change_manifest(ManifestChange::Standing { before, after, standing: TierStanding::Owner }).await?;
+        tracing::info!(generation = after.generation, "this cluster has taken over the tier");
+        Ok(())
+    }
+
+    /// After the restore point of `point_ms` was adopted: takes the prefix once its writer has been silent for long
+    /// enough, and gives that up for good if it writes another.
+    async fn claim_if_silent(
+        &mut self,
+        parts: &TierParts,
+        image: &ClusterImage,
+        found: (i64, KafkaUuid),
+        point_ms: WallMillis,
+    ) -> Result<(), TierError> {
+        let before = image.tier.owner;
+        if newest_point(parts).await?.map_or(0, |(_, written_ms)| written_ms) != point_ms {
+            tracing::warn!("another cluster is writing to the tier, so this one opens it read-only");
+            let standing = TierStanding::ReadOnly;
+            return parts.change_manifest(ManifestChange::Standing { before, after: before, standing }).await;
+        }
+        let interval_ms =
+            TierNote::PointIntervalMs.get(image).unwrap_or(parts.restore_point_interval().as_millis() as i64);
+        let watched = parts.env.now() - *self.silent_since.get_or_insert(parts.env.now());
+        let silent_ms = (parts.env.wall_ms() - point_ms).max(watched.as_millis() as i64);
+        let left_ms = interval_ms.saturating_mul(SILENT_INTERVALS).max(SILENCE_MS_MIN) - silent_ms;
+        if left_ms <= 0 {
+            return self.start_history(parts, before, found).await;
+        }
+        Err(TierError::Unavailable(format!(
+            "this cluster was restored or recovered, and uploads nothing for another {}, in case the cluster that wrote \
+             {} is still running. If that is permanently lost, set ottla.tier.take.over={} to end the wait",
+            time_span(left_ms),
+            parts.tier.bucket(),
+            found.0
+        )))
+    }
+
+    /// Notes the other owner, and follows its rewrites so that reads keep working. Returns what to tell the operator.
+    async fn stay_read_only(
+        &mut self,
+        parts: &TierParts,
+        before: TierOwner,
+        found: i64,
+    ) -> Result<TierError, TierError> {
+        if before.other != Some(found) {
+            parts.change(TierChange::Owner { before, after: TierOwner { other: Some(found), ..before } }).await?;
+        }
+        let reads_fail = parts.tier.meters().failures().iter().any(|(work, _)| *work == TierWork::Fetch);
+        let pause =
+            if reads_fail { Duration::ZERO } else { parts.delete_delay() / 2 }.max(parts.restore_point_interval());
+        let has_manifest = before.generation > 0 && found >= before.generation;
+        if has_manifest && self.followed.is_none_or(|then| parts.env.now() >= then + pause) {
+            let began = parts.env.now();
+            adopt(parts, AdoptionScope::OwnOffsets).await?;
+            // Listing a large bucket takes long.
+            self.followed = Some(parts.env.now() + 10 * (parts.env.now() - began));
+        }
+        Ok(TierError::Unavailable(lost(parts, before.generation, found)))
+    }
+}
+
+impl PlaceCheck {
+    /// False while the keeper has not claimed the prefix, or is about to find out that the cluster may not.
+    pub async fn allows_writes(&mut self, parts: &TierParts) -> Result<bool, TierError> {
+        let claim = parts.metadata.image().tier.owner;
+        if let Some(other) = claim.other {
+            return Err(TierError::Unavailable(format!(
+                "the tier is read-only: generation {other} is not this cluster's"
+            )));
+        }
+        if self.checked != Some(claim.token) && has_claim(parts, &claim).await? && !is_past_state(parts, false).await? {
+            self.checked = Some(claim.token);
+        }
+        Ok(self.checked == Some(claim.token))
+    }
+}
+
+/// Adopts the newest manifest, or rebuilds it, and lets the tiered topics take records again.
+async fn catch_up(parts: &TierParts, image: &ClusterImage, found: i64) -> Result<(), TierError> {
+    let (before, standing) = (image.tier.owner, TierStanding::of(image));
+    let scope = match standing {
+        TierStanding::Recovered(offset) => AdoptionScope::Everything { since: offset },
+        _ => AdoptionScope::Rebuild,
+    };
+    let point_ms = if found > 0 { adopt(parts, scope).await? } else { 0 };
+    // After a rebuild the claim is still this cluster's, and is renewed next.
+    let standing =
+        if scope == AdoptionScope::Rebuild { TierStanding::ReadOnly } else { TierStanding::Adopted(point_ms) };
+    let after = TierOwner { other: Some(found), ..before };
+    parts.change_manifest(ManifestChange::Standing { before, after, standing }).await
+}
+
+/// The name and the time of the newest restore point in the bucket. The time of a damaged one is 0.
+pub async fn newest_point(parts: &TierParts) -> Result<Option<(RestorePointName, WallMillis)>, TierError> {
+    let Some(name) = parts.packs().restore_points().await?.pop() else { return Ok(None) };
+    match parts.packs().restore_point_head(name).await {
+        Err(TierError::Unreadable(_)) => Ok(Some((name, 0))),
+        head => Ok(Some((name, head?.written_ms))),
+    }
 }
 
 /// True if the bucket has a restore point of this claim from a later time than this cluster's metadata: this cluster
-/// was copied from one that went on, and that may still be running.
-async fn is_copy(parts: &TierParts, claim: TierOwner) -> Result<bool, TierError> {
-    let points = parts.packs().restore_points().await?;
+/// was copied from one that went on, and that may still be running. Without `syncs`, this broker may just be behind.
+async fn is_past_state(parts: &TierParts, syncs: bool) -> Result<bool, TierError> {
+    let Some((name, written_ms)) = newest_point(parts).await? else { return Ok(false) };
     let is_later = || {
-        let own = RestorePointName { generation: claim.generation, offset: parts.metadata.image().index.next_offset };
-        points.iter().any(|point| point.generation == own.generation && *point > own)
+        let image = parts.metadata.image();
+        let is_unannounced = TierNote::PointMs.get(&image).is_some_and(|last_ms| written_ms > last_ms);
+        name.generation == image.tier.owner.generation && (name.offset > image.index.next_offset || is_unannounced)
     };
-    if is_later() {
-        // This broker's image may just be behind.
+    if syncs && is_later() {
         parts.change(TierChange::Abandon(Vec::new())).await?;
     }
     Ok(is_later())
@@ -84,7 +248,7 @@ async fn is_copy(parts: &TierParts, claim: TierOwner) -> Result<bool, TierError>
 
 /// Fails unless this broker's bucket has the claim of the manifest, and so is the place that the other brokers use.
 /// False while the keeper has not claimed it yet.
-pub async fn check_place(parts: &TierParts, claim: &TierOwner) -> Result<bool, TierError> {
+async fn has_claim(parts: &TierParts, claim: &TierOwner) -> Result<bool, TierError> {
     let (generation, token) = parts.packs().owner().await?;
     if generation > 0 && token == claim.token {
         return Ok(true);
@@ -111,7 +275,7 @@ fn next_step(
     } else if generation < claim.generation && token == claim.previous {
         ClaimStep::Create
     } else if generation == take_over {
-        ClaimStep::Claim
+        ClaimStep::TakeOver
     } else {
         ClaimStep::Stop
     }
@@ -119,9 +283,13 @@ fn next_step(
 
 fn lost(parts: &TierParts, claimed: i64, found: i64) -> String {
     let place = parts.tier.bucket();
-    let cause = match found < claimed {
-        true => format!("{place} lacks owner/{claimed:010}: check ottla.tier.url. To use this place from now on"),
-        false => format!("another cluster, or a later state of this one, owns {place}. If that is gone for good"),
+    let cause = match (found < claimed, claimed) {
+        (true, _) => format!("{place} lacks owner/{claimed:010}: check ottla.tier.url. To use this place from now on"),
+        (false, 0) => format!(
+            "{place} holds the data of an earlier cluster with this id. To get that data back, stop this cluster and \
+             run `ottla restore-cluster` on empty directories. To start without it instead"
+        ),
+        (false, _) => format!("another cluster, or a later state of this one, owns {place}. If that is gone for good"),
     };
     format!("nothing is uploaded or deleted, because {cause}, set ottla.tier.take.over={found}")
 }
@@ -139,7 +307,7 @@ mod tests {
             ((4, 40), None, -1, ClaimStep::Create),
             ((5, 51), Some(50), -1, ClaimStep::Stop),
             ((6, 60), Some(50), 5, ClaimStep::Stop),
-            ((6, 60), Some(50), 6, ClaimStep::Claim),
+            ((6, 60), Some(50), 6, ClaimStep::TakeOver),
             ((0, 0), Some(50), -1, ClaimStep::Stop),
         ] {
             let step = next_step(&claim, (found.0, KafkaUuid(found.1)), own.map(KafkaUuid), take_over);

@@ -1,13 +1,14 @@
-//! Which runs the keeper writes anew. Pure.
+//! Which of the runs in the image are rewritten. Pure.
 //!
-//! Each function walks all runs, which takes some milliseconds for a million, and is called once in a round.
+//! Each function walks all of them, and is called once in a round.
 
 use std::collections::BTreeSet;
 
+use crate::tier_parts::has_indexes;
 use ottla_base::ids::TopicId;
 use ottla_config::TopicSettings;
+use ottla_metadata::ClusterImage;
 use ottla_metadata::tier::{PackId, RemoteId, RemoteKind, Run, TierManifest};
-use ottla_metadata::{ClusterImage, Order};
 use ottla_packs::{BLOCK_BYTES, RunLimits};
 
 /// Runs below a block are merged once there are so many in a row: those of a day, if each took an hour.
@@ -17,57 +18,30 @@ const MERGED_BYTES_MAX: u64 = 16 << 20;
 /// Consecutive runs of one log and epoch that become one.
 pub type RunGroup = (RemoteId, Vec<Run>);
 
-/// The encrypted topics that still have plain runs, and the packs of those.
-#[derive(Default)]
-pub struct PlainRuns {
-    topics: BTreeSet<TopicId>,
-    packs: BTreeSet<PackId>,
-}
-
-impl PlainRuns {
-    pub fn of(manifest: &TierManifest, mut is_encrypted: impl FnMut(TopicId) -> bool) -> PlainRuns {
-        let mut found = PlainRuns::default();
-        for ((_, id), log) in manifest.logs() {
-            let mut plain = log.runs.iter().filter(|run| run.key == 0).peekable();
-            if plain.peek().is_some() && is_encrypted(id.topic) {
-                found.packs.extend(plain.map(|run| run.pack));
-                found.topics.insert(id.topic);
-            }
-        }
-        found
-    }
-
-    /// Their packs, and those whose dead bytes may be such runs.
-    pub fn packs(&self, manifest: &TierManifest) -> BTreeSet<PackId> {
-        let hiding = manifest.packs().filter(|(_, pack)| self.topics.iter().any(|topic| pack.may_hide(*topic)));
-        self.packs.iter().copied().chain(hiding.map(|(id, _)| id)).collect()
-    }
-
-    /// The order of rewrites: pack after pack. Only a live plain run tells of dead ones, so it and its pack go last.
-    pub fn rank(&self, ((_, id), runs): &RunGroup) -> (bool, PackId, bool, u32) {
-        let Run { pack, position, key, .. } = runs[0];
-        (self.packs.contains(&pack), pack, key == 0 && self.topics.contains(&id.topic), position)
-    }
-}
-
-/// The packs that must be gone before an order is done: all that may hold what it removes, dead or alive.
-pub fn packs_against(image: &ClusterImage, order: &Order) -> BTreeSet<PackId> {
-    if !order.kind.erases() && !order.kind.retires() {
-        return BTreeSet::new();
-    }
-    let hiding = image.tier.packs().filter(|(_, pack)| pack.order < order.id && pack.may_hide(order.topic));
-    let mut packs: BTreeSet<PackId> = hiding.map(|(id, _)| id).collect();
-    for kind in [RemoteKind::Tiered, RemoteKind::Copy, RemoteKind::Draft] {
-        for ((_, id), log) in image.tier.of_topic(kind, order.topic) {
-            // A copy that has diverged from its log has records of earlier epochs beyond the end.
-            let erasure = order.erasure(id.partition);
-            let is_erased = |run: &Run| erasure.as_ref().is_some_and(|it| run.from < it.end || run.epoch < it.epoch);
-            let reached =
-                log.runs.iter().filter(|run| run.order < order.id && (order.kind.retires() || is_erased(run)));
-            packs.extend(reached.map(|run| run.pack));
+/// The packs with plain runs of encrypted topics, and, while there are any, those whose dead bytes may be such runs.
+pub fn plain_packs(manifest: &TierManifest, mut is_encrypted: impl FnMut(TopicId) -> bool) -> BTreeSet<PackId> {
+    let (mut packs, mut topics) = (BTreeSet::new(), BTreeSet::new());
+    for ((_, id), log) in manifest.logs() {
+        let mut plain = log.runs.iter().filter(|run| run.key == 0).peekable();
+        if plain.peek().is_some() && is_encrypted(id.topic) {
+            packs.extend(plain.map(|run| run.pack));
+            topics.insert(id.topic);
         }
     }
-    packs
+    let hiding = manifest.packs().filter(|(_, pack)| topics.iter().any(|topic| pack.may_hide(*topic)));
+    packs.into_iter().chain(hiding.map(|(id, _)| id)).collect()
+}
+
+/// The live packs that hold deleted records: in a dead run, or, if that can be trimmed, at the start of a live one.
+pub fn packs_with_garbage(image: &ClusterImage) -> BTreeSet<PackId> {
+    let partly_dead = image.tier.packs().filter(|(_, pack)| (1..pack.bytes).contains(&pack.live_bytes));
+    let firsts = image.tier.logs().filter_map(|(_, log)| log.runs.first().filter(|first| first.from < log.start));
+    partly_dead.map(|(id, _)| id).chain(firsts.filter(|_| has_indexes(image)).map(|first| first.pack)).collect()
+}
+
+/// Runs of one class expire within a factor of two of each other.
+pub fn lifetime_class(settings: &TopicSettings) -> u32 {
+    u64::try_from(settings.retention_ms).map_or(64, u64::leading_zeros)
 }
 
 /// The live runs of these packs.

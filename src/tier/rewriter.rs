@@ -1,98 +1,118 @@
-//! Writes runs anew, into new packs: without erased records, with the key that their topic has now, and merged.
+//! Writes runs into new packs: without erased and deleted records, with the key that their topic has now, and merged.
 //!
-//! Invariant: a new run stands for exactly the offsets of those that it replaces.
+//! Invariants: a new run stands for the offsets of those that it replaces, from the start of the log on. A run that
+//! cannot be read holds up no other.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use futures_util::{StreamExt, stream};
 
 use crate::pack_keys::PackKeys;
-use crate::rewrite_plan::RunGroup;
+use crate::rewrite_plan::{RunGroup, lifetime_class};
 use crate::shipping::Shipment;
-use crate::tier_parts::TierParts;
-use ottla_metadata::tier::{PackId, Run};
+use crate::tier_parts::{TierParts, has_indexes};
+use ottla_metadata::orders::erasures_in_tier;
+use ottla_metadata::tier::{PackId, RemoteKind, Run};
 use ottla_metadata::{ClusterImage, RunRewrite};
 use ottla_packs::{PACK_BYTES, PackWriter, RunPlan, RunWriter, TierError, WrittenRun};
-use ottla_records::RemovedRecords;
+use ottla_records::{BatchHeader, RemovedRecords};
 
 const PACKS_PER_ROUND: usize = 8;
 const GROUPS_PER_PACK: usize = 5000;
 const GROUPS_AT_ONCE: usize = 16;
+/// After so many failed reads in a row, the bucket counts as unavailable.
+const FAILURES_MAX: usize = 4;
 
-/// What the keeper remembers of its rewrites.
+/// What a broker remembers of its rewrites.
 #[derive(Default)]
 pub struct Rewriter {
     pub keys: PackKeys,
-    /// By order, as far as this keeper has done it.
-    pub removed: RemovedRecords,
     /// The runs that could not be read, by pack and position, and why. They are left out until this is emptied.
     pub unreadable: BTreeMap<(PackId, u32), TierError>,
+    /// The last failure that has left a run out for now.
+    pub skipped: Option<TierError>,
+}
+
+/// A pack of rewritten runs whose PUT is under way, with the records that were removed from each run.
+pub struct RewrittenPack {
+    pub shipment: Shipment,
+    pub rewrites: Vec<(RunRewrite, RemovedRecords)>,
 }
 
 impl Rewriter {
-    /// Rewrites the first of `groups`, a few packs of them. Returns the packs that runs were taken out of.
-    pub async fn rewrite(
-        &mut self,
-        parts: &TierParts,
-        image: &ClusterImage,
-        mut groups: Vec<RunGroup>,
-    ) -> Result<BTreeSet<PackId>, TierError> {
+    /// Divides the first of `groups` among a few new packs. Each gets runs that will be deleted at about the same time.
+    pub fn divide(&self, parts: &TierParts, image: &ClusterImage, mut groups: Vec<RunGroup>) -> Vec<Vec<RunGroup>> {
         groups.retain(|(_, runs)| !self.unreadable.contains_key(&(runs[0].pack, runs[0].position)));
-        let (mut rest, mut emptied) = (&groups[..], BTreeSet::new());
-        for _ in 0..PACKS_PER_ROUND {
-            let mut bytes = 0;
-            let fits = rest.iter().take(GROUPS_PER_PACK).take_while(|(_, runs)| {
-                bytes += runs.iter().map(|run| run.length as usize).sum::<usize>();
-                bytes <= PACK_BYTES
-            });
-            let Some((some, later)) = rest.split_at_checked(fits.count().max(1)) else { break };
-            emptied.extend(self.write_pack(parts, image, some).await?);
-            rest = later;
+        groups.truncate(fitting(&groups, PACKS_PER_ROUND));
+        let (mut classes, mut lifetimes) = (BTreeMap::<_, Vec<RunGroup>>::new(), BTreeMap::new());
+        for group in groups {
+            let (kind, topic) = (group.0.0, group.0.1.topic);
+            let lifetime = *lifetimes.entry(topic).or_insert_with(|| lifetime_class(&parts.settings_of(image, topic)));
+            classes.entry((kind == RemoteKind::Tiered).then_some(lifetime)).or_default().push(group);
         }
-        Ok(emptied)
+        let mut packs = Vec::new();
+        for mut class in classes.into_values() {
+            while !class.is_empty() {
+                packs.push(class.drain(..fitting(&class, 1)).collect());
+            }
+        }
+        packs
     }
 
-    async fn write_pack(
+    /// Starts a pack with those of `groups` that can be read; `None` if there is none.
+    pub async fn write_pack(
         &mut self,
         parts: &TierParts,
         image: &ClusterImage,
         groups: &[RunGroup],
-    ) -> Result<Vec<PackId>, TierError> {
+    ) -> Result<Option<RewrittenPack>, TierError> {
         let (mut pack, mut reads) = (PackWriter::new(parts.env.random_uuid()), Vec::new());
-        for ((_, id), runs) in groups {
-            let key = self.keys.of(parts, image, id.topic, runs.iter().any(|run| run.key != 0)).await;
+        for (remote, runs) in groups {
+            let key = self.keys.of(parts, image, remote.1.topic, runs.iter().any(|run| run.key != 0)).await;
             if let Err(failure @ TierError::Unavailable(_)) = key {
                 return Err(failure);
             }
-            let (from, now_ms) = (runs[0].from, runs.iter().map(|run| run.max_timestamp).max().unwrap_or(0));
-            let (pack, id, order) = (pack.id(), *id, image.orders.latest());
+            let start = image.tier.log(*remote).filter(|_| has_indexes(image)).map_or(0, |log| log.start);
+            let (from, now_ms) = (runs[0].from.max(start), runs.iter().map(|run| run.max_timestamp).max().unwrap_or(0));
+            let (pack, id, order) = (pack.id(), remote.1, image.orders.latest());
             reads.push(copy(parts, image, key.map(|key| RunPlan { pack, id, from, order, key, now_ms }), runs));
         }
-        let (mut copies, mut rewrites, mut removals) =
-            (stream::iter(reads).buffered(GROUPS_AT_ONCE), Vec::new(), Vec::new());
+        let (mut copies, mut rewrites, mut failures) = (stream::iter(reads).buffered(GROUPS_AT_ONCE), Vec::new(), 0);
         for (id, runs) in groups {
             let sources: Vec<_> = runs.iter().map(|run| (run.pack, run.position)).collect();
             match copies.next().await {
                 Some(Ok((written, removed))) => {
-                    rewrites.extend(pack.add(vec![written]).pop().map(|run| RunRewrite { id: *id, sources, run }));
-                    removals.push(removed);
+                    rewrites.extend(
+                        pack.add(vec![written]).pop().map(|run| (RunRewrite { id: *id, sources, run }, removed)),
+                    );
+                    failures = 0;
                 }
-                Some(Err(failure @ TierError::Unavailable(_))) => return Err(failure),
+                Some(Err(failure @ TierError::Unavailable(_))) => {
+                    (self.skipped, failures) = (Some(failure), failures + 1)
+                }
                 Some(Err(failure)) => drop(self.unreadable.insert(sources[0], failure)),
                 None => break,
             }
+            if failures == FAILURES_MAX {
+                break;
+            }
         }
+        drop(copies);
         if rewrites.is_empty() {
-            return Ok(Vec::new());
+            return self.skipped.take().map_or(Ok(None), Err);
         }
-        let shipment = Shipment::begin(parts, image, pack, &self.keys).await?;
-        let (taken, mut emptied) = (shipment.commit(parts, Vec::new(), rewrites.clone()).await?, Vec::new());
-        for ((rewrite, removed), _) in rewrites.into_iter().zip(removals).zip(taken).filter(|(_, is_taken)| *is_taken) {
-            emptied.extend(rewrite.sources.iter().map(|(pack, _)| *pack));
-            removed.into_iter().for_each(|(order, count)| *self.removed.entry(order).or_default() += count);
-        }
-        Ok(emptied)
+        Ok(Some(RewrittenPack { shipment: Shipment::begin(parts, image, pack, &self.keys).await?, rewrites }))
     }
+}
+
+/// How many of the first `groups` fit into so many packs. One always does.
+fn fitting(groups: &[RunGroup], packs: usize) -> usize {
+    let mut bytes = 0;
+    let fits = groups.iter().take(packs * GROUPS_PER_PACK).take_while(|(_, runs)| {
+        bytes += runs.iter().map(|run| run.length as usize).sum::<usize>();
+        bytes <= packs * PACK_BYTES
+    });
+    fits.count().max(1).min(groups.len())
 }
 
 /// Reads `runs` and writes them as one, unless there was no key to plan that with.
@@ -103,12 +123,13 @@ async fn copy(
     runs: &[Run],
 ) -> Result<(WrittenRun, RemovedRecords), TierError> {
     let plan = plan?;
-    let (id, mut writer, mut removed) = (plan.id, RunWriter::new(plan), RemovedRecords::new());
+    let (id, from, mut writer, mut removed) = (plan.id, plan.from, RunWriter::new(plan), RemovedRecords::new());
     for run in runs {
         let (head, blocks) = parts.packs().whole(id, run).await?;
-        let erasures = image.orders.erasures(id.topic, id.partition, run.order);
+        let erasures = erasures_in_tier(&image.orders, id, run.order);
         let push = move || {
             for mut batches in blocks {
+                batches.retain(|batch| BatchHeader::parse(batch).is_ok_and(|header| header.next_offset() > from));
                 let counts =
                     erasures.filter_all(&mut batches).map_err(|error| TierError::Unreadable(error.to_string()))?;
                 counts.into_iter().for_each(|(order, count)| *removed.entry(order).or_default() += count);

@@ -31,6 +31,21 @@ impl Shipment {
         Ok(Shipment { pack, bytes, put: parts.env.spawn(async move { packs.put(writer).await }) })
     }
 
+    /// Waits for the PUT. The pack stays begun, unless that fails.
+    pub async fn arrival(self, parts: &TierParts) -> Result<(), TierError> {
+        let Err(failure) = self.put.await.unwrap_or_else(|failure| Err(TierError::Unavailable(failure.to_string())))
+        else {
+            return Ok(());
+        };
+        // If this fails too, the keeper abandons the pack later.
+        let abandoned = parts.change(TierChange::Abandon(vec![self.pack])).await;
+        if abandoned.is_err() || parts.metadata.image().tier.pack(self.pack).is_none() {
+            // This process may have been paused for so long that its PUT arrived after the keeper's deletion.
+            let _ = parts.packs().delete(self.pack).await;
+        }
+        Err(failure)
+    }
+
     /// Waits for the PUT and commits the pack; for each upload and rewrite, whether it was taken.
     pub async fn commit(
         self,
@@ -38,29 +53,17 @@ impl Shipment {
         uploads: Vec<Upload>,
         rewrites: Vec<RunRewrite>,
     ) -> Result<Vec<bool>, TierError> {
-        let Shipment { pack, bytes, put } = self;
-        let put = put.await.unwrap_or_else(|failure| Err(TierError::Unavailable(failure.to_string())));
-        let may_be_committed = put.is_ok();
-        let failure = match put {
-            Ok(()) => match parts.metadata.change_tier(TierChange::Commit { pack, bytes, uploads, rewrites }).await {
-                Ok(taken) => return Ok(taken),
-                Err(why) => {
-                    if why.code == ErrorCode::InvalidRequest {
-                        // It was abandoned, perhaps so long ago that the keeper has forgotten it.
-                        parts.packs().delete(pack).await?;
-                    }
-                    TierError::Unavailable(format!("the controller did not commit a pack: {why}"))
-                }
-            },
-            Err(failure) => failure,
+        let (pack, bytes) = (self.pack, self.bytes);
+        self.arrival(parts).await?;
+        let why = match parts.metadata.change_tier(TierChange::Commit { pack, bytes, uploads, rewrites }).await {
+            Ok(taken) => return Ok(taken),
+            Err(why) => why,
         };
-        // If this fails too, the keeper abandons the pack later.
-        let abandoned = parts.change(TierChange::Abandon(vec![pack])).await;
-        let is_watched = abandoned.is_ok() && parts.metadata.image().tier.pack(pack).is_some();
-        if !may_be_committed && !is_watched {
-            // This process may have been paused for so long that its PUT arrived after the keeper's deletion.
-            let _ = parts.packs().delete(pack).await;
+        if why.code == ErrorCode::InvalidRequest && parts.metadata.image().tier.owner.other.is_none() {
+            // It was abandoned, perhaps so long ago that the keeper has forgotten it.
+            parts.packs().delete(pack).await?;
         }
-        Err(failure)
+        let _ = parts.change(TierChange::Abandon(vec![pack])).await;
+        Err(TierError::Unavailable(format!("the controller did not commit a pack: {why}")))
     }
 }

@@ -11,15 +11,15 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use crate::copies::{CopiedLog, TierCopyStep};
-use crate::ownership::check_place;
+use crate::ownership::PlaceCheck;
 use crate::pack_keys::PackKeys;
-use crate::rewrite_plan::run_limits;
+use crate::rewrite_plan::{lifetime_class, run_limits};
 use crate::shipping::Shipment;
 use crate::tier_parts::TierParts;
 use crate::upload_turns::{UploadRank, UploadTurns};
 use ottla_base::error::ErrorCode;
-use ottla_base::ids::{KafkaUuid, LeaderEpoch};
-use ottla_metadata::tier::{RemoteId, RemoteKind, TierOwner};
+use ottla_base::ids::LeaderEpoch;
+use ottla_metadata::tier::{RemoteId, RemoteKind};
 use ottla_metadata::{ClusterImage, LogChange, TierChange, Upload};
 use ottla_packs::{BLOCK_BYTES, PACK_BYTES, PackWriter, RunLimits, RunPlan, RunWriter, TierError, TierWork};
 use ottla_partitions::{Partition, UploadRange};
@@ -49,8 +49,7 @@ type PackedUpload = (Upload, Option<Arc<Partition>>);
 #[derive(Default)]
 pub struct Uploader {
     keys: PackKeys,
-    /// The token of the claim that was last found in this broker's bucket.
-    checked: Option<KafkaUuid>,
+    place: PlaceCheck,
     /// When all that was due last went up, and when that included the copies.
     drained: Option<Instant>,
     copied: Option<Instant>,
@@ -82,12 +81,18 @@ impl Uploader {
         let (hosted, image) = (parts.partitions.all(), reconciled_image(parts).await);
         let tiered =
             |it: &Arc<Partition>| it.tier_change().map(|(epoch, to)| ((RemoteKind::Tiered, it.id()), epoch, to));
-        let (mut changes, mut jobs) = (hosted.iter().filter_map(tiered).collect::<Vec<_>>(), Vec::new());
+        // The settings of a cluster that went back in time must not delete what the bucket has gained since.
+        let is_owner = image.tier.owner.other.is_none();
+        let (mut changes, mut jobs) =
+            (hosted.iter().filter(|_| is_owner).filter_map(tiered).collect::<Vec<_>>(), Vec::new());
         for partition in hosted.iter().filter(|_| copies) {
             plan_copy(parts, &image, partition, &mut changes, &mut jobs);
         }
-        change_logs(parts, changes).await?;
+        if !changes.is_empty() && is_owner {
+            change_logs(parts, changes).await?;
+        }
         let image = reconciled_image(parts).await;
+        self.skipped = hosted.iter().find_map(|partition| missing_range(partition));
         jobs.extend(hosted.iter().filter_map(|partition| {
             let opens = image.tier.tiered(partition.id()).is_none();
             Some(UploadJob::new(partition, RemoteKind::Tiered, partition.due_for_tier()?, opens))
@@ -96,7 +101,7 @@ impl Uploader {
             let count = |_: &TierError| {
                 jobs.iter().for_each(|job| parts.tier.meters().count(TierWork::Copy, job.partition.topic_id(), None));
             };
-            if !self.may_upload(parts, &image.tier.owner).await.inspect_err(count)? {
+            if !self.place.allows_writes(parts).await.inspect_err(count)? {
                 return Ok(false);
             }
         }
@@ -117,17 +122,6 @@ impl Uploader {
             self.drained = Some(parts.env.now());
         }
         Ok(has_backlog && packs > 0)
-    }
-
-    /// True if this broker's bucket is the cluster's; false while a claim is on its way.
-    async fn may_upload(&mut self, parts: &TierParts, owner: &TierOwner) -> Result<bool, TierError> {
-        if let Some(other) = owner.other {
-            return Err(TierError::Unavailable(format!("the bucket has another owner, of generation {other}")));
-        }
-        if self.checked != Some(owner.token) && check_place(parts, owner).await? {
-            self.checked = Some(owner.token);
-        }
-        Ok(self.checked == Some(owner.token))
     }
 
     /// Sends full packs, and the rest too if it `drains`, until the round is over. Returns how many, and whether that
@@ -177,7 +171,11 @@ impl Uploader {
     ) -> (PackWriter, Vec<PackedUpload>) {
         let (mut pack, mut uploads) = (PackWriter::new(parts.env.random_uuid()), Vec::new());
         let room = |pack: &PackWriter| pack.room().min(bytes_max.saturating_sub(pack.bytes() as usize));
-        while let Some(mut job) = jobs.pop_front_if(|_| room(&pack) > 0) {
+        // Copies are replaced within hours, so they share no pack with tiered runs.
+        let is_tiered = jobs.front().is_some_and(|job| job.kind == RemoteKind::Tiered);
+        while let Some(mut job) =
+            jobs.pop_front_if(|job| room(&pack) > 0 && (job.kind == RemoteKind::Tiered) == is_tiered)
+        {
             self.turns.note_served(job.rank());
             let (id, leader_epoch, opens) = (job.partition.id(), job.range.leader_epoch, job.opens);
             let key = match self.keys.of(parts, image, id.topic, false).await {
@@ -217,8 +215,7 @@ impl UploadJob {
     }
 
     fn rank(&self) -> UploadRank {
-        let lifetime = u64::try_from(self.partition.settings().retention_ms).map_or(64, u64::leading_zeros);
-        (self.kind, lifetime, self.partition.id())
+        (self.kind, lifetime_class(&self.partition.settings()), self.partition.id())
     }
 
     fn limits(&self, image: &ClusterImage) -> RunLimits {
@@ -267,6 +264,17 @@ impl UploadJob {
     }
 }
 
+/// The failure of a leader whose log begins behind the end of its tier.
+fn missing_range(partition: &Partition) -> Option<TierError> {
+    let missing = ottla_partitions::missing_offsets(partition)?;
+    Some(TierError::Unreadable(format!(
+        "offsets {} to {} of {partition:?} are neither in the tier nor in the log, so nothing after them is uploaded. \
+         Run `ottla tier rebuild` to look for them in the bucket, or give them up with kafka-delete-records.sh",
+        missing.start,
+        missing.end - 1
+    )))
+}
+
 /// The bytes that may go up in a second.
 fn copy_rate(parts: &TierParts) -> f64 {
     parts.config.load().broker().remote_log_manager_copy_max_bytes_per_second.max(1) as f64
@@ -295,7 +303,11 @@ fn plan_copy(
     let steps = if is_copied {
         let (log_end, tombstone_ms, epoch_at) =
             (offsets.log_end, settings.delete_retention_ms, &|at| partition.epoch_at(at));
-        CopiedLog { stable, log_end, epoch_at, tombstone_ms, copy, draft }.next_steps(parts.env.wall_ms())
+        let has_lost_records =
+            copy.is_some_and(|it| it.bytes + partition.bytes_between(it.end, stable.to) > stable.bytes);
+        let garbage_ms = if has_lost_records { parts.garbage_age_max().as_millis() as i64 } else { i64::MAX };
+        CopiedLog { stable, log_end, epoch_at, tombstone_ms: tombstone_ms.min(garbage_ms), copy, draft }
+            .next_steps(parts.env.wall_ms())
     } else {
         let held = [copy.map(|_| RemoteKind::Copy), draft.map(|_| RemoteKind::Draft)];
         held.into_iter().flatten().map(|kind| TierCopyStep::Change(kind, LogChange::Remove)).collect()

@@ -36,10 +36,10 @@ use ottla_facts::groups::{FindUnread, InspectGroup, ListGroupOverviews};
 use ottla_facts::loads::{PartitionLoadsInquiry, TopicLoadsInquiry};
 use ottla_facts::mirrors::{MirrorOrder, MirrorsInquiry};
 use ottla_facts::nodes::NodeStatusInquiry;
-use ottla_facts::orders::{GiveOrder, KeysInquiry, LedEndsInquiry, OrdersInquiry};
+use ottla_facts::orders::{GiveOrder, KeysInquiry, LedEndsInquiry, OrderPageInquiry, OrdersInquiry};
 use ottla_facts::refusals::RefusalsInquiry;
 use ottla_facts::roles::RolesInquiry;
-use ottla_facts::tier::TierInquiry;
+use ottla_facts::tier::{RebuildTier, TierInquiry};
 use ottla_facts::transactions::{TransactionOwnersInquiry, UnstableWritesInquiry};
 use ottla_facts::upgrade::UpgradeInquiry;
 use ottla_wire::header;
@@ -52,6 +52,7 @@ async fn route(ctx: &Context, name: &str, json: &[u8]) -> Result<Vec<u8>, ApiErr
         TopicLoadsInquiry::NAME => run(ctx, json, loads::of_topics).await,
         PartitionLoadsInquiry::NAME => run(ctx, json, loads::of_partitions).await,
         TierInquiry::NAME => run(ctx, json, tier::answer).await,
+        RebuildTier::NAME => run(ctx, json, tier::rebuild).await,
         UnstableWritesInquiry::NAME => run(ctx, json, transactions::unstable).await,
         TransactionOwnersInquiry::NAME => run(ctx, json, transactions::owners).await,
         ListGroupOverviews::NAME => run(ctx, json, groups::list).await,
@@ -65,6 +66,7 @@ async fn route(ctx: &Context, name: &str, json: &[u8]) -> Result<Vec<u8>, ApiErr
         MirrorOrder::NAME => run(ctx, json, mirrors::order).await,
         GiveOrder::NAME => run(ctx, json, orders::give).await,
         OrdersInquiry::NAME => run(ctx, json, orders::list).await,
+        OrderPageInquiry::NAME => run(ctx, json, orders::page).await,
         LedEndsInquiry::NAME => run(ctx, json, orders::led_ends).await,
         KeysInquiry::NAME => run(ctx, json, orders::keys).await,
         UpgradeInquiry::NAME => run(ctx, json, upgrade::report).await,

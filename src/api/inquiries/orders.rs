@@ -1,24 +1,28 @@
 //! Orders to erase records and to change keys, their progress, and how far this broker's topics are encrypted.
 
 use std::collections::BTreeMap;
-use std::net::Ipv4Addr;
+use std::collections::btree_map::Entry;
+use std::ops::{ControlFlow, RangeInclusive};
 use std::sync::Arc;
 
 use crate::context::{Context, Services};
-use crate::in_process::in_process_client;
+use crate::order_archive::{api_error, own_client, visit_archive};
+use crate::order_facts::facts_of;
 use ottla_base::error::{ApiError, ErrorCode};
-use ottla_base::ids::{KafkaUuid, LeaderEpoch, Offset, internal_topics};
-use ottla_broker::principal::Principal;
+use ottla_base::ids::{KafkaUuid, LeaderEpoch, ORDER_ARCHIVE_TOPIC, Offset, internal_topics};
+use ottla_encryption::{fingerprint, fingerprints};
+use ottla_facts::framing::ANSWER_BYTES_MAX;
 use ottla_facts::orders::{
-    GiveOrder, KeysInquiry, LedEndsInquiry, NodeKeys, ORDER_KEYS_MAX, OrderAction, OrderFacts, OrderList, OrderWork,
-    OrderedEnd, OrdersInquiry, TopicEncryption, from_hex, to_hex,
+    GiveOrder, KeysInquiry, LedEndsInquiry, NodeKeys, ORDER_KEYS_MAX, OrderAction, OrderFacts, OrderList, OrderPage,
+    OrderPageInquiry, OrderedEnd, OrdersInquiry, TierRootKey, TopicEncryption, from_hex,
 };
 use ottla_metadata::gate::features::ERASURE;
 use ottla_metadata::local_gate::check_features;
-use ottla_metadata::{ClusterImage, NewOrder, OrderKind, OrderReport, OrderState, ResourceKind, Topic, awaited_by};
+use ottla_metadata::{ClusterImage, NewOrder, ResourceKind, Topic, archived_up_to};
 use ottla_security::acl::{CLUSTER_NAME, Operation, ResourceType};
 
-const CLIENT_ID: &str = "ottla-orders";
+/// About how much of the orders one page passes over.
+const PAGE_BYTES: usize = 8 << 20;
 
 pub(super) async fn give(ctx: &Context, order: GiveOrder) -> Result<u32, ApiError> {
     let GiveOrder { salt, action, topic: name, hashes } = order;
@@ -66,6 +70,9 @@ fn topic_of(services: &Services, action: OrderAction, name: &str) -> Result<Opti
             "{name} holds the state of coordinators: delete the group or its offsets instead"
         )));
     }
+    if matches!(action, OrderAction::Erase | OrderAction::EraseAndRetire) && name == ORDER_ARCHIVE_TOPIC {
+        return Err(invalid(format!("{name} holds completed orders, which protect later restores")));
+    }
     if action != OrderAction::Erase && !is_encrypted(services, &image, name) {
         return Err(invalid(format!("the topic {name} has no keys: set ottla.encrypt=true for it first")));
     }
@@ -74,10 +81,9 @@ fn topic_of(services: &Services, action: OrderAction, name: &str) -> Result<Opti
 
 /// Asks the leaders where the partitions end.
 async fn ends_of(services: &Arc<Services>, topic: &Topic) -> Result<Vec<(Offset, LeaderEpoch)>, ApiError> {
-    let client =
-        in_process_client(services, Principal::of_service(CLIENT_ID), (Ipv4Addr::LOCALHOST, 0).into(), CLIENT_ID);
+    let client = own_client(services);
     let asked = client.ask_all(&LedEndsInquiry { topic_id: topic.id.to_string() }).await;
-    let answers = asked.map_err(|error| ApiError::new(error.code(), String::from(error)))?.answers;
+    let answers = asked.map_err(api_error)?.answers;
     let mut ends: Vec<OrderedEnd> = answers.into_iter().flat_map(|(_, ends)| ends).collect();
     // Of two brokers that take themselves for the leader, the one with the later epoch counts.
     ends.sort_by_key(|end| end.epoch);
@@ -104,54 +110,71 @@ pub(super) async fn list(ctx: &Context, asked: OrdersInquiry) -> Result<OrderLis
     let image = ctx.services.metadata.image();
     ctx.services.reconciled().await;
     let is_in_effect = ctx.services.partitions.reconciled() >= image.index.next_offset;
-    let may_know = |state: &&OrderState| match state.order.topic.is_zero() {
-        true => ctx.may(Operation::Describe, ResourceType::Cluster, CLUSTER_NAME),
-        false => ctx.may(Operation::Describe, ResourceType::Topic, &state.order.topic_name),
-    };
-    let chosen: Vec<&OrderState> = match asked.id {
-        Some(id) => image.orders.by_id(id).into_iter().collect(),
-        None => image.orders.iter().collect(),
-    };
-    Ok(OrderList {
-        cluster_id: image.cluster_id.to_string(),
-        in_effect: if is_in_effect { image.orders.latest() } else { 0 },
-        orders: chosen.into_iter().filter(may_know).map(|state| facts_of(ctx, &image, state)).collect(),
-    })
-}
-
-fn facts_of(ctx: &Context, image: &ClusterImage, state: &OrderState) -> OrderFacts {
-    let (order, (awaited, awaits_tier)) = (&state.order, awaited_by(state, image));
-    let shows_hashes = order.kind.erases() && ctx.may(Operation::Delete, ResourceType::Topic, &order.topic_name);
-    let departed = order.brokers.iter().filter(|id| !state.nodes.contains_key(id) && !awaited.contains(id));
-    OrderFacts {
-        id: order.id,
-        action: match order.kind {
-            OrderKind::Erase => OrderAction::Erase,
-            OrderKind::EraseAndRetire => OrderAction::EraseAndRetire,
-            OrderKind::Rotate => OrderAction::Rotate,
-            OrderKind::Retire => OrderAction::Retire,
-            OrderKind::RotateRoot => OrderAction::RotateRoot,
-            OrderKind::RetireDeleted => OrderAction::RetireDeleted,
-        },
-        given_ms: order.given_ms,
-        topic: order.topic_name.clone(),
-        topic_id: if order.topic.is_zero() { String::new() } else { order.topic.to_string() },
-        keys: if order.kind.erases() { order.hashes.len() } else { 0 },
-        salt: if shows_hashes { to_hex(order.salt) } else { String::new() },
-        hashes: order.hashes.iter().filter(|_| shows_hashes).copied().map(to_hex).collect(),
-        ends: (0..).zip(&order.ends).map(|(partition, &(end, epoch))| OrderedEnd { partition, end, epoch }).collect(),
-        nodes: state.nodes.iter().map(|(node, report)| (node.0, work_of(report))).collect(),
-        departed: departed.map(|id| id.0).collect(),
-        awaited: awaited.iter().map(|id| (id.0, image.brokers.by_id(*id).is_none_or(|it| it.fenced))).collect(),
-        tier: state.tier.as_ref().map(work_of),
-        awaits_tier,
-        completed_ms: state.completed_ms,
+    let ids = asked.id.map_or(1..=u32::MAX, |id| id..=id);
+    let all = OrderPageInquiry { with_hashes: true, ..OrderPageInquiry::default() };
+    let OrderPage { cluster_id, orders, next } = page_of(ctx, &image, ids, &all, ANSWER_BYTES_MAX).await?;
+    if next.is_some() && asked.id.is_none() {
+        let why = "there are too many orders for one response; use the `ottla` command of the broker's release";
+        return Err(ApiError::new(ErrorCode::MessageTooLarge, why));
     }
+    Ok(OrderList { cluster_id, in_effect: if is_in_effect { image.orders.latest() } else { 0 }, orders })
 }
 
-fn work_of(report: &OrderReport) -> OrderWork {
-    let OrderReport { at_ms, records_removed, places, keys_destroyed, is_given_up, root } = report.clone();
-    OrderWork { at_ms, records_removed, places, keys_destroyed, is_given_up, root }
+pub(super) async fn page(ctx: &Context, asked: OrderPageInquiry) -> Result<OrderPage, ApiError> {
+    page_of(ctx, &ctx.services.metadata.image(), asked.after.saturating_add(1)..=u32::MAX, &asked, PAGE_BYTES).await
+}
+
+/// The orders among `ids` that the client asks for and may know. It ends after it has passed about `bytes_max`.
+async fn page_of(
+    ctx: &Context,
+    image: &ClusterImage,
+    ids: RangeInclusive<u32>,
+    asked: &OrderPageInquiry,
+    bytes_max: usize,
+) -> Result<OrderPage, ApiError> {
+    let (archived, mut bytes, mut is_full) = (archived_up_to(image), 0, false);
+    let (mut orders, mut last_id) = (BTreeMap::new(), 0);
+    let mut visit = |facts: OrderFacts| {
+        is_full = bytes > bytes_max;
+        if is_full {
+            return ControlFlow::Break(());
+        }
+        last_id = facts.id;
+        bytes += 500 + 35 * facts.hashes.len() + 50 * facts.ends.len() + 200 * facts.nodes.len();
+        orders.extend(visible_facts(ctx, facts, asked).map(|facts| (last_id, facts)));
+        ControlFlow::Continue(())
+    };
+    visit_archive(&ctx.services, *ids.start()..=archived.min(*ids.end()), &mut visit).await?;
+    let mut later = image.orders.iter().filter(|state| ids.contains(&state.order.id) && state.order.id > archived);
+    let _ = later.try_for_each(|state| visit(facts_of(image, state)));
+    let next = is_full.then_some(last_id);
+    // What the metadata has kept of an archived order stands in if the archive has lost it.
+    let last = next.unwrap_or(*ids.end()).min(archived);
+    for state in image.orders.iter().filter(|state| (*ids.start()..=last).contains(&state.order.id)) {
+        if let Entry::Vacant(entry) = orders.entry(state.order.id)
+            && let Some(facts) = visible_facts(ctx, facts_of(image, state), asked)
+        {
+            entry.insert(facts);
+        }
+    }
+    Ok(OrderPage { cluster_id: image.cluster_id.to_string(), orders: orders.into_values().collect(), next })
+}
+
+/// `facts` without what the client has not asked for or may not know.
+fn visible_facts(ctx: &Context, mut facts: OrderFacts, asked: &OrderPageInquiry) -> Option<OrderFacts> {
+    let may_know = match facts.topic_id.is_empty() {
+        true => ctx.may(Operation::Describe, ResourceType::Cluster, CLUSTER_NAME),
+        false => ctx.may(Operation::Describe, ResourceType::Topic, &facts.topic),
+    };
+    let is_asked =
+        asked.topics.is_empty() || asked.topics.iter().any(|it| [&facts.topic, &facts.topic_id].contains(&it));
+    if !asked.with_hashes || !ctx.may(Operation::Delete, ResourceType::Topic, &facts.topic) {
+        (facts.salt, facts.hashes) = Default::default();
+    }
+    if !asked.with_hashes {
+        facts.ends = Vec::new();
+    }
+    (may_know && is_asked).then_some(facts)
 }
 
 pub(super) async fn keys(ctx: &Context, _: KeysInquiry) -> Result<NodeKeys, ApiError> {
@@ -167,7 +190,15 @@ pub(super) async fn keys(ctx: &Context, _: KeysInquiry) -> Result<NodeKeys, ApiE
         let (name, generation) = (topic.name.to_string(), image.orders.key_generation(topic.id));
         topics.push(TopicEncryption { name, generation, logs: hosted.len(), logs_pending: hosted.len() - whole });
     }
-    Ok(NodeKeys { root: root_of(&ctx.services).unwrap_or_default(), topics })
+    let loaded_roots = ctx.services.partitions.key_ring().map(|ring| fingerprints(ring.root())).unwrap_or_default();
+    let needed = ctx.services.partitions.replication().tier().and_then(|tier| tier.meters().root_keys());
+    let tier_roots = needed.map(|needed| {
+        let counts = needed.into_iter().map(|(id, it)| (fingerprint(id), it.keys, it.restore_points));
+        counts
+            .map(|(fingerprint, data_keys, restore_points)| TierRootKey { fingerprint, data_keys, restore_points })
+            .collect()
+    });
+    Ok(NodeKeys { root: root_of(&ctx.services).unwrap_or_default(), topics, loaded_roots, tier_roots })
 }
 
 /// The fingerprint of the root key that wraps this node's ring.

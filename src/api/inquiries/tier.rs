@@ -1,9 +1,14 @@
-//! What the partitions that this broker leads have in the tier, and whether they are encrypted.
+//! What the partitions that this broker leads have in the tier, and whether they are encrypted; and rebuilds.
 
+use super::orders::demand_of_cluster;
 use crate::context::Context;
 use crate::tier_survey::{survey_bucket, survey_tier};
 use ottla_base::error::{ApiError, ErrorCode};
-use ottla_facts::tier::{TierInquiry, TierReport};
+use ottla_facts::tier::{RebuildProgress, RebuildTier, TierInquiry, TierReport};
+use ottla_metadata::gate::features::TIER_INDEXES;
+use ottla_metadata::local_gate::check_features;
+use ottla_metadata::tier::{TierNote, TierOwner, TierStanding};
+use ottla_metadata::{ManifestChange, change_manifest};
 use ottla_security::acl::{CLUSTER_NAME, Operation, ResourceType};
 
 pub(super) async fn answer(ctx: &Context, asked: TierInquiry) -> Result<TierReport, ApiError> {
@@ -24,4 +29,29 @@ pub(super) async fn answer(ctx: &Context, asked: TierInquiry) -> Result<TierRepo
         partitions: of_one.map(|topic| std::mem::take(&mut topic.partitions)).unwrap_or_default(),
         topics: topics.into_iter().map(|topic| (topic.name, topic.facts)).collect(),
     })
+}
+
+pub(super) async fn rebuild(ctx: &Context, asked: RebuildTier) -> Result<RebuildProgress, ApiError> {
+    demand_of_cluster(ctx, Operation::Alter)?;
+    let (metadata, invalid) = (&ctx.services.metadata, |why| ApiError::new(ErrorCode::InvalidRequest, why));
+    ctx.services.partitions.replication().tier().ok_or_else(|| invalid("ottla.tier.url is not set on this broker"))?;
+    let image = metadata.image();
+    if asked.starts && TierStanding::of(&image) != TierStanding::Rebuilding {
+        check_features(metadata, [&TIER_INDEXES])?;
+        if !image.tier.is_used() {
+            return Err(invalid("this cluster has never used the bucket; `ottla restore-cluster` restores a lost one"));
+        }
+        let before = image.tier.owner;
+        let after = TierOwner { other: before.other.or(Some(before.generation)), ..before };
+        let start = ctx.administer(move |services, log| async move {
+            let standing = TierStanding::Rebuilding;
+            change_manifest(&services.metadata, ManifestChange::Standing { before, after, standing }).await?;
+            log.note(format_args!("rebuild of the tier's manifest started"));
+            Ok::<_, ApiError>(())
+        });
+        start.await?;
+    }
+    let image = metadata.image();
+    let missing_ranges = TierNote::MissingRanges.get(&image).unwrap_or(0).unsigned_abs();
+    Ok(RebuildProgress { is_running: TierStanding::of(&image) == TierStanding::Rebuilding, missing_ranges })
 }

@@ -66,11 +66,10 @@ impl ScriptedStore {
 }
 
 #[tokio::test(start_paused = true)]
-async fn refusals_are_told_apart_and_nothing_is_tried_twice() {
+async fn refusals_are_told_apart_and_not_repeated() {
     let no_bucket = (404, "<Error><Code>NoSuchBucket</Code></Error>");
     let denied = "<Code>SignatureDoesNotMatch</Code><Message>No.</Message><CanonicalRequest>hush</CanonicalRequest>";
-    let racing = (409, "<Code>ConditionalRequestConflict</Code>");
-    let answers = [(404, ""), no_bucket, (404, ""), no_bucket, (404, ""), (412, ""), racing, (503, ""), (403, denied)];
+    let answers = [(404, ""), no_bucket, (404, ""), no_bucket, (404, ""), (412, ""), (403, denied)];
     let (bucket, store) = ScriptedStore::start(S3, &answers).await;
     assert_eq!(bucket.get("a").await, Err(BucketError::NotFound));
     assert_fails(bucket.get("a").await, "create the bucket");
@@ -78,17 +77,50 @@ async fn refusals_are_told_apart_and_nothing_is_tried_twice() {
     assert_fails(bucket.delete("a").await, "create the bucket");
     assert_fails(bucket.list("a").await, "404");
     assert_eq!(bucket.create("a", "x".into()).await, Err(BucketError::Exists));
-    assert_fails(bucket.create("a", "x".into()).await, "409");
-    assert_fails(bucket.put("a", vec![]).await, "503");
     let said = "cannot read s3://b/p/a: the answer is 403 Forbidden: SignatureDoesNotMatch: No; check ottla.tier.";
     assert_fails(bucket.get("a").await, said);
     assert_eq!((store.requests.lock().len(), store.connections.load(Ordering::Relaxed)), (answers.len(), 1));
 }
 
 #[tokio::test(start_paused = true)]
+async fn transient_failures_are_repeated_up_to_three_times() {
+    let racing = (409, "<Code>ConditionalRequestConflict</Code>");
+    let answers = [&[(503, ""), (500, ""), (429, ""), (200, "x"), racing, (412, "")][..], &[(503, ""); 4]].concat();
+    let (bucket, store) = ScriptedStore::start(S3, &answers).await;
+    assert_eq!(bucket.get("a").await.unwrap(), "x");
+    assert_eq!(bucket.create("a", "x".into()).await, Err(BucketError::Exists));
+    assert_fails(bucket.put("a", vec![]).await, "503");
+    assert_eq!((store.requests.lock().len(), bucket.requests().failed), (answers.len(), 8));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_listing_continues_after_a_failed_page() {
+    let page = |name: &str, more: &str| {
+        let object = format!("<Key>p/a/{name}</Key><Size>1</Size><LastModified>2026-01-01T00:00:00Z</LastModified>");
+        format!("<ListBucketResult><Contents>{object}</Contents>{more}</ListBucketResult>")
+    };
+    let more = "<NextContinuationToken>t</NextContinuationToken>";
+    let pages = [page("1", more), page("2", more), page("3", "")];
+    let answers = [(200, &*pages[0]), (503, ""), (200, &pages[1]), (NEVER, ""), (200, &pages[2])];
+    let (bucket, store) = ScriptedStore::start(S3, &answers).await;
+    let names: Vec<_> = bucket.list("a").await.unwrap().into_iter().map(|object| object.name).collect();
+    assert_eq!(names, ["1", "2", "3"]);
+    assert!(store.requests.lock()[4].uri.query().unwrap().contains("start-after=p%2Fa%2F2"));
+}
+
+#[tokio::test(start_paused = true)]
+async fn uploads_to_s3_have_the_headers_that_policies_require() {
+    let (bucket, store) = ScriptedStore::start(&format!("{S3} sse.kms.key.id=key"), &[(200, "")]).await;
+    bucket.put("a", vec!["abc".into()]).await.unwrap();
+    let names = ["content-md5", "x-amz-server-side-encryption", "x-amz-server-side-encryption-aws-kms-key-id"];
+    assert_eq!(names.map(|name| store.headers(name).concat()), ["kAFQmDzST7DWlj99KOF/cg==", "aws:kms", "key"]);
+}
+
+#[tokio::test(start_paused = true)]
 async fn answers_are_bounded_in_length_and_time() {
     let large = "x".repeat(17 << 20);
-    let answers = [(206, "abcd"), (206, "abc"), (206, "abcde"), (200, "abcdefghi"), (200, &large), (200, &large)];
+    let wrong = [(206, "abc"), (206, "abcde"), (200, "abcdefghi")].map(|answer| [answer; 4]).concat();
+    let answers = [&[(206, "abcd")][..], &wrong, &[(200, &*large); 5]].concat();
     let (bucket, _) = ScriptedStore::start(S3, &[&answers[..], &[(NEVER, ""), (NEVER, ""), (200, "")]].concat()).await;
     assert_eq!(bucket.get_range("a", 0..4).await.unwrap(), "abcd");
     assert_fails(bucket.get_range("a", 0..4).await, "3 bytes instead of 4");

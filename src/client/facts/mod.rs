@@ -22,7 +22,7 @@ pub use groups::GroupOverviews;
 pub use hot_keys::{FrequentKey, HotKeys};
 pub use loads::{PartitionLoads, PartitionSkew, TopicLoads, percent};
 pub use mirrors::{ClusterMirrors, MirrorFigures};
-pub use orders::GivenOrder;
+pub use orders::{GivenOrder, all_orders};
 pub use ottla_facts::loads::{PartitionLoad, TopicLoad};
 pub use problems::{ClusterGrade, ClusterProblem, NodeOverview, NodeStanding, ProblemSubject, disk_state};
 pub use refusals::ClusterRefusals;

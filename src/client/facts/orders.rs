@@ -6,7 +6,9 @@ use crate::client::KafkaClient;
 use crate::error::ClientError;
 use crate::routes::Destination;
 use ottla_base::ids::KafkaUuid;
-use ottla_facts::orders::{GiveOrder, KeysInquiry, NodeKeys, OrderAction, OrderList, OrdersInquiry, to_hex};
+use ottla_facts::orders::{
+    GiveOrder, KeysInquiry, NodeKeys, OrderAction, OrderList, OrderPageInquiry, OrdersInquiry, to_hex,
+};
 use ottla_facts::{Gathered, SilentNode};
 use ottla_records::key_hash;
 
@@ -54,5 +56,22 @@ impl KafkaClient {
     /// The root key of each live broker, and how far its topics are encrypted.
     pub async fn keys(&self) -> Result<Gathered<NodeKeys>, ClientError> {
         self.ask_all(&KeysInquiry {}).await
+    }
+}
+
+/// All orders that `asked` selects, archived ones included, page by page. An older broker returns every order.
+pub async fn all_orders(client: &KafkaClient, mut asked: OrderPageInquiry) -> Result<OrderList, ClientError> {
+    let mut list = OrderList::default();
+    loop {
+        let page = match client.ask(Destination::Any, &asked).await {
+            Err(error) if error.lacks_facts() && asked.after == 0 => return client.orders(None).await,
+            page => page?,
+        };
+        list.cluster_id = page.cluster_id;
+        list.orders.extend(page.orders);
+        match page.next.filter(|next| *next > asked.after) {
+            Some(next) => asked.after = next,
+            None => return Ok(list),
+        }
     }
 }

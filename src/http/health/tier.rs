@@ -10,7 +10,7 @@ use ottla_api::{Services, survey_tier};
 use ottla_base::ids::WallMillis;
 use ottla_base::phrases::{byte_size, time_span};
 use ottla_config::BrokerSettings;
-use ottla_metadata::tier::RemoteKind;
+use ottla_metadata::tier::{RemoteKind, TierStanding};
 use ottla_metadata::{ClusterImage, awaited_by};
 use ottla_metrics::Condition;
 use ottla_packs::{TierFailure, TierWork};
@@ -39,7 +39,7 @@ impl TierHealth {
             let limit_ms = late_ms(settings.ottla_tier_restore_point_interval_ms, RESTORE_INTERVALS_MAX);
             let age_ms = meters.restore_point_ms().map(|at_ms| now_ms - at_ms).filter(|age_ms| *age_ms > limit_ms);
             all.extend([
-                (&Condition::TIER_OTHER_OWNER, image.tier.owner.other.map(other_owner)),
+                (&Condition::TIER_OTHER_OWNER, image.tier.owner.other.map(|it| other_owner(image, it))),
                 (&Condition::TIER_FAILS, failing(&meters.failures(), settings, now_ms)),
                 (&Condition::TIER_LAGS, self.lagging(services, settings)),
                 (&Condition::RESTORE_POINT_OLD, age_ms.map(|ms| format!("none was written for {}", time_span(ms)))),
@@ -73,8 +73,18 @@ fn late_ms(interval_ms: i64, intervals: i64) -> i64 {
     interval_ms.saturating_mul(intervals).max(LATE_MS_MIN)
 }
 
-fn other_owner(generation: i64) -> String {
-    format!("it has generation {generation}; if it is gone for good, set ottla.tier.take.over={generation}")
+fn other_owner(image: &ClusterImage, generation: i64) -> String {
+    match TierStanding::of(image) {
+        TierStanding::Recovered(_) | TierStanding::Rebuilding => {
+            "the manifest is being read from the bucket; until then, tiered topics accept no records".into()
+        }
+        TierStanding::Adopted(_) => "this cluster was restored, and waits to see if the last owner still runs".into(),
+        _ if image.tier.owner.generation == 0 => format!(
+            "it has generation {generation}; to get its data back, run `ottla restore-cluster` on empty directories; \
+             to continue without that data, set ottla.tier.take.over={generation}"
+        ),
+        _ => format!("it has generation {generation}; if it is gone for good, set ottla.tier.take.over={generation}"),
+    }
 }
 
 /// The failure that has lasted longest.
@@ -82,8 +92,8 @@ fn failing(failures: &[(TierWork, TierFailure)], settings: &BrokerSettings, now_
     let is_recent = |(work, failure): &&(TierWork, TierFailure)| {
         let interval_ms = match work {
             TierWork::Fetch | TierWork::Start => 0,
-            TierWork::Copy | TierWork::Delete => settings.remote_log_manager_task_interval_ms,
-            TierWork::Keep => settings.ottla_tier_restore_point_interval_ms,
+            TierWork::Copy | TierWork::Delete | TierWork::Rewrite => settings.remote_log_manager_task_interval_ms,
+            TierWork::Keep | TierWork::Audit => settings.ottla_tier_restore_point_interval_ms,
         };
         now_ms - failure.last_ms - FAILURE_KEPT_MS <= interval_ms.saturating_mul(2)
     };
@@ -93,12 +103,14 @@ fn failing(failures: &[(TierWork, TierFailure)], settings: &BrokerSettings, now_
         TierWork::Fetch | TierWork::Start => "reads",
         TierWork::Delete => "deletions",
         TierWork::Keep => "restore points or deletions",
+        TierWork::Rewrite => "rewrites of objects",
+        TierWork::Audit => "the check of the bucket",
     };
     Some(format!("{work}, for {}: {}", time_span(now_ms - failure.since_ms), failure.why))
 }
 
 fn needs_tier(image: &ClusterImage) -> bool {
-    image.tier.logs().take_while(|((kind, _), _)| *kind == RemoteKind::Tiered).any(|(_, log)| !log.runs.is_empty())
+    image.tier.logs().take_while(|((kind, _), _)| *kind == RemoteKind::Tiered).any(|(_, log)| log.start < log.end)
 }
 
 /// The oldest order, if it is open for too long.

@@ -84,7 +84,7 @@ pub enum PackState {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Pack {
     pub state: PackState,
-    /// The newest order when it was begun.
+    /// It holds nothing that an order up to this one removes: the newest when it was made, or last searched.
     pub order: u32,
     /// Once it is committed: the [`topic_bit`] of each topic that it was written with.
     pub topics: u64,

@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
+use crate::controller::order_archive::archived_up_to;
 use crate::controller::round::{ControllerRequest, Round};
 use crate::mirror_notes::MirroredTopic;
 use ottla_base::error::{ApiError, ErrorCode};
@@ -16,7 +17,11 @@ use ottla_image::ClusterImage;
 use ottla_image::history::History;
 use ottla_image::orders::{Order, OrderChange, OrderKind, OrderReport, OrderState};
 use ottla_image::record::MetadataRecord;
+use ottla_image::tier::TierNote;
 use ottla_image::topics::Topic;
+
+/// The most record keys in open orders: 32 MB of hashes in the image of every node.
+const OPEN_KEYS_MAX: usize = 2_000_000;
 
 /// An order before it has an id.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -97,6 +102,14 @@ fn give(round: &mut Round, order: NewOrder, given_ms: WallMillis) -> Result<u32,
     if let Some(known) = image.orders.of_topic(topic).rfind(|state| is_same(&state.order)) {
         return Ok(known.order.id);
     }
+    let open_keys: usize = image.orders.open().map(|state| state.order.hashes.len()).sum();
+    if kind.erases() && open_keys + hashes.len() > OPEN_KEYS_MAX {
+        let why = format!(
+            "unfinished erasures already hold {open_keys} keys, and the limit is {OPEN_KEYS_MAX}. Wait for them, or \
+             see `ottla erase --list` for what they are waiting for"
+        );
+        return Err(ApiError::new(ErrorCode::PolicyViolation, why));
+    }
     let (topic_name, fits) = match kind {
         OrderKind::RotateRoot | OrderKind::RetireDeleted if topic.is_zero() => (String::new(), ends.is_empty()),
         _ => {
@@ -118,7 +131,8 @@ fn give(round: &mut Round, order: NewOrder, given_ms: WallMillis) -> Result<u32,
 fn next_id(image: &ClusterImage) -> u32 {
     let is_recovered = History::of(image).is_some_and(|history| !history.recoveries.is_empty());
     let least = if is_recovered { image.index.controller_epoch.unsigned_abs() } else { 0 };
-    least.max(image.orders.latest() + 1)
+    let adopted = TierNote::AdoptedOrder.get(image).and_then(|id| u32::try_from(id).ok()).unwrap_or(0);
+    least.max(image.orders.latest().max(adopted) + 1)
 }
 
 /// True if each partition's end comes from its current leader: a deposed one does not know all records.
@@ -129,11 +143,26 @@ fn are_current(ends: &[(Offset, LeaderEpoch)], topic: &Topic, image: &ClusterIma
     ends.len() == topic.partitions.len() && (is_mirror || pairs.all(|(it, (_, epoch))| it.leader_epoch == *epoch))
 }
 
-fn report(round: &mut Round, id: u32, node: Option<BrokerId>, report: OrderReport) -> Result<u32, ApiError> {
+fn report(round: &mut Round, id: u32, node: Option<BrokerId>, mut report: OrderReport) -> Result<u32, ApiError> {
     let (at_ms, unknown) = (report.at_ms, || ApiError::new(ErrorCode::ResourceNotFound, format!("no order {id}")));
+    if round.image().orders.by_id(id).is_none() && id <= archived_up_to(round.image()) {
+        return Ok(id);
+    }
     let state = round.image().orders.by_id(id).ok_or_else(unknown)?;
     if !node.map_or(state.tier.is_some(), |node| state.nodes.contains_key(&node)) {
-        round.accept(vec![MetadataRecord::Order(OrderChange::Reported { id, node, report })]);
+        let mut records = Vec::new();
+        let counts = [
+            (TierNote::RecordsRemoved(id), &mut report.records_removed),
+            (TierNote::PacksRewritten(id), &mut report.places),
+        ];
+        for (note, count) in counts.into_iter().filter(|_| node.is_none()) {
+            if let Some(tallied) = note.get(round.image()) {
+                *count += tallied.unsigned_abs();
+                records.push(note.record(None));
+            }
+        }
+        records.push(MetadataRecord::Order(OrderChange::Reported { id, node, report }));
+        round.accept(records);
     }
     let state = round.image().orders.by_id(id).ok_or_else(unknown)?;
     if state.completed_ms.is_none() && awaited_by(state, round.image()) == (Vec::new(), false) {

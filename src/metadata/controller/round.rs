@@ -15,9 +15,9 @@ use crate::gate::features::GatedFeature;
 use crate::gate::levels::{NodeLevels, declared_level};
 use ottla_base::error::{ApiError, ErrorCode};
 use ottla_base::ids::{BrokerId, PartitionIndex, TopicId};
-use ottla_image::ClusterImage;
 use ottla_image::brokers::Broker;
 use ottla_image::record::MetadataRecord;
+use ottla_image::{ClusterImage, ClusterRecord, replay_records};
 
 /// Most records that one request of a client may come to (`QuorumController.MAX_RECORDS_PER_USER_OP`).
 pub const REQUEST_RECORDS_MAX: usize = 10_000;
@@ -33,7 +33,7 @@ pub trait ControllerRequest: Send + 'static {
 /// The records that the requests of one proposal have come to so far.
 pub struct Round {
     image: ClusterImage,
-    records: Vec<MetadataRecord>,
+    records: Vec<ClusterRecord>,
     rules: Rules,
     voters: Vec<BrokerId>,
     /// The image before the round, and which gated features it was found to use.
@@ -88,7 +88,8 @@ impl Round {
         let outcome = decide(self);
         let Some(violation) = std::mem::replace(&mut self.violation, of_enclosing) else { return Ok(outcome) };
         self.records.truncate(start);
-        self.image = if violation.records == start { violation.image } else { self.before.replay(&self.records) };
+        self.image =
+            if violation.records == start { violation.image } else { replayed(self.before.clone(), &self.records) };
         Err(violation.error)
     }
 
@@ -101,25 +102,36 @@ impl Round {
         &self.rules
     }
 
-    /// The records accepted so far.
-    pub fn records(&self) -> &[MetadataRecord] {
-        &self.records
+    /// How many records were accepted so far.
+    pub fn record_count(&self) -> usize {
+        self.records.len()
+    }
+
+    /// The base records among them.
+    #[cfg(test)]
+    pub fn records(&self) -> Vec<MetadataRecord> {
+        self.records.iter().filter_map(ClusterRecord::base).cloned().collect()
     }
 
     /// The records of the whole round.
-    pub fn into_records(self) -> Vec<MetadataRecord> {
+    pub fn into_records(self) -> Vec<ClusterRecord> {
         self.records
     }
 
     /// Makes decided records part of the round.
     pub fn accept(&mut self, records: Vec<MetadataRecord>) {
+        self.accept_any(records.into_iter().map(ClusterRecord::Base).collect());
+    }
+
+    /// The same for all kinds of records.
+    pub fn accept_any(&mut self, records: Vec<ClusterRecord>) {
         if self.violation.is_none() {
-            let mut features = records.iter().filter_map(GatedFeature::of_record);
+            let mut features = records.iter().filter_map(GatedFeature::of_cluster_record);
             let error = features.find_map(|feature| self.check_feature(feature).err());
             self.violation =
                 error.map(|error| GateViolation { error, image: self.image.clone(), records: self.records.len() });
         }
-        self.image.absorb(&records);
+        self.image = replayed(std::mem::take(&mut self.image), &records);
         self.records.extend(records);
     }
 
@@ -169,4 +181,9 @@ impl Round {
         }
         outcomes
     }
+}
+
+/// A record that was decided from `image` and does not fit is a broken invariant.
+fn replayed(image: ClusterImage, records: &[ClusterRecord]) -> ClusterImage {
+    replay_records(image, records).unwrap_or_else(|misfit| panic!("{misfit}"))
 }

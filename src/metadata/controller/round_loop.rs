@@ -24,8 +24,8 @@ use ottla_base::env::Env;
 use ottla_base::error::{ApiError, ErrorCode};
 use ottla_base::ids::BrokerId;
 use ottla_base::sabotage;
-use ottla_image::record::MetadataRecord;
 use ottla_image::{ActiveController, ImageIndex};
+use ottla_image::{ClusterRecord, MetadataRecord};
 
 /// A round that has this many records takes no further request. One request may exceed it by itself.
 const ROUND_RECORDS_MAX: usize = 10_000;
@@ -137,14 +137,14 @@ impl Controller {
         while let Some(mut request) = next {
             request.decide(round);
             requests.push(request);
-            let full = round.records().len() >= ROUND_RECORDS_MAX || requests.len() >= REQUESTS_MAX;
+            let full = round.record_count() >= ROUND_RECORDS_MAX || requests.len() >= REQUESTS_MAX;
             next = if full { None } else { self.queue.try_recv().ok() };
         }
         requests
     }
 
     /// Brings a round into the log. A round without records has only read what was applied already.
-    async fn propose(&self, stamp: ImageIndex, records: Vec<MetadataRecord>) -> Result<(), ApiError> {
+    async fn propose(&self, stamp: ImageIndex, records: Vec<ClusterRecord>) -> Result<(), ApiError> {
         if records.is_empty() {
             return Ok(());
         }
@@ -195,7 +195,7 @@ impl Claimant {
             records.extend(self.bootstrap.iter().cloned());
             records.push(self.quorum.new_history().record());
         }
-        match self.quorum.propose(image.index, records).await {
+        match self.quorum.propose(image.index, records.into_iter().map(ClusterRecord::Base).collect()).await {
             Proposed::Applied { .. } => {
                 tracing::info!(epoch, node = %self.identity.node, "this node is the active controller");
                 return Some(epoch);

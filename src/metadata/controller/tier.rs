@@ -1,22 +1,25 @@
 //! Changes of the tier's manifest, which the leaders and the keeper ask for.
 //!
 //! Invariants: a log takes runs only from its partition's leader in the current epoch, and only at its end; a pack is
-//! committed once, and never after it was abandoned; no run is taken that lacks an order of its topic. A run that is
-//! refused stays in its pack as dead bytes.
+//! committed once, and never after it was abandoned; no pack is begun that lacks an order which the tier has reported.
+//! A run that is refused stays in its pack as dead bytes.
 
 use serde::{Deserialize, Serialize};
 
 use crate::controller::round::{ControllerRequest, Round};
 use crate::gate::capabilities::flag;
 use crate::gate::features::TIERED;
+use crate::gate::levels::finalized_level;
 use ottla_base::error::{ApiError, ErrorCode};
 use ottla_base::ids::{LeaderEpoch, Offset, TopicIdPartition, WallMillis};
 use ottla_base::sabotage;
+use ottla_base::version::LEVEL_TIER_INDEXES;
 use ottla_image::ClusterImage;
+use ottla_image::orders::{OrderKind, OrderState};
 use ottla_image::record::MetadataRecord;
 use ottla_image::settings::{ResourceKind, SettingMap};
 use ottla_image::tier::{
-    Pack, PackId, PackState, RemoteId, RemoteKind, Run, TierKey, TierOwner, TierRecord, topic_bit,
+    Pack, PackId, PackState, RemoteId, RemoteKind, Run, TierKey, TierOwner, TierRecord, replaces_exactly, topic_bit,
 };
 
 const FETCH_BACK: &str = "ottla.tier.fetch.back";
@@ -24,8 +27,8 @@ const FETCH_BACK: &str = "ottla.tier.fetch.back";
 /// What a broker asks of the manifest.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum TierChange {
-    /// A pack is about to be written, with these keys, which are in the bucket. It has the orders up to
-    /// `order` applied, which must be all.
+    /// A pack is about to be written, with these keys, which are in the bucket. It has the orders up to `order`
+    /// applied; later ones must be open, and then wait for it.
     Begin {
         pack: PackId,
         order: u32,
@@ -156,7 +159,7 @@ fn topic_has(image: &ClusterImage, id: TopicIdPartition, key: &str) -> bool {
     image.topics.by_id(id.topic).is_some_and(|topic| is_on(&image.settings.of(ResourceKind::Topic, &topic.name), key))
 }
 
-fn refused(why: impl Into<String>) -> ApiError {
+pub(super) fn refused(why: impl Into<String>) -> ApiError {
     ApiError::new(ErrorCode::InvalidRequest, why.into())
 }
 
@@ -178,7 +181,9 @@ fn begin(
     if image.tier.pack(pack).is_some() {
         return Err(refused(format!("the pack {pack} exists")));
     }
-    if order != image.orders.latest() {
+    // Its keys may be wrapped by the old root key.
+    let is_missed = |state: &OrderState| state.tier.is_some() || state.order.kind == OrderKind::RotateRoot;
+    if order > image.orders.latest() || image.orders.after(order).any(is_missed) {
         return Err(refused("there is a new order to erase records or to change keys"));
     }
     let new = keys.into_iter().filter(|(id, _)| image.tier.key(*id).is_none());
@@ -188,7 +193,7 @@ fn begin(
 
 /// A cluster that claims an empty place has no copies there, and no keys. It keeps those of tiered runs, whose
 /// objects may yet be brought there.
-fn claim(image: &ClusterImage, owner: TierOwner) -> Vec<TierRecord> {
+pub(super) fn claim(image: &ClusterImage, owner: TierOwner) -> Vec<TierRecord> {
     let mut records = vec![TierRecord::Owner(owner)];
     if owner.generation > image.tier.owner.generation && owner.previous.is_zero() {
         let copies = image.tier.logs().filter(|((kind, _), _)| *kind != RemoteKind::Tiered);
@@ -206,13 +211,12 @@ fn is_led(image: &ClusterImage, (kind, id): RemoteId, epoch: LeaderEpoch) -> boo
         && (kind != RemoteKind::Tiered || topic_has(image, id, TIERED))
 }
 
-/// True if the run lies in `pack`, has all orders of its topic applied, and a key that exists.
+/// True if the run lies in `pack`, has a key that exists, and the cluster still owns the bucket.
 fn is_current(image: &ClusterImage, id: TopicIdPartition, pack: PackId, run: &Run) -> bool {
-    let newest = image.orders.of_topic(id.topic).next_back().map_or(0, |state| state.order.id);
     let has_key = run.key == 0 || image.tier.key(run.key).is_some_and(|key| key.topic == id.topic);
     let room = image.tier.pack(pack).map_or(0, |pack| pack.bytes);
     let fits = run.length > 0 && run.position.checked_add(run.length).is_some() && run.length <= room;
-    run.pack == pack && fits && 0 <= run.from && run.from < run.to && run.order >= newest && has_key
+    run.pack == pack && fits && 0 <= run.from && run.from < run.to && has_key && image.tier.owner.other.is_none()
 }
 
 fn upload(image: &ClusterImage, pack: PackId, upload: Upload, now_ms: WallMillis) -> Option<Vec<TierRecord>> {
@@ -231,7 +235,8 @@ fn rewrite(image: &ClusterImage, pack: PackId, RunRewrite { id, sources, run }: 
     let log = image.tier.log(id)?;
     let old = log.runs.get(log.index_of(run.from)..log.index_of(run.to))?;
     let is_same = old.iter().map(|old| (old.pack, old.position)).eq(sources);
-    let covers = old.first()?.from == run.from && old.last()?.to == run.to;
+    let may_trim = finalized_level(image) >= LEVEL_TIER_INDEXES;
+    let covers = replaces_exactly(old, &run, if may_trim { log.start } else { 0 });
     (is_same && covers && is_current(image, id.1, pack, &run)).then(|| vec![TierRecord::Replace { id, run }])
 }
 

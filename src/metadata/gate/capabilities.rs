@@ -16,6 +16,9 @@ use ottla_image::topics::Topic;
 /// With the value of `ottla.registry.topic` appended, declares that the broker always encrypts that topic.
 const ENCRYPTED_REGISTRY: &str = "ottla.encrypted.registry.";
 
+/// With a fingerprint appended, declares that the broker had that root key at its start.
+const HAS_ROOT_KEY: &str = "ottla.has.root.key.";
+
 /// Something that a broker needs in order to host certain topics.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum Capability {
@@ -149,6 +152,16 @@ pub fn declarations(capabilities: &[Capability], registry_topic: &str) -> Vec<(S
     names.map(|name| (name, (0, 0))).collect()
 }
 
+/// The entry of a registration which declares that the broker has the root key with this fingerprint.
+pub fn root_key_declaration(fingerprint: &str) -> (String, (i16, i16)) {
+    (format!("{HAS_ROOT_KEY}{fingerprint}"), (0, 0))
+}
+
+/// True if every registered broker has declared the root key with this fingerprint.
+pub fn has_root_key_everywhere(image: &ClusterImage, fingerprint: &str) -> bool {
+    image.brokers.iter().all(|broker| broker.features.contains_key(&root_key_declaration(fingerprint).0))
+}
+
 /// Says in whole sentences why a broker cannot host a topic, and what to do.
 pub(crate) fn explain_missing(image: &ClusterImage, id: BrokerId, capability: Capability) -> String {
     let topics = if capability == Capability::Tier { "A topic that uses the tier" } else { "An encrypted topic" };
@@ -167,6 +180,11 @@ pub fn is_encrypted_everywhere(image: &ClusterImage, topic: &Topic) -> bool {
         || replicas_of(topic).filter_map(|id| image.brokers.by_id(id)).all(|it| capability.is_declared(image, it))
 }
 
+/// True if the topic has `remote.storage.enable`.
+pub fn is_tiered(image: &ClusterImage, topic: &Topic) -> bool {
+    flag(&image.settings.of(ResourceKind::Topic, &topic.name), TIERED) == Some(true)
+}
+
 /// True if the topic has no `ottla.encrypt` of its own, and a broker's default encrypts it.
 pub(crate) fn inherits_encryption(image: &ClusterImage, name: &str, settings: &SettingMap) -> bool {
     !settings.contains_key(ENCRYPT)
@@ -177,7 +195,9 @@ pub(crate) fn inherits_encryption(image: &ClusterImage, name: &str, settings: &S
 /// True for the topics that every broker with a root key encrypts, whatever their settings say.
 pub(crate) fn follows_root_key(image: &ClusterImage, topic: &str) -> bool {
     let mut declared = image.brokers.iter().flat_map(|broker| broker.features.keys());
-    internal_topics::is_internal(topic) || declared.any(|name| name.strip_prefix(ENCRYPTED_REGISTRY) == Some(topic))
+    internal_topics::is_internal(topic)
+        || topic == ottla_base::ids::ORDER_ARCHIVE_TOPIC
+        || declared.any(|name| name.strip_prefix(ENCRYPTED_REGISTRY) == Some(topic))
 }
 
 /// The broker of every replica of a topic, with repetitions.

@@ -5,11 +5,11 @@
 
 use super::levels::NodeLevels;
 use ottla_base::error::{ApiError, ErrorCode};
-use ottla_base::version::{LEVEL_0_1, OTTLA_VERSION};
+use ottla_base::version::{LEVEL_0_1, LEVEL_TIER_INDEXES, OTTLA_VERSION};
 use ottla_facts::balancing::{BALANCE_ONCE, DRAIN_BROKERS};
-use ottla_image::ClusterImage;
 use ottla_image::record::MetadataRecord;
 use ottla_image::settings::ResourceKind;
+use ottla_image::{ClusterImage, ClusterRecord};
 use ottla_security::roles::is_collective;
 
 pub(crate) const ENCRYPT: &str = "ottla.encrypt";
@@ -42,6 +42,7 @@ pub const TIERING: GatedFeature = GatedFeature {
     has_records: |image| image.tier.is_used(),
     ..row("tiered storage", LEVEL_0_1)
 };
+pub const TIER_INDEXES: GatedFeature = row("indexes in the tier, or the archive of erasures", LEVEL_TIER_INDEXES);
 pub const ENCRYPTION: GatedFeature =
     GatedFeature { topic_keys: &[ENCRYPT], broker_keys: &[ENCRYPT], ..row("topic encryption", LEVEL_0_1) };
 pub const MIRRORING: GatedFeature =
@@ -76,6 +77,7 @@ const DECOMPRESSION_LIMIT: GatedFeature = GatedFeature {
 pub const GATED_FEATURES: &[GatedFeature] = &[
     ERASURE,
     TIERING,
+    TIER_INDEXES,
     ENCRYPTION,
     MIRRORING,
     BALANCING,
@@ -115,6 +117,14 @@ impl GatedFeature {
             | MetadataRecord::ClearElr { .. }
             | MetadataRecord::ScramCredential { .. }
             | MetadataRecord::DelegationToken { .. } => None,
+        }
+    }
+
+    /// As [`GatedFeature::of_record`], for all kinds of records.
+    pub fn of_cluster_record(record: &ClusterRecord) -> Option<&'static GatedFeature> {
+        match record {
+            ClusterRecord::Base(record) => GatedFeature::of_record(record),
+            ClusterRecord::TierIndex(_) | ClusterRecord::OrderArchived { .. } => Some(&TIER_INDEXES),
         }
     }
 

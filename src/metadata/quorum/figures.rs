@@ -3,7 +3,7 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use ottla_image::record::MetadataRecord;
+use ottla_image::{ClusterRecord, MetadataRecord};
 
 /// Counters since the start.
 #[derive(Default)]
@@ -40,12 +40,12 @@ impl QuorumFigures {
 }
 
 /// The leaders that `records` elect uncleanly (Kafka's `ControllerMetricsChanges`).
-pub(super) fn unclean_elections(records: &[MetadataRecord]) -> u64 {
+pub(super) fn unclean_elections(records: &[ClusterRecord]) -> u64 {
     let is_unclean = |record: &&MetadataRecord| match record {
         MetadataRecord::PartitionChange { change, .. } => change.recovering == Some(true),
         _ => false,
     };
-    records.iter().filter(is_unclean).count() as u64
+    records.iter().filter_map(ClusterRecord::base).filter(is_unclean).count() as u64
 }
 
 #[cfg(test)]
@@ -58,7 +58,7 @@ mod tests {
     fn unclean_elections_are_counted_and_nothing_else() {
         let record = |recovering| {
             let change = PartitionChange { recovering, ..PartitionChange::default() };
-            MetadataRecord::PartitionChange { topic: KafkaUuid(101), index: 0, change }
+            MetadataRecord::PartitionChange { topic: KafkaUuid(101), index: 0, change }.into()
         };
         assert_eq!(unclean_elections(&[record(None), record(Some(true)), record(Some(false)), record(Some(true))]), 2);
     }

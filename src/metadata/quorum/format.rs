@@ -24,10 +24,10 @@ use crate::quorum::types::{
 };
 use ottla_base::formats;
 use ottla_base::ids::{KafkaUuid, WallMillis};
-use ottla_image::ImageIndex;
 use ottla_image::fields::{FieldReader, FieldWriter, MalformedMetadata};
 use ottla_image::history::History;
 use ottla_image::record::{MetadataRecord, RECORD_BYTES_MIN};
+use ottla_image::{ClusterRecord, ImageIndex};
 use ottla_peer::Address;
 
 pub const BOOTSTRAP_KEY: &[u8] = b"b";
@@ -90,7 +90,7 @@ pub struct Proposal {
     pub stamp: ImageIndex,
     /// When it was proposed: for people, never for decisions.
     pub wall_ms: WallMillis,
-    pub records: Vec<MetadataRecord>,
+    pub records: Vec<ClusterRecord>,
 }
 
 impl Proposal {
@@ -108,7 +108,7 @@ impl Proposal {
         let mut fields = versioned(&round.0)?;
         let stamp = ImageIndex { controller_epoch: fields.i32()?, next_offset: fields.i64()? };
         let wall_ms = fields.i64()?;
-        let records = fields.list(RECORD_BYTES_MIN, MetadataRecord::decode)?;
+        let records = fields.list(RECORD_BYTES_MIN, ClusterRecord::decode)?;
         ended(&fields)?;
         Ok(Proposal { stamp, wall_ms, records })
     }
@@ -408,7 +408,7 @@ mod tests {
         let round = Proposal {
             stamp: ImageIndex { controller_epoch: 4, next_offset: 17 },
             wall_ms: 1_700_000_000_000,
-            records: vec![MetadataRecord::NoOp, MetadataRecord::ProducerIds { next: 1000 }],
+            records: vec![MetadataRecord::NoOp.into(), MetadataRecord::ProducerIds { next: 1000 }.into()],
         };
         assert_eq!(Proposal::decode(&round.encode()), Ok(round.clone()));
         let payloads =

@@ -7,7 +7,7 @@ use crate::quorum::messages::SnapshotPart;
 use crate::quorum::types::{RaftSnapshot, SnapshotMeta, Vote, VoterId};
 
 /// The largest snapshot that is taken.
-const SNAPSHOT_BYTES_MAX: u64 = 1 << 30;
+pub const SNAPSHOT_BYTES_MAX: u64 = u32::MAX as u64;
 
 /// The pieces of a snapshot that have arrived.
 #[derive(Default)]

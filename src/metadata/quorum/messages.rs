@@ -41,6 +41,8 @@ mod kind {
     pub const CHANGE: u8 = 8;
     pub const OF_SENDER: u8 = 9;
     pub const PROVENANCE: u8 = 10;
+    pub const PULL_IN_PIECES: u8 = 11;
+    pub const PIECE: u8 = 12;
 }
 
 /// The sender of a request, and its addressee.
@@ -64,6 +66,13 @@ pub enum PeerRequest {
     Snapshot(SnapshotPart),
     Transfer(TransferLeaderRequest<QuorumTypes>),
     Pull(PullRequest),
+    /// The same from an observer that understands [`PullPayload::Pieces`].
+    PullInPieces(PullRequest),
+    /// The piece at byte `at` of the image that ends at the offset `end`.
+    Piece {
+        end: i64,
+        at: u64,
+    },
     /// Whether the other knows the sender: a voter that starts with nothing wants to know.
     KnowsSender,
     /// The provenance of the other.
@@ -109,6 +118,7 @@ pub enum PeerResponse {
     /// Whether the transfer continues.
     Transfer(bool),
     Pull(PullResponse),
+    Piece(Bytes),
     /// True if the sender has voted for the other, or acknowledged something to it: it had a disk with a log then.
     KnowsSender(bool),
     /// Also the answer to any request of a node whose provenance conflicts with it.
@@ -142,6 +152,8 @@ pub enum PullPayload {
     Rounds(Vec<EncodedRound>),
     /// The image as bytes, because the index of the pull is too old.
     Snapshot(Bytes),
+    /// The same for an image that ends at the offset `end`, and is too large for one response.
+    Pieces { end: i64, total_bytes: u64 },
 }
 
 /// Bytes as the writer made them; a request is small but for its entries.
@@ -185,12 +197,12 @@ pub fn encode_request(envelope: &Envelope, request: &PeerRequest) -> Bytes {
             format::put_voter(&mut out, transfer.to_node_id());
             out.optional(transfer.last_log_id(), format::put_log_id);
         }
-        PeerRequest::Pull(PullRequest { index, next_entry, wait_ms }) => {
-            out.u8(kind::PULL);
-            out.i32(index.controller_epoch);
-            out.i64(index.next_offset);
-            out.u64(*next_entry);
-            out.u32(*wait_ms);
+        PeerRequest::Pull(pull) => put_pull(&mut out, kind::PULL, pull),
+        PeerRequest::PullInPieces(pull) => put_pull(&mut out, kind::PULL_IN_PIECES, pull),
+        PeerRequest::Piece { end, at } => {
+            out.u8(kind::PIECE);
+            out.i64(*end);
+            out.u64(*at);
         }
         PeerRequest::KnowsSender => out.u8(kind::KNOWS_SENDER),
         PeerRequest::Provenance => out.u8(kind::PROVENANCE),
@@ -238,10 +250,9 @@ pub fn decode_request(body: &Bytes) -> Result<(Envelope, PeerRequest), Malformed
             let (vote, to) = (vote(&mut fields)?, format::voter(&mut fields)?);
             PeerRequest::Transfer(TransferLeaderRequest::new(vote, to, fields.optional(format::log_id)?))
         }
-        kind::PULL => {
-            let index = ImageIndex { controller_epoch: fields.i32()?, next_offset: fields.i64()? };
-            PeerRequest::Pull(PullRequest { index, next_entry: fields.u64()?, wait_ms: fields.u32()? })
-        }
+        kind::PULL => PeerRequest::Pull(pull(&mut fields)?),
+        kind::PULL_IN_PIECES => PeerRequest::PullInPieces(pull(&mut fields)?),
+        kind::PIECE => PeerRequest::Piece { end: fields.i64()?, at: fields.u64()? },
         kind::KNOWS_SENDER => PeerRequest::KnowsSender,
         kind::PROVENANCE => PeerRequest::Provenance,
         kind::CHANGE => {
@@ -309,7 +320,16 @@ fn put_response(out: &mut FieldWriter, answer: &PeerResponse) {
                     out.u8(1);
                     out.rest(image);
                 }
+                PullPayload::Pieces { end, total_bytes } => {
+                    out.u8(2);
+                    out.i64(*end);
+                    out.u64(*total_bytes);
+                }
             }
+        }
+        PeerResponse::Piece(bytes) => {
+            out.u8(kind::PIECE);
+            out.rest(bytes);
         }
         PeerResponse::KnowsSender(is_known) => {
             out.u8(kind::KNOWS_SENDER);
@@ -371,10 +391,12 @@ pub fn decode_response(body: &Bytes) -> Result<Result<PeerResponse, String>, Mal
                     fields.list(ROUND_BYTES_MIN, |fields| Ok(EncodedRound(fields.bytes()?.to_vec())))?,
                 ),
                 1 => PullPayload::Snapshot(body.slice_ref(fields.rest())),
+                2 => PullPayload::Pieces { end: fields.i64()?, total_bytes: fields.u64()? },
                 _ => return Err(MalformedMetadata("an unknown kind of pulled metadata")),
             };
             PeerResponse::Pull(PullResponse { leader, voters, next_entry, payload })
         }
+        kind::PIECE => PeerResponse::Piece(body.slice_ref(fields.rest())),
         kind::KNOWS_SENDER => PeerResponse::KnowsSender(fields.bool()?),
         kind::PROVENANCE => {
             PeerResponse::Provenance { provenance: provenance(&mut fields)?, has_entries: fields.bool()? }
@@ -384,6 +406,19 @@ pub fn decode_response(body: &Bytes) -> Result<Result<PeerResponse, String>, Mal
     };
     format::ended(&fields)?;
     Ok(Ok(answer))
+}
+
+fn put_pull(out: &mut FieldWriter, kind: u8, pull: &PullRequest) {
+    out.u8(kind);
+    out.i32(pull.index.controller_epoch);
+    out.i64(pull.index.next_offset);
+    out.u64(pull.next_entry);
+    out.u32(pull.wait_ms);
+}
+
+fn pull(fields: &mut FieldReader<'_>) -> Result<PullRequest, MalformedMetadata> {
+    let index = ImageIndex { controller_epoch: fields.i32()?, next_offset: fields.i64()? };
+    Ok(PullRequest { index, next_entry: fields.u64()?, wait_ms: fields.u32()? })
 }
 
 fn put_provenance(out: &mut FieldWriter, provenance: &Provenance) {
@@ -446,7 +481,7 @@ mod tests {
 
     fn round() -> EncodedRound {
         let stamp = ImageIndex { controller_epoch: 4, next_offset: 17 };
-        Proposal { stamp, wall_ms: 5, records: vec![MetadataRecord::NoOp] }.encode()
+        Proposal { stamp, wall_ms: 5, records: vec![MetadataRecord::NoOp.into()] }.encode()
     }
 
     fn recovered() -> Provenance {

@@ -14,6 +14,7 @@ mod messages;
 mod network;
 pub mod observer;
 mod observers;
+mod outgoing_snapshot;
 mod provenance;
 pub mod published;
 mod pull;

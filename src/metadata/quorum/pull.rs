@@ -8,12 +8,14 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use crate::quorum::format::Proposal;
+use crate::quorum::incoming_snapshot::SNAPSHOT_BYTES_MAX;
 use crate::quorum::messages::{PeerRequest, PeerResponse, PullPayload, PullRequest, PullResponse};
-use crate::quorum::network::Sender;
+use crate::quorum::network::{CallFailed, Sender};
 use ottla_base::ids::BrokerId;
 use ottla_image::history::History;
 use ottla_image::{ClusterImage, ImageIndex};
@@ -24,6 +26,10 @@ const WAIT_MS: u32 = 1000;
 
 /// How long the answer may take beyond that.
 const TIMEOUT: Duration = Duration::from_secs(3);
+/// The time for one piece of a snapshot.
+const PIECE_TIMEOUT: Duration = Duration::from_secs(15);
+
+const MISMATCH: &str = "the answer does not match the request";
 
 /// The pause after every controller has failed.
 const PAUSE: Duration = Duration::from_millis(100);
@@ -101,16 +107,30 @@ impl Puller {
 
     /// Pulls until it fails, and says why, or until it is another controller's turn (`None`).
     async fn pull_from(&mut self, peer: &Peer, wanted: &impl Fn() -> bool) -> Option<String> {
+        let mut knows_pieces = true;
         while wanted() {
             let published = &self.sender.published;
             let (index, next_entry) = (published.image().index, published.next_entry());
-            let request = PeerRequest::Pull(PullRequest { index, next_entry, wait_ms: WAIT_MS });
+            let pull = PullRequest { index, next_entry, wait_ms: WAIT_MS };
+            let request = if knows_pieces { PeerRequest::PullInPieces(pull) } else { PeerRequest::Pull(pull) };
             let timeout = Duration::from_millis(u64::from(WAIT_MS)) + TIMEOUT;
-            let response = match self.sender.call(peer, None, &request, timeout).await {
+            let mut response = match self.sender.try_call(peer, None, &request, timeout).await {
                 Ok(PeerResponse::Pull(response)) => response,
-                Ok(_) => return Some("the answer does not match the request".into()),
-                Err(why) => return Some(why),
+                Ok(_) => return Some(MISMATCH.into()),
+                Err(CallFailed::UnknownRequest(_)) if knows_pieces => {
+                    knows_pieces = false;
+                    continue;
+                }
+                Err(CallFailed::Unanswered(why) | CallFailed::UnknownRequest(why) | CallFailed::Other(why)) => {
+                    return Some(why);
+                }
             };
+            if let PullPayload::Pieces { end, total_bytes } = response.payload {
+                match self.pull_pieces(peer, end, total_bytes).await {
+                    Ok(bytes) => response.payload = PullPayload::Snapshot(bytes),
+                    Err(why) => return Some(why),
+                }
+            }
             // A node that does not know the next leader yet may still name this node.
             let leader = response.leader.clone().filter(|(id, _)| id.0 != self.sender.me.node);
             if let Err(failure) = self.take(index, response).await {
@@ -124,6 +144,20 @@ impl Puller {
             }
         }
         None
+    }
+
+    /// The bytes of the image that ends at the offset `end`.
+    async fn pull_pieces(&self, peer: &Peer, end: i64, total_bytes: u64) -> Result<Bytes, String> {
+        tracing::info!(total_bytes, controller = %peer.address(), "fetching a metadata snapshot in pieces");
+        let mut bytes = Vec::new();
+        while (bytes.len() as u64) < total_bytes.min(SNAPSHOT_BYTES_MAX) {
+            let request = PeerRequest::Piece { end, at: bytes.len() as u64 };
+            match self.sender.call(peer, None, &request, PIECE_TIMEOUT).await? {
+                PeerResponse::Piece(piece) if !piece.is_empty() => bytes.extend_from_slice(&piece),
+                _ => return Err(MISMATCH.into()),
+            }
+        }
+        Ok(bytes.into())
     }
 
     /// Publishes the `response` to a pull of what follows the index `asked`.
@@ -144,9 +178,10 @@ impl Puller {
                     if stamp != image.index {
                         return Err(io::Error::other("a round does not follow what was pulled before"));
                     }
-                    image = Arc::new(image.try_replay(&records)?);
+                    image = Arc::new(ottla_image::replay_records((*image).clone(), &records)?);
                 }
             }
+            PullPayload::Pieces { .. } => return Err(io::Error::other(MISMATCH)),
             PullPayload::Snapshot(bytes) => {
                 let decode = move || ClusterImage::decode_snapshot(&bytes);
                 image = Arc::new(self.sender.env.priority_blocking(decode).await?);

@@ -19,6 +19,7 @@ use crate::quorum::format::Proposal;
 use crate::quorum::incoming_snapshot::IncomingSnapshot;
 use crate::quorum::network::Sender;
 use crate::quorum::observers::{CaughtUpTimes, Observers};
+use crate::quorum::outgoing_snapshot::OutgoingSnapshot;
 use crate::quorum::published::Published;
 use crate::quorum::pull::LeaderHint;
 use crate::quorum::settings::Timing;
@@ -26,7 +27,7 @@ use crate::quorum::state_machine::StateMachine;
 use crate::quorum::types::{QuorumTypes, RoundOutcome};
 use crate::quorum::writer::StoreWriter;
 use ottla_base::env::{BoxFuture, Env};
-use ottla_image::record::MetadataRecord;
+use ottla_image::ClusterRecord;
 use ottla_image::{ClusterImage, ImageIndex};
 
 /// How long a proposal may take before its outcome counts as unknown.
@@ -59,6 +60,7 @@ pub struct RaftNode {
     pub(super) sender: Sender,
     pub(super) writer: StoreWriter,
     pub(super) incoming_snapshot: Arc<IncomingSnapshot>,
+    pub(super) outgoing_snapshot: Arc<OutgoingSnapshot>,
     pub(super) observers: Arc<Observers>,
     /// The leader that others name while this node is no member.
     pub(super) leader_hint: LeaderHint,
@@ -196,7 +198,7 @@ impl RaftNode {
     }
 
     /// Proposes records that were decided from the image with the index `stamp`, and waits for the outcome.
-    pub async fn propose(&self, stamp: ImageIndex, records: Vec<MetadataRecord>) -> Proposed {
+    pub async fn propose(&self, stamp: ImageIndex, records: Vec<ClusterRecord>) -> Proposed {
         let (began, unclean) = (self.env.now(), unclean_elections(&records));
         let round = Proposal { stamp, wall_ms: self.env.wall_ms(), records }.encode();
         let written = tokio::select! {

@@ -61,8 +61,12 @@ impl RaftNode {
                 Ok(PeerResponse::KnowsSender(is_registered || self.sender.roster.knows(&from)))
             }
             PeerRequest::Provenance => Ok(self.provenance()),
-            PeerRequest::Pull(_) if from == self.sender.me => Err("the request came from this node".into()),
-            PeerRequest::Pull(pull) => Ok(PeerResponse::Pull(self.pulled(from, pull).await)),
+            PeerRequest::Pull(_) | PeerRequest::PullInPieces(_) if from == self.sender.me => {
+                Err("the request came from this node".into())
+            }
+            PeerRequest::Pull(pull) => Ok(PeerResponse::Pull(self.pulled(from, pull, false).await)),
+            PeerRequest::PullInPieces(pull) => Ok(PeerResponse::Pull(self.pulled(from, pull, true).await)),
+            PeerRequest::Piece { end, at } => self.outgoing_snapshot.piece(end, at).map(PeerResponse::Piece),
             _ if !self.may_vote() => Err(format!("{} is not part of the quorum yet", self.sender.me)),
             PeerRequest::Append(request) => {
                 self.note_promise(from).await?;
@@ -116,7 +120,7 @@ impl RaftNode {
     }
 
     /// The metadata after the index of an observer: as soon as there is some, or none when the time is up.
-    async fn pulled(&self, from: VoterId, pull: PullRequest) -> PullResponse {
+    async fn pulled(&self, from: VoterId, pull: PullRequest, takes_pieces: bool) -> PullResponse {
         let published = &self.sender.published;
         let end = self.raft.metrics().borrow_watched().last_log_index.map_or(0, |last| last + 1);
         self.observers.note_pull(from, pull.next_entry, end, self.sender.env.wall_ms());
@@ -138,6 +142,11 @@ impl RaftNode {
                     return match published.since(pull.index) {
                         Some((rounds, true)) => response(next_entry, PullPayload::Rounds(rounds)),
                         Some((rounds, false)) => response(pull.next_entry, PullPayload::Rounds(rounds)),
+                        None if takes_pieces => {
+                            let offer = self.outgoing_snapshot.offer(&self.env, (image, next_entry), pull.index);
+                            let (next_entry, payload) = offer.await;
+                            response(next_entry, payload)
+                        }
                         None => {
                             let encode = move || Bytes::from(image.encode_snapshot());
                             response(next_entry, PullPayload::Snapshot(self.sender.env.priority_blocking(encode).await))

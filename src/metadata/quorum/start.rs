@@ -88,6 +88,7 @@ impl RaftNode {
             sender,
             writer,
             incoming_snapshot: Arc::default(),
+            outgoing_snapshot: Arc::default(),
             observers: Arc::default(),
             leader_hint: LeaderHint::default(),
             leader_contact: Arc::new(Mutex::new(env.now())),

@@ -85,7 +85,7 @@ impl StateMachine {
         if proposal.stamp != self.image.index && !sabotage::on(sabotage::StampUnchecked) {
             return Ok(RoundOutcome::Stale);
         }
-        self.image = Arc::new(self.image.try_replay(&proposal.records)?);
+        self.image = Arc::new(ottla_image::replay_records((*self.image).clone(), &proposal.records)?);
         let next = self.image.index;
         self.published.keep(proposal.stamp, round, next);
         self.published.publish(self.image.clone());

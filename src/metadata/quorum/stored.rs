@@ -9,8 +9,8 @@ use crate::quorum::format::{self, Proposal};
 use crate::quorum::types::{LogEntry, LogId, Member, StoredMembership, VoterId};
 use ottla_base::ids::{KafkaUuid, WallMillis};
 use ottla_base::meta_store::MetaStore;
-use ottla_image::record::MetadataRecord;
 use ottla_image::{ClusterImage, ImageIndex};
+use ottla_image::{ClusterRecord, MetadataRecord, replay_records};
 
 /// What one entry of the raft log carries.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -160,6 +160,7 @@ impl StoredMetadata {
                     Ok(Proposal { stamp, wall_ms, records }) => {
                         let in_snapshot = self.snapshot.is_some_and(|last| index <= last);
                         let applied = in_snapshot || self.apply(index, stamp, &records);
+                        let records = records.iter().filter_map(ClusterRecord::base).cloned().collect();
                         StoredPayload::Round { stamp, wall_ms, records, applied }
                     }
                     Err(malformed) => {
@@ -177,11 +178,11 @@ impl StoredMetadata {
         }
     }
 
-    fn apply(&mut self, index: u64, stamp: ImageIndex, records: &[MetadataRecord]) -> bool {
+    fn apply(&mut self, index: u64, stamp: ImageIndex, records: &[ClusterRecord]) -> bool {
         if stamp != self.image.index {
             return false;
         }
-        match self.image.try_replay(records) {
+        match replay_records(self.image.clone(), records) {
             Ok(next) => self.image = next,
             Err(error) => self.wrong.push(format!("entry {index}: {error}")),
         }

@@ -10,9 +10,10 @@ use super::placement::ReplicaPlaces;
 use super::plan::RestorePlan;
 use ottla_base::ids::{BrokerId, TopicIdPartition};
 use ottla_facts::balancing::DRAIN_BROKERS;
-use ottla_metadata::tier::{RemoteKind, RemoteLog, TierRecord};
+use ottla_metadata::tier::{RemoteKind, RemoteLog, TierNote, TierRecord, TierStanding};
 use ottla_metadata::{
-    Broker, CORDONED_DIRS, ClusterImage, MetadataRecord, PartitionRegistration, Recovery, ResourceKind, directory,
+    Broker, CORDONED_DIRS, ClusterImage, ClusterRecord, MetadataRecord, PartitionRegistration, Recovery, ResourceKind,
+    directory, later_records, replay_records,
 };
 
 /// The image with which the cluster starts again. `kraft_version` fits the settings of its controllers.
@@ -50,14 +51,19 @@ pub(super) fn restored_image(
         let features = model.map(|broker| broker.features.clone()).unwrap_or_default();
         MetadataRecord::RegisterBroker(Broker { epoch, features, ..Broker::plain(id.0) })
     }));
+    let mut records: Vec<_> = records.into_iter().map(ClusterRecord::Base).chain(later_records(before)).collect();
     let is_skipped = |topic| before.topics.by_id(topic).is_some_and(|topic| plan.skipped.contains(&*topic.name));
     let unused = before.tier.logs().filter(|((kind, id), _)| *kind == RemoteKind::Draft || is_skipped(id.topic));
-    records.extend(unused.map(|(id, _)| MetadataRecord::Tier(TierRecord::Remove { id })));
-    records.push(MetadataRecord::Tier(TierRecord::Owner(plan.owner)));
-    let placed = ClusterImage::default().try_replay(&records).map_err(|misfit| misfit.to_string())?;
+    records.extend(unused.map(|(id, _)| MetadataRecord::Tier(TierRecord::Remove { id }).into()));
+    let placed = replay_records(ClusterImage::default(), &records).map_err(|misfit| misfit.to_string())?;
     let (node, id, now_ms) = (plan.voter, plan.owner.token, plan.begun_ms);
     let recovery = Recovery { node, directories: Vec::new(), kraft_version, is_alone: false, id, now_ms };
-    recovery.image(&ClusterImage { index: before.index, ..placed })
+    let recovered = recovery.image(&ClusterImage { index: before.index, ..placed })?;
+    // The command has claimed the bucket, and the cluster begins a history of its own there.
+    let mut claim = TierStanding::Owner.records(&recovered);
+    claim.push(TierNote::FirstGeneration.record(Some(plan.owner.generation)));
+    claim.push(MetadataRecord::Tier(TierRecord::Owner(plan.owner)));
+    Ok(ClusterImage { index: recovered.index, ..recovered.try_replay(&claim).map_err(|misfit| misfit.to_string())? })
 }
 
 /// The brokers of the lost cluster.

@@ -13,6 +13,7 @@ use super::journals::{JournalState, RestoredEnds};
 use crate::kafka::TransferProgress;
 use ottla_base::env::Env;
 use ottla_base::ids::{LeaderEpoch, Offset, ProducerId, TopicIdPartition, WallMillis};
+use ottla_metadata::orders::erasures_in_tier;
 use ottla_metadata::tier::{RemoteKind, RemoteLog, Run};
 use ottla_metadata::{ClusterImage, Topic};
 use ottla_packs::{Packs, RunHead, TierError};
@@ -70,7 +71,7 @@ impl LogLoad<'_> {
         for run in copy.runs.iter() {
             let (head, blocks) = self.fetch(run).await?;
             aborting.extend(head.aborted.iter().filter(|it| it.last_offset >= copy.end).map(|it| it.producer_id));
-            let erasures = self.image.orders.erasures(self.id.topic, self.id.partition, run.order);
+            let erasures = erasures_in_tier(&self.image.orders, self.id, run.order);
             for mut batches in blocks {
                 batches.retain(|batch| BatchHeader::parse(batch).is_ok_and(|it| it.next_offset() > copy.start));
                 erasures.filter_all(&mut batches).map_err(|error| error.to_string())?;

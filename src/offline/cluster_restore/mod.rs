@@ -6,11 +6,13 @@
 //! Invariants: nothing is written, here or in the bucket, before [`ClusterRestore::carry_out`]. The directories are
 //! marked as unfinished as those of an import are, and no broker starts on them meanwhile. No pack is changed.
 
+mod checking;
 mod image;
 mod journals;
 mod loading;
 mod placement;
 mod plan;
+mod points;
 mod statement;
 mod writing;
 
@@ -22,14 +24,14 @@ use crate::kafka::{TargetDirs, Transfer, UnfinishedMark};
 use image::{old_brokers, restored_image};
 use ottla_base::env::Env;
 use ottla_base::ids::BrokerId;
-use ottla_base::phrases::counted;
 use ottla_base::timestamps::timestamp_text;
 use ottla_bucket::Bucket;
 use ottla_encryption::RootKeys;
 use ottla_metadata::ClusterImage;
 use ottla_metadata::tier::TierOwner;
-use ottla_packs::{Packs, RestorePoint};
+use ottla_packs::{Packs, RestorePoint, RestorePointName};
 use plan::{OpenRestore, RestorePlan, id_list};
+pub use points::ListedPoint;
 pub use statement::RestoreStatement;
 use writing::NodeWriting;
 
@@ -67,6 +69,15 @@ impl<'a> ClusterRestore<'a> {
         transfer: &'a Transfer<'a>,
         choices: &'a RestoreChoices,
     ) -> Result<ClusterRestore<'a>, String> {
+        ClusterRestore::examine_at(env, transfer, choices, None).await
+    }
+
+    async fn examine_at(
+        env: &'a Env,
+        transfer: &'a Transfer<'a>,
+        choices: &'a RestoreChoices,
+        point: Option<RestorePointName>,
+    ) -> Result<ClusterRestore<'a>, String> {
         if !choices.is_dry_run {
             UnfinishedMark::Import.check(transfer)?;
         }
@@ -75,8 +86,14 @@ impl<'a> ClusterRestore<'a> {
         let open = OpenRestore::find(&packs).await?;
         let next = newest.max(open.as_ref().map_or(0, |open| open.plan.owner.generation)).saturating_add(1);
         let (bytes, plan) = match joined(open, next, transfer.node(), choices, env.wall_ms())? {
+            Some(open) if point.is_some() && points::chosen(&packs, point).await.is_ok_and(|it| it != open.point) => {
+                let (begun, new) = (open.plan.owner.generation, format!("--generation {next}"));
+                return Err(format!(
+                    "the restore of generation {begun} uses another restore point; {new} begins a new one"
+                ));
+            }
             Some(open) => (open.point, Some(open.plan)),
-            None => (newest_point(&packs).await?, None),
+            None => (points::chosen(&packs, point).await?, None),
         };
         let RestorePoint { written_ms, image } =
             packs.decode_restore_point(&bytes).await.map_err(|error| error.to_string())?;
@@ -102,26 +119,9 @@ impl<'a> ClusterRestore<'a> {
         RestoreStatement::new(&self.image, &self.plan, self.written_ms)
     }
 
-    /// Fails if the bucket lacks packs that the restored cluster needs.
+    /// Fails if the bucket lacks packs that the restored cluster needs, or a key of theirs cannot be opened.
     pub async fn check_packs(&self) -> Result<(), String> {
-        let listed = self.packs.list().await.map_err(|error| error.to_string())?;
-        let stored: BTreeSet<_> = listed.into_iter().filter_map(|(_, pack, _)| pack).collect();
-        let (mut missing, mut topics) = (BTreeSet::new(), BTreeSet::new());
-        for ((_, id), log) in self.image.tier.logs() {
-            for run in log.runs.iter().filter(|run| !stored.contains(&run.pack)) {
-                missing.insert(run.pack);
-                topics.extend(self.image.topics.by_id(id.topic).map(|topic| &*topic.name));
-            }
-        }
-        if missing.is_empty() {
-            return Ok(());
-        }
-        Err(format!(
-            "the bucket lacks {} with records of {}. Put the objects back, or let such a topic come back empty with \
-             --skip-topic. A tiered one can stay: its consumers then stop at the gap until you delete those records",
-            counted(missing.len(), "pack"),
-            Vec::from_iter(topics).join(", ")
-        ))
+        checking::check_packs(self.env, &self.packs, &self.image).await
     }
 
     /// Takes the bucket and writes the directories. Returns the statement, and what to do next. It blocks its thread.
@@ -165,6 +165,26 @@ impl<'a> ClusterRestore<'a> {
     }
 }
 
+/// As [`ClusterRestore::examine`], from the restore point with this name instead of the newest.
+pub async fn examine_restore_point<'a>(
+    env: &'a Env,
+    transfer: &'a Transfer<'a>,
+    choices: &'a RestoreChoices,
+    name: &str,
+) -> Result<ClusterRestore<'a>, String> {
+    let malformed = || format!("--restore-point {name}: expected a name that --list prints");
+    ClusterRestore::examine_at(env, transfer, choices, Some(RestorePointName::parse(name).ok_or_else(malformed)?)).await
+}
+
+/// The restore points of the cluster that is meant, oldest first.
+pub async fn list_restore_points(
+    env: &Env,
+    transfer: &Transfer<'_>,
+    choices: &RestoreChoices,
+) -> Result<Vec<ListedPoint>, String> {
+    points::list(&find_cluster(env, transfer, choices).await?).await
+}
+
 /// The objects of the cluster that is meant.
 async fn find_cluster(env: &Env, transfer: &Transfer<'_>, choices: &RestoreChoices) -> Result<Packs, String> {
     let unset = "ottla.tier.url is not set. Give the settings that the node will start with: --config FILE";
@@ -187,11 +207,6 @@ async fn find_cluster(env: &Env, transfer: &Transfer<'_>, choices: &RestoreChoic
     let whose = choices.cluster_id.as_ref().map_or("any cluster".to_owned(), |id| format!("cluster {id}"));
     let none = || format!("{bucket} has no restore point of {whose}. ottla.tier.url must be that of the lost cluster");
     found.pop().map(|(_, packs)| packs).ok_or_else(none)
-}
-
-async fn newest_point(packs: &Packs) -> Result<Bytes, String> {
-    let newest = packs.restore_points().await.map_err(|error| error.to_string())?.pop();
-    packs.get_restore_point(newest.ok_or("the restore point is gone")?).await.map_err(|error| error.to_string())
 }
 
 /// The restore that `node` takes part in; `None` if it begins the generation `next`.

@@ -9,7 +9,7 @@ use super::plan::RestorePlan;
 use ottla_base::ids::{BrokerId, Offset, TopicIdPartition, WallMillis, internal_topics};
 use ottla_base::phrases::{byte_size, counted, printable};
 use ottla_base::timestamps::timestamp_text;
-use ottla_metadata::tier::RemoteKind;
+use ottla_metadata::tier::{RemoteKind, indexes_of};
 use ottla_metadata::{ClusterImage, Topic};
 
 /// The partitions of a topic whose offsets the text names.
@@ -22,7 +22,8 @@ Missing:
     again
   transactions may be torn, because each partition ends on its own: a committed one may lack a part. None stays open,
     and transactional producers must be started again
-  groups that had read past an end go on at that end; others may get records a second time";
+  groups that had read past an end go on at that end; others may get records a second time
+  without a root key: passwords and private keys in the dynamic settings of brokers and in mirrors";
 
 /// The outcome of a restore for the whole cluster.
 #[derive(Debug, Serialize)]
@@ -71,6 +72,7 @@ impl RestoreStatement {
 impl StatedTopic {
     fn of(image: &ClusterImage, topic: &Topic) -> StatedTopic {
         let ids = (0..).zip(&topic.partitions).map(|(partition, _)| TopicIdPartition { topic: topic.id, partition });
+        let indexed = ids.clone().filter_map(|id| indexes_of(&image.tier).span(id)).map(|span| span.max_timestamp);
         let found: Vec<_> = ids.map(|id| in_bucket(image, id)).collect();
         let logs = || found.iter().flatten().map(|(_, log)| log);
         let source = match found.iter().flatten().next() {
@@ -83,7 +85,7 @@ impl StatedTopic {
             name: topic.name.to_string(),
             source,
             bytes: logs().map(|log| log.bytes).sum(),
-            newest_record_ms: logs().flat_map(|log| log.runs.iter()).map(|run| run.max_timestamp).max(),
+            newest_record_ms: logs().flat_map(|log| log.runs.iter()).map(|run| run.max_timestamp).chain(indexed).max(),
             partitions: offsets.map(Option::unwrap_or_default).collect(),
         }
     }

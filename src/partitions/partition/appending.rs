@@ -374,6 +374,8 @@ impl Partition {
         let epoch = core.leading()?;
         core.check_unmirrored()?;
         match origin {
+            // The tier may already have other records at these offsets.
+            _ if core.awaits_manifest() => Err(ErrorCode::NotEnoughReplicas),
             Origin::Coordinator(since) if since != epoch => Err(ErrorCode::NotLeaderOrFollower),
             _ if acks == Acks::All && !self.isr_meets_minimum(core) => Err(ErrorCode::NotEnoughReplicas),
             _ => Ok(epoch),

@@ -1,8 +1,10 @@
 //! A partition's part in orders: it hides erased records at once, and rewrites its log in steps (decision 31).
 //!
 //! Invariants: reads are filtered until the log has carried out an order, and a follower's appends also until the
-//! order is complete everywhere. [`super::log_work`] says what other work a pass excludes.
+//! order is complete everywhere. A log that lacks an archived order is neither read nor rewritten until that is loaded.
+//! [`super::log_work`] says what other work a pass excludes.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::disk_write::DiskWrite;
@@ -11,7 +13,8 @@ use super::reading::Read;
 use super::{Core, MirrorMode, Partition};
 use ottla_base::error::ErrorCode;
 use ottla_base::ids::{LeaderEpoch, Offset};
-use ottla_metadata::{OrderState, Orders};
+use ottla_metadata::orders::{newest_archived, with_archived};
+use ottla_metadata::{Order, OrderState, Orders};
 use ottla_records::Erasures;
 use ottla_storage::engine::IoClass;
 use ottla_storage::log::PartitionLog;
@@ -39,12 +42,35 @@ impl Partition {
         // A refused write means a failed directory, which the engine has reported.
         let _ = log.aim_at(goal);
         let progress = log.rewritten();
+        let orders = &self.with_loaded_orders(orders, progress.reached.order);
+        let newest = newest_archived(orders, self.id.topic);
+        core.lacked_order = if newest > progress.reached.order { newest } else { 0 };
+        if core.lacked_order > 0 {
+            self.replication.archive.ask_for(self.id.topic, progress.reached.order);
+        }
         let is_needed =
             |state: &&OrderState| is_mirror || state.completed_ms.is_none() || state.order.id > progress.reached.order;
         let needed = orders.of_topic(self.id.topic).filter(is_needed);
         core.erasures = needed.filter_map(|state| state.order.erasure(self.id.partition)).collect();
         if !progress.has_reached(goal) || progress.is_wholly_encrypted != goal.is_encrypted {
             self.replication.queues.rewriting.add(self.id);
+        }
+    }
+
+    /// `orders` with those from the archive that have been loaded for a log which has reached the order `reached`.
+    fn with_loaded_orders(&self, orders: &Orders, reached: u32) -> Orders {
+        with_archived(orders, &self.replication.archive.loaded(self.id.topic, reached))
+    }
+
+    /// Hides the records of orders from the archive, which are all that follow the order `after`.
+    pub(crate) fn follow_archived(&self, after: u32, archived: &[Arc<Order>]) {
+        let mut core = self.core.lock();
+        let has_earlier = core.log.as_ref().is_some_and(|log| log.rewritten().reached.order >= after);
+        if has_earlier && archived.iter().any(|order| order.id == core.lacked_order) {
+            let loaded = archived.iter().filter_map(|order| order.erasure(self.id.partition));
+            let all = loaded.chain(core.erasures.iter().cloned()).map(|erasure| (erasure.order, erasure));
+            (core.erasures, core.lacked_order) = (BTreeMap::from_iter(all).into_values().collect(), 0);
+            core.wake_fetches();
         }
     }
 
@@ -80,7 +106,7 @@ impl Partition {
         let is_blocked = health.is_blocked(directory);
         let (erasures, log_version, _work) = {
             let core = &mut *self.core.lock();
-            let may_run = core.may_run(LogWork::Erasure) && !is_blocked;
+            let may_run = core.may_run(LogWork::Erasure) && !is_blocked && core.lacked_order == 0;
             let Some(log) = core.log.as_mut().filter(|log| may_run && !log.is_offline()) else {
                 return Ok(RewriteTurn::Waiting);
             };
@@ -88,9 +114,14 @@ impl Partition {
             if log.rewritten().has_reached(goal) {
                 return Ok(RewriteTurn::Done);
             }
+            let reached = log.rewritten().reached.order;
+            let loaded = self.with_loaded_orders(orders, reached);
+            if newest_archived(&loaded, self.id.topic) > reached {
+                return Ok(RewriteTurn::Waiting);
+            }
             log.begin_rewrite(goal, orders.open().next().map_or(u32::MAX, |state| state.order.id));
             log.when_written(done).map_err(|failure| failure.0)?;
-            let erasures = orders.erasures(self.id.topic, self.id.partition, log.rewritten().reached.order);
+            let erasures = loaded.erasures(self.id.topic, self.id.partition, reached);
             let work = self.begin_work(core, LogWork::Erasure);
             (erasures, core.log_version, work)
         };

@@ -18,18 +18,24 @@ use ottla_storage::engine::StorageFailure;
 use ottla_storage::log::prepending::EarlierBatches;
 use ottla_storage::log::{Batches, PartitionLog};
 
+/// The offset right before the local start, if that is to be fetched back.
+pub fn next_offset_to_fetch_back(partition: &Partition) -> Option<Offset> {
+    let core = partition.settings.load().ottla_tier_fetch_back.then(|| partition.core.lock())?;
+    let (remote, local_start) = (core.remote()?, core.log.as_ref()?.log_start());
+    let floor = match core.role {
+        Role::Leading(_) => remote.start,
+        Role::Following(_) => core.tier.as_ref()?.leader_start?.max(remote.start),
+        Role::Offline(_) => return None,
+    };
+    Some(local_start - 1).filter(|offset| (floor..remote.end).contains(offset))
+}
+
 impl Partition {
-    /// The run with the next records to fetch back, and the local start, before which they go.
+    /// The run with the next records to fetch back, unless an index lists it, and the local start, before which they go.
     pub fn next_to_fetch_back(&self) -> Option<(Run, Offset)> {
-        let core = self.settings.load().ottla_tier_fetch_back.then(|| self.core.lock())?;
-        let (remote, local_start) = (core.remote()?, core.log.as_ref()?.log_start());
-        let floor = match core.role {
-            Role::Leading(_) => remote.start,
-            Role::Following(_) => core.tier.as_ref()?.leader_start?.max(remote.start),
-            Role::Offline(_) => return None,
-        };
-        let run = remote.runs.get(remote.index_of(local_start - 1)).filter(|_| local_start > floor)?;
-        Some((*run, local_start))
+        let (offset, core) = (next_offset_to_fetch_back(self)?, self.core.lock());
+        let remote = core.remote()?;
+        Some((*remote.runs.get(remote.index_of(offset)).filter(|run| run.from <= offset)?, offset + 1))
     }
 
     /// Puts `batches` of `run`, which stand for `from..to`, before the local log, which starts at `to`. The orders

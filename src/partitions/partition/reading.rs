@@ -17,7 +17,6 @@ use crate::waiters::FetchWait;
 use ottla_base::error::ErrorCode;
 use ottla_base::ids::{BrokerId, LeaderEpoch, Offset, ProducerId, WallMillis};
 use ottla_base::sabotage;
-use ottla_metadata::tier::RemoteLog;
 use ottla_records::{BatchHeader, Erasures};
 use ottla_storage::aborted::AbortedTransaction;
 use ottla_storage::log::{Batches, ColdRead, FoundRecord, ReadFailure, TimestampLookup, lacks_key};
@@ -130,7 +129,7 @@ pub(super) enum Planned {
     /// All but the batches, which are on disk.
     OnDisk(Read, ColdRead),
     /// All but the batches, which are only in the tier.
-    InTier(Read, RemoteLog),
+    InTier(Read),
 }
 
 /// The record that a lookup is for.
@@ -179,6 +178,9 @@ impl Partition {
         if core.steps_aside() && !compares_replicas(ask) {
             return Err(ErrorCode::NotLeaderOrFollower);
         }
+        if core.lacked_order > 0 {
+            return Err(ErrorCode::OffsetNotAvailable);
+        }
         let may_miss_aborts = ask.isolation == Isolation::ReadCommitted && core.moving.is_replacing();
         let planned = match core.plan_read(ask)? {
             Planned::OnDisk(read, _) if ask.from >= core.durable_end || may_miss_aborts => {
@@ -198,7 +200,7 @@ impl Partition {
     pub fn read_now(&self, ask: &ReadRequest) -> Option<Result<Read, ErrorCode>> {
         let found = match self.plan_read(ask) {
             Ok((Planned::OnDisk(..), _)) => return None,
-            Ok((Planned::InTier(read, remote), _)) => self.read_tier(read, &remote, ask),
+            Ok((Planned::InTier(read), _)) => self.read_tier(read, ask),
             Ok((Planned::Done(read), hidden)) => Ok((read, hidden)),
             Err(code) => Err(code),
         };
@@ -221,7 +223,7 @@ impl Partition {
             let (planned, hidden) = self.plan_read(ask)?;
             match planned {
                 Planned::Done(read) => return Ok((read, hidden)),
-                Planned::InTier(read, remote) => return self.read_tier(read, &remote, ask),
+                Planned::InTier(read) => return self.read_tier(read, ask),
                 Planned::OnDisk(read, work) => {
                     let found = match read.aborted {
                         Some(_) => {
@@ -307,6 +309,9 @@ impl Partition {
     pub fn offsets_for(&self, reader: OffsetReader) -> Result<LogOffsets, ErrorCode> {
         let core = self.core.lock();
         core.check_epoch(reader.leader_epoch, reader.leader_only)?;
+        if core.awaits_manifest() && reader.leader_only && reader.isolation != Isolation::LogEnd {
+            return Err(ErrorCode::OffsetNotAvailable);
+        }
         core.offsets()
     }
 
@@ -327,14 +332,16 @@ impl Partition {
     async fn look_up(&self, reader: OffsetReader, target: TimeTarget) -> Result<Option<FoundRecord>, ErrorCode> {
         loop {
             let directory = self.directory();
-            let (lookup, up_to, local_start, remote) = {
+            let (lookup, up_to, local_start, needs_tier) = {
                 let core = self.core.lock();
                 core.check_epoch(reader.leader_epoch, reader.leader_only)?;
                 let up_to = core.offsets()?.bound(reader.isolation);
                 let log = core.log.as_ref().ok_or(ErrorCode::UnknownTopicOrPartition)?;
                 let local_start = core.local_start();
-                let remote = core.remote().filter(|remote| remote.start < local_start).cloned();
-                (log.timestamps(up_to), up_to, local_start, remote)
+                if core.awaits_manifest() {
+                    return Err(ErrorCode::OffsetNotAvailable);
+                }
+                (log.timestamps(up_to), up_to, local_start, core.remote().is_some_and(|it| it.start < local_start))
             };
             // The lookup reads the disk only.
             self.synced(up_to).await?;
@@ -348,8 +355,10 @@ impl Partition {
                 continue;
             }
             let local = found.map_err(|failure| self.unreadable(&failure, 0..Offset::MAX))?;
-            let Some(remote) = remote else { return Ok(local) };
-            let tiered = self.look_up_in_tier((&remote, local_start), target, local).await?;
+            if !needs_tier {
+                return Ok(local);
+            }
+            let tiered = self.look_up_in_tier(local_start, target, local).await?;
             let tiered = tiered.filter(|it| it.offset < up_to);
             return Ok(if target == TimeTarget::Largest { later_in_time(tiered, local) } else { tiered.or(local) });
         }
@@ -359,7 +368,7 @@ impl Partition {
     pub fn epoch_at(&self, offset: Offset) -> LeaderEpoch {
         let core = self.core.lock();
         let local = core.log.as_ref().and_then(|log| log.epochs().epoch_of(offset));
-        local.or_else(|| core.remote()?.epoch_of(offset)).unwrap_or(-1)
+        local.or_else(|| core.epoch_in_tier(offset)).unwrap_or(-1)
     }
 
     /// The largest known epoch up to `epoch` and where it ends (OffsetForLeaderEpoch); (-1, -1) if unknown.
@@ -370,6 +379,10 @@ impl Partition {
     ) -> Result<(LeaderEpoch, Offset), ErrorCode> {
         let core = self.core.lock();
         core.check_epoch(current, true)?;
+        if core.awaits_manifest() {
+            // A consumer would take the old end of the log for a truncation.
+            return Err(ErrorCode::NotLeaderOrFollower);
+        }
         let log = core.log.as_ref().ok_or(ErrorCode::UnknownTopicOrPartition)?;
         // A mirror's own epoch is in no log, nor is one of its source in which nothing was written yet.
         let is_beyond = log.epochs().latest() < Some(epoch) && core.leading().is_ok_and(|own| epoch <= own);
@@ -404,6 +417,10 @@ impl Core {
             offsets.log_start = self.durable_start;
         }
         let log = self.log.as_ref().ok_or(ErrorCode::UnknownTopicOrPartition)?;
+        let is_local = ask.from >= self.local_start() && ask.from <= offsets.log_end;
+        if self.awaits_manifest() && !is_follower && !is_local {
+            return Err(ErrorCode::OffsetNotAvailable);
+        }
         let aborted = (ask.isolation == Isolation::ReadCommitted).then(Vec::new);
         let read = Read { aborted, ..Read::empty(offsets) };
         // The leader of a mirror begins no epoch, so it has none while its log is empty.
@@ -431,10 +448,10 @@ impl Core {
                 return Err(ErrorCode::OffsetMovedToTieredStorage);
             }
             Some(remote) if (remote.start..remote.end.min(self.local_start())).contains(&ask.from) => {
-                return Ok(Planned::InTier(read, remote.clone()));
+                return Ok(Planned::InTier(read));
             }
             Some(_) if ask.from < from && self.leading().is_err() => return Err(ErrorCode::OffsetNotAvailable),
-            // Between the tier and a leader's log lies only what was deleted before the partition was tiered.
+            Some(remote) if (remote.end..from).contains(&ask.from) => return Err(ErrorCode::KafkaStorageError),
             _ => {}
         }
         let (bound, durable) = (offsets.bound(ask.isolation), self.durable_end);

@@ -3,6 +3,7 @@
 //! Invariant: a bucket that is slow, away or damaged gives no records or a retriable error, and never an offset out of
 //! range, at which a consumer would skip.
 
+use std::ops::Range;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -12,8 +13,10 @@ use crate::waiters::FetchWait;
 use ottla_base::error::ErrorCode;
 use ottla_base::ids::{Offset, WallMillis};
 use ottla_base::sabotage;
-use ottla_metadata::tier::{RemoteLog, Run};
-use ottla_packs::{Packs, TierError, TierRead, TierReading, TierWork};
+use ottla_metadata::ClusterImage;
+use ottla_metadata::orders::erasures_in_tier;
+use ottla_metadata::tier::{RemoteLog, Run, indexes_of};
+use ottla_packs::{Packs, RunQuery, Tier, TierError, TierRead, TierReading, TierWork};
 use ottla_records::{BatchHeader, Erasures};
 use ottla_storage::log::FoundRecord;
 
@@ -21,19 +24,16 @@ const RETRY_DELAY: Duration = Duration::from_millis(200);
 
 impl Partition {
     /// Adds to `read` what the tier has in memory for `ask`, and gives the erasures that must still be applied to it.
-    pub(super) fn read_tier(
-        &self,
-        read: Read,
-        remote: &RemoteLog,
-        ask: &ReadRequest,
-    ) -> Result<(Read, Erasures), ErrorCode> {
+    pub(super) fn read_tier(&self, read: Read, ask: &ReadRequest) -> Result<(Read, Erasures), ErrorCode> {
         let access = self.replication.tier_access().ok_or(ErrorCode::KafkaStorageError)?;
         let (now_ms, quota) = (self.env.wall_ms() as u64, &access.fetch_quota);
         quota.set_rate(access.config.load().broker().remote_log_manager_fetch_max_bytes_per_second);
         if quota.is_exceeded(now_ms) || (ask.bytes_max == 0 && !ask.at_least_one) {
             return Ok((read, Erasures::default()));
         }
-        let found = match self.ask_tier(remote, ask, read.offsets.bound(ask.isolation)) {
+        // Which orders a run still lacks follows from the image that names the run.
+        let image = access.metadata.image();
+        let found = match self.ask_tier(&image, ask, read.offsets.bound(ask.isolation)) {
             TierRead::Ready(found) => found,
             TierRead::Pending if sabotage::on(sabotage::TierAwayIsOutOfRange) => {
                 return Err(ErrorCode::OffsetOutOfRange);
@@ -44,7 +44,7 @@ impl Partition {
         let aborted = found.aborted.iter().map(|aborted| (aborted.producer_id, aborted.first_offset));
         let read = Read { batches: found.batches, aborted: read.aborted.map(|_| aborted.collect()), ..read };
         quota.record(read.bytes() as u64, now_ms);
-        let erasures = access.metadata.image().orders.erasures(self.id.topic, self.id.partition, found.order);
+        let erasures = erasures_in_tier(&image.orders, self.id, found.order);
         Ok((read, if erasures.end() > ask.from { erasures } else { Erasures::default() }))
     }
 
@@ -89,11 +89,14 @@ impl Partition {
 
     /// True if the record at `offset` is in the tier and not on the disk.
     pub fn is_only_in_tier(&self, offset: Offset) -> bool {
-        self.replication.tier().is_some() && self.remote_with(offset).is_some()
+        self.replication.tier().is_some() && {
+            let core = self.core.lock();
+            core.remote().is_some_and(|remote| (remote.start..remote.end.min(core.local_start())).contains(&offset))
+        }
     }
 
     fn is_on_its_way(&self, from: Offset) -> bool {
-        let Some(remote) = self.remote_with(from) else { return false };
+        let Some(access) = self.replication.tier_access().filter(|_| self.is_only_in_tier(from)) else { return false };
         let ask = ReadRequest {
             from,
             bytes_max: 0,
@@ -103,68 +106,105 @@ impl Partition {
             last_fetched_epoch: -1,
             leader_only: false,
         };
-        matches!(self.ask_tier(&remote, &ask, remote.end), TierRead::Pending)
+        matches!(self.ask_tier(&access.metadata.image(), &ask, Offset::MAX), TierRead::Pending)
     }
 
-    /// The partition's part of the manifest, if `offset` is there and not on the disk.
-    fn remote_with(&self, offset: Offset) -> Option<RemoteLog> {
-        let core = self.core.lock();
-        let local_start = core.local_start();
-        core.remote().filter(|remote| (remote.start..remote.end.min(local_start)).contains(&offset)).cloned()
-    }
-
-    fn ask_tier(&self, log: &RemoteLog, ask: &ReadRequest, up_to: Offset) -> TierRead {
+    fn ask_tier(&self, image: &ClusterImage, ask: &ReadRequest, up_to: Offset) -> TierRead {
         let Some(access) = self.replication.tier_access() else { return TierRead::Unreadable };
+        // The partition hears of a new log start a moment later, and then wakes its readers.
+        let has_offset = |log: &&RemoteLog| (log.start..log.end).contains(&ask.from);
+        let Some(log) = image.tier.tiered(self.id).filter(has_offset) else { return TierRead::Pending };
         let partition = self.core.lock().tier.as_ref().map_or_else(Weak::new, |state| state.partition.clone());
         let wake = Arc::new(move || partition.upgrade().iter().for_each(|it| it.core.lock().wake_fetches()));
-        let ReadRequest { from, bytes_max, at_least_one, .. } = *ask;
-        access.tier.read(&TierReading { id: self.id, log, from, up_to, bytes_max, at_least_one, wake })
+        let (ReadRequest { from, bytes_max, at_least_one, .. }, indexes) = (*ask, indexes_of(&image.tier));
+        let reading = TierReading { id: self.id, log, from, up_to: up_to.min(log.end), bytes_max, at_least_one, wake };
+        match indexes.span(self.id).filter(|span| from < span.to) {
+            Some(_) => access.tier.read_indexed(indexes, &reading),
+            None => access.tier.read(&reading),
+        }
     }
 
-    /// Looks a record up in the runs of `remote` that begin below `local_start`. It may find one behind that offset.
-    /// For the largest timestamp it reads only the runs that can beat the `local` record.
+    /// Looks a record up in the runs that begin below `local_start`. It may find one behind that offset. For the
+    /// largest timestamp it reads only the runs that can beat the `local` record.
     pub(super) async fn look_up_in_tier(
         &self,
-        (remote, local_start): (&RemoteLog, Offset),
+        local_start: Offset,
         target: TimeTarget,
         local: Option<FoundRecord>,
     ) -> Result<Option<FoundRecord>, ErrorCode> {
         let access = self.replication.tier_access().ok_or(ErrorCode::KafkaStorageError)?;
         let timeout_ms = access.config.load().broker().remote_list_offsets_request_timeout_ms.max(1) as u64;
-        let mut runs: Vec<&Run> = remote.runs.iter().take_while(|run| run.from < local_start).collect();
+        let search = async {
+            loop {
+                let best = local.filter(|_| target == TimeTarget::Largest);
+                let outcome =
+                    self.search_tier(&access.tier, &access.metadata.image(), (local_start, target), best).await;
+                let failure = outcome.as_ref().err().map(TierError::to_string);
+                access.tier.meters().note(TierWork::Fetch, self.env.wall_ms(), failure);
+                match outcome {
+                    Err(TierError::Unavailable(_)) => self.env.sleep(RETRY_DELAY).await,
+                    outcome => return outcome.map_err(|_| ErrorCode::KafkaStorageError),
+                }
+            }
+        };
+        self.env.timeout(Duration::from_millis(timeout_ms), search).await.unwrap_or(Err(ErrorCode::RequestTimedOut))
+    }
+
+    async fn search_tier(
+        &self,
+        tier: &Tier,
+        image: &ClusterImage,
+        (local_start, target): (Offset, TimeTarget),
+        mut best: Option<FoundRecord>,
+    ) -> Result<Option<FoundRecord>, TierError> {
+        let Some(remote) = image.tier.tiered(self.id) else { return Ok(best) };
+        let (indexes, listed) = (indexes_of(&image.tier), remote.runs.as_slice());
+        if target == TimeTarget::Largest {
+            best = self.search_runs(tier.packs(), listed, remote.start..local_start, target, best).await?;
+        }
+        let Some(span) = indexes.span(self.id) else {
+            return match target {
+                TimeTarget::Largest => Ok(best),
+                _ => self.search_runs(tier.packs(), listed, remote.start..local_start, target, best).await,
+            };
+        };
+        // The bound of the span finds the largest timestamp at once, unless that record was deleted.
+        for bound in [span.max_timestamp, 0].into_iter().skip(usize::from(target != TimeTarget::Largest)) {
+            let mut offset = remote.start;
+            while offset < span.to.min(local_start)
+                && let Some(least) = least_timestamp(target, best, offset).filter(|it| *it <= span.max_timestamp)
+                && let query = (RunQuery { id: self.id, offset, since_ms: least.max(bound) })
+                && let Some((_, runs)) = tier.indexes().locate(indexes, query).await?
+            {
+                best = self.search_runs(tier.packs(), &runs, remote.start..local_start, target, best).await?;
+                offset = runs.last().map_or(span.to, |run| run.to);
+            }
+            if target == TimeTarget::Largest && best.is_some_and(|it| it.timestamp >= bound) {
+                return Ok(best);
+            }
+        }
+        self.search_runs(tier.packs(), listed, remote.start..local_start, target, best).await
+    }
+
+    /// The better of `best` and the wanted record among those `runs` that overlap `offsets`.
+    async fn search_runs(
+        &self,
+        packs: &Packs,
+        runs: &[Run],
+        offsets: Range<Offset>,
+        target: TimeTarget,
+        mut best: Option<FoundRecord>,
+    ) -> Result<Option<FoundRecord>, TierError> {
+        let mut runs: Vec<&Run> = runs.iter().filter(|run| run.from < offsets.end && run.to > offsets.start).collect();
         if target == TimeTarget::Largest {
             runs.sort_by_key(|run| (std::cmp::Reverse(run.max_timestamp), run.from));
         }
-        let search = async {
-            let mut best = local.filter(|_| target == TimeTarget::Largest);
-            for run in runs {
-                let least = match (target, best) {
-                    (TimeTarget::AtOrAfter(_), Some(_)) => break,
-                    (TimeTarget::AtOrAfter(time), None) => time,
-                    (TimeTarget::Largest, _) => {
-                        best.map_or(0, |it| it.timestamp.saturating_add(i64::from(it.offset < run.from)))
-                    }
-                };
-                if run.max_timestamp < least {
-                    continue;
-                }
-                loop {
-                    let outcome = self.search_run(access.tier.packs(), run, remote.start, (target, least)).await;
-                    let failure = outcome.as_ref().err().map(TierError::to_string);
-                    access.tier.meters().note(TierWork::Fetch, self.env.wall_ms(), failure);
-                    match outcome {
-                        Ok(found) => {
-                            best = later_in_time(best, found);
-                            break;
-                        }
-                        Err(TierError::Unavailable(_)) => self.env.sleep(RETRY_DELAY).await,
-                        Err(_) => return Err(ErrorCode::KafkaStorageError),
-                    }
-                }
+        for run in runs {
+            if let Some(least) = least_timestamp(target, best, run.from).filter(|least| *least <= run.max_timestamp) {
+                best = later_in_time(best, self.search_run(packs, run, offsets.start, (target, least)).await?);
             }
-            Ok(best)
-        };
-        self.env.timeout(Duration::from_millis(timeout_ms), search).await.unwrap_or(Err(ErrorCode::RequestTimedOut))
+        }
+        Ok(best)
     }
 
     /// The wanted record of a run among those from `start` on, if its timestamp is at `least` this.
@@ -192,6 +232,14 @@ impl Partition {
             best = later_in_time(best, self.env.blocking(move || search_batches(&batches, start, target)).await);
         }
         Ok(best)
+    }
+}
+
+/// The timestamp that a record from `offset` on needs to be better than `best`; `None` if none can be.
+fn least_timestamp(target: TimeTarget, best: Option<FoundRecord>, offset: Offset) -> Option<WallMillis> {
+    match target {
+        TimeTarget::AtOrAfter(time) => best.is_none().then_some(time),
+        TimeTarget::Largest => Some(best.map_or(0, |it| it.timestamp.saturating_add(i64::from(it.offset < offset)))),
     }
 }
 

@@ -3,8 +3,9 @@
 //! Invariants: `log start ≤ local start ≤ end of the tier`, where the log start is the manifest's. The leader drops
 //! local batches only below an end that it has read from the committed manifest, and followers only what the leader has
 //! dropped. The log start rises in the manifest first. The tier never forks: a leader whose log lacks its end begins
-//! anew there.
+//! anew there. Offsets that are in neither place are an error, and are never skipped.
 
+use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -14,7 +15,7 @@ use ottla_base::error::ErrorCode;
 use ottla_base::ids::{LeaderEpoch, Offset, WallMillis};
 use ottla_base::sabotage;
 use ottla_config::TopicSettings;
-use ottla_metadata::tier::{RemoteKind, RemoteLog};
+use ottla_metadata::tier::{IndexedSpan, RemoteKind, RemoteLog, TierStanding, indexes_of};
 use ottla_metadata::{ClusterImage, LogChange, TierChange};
 use ottla_storage::log::PartitionLog;
 use ottla_storage::producers::Producers;
@@ -36,6 +37,12 @@ pub struct TierFigures {
     pub due_since_ms: Option<WallMillis>,
 }
 
+/// The offsets between the end of a leader's tier and the start of its log, if there are any.
+pub fn missing_offsets(partition: &Partition) -> Option<Range<Offset>> {
+    let core = partition.core.lock();
+    core.missing_offsets().filter(|_| core.leading().is_ok() && !core.awaits_manifest())
+}
+
 impl Partition {
     /// Takes this partition's part of the manifest from `image`, unless a newer image was here first.
     pub(crate) fn follow_manifest(self: &Arc<Self>, image: &ClusterImage) {
@@ -46,9 +53,19 @@ impl Partition {
             return;
         }
         let start = core.remote().map(|remote| remote.start);
-        let state = core.tier.take().filter(|_| is_tiered).unwrap_or_default();
-        let partition = Arc::downgrade(self);
-        core.tier = is_tiered.then(|| Box::new(TierState { version, partition, remote: remote.cloned(), ..*state }));
+        let held = core.tier.take().filter(|_| is_tiered).unwrap_or_default();
+        // Without a bucket, no manifest would ever come.
+        let awaits_manifest = self.replication.tier().is_some() && TierStanding::of(image).awaits_manifest();
+        let state = TierState {
+            version,
+            partition: Arc::downgrade(self),
+            remote: remote.cloned(),
+            span: indexes_of(&image.tier).span(self.id).cloned(),
+            awaits_manifest,
+            has_awaited_manifest: held.has_awaited_manifest || awaits_manifest,
+            ..*held
+        };
+        core.tier = is_tiered.then(|| Box::new(state));
         if start != remote.map(|remote| remote.start) {
             core.wake_fetches();
         }
@@ -66,7 +83,7 @@ impl Partition {
             local_start: core.durable_start.max(log_start),
             tier_end,
             tier_bytes: remote.map_or(0, |remote| remote.bytes),
-            runs: remote.map_or(0, |remote| remote.runs.len()),
+            runs: remote.map_or(0, |remote| remote.runs.len()) + core.span().map_or(0, |span| span.runs as usize),
             lag_bytes,
             lag_chunks,
             due_since_ms: state.due_since_ms.filter(|_| core.leading().is_ok()),
@@ -95,6 +112,8 @@ impl Partition {
             let offset = if before == -1 { core.high_watermark } else { before };
             if core.tier.is_none() {
                 return Ok(before);
+            } else if core.awaits_manifest() {
+                return Err(ErrorCode::LeaderNotAvailable);
             } else if offset > core.high_watermark || offset <= core.log_start() {
                 return Ok(offset);
             }
@@ -107,13 +126,15 @@ impl Partition {
         if taken == [true] { Ok(before) } else { Err(ErrorCode::NotLeaderOrFollower) }
     }
 
-    /// Empties the log of a replica that is about to lead if it ends before the tier, or, after an unclean election,
-    /// has other records there.
+    /// Empties the log of a replica that is about to lead if it ends before the tier, or, after an unclean election
+    /// or the adoption of a newer manifest, has other records there.
     pub(super) fn rejoin_tier(self: &Arc<Self>, core: &mut Core, is_unclean: bool) {
+        let Some(state) = core.tier.as_mut() else { return };
+        let has_adopted = std::mem::replace(&mut state.has_awaited_manifest, state.awaits_manifest);
         let (Some(remote), Some(log)) = (core.remote(), &core.log) else { return };
         let (end, own) = (remote.end, log.epochs().epoch_of(remote.end - 1));
-        let differs = own.zip(remote.epoch_of(end - 1)).is_some_and(|(own, tiered)| own != tiered);
-        if log.log_end() < end || (is_unclean && differs) {
+        let differs = own.zip(core.epoch_in_tier(end - 1)).is_some_and(|(own, tiered)| own != tiered);
+        if log.log_end() < end || ((is_unclean || has_adopted) && differs) {
             let log_end = log.log_end();
             tracing::warn!(partition = %self.name(), log_end, end, "leader lacks the end of the tier, starting there");
             if self.restart_log(core, end, Producers::new()).is_err() {
@@ -128,6 +149,23 @@ impl Partition {
 impl Core {
     pub(super) fn remote(&self) -> Option<&RemoteLog> {
         self.tier.as_ref()?.remote.as_ref()
+    }
+
+    pub(super) fn span(&self) -> Option<&IndexedSpan> {
+        self.tier.as_ref()?.span.as_deref()
+    }
+
+    /// True while neither the start nor the end of the partition is known.
+    pub(super) fn awaits_manifest(&self) -> bool {
+        self.tier.as_ref().is_some_and(|state| state.awaits_manifest)
+    }
+
+    pub(super) fn missing_offsets(&self) -> Option<Range<Offset>> {
+        Some(self.remote()?.end..self.log.as_ref()?.log_start()).filter(|missing| !missing.is_empty())
+    }
+
+    pub(super) fn epoch_in_tier(&self, offset: Offset) -> Option<LeaderEpoch> {
+        self.remote()?.epoch_of(offset).or_else(|| self.span()?.epoch_of(offset))
     }
 
     /// The first offset that consumers can read, in whichever tier.
@@ -147,8 +185,11 @@ impl Core {
         let is_earlier = || epoch >= 0 && log.epochs().entries().first().is_some_and(|first| first.epoch > epoch);
         let Some(remote) = self.remote().filter(|_| is_earlier()) else { return local };
         let (earlier, later) = remote.runs.split_at(remote.runs.partition_point(|run| run.epoch <= epoch));
-        let end = later.first().map_or(local.1, |next| next.from.max(remote.start));
-        (earlier.last().map_or(epoch, |run| run.epoch), end)
+        let indexed = self.span().map_or(&[][..], |span| &span.epochs);
+        let (earlier_indexed, later_indexed) = indexed.split_at(indexed.partition_point(|(it, _)| *it <= epoch));
+        let next = later_indexed.first().map(|(_, from)| *from).or(later.first().map(|run| run.from));
+        let largest = earlier.last().map(|run| run.epoch).or(earlier_indexed.last().map(|(it, _)| *it));
+        (largest.unwrap_or(epoch), next.map_or(local.1, |from| from.max(remote.start)))
     }
 
     /// Where the next upload begins.
@@ -158,7 +199,8 @@ impl Core {
 
     /// The new local start of a tiered leader, if local retention or the log start move it.
     pub(super) fn local_retention_plan(&self, settings: &TopicSettings, now_ms: WallMillis) -> Option<Offset> {
-        let (log, remote) = (self.log.as_ref().filter(|_| self.leading().is_ok())?, self.remote()?);
+        let log = self.log.as_ref().filter(|_| self.leading().is_ok() && !self.awaits_manifest())?;
+        let remote = self.remote()?;
         let limit = if sabotage::on(sabotage::LocalDroppedEarly) { Offset::MAX } else { remote.end };
         let planned = local_plan(log, &local_rules(settings), now_ms, limit.min(self.high_watermark));
         planned.max(Some(remote.start.min(self.high_watermark))).filter(|start| *start > log.log_start())
@@ -166,7 +208,14 @@ impl Core {
 
     /// The new log start of a tiered leader, if retention over both tiers moves it. Each offset counts at most once.
     pub(super) fn total_retention_plan(&self, settings: &TopicSettings, now_ms: WallMillis) -> Option<Offset> {
-        let (log, end) = (self.log.as_ref()?, self.tier_end());
+        let (log, end) = (self.log.as_ref().filter(|_| !self.awaits_manifest())?, self.tier_end());
+        // The keeper applies retention within the span.
+        let span = self.span().map(|span| Chunk {
+            base_offset: span.first.from,
+            next_offset: span.to,
+            bytes: span.bytes,
+            max_timestamp: span.max_timestamp,
+        });
         let runs = self.remote().into_iter().flat_map(|remote| remote.runs.iter()).map(|run| Chunk {
             base_offset: run.from,
             next_offset: run.to,
@@ -178,7 +227,8 @@ impl Core {
             log.chunks_from(end).map(|it| Chunk { bytes: if it.base_offset < end { 0 } else { it.bytes }, ..it });
         let (retention_ms, retention_bytes) = (settings.retention_ms, settings.retention_bytes);
         let rules = RetentionSettings { retention_ms, retention_bytes, delete: settings.cleanup_policy.delete };
-        retention::plan(&runs.chain(local).collect::<Vec<_>>(), &rules, now_ms, self.high_watermark, self.log_start())
+        let chunks: Vec<Chunk> = span.into_iter().chain(runs).chain(local).collect();
+        retention::plan(&chunks, &rules, now_ms, self.high_watermark, self.log_start())
     }
 }
 

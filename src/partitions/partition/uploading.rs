@@ -34,12 +34,12 @@ impl Partition {
     /// every replica has fetched them back.
     pub fn tier_change(&self) -> Option<(LeaderEpoch, LogChange)> {
         let (settings, core) = (self.settings(), self.core.lock());
-        let epoch = core.leading().ok().filter(|_| core.tier.is_some())?;
+        let epoch = core.leading().ok().filter(|_| core.tier.is_some() && !core.awaits_manifest())?;
         if let Some(start) = core.total_retention_plan(&settings, self.env.wall_ms()) {
             tracing::info!(partition = %self.name(), log_start = start, "deleting records due to retention");
             return Some((epoch, LogChange::Start(start)));
         }
-        let remote = core.remote().filter(|remote| settings.ottla_tier_fetch_back && !remote.runs.is_empty())?;
+        let remote = core.remote().filter(|remote| settings.ottla_tier_fetch_back && remote.start < remote.end)?;
         let local_start = core.replicas.as_ref()?.latest_log_start()?.max(core.durable_start);
         (local_start <= remote.start).then_some((epoch, LogChange::Release(local_start)))
     }
@@ -105,10 +105,11 @@ impl Partition {
         let (before, work) = {
             let core = self.core.lock();
             let (before, log) = (version(&core)?, core.log.as_ref().ok_or(ErrorCode::UnknownTopicOrPartition)?);
-            if core.moving.is_replacing() {
+            let would_skip = core.missing_offsets().is_some_and(|missing| from < missing.end);
+            if core.moving.is_replacing() || core.lacked_order > 0 || would_skip {
                 return Err(ErrorCode::OffsetNotAvailable);
             }
-            // A log begins behind the tier only if its records were deleted before it was tiered.
+            // These records were deleted meanwhile.
             if before.1 >= range.to {
                 return Ok(Default::default());
             }
@@ -138,7 +139,7 @@ impl Core {
     /// What is not in the tier yet, and is not held back by a setting.
     fn uploadable(&self, settings: &TopicSettings, now_ms: WallMillis) -> Option<UploadRange> {
         let (leader_epoch, log) = (self.leading().ok().filter(|_| local_rules(settings).delete)?, self.log.as_ref()?);
-        let (from, stable) = (self.tier_end(), self.stable_on_disk()?);
+        let (from, stable) = (self.tier_end(), self.stable_on_disk().filter(|_| self.missing_offsets().is_none())?);
         let to = match settings.copy_lag() {
             (0, _) | (_, 0) | (..0, ..0) => stable,
             (retention_ms, retention_bytes) => {

@@ -1,0 +1,176 @@
+//! The topic that holds completed orders after they have left the cluster metadata (decision 31).
+//!
+//! Each batch has one record, the JSON of one order's facts. Its timestamp is the order's id, and its key is unique, so compaction
+//! removes nothing. An order may be there twice; the first copies ascend.
+//!
+//! Invariant: an order leaves the metadata only after the in-sync replicas of the topic have stored it.
+
+use std::net::Ipv4Addr;
+use std::ops::{ControlFlow, RangeInclusive};
+use std::sync::Arc;
+use std::time::Duration;
+
+use crate::context::Services;
+use crate::in_process::in_process_client;
+use crate::order_facts::{erasure_of, facts_of};
+use ottla_base::error::{ApiError, ErrorCode};
+use ottla_base::ids::{ORDER_ARCHIVE_TOPIC as TOPIC, TopicId};
+use ottla_broker::principal::Principal;
+use ottla_client::{ClientError, KafkaClient, TopicPlan, Visible};
+use ottla_facts::orders::OrderFacts;
+use ottla_metadata::gate::features::TIER_INDEXES;
+use ottla_metadata::local_gate::check_features;
+use ottla_metadata::{ClusterImage, OrderState, archive_orders, archived_up_to};
+use ottla_partitions::ArchivedOrders;
+use ottla_records::{BatchBuilder, records};
+
+const CLIENT_ID: &str = "ottla-orders";
+/// Completed orders stay in the metadata until they are this many, or have this many hashes and ends together.
+const KEPT_ORDERS_MAX: usize = 100;
+const KEPT_ENTRIES_MAX: usize = 1 << 15;
+const ORDERS_PER_ROUND: usize = 256;
+const RETRY_PAUSE: Duration = Duration::from_secs(2);
+const SETTINGS: [(&str, &str); 6] = [
+    ("cleanup.policy", "compact"),
+    ("remote.storage.enable", "false"),
+    ("unclean.leader.election.enable", "false"),
+    ("max.message.bytes", "67108864"),
+    ("message.timestamp.type", "CreateTime"),
+    ("message.timestamp.before.max.ms", "9223372036854775807"),
+];
+
+/// A client with which this broker acts for itself.
+pub(crate) fn own_client(services: &Arc<Services>) -> KafkaClient {
+    in_process_client(services, Principal::of_service(CLIENT_ID), (Ipv4Addr::LOCALHOST, 0).into(), CLIENT_ID)
+}
+
+/// Archives orders while this is the active broker with the lowest id, and loads those that its logs lack.
+pub async fn keep_order_archive(services: Arc<Services>) {
+    let (mut images, needs) = (services.metadata.watch(), ArchivedOrders::of(&services.partitions));
+    loop {
+        let image = images.borrow_and_update().clone();
+        let outcome = Box::pin(round(&services, &image)).await;
+        if let Err(error) = &outcome {
+            tracing::warn!(
+                topic = TOPIC,
+                error = error.message,
+                "cannot use the archive of completed orders, retrying"
+            );
+        }
+        if outcome.is_err() || !ArchivedOrders::free_unneeded(&services.partitions) {
+            services.env.sleep(RETRY_PAUSE).await;
+            continue;
+        }
+        tokio::select! {
+            biased;
+            changed = images.changed() => if changed.is_err() { return },
+            () = needs.asked() => {}
+        }
+    }
+}
+
+async fn round(services: &Arc<Services>, image: &ClusterImage) -> Result<(), ApiError> {
+    for wanted in ArchivedOrders::of(&services.partitions).wanted() {
+        load(services, wanted).await?;
+    }
+    let archiver = || image.brokers.iter().map(|broker| broker.id).find(|id| image.brokers.is_active(*id));
+    let due = due_orders(image);
+    match due.last() {
+        Some(last)
+            if archiver() == Some(services.node) && check_features(&services.metadata, [&TIER_INDEXES]).is_ok() =>
+        {
+            store(services, image, &due).await.map_err(api_error)?;
+            archive_orders(&services.metadata, last.order.id).await
+        }
+        _ => Ok(()),
+    }
+}
+
+/// The completed orders to archive now.
+fn due_orders(image: &ClusterImage) -> Vec<&OrderState> {
+    let ids = archived_up_to(image).saturating_add(1)..=image.orders.latest();
+    if ids.is_empty() {
+        return Vec::new();
+    }
+    let later = image.orders.iter().filter(|state| ids.contains(&state.order.id));
+    let complete: Vec<_> = later.take_while(|state| state.completed_ms.is_some()).take(ORDERS_PER_ROUND).collect();
+    let entries: usize = complete.iter().map(|state| state.order.hashes.len() + state.order.ends.len()).sum();
+    if complete.len() > KEPT_ORDERS_MAX || entries > KEPT_ENTRIES_MAX { complete } else { Vec::new() }
+}
+
+async fn store(services: &Arc<Services>, image: &ClusterImage, orders: &[&OrderState]) -> Result<(), ClientError> {
+    let client = own_client(services);
+    if image.topics.by_name(TOPIC).is_none() {
+        let brokers = i16::try_from(image.brokers.len()).unwrap_or(i16::MAX);
+        let replicas = Some(services.config.load().broker().offsets_topic_replication_factor.min(brokers));
+        let settings = SETTINGS.iter().map(|(key, value)| (key.to_string(), value.to_string())).collect();
+        let plan = TopicPlan { name: TOPIC.into(), partitions: Some(1), replicas, assignment: Vec::new(), settings };
+        match client.create_topic(&plan).await {
+            Err(error) if error.code() != ErrorCode::TopicAlreadyExists => return Err(error),
+            _ => {}
+        }
+    }
+    for state in orders {
+        let (id, facts) = (state.order.id, facts_of(image, state));
+        let json = serde_json::to_vec(&facts).map_err(|error| ClientError::Invalid(error.to_string()))?;
+        let (key, mut batch) = (format!("{id}-{:x}", services.env.random_u64()), BatchBuilder::new(id.into()));
+        batch.push(id.into(), Some(key.as_bytes()), Some(&json), &[]);
+        client.produce(TOPIC, 0, batch.build()).await?;
+    }
+    Ok(())
+}
+
+async fn load(services: &Arc<Services>, (topic, after): (TopicId, u32)) -> Result<(), ApiError> {
+    let (image, topic_id, mut orders) = (services.metadata.image(), topic.to_string(), Vec::new());
+    let ids = after.saturating_add(1)..=archived_up_to(&image);
+    let mut visit = |facts: OrderFacts| {
+        orders.extend(Some(facts).filter(|it| it.topic_id == topic_id).and_then(|it| erasure_of(&it)).map(Arc::new));
+        ControlFlow::Continue(())
+    };
+    visit_archive(services, ids, &mut visit).await?;
+    let newest = ottla_metadata::orders::newest_archived(&image.orders, topic);
+    if newest > after && !orders.iter().any(|order| order.id == newest) {
+        let why = format!("order {newest} is missing; replicas that have not carried it out serve no records");
+        return Err(ApiError::new(ErrorCode::KafkaStorageError, why));
+    }
+    ArchivedOrders::provide(&services.partitions, (topic, after), orders);
+    Ok(())
+}
+
+/// Hands `visit` the archived orders with these ids, in ascending order, each once.
+pub(crate) async fn visit_archive(
+    services: &Arc<Services>,
+    ids: RangeInclusive<u32>,
+    visit: &mut (dyn FnMut(OrderFacts) -> ControlFlow<()> + Send),
+) -> Result<(), ApiError> {
+    if ids.is_empty() || services.metadata.image().topics.by_name(TOPIC).is_none() {
+        return Ok(());
+    }
+    let (client, mut next_id) = (own_client(services), i64::from(*ids.start()));
+    let damaged = |why: String| ApiError::new(ErrorCode::CorruptMessage, format!("{TOPIC}: {why}"));
+    let Some((mut offset, _)) = client.offset_at(TOPIC, 0, next_id).await.map_err(api_error)? else { return Ok(()) };
+    let (_, end) = client.ends(TOPIC, 0).await.map_err(api_error)?;
+    while offset < end && next_id <= i64::from(*ids.end()) {
+        let fetched = client.fetch(TOPIC, 0, offset, Visible::Everything).await.map_err(api_error)?;
+        let batches;
+        (batches, offset) =
+            fetched.ok_or_else(|| damaged("records were deleted".into()))?.data(offset).map_err(damaged)?;
+        for (header, batch) in batches {
+            if !(next_id..=i64::from(*ids.end())).contains(&header.max_timestamp) {
+                continue;
+            }
+            next_id = header.max_timestamp + 1;
+            for record in records(&batch).map_err(|error| damaged(error.to_string()))? {
+                let facts = serde_json::from_slice(record.value.as_deref().unwrap_or_default());
+                if visit(facts.map_err(|error| damaged(error.to_string()))?).is_break() {
+                    return Ok(());
+                }
+            }
+        }
+    }
+    Ok(())
+}
+
+pub(crate) fn api_error(error: ClientError) -> ApiError {
+    ApiError::new(error.code(), String::from(error))
+}

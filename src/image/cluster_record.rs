@@ -1,0 +1,70 @@
+//! The records of the metadata log: those of [`MetadataRecord`], which is frozen, and the later ones (decision 32).
+//!
+//! Later records have the same layout, with tags of their own. Pure.
+
+use crate::fields::{FieldReader, FieldWriter, MalformedMetadata};
+use crate::record::MetadataRecord;
+use crate::tier::IndexRecord;
+
+const TIER_INDEX: u8 = 21;
+const ORDER_ARCHIVED: u8 = 22;
+
+/// One fact of the metadata log.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum ClusterRecord {
+    Base(MetadataRecord),
+    /// The part of the tier's manifest that is stored in the bucket changed.
+    TierIndex(IndexRecord),
+    /// A completed order is stored in the archive topic. It leaves the image, or stays there without its hashes.
+    OrderArchived {
+        id: u32,
+        keeps_summary: bool,
+    },
+}
+
+impl From<MetadataRecord> for ClusterRecord {
+    fn from(record: MetadataRecord) -> ClusterRecord {
+        ClusterRecord::Base(record)
+    }
+}
+
+impl ClusterRecord {
+    pub fn base(&self) -> Option<&MetadataRecord> {
+        match self {
+            ClusterRecord::Base(record) => Some(record),
+            ClusterRecord::TierIndex(_) | ClusterRecord::OrderArchived { .. } => None,
+        }
+    }
+
+    /// Appends the record to `out`.
+    pub fn encode(&self, out: &mut FieldWriter) {
+        match self {
+            ClusterRecord::Base(record) => record.encode(out),
+            ClusterRecord::TierIndex(record) => put_later(TIER_INDEX, out, |out| record.encode(out)),
+            ClusterRecord::OrderArchived { id, keeps_summary } => put_later(ORDER_ARCHIVED, out, |out| {
+                out.u32(*id);
+                out.bool(*keeps_summary);
+            }),
+        }
+    }
+
+    /// Takes one record off the front of `fields`.
+    pub fn decode(fields: &mut FieldReader<'_>) -> Result<ClusterRecord, MalformedMetadata> {
+        let (tag, version, mut body) = (fields.u8()?, fields.u8()?, fields.body()?);
+        let record = match tag {
+            TIER_INDEX => ClusterRecord::TierIndex(IndexRecord::decode(&mut body)?),
+            ORDER_ARCHIVED => ClusterRecord::OrderArchived { id: body.u32()?, keeps_summary: body.bool()? },
+            _ => return MetadataRecord::decode_tagged(tag, version, body).map(ClusterRecord::Base),
+        };
+        if version == 0 && !body.is_empty() {
+            return Err(MalformedMetadata("bytes behind the fields of a known version"));
+        }
+        Ok(record)
+    }
+}
+
+fn put_later(tag: u8, out: &mut FieldWriter, body: impl FnOnce(&mut FieldWriter)) {
+    out.u8(tag);
+    out.u8(0);
+    out.body(body);
+}

@@ -1,0 +1,331 @@
+//! The part of the manifest that is stored in the bucket, as the image summarizes it (decision 36).
+//!
+//! An *index* is an object that lists some packs and all their live runs. Indexes are numbered in the order in which
+//! they were made, and hold the oldest runs of each tiered log: its *span*.
+//!
+//! Invariants: a pack is in the image or in one index, never in both. A log's span ends where its runs in the image
+//! begin. A run in an index is live if its log has a span that reaches it. Pure.
+
+use std::sync::Arc;
+
+use imbl::OrdMap;
+use serde::{Deserialize, Serialize};
+
+use super::entries::{RemoteKind, Run};
+use super::{TierManifest, topic_bit};
+use crate::fields::{FieldReader, FieldWriter, MalformedMetadata};
+use ottla_base::ids::{LeaderEpoch, Offset, TopicIdPartition, WallMillis};
+
+/// The most leader epochs that a span remembers: the newest ones.
+const SPAN_EPOCHS_MAX: usize = 16;
+
+/// The runs of one log that are in indexes.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct IndexedSpan {
+    pub first: FirstRun,
+    pub to: Offset,
+    /// Of all its runs. Deleted ones count until their index is rewritten.
+    pub bytes: u64,
+    pub runs: u64,
+    /// An upper bound.
+    pub max_timestamp: WallMillis,
+    /// Each with its first offset, ascending.
+    pub epochs: Vec<(LeaderEpoch, Offset)>,
+}
+
+/// What retention needs to know of the oldest run of a span.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct FirstRun {
+    /// The number of its index.
+    pub index: u32,
+    pub from: Offset,
+    pub to: Offset,
+    pub bytes: u32,
+    pub max_timestamp: WallMillis,
+}
+
+/// One index, and the sums of what it lists.
+#[derive(Clone, Copy, Default, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct IndexSummary {
+    /// Its bytes, which are the only run of a pack.
+    pub place: Run,
+    pub runs: u32,
+    pub packs: u32,
+    pub stored_bytes: u64,
+    pub live_bytes: u64,
+    /// The [`topic_bit`] of each topic in its packs, and of those with live runs that are not encrypted.
+    pub topics: u64,
+    pub plain_topics: u64,
+    /// None of its packs holds anything that an order up to this one removes.
+    pub order: u32,
+    /// Since when one of its packs has had dead bytes.
+    pub garbage_since_ms: Option<WallMillis>,
+    /// How often a span with runs in it was removed since it was written.
+    pub removals: u32,
+}
+
+/// The indexes and spans of a manifest.
+#[derive(Clone, PartialEq, Default, Debug)]
+pub struct TierIndexes {
+    pub(super) summaries: OrdMap<u32, IndexSummary>,
+    pub(super) spans: OrdMap<TopicIdPartition, Arc<IndexedSpan>>,
+}
+
+/// One change of the indexes.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum IndexRecord {
+    /// An index was written, rewritten or removed. The pack of the one that it replaces dies.
+    Index { number: u32, summary: Option<IndexSummary> },
+    /// A tiered log has this start and this span. The runs that the span covers leave the image.
+    Span { id: TopicIdPartition, start: Offset, span: Option<Arc<IndexedSpan>> },
+    /// A pack in the image was searched, and holds nothing that an order up to this one removes.
+    PackSearched { id: super::PackId, order: u32 },
+}
+
+/// The indexes and spans of `manifest`.
+pub fn indexes_of(manifest: &TierManifest) -> &TierIndexes {
+    &manifest.indexes
+}
+
+impl FirstRun {
+    pub fn of(index: u32, run: &Run) -> FirstRun {
+        FirstRun { index, from: run.from, to: run.to, bytes: run.bytes, max_timestamp: run.max_timestamp }
+    }
+}
+
+impl IndexedSpan {
+    /// The leader epoch of an offset in the span, if it is among those that are remembered.
+    pub fn epoch_of(&self, offset: Offset) -> Option<LeaderEpoch> {
+        self.epochs.iter().rfind(|(_, from)| *from <= offset && offset < self.to).map(|(epoch, _)| *epoch)
+    }
+
+    /// Adds the run that follows it.
+    pub fn push(&mut self, run: &Run) {
+        (self.to, self.bytes, self.runs) = (run.to, self.bytes + u64::from(run.bytes), self.runs + 1);
+        self.max_timestamp = self.max_timestamp.max(run.max_timestamp);
+        self.note_epoch(run.epoch, run.from);
+    }
+
+    /// Both spans as one.
+    pub fn joined(mut self, next: &IndexedSpan) -> IndexedSpan {
+        (self.to, self.bytes, self.runs) = (next.to, self.bytes + next.bytes, self.runs + next.runs);
+        self.max_timestamp = self.max_timestamp.max(next.max_timestamp);
+        next.epochs.iter().for_each(|(epoch, from)| self.note_epoch(*epoch, *from));
+        self
+    }
+
+    fn note_epoch(&mut self, epoch: LeaderEpoch, from: Offset) {
+        if self.epochs.last().is_none_or(|(last, _)| *last != epoch) {
+            self.epochs.push((epoch, from));
+            self.epochs.drain(..self.epochs.len().saturating_sub(SPAN_EPOCHS_MAX));
+        }
+    }
+
+    /// An empty span that `run`, of the index `index`, is about to be added to.
+    pub fn before(index: u32, run: &Run) -> IndexedSpan {
+        let first = FirstRun::of(index, run);
+        IndexedSpan { first, to: run.from, bytes: 0, runs: 0, max_timestamp: -1, epochs: Vec::new() }
+    }
+}
+
+impl TierIndexes {
+    pub fn span(&self, id: TopicIdPartition) -> Option<&Arc<IndexedSpan>> {
+        self.spans.get(&id)
+    }
+
+    pub fn spans(&self) -> impl Iterator<Item = (TopicIdPartition, &Arc<IndexedSpan>)> {
+        self.spans.iter().map(|(id, span)| (*id, span))
+    }
+
+    pub fn summary(&self, number: u32) -> Option<&IndexSummary> {
+        self.summaries.get(&number)
+    }
+
+    /// The indexes from `first` on, oldest first.
+    pub fn summaries_from(&self, first: u32) -> impl DoubleEndedIterator<Item = (u32, &IndexSummary)> {
+        self.summaries.range(first..).map(|(number, summary)| (*number, summary))
+    }
+
+    pub fn summaries(&self) -> impl DoubleEndedIterator<Item = (u32, &IndexSummary)> {
+        self.summaries_from(0)
+    }
+
+    /// True while an index may list runs that no span counts as dead yet, so that a span's bytes may be too high.
+    pub fn has_removals(&self) -> bool {
+        self.summaries().any(|(_, summary)| summary.removals > 0)
+    }
+
+    /// Marks the indexes from `first` on that may list runs of the topics in `bits`.
+    pub(super) fn note_removal(&mut self, first: u32, bits: u64) {
+        let marked: Vec<_> =
+            self.summaries_from(first).filter(|(_, it)| it.topics & bits != 0).map(|it| it.0).collect();
+        for number in marked {
+            if let Some(summary) = self.summaries.get_mut(&number) {
+                summary.removals = summary.removals.saturating_add(1);
+            }
+        }
+    }
+}
+
+impl TierManifest {
+    pub(crate) fn apply_index(&mut self, record: &IndexRecord) -> Result<(), String> {
+        match record {
+            IndexRecord::Index { number, summary } => {
+                if let Some(summary) = summary {
+                    self.count_live(&summary.place)?;
+                    self.stored_bytes += summary.stored_bytes;
+                    self.live_bytes += summary.live_bytes;
+                }
+                let old = match summary {
+                    Some(summary) => self.indexes.summaries.insert(*number, *summary),
+                    None => self.indexes.summaries.remove(number),
+                };
+                if let Some(old) = old {
+                    self.count_dead(&old.place);
+                    self.stored_bytes -= old.stored_bytes;
+                    self.live_bytes -= old.live_bytes;
+                }
+            }
+            IndexRecord::Span { id, start, span } => self.set_span(*id, *start, span.clone())?,
+            IndexRecord::PackSearched { id, order } => {
+                self.packs.get_mut(id).ok_or_else(|| format!("pack {id} does not exist"))?.order = *order;
+            }
+        }
+        Ok(())
+    }
+
+    /// The records that add the indexes to what [`TierManifest::records`] builds.
+    pub(crate) fn index_records(&self) -> impl Iterator<Item = IndexRecord> {
+        let summaries = self.indexes.summaries().map(|(number, it)| IndexRecord::Index { number, summary: Some(*it) });
+        let spans = self.indexes.spans().filter_map(|(id, span)| {
+            Some(IndexRecord::Span { id, start: self.tiered(id)?.start, span: Some(span.clone()) })
+        });
+        summaries.chain(spans)
+    }
+
+    /// Removes the span of a log. Returns the number of its first index.
+    pub(super) fn take_span(&mut self, id: TopicIdPartition) -> Option<u32> {
+        let span = self.indexes.spans.remove(&id)?;
+        if let Some(log) = self.logs.get_mut(&(RemoteKind::Tiered, id)) {
+            log.bytes -= span.bytes;
+        }
+        Some(span.first.index)
+    }
+
+    /// The same for a span whose runs are still listed.
+    pub(super) fn drop_span(&mut self, id: TopicIdPartition) {
+        if let Some(first) = self.take_span(id) {
+            self.indexes.note_removal(first, topic_bit(id.topic));
+        }
+    }
+
+    fn set_span(&mut self, id: TopicIdPartition, start: Offset, span: Option<Arc<IndexedSpan>>) -> Result<(), String> {
+        let remote = (RemoteKind::Tiered, id);
+        self.take_span(id);
+        let log = self.logs.get_mut(&remote).ok_or("the span of a log that is not open")?;
+        let covered = span.as_ref().map_or(0, |span| log.index_of(span.to));
+        let next = log.runs.get(covered).map_or(log.end, |run| run.from);
+        if span.as_ref().map_or(start < next, |span| span.to != next || !(span.first.from..span.to).contains(&start)) {
+            return Err(format!("a span does not fit between the offsets {start} and {next}"));
+        }
+        (log.start, log.bytes) = (start, log.bytes + span.as_ref().map_or(0, |span| span.bytes));
+        self.splice(remote, 0..covered, None);
+        self.indexes.spans.extend(span.map(|span| (id, span)));
+        Ok(())
+    }
+}
+
+impl IndexRecord {
+    pub(crate) fn encode(&self, out: &mut FieldWriter) {
+        match self {
+            IndexRecord::Index { number, summary } => {
+                out.u8(1);
+                out.u32(*number);
+                out.optional(summary.as_ref(), put_summary);
+            }
+            IndexRecord::Span { id, start, span } => {
+                out.u8(2);
+                out.uuid(id.topic);
+                out.i32(id.partition);
+                out.i64(*start);
+                out.optional(span.as_deref(), put_span);
+            }
+            IndexRecord::PackSearched { id, order } => {
+                out.u8(3);
+                out.uuid(*id);
+                out.u32(*order);
+            }
+        }
+    }
+
+    pub(crate) fn decode(fields: &mut FieldReader<'_>) -> Result<IndexRecord, MalformedMetadata> {
+        Ok(match fields.u8()? {
+            1 => IndexRecord::Index { number: fields.u32()?, summary: fields.optional(take_summary)? },
+            2 => IndexRecord::Span {
+                id: TopicIdPartition { topic: fields.uuid()?, partition: fields.i32()? },
+                start: fields.i64()?,
+                span: fields.optional(take_span)?.map(Arc::new),
+            },
+            3 => IndexRecord::PackSearched { id: fields.uuid()?, order: fields.u32()? },
+            _ => return Err(MalformedMetadata("an unknown change of a tier index: written by a newer release")),
+        })
+    }
+}
+
+fn put_summary(out: &mut FieldWriter, summary: &IndexSummary) {
+    let IndexSummary { runs, packs, stored_bytes, live_bytes, topics, plain_topics, order, removals, .. } = *summary;
+    summary.place.encode(out);
+    [runs, packs].into_iter().for_each(|field| out.u32(field));
+    [stored_bytes, live_bytes, topics, plain_topics].into_iter().for_each(|field| out.u64(field));
+    out.u32(order);
+    out.optional(summary.garbage_since_ms, FieldWriter::i64);
+    out.u32(removals);
+}
+
+fn take_summary(fields: &mut FieldReader<'_>) -> Result<IndexSummary, MalformedMetadata> {
+    Ok(IndexSummary {
+        place: Run::decode(fields)?,
+        runs: fields.u32()?,
+        packs: fields.u32()?,
+        stored_bytes: fields.u64()?,
+        live_bytes: fields.u64()?,
+        topics: fields.u64()?,
+        plain_topics: fields.u64()?,
+        order: fields.u32()?,
+        garbage_since_ms: fields.optional(FieldReader::i64)?,
+        removals: fields.u32()?,
+    })
+}
+
+fn put_span(out: &mut FieldWriter, span: &IndexedSpan) {
+    out.u32(span.first.index);
+    out.i64(span.first.from);
+    out.i64(span.first.to);
+    out.u32(span.first.bytes);
+    out.i64(span.first.max_timestamp);
+    out.i64(span.to);
+    out.u64(span.bytes);
+    out.u64(span.runs);
+    out.i64(span.max_timestamp);
+    out.list(span.epochs.iter(), |out, (epoch, from)| {
+        out.i32(*epoch);
+        out.i64(*from);
+    });
+}
+
+fn take_span(fields: &mut FieldReader<'_>) -> Result<IndexedSpan, MalformedMetadata> {
+    Ok(IndexedSpan {
+        first: FirstRun {
+            index: fields.u32()?,
+            from: fields.i64()?,
+            to: fields.i64()?,
+            bytes: fields.u32()?,
+            max_timestamp: fields.i64()?,
+        },
+        to: fields.i64()?,
+        bytes: fields.u64()?,
+        runs: fields.u64()?,
+        max_timestamp: fields.i64()?,
+        epochs: fields.list(12, |fields| Ok((fields.i32()?, fields.i64()?)))?,
+    })
+}

@@ -1,0 +1,108 @@
+//! What the cluster remembers about its tier beside the manifest.
+//!
+//! Notes are settings of a broker whose name is no number: no request can name it, and every release keeps it. Pure.
+
+use serde::{Deserialize, Serialize};
+
+use crate::ClusterImage;
+use crate::record::MetadataRecord;
+use crate::settings::ResourceKind;
+use ottla_base::ids::{Offset, WallMillis};
+
+const RESOURCE: &str = "tier";
+
+/// The name of a note. Each has a number as its value.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub enum TierNote {
+    /// See [`TierStanding`].
+    Recovered,
+    Rebuilding,
+    Adopted,
+    /// Restore points of lower generations belong to other histories of the cluster.
+    FirstGeneration,
+    /// The time in the newest restore point that this cluster has begun to write, and the interval at that time.
+    PointMs,
+    PointIntervalMs,
+    /// No pack in the image has had dead bytes for longer than since this time.
+    GarbageSinceMs,
+    /// Adopted packs have orders up to this one applied, so new orders get higher ids.
+    AdoptedOrder,
+    /// How many ranges of offsets the last adoption or rebuild has found in no object.
+    MissingRanges,
+    /// The records that were removed, and the packs that were rewritten, for an open order.
+    RecordsRemoved(u32),
+    PacksRewritten(u32),
+}
+
+/// Whether a cluster may change its bucket.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub enum TierStanding {
+    /// It may, once its claim is in the bucket.
+    Owner,
+    /// Its metadata went back to this offset. Tiered topics take no records until it has adopted the newest manifest.
+    Recovered(Offset),
+    /// The same, until the manifest is rebuilt from the packs.
+    Rebuilding,
+    /// It has adopted the restore point of this time, and takes the bucket unless a newer one appears.
+    Adopted(WallMillis),
+    /// It is a copy, or another cluster has taken the bucket.
+    ReadOnly,
+}
+
+impl TierNote {
+    pub fn get(self, image: &ClusterImage) -> Option<i64> {
+        image.settings.of(ResourceKind::Broker, RESOURCE).get(&self.key())?.parse().ok()
+    }
+
+    /// The record that sets or deletes the note.
+    pub fn record(self, value: Option<i64>) -> MetadataRecord {
+        let (name, key, value) = (RESOURCE.to_owned(), self.key(), value.map(|value| value.to_string()));
+        MetadataRecord::Config { kind: ResourceKind::Broker, name, key, value }
+    }
+
+    fn key(self) -> String {
+        match self {
+            TierNote::Recovered => "recovered".into(),
+            TierNote::Rebuilding => "rebuilding".into(),
+            TierNote::Adopted => "adopted".into(),
+            TierNote::FirstGeneration => "first.generation".into(),
+            TierNote::PointMs => "point.ms".into(),
+            TierNote::PointIntervalMs => "point.interval.ms".into(),
+            TierNote::GarbageSinceMs => "garbage.since.ms".into(),
+            TierNote::AdoptedOrder => "adopted.order".into(),
+            TierNote::MissingRanges => "missing.ranges".into(),
+            TierNote::RecordsRemoved(order) => format!("records.removed.{order}"),
+            TierNote::PacksRewritten(order) => format!("packs.rewritten.{order}"),
+        }
+    }
+}
+
+impl TierStanding {
+    pub fn of(image: &ClusterImage) -> TierStanding {
+        if image.tier.owner.other.is_none() {
+            return TierStanding::Owner;
+        }
+        let recovered = TierNote::Recovered.get(image).map(TierStanding::Recovered);
+        let rebuilding = || TierNote::Rebuilding.get(image).map(|_| TierStanding::Rebuilding);
+        let adopted = || TierNote::Adopted.get(image).map(TierStanding::Adopted);
+        recovered.or_else(rebuilding).or_else(adopted).unwrap_or(TierStanding::ReadOnly)
+    }
+
+    /// True while the manifest may lack records that the bucket has.
+    pub fn awaits_manifest(self) -> bool {
+        matches!(self, TierStanding::Recovered(_) | TierStanding::Rebuilding)
+    }
+
+    /// The notes of this standing, as far as they differ from those in `image`.
+    pub fn records(self, image: &ClusterImage) -> Vec<MetadataRecord> {
+        let set = match self {
+            TierStanding::Recovered(offset) => Some((TierNote::Recovered, offset)),
+            TierStanding::Rebuilding => Some((TierNote::Rebuilding, 1)),
+            TierStanding::Adopted(point_ms) => Some((TierNote::Adopted, point_ms)),
+            TierStanding::Owner | TierStanding::ReadOnly => None,
+        };
+        let all = [TierNote::Recovered, TierNote::Rebuilding, TierNote::Adopted];
+        let values = all.map(|note| (note, set.filter(|(of, _)| *of == note).map(|(_, value)| value)));
+        values.into_iter().filter(|(note, value)| note.get(image) != *value).map(|(note, it)| note.record(it)).collect()
+    }
+}

@@ -1,0 +1,217 @@
+//! Changes of the tier's manifest other than uploads: indexes, notes, and the adoption of a newer manifest.
+//!
+//! Invariants: an index replaces only the version that it was made from, and takes a pack out of the image only with
+//! all its runs. Records are adopted only while the cluster may not write to the bucket, so no upload races with them.
+//! A request is accepted whole or not at all. Pure.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+
+use crate::controller::round::{ControllerRequest, Round};
+use crate::controller::tier::{claim, refused};
+use ottla_base::error::ApiError;
+use ottla_base::ids::TopicIdPartition;
+use ottla_image::fields::FieldReader;
+use ottla_image::orders::OrderChange;
+use ottla_image::record::RECORD_BYTES_MIN;
+use ottla_image::tier::{
+    FirstRun, IndexRecord, IndexSummary, IndexedSpan, Pack, PackId, PackState, RemoteKind, TierNote, TierOwner,
+    TierRecord, TierStanding, indexes_of,
+};
+use ottla_image::{ClusterImage, ClusterRecord, MetadataRecord, ResourceKind, replay_records};
+
+/// What tier maintenance asks of the controller.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub enum ManifestChange {
+    Notes(Vec<(TierNote, i64)>),
+    /// Adds the records that were removed, and the packs that were rewritten, to the counts of each open order.
+    Tally(Vec<(u32, u64, u64)>),
+    /// Each of these packs holds nothing that an order up to this one removes.
+    Searched(Vec<(PackId, u32)>),
+    Index(Box<IndexCommit>),
+    /// Replaces the claim, if it still is `before`. A cluster that becomes the owner starts a new history.
+    Standing {
+        before: TierOwner,
+        after: TierOwner,
+        standing: TierStanding,
+    },
+    /// An encoded list of records that bring the manifest, its topics and the orders up to date.
+    Adopt(Vec<u8>),
+}
+
+/// A new version of an index.
+#[derive(Clone, Default, Debug, Serialize, Deserialize)]
+pub struct IndexCommit {
+    pub number: u32,
+    /// The version that it was made from.
+    pub before: Option<IndexSummary>,
+    /// Its pack is begun, unless it is that of `before`. `None` if nothing is left of the index.
+    pub after: Option<IndexSummary>,
+    /// The packs that it lists from now on: committed ones from the image, and begun ones that were written for it.
+    pub taken: Vec<PackId>,
+    pub written: Vec<PackId>,
+    /// The packs that it no longer lists, each with its order, topics and bytes. They wait in the image for deletion.
+    pub dead: Vec<(PackId, u32, u64, u32)>,
+    pub spans: Vec<SpanChange>,
+}
+
+/// What a new version of an index changes for one log.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct SpanChange {
+    pub id: TopicIdPartition,
+    /// The log had a span when the version was made.
+    pub had_span: bool,
+    /// The changes among the runs that were in the index already.
+    pub bytes: i64,
+    pub runs: i64,
+    pub first: Option<FirstRun>,
+    /// The runs that come from the image.
+    pub added: Option<IndexedSpan>,
+}
+
+impl ControllerRequest for ManifestChange {
+    type Answer = Result<(), ApiError>;
+
+    fn decide(self, round: &mut Round) -> Self::Answer {
+        let image = round.image();
+        let records = match self {
+            ManifestChange::Notes(notes) => notes.into_iter().map(|(note, it)| note.record(Some(it)).into()).collect(),
+            ManifestChange::Tally(counts) => tally(image, counts),
+            ManifestChange::Searched(packs) => {
+                let is_news = |(id, order): &(PackId, u32)| image.tier.pack(*id).is_some_and(|it| it.order < *order);
+                let record = |(id, order)| ClusterRecord::TierIndex(IndexRecord::PackSearched { id, order });
+                packs.into_iter().filter(is_news).map(record).collect()
+            }
+            ManifestChange::Index(commit) => commit_index(image, *commit).map_err(refused)?,
+            ManifestChange::Standing { before, after, standing } if image.tier.owner == before => {
+                change_standing(image, after, standing)
+            }
+            ManifestChange::Standing { .. } => {
+                return Err(refused("another broker has changed the claim to the bucket"));
+            }
+            ManifestChange::Adopt(bytes) => adopted(image, &bytes).map_err(refused)?,
+        };
+        replay_records(image.clone(), &records).map_err(|misfit| refused(misfit.0))?;
+        round.accept_any(records);
+        Ok(())
+    }
+}
+
+fn tally(image: &ClusterImage, counts: Vec<(u32, u64, u64)>) -> Vec<ClusterRecord> {
+    let open = counts.into_iter().filter(|(id, ..)| image.orders.by_id(*id).is_some_and(|it| it.tier.is_none()));
+    let notes = open.flat_map(|(id, records, packs)| {
+        [(TierNote::RecordsRemoved(id), records), (TierNote::PacksRewritten(id), packs)]
+    });
+    let add = |(note, count): (TierNote, u64)| note.record(Some(note.get(image).unwrap_or(0) + count as i64)).into();
+    notes.filter(|(_, count)| *count > 0).map(add).collect()
+}
+
+fn of_tier(record: TierRecord) -> ClusterRecord {
+    MetadataRecord::Tier(record).into()
+}
+
+fn change_standing(image: &ClusterImage, after: TierOwner, standing: TierStanding) -> Vec<ClusterRecord> {
+    let mut records: Vec<MetadataRecord> = claim(image, after).into_iter().map(MetadataRecord::Tier).collect();
+    records.extend(standing.records(image));
+    if standing == TierStanding::Owner {
+        records.push(TierNote::FirstGeneration.record(Some(after.generation)));
+    }
+    if TierStanding::of(image).awaits_manifest() && !standing.awaits_manifest() {
+        // A leader compares its log with the tier when its epoch begins.
+        let tiered = image.tier.logs().filter(|((kind, _), _)| *kind == RemoteKind::Tiered);
+        records.extend(tiered.filter_map(|((_, TopicIdPartition { topic, partition: index }), _)| {
+            let leader = image.topics.by_id(topic)?.partition(index)?.leader?;
+            let change = ottla_image::partitions::PartitionChange { leader: Some(Some(leader)), ..Default::default() };
+            Some(MetadataRecord::PartitionChange { topic, index, change })
+        }));
+    }
+    records.into_iter().map(ClusterRecord::Base).collect()
+}
+
+fn adopted(image: &ClusterImage, bytes: &[u8]) -> Result<Vec<ClusterRecord>, String> {
+    if TierStanding::of(image) == TierStanding::Owner {
+        return Err("the cluster owns its bucket, and adopts no other manifest".into());
+    }
+    let records = FieldReader::new(bytes).list(RECORD_BYTES_MIN, ClusterRecord::decode).map_err(|it| it.to_string())?;
+    let is_allowed = |record: &ClusterRecord| match record.base() {
+        Some(MetadataRecord::Tier(record)) => !matches!(record, TierRecord::Owner(_)),
+        Some(MetadataRecord::Config { kind, .. }) => *kind == ResourceKind::Topic,
+        Some(MetadataRecord::Order(change)) => matches!(change, OrderChange::Given(_)),
+        Some(record) => matches!(record, MetadataRecord::Topic { .. } | MetadataRecord::Partition { .. }),
+        None => matches!(record, ClusterRecord::TierIndex(_)),
+    };
+    if records.iter().all(is_allowed) { Ok(records) } else { Err("a record is not part of a manifest".into()) }
+}
+
+fn commit_index(image: &ClusterImage, commit: IndexCommit) -> Result<Vec<ClusterRecord>, String> {
+    let IndexCommit { number, before, mut after, taken, written, dead, spans } = commit;
+    let (indexes, state) = (indexes_of(&image.tier), |id: &PackId| image.tier.pack(*id).map(|pack| pack.state));
+    let current = indexes.summary(number);
+    let is_newest = indexes.summaries().next_back().is_none_or(|(newest, _)| newest <= number);
+    if image.tier.owner.other.is_some()
+        || current.map(|it| it.place) != before.map(|it| it.place)
+        || (!is_newest && (before.is_none() || !taken.is_empty()))
+    {
+        return Err(format!("index {number} has changed meanwhile"));
+    }
+    let place = after.map(|it| it.place).filter(|place| Some(*place) != before.map(|it| it.place));
+    if written.iter().chain(place.iter().map(|it| &it.pack)).any(|id| state(id) != Some(PackState::Begun)) {
+        return Err(format!("a pack of index {number} was abandoned"));
+    }
+    let mut records = Vec::from_iter(place.map(|place| {
+        let (order, bytes) = (image.orders.latest(), place.length);
+        of_tier(Pack { state: PackState::Committed, order, topics: 0, bytes, live_bytes: 0 }.record(place.pack))
+    }));
+    let (packs, mut removals) = (BTreeSet::from_iter(taken.iter().copied()), current.map_or(0, |it| it.removals));
+    removals = removals.saturating_sub(before.map_or(0, |it| it.removals));
+    for change in spans {
+        let (id, adds) = (change.id, change.added.is_some());
+        match changed_span(image, number, change, &packs)? {
+            Some((start, span)) => {
+                records.push(ClusterRecord::TierIndex(IndexRecord::Span { id, start, span: Some(Arc::new(span)) }));
+            }
+            None => removals += u32::from(adds),
+        }
+    }
+    after.iter_mut().for_each(|summary| summary.removals = removals);
+    records.push(ClusterRecord::TierIndex(IndexRecord::Index { number, summary: after }));
+    records.extend(taken.into_iter().chain(written).map(|id| of_tier(TierRecord::RemovePack { id })));
+    let dead = dead.into_iter().filter(|(id, ..)| state(id).is_none());
+    let state = PackState::Committed;
+    records
+        .extend(dead.map(|(id, order, topics, bytes)| of_tier(TierRecord::Pack { id, state, order, topics, bytes })));
+    Ok(records)
+}
+
+/// The start and the new span of a log; `None` if its runs in the index have been deleted meanwhile.
+fn changed_span(
+    image: &ClusterImage,
+    number: u32,
+    change: SpanChange,
+    taken: &BTreeSet<PackId>,
+) -> Result<Option<(i64, IndexedSpan)>, String> {
+    let Some(log) = image.tier.tiered(change.id) else { return Ok(None) };
+    let current = indexes_of(&image.tier).span(change.id).filter(|span| span.first.index <= number);
+    let mut span = current.filter(|_| change.had_span).map(|span| IndexedSpan {
+        first: change.first.unwrap_or(span.first),
+        bytes: span.bytes.saturating_add_signed(change.bytes),
+        runs: span.runs.saturating_add_signed(change.runs),
+        ..(**span).clone()
+    });
+    if let Some(added) = change.added.filter(|added| log.start < added.to && added.to <= log.end) {
+        let is_taken = log.runs[..log.index_of(added.to)].iter().all(|run| taken.contains(&run.pack));
+        if !is_taken || current.is_some() != change.had_span {
+            return Err("runs have changed while they were put into an index".into());
+        }
+        span = Some(match span {
+            Some(span) => span.joined(&added),
+            None => added,
+        });
+    }
+    Ok(span.map(|span| (log.start, span)))
+}
+
+#[cfg(test)]
+mod tests;

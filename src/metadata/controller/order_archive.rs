@@ -1,0 +1,48 @@
+//! Takes completed orders out of the image, once a broker has stored them in the archive topic (decision 31).
+//!
+//! Invariant: what is derived from orders stays as it was: the newest id, and each topic's key generation and newest
+//! erasure. Pure.
+
+use crate::controller::round::{ControllerRequest, Round};
+use crate::mirror_notes::MirroredTopic;
+use ottla_base::error::ApiError;
+use ottla_image::orders::{OrderState, is_summary};
+use ottla_image::{ClusterImage, ClusterRecord, MetadataRecord, ResourceKind};
+
+/// The controller's note with the id up to which the archive has all orders.
+const NOTE: (&str, &str) = ("orders", "archived");
+
+/// The archive topic has all orders up to this id.
+pub struct ArchiveOrders(pub u32);
+
+/// The id up to which the archive topic has all orders; 0 if there is no archive.
+pub fn archived_up_to(image: &ClusterImage) -> u32 {
+    image.settings.of(ResourceKind::Broker, NOTE.0).get(NOTE.1).and_then(|id| id.parse().ok()).unwrap_or(0)
+}
+
+impl ControllerRequest for ArchiveOrders {
+    type Answer = Result<(), ApiError>;
+
+    fn decide(self, round: &mut Round) -> Self::Answer {
+        let image = round.image();
+        let up_to = archived_up_to(image).max(self.0);
+        let stored = image.orders.iter().take_while(|it| it.order.id <= up_to && it.completed_ms.is_some());
+        let mut records: Vec<ClusterRecord> = stored.filter_map(|state| archived(image, state)).collect();
+        let (name, key, value) = (NOTE.0.to_owned(), NOTE.1.to_owned(), Some(up_to.to_string()));
+        records.push(MetadataRecord::Config { kind: ResourceKind::Broker, name, key, value }.into());
+        round.accept_any(records);
+        Ok(())
+    }
+}
+
+fn archived(image: &ClusterImage, state: &OrderState) -> Option<ClusterRecord> {
+    let (order, topic) = (&state.order, image.topics.by_id(state.order.topic));
+    // A mirror's source still has the records, and so has a tier that was not reached.
+    let is_mirror = topic.and_then(|topic| MirroredTopic::of(image, topic)).is_some_and(|it| it.is_closed());
+    let is_in_tier = state.tier.as_ref().is_some_and(|it| it.is_given_up) && image.tier.has_runs(order.topic);
+    let newest = image.orders.of_topic(order.topic).rfind(|other| other.order.kind == order.kind);
+    let is_needed = (topic.is_some() || order.topic.is_zero()) && newest.is_some_and(|it| it.order.id == order.id);
+    let keeps_summary = is_needed || order.id == image.orders.latest();
+    let is_unchanged = keeps_summary && (!order.kind.erases() || is_summary(order));
+    (!is_mirror && !is_in_tier && !is_unchanged).then_some(ClusterRecord::OrderArchived { id: order.id, keeps_summary })
+}

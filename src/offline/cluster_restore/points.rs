@@ -1,0 +1,69 @@
+//! Lists the restore points of a cluster, and chooses one.
+
+use bytes::Bytes;
+use serde::Serialize;
+
+use ottla_base::ids::WallMillis;
+use ottla_metadata::ClusterImage;
+use ottla_metadata::tier::{RemoteKind, TierNote};
+use ottla_packs::{Packs, RestorePointName, TierError};
+
+/// One restore point.
+#[derive(Serialize)]
+pub struct ListedPoint {
+    pub name: String,
+    /// These are `None` if it cannot be read.
+    pub written_ms: Option<WallMillis>,
+    pub topics: Option<usize>,
+    pub tier_bytes: Option<u64>,
+    /// Why not.
+    pub error: Option<String>,
+}
+
+pub(super) async fn list(packs: &Packs) -> Result<Vec<ListedPoint>, String> {
+    let mut listed = Vec::new();
+    for name in packs.restore_points().await.map_err(|error| error.to_string())? {
+        let read = match packs.read_restore_point(name).await {
+            Err(TierError::Missing(_)) => continue,
+            Err(TierError::Unavailable(why)) => return Err(why),
+            read => read,
+        };
+        let point = read.as_ref().ok();
+        listed.push(ListedPoint {
+            name: format!("{}-{}", name.generation, name.offset),
+            written_ms: point.map(|point| point.written_ms),
+            topics: point.map(|point| point.image.topics.len()),
+            tier_bytes: point.map(|point| point.image.tier.logs().map(|(_, log)| log.bytes).sum()),
+            error: read.as_ref().err().map(TierError::to_string),
+        });
+    }
+    Ok(listed)
+}
+
+/// The bytes of the `named` point, or of the newest. If that is of a cluster which started empty, took the bucket and
+/// has tiered nothing, the newest of the cluster before it is meant.
+pub(super) async fn chosen(packs: &Packs, named: Option<RestorePointName>) -> Result<Bytes, String> {
+    let choose = async {
+        if let Some(name) = named {
+            return packs.get_restore_point(name).await;
+        }
+        let names = packs.restore_points().await?;
+        let newest = names.last().ok_or_else(|| TierError::Missing("the restore point".into()))?;
+        let bytes = packs.get_restore_point(*newest).await?;
+        let image = packs.decode_restore_point(&bytes).await?.image;
+        let first = TierNote::FirstGeneration.get(&image).filter(|_| !has_tiered_records(&image));
+        let Some(earlier) = first.and_then(|first| names.iter().rfind(|name| name.generation < first)) else {
+            return Ok(bytes);
+        };
+        let earlier = packs.get_restore_point(*earlier).await?;
+        let Ok(before) = packs.decode_restore_point(&earlier).await.map(|point| point.image) else { return Ok(bytes) };
+        let is_related =
+            before.topics.iter().any(|it| image.topics.by_id(it.id).is_some() || image.topics.was_deleted(it.id));
+        Ok(if !is_related && has_tiered_records(&before) { earlier } else { bytes })
+    };
+    choose.await.map_err(|error| format!("{error}. --list shows the restore points, and --restore-point chooses one"))
+}
+
+fn has_tiered_records(image: &ClusterImage) -> bool {
+    image.tier.logs().any(|((kind, _), log)| kind == RemoteKind::Tiered && log.start < log.end)
+}

@@ -1,0 +1,204 @@
+//! The bytes of an index: a head, the list of its packs, and blocks of runs that are sorted by log and offset. Pure.
+//!
+//! Invariants: the image has the checksum of the head, and the head those of all other parts. An index has an entry for
+//! every log that had a span when it was written, also without runs, so that indexes can be searched by bisection.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+use std::sync::Arc;
+
+use bytes::Bytes;
+
+use crate::run::WrittenRun;
+use crate::tier_error::TierError;
+use ottla_base::formats;
+use ottla_base::ids::{KafkaUuid, Offset, TopicIdPartition, WallMillis};
+use ottla_base::version::LEVEL_TIER_INDEXES;
+use ottla_image::fields::{FieldReader, FieldWriter, MalformedMetadata};
+use ottla_image::tier::{PackId, RUN_BYTES, Run};
+
+/// The controller accepts no index before that level is finalized.
+const VERSION: u8 = formats::TIER_INDEX_1.marker_at(LEVEL_TIER_INDEXES).expect("its own level");
+/// A block ends with the piece that brings it to so many runs and pieces. No piece has more runs.
+const BLOCK_ITEMS: usize = 512;
+const PIECE_BYTES_MIN: usize = 40;
+
+/// All that one index lists.
+#[derive(Clone, Default, PartialEq, Eq, Debug)]
+pub struct IndexContents {
+    pub logs: BTreeMap<TopicIdPartition, IndexedLog>,
+    pub packs: BTreeMap<PackId, IndexedPack>,
+}
+
+/// What an index has of one log.
+#[derive(Clone, Default, PartialEq, Eq, Debug)]
+pub struct IndexedLog {
+    /// The end and the largest timestamp of the log's runs in this index and in all earlier ones.
+    pub end: Offset,
+    pub max_timestamp: WallMillis,
+    pub runs: Vec<Run>,
+}
+
+/// A committed pack, as [`ottla_image::tier::Pack`] describes one in the image.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct IndexedPack {
+    pub order: u32,
+    pub topics: u64,
+    pub bytes: u32,
+    pub garbage_since_ms: Option<WallMillis>,
+}
+
+/// The place of a piece in the order of an index: its log, its end, and the largest timestamp up to there.
+pub(crate) type PieceKey = (TopicIdPartition, Offset, WallMillis);
+
+/// Consecutive runs of one log.
+pub(crate) type IndexPiece = (PieceKey, Arc<Vec<Run>>);
+
+/// A part of an index, relative to its start, with its checksum.
+pub(crate) type IndexPart = (Range<u32>, u32);
+
+pub(crate) struct IndexHead {
+    pub packs: IndexPart,
+    /// Each with the key of its last piece.
+    pub blocks: Vec<(PieceKey, IndexPart)>,
+}
+
+impl IndexContents {
+    /// The index as the only run of the pack `pack`.
+    pub fn encode(&self, pack: PackId) -> WrittenRun {
+        let mut listed = FieldWriter::new();
+        listed.list(self.packs.iter(), |out, (id, pack)| {
+            out.uuid(*id);
+            out.u32(pack.order);
+            out.u64(pack.topics);
+            out.u32(pack.bytes);
+            out.optional(pack.garbage_since_ms, FieldWriter::i64);
+        });
+        let (listed, blocks) = (Bytes::from(listed.into_bytes()), self.encode_blocks());
+        let put_part = |out: &mut FieldWriter, part: &Bytes| {
+            out.u32(part.len() as u32);
+            out.u32(crc32c::crc32c(part));
+        };
+        let mut head = FieldWriter::new();
+        head.u8(VERSION);
+        put_part(&mut head, &listed);
+        head.list(blocks.iter(), |out, (key, block)| {
+            put_key(out, key);
+            put_part(out, block);
+        });
+        let head = Bytes::from(head.into_bytes());
+        let (head_length, head_checksum) = (head.len() as u32, crc32c::crc32c(&head));
+        let parts: Vec<Bytes> = [head, listed].into_iter().chain(blocks.into_iter().map(|(_, it)| it)).collect();
+        let length = parts.iter().map(|part| part.len() as u32).sum();
+        let run = Run { pack, length, head_length, head_checksum, to: 1, ..Run::default() };
+        WrittenRun { id: TopicIdPartition { topic: KafkaUuid::ZERO, partition: 0 }, run, parts }
+    }
+
+    /// Reads the `stored` bytes of the index at `place`.
+    pub(crate) fn decode(place: &Run, stored: &[u8]) -> Result<IndexContents, TierError> {
+        let part = |(range, _): &IndexPart| stored.get(range.start as usize..range.end as usize).unwrap_or_default();
+        let head = IndexHead::decode(place, part(&(0..place.head_length, 0)))?;
+        let packs = decode_packs(place, &head.packs, part(&head.packs))?;
+        let mut logs: BTreeMap<TopicIdPartition, IndexedLog> = BTreeMap::new();
+        for (_, block) in &head.blocks {
+            for ((id, end, max_timestamp), runs) in decode_block(place, block, part(block))? {
+                let log = logs.entry(id).or_default();
+                (log.end, log.max_timestamp) = (end, max_timestamp);
+                log.runs.extend(runs.iter());
+            }
+        }
+        Ok(IndexContents { logs, packs })
+    }
+
+    fn encode_blocks(&self) -> Vec<(PieceKey, Bytes)> {
+        let (mut blocks, mut block, mut items) = (Vec::new(), FieldWriter::new(), 0);
+        let mut pieces = self.logs.iter().flat_map(|(id, log)| pieces_of(*id, log)).peekable();
+        while let Some((key, runs)) = pieces.next() {
+            put_key(&mut block, &key);
+            block.list(runs.iter(), |out, run| run.encode(out));
+            items += 1 + runs.len();
+            if items >= BLOCK_ITEMS || pieces.peek().is_none() {
+                blocks.push((key, std::mem::replace(&mut block, FieldWriter::new()).into_bytes().into()));
+                items = 0;
+            }
+        }
+        blocks
+    }
+}
+
+impl IndexHead {
+    pub(crate) fn decode(place: &Run, stored: &[u8]) -> Result<IndexHead, TierError> {
+        let mut fields = checked(place, place.head_checksum, stored)?;
+        if fields.u8()? != VERSION {
+            return Err(unreadable(place, "it was written by a newer release"));
+        }
+        let mut next = place.head_length;
+        let mut take_part = |fields: &mut FieldReader<'_>| {
+            let (start, end) = (next, next.checked_add(fields.u32()?).filter(|end| *end <= place.length));
+            next = end.ok_or(MalformedMetadata("a part of an index has an impossible length"))?;
+            Ok((start..next, fields.u32()?))
+        };
+        let packs = take_part(&mut fields)?;
+        let blocks = fields.list(PIECE_BYTES_MIN, |fields| Ok((take_key(fields)?, take_part(fields)?)))?;
+        Ok(IndexHead { packs, blocks })
+    }
+}
+
+pub(crate) fn decode_packs(
+    place: &Run,
+    (_, checksum): &IndexPart,
+    stored: &[u8],
+) -> Result<BTreeMap<PackId, IndexedPack>, TierError> {
+    let packs = checked(place, *checksum, stored)?.list(33, |fields| {
+        let (id, order, topics, bytes) = (fields.uuid()?, fields.u32()?, fields.u64()?, fields.u32()?);
+        Ok((id, IndexedPack { order, topics, bytes, garbage_since_ms: fields.optional(FieldReader::i64)? }))
+    })?;
+    Ok(packs.into_iter().collect())
+}
+
+pub(crate) fn decode_block(
+    place: &Run,
+    (_, checksum): &IndexPart,
+    stored: &[u8],
+) -> Result<Vec<IndexPiece>, TierError> {
+    let (mut fields, mut pieces) = (checked(place, *checksum, stored)?, Vec::new());
+    while !fields.is_empty() {
+        pieces.push((take_key(&mut fields)?, Arc::new(fields.list(RUN_BYTES, Run::decode)?)));
+    }
+    Ok(pieces)
+}
+
+pub(crate) fn unreadable(place: &Run, why: &str) -> TierError {
+    let remedy = "`ottla tier rebuild` replaces it";
+    TierError::Unreadable(format!("the index in packs/{:032x} cannot be read: {why}; {remedy}", { place.pack.0 }))
+}
+
+fn checked<'a>(place: &Run, checksum: u32, stored: &'a [u8]) -> Result<FieldReader<'a>, TierError> {
+    match !stored.is_empty() && crc32c::crc32c(stored) == checksum {
+        true => Ok(FieldReader::new(stored)),
+        false => Err(unreadable(place, "a checksum is wrong")),
+    }
+}
+
+/// The last piece has the end and the timestamp of the entry.
+fn pieces_of(id: TopicIdPartition, log: &IndexedLog) -> Vec<(PieceKey, &[Run])> {
+    let (whole, last) = log.runs.split_at(log.runs.len().saturating_sub(1) / BLOCK_ITEMS * BLOCK_ITEMS);
+    let (mut pieces, mut max_timestamp) = (Vec::new(), WallMillis::MIN);
+    for runs in whole.chunks(BLOCK_ITEMS) {
+        max_timestamp = runs.iter().map(|run| run.max_timestamp).fold(max_timestamp, WallMillis::max);
+        pieces.push(((id, runs[BLOCK_ITEMS - 1].to, max_timestamp), runs));
+    }
+    pieces.push(((id, log.end, log.max_timestamp.max(max_timestamp)), last));
+    pieces
+}
+
+fn put_key(out: &mut FieldWriter, (id, end, max_timestamp): &PieceKey) {
+    out.uuid(id.topic);
+    out.i32(id.partition);
+    out.i64(*end);
+    out.i64(*max_timestamp);
+}
+
+fn take_key(fields: &mut FieldReader<'_>) -> Result<PieceKey, MalformedMetadata> {
+    Ok((TopicIdPartition { topic: fields.uuid()?, partition: fields.i32()? }, fields.i64()?, fields.i64()?))
+}

@@ -1,0 +1,254 @@
+//! Finds the runs of a span in the indexes, and caches the heads and blocks that this reads.
+//!
+//! Invariants: a search bisects the indexes, and reads one head and one block of each that it probes. An offset that a
+//! span covers and no index lists is an error. Objects never change, so the cache is never stale.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use parking_lot::Mutex;
+use tokio::time::Instant;
+
+use crate::cache::{TierRead, Wake};
+use crate::index::{self, IndexContents, IndexHead, IndexPart, IndexPiece, IndexedPack, PieceKey};
+use crate::meters::{TierMeters, TierWork};
+use crate::packs::Packs;
+use crate::tier_error::TierError;
+use ottla_base::env::Env;
+use ottla_base::ids::{Offset, TopicIdPartition, WallMillis};
+use ottla_image::tier::{PackId, Run, TierIndexes};
+
+const CACHE_BYTES: usize = 16 << 20;
+/// The most parts that are on their way for fetches, and the most partitions that wait for one.
+const LOADING_MAX: usize = 64;
+const WAITING_MAX: usize = 1024;
+const RETRY_DELAY: Duration = Duration::from_millis(500);
+/// A search gives up after so many reads, which only a cache that is far too small can cause.
+const READS_MAX: usize = 256;
+
+/// What to find: the first runs of a log that end after `offset` and may have a timestamp of at least `since_ms`.
+#[derive(Clone, Copy)]
+pub struct RunQuery {
+    pub id: TopicIdPartition,
+    pub offset: Offset,
+    pub since_ms: WallMillis,
+}
+
+/// Consecutive runs, of which the last matches a query, and the number of their index.
+pub type LocatedRuns = (u32, Arc<Vec<Run>>);
+
+/// The indexes of one cluster.
+pub struct IndexReader {
+    env: Env,
+    packs: Packs,
+    cache: Mutex<IndexCache>,
+}
+
+/// The pack of an index, and the position of its head or of a block.
+type IndexPartId = (PackId, u32);
+
+#[derive(Clone)]
+enum DecodedPart {
+    Head(Arc<IndexHead>),
+    Block(Arc<[IndexPiece]>),
+}
+
+/// The head of the index at this place, or one of its blocks.
+type WantedPart = (Run, Option<IndexPart>);
+
+#[derive(Default)]
+struct IndexCache {
+    /// Each with its size and the clock at its last use.
+    parts: BTreeMap<IndexPartId, (DecodedPart, usize, u64)>,
+    bytes: usize,
+    clock: u64,
+    loading: BTreeMap<IndexPartId, BTreeMap<TopicIdPartition, Wake>>,
+    /// When the last attempt failed, and whether a reader has yet to be told that the part is unreadable.
+    failed: BTreeMap<IndexPartId, (Instant, bool)>,
+}
+
+impl RunQuery {
+    pub fn at(id: TopicIdPartition, offset: Offset) -> RunQuery {
+        RunQuery { id, offset, since_ms: WallMillis::MIN }
+    }
+
+    fn is_after(&self, (id, end, max_timestamp): &PieceKey) -> bool {
+        *id < self.id || (*id == self.id && (*end <= self.offset || *max_timestamp < self.since_ms))
+    }
+}
+
+impl IndexReader {
+    pub fn new(env: &Env, packs: Packs) -> IndexReader {
+        IndexReader { env: env.clone(), packs, cache: Mutex::default() }
+    }
+
+    /// All that the index at `place` lists.
+    pub async fn contents(&self, place: Run) -> Result<IndexContents, TierError> {
+        let stored = self.read(&place, &(0..place.length)).await?;
+        self.env.blocking(move || IndexContents::decode(&place, &stored)).await
+    }
+
+    /// Only its packs.
+    pub async fn packs_of(&self, place: Run) -> Result<BTreeMap<PackId, IndexedPack>, TierError> {
+        let head = IndexHead::decode(&place, &self.read(&place, &(0..place.head_length)).await?)?;
+        let stored = self.read(&place, &head.packs.0).await?;
+        self.env.blocking(move || index::decode_packs(&place, &head.packs, &stored)).await
+    }
+
+    /// `None` if no run of the span matches.
+    pub async fn locate(&self, indexes: &TierIndexes, query: RunQuery) -> Result<Option<LocatedRuns>, TierError> {
+        for _ in 0..READS_MAX {
+            let outcome = self.cache.lock().search(indexes, query);
+            match outcome {
+                Ok(found) => return checked(indexes, query, found),
+                Err(wanted) => self.load(wanted).await?,
+            }
+        }
+        Err(TierError::Unavailable("too many indexes of the tier are read at once".into()))
+    }
+
+    /// The runs from the one with the offset of `query` on, if that needs no request. Otherwise `wake` is called when
+    /// it is worth asking again. A failure is reported once for each attempt, and only if the caller `takes_errors`.
+    pub fn locate_now(
+        self: &Arc<Self>,
+        (indexes, meters): (&TierIndexes, &Arc<TierMeters>),
+        query: RunQuery,
+        (wake, takes_errors): (&Wake, bool),
+    ) -> Result<Arc<Vec<Run>>, TierRead> {
+        let (cache, now) = (&mut *self.cache.lock(), self.env.now());
+        let wanted = match cache.search(indexes, query).map(|found| checked(indexes, query, found)) {
+            Ok(Ok(Some((_, runs)))) => return Ok(runs),
+            Ok(failed) => {
+                meters.note(TierWork::Fetch, self.env.wall_ms(), failed.err().map(|why| why.to_string()));
+                return Err(TierRead::Unreadable);
+            }
+            Err(wanted) => wanted,
+        };
+        let id = id_of(&wanted);
+        cache.failed.retain(|_, (at, is_untold)| now < *at + if *is_untold { 20 * RETRY_DELAY } else { RETRY_DELAY });
+        if let Some((_, is_untold)) = cache.failed.get_mut(&id) {
+            let is_told_now = std::mem::replace(is_untold, *is_untold && !takes_errors);
+            return Err(if is_told_now { TierRead::Unreadable } else { TierRead::Pending });
+        }
+        if !cache.loading.contains_key(&id) && cache.loading.len() < LOADING_MAX {
+            cache.loading.insert(id, BTreeMap::new());
+            self.env.spawn(self.clone().load_for_fetches(wanted, meters.clone()));
+        }
+        if let Some(waiting) = cache.loading.get_mut(&id).filter(|waiting| waiting.len() < WAITING_MAX) {
+            waiting.insert(query.id, wake.clone());
+        }
+        Err(TierRead::Pending)
+    }
+
+    async fn load_for_fetches(self: Arc<Self>, wanted: WantedPart, meters: Arc<TierMeters>) {
+        let (id, failure) = (id_of(&wanted), self.load(wanted).await.err());
+        meters.note(TierWork::Fetch, self.env.wall_ms(), failure.as_ref().map(TierError::to_string));
+        let waiting = {
+            let mut cache = self.cache.lock();
+            let failed = failure.map(|why| (id, (self.env.now(), !matches!(why, TierError::Unavailable(_)))));
+            cache.failed.extend(failed);
+            cache.loading.remove(&id).unwrap_or_default()
+        };
+        waiting.values().for_each(|wake| wake());
+    }
+
+    async fn load(&self, wanted: WantedPart) -> Result<(), TierError> {
+        let (place, range) = (&wanted.0, wanted.1.as_ref().map_or(0..wanted.0.head_length, |(range, _)| range.clone()));
+        let stored = self.read(place, &range).await?;
+        let part = match &wanted.1 {
+            Some(block) => DecodedPart::Block(index::decode_block(place, block, &stored)?.into()),
+            None => DecodedPart::Head(Arc::new(IndexHead::decode(place, &stored)?)),
+        };
+        self.cache.lock().insert(id_of(&wanted), part, 2 * stored.len() + 1024);
+        Ok(())
+    }
+
+    async fn read(&self, place: &Run, range: &std::ops::Range<u32>) -> Result<Bytes, TierError> {
+        let at = |offset: u32| u64::from(place.position) + u64::from(offset);
+        self.packs.get(place.pack, at(range.start)..at(range.end)).await
+    }
+}
+
+impl IndexCache {
+    /// The first piece that matches, or the part that is needed to go on.
+    fn search(&mut self, indexes: &TierIndexes, query: RunQuery) -> Result<Option<LocatedRuns>, WantedPart> {
+        let Some(span) = indexes.span(query.id) else { return Ok(None) };
+        let newest = indexes.summaries().next_back().map_or(0, |(number, _)| number);
+        let (mut numbers, mut found) = (span.first.index..newest.saturating_add(1), None);
+        while !numbers.is_empty() {
+            let middle = numbers.start + (numbers.end - numbers.start - 1) / 2;
+            let Some((number, summary)) = indexes.summaries_from(middle).next().filter(|it| it.0 < numbers.end) else {
+                numbers.end = middle;
+                continue;
+            };
+            match self.probe(summary.place, query)? {
+                Some(runs) => {
+                    let has_offset = runs.first().is_some_and(|first| first.from <= query.offset);
+                    (numbers.end, found) = (if has_offset { 0 } else { middle }, Some((number, runs)));
+                }
+                None => numbers.start = number + 1,
+            }
+        }
+        Ok(found)
+    }
+
+    fn probe(&mut self, place: Run, query: RunQuery) -> Result<Option<Arc<Vec<Run>>>, WantedPart> {
+        let Some(DecodedPart::Head(head)) = self.touch((place.pack, 0)) else { return Err((place, None)) };
+        let first = head.blocks.partition_point(|(key, _)| query.is_after(key));
+        let Some((_, block)) = head.blocks.get(first) else { return Ok(None) };
+        let Some(DecodedPart::Block(pieces)) = self.touch((place.pack, block.0.start)) else {
+            return Err((place, Some(block.clone())));
+        };
+        let piece = pieces.iter().find(|(key, _)| !query.is_after(key));
+        Ok(piece.filter(|((id, ..), _)| *id == query.id).map(|(_, runs)| runs.clone()))
+    }
+
+    fn touch(&mut self, id: IndexPartId) -> Option<DecodedPart> {
+        let (part, _, used) = self.parts.get_mut(&id)?;
+        self.clock += 1;
+        *used = self.clock;
+        Some(part.clone())
+    }
+
+    fn insert(&mut self, id: IndexPartId, part: DecodedPart, bytes: usize) {
+        while self.bytes + bytes > CACHE_BYTES
+            && let Some(oldest) = self.parts.iter().min_by_key(|(_, (.., used))| *used).map(|(id, _)| *id)
+        {
+            self.bytes -= self.parts.remove(&oldest).map_or(0, |(_, bytes, _)| bytes);
+        }
+        self.clock += 1;
+        self.bytes += bytes;
+        self.bytes -= self.parts.insert(id, (part, bytes, self.clock)).map_or(0, |(_, bytes, _)| bytes);
+    }
+}
+
+fn id_of((place, block): &WantedPart) -> IndexPartId {
+    (place.pack, block.as_ref().map_or(0, |(range, _)| range.start))
+}
+
+/// Cuts `found` to the span, and fails if an offset of the span is not among the runs.
+fn checked(
+    indexes: &TierIndexes,
+    query: RunQuery,
+    found: Option<LocatedRuns>,
+) -> Result<Option<LocatedRuns>, TierError> {
+    let Some(span) = indexes.span(query.id).filter(|span| query.offset < span.to) else { return Ok(None) };
+    let found = found.map(|(number, runs)| match runs.last().is_some_and(|last| last.to > span.to) {
+        true => (number, Arc::new(cut_runs(&runs, span.to))),
+        false => (number, runs),
+    });
+    let found = found.filter(|(_, runs)| runs.last().is_some_and(|last| last.to > query.offset));
+    let has_offset = found.as_ref().is_some_and(|(_, runs)| runs[0].from <= query.offset);
+    if query.since_ms == WallMillis::MIN && !has_offset {
+        let why = format!("no index of the tier lists offset {}; `ottla tier rebuild` may find it", query.offset);
+        return Err(TierError::Unreadable(why));
+    }
+    Ok(found)
+}
+
+/// The part of `runs` below `end`, which is the end of a batch.
+pub fn cut_runs(runs: &[Run], end: Offset) -> Vec<Run> {
+    runs.iter().take_while(|run| run.from < end).map(|run| Run { to: run.to.min(end), ..*run }).collect()
+}

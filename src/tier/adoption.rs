@@ -1,0 +1,178 @@
+//! Brings the manifest of a cluster that went back in time up to what its bucket holds: the newest restore point, and
+//! the packs that no restore point names.
+//!
+//! Invariants: the bucket is only read. The manifest changes log by log, while the cluster may neither upload nor
+//! delete, and an interrupted adoption can be repeated.
+
+mod catalog;
+mod chain;
+mod wanted;
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use futures_util::{StreamExt, stream};
+
+use crate::ownership::newest_point;
+use crate::tier_parts::TierParts;
+use chain::FoundRuns;
+use ottla_base::ids::{Offset, TopicIdPartition, WallMillis};
+use ottla_metadata::fields::FieldWriter;
+use ottla_metadata::tier::{PackId, PackState, TierNote, indexes_of};
+use ottla_metadata::{ClusterImage, ClusterRecord, ManifestChange};
+use ottla_packs::{RestorePointName, TierError};
+use wanted::{AdoptionSources, WantedManifest};
+
+const TABLES_AT_ONCE: usize = 32;
+/// A request to the controller ends with the group of records that brings it to this size.
+const REQUEST_BYTES: usize = 512 << 10;
+
+/// What is adopted.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum AdoptionScope {
+    /// All that was uploaded after the metadata offset `since`. Nothing has been produced meanwhile.
+    Everything { since: Offset },
+    /// Only where the records are now that the manifest already covers: the logs may have gone their own way.
+    OwnOffsets,
+    /// All that the packs hold, without restore points and indexes. Nothing is produced meanwhile.
+    Rebuild,
+}
+
+/// Returns the time of the newest restore point, or 0 if there is none.
+pub async fn adopt(parts: &TierParts, scope: AdoptionScope) -> Result<WallMillis, TierError> {
+    let newest = newest_point(parts).await?;
+    let newer = newer_image(parts, scope, newest).await?;
+    let extends = scope != AdoptionScope::OwnOffsets;
+    if let Some(newer) = &newer {
+        submit(parts, catalog::records(&parts.metadata.image(), newer, extends, parts.partitions.node())).await?;
+    }
+    let (own, mut stored) = (parts.metadata.image(), BTreeMap::new());
+    parts.packs().visit(&mut |id, bytes| _ = stored.insert(id, bytes)).await?;
+    let indexed = indexed_packs(parts, newer.as_ref().unwrap_or(&own), scope).await?;
+    let local_start = |id: TopicIdPartition| Some(parts.partitions.hosted(id).ok()?.tier_figures()?.local_start);
+    let exists = |id: PackId| stored.contains_key(&id);
+    let sources = AdoptionSources {
+        own: &own,
+        newer: newer.as_ref(),
+        scope,
+        indexed: &indexed,
+        exists: &exists,
+        local_start: &local_start,
+    };
+    let mut wanted = WantedManifest::of(&sources);
+    let is_committed =
+        |image: &ClusterImage, id| image.tier.pack(id).is_some_and(|it| it.state == PackState::Committed);
+    let is_known =
+        |id| indexed.contains(&id) || is_committed(&own, id) || newer.as_ref().is_some_and(|it| is_committed(it, id));
+    let unknown = stored.iter().filter(|(id, _)| scope == AdoptionScope::Rebuild || !is_known(**id));
+    let needs_tables = extends || wanted.lacks_packs(&sources);
+    let found = read_tables(parts, unknown.filter(|_| needs_tables).map(|(id, bytes)| (*id, *bytes)).collect()).await?;
+    let missing = wanted.complete(&sources, &found);
+    for (id, range) in missing.iter().take(100) {
+        let topic = own.topics.by_id(id.topic).map_or_else(|| id.topic.to_string(), |topic| topic.name.to_string());
+        let (partition, offsets) = (format!("{topic}-{}", id.partition), format!("{range:?}"));
+        tracing::error!(
+            partition,
+            offsets,
+            "no object in the bucket holds these offsets; consumers get an error there"
+        );
+    }
+    let (groups, order) =
+        (wanted.records(&sources, &found), found.newest_order.max(newer.as_ref().map_or(0, |it| it.orders.latest())));
+    let notes = [
+        Some((TierNote::MissingRanges, missing.len() as i64)),
+        Some((TierNote::AdoptedOrder, i64::from(order).max(TierNote::AdoptedOrder.get(&own).unwrap_or(0)))),
+        newer.as_ref().and_then(|newer| Some((TierNote::PointIntervalMs, TierNote::PointIntervalMs.get(newer)?))),
+    ];
+    let notes: Vec<_> = notes.into_iter().flatten().filter(|(note, value)| note.get(&own) != Some(*value)).collect();
+    if !notes.is_empty() {
+        parts.change_manifest(ManifestChange::Notes(notes)).await?;
+    }
+    if !groups.is_empty() {
+        submit(parts, groups).await?;
+        tracing::info!(?scope, "the manifest of the tier was brought up to date from the bucket");
+    }
+    Ok(newest.map_or(0, |(_, written_ms)| written_ms))
+}
+
+/// The image of the newest restore point that can be read, if that is newer than this cluster's manifest.
+async fn newer_image(
+    parts: &TierParts,
+    scope: AdoptionScope,
+    newest: Option<(RestorePointName, WallMillis)>,
+) -> Result<Option<ClusterImage>, TierError> {
+    let own = parts.metadata.image();
+    let offset = match scope {
+        AdoptionScope::Everything { since } => since,
+        // The cluster's own offsets have gone on since it parted from the owner.
+        AdoptionScope::OwnOffsets => 0,
+        AdoptionScope::Rebuild => return Ok(None),
+    };
+    let Some((name, written_ms)) = newest else { return Ok(None) };
+    let is_announced = TierNote::PointMs.get(&own).is_some_and(|last_ms| written_ms < last_ms);
+    let generation = own.tier.owner.generation;
+    if name <= (RestorePointName { generation, offset }) || (name.generation == generation && is_announced) {
+        return Ok(None);
+    }
+    match parts.packs().read_restore_point(name).await {
+        // The packs alone will do, unless there are indexes.
+        Err(TierError::Unreadable(why)) if indexes_of(&own.tier).summaries().next().is_none() => {
+            tracing::warn!(%name, why, "the newest restore point cannot be read, using the packs instead");
+            Ok(None)
+        }
+        point => Ok(Some(point?.image)),
+    }
+}
+
+/// The packs that the indexes of `image` list. A rebuild does without those that cannot be read.
+async fn indexed_packs(
+    parts: &TierParts,
+    image: &ClusterImage,
+    scope: AdoptionScope,
+) -> Result<BTreeSet<PackId>, TierError> {
+    let mut packs = BTreeSet::new();
+    for (_, summary) in indexes_of(&image.tier).summaries() {
+        match parts.tier.indexes().packs_of(summary.place).await {
+            Err(TierError::Missing(_) | TierError::Unreadable(_)) if scope == AdoptionScope::Rebuild => {}
+            Err(TierError::Missing(name)) => {
+                return Err(TierError::Unreadable(format!("the index {name} is missing; run `ottla tier rebuild`")));
+            }
+            listed => packs.extend(listed?.into_keys()),
+        }
+    }
+    Ok(packs)
+}
+
+/// The runs in these packs, each of which has so many bytes. A damaged one has none.
+async fn read_tables(parts: &TierParts, packs: Vec<(PackId, u64)>) -> Result<FoundRuns, TierError> {
+    let (count, mut found) = (packs.len(), FoundRuns::default());
+    let mut tables =
+        stream::iter(packs).map(|(id, bytes)| parts.packs().table(id, bytes)).buffered(TABLES_AT_ONCE).enumerate();
+    while let Some((done, table)) = tables.next().await {
+        match table {
+            Err(failure @ TierError::Unavailable(_)) => return Err(failure),
+            table => found.add(table.unwrap_or_default()),
+        }
+        if done % 10_000 == 9999 {
+            tracing::info!(done = done + 1, count, "reading the tables of packs");
+        }
+    }
+    Ok(found)
+}
+
+/// Has the controller apply groups of records. Each is applied whole.
+async fn submit(parts: &TierParts, groups: Vec<Vec<ClusterRecord>>) -> Result<(), TierError> {
+    let (mut groups, mut count, mut body) = (groups.into_iter().peekable(), 0, Vec::new());
+    while let Some(group) = groups.next() {
+        let mut out = FieldWriter::new();
+        group.iter().for_each(|record| record.encode(&mut out));
+        body.extend(out.into_bytes());
+        count += group.len();
+        if body.len() >= REQUEST_BYTES || groups.peek().is_none() {
+            let mut list = FieldWriter::new();
+            list.count(std::mem::take(&mut count));
+            list.rest(&std::mem::take(&mut body));
+            parts.change_manifest(ManifestChange::Adopt(list.into_bytes())).await?;
+        }
+    }
+    Ok(())
+}

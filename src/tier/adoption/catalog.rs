@@ -1,0 +1,94 @@
+//! What a cluster that went back in time learns from a newer restore point beside the manifest: erasures, tiered
+//! topics, and their settings. Pure.
+//!
+//! Invariant: an older retention setting never deletes what the newer one has kept.
+
+use std::sync::Arc;
+
+use ottla_base::ids::BrokerId;
+use ottla_metadata::orders::is_summary;
+use ottla_metadata::tier::RemoteKind;
+use ottla_metadata::{
+    ClusterImage, ClusterRecord, MetadataRecord, Order, OrderChange, OrderKind, PartitionRegistration, ResourceKind,
+    Topic, directory,
+};
+
+/// Leader epochs continue so far above those of the restore point, which its cluster may have gone beyond.
+const EPOCH_STRIDE: i32 = 1_000_000;
+
+/// The records that bring `own` up to `newer`, in groups. Topics and settings are taken only if the cluster `extends`
+/// its logs to those of `newer`. `keeper` leads a partition none of whose brokers is active.
+pub fn records(own: &ClusterImage, newer: &ClusterImage, extends: bool, keeper: BrokerId) -> Vec<Vec<ClusterRecord>> {
+    let mut groups: Vec<Vec<MetadataRecord>> = Vec::new();
+    let is_tiered = |topic: &&Arc<Topic>| newer.tier.of_topic(RemoteKind::Tiered, topic.id).next().is_some();
+    for topic in newer.topics.iter().filter(is_tiered).filter(|topic| extends && !own.topics.was_deleted(topic.id)) {
+        match own.topics.by_name(&topic.name) {
+            Some(other) if other.id != topic.id => {
+                tracing::warn!(topic = %topic.name, "the tier has a newer topic of this name, which is not adopted");
+            }
+            known => groups.push(topic_records(own, (newer, topic), known.map(|it| it.partitions.len()), keeper)),
+        }
+    }
+    let is_known = |order: &Order| own.topics.by_id(order.topic).is_some() && order.kind.erases();
+    for order in newer.orders.after(own.orders.latest()).map(|state| &state.order).filter(|order| is_known(order)) {
+        if is_summary(order) {
+            tracing::warn!(order = order.id, topic = order.topic_name, "an archived erasure is not adopted; repeat it");
+            continue;
+        }
+        let brokers = own.brokers.iter().map(|broker| broker.id).collect();
+        let order = Order { kind: OrderKind::Erase, brokers, ..(**order).clone() };
+        groups.push(vec![MetadataRecord::Order(OrderChange::Given(Arc::new(order)))]);
+    }
+    groups
+        .into_iter()
+        .filter(|group| !group.is_empty())
+        .map(|group| group.into_iter().map(ClusterRecord::Base).collect())
+        .collect()
+}
+
+/// `known` is the number of the topic's partitions in `own`, if it is there.
+fn topic_records(
+    own: &ClusterImage,
+    (newer, topic): (&ClusterImage, &Topic),
+    known: Option<usize>,
+    keeper: BrokerId,
+) -> Vec<MetadataRecord> {
+    let name = topic.name.to_string();
+    let mut records =
+        Vec::from_iter(known.is_none().then(|| MetadataRecord::Topic { id: topic.id, name: name.clone() }));
+    let [old, new] = [own, newer].map(|image| image.settings.of(ResourceKind::Topic, &name));
+    let removed = old.keys().filter(|key| !new.contains_key(*key));
+    let changed = new.keys().filter(|key| old.get(*key) != new.get(*key)).chain(removed);
+    // Throttles name the brokers of a move that is not adopted.
+    records.extend(changed.filter(|key| !key.ends_with(".throttled.replicas")).map(|key| MetadataRecord::Config {
+        kind: ResourceKind::Topic,
+        name: name.clone(),
+        key: key.clone(),
+        value: new.get(key).cloned(),
+    }));
+    let added = (0..).zip(&topic.partitions).skip(known.unwrap_or(0));
+    records.extend(added.map(|(index, it)| MetadataRecord::Partition {
+        topic: topic.id,
+        index,
+        registration: placed(own, it, keeper),
+    }));
+    records
+}
+
+/// The partition on those of its brokers that `own` knows. One that was in sync leads, if one is active.
+fn placed(own: &ClusterImage, old: &PartitionRegistration, keeper: BrokerId) -> PartitionRegistration {
+    let mut replicas: Vec<BrokerId> =
+        old.replicas.iter().copied().filter(|id| own.brokers.by_id(*id).is_some()).collect();
+    let leader = old.isr.iter().chain(&replicas).copied().find(|id| own.brokers.is_active(*id)).unwrap_or(keeper);
+    replicas.extend((!replicas.contains(&leader)).then_some(leader));
+    let after = |epoch: i32| epoch.saturating_add(EPOCH_STRIDE).max(own.index.controller_epoch);
+    PartitionRegistration {
+        directories: vec![directory::UNASSIGNED; replicas.len()],
+        replicas,
+        isr: vec![leader],
+        leader: Some(leader),
+        leader_epoch: after(old.leader_epoch),
+        partition_epoch: after(old.partition_epoch),
+        ..PartitionRegistration::default()
+    }
+}

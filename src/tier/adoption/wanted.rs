@@ -1,0 +1,297 @@
+//! The manifest that a cluster should have after an adoption, and the records that lead there. Pure.
+//!
+//! Invariants: a pack that an index lists is not in the image. A pack that another history needs and this one does not
+//! is forgotten, so that it is never deleted.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
+use std::sync::Arc;
+
+use super::AdoptionScope;
+use super::chain::{FoundRuns, KnownRuns, MISSING, missing_run};
+use ottla_base::ids::{LeaderEpoch, Offset, TopicIdPartition, WallMillis};
+use ottla_metadata::gate::capabilities::is_tiered;
+use ottla_metadata::tier::{
+    IndexRecord, IndexSummary, IndexedSpan, Pack, PackId, PackState, RemoteId, RemoteKind, Run, TierKey, TierRecord,
+    indexes_of,
+};
+use ottla_metadata::{ClusterImage, ClusterRecord, MetadataRecord, OrderKind};
+use ottla_packs::cut_runs;
+
+/// The most runs in one record.
+const RUNS_AT_ONCE: usize = 20_000;
+
+/// What an adoption works from.
+pub struct AdoptionSources<'a> {
+    pub own: &'a ClusterImage,
+    pub newer: Option<&'a ClusterImage>,
+    pub scope: AdoptionScope,
+    /// The packs that the indexes list, of `newer` if there is one.
+    pub indexed: &'a BTreeSet<PackId>,
+    /// True if the bucket has the pack.
+    pub exists: &'a (dyn Fn(PackId) -> bool + Sync),
+    /// Where the log of a partition starts on this broker.
+    pub local_start: &'a (dyn Fn(TopicIdPartition) -> Option<Offset> + Sync),
+}
+
+/// A log. Its span and its runs cover `start..end`.
+#[derive(Clone, Default, PartialEq)]
+struct WantedLog {
+    start: Offset,
+    end: Offset,
+    opened_ms: WallMillis,
+    span: Option<Arc<IndexedSpan>>,
+    runs: Vec<Run>,
+}
+
+pub struct WantedManifest {
+    logs: BTreeMap<RemoteId, WantedLog>,
+    indexes: BTreeMap<u32, IndexSummary>,
+}
+
+impl WantedLog {
+    fn of(image: &ClusterImage, id: RemoteId) -> Option<WantedLog> {
+        let log = image.tier.log(id)?;
+        let span = indexes_of(&image.tier).span(id.1).filter(|_| id.0 == RemoteKind::Tiered).cloned();
+        Some(WantedLog { start: log.start, end: log.end, opened_ms: log.opened_ms, span, runs: log.runs.to_vec() })
+    }
+
+    fn epoch_of(&self, offset: Offset) -> Option<LeaderEpoch> {
+        let run = self.runs.iter().rfind(|run| (run.from..run.to).contains(&offset));
+        run.map(|run| run.epoch).or_else(|| self.span.as_ref()?.epoch_of(offset))
+    }
+
+    /// Where its runs in the image begin.
+    fn runs_from(&self) -> Offset {
+        self.runs.first().map_or(self.end, |run| run.from)
+    }
+
+    fn raise_start(mut self, start: Offset) -> WantedLog {
+        (self.start, self.end) = (self.start.max(start), self.end.max(start));
+        self.runs.retain(|run| run.to > start);
+        self.span.take_if(|span| span.to <= start);
+        self
+    }
+
+    /// The part below `end`, which lies after its start.
+    fn cut(mut self, end: Offset) -> WantedLog {
+        (self.end, self.runs) = (end, cut_runs(&self.runs, end));
+        if let Some(span) = self.span.as_mut().filter(|span| span.to > end).map(Arc::make_mut) {
+            span.to = end;
+            span.epochs.retain(|(_, from)| *from < end);
+        }
+        self
+    }
+
+    /// The same offsets without indexes: what only those name counts as missing, and so does a pack that they list.
+    fn without_indexes(mut self, indexed: &BTreeSet<PackId>) -> WantedLog {
+        let listed = self.runs.iter_mut().filter(|run| indexed.contains(&run.pack));
+        listed.for_each(|run| *run = missing_run(run.from..run.to, Some(run)));
+        if let Some(span) = self.span.take() {
+            let run = missing_run(self.start..span.to, None);
+            self.runs.insert(0, Run { max_timestamp: span.max_timestamp, ..run });
+        }
+        self
+    }
+}
+
+impl WantedManifest {
+    /// What the images say, before the tables of packs are looked at.
+    pub fn of(sources: &AdoptionSources<'_>) -> WantedManifest {
+        let AdoptionSources { own, newer, scope, .. } = *sources;
+        let indexes = indexes_of(&newer.unwrap_or(own).tier).summaries().filter(|_| scope != AdoptionScope::Rebuild);
+        let mut ids: BTreeSet<RemoteId> = own.tier.logs().map(|(id, _)| id).collect();
+        if scope != AdoptionScope::OwnOffsets {
+            let exists =
+                |id: &RemoteId| own.topics.by_id(id.1.topic).is_some_and(|it| it.partition(id.1.partition).is_some());
+            ids.extend(newer.iter().flat_map(|newer| newer.tier.logs()).map(|(id, _)| id).filter(exists));
+        }
+        let log = |id: RemoteId| match id.0 {
+            RemoteKind::Tiered => Some((id, tiered_log(sources, id)?)),
+            RemoteKind::Copy => Some((id, copied_log(sources, id)?)),
+            RemoteKind::Draft => None,
+        };
+        WantedManifest {
+            logs: ids.into_iter().filter_map(log).collect(),
+            indexes: indexes.map(|(at, it)| (at, *it)).collect(),
+        }
+    }
+
+    /// True if a run names a pack that the bucket lacks.
+    pub fn lacks_packs(&self, sources: &AdoptionSources<'_>) -> bool {
+        self.logs.values().flat_map(|log| &log.runs).any(|run| !(sources.exists)(run.pack))
+    }
+
+    /// Replaces missing runs, and extends the logs, with `found` ones. Returns the ranges that stay missing.
+    pub fn complete(
+        &mut self,
+        sources: &AdoptionSources<'_>,
+        found: &FoundRuns,
+    ) -> Vec<(TopicIdPartition, Range<Offset>)> {
+        let (own, extends, mut missing) = (sources.own, sources.scope != AdoptionScope::OwnOffsets, Vec::new());
+        for topic in own.topics.iter().filter(|topic| extends && is_tiered(own, topic)) {
+            for id in
+                (0..topic.partitions.len() as i32).map(|partition| TopicIdPartition { topic: topic.id, partition })
+            {
+                if let Some(start) = found.start_of(id) {
+                    self.logs.entry((RemoteKind::Tiered, id)).or_insert(WantedLog {
+                        start,
+                        end: start,
+                        ..WantedLog::default()
+                    });
+                }
+            }
+        }
+        for ((_, id), log) in self.logs.iter_mut().filter(|((kind, _), _)| *kind == RemoteKind::Tiered) {
+            let known = KnownRuns {
+                id: *id,
+                runs: &log.runs,
+                covered: log.runs_from()..log.end,
+                first_from_max: log.span.is_none().then_some(log.start),
+                epoch_before: log.span.as_ref().and_then(|span| span.epoch_of(span.to - 1)).unwrap_or(-1),
+                extends,
+            };
+            let own_runs = own.tier.tiered(*id).map_or(&[][..], |log| &log.runs[..]).iter();
+            let spare: Vec<Run> =
+                own_runs.filter(|run| run.to > log.end && !sources.indexed.contains(&run.pack)).copied().collect();
+            log.runs = found.chain(&known, &spare, sources.exists);
+            log.runs.retain(|run| run.to > log.start);
+            log.end = log.runs.last().map_or(log.end, |last| last.to);
+            let lost = log.runs.chunk_by(|one, next| (sources.exists)(one.pack) == (sources.exists)(next.pack));
+            missing.extend(
+                lost.filter(|runs| !(sources.exists)(runs[0].pack))
+                    .map(|runs| (*id, runs[0].from..runs[runs.len() - 1].to)),
+            );
+        }
+        missing
+    }
+
+    /// The records that make this the manifest of the cluster, in groups that each leave it consistent.
+    pub fn records(&self, sources: &AdoptionSources<'_>, found: &FoundRuns) -> Vec<Vec<ClusterRecord>> {
+        let (own, packs) = (&sources.own.tier, self.packs(sources, found));
+        let is_new = |(id, _): &(&PackId, &Pack)| own.pack(**id).is_none_or(|pack| pack.state != PackState::Committed);
+        let added = packs.iter().filter(is_new).map(|(id, pack)| pack.record(*id));
+        let keys = self.keys(sources).into_iter().map(|(id, key)| TierRecord::Key { id, key: Some(key) });
+        let removed = own.logs().filter(|(id, _)| !self.logs.contains_key(id)).map(|(id, _)| TierRecord::Remove { id });
+        let mut groups: Vec<_> = added.chain(keys).chain(removed).map(|record| vec![of_tier(record)]).collect();
+        let changed = self.logs.iter().filter(|(id, log)| WantedLog::of(sources.own, **id).as_ref() != Some(log));
+        groups.extend(changed.flat_map(|(id, log)| log_records(*id, log)));
+        let old = indexes_of(own);
+        let is_same =
+            old.summaries().map(|(at, it)| (at, it.place)).eq(self.indexes.iter().map(|(at, it)| (*at, it.place)));
+        if !is_same {
+            let gone = old.summaries().filter(|(at, _)| !self.indexes.contains_key(at)).map(|(at, _)| (at, None));
+            // Spans may have been cut or left out.
+            let new = self.indexes.iter().map(|(at, it)| (*at, Some(IndexSummary { removals: 1, ..*it })));
+            let record = |(number, summary)| ClusterRecord::TierIndex(IndexRecord::Index { number, summary });
+            groups.push(gone.chain(new).map(record).collect());
+        }
+        let forgotten = own.packs().filter(|(id, pack)| pack.state == PackState::Committed && !packs.contains_key(id));
+        groups.extend(forgotten.map(|(id, _)| vec![of_tier(TierRecord::RemovePack { id })]));
+        groups
+    }
+
+    /// The committed packs that the image should have: those that are used, and the dead ones that it may delete.
+    fn packs(&self, sources: &AdoptionSources<'_>, found: &FoundRuns) -> BTreeMap<PackId, Pack> {
+        let AdoptionSources { own, newer, scope, indexed, exists, .. } = *sources;
+        let committed =
+            |image: &ClusterImage, id| image.tier.pack(id).filter(|it| it.state == PackState::Committed).copied();
+        let describe = |id: PackId| {
+            let known =
+                newer.and_then(|newer| committed(newer, id)).or(committed(own, id)).or(found.packs.get(&id).copied());
+            (
+                id,
+                known.unwrap_or(Pack {
+                    state: PackState::Committed,
+                    order: 0,
+                    topics: u64::MAX,
+                    bytes: 1,
+                    live_bytes: 0,
+                }),
+            )
+        };
+        let used = self.logs.values().flat_map(|log| &log.runs).chain(self.indexes.values().map(|it| &it.place));
+        let is_needed_there = |id: &PackId| newer.and_then(|it| it.tier.pack(*id)).is_some_and(|it| it.live_bytes > 0);
+        let inherited = newer.filter(|_| scope != AdoptionScope::OwnOffsets).into_iter().chain([own]);
+        let known =
+            inherited.flat_map(|image| image.tier.packs()).filter(|(_, pack)| pack.state == PackState::Committed);
+        let known = known.map(|(id, _)| id).filter(|id| !is_needed_there(id) && !indexed.contains(id));
+        let unlisted = indexed.iter().copied().filter(|_| scope == AdoptionScope::Rebuild);
+        let dead = known.chain(unlisted).filter(|id| exists(*id));
+        used.map(|run| run.pack).chain(dead).map(describe).collect()
+    }
+
+    /// The keys that the cluster lacks for its topics.
+    fn keys(&self, sources: &AdoptionSources<'_>) -> BTreeMap<u64, TierKey> {
+        let own = sources.own;
+        let generation = |topic, order| {
+            let rotations =
+                own.orders.of_topic(topic).filter(|it| it.order.kind.retires() || it.order.kind == OrderKind::Rotate);
+            rotations.map(|it| it.order.id).rfind(|id| *id <= order).unwrap_or(0)
+        };
+        let runs = self.logs.iter().flat_map(|((_, id), log)| log.runs.iter().map(|run| (id.topic, run)));
+        let used = runs.filter(|(_, run)| run.key != 0 && run.pack != MISSING && own.tier.key(run.key).is_none());
+        let mut keys: BTreeMap<_, _> =
+            used.map(|(topic, run)| (run.key, TierKey { topic, generation: generation(topic, run.order) })).collect();
+        let of_newer = sources.newer.into_iter().flat_map(|newer| newer.tier.keys());
+        keys.extend(of_newer.filter(|(id, key)| own.topics.by_id(key.topic).is_some() && own.tier.key(*id).is_none()));
+        keys
+    }
+}
+
+fn tiered_log(sources: &AdoptionSources<'_>, id: RemoteId) -> Option<WantedLog> {
+    let (own, newer) = (WantedLog::of(sources.own, id), sources.newer.and_then(|newer| WantedLog::of(newer, id)));
+    let has_other_indexes = sources.newer.is_some() || sources.scope == AdoptionScope::Rebuild;
+    let unusable = if sources.scope == AdoptionScope::Rebuild { &BTreeSet::new() } else { sources.indexed };
+    let as_it_is = |own: WantedLog| if has_other_indexes { own.without_indexes(unusable) } else { own };
+    let (own, newer) = match (own, newer) {
+        (own, None) => return own.map(as_it_is),
+        (own, Some(newer)) if sources.scope != AdoptionScope::OwnOffsets => {
+            return Some(newer.raise_start(own.map_or(0, |own| own.start)));
+        }
+        (own, Some(newer)) => (own?, newer),
+    };
+    let (deleted_to, end) = (newer.start.min((sources.local_start)(id.1).unwrap_or(Offset::MAX)), own.end);
+    let epochs = own.epoch_of(end - 1).zip(newer.epoch_of(end - 1));
+    let agrees =
+        own.start < end && newer.start < end && end <= newer.end && epochs.is_none_or(|(one, other)| one == other);
+    let mut log = as_it_is(own);
+    if agrees && log.runs.iter().any(|run| !(sources.exists)(run.pack)) {
+        let mut taken = newer.cut(end);
+        if taken.span.is_none() && log.start < taken.start {
+            // What the owner has deleted since is served as long as its packs, or the local log, have it.
+            let earlier = cut_runs(&log.runs, taken.runs_from());
+            (taken.start, taken.runs) = (log.start, [earlier, taken.runs].concat());
+        }
+        log = taken.raise_start(log.start);
+    }
+    let gone = log.runs.iter().take_while(|run| !(sources.exists)(run.pack)).last().filter(|_| log.span.is_none());
+    let start = gone.map_or(0, |last| last.to.min(deleted_to));
+    Some(log.raise_start(start))
+}
+
+/// A copy is of use only if all its packs exist. The leader replaces it if it differs from the log.
+fn copied_log(sources: &AdoptionSources<'_>, id: RemoteId) -> Option<WantedLog> {
+    let newer = sources.newer.filter(|_| sources.scope != AdoptionScope::OwnOffsets);
+    let is_whole =
+        |log: &WantedLog| log.runs.iter().all(|run| (sources.exists)(run.pack) && !sources.indexed.contains(&run.pack));
+    newer.into_iter().chain([sources.own]).filter_map(|image| WantedLog::of(image, id)).find(is_whole)
+}
+
+fn log_records(id: RemoteId, log: &WantedLog) -> Vec<Vec<ClusterRecord>> {
+    let append = |runs: &[Run]| of_tier(TierRecord::Append { id, runs: runs.to_vec() });
+    let mut chunks = log.runs.chunks(RUNS_AT_ONCE);
+    let mut first = vec![of_tier(TierRecord::Open { id, start: log.runs_from(), opened_ms: log.opened_ms })];
+    first.extend(chunks.next().map(append));
+    first.push(match &log.span {
+        Some(span) => {
+            ClusterRecord::TierIndex(IndexRecord::Span { id: id.1, start: log.start, span: Some(span.clone()) })
+        }
+        None => of_tier(TierRecord::Start { id, offset: log.start }),
+    });
+    [first].into_iter().chain(chunks.map(|runs| vec![append(runs)])).collect()
+}
+
+fn of_tier(record: TierRecord) -> ClusterRecord {
+    MetadataRecord::Tier(record).into()
+}

@@ -1,0 +1,200 @@
+//! On the keeper: compares the bucket with the manifest, checks its keys, and reports the orders that are done.
+//!
+//! Invariants: nothing is deleted because of a listing, and no deletion waits for one. A pack that the manifest does
+//! not know may be all that is left of another history's records; an erasure is not reported while one holds a match.
+
+use std::time::Duration;
+
+use tokio::time::Instant;
+
+use crate::key_audit::audit_keys;
+use crate::search::PackSearch;
+use crate::tier_parts::{ORDER_PAUSE, TierParts};
+use ottla_base::phrases::counted;
+use ottla_encryption::RootKeys;
+use ottla_metadata::tier::{PackId, indexes_of};
+use ottla_metadata::{ClusterImage, OrderKind, OrderState, OrderWork};
+use ottla_packs::{TierError, TierWork};
+
+/// The bucket is audited at a new claim, and then once in so many intervals of restore points.
+const POINTS_PER_AUDIT: u32 = 288;
+/// A listing that takes less than this is repeated for each erasure.
+const QUICK_LISTING: Duration = Duration::from_secs(5);
+/// The most unknown packs that are remembered, and that an error names.
+const UNKNOWN_MAX: usize = 1_000_000;
+const NAMES_MAX: usize = 20;
+
+/// What the last listing found.
+struct BucketListing {
+    generation: i64,
+    began: Instant,
+    taken: Duration,
+    /// Each with its size, and the newest order for which it was searched.
+    unknown: Vec<(PackId, u64, u32)>,
+    missing: Option<TierError>,
+}
+
+#[derive(Default)]
+pub struct Auditor {
+    listing: Option<BucketListing>,
+    /// When the keys were last audited, and how that ended.
+    keys: Option<(Instant, Result<(), TierError>)>,
+}
+
+impl Auditor {
+    /// Returns the pause before the next round.
+    pub async fn round(&mut self, parts: &TierParts) -> Duration {
+        let generation = parts.findings.lock().generation;
+        let Some(generation) = generation else {
+            *self = Auditor::default();
+            parts.tier.meters().set_root_keys(None);
+            parts.note(TierWork::Audit, &Ok(()));
+            return parts.interval().min(ORDER_PAUSE);
+        };
+        let outcome = self.audit(parts, generation).await;
+        parts.note(TierWork::Audit, &outcome);
+        let image = parts.metadata.image();
+        let is_awaited = outcome.is_ok() && image.orders.open_in_tier().next().is_some();
+        if is_awaited { parts.pause(&image) / 4 } else { parts.pause(&image) }
+    }
+
+    async fn audit(&mut self, parts: &TierParts, generation: i64) -> Result<(), TierError> {
+        let (now, interval) = (parts.env.now(), parts.restore_point_interval());
+        let wait = |has_failed: bool| if has_failed { interval } else { POINTS_PER_AUDIT * interval };
+        if self.keys.as_ref().is_none_or(|(then, outcome)| now >= *then + wait(outcome.is_err() || has_old_root(parts)))
+        {
+            self.keys = Some((now, audit_keys(parts, false).await));
+        }
+        let (image, cleared) = (parts.metadata.image(), parts.findings.lock().cleared.clone());
+        let ready: Vec<_> =
+            image.orders.open_in_tier().filter_map(|it| Some((it, cleared.get(&it.order.id)?))).collect();
+        let search = PackSearch::for_orders(&image, ready.iter().map(|(state, _)| &state.order));
+        let is_fresh = |it: &BucketListing| {
+            let is_wanted = search.is_some() && it.taken < QUICK_LISTING && now >= it.began + ORDER_PAUSE;
+            it.generation == generation && !is_wanted && now < it.began + wait(it.missing.is_some()).max(20 * it.taken)
+        };
+        let listing = match self.listing.take().filter(is_fresh) {
+            Some(listing) => self.listing.insert(listing),
+            None => self.listing.insert(BucketListing::make(parts, generation).await?),
+        };
+        let mut outcome = Ok(());
+        for (state, keys) in ready {
+            let reported = async {
+                listing.check_reach(parts, &image, state).await?;
+                report(parts, state, keys.clone()).await
+            };
+            outcome = outcome.and(reported.await);
+        }
+        let of_keys = self.keys.as_ref().map_or(Ok(()), |(_, outcome)| outcome.clone());
+        outcome.and(of_keys).and(listing.missing.clone().map_or(Ok(()), Err))
+    }
+}
+
+impl BucketListing {
+    async fn make(parts: &TierParts, generation: i64) -> Result<BucketListing, TierError> {
+        let (began, before) = (parts.env.now(), parts.metadata.image());
+        let live = live_packs(parts, &before).await?;
+        let (mut is_seen, mut unknown) = (vec![false; live.len()], Vec::new());
+        let mut note = |id: PackId, bytes| match live.binary_search(&short(id)) {
+            Ok(at) => is_seen[at] = true,
+            Err(_) => unknown
+                .extend((before.tier.pack(id).is_none() && unknown.len() < UNKNOWN_MAX).then_some((id, bytes, 0))),
+        };
+        parts.packs().visit(&mut note).await?;
+        let mut missing: Vec<u64> =
+            live.into_iter().zip(is_seen).filter(|(_, is_seen)| !is_seen).map(|it| it.0).collect();
+        if unknown.len() == UNKNOWN_MAX {
+            return Err(TierError::Unreadable(format!(
+                "the bucket has {UNKNOWN_MAX} or more packs of another cluster"
+            )));
+        }
+        if !missing.is_empty() || !unknown.is_empty() {
+            let after = parts.metadata.image();
+            let live = live_packs(parts, &after).await?;
+            missing.retain(|id| live.binary_search(id).is_ok());
+            unknown.retain(|(id, ..)| after.tier.pack(*id).is_none() && live.binary_search(&short(*id)).is_err());
+        }
+        if let Some((id, ..)) = unknown.first() {
+            let (objects, example) = (unknown.len(), format!("{:032x}", { id.0 }));
+            tracing::warn!(
+                objects,
+                example,
+                "the bucket has packs that this cluster does not know, leaving them alone"
+            );
+        }
+        let missing = missing.first().map(|example| {
+            tracing::error!(objects = missing.len(), "packs with live records are missing in the bucket");
+            TierError::Unreadable(format!(
+                "the bucket lacks {} with live records, such as packs/*{example:016x}. Put the objects back and check \
+                 its lifecycle rules, or run `ottla tier rebuild`, or delete those records",
+                counted(missing.len(), "pack")
+            ))
+        });
+        Ok(BucketListing { generation, began, taken: parts.env.now() - began, unknown, missing })
+    }
+
+    /// Fails while an unknown pack may hold what the order removes: its receipt would not be true.
+    async fn check_reach(
+        &mut self,
+        parts: &TierParts,
+        image: &ClusterImage,
+        state: &OrderState,
+    ) -> Result<(), TierError> {
+        let Some(search) = PackSearch::for_orders(image, [&state.order].into_iter()) else { return Ok(()) };
+        let (order, mut holding) = (state.order.id, Vec::new());
+        for (id, bytes, searched) in self.unknown.iter_mut().filter(|(.., searched)| *searched != order) {
+            let found = async { search.search(parts, parts.packs().table(*id, *bytes).await?, 0).await };
+            match found.await {
+                Ok(false) | Err(TierError::Missing(_)) => *searched = order,
+                Err(failure @ TierError::Unavailable(_)) => return Err(failure),
+                Ok(true) | Err(TierError::Unreadable(_)) => holding.push(format!("packs/{:032x}", { id.0 })),
+            }
+            if holding.len() == NAMES_MAX {
+                break;
+            }
+        }
+        if holding.is_empty() {
+            return Ok(());
+        }
+        Err(TierError::Unavailable(format!(
+            "order {order} waits for packs of its topic that this cluster does not know, as after a restore. Delete \
+             them: {}",
+            holding.join(", ")
+        )))
+    }
+}
+
+/// True if the last audit has left something wrapped by another root key than the current one.
+fn has_old_root(parts: &TierParts) -> bool {
+    let current = parts.packs().keys().root().map(RootKeys::fingerprint);
+    parts.tier.meters().root_keys().unwrap_or_default().keys().any(|id| Some(format!("{id:016x}")) != current)
+}
+
+async fn report(parts: &TierParts, state: &OrderState, keys_destroyed: Vec<u64>) -> Result<(), TierError> {
+    let (order, keys) = (state.order.id, parts.packs().keys());
+    if state.order.kind == OrderKind::RotateRoot && keys.root().is_some() {
+        keys.reload_root().await?;
+        audit_keys(parts, true).await?;
+    }
+    let (records_removed, places) = parts.findings.lock().untallied.get(&order).copied().unwrap_or_default();
+    let root = keys.root().map(RootKeys::fingerprint).unwrap_or_default();
+    let work = OrderWork { records_removed, places, keys_destroyed, root, ..OrderWork::default() };
+    let reported = parts.metadata.report_order_of_tier(order, work).await;
+    reported.map_err(|why| TierError::Unavailable(format!("the controller did not take a report: {why}")))
+}
+
+/// The packs with live runs, in the image and in its indexes, ascending.
+async fn live_packs(parts: &TierParts, image: &ClusterImage) -> Result<Vec<u64>, TierError> {
+    let mut live: Vec<u64> =
+        image.tier.packs().filter(|(_, pack)| pack.live_bytes > 0).map(|(id, _)| short(id)).collect();
+    for (_, summary) in indexes_of(&image.tier).summaries() {
+        live.extend(parts.tier.indexes().packs_of(summary.place).await?.into_keys().map(short));
+    }
+    live.sort_unstable();
+    Ok(live)
+}
+
+/// Half of a pack's random id, which is enough to tell it from the others.
+fn short(id: PackId) -> u64 {
+    id.0 as u64
+}

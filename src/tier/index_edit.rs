@@ -1,0 +1,236 @@
+//! The next version of one index, and what it changes in the image. Pure.
+//!
+//! Invariants: a deleted run leaves an index only when that is the first index of its span, or the span is gone. So the
+//! runs of a span follow each other without a gap, and each is subtracted from its sums once.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use crate::rewrite_plan::RunGroup;
+use ottla_base::ids::{Offset, TopicIdPartition, WallMillis};
+use ottla_metadata::tier::{
+    FirstRun, IndexSummary, IndexedSpan, PackId, RemoteKind, Run, TierManifest, indexes_of, topic_bit,
+};
+use ottla_metadata::{IndexCommit, SpanChange};
+use ottla_packs::{IndexContents, IndexedLog, IndexedPack, cut_runs};
+
+/// Packs of the image with all their live runs, which are the oldest ones of their logs there.
+#[derive(Default)]
+pub struct IndexAddition {
+    pub packs: BTreeSet<PackId>,
+    pub runs: BTreeMap<TopicIdPartition, Vec<Run>>,
+}
+
+/// An index that is being changed.
+pub struct IndexEdit<'a> {
+    manifest: &'a TierManifest,
+    pub contents: IndexContents,
+    commit: IndexCommit,
+    changes: BTreeMap<TopicIdPartition, SpanChange>,
+    /// The contents differ from the stored ones in more than the orders of their packs.
+    is_changed: bool,
+}
+
+/// A finished edit.
+pub struct EditedIndex {
+    /// Its summary has the place of the version before.
+    pub commit: IndexCommit,
+    /// `None` if the stored version can stay, or nothing is left.
+    pub contents: Option<IndexContents>,
+    /// The logs whose spans now begin in a later index, with the offset at which they do.
+    pub exhausted: Vec<(TopicIdPartition, Offset)>,
+}
+
+impl<'a> IndexEdit<'a> {
+    /// Begins with the `contents` of the index `number`, without the runs that have been deleted since.
+    pub fn new(manifest: &'a TierManifest, number: u32, mut contents: IndexContents) -> IndexEdit<'a> {
+        let (indexes, logs) = (indexes_of(manifest), std::mem::take(&mut contents.logs));
+        let before = indexes.summary(number).copied();
+        contents.packs.values_mut().for_each(|pack| pack.order = pack.order.max(before.map_or(0, |it| it.order)));
+        let commit = IndexCommit { number, before, ..IndexCommit::default() };
+        let mut edit = IndexEdit { manifest, contents, commit, changes: BTreeMap::new(), is_changed: false };
+        for (id, log) in logs {
+            let Some(span) = indexes.span(id).filter(|span| span.first.index <= number) else {
+                edit.is_changed |= !log.runs.is_empty();
+                continue;
+            };
+            let start = manifest.tiered(id).filter(|_| span.first.index == number).map_or(0, |log| log.start);
+            let kept = cut_runs(&log.runs[log.runs.partition_point(|run| run.to <= start)..], span.to);
+            if kept != log.runs || log.end > span.to {
+                edit.note_replacement(id, &log.runs, &kept);
+            }
+            edit.contents.logs.insert(id, IndexedLog { end: log.end.min(span.to), runs: kept, ..log });
+        }
+        edit
+    }
+
+    /// Takes runs and their packs from the image. `garbage` says since when a pack has had dead bytes.
+    pub fn add(&mut self, addition: IndexAddition, garbage: &BTreeMap<PackId, WallMillis>) {
+        for (id, span) in indexes_of(self.manifest).spans() {
+            let log = self.contents.logs.entry(id).or_default();
+            (log.end, log.max_timestamp) = (span.to, span.max_timestamp);
+        }
+        for (id, runs) in addition.runs {
+            let mut added = IndexedSpan::before(self.commit.number, &runs[0]);
+            runs.iter().for_each(|run| added.push(run));
+            let log = self.contents.logs.entry(id).or_default();
+            (log.end, log.max_timestamp) = (added.to, log.max_timestamp.max(added.max_timestamp));
+            log.runs.extend(runs);
+            self.change_of(id).added = Some(added);
+        }
+        for (id, pack) in addition.packs.into_iter().filter_map(|id| Some((id, self.manifest.pack(id)?))) {
+            let (order, topics, bytes, garbage_since_ms) =
+                (pack.order, pack.topics, pack.bytes, garbage.get(&id).copied());
+            self.contents.packs.insert(id, IndexedPack { order, topics, bytes, garbage_since_ms });
+            self.commit.taken.push(id);
+        }
+        self.is_changed = true;
+    }
+
+    /// Notes since when each pack has had dead bytes. Returns the live bytes of each that has any.
+    pub fn note_garbage(&mut self, now_ms: WallMillis) -> BTreeMap<PackId, u32> {
+        let (mut live, mut trimmed) = (BTreeMap::<PackId, u32>::new(), BTreeSet::new());
+        for (id, log) in &self.contents.logs {
+            let start = self.manifest.tiered(*id).map_or(0, |log| log.start);
+            trimmed.extend(log.runs.iter().take_while(|run| run.from < start).map(|run| run.pack));
+            log.runs.iter().for_each(|run| *live.entry(run.pack).or_default() += run.length);
+        }
+        for (id, pack) in &mut self.contents.packs {
+            let has_garbage = trimmed.contains(id) || live.get(id).is_none_or(|bytes| *bytes < pack.bytes);
+            if has_garbage && pack.garbage_since_ms.is_none_or(|since_ms| since_ms > now_ms) {
+                (pack.garbage_since_ms, self.is_changed) = (Some(now_ms), true);
+            }
+        }
+        live
+    }
+
+    /// Records that a pack holds nothing which an order up to this one removes.
+    pub fn note_searched(&mut self, id: PackId, order: u32) {
+        self.contents.packs.entry(id).and_modify(|pack| pack.order = order);
+    }
+
+    /// The live runs of these packs, pack after pack in their order.
+    pub fn runs_of(&self, packs: &[PackId]) -> Vec<RunGroup> {
+        let ranks: BTreeMap<PackId, usize> = packs.iter().enumerate().rev().map(|(rank, id)| (*id, rank)).collect();
+        let all = self.contents.logs.iter().flat_map(|(id, log)| log.runs.iter().map(|run| (*id, *run)));
+        let is_live = |(id, run): &(_, Run)| self.manifest.tiered(*id).is_some_and(|log| log.start < run.to);
+        let mut runs: Vec<_> = all.filter(|(_, run)| ranks.contains_key(&run.pack)).filter(is_live).collect();
+        runs.sort_by_key(|(_, run)| (ranks[&run.pack], run.position));
+        runs.into_iter().map(|(id, run)| ((RemoteKind::Tiered, id), vec![run])).collect()
+    }
+
+    /// Puts the runs of a new pack in the place of those that end where they do.
+    pub fn replace(&mut self, runs: &[(TopicIdPartition, Run)]) {
+        let Some((_, first)) = runs.first() else { return };
+        let mut pack = IndexedPack { order: first.order, topics: 0, bytes: 0, garbage_since_ms: None };
+        for (id, run) in runs {
+            (pack.topics, pack.bytes) = (pack.topics | topic_bit(id.topic), pack.bytes + run.length);
+            let Some(log) = self.contents.logs.get_mut(id) else { continue };
+            let Ok(at) = log.runs.binary_search_by_key(&run.to, |old| old.to) else { continue };
+            // Only the first run of a span may begin later than before.
+            let is_first =
+                at == 0 && indexes_of(self.manifest).span(*id).is_some_and(|it| it.first.index == self.commit.number);
+            if is_first || log.runs[at].from == run.from {
+                let old = std::mem::replace(&mut log.runs[at], *run);
+                self.note_replacement(*id, &[old], &[*run]);
+            }
+        }
+        self.contents.packs.insert(first.pack, pack);
+        self.commit.written.push(first.pack);
+        self.is_changed = true;
+    }
+
+    pub fn finish(mut self, now_ms: WallMillis) -> EditedIndex {
+        let (live, number, mut exhausted) = (self.note_garbage(now_ms), self.commit.number, Vec::new());
+        let dead = self.contents.packs.extract_if(.., |id, _| !live.contains_key(id));
+        self.commit.dead = dead.map(|(id, pack)| (id, pack.order, pack.topics, pack.bytes)).collect();
+        for (id, span) in indexes_of(self.manifest).spans().filter(|(_, span)| span.first.index == number) {
+            let log = self.contents.logs.get(&id);
+            match log.and_then(|log| log.runs.first()).map(|run| FirstRun::of(number, run)) {
+                Some(first) if first == span.first => {}
+                Some(first) => self.change_of(id).first = Some(first),
+                None => exhausted.push((id, log.map_or(span.first.from, |log| log.end))),
+            }
+        }
+        exhausted.iter().for_each(|(id, _)| _ = self.change_of(*id));
+        let after = self.summary(&live);
+        let orders = self.contents.packs.values().map(|pack| pack.order);
+        let is_changed = self.is_changed || !self.commit.dead.is_empty() || orders.clone().min() != orders.max();
+        let commit = IndexCommit { after, spans: self.changes.into_values().collect(), ..self.commit };
+        EditedIndex { commit, contents: (is_changed && after.is_some()).then_some(self.contents), exhausted }
+    }
+
+    /// `None` if no pack is left.
+    fn summary(&self, live: &BTreeMap<PackId, u32>) -> Option<IndexSummary> {
+        let IndexContents { logs, packs } = &self.contents;
+        let plain = logs.iter().filter(|(_, log)| log.runs.iter().any(|run| run.key == 0));
+        Some(IndexSummary {
+            place: self.commit.before.unwrap_or_default().place,
+            runs: logs.values().map(|log| log.runs.len() as u32).sum(),
+            packs: packs.len() as u32,
+            stored_bytes: packs.values().map(|pack| u64::from(pack.bytes)).sum(),
+            live_bytes: live.values().copied().map(u64::from).sum(),
+            topics: packs.values().fold(0, |bits, pack| bits | pack.topics),
+            plain_topics: plain.fold(0, |bits, (id, _)| bits | topic_bit(id.topic)),
+            order: packs.values().map(|pack| pack.order).min()?,
+            garbage_since_ms: packs.values().filter_map(|pack| pack.garbage_since_ms).min(),
+            removals: 0,
+        })
+    }
+
+    fn note_replacement(&mut self, id: TopicIdPartition, old: &[Run], new: &[Run]) {
+        let bytes = |runs: &[Run]| runs.iter().map(|run| i64::from(run.bytes)).sum::<i64>();
+        let change = self.change_of(id);
+        change.bytes += bytes(new) - bytes(old);
+        change.runs += new.len() as i64 - old.len() as i64;
+        self.is_changed = true;
+    }
+
+    fn change_of(&mut self, id: TopicIdPartition) -> &mut SpanChange {
+        let had_span = indexes_of(self.manifest).span(id).is_some();
+        self.changes.entry(id).or_insert(SpanChange { id, had_span, bytes: 0, runs: 0, first: None, added: None })
+    }
+}
+
+impl IndexAddition {
+    /// At least `count` of the oldest runs, if there are so many, mostly of the logs that have the most. The error has
+    /// the packs that are in the way, because they also hold runs of copies.
+    pub fn choose(manifest: &TierManifest, count: usize) -> Result<IndexAddition, BTreeSet<PackId>> {
+        let (mut tiered, mut of_copies) = (Vec::new(), BTreeSet::new());
+        for ((kind, id), log) in manifest.logs().filter(|(_, log)| !log.runs.is_empty()) {
+            match kind {
+                RemoteKind::Tiered => tiered.push((id, &log.runs[..])),
+                RemoteKind::Copy | RemoteKind::Draft => of_copies.extend(log.runs.iter().map(|run| run.pack)),
+            }
+        }
+        tiered.sort_by_key(|(_, runs)| std::cmp::Reverse(runs.len()));
+        // For each pack, how many runs each of its logs has up to the last one in it.
+        let mut prefixes: BTreeMap<PackId, Vec<(usize, usize)>> = BTreeMap::new();
+        for (log, (_, runs)) in tiered.iter().enumerate() {
+            let ends = (1..=runs.len()).filter(|end| runs.get(*end).is_none_or(|next| next.pack != runs[end - 1].pack));
+            ends.for_each(|end| prefixes.entry(runs[end - 1].pack).or_default().push((log, end)));
+        }
+        let (mut taken, mut total, mut packs) = (vec![0; tiered.len()], 0, BTreeSet::new());
+        let longest = tiered.first().map_or(0, |(_, runs)| runs.len());
+        let seeds = (0..longest).rev().flat_map(|left| {
+            let logs = tiered.iter().enumerate().take_while(move |(_, (_, runs))| runs.len() > left);
+            logs.map(move |(log, (_, runs))| (log, runs.len() - left))
+        });
+        for seed in seeds {
+            if total >= count {
+                break;
+            }
+            let mut wanted = vec![seed];
+            while let Some((log, end)) = wanted.pop() {
+                for run in tiered[log].1.get(taken[log]..end).unwrap_or_default() {
+                    wanted.extend(prefixes.remove(&run.pack).into_iter().flatten());
+                    packs.insert(run.pack);
+                    (taken[log], total) = (taken[log] + 1, total + 1);
+                }
+            }
+        }
+        of_copies.retain(|pack| packs.contains(pack));
+        let runs =
+            tiered.iter().zip(taken).filter(|(_, end)| *end > 0).map(|((id, runs), end)| (*id, runs[..end].to_vec()));
+        if of_copies.is_empty() { Ok(IndexAddition { packs, runs: runs.collect() }) } else { Err(of_copies) }
+    }
+}

@@ -1,0 +1,347 @@
+//! Moves the oldest runs from the image into indexes, and does for the runs there what is done for those in the image:
+//! retention, reclaiming, encryption and erasure (decision 36).
+//!
+//! Invariants: an index is read only if the image shows that something is due in it. One visit is one commit.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::hash::{DefaultHasher, Hash, Hasher};
+
+use tokio::time::Instant;
+
+use crate::index_edit::{EditedIndex, IndexAddition, IndexEdit};
+use crate::pack_keys::{PackKeys, is_encrypted};
+use crate::reclaimer::{MATCHES_MAX, SEARCH_TIME_MAX};
+use crate::rewriter::{Rewriter, RewrittenPack};
+use crate::search::PackSearch;
+use crate::shipping::Shipment;
+use crate::tally::OrderTally;
+use crate::tier_parts::{TierParts, has_indexes};
+use ottla_base::ids::{Offset, TopicId, TopicIdPartition, WallMillis};
+use ottla_config::{TopicSettings, later_settings};
+use ottla_metadata::tier::{FirstRun, IndexSummary, PackId, RemoteKind, indexes_of, topic_bit};
+use ottla_metadata::{ClusterImage, LogChange, ManifestChange, TierChange};
+use ottla_packs::{IndexContents, PackWriter, RunQuery, TierError};
+
+/// Runs are moved once the image has one part in this many more than it should.
+const EXCESS_SHARE: usize = 4;
+/// An index is full at so many times the runs that the image keeps, or at four for each log.
+const INDEX_FACTOR: usize = 8;
+/// With more runs than this in the image, the upgrade that allows indexes is overdue.
+const UNINDEXED_RUNS_MAX: usize = 1_000_000;
+
+/// What a broker remembers of the indexes.
+#[derive(Default)]
+pub struct Indexer {
+    /// When each was last visited, and whether that has failed.
+    visited: BTreeMap<u32, (Instant, bool)>,
+    /// A digest of the encrypted topics of which an index was found to have no plain run.
+    encrypted: BTreeMap<u32, u64>,
+    /// Why an index cannot be read.
+    unreadable: BTreeMap<u32, TierError>,
+}
+
+impl Indexer {
+    /// On the keeper, moves runs into the newest index if the image has too many. Returns whether it has, and the packs
+    /// that have to be rewritten first.
+    pub async fn fill(
+        &mut self,
+        parts: &TierParts,
+        garbage: &BTreeMap<PackId, WallMillis>,
+    ) -> Result<(bool, BTreeSet<PackId>), TierError> {
+        let image = parts.metadata.image();
+        let tiered = image.tier.logs().take_while(|((kind, _), _)| *kind == RemoteKind::Tiered);
+        let (logs, runs) = tiered.fold((0, 0), |(logs, runs), (_, log)| (logs + 1, runs + log.runs.len()));
+        let setting = later_settings(&parts.config.load()).ottla_tier_metadata_runs as usize;
+        let (kept, indexes) = (setting.max(2 * logs), indexes_of(&image.tier));
+        if runs > UNINDEXED_RUNS_MAX && !has_indexes(&image) {
+            return Err(TierError::Unavailable(format!(
+                "the cluster metadata lists {runs} runs of the tier. Run `ottla upgrade finalize`, so that they can be \
+                 listed in the bucket"
+            )));
+        }
+        if runs <= kept + kept / EXCESS_SHARE
+            || !parts.is_keeper(&image)
+            || !has_indexes(&image)
+            || indexes.has_removals()
+        {
+            return Ok((false, BTreeSet::new()));
+        }
+        let full = (INDEX_FACTOR * setting).max(4 * logs);
+        let (manifest, count) = (image.tier.clone(), (runs - kept).min(full));
+        let addition = match parts.env.blocking(move || IndexAddition::choose(&manifest, count)).await {
+            Ok(addition) => addition,
+            Err(blockers) => return Ok((false, blockers)),
+        };
+        let (number, contents) = match indexes.summaries().next_back() {
+            Some((number, newest))
+                if newest.runs as usize + count <= full && !self.unreadable.contains_key(&number) =>
+            {
+                (number, self.read(parts, number, newest).await?)
+            }
+            newest => (newest.map_or(0, |(number, _)| number + 1), IndexContents::default()),
+        };
+        let mut edit = IndexEdit::new(&image.tier, number, contents);
+        edit.add(addition, garbage);
+        self.encrypted.remove(&number);
+        commit(parts, &image, edit.finish(parts.env.wall_ms())).await.map(|()| (true, BTreeSet::new()))
+    }
+
+    /// Visits the most urgent of this broker's indexes in which something is due. True if there was one.
+    pub async fn visit_next(&mut self, parts: &TierParts, rewriter: &mut Rewriter) -> Result<bool, TierError> {
+        let image = parts.metadata.image();
+        let (indexes, search) = (indexes_of(&image.tier), PackSearch::of(&image));
+        self.visited.retain(|number, _| indexes.summary(*number).is_some());
+        self.encrypted.retain(|number, _| indexes.summary(*number).is_some());
+        self.unreadable.retain(|number, _| indexes.summary(*number).is_some());
+        let Some((number, summary, needs_reading)) = self.next_due(parts, &image, search.as_ref()) else {
+            return self.unreadable.values().next().cloned().map_or(Ok(false), Err);
+        };
+        if !needs_reading {
+            let after = Some(IndexSummary { order: image.orders.latest(), ..summary });
+            let commit = ottla_metadata::IndexCommit { number, before: Some(summary), after, ..Default::default() };
+            return parts.change_manifest(ManifestChange::Index(Box::new(commit))).await.map(|()| true);
+        }
+        let outcome = self.visit(parts, rewriter, (number, summary)).await;
+        self.visited.insert(number, (parts.env.now(), outcome != Ok(true)));
+        outcome
+    }
+
+    /// The index, and whether it has to be read, or merely noted as clean for the open orders.
+    fn next_due(
+        &self,
+        parts: &TierParts,
+        image: &ClusterImage,
+        search: Option<&PackSearch>,
+    ) -> Option<(u32, IndexSummary, bool)> {
+        let (indexes, is_mine, now) = (indexes_of(&image.tier), parts.share(image), parts.env.now());
+        indexes.summaries().next()?;
+        let (mut retention, encrypted) = (SpanRetention::new(parts, image), encrypted_topics(parts, image));
+        let (mut deleted, mut expired) = (BTreeSet::new(), BTreeSet::new());
+        for (id, span) in indexes.spans().filter(|(_, span)| is_mine(span.first.index.into())) {
+            let FirstRun { index, from, to, .. } = span.first;
+            let (start, is_noted) =
+                (image.tier.tiered(id)?.start, indexes.summary(index).is_some_and(|it| it.garbage_since_ms.is_some()));
+            deleted.extend((start >= to || (start > from && !is_noted)).then_some(index));
+            expired.extend(retention.new_start(id, [span.first]).map(|_| index));
+        }
+        let oldest_garbage_ms = parts.env.wall_ms() - parts.garbage_age_max().as_millis() as i64;
+        let due = indexes.summaries().filter(|(number, _)| is_mine((*number).into())).filter_map(|(number, it)| {
+            let since = |time| self.visited.get(&number).is_none_or(|(then, _)| now >= *then + time);
+            let has_failed =
+                self.visited.get(&number).is_some_and(|(_, has_failed)| *has_failed) && !since(parts.pause(image));
+            let is_stale = it.removals > 0 || deleted.contains(&number);
+            let is_awaited = search.is_some_and(|search| search.waits_for(it.order));
+            let needs_reading = is_stale
+                || search.is_some_and(|search| search.concerns(it.order, it.topics, it.garbage_since_ms.is_some()))
+                || it.garbage_since_ms.is_some_and(|since_ms| since_ms <= oldest_garbage_ms)
+                || digest(&encrypted, it).is_some_and(|digest| self.encrypted.get(&number) != Some(&digest))
+                || (expired.contains(&number) && since(parts.restore_point_interval()));
+            let visited = self.visited.get(&number).map(|(then, _)| *then);
+            // Under a stream of orders, those that no order waits for still get their turn.
+            let rank = (needs_reading, is_awaited && !is_stale, if is_awaited { it.order } else { 0 }, visited);
+            ((needs_reading || is_awaited) && !has_failed).then_some((rank, (number, *it, needs_reading)))
+        });
+        due.min_by_key(|(rank, _)| *rank).map(|(_, found)| found)
+    }
+
+    /// True if the visit has changed the index, or has found that nothing has to.
+    async fn visit(
+        &mut self,
+        parts: &TierParts,
+        rewriter: &mut Rewriter,
+        (number, summary): (u32, IndexSummary),
+    ) -> Result<bool, TierError> {
+        let contents = self.read(parts, number, &summary).await?;
+        apply_retention(parts, number, &contents).await?;
+        let image = parts.metadata.image();
+        if indexes_of(&image.tier).summary(number).map(|it| it.place) != Some(summary.place) {
+            return Ok(true);
+        }
+        rewriter.keys.follow(parts, &image).await?;
+        let (mut edit, mut tally) = (IndexEdit::new(&image.tier, number, contents), OrderTally::default());
+        let live = edit.note_garbage(parts.env.wall_ms());
+        let (mut moved, searched) = search_packs(parts, &image, &mut edit, &mut tally).await;
+        let oldest_garbage_ms = parts.env.wall_ms() - parts.garbage_age_max().as_millis() as i64;
+        let old =
+            edit.contents.packs.iter().filter(|(_, it)| it.garbage_since_ms.is_some_and(|ms| ms <= oldest_garbage_ms));
+        moved.extend(old.map(|(id, _)| *id).filter(|id| live.contains_key(id)));
+        let encrypted = encrypted_topics(parts, &image);
+        let of_encrypted = edit.contents.logs.iter().filter(|(id, _)| encrypted.contains(&id.topic));
+        let plain: BTreeSet<PackId> =
+            of_encrypted.flat_map(|(_, log)| &log.runs).filter(|it| it.key == 0).map(|it| it.pack).collect();
+        if plain.is_empty() {
+            self.encrypted.extend(digest(&encrypted, &summary).map(|digest| (number, digest)));
+        }
+        moved.extend(plain);
+        let rewritten = rewrite(parts, &image, rewriter, (&mut edit, &moved), &mut tally).await;
+        let edited = edit.finish(parts.env.wall_ms());
+        let is_changed =
+            edited.commit.after != edited.commit.before || edited.contents.is_some() || !edited.commit.spans.is_empty();
+        if is_changed {
+            commit(parts, &image, edited).await?;
+            tally.submit(parts).await;
+        }
+        searched.and(rewritten).map(|()| is_changed)
+    }
+
+    async fn read(
+        &mut self,
+        parts: &TierParts,
+        number: u32,
+        summary: &IndexSummary,
+    ) -> Result<IndexContents, TierError> {
+        let outcome = parts.tier.indexes().contents(summary.place).await;
+        match &outcome {
+            Ok(_) => drop(self.unreadable.remove(&number)),
+            Err(TierError::Unavailable(_)) => {}
+            Err(failure) => drop(self.unreadable.insert(number, failure.clone())),
+        }
+        outcome
+    }
+}
+
+/// Retention for the runs of spans. Records that are not uploaded yet do not count towards `retention.bytes` here.
+struct SpanRetention<'a> {
+    parts: &'a TierParts,
+    image: &'a ClusterImage,
+    settings: Option<(TopicId, TopicSettings)>,
+    /// False while the bytes of a span may be too high.
+    knows_bytes: bool,
+}
+
+impl<'a> SpanRetention<'a> {
+    fn new(parts: &'a TierParts, image: &'a ClusterImage) -> SpanRetention<'a> {
+        SpanRetention { parts, image, settings: None, knows_bytes: !indexes_of(&image.tier).has_removals() }
+    }
+
+    /// Where a log should start whose span begins with `runs`, if that is later than it does.
+    fn new_start(&mut self, id: TopicIdPartition, runs: impl IntoIterator<Item = FirstRun>) -> Option<Offset> {
+        let (log, now_ms) = (self.image.tier.tiered(id)?, self.parts.env.wall_ms());
+        self.settings.take_if(|(topic, _)| *topic != id.topic);
+        let (_, settings) =
+            self.settings.get_or_insert_with(|| (id.topic, self.parts.settings_of(self.image, id.topic)));
+        let bytes_kept = u64::try_from(settings.retention_bytes).ok().filter(|_| self.knows_bytes);
+        let (mut bytes, mut start) = (log.bytes, log.start);
+        for run in runs {
+            bytes = bytes.saturating_sub(run.bytes.into());
+            let is_too_old =
+                settings.retention_ms >= 0 && now_ms.saturating_sub(run.max_timestamp) > settings.retention_ms;
+            if run.to > start && !is_too_old && bytes_kept.is_none_or(|kept| bytes < kept) {
+                break;
+            }
+            start = start.max(run.to);
+        }
+        (start > log.start && settings.cleanup_policy.delete).then_some(start)
+    }
+}
+
+/// Raises the starts of the logs whose spans begin in this index.
+async fn apply_retention(parts: &TierParts, number: u32, contents: &IndexContents) -> Result<(), TierError> {
+    let image = parts.metadata.image();
+    let (mut retention, mut changes) = (SpanRetention::new(parts, &image), Vec::new());
+    for (id, log) in &contents.logs {
+        let span = indexes_of(&image.tier).span(*id).filter(|span| span.first.index == number);
+        let runs =
+            log.runs.iter().filter(|run| span.is_some_and(|span| (span.first.from..span.to).contains(&run.from)));
+        let start = retention.new_start(*id, runs.map(|run| FirstRun::of(number, run)));
+        let epoch =
+            image.topics.by_id(id.topic).and_then(|topic| topic.partition(id.partition)).map(|it| it.leader_epoch);
+        changes
+            .extend(start.zip(epoch).map(|(start, epoch)| ((RemoteKind::Tiered, *id), epoch, LogChange::Start(start))));
+    }
+    if !changes.is_empty() {
+        tracing::info!(partitions = changes.len(), "deleting tiered records due to retention");
+        parts.change(TierChange::Logs(changes)).await?;
+    }
+    Ok(())
+}
+
+/// Searches the packs that an order waits for, for a while. Returns those with a match.
+async fn search_packs(
+    parts: &TierParts,
+    image: &ClusterImage,
+    edit: &mut IndexEdit<'_>,
+    tally: &mut OrderTally,
+) -> (Vec<PackId>, Result<(), TierError>) {
+    let (mut matches, mut outcome) = (Vec::new(), Ok(()));
+    let Some(search) = PackSearch::of(image) else { return (matches, outcome) };
+    let (deadline, live) = (parts.env.now() + SEARCH_TIME_MAX, edit.note_garbage(parts.env.wall_ms()));
+    let waiting = edit.contents.packs.iter().filter(|(id, pack)| search.waits_for(pack.order) && live.contains_key(id));
+    let mut waiting: Vec<_> = waiting.map(|(id, pack)| (*id, *pack)).collect();
+    waiting.sort_by_key(|(_, pack)| pack.order);
+    for (id, pack) in waiting {
+        if !search.concerns(pack.order, pack.topics, pack.garbage_since_ms.is_some()) {
+            edit.note_searched(id, search.latest);
+        } else if outcome.is_ok() && matches.len() < MATCHES_MAX && parts.env.now() < deadline {
+            match search.has_match(parts, id, (pack.order, pack.bytes)).await {
+                Ok(false) => edit.note_searched(id, search.latest),
+                Ok(true) => {
+                    matches.push(id);
+                    tally.add_pack(&search, pack.order, pack.topics);
+                }
+                Err(why) => outcome = Err(why),
+            }
+        }
+    }
+    (matches, outcome)
+}
+
+/// Moves the live runs of the first `packs` into new ones. After a failure, `edit` has those that were moved.
+async fn rewrite(
+    parts: &TierParts,
+    image: &ClusterImage,
+    rewriter: &mut Rewriter,
+    (edit, packs): (&mut IndexEdit<'_>, &[PackId]),
+    tally: &mut OrderTally,
+) -> Result<(), TierError> {
+    // A pack that stays begun for too long is abandoned.
+    let deadline = parts.env.now() + SEARCH_TIME_MAX.max(parts.delete_delay() / 4);
+    for groups in rewriter.divide(parts, image, edit.runs_of(packs)) {
+        if parts.env.now() >= deadline {
+            break;
+        }
+        if let Some(RewrittenPack { shipment, rewrites }) = rewriter.write_pack(parts, image, &groups).await? {
+            shipment.arrival(parts).await?;
+            rewrites.iter().for_each(|(_, removed)| tally.add_records(removed));
+            edit.replace(&rewrites.iter().map(|(rewrite, _)| (rewrite.id.1, rewrite.run)).collect::<Vec<_>>());
+        }
+    }
+    Ok(())
+}
+
+/// Stores the new version of an index, and has the controller replace the old one. If that fails, the keeper abandons
+/// the packs that were begun for it.
+async fn commit(parts: &TierParts, image: &ClusterImage, edited: EditedIndex) -> Result<(), TierError> {
+    let EditedIndex { mut commit, contents, exhausted } = edited;
+    for (id, offset) in exhausted {
+        let found = parts.tier.indexes().locate(indexes_of(&image.tier), RunQuery::at(id, offset)).await?;
+        let first = found.and_then(|(index, runs)| Some(FirstRun::of(index, runs.first()?)));
+        if let Ok(at) = commit.spans.binary_search_by_key(&id, |change| change.id) {
+            commit.spans[at].first = first;
+        }
+    }
+    if let Some((contents, summary)) = contents.zip(commit.after.as_mut()) {
+        let id = parts.env.random_uuid();
+        let (mut pack, run) = (PackWriter::new(id), parts.env.blocking(move || contents.encode(id)).await);
+        summary.place = pack.add(vec![run])[0];
+        // It holds no records, so no order concerns it.
+        Shipment::begin(parts, &parts.metadata.image(), pack, &PackKeys::default()).await?.arrival(parts).await?;
+    }
+    parts.change_manifest(ManifestChange::Index(Box::new(commit))).await
+}
+
+/// The topics with spans whose new runs are encrypted.
+fn encrypted_topics(parts: &TierParts, image: &ClusterImage) -> BTreeSet<TopicId> {
+    let spans = indexes_of(&image.tier).spans().filter(|_| parts.packs().keys().root().is_some());
+    let topics: BTreeSet<TopicId> = spans.map(|(id, _)| id.topic).collect();
+    topics.into_iter().filter(|topic| is_encrypted(parts, image, *topic)).collect()
+}
+
+/// Stands for those of the `encrypted` topics of which an index may have plain runs; `None` if there is none.
+fn digest(encrypted: &BTreeSet<TopicId>, summary: &IndexSummary) -> Option<u64> {
+    let (mut hasher, mut suspects) =
+        (DefaultHasher::new(), encrypted.iter().filter(|it| summary.plain_topics & topic_bit(**it) != 0).peekable());
+    suspects.peek()?;
+    suspects.for_each(|topic| topic.hash(&mut hasher));
+    Some(hasher.finish())
+}

@@ -1,0 +1,86 @@
+//! Checks the keys of the tier by using them, and repairs what it can.
+//!
+//! Invariants: a key that an order has destroyed is never written again. A key is wrapped with a new root key only if
+//! an order says so, or every broker has that root key.
+
+use std::collections::BTreeMap;
+
+use crate::tier_parts::TierParts;
+use ottla_metadata::ClusterImage;
+use ottla_metadata::gate::capabilities::has_root_key_everywhere;
+use ottla_packs::{RootKeyUse, TierError};
+
+/// Writes the keys that the bucket has lost from this broker's memory again. Returns a failure if it has none of one.
+pub async fn restore_lost_keys(parts: &TierParts) -> Result<Option<TierError>, TierError> {
+    let (keys, before) = (parts.packs().keys(), parts.metadata.image());
+    if before.tier.keys().next().is_none() || keys.root().is_none() {
+        return Ok(None);
+    }
+    let (stored, mut failure) = (keys.list().await?, None);
+    for (id, _) in before.tier.keys().filter(|(id, _)| stored.binary_search(id).is_err()) {
+        if !is_needed(&parts.metadata.image(), id) {
+            continue;
+        }
+        if !keys.put_again(id).await? {
+            failure = Some(TierError::Unreadable(format!(
+                "the key keys/{id:016x} is missing in the bucket, and this broker does not have it in memory. Records \
+                 that it encrypts cannot be read: put the object back, and check the bucket's lifecycle rules"
+            )));
+        } else if is_needed(&parts.metadata.image(), id) {
+            tracing::warn!(key = format!("{id:016x}"), "a key was missing in the bucket, and was written again");
+        } else {
+            keys.delete(id).await?;
+        }
+    }
+    Ok(failure)
+}
+
+/// Opens every key and the head of every restore point, and wraps them with the current root key if that `is_ordered`
+/// or safe. Publishes which root keys are needed, and fails if a key cannot be opened.
+pub async fn audit_keys(parts: &TierParts, is_ordered: bool) -> Result<(), TierError> {
+    let (packs, image) = (parts.packs(), parts.metadata.image());
+    let current = packs.keys().root().map(|root| root.fingerprint());
+    let current = current.filter(|root| is_ordered || has_root_key_everywhere(&image, root));
+    let current = current.and_then(|root| u64::from_str_radix(&root, 16).ok());
+    let (mut uses, mut failure) = (BTreeMap::<u64, RootKeyUse>::new(), None);
+    for (id, _) in image.tier.keys() {
+        let (mut root, opened) = match packs.keys().open_stored(id).await {
+            // `restore_lost_keys` reports it.
+            Err(TierError::Missing(_)) => continue,
+            outcome => outcome?,
+        };
+        if opened.is_ok() && current.is_some() && root != current && is_needed(&parts.metadata.image(), id) {
+            packs.keys().put_again(id).await?;
+            root = current;
+        }
+        failure = opened.err().filter(|_| packs.keys().root().is_some()).or(failure);
+        uses.entry(root.unwrap_or(0)).or_default().keys += 1;
+    }
+    for name in packs.restore_points().await? {
+        let rewrap = async {
+            let root = packs.restore_point_head(name).await?.root;
+            if current.is_none() || root == current {
+                return Ok(root);
+            }
+            let (point, encoder) = match packs.read_restore_point(name).await {
+                Err(TierError::Unreadable(_)) => return Ok(root),
+                point => (point?, packs.clone()),
+            };
+            let bytes = parts.env.blocking(move || encoder.encode_restore_point(&point)).await;
+            packs.put_restore_point(name, bytes).await.map(|()| current)
+        };
+        match rewrap.await {
+            Err(failure @ TierError::Unavailable(_)) => return Err(failure),
+            root => root.into_iter().flatten().for_each(|root| uses.entry(root).or_default().restore_points += 1),
+        }
+    }
+    parts.tier.meters().set_root_keys(Some(uses));
+    failure.map_or(Ok(()), Err)
+}
+
+/// False for a key that the keeper may be about to destroy.
+fn is_needed(image: &ClusterImage, id: u64) -> bool {
+    image.tier.key(id).is_some_and(|key| {
+        image.topics.by_id(key.topic).is_some() && key.generation >= image.orders.retired_below(key.topic)
+    })
+}

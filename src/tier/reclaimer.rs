@@ -1,0 +1,204 @@
+//! Every broker's share of the rewriting: it searches packs for erased records, and moves the live runs out of those
+//! that must go, so that the keeper can delete them. The keeper's also merges small runs and fills the indexes.
+//!
+//! Invariants: the packs that the oldest order waits for come first, and every step is recorded when it is done, so
+//! neither new orders nor failures starve an order. Two brokers may do the same work; the controller takes one result.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use tokio::time::Instant;
+
+use crate::indexer::Indexer;
+use crate::key_audit::restore_lost_keys;
+use crate::ownership::PlaceCheck;
+use crate::pack_keys::is_encrypted;
+use crate::rewrite_plan::{RunGroup, packs_with_garbage, plain_packs, run_limits, runs_of, small_runs};
+use crate::rewriter::{Rewriter, RewrittenPack};
+use crate::search::PackSearch;
+use crate::tally::OrderTally;
+use crate::tier_parts::{TierParts, has_indexes};
+use ottla_base::ids::WallMillis;
+use ottla_metadata::tier::{Pack, PackId, PackState, TierNote};
+use ottla_metadata::{ClusterImage, ManifestChange};
+use ottla_packs::{TierError, TierWork};
+
+/// So many delays pass before a pack is rewritten because half of it is dead.
+const HALF_DEAD_DELAYS: u32 = 6;
+/// A round starts no further search after this time, or with so many packs to rewrite.
+pub const SEARCH_TIME_MAX: Duration = Duration::from_secs(5);
+pub const MATCHES_MAX: usize = 8;
+
+/// What a broker remembers between rounds. A new one needs none of it.
+#[derive(Default)]
+pub struct Reclaimer {
+    place: PlaceCheck,
+    rewriter: Rewriter,
+    indexer: Indexer,
+    /// Since when each pack in the image has had dead bytes; `None` before the first round.
+    garbage: Option<BTreeMap<PackId, WallMillis>>,
+    /// Packs that are emptied for another reason: they hold plain runs of an encrypted topic, or keep runs out of an
+    /// index.
+    unwanted: BTreeSet<PackId>,
+    /// When small runs and lost keys were last looked for.
+    surveyed: Option<Instant>,
+    /// The last round rewrote packs, and may have left more to merge.
+    has_rewritten: bool,
+    lost_key: Option<TierError>,
+}
+
+impl Reclaimer {
+    /// Returns the pause before the next round.
+    pub async fn round(&mut self, parts: &TierParts) -> Duration {
+        let image = parts.metadata.image();
+        if !parts.is_registered(&image) || image.tier.owner.other.is_some() {
+            *self = Reclaimer::default();
+            parts.note(TierWork::Rewrite, &Ok(()));
+            return parts.pause(&image);
+        }
+        let outcome = self.reclaim(parts, &image).await;
+        let has_more = outcome == Ok(true);
+        let lasting = self.lost_key.as_ref().or(self.rewriter.unreadable.values().next()).cloned();
+        parts.note(TierWork::Rewrite, &outcome.and(self.rewriter.skipped.take().or(lasting).map_or(Ok(()), Err)));
+        if has_more { Duration::ZERO } else { parts.pause(&image) }
+    }
+
+    /// True if it has made progress, so that more may be due at once.
+    async fn reclaim(&mut self, parts: &TierParts, image: &ClusterImage) -> Result<bool, TierError> {
+        self.watch(parts, image);
+        if image.tier.owner.generation == 0 || !self.place.allows_writes(parts).await? {
+            return Ok(false);
+        }
+        self.rewriter.keys.follow(parts, image).await?;
+        let is_survey = self.surveyed.is_none_or(|then| parts.env.now() >= then + parts.restore_point_interval());
+        if is_survey {
+            self.rewriter.unreadable.clear();
+            self.lost_key = restore_lost_keys(parts).await?;
+            self.surveyed = Some(parts.env.now());
+        }
+        let search = PackSearch::of(image);
+        let searched = self.search(parts, image, search.as_ref()).await;
+        let groups = self.plan(parts, image, is_survey);
+        let rewritten = self.rewrite(parts, image, groups).await;
+        self.has_rewritten = rewritten == Ok(true);
+        let visited = self.indexer.visit_next(parts, &mut self.rewriter).await;
+        let garbage = self.garbage.get_or_insert_default();
+        let (has_filled, blockers) = self.indexer.fill(parts, garbage).await?;
+        self.unwanted.extend(blockers);
+        Ok(searched? | rewritten? | visited? | has_filled)
+    }
+
+    /// Notes the packs that have got dead bytes.
+    fn watch(&mut self, parts: &TierParts, image: &ClusterImage) {
+        let now_ms = parts.env.wall_ms();
+        let noted_ms = TierNote::GarbageSinceMs.get(image).map_or(now_ms, |since_ms| since_ms.min(now_ms));
+        let since =
+            |id| self.garbage.as_ref().map_or(noted_ms, |known| known.get(&id).map_or(now_ms, |ms| now_ms.min(*ms)));
+        let garbage: BTreeMap<_, _> = packs_with_garbage(image).into_iter().map(|id| (id, since(id))).collect();
+        self.unwanted.retain(|id| image.tier.pack(*id).is_some_and(|pack| pack.live_bytes > 0));
+        let findings = &mut *parts.findings.lock();
+        findings.garbage_since_ms = Some(garbage.values().copied().min().unwrap_or(now_ms));
+        findings.searched.retain(|id, _| image.tier.pack(*id).is_some());
+        findings.condemned.retain(|id| image.tier.pack(*id).is_some());
+        findings.untallied.retain(|id, _| image.orders.by_id(*id).is_some_and(|state| state.tier.is_none()));
+        self.garbage = Some(garbage);
+    }
+
+    /// Searches this broker's share of the packs that an order waits for. Dead ones are the keeper's.
+    async fn search(
+        &mut self,
+        parts: &TierParts,
+        image: &ClusterImage,
+        search: Option<&PackSearch>,
+    ) -> Result<bool, TierError> {
+        let Some(search) = search else { return Ok(false) };
+        let (is_keeper, is_mine, deadline) =
+            (parts.is_keeper(image), parts.share(image), parts.env.now() + SEARCH_TIME_MAX);
+        let mut waiting: Vec<(u32, PackId, Pack)> = {
+            let findings = parts.findings.lock();
+            let committed = image.tier.packs().filter(|(id, pack)| {
+                let is_mine = if pack.is_dead() { is_keeper } else { is_mine(id.0) };
+                pack.state == PackState::Committed && is_mine && !findings.condemned.contains(id)
+            });
+            committed
+                .map(|(id, pack)| (findings.order_of(id, pack), id, *pack))
+                .filter(|it| search.waits_for(it.0))
+                .collect()
+        };
+        waiting.sort_unstable_by_key(|(order, id, _)| (*order, *id));
+        let (mut clean, mut matches, mut tally, mut failure) = (Vec::new(), 0, OrderTally::default(), None);
+        for (order, id, pack) in waiting {
+            if !search.concerns(order, pack.topics, pack.topics != 0 && pack.live_bytes < pack.bytes) {
+                clean.push((id, search.latest));
+            } else if failure.is_none() && matches < MATCHES_MAX && parts.env.now() < deadline {
+                match search.has_match(parts, id, (order, pack.bytes)).await {
+                    Ok(false) => clean.push((id, search.latest)),
+                    Ok(true) => {
+                        parts.findings.lock().condemned.insert(id);
+                        matches += usize::from(!pack.is_dead());
+                        tally.add_pack(search, order, if pack.is_dead() { 0 } else { pack.topics });
+                    }
+                    Err(why) => failure = Some(why),
+                }
+            }
+        }
+        tally.submit(parts).await;
+        let has_progress = matches > 0 || !clean.is_empty();
+        match has_indexes(image) && !clean.is_empty() {
+            true => parts.change_manifest(ManifestChange::Searched(clean)).await?,
+            false => parts.findings.lock().searched.extend(clean),
+        }
+        failure.map_or(Ok(has_progress), Err)
+    }
+
+    /// The runs to rewrite, the most urgent first.
+    fn plan(&mut self, parts: &TierParts, image: &ClusterImage, is_survey: bool) -> Vec<RunGroup> {
+        let (is_keeper, is_mine, now_ms) = (parts.is_keeper(image), parts.share(image), parts.env.wall_ms());
+        if is_keeper && parts.packs().keys().root().is_some() {
+            self.unwanted.extend(plain_packs(&image.tier, |topic| is_encrypted(parts, image, topic)));
+        }
+        let (age_max, half_dead_age) = (parts.garbage_age_max(), HALF_DEAD_DELAYS * parts.delete_delay());
+        let is_due = |(id, since_ms): &(&PackId, &WallMillis)| {
+            let is_half_dead = image.tier.pack(**id).is_some_and(|pack| pack.live_bytes < pack.bytes / 2);
+            let age = Duration::from_millis((now_ms - **since_ms).max(0) as u64);
+            is_mine(id.0) && (age >= age_max || (is_half_dead && age >= half_dead_age))
+        };
+        let condemned = parts.findings.lock().condemned.clone();
+        let due = self.garbage.iter().flatten().filter(is_due).map(|(id, _)| id);
+        let moved: BTreeSet<PackId> = due.chain(&condemned).chain(&self.unwanted).copied().collect();
+        let mut groups = runs_of(&image.tier, &moved);
+        groups.sort_by_cached_key(|(_, runs)| {
+            let (id, order) = (runs[0].pack, image.tier.pack(runs[0].pack).map_or(0, |pack| pack.order));
+            (!condemned.contains(&id), order, id, runs[0].position)
+        });
+        if is_keeper && (is_survey || self.has_rewritten) {
+            let is_free = |(_, runs): &RunGroup| runs.iter().all(|run| !moved.contains(&run.pack));
+            let mut known = BTreeMap::new();
+            let limits = |topic| *known.entry(topic).or_insert_with(|| run_limits(&parts.settings_of(image, topic)));
+            groups.extend(small_runs(&image.tier, limits).into_iter().filter(is_free));
+        }
+        groups
+    }
+
+    /// Rewrites the first of `groups`, a few packs of them. True if a run was replaced.
+    async fn rewrite(
+        &mut self,
+        parts: &TierParts,
+        image: &ClusterImage,
+        groups: Vec<RunGroup>,
+    ) -> Result<bool, TierError> {
+        let mut has_progress = false;
+        for groups in self.rewriter.divide(parts, image, groups) {
+            let Some(RewrittenPack { shipment, rewrites }) = self.rewriter.write_pack(parts, image, &groups).await?
+            else {
+                continue;
+            };
+            let (rewrites, removals): (Vec<_>, Vec<_>) = rewrites.into_iter().unzip();
+            let (taken, mut tally) = (shipment.commit(parts, Vec::new(), rewrites).await?, OrderTally::default());
+            removals.iter().zip(&taken).filter(|(_, is_taken)| **is_taken).for_each(|(it, _)| tally.add_records(it));
+            tally.submit(parts).await;
+            has_progress |= taken.contains(&true);
+        }
+        Ok(has_progress)
+    }
+}

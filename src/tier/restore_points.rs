@@ -1,0 +1,209 @@
+//! The restore points that the keeper writes and keeps, and the objects that they protect from deletion.
+//!
+//! Invariants: a point of another history is never deleted. A dead pack never lives again, so one that is dead in the
+//! oldest point of this history is needed by none of its points.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::time::Instant;
+
+use crate::tier_parts::{TierParts, has_indexes};
+use ottla_base::ids::WallMillis;
+use ottla_config::broker_row;
+use ottla_metadata::gate::capabilities::Capability;
+use ottla_metadata::tier::{PackId, TierNote};
+use ottla_metadata::{
+    ClusterImage, ManifestChange, MetadataRecord, ResourceKind, all_settings, mirrors_without_secrets,
+};
+use ottla_packs::{RestorePoint, RestorePointName, TierError};
+
+/// Besides the newest few, the first point of each of so many parts of the retention is kept.
+const KEPT_PARTS: i64 = 12;
+const NEWEST_KEPT: usize = 3;
+
+/// What a restore point does not need.
+#[derive(Default)]
+struct Unneeded {
+    packs: BTreeSet<PackId>,
+    /// The keys of deleted topics.
+    keys: BTreeSet<u64>,
+}
+
+/// The points in the bucket, as of the last one that this keeper has written.
+#[derive(Default)]
+pub struct RestorePoints {
+    written_ms: BTreeMap<RestorePointName, WallMillis>,
+    /// Of this history's points, as far as it is known. That of the oldest is.
+    unneeded: BTreeMap<RestorePointName, Unneeded>,
+    /// When the newest was written, its name, and its newest order. `None` until the other fields are valid.
+    newest: Option<(Instant, RestorePointName, u32)>,
+    /// A point of another history is younger than the retention.
+    has_young_foreign: bool,
+}
+
+impl RestorePoints {
+    /// True if the newest point is too old, is of another claim, or lacks an order.
+    pub fn is_due(&self, parts: &TierParts, image: &ClusterImage) -> bool {
+        self.newest.is_none_or(|(then, name, order)| {
+            parts.env.now() >= then + parts.restore_point_interval()
+                || name.generation != image.tier.owner.generation
+                || order < image.orders.latest()
+        })
+    }
+
+    /// True if the newest point has this order.
+    pub fn has_order(&self, id: u32) -> bool {
+        self.newest.is_some_and(|(.., order)| order >= id)
+    }
+
+    /// True if no point of this history needs the dead pack.
+    pub fn has_released(&self, pack: PackId) -> bool {
+        self.oldest().is_some_and(|oldest| oldest.packs.contains(&pack))
+    }
+
+    /// True if no point that is within the retention needs the dead pack.
+    pub fn may_delete(&self, pack: PackId) -> bool {
+        self.has_released(pack) && !self.has_young_foreign
+    }
+
+    /// The same for the key of a deleted topic.
+    pub fn may_destroy(&self, key: u64) -> bool {
+        self.oldest().is_some_and(|oldest| oldest.keys.contains(&key)) && !self.has_young_foreign
+    }
+
+    /// Writes a point, and deletes those of this history that have expired; all of them if it `replaces_all`.
+    pub async fn write(&mut self, parts: &TierParts, generation: i64, replaces_all: bool) -> Result<(), TierError> {
+        self.newest = None;
+        let (written_ms, image) = announce(parts).await?;
+        let (packs, name) = (parts.packs().clone(), RestorePointName { generation, offset: image.index.next_offset });
+        let point = RestorePoint { written_ms, image: storable(parts, &image)? };
+        let bytes = parts.env.blocking(move || packs.encode_restore_point(&point)).await;
+        parts.packs().put_restore_point(name, bytes).await?;
+        parts.tier.meters().note_restore_point(parts.env.wall_ms());
+        self.written_ms.insert(name, written_ms);
+        self.unneeded.insert(name, Unneeded::of(&image));
+        self.read_times(parts).await?;
+        let first = TierNote::FirstGeneration.get(&image).unwrap_or(0);
+        let (now_ms, retention) = (parts.env.wall_ms(), parts.restore_point_retention());
+        let (own, foreign): (Vec<_>, Vec<_>) =
+            self.written_ms.iter().map(|(name, ms)| (*name, *ms)).partition(|(it, _)| it.generation >= first);
+        self.has_young_foreign = foreign.iter().any(|(_, ms)| u128::from(now_ms.abs_diff(*ms)) < retention.as_millis());
+        let older: Vec<_> = own.into_iter().filter(|(other, _)| *other < name).collect();
+        let kept = kept_points(&older, now_ms, if replaces_all { Duration::ZERO } else { retention });
+        for (expired, _) in older.iter().filter(|(other, _)| !kept.contains(other)) {
+            parts.packs().delete_restore_point(*expired).await?;
+            self.written_ms.remove(expired);
+        }
+        self.unneeded.retain(|other, _| kept.contains(other) || *other == name);
+        if let Some(oldest) = kept.first().filter(|oldest| !self.unneeded.contains_key(oldest)) {
+            let unneeded = match parts.packs().read_restore_point(*oldest).await {
+                Ok(point) => Unneeded::of(&point.image),
+                Err(failure @ TierError::Unavailable(_)) => return Err(failure),
+                Err(_) => Unneeded::default(),
+            };
+            self.unneeded.insert(*oldest, unneeded);
+        }
+        self.newest = Some((parts.env.now(), name, image.orders.latest()));
+        Ok(())
+    }
+
+    fn oldest(&self) -> Option<&Unneeded> {
+        self.unneeded.values().next().filter(|_| self.newest.is_some())
+    }
+
+    /// A point whose head cannot be read counts as very old.
+    async fn read_times(&mut self, parts: &TierParts) -> Result<(), TierError> {
+        let listed = parts.packs().restore_points().await?;
+        self.written_ms.retain(|name, _| listed.contains(name));
+        let new: Vec<_> = listed.into_iter().filter(|name| !self.written_ms.contains_key(name)).collect();
+        for name in new {
+            match parts.packs().restore_point_head(name).await {
+                Err(failure @ TierError::Unavailable(_)) => return Err(failure),
+                head => self.written_ms.insert(name, head.map_or(0, |head| head.written_ms)),
+            };
+        }
+        Ok(())
+    }
+}
+
+impl Unneeded {
+    fn of(image: &ClusterImage) -> Unneeded {
+        let packs = image.tier.packs().filter(|(_, pack)| pack.is_dead()).map(|(id, _)| id).collect();
+        let keys = image.tier.keys().filter(|(_, key)| image.topics.by_id(key.topic).is_none()).map(|(id, _)| id);
+        Unneeded { packs, keys: keys.collect() }
+    }
+}
+
+/// Notes in the metadata that a point is about to be written, so that a copy of an earlier state can tell that it is
+/// one. Returns the time and the image for the point.
+async fn announce(parts: &TierParts) -> Result<(WallMillis, Arc<ClusterImage>), TierError> {
+    let (image, now_ms) = (parts.metadata.image(), parts.env.wall_ms());
+    if !has_indexes(&image) {
+        return Ok((now_ms, image));
+    }
+    let written_ms = TierNote::PointMs.get(&image).map_or(now_ms, |last_ms| now_ms.max(last_ms + 1));
+    let notes = [
+        (TierNote::PointMs, Some(written_ms)),
+        (TierNote::PointIntervalMs, Some(parts.restore_point_interval().as_millis() as i64)),
+        (TierNote::GarbageSinceMs, parts.findings.lock().garbage_since_ms),
+    ];
+    let changed = notes.into_iter().filter_map(|(note, it)| Some((note, it?)).filter(|_| note.get(&image) != it));
+    parts.change_manifest(ManifestChange::Notes(changed.collect())).await?;
+    Ok((written_ms, parts.metadata.image()))
+}
+
+/// `image` as it may be stored. Without a root key a point is not encrypted, so passwords are left out.
+fn storable(parts: &TierParts, image: &ClusterImage) -> Result<ClusterImage, TierError> {
+    if parts.packs().keys().root().is_some() {
+        return Ok(image.clone());
+    }
+    if image.tier.keys().next().is_some() && image.brokers.iter().any(|it| Capability::RootKey.is_declared(image, it)) {
+        let why = "the cluster is encrypted, but this broker has no ottla.encryption.root.key for its restore points";
+        return Err(TierError::Unreadable(why.into()));
+    }
+    let secrets = all_settings(&image.settings).filter(|(kind, _, key, _)| {
+        *kind == ResourceKind::Broker && broker_row(key).is_some_and(|row| row.sensitive())
+    });
+    let removed = |(kind, name, key, _): (_, &str, &str, _)| MetadataRecord::Config {
+        kind,
+        name: name.to_owned(),
+        key: key.to_owned(),
+        value: None,
+    };
+    let records: Vec<_> = secrets.map(removed).chain(mirrors_without_secrets(image)).collect();
+    Ok(ClusterImage { index: image.index, ..image.replay(&records) })
+}
+
+/// Those of the `older` points, which ascend, that stay.
+fn kept_points(
+    older: &[(RestorePointName, WallMillis)],
+    now_ms: WallMillis,
+    retention: Duration,
+) -> Vec<RestorePointName> {
+    let retention_ms = i64::try_from(retention.as_millis()).unwrap_or(i64::MAX);
+    let young: Vec<_> = older.iter().filter(|(_, ms)| now_ms.abs_diff(*ms) < retention_ms as u64).collect();
+    let part = |index: usize| young[index].1 / (retention_ms / KEPT_PARTS).max(1);
+    let stays = |index: &usize| *index == 0 || index + NEWEST_KEPT > young.len() || part(index - 1) != part(*index);
+    (0..young.len()).filter(stays).map(|index| young[index].0).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn points_are_thinned_out_and_expire() {
+        let (mut points, hour_ms) = (Vec::new(), 3_600_000);
+        for now_ms in (0..48 * hour_ms).step_by(300_000) {
+            let kept = kept_points(&points, now_ms, Duration::from_secs(8 * 3600));
+            points.retain(|(name, _)| kept.contains(name));
+            points.push((RestorePointName { generation: 1, offset: now_ms }, now_ms));
+            let age_ms = now_ms - points[0].1;
+            assert!(points.len() <= 16 && age_ms < 8 * hour_ms, "{points:?}");
+            assert!(age_ms >= now_ms.min(7 * hour_ms), "{points:?}");
+        }
+        assert_eq!(kept_points(&points, 48 * hour_ms, Duration::ZERO), []);
+    }
+}

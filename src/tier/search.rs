@@ -1,0 +1,167 @@
+//! Finds out whether a pack holds anything that an open order removes, in a live run or in a dead one.
+//!
+//! Invariants: a pack counts as clean only if its table shows that no order concerns it, or every run that one concerns
+//! was read. An order also covers the deleted topics that had its topic's name.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use futures_util::{StreamExt, stream};
+
+use crate::tier_parts::TierParts;
+use ottla_base::ids::{LeaderEpoch, Offset, TopicId, TopicIdPartition};
+use ottla_metadata::tier::{PackId, Run, topic_bit};
+use ottla_metadata::{ClusterImage, Order, deleted_names, earlier_ids};
+use ottla_packs::TierError;
+use ottla_records::{Erasure, Erasures};
+
+/// Runs are read together if no more than this lies between them, up to the second size.
+const GAP_BYTES_MAX: u32 = 256 << 10;
+const READ_BYTES_MAX: u32 = 8 << 20;
+const READS_AT_ONCE: usize = 4;
+/// What an older release calls every deleted topic.
+const UNKNOWN_NAME: &str = "deleted";
+
+/// A run of a pack, and what is removed from it.
+type SuspectRun = (TopicIdPartition, Run, Erasures);
+
+/// The open orders that remove records, as of one image.
+pub struct PackSearch {
+    /// Each with the earlier ids of its topic's name.
+    orders: Vec<(Arc<Order>, Vec<TopicId>)>,
+    /// The topics whose names are known, deleted or not.
+    named: BTreeSet<TopicId>,
+    /// A pack without a match holds nothing that an order up to this one removes.
+    pub latest: u32,
+}
+
+/// True if the order removes records, or their older copies, from the tier.
+pub fn removes_records(order: &Order) -> bool {
+    order.kind.erases() || order.kind.retires()
+}
+
+impl PackSearch {
+    /// `None` without such an order.
+    pub fn of(image: &ClusterImage) -> Option<PackSearch> {
+        PackSearch::for_orders(image, image.orders.open_in_tier().map(|state| &state.order))
+    }
+
+    pub fn for_orders<'a>(image: &ClusterImage, orders: impl Iterator<Item = &'a Arc<Order>>) -> Option<PackSearch> {
+        let with_ids = |order: &Arc<Order>| (order.clone(), earlier_ids(&image.topics, &order.topic_name, order.topic));
+        let orders: Vec<_> = orders.filter(|order| removes_records(order)).map(with_ids).collect();
+        (!orders.is_empty()).then(|| {
+            let deleted = deleted_names(&image.topics).filter(|(_, name)| *name != UNKNOWN_NAME).map(|(id, _)| id);
+            let named = image.topics.iter().map(|topic| topic.id).chain(deleted).collect();
+            PackSearch { orders, named, latest: image.orders.latest() }
+        })
+    }
+
+    /// True if an order waits for a pack, or an index, that is clean up to `order`.
+    pub fn waits_for(&self, order: u32) -> bool {
+        self.orders.last().is_some_and(|(newest, _)| order < newest.id)
+    }
+
+    /// False if such a pack or index, of the topics in `topics`, is clean without a look at it.
+    pub fn concerns(&self, order: u32, topics: u64, has_garbage: bool) -> bool {
+        self.later(order).any(|(it, _)| has_garbage || topics & topic_bit(it.topic) != 0)
+    }
+
+    /// The ids of the orders that wait for such a pack, and name one of the topics in `topics`.
+    pub fn orders_for(&self, order: u32, topics: u64) -> impl Iterator<Item = u32> {
+        self.later(order).filter(move |(it, _)| topics & topic_bit(it.topic) != 0).map(|(it, _)| it.id)
+    }
+
+    /// True if the pack, which has so many `bytes` of runs, must be deleted. So must one that cannot be read.
+    pub async fn has_match(
+        &self,
+        parts: &TierParts,
+        pack: PackId,
+        (order, bytes): (u32, u32),
+    ) -> Result<bool, TierError> {
+        let searched = async { self.search(parts, parts.packs().table_after(pack, bytes).await?, order).await };
+        match searched.await {
+            Err(TierError::Missing(_) | TierError::Unreadable(_)) => Ok(true),
+            outcome => outcome,
+        }
+    }
+
+    /// True if a run in the `table` of a pack, which is clean up to `order`, holds what an order removes.
+    pub async fn search(
+        &self,
+        parts: &TierParts,
+        table: Vec<(TopicIdPartition, Run)>,
+        order: u32,
+    ) -> Result<bool, TierError> {
+        let mut suspects = Vec::new();
+        for (id, run) in table {
+            let Some(erasures) = self.erasures(id, &run, order.max(run.order)) else { return Ok(true) };
+            suspects.extend((!erasures.is_empty()).then_some((id, run, erasures)));
+        }
+        let reads: Vec<_> = neighbours(&suspects).map(|runs| search_runs(parts, runs)).collect();
+        let mut outcomes = stream::iter(reads).buffered(READS_AT_ONCE);
+        while let Some(outcome) = outcomes.next().await {
+            if outcome? {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
+    fn later(&self, order: u32) -> impl Iterator<Item = &(Arc<Order>, Vec<TopicId>)> {
+        self.orders.iter().filter(move |(it, _)| it.id > order)
+    }
+
+    /// What the orders after `order` remove from a run; `None` if the whole run must go, because its key is retired.
+    fn erasures(&self, id: TopicIdPartition, run: &Run, order: u32) -> Option<Erasures> {
+        let mut erasures = Vec::new();
+        for (it, earlier) in self.later(order) {
+            let is_named = it.topic == id.topic || earlier.contains(&id.topic);
+            if is_named && it.kind.retires() {
+                return None;
+            }
+            if it.topic == id.topic {
+                // A copy that has diverged from its log has records of earlier epochs beyond the end.
+                erasures.extend(it.erasure(id.partition).filter(|it| run.from < it.end || run.epoch < it.epoch));
+            } else if it.kind.erases() && (is_named || !(id.topic.is_zero() || self.named.contains(&id.topic))) {
+                let (order, salt, hashes) = (it.id, it.salt, it.hashes.clone());
+                erasures.push(Erasure { order, salt, hashes, end: Offset::MAX, epoch: LeaderEpoch::MAX });
+            }
+        }
+        Some(erasures.into_iter().collect())
+    }
+}
+
+/// Splits runs, which ascend in their pack, into those that one request reads.
+fn neighbours(mut runs: &[SuspectRun]) -> impl Iterator<Item = &[SuspectRun]> {
+    std::iter::from_fn(move || {
+        let start = runs.first()?.1.position;
+        let joins = |pair: &&[SuspectRun]| {
+            let (last, next) = (&pair[0].1, &pair[1].1);
+            next.position - (last.position + last.length) <= GAP_BYTES_MAX
+                && (next.position - start).saturating_add(next.length) <= READ_BYTES_MAX
+        };
+        let (together, rest) = runs.split_at(1 + runs.windows(2).take_while(joins).count());
+        runs = rest;
+        Some(together)
+    })
+}
+
+async fn search_runs(parts: &TierParts, runs: &[SuspectRun]) -> Result<bool, TierError> {
+    let (first, last) = (&runs[0].1, &runs[runs.len() - 1].1);
+    let stored =
+        parts.packs().get(first.pack, first.position.into()..u64::from(last.position) + u64::from(last.length)).await?;
+    for (id, run, erasures) in runs {
+        let at = (run.position - first.position) as usize;
+        let blocks = match parts.packs().open(*id, run, stored.slice(at..at + run.length as usize)).await {
+            // Its key is destroyed.
+            Err(TierError::Missing(_)) if parts.metadata.image().tier.key(run.key).is_none() => continue,
+            opened => opened?.1,
+        };
+        let erasures = erasures.clone();
+        let search = move || erasures.filter_all(&mut blocks.concat()).map(|removed| !removed.is_empty());
+        if parts.env.blocking(search).await.map_err(|error| TierError::Unreadable(error.to_string()))? {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}
