@@ -1,4 +1,6 @@
 //! `ottla verify --receipt`: an erasure is proved again, on data directories, backups and the tier.
+//!
+//! Invariant: "proved" and exit code 0 need a batch of the topic that was examined, and no copy known to be unchecked.
 
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
@@ -16,12 +18,26 @@ use ottla_base::phrases::{counted, grouped, printable};
 use ottla_offline::{ErasureClaim, Proof};
 use ottla_tools::receipt::{Receipt, order_text};
 
+const NOTHING_FOUND: &str = "no batch of the topic was found, so nothing was checked. Name the directories or the \
+                             backup of a broker that has it";
+const OLD_VERSIONS: &str = "the bucket keeps old versions of objects, which can hold erased records and destroyed keys \
+                            and were not checked. Delete them, then add --ignore-object-versions";
+
 /// What `verify` was asked to prove.
 pub(super) struct ProofRequest<'a> {
     pub receipt: &'a Path,
     pub directories: &'a [PathBuf],
     pub rings: &'a KeyRingArgs,
     pub json: bool,
+    pub ignore_object_versions: bool,
+}
+
+/// What the searches have found.
+struct SearchedPlaces {
+    disks: Option<Proof>,
+    tier: Option<Proof>,
+    /// The bucket keeps old versions of objects.
+    has_versions: bool,
 }
 
 impl ProofRequest<'_> {
@@ -37,7 +53,9 @@ impl ProofRequest<'_> {
             let search =
                 || ottla_offline::prove_directories(&claim, self.directories, &self.rings.with(&config), &done);
             let disks = (!self.directories.is_empty()).then(search).transpose()?;
-            Ok::<_, String>((disks, ottla_offline::prove_tier(env, &claim, &config, [&done, &total]).await?))
+            let tier = ottla_offline::prove_tier(env, &claim, &config, [&done, &total]).await?;
+            let has_versions = ottla_offline::tier_keeps_versions(env, &claim, &config).await?;
+            Ok::<_, String>(SearchedPlaces { disks, tier, has_versions })
         };
         let in_runtime = async |env: Env| {
             outcome = Some(Box::pin(prove(&env)).await);
@@ -46,8 +64,10 @@ impl ProofRequest<'_> {
         let measure = || (done.load(Ordering::Relaxed), total.load(Ordering::Relaxed));
         with_progress("verify", measure, || run_client(in_runtime));
         match outcome {
-            Some(Ok((None, None))) => refuse("name data directories, a backup, or settings with ottla.tier.url", 2),
-            Some(Ok((disks, tier))) => self.print(&receipt, disks.as_ref(), tier.as_ref()),
+            Some(Ok(SearchedPlaces { disks: None, tier: None, .. })) => {
+                refuse("name data directories, a backup, or settings with ottla.tier.url", 2)
+            }
+            Some(Ok(searched)) => self.print(&receipt, &searched),
             Some(Err(why)) => refuse(&why, 2),
             None => ExitCode::from(2),
         }
@@ -61,26 +81,54 @@ impl ProofRequest<'_> {
         Ok((receipt, claim))
     }
 
-    fn print(&self, receipt: &Receipt, disks: Option<&Proof>, tier: Option<&Proof>) -> ExitCode {
-        let findings: Vec<_> = disks.into_iter().chain(tier).flat_map(|proof| &proof.findings).collect();
-        let (order, is_proved) = (&receipt.order, findings.is_empty());
+    fn print(&self, receipt: &Receipt, searched: &SearchedPlaces) -> ExitCode {
+        let (disks, tier) = (searched.disks.as_ref(), searched.tier.as_ref());
+        let proofs = || disks.into_iter().chain(tier);
+        let findings: Vec<_> = proofs().flat_map(|proof| &proof.findings).collect();
+        let mut unchecked = Vec::new();
+        unchecked.extend((findings.is_empty() && proofs().all(is_empty)).then_some(NOTHING_FOUND));
+        unchecked.extend((searched.has_versions && !self.ignore_object_versions).then_some(OLD_VERSIONS));
+        let is_proved = findings.is_empty() && unchecked.is_empty();
+        let code = ExitCode::from(if findings.is_empty() { 2 * u8::from(!is_proved) } else { 1 });
         if self.json {
             let counts = |it: &Proof| json!({"places": it.places, "opened": it.opened, "closed": it.closed});
-            let (disks, tier) = (disks.map(counts), tier.map(counts));
-            print_json(&json!({"proved": is_proved, "findings": findings, "directories": disks, "tier": tier}));
-            return ExitCode::from(u8::from(!is_proved));
+            print_json(&json!({
+                "proved": is_proved,
+                "findings": findings,
+                "unchecked": unchecked,
+                "directories": disks.map(counts),
+                "tier": tier.map(counts),
+            }));
+            return code;
         }
-        print_line(format_args!("Order {}: {}.", order.id, order_text(order)));
-        let line = |proof: &Proof, place: &str, closed: &str| {
-            let (places, opened) = (counted(proof.places, place), grouped(proof.opened));
-            format!("{places}; batches opened: {opened}; {closed} whose key is destroyed: {}", grouped(proof.closed))
-        };
-        let of_disks = disks.map(|proof| line(proof, "log", "batches"));
+        print_line(format_args!("Order {}: {}.", receipt.order.id, order_text(&receipt.order)));
+        let of_disks = disks.map(|proof| summary(proof, "log", "batches"));
         print_line(format_args!("Directories: {}", of_disks.as_deref().unwrap_or("not checked, none is named")));
-        let of_tier = tier.map(|proof| line(proof, "pack", "runs"));
+        let of_tier = tier.map(|proof| summary(proof, "pack", "runs"));
         print_line(format_args!("Tier: {}", of_tier.as_deref().unwrap_or("not checked, ottla.tier.url is not set")));
+        if searched.has_versions && self.ignore_object_versions {
+            print_line("Old versions of objects: not checked, because of --ignore-object-versions");
+        }
         findings.iter().for_each(|finding| print_line(printable(finding)));
-        print_line(if is_proved { "proved: nothing that was checked gives an erased record" } else { "NOT PROVED" });
-        ExitCode::from(u8::from(!is_proved))
+        unchecked.iter().for_each(print_line);
+        print_line(match is_proved {
+            false => "NOT PROVED",
+            true if proofs().all(|it| it.opened == 0) => "proved: no batch was opened, since their keys are destroyed",
+            true => "proved: nothing that was checked gives an erased record",
+        });
+        code
     }
+}
+
+/// True if the search met no batch of the topic.
+fn is_empty(proof: &Proof) -> bool {
+    proof.opened == 0 && proof.closed == 0
+}
+
+fn summary(proof: &Proof, place: &str, closed: &str) -> String {
+    let (places, opened) = (counted(proof.places, place), grouped(proof.opened));
+    if is_empty(proof) {
+        return format!("{places}; no batch of the topic was found");
+    }
+    format!("{places}; batches opened: {opened}; {closed} whose key is destroyed: {}", grouped(proof.closed))
 }

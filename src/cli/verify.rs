@@ -27,9 +27,14 @@ pub(super) struct Verify {
     directories: Vec<PathBuf>,
 
     /// Prove an erasure instead: search the directories, with their dead bytes, and every object of the tier that
-    /// --config names for the records that this receipt of `ottla erase` calls erased. Exit code 1: some can be read.
+    /// --config names for the records that this receipt of `ottla erase` calls erased. Other topics that have
+    /// had the same name are searched too. Exit code 1: some can be read; 2: nothing of the topic was found.
     #[arg(long, value_name = "FILE", conflicts_with = "without_keys")]
     receipt: Option<PathBuf>,
+
+    /// With --receipt: accept a bucket that keeps old versions of objects, and check only the current ones.
+    #[arg(long, requires = "receipt")]
+    ignore_object_versions: bool,
 
     /// Print one JSON object per finding, and one with the counts at the end.
     #[arg(long)]
@@ -46,8 +51,8 @@ pub(super) struct Verify {
 impl Verify {
     pub(super) fn run(&self, load: LoadConfig<'_>) -> ExitCode {
         if let Some(receipt) = &self.receipt {
-            return ProofRequest { receipt, directories: &self.directories, rings: &self.rings, json: self.json }
-                .run(load);
+            let Verify { ref directories, ref rings, json, ignore_object_versions, .. } = *self;
+            return ProofRequest { receipt, directories, rings, json, ignore_object_versions }.run(load);
         }
         let keys = match (!self.without_keys).then(|| self.rings.keys_of(&self.directories, load)).transpose() {
             Ok(keys) => keys,

@@ -2,6 +2,9 @@
 //!
 //! A plain batch that no row points to does not say whose it was. If it has an erased key, it is a finding unless a log
 //! here still has the same batch, and so is known to be another topic's, or was counted already.
+//!
+//! Only controllers store the names of topics. A log without a known name is searched too, unless its directory has the
+//! receipt's topic: that broker knows of the earlier deletion, and has deleted those logs.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -10,10 +13,11 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use bytes::Bytes;
 
 use super::loose_batches::visit_batches;
+use super::topic_names::{TopicNames, TopicRelation};
 use super::{ErasureClaim, Proof, count};
 use crate::directory;
 use crate::kafka::at;
-use ottla_base::ids::{Offset, TopicIdPartition};
+use ottla_base::ids::{Offset, TopicId, TopicIdPartition};
 use ottla_encryption::{KeyError, KeyRing, KeySettings};
 use ottla_records::BatchHeader;
 use ottla_storage::dirs::Identity;
@@ -23,12 +27,17 @@ use ottla_storage::findings::Severity;
 use ottla_storage::keys::{self, Family, LogNumber, RowKind};
 use ottla_storage::state::LogState;
 
+/// The partitions in which an envelope of another topic of the same name is tried; their number is not recorded.
+const NAMESAKE_PARTITIONS_MAX: usize = 10_000;
+const NAME_REMEDY: &str = "Also name a controller's directory or backup of the same age, which has the names";
+
 /// The base offset and the CRC of a stored batch.
 type BatchMark = (Offset, u32);
 
 /// The search of one data directory.
 struct DirectorySearch<'a> {
     claim: &'a ErasureClaim,
+    names: &'a TopicNames<'a>,
     path: &'a Path,
     ring: Option<&'a KeyRing>,
     frozen: Frozen,
@@ -45,6 +54,14 @@ pub fn prove_directories(
 ) -> Result<Proof, String> {
     let (paths, mut proof) = (directory::directories(paths)?, Proof::default());
     let rings = directory::rings(&paths, keys).map_err(|why| format!("{why}. For a backup, add --key-ring FILE"))?;
+    let (mut names, mut unnamed) = (claim.names(), BTreeSet::new());
+    for (path, ring) in paths.iter().zip(&rings) {
+        let _lock = directory::lock(path)?;
+        // Metadata that cannot be read leaves topics unnamed, which widens the search.
+        if let Ok(Some(stored)) = directory::metadata(path, ring.as_ref(), &mut Vec::new()) {
+            names.learn(&stored.image);
+        }
+    }
     for (path, ring) in paths.iter().zip(rings) {
         let _lock = directory::lock(path)?;
         if let Some(other) = Identity::read(path)?.filter(|identity| identity.cluster_id != claim.cluster_id) {
@@ -53,16 +70,21 @@ pub fn prove_directories(
         let kept = claim.destroyed_keys.iter().filter(|id| ring.as_ref().is_some_and(|ring| ring.key(**id).is_ok()));
         proof.findings.extend(kept.map(|id| at(path)(format!("its key ring still has the key {id:016x}"))));
         if path.join("records").is_dir() {
-            let search = DirectorySearch::open(claim, path, ring.as_ref()).map_err(at(path))?;
-            let live = search.search_logs(&mut proof).map_err(at(path))?;
+            let search = DirectorySearch::open(claim, &names, path, ring.as_ref()).map_err(at(path))?;
+            let live = search.search_logs(&mut proof, &mut unnamed).map_err(at(path))?;
             search.search_files(&live, read_bytes, &mut proof).map_err(at(path))?;
         }
     }
-    Ok(proof)
+    claim.conclude(proof, &unnamed, NAME_REMEDY)
 }
 
 impl<'a> DirectorySearch<'a> {
-    fn open(claim: &'a ErasureClaim, path: &'a Path, ring: Option<&'a KeyRing>) -> Result<DirectorySearch<'a>, String> {
+    fn open(
+        claim: &'a ErasureClaim,
+        names: &'a TopicNames<'a>,
+        path: &'a Path,
+        ring: Option<&'a KeyRing>,
+    ) -> Result<DirectorySearch<'a>, String> {
         let (mut findings, mut logs, mut is_sound) = (Vec::new(), BTreeMap::new(), true);
         let frozen = Frozen::open(&path.join("records"), false, &mut findings).map_err(|failure| failure.0)?;
         let scanned = frozen.scan(Family::State, keys::kind_range(RowKind::Log), &mut |row| {
@@ -75,31 +97,61 @@ impl<'a> DirectorySearch<'a> {
         if !is_sound || findings.iter().any(|finding| finding.severity == Severity::Damage) {
             return Err("is damaged: see ottla verify without --receipt".into());
         }
-        Ok(DirectorySearch { claim, path, ring, frozen, logs })
+        Ok(DirectorySearch { claim, names, path, ring, frozen, logs })
     }
 
-    /// Returns the batches that the logs of the topic have.
-    fn search_logs(&self, proof: &mut Proof) -> Result<BTreeSet<BatchMark>, String> {
+    /// Returns the batches that the logs of the topic have. Adds to `unnamed` the topics without a known name that
+    /// have erased keys.
+    fn search_logs(&self, proof: &mut Proof, unnamed: &mut BTreeSet<TopicId>) -> Result<BTreeSet<BatchMark>, String> {
         let mut live = BTreeSet::new();
-        for (number, id) in self.logs.iter().filter(|(_, id)| id.topic == self.claim.topic) {
-            let mut records = 0;
-            self.visit_log(*number, 0..Offset::MAX, &mut |header, stored| {
-                live.insert(mark_of(header));
-                match envelope::open(self.ring, *id, stored) {
-                    Ok(batch) => {
-                        proof.opened += 1;
-                        records += self.claim.count_in(*id, &batch)?;
+        let has_topic = self.logs.values().any(|id| id.topic == self.claim.topic);
+        for (&number, &id) in &self.logs {
+            let place = format!("{}: partition {}", self.path.display(), id.partition);
+            match self.names.relation(id.topic) {
+                TopicRelation::Unrelated => {}
+                TopicRelation::Unnamed if has_topic => {}
+                TopicRelation::Unnamed => {
+                    if self.search_log(number, id, &mut live, &mut Proof::default())? > 0 {
+                        unnamed.insert(id.topic);
                     }
-                    Err(KeyError::Retired(_)) => proof.closed += 1,
-                    Err(why) => return Err(why.to_string()),
                 }
-                Ok(())
-            })
-            .map_err(|why| format!("partition {}: {why}", id.partition))?;
-            proof.places += 1;
-            proof.note(format_args!("{}: partition {}", self.path.display(), id.partition), records);
+                TopicRelation::Same => {
+                    let records = self.search_log(number, id, &mut live, proof)?;
+                    proof.note(place, records);
+                }
+                TopicRelation::Earlier | TopicRelation::Later => {
+                    let records = self.search_log(number, id, &mut live, proof)?;
+                    proof.note(format_args!("{place} of another topic with the same name (id {})", id.topic), records);
+                }
+            }
         }
         Ok(live)
+    }
+
+    /// The erased records in a log.
+    fn search_log(
+        &self,
+        number: LogNumber,
+        id: TopicIdPartition,
+        live: &mut BTreeSet<BatchMark>,
+        proof: &mut Proof,
+    ) -> Result<u64, String> {
+        let (relation, mut records) = (self.names.relation(id.topic), 0);
+        self.visit_log(number, 0..Offset::MAX, &mut |header, stored| {
+            live.insert(mark_of(header));
+            match envelope::open(self.ring, id, stored) {
+                Ok(batch) => {
+                    proof.opened += 1;
+                    records += self.claim.count_in(relation, id, &batch)?;
+                }
+                Err(KeyError::Retired(_)) => proof.closed += 1,
+                Err(why) => return Err(why.to_string()),
+            }
+            Ok(())
+        })
+        .map_err(|why| format!("partition {} of topic id {}: {why}", id.partition, id.topic))?;
+        proof.places += 1;
+        Ok(records)
     }
 
     /// Searches the bytes that are not among the `live` batches.
@@ -110,6 +162,7 @@ impl<'a> DirectorySearch<'a> {
         proof: &mut Proof,
     ) -> Result<(), String> {
         let passed = |bytes| _ = read_bytes.fetch_add(bytes, Ordering::Relaxed);
+        let end = if self.has_namesakes() { Offset::MAX } else { self.claim.widest.end() };
         for file in files_below(&self.path.join("records")).map_err(|error| error.to_string())? {
             let mut suspects = Vec::new();
             let mut visit = |header: &BatchHeader, stored: Bytes| {
@@ -117,7 +170,7 @@ impl<'a> DirectorySearch<'a> {
                     suspects.extend(Some((mark_of(header), self.count_loose(stored))).filter(|it| it.1 > 0));
                 }
             };
-            visit_batches(&file, self.claim.widest.end(), &passed, &mut visit).map_err(at(&file))?;
+            visit_batches(&file, end, &passed, &mut visit).map_err(at(&file))?;
             let mut records = 0;
             for (mark, count) in suspects {
                 records += if self.is_in_a_log(mark)? { 0 } else { count };
@@ -129,13 +182,23 @@ impl<'a> DirectorySearch<'a> {
 
     /// The erased records in a batch of which the partition is not known. An envelope opens only in its own.
     fn count_loose(&self, stored: Bytes) -> u64 {
-        let Some(key) = envelope::key_id(&stored) else { return count(&self.claim.widest, &stored).unwrap_or(0) };
-        let topic = self.claim.topic;
-        let of_topic = self.ring.and_then(|ring| ring.writing_key(topic, ring.generation_of(key)?));
-        let partitions = if of_topic.is_some_and(|it| it.id() == key) { self.claim.erasures.len() } else { 0 };
+        let DirectorySearch { claim, names, ring, .. } = *self;
+        let Some(key) = envelope::key_id(&stored) else {
+            let is_unbounded = self.has_namesakes() && claim.is_older(&stored);
+            return count(if is_unbounded { &claim.unbounded } else { &claim.widest }, &stored).unwrap_or(0);
+        };
+        let key_of = |topic| ring.and_then(|ring| ring.writing_key(topic, ring.generation_of(key)?));
+        let namesakes = names.namesakes().map(|topic| (topic, NAMESAKE_PARTITIONS_MAX));
+        let mut topics = std::iter::once((claim.topic, claim.erasures.len())).chain(namesakes);
+        let owner = topics.find(|(topic, _)| key_of(*topic).is_some_and(|it| it.id() == key));
+        let Some((topic, partitions)) = owner else { return 0 };
         let mut ids = (0..).take(partitions).map(|partition| TopicIdPartition { topic, partition });
-        let opened = ids.find_map(|id| Some((id, envelope::open(self.ring, id, stored.clone()).ok()?)));
-        opened.and_then(|(id, batch)| self.claim.count_in(id, &batch).ok()).unwrap_or(0)
+        let opened = ids.find_map(|id| Some((id, envelope::open(ring, id, stored.clone()).ok()?)));
+        opened.and_then(|(id, batch)| claim.count_in(names.relation(topic), id, &batch).ok()).unwrap_or(0)
+    }
+
+    fn has_namesakes(&self) -> bool {
+        self.names.namesakes().next().is_some()
     }
 
     fn is_in_a_log(&self, mark: BatchMark) -> Result<bool, String> {

@@ -1,36 +1,45 @@
 //! `ottla verify --receipt`: does anything that can still be opened hold a record that an order erased?
 //!
-//! Invariants: nothing is written. Only the receipt says what to look for, never the metadata of what is examined.
-//! Bytes count as closed only if their key is known to be destroyed; whatever else cannot be read is a finding.
+//! Invariants: nothing is written. Only the receipt says which keys to look for; the metadata of what is examined only
+//! adds other ids of the topic's name. Bytes count as closed only if their key is known to be destroyed; whatever else
+//! cannot be read is a finding.
 
 mod directories;
 mod loose_batches;
 mod tier;
+mod topic_names;
+
+use std::collections::BTreeSet;
 
 use bytes::Bytes;
 
 pub use directories::prove_directories;
-use ottla_base::ids::{KafkaUuid, TopicId, TopicIdPartition};
-use ottla_base::phrases::counted;
+use ottla_base::ids::{KafkaUuid, LeaderEpoch, Offset, TopicId, TopicIdPartition, WallMillis};
+use ottla_base::phrases::{counted, printable};
 use ottla_facts::orders::{OrderFacts, OrderedEnd, from_hex};
-use ottla_records::{Erasure, Erasures, RemovedRecords};
-pub use tier::prove_tier;
+use ottla_records::{BatchHeader, Erasure, Erasures, RemovedRecords};
+pub use tier::{prove_tier, tier_keeps_versions};
+use topic_names::{TopicNames, TopicRelation};
 
 /// What a receipt says is gone.
 pub struct ErasureClaim {
     cluster_id: String,
     topic: TopicId,
+    topic_name: String,
+    given_ms: WallMillis,
     /// By partition.
     erasures: Vec<Erasures>,
     /// Whatever any partition lost, for bytes of which the partition is not known.
     widest: Erasures,
+    /// The keys at any offset, for other topics of the same name.
+    unbounded: Erasures,
     destroyed_keys: Vec<u64>,
 }
 
 /// What was found in data directories, or in the tier.
 #[derive(Default, Debug)]
 pub struct Proof {
-    /// The logs of the topic, or the objects.
+    /// The logs of the topic, also under other ids of its name, or the objects.
     pub places: u64,
     /// The batches of the topic that were opened.
     pub opened: u64,
@@ -61,8 +70,15 @@ impl ErasureClaim {
             Some(ErasureClaim {
                 cluster_id: cluster_id.to_owned(),
                 topic: KafkaUuid::parse(&order.topic_id).filter(|_| is_whole)?,
+                topic_name: order.topic.clone(),
+                given_ms: order.given_ms,
                 erasures: order.ends.iter().map(up_to).collect(),
                 widest: Erasures::from_iter([widest.clone()]),
+                unbounded: Erasures::from_iter([Erasure {
+                    end: Offset::MAX,
+                    epoch: LeaderEpoch::MAX,
+                    ..widest.clone()
+                }]),
                 destroyed_keys: work.flat_map(|work| work.keys_destroyed.iter().copied()).collect(),
             })
         };
@@ -74,9 +90,36 @@ impl ErasureClaim {
         self.erasures.get(usize::try_from(id.partition).ok().filter(|_| id.topic == self.topic)?)
     }
 
+    fn names(&self) -> TopicNames<'_> {
+        TopicNames::new(self.topic, &self.topic_name)
+    }
+
     /// How many erased records a plain batch of a partition holds.
-    fn count_in(&self, id: TopicIdPartition, batch: &Bytes) -> Result<u64, String> {
-        self.erasures_of(id).map_or(Ok(0), |erasures| count(erasures, batch))
+    fn count_in(&self, relation: TopicRelation, id: TopicIdPartition, batch: &Bytes) -> Result<u64, String> {
+        match relation {
+            TopicRelation::Same => self.erasures_of(id).map_or(Ok(0), |erasures| count(erasures, batch)),
+            TopicRelation::Earlier | TopicRelation::Unnamed => count(&self.unbounded, batch),
+            TopicRelation::Later if self.is_older(batch) => count(&self.unbounded, batch),
+            TopicRelation::Later | TopicRelation::Unrelated => Ok(0),
+        }
+    }
+
+    /// True if a batch begins before the job did. A restore keeps timestamps.
+    fn is_older(&self, batch: &Bytes) -> bool {
+        BatchHeader::parse(batch).map_or(true, |it| it.base_timestamp.min(it.max_timestamp) <= self.given_ms)
+    }
+
+    /// The outcome of a search. `unnamed` are the topics without a known name that have erased keys; a finding weighs
+    /// more than they do.
+    fn conclude(&self, proof: Proof, unnamed: &BTreeSet<TopicId>, remedy: &str) -> Result<Proof, String> {
+        match unnamed.first().filter(|_| proof.findings.is_empty()) {
+            None => Ok(proof),
+            Some(id) => Err(format!(
+                "NOT PROVED: the topic with id {id} has records with erased keys. Its name is unknown, so it may be an \
+                 earlier topic {}. {remedy}",
+                printable(&self.topic_name)
+            )),
+        }
     }
 }
 

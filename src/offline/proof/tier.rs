@@ -1,14 +1,34 @@
 //! The proof for the tier: every run of the topic in every pack, by the pack's own table, so also the dead ones.
+//!
+//! Restore points supply the names of topics. The runs of a topic that they do not name are searched too.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use bytes::Bytes;
+
+use super::topic_names::{TopicNames, TopicRelation};
 use super::{ErasureClaim, Proof};
 use ottla_base::env::Env;
-use ottla_bucket::Bucket;
+use ottla_base::ids::{TopicId, TopicIdPartition};
+use ottla_bucket::{Bucket, BucketError};
 use ottla_config::Config;
 use ottla_encryption::RootKeys;
-use ottla_metadata::tier::PackId;
+use ottla_metadata::tier::{PackId, Run};
 use ottla_packs::{Packs, TierError};
+
+const NAME_REMEDY: &str = "Verify again after the next restore point if the topic is new, or after its objects are \
+                           reclaimed if it was deleted";
+
+/// The search of one cluster's packs.
+struct PackSearch<'a> {
+    claim: &'a ErasureClaim,
+    packs: &'a Packs,
+    names: TopicNames<'a>,
+    proof: Proof,
+    /// The topics without a known name that have erased keys.
+    unnamed: BTreeSet<TopicId>,
+}
 
 /// Searches the tier that `config` names; `None` if it names none. The cluster may run. Of `bytes`, the first grows by
 /// those of each pack that is done, and the second by those of all.
@@ -28,42 +48,86 @@ pub async fn prove_tier(
     let (keys, objects) = (packs.keys().list().await.map_err(failed)?, packs.list().await.map_err(failed)?);
     let kept = claim.destroyed_keys.iter().filter(|id| keys.contains(id));
     let findings = kept.map(|id| format!("{bucket} still has the key {id:016x}")).collect();
-    let mut proof = Proof { findings, ..Proof::default() };
+    let (names, proof) = (topic_names(claim, &packs).await.map_err(failed)?, Proof { findings, ..Proof::default() });
+    let mut search = PackSearch { claim, packs: &packs, names, proof, unnamed: BTreeSet::new() };
     total_bytes.fetch_add(objects.iter().map(|(.., bytes)| bytes).sum(), Ordering::Relaxed);
     for (name, pack, bytes) in objects {
         let searched = match pack {
-            Some(pack) => search(claim, &packs, (pack, bytes), &mut proof).await,
+            Some(pack) => search.pack(pack, bytes).await,
             None => Err(TierError::Unreadable("it is no pack".into())),
         };
         match searched {
-            Ok(records) => proof.note(format_args!("packs/{name}"), records),
+            Ok(records) => search.proof.note(format_args!("packs/{name}"), records),
             // A running cluster has deleted it since the listing.
             Err(TierError::Missing(_)) => {}
             Err(error) => return Err(format!("{bucket}: packs/{name} cannot be searched: {error}")),
         }
-        proof.places += 1;
+        search.proof.places += 1;
         done_bytes.fetch_add(bytes, Ordering::Relaxed);
     }
-    Ok(Some(proof))
+    claim.conclude(search.proof, &search.unnamed, NAME_REMEDY).map(Some)
 }
 
-/// The erased records in a pack of so many bytes.
-async fn search(
-    claim: &ErasureClaim,
-    packs: &Packs,
-    (pack, bytes): (PackId, u64),
-    proof: &mut Proof,
-) -> Result<u64, TierError> {
-    let mut records = 0;
-    for (id, run) in packs.table(pack, bytes).await?.into_iter().filter(|(id, _)| id.topic == claim.topic) {
-        if run.key != 0 && matches!(packs.keys().get(run.key).await, Err(TierError::Missing(_))) {
-            proof.closed += 1;
-            continue;
-        }
-        for batch in packs.whole(id, &run).await?.1.iter().flatten() {
-            proof.opened += 1;
-            records += claim.count_in(id, batch).map_err(TierError::Unreadable)?;
+/// True if the bucket that `config` names shows that it keeps old versions of objects, which no proof can read.
+pub async fn tier_keeps_versions(env: &Env, claim: &ErasureClaim, config: &Config) -> Result<bool, String> {
+    let Some(bucket) = Bucket::open(env, config)? else { return Ok(false) };
+    let packs = Packs::new(env, bucket.read_only().below(&claim.cluster_id), None);
+    let failed = |error: TierError| format!("{bucket}: {error}");
+    let (generation, _) = packs.owner().await.map_err(failed)?;
+    if packs.keeps_versions(generation).await.map_err(failed)? {
+        return Ok(true);
+    }
+    // An object from before versioning was enabled has no version, so the newest one is asked too.
+    let Some(newest) = packs.restore_points().await.map_err(failed)?.pop() else { return Ok(false) };
+    match packs.bucket().has_versions(&newest.to_string()).await {
+        Err(BucketError::NotFound) => Ok(false),
+        answer => answer.map_err(|error| format!("{bucket}: {error}")),
+    }
+}
+
+/// The names in the newest restore point of each generation.
+async fn topic_names<'a>(claim: &'a ErasureClaim, packs: &Packs) -> Result<TopicNames<'a>, TierError> {
+    let mut names = claim.names();
+    let newest: BTreeMap<_, _> = packs.restore_points().await?.into_iter().map(|it| (it.generation, it)).collect();
+    for name in newest.into_values().rev() {
+        // A point that cannot be read leaves topics unnamed, which widens the search.
+        if let Ok(point) = packs.read_restore_point(name).await {
+            names.learn(&point.image);
         }
     }
-    Ok(records)
+    Ok(names)
+}
+
+impl PackSearch<'_> {
+    /// The erased records in a pack of so many bytes.
+    async fn pack(&mut self, pack: PackId, bytes: u64) -> Result<u64, TierError> {
+        let mut records = 0;
+        for (id, run) in self.packs.table(pack, bytes).await? {
+            let relation = self.names.relation(id.topic);
+            if relation == TopicRelation::Unrelated {
+                continue;
+            }
+            let batches = self.open(id, &run).await?;
+            let counts = batches.iter().flatten().map(|batch| self.claim.count_in(relation, id, batch));
+            let found = counts.sum::<Result<u64, _>>().map_err(TierError::Unreadable)?;
+            if relation == TopicRelation::Unnamed {
+                self.unnamed.extend((found > 0).then_some(id.topic));
+                continue;
+            }
+            records += found;
+            match batches {
+                Some(batches) => self.proof.opened += batches.len() as u64,
+                None => self.proof.closed += 1,
+            }
+        }
+        Ok(records)
+    }
+
+    /// The batches of a run; `None` if its key is destroyed.
+    async fn open(&self, id: TopicIdPartition, run: &Run) -> Result<Option<Vec<Bytes>>, TierError> {
+        if run.key != 0 && matches!(self.packs.keys().get(run.key).await, Err(TierError::Missing(_))) {
+            return Ok(None);
+        }
+        Ok(Some(self.packs.whole(id, run).await?.1.concat()))
+    }
 }
