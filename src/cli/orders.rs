@@ -92,10 +92,6 @@ impl OrderArgs {
             print_line(&receipt);
         }
         let OrderFacts { topic, keys, .. } = &receipt.order;
-        let mut work = receipt.order.nodes.iter().map(|(_, work)| work).chain(&receipt.order.tier);
-        if *keys > 0 && receipt.is_complete && work.all(|work| work.records_removed == 0) {
-            warn("no record was removed. Keys must match byte for byte: check the topic, their spelling and encoding");
-        }
         // The name comes from the cluster, and must not lead into another folder.
         let default = || (*keys > 0).then(|| format!("erasure-{}-{id}.json", topic.replace('/', "_")).into());
         if let Some(file) = self.receipt.clone().or_else(default) {
@@ -105,6 +101,8 @@ impl OrderArgs {
             })?;
             print_error(&format!("The receipt is in {shown}."));
         }
+        // They come last, and also reach a terminal when standard output is redirected.
+        receipt.warnings.iter().for_each(|warning| warn(warning));
         Ok(receipt)
     }
 

@@ -7,7 +7,7 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-use ottla_base::phrases::{counted, printable};
+use ottla_base::phrases::{counted, grouped, printable};
 use ottla_base::timestamps::timestamp_text;
 use ottla_facts::orders::{OrderAction, OrderFacts, OrderWork};
 
@@ -24,6 +24,7 @@ const OLD_ROOT: &str = "the old root key at its source: remove it only when this
 const OTHER_ROOTS: &str = "the root keys above differ, so keep the old one: put the new key first in the source of \
                            every node, restart those that read it from a variable, and rotate again";
 const OLD_TIER: &str = "the bucket that this cluster once used, since ottla.tier.url is not set: delete its prefix";
+const CHECK_KEYS: &str = "Keys must match byte for byte: check the topic, their spelling and their encoding";
 
 /// A receipt, as its file has it.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -35,6 +36,9 @@ pub struct Receipt {
     pub not_reached: Vec<String>,
     /// What no order can reach.
     pub out_of_reach: Vec<String>,
+    /// Signs that an erasure did not do what was meant, such as keys that matched no record.
+    #[serde(default)]
+    pub warnings: Vec<String>,
     pub order: OrderFacts,
 }
 
@@ -69,7 +73,9 @@ impl Receipt {
             OrderAction::Rotate => &[],
         };
         let out_of_reach = out_of_reach.iter().map(ToString::to_string).collect();
-        Receipt { cluster_id, is_complete: not_reached.is_empty(), reached, not_reached, out_of_reach, order }
+        let is_complete = not_reached.is_empty();
+        let warnings = unmatched_keys(&order).filter(|_| is_complete).into_iter().collect();
+        Receipt { cluster_id, is_complete, reached, not_reached, out_of_reach, warnings, order }
     }
 }
 
@@ -101,6 +107,7 @@ impl fmt::Display for Receipt {
             Some(at_ms) => write!(f, "complete at {}.", timestamp_text(at_ms))?,
             None => write!(f, "NOT COMPLETE.")?,
         }
+        self.warnings.iter().try_for_each(|line| write!(f, "\n\nWARNING: {}.\n", printable(line)))?;
         let parts = [
             ("Reached", &self.reached),
             ("Not reached", &self.not_reached),
@@ -112,6 +119,19 @@ impl fmt::Display for Receipt {
         }
         Ok(())
     }
+}
+
+/// Reports count records, not keys. A key that matched has at least one record in some report, which gives a bound.
+fn unmatched_keys(order: &OrderFacts) -> Option<String> {
+    let work = order.nodes.iter().map(|(_, work)| work).chain(&order.tier);
+    let removed = work.fold(0, |sum: u64, work| sum.saturating_add(work.records_removed));
+    let unmatched = (order.keys as u64).checked_sub(removed).filter(|count| *count > 0)?;
+    Some(match removed {
+        0 => format!("no key matched, so no record was removed. {CHECK_KEYS}"),
+        _ => {
+            format!("at least {} of {} matched no record. {CHECK_KEYS}", grouped(unmatched), counted(order.keys, "key"))
+        }
+    })
 }
 
 fn done(order: &OrderFacts, who: &str, work: &OrderWork, place: &str) -> String {
