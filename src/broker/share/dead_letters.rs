@@ -6,7 +6,7 @@
 //!
 //! Invariants: a dead-letter topic has to allow it (`errors.deadletterqueue.group.enable`). The records are done with
 //! afterwards even if no copy could be made; then the log says why. A leader that dies before leaves them to the next,
-//! so that a record may have two copies.
+//! so that a record may have two copies. Keys and values of an encrypted topic never go to a plaintext topic.
 
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;
@@ -22,10 +22,10 @@ use crate::handles::BrokerHandles;
 use crate::internal_topics::TopicCreator;
 use ottla_base::env::Env;
 use ottla_base::error::ErrorCode;
-use ottla_base::ids::{Offset, PartitionIndex};
+use ottla_base::ids::{Offset, PartitionIndex, TopicId};
 use ottla_client::{ClientError, Destination, KafkaClient, RetryPolicy, produce_request, produced_offset};
 use ottla_config::Config;
-use ottla_metadata::{Metadata, MutationQuota, NewTopic, ResourceKind};
+use ottla_metadata::{ClusterImage, Metadata, MutationQuota, NewTopic, ResourceKind};
 use ottla_partitions::share::{DeadLetters, GiveUpReason};
 use ottla_partitions::{Isolation, ReadRequest};
 use ottla_records::{BatchBuilder, BatchHeader, Header, RecordChoice};
@@ -46,6 +46,7 @@ const READ_BYTES: usize = 1 << 20;
 /// Decoded records are kept up to about this size.
 const KNOWN_BYTES_MAX: usize = 32 << 20;
 const NAME: &str = "errors.deadletterqueue.topic.name";
+const ENCRYPT: &str = "ottla.encrypt";
 
 /// Key and value of a record.
 type Content = (Option<Bytes>, Option<Bytes>);
@@ -65,6 +66,7 @@ struct DeadLetterTopic {
     name: String,
     partitions: usize,
     message_bytes_max: usize,
+    is_encrypted: bool,
 }
 
 /// The originals of dead letters, read batch by batch.
@@ -96,10 +98,10 @@ impl DeadLetterWriter {
         if name.is_empty() {
             return;
         }
-        let copied = match self.dead_letter_topic(&name).await {
+        let copied = match self.dead_letter_topic(&name, hosted.key.topic).await {
             Ok(topic) => {
-                self.send_dead_letters(hosted, letters, &topic, settings.errors_deadletterqueue_copy_record_enable)
-                    .await
+                let has_copies = settings.errors_deadletterqueue_copy_record_enable && self.may_copy(hosted, &topic);
+                self.send_dead_letters(hosted, letters, &topic, has_copies).await
             }
             Err(why) => Err(why),
         };
@@ -109,8 +111,24 @@ impl DeadLetterWriter {
         }
     }
 
-    /// The topic, if it may take dead letters. It is created if that is allowed.
-    async fn dead_letter_topic(&self, name: &str) -> Result<DeadLetterTopic, String> {
+    /// False, with a warning, if copies would store the records of an encrypted topic as plaintext.
+    fn may_copy(&self, hosted: &HostedSharePartition, to: &DeadLetterTopic) -> bool {
+        let (image, config) = (self.metadata.image(), self.config.load());
+        let is_plain = |name: &str| !config.encrypts(name, &image.settings.of(ResourceKind::Topic, name));
+        if to.is_encrypted || image.topics.by_id(hosted.key.topic).is_some_and(|source| is_plain(&source.name)) {
+            return true;
+        }
+        tracing::warn!(
+            share_partition = %hosted.key,
+            topic = to.name,
+            "dead letters omit key and value, because the source topic is encrypted and the dead-letter topic is not: \
+             set ottla.encrypt=true on it"
+        );
+        false
+    }
+
+    /// The topic, if it may take dead letters. It is created if that is allowed, and is then encrypted if `source` is.
+    async fn dead_letter_topic(&self, name: &str, source: TopicId) -> Result<DeadLetterTopic, String> {
         let config = self.config.load();
         let prefix = &config.broker().errors_deadletterqueue_topic_name_prefix;
         if name.starts_with("__") || !name.starts_with(&**prefix) {
@@ -120,7 +138,7 @@ impl DeadLetterWriter {
             if !config.broker().errors_deadletterqueue_auto_create_topics_enable {
                 return Err("it does not exist, and errors.deadletterqueue.auto.create.topics.enable is false".into());
             }
-            self.create_dead_letter_topic(name).await;
+            self.create_dead_letter_topic(name, source).await;
         }
         let image = self.metadata.image();
         let topic = image.topics.by_name(name).ok_or("it could not be created")?;
@@ -129,20 +147,31 @@ impl DeadLetterWriter {
             return Err("its setting errors.deadletterqueue.group.enable is false".into());
         }
         let message_bytes_max = usize::try_from(settings.max_message_bytes).unwrap_or(0);
-        Ok(DeadLetterTopic { name: name.to_owned(), partitions: topic.partitions.len(), message_bytes_max })
+        let is_encrypted = stores_encryption(&image, name);
+        Ok(DeadLetterTopic {
+            name: name.to_owned(),
+            partitions: topic.partitions.len(),
+            message_bytes_max,
+            is_encrypted,
+        })
     }
 
-    async fn create_dead_letter_topic(&self, name: &str) {
+    async fn create_dead_letter_topic(&self, name: &str, source: TopicId) {
         let Some(_claim) = self.topics.in_creation.claim(name) else {
             return self.topics.in_creation.released(name).await;
         };
-        let settings = [("errors.deadletterqueue.group.enable", "true"), ("message.timestamp.type", "CreateTime")];
+        let mut settings =
+            vec![("errors.deadletterqueue.group.enable", "true"), ("message.timestamp.type", "CreateTime")];
+        let image = self.metadata.image();
+        if image.topics.by_id(source).is_some_and(|source| stores_encryption(&image, &source.name)) {
+            settings.push((ENCRYPT, "true"));
+        }
         let topic = NewTopic {
             name: name.to_owned(),
             partitions: self.config.load().broker().num_partitions,
             replication_factor: -1,
             assignments: Vec::new(),
-            configs: settings.map(|(key, value)| (key.to_owned(), Some(value.to_owned()))).into(),
+            configs: settings.into_iter().map(|(key, value)| (key.to_owned(), Some(value.to_owned()))).collect(),
         };
         match self.topics.create(vec![topic], MutationQuota::default()).await.and_then(|mut results| results.remove(0))
         {
@@ -214,6 +243,11 @@ impl DeadLetterWriter {
         counts.records.fetch_add(records, Ordering::Relaxed);
         Ok(())
     }
+}
+
+/// True if every broker encrypts the topic. This broker's default says nothing about the others.
+fn stores_encryption(image: &ClusterImage, topic: &str) -> bool {
+    image.settings.of(ResourceKind::Topic, topic).get(ENCRYPT).is_some_and(|it| it.trim().eq_ignore_ascii_case("true"))
 }
 
 /// True if a leader may store the same batch a little later.

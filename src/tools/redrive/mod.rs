@@ -7,6 +7,7 @@
 //! Invariants: a record is remembered only once all replicas in sync have it. Records that one partition has for
 //! another keep their order. A run ends where the topic ended when it began: what fails again waits for the next run.
 
+mod encryption;
 mod letters;
 mod memory;
 mod origin;
@@ -21,6 +22,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
+use self::encryption::EncryptedTopics;
 use self::letters::{Letter, read_letters};
 use self::memory::SentMemory;
 use self::origin::NAME_BYTES_MAX;
@@ -73,6 +75,7 @@ struct RedriveRun<'a> {
     began: Instant,
     progress: RedriveProgress,
     originals: OriginalRecords,
+    encrypted: EncryptedTopics,
 }
 
 /// Sends back what the plan picks. `note` is told every second how far it is. The error says why the run has ended
@@ -117,6 +120,7 @@ pub async fn run_as(
         began: client.env().now(),
         progress: RedriveProgress::default(),
         originals: OriginalRecords::default(),
+        encrypted: EncryptedTopics::default(),
     };
     let ended = run.topic().await;
     (run.report, ended)
@@ -297,6 +301,11 @@ impl RedriveRun<'_> {
         let count @ 1.. = self.partition_count(to).await? else {
             return Ok(Some(Err(format!("topic {to} does not exist"))));
         };
+        if *to != origin.topic
+            && let Some(why) = self.encrypted.objection(&self.client, [&plan.topic, &origin.topic], to).await?
+        {
+            return Ok(Some(Err(why)));
+        }
         let mut record = match self.originals.record_of(&self.client, letter, origin).await? {
             Ok(record) => record,
             Err(why) => return Ok(Some(Err(why))),
