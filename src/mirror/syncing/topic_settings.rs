@@ -1,18 +1,23 @@
 //! Gives the copies the settings of their topics at the source.
 //!
 //! What a topic has from its brokers there is set on the topic here, if this cluster's default differs. Otherwise a
-//! retention that was unlimited would begin to delete with the stop.
+//! retention that was unlimited would begin to delete with the stop. The copy of an encrypted topic is encrypted.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::notices::{Area, Notices};
 use crate::link::MirrorLink;
 use crate::source::SourceView;
-use ottla_client::{ConfigChange, ConfigDescription, ConfigResource, ConfigSource, KafkaClient};
+use ottla_client::{
+    ClientError, ConfigChange, ConfigDescription, ConfigResource, ConfigSource, Destination, KafkaClient, is_retriable,
+};
 use ottla_config::{Honoured, topic_row};
 use ottla_facts::mirror_settings::{is_of_the_cluster, is_of_the_source};
 use ottla_facts::mirrors::MirrorNotice;
+use ottla_facts::orders::KeysInquiry;
 use ottla_metadata::{MirroredTopic, ResourceKind, SettingMap};
+
+const ENCRYPT: &str = "ottla.encrypt";
 
 /// Changes the settings of the copies that differ.
 pub async fn copy(link: &MirrorLink, local: &KafkaClient, view: &SourceView) -> Result<(), MirrorNotice> {
@@ -42,15 +47,24 @@ pub async fn wanted<'a>(
 ) -> Vec<(&'a str, Result<SettingMap, String>)> {
     let (topics, config): (Vec<&str>, _) = (topics.collect(), link.parts.config.load_full());
     let resources: Vec<_> = topics.iter().map(|name| ConfigResource::Topic((*name).to_owned())).collect();
-    let described = match link.source.describe_many_configs(&resources).await {
-        Ok(described) => described,
+    if topics.is_empty() {
+        return Vec::new();
+    }
+    let ask = async {
+        Ok::<_, ClientError>((link.source.describe_many_configs(&resources).await?, encrypted_topics(link).await?))
+    };
+    let (described, encrypted) = match ask.await {
+        Ok(answers) => answers,
         Err(why) => return topics.into_iter().map(|name| (name, Err(why.to_string()))).collect(),
     };
     let defaults = config.describe_topic(&BTreeMap::new()).into_iter().map(|it| (it.name, it.value)).collect();
     let translate = |(name, described): (&'a str, Result<Vec<ConfigDescription>, _>)| {
         let described = described.map_err(|why: ottla_client::Refusal| why.to_string());
         let wanted = described.map(|described| {
-            let (wanted, left_out) = translate(&defaults, described, |key| is_copied(link, key));
+            let (mut wanted, left_out) = translate(&defaults, described, |key| is_copied(link, key));
+            if encrypted.contains(name) && !config.is_own_topic(name) {
+                wanted.entry(ENCRYPT.to_owned()).or_insert_with(|| "true".to_owned());
+            }
             if !left_out.is_empty() {
                 notices.leave_out(Some(name), format!("these settings are not copied: {}", left_out.join(", ")));
             }
@@ -73,6 +87,20 @@ pub async fn alter(
     let changes: Vec<_> =
         changed.map(|key| ConfigChange { name: key.clone(), value: wanted.get(key).cloned() }).collect();
     if changes.is_empty() { Ok(()) } else { Ok(local.alter_configs(&of, &changes, false).await?) }
+}
+
+/// The topics that the source encrypts. Their settings do not say so if a broker's default does it in version 0.1.
+async fn encrypted_topics(link: &MirrorLink) -> Result<BTreeSet<String>, ClientError> {
+    if !is_copied(link, ENCRYPT) {
+        return Ok(BTreeSet::new());
+    }
+    // One broker is asked first, so that a Kafka cluster is not connected to as a whole.
+    match link.source.ask(Destination::Any, &KeysInquiry {}).await {
+        Err(error) if error.lacks_facts() || !is_retriable(error.code()) => return Ok(BTreeSet::new()),
+        answer => answer?,
+    };
+    let answers = link.source.keys().await?.answers;
+    Ok(answers.into_iter().flat_map(|(_, keys)| keys.topics).map(|topic| topic.name).collect())
 }
 
 fn is_copied(link: &MirrorLink, key: &str) -> bool {
