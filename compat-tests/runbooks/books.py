@@ -116,6 +116,7 @@ def made_dynamic(site: Site) -> int:
 
 def deleted_topic(site: Site) -> int:
     """The topic comes back from a backup that was made under load, while another is written to."""
+    site.topic_settings.pop("local.retention.ms", None)  # A backup holds only what is on the disks.
     site.found()
     traffic, other = Traffic(site), Traffic(site, "other")
     commit(site.bootstrap, 7)

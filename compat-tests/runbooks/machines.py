@@ -31,8 +31,8 @@ def expect(holds: object, seen: object) -> None:
 class Machine:
     """One node. `ports` maps the ports of the docs to its own."""
 
-    def __init__(self, work: Path, number: int) -> None:
-        self.number = number
+    def __init__(self, work: Path, number: int, shared: dict[str, str]) -> None:
+        self.number, self.shared = number, shared
         self.folder = work / f"node-{number}"
         self.folder.mkdir(parents=True)
         self.data = self.folder / "data"
@@ -58,7 +58,8 @@ class Machine:
         listeners = {"broker": f"PLAINTEXT://{self.address()}", "controller": f"CONTROLLER://{self.address(9093)}"}
         own = {"node.id": self.number, "process.roles": roles, "controller.listener.names": "CONTROLLER",
                "listeners": ",".join(listeners[role] for role in roles.split(",")), "log.dirs": self.data,
-               "ottla.metrics.listener": self.address(9404), "group.initial.rebalance.delay.ms": 0, **settings}
+               "ottla.metrics.listener": self.address(9404), "group.initial.rebalance.delay.ms": 0,
+               **self.shared, **settings}
         (self.folder / "server.properties").write_text("".join(f"{key}={value}\n" for key, value in own.items()))
 
     def ottla(self, *words: str, stdin: str = "") -> subprocess.CompletedProcess[str]:
@@ -135,12 +136,24 @@ class Machine:
         until(f"/health/{page} of node {self.number}", lambda: self.health(page)[0] == 200)
 
 
+def with_key_ring(script: str, node: Machine) -> str:
+    """Adds the steps of docs/encryption.md: the ring is copied beside a backup, and given to what reads that."""
+    ring = node.folder / "copied.ring"
+    script = re.sub(r"^(ottla backup .*)$", rf"\1\ncp {node.data}/key-ring {ring}", script, flags=re.MULTILINE)
+    script = re.sub(r"^(ottla restore /.*)$", rf"\1\ncp {ring} {node.data}/key-ring", script, flags=re.MULTILINE)
+    flags = f"--config server.properties --key-ring {ring}"
+    return re.sub(r"^(ottla restore-topic .*)$", rf"\1 {flags}", script, flags=re.MULTILINE)
+
+
 class Site:
     """Three machines. `roles` says which of them the docs mean by node 1, 2 and 3."""
 
     def __init__(self, work: Path) -> None:
         self.work = work
-        self.nodes = [Machine(work, number) for number in (1, 2, 3)]
+        # What every node, and every topic under load, has beside its own settings.
+        self.shared: dict[str, str] = {}
+        self.topic_settings: dict[str, str] = {}
+        self.nodes = [Machine(work, number, self.shared) for number in (1, 2, 3)]
         self.roles = dict(enumerate(self.nodes, 1))
         self.extras: list[Machine] = []
         self.bin = work / "bin"
@@ -162,6 +175,17 @@ class Site:
             return {**QUICK, "controller.quorum.bootstrap.servers": ",".join(n.address(9093) for n in self.nodes)}
         return {**QUICK, "controller.quorum.voters": ",".join(f"{n.number}@{n.address(9093)}" for n in self.nodes)}
 
+    def use_tier(self) -> None:
+        """Encrypts everything, and moves the records of topics under load to a tier at once."""
+        (self.work / "bucket").mkdir()
+        (self.work / "root.key").write_text(self.shell(self.nodes[0], "ottla encryption new-root-key\n"))
+        self.shared.update({
+            "ottla.tier.url": f"file://{self.work}/bucket", "ottla.encryption.root.key": f"file:{self.work}/root.key",
+            "ottla.encrypt": "true", "remote.log.manager.task.interval.ms": "200", "ottla.tier.metadata.runs": "16",
+            "log.retention.check.interval.ms": "200", "ottla.tier.delete.delay.ms": "1000",
+            "ottla.tier.restore.point.interval.ms": "1000"})
+        self.topic_settings.update({"remote.storage.enable": "true", "segment.ms": "200", "local.retention.ms": "1"})
+
     def found(self, dynamic: bool = False) -> None:
         """Formats and starts a new cluster."""
         first = ",".join(f"{n.number}@{n.address(9093)}:{DIRECTORIES[n.number - 1]}" for n in self.nodes)
@@ -172,7 +196,7 @@ class Site:
 
     def add(self, number: int, settings: dict[str, str]) -> Machine:
         """One more machine."""
-        self.extras.append(Machine(self.work, number))
+        self.extras.append(Machine(self.work, number, self.shared))
         self.extras[-1].configure(settings)
         return self.extras[-1]
 
@@ -217,6 +241,8 @@ class Site:
         script = re.sub(r"host-(\d):(\d+)", lambda found: self.roles[int(found[1])].address(int(found[2])), script)
         script = script.replace("localhost:9404", node.address(9404)).replace("/var/lib/ottla", str(node.data))
         script = script.replace("/backup/", f"{node.folder}/backup/")
+        if self.shared:
+            script = with_key_ring(script, node)
         env = {**os.environ, "PATH": f"{self.bin}:{os.environ['PATH']}", "CLUSTER_ID": CLUSTER_ID}
         done = subprocess.run(["timeout", str(LIMIT_S), "bash", "-euc", script], cwd=node.folder, env=env, text=True,
                               input="yes\n", stdout=subprocess.PIPE, stderr=subprocess.STDOUT, check=False)

@@ -15,15 +15,22 @@ from machines import Site
 from harness.cases import Case, run_cases
 from harness.report import Report
 
+# The prefix of the runbooks that are followed a second time, with a tier and encryption.
+TIERED = "tiered_"
 
-def on_a_site(case: Callable[[Site], int]) -> Case:
+
+def on_a_site(case: Callable[[Site], int], name: str) -> Case:
     """Gives a case its machines, and reports the records that it has counted."""
     def run(work: Path, report: Report) -> None:
         with closing(Site(work)) as site:
-            report.figure(case.__name__, case(site), "records")
+            if name.startswith(TIERED):
+                site.use_tier()
+            report.figure(name, case(site), "records")
 
     return run
 
 
 if __name__ == "__main__":
-    sys.exit(run_cases({case.__name__: on_a_site(case) for case in books.CASES + histories.CASES}, {}))
+    cases = {case.__name__: case for case in books.CASES + histories.CASES}
+    cases.update({TIERED + case.__name__: case for case in books.CASES})
+    sys.exit(run_cases({name: on_a_site(case, name) for name, case in cases.items()}, {}))

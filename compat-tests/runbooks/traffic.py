@@ -15,7 +15,7 @@ class Traffic:
 
     def __init__(self, site: Site, topic: str = TOPIC, replicas: int = 3, bootstrap: str = "") -> None:
         self.site = site
-        load.create_topic(site.bootstrap, topic, PARTITIONS, replicas=replicas)
+        load.create_topic(site.bootstrap, topic, PARTITIONS, site.topic_settings, replicas)
         self.ledger = load.Ledger(bootstrap or site.bootstrap, topic, PARTITIONS, 200, EXACTLY_ONCE, pause_s=0.004)
         self.ledger.start()
         self.ledger.await_acks(300)

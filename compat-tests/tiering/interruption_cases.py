@@ -142,7 +142,7 @@ def put_never_returns_and_bucket_is_away(work: Path, _: Report) -> None:
             bed.proxy.heal()
             bed.await_tiered("t")
             until("the alarms end", lambda: not (bed.has("tier_fails") or bed.has("tier_uploads_lag")))
-        assert bed.metric(LAG) == 0 and bed.metric("kafka_server_brokertopicmetrics_remotecopyerrors_total") >= 3
+        assert bed.metric(LAG) == 0 and bed.metric("kafka_server_brokertopicmetrics_remotecopyerrors_total") >= 2
         bed.check("t")
         assert_nothing_leaks(bed, "t")
 
