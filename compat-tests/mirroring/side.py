@@ -167,9 +167,11 @@ class Side:
             offset, end = (self._offset(topic, of, time) for time in (EARLIEST, LATEST))
             found: list[bytes] = []
             while offset < end:
-                asked = {"partition": partition, "fetch_offset": offset, "partition_max_bytes": 1 << 20}
+                # With this log start offset, Ottla also sends the batches without records.
+                asked = {"partition": partition, "fetch_offset": offset, "log_start_offset": -2,
+                         "partition_max_bytes": 1 << 20}
                 answer = self.speaker(of["address"]).call(
-                    "Fetch", 4, replica_id=-1, max_wait_ms=0, min_bytes=0, max_bytes=1 << 20, isolation_level=0,
+                    "Fetch", 5, replica_id=-1, max_wait_ms=0, min_bytes=0, max_bytes=1 << 20, isolation_level=0,
                     topics=[{"topic": topic, "partitions": [asked]}])
                 if not (more := list(split(_sound(answer["responses"][0]["partitions"][0])["records"]))):
                     raise Refused(f"nothing at offset {offset}")

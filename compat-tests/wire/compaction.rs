@@ -153,8 +153,15 @@ fn a_producer_goes_on_after_its_records_went() {
     client.append(&topic, 0, keyed(at + 6 * STEP_MS, &[("end", Some("1"))]).bytes());
     let found = read_until(&mut client, &topic, |found| found.len() == 2);
     assert_eq!(offsets(&found), [3, 4]);
-    let held = batches(&client.fetch(&topic, 0, 0).records.expect("records"));
-    assert_eq!(held.iter().map(|batch| base_offset(batch)).collect::<Vec<_>>(), [2, 3, 4], "2 is an empty batch");
+    let mut fetched = |log_start_offset| {
+        let mut request = asks::fetch(asks::FETCH, &topic, &[(0, 0)]);
+        request.topics[0].partitions[0].log_start_offset = log_start_offset;
+        let response = client.call(asks::FETCH, &request);
+        let found = batches(asks::only_partition(&response).records.as_ref().expect("records"));
+        found.iter().map(|batch| base_offset(batch)).collect::<Vec<_>>()
+    };
+    assert_eq!(fetched(ottla_records::gaps::STORED_BATCHES), [2, 3, 4], "2 is an empty batch");
+    assert_eq!(fetched(-1), [3, 4], "a consumer does not get it");
     let again = keyed(at + 2 * STEP_MS, &[("a", Some("1"))]).from(producer, 0, 2);
     assert_eq!(client.append(&topic, 0, again.bytes()), 2, "a repetition is answered with the offset it had");
     let next = keyed(at + 7 * STEP_MS, &[("a", Some("3"))]).from(producer, 0, 3);

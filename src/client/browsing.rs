@@ -3,12 +3,12 @@
 use std::collections::BTreeMap;
 
 use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
-use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
+use kafka_protocol::messages::fetch_request::FetchTopic;
 use kafka_protocol::messages::{DescribeConfigsRequest, FetchRequest};
 
 use crate::client::KafkaClient;
 use crate::error::{ClientError, Refusal};
-use crate::fetcher::{CONSUMER, FETCH_BYTES, FETCH_VERSIONS, FetchedBatches, Visible, fetched};
+use crate::fetcher::{CONSUMER, FETCH_BYTES, FETCH_VERSIONS, FetchedBatches, Visible, fetched, stored_batches};
 use crate::leaders::{PartitionName, by_topic};
 use crate::routes::Destination;
 use crate::text::text;
@@ -43,8 +43,8 @@ impl KafkaClient {
     ) -> BTreeMap<PartitionName, Result<Option<FetchedBatches>, ClientError>> {
         let request = |names: &[PartitionName]| {
             let partition = |name: &PartitionName| {
-                let (asked, (offset, bytes)) = (FetchPartition::default(), wanted[name]);
-                asked.with_partition(name.partition).with_fetch_offset(offset).with_partition_max_bytes(bytes)
+                let (offset, bytes) = wanted[name];
+                stored_batches(name.partition).with_fetch_offset(offset).with_partition_max_bytes(bytes)
             };
             let topics = by_topic(names).map(|(topic, names)| {
                 let asked = FetchTopic::default().with_topic(text(topic).into());

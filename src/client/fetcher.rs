@@ -17,6 +17,7 @@ use crate::routes::Destination;
 use crate::text::text;
 use ottla_base::error::ErrorCode;
 use ottla_base::ids::{Offset, PartitionIndex, ProducerId, WallMillis};
+use ottla_records::gaps::STORED_BATCHES;
 use ottla_records::{BatchError, BatchHeader, CommittedBatches, batches};
 
 /// From version 11 on, a former leader answers as a follower, and the client would never look for the new one.
@@ -94,10 +95,7 @@ impl KafkaClient {
         from: Offset,
         visible: Visible,
     ) -> Result<Option<FetchedBatches>, ClientError> {
-        let asked = FetchPartition::default()
-            .with_partition(partition)
-            .with_fetch_offset(from)
-            .with_partition_max_bytes(FETCH_BYTES);
+        let asked = stored_batches(partition).with_fetch_offset(from).with_partition_max_bytes(FETCH_BYTES);
         let asked = FetchTopic::default().with_topic(text(topic).into()).with_partitions(vec![asked]);
         let request = FetchRequest::default()
             .with_replica_id(CONSUMER)
@@ -129,7 +127,7 @@ impl KafkaClient {
         // The leader fills the response in this order, so each partition must be first at times.
         names.rotate_left(self.env().random_below(offsets.len() as u64) as usize);
         let partition = |name: &PartitionName| {
-            let asked = FetchPartition::default().with_partition(name.partition);
+            let asked = stored_batches(name.partition);
             asked.with_fetch_offset(offsets[name]).with_partition_max_bytes(FETCH_BYTES)
         };
         let topics = by_topic(&names).map(|(topic, names)| {
@@ -207,6 +205,11 @@ impl KafkaClient {
         });
         listed.await
     }
+}
+
+/// Part of a request for the batches of a partition as they are stored, including those without records.
+pub(crate) fn stored_batches(partition: PartitionIndex) -> FetchPartition {
+    FetchPartition::default().with_partition(partition).with_log_start_offset(STORED_BATCHES)
 }
 
 pub(crate) fn fetched(response: FetchResponse) -> ByPartition<Option<FetchedBatches>> {

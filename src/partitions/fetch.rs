@@ -9,10 +9,13 @@
 //! * A round reads no more than the memory that it could reserve, and waits if there is none. A fetch that waits for
 //!   records holds no memory.
 //! * A round that has records stops reading from the disk after 200 ms.
+//! * A consumer gets no empty batches, unless it asks for the stored ones: see [`gaps`].
 //! * A fetch session does its own waiting, and has a new [`Fetch`] of its partitions with news for each round.
 //!
 //! Invariants: batches are returned as they are stored, without a copy, and nothing is allocated per record. Partitions
 //! in memory are read at once; the first one on disk and all behind it are read on one blocking thread.
+
+mod gaps;
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -33,6 +36,7 @@ use ottla_base::memory::Reservation;
 use ottla_config::Config;
 use ottla_metadata::ClusterImage;
 use ottla_records::BatchHeader;
+use ottla_records::gaps::STORED_BATCHES;
 use ottla_storage::engine::IoClass;
 
 /// The name of the replica selector that looks at racks, without its package.
@@ -65,7 +69,7 @@ pub struct PartitionFetch {
     pub leader_epoch: LeaderEpoch,
     /// The epoch of the last record that the client has, or -1.
     pub last_fetched_epoch: LeaderEpoch,
-    /// Where the follower's log starts, or -1.
+    /// Where the follower's log starts, or -1; [`STORED_BATCHES`] from a consumer that wants empty batches too.
     pub log_start: Offset,
     /// The high watermark that the follower knows; the largest number if it does not say (KIP-1166).
     pub high_watermark: Offset,
@@ -275,7 +279,7 @@ impl Fetch {
 
     /// Takes a new round through all partitions. Returns it with its bytes.
     async fn read_round(self: &Arc<Self>, mut round: FetchRound) -> (FetchRound, usize) {
-        if !self.read_on(&mut round, Partition::read_now) {
+        if !self.read_on(&mut round, BatchSelection::read_now) {
             round = Box::pin(self.read_rest(round)).await;
         }
         let bytes = round.bytes;
@@ -289,7 +293,7 @@ impl Fetch {
         let fetch = self.clone();
         let read = move || {
             round.deadline = Some(fetch.env.now() + DISK_TIME_MAX);
-            fetch.read_on(&mut round, |partition, ask| Some(partition.read_blocking(ask)));
+            fetch.read_on(&mut round, |selection, partition, ask| Some(selection.read_blocking(partition, ask)));
             round
         };
         let read = async {
@@ -300,7 +304,9 @@ impl Fetch {
         };
         let is_abandoned = || self.hosted().any(|(partition, _)| partition.has_left_disk());
         unless_abandoned(&self.env, read, is_abandoned).await.unwrap_or_else(|code| {
-            self.read_on(&mut again, |partition, ask| partition.read_now(ask).or(Some(Err(code))));
+            self.read_on(&mut again, |selection, partition, ask| {
+                selection.read_now(partition, ask).or(Some(Err(code)))
+            });
             again
         })
     }
@@ -323,7 +329,7 @@ impl Fetch {
     fn read_on(
         &self,
         round: &mut FetchRound,
-        read: impl Fn(&Partition, &ReadRequest) -> Option<Result<Read, ErrorCode>>,
+        read: impl Fn(BatchSelection, &Partition, &ReadRequest) -> Option<Result<Read, ErrorCode>>,
     ) -> bool {
         for at in round.reads.len()..self.partitions.len() {
             let (partition, wanted) = &self.partitions[at];
@@ -342,10 +348,13 @@ impl Fetch {
             // A disk read costs a whole block, even if nothing in it fits into what is left of the response.
             let is_late = round.bytes > 0 && round.deadline.is_some_and(|deadline| self.env.now() >= deadline);
             let is_replication = round.deadline.and(self.params.follower).is_some_and(|it| partition.has_in_isr(it.0));
+            let selection = self.selection(wanted);
             let read = match round.is_full || is_late {
-                true => partition.read_now(&ask).or_else(|| read(partition, &ask.without_records())),
-                false if is_replication => read(partition, &ask),
-                false => IoClass::Consumer.run(|| read(partition, &ask)),
+                true => {
+                    selection.read_now(partition, &ask).or_else(|| read(selection, partition, &ask.without_records()))
+                }
+                false if is_replication => read(selection, partition, &ask),
+                false => IoClass::Consumer.run(|| read(selection, partition, &ask)),
             };
             let Some(read) = read else { return false };
             let read = read.map(|read| Read { preferred_replica, ..read });
@@ -363,6 +372,15 @@ impl Fetch {
         true
     }
 
+    fn selection(&self, wanted: &PartitionFetch) -> BatchSelection {
+        let is_consumer = self.params.follower.is_none() && self.params.isolation != Isolation::LogEnd;
+        if is_consumer && wanted.log_start != STORED_BATCHES {
+            BatchSelection::WithRecords
+        } else {
+            BatchSelection::Stored
+        }
+    }
+
     /// What to read from a partition after `bytes` of at most `bytes_max` were read from others.
     fn ask(&self, wanted: &PartitionFetch, bytes: usize, bytes_max: usize) -> ReadRequest {
         let left = bytes_max.saturating_sub(bytes);
@@ -374,6 +392,29 @@ impl Fetch {
             leader_epoch: wanted.leader_epoch,
             last_fetched_epoch: wanted.last_fetched_epoch,
             leader_only: self.params.leader_only,
+        }
+    }
+}
+
+/// Which batches of a partition a reader gets.
+#[derive(Clone, Copy)]
+enum BatchSelection {
+    Stored,
+    WithRecords,
+}
+
+impl BatchSelection {
+    fn read_now(self, partition: &Partition, ask: &ReadRequest) -> Option<Result<Read, ErrorCode>> {
+        match self {
+            BatchSelection::Stored => partition.read_now(ask),
+            BatchSelection::WithRecords => gaps::read_now(partition, ask),
+        }
+    }
+
+    fn read_blocking(self, partition: &Partition, ask: &ReadRequest) -> Result<Read, ErrorCode> {
+        match self {
+            BatchSelection::Stored => partition.read_blocking(ask),
+            BatchSelection::WithRecords => gaps::read_blocking(partition, ask),
         }
     }
 }

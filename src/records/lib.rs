@@ -36,6 +36,7 @@ mod committed;
 pub mod compression;
 mod constants;
 mod erasures;
+pub mod gaps;
 mod long_snappy;
 pub mod old_formats;
 pub mod record;

@@ -11,14 +11,14 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::{StreamExt, stream};
 use kafka_protocol::messages::FetchRequest;
-use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
+use kafka_protocol::messages::fetch_request::FetchTopic;
 use serde::Serialize;
 
 use super::key_sample::{CountedKey, KeyCounts, SampledStretch, stretches};
 use super::loads::{PartitionSkew, RECORDS_TO_JUDGE, percent};
 use crate::client::KafkaClient;
 use crate::error::{ClientError, Refusal};
-use crate::fetcher::{CONSUMER, EARLIEST, FETCH_VERSIONS, FetchedBatches, LATEST, Visible};
+use crate::fetcher::{CONSUMER, EARLIEST, FETCH_VERSIONS, FetchedBatches, LATEST, Visible, stored_batches};
 use crate::leaders::PartitionName;
 use crate::retry::RetryPolicy;
 use crate::routes::Destination;
@@ -151,8 +151,7 @@ impl KafkaClient {
         topic: &str,
         stretch: SampledStretch,
     ) -> (SampledStretch, Result<Bytes, ClientError>) {
-        let asked = FetchPartition::default()
-            .with_partition(stretch.partition)
+        let asked = stored_batches(stretch.partition)
             .with_fetch_offset(stretch.offsets.start)
             .with_partition_max_bytes(STRETCH_BYTES);
         let asked = FetchTopic::default().with_topic(text(topic).into()).with_partitions(vec![asked]);

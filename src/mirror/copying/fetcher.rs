@@ -1,4 +1,4 @@
-//! Fetches from one broker of the source, as a consumer that also gets markers and aborted records.
+//! Fetches from one broker of the source, as a consumer that also gets markers, aborted records and empty batches.
 //!
 //! Invariants: the next fetch runs while the last is written, but a partition is never more than two fetches ahead of
 //! its in-sync replicas. Every fetch names the source's leader epoch and the last epoch of the log, so a former leader
@@ -20,6 +20,7 @@ use ottla_base::error::ErrorCode;
 use ottla_base::ids::KafkaUuid;
 use ottla_base::sabotage;
 use ottla_client::{BrokerAddress, Destination, KafkaClient, Refusal, text};
+use ottla_records::gaps::STORED_BATCHES;
 
 /// The first versions of Fetch with the leader's epoch, with the last fetched epoch, and with topic ids.
 const WITH_LEADER_EPOCH: i16 = 9;
@@ -125,6 +126,7 @@ impl SourceFetcher<'_> {
                 .with_partition(asked.item.partition.index())
                 .with_current_leader_epoch(asked.item.source_epoch)
                 .with_fetch_offset(asked.at.from)
+                .with_log_start_offset(STORED_BATCHES)
                 .with_last_fetched_epoch(if asked.names_last_epoch { asked.at.last_epoch } else { -1 })
                 .with_partition_max_bytes(settings.partition_bytes_max)
         };
