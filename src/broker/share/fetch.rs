@@ -5,8 +5,10 @@
 //! not while a fetch waits.
 //!
 //! Invariants: batches are returned as they are stored, without a copy. A batch is returned only if some of its records
-//! were acquired. No two batches of a partition overlap, and they ascend.
+//! were acquired. No two batches of a partition overlap, and they ascend. An offset without a record is never
+//! acquired: it is archived, so it counts as no delivery and becomes no dead-letter record.
 
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -14,12 +16,13 @@ use bytes::Bytes;
 
 use super::groups::{ShareGroups, ShareSettings};
 use super::hosted::HostedSharePartition;
+use ottla_base::env::Env;
 use ottla_base::error::ErrorCode;
 use ottla_base::ids::{Offset, TopicIdPartition};
 use ottla_base::memory::Reservation;
 use ottla_partitions::share::{AcquireRequest, AcquiredRange, LogBatch, NextRead};
 use ottla_partitions::{FetchWait, Read, ReadRequest};
-use ottla_records::{BatchHeader, CommittedBatches};
+use ottla_records::{BatchHeader, CommittedBatches, gaps};
 
 /// Bytes that are read from a log at a time. How many records they have is known only then.
 const READ_BYTES: usize = 1 << 20;
@@ -143,7 +146,7 @@ impl ShareFetch {
         bytes: usize,
     ) -> Result<SharedRecords, ErrorCode> {
         let mut shared = SharedRecords::default();
-        // Below this offset everything was read.
+        // The next read begins at this offset at the earliest.
         let mut read_to = Offset::MIN;
         loop {
             let records_max = self.records_max - records - shared.count();
@@ -169,9 +172,12 @@ impl ShareFetch {
                 Err(_) if !shared.acquired.is_empty() => return Ok(shared),
                 Err(code) => return Err(code),
             };
-            let log = log_batches(&read);
+            let wanted_records = records_max.min(self.settings.limits.locks_max);
+            let (read, log) = with_log_batches(&groups.env, read, wanted_records).await;
             let goes_on = self.take(groups, hosted, next, records_max, (read, &log[..]), &mut shared);
-            read_to = log.last().map_or(next.from, |last| last.last) + 1;
+            // Records behind a long gap can be acquired only once the start has passed it, so they are read again.
+            let last_sent = shared.batches.last().and_then(|batch| BatchHeader::parse(batch).ok());
+            read_to = last_sent.map_or(next.from, |last| last.last_offset().max(next.from)) + 1;
             if !goes_on {
                 return Ok(shared);
             }
@@ -191,11 +197,11 @@ impl ShareFetch {
         let asked =
             AcquireRequest { member: &self.member, read: next, batches: log, records_max, is_strict: self.is_strict };
         let acquired = hosted.acquire(groups, &asked);
-        let is_wanted = |batch: &LogBatch| {
-            acquired.ranges.iter().any(|range| range.first <= batch.last && batch.first <= range.last)
+        let is_wanted = |header: BatchHeader| {
+            let first_behind = acquired.ranges.partition_point(|range| range.last < header.base_offset);
+            acquired.ranges.get(first_behind).is_some_and(|range| range.first <= header.last_offset())
         };
-        let batches = read.batches.into_iter().zip(log).filter(|(_, batch)| is_wanted(batch));
-        shared.batches.extend(batches.map(|(bytes, _)| bytes));
+        shared.batches.extend(read.batches.into_iter().filter(|batch| BatchHeader::parse(batch).is_ok_and(is_wanted)));
         // A strict limit is one for the whole range.
         let records_min = if self.is_strict { i64::MAX } else { self.range_records };
         shared.acquired.extend(acquired.ranges.iter().flat_map(|range| split(range, log, records_min)));
@@ -217,17 +223,59 @@ fn split(range: &AcquiredRange, log: &[LogBatch], records_min: i64) -> Vec<Acqui
     parts
 }
 
-/// The batches of a read, and which of them hold something for the group.
-fn log_batches(read: &Read) -> Vec<LogBatch> {
+/// A read with its [`log_batches`], which are found on a blocking thread if a batch has to be decoded for them.
+async fn with_log_batches(env: &Env, read: Read, wanted_records: i64) -> (Read, Vec<LogBatch>) {
+    let mut with_records = read.batches.iter().filter(|batch| !gaps::is_empty(batch));
+    let decodes = with_records.any(|batch| BatchHeader::parse(batch).is_ok_and(|header| gaps::is_sparse(&header)));
+    let find = move || {
+        let log = log_batches(&read, wanted_records);
+        (read, log)
+    };
+    if decodes { env.blocking(find).await } else { find() }
+}
+
+/// The offsets of a read, and which of them hold something for the group. A batch from which records were removed is
+/// split into its ranges of records; the list ends once `wanted_records` were decoded for that.
+fn log_batches(read: &Read, wanted_records: i64) -> Vec<LogBatch> {
     let mut aborted = CommittedBatches::new(read.aborted.clone().unwrap_or_default());
-    let batches = read.batches.iter().filter_map(|bytes| {
+    let mut log = Vec::new();
+    let mut decoded = 0;
+    for bytes in &read.batches {
         // A log holds whole batches only.
-        let header = BatchHeader::parse(bytes).ok()?;
-        // A transaction marker is delivered, and the consumer acknowledges it as a gap.
-        let is_deliverable = aborted.is_data(&header, bytes).unwrap_or(false) || header.is_control();
-        Some(LogBatch { first: header.base_offset, last: header.last_offset(), is_deliverable })
-    });
-    batches.collect()
+        let Ok(header) = BatchHeader::parse(bytes) else { continue };
+        let whole = header.base_offset..header.next_offset();
+        // Markers are not delivered: librdkafka never acknowledges a response that has nothing else.
+        let is_data = aborted.is_data(&header, bytes).unwrap_or(false);
+        let deliverable =
+            |range: Range<Offset>| LogBatch { first: range.start, last: range.end - 1, is_deliverable: true };
+        if is_data && header.records_count > 0 {
+            let ranges = gaps::is_sparse(&header).then(|| gaps::record_ranges(&header, bytes));
+            if let Some(Ok(ranges)) = ranges {
+                log.extend(ranges.into_iter().map(deliverable));
+                decoded += i64::from(header.records_count);
+            } else {
+                log.push(deliverable(whole));
+            }
+        }
+        skip_to(&mut log, &header);
+        if decoded >= wanted_records {
+            break;
+        }
+    }
+    log
+}
+
+/// Adds the rest of a batch to `log` as not deliverable. Adjacent gaps are joined, so they are archived at once.
+fn skip_to(log: &mut Vec<LogBatch>, header: &BatchHeader) {
+    let last = header.last_offset();
+    match log.last_mut() {
+        Some(before) if before.last >= last => {}
+        Some(before) if !before.is_deliverable => before.last = last,
+        before => {
+            let first = before.map_or(header.base_offset, |before| before.last + 1);
+            log.push(LogBatch { first, last, is_deliverable: false });
+        }
+    }
 }
 
 #[cfg(test)]
@@ -235,6 +283,7 @@ mod tests {
     use super::*;
     use ottla_base::ids::ProducerId;
     use ottla_partitions::LogOffsets;
+    use ottla_records::clean::{BatchKind, Cleaned, Horizon, clean};
     use ottla_records::{BatchBuilder, EndMarker, Timestamps, stamp};
 
     #[test]
@@ -251,8 +300,40 @@ mod tests {
         assert_eq!(parts(0, 29, 500), [(0, 29)]);
     }
 
+    /// The log batches of a batch for each word and a record for each letter, from which every `x` was removed.
+    fn erased(words: &str, wanted_records: i64) -> Vec<(Offset, Offset, bool)> {
+        let mut end = 0;
+        let mut batches = Vec::new();
+        for word in words.split(' ') {
+            let mut builder = BatchBuilder::new(1);
+            word.bytes().for_each(|key| builder.push(1, Some(&[key]), Some(b"value"), &[]));
+            let batch = stamp(builder.build(), end, 0, Timestamps::Keep);
+            let horizon = Horizon { now_ms: 0, delete_retention_ms: 0 };
+            batches.push(match clean(&batch, BatchKind::Data, true, horizon, &mut |key, _| key != b"x").unwrap() {
+                Cleaned::Rewritten(cleaned) => cleaned,
+                _ => batch,
+            });
+            end += word.len() as Offset;
+        }
+        let offsets = LogOffsets { log_start: 0, last_stable: end, high_watermark: end, log_end: end };
+        let log = log_batches(&Read { batches, ..Read::empty(offsets) }, wanted_records);
+        log.iter().map(|batch| (batch.first, batch.last, batch.is_deliverable)).collect()
+    }
+
     #[test]
-    fn aborted_records_are_not_delivered() {
+    fn offsets_without_records_are_not_delivered() {
+        assert_eq!(erased("a x xx x bc", 500), [(0, 0, true), (1, 4, false), (5, 6, true)]);
+        assert_eq!(erased("x x", 500), [(0, 1, false)]);
+        assert_eq!(erased("xabxcx x", 500), [(1, 2, true), (4, 4, true), (5, 6, false)]);
+    }
+
+    #[test]
+    fn no_more_batches_are_decoded_than_the_fetch_needs() {
+        assert_eq!(erased("ax ax ax", 2), [(0, 0, true), (1, 1, false), (2, 2, true), (3, 3, false)]);
+    }
+
+    #[test]
+    fn markers_and_aborted_records_are_not_delivered() {
         let written = |producer: Option<ProducerId>| {
             let mut batch = BatchBuilder::new(0);
             if let Some(producer) = producer {
@@ -275,7 +356,7 @@ mod tests {
         let batches = (0..).zip(log).map(|(offset, batch)| stamp(batch, offset, 0, Timestamps::Keep)).collect();
         let read = Read { batches, aborted: Some(vec![(7, 0)]), ..Read::empty(offsets) };
         let deliverable: Vec<_> =
-            log_batches(&read).iter().filter(|batch| batch.is_deliverable).map(|batch| batch.first).collect();
-        assert_eq!(deliverable, [1, 2, 3, 4, 5, 6]);
+            log_batches(&read, 500).iter().filter(|batch| batch.is_deliverable).map(|batch| batch.first).collect();
+        assert_eq!(deliverable, [1, 2, 4]);
     }
 }
