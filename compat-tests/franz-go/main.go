@@ -32,6 +32,7 @@ var codecs = map[string]kgo.CompressionCodec{
 }
 
 func main() {
+	harness.Follow(follow)
 	harness.LogIn(logIn)
 	client, err := newClient()
 	if err != nil {

@@ -19,6 +19,7 @@ import (
 const limit = time.Minute
 
 func main() {
+	harness.Follow(follow)
 	harness.Run(library{})
 }
 

@@ -20,6 +20,7 @@ var codecs = map[string]sarama.CompressionCodec{
 }
 
 func main() {
+	harness.Follow(follow)
 	harness.LogIn(logIn)
 	harness.Run(library{})
 }

@@ -17,6 +17,7 @@ const records = 10
 type task struct{ clientID, bootstrap, step, topic string }
 
 func main() {
+	follow()
 	t := task{os.Args[2], os.Args[3], os.Args[4], os.Args[5]}
 	config := sarama.NewConfig()
 	switch os.Args[1] {

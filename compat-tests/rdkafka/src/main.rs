@@ -3,6 +3,7 @@
 mod checks;
 mod client;
 mod endurance;
+mod follow;
 mod group;
 mod report;
 mod samples;
@@ -13,6 +14,9 @@ type Failure = Box<dyn std::error::Error + Send + Sync>;
 type Checked<T = ()> = Result<T, Failure>;
 
 fn main() {
+    if let Ok(positions) = std::env::var("OTTLA_POSITIONS") {
+        follow::follow(&positions).expect("the consumer runs until it is killed");
+    }
     let admin = client::Admin::new().expect("an admin client needs no broker yet");
     let mut report = report::Report::default();
     report.check("topics", || checks::topics(&admin));
