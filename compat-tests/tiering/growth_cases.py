@@ -128,7 +128,8 @@ def completed_erasures_leave_the_metadata(work: Path, _: Report) -> None:
         bed.create("later", {})
         until("the hashes leave the metadata", lambda: restore_points(bed) - known and point_bytes(bed) < 200_000)
         receipts = json.loads(online(bed, "erase", "--list", "--json"))
-        assert [(it["order"]["id"], len(it["order"]["hashes"])) for it in receipts] == [(n, 10_000) for n in range(1, 13)]
+        listed = [(it["order"]["id"], len(it["order"]["hashes"])) for it in receipts]
+        assert listed == [(number, 10_000) for number in range(1, 13)]
         assert online(bed, "erase", "--list").count("complete") == 12
         assert json.loads(online(bed, "erase", "--order", 2, "--json")) == receipts[1]
         assert bed.try_alter("__ottla_orders", {"cleanup.policy": "delete"})[0], "a super user may change the archive"

@@ -4,7 +4,7 @@ import json
 import shutil
 from pathlib import Path
 
-from bed import LATEST, TIERED, Bed, tiered
+from bed import EAGER, LATEST, TIERED, Bed, tiered
 from commands import offline, online, ottla, restorable_end, restore_points, root_key
 from harness.cases import until
 from harness.cluster import Node
@@ -20,6 +20,14 @@ def await_restore_point(bed: Bed, topic: str = "t") -> None:
     """Waits until the newest restore point names all records of a topic."""
     bed.await_uploaded(topic)
     until("a restore point", lambda: restorable_end(bed, topic) == bed.offset(topic, LATEST))
+
+
+def restart_for_a_point(bed: Bed) -> None:
+    """Restarts the cluster, and waits for the restore point that every start writes."""
+    bed.cluster.kill()
+    points = restore_points(bed)
+    bed.cluster.start()
+    until("a restore point", lambda: restore_points(bed) - points)
 
 
 def back_up(node: Node) -> Path:
@@ -111,6 +119,52 @@ def single_node_from_a_backup(work: Path, _: Report) -> None:
         node.kill()
         restore(node, backup)
         node.start()
+        assert_goes_on(bed)
+
+
+def impatient_take_over_after_a_restore(work: Path, _: Report) -> None:
+    """The operator ends the wait for the last owner. Records in indexes, and after the last point, all stay."""
+    with tiered(work, "folder", settings=FEW_RUNS) as bed:
+        (node,) = bed.nodes
+        bed.fill("t", SMALL_RUNS)
+        backup = back_up(node)
+        node.settings["ottla.tier.restore.point.interval.ms"] = "3600000"
+        for _restart in range(3):
+            restart_for_a_point(bed)
+        bed.write("t", 16)
+        bed.await_uploaded("t")
+        node.kill()
+        restore(node, backup)
+        node.start()
+        bed.await_said("to end the wait")
+        node.kill()
+        node.settings.update({"ottla.tier.take.over": str(len(bed.store.objects("owner"))), **EAGER})
+        node.start()
+        assert_goes_on(bed)
+        epochs = [bed.found("t", record.timestamp).epoch for record in bed.books["t", 0][1990::20]]
+        assert epochs == sorted(epochs), epochs
+
+
+def rebuild_keeps_the_records_of_the_restored_cluster(work: Path, _: Report) -> None:
+    """Packs of the lost cluster hold other records at the offsets that are only on the new cluster's disk."""
+    with tiered(work, "folder") as bed:
+        (node,) = bed.nodes
+        bed.fill("t")
+        await_restore_point(bed)
+        node.settings["ottla.tier.restore.point.interval.ms"] = "3600000"
+        restart_for_a_point(bed)
+        bed.write("t", 500, counts=False)
+        bed.await_uploaded("t")
+        node.kill()
+        shutil.rmtree(node.data)
+        node.settings.update(EAGER)
+        offline(node, "restore-cluster", "--yes")
+        node.start()
+        bed.alter("t", {"remote.log.copy.disable": "true", "local.retention.bytes": "-2"})
+        bed.write("t", 100)
+        assert bed.books["t", 0][-1].offset == 2099
+        online(bed, "tier", "rebuild", "--yes")
+        bed.alter("t", {"remote.log.copy.disable": "false", **TIERED})
         assert_goes_on(bed)
 
 
@@ -223,5 +277,7 @@ def manifest_is_rebuilt_from_the_packs(work: Path, _: Report) -> None:
         bed.check("t")
 
 
-CASES = [side_copy_changes_nothing, whole_cluster_from_backups, single_node_from_a_backup, lost_majority_skips_nothing,
-         take_over_keeps_the_way_back, older_restore_point_has_a_deleted_topic, manifest_is_rebuilt_from_the_packs]
+CASES = [side_copy_changes_nothing, whole_cluster_from_backups, single_node_from_a_backup,
+         impatient_take_over_after_a_restore, rebuild_keeps_the_records_of_the_restored_cluster,
+         lost_majority_skips_nothing, take_over_keeps_the_way_back, older_restore_point_has_a_deleted_topic,
+         manifest_is_rebuilt_from_the_packs]

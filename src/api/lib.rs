@@ -30,6 +30,7 @@ pub mod dispatch;
 pub mod faults;
 pub mod features;
 pub mod fetch_body;
+mod fetch_gaps;
 pub mod forward;
 mod forwarded_alterations;
 mod gated_requests;

@@ -1,7 +1,7 @@
 //! The topic that holds completed orders after they have left the cluster metadata (decision 31).
 //!
-//! Each batch has one record, the JSON of one order's facts. Its timestamp is the order's id, and its key is unique, so compaction
-//! removes nothing. An order may be there twice; the first copies ascend.
+//! Each batch has one record, the JSON of one order's facts. Its timestamp is the order's id, and its key is
+//! unique, so compaction removes nothing. An order may be there twice; the first copies ascend.
 //!
 //! Invariant: an order leaves the metadata only after the in-sync replicas of the topic have stored it.
 
@@ -70,8 +70,9 @@ pub async fn keep_order_archive(services: Arc<Services>) {
 }
 
 async fn round(services: &Arc<Services>, image: &ClusterImage) -> Result<(), ApiError> {
+    let mut loaded = Ok(());
     for wanted in ArchivedOrders::of(&services.partitions).wanted() {
-        load(services, wanted).await?;
+        loaded = loaded.and(load(services, wanted).await);
     }
     let archiver = || image.brokers.iter().map(|broker| broker.id).find(|id| image.brokers.is_active(*id));
     let due = due_orders(image);
@@ -80,9 +81,9 @@ async fn round(services: &Arc<Services>, image: &ClusterImage) -> Result<(), Api
             if archiver() == Some(services.node) && check_features(&services.metadata, [&TIER_INDEXES]).is_ok() =>
         {
             store(services, image, &due).await.map_err(api_error)?;
-            archive_orders(&services.metadata, last.order.id).await
+            archive_orders(&services.metadata, last.order.id).await.and(loaded)
         }
-        _ => Ok(()),
+        _ => loaded,
     }
 }
 

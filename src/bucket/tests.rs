@@ -56,7 +56,7 @@ async fn every_shelf_keeps_the_same_promises() {
             bucket.delete("packs/2").await.unwrap();
         }
         assert_eq!(bucket.get_range("packs/2", 0..1).await, Err(BucketError::NotFound));
-        assert_eq!(top.requests(), BucketRequests { put: 4, get: 6, delete: 2, list: 5, failed: 1 });
+        assert_eq!(top.requests(), BucketRequests { put: 4, get: 9, delete: 2, list: 5, failed: 4 });
     }
 }
 

@@ -34,7 +34,7 @@ enum TierVerb {
     ///
     /// Requires Alter on the cluster.
     #[command(
-        after_help = "Exit codes: 0 every offset was found, 1 some are missing or the request failed, 2 invalid command line."
+        after_help = "Exit codes: 0 nothing is missing, 1 offsets are missing or it failed, 2 invalid command line."
     )]
     Rebuild {
         /// Do not ask for confirmation

@@ -23,7 +23,7 @@ impl Config {
         settings
     }
 
-    /// True for the topics that the broker itself writes: the internal ones, the order archive and that of the registry.
+    /// True for the topics that the broker itself writes: the internal ones, the order archive and the registry's.
     pub fn is_own_topic(&self, name: &str) -> bool {
         internal_topics::is_internal(name) || name == ORDER_ARCHIVE_TOPIC || name == self.broker().ottla_registry_topic
     }

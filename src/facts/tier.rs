@@ -126,7 +126,7 @@ impl TierMode {
     }
 }
 
-/// Starts a rebuild of the manifest from the objects in the bucket, or asks how far it is. It needs Alter on the cluster.
+/// Starts a rebuild of the manifest from the bucket, or asks how far it is. It needs Alter on the cluster.
 #[derive(Clone, Default, Debug, Serialize, Deserialize)]
 #[serde(default)]
 pub struct RebuildTier {

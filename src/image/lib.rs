@@ -20,6 +20,7 @@ pub mod partitions;
 pub mod record;
 pub mod settings;
 pub mod tier;
+pub mod tier_notes;
 pub mod tokens;
 pub mod topics;
 

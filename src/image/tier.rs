@@ -6,19 +6,18 @@
 
 mod entries;
 mod index;
-mod notes;
 mod record;
 #[cfg(test)]
 mod tests;
 
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 use imbl::OrdMap;
 use imbl::ordmap::DiffItem;
 
 pub use entries::{Pack, PackId, PackState, RemoteId, RemoteKind, RemoteLog, Run, TierKey, TierOwner, topic_bit};
-pub use index::{FirstRun, IndexRecord, IndexSummary, IndexedSpan, TierIndexes, indexes_of};
-pub use notes::{TierNote, TierStanding};
+pub use index::{FirstRun, IndexRecord, IndexSummary, IndexedSpan, SPANS_CUT, TierIndexes};
 use ottla_base::ids::{Offset, PartitionIndex, TopicId, TopicIdPartition};
 use ottla_base::sabotage;
 pub use record::{RUN_BYTES, TierRecord};
@@ -139,8 +138,9 @@ impl TierManifest {
             self.logs.clone().keys().for_each(|id| self.remove(*id));
         }
         let tiered: Vec<RemoteId> = self.of_topic(RemoteKind::Tiered, topic).map(|(id, _)| id).collect();
-        if let Some(first) = tiered.into_iter().filter_map(|(_, id)| self.take_span(id)).min() {
-            self.indexes.note_removal(first, topic_bit(topic));
+        let spans = tiered.into_iter().filter_map(|(_, id)| self.take_span(id));
+        if let Some(numbers) = spans.reduce(|all, it| *all.start().min(it.start())..=*all.end().max(it.end())) {
+            self.indexes.note_removal(numbers, topic_bit(topic));
         }
         for kind in [RemoteKind::Tiered, RemoteKind::Copy, RemoteKind::Draft] {
             let ids: Vec<RemoteId> = self.of_topic(kind, topic).map(|(id, _)| id).collect();
@@ -251,4 +251,78 @@ impl TierManifest {
 pub fn replaces_exactly(old: &[Run], new: &Run, start: Offset) -> bool {
     let begins = old.first().is_some_and(|first| (first.from..=first.from.max(start)).contains(&new.from));
     begins && old.last().is_some_and(|last| last.to == new.to)
+}
+
+/// The indexes and spans of `manifest`.
+pub fn indexes_of(manifest: &TierManifest) -> &TierIndexes {
+    &manifest.indexes
+}
+
+/// The indexes.
+impl TierManifest {
+    pub(crate) fn apply_index(&mut self, record: &IndexRecord) -> Result<(), String> {
+        match record {
+            IndexRecord::Index { number, summary } => {
+                if let Some(summary) = summary {
+                    self.count_live(&summary.place)?;
+                    self.stored_bytes += summary.stored_bytes;
+                    self.live_bytes += summary.live_bytes;
+                }
+                let old = match summary {
+                    Some(summary) => self.indexes.summaries.insert(*number, *summary),
+                    None => self.indexes.summaries.remove(number),
+                };
+                if let Some(old) = old {
+                    self.count_dead(&old.place);
+                    self.stored_bytes -= old.stored_bytes;
+                    self.live_bytes -= old.live_bytes;
+                }
+            }
+            IndexRecord::Span { id, start, span } => self.set_span(*id, *start, span.clone())?,
+            IndexRecord::PackSearched { id, order } => {
+                self.packs.get_mut(id).ok_or_else(|| format!("pack {id} does not exist"))?.order = *order;
+            }
+        }
+        Ok(())
+    }
+
+    /// The records that add the indexes to what [`TierManifest::records`] builds.
+    pub(crate) fn index_records(&self) -> impl Iterator<Item = IndexRecord> {
+        let summaries = self.indexes.summaries().map(|(number, it)| IndexRecord::Index { number, summary: Some(*it) });
+        let spans = self.indexes.spans().filter_map(|(id, span)| {
+            Some(IndexRecord::Span { id, start: self.tiered(id)?.start, span: Some(span.clone()) })
+        });
+        summaries.chain(spans)
+    }
+
+    /// Removes the span of a log. Returns the numbers of its indexes.
+    fn take_span(&mut self, id: TopicIdPartition) -> Option<RangeInclusive<u32>> {
+        let span = self.indexes.spans.remove(&id)?;
+        if let Some(log) = self.logs.get_mut(&(RemoteKind::Tiered, id)) {
+            log.bytes -= span.bytes;
+        }
+        Some(span.first.index..=span.last_index.max(span.first.index))
+    }
+
+    /// The same for a span whose runs are still listed.
+    fn drop_span(&mut self, id: TopicIdPartition) {
+        if let Some(numbers) = self.take_span(id) {
+            self.indexes.note_removal(numbers, topic_bit(id.topic));
+        }
+    }
+
+    fn set_span(&mut self, id: TopicIdPartition, start: Offset, span: Option<Arc<IndexedSpan>>) -> Result<(), String> {
+        let remote = (RemoteKind::Tiered, id);
+        self.take_span(id);
+        let log = self.logs.get_mut(&remote).ok_or("the span of a log that is not open")?;
+        let covered = span.as_ref().map_or(0, |span| log.index_of(span.to));
+        let next = log.runs.get(covered).map_or(log.end, |run| run.from);
+        if span.as_ref().map_or(start < next, |span| span.to != next || !(span.first.from..span.to).contains(&start)) {
+            return Err(format!("a span does not fit between the offsets {start} and {next}"));
+        }
+        (log.start, log.bytes) = (start, log.bytes + span.as_ref().map_or(0, |span| span.bytes));
+        self.splice(remote, 0..covered, None);
+        self.indexes.spans.extend(span.map(|span| (id, span)));
+        Ok(())
+    }
 }

@@ -71,7 +71,6 @@ pub use ottla_image::orders::{Order, OrderChange, OrderKind, OrderReport, OrderS
 pub use ottla_image::partitions::{PartitionChange, PartitionRegistration, directory};
 pub use ottla_image::record::MetadataRecord;
 pub use ottla_image::settings::{ResourceKind, SettingMap, Settings, all_settings};
-pub use ottla_image::tier;
 pub use ottla_image::tokens::{DelegationToken, DelegationTokens};
 pub use ottla_image::topics::{Topic, TopicChanges, Topics};
 pub use ottla_image::topics::{deleted_names, earlier_ids};
@@ -89,3 +88,9 @@ pub use quorum::stored::{
 pub use quorum::types::{Member, MemberEndpoint, VoterChange, VoterId};
 pub use recovery::{Recovery, SurvivingCopy};
 pub use remote::protocol_name;
+
+/// The manifest of the tier, and the notes beside it.
+pub mod tier {
+    pub use ottla_image::tier::*;
+    pub use ottla_image::tier_notes::{TierNote, TierStanding};
+}

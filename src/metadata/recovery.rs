@@ -10,7 +10,8 @@ use ottla_image::features::KRAFT_VERSION;
 use ottla_image::history::History;
 use ottla_image::partitions::{PartitionRegistration, directory};
 use ottla_image::record::MetadataRecord;
-use ottla_image::tier::{TierOwner, TierRecord, TierStanding};
+use ottla_image::tier::{TierOwner, TierRecord};
+use ottla_image::tier_notes::TierStanding;
 use ottla_image::{ClusterImage, ClusterRecord, ImageIndex, later_records, replay_records};
 
 /// How far epochs, and how far offsets and producer ids, rise at least.
@@ -118,6 +119,7 @@ impl Recovery {
         let standing = match TierStanding::of(before) {
             _ if self.is_alone => TierStanding::ReadOnly,
             TierStanding::Owner => TierStanding::Recovered(before.index.next_offset),
+            TierStanding::Rebuilding(_) => TierStanding::Rebuilding(true),
             standing => standing,
         };
         let owner = before.tier.owner;

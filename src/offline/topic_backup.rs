@@ -143,7 +143,7 @@ impl TopicBackup {
     }
 }
 
-/// Leaves out of `backup` what `order` has erased: from this very topic, or from a later one that may have been restored
+/// Leaves out of `backup` what `order` has erased: from this topic, or from a later one that may have been restored
 /// from it. The offsets of another topic say nothing of this one, so then all records with those keys are left out.
 pub fn leave_out_order(backup: &mut TopicBackup, cluster_id: &str, order: &OrderFacts) -> Result<(), String> {
     let (id, topic, is_same) = (order.id, &order.topic, order.topic_id == backup.id.to_string());

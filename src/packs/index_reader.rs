@@ -50,7 +50,7 @@ pub struct IndexReader {
 type IndexPartId = (PackId, u32);
 
 #[derive(Clone)]
-enum DecodedPart {
+enum CachedIndexPart {
     Head(Arc<IndexHead>),
     Block(Arc<[IndexPiece]>),
 }
@@ -61,7 +61,7 @@ type WantedPart = (Run, Option<IndexPart>);
 #[derive(Default)]
 struct IndexCache {
     /// Each with its size and the clock at its last use.
-    parts: BTreeMap<IndexPartId, (DecodedPart, usize, u64)>,
+    parts: BTreeMap<IndexPartId, (CachedIndexPart, usize, u64)>,
     bytes: usize,
     clock: u64,
     loading: BTreeMap<IndexPartId, BTreeMap<TopicIdPartition, Wake>>,
@@ -158,8 +158,8 @@ impl IndexReader {
         let (place, range) = (&wanted.0, wanted.1.as_ref().map_or(0..wanted.0.head_length, |(range, _)| range.clone()));
         let stored = self.read(place, &range).await?;
         let part = match &wanted.1 {
-            Some(block) => DecodedPart::Block(index::decode_block(place, block, &stored)?.into()),
-            None => DecodedPart::Head(Arc::new(IndexHead::decode(place, &stored)?)),
+            Some(block) => CachedIndexPart::Block(index::decode_block(place, block, &stored)?.into()),
+            None => CachedIndexPart::Head(Arc::new(IndexHead::decode(place, &stored)?)),
         };
         self.cache.lock().insert(id_of(&wanted), part, 2 * stored.len() + 1024);
         Ok(())
@@ -195,24 +195,24 @@ impl IndexCache {
     }
 
     fn probe(&mut self, place: Run, query: RunQuery) -> Result<Option<Arc<Vec<Run>>>, WantedPart> {
-        let Some(DecodedPart::Head(head)) = self.touch((place.pack, 0)) else { return Err((place, None)) };
+        let Some(CachedIndexPart::Head(head)) = self.touch((place.pack, 0)) else { return Err((place, None)) };
         let first = head.blocks.partition_point(|(key, _)| query.is_after(key));
         let Some((_, block)) = head.blocks.get(first) else { return Ok(None) };
-        let Some(DecodedPart::Block(pieces)) = self.touch((place.pack, block.0.start)) else {
+        let Some(CachedIndexPart::Block(pieces)) = self.touch((place.pack, block.0.start)) else {
             return Err((place, Some(block.clone())));
         };
         let piece = pieces.iter().find(|(key, _)| !query.is_after(key));
         Ok(piece.filter(|((id, ..), _)| *id == query.id).map(|(_, runs)| runs.clone()))
     }
 
-    fn touch(&mut self, id: IndexPartId) -> Option<DecodedPart> {
+    fn touch(&mut self, id: IndexPartId) -> Option<CachedIndexPart> {
         let (part, _, used) = self.parts.get_mut(&id)?;
         self.clock += 1;
         *used = self.clock;
         Some(part.clone())
     }
 
-    fn insert(&mut self, id: IndexPartId, part: DecodedPart, bytes: usize) {
+    fn insert(&mut self, id: IndexPartId, part: CachedIndexPart, bytes: usize) {
         while self.bytes + bytes > CACHE_BYTES
             && let Some(oldest) = self.parts.iter().min_by_key(|(_, (.., used))| *used).map(|(id, _)| *id)
         {

@@ -6,27 +6,22 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
-use crate::registry::Partitions;
 use ottla_base::ids::TopicId;
 use ottla_metadata::Order;
 
 /// All archived erasures of a topic after this order.
-type LoadedOrders = (u32, Vec<Arc<Order>>);
+pub(crate) type LoadedOrders = (u32, Vec<Arc<Order>>);
 
 /// What the logs of this broker need from the archive.
 #[derive(Default)]
 pub struct ArchivedOrders {
     /// By topic, the newest order that all its logs have carried out.
-    wanted: Mutex<BTreeMap<TopicId, u32>>,
+    pub(crate) wanted: Mutex<BTreeMap<TopicId, u32>>,
     asked: Notify,
-    loaded: Mutex<BTreeMap<TopicId, LoadedOrders>>,
+    pub(crate) loaded: Mutex<BTreeMap<TopicId, LoadedOrders>>,
 }
 
 impl ArchivedOrders {
-    pub fn of(partitions: &Partitions) -> &ArchivedOrders {
-        &partitions.replication().archive
-    }
-
     /// The topics with logs that wait, each with the order after which they lack all.
     pub fn wanted(&self) -> BTreeMap<TopicId, u32> {
         self.wanted.lock().clone()
@@ -35,35 +30,6 @@ impl ArchivedOrders {
     /// Resolves when a log has begun to wait.
     pub async fn asked(&self) {
         self.asked.notified().await;
-    }
-
-    /// Hands the logs of a topic its archived erasures after the order `after`, in ascending order.
-    pub fn provide(partitions: &Partitions, (topic, after): (TopicId, u32), orders: Vec<Arc<Order>>) {
-        let archive = ArchivedOrders::of(partitions);
-        {
-            let mut wanted = archive.wanted.lock();
-            // A log that is further behind has asked meanwhile.
-            if wanted.get(&topic) != Some(&after) {
-                return;
-            }
-            wanted.remove(&topic);
-            archive.loaded.lock().insert(topic, (after, orders.clone()));
-        }
-        partitions.of_topic(topic).iter().for_each(|partition| partition.follow_archived(after, &orders));
-    }
-
-    /// Frees the orders that every log of their topic has carried out. False if some are still needed.
-    pub fn free_unneeded(partitions: &Partitions) -> bool {
-        let archive = ArchivedOrders::of(partitions);
-        let newest = |(topic, (_, orders)): (&TopicId, &LoadedOrders)| (*topic, orders.last().map_or(0, |it| it.id));
-        let loaded: Vec<(TopicId, u32)> = archive.loaded.lock().iter().map(newest).collect();
-        for (topic, newest) in loaded {
-            let hosted = partitions.of_topic(topic);
-            if hosted.iter().filter_map(|it| it.rewritten()).all(|progress| progress.reached.order >= newest) {
-                archive.loaded.lock().remove(&topic);
-            }
-        }
-        archive.loaded.lock().is_empty()
     }
 
     pub(crate) fn ask_for(&self, topic: TopicId, after: u32) {

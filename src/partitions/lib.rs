@@ -9,6 +9,7 @@
 //! The files import each other without a circle. So each imports a type from the file that defines it, never from here.
 
 mod active_producer;
+mod archive_loading;
 mod archived_orders;
 mod cleaner;
 mod cleaner_figures;

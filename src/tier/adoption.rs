@@ -33,15 +33,27 @@ pub enum AdoptionScope {
     Everything { since: Offset },
     /// Only where the records are now that the manifest already covers: the logs may have gone their own way.
     OwnOffsets,
-    /// All that the packs hold, without restore points and indexes. Nothing is produced meanwhile.
-    Rebuild,
+    /// All that the packs hold, without restore points and indexes. Nothing is produced meanwhile. Unless it `extends`
+    /// the logs, it takes nothing that a local log has: packs of an earlier history may hold other records there.
+    Rebuild { extends: bool },
+}
+
+impl AdoptionScope {
+    /// True if the bucket decides where the logs end.
+    pub fn extends(self) -> bool {
+        matches!(self, AdoptionScope::Everything { .. } | AdoptionScope::Rebuild { extends: true })
+    }
+
+    fn is_rebuild(self) -> bool {
+        matches!(self, AdoptionScope::Rebuild { .. })
+    }
 }
 
 /// Returns the time of the newest restore point, or 0 if there is none.
 pub async fn adopt(parts: &TierParts, scope: AdoptionScope) -> Result<WallMillis, TierError> {
     let newest = newest_point(parts).await?;
     let newer = newer_image(parts, scope, newest).await?;
-    let extends = scope != AdoptionScope::OwnOffsets;
+    let extends = scope.extends();
     if let Some(newer) = &newer {
         submit(parts, catalog::records(&parts.metadata.image(), newer, extends, parts.partitions.node())).await?;
     }
@@ -59,12 +71,13 @@ pub async fn adopt(parts: &TierParts, scope: AdoptionScope) -> Result<WallMillis
         local_start: &local_start,
     };
     let mut wanted = WantedManifest::of(&sources);
-    let is_committed =
-        |image: &ClusterImage, id| image.tier.pack(id).is_some_and(|it| it.state == PackState::Committed);
-    let is_known =
-        |id| indexed.contains(&id) || is_committed(&own, id) || newer.as_ref().is_some_and(|it| is_committed(it, id));
-    let unknown = stored.iter().filter(|(id, _)| scope == AdoptionScope::Rebuild || !is_known(**id));
-    let needs_tables = extends || wanted.lacks_packs(&sources);
+    let in_newer =
+        |id| newer.as_ref().and_then(|it| it.tier.pack(id)).is_some_and(|it| it.state == PackState::Committed);
+    // An interrupted adoption has left packs whose runs no log has yet.
+    let is_used = |id| own.tier.pack(id).is_some_and(|it| it.live_bytes > 0 && it.live_bytes == it.bytes);
+    let is_known = |id| indexed.contains(&id) || in_newer(id) || is_used(id);
+    let unknown = stored.iter().filter(|(id, _)| scope.is_rebuild() || !is_known(**id));
+    let needs_tables = extends || scope.is_rebuild() || wanted.lacks_packs(&sources);
     let found = read_tables(parts, unknown.filter(|_| needs_tables).map(|(id, bytes)| (*id, *bytes)).collect()).await?;
     let missing = wanted.complete(&sources, &found);
     for (id, range) in missing.iter().take(100) {
@@ -105,12 +118,14 @@ async fn newer_image(
         AdoptionScope::Everything { since } => since,
         // The cluster's own offsets have gone on since it parted from the owner.
         AdoptionScope::OwnOffsets => 0,
-        AdoptionScope::Rebuild => return Ok(None),
+        AdoptionScope::Rebuild { .. } => return Ok(None),
     };
     let Some((name, written_ms)) = newest else { return Ok(None) };
     let is_announced = TierNote::PointMs.get(&own).is_some_and(|last_ms| written_ms < last_ms);
+    let is_known = scope == AdoptionScope::OwnOffsets && TierNote::PointMs.get(&own) == Some(written_ms);
     let generation = own.tier.owner.generation;
-    if name <= (RestorePointName { generation, offset }) || (name.generation == generation && is_announced) {
+    if is_known || name <= (RestorePointName { generation, offset }) || (name.generation == generation && is_announced)
+    {
         return Ok(None);
     }
     match parts.packs().read_restore_point(name).await {
@@ -132,7 +147,7 @@ async fn indexed_packs(
     let mut packs = BTreeSet::new();
     for (_, summary) in indexes_of(&image.tier).summaries() {
         match parts.tier.indexes().packs_of(summary.place).await {
-            Err(TierError::Missing(_) | TierError::Unreadable(_)) if scope == AdoptionScope::Rebuild => {}
+            Err(TierError::Missing(_) | TierError::Unreadable(_)) if scope.is_rebuild() => {}
             Err(TierError::Missing(name)) => {
                 return Err(TierError::Unreadable(format!("the index {name} is missing; run `ottla tier rebuild`")));
             }

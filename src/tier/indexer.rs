@@ -62,7 +62,7 @@ impl Indexer {
         if runs <= kept + kept / EXCESS_SHARE
             || !parts.is_keeper(&image)
             || !has_indexes(&image)
-            || indexes.has_removals()
+            || indexes.has_cut_spans()
         {
             return Ok((false, BTreeSet::new()));
         }
@@ -211,7 +211,7 @@ struct SpanRetention<'a> {
 
 impl<'a> SpanRetention<'a> {
     fn new(parts: &'a TierParts, image: &'a ClusterImage) -> SpanRetention<'a> {
-        SpanRetention { parts, image, settings: None, knows_bytes: !indexes_of(&image.tier).has_removals() }
+        SpanRetention { parts, image, settings: None, knows_bytes: !indexes_of(&image.tier).has_cut_spans() }
     }
 
     /// Where a log should start whose span begins with `runs`, if that is later than it does.

@@ -131,8 +131,10 @@ impl Keeper {
             let due = match state {
                 PackState::Begun => (age >= limit(BEGUN_MIN.min(BEGUN_ROUNDS * parts.interval()).max(2 * delay)))
                     .then_some(&mut plan.overdue),
-                // Its PUT may still be on its way.
-                PackState::Abandoned => (age >= limit(ABANDONED_DELAYS * delay)).then_some(&mut plan.expired),
+                // Its PUT may still be on its way, or an earlier history may have gone on to commit it.
+                PackState::Abandoned => (age >= limit(ABANDONED_DELAYS * delay)
+                    && (is_awaited || self.points.has_only_own_needs()))
+                .then_some(&mut plan.expired),
                 _ if findings.condemned.contains(id) => (age >= delay.min(ORDER_PAUSE)).then_some(&mut plan.condemned),
                 _ => (is_early || (age >= delay.min(parts.step_max()) && self.points.may_delete(*id)))
                     .then_some(&mut plan.expired),

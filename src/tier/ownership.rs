@@ -116,7 +116,7 @@ impl Ownership {
             let after = TierOwner { other: Some(found.0), ..before };
             return parts.change(TierChange::Owner { before, after }).await.map(drop);
         }
-        if found.0 > 0 {
+        if found.0 > 0 && !matches!(TierStanding::of(&parts.metadata.image()), TierStanding::Adopted(_)) {
             adopt(parts, AdoptionScope::OwnOffsets).await?;
         }
         self.start_history(parts, before, found).await
@@ -159,7 +159,7 @@ impl Ownership {
             return self.start_history(parts, before, found).await;
         }
         Err(TierError::Unavailable(format!(
-            "this cluster was restored or recovered, and uploads nothing for another {}, in case the cluster that wrote \
+            "this cluster was restored or recovered, and uploads nothing for another {}, in case the last owner of \
              {} is still running. If that is permanently lost, set ottla.tier.take.over={} to end the wait",
             time_span(left_ms),
             parts.tier.bucket(),
@@ -212,12 +212,14 @@ async fn catch_up(parts: &TierParts, image: &ClusterImage, found: i64) -> Result
     let (before, standing) = (image.tier.owner, TierStanding::of(image));
     let scope = match standing {
         TierStanding::Recovered(offset) => AdoptionScope::Everything { since: offset },
-        _ => AdoptionScope::Rebuild,
+        _ => AdoptionScope::Rebuild { extends: standing == TierStanding::Rebuilding(true) },
     };
     let point_ms = if found > 0 { adopt(parts, scope).await? } else { 0 };
-    // After a rebuild the claim is still this cluster's, and is renewed next.
-    let standing =
-        if scope == AdoptionScope::Rebuild { TierStanding::ReadOnly } else { TierStanding::Adopted(point_ms) };
+    // The manifest is newer than that point now, so following the owner must not go back to it.
+    let noted_ms = TierNote::PointMs.get(image).unwrap_or(0).max(point_ms);
+    parts.change_manifest(ManifestChange::Notes(vec![(TierNote::PointMs, noted_ms)])).await?;
+    // After another rebuild, a claim that is still this cluster's is renewed next.
+    let standing = if scope.extends() { TierStanding::Adopted(point_ms) } else { TierStanding::ReadOnly };
     let after = TierOwner { other: Some(found), ..before };
     parts.change_manifest(ManifestChange::Standing { before, after, standing }).await
 }

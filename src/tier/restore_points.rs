@@ -68,7 +68,12 @@ impl RestorePoints {
         self.has_released(pack) && !self.has_young_foreign
     }
 
-    /// The same for the key of a deleted topic.
+    /// True if it is known that no point of another history is within the retention.
+    pub fn has_only_own_needs(&self) -> bool {
+        self.newest.is_some() && !self.has_young_foreign
+    }
+
+    /// True if no such point needs the key of a deleted topic.
     pub fn may_destroy(&self, key: u64) -> bool {
         self.oldest().is_some_and(|oldest| oldest.keys.contains(&key)) && !self.has_young_foreign
     }

@@ -8,7 +8,7 @@
 //! * Above a client quota the response is empty, as if nothing had been fetched: the client repeats its request later.
 //!   Followers are under no client quota.
 //! * Not in Kafka: a follower gives or only reports its durable ends; a broker reads for a repair ([`private_fields`]).
-//! * Not in Kafka: a consumer gets no stored batch without records. The version decides on the [`GapFormat`].
+//! * Not in Kafka: a consumer gets no stored batch without records. The version decides on the [`gap_format`].
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,6 +17,7 @@ use kafka_protocol::messages::FetchRequest;
 
 use crate::context::Context;
 use crate::fetch_body::{Fetched, FetchedPartition, NAMES_LEADERS_SINCE};
+use crate::fetch_gaps::{gap_format, without_gaps};
 use crate::redirects::Redirects;
 use crate::reply::Reply;
 use ottla_base::error::ErrorCode;
@@ -26,11 +27,8 @@ use ottla_metadata::ClusterImage;
 use ottla_partitions::{
     Fetch, FetchParams, FetchTarget, Isolation, Partition, PartitionFetch, Read, brokers_in_rack, private_fields,
 };
-use ottla_records::gaps::{GapFormat, STORED_BATCHES};
 use ottla_wire::reply::Body;
 
-/// The replica id of a consumer.
-const CONSUMER: i32 = -1;
 /// The replica id of Kafka's debugging consumer, which reads up to the log end.
 const DEBUGGING_CONSUMER: i32 = -2;
 /// From this version on a consumer may read from followers (KIP-392).
@@ -51,7 +49,7 @@ pub async fn handle(ctx: &Context, request: FetchRequest) -> Reply<Body> {
     let (is_follower, is_repair) = (replica >= 0, replica == DEBUGGING_CONSUMER && private_fields::is_repair(&request));
     let (clock, image) = ((services.env.wall_ms() as u64, services.env.random_u64()), services.metadata.image());
     let asked = SessionRequest::read(&request, version, is_follower, clock);
-    let params = params(ctx, &request, replica, &image);
+    let (params, gap_format) = (params(ctx, &request, replica, &image), gap_format(&request, version, replica));
     if is_follower && private_fields::is_sync_report(&request) {
         // It takes effect here, while the follower's fetch before it may still wait.
         Fetch::new(&services.env, params, find(ctx, is_follower, &asked.wanted)).note_synced();
@@ -73,7 +71,7 @@ pub async fn handle(ctx: &Context, request: FetchRequest) -> Reply<Body> {
     let received_ms = services.partitions.replication().ms_at(ctx.received);
     let reader = (FetchReader::new(&ctx.principal, &image, &params), received_ms);
     ctx.connection.response_pool.get_or_init(|| services.env.memory().pool(is_follower).clone());
-    let (ctx, gap_format) = (ctx.clone(), gap_format(&request, version, replica));
+    let ctx = ctx.clone();
     Reply::Later(Box::pin(async move {
         let (fetch, (reads, memory)) =
             plan.run(&services.env, params, reader, |wanted| find(&ctx, is_follower || is_repair, wanted)).await;
@@ -96,7 +94,7 @@ pub async fn handle(ctx: &Context, request: FetchRequest) -> Reply<Body> {
         let image = services.metadata.image();
         let mut redirects = Redirects::new(&image, &ctx.connection.listener);
         let partitions = plan.changed(reads).into_iter().map(|(key, read)| match read {
-            Ok(read) => fetched(key, read, gap_format),
+            Ok(read) => fetched(key, without_gaps(read, gap_format)),
             Err(error) => refused(version, key, error, &mut redirects),
         });
         let partitions = partitions.inspect(|partition| ctx.count_error(partition.error));
@@ -131,19 +129,6 @@ fn params(ctx: &Context, request: &FetchRequest, replica: i32, image: &ClusterIm
     }
 }
 
-/// How this client is moved past offsets without records; `None` if it gets the stored batches.
-fn gap_format(request: &FetchRequest, version: i16, replica: i32) -> Option<GapFormat> {
-    let first = request.topics.iter().flat_map(|topic| &topic.partitions).next();
-    let wants_stored = replica != CONSUMER || first.is_some_and(|first| first.log_start_offset == STORED_BATCHES);
-    (!wants_stored).then_some(match version {
-        // The versions of kafka-python 2.0 and of kafka-go.
-        4 | 10 => GapFormat::MarkersBeforeStart,
-        // The version of KafkaJS. Every known client that sends it hides markers from the application.
-        11 => GapFormat::MarkerAtEnd,
-        _ => GapFormat::EmptyBatch,
-    })
-}
-
 /// The partitions of `wanted` that the client may read, and that are hosted here.
 fn find(ctx: &Context, is_broker: bool, wanted: &[(FetchKey, PartitionFetch)]) -> Vec<FetchTarget> {
     // The image is taken first: the rights must know every topic that it has.
@@ -173,10 +158,7 @@ fn empty(version: i16, error: ErrorCode, session_id: i32, throttle_time_ms: i32)
     Body::from_parts(response.encode(version))
 }
 
-fn fetched(key: FetchKey, mut read: Read, gap_format: Option<GapFormat>) -> FetchedPartition {
-    if let Some(format) = gap_format {
-        format.convert(&mut read.batches);
-    }
+fn fetched(key: FetchKey, read: Read) -> FetchedPartition {
     FetchedPartition {
         high_watermark: read.offsets.high_watermark,
         last_stable: read.offsets.last_stable,

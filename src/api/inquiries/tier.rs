@@ -36,7 +36,11 @@ pub(super) async fn rebuild(ctx: &Context, asked: RebuildTier) -> Result<Rebuild
     let (metadata, invalid) = (&ctx.services.metadata, |why| ApiError::new(ErrorCode::InvalidRequest, why));
     ctx.services.partitions.replication().tier().ok_or_else(|| invalid("ottla.tier.url is not set on this broker"))?;
     let image = metadata.image();
-    if asked.starts && TierStanding::of(&image) != TierStanding::Rebuilding {
+    let standing = TierStanding::of(&image);
+    if asked.starts && !matches!(standing, TierStanding::Rebuilding(_)) {
+        if matches!(standing, TierStanding::Adopted(_)) {
+            return Err(invalid("this cluster has not claimed the bucket yet; `ottla status` says what it waits for"));
+        }
         check_features(metadata, [&TIER_INDEXES])?;
         if !image.tier.is_used() {
             return Err(invalid("this cluster has never used the bucket; `ottla restore-cluster` restores a lost one"));
@@ -44,7 +48,7 @@ pub(super) async fn rebuild(ctx: &Context, asked: RebuildTier) -> Result<Rebuild
         let before = image.tier.owner;
         let after = TierOwner { other: before.other.or(Some(before.generation)), ..before };
         let start = ctx.administer(move |services, log| async move {
-            let standing = TierStanding::Rebuilding;
+            let standing = TierStanding::Rebuilding(standing.awaits_manifest());
             change_manifest(&services.metadata, ManifestChange::Standing { before, after, standing }).await?;
             log.note(format_args!("rebuild of the tier's manifest started"));
             Ok::<_, ApiError>(())
@@ -53,5 +57,5 @@ pub(super) async fn rebuild(ctx: &Context, asked: RebuildTier) -> Result<Rebuild
     }
     let image = metadata.image();
     let missing_ranges = TierNote::MissingRanges.get(&image).unwrap_or(0).unsigned_abs();
-    Ok(RebuildProgress { is_running: TierStanding::of(&image) == TierStanding::Rebuilding, missing_ranges })
+    Ok(RebuildProgress { is_running: matches!(TierStanding::of(&image), TierStanding::Rebuilding(_)), missing_ranges })
 }

@@ -75,7 +75,7 @@ fn late_ms(interval_ms: i64, intervals: i64) -> i64 {
 
 fn other_owner(image: &ClusterImage, generation: i64) -> String {
     match TierStanding::of(image) {
-        TierStanding::Recovered(_) | TierStanding::Rebuilding => {
+        TierStanding::Recovered(_) | TierStanding::Rebuilding(_) => {
             "the manifest is being read from the bucket; until then, tiered topics accept no records".into()
         }
         TierStanding::Adopted(_) => "this cluster was restored, and waits to see if the last owner still runs".into(),

@@ -6,23 +6,28 @@
 //! Invariants: a pack is in the image or in one index, never in both. A log's span ends where its runs in the image
 //! begin. A run in an index is live if its log has a span that reaches it. Pure.
 
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 use imbl::OrdMap;
 use serde::{Deserialize, Serialize};
 
-use super::entries::{RemoteKind, Run};
-use super::{TierManifest, topic_bit};
+use super::entries::{PackId, Run};
 use crate::fields::{FieldReader, FieldWriter, MalformedMetadata};
 use ottla_base::ids::{LeaderEpoch, Offset, TopicIdPartition, WallMillis};
 
 /// The most leader epochs that a span remembers: the newest ones.
 const SPAN_EPOCHS_MAX: usize = 16;
 
+/// [`IndexSummary::removals`] is at least this after an adoption, which may cut spans short.
+pub const SPANS_CUT: u32 = 1 << 30;
+
 /// The runs of one log that are in indexes.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct IndexedSpan {
     pub first: FirstRun,
+    /// The number of the last index with a run of it.
+    pub last_index: u32,
     pub to: Offset,
     /// Of all its runs. Deleted ones count until their index is rewritten.
     pub bytes: u64,
@@ -79,12 +84,7 @@ pub enum IndexRecord {
     /// A tiered log has this start and this span. The runs that the span covers leave the image.
     Span { id: TopicIdPartition, start: Offset, span: Option<Arc<IndexedSpan>> },
     /// A pack in the image was searched, and holds nothing that an order up to this one removes.
-    PackSearched { id: super::PackId, order: u32 },
-}
-
-/// The indexes and spans of `manifest`.
-pub fn indexes_of(manifest: &TierManifest) -> &TierIndexes {
-    &manifest.indexes
+    PackSearched { id: PackId, order: u32 },
 }
 
 impl FirstRun {
@@ -109,7 +109,7 @@ impl IndexedSpan {
     /// Both spans as one.
     pub fn joined(mut self, next: &IndexedSpan) -> IndexedSpan {
         (self.to, self.bytes, self.runs) = (next.to, self.bytes + next.bytes, self.runs + next.runs);
-        self.max_timestamp = self.max_timestamp.max(next.max_timestamp);
+        (self.last_index, self.max_timestamp) = (next.last_index, self.max_timestamp.max(next.max_timestamp));
         next.epochs.iter().for_each(|(epoch, from)| self.note_epoch(*epoch, *from));
         self
     }
@@ -124,7 +124,7 @@ impl IndexedSpan {
     /// An empty span that `run`, of the index `index`, is about to be added to.
     pub fn before(index: u32, run: &Run) -> IndexedSpan {
         let first = FirstRun::of(index, run);
-        IndexedSpan { first, to: run.from, bytes: 0, runs: 0, max_timestamp: -1, epochs: Vec::new() }
+        IndexedSpan { first, last_index: index, to: run.from, bytes: 0, runs: 0, max_timestamp: -1, epochs: Vec::new() }
     }
 }
 
@@ -150,88 +150,20 @@ impl TierIndexes {
         self.summaries_from(0)
     }
 
-    /// True while an index may list runs that no span counts as dead yet, so that a span's bytes may be too high.
-    pub fn has_removals(&self) -> bool {
-        self.summaries().any(|(_, summary)| summary.removals > 0)
+    /// True while an index may list runs beyond the end of their span, so that the span's bytes may be too high.
+    pub fn has_cut_spans(&self) -> bool {
+        self.summaries().any(|(_, summary)| summary.removals >= SPANS_CUT)
     }
 
-    /// Marks the indexes from `first` on that may list runs of the topics in `bits`.
-    pub(super) fn note_removal(&mut self, first: u32, bits: u64) {
+    /// Marks the indexes among `numbers` that may list runs of the topics in `bits`.
+    pub(super) fn note_removal(&mut self, numbers: RangeInclusive<u32>, bits: u64) {
         let marked: Vec<_> =
-            self.summaries_from(first).filter(|(_, it)| it.topics & bits != 0).map(|it| it.0).collect();
+            self.summaries.range(numbers).filter(|(_, it)| it.topics & bits != 0).map(|it| *it.0).collect();
         for number in marked {
             if let Some(summary) = self.summaries.get_mut(&number) {
                 summary.removals = summary.removals.saturating_add(1);
             }
         }
-    }
-}
-
-impl TierManifest {
-    pub(crate) fn apply_index(&mut self, record: &IndexRecord) -> Result<(), String> {
-        match record {
-            IndexRecord::Index { number, summary } => {
-                if let Some(summary) = summary {
-                    self.count_live(&summary.place)?;
-                    self.stored_bytes += summary.stored_bytes;
-                    self.live_bytes += summary.live_bytes;
-                }
-                let old = match summary {
-                    Some(summary) => self.indexes.summaries.insert(*number, *summary),
-                    None => self.indexes.summaries.remove(number),
-                };
-                if let Some(old) = old {
-                    self.count_dead(&old.place);
-                    self.stored_bytes -= old.stored_bytes;
-                    self.live_bytes -= old.live_bytes;
-                }
-            }
-            IndexRecord::Span { id, start, span } => self.set_span(*id, *start, span.clone())?,
-            IndexRecord::PackSearched { id, order } => {
-                self.packs.get_mut(id).ok_or_else(|| format!("pack {id} does not exist"))?.order = *order;
-            }
-        }
-        Ok(())
-    }
-
-    /// The records that add the indexes to what [`TierManifest::records`] builds.
-    pub(crate) fn index_records(&self) -> impl Iterator<Item = IndexRecord> {
-        let summaries = self.indexes.summaries().map(|(number, it)| IndexRecord::Index { number, summary: Some(*it) });
-        let spans = self.indexes.spans().filter_map(|(id, span)| {
-            Some(IndexRecord::Span { id, start: self.tiered(id)?.start, span: Some(span.clone()) })
-        });
-        summaries.chain(spans)
-    }
-
-    /// Removes the span of a log. Returns the number of its first index.
-    pub(super) fn take_span(&mut self, id: TopicIdPartition) -> Option<u32> {
-        let span = self.indexes.spans.remove(&id)?;
-        if let Some(log) = self.logs.get_mut(&(RemoteKind::Tiered, id)) {
-            log.bytes -= span.bytes;
-        }
-        Some(span.first.index)
-    }
-
-    /// The same for a span whose runs are still listed.
-    pub(super) fn drop_span(&mut self, id: TopicIdPartition) {
-        if let Some(first) = self.take_span(id) {
-            self.indexes.note_removal(first, topic_bit(id.topic));
-        }
-    }
-
-    fn set_span(&mut self, id: TopicIdPartition, start: Offset, span: Option<Arc<IndexedSpan>>) -> Result<(), String> {
-        let remote = (RemoteKind::Tiered, id);
-        self.take_span(id);
-        let log = self.logs.get_mut(&remote).ok_or("the span of a log that is not open")?;
-        let covered = span.as_ref().map_or(0, |span| log.index_of(span.to));
-        let next = log.runs.get(covered).map_or(log.end, |run| run.from);
-        if span.as_ref().map_or(start < next, |span| span.to != next || !(span.first.from..span.to).contains(&start)) {
-            return Err(format!("a span does not fit between the offsets {start} and {next}"));
-        }
-        (log.start, log.bytes) = (start, log.bytes + span.as_ref().map_or(0, |span| span.bytes));
-        self.splice(remote, 0..covered, None);
-        self.indexes.spans.extend(span.map(|span| (id, span)));
-        Ok(())
     }
 }
 
@@ -303,6 +235,7 @@ fn put_span(out: &mut FieldWriter, span: &IndexedSpan) {
     out.i64(span.first.to);
     out.u32(span.first.bytes);
     out.i64(span.first.max_timestamp);
+    out.u32(span.last_index);
     out.i64(span.to);
     out.u64(span.bytes);
     out.u64(span.runs);
@@ -322,6 +255,7 @@ fn take_span(fields: &mut FieldReader<'_>) -> Result<IndexedSpan, MalformedMetad
             bytes: fields.u32()?,
             max_timestamp: fields.i64()?,
         },
+        last_index: fields.u32()?,
         to: fields.i64()?,
         bytes: fields.u64()?,
         runs: fields.u64()?,

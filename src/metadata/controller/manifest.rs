@@ -15,12 +15,17 @@ use ottla_base::error::ApiError;
 use ottla_base::ids::TopicIdPartition;
 use ottla_image::fields::FieldReader;
 use ottla_image::orders::OrderChange;
+use ottla_image::partitions::PartitionChange;
 use ottla_image::record::RECORD_BYTES_MIN;
 use ottla_image::tier::{
-    FirstRun, IndexRecord, IndexSummary, IndexedSpan, Pack, PackId, PackState, RemoteKind, TierNote, TierOwner,
-    TierRecord, TierStanding, indexes_of,
+    FirstRun, IndexRecord, IndexSummary, IndexedSpan, Pack, PackId, PackState, RemoteKind, TierOwner, TierRecord,
+    indexes_of,
 };
+use ottla_image::tier_notes::{TierNote, TierStanding};
 use ottla_image::{ClusterImage, ClusterRecord, MetadataRecord, ResourceKind, replay_records};
+
+/// A record raises a leader epoch by one. One round has at most about so many of them.
+const EPOCH_STEPS_MAX: usize = 100_000;
 
 /// What tier maintenance asks of the controller.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -119,15 +124,24 @@ fn change_standing(image: &ClusterImage, after: TierOwner, standing: TierStandin
         records.push(TierNote::FirstGeneration.record(Some(after.generation)));
     }
     if TierStanding::of(image).awaits_manifest() && !standing.awaits_manifest() {
-        // A leader compares its log with the tier when its epoch begins.
-        let tiered = image.tier.logs().filter(|((kind, _), _)| *kind == RemoteKind::Tiered);
-        records.extend(tiered.filter_map(|((_, TopicIdPartition { topic, partition: index }), _)| {
-            let leader = image.topics.by_id(topic)?.partition(index)?.leader?;
-            let change = ottla_image::partitions::PartitionChange { leader: Some(Some(leader)), ..Default::default() };
-            Some(MetadataRecord::PartitionChange { topic, index, change })
-        }));
+        records.extend(new_epochs(image));
     }
     records.into_iter().map(ClusterRecord::Base).collect()
+}
+
+/// Starts a leader epoch above those in the tier for every tiered partition. Its leader then compares its log with it.
+fn new_epochs(image: &ClusterImage) -> Vec<MetadataRecord> {
+    let tiered: Vec<_> = image.tier.logs().filter(|((kind, _), _)| *kind == RemoteKind::Tiered).collect();
+    let steps_max = (EPOCH_STEPS_MAX / tiered.len().max(1)).max(1);
+    let steps = tiered.into_iter().filter_map(|((_, id), log)| {
+        let (topic, index) = (id.topic, id.partition);
+        let partition = image.topics.by_id(topic)?.partition(index)?;
+        let last = log.epoch_of(log.end - 1).or_else(|| indexes_of(&image.tier).span(id)?.epoch_of(log.end - 1));
+        let behind = usize::try_from(last.unwrap_or(0).saturating_sub(partition.leader_epoch)).unwrap_or(0);
+        let change = PartitionChange { leader: Some(partition.leader), ..PartitionChange::default() };
+        Some(std::iter::repeat_n(MetadataRecord::PartitionChange { topic, index, change }, steps_max.min(behind + 1)))
+    });
+    steps.flatten().collect()
 }
 
 fn adopted(image: &ClusterImage, bytes: &[u8]) -> Result<Vec<ClusterRecord>, String> {

@@ -27,7 +27,7 @@ impl ControllerRequest for ArchiveOrders {
         let image = round.image();
         let up_to = archived_up_to(image).max(self.0);
         let stored = image.orders.iter().take_while(|it| it.order.id <= up_to && it.completed_ms.is_some());
-        let mut records: Vec<ClusterRecord> = stored.filter_map(|state| archived(image, state)).collect();
+        let mut records: Vec<ClusterRecord> = stored.filter_map(|state| archived(image, state, up_to)).collect();
         let (name, key, value) = (NOTE.0.to_owned(), NOTE.1.to_owned(), Some(up_to.to_string()));
         records.push(MetadataRecord::Config { kind: ResourceKind::Broker, name, key, value }.into());
         round.accept_any(records);
@@ -35,14 +35,42 @@ impl ControllerRequest for ArchiveOrders {
     }
 }
 
-fn archived(image: &ClusterImage, state: &OrderState) -> Option<ClusterRecord> {
+fn archived(image: &ClusterImage, state: &OrderState, up_to: u32) -> Option<ClusterRecord> {
     let (order, topic) = (&state.order, image.topics.by_id(state.order.topic));
     // A mirror's source still has the records, and so has a tier that was not reached.
     let is_mirror = topic.and_then(|topic| MirroredTopic::of(image, topic)).is_some_and(|it| it.is_closed());
     let is_in_tier = state.tier.as_ref().is_some_and(|it| it.is_given_up) && image.tier.has_runs(order.topic);
-    let newest = image.orders.of_topic(order.topic).rfind(|other| other.order.kind == order.kind);
+    // A later order that stays in the image does not tell a log that it lacks this one.
+    let newest = image.orders.of_topic(order.topic).rfind(|it| it.order.kind == order.kind && it.order.id <= up_to);
     let is_needed = (topic.is_some() || order.topic.is_zero()) && newest.is_some_and(|it| it.order.id == order.id);
     let keeps_summary = is_needed || order.id == image.orders.latest();
     let is_unchanged = keeps_summary && (!order.kind.erases() || is_summary(order));
     (!is_mirror && !is_in_tier && !is_unchanged).then_some(ClusterRecord::OrderArchived { id: order.id, keeps_summary })
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use super::*;
+    use crate::controller::rules::Rules;
+    use ottla_base::ids::KafkaUuid;
+    use ottla_image::orders::{Order, OrderChange, OrderKind, newest_archived};
+
+    #[test]
+    fn a_summary_stays_also_while_a_later_order_is_open() {
+        let (topic, kind) = (KafkaUuid(7), OrderKind::Erase);
+        let mut records = vec![MetadataRecord::Topic { id: topic, name: "t".into() }];
+        for id in 1..=3 {
+            let (topic_name, hashes, ends, brokers) = ("t".into(), [5].into(), vec![(9, 0)], Vec::new());
+            let order = Order { id, kind, given_ms: 0, salt: id.into(), topic, topic_name, hashes, ends, brokers };
+            records.push(MetadataRecord::Order(OrderChange::Given(Arc::new(order))));
+            records.extend((id < 3).then_some(MetadataRecord::Order(OrderChange::Completed { id, at_ms: 1 })));
+        }
+        let round = &mut Round::new(ClusterImage::default().replay(&records), Rules::plain());
+        ArchiveOrders(2).decide(round).unwrap();
+        let orders = &round.image().orders;
+        assert_eq!(orders.iter().map(|it| (it.order.id, it.order.hashes.len())).collect::<Vec<_>>(), [(2, 0), (3, 1)]);
+        assert_eq!((newest_archived(orders, topic), archived_up_to(round.image())), (2, 2));
+    }
 }

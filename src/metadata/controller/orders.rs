@@ -17,7 +17,7 @@ use ottla_image::ClusterImage;
 use ottla_image::history::History;
 use ottla_image::orders::{Order, OrderChange, OrderKind, OrderReport, OrderState};
 use ottla_image::record::MetadataRecord;
-use ottla_image::tier::TierNote;
+use ottla_image::tier_notes::TierNote;
 use ottla_image::topics::Topic;
 
 /// The most record keys in open orders: 32 MB of hashes in the image of every node.

@@ -101,7 +101,8 @@ impl Published {
         kept.bytes += round.0.len() + ROUND_WEIGHT;
         kept.rounds.push_back((stamp, round));
         kept.end = next;
-        while kept.bytes > KEPT_BYTES {
+        // A round that is larger than all the others together stays for as long as a small one would.
+        while kept.rounds.front().is_some_and(|(_, oldest)| kept.bytes - oldest.0.len() - ROUND_WEIGHT > KEPT_BYTES) {
             let Some((_, oldest)) = kept.rounds.pop_front() else { return };
             kept.bytes -= oldest.0.len() + ROUND_WEIGHT;
         }

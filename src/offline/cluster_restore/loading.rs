@@ -13,7 +13,7 @@ use super::journals::{JournalState, RestoredEnds};
 use crate::kafka::TransferProgress;
 use ottla_base::env::Env;
 use ottla_base::ids::{LeaderEpoch, Offset, ProducerId, TopicIdPartition, WallMillis};
-use ottla_metadata::orders::erasures_in_tier;
+use ottla_metadata::orders::{erasures_in_tier, newest_archived};
 use ottla_metadata::tier::{RemoteKind, RemoteLog, Run};
 use ottla_metadata::{ClusterImage, Topic};
 use ottla_packs::{Packs, RunHead, TierError};
@@ -21,6 +21,7 @@ use ottla_records::clean::AbortedRanges;
 use ottla_records::{BatchBuilder, BatchHeader, EndMarker, Record, RecordChoice, Timestamps};
 use ottla_storage::dirs::DataDir;
 use ottla_storage::log::{FollowerBatches, FollowerRefused, PartitionLog};
+use ottla_storage::rewrite_progress::RewriteGoal;
 
 /// The pauses before a run is asked for again, in seconds.
 const RETRY_PAUSES_S: [u64; 4] = [1, 2, 5, 15];
@@ -51,6 +52,9 @@ impl LogLoad<'_> {
     /// Creates the log, and returns its bytes.
     pub(super) async fn run(&self) -> Result<u64, String> {
         let mut log = self.target.create_log(self.id, |_| {}).map_err(|failure| failure.0)?;
+        // The tier has carried out the archived orders, and the copy of the archive may lack the newest ones.
+        let goal = RewriteGoal { order: newest_archived(&self.image.orders, self.id.topic), is_encrypted: false };
+        log.aim_at(goal).map_err(|failure| failure.0)?;
         if let Some((kind, remote)) = in_bucket(self.image, self.id) {
             let start = if kind == RemoteKind::Tiered { remote.end } else { remote.start };
             if start > 0 {

@@ -21,7 +21,7 @@ const NAME_REMEDY: &str = "Verify again after the next restore point if the topi
                            reclaimed if it was deleted";
 
 /// The search of one cluster's packs.
-struct PackSearch<'a> {
+struct PackProof<'a> {
     claim: &'a ErasureClaim,
     packs: &'a Packs,
     names: TopicNames<'a>,
@@ -49,7 +49,7 @@ pub async fn prove_tier(
     let kept = claim.destroyed_keys.iter().filter(|id| keys.contains(id));
     let findings = kept.map(|id| format!("{bucket} still has the key {id:016x}")).collect();
     let (names, proof) = (topic_names(claim, &packs).await.map_err(failed)?, Proof { findings, ..Proof::default() });
-    let mut search = PackSearch { claim, packs: &packs, names, proof, unnamed: BTreeSet::new() };
+    let mut search = PackProof { claim, packs: &packs, names, proof, unnamed: BTreeSet::new() };
     total_bytes.fetch_add(objects.iter().map(|(.., bytes)| bytes).sum(), Ordering::Relaxed);
     for (name, pack, bytes) in objects {
         let searched = match pack {
@@ -98,7 +98,7 @@ async fn topic_names<'a>(claim: &'a ErasureClaim, packs: &Packs) -> Result<Topic
     Ok(names)
 }
 
-impl PackSearch<'_> {
+impl PackProof<'_> {
     /// The erased records in a pack of so many bytes.
     async fn pack(&mut self, pack: PackId, bytes: u64) -> Result<u64, TierError> {
         let mut records = 0;

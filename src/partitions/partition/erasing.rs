@@ -65,12 +65,14 @@ impl Partition {
     /// Hides the records of orders from the archive, which are all that follow the order `after`.
     pub(crate) fn follow_archived(&self, after: u32, archived: &[Arc<Order>]) {
         let mut core = self.core.lock();
-        let has_earlier = core.log.as_ref().is_some_and(|log| log.rewritten().reached.order >= after);
-        if has_earlier && archived.iter().any(|order| order.id == core.lacked_order) {
+        let Some(reached) = core.log.as_ref().map(|log| log.rewritten().reached.order) else { return };
+        if reached >= after && archived.iter().any(|order| order.id == core.lacked_order) {
             let loaded = archived.iter().filter_map(|order| order.erasure(self.id.partition));
             let all = loaded.chain(core.erasures.iter().cloned()).map(|erasure| (erasure.order, erasure));
             (core.erasures, core.lacked_order) = (BTreeMap::from_iter(all).into_values().collect(), 0);
             core.wake_fetches();
+        } else if core.lacked_order > 0 {
+            self.replication.archive.ask_for(self.id.topic, reached);
         }
     }
 
@@ -117,6 +119,7 @@ impl Partition {
             let reached = log.rewritten().reached.order;
             let loaded = self.with_loaded_orders(orders, reached);
             if newest_archived(&loaded, self.id.topic) > reached {
+                self.replication.archive.ask_for(self.id.topic, reached);
                 return Ok(RewriteTurn::Waiting);
             }
             log.begin_rewrite(goal, orders.open().next().map_or(u32::MAX, |state| state.order.id));

@@ -31,7 +31,7 @@ pub fn next_offset_to_fetch_back(partition: &Partition) -> Option<Offset> {
 }
 
 impl Partition {
-    /// The run with the next records to fetch back, unless an index lists it, and the local start, before which they go.
+    /// The run with the next records to fetch back, unless an index lists it, and the local start.
     pub fn next_to_fetch_back(&self) -> Option<(Run, Offset)> {
         let (offset, core) = (next_offset_to_fetch_back(self)?, self.core.lock());
         let remote = core.remote()?;

@@ -11,6 +11,7 @@ use ottla_base::ids::{LeaderEpoch, Offset, WallMillis};
 use ottla_config::TopicSettings;
 use ottla_metadata::LogChange;
 use ottla_packs::AbortedRange;
+use ottla_records::Erasures;
 use ottla_storage::engine::IoClass;
 use ottla_storage::log::{Batches, PartitionLog};
 use ottla_storage::retention::RetentionSettings;
@@ -90,8 +91,8 @@ impl Partition {
         self.core.lock().log.as_ref().map_or(0, |log| pending(log, from, to).0)
     }
 
-    /// About `bytes_max` of the batches in `range` from `from` on, and the aborted transactions among them. Orders are
-    /// not applied to them.
+    /// About `bytes_max` of the batches in `range` from `from` on, and the aborted transactions among them. Only the
+    /// orders that the log has yet to carry out are applied to them.
     pub async fn read_for_upload(
         self: &Arc<Self>,
         range: &UploadRange,
@@ -102,7 +103,7 @@ impl Partition {
             core.check_epoch(range.leader_epoch, true)?;
             Ok::<_, ErrorCode>((core.log_version, core.log.as_ref().map_or(0, PartitionLog::log_start).max(from)))
         };
-        let (before, work) = {
+        let (before, work, hidden) = {
             let core = self.core.lock();
             let (before, log) = (version(&core)?, core.log.as_ref().ok_or(ErrorCode::UnknownTopicOrPartition)?);
             let would_skip = core.missing_offsets().is_some_and(|missing| from < missing.end);
@@ -114,13 +115,18 @@ impl Partition {
                 return Ok(Default::default());
             }
             // Uploads lag by a segment of every partition, which is not worth that much memory.
-            (before, log.read_aside(before.1, range.to, bytes_max))
+            (before, log.read_aside(before.1, range.to, bytes_max), core.hidden())
         };
         let read = self.env.blocking(move || IoClass::Reclaim.run(|| work.run_committed())).await;
         let (batches, aborted) = read.map_err(|failure| self.unreadable(&failure, before.1..before.1 + 1))?;
         if version(&self.core.lock())? != before {
             return Err(ErrorCode::OffsetNotAvailable);
         }
+        // The image, by which the uploader filters, lacks the orders that this log has loaded from the archive.
+        let batches = match batches.iter().any(|batch| hidden.may_change(batch)) {
+            true => self.env.blocking(move || without(batches, &hidden)).await?,
+            false => batches,
+        };
         let aborted = aborted.into_iter().map(|it| AbortedRange {
             first_offset: it.first_offset,
             last_offset: it.last_offset,
@@ -149,4 +155,8 @@ impl Core {
         let bytes = pending(log, from, to).0;
         (from < to && bytes > 0).then_some(UploadRange { leader_epoch, from, to, bytes })
     }
+}
+
+fn without(mut batches: Batches, erasures: &Erasures) -> Result<Batches, ErrorCode> {
+    erasures.filter_all(&mut batches).map(|_| batches).map_err(|_| ErrorCode::CorruptMessage)
 }

@@ -3,6 +3,7 @@
 //!
 //! Invariant: an older retention setting never deletes what the newer one has kept.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use ottla_base::ids::BrokerId;
@@ -19,17 +20,22 @@ const EPOCH_STRIDE: i32 = 1_000_000;
 /// The records that bring `own` up to `newer`, in groups. Topics and settings are taken only if the cluster `extends`
 /// its logs to those of `newer`. `keeper` leads a partition none of whose brokers is active.
 pub fn records(own: &ClusterImage, newer: &ClusterImage, extends: bool, keeper: BrokerId) -> Vec<Vec<ClusterRecord>> {
-    let mut groups: Vec<Vec<MetadataRecord>> = Vec::new();
+    let (mut groups, mut adopted) = (Vec::<Vec<MetadataRecord>>::new(), BTreeSet::new());
     let is_tiered = |topic: &&Arc<Topic>| newer.tier.of_topic(RemoteKind::Tiered, topic.id).next().is_some();
     for topic in newer.topics.iter().filter(is_tiered).filter(|topic| extends && !own.topics.was_deleted(topic.id)) {
         match own.topics.by_name(&topic.name) {
             Some(other) if other.id != topic.id => {
                 tracing::warn!(topic = %topic.name, "the tier has a newer topic of this name, which is not adopted");
             }
-            known => groups.push(topic_records(own, (newer, topic), known.map(|it| it.partitions.len()), keeper)),
+            known => {
+                adopted.insert(topic.id);
+                groups.push(topic_records(own, (newer, topic), known.map(|it| it.partitions.len()), keeper));
+            }
         }
     }
-    let is_known = |order: &Order| own.topics.by_id(order.topic).is_some() && order.kind.erases();
+    let is_known = |order: &Order| {
+        order.kind.erases() && (adopted.contains(&order.topic) || own.topics.by_id(order.topic).is_some())
+    };
     for order in newer.orders.after(own.orders.latest()).map(|state| &state.order).filter(|order| is_known(order)) {
         if is_summary(order) {
             tracing::warn!(order = order.id, topic = order.topic_name, "an archived erasure is not adopted; repeat it");

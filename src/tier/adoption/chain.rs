@@ -32,8 +32,10 @@ pub struct KnownRuns<'a> {
     pub first_from_max: Option<Offset>,
     /// The epoch of the offset before `covered`, or -1.
     pub epoch_before: LeaderEpoch,
-    /// The chain may go on beyond `covered`, and with any epoch. Otherwise a run is replaced only by one of its epoch.
-    pub extends: bool,
+    /// The chain may go on beyond `covered` up to here.
+    pub end_max: Offset,
+    /// Otherwise a run is replaced only by one of its epoch.
+    pub takes_any_epoch: bool,
 }
 
 /// A run that stands for offsets which no object holds.
@@ -64,10 +66,10 @@ impl FoundRuns {
         start
     }
 
-    /// The runs of a log: the known ones whose packs exist, and found ones for the rest. `spare` are further candidates.
+    /// The runs of a log: the known ones whose packs exist, and found ones for the rest. `spare` are candidates too.
     pub fn chain(&self, known: &KnownRuns<'_>, spare: &[Run], exists: &dyn Fn(PackId) -> bool) -> Vec<Run> {
         let (mut chain, mut at) = (Vec::<Run>::new(), known.covered.start);
-        while at < known.covered.end || known.extends {
+        while at < known.end_max {
             let own = known.runs.get(known.runs.partition_point(|run| run.to <= at));
             let next = match own.filter(|own| own.from == at && exists(own.pack)) {
                 Some(own) => Some(*own),
@@ -75,7 +77,7 @@ impl FoundRuns {
             };
             let Some(next) = next.or_else(|| Some(self.gap_at(at, known.id, own?))) else { break };
             chain.truncate(chain.partition_point(|run| run.to <= next.from));
-            at = if known.extends { next.to } else { next.to.min(known.covered.end) };
+            at = next.to.min(known.end_max);
             chain.push(Run { to: at, ..next });
         }
         chain
@@ -94,7 +96,7 @@ impl FoundRuns {
             let joins = run.from == at
                 || chain.binary_search_by_key(&run.from, |it| it.from).is_ok()
                 || known.first_from_max.is_some_and(|start| run.from <= start);
-            let is_same_history = known.extends || own.is_some_and(|own| own.epoch == run.epoch);
+            let is_same_history = known.takes_any_epoch || own.is_some_and(|own| own.epoch == run.epoch);
             run.from <= at && at < run.to && joins && run.epoch >= last_epoch && is_same_history
         };
         let found = self.runs.range((known.id, 0)..=(known.id, at)).rev().take(LOOK_BACK).flat_map(|(_, runs)| runs);
@@ -127,7 +129,16 @@ mod tests {
         let (runs, mut tables): (Vec<Run>, _) = (known.iter().map(run).collect(), FoundRuns::default());
         tables.add(found.iter().map(|it| (ID, run(it))).collect());
         let covered = 0..runs.last().map_or(0, |last| last.to);
-        let known = KnownRuns { id: ID, runs: &runs, covered, first_from_max: Some(0), epoch_before: -1, extends };
+        let (end_max, takes_any_epoch) = (if extends { Offset::MAX } else { covered.end }, extends);
+        let known = KnownRuns {
+            id: ID,
+            runs: &runs,
+            covered,
+            first_from_max: Some(0),
+            epoch_before: -1,
+            end_max,
+            takes_any_epoch,
+        };
         let chain = tables.chain(&known, &[], &|pack| (2..100).contains(&{ pack.0 }));
         assert_eq!(chain.iter().map(|run| (run.pack.0, run.from, run.to)).collect::<Vec<_>>(), expected);
     }

@@ -12,8 +12,8 @@ use super::chain::{FoundRuns, KnownRuns, MISSING, missing_run};
 use ottla_base::ids::{LeaderEpoch, Offset, TopicIdPartition, WallMillis};
 use ottla_metadata::gate::capabilities::is_tiered;
 use ottla_metadata::tier::{
-    IndexRecord, IndexSummary, IndexedSpan, Pack, PackId, PackState, RemoteId, RemoteKind, Run, TierKey, TierRecord,
-    indexes_of,
+    IndexRecord, IndexSummary, IndexedSpan, Pack, PackId, PackState, RemoteId, RemoteKind, Run, SPANS_CUT, TierKey,
+    TierRecord, indexes_of,
 };
 use ottla_metadata::{ClusterImage, ClusterRecord, MetadataRecord, OrderKind};
 use ottla_packs::cut_runs;
@@ -99,7 +99,7 @@ impl WantedManifest {
     /// What the images say, before the tables of packs are looked at.
     pub fn of(sources: &AdoptionSources<'_>) -> WantedManifest {
         let AdoptionSources { own, newer, scope, .. } = *sources;
-        let indexes = indexes_of(&newer.unwrap_or(own).tier).summaries().filter(|_| scope != AdoptionScope::Rebuild);
+        let indexes = indexes_of(&newer.unwrap_or(own).tier).summaries().filter(|_| !scope.is_rebuild());
         let mut ids: BTreeSet<RemoteId> = own.tier.logs().map(|(id, _)| id).collect();
         if scope != AdoptionScope::OwnOffsets {
             let exists =
@@ -128,7 +128,7 @@ impl WantedManifest {
         sources: &AdoptionSources<'_>,
         found: &FoundRuns,
     ) -> Vec<(TopicIdPartition, Range<Offset>)> {
-        let (own, extends, mut missing) = (sources.own, sources.scope != AdoptionScope::OwnOffsets, Vec::new());
+        let (own, extends, mut missing) = (sources.own, sources.scope.extends(), Vec::new());
         for topic in own.topics.iter().filter(|topic| extends && is_tiered(own, topic)) {
             for id in
                 (0..topic.partitions.len() as i32).map(|partition| TopicIdPartition { topic: topic.id, partition })
@@ -149,7 +149,12 @@ impl WantedManifest {
                 covered: log.runs_from()..log.end,
                 first_from_max: log.span.is_none().then_some(log.start),
                 epoch_before: log.span.as_ref().and_then(|span| span.epoch_of(span.to - 1)).unwrap_or(-1),
-                extends,
+                end_max: match sources.scope {
+                    _ if extends => Offset::MAX,
+                    AdoptionScope::Rebuild { .. } => (sources.local_start)(*id).unwrap_or(0).max(log.end),
+                    _ => log.end,
+                },
+                takes_any_epoch: sources.scope != AdoptionScope::OwnOffsets,
             };
             let own_runs = own.tier.tiered(*id).map_or(&[][..], |log| &log.runs[..]).iter();
             let spare: Vec<Run> =
@@ -182,12 +187,21 @@ impl WantedManifest {
         if !is_same {
             let gone = old.summaries().filter(|(at, _)| !self.indexes.contains_key(at)).map(|(at, _)| (at, None));
             // Spans may have been cut or left out.
-            let new = self.indexes.iter().map(|(at, it)| (*at, Some(IndexSummary { removals: 1, ..*it })));
+            let new = self.indexes.iter().map(|(at, it)| (*at, Some(IndexSummary { removals: SPANS_CUT, ..*it })));
             let record = |(number, summary)| ClusterRecord::TierIndex(IndexRecord::Index { number, summary });
             groups.push(gone.chain(new).map(record).collect());
         }
-        let forgotten = own.packs().filter(|(id, pack)| pack.state == PackState::Committed && !packs.contains_key(id));
+        // A pack that was begun here may have been committed there.
+        let is_committed = |id: &PackId| {
+            let mut known = sources.newer.into_iter().map(|it| &it.tier).chain([own]).filter_map(|it| it.pack(*id));
+            sources.indexed.contains(id) || known.any(|pack| pack.state == PackState::Committed)
+        };
+        let forgotten = own.packs().filter(|(id, _)| is_committed(id) && !packs.contains_key(id));
         groups.extend(forgotten.map(|(id, _)| vec![of_tier(TierRecord::RemovePack { id })]));
+        let used: BTreeSet<u64> = self.logs.values().flat_map(|log| &log.runs).map(|run| run.key).collect();
+        let is_retired = |id: u64| !used.contains(&id) && sources.newer.is_some_and(|it| it.tier.key(id).is_none());
+        let retired = own.keys().filter(|(id, _)| is_retired(*id));
+        groups.extend(retired.map(|(id, _)| vec![of_tier(TierRecord::Key { id, key: None })]));
         groups
     }
 
@@ -216,7 +230,9 @@ impl WantedManifest {
         let known =
             inherited.flat_map(|image| image.tier.packs()).filter(|(_, pack)| pack.state == PackState::Committed);
         let known = known.map(|(id, _)| id).filter(|id| !is_needed_there(id) && !indexed.contains(id));
-        let unlisted = indexed.iter().copied().filter(|_| scope == AdoptionScope::Rebuild);
+        // While offsets are missing, a pack that seems unused may be the one that holds them.
+        let is_whole = self.logs.values().flat_map(|log| &log.runs).all(|run| run.pack != MISSING);
+        let unlisted = indexed.iter().copied().filter(|_| scope.is_rebuild() && is_whole);
         let dead = known.chain(unlisted).filter(|id| exists(*id));
         used.map(|run| run.pack).chain(dead).map(describe).collect()
     }
@@ -241,8 +257,8 @@ impl WantedManifest {
 
 fn tiered_log(sources: &AdoptionSources<'_>, id: RemoteId) -> Option<WantedLog> {
     let (own, newer) = (WantedLog::of(sources.own, id), sources.newer.and_then(|newer| WantedLog::of(newer, id)));
-    let has_other_indexes = sources.newer.is_some() || sources.scope == AdoptionScope::Rebuild;
-    let unusable = if sources.scope == AdoptionScope::Rebuild { &BTreeSet::new() } else { sources.indexed };
+    let has_other_indexes = sources.newer.is_some() || sources.scope.is_rebuild();
+    let unusable = if sources.scope.is_rebuild() { &BTreeSet::new() } else { sources.indexed };
     let as_it_is = |own: WantedLog| if has_other_indexes { own.without_indexes(unusable) } else { own };
     let (own, newer) = match (own, newer) {
         (own, None) => return own.map(as_it_is),
@@ -251,11 +267,14 @@ fn tiered_log(sources: &AdoptionSources<'_>, id: RemoteId) -> Option<WantedLog> 
         }
         (own, Some(newer)) => (own?, newer),
     };
-    let (deleted_to, end) = (newer.start.min((sources.local_start)(id.1).unwrap_or(Offset::MAX)), own.end);
-    let epochs = own.epoch_of(end - 1).zip(newer.epoch_of(end - 1));
-    let agrees =
-        own.start < end && newer.start < end && end <= newer.end && epochs.is_none_or(|(one, other)| one == other);
+    let deleted_to = newer.start.min((sources.local_start)(id.1).unwrap_or(Offset::MAX));
+    let common = own.end.min(newer.end);
+    let epochs = own.epoch_of(common - 1).zip(newer.epoch_of(common - 1));
     let mut log = as_it_is(own);
+    // Beyond the restore point, the own runs stay.
+    let across = log.runs.iter().find(|run| run.from < common && common < run.to && (sources.exists)(run.pack));
+    let end = across.map_or(common, |run| run.from);
+    let agrees = log.start < end && newer.start < end && epochs.is_none_or(|(one, other)| one == other);
     if agrees && log.runs.iter().any(|run| !(sources.exists)(run.pack)) {
         let mut taken = newer.cut(end);
         if taken.span.is_none() && log.start < taken.start {
@@ -263,7 +282,9 @@ fn tiered_log(sources: &AdoptionSources<'_>, id: RemoteId) -> Option<WantedLog> 
             let earlier = cut_runs(&log.runs, taken.runs_from());
             (taken.start, taken.runs) = (log.start, [earlier, taken.runs].concat());
         }
-        log = taken.raise_start(log.start);
+        let later = log.runs.iter().filter(|run| run.to > end);
+        taken.runs.extend(later.map(|run| if run.from < end { missing_run(end..run.to, Some(run)) } else { *run }));
+        log = WantedLog { end: log.end, ..taken }.raise_start(log.start);
     }
     let gone = log.runs.iter().take_while(|run| !(sources.exists)(run.pack)).last().filter(|_| log.span.is_none());
     let start = gone.map_or(0, |last| last.to.min(deleted_to));

@@ -75,7 +75,10 @@ fn a_span_survives_a_snapshot_and_ends_when_the_start_passes_it() {
         let decoded = FieldReader::new(&out.into_bytes()).list(RECORD_BYTES_MIN, ClusterRecord::decode).unwrap();
         assert_eq!(replay_records(ClusterImage::default(), &decoded).unwrap().tier, image.tier);
         let indexes = indexes_of(&image.tier);
-        assert_eq!((indexes.span(PARTITION).is_some(), indexes.has_removals()), (has_span, !has_span));
+        assert_eq!(
+            (indexes.span(PARTITION).is_some(), indexes.summary(0).unwrap().removals > 0),
+            (has_span, !has_span)
+        );
     }
 }
 

@@ -23,8 +23,9 @@ use crate::engine::write::StorageFailure;
 const SURVEY_SHARE: u32 = 50;
 /// Copies are dropped if their file has not filled in this time.
 const HELD_TIME_MAX: Duration = Duration::from_secs(60);
-/// A window that is read back is just large enough to give each log one part in this many of a file: 2 MiB by default.
-const READ_BACK_RUN_SHARE: u64 = 64;
+/// A window that is read back is just large enough to give each log a run of this size, but has at least the second.
+const READ_BACK_RUN_BYTES: u64 = 2 << 20;
+const READ_BACK_BYTES_MIN: u64 = 128 << 20;
 /// The most windows that are sealed in one run, while other work waits.
 const WINDOWS_MAX: usize = 8;
 
@@ -210,7 +211,7 @@ impl SealingSchedule {
         for file in surveyed.take_while(|file| ledger.sealing.is_converted || file.values_bytes.is_none()) {
             logs = self.holdings.shares.get(&file.number).map_or(0, Vec::len).max(logs);
             // Filling and freeing much of the page cache stalls commits.
-            let wanted = (logs as u64 * work.file_bytes() / READ_BACK_RUN_SHARE).max(work.file_bytes());
+            let wanted = (logs as u64 * READ_BACK_RUN_BYTES).max(READ_BACK_BYTES_MIN);
             // A file without live batches is only deleted, and the others are read whole.
             let (size, limit) =
                 if live(file) == 0 { (0, u64::MAX) } else { (file.bytes, wanted.min(work.window_bytes())) };

@@ -41,8 +41,8 @@ pub enum TierStanding {
     Owner,
     /// Its metadata went back to this offset. Tiered topics take no records until it has adopted the newest manifest.
     Recovered(Offset),
-    /// The same, until the manifest is rebuilt from the packs.
-    Rebuilding,
+    /// The same, until the manifest is rebuilt from the packs. True if that takes the place of an adoption.
+    Rebuilding(bool),
     /// It has adopted the restore point of this time, and takes the bucket unless a newer one appears.
     Adopted(WallMillis),
     /// It is a copy, or another cluster has taken the bucket.
@@ -83,21 +83,21 @@ impl TierStanding {
             return TierStanding::Owner;
         }
         let recovered = TierNote::Recovered.get(image).map(TierStanding::Recovered);
-        let rebuilding = || TierNote::Rebuilding.get(image).map(|_| TierStanding::Rebuilding);
+        let rebuilding = || TierNote::Rebuilding.get(image).map(|it| TierStanding::Rebuilding(it != 0));
         let adopted = || TierNote::Adopted.get(image).map(TierStanding::Adopted);
         recovered.or_else(rebuilding).or_else(adopted).unwrap_or(TierStanding::ReadOnly)
     }
 
     /// True while the manifest may lack records that the bucket has.
     pub fn awaits_manifest(self) -> bool {
-        matches!(self, TierStanding::Recovered(_) | TierStanding::Rebuilding)
+        matches!(self, TierStanding::Recovered(_) | TierStanding::Rebuilding(_))
     }
 
     /// The notes of this standing, as far as they differ from those in `image`.
     pub fn records(self, image: &ClusterImage) -> Vec<MetadataRecord> {
         let set = match self {
             TierStanding::Recovered(offset) => Some((TierNote::Recovered, offset)),
-            TierStanding::Rebuilding => Some((TierNote::Rebuilding, 1)),
+            TierStanding::Rebuilding(is_recovered) => Some((TierNote::Rebuilding, is_recovered.into())),
             TierStanding::Adopted(point_ms) => Some((TierNote::Adopted, point_ms)),
             TierStanding::Owner | TierStanding::ReadOnly => None,
         };
