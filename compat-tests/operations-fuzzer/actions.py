@@ -12,6 +12,7 @@ from random import Random
 import backup_actions
 import disk_actions
 import node_actions
+import tier_actions
 import topic_actions
 from deployment import Deployment, Need
 
@@ -56,4 +57,11 @@ ACTIONS = {action.name: action for action in [
     Action("corrupt-sealed", "sick-disk", disk_actions.corrupt_sealed, 2),
     Action("corrupt-index", "sick-disk", disk_actions.corrupt_index, 1),
     Action("missing-sealed", "sick-disk", disk_actions.missing_sealed, 1),
+    Action("upload", "tier", tier_actions.upload, 6, Need.TIER, during_upgrade=True),
+    Action("bucket-outage", "tier", tier_actions.bucket_outage, 2, Need.TIER),
+    Action("rebuild-manifest", "tier", tier_actions.rebuild_manifest, 2, Need.TIER, after="upload"),
+    Action("erase", "tier", tier_actions.erase, 4, Need.TIER),
+    Action("rotate-key", "tier", tier_actions.rotate_key, 3, Need.TIER),
+    Action("side-copy", "tier", tier_actions.side_copy, 4, Need.TIER, after="backup"),
+    Action("restore-cluster", "tier", tier_actions.restore_cluster, 2, Need.TIER, after="upload"),
 ]}

@@ -3,6 +3,7 @@
 import copy
 import re
 import shutil
+from pathlib import Path
 from random import Random
 
 from checks import compare_leaders
@@ -32,6 +33,8 @@ def backup(cluster: Deployment, chance: Random) -> str:
         for node in chance.sample(cluster.nodes, len(cluster.nodes)):
             # Hard links would share the damage that later steps do to the node's files.
             cluster.ottla_on(node, "backup", "--copy", folders[node.number])
+            if cluster.tier:
+                shutil.copy(node.data / "key-ring", folders[node.number].with_suffix(".ring"))
         cluster.backup = Backup(folders, cluster.model.as_of(before), cluster.drained)
     for folder in folders.values():
         cluster.verify(folder)
@@ -48,13 +51,19 @@ def restore(cluster: Deployment, _: Random) -> str | None:
             shutil.rmtree(node.data)
         cluster.nodes = [node for node in (*cluster.voting, cluster.spare) if node.number in saved.folders]
         for node in cluster.nodes:
-            cluster.ottla_on(node, "restore", saved.folders[node.number], node.data)
+            restore_node(cluster, node, saved.folders[node.number])
         cluster.model.topics = copy.deepcopy(saved.topics)
         cluster.drained = saved.drained
         newest = _recover_newest(cluster)
         eventually("unhealthy", cluster.require_healthy)
         eventually("unserved", lambda: compare_leaders(cluster))
     return f"recovered on node {newest.number}"
+
+
+def restore_node(cluster: Deployment, node: Node, folder: Path) -> None:
+    cluster.ottla_on(node, "restore", folder, node.data)
+    if cluster.tier:
+        shutil.copy(folder.with_suffix(".ring"), node.data / "key-ring")
 
 
 def restore_topic(cluster: Deployment, chance: Random) -> str | None:
@@ -64,7 +73,8 @@ def restore_topic(cluster: Deployment, chance: Random) -> str | None:
     topic = chance.choice(list(TOPICS))
     with cluster.workload.stopped():
         cluster.delete_topic(topic)
-        output = cluster.ottla("restore-topic", *saved.folders.values(), "--topic", topic)
+        folders = saved.folders.values()
+        output = cluster.ottla("restore-topic", *folders, "--topic", topic, *cluster.key_flags(*folders))
         cluster.model.topics[topic] = copy.deepcopy(saved.topics[topic])
         cluster.await_topic(topic, PARTITIONS)
         if f"restored {topic}: {PARTITIONS} partitions" not in output:

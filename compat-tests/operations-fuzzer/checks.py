@@ -19,7 +19,17 @@ def check_all(cluster: Deployment) -> None:
     await_service(cluster)
     eventually("unhealthy", cluster.require_healthy)
     eventually("unreadable-replica", lambda: compare_replicas(cluster))
+    if tier := cluster.tier:
+        eventually("unserved", lambda: compare_tiered(cluster))
+        eventually("erased-record", lambda: tier.search(*(node.data for node in cluster.nodes)))
     check_no_alarm(cluster)
+
+
+def compare_tiered(cluster: Deployment) -> None:
+    assert cluster.tier
+    for topic in cluster.tier.records:
+        log = cluster.reader.read(cluster.reader.placement(topic, 0).leader, topic, 0)
+        cluster.tier.compare(topic, {offset: (it.key, it.value or b"") for offset, it in log.records.items()})
 
 
 def await_service(cluster: Deployment) -> None:

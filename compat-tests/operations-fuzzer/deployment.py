@@ -1,5 +1,6 @@
 """The system under test: the nodes with their disks, Ottla's commands, the clients, and the model of its contents."""
 
+import os
 import shutil
 import subprocess
 import urllib.error
@@ -16,6 +17,7 @@ from harness.sick_disk import SickDisk
 from harness.volume import Volume
 from model import PARTITIONS, Model, Topics
 from reader import TIMEOUT_S, Reader
+from tier_books import TIER_TOPICS, TierBooks
 from workload import Workload
 
 EVENTS, STATE = "events", "state"
@@ -56,6 +58,7 @@ class Need(Enum):
     COMPILER = "a C compiler"
     VOLUMES = "root, to mount small volumes"
     PREVIOUS_RELEASE = "OTTLA_PREVIOUS_BIN"
+    TIER = "a folder as the tier, and a root key"
 
 
 @dataclass(frozen=True)
@@ -69,7 +72,8 @@ class Deployment(Cluster):
     """Three nodes that are brokers and voters. The first drain adds `spare`, which is only a broker."""
 
     def __init__(self, work: Path, needs: set[Need], previous_binary: str | None) -> None:
-        super().__init__(work, 3, SETTINGS, brokers=1)
+        self.tier = TierBooks(work / "bucket", work / "root.key") if Need.TIER in needs else None
+        super().__init__(work, 3, {**SETTINGS, **(self.tier.settings() if self.tier else {})}, brokers=1)
         self.work = work
         self.needs = needs
         self.spare: Node = self.nodes.pop()
@@ -94,8 +98,13 @@ class Deployment(Cluster):
                 node.data = volume.path / "data"
             if Need.COMPILER in self.needs:
                 self.disks[node.number] = SickDisk(node)
+        if self.tier:
+            self.tier.bucket.mkdir()
+            self.tier.root_key.write_text(os.urandom(32).hex())
         self.start()
         eventually("unhealthy", self.require_healthy)
+        for topic, settings in TIER_TOPICS.items() if self.tier else ():
+            self.ottla("topics", "create", topic, *(f"--config={name}={value}" for name, value in settings.items()))
         for topic in TOPICS:
             self.create_topic(topic)
         self.workload.start()
@@ -120,7 +129,15 @@ class Deployment(Cluster):
         return _succeed([node.target.program, *words, *command[command.index(node.target.program) + 1:]])
 
     def verify(self, folder: Path) -> None:
-        _succeed([self.target.program, "verify", folder], "damaged-files")
+        _succeed([self.target.program, "verify", folder, *self.key_flags(folder)], "damaged-files")
+
+    def key_flags(self, *folders: Path) -> list[str]:
+        """What a command needs to read these directories or backups. The key ring of a backup lies beside it."""
+        if not self.tier:
+            return []
+        rings = [ring for folder in folders if (ring := folder.with_suffix(".ring")).exists()]
+        root_key = f"--override=ottla.encryption.root.key=file:{self.tier.root_key}"
+        return [root_key, *(f"--key-ring={ring}" for ring in rings)]
 
     def alarm(self) -> str | None:
         """What `ottla status` reports, unless it exits with code 0."""

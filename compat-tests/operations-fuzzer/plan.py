@@ -11,6 +11,8 @@ STEPS = 15
 LONG_RUN_SEEDS = 20
 # The share of seeds that start on the previous release, and the steps that upgrade its three nodes.
 UPGRADE_SHARE, UPGRADE_STEPS = 0.3, 3
+# One seed in so many has no tier and no encryption.
+PLAIN_SEEDS = 3
 
 
 @dataclass(frozen=True)
@@ -27,6 +29,8 @@ def draw(seed: int, names: list[str], count: int = STEPS) -> list[Step]:
     """The same seed and the same actions give the same steps."""
     chance = Random(seed)
     drawn: list[str] = []
+    if seed % PLAIN_SEEDS == 0:
+        names = [name for name in names if ACTIONS[name].group != "tier"] or names
 
     def add(candidates: list[str]) -> None:
         # An action that needs another one is drawn at most once for each time that the other ran.
