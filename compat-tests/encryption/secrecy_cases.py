@@ -25,6 +25,15 @@ UNNOTICED = bytes.fromhex("f176ec0501")
 COMPACTED = {"cleanup.policy": "compact", "segment.ms": "50", "min.cleanable.dirty.ratio": "0"}
 
 
+def has_offsets(address: str, group: str) -> bool:
+    """True once this node answers for the group, which must then have an offset."""
+    speaker = Speaker(address)
+    with speaker.stream:
+        response = speaker.call("OffsetFetch", 2, group_id=group, topics=None)
+    assert response["error_code"] or response["topics"], "the group has lost its offset"
+    return not response["error_code"]
+
+
 def planted_value(work: Path, _: Report) -> None:
     """Three nodes: records, a group and a password are in no file, backup or log line, and survive kills."""
     secret, visible, group, key = planted(), planted(), planted().decode(), root_key(work)
@@ -48,6 +57,8 @@ def planted_value(work: Path, _: Report) -> None:
         assert not holders(secret, work), holders(secret, work)
         cluster.start()
         assert [record[1:] for record in read(cluster.bootstrap, "secret")] == numbered(secret, 500)
+        # librdkafka's admin client does not cope with a coordinator that is still loading.
+        until("the coordinator has loaded", lambda: any(has_offsets(node.bootstrap, group) for node in cluster.nodes))
         admin = load.admin(cluster.bootstrap)  # the old one may never connect to the coordinator that it remembers
         asked = admin.list_consumer_group_offsets([ConsumerGroupTopicPartitions(group)])
         assert asked[group].result(LIMIT_S).topic_partitions[0].metadata == secret.decode()

@@ -267,7 +267,7 @@ groups:
         labels:
           severity: critical
         annotations:
-          description: 'A cluster with the same id was restored from this bucket, or from a backup. This one uploads and deletes nothing, so its disks fill up. Stop one of the two for good. If this one stays, set `ottla.tier.take.over` to the generation that the line names.'
+          description: 'This cluster is a copy or was just restored, or another one with the same id has claimed the bucket. It uploads and deletes nothing, so its disks fill up. After a restore or a recovery, wait: the line says for what. Otherwise stop one of the two clusters permanently. If this one stays, set `ottla.tier.take.over` to the generation that the line names.'
       - alert: OttlaTierFails
         expr: 'max by (job) (ottla_health_condition{job=~"ottla.*",condition="tier_fails"}) > 0'
         for: 5m

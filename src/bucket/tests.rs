@@ -56,7 +56,10 @@ async fn every_shelf_keeps_the_same_promises() {
             bucket.delete("packs/2").await.unwrap();
         }
         assert_eq!(bucket.get_range("packs/2", 0..1).await, Err(BucketError::NotFound));
-        assert_eq!(top.requests(), BucketRequests { put: 4, get: 9, delete: 2, list: 5, failed: 4 });
+        // A store's error for a range beyond the end looks like any other, and is retried.
+        let failed = top.requests().failed;
+        assert!(matches!(failed, 1 | 4), "{failed}");
+        assert_eq!(top.requests(), BucketRequests { put: 4, get: 5 + failed, delete: 2, list: 5, failed });
     }
 }
 

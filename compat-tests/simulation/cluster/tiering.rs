@@ -29,7 +29,8 @@ use crate::workload::{self, tier_admin, tier_reader};
 pub const REMADE: &str = "remade";
 /// A compacted topic, of which the bucket has a copy.
 pub const COMPACTED: &str = "table";
-pub const DELETE_DELAY_MS: u64 = 800;
+/// The most that the low `ottla.reclaim.delay.max.ms` of the nodes allows.
+pub const DELETE_DELAY_MS: u64 = 500;
 const LOAD_MS: u64 = 16_000;
 /// The tier must have caught up this long after the bucket is back.
 const CATCH_UP_MS: u64 = 90_000;
