@@ -31,10 +31,7 @@ def backup(cluster: Deployment, chance: Random) -> str:
         eventually("unserved", lambda: compare_leaders(cluster))
         before = cluster.model.expectations()
         for node in chance.sample(cluster.nodes, len(cluster.nodes)):
-            # Hard links would share the damage that later steps do to the node's files.
-            cluster.ottla_on(node, "backup", "--copy", folders[node.number])
-            if cluster.tier:
-                shutil.copy(node.data / "key-ring", folders[node.number].with_suffix(".ring"))
+            cluster.back_up(node, folders[node.number])
         cluster.backup = Backup(folders, cluster.model.as_of(before), cluster.drained)
     for folder in folders.values():
         cluster.verify(folder)

@@ -128,6 +128,12 @@ class Deployment(Cluster):
         command = node.target.command(node)
         return _succeed([node.target.program, *words, *command[command.index(node.target.program) + 1:]])
 
+    def back_up(self, node: Node, folder: Path) -> None:
+        # Hard links would share the damage that later steps do to the node's files.
+        self.ottla_on(node, "backup", "--copy", folder)
+        if self.tier:
+            shutil.copy(node.data / "key-ring", folder.with_suffix(".ring"))
+
     def verify(self, folder: Path) -> None:
         _succeed([self.target.program, "verify", folder, *self.key_flags(folder)], "damaged-files")
 

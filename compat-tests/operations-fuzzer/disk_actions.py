@@ -203,7 +203,7 @@ def _await_repair(cluster: Deployment, node: Node) -> None:
     eventually("no-repair", require_repaired)
     await_service(cluster)
     copy = cluster.work / "repaired"
-    cluster.ottla_on(node, "backup", "--copy", copy)
+    cluster.back_up(node, copy)
     cluster.verify(copy)
     shutil.rmtree(copy)
 
