@@ -14,9 +14,7 @@ const PERIOD: Duration = Duration::from_millis(100);
 /// Spacing is tried from these rates on.
 const BYTES_PER_SECOND_MIN: f64 = 12e6;
 const COMMITS_PER_SECOND_MIN: f64 = 900.0;
-/// From this rate on, sorting takes a noticeable share of the throughput of producers that wait for each response.
-const BURST_BYTES_PER_SECOND_MIN: f64 = 64e6;
-/// Spacing ends if less than this share of the earlier rate is left.
+/// It ends if less than this share of the earlier rate is left.
 const RATE_SHARE_MIN: f64 = 0.95;
 /// After so many periods with spacing, the rate without is measured again.
 const SPACED_PERIODS_MAX: u32 = 30;
@@ -44,11 +42,6 @@ impl CommitPace {
     /// True if the last period had a heavy load.
     pub(super) fn is_heavy(&self) -> bool {
         self.byte_rate >= BYTES_PER_SECOND_MIN
-    }
-
-    /// True if producers write fast, and the last attempt showed that they would write more with quicker commits.
-    pub(super) fn limits_producers(&self) -> bool {
-        self.backoff > 0 && self.byte_rate >= BURST_BYTES_PER_SECOND_MIN
     }
 
     /// Records that a commit of `bytes` starts.
@@ -86,9 +79,8 @@ mod tests {
     use super::*;
     use ottla_base::env::Env;
 
-    /// The share of a minute in which commits are spaced, and whether they limit the producers at its end. A commit
-    /// takes 0.3 ms, and has the `bytes` for its gap.
-    fn run(bytes: impl Fn(Duration) -> u64) -> (f64, bool) {
+    /// The share of a minute in which commits are spaced. A commit takes 0.3 ms, and has the `bytes` for its gap.
+    fn spaced_share(bytes: impl Fn(Duration) -> u64) -> f64 {
         let (mut pace, began) = (CommitPace::default(), Env::real().now());
         let (mut now, mut spaced) = (began, Duration::ZERO);
         while now < began + Duration::from_secs(60) {
@@ -96,21 +88,13 @@ mod tests {
             now += gap;
             pace.note_commit(now, bytes(gap));
         }
-        (spaced.as_secs_f64() / 60.0, pace.limits_producers())
+        spaced.as_secs_f64() / 60.0
     }
 
     #[test]
     fn only_a_heavy_load_that_keeps_its_rate_is_spaced() {
-        assert!(run(|gap| 40 * gap.as_micros() as u64).0 > 0.95, "40 MB/s");
-        assert_eq!(run(|gap| 5 * gap.as_micros() as u64).0, 0.0, "5 MB/s");
-        assert!(run(|_| 80_000).0 < 0.025, "five requests in flight");
-    }
-
-    #[test]
-    fn only_fast_producers_that_wait_for_responses_are_limited() {
-        assert_eq!(
-            [run(|_| 80_000).1, run(|_| 8000).1, run(|gap| 200 * gap.as_micros() as u64).1],
-            [true, false, false]
-        );
+        assert!(spaced_share(|gap| 40 * gap.as_micros() as u64) > 0.95, "40 MB/s");
+        assert_eq!(spaced_share(|gap| 5 * gap.as_micros() as u64), 0.0, "5 MB/s");
+        assert!(spaced_share(|_| 80_000) < 0.025, "five requests in flight");
     }
 }

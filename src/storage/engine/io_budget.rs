@@ -89,8 +89,6 @@ pub(super) struct IoBudget {
     /// While the upkeep frees space: the bytes that producers may still write before it counts as behind. It then gets
     /// twice their rate, which is enough to rewrite files of which three quarters are dead.
     pub reclaim_patience: Option<u64>,
-    /// The time that commits take is known to limit the throughput of fast producers.
-    pub limits_producers: bool,
 }
 
 impl IoBudget {
@@ -106,7 +104,6 @@ impl IoBudget {
             limit: None,
             next_turn: [now; 4],
             reclaim_patience: None,
-            limits_producers: false,
         }
     }
 
@@ -187,11 +184,8 @@ impl IoBudget {
         let (ended, seconds) = (std::mem::take(&mut self.interval), elapsed.as_secs_f64());
         self.interval_begun = now;
         self.used = ended.used.map(|bytes| bytes as f64 / seconds);
-        let has_full_commits = ended.written >= u64::from(ended.commits) * FULL_COMMIT_BYTES;
-        let is_backlogged = match self.limits_producers {
-            true => ended.busy >= elapsed / 3,
-            false => ended.busy >= elapsed * 4 / 5 && has_full_commits,
-        };
+        let is_backlogged =
+            ended.busy >= elapsed * 4 / 5 && ended.written >= u64::from(ended.commits) * FULL_COMMIT_BYTES;
         let weight = 1.0 - (-2.0 * seconds).exp();
         let average = |mean: &mut f64, sample: f64| *mean += (sample - *mean) * weight;
         average(&mut self.load.write_rate, ended.written as f64 / seconds);

@@ -24,8 +24,6 @@ pub(super) struct IoScheduler {
     may_block: bool,
     /// The disk is nearly full, so work that frees space does not wait.
     pub is_short_of_space: AtomicBool,
-    /// See [`IoBudget::limits_producers`].
-    pub limits_producers: AtomicBool,
     /// With the time that each class has waited.
     state: Mutex<(IoBudget, PerClass<Duration>)>,
 }
@@ -61,15 +59,12 @@ impl Drop for OuterClass {
 impl IoScheduler {
     pub(super) fn new(env: &Env, may_block: bool) -> IoScheduler {
         let state = Mutex::new((IoBudget::new(env.now()), Default::default()));
-        let (is_short_of_space, limits_producers) = Default::default();
-        IoScheduler { env: env.clone(), may_block, is_short_of_space, limits_producers, state }
+        IoScheduler { env: env.clone(), may_block, is_short_of_space: AtomicBool::new(false), state }
     }
 
     /// Records a commit that appended `bytes` of batches.
     pub(super) fn note_commit(&self, bytes: u64, taken: Duration) {
-        let budget = &mut self.state.lock().0;
-        budget.limits_producers = self.limits_producers.load(Ordering::Relaxed);
-        budget.note_commit(self.env.now(), bytes, taken);
+        self.state.lock().0.note_commit(self.env.now(), bytes, taken);
     }
 
     /// See [`IoBudget::reclaim_patience`].

@@ -7,7 +7,6 @@
 //! later ones. A new value file is begun only while no commit is in flight.
 
 use std::collections::VecDeque;
-use std::sync::atomic::Ordering;
 use std::sync::{Arc, mpsc};
 use std::time::Duration;
 
@@ -116,7 +115,6 @@ impl LaneThreads {
             let (turn, count, begun) = (taking.taken, writes.len(), self.env.now());
             (taking.taken, taking.last_taken) = (turn + 1, Some(begun));
             taking.pace.note_commit(begun, writes.iter().map(|write| write.bytes as u64).sum());
-            self.store.files.scheduler().limits_producers.store(taking.pace.limits_producers(), Ordering::Relaxed);
             let placed = self.place(turn, &mut writes, usual.is_some());
             match usual {
                 Some(_) => self.hand_over(taking),
