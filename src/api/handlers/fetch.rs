@@ -8,7 +8,7 @@
 //! * Above a client quota the response is empty, as if nothing had been fetched: the client repeats its request later.
 //!   Followers are under no client quota.
 //! * Not in Kafka: a follower gives or only reports its durable ends; a broker reads for a repair ([`private_fields`]).
-//! * Not in Kafka: a consumer gets no stored batch without records. The version decides on the [`gap_format`].
+//! * Not in Kafka: a consumer gets no stored batch without records. The version decides how (`fetch_gaps`).
 
 use std::sync::Arc;
 use std::time::Duration;
