@@ -58,7 +58,7 @@ pub struct IndexSummary {
     pub packs: u32,
     pub stored_bytes: u64,
     pub live_bytes: u64,
-    /// The [`topic_bit`] of each topic in its packs, and of those with live runs that are not encrypted.
+    /// The `topic_bit` of each topic in its packs, and of those with live runs that are not encrypted.
     pub topics: u64,
     pub plain_topics: u64,
     /// None of its packs holds anything that an order up to this one removes.

@@ -72,7 +72,7 @@ impl Cluster {
         rules.controller.features = features(PLAIN);
         let mut round = Round::new(self.image.clone(), rules).with_voters(self.voters.clone());
         let outcome = round.gated(|round| request.decide(round));
-        self.image.absorb(&round.records());
+        self.image.absorb(round.records());
         assert_eq!(&self.image, round.image());
         outcome
     }

@@ -33,7 +33,9 @@ pub trait ControllerRequest: Send + 'static {
 /// The records that the requests of one proposal have come to so far.
 pub struct Round {
     image: ClusterImage,
-    records: Vec<ClusterRecord>,
+    records: Vec<MetadataRecord>,
+    /// The records of later kinds, each with its position among all records of the round.
+    later: Vec<(usize, ClusterRecord)>,
     rules: Rules,
     voters: Vec<BrokerId>,
     /// The image before the round, and which gated features it was found to use.
@@ -56,6 +58,7 @@ impl Round {
             before: image.clone(),
             image,
             records: Vec::new(),
+            later: Vec::new(),
             rules,
             voters: Vec::new(),
             used: Mutex::default(),
@@ -83,13 +86,13 @@ impl Round {
     /// Makes a decision, and drops all its records if one of them needs a feature that a node does not support. Every
     /// request passes through here.
     pub(crate) fn gated<T>(&mut self, decide: impl FnOnce(&mut Round) -> T) -> Result<T, ApiError> {
-        let start = self.records.len();
+        let start = self.record_count();
         let of_enclosing = self.violation.take();
         let outcome = decide(self);
         let Some(violation) = std::mem::replace(&mut self.violation, of_enclosing) else { return Ok(outcome) };
-        self.records.truncate(start);
-        self.image =
-            if violation.records == start { violation.image } else { replayed(self.before.clone(), &self.records) };
+        self.truncate(start);
+        let kept = || merged(self.records.clone(), self.later.clone());
+        self.image = if violation.records == start { violation.image } else { replayed(self.before.clone(), &kept()) };
         Err(violation.error)
     }
 
@@ -104,18 +107,27 @@ impl Round {
 
     /// How many records were accepted so far.
     pub fn record_count(&self) -> usize {
-        self.records.len()
+        self.records.len() + self.later.len()
+    }
+
+    fn truncate(&mut self, count: usize) {
+        self.later.retain(|(position, _)| *position < count);
+        self.records.truncate(count - self.later.len());
     }
 
     /// The base records among them.
-    #[cfg(test)]
-    pub fn records(&self) -> Vec<MetadataRecord> {
-        self.records.iter().filter_map(ClusterRecord::base).cloned().collect()
+    pub fn records(&self) -> &[MetadataRecord] {
+        &self.records
     }
 
-    /// The records of the whole round.
-    pub fn into_records(self) -> Vec<ClusterRecord> {
+    /// The base records of the whole round.
+    pub fn into_records(self) -> Vec<MetadataRecord> {
         self.records
+    }
+
+    /// All records of the round.
+    pub(crate) fn into_cluster_records(self) -> Vec<ClusterRecord> {
+        merged(self.records, self.later)
     }
 
     /// Makes decided records part of the round.
@@ -129,10 +141,15 @@ impl Round {
             let mut features = records.iter().filter_map(GatedFeature::of_cluster_record);
             let error = features.find_map(|feature| self.check_feature(feature).err());
             self.violation =
-                error.map(|error| GateViolation { error, image: self.image.clone(), records: self.records.len() });
+                error.map(|error| GateViolation { error, image: self.image.clone(), records: self.record_count() });
         }
         self.image = replayed(std::mem::take(&mut self.image), &records);
-        self.records.extend(records);
+        for record in records {
+            match record {
+                ClusterRecord::Base(record) => self.records.push(record),
+                record => self.later.push((self.record_count(), record)),
+            }
+        }
     }
 
     /// The broker, if it is registered under this epoch.
@@ -162,12 +179,12 @@ impl Round {
         validate: bool,
         mut decide: impl FnMut(&mut Round, T) -> Result<R, ApiError>,
     ) -> Vec<Result<R, ApiError>> {
-        let (image, records, count) = (self.image.clone(), self.records.len(), items.len());
+        let (image, records, count) = (self.image.clone(), self.record_count(), items.len());
         let mut outcomes = Vec::with_capacity(count);
         let mut excessive = false;
         for item in items {
             outcomes.push(self.gated(|round| decide(round, item)).flatten());
-            excessive = self.records.len() - records > REQUEST_RECORDS_MAX;
+            excessive = self.record_count() - records > REQUEST_RECORDS_MAX;
             if excessive {
                 let message = "Unable to perform excessively large batch operation.";
                 outcomes.clear();
@@ -177,7 +194,7 @@ impl Round {
         }
         if validate || excessive {
             self.image = image;
-            self.records.truncate(records);
+            self.truncate(records);
         }
         outcomes
     }
@@ -186,4 +203,14 @@ impl Round {
 /// A record that was decided from `image` and does not fit is a broken invariant.
 fn replayed(image: ClusterImage, records: &[ClusterRecord]) -> ClusterImage {
     replay_records(image, records).unwrap_or_else(|misfit| panic!("{misfit}"))
+}
+
+fn merged(base: Vec<MetadataRecord>, later: Vec<(usize, ClusterRecord)>) -> Vec<ClusterRecord> {
+    let (mut all, mut base) = (Vec::new(), base.into_iter().map(ClusterRecord::Base));
+    for (position, record) in later {
+        all.extend(base.by_ref().take(position - all.len()));
+        all.push(record);
+    }
+    all.extend(base);
+    all
 }

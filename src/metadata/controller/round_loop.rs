@@ -119,7 +119,7 @@ impl Controller {
                 return Ok(());
             }
             let requests = self.decide(first, &mut round);
-            let outcome = self.propose(image.index, round.into_records()).await;
+            let outcome = self.propose(image.index, round.into_cluster_records()).await;
             let active = outcome.is_ok();
             for request in requests {
                 request.release(outcome.clone());

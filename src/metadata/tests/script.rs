@@ -214,10 +214,10 @@ impl Runner {
         let mut round = Round::new(self.image.clone(), Rules::plain());
         let answer = request.decide(&mut round);
         writeln!(self.transcript, "= {}", say(answer)).unwrap();
-        for record in &round.records() {
+        for record in round.records() {
             writeln!(self.transcript, "+ {}", described(record)).unwrap();
         }
-        self.records.extend(round.records());
+        self.records.extend_from_slice(round.records());
         self.image = round.image().clone();
     }
 

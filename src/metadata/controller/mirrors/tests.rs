@@ -28,7 +28,7 @@ impl MirroringCluster {
         let mut round = Round::new(self.0.clone(), Rules::plain());
         let answer =
             ChangeMirror { mirror: "m".into(), change, fresh_id: KafkaUuid(9000), now_ms: 0 }.decide(&mut round);
-        self.0.absorb(&round.records());
+        self.0.absorb(round.records());
         answer
     }
 

@@ -19,7 +19,7 @@ fn cluster() -> ClusterImage {
 fn decide(image: &mut ClusterImage, request: OrderRequest) -> Result<u32, ErrorCode> {
     let mut round = Round::new(image.clone(), Rules::plain());
     let answer = ChangeOrders { request, now_ms: 9 }.decide(&mut round);
-    image.absorb(&round.records());
+    image.absorb(round.records());
     assert_eq!(ClusterImage::decode_snapshot(&image.encode_snapshot()).unwrap().orders, image.orders);
     answer.map_err(|error| error.code)
 }
