@@ -77,7 +77,7 @@ def fill_and_free(kind, volume, report):
             ledger.stop()
         for ledger, exactly_once in zip(ledgers, (True, False)):
             with report.check(f"{kind}-acknowledged-{ledger.topic}"):
-                load.verify(broker.bootstrap, ledger, exactly_once)
+                load.verify(broker.bootstrap, ledger, exactly_once, ordered=exactly_once)
             report.figure(f"{kind}-acknowledged-{ledger.topic}", ledger.acked_total, "records")
         with report.check(f"{kind}-filled-by-records"):
             filled_by_records(broker, volume)

@@ -169,10 +169,11 @@ class Ledger:
             raise TimeoutError(f"{self.topic}: the producer does not finish")
 
 
-def verify(bootstrap, ledger, exactly_once, login=None):
+def verify(bootstrap, ledger, exactly_once, login=None, ordered=True):
     """Reads the whole topic and compares it with the ledger: nothing acknowledged is missing, nothing is reordered.
 
-    `login` has the client's settings for TLS and SASL. Returns for each partition {number: its offsets}."""
+    `login` has the client's settings for TLS and SASL. Without idempotence, librdkafka may have queued the next request
+    when the broker rejects one, so records are then not `ordered`. Returns for each partition {number: its offsets}."""
     if ledger.failed:
         raise AssertionError(f"{len(ledger.failed)} deliveries failed, first: {ledger.failed[0]}")
     ranges = watermarks(bootstrap, ledger.topic, ledger.partitions, login)
@@ -191,7 +192,7 @@ def verify(bootstrap, ledger, exactly_once, login=None):
         if exactly_once and number != last[partition] + 1:
             raise AssertionError(f"{where}: record {number} follows record {last[partition]}")
         # Without idempotence a request may be repeated, but never reordered: the next is never more than one ahead.
-        if number > last[partition] + 1:
+        if ordered and number > last[partition] + 1:
             raise AssertionError(f"{where}: record {number} follows record {last[partition]}, some are missing")
         last[partition] = max(last[partition], number)
         found[partition].setdefault(number, []).append(offset)
