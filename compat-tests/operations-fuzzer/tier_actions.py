@@ -111,7 +111,7 @@ def side_copy(cluster: Deployment, chance: Random) -> str | None:
 
 
 def restore_cluster(cluster: Deployment, _: Random) -> str:
-    """All disks are lost. The topics under load are not tiered, and are created anew."""
+    """All disks are lost. The topics under load are not tiered, and are recreated."""
     _await_restorable(cluster)
     with cluster.workload.stopped():
         cluster.kill()

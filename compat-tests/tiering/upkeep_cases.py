@@ -169,7 +169,7 @@ def root_key_changed_by_restarts(work: Path, _: Report) -> None:
         (old,) = until("the old key is listed", needed)
         root_key(work, "new.key")
         old_text, new_text = source.read_text(), (work / "new.key").read_text()
-        # The node's ring is wrapped anew while the bucket is unreachable, and the old key is then discarded.
+        # The node's ring is rewrapped while the bucket is unreachable, and the old key is then discarded.
         bed.proxy.fault = lambda _request: "away"
         source.write_text(new_text + old_text)
         bed.restart()

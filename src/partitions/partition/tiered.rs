@@ -2,8 +2,8 @@
 //!
 //! Invariants: `log start ≤ local start ≤ end of the tier`, where the log start is the manifest's. The leader drops
 //! local batches only below an end that it has read from the committed manifest, and followers only what the leader has
-//! dropped. The log start rises in the manifest first. The tier never forks: a leader whose log lacks its end begins
-//! anew there. Offsets that are in neither place are an error, and are never skipped.
+//! dropped. The log start rises in the manifest first. The tier never forks: a leader whose log lacks its end starts
+//! empty there. Offsets that are in neither place are an error, and are never skipped.
 
 use std::ops::Range;
 use std::sync::Arc;
