@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Runs, replays and shortens seeds of the operations fuzzer against the binary in OTTLA_BIN.
 
-    fuzz.py --seeds 1-50 --jobs 2                   a long run
+    fuzz.py --seeds 1-60 --jobs 2                   a long run
     fuzz.py --seeds 7 --exclude sick-disk           one seed, without a group of actions
     fuzz.py --steps 'backup:3 kill:41 restore:5'    the steps that a failure printed
     fuzz.py --seeds 7 --shorten                     after a failure, search for fewer steps that fail alike

@@ -54,7 +54,7 @@ def operations_fuzzer(options: Namespace) -> list[Program]:
     if not options.full:
         return prepare(options)
     (program,) = with_releases(prepare, "OTTLA_PREVIOUS_BIN")(options)
-    seeds = os.environ.get("OTTLA_FUZZ_SEEDS", "50")
+    seeds = os.environ.get("OTTLA_FUZZ_SEEDS", "60")
     return [replace(program, env={**program.env, "OTTLA_FUZZ_SEEDS": seeds}, limit_s=4 * 3600)]
 
 
