@@ -7,6 +7,7 @@ from pathlib import Path
 
 import pytest
 from clients import CONSUMERS, ONLY_BY_RECORDS, SHARE_CONSUMERS, WITHOUT_TRANSACTIONS, Follower, following
+from confluent_kafka import Consumer, KafkaError, TopicPartition
 from confluent_kafka.admin import ResourceType
 from logs import Log, broker_with_gaps, write
 
@@ -48,6 +49,23 @@ def test_consumer(client: str, gaps: Gaps, tmp_path: Path) -> None:
             if index == 4:
                 write(site, own, "z")
                 check(broker, follower, {own: [1, 5]}, passes_gaps)
+
+
+def test_librdkafka_passes_many_gaps_without_an_error(gaps: Gaps, tmp_path: Path) -> None:
+    """It doubles its fetch size after each response without a record or a marker, and reports an error at 1 GiB."""
+    site = Site(tmp_path, gaps[0].bootstrap)
+    site.create("many-gaps")
+    write(site, "many-gaps", "a x x")
+    site.erase("many-gaps")
+    consumer = Consumer({"bootstrap.servers": gaps[0].bootstrap, "group.id": "g", "enable.partition.eof": True,
+                         "fetch.wait.max.ms": 10})
+    consumer.assign([TopicPartition("many-gaps", 0, 0)])
+    assert until("the record", lambda: [it for it in consumer.consume(1, 0.1) if not it.error()])
+    for _ in range(15):
+        consumer.seek(TopicPartition("many-gaps", 0, 1))
+        error = until("the end", lambda: consumer.consume(1, 0.1))[0].error()
+        assert error and error.code() == KafkaError._PARTITION_EOF, error
+    consumer.close()
 
 
 @pytest.mark.parametrize("client", SHARE_CONSUMERS)

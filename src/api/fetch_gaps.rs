@@ -15,8 +15,9 @@ pub(crate) fn gap_format(request: &FetchRequest, version: i16, replica: i32) -> 
     (!wants_stored).then_some(match version {
         // The versions of kafka-python 2.0 and of kafka-go.
         4 | 10 => GapFormat::MarkersBeforeStart,
-        // The version of KafkaJS. Every known client that sends it hides markers from the application.
-        11 => GapFormat::MarkerAtEnd,
+        // From the version of KafkaJS on, every known client hides markers from the application. librdkafka takes a
+        // response with neither a record nor a marker for one that is cut off, and reports an error at the eleventh.
+        11.. => GapFormat::MarkerAtEnd,
         _ => GapFormat::EmptyBatch,
     })
 }
