@@ -161,7 +161,10 @@ impl EncryptionArgs {
             vec![topic.name.clone(), topic.generation.to_string(), done]
         };
         match topics.is_empty() {
-            true => print_line("No topic is encrypted. That takes ottla.encryption.root.key and ottla.encrypt=true."),
+            true => print_line(
+                "No topic is encrypted, among those that you may describe. Encryption requires \
+                 ottla.encryption.root.key and ottla.encrypt=true.",
+            ),
             false => print_table(&["TOPIC", "KEY OF ORDER", "REPLICAS WHOLLY ENCRYPTED"], topics.iter().map(row)),
         }
         verdict

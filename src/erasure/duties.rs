@@ -171,7 +171,7 @@ impl Duties {
     /// The manifest outlives `ottla.tier.url`. The broker that would keep the tier then reports that none does.
     async fn give_up_tier(&mut self, image: &ClusterImage) {
         let keeper = || image.brokers.iter().map(|broker| broker.id).find(|id| image.brokers.is_active(*id));
-        let is_due = !self.has_tier && image.tier.is_used() && keeper() == Some(self.partitions.node());
+        let is_due = !self.has_tier && ottla_metadata::has_bucket(image) && keeper() == Some(self.partitions.node());
         self.given_up = image.orders.open_in_tier().next().filter(|_| is_due).map(|state| state.order.id);
         let Some(order) = self.given_up else { return };
         let work = OrderWork { is_given_up: true, ..OrderWork::default() };

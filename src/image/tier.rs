@@ -16,7 +16,9 @@ use std::sync::Arc;
 use imbl::OrdMap;
 use imbl::ordmap::DiffItem;
 
-pub use entries::{Pack, PackId, PackState, RemoteId, RemoteKind, RemoteLog, Run, TierKey, TierOwner, topic_bit};
+pub use entries::{
+    MISSING_PACK, Pack, PackId, PackState, RemoteId, RemoteKind, RemoteLog, Run, TierKey, TierOwner, topic_bit,
+};
 pub use index::{FirstRun, IndexRecord, IndexSummary, IndexedSpan, SPANS_CUT, TierIndexes};
 use ottla_base::ids::{Offset, PartitionIndex, TopicId, TopicIdPartition};
 use ottla_base::sabotage;

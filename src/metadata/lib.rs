@@ -38,7 +38,7 @@ pub use controller::isr::{AlterPartition, Altered, AlteredPartition};
 pub use controller::manifest::{IndexCommit, ManifestChange, SpanChange};
 pub use controller::mirrors::{MIRROR_EPOCH_LEAD, MirrorChange, MirrorOutcome, SourceTopic};
 pub use controller::order_archive::archived_up_to;
-pub use controller::orders::{NewOrder, awaited_by};
+pub use controller::orders::{NewOrder, awaited_by, has_bucket};
 pub use controller::partition_change::Election;
 pub use controller::partitions::{Growth, MutationQuota};
 pub use controller::reassignments::{Reassignment, is_under_way};

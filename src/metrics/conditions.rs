@@ -197,8 +197,8 @@ impl Condition {
         alert: ("OttlaTierFails", "5m", "warning"),
         cause: "The bucket is away, or it refuses the credentials. Old records cannot be read, and nothing leaves the \
                 disks",
-        solution: "The line has the bucket's answer. Mend the bucket or the credentials; the broker tries again by \
-                   itself",
+        solution: "The message has the cause. If it names no remedy, check the bucket and the credentials; the broker \
+                   retries by itself",
     };
     pub const TIER_LAGS: Condition = Condition {
         name: "tier_uploads_lag",

@@ -7,6 +7,7 @@
 //! nothing here decides what is alive.
 
 mod cache;
+mod foreign;
 mod index;
 mod index_reader;
 mod keys;

@@ -155,7 +155,7 @@ impl Packs {
     }
 }
 
-fn id_of(name: &str) -> Option<PackId> {
+pub(crate) fn id_of(name: &str) -> Option<PackId> {
     u128::from_str_radix(name, 16).ok().filter(|_| name.len() == 32).map(KafkaUuid)
 }
 

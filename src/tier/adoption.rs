@@ -9,6 +9,7 @@ mod chain;
 mod wanted;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 
 use futures_util::{StreamExt, stream};
 
@@ -17,12 +18,14 @@ use crate::tier_parts::TierParts;
 use chain::FoundRuns;
 use ottla_base::ids::{Offset, TopicIdPartition, WallMillis};
 use ottla_metadata::fields::FieldWriter;
-use ottla_metadata::tier::{PackId, PackState, TierNote, indexes_of};
+use ottla_metadata::tier::{PackId, PackState, RemoteKind, TierNote, indexes_of};
 use ottla_metadata::{ClusterImage, ClusterRecord, ManifestChange};
 use ottla_packs::{RestorePointName, TierError};
 use wanted::{AdoptionSources, WantedManifest};
 
 const TABLES_AT_ONCE: usize = 32;
+/// The most partitions that the log names.
+const NAMED_MAX: usize = 100;
 /// A request to the controller ends with the group of records that brings it to this size.
 const REQUEST_BYTES: usize = 512 << 10;
 
@@ -55,12 +58,16 @@ pub async fn adopt(parts: &TierParts, scope: AdoptionScope) -> Result<WallMillis
     let newer = newer_image(parts, scope, newest).await?;
     let extends = scope.extends();
     if let Some(newer) = &newer {
-        submit(parts, catalog::records(&parts.metadata.image(), newer, extends, parts.partitions.node())).await?;
+        let (own, config) = (parts.metadata.image(), parts.config.load_full());
+        submit(parts, catalog::records((&own, newer), &config, extends, parts.partitions.node())).await?;
     }
     let (own, mut stored) = (parts.metadata.image(), BTreeMap::new());
     parts.packs().visit(&mut |id, bytes| _ = stored.insert(id, bytes)).await?;
     let indexed = indexed_packs(parts, newer.as_ref().unwrap_or(&own), scope).await?;
-    let local_start = |id: TopicIdPartition| Some(parts.partitions.hosted(id).ok()?.tier_figures()?.local_start);
+    let local = |id: TopicIdPartition| {
+        let partition = parts.partitions.hosted(id).ok()?;
+        Some(partition.tier_figures()?.local_start..partition.offsets_if_any()?.log_end)
+    };
     let exists = |id: PackId| stored.contains_key(&id);
     let sources = AdoptionSources {
         own: &own,
@@ -68,7 +75,8 @@ pub async fn adopt(parts: &TierParts, scope: AdoptionScope) -> Result<WallMillis
         scope,
         indexed: &indexed,
         exists: &exists,
-        local_start: &local_start,
+        keeper: parts.partitions.node(),
+        local: &local,
     };
     let mut wanted = WantedManifest::of(&sources);
     let in_newer =
@@ -76,19 +84,15 @@ pub async fn adopt(parts: &TierParts, scope: AdoptionScope) -> Result<WallMillis
     // An interrupted adoption has left packs whose runs no log has yet.
     let is_used = |id| own.tier.pack(id).is_some_and(|it| it.live_bytes > 0 && it.live_bytes == it.bytes);
     let is_known = |id| indexed.contains(&id) || in_newer(id) || is_used(id);
-    let unknown = stored.iter().filter(|(id, _)| scope.is_rebuild() || !is_known(**id));
+    let foreign = match TierNote::FirstGeneration.get(&own).filter(|_| scope != AdoptionScope::OwnOffsets) {
+        Some(generation) => parts.packs().foreign(generation).await?,
+        None => BTreeSet::new(),
+    };
+    let unknown = stored.iter().filter(|(id, _)| (scope.is_rebuild() || !is_known(**id)) && !foreign.contains(id));
     let needs_tables = extends || scope.is_rebuild() || wanted.lacks_packs(&sources);
     let found = read_tables(parts, unknown.filter(|_| needs_tables).map(|(id, bytes)| (*id, *bytes)).collect()).await?;
     let missing = wanted.complete(&sources, &found);
-    for (id, range) in missing.iter().take(100) {
-        let topic = own.topics.by_id(id.topic).map_or_else(|| id.topic.to_string(), |topic| topic.name.to_string());
-        let (partition, offsets) = (format!("{topic}-{}", id.partition), format!("{range:?}"));
-        tracing::error!(
-            partition,
-            offsets,
-            "no object in the bucket holds these offsets; consumers get an error there"
-        );
-    }
+    log_losses(&sources, &wanted, &missing);
     let (groups, order) =
         (wanted.records(&sources, &found), found.newest_order.max(newer.as_ref().map_or(0, |it| it.orders.latest())));
     let notes = [
@@ -105,6 +109,33 @@ pub async fn adopt(parts: &TierParts, scope: AdoptionScope) -> Result<WallMillis
         tracing::info!(?scope, "the manifest of the tier was brought up to date from the bucket");
     }
     Ok(newest.map_or(0, |(_, written_ms)| written_ms))
+}
+
+/// Names the offsets that no object holds, and those of a backup that stay deleted.
+fn log_losses(sources: &AdoptionSources<'_>, wanted: &WantedManifest, missing: &[(TopicIdPartition, Range<Offset>)]) {
+    let name = |id: &TopicIdPartition| {
+        let topic = sources.own.topics.by_id(id.topic);
+        format!("{}-{}", topic.map_or_else(|| id.topic.to_string(), |topic| topic.name.to_string()), id.partition)
+    };
+    for (id, range) in missing.iter().take(NAMED_MAX) {
+        let (partition, offsets) = (name(id), format!("{range:?}"));
+        tracing::error!(
+            partition,
+            offsets,
+            "no object in the bucket holds these offsets; consumers get an error there"
+        );
+    }
+    let logs = sources.own.tier.logs().filter(|((kind, _), _)| *kind == RemoteKind::Tiered);
+    let deleted = logs.filter_map(|((_, id), log)| Some((id, log.start..wanted.start_of(id)?)));
+    for (id, range) in deleted.filter(|(_, range)| !range.is_empty() && sources.scope.extends()).take(NAMED_MAX) {
+        let (partition, offsets) = (name(&id), format!("{range:?}"));
+        tracing::warn!(
+            partition,
+            offsets,
+            "these offsets were deleted after the backup and stay deleted. `ottla restore-topic --as` restores those \
+             in the backup, and `ottla restore-cluster --restore-point` those that the bucket still has"
+        );
+    }
 }
 
 /// The image of the newest restore point that can be read, if that is newer than this cluster's manifest.

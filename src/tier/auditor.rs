@@ -12,8 +12,8 @@ use crate::search::PackSearch;
 use crate::tier_parts::{ORDER_PAUSE, TierParts};
 use ottla_base::phrases::counted;
 use ottla_encryption::RootKeys;
-use ottla_metadata::tier::{PackId, indexes_of};
-use ottla_metadata::{ClusterImage, OrderKind, OrderState, OrderWork};
+use ottla_metadata::tier::{MISSING_PACK, PackId, TierNote, indexes_of};
+use ottla_metadata::{ClusterImage, OrderKind, OrderState, OrderWork, awaited_by};
 use ottla_packs::{TierError, TierWork};
 
 /// The bucket is audited at a new claim, and then once in so many intervals of restore points.
@@ -23,6 +23,8 @@ const QUICK_LISTING: Duration = Duration::from_secs(5);
 /// The most unknown packs that are remembered, and that an error names.
 const UNKNOWN_MAX: usize = 1_000_000;
 const NAMES_MAX: usize = 20;
+const MISSING_OFFSETS: &str = "the bucket lacks the objects of some offsets, which the last adoption or rebuild has logged. \
+                               Put the objects back and run `ottla tier rebuild`, or delete those records";
 
 /// What the last listing found.
 struct BucketListing {
@@ -114,6 +116,12 @@ impl BucketListing {
             missing.retain(|id| live.binary_search(id).is_ok());
             unknown.retain(|(id, ..)| after.tier.pack(*id).is_none() && live.binary_search(&short(*id)).is_err());
         }
+        // While offsets are missing, an unknown pack may be one that was put back.
+        if let Some(history) =
+            TierNote::FirstGeneration.get(&before).filter(|_| !missing.contains(&short(MISSING_PACK)))
+        {
+            parts.packs().put_foreign(history, unknown.iter().map(|(id, ..)| *id)).await?;
+        }
         if let Some((id, ..)) = unknown.first() {
             let (objects, example) = (unknown.len(), format!("{:032x}", { id.0 }));
             tracing::warn!(
@@ -124,6 +132,9 @@ impl BucketListing {
         }
         let missing = missing.first().map(|example| {
             tracing::error!(objects = missing.len(), "packs with live records are missing in the bucket");
+            if *example == short(MISSING_PACK) {
+                return TierError::Unreadable(MISSING_OFFSETS.into());
+            }
             TierError::Unreadable(format!(
                 "the bucket lacks {} with live records, such as packs/*{example:016x}. Put the objects back and check \
                  its lifecycle rules, or run `ottla tier rebuild`, or delete those records",
@@ -173,8 +184,13 @@ fn has_old_root(parts: &TierParts) -> bool {
 async fn report(parts: &TierParts, state: &OrderState, keys_destroyed: Vec<u64>) -> Result<(), TierError> {
     let (order, keys) = (state.order.id, parts.packs().keys());
     if state.order.kind == OrderKind::RotateRoot && keys.root().is_some() {
+        // A broker that lacks the new root key could not read keys that it wraps.
+        if !awaited_by(state, &parts.metadata.image()).0.is_empty() {
+            return Ok(());
+        }
         keys.reload_root().await?;
-        audit_keys(parts, true).await?;
+        let root = keys.root().map(RootKeys::fingerprint).unwrap_or_default();
+        audit_keys(parts, state.nodes.values().all(|report| report.root == root)).await?;
     }
     let (records_removed, places) = parts.findings.lock().untallied.get(&order).copied().unwrap_or_default();
     let root = keys.root().map(RootKeys::fingerprint).unwrap_or_default();

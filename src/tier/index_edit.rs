@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::rewrite_plan::RunGroup;
+use crate::rewrite_plan::{RunGroup, is_plain};
 use ottla_base::ids::{Offset, TopicIdPartition, WallMillis};
 use ottla_metadata::tier::{
     FirstRun, IndexSummary, IndexedSpan, PackId, RemoteKind, Run, TierManifest, indexes_of, topic_bit,
@@ -28,6 +28,8 @@ pub struct IndexEdit<'a> {
     changes: BTreeMap<TopicIdPartition, SpanChange>,
     /// The contents differ from the stored ones in more than the orders of their packs.
     is_changed: bool,
+    /// The order of a pack was raised.
+    has_searched: bool,
 }
 
 /// A finished edit.
@@ -47,7 +49,8 @@ impl<'a> IndexEdit<'a> {
         let before = indexes.summary(number).copied();
         contents.packs.values_mut().for_each(|pack| pack.order = pack.order.max(before.map_or(0, |it| it.order)));
         let commit = IndexCommit { number, before, ..IndexCommit::default() };
-        let mut edit = IndexEdit { manifest, contents, commit, changes: BTreeMap::new(), is_changed: false };
+        let mut edit =
+            IndexEdit { manifest, contents, commit, changes: BTreeMap::new(), is_changed: false, has_searched: false };
         for (id, log) in logs {
             let Some(span) = indexes.span(id).filter(|span| span.first.index <= number) else {
                 edit.is_changed |= !log.runs.is_empty();
@@ -106,6 +109,7 @@ impl<'a> IndexEdit<'a> {
     /// Records that a pack holds nothing which an order up to this one removes.
     pub fn note_searched(&mut self, id: PackId, order: u32) {
         self.contents.packs.entry(id).and_modify(|pack| pack.order = order);
+        self.has_searched = true;
     }
 
     /// The live runs of these packs, pack after pack in their order.
@@ -154,7 +158,9 @@ impl<'a> IndexEdit<'a> {
         exhausted.iter().for_each(|(id, _)| _ = self.change_of(*id));
         let after = self.summary(&live);
         let orders = self.contents.packs.values().map(|pack| pack.order);
-        let is_changed = self.is_changed || !self.commit.dead.is_empty() || orders.clone().min() != orders.max();
+        // The summary has only the lowest order.
+        let has_new_orders = self.has_searched && orders.clone().min() != orders.max();
+        let is_changed = self.is_changed || !self.commit.dead.is_empty() || has_new_orders;
         let commit = IndexCommit { after, spans: self.changes.into_values().collect(), ..self.commit };
         EditedIndex { commit, contents: (is_changed && after.is_some()).then_some(self.contents), exhausted }
     }
@@ -162,7 +168,7 @@ impl<'a> IndexEdit<'a> {
     /// `None` if no pack is left.
     fn summary(&self, live: &BTreeMap<PackId, u32>) -> Option<IndexSummary> {
         let IndexContents { logs, packs } = &self.contents;
-        let plain = logs.iter().filter(|(_, log)| log.runs.iter().any(|run| run.key == 0));
+        let plain = logs.iter().filter(|(_, log)| log.runs.iter().any(is_plain));
         Some(IndexSummary {
             place: self.commit.before.unwrap_or_default().place,
             runs: logs.values().map(|log| log.runs.len() as u32).sum(),

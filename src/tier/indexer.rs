@@ -11,6 +11,7 @@ use tokio::time::Instant;
 use crate::index_edit::{EditedIndex, IndexAddition, IndexEdit};
 use crate::pack_keys::{PackKeys, is_encrypted};
 use crate::reclaimer::{MATCHES_MAX, SEARCH_TIME_MAX};
+use crate::rewrite_plan::is_plain;
 use crate::rewriter::{Rewriter, RewrittenPack};
 use crate::search::PackSearch;
 use crate::shipping::Shipment;
@@ -18,7 +19,7 @@ use crate::tally::OrderTally;
 use crate::tier_parts::{TierParts, has_indexes};
 use ottla_base::ids::{Offset, TopicId, TopicIdPartition, WallMillis};
 use ottla_config::{TopicSettings, later_settings};
-use ottla_metadata::tier::{FirstRun, IndexSummary, PackId, RemoteKind, indexes_of, topic_bit};
+use ottla_metadata::tier::{FirstRun, IndexSummary, MISSING_PACK, PackId, RemoteKind, indexes_of, topic_bit};
 use ottla_metadata::{ClusterImage, LogChange, ManifestChange, TierChange};
 use ottla_packs::{IndexContents, PackWriter, RunQuery, TierError};
 
@@ -63,6 +64,7 @@ impl Indexer {
             || !parts.is_keeper(&image)
             || !has_indexes(&image)
             || indexes.has_cut_spans()
+            || has_records_only_on_disks(parts, &image)
         {
             return Ok((false, BTreeSet::new()));
         }
@@ -168,7 +170,7 @@ impl Indexer {
         let encrypted = encrypted_topics(parts, &image);
         let of_encrypted = edit.contents.logs.iter().filter(|(id, _)| encrypted.contains(&id.topic));
         let plain: BTreeSet<PackId> =
-            of_encrypted.flat_map(|(_, log)| &log.runs).filter(|it| it.key == 0).map(|it| it.pack).collect();
+            of_encrypted.flat_map(|(_, log)| &log.runs).filter(|it| is_plain(it)).map(|it| it.pack).collect();
         if plain.is_empty() {
             self.encrypted.extend(digest(&encrypted, &summary).map(|digest| (number, digest)));
         }
@@ -233,6 +235,15 @@ impl<'a> SpanRetention<'a> {
         }
         (start > log.start && settings.cleanup_policy.delete).then_some(start)
     }
+}
+
+/// True if a disk may have records that no object holds. Leaders keep them only while their runs are in the image.
+fn has_records_only_on_disks(parts: &TierParts, image: &ClusterImage) -> bool {
+    let mut logs = image.tier.logs().filter(|_| image.tier.pack(MISSING_PACK).is_some());
+    logs.any(|((_, id), log)| {
+        let local_start = || Some(parts.partitions.hosted(id).ok()?.tier_figures()?.local_start);
+        log.runs.iter().rfind(|run| run.pack == MISSING_PACK).is_some_and(|run| Some(run.to) > local_start())
+    })
 }
 
 /// Raises the starts of the logs whose spans begin in this index.

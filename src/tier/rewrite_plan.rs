@@ -8,7 +8,7 @@ use crate::tier_parts::has_indexes;
 use ottla_base::ids::TopicId;
 use ottla_config::TopicSettings;
 use ottla_metadata::ClusterImage;
-use ottla_metadata::tier::{PackId, RemoteId, RemoteKind, Run, TierManifest};
+use ottla_metadata::tier::{MISSING_PACK, PackId, RemoteId, RemoteKind, Run, TierManifest};
 use ottla_packs::{BLOCK_BYTES, RunLimits};
 
 /// Runs below a block are merged once there are so many in a row: those of a day, if each took an hour.
@@ -18,11 +18,16 @@ const MERGED_BYTES_MAX: u64 = 16 << 20;
 /// Consecutive runs of one log and epoch that become one.
 pub type RunGroup = (RemoteId, Vec<Run>);
 
+/// True if a run has records that are not encrypted.
+pub fn is_plain(run: &Run) -> bool {
+    run.key == 0 && run.pack != MISSING_PACK
+}
+
 /// The packs with plain runs of encrypted topics, and, while there are any, those whose dead bytes may be such runs.
 pub fn plain_packs(manifest: &TierManifest, mut is_encrypted: impl FnMut(TopicId) -> bool) -> BTreeSet<PackId> {
     let (mut packs, mut topics) = (BTreeSet::new(), BTreeSet::new());
     for ((_, id), log) in manifest.logs() {
-        let mut plain = log.runs.iter().filter(|run| run.key == 0).peekable();
+        let mut plain = log.runs.iter().filter(|run| is_plain(run)).peekable();
         if plain.peek().is_some() && is_encrypted(id.topic) {
             packs.extend(plain.map(|run| run.pack));
             topics.insert(id.topic);

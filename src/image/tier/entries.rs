@@ -9,6 +9,9 @@ use ottla_base::ids::{KafkaUuid, LeaderEpoch, Offset, TopicId, TopicIdPartition,
 /// The name of a pack: random, and never used twice.
 pub type PackId = KafkaUuid;
 
+/// The pack of the runs that stand for offsets which no object holds. It does not exist.
+pub const MISSING_PACK: PackId = KafkaUuid(1);
+
 /// Consecutive batches of one partition and one leader epoch, and where they lie in the bucket.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct Run {

@@ -78,7 +78,12 @@ pub fn awaited_by(state: &OrderState, image: &ClusterImage) -> (Vec<BrokerId>, b
         return (Vec::new(), false);
     }
     let brokers = image.brokers.iter().map(|broker| broker.id).filter(|id| !state.nodes.contains_key(id));
-    (brokers.collect(), state.tier.is_none() && image.tier.is_used())
+    (brokers.collect(), state.tier.is_none() && has_bucket(image))
+}
+
+/// True if the cluster has used a bucket, or has found one under its id that another owns, as after an import.
+pub fn has_bucket(image: &ClusterImage) -> bool {
+    image.tier.is_used() || image.tier.owner.other.is_some_and(|generation| generation > 0)
 }
 
 fn give(round: &mut Round, order: NewOrder, given_ms: WallMillis) -> Result<u32, ApiError> {

@@ -48,8 +48,9 @@ pub(super) async fn check_packs(env: &Env, packs: &Packs, image: &ClusterImage) 
     }
     if !needed.missing.is_empty() {
         return Err(format!(
-            "the bucket lacks {} with records of {}. Put the objects back, or let such a topic come back empty with \
-             --skip-topic. A tiered one can stay: its consumers then stop at the gap until you delete those records",
+            "the bucket lacks {} with records of {}. Put the objects back, unless an erasure has deleted them, or let \
+             such a topic come back empty with --skip-topic. A tiered one can stay: its consumers then stop at the gap \
+             until you delete those records",
             counted(needed.missing.len(), "pack"),
             Vec::from_iter(needed.topics).join(", ")
         ));

@@ -104,7 +104,8 @@ impl PackProof<'_> {
         let mut records = 0;
         for (id, run) in self.packs.table(pack, bytes).await? {
             let relation = self.names.relation(id.topic);
-            if relation == TopicRelation::Unrelated {
+            // The run of no topic is an index, which holds no records.
+            if relation == TopicRelation::Unrelated || id.topic.is_zero() {
                 continue;
             }
             let batches = self.open(id, &run).await?;

@@ -15,7 +15,7 @@ use ottla_base::error::ErrorCode;
 use ottla_base::ids::{LeaderEpoch, Offset, WallMillis};
 use ottla_base::sabotage;
 use ottla_config::TopicSettings;
-use ottla_metadata::tier::{IndexedSpan, RemoteKind, RemoteLog, TierStanding, indexes_of};
+use ottla_metadata::tier::{IndexedSpan, MISSING_PACK, RemoteKind, RemoteLog, TierStanding, indexes_of};
 use ottla_metadata::{ClusterImage, LogChange, TierChange};
 use ottla_storage::log::PartitionLog;
 use ottla_storage::producers::Producers;
@@ -201,7 +201,9 @@ impl Core {
     pub(super) fn local_retention_plan(&self, settings: &TopicSettings, now_ms: WallMillis) -> Option<Offset> {
         let log = self.log.as_ref().filter(|_| self.leading().is_ok() && !self.awaits_manifest())?;
         let remote = self.remote()?;
-        let limit = if sabotage::on(sabotage::LocalDroppedEarly) { Offset::MAX } else { remote.end };
+        let on_disk = remote.runs.iter().rev().take_while(|run| run.to > log.log_start());
+        let uploaded = on_disk.filter(|run| run.pack == MISSING_PACK).last().map_or(remote.end, |run| run.from);
+        let limit = if sabotage::on(sabotage::LocalDroppedEarly) { Offset::MAX } else { uploaded };
         let planned = local_plan(log, &local_rules(settings), now_ms, limit.min(self.high_watermark));
         planned.max(Some(remote.start.min(self.high_watermark))).filter(|start| *start > log.log_start())
     }

@@ -1,12 +1,13 @@
 //! What a cluster that went back in time learns from a newer restore point beside the manifest: erasures, tiered
 //! topics, and their settings. Pure.
 //!
-//! Invariant: an older retention setting never deletes what the newer one has kept.
+//! Invariant: of the two retention settings the longer one is kept. The newer may be the mistake that a restore undoes.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use ottla_base::ids::BrokerId;
+use ottla_config::Config;
 use ottla_metadata::orders::is_summary;
 use ottla_metadata::tier::RemoteKind;
 use ottla_metadata::{
@@ -19,7 +20,12 @@ const EPOCH_STRIDE: i32 = 1_000_000;
 
 /// The records that bring `own` up to `newer`, in groups. Topics and settings are taken only if the cluster `extends`
 /// its logs to those of `newer`. `keeper` leads a partition none of whose brokers is active.
-pub fn records(own: &ClusterImage, newer: &ClusterImage, extends: bool, keeper: BrokerId) -> Vec<Vec<ClusterRecord>> {
+pub fn records(
+    (own, newer): (&ClusterImage, &ClusterImage),
+    config: &Config,
+    extends: bool,
+    keeper: BrokerId,
+) -> Vec<Vec<ClusterRecord>> {
     let (mut groups, mut adopted) = (Vec::<Vec<MetadataRecord>>::new(), BTreeSet::new());
     let is_tiered = |topic: &&Arc<Topic>| newer.tier.of_topic(RemoteKind::Tiered, topic.id).next().is_some();
     for topic in newer.topics.iter().filter(is_tiered).filter(|topic| extends && !own.topics.was_deleted(topic.id)) {
@@ -29,7 +35,7 @@ pub fn records(own: &ClusterImage, newer: &ClusterImage, extends: bool, keeper: 
             }
             known => {
                 adopted.insert(topic.id);
-                groups.push(topic_records(own, (newer, topic), known.map(|it| it.partitions.len()), keeper));
+                groups.push(topic_records(own, (newer, topic), config, known.map(|it| it.partitions.len()), keeper));
             }
         }
     }
@@ -56,6 +62,7 @@ pub fn records(own: &ClusterImage, newer: &ClusterImage, extends: bool, keeper: 
 fn topic_records(
     own: &ClusterImage,
     (newer, topic): (&ClusterImage, &Topic),
+    config: &Config,
     known: Option<usize>,
     keeper: BrokerId,
 ) -> Vec<MetadataRecord> {
@@ -65,6 +72,14 @@ fn topic_records(
     let [old, new] = [own, newer].map(|image| image.settings.of(ResourceKind::Topic, &name));
     let removed = old.keys().filter(|key| !new.contains_key(*key));
     let changed = new.keys().filter(|key| old.get(*key) != new.get(*key)).chain(removed);
+    let [before, after] = [&old, &new].map(|settings| config.topic(settings));
+    // As unsigned numbers, no limit is the longest.
+    let is_shortened = |key: &str| match key {
+        "retention.ms" => after.retention_ms.cast_unsigned() < before.retention_ms.cast_unsigned(),
+        "retention.bytes" => after.retention_bytes.cast_unsigned() < before.retention_bytes.cast_unsigned(),
+        _ => false,
+    };
+    let changed = changed.filter(|key| known.is_none() || !is_shortened(key));
     // Throttles name the brokers of a move that is not adopted.
     records.extend(changed.filter(|key| !key.ends_with(".throttled.replicas")).map(|key| MetadataRecord::Config {
         kind: ResourceKind::Topic,

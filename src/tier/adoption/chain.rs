@@ -1,15 +1,14 @@
 //! Joins the runs of one log that the tables of packs name into a chain without gaps. Pure.
 //!
 //! Invariants: leader epochs never fall along a chain. A range that the manifest covered and no object holds is covered
-//! by a run of the pack [`MISSING`], which does not exist, so that readers get an error there and skip nothing.
+//! by a run of the pack [`MISSING_PACK`], which does not exist, so that readers get an error there and skip nothing.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-use ottla_base::ids::{KafkaUuid, LeaderEpoch, Offset, TopicIdPartition};
-use ottla_metadata::tier::{Pack, PackId, PackState, Run, topic_bit};
+use ottla_base::ids::{LeaderEpoch, Offset, TopicIdPartition};
+use ottla_metadata::tier::{MISSING_PACK, Pack, PackId, PackState, Run, topic_bit};
 
-pub const MISSING: PackId = KafkaUuid(1);
 /// How many runs that begin before an offset are examined for one that reaches beyond it.
 const LOOK_BACK: usize = 2000;
 
@@ -41,7 +40,7 @@ pub struct KnownRuns<'a> {
 /// A run that stands for offsets which no object holds.
 pub fn missing_run(range: Range<Offset>, like: Option<&Run>) -> Run {
     let (epoch, max_timestamp) = like.map_or((-1, i64::MAX), |run| (run.epoch, run.max_timestamp));
-    Run { pack: MISSING, length: 1, from: range.start, to: range.end, epoch, max_timestamp, ..Run::default() }
+    Run { pack: MISSING_PACK, length: 1, from: range.start, to: range.end, epoch, max_timestamp, ..Run::default() }
 }
 
 impl FoundRuns {
@@ -91,7 +90,7 @@ impl FoundRuns {
         (chain, own): (&[Run], Option<&Run>),
         spare: impl Iterator<Item = &'a Run>,
     ) -> Option<Run> {
-        let last_epoch = chain.iter().rfind(|run| run.pack != MISSING).map_or(known.epoch_before, |run| run.epoch);
+        let last_epoch = chain.iter().rfind(|run| run.pack != MISSING_PACK).map_or(known.epoch_before, |run| run.epoch);
         let fits = |run: &&Run| {
             let joins = run.from == at
                 || chain.binary_search_by_key(&run.from, |it| it.from).is_ok()
@@ -114,6 +113,7 @@ impl FoundRuns {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use ottla_base::ids::KafkaUuid;
 
     const ID: TopicIdPartition = TopicIdPartition { topic: KafkaUuid(7), partition: 0 };
 

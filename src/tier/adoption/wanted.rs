@@ -1,19 +1,19 @@
 //! The manifest that a cluster should have after an adoption, and the records that lead there. Pure.
 //!
 //! Invariants: a pack that an index lists is not in the image. A pack that another history needs and this one does not
-//! is forgotten, so that it is never deleted.
+//! is forgotten, so that it is never deleted. Records that a local log has and no object holds are uploaded again.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::sync::Arc;
 
 use super::AdoptionScope;
-use super::chain::{FoundRuns, KnownRuns, MISSING, missing_run};
-use ottla_base::ids::{LeaderEpoch, Offset, TopicIdPartition, WallMillis};
+use super::chain::{FoundRuns, KnownRuns, missing_run};
+use ottla_base::ids::{BrokerId, LeaderEpoch, Offset, TopicIdPartition, WallMillis};
 use ottla_metadata::gate::capabilities::is_tiered;
 use ottla_metadata::tier::{
-    IndexRecord, IndexSummary, IndexedSpan, Pack, PackId, PackState, RemoteId, RemoteKind, Run, SPANS_CUT, TierKey,
-    TierRecord, indexes_of,
+    IndexRecord, IndexSummary, IndexedSpan, MISSING_PACK, Pack, PackId, PackState, RemoteId, RemoteKind, Run,
+    SPANS_CUT, TierKey, TierRecord, indexes_of,
 };
 use ottla_metadata::{ClusterImage, ClusterRecord, MetadataRecord, OrderKind};
 use ottla_packs::cut_runs;
@@ -30,8 +30,9 @@ pub struct AdoptionSources<'a> {
     pub indexed: &'a BTreeSet<PackId>,
     /// True if the bucket has the pack.
     pub exists: &'a (dyn Fn(PackId) -> bool + Sync),
-    /// Where the log of a partition starts on this broker.
-    pub local_start: &'a (dyn Fn(TopicIdPartition) -> Option<Offset> + Sync),
+    pub keeper: BrokerId,
+    /// The offsets that it has of a partition.
+    pub local: &'a (dyn Fn(TopicIdPartition) -> Option<Range<Offset>> + Sync),
 }
 
 /// A log. Its span and its runs cover `start..end`.
@@ -81,6 +82,46 @@ impl WantedLog {
             span.epochs.retain(|(_, from)| *from < end);
         }
         self
+    }
+
+    /// Adds the offsets before its start that `own` has: a restore undoes a deletion that came after the backup.
+    fn undeleted(mut self, own: WantedLog) -> WantedLog {
+        if self.span.is_some() || own.start >= self.start {
+            return self.raise_start(own.start);
+        }
+        let mut earlier = cut_runs(&own.runs, self.runs_from());
+        let gap = earlier.last().map_or(own.start, |run| run.to)..self.runs_from();
+        earlier.extend((!gap.is_empty()).then(|| missing_run(gap, earlier.last())));
+        (self.start, self.runs) = (own.start, [earlier, self.runs].concat());
+        self
+    }
+
+    /// Deals with the runs whose packs do not exist: the log ends before them if this broker can upload them again.
+    fn settle_losses(&mut self, sources: &AdoptionSources<'_>, id: TopicIdPartition) {
+        let newer = sources.newer.filter(|_| sources.scope.extends()).and_then(|newer| newer.tier.tiered(id));
+        let (local, exists, deleted_to) = ((sources.local)(id), sources.exists, newer.map_or(0, |it| it.start));
+        let local_start = local.as_ref().map_or(0, |it| it.start).max(self.start);
+        let is_only_local = |run: &Run| !exists(run.pack) && run.to > local_start;
+        let has_all = local.is_some_and(|it| self.end <= it.end);
+        if let Some(first) = self.runs.iter().position(is_only_local).filter(|_| has_all) {
+            let partition = sources.own.topics.by_id(id.topic).and_then(|topic| topic.partition(id.partition));
+            let (end, leader) = (self.runs[first].from.max(local_start), partition.and_then(|it| it.leader));
+            // Another leader may lack the records of a run that exists.
+            let undoes_deletion = end < deleted_to && leader == Some(sources.keeper);
+            if undoes_deletion || self.runs[first..].iter().all(is_only_local) {
+                (self.end, self.runs) = (end, cut_runs(&self.runs, end));
+                self.runs.retain(|run| run.to > self.start);
+            }
+        }
+        // The leader keeps what is marked like this on its disk.
+        self.runs
+            .iter_mut()
+            .filter(|run| is_only_local(run))
+            .for_each(|run| *run = missing_run(run.from..run.to, Some(run)));
+        if let Some(last) = self.runs.iter().rfind(|run| !exists(run.pack) && run.from < deleted_to) {
+            let start = last.to.min(deleted_to);
+            *self = std::mem::take(self).raise_start(start);
+        }
     }
 
     /// The same offsets without indexes: what only those name counts as missing, and so does a pack that they list.
@@ -151,7 +192,7 @@ impl WantedManifest {
                 epoch_before: log.span.as_ref().and_then(|span| span.epoch_of(span.to - 1)).unwrap_or(-1),
                 end_max: match sources.scope {
                     _ if extends => Offset::MAX,
-                    AdoptionScope::Rebuild { .. } => (sources.local_start)(*id).unwrap_or(0).max(log.end),
+                    AdoptionScope::Rebuild { .. } => (sources.local)(*id).map_or(0, |it| it.start).max(log.end),
                     _ => log.end,
                 },
                 takes_any_epoch: sources.scope != AdoptionScope::OwnOffsets,
@@ -162,6 +203,7 @@ impl WantedManifest {
             log.runs = found.chain(&known, &spare, sources.exists);
             log.runs.retain(|run| run.to > log.start);
             log.end = log.runs.last().map_or(log.end, |last| last.to);
+            log.settle_losses(sources, *id);
             let lost = log.runs.chunk_by(|one, next| (sources.exists)(one.pack) == (sources.exists)(next.pack));
             missing.extend(
                 lost.filter(|runs| !(sources.exists)(runs[0].pack))
@@ -169,6 +211,11 @@ impl WantedManifest {
             );
         }
         missing
+    }
+
+    /// Where the tiered log of a partition starts.
+    pub fn start_of(&self, id: TopicIdPartition) -> Option<Offset> {
+        self.logs.get(&(RemoteKind::Tiered, id)).map(|log| log.start)
     }
 
     /// The records that make this the manifest of the cluster, in groups that each leave it consistent.
@@ -231,7 +278,7 @@ impl WantedManifest {
             inherited.flat_map(|image| image.tier.packs()).filter(|(_, pack)| pack.state == PackState::Committed);
         let known = known.map(|(id, _)| id).filter(|id| !is_needed_there(id) && !indexed.contains(id));
         // While offsets are missing, a pack that seems unused may be the one that holds them.
-        let is_whole = self.logs.values().flat_map(|log| &log.runs).all(|run| run.pack != MISSING);
+        let is_whole = self.logs.values().flat_map(|log| &log.runs).all(|run| run.pack != MISSING_PACK);
         let unlisted = indexed.iter().copied().filter(|_| scope.is_rebuild() && is_whole);
         let dead = known.chain(unlisted).filter(|id| exists(*id));
         used.map(|run| run.pack).chain(dead).map(describe).collect()
@@ -246,7 +293,7 @@ impl WantedManifest {
             rotations.map(|it| it.order.id).rfind(|id| *id <= order).unwrap_or(0)
         };
         let runs = self.logs.iter().flat_map(|((_, id), log)| log.runs.iter().map(|run| (id.topic, run)));
-        let used = runs.filter(|(_, run)| run.key != 0 && run.pack != MISSING && own.tier.key(run.key).is_none());
+        let used = runs.filter(|(_, run)| run.key != 0 && run.pack != MISSING_PACK && own.tier.key(run.key).is_none());
         let mut keys: BTreeMap<_, _> =
             used.map(|(topic, run)| (run.key, TierKey { topic, generation: generation(topic, run.order) })).collect();
         let of_newer = sources.newer.into_iter().flat_map(|newer| newer.tier.keys());
@@ -263,11 +310,11 @@ fn tiered_log(sources: &AdoptionSources<'_>, id: RemoteId) -> Option<WantedLog> 
     let (own, newer) = match (own, newer) {
         (own, None) => return own.map(as_it_is),
         (own, Some(newer)) if sources.scope != AdoptionScope::OwnOffsets => {
-            return Some(newer.raise_start(own.map_or(0, |own| own.start)));
+            return Some(own.map(as_it_is).into_iter().fold(newer, WantedLog::undeleted));
         }
         (own, Some(newer)) => (own?, newer),
     };
-    let deleted_to = newer.start.min((sources.local_start)(id.1).unwrap_or(Offset::MAX));
+    let deleted_to = newer.start.min((sources.local)(id.1).map_or(Offset::MAX, |it| it.start));
     let common = own.end.min(newer.end);
     let epochs = own.epoch_of(common - 1).zip(newer.epoch_of(common - 1));
     let mut log = as_it_is(own);

@@ -1,0 +1,36 @@
+//! The packs that a history of the cluster has found in its bucket and does not know: `foreign/<generation>`.
+//!
+//! They are what another history has uploaded, such as the records after the point to which a cluster was restored.
+//! Their offsets have been given to other records since, so an adoption must not take them for later uploads.
+
+use std::collections::BTreeSet;
+
+use crate::packs::{Packs, id_of};
+use crate::tier_error::TierError;
+use ottla_image::tier::PackId;
+
+const FOLDER: &str = "foreign";
+
+impl Packs {
+    /// Replaces the list of the history that began with `generation`.
+    pub async fn put_foreign(&self, generation: i64, packs: impl Iterator<Item = PackId>) -> Result<(), TierError> {
+        let (name, text) = (name_of(generation), packs.map(|id| format!("{:032x}\n", { id.0 })).collect::<String>());
+        self.bucket().put(&name, vec![text.into()]).await.map_err(|error| TierError::of(&name, error))
+    }
+
+    /// The list of the history that began with `generation`, or else of the last one before it that has a list.
+    pub async fn foreign(&self, generation: i64) -> Result<BTreeSet<PackId>, TierError> {
+        let listed = self.bucket().list(FOLDER).await.map_err(|error| TierError::of(FOLDER, error))?;
+        let generations = listed.iter().filter_map(|object| object.name.parse::<i64>().ok());
+        let Some(name) = generations.filter(|it| *it <= generation).max().map(name_of) else {
+            return Ok(BTreeSet::new());
+        };
+        let text = self.bucket().get(&name).await.map_err(|error| TierError::of(&name, error))?;
+        let packs = String::from_utf8_lossy(&text).lines().map(id_of).collect::<Option<_>>();
+        packs.ok_or_else(|| TierError::Unreadable(format!("{name} is damaged: each line must be the name of a pack")))
+    }
+}
+
+fn name_of(generation: i64) -> String {
+    format!("{FOLDER}/{generation:010}")
+}
