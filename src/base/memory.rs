@@ -3,13 +3,17 @@
 //! Invariant: the limit is divided once, before the data directories open. Until then, and in programs that are no
 //! broker, the shares are those of [`ASSUMED_LIMIT_BYTES`].
 
+mod allowance;
+mod fair_pool;
 mod pool;
 mod shares;
 
 use parking_lot::Mutex;
 
+pub use allowance::StateAllowance;
+pub use fair_pool::{FairPermit, FairPool};
 pub use pool::{Reservation, ResponsePool};
-pub use shares::{MemorySettings, MemoryShares, sorting_bytes};
+pub use shares::{MemorySettings, MemoryShares, http_bytes, http_record_bytes, schema_bytes, sorting_bytes};
 
 /// The limit if none is known, as in a simulation.
 pub const ASSUMED_LIMIT_BYTES: usize = 8 << 30;
@@ -21,6 +25,8 @@ pub struct MemoryBudget {
     pub consumers: ResponsePool,
     /// For the records in responses to followers, which never wait for consumers.
     pub followers: ResponsePool,
+    /// For the requests and responses of the console, the schema registry and the REST proxy.
+    pub http: FairPool,
 }
 
 impl Default for MemoryBudget {
@@ -29,6 +35,7 @@ impl Default for MemoryBudget {
         MemoryBudget {
             consumers: ResponsePool::new(shares.consumer_response_bytes),
             followers: ResponsePool::new(shares.follower_response_bytes),
+            http: FairPool::new(http_bytes(shares.limit_bytes)),
             shares: Mutex::new(shares),
         }
     }
@@ -49,5 +56,6 @@ impl MemoryBudget {
         *self.shares.lock() = shares;
         self.consumers.resize(shares.consumer_response_bytes);
         self.followers.resize(shares.follower_response_bytes);
+        self.http.set_size(http_bytes(shares.limit_bytes));
     }
 }

@@ -49,6 +49,11 @@ impl Principal {
         *self.principal_type == *SERVICE && !self.is_by_token
     }
 
+    /// Whose share of a limited resource it uses. Empty without authentication, where all clients are one principal.
+    pub fn owner(&self) -> String {
+        if *self.name == *"ANONYMOUS" || self.is_service() { String::new() } else { self.to_string() }
+    }
+
     /// The user called `name`.
     pub fn user(name: &str) -> Principal {
         Principal::new(USER, name)

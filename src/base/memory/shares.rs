@@ -121,6 +121,21 @@ pub fn sorting_bytes(shares: &MemoryShares) -> usize {
     (2 * growth).min(SORTING_BYTES_MAX)
 }
 
+/// The memory for HTTP requests and responses within a limit. The maximum holds the largest documented request.
+pub fn http_bytes(limit_bytes: usize) -> usize {
+    (limit_bytes / 6).min(1024 * MIB)
+}
+
+/// The largest record that an HTTP service reads within a limit. As JSON, a record can be six times as large.
+pub fn http_record_bytes(limit_bytes: usize) -> usize {
+    (http_bytes(limit_bytes) / 20).min(32 * MIB)
+}
+
+/// The memory for the schemas of the registry within a limit.
+pub fn schema_bytes(limit_bytes: usize) -> usize {
+    (limit_bytes / 8).min(2048 * MIB)
+}
+
 /// The bytes for each claim, together at most `available`.
 fn grant<const N: usize>(available: usize, claims: [Claim; N]) -> [usize; N] {
     let weights: usize = claims.iter().map(|claim| claim.weight).sum();
