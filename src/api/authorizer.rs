@@ -80,6 +80,11 @@ impl Access {
         self.answer(required, name, Concern::Named)
     }
 
+    /// As [`Access::allows`], for a topic that the request has named by its id.
+    pub(crate) fn allows_found(&self, operation: Operation, topic: &str) -> bool {
+        self.answer(operation.on(ResourceType::Topic), topic, Concern::ById)
+    }
+
     /// As [`Access::check`], to choose what an answer shows.
     pub fn may_see(&self, resource_type: ResourceType, name: &str) -> bool {
         self.meets(resource_type, name, Concern::Listed)

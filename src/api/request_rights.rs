@@ -7,8 +7,9 @@ use kafka_protocol::protocol::Request;
 
 use crate::authorizer::{Access, Operation, ResourceType, Rights};
 use crate::context::Context;
+use crate::refusals::acls::denied;
 use crate::table;
-use ottla_base::error::ErrorCode;
+use ottla_base::error::{ApiError, ErrorCode};
 use ottla_base::ids::TopicId;
 use ottla_broker::authorizer::Requester;
 
@@ -51,6 +52,15 @@ impl Context {
     /// logged nor kept as a refusal.
     pub fn may(&self, operation: Operation, resource_type: ResourceType, name: &str) -> bool {
         self.access().is_none_or(|access| access.may(operation, resource_type, name))
+    }
+
+    /// Rejects a request that lacks a permission. The denial is logged, and kept as a refusal.
+    pub(crate) fn require(&self, needed: Operation, resource_type: ResourceType, name: &str) -> Result<(), ApiError> {
+        if self.access().is_none_or(|access| access.allows(needed.on(resource_type), name)) {
+            return Ok(());
+        }
+        let noun = format!("{resource_type:?}").to_lowercase();
+        Err(ApiError::new(denied(resource_type), format!("that needs {needed:?} on the {noun}")))
     }
 
     /// Says of each fetched partition whether the client may read it. Partitions of one topic that follow each other

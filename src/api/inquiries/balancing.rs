@@ -1,14 +1,12 @@
 //! The plan of the active controller, without the names of topics that the client may not describe.
 
 use crate::context::Context;
-use ottla_base::error::{ApiError, ErrorCode};
+use ottla_base::error::ApiError;
 use ottla_facts::balancing::{BalancingInquiry, BalancingReport};
 use ottla_security::acl::{CLUSTER_NAME, Operation, ResourceType};
 
 pub(super) async fn answer(ctx: &Context, asked: BalancingInquiry) -> Result<BalancingReport, ApiError> {
-    if !ctx.may(Operation::Describe, ResourceType::Cluster, CLUSTER_NAME) {
-        return Err(ApiError::new(ErrorCode::ClusterAuthorizationFailed, "they need Describe on the cluster"));
-    }
+    ctx.require(Operation::Describe, ResourceType::Cluster, CLUSTER_NAME)?;
     let mut report = ctx.services.metadata.balancing(asked).await?;
     let may_know = |topic: &str| ctx.may(Operation::Describe, ResourceType::Topic, topic);
     report.under_way.retain(|named| may_know(&named.topic));

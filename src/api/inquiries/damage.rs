@@ -1,17 +1,16 @@
 //! The order to give up the damaged records of a partition that this broker leads.
 
-use super::orders::{demand_of_cluster, demand_of_topic};
 use crate::context::Context;
 use ottla_base::error::{ApiError, ErrorCode};
 use ottla_base::ids::Offset;
 use ottla_facts::damage::SkipDamaged;
 use ottla_partitions::{DiskCare, describe_offsets};
-use ottla_security::acl::Operation;
+use ottla_security::acl::{CLUSTER_NAME, Operation, ResourceType};
 
 pub(super) async fn skip(ctx: &Context, order: SkipDamaged) -> Result<Vec<(Offset, Offset)>, ApiError> {
     let SkipDamaged { topic: name, partition: index, is_forced } = order;
-    demand_of_cluster(ctx, Operation::Alter)?;
-    demand_of_topic(ctx, Operation::Delete, &name)?;
+    ctx.require(Operation::Alter, ResourceType::Cluster, CLUSTER_NAME)?;
+    ctx.require(Operation::Delete, ResourceType::Topic, &name)?;
     let (image, refused) = (ctx.services.metadata.image(), |code| ApiError::new(code, format!("{name}-{index}")));
     let topic = image.topics.by_name(&name).ok_or_else(|| refused(ErrorCode::UnknownTopicOrPartition))?;
     let partition = ctx.services.partitions.of(topic, index).map_err(refused)?;

@@ -24,18 +24,14 @@ pub(super) async fn list(ctx: &Context, question: ListGroupOverviews) -> Result<
 pub(super) async fn inspect(ctx: &Context, question: InspectGroup) -> Result<Option<GroupFacts>, ApiError> {
     let access = ctx.access();
     let may = |resource, name: &str| access.as_ref().is_none_or(|it| it.may(Operation::Describe, resource, name));
-    if !may(ResourceType::Group, &question.group) {
-        return Err(ApiError::new(ErrorCode::GroupAuthorizationFailed, "it needs Describe on the group"));
-    }
+    ctx.require(Operation::Describe, ResourceType::Group, &question.group)?;
     let topics = |topic: &str| may(ResourceType::Topic, topic);
     Ok(ctx.services.group_lags.inspect(&question.group, &topics).await?)
 }
 
 /// Only brokers ask this.
 pub(super) async fn unread(ctx: &Context, question: FindUnread) -> Result<Vec<Option<UnreadRecords>>, ApiError> {
-    if !ctx.may(Operation::ClusterAction, ResourceType::Cluster, CLUSTER_NAME) {
-        return Err(ApiError::new(ErrorCode::ClusterAuthorizationFailed, "it needs ClusterAction on the cluster"));
-    }
+    ctx.require(Operation::ClusterAction, ResourceType::Cluster, CLUSTER_NAME)?;
     let image = ctx.services.metadata.image();
     let by_id = |(topic, partition, offset): &(String, PartitionIndex, Offset)| {
         let topic = image.topics.by_name(topic).map_or(KafkaUuid::ZERO, |topic| topic.id);

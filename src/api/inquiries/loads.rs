@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use crate::context::{Context, Services};
-use ottla_base::error::{ApiError, ErrorCode};
+use ottla_base::error::ApiError;
 use ottla_base::ids::TopicId;
 use ottla_facts::loads::{PartitionLoad, PartitionLoadsInquiry, TopicLoad, TopicLoadsInquiry};
 use ottla_partitions::Partition;
@@ -29,9 +29,7 @@ pub(super) async fn of_topics(ctx: &Context, _: TopicLoadsInquiry) -> Result<Vec
 }
 
 pub(super) async fn of_partitions(ctx: &Context, asked: PartitionLoadsInquiry) -> Result<Vec<PartitionLoad>, ApiError> {
-    if !ctx.may(Operation::Describe, ResourceType::Topic, &asked.topic) {
-        return Err(ApiError::new(ErrorCode::TopicAuthorizationFailed, "they need Describe on the topic"));
-    }
+    ctx.require(Operation::Describe, ResourceType::Topic, &asked.topic)?;
     let services = ctx.services.clone();
     let Some(topic) = services.metadata.image().topics.by_name(&asked.topic).map(|topic| topic.id) else {
         return Ok(Vec::new());

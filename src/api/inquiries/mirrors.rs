@@ -43,11 +43,6 @@ pub(super) async fn report(ctx: &Context, _: MirrorsInquiry) -> Result<MirrorsRe
 }
 
 fn desk(ctx: &Context, needed: Operation) -> Result<&MirrorDesk, ApiError> {
-    if !ctx.may(needed, ResourceType::Cluster, CLUSTER_NAME) {
-        return Err(ApiError::new(
-            ErrorCode::ClusterAuthorizationFailed,
-            format!("that needs {needed:?} on the cluster"),
-        ));
-    }
+    ctx.require(needed, ResourceType::Cluster, CLUSTER_NAME)?;
     ctx.services.mirrors.get().ok_or_else(|| ApiError::new(ErrorCode::BrokerNotAvailable, "the broker starts"))
 }

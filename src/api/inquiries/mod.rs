@@ -1,7 +1,7 @@
 //! The questions beyond Kafka's APIs ([`ottla_facts`]): one row each, and one file for its handler.
 //!
 //! A handler is an `async fn(&Context, I) -> Result<I::Answer, ApiError>`. It leaves out of its answer what
-//! [`Context::may`] does not allow the client.
+//! [`Context::may`] does not allow the client, and rejects a request with `Context::require`, which audits the denial.
 //!
 //! Invariants: only an order changes anything. A question is read only after the login, and its time
 //! counts for the request quota. The questions of one connection are answered one after the other. A handler never runs

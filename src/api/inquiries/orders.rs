@@ -28,10 +28,10 @@ pub(super) async fn give(ctx: &Context, order: GiveOrder) -> Result<u32, ApiErro
     let GiveOrder { salt, action, topic: name, hashes } = order;
     let erases = matches!(action, OrderAction::Erase | OrderAction::EraseAndRetire);
     if erases {
-        demand_of_topic(ctx, Operation::Delete, &name)?;
+        ctx.require(Operation::Delete, ResourceType::Topic, &name)?;
     }
     if action != OrderAction::Erase {
-        demand_of_cluster(ctx, Operation::Alter)?;
+        ctx.require(Operation::Alter, ResourceType::Cluster, CLUSTER_NAME)?;
     }
     let hashes: Option<Vec<u128>> = hashes.iter().map(|hash| from_hex(hash)).collect();
     let (salt, hashes) = from_hex(&salt).zip(hashes).ok_or_else(|| invalid("the salt or a hash is malformed"))?;
@@ -100,7 +100,9 @@ pub(super) async fn led_ends(ctx: &Context, asked: LedEndsInquiry) -> Result<Vec
     let Some(topic) = KafkaUuid::parse(&asked.topic_id).and_then(|id| image.topics.by_id(id)) else {
         return Ok(Vec::new());
     };
-    demand_of_topic(ctx, Operation::Describe, &topic.name)?;
+    if ctx.access().is_some_and(|access| !access.allows_found(Operation::Describe, &topic.name)) {
+        return Err(ErrorCode::TopicAuthorizationFailed.into());
+    }
     let hosted = ctx.services.partitions.of_topic(topic.id).into_iter();
     let led = hosted.filter_map(|partition| Some((partition.index(), partition.end_for_order()?)));
     Ok(led.map(|(partition, (end, epoch))| OrderedEnd { partition, end, epoch }).collect())
@@ -178,7 +180,7 @@ fn visible_facts(ctx: &Context, mut facts: OrderFacts, asked: &OrderPageInquiry)
 }
 
 pub(super) async fn keys(ctx: &Context, _: KeysInquiry) -> Result<NodeKeys, ApiError> {
-    demand_of_cluster(ctx, Operation::Describe)?;
+    ctx.require(Operation::Describe, ResourceType::Cluster, CLUSTER_NAME)?;
     ctx.services.reconciled().await;
     let (image, mut topics) = (ctx.services.metadata.image(), Vec::new());
     for topic in image.topics.iter().filter(|topic| is_encrypted(&ctx.services, &image, &topic.name)) {
@@ -208,17 +210,6 @@ fn root_of(services: &Services) -> Option<String> {
 
 fn is_encrypted(services: &Services, image: &ClusterImage, topic: &str) -> bool {
     services.config.load().encrypts(topic, &image.settings.of(ResourceKind::Topic, topic))
-}
-
-pub(super) fn demand_of_topic(ctx: &Context, needed: Operation, topic: &str) -> Result<(), ApiError> {
-    let denied = || ApiError::new(ErrorCode::TopicAuthorizationFailed, format!("that needs {needed:?} on the topic"));
-    ctx.may(needed, ResourceType::Topic, topic).then_some(()).ok_or_else(denied)
-}
-
-pub(super) fn demand_of_cluster(ctx: &Context, needed: Operation) -> Result<(), ApiError> {
-    let denied =
-        || ApiError::new(ErrorCode::ClusterAuthorizationFailed, format!("that needs {needed:?} on the cluster"));
-    ctx.may(needed, ResourceType::Cluster, CLUSTER_NAME).then_some(()).ok_or_else(denied)
 }
 
 fn invalid(why: impl Into<String>) -> ApiError {

@@ -11,9 +11,7 @@ pub(super) async fn answer(ctx: &Context, inquiry: RolesInquiry) -> Result<RoleF
     let security = &ctx.services.logins.settings;
     let settings =
         security.authorizer.as_ref().ok_or_else(|| ApiError::new(ErrorCode::SecurityDisabled, NO_AUTHORIZER))?;
-    if !ctx.may(Operation::Describe, ResourceType::Cluster, CLUSTER_NAME) {
-        return Err(ErrorCode::ClusterAuthorizationFailed.into());
-    }
+    ctx.require(Operation::Describe, ResourceType::Cluster, CLUSTER_NAME)?;
     let mut facts = RoleFacts {
         allows_without_acl: settings.allows_without_acl,
         reads_groups: security.reads_groups(),

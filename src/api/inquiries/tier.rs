@@ -1,6 +1,5 @@
 //! What the partitions that this broker leads have in the tier, and whether they are encrypted; and rebuilds.
 
-use super::orders::demand_of_cluster;
 use crate::context::Context;
 use crate::tier_survey::{survey_bucket, survey_tier};
 use ottla_base::error::{ApiError, ErrorCode};
@@ -13,9 +12,7 @@ use ottla_security::acl::{CLUSTER_NAME, Operation, ResourceType};
 
 pub(super) async fn answer(ctx: &Context, asked: TierInquiry) -> Result<TierReport, ApiError> {
     let may_describe = |topic: &str| ctx.may(Operation::Describe, ResourceType::Topic, topic);
-    if asked.topic.as_deref().is_some_and(|topic| !may_describe(topic)) {
-        return Err(ApiError::new(ErrorCode::TopicAuthorizationFailed, "they need Describe on the topic"));
-    }
+    asked.topic.iter().try_for_each(|topic| ctx.require(Operation::Describe, ResourceType::Topic, topic))?;
     let image = ctx.services.metadata.image();
     let mut topics = match asked.topic.as_deref().map(|name| image.topics.by_name(name)) {
         Some(None) => Vec::new(),
@@ -32,7 +29,7 @@ pub(super) async fn answer(ctx: &Context, asked: TierInquiry) -> Result<TierRepo
 }
 
 pub(super) async fn rebuild(ctx: &Context, asked: RebuildTier) -> Result<RebuildProgress, ApiError> {
-    demand_of_cluster(ctx, Operation::Alter)?;
+    ctx.require(Operation::Alter, ResourceType::Cluster, CLUSTER_NAME)?;
     let (metadata, invalid) = (&ctx.services.metadata, |why| ApiError::new(ErrorCode::InvalidRequest, why));
     ctx.services.partitions.replication().tier().ok_or_else(|| invalid("ottla.tier.url is not set on this broker"))?;
     let image = metadata.image();

@@ -1,7 +1,7 @@
 //! The version of this broker, and the feature levels and capabilities of all nodes.
 
 use crate::context::Context;
-use ottla_base::error::{ApiError, ErrorCode};
+use ottla_base::error::ApiError;
 use ottla_base::ids::BrokerId;
 use ottla_base::version;
 use ottla_facts::nodes::NodeStatusInquiry;
@@ -12,9 +12,7 @@ use ottla_metadata::{Broker, ClusterImage};
 use ottla_security::acl::{CLUSTER_NAME, Operation, ResourceType};
 
 pub(super) async fn report(ctx: &Context, _: UpgradeInquiry) -> Result<UpgradeReport, ApiError> {
-    if !ctx.may(Operation::Describe, ResourceType::Cluster, CLUSTER_NAME) {
-        return Err(ApiError::new(ErrorCode::ClusterAuthorizationFailed, "Describe on the cluster is required"));
-    }
+    ctx.require(Operation::Describe, ResourceType::Cluster, CLUSTER_NAME)?;
     let voters = voters_seen_by_observer(ctx).await;
     let image = ctx.services.metadata.image();
     let levels = node_levels(&ctx.services.metadata, &voters);

@@ -113,7 +113,7 @@ impl Services {
     }
 
     /// True if one of these mechanisms has a password for the user.
-    pub(crate) fn has_user(&self, offered: &[EnabledMechanism], user: &str) -> bool {
+    pub fn has_user(&self, offered: &[EnabledMechanism], user: &str) -> bool {
         offered.iter().any(|offered| match offered.mechanism {
             SaslMechanism::Plain => offered.plain_users.contains_key(user),
             SaslMechanism::Scram(scram) => self.metadata.image().scram_credentials.get(user, scram).is_some(),
