@@ -16,6 +16,7 @@ use tracing_subscriber::{EnvFilter, reload};
 use crate::api::loggers::ApplyFilter;
 use ottla_base::env::{Env, record_panic};
 use ottla_base::log_queue::LogQueue;
+use ottla_base::phrases::printable;
 
 /// The beginning of a public path, and that of the modules behind it.
 const TARGETS: &[(&str, &str)] =
@@ -29,14 +30,35 @@ struct LogOutput(Option<Arc<LogQueue>>);
 
 impl Write for &LogOutput {
     fn write(&mut self, line: &[u8]) -> io::Result<usize> {
-        let Some(queue) = &self.0 else { return io::stdout().write(line) };
-        queue.push(line);
+        let escaped = escaped(line);
+        match &self.0 {
+            Some(queue) => queue.push(escaped.as_bytes()),
+            None => io::stdout().write_all(escaped.as_bytes())?,
+        }
         Ok(line.len())
     }
 
     fn flush(&mut self) -> io::Result<()> {
         Ok(())
     }
+}
+
+/// The standard error.
+struct ErrorOutput;
+
+impl Write for ErrorOutput {
+    fn write(&mut self, line: &[u8]) -> io::Result<usize> {
+        io::stderr().write_all(escaped(line).as_bytes()).map(|()| line.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+/// One event as one line. Its text may come from a client, who must not be able to begin a line of its own.
+fn escaped(event: &[u8]) -> String {
+    format!("{}\n", printable(&String::from_utf8_lossy(event.strip_suffix(b"\n").unwrap_or(event))))
 }
 
 /// Starts the log of a broker with the filter in `OTTLA_LOG`, and the count of panics. Returns that filter, how to put
@@ -67,7 +89,7 @@ pub(super) fn start() -> (String, ApplyFilter, impl Fn()) {
 /// Starts a log of warnings and errors on standard error, unless `OTTLA_LOG` has another filter. Returns what ends it.
 pub(super) fn start_on_stderr() -> impl FnOnce() {
     let (layer, handle) = reload::Layer::new(for_crates(&filter_or("warn,openraft=off")));
-    let lines = tracing_subscriber::fmt::layer().with_target(false).with_ansi(false).with_writer(std::io::stderr);
+    let lines = tracing_subscriber::fmt::layer().with_target(false).with_ansi(false).with_writer(|| ErrorOutput);
     tracing_subscriber::registry().with(layer).with(lines).init();
     move || drop(handle.reload(EnvFilter::new("off")))
 }
