@@ -1,6 +1,7 @@
 //! The calls of a reader that looks around in topics: it never waits for records, and chooses how much it takes.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use kafka_protocol::messages::fetch_request::FetchTopic;
@@ -8,7 +9,10 @@ use kafka_protocol::messages::{DescribeConfigsRequest, FetchRequest};
 
 use crate::client::KafkaClient;
 use crate::error::{ClientError, Refusal};
-use crate::fetcher::{CONSUMER, FETCH_BYTES, FETCH_VERSIONS, FetchedBatches, Visible, fetched, stored_batches};
+use crate::fetcher::{
+    CONSUMER, FETCH_BYTES, FETCH_VERSIONS, FetchedBatches, THROTTLED_TIME_MAX, Visible, fetched, starved,
+    stored_batches, throttle_time,
+};
 use crate::leaders::{PartitionName, by_topic};
 use crate::routes::Destination;
 use crate::text::text;
@@ -57,8 +61,31 @@ impl KafkaClient {
                 .with_session_epoch(-1)
                 .with_topics(topics.collect())
         };
-        let outcomes = self.ask_leaders(wanted.keys().cloned().collect(), FETCH_VERSIONS, request, fetched).await;
-        outcomes.into_iter().map(|(name, outcome)| (name, outcome.result)).collect()
+        let read = |response| match throttle_time(&response) {
+            Some(time) => wanted.keys().map(|name| (name.clone(), Ok(Err(time)))).collect(),
+            None => fetched(response).into_iter().map(|(name, found)| (name, found.map(Ok))).collect(),
+        };
+        let (mut results, mut due) = (BTreeMap::new(), Vec::from_iter(wanted.keys().cloned()));
+        let began = self.env().now();
+        loop {
+            let mut pause = Duration::ZERO;
+            for (name, outcome) in self.ask_leaders(std::mem::take(&mut due), FETCH_VERSIONS, &request, read).await {
+                match outcome.result {
+                    Ok(Err(_)) if self.env().now() > began + THROTTLED_TIME_MAX => {
+                        drop(results.insert(name, Err(starved())))
+                    }
+                    Ok(Err(throttle_time)) => {
+                        pause = pause.max(throttle_time);
+                        due.push(name);
+                    }
+                    result => drop(results.insert(name, result.map(|found| found.unwrap_or_default()))),
+                }
+            }
+            if due.is_empty() {
+                return results;
+            }
+            self.env().sleep(pause).await;
+        }
     }
 
     /// The topics that share groups name for their dead letters, each with its groups. A group is left out if this

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::fmt;
 use std::ops::{Range, RangeInclusive};
+use std::time::Duration;
 
 use bytes::Bytes;
 use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
@@ -20,6 +21,8 @@ use ottla_base::ids::{Offset, PartitionIndex, ProducerId, WallMillis};
 use ottla_records::gaps::STORED_BATCHES;
 use ottla_records::{BatchError, BatchHeader, CommittedBatches, batches};
 
+/// A batch that is larger than the burst of a quota is throttled for ever.
+pub(crate) const THROTTLED_TIME_MAX: Duration = Duration::from_secs(300);
 /// From version 11 on, a former leader answers as a follower, and the client would never look for the new one.
 pub(crate) const FETCH_VERSIONS: RangeInclusive<i16> = 4..=10;
 pub(crate) const FETCH_BYTES: i32 = 1 << 20;
@@ -105,14 +108,24 @@ impl KafkaClient {
             .with_isolation_level(visible as i8)
             .with_session_epoch(-1)
             .with_topics(vec![asked]);
-        let fetched = self.call(Destination::Leader(topic, partition), FETCH_VERSIONS, &request, |response| {
+        let read = |response: FetchResponse| {
             let subject = format_args!("{topic}-{partition}");
             Refusal::check(response.error_code, subject)?;
+            if let Some(time) = throttle_time(&response) {
+                return Ok(Err(time));
+            }
             let found = response.responses.into_iter().flat_map(|topic| topic.partitions).next();
             let found = found.ok_or_else(|| Refusal::missing(subject))?;
-            FetchedBatches::of(found, subject)
-        });
-        fetched.await
+            FetchedBatches::of(found, subject).map(Ok)
+        };
+        let began = self.env().now();
+        loop {
+            match self.call(Destination::Leader(topic, partition), FETCH_VERSIONS, &request, read).await? {
+                Ok(fetched) => return Ok(fetched),
+                Err(_) if self.env().now() > began + THROTTLED_TIME_MAX => return Err(starved()),
+                Err(throttle_time) => self.env().sleep(throttle_time).await,
+            }
+        }
     }
 
     /// One fetch of some partitions from their leader, in one attempt. `None` for an offset that is out of range.
@@ -210,6 +223,18 @@ impl KafkaClient {
 /// Part of a request for the batches of a partition as they are stored, including those without records.
 pub(crate) fn stored_batches(partition: PartitionIndex) -> FetchPartition {
     FetchPartition::default().with_partition(partition).with_log_start_offset(STORED_BATCHES)
+}
+
+/// How long to wait after a response that is empty because of a quota. That is no error, and uses up no deadline.
+pub(crate) fn throttle_time(response: &FetchResponse) -> Option<Duration> {
+    let is_throttled = response.throttle_time_ms > 0 && response.error_code == 0 && response.responses.is_empty();
+    is_throttled.then(|| Duration::from_millis(response.throttle_time_ms.unsigned_abs().into()))
+}
+
+/// The error after [`THROTTLED_TIME_MAX`] without records.
+pub(crate) fn starved() -> ClientError {
+    let why = "the quota consumer_byte_rate has let no batch through for five minutes. Raise it".into();
+    ClientError::Unavailable { code: ErrorCode::ThrottlingQuotaExceeded, why }
 }
 
 pub(crate) fn fetched(response: FetchResponse) -> ByPartition<Option<FetchedBatches>> {

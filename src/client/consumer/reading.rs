@@ -16,12 +16,12 @@ use crate::error::ClientError;
 use crate::leaders::PartitionName;
 use ottla_base::error::ErrorCode;
 use ottla_base::ids::{Offset, WallMillis};
+use ottla_base::memory::http_record_bytes;
 use ottla_records::{BatchError, BatchHeader, Codec, Header, RecordChoice, crc_matches, visit_bounded};
 
 /// About the most memory that the records of one [`ConsumerReading::take`] hold.
 const HELD_BYTES_MAX: usize = 4 << 20;
-/// A record beyond either is an error. A header of two bytes takes 64 in memory.
-const RECORD_BYTES_MAX: usize = 32 << 20;
+/// A record with more is an error. A header of two bytes takes 64 in memory.
 const HEADERS_MAX: usize = 100_000;
 /// How long a `take` waits for records that had been dropped for lack of memory.
 const REFETCH_WAIT: Duration = Duration::from_millis(500);
@@ -62,6 +62,7 @@ struct TakenRecords {
     records: Vec<ConsumedRecord>,
     taken_bytes: Option<usize>,
     bytes_max: usize,
+    record_bytes_max: usize,
     held_bytes: usize,
     /// Each run that was begun, and the next offset in it.
     reached: Vec<(BufferedRun, Offset)>,
@@ -114,7 +115,9 @@ impl<'a> ConsumerReading<'a> {
     /// read without records fails. The caller answers for about 4 MiB, and 2 MiB for each leader.
     pub async fn take(&mut self, bytes_max: usize) -> Result<Option<Vec<ConsumedRecord>>, ClientError> {
         let runs = self.buffered().await;
-        let mut taken = TakenRecords { taken_bytes: self.taken_bytes, bytes_max, ..TakenRecords::default() };
+        let record_bytes_max = http_record_bytes(self.core.env().memory().shares().limit_bytes);
+        let mut taken =
+            TakenRecords { taken_bytes: self.taken_bytes, bytes_max, record_bytes_max, ..TakenRecords::default() };
         let cost = |(header, batch): &(BatchHeader, Bytes)| match header.codec() {
             Ok(Codec::None) => batch.len(),
             _ => INLINE_BYTES_MAX + 1,
@@ -225,12 +228,13 @@ impl TakenRecords {
         if !crc_matches(batch) {
             return Err(BatchError::Record("the checksum of the batch is wrong"));
         }
-        let choice = RecordChoice { record_bytes_max: RECORD_BYTES_MAX, ..RecordChoice::since(run.from) };
+        let choice = RecordChoice { record_bytes_max: self.record_bytes_max, ..RecordChoice::since(run.from) };
         visit_bounded(batch, &choice, HEADERS_MAX, |record| {
             let record = match record {
                 Ok(record) => record,
                 Err(offset) => {
-                    let most = format_args!("{RECORD_BYTES_MAX} bytes or {HEADERS_MAX} headers");
+                    let most =
+                        format!("{} bytes (see ottla.memory.bytes) or {HEADERS_MAX} headers", choice.record_bytes_max);
                     let why = format!("{}, offset {offset}: the record has more than {most}", run.source);
                     self.failure = Some(ClientError::Unavailable { code: ErrorCode::MessageTooLarge, why });
                     return ControlFlow::Break(offset);
