@@ -6,6 +6,7 @@ use clap::Args;
 
 use super::client::{ClientArgs, run_client};
 use super::{print_error, print_line, refuse};
+use ottla_base::phrases::printable;
 use ottla_client::Address;
 use ottla_tools::redrive::{self, Filter, RedrivePlan};
 
@@ -39,7 +40,8 @@ pub(super) struct Redrive {
     #[arg(long, value_name = "N")]
     max_records: Option<u64>,
 
-    /// Only records that come from this topic; may be given often.
+    /// Only records that come from this topic; may be repeated. It also confirms a topic that is rejected because a
+    /// writer of the dead-letter topic has no access to it.
     #[arg(long, value_name = "TOPIC")]
     from: Vec<String>,
 
@@ -81,7 +83,7 @@ impl Redrive {
                 print_line(&report);
             }
             match ended {
-                Err(why) => refuse(&format!("redrive: {why}"), 1),
+                Err(why) => refuse(&format!("redrive: {}", printable(&why)), 1),
                 Ok(()) => ExitCode::from(u8::from(report.refused() > 0)),
             }
         })

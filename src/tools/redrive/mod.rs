@@ -15,6 +15,7 @@ mod originals;
 mod plan;
 mod report;
 mod survey;
+mod trust;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow;
@@ -31,6 +32,7 @@ use self::originals::OriginalRecords;
 pub use self::plan::{Filter, RedrivePlan, RedriveProgress, RedriveScope};
 pub use self::report::{LetterCounts, RedriveReport};
 pub use self::survey::{CauseCount, LetterSurvey, survey};
+use self::trust::{OriginUse, TrustedOrigins};
 use ottla_base::env::Env;
 use ottla_base::error::ErrorCode;
 use ottla_base::ids::{Offset, PartitionIndex};
@@ -76,6 +78,7 @@ struct RedriveRun<'a> {
     progress: RedriveProgress,
     originals: OriginalRecords,
     encrypted: EncryptedTopics,
+    trusted: TrustedOrigins,
 }
 
 /// Sends back what the plan picks. `note` is told every second how far it is. The error says why the run has ended
@@ -121,6 +124,7 @@ pub async fn run_as(
         progress: RedriveProgress::default(),
         originals: OriginalRecords::default(),
         encrypted: EncryptedTopics::default(),
+        trusted: TrustedOrigins::default(),
     };
     let ended = run.topic().await;
     (run.report, ended)
@@ -301,6 +305,13 @@ impl RedriveRun<'_> {
         let count @ 1.. = self.partition_count(to).await? else {
             return Ok(Some(Err(format!("topic {to} does not exist"))));
         };
+        let is_copied = origin.lacks_headers && letter.key.is_none() && letter.value.is_none();
+        let usage = if plan.to.is_none() { OriginUse::Destination } else { OriginUse::Source };
+        if (plan.to.is_none() || is_copied && *to != origin.topic)
+            && let Some(why) = self.trusted.objection(&self.client, plan, (&origin.topic, usage)).await?
+        {
+            return Ok(Some(Err(why)));
+        }
         if *to != origin.topic
             && let Some(why) = self.encrypted.objection(&self.client, [&plan.topic, &origin.topic], to).await?
         {

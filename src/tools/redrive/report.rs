@@ -6,6 +6,7 @@ use std::ops::Range;
 
 use super::origin::{NAME_BYTES_MAX, cut};
 use ottla_base::ids::{Offset, PartitionIndex};
+use ottla_base::phrases::printable;
 
 /// Stands for the topic of records that do not say where they come from.
 const UNKNOWN: &str = "(unknown)";
@@ -98,8 +99,9 @@ impl fmt::Display for RedriveReport {
         let sent = if self.is_dry_run { "TO SEND" } else { "SENT" };
         write!(f, "{:width$} {sent:>10} {:>10} {:>10}", "FROM TOPIC", "LEFT OUT", "REFUSED")?;
         for (topic, LetterCounts { sent, left_out, refused }) in &self.topics {
+            let topic = printable(topic);
             write!(f, "\n{topic:width$} {sent:>10} {left_out:>10} {refused:>10}")?;
         }
-        self.reasons.iter().try_for_each(|(why, count)| write!(f, "\n{count} refused: {why}"))
+        self.reasons.iter().try_for_each(|(why, count)| write!(f, "\n{count} refused: {}", printable(why)))
     }
 }
