@@ -29,6 +29,9 @@ class Provider(ThreadingHTTPServer):
         self.codes: dict[str, dict[str, str]] = {}
         self.refresh_tokens: set[str] = set()
         self.renewals = 0
+        self.is_opaque = False
+        # So many of the next requests for a token get 503.
+        self.failures = 0
         threading.Thread(target=self.serve_forever, daemon=True).start()
 
     def settings(self) -> dict[str, str]:
@@ -63,7 +66,8 @@ class Endpoints(BaseHTTPRequestHandler):
     def do_GET(self) -> None:
         url, query = self.server.url, dict(parse_qsl(urlsplit(self.path).query))
         if self.path == "/.well-known/openid-configuration":
-            self._send(200, {"issuer": url, "authorization_endpoint": f"{url}/login", "token_endpoint": f"{url}/token"})
+            self._send(200, {"issuer": url, "authorization_endpoint": f"{url}/login", "token_endpoint": f"{url}/token",
+                             "end_session_endpoint": f"{url}/logout"})
         elif (query.get("client_id"), query.get("code_challenge_method")) == (CLIENT, "S256"):
             code = secrets.token_hex()
             self.server.codes[code] = query
@@ -75,12 +79,20 @@ class Endpoints(BaseHTTPRequestHandler):
     def do_POST(self) -> None:
         form = dict(parse_qsl(self.rfile.read(int(self.headers["Content-Length"])).decode()))
         is_client = self.headers["Authorization"] == "Basic " + base64.b64encode(f"{CLIENT}:{SECRET}".encode()).decode()
+        if self.server.failures > 0:
+            self.server.failures -= 1
+            self._send(503, {})
+            return
         if not (is_client and self.server.grants(form)):
             self._send(400, {"error": "invalid_grant"})
             return
         claims = {"iss": self.server.url, "exp": int(time.time()) + self.server.life_s, **self.server.claims}
         self.server.refresh_tokens.add(refresh_token := secrets.token_hex())
-        self._send(200, {"access_token": self.server.signer.token(**claims), "refresh_token": refresh_token})
+        access_token = secrets.token_hex() if self.server.is_opaque else self.server.signer.token(**claims)
+        tokens = {"access_token": access_token, "refresh_token": refresh_token, "expires_in": self.server.life_s}
+        if "code" in form:
+            tokens["id_token"] = self.server.signer.token(**{**claims, "aud": CLIENT})
+        self._send(200, tokens)
 
     def _send(self, status: int, answer: object) -> None:
         body = (answer if isinstance(answer, str) else json.dumps(answer)).encode()

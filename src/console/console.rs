@@ -5,7 +5,7 @@
 
 use std::sync::{Arc, OnceLock};
 
-use futures_util::StreamExt;
+use futures_util::{Stream, StreamExt};
 use maud::{Markup, html};
 
 use crate::kit::forms::read_form;
@@ -88,14 +88,17 @@ impl Console {
         match outcome.unwrap_or_else(|failure| failure_page(&request, &failure).into()) {
             PageAnswer::Page(page) => frame.respond(*page),
             PageAnswer::Done { to, notice } => frame.redirect(&to, &notice),
-            PageAnswer::Download { name, chunks } => {
+            PageAnswer::Download { name, length, chunks } => {
                 let name = name.replace(|c: char| !c.is_ascii_alphanumeric() && !"-._".contains(c), "_");
-                let disposition = format!("attachment; filename=\"{name}\"");
-                WebResponse::fallible_stream("application/octet-stream", chunks)
-                    .with_header("content-disposition", &disposition)
+                let chunks = while_logged_in(caller, chunks).map(|chunk| chunk.map_err(|ended| ended.message)?);
+                let response = WebResponse::fallible_stream("application/octet-stream", chunks)
+                    .with_header("content-disposition", &format!("attachment; filename=\"{name}\""));
+                length.into_iter().fold(response, |it, bytes| it.with_header("content-length", &bytes.to_string()))
             }
             PageAnswer::Updates(updates) => {
-                WebResponse::stream(UPDATES, updates.map(|update| update.line())).with_header("x-accel-buffering", "no")
+                let lines =
+                    while_logged_in(caller, updates).map(|it| it.map(|it| it.line()).map_err(|ended| ended.message));
+                WebResponse::fallible_stream(UPDATES, lines).with_header("x-accel-buffering", "no")
             }
         }
     }
@@ -104,6 +107,9 @@ impl Console {
         let routes = self.routes.get_or_init(pages::routes);
         let (route, parameters) = route_of(routes, request.method.as_str(), &request.path)?;
         let bytes_max = if route.path.ends_with("/records/new") { RECORD_FORM_BYTES_MAX } else { FORM_BYTES_MAX };
+        if bytes_max == RECORD_FORM_BYTES_MAX {
+            request.body.require_write(&caller, &parameters[0]);
+        }
         let form = match request.method == Method::POST {
             true => Some(read_form(request, bytes_max).await?),
             false => None,
@@ -121,6 +127,14 @@ impl WebSite for Console {
     fn refusal(&self, error: &WebError) -> WebResponse {
         secured(WebResponse::new(error.status, "text/plain; charset=utf-8", format!("{}.\n", error.message)))
     }
+}
+
+/// An error takes the place of every item that is ready after the login has ended.
+fn while_logged_in<T: Send>(caller: Caller, items: impl Stream<Item = T>) -> impl Stream<Item = Result<T, WebError>> {
+    items.then(move |item| {
+        let caller = caller.clone();
+        async move { caller.check_login().await.map(|()| item) }
+    })
 }
 
 /// A failure is logged too, because a part of its change may be made. Its sentence may quote what was typed.
@@ -149,6 +163,7 @@ fn failure_page(request: &SiteRequest, failure: &PageFailure) -> ConsolePage {
                 " shows the command with which an administrator can allow this."
             },
         ),
+        429 => ("Too many requests", html! { "Nothing has changed. Try again in a moment." }),
         404 => ("Not found", html! { "It may have been deleted, or you may lack the right to describe it." }),
         500.. => (
             "The cluster has not answered",

@@ -26,7 +26,14 @@ pub(crate) async fn answer(mut request: SiteRequest) -> WebResponse {
         ("GET", "login") if request.caller.caller.is_some() => Ok(see_other(&there)),
         ("GET", "login") => Ok(page(&request, &next, "", None)),
         ("POST", "login") => return log_in(&mut request, &next).await,
-        ("POST", "logout") => Ok(see_other(&there).with_header("set-cookie", &request.caller.log_out())),
+        ("POST", "logout") => {
+            let (cookie, of_provider) = request.caller.log_out().await;
+            // The policy of the console lets no form lead to another site, not even by a redirect.
+            let response = of_provider.map_or_else(|| see_other(&there), |url| leave(&request, &url, "Log out"));
+            Ok(response.with_header("set-cookie", &cookie))
+        }
+        // The provider sends the browser here after a logout.
+        ("GET", "oidc") if request.query.pairs().next().is_none() => Ok(go_on(&request, "")),
         ("GET", "oidc-login") => {
             let left = request.caller.leave_for_provider(&next).await;
             left.map(|(url, cookie)| see_other(&url).with_header("set-cookie", &cookie))
@@ -73,14 +80,12 @@ async fn log_in(request: &mut SiteRequest, next: &str) -> WebResponse {
 
 /// A page that goes on at once. A redirect would still count as coming from the other site, and bring no cookie.
 fn go_on(request: &SiteRequest, path: &str) -> WebResponse {
-    let there = format!("{}{path}", request.caller.root);
+    leave(request, &format!("{}{path}", request.caller.root), "Open the console")
+}
+
+fn leave(request: &SiteRequest, there: &str, label: &str) -> WebResponse {
     let head = html! { meta http-equiv="refresh" content={ "0;url=" (there) }; };
-    document(
-        request,
-        "Ottla",
-        head,
-        html! { main.gate { h1.unseen { "Ottla" } a href=(there) { "Open the console" } } },
-    )
+    document(request, "Ottla", head, html! { main.gate { h1.unseen { "Ottla" } a href=(there) { (label) } } })
 }
 
 fn page(request: &SiteRequest, next: &str, user: &str, refused: Option<&WebError>) -> WebResponse {

@@ -85,7 +85,7 @@ async fn start(
     let listener = env.net().bind(HOST, plan.faults_port).await;
     let listener = listener.map_err(|failure| format!("the port for faults: cannot bind {failure}"))?;
     cluster.found(&plan.topics).await?;
-    env.spawn(ottla_http::serve_router(env.clone(), listener, routes::router(env, cluster)));
+    env.spawn(routes::serve(env, listener, cluster));
     ready(&plan.addresses)?;
     env.blocking(|| directory::sweep(&std::env::temp_dir())).await;
     Ok(())

@@ -5,51 +5,49 @@
 
 use std::sync::Arc;
 
-use axum::Router;
-use axum::body::to_bytes;
-use axum::extract::Request;
-use axum::http::header::{CONTENT_TYPE, HOST, ORIGIN};
-use axum::http::{HeaderMap, StatusCode};
-use axum::response::{IntoResponse, Response};
 use serde_json::{Value, json};
 
 use crate::cluster::{DevCluster, DevNodes, OrderRefusal};
 use crate::node::NodeEnding;
 use crate::orders::{LeaderOrder, NodeOrder, RequestOrder, ShownFault, StopOrder, parse};
 use ottla_api::faults::REQUEST_FAULTS_MAX;
-use ottla_base::env::Env;
+use ottla_base::env::{BoxFuture, Env, Listener};
+use ottla_web::{PlainRequest, WebResponse};
 
 const BODY_BYTES_MAX: usize = 4096;
 
 const ROUTES: &str = "GET /faults, DELETE /faults, and POST /faults/ followed by error, delay, drop, move-leader, \
                       stop-node, start-node, fill-disk, free-disk or clear";
 
-pub(crate) fn router(env: &Env, cluster: &Arc<DevCluster>) -> Router {
-    let (env, cluster) = (env.clone(), Arc::clone(cluster));
-    Router::new().fallback(move |request: Request| async move {
-        env.spawn(answer(cluster, request)).await.unwrap_or_else(|_| refusal(StatusCode::SERVICE_UNAVAILABLE, "ending"))
-    })
+/// Never returns.
+pub(crate) fn serve(env: &Env, listener: Box<dyn Listener>, cluster: &Arc<DevCluster>) -> BoxFuture<'static, ()> {
+    let (tasks, cluster) = (env.clone(), Arc::clone(cluster));
+    let respond = move |request| {
+        let answering = tasks.spawn(answer(Arc::clone(&cluster), request));
+        Box::pin(async move { answering.await.unwrap_or_else(|_| refusal(503, "ending")) }) as _
+    };
+    ottla_web::serve_plain(env.clone(), listener, Arc::new(respond))
 }
 
-async fn answer(cluster: Arc<DevCluster>, request: Request) -> Response {
-    let (head, body) = request.into_parts();
-    if !is_of_local_program(&head.headers) {
-        return refusal(StatusCode::FORBIDDEN, "faults are ordered at 127.0.0.1 or localhost, and not by a web page");
+async fn answer(cluster: Arc<DevCluster>, mut request: PlainRequest) -> WebResponse {
+    if !is_of_local_program(&request) {
+        return refusal(403, "faults are ordered at 127.0.0.1 or localhost, and not by a web page");
     }
-    let Ok(body) = to_bytes(body, BODY_BYTES_MAX).await else {
-        return refusal(StatusCode::BAD_REQUEST, &format!("the body is cut off, or above {BODY_BYTES_MAX} bytes"));
+    request.body.limit(BODY_BYTES_MAX);
+    let Ok(body) = request.body.whole(|_| 0).await else {
+        return refusal(400, &format!("the body is cut off, or above {BODY_BYTES_MAX} bytes"));
     };
-    let order = match (head.method.as_str(), head.uri.path().trim_end_matches('/')) {
-        ("GET", "" | "/faults") => return respond(StatusCode::OK, &state(&cluster, &*cluster.nodes().await)),
-        ("DELETE", "/faults") => "clear",
-        ("POST", path) => path.strip_prefix("/faults/").unwrap_or_default(),
+    let order = match (request.method.as_str(), &Vec::from_iter(request.path.iter().map(String::as_str))[..]) {
+        ("GET", [] | ["faults"]) => return respond(200, &state(&cluster, &*cluster.nodes().await)),
+        ("DELETE", ["faults"]) => "clear",
+        ("POST", ["faults", order]) => order,
         _ => "",
     };
     match carry_out(&cluster, order, &body).await {
-        Ok(Some(answer)) => respond(StatusCode::OK, &answer),
-        Ok(None) => refusal(StatusCode::NOT_FOUND, &format!("there is no such route; there are {ROUTES}")),
-        Err(OrderRefusal::Invalid(why)) => refusal(StatusCode::BAD_REQUEST, &why),
-        Err(OrderRefusal::Failed(why)) => refusal(StatusCode::SERVICE_UNAVAILABLE, &why),
+        Ok(Some(answer)) => respond(200, &answer),
+        Ok(None) => refusal(404, &format!("there is no such route; there are {ROUTES}")),
+        Err(OrderRefusal::Invalid(why)) => refusal(400, &why),
+        Err(OrderRefusal::Failed(why)) => refusal(503, &why),
     }
 }
 
@@ -92,15 +90,15 @@ fn state(cluster: &DevCluster, nodes: &DevNodes) -> Value {
 }
 
 /// A browser names the page's origin in every request that can change something.
-fn is_of_local_program(headers: &HeaderMap) -> bool {
-    let host = headers.get(HOST).and_then(|host| host.to_str().ok()).and_then(|host| host.split(':').next());
-    !headers.contains_key(ORIGIN) && matches!(host, Some("127.0.0.1" | "localhost"))
+fn is_of_local_program(request: &PlainRequest) -> bool {
+    let host = request.header("host").and_then(|host| host.split(':').next());
+    !request.has_header("origin") && matches!(host, Some("127.0.0.1" | "localhost"))
 }
 
-fn refusal(status: StatusCode, message: &str) -> Response {
+fn refusal(status: u16, message: &str) -> WebResponse {
     respond(status, &json!({ "message": message }))
 }
 
-fn respond(status: StatusCode, body: &Value) -> Response {
-    (status, [(CONTENT_TYPE, "application/json")], format!("{body}\n")).into_response()
+fn respond(status: u16, body: &Value) -> WebResponse {
+    WebResponse::new(status, "application/json", format!("{body}\n"))
 }

@@ -5,7 +5,6 @@
 
 mod cluster_series;
 mod collect;
-mod connections;
 mod disk_series;
 mod group_series;
 mod health;
@@ -22,12 +21,11 @@ mod tier_series;
 use std::sync::Arc;
 
 pub use collect::{Collector, ServiceSeries, broker_state};
-pub use connections::serve as serve_router;
 pub use health::Health;
 
 use ottla_base::env::{BoxFuture, Env, Listener};
 
 /// Serves the pages of `collector` on `listener`; never returns.
 pub fn serve(env: Env, listener: Box<dyn Listener>, collector: Arc<Collector>) -> BoxFuture<'static, ()> {
-    Box::pin(connections::serve(env, listener, pages::router(collector)))
+    ottla_web::serve_plain(env, listener, Arc::new(move |request| Box::pin(pages::respond(collector.clone(), request))))
 }

@@ -1,60 +1,70 @@
 //! The routes of the metrics listener, and the text of their answers.
 
-use std::convert::Infallible;
 use std::sync::Arc;
 
-use axum::Router;
-use axum::body::Body;
-use axum::extract::State;
-use axum::http::{StatusCode, header};
-use axum::response::{IntoResponse, Response};
-use axum::routing::get;
+use bytes::Bytes;
 use futures_util::{FutureExt, StreamExt, stream};
 
 use crate::collect::Collector;
+use ottla_web::{PlainRequest, WebResponse, WebRoute, route_of};
 
 /// The status of a health check that fails.
-const NO: StatusCode = StatusCode::SERVICE_UNAVAILABLE;
+const NO: u16 = 503;
 const PLAIN_TEXT: &str = "text/plain; version=0.0.4; charset=utf-8";
 
-pub(crate) fn router(collector: Arc<Collector>) -> Router {
-    let paths = "try /metrics, /health/live, /health/ready, /health/caught-up or /health/may-stop\n";
-    Router::new()
-        .route("/metrics", get(metrics))
-        .route("/health/live", get(|| async { text(StatusCode::OK, "live\n") }))
-        .route("/health/ready", get(ready))
-        .route("/health/caught-up", get(caught_up))
-        .route("/health/may-stop", get(may_stop))
-        .method_not_allowed_fallback(|| async { text(StatusCode::METHOD_NOT_ALLOWED, "only GET is served here\n") })
-        .fallback(move || async move { text(StatusCode::NOT_FOUND, paths) })
-        .with_state(collector)
+enum HealthPage {
+    Metrics,
+    Live,
+    Ready,
+    CaughtUp,
+    MayStop,
 }
 
-async fn metrics(State(collector): State<Arc<Collector>>) -> Response {
+const ROUTES: &[WebRoute<HealthPage>] = &[
+    WebRoute { method: "GET", path: "/metrics", handler: HealthPage::Metrics },
+    WebRoute { method: "GET", path: "/health/live", handler: HealthPage::Live },
+    WebRoute { method: "GET", path: "/health/ready", handler: HealthPage::Ready },
+    WebRoute { method: "GET", path: "/health/caught-up", handler: HealthPage::CaughtUp },
+    WebRoute { method: "GET", path: "/health/may-stop", handler: HealthPage::MayStop },
+];
+
+pub(crate) async fn respond(collector: Arc<Collector>, request: PlainRequest) -> WebResponse {
+    match route_of(ROUTES, request.method.as_str(), &request.path).map(|(route, _)| &route.handler) {
+        Ok(HealthPage::Metrics) => metrics(collector).await,
+        Ok(HealthPage::Live) => text(200, "live\n"),
+        Ok(HealthPage::Ready) => ready(&collector),
+        Ok(HealthPage::CaughtUp) => caught_up(&collector),
+        Ok(HealthPage::MayStop) => may_stop(&collector).await,
+        Err(error) if error.status == 405 => text(405, "only GET is served here\n").with_header("allow", "GET,HEAD"),
+        Err(_) => text(404, "try /metrics, /health/live, /health/ready, /health/caught-up or /health/may-stop\n"),
+    }
+}
+
+async fn metrics(collector: Arc<Collector>) -> WebResponse {
     let env = collector.services.env.clone();
     let (bytes, parts) = env.aside(async move { collector.render().await }).await;
     // Other tasks of this worker get their turn between two parts.
-    let parts = stream::iter(parts).then(|part| tokio::task::yield_now().map(|()| Ok::<_, Infallible>(part)));
-    ([(header::CONTENT_TYPE, PLAIN_TEXT)], [(header::CONTENT_LENGTH, bytes)], Body::from_stream(parts)).into_response()
+    let parts = stream::iter(parts).then(|part| tokio::task::yield_now().map(|()| Bytes::from(part)));
+    WebResponse::stream(PLAIN_TEXT, parts).with_header("content-length", &bytes.to_string())
 }
 
-async fn ready(State(collector): State<Arc<Collector>>) -> Response {
+fn ready(collector: &Collector) -> WebResponse {
     match collector.not_ready() {
-        None => text(StatusCode::OK, format!("ready\n{}{}", collector.disk_problems(), collector.health.problems())),
+        None => text(200, format!("ready\n{}{}", collector.disk_problems(), collector.health.problems())),
         Some(reason) => text(NO, format!("not ready: {reason}\n{}", collector.health.conditions())),
     }
 }
 
-async fn caught_up(State(collector): State<Arc<Collector>>) -> Response {
+fn caught_up(collector: &Collector) -> WebResponse {
     match collector.not_caught_up() {
-        None => text(StatusCode::OK, "caught up\n"),
+        None => text(200, "caught up\n"),
         Some(reason) => text(NO, format!("not caught up: {reason}\n{}", collector.health.conditions())),
     }
 }
 
-async fn may_stop(State(collector): State<Arc<Collector>>) -> Response {
+async fn may_stop(collector: &Collector) -> WebResponse {
     match collector.health.may_stop().await {
-        Ok(costs) => text(StatusCode::OK, lines("may stop", &costs)),
+        Ok(costs) => text(200, lines("may stop", &costs)),
         Err(reasons) => text(NO, lines("must not stop", &reasons)),
     }
 }
@@ -64,6 +74,6 @@ fn lines(verdict: &str, reasons: &[String]) -> String {
     reasons.iter().fold(format!("{verdict}\n"), |page, reason| page + reason + "\n")
 }
 
-fn text(status: StatusCode, body: impl Into<String>) -> Response {
-    (status, [(header::CONTENT_TYPE, PLAIN_TEXT)], body.into()).into_response()
+fn text(status: u16, body: impl Into<Bytes>) -> WebResponse {
+    WebResponse::new(status, PLAIN_TEXT, body)
 }

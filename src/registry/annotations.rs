@@ -1,9 +1,10 @@
 //! What is stored beside a schema for clients: metadata and rule sets. Clients run the rules; the registry keeps them.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use md5::{Digest, Md5};
-use serde::{Deserialize, Deserializer, Serialize};
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use ottla_web::WebError;
 
@@ -13,13 +14,19 @@ pub(crate) const VERSION_PROPERTY: &str = "confluent:version";
 #[derive(Clone, PartialEq, Eq, Default, Debug, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct SchemaMetadata {
-    #[serde(deserialize_with = "or_default", skip_serializing_if = "BTreeMap::is_empty")]
-    pub tags: BTreeMap<String, BTreeSet<String>>,
+    #[serde(skip_serializing_if = "PackedTags::is_empty")]
+    tags: PackedTags,
     #[serde(deserialize_with = "texts", skip_serializing_if = "BTreeMap::is_empty")]
     pub properties: BTreeMap<String, String>,
     #[serde(deserialize_with = "or_default", skip_serializing_if = "BTreeSet::is_empty")]
     pub sensitive: BTreeSet<String>,
 }
+
+/// The tags of each path, as canonical JSON; `None` for none. A tree would take 25 times as much.
+#[derive(Clone, PartialEq, Eq, Default, Debug)]
+struct PackedTags(Option<Arc<str>>);
+
+type TagTree = BTreeMap<String, BTreeSet<String>>;
 
 #[derive(Clone, PartialEq, Eq, Default, Debug, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
@@ -93,11 +100,57 @@ fn texts<'de, D: Deserializer<'de>>(from: D) -> Result<BTreeMap<String, String>,
     Ok(values.into_iter().filter(|(_, value)| !value.is_null()).map(|(key, value)| (key, text(value))).collect())
 }
 
+/// Reads a whole number, for which a string may stand as it does in Jackson; `null` is as if the field were absent.
+pub(crate) fn number<'de, D: Deserializer<'de>, T: From<i32> + Default>(from: D) -> Result<T, D::Error> {
+    let number = match serde_json::Value::deserialize(from)? {
+        serde_json::Value::Null => return Ok(T::default()),
+        serde_json::Value::String(text) => text.trim().parse().ok(),
+        other => other.as_i64().and_then(|number| i32::try_from(number).ok()),
+    };
+    number.map(T::from).ok_or_else(|| serde::de::Error::custom("an id or a version must be a whole number of 32 bits"))
+}
+
+impl PackedTags {
+    fn of(tags: &TagTree) -> PackedTags {
+        PackedTags(serde_json::to_string(tags).ok().filter(|_| !tags.is_empty()).map(Arc::from))
+    }
+
+    /// As [`PackedTags::tree`], in a fraction of the memory.
+    fn lists(&self) -> BTreeMap<String, Vec<String>> {
+        self.0.as_deref().map(|text| serde_json::from_str(text).expect("it was written as JSON")).unwrap_or_default()
+    }
+
+    fn tree(&self) -> TagTree {
+        self.lists().into_iter().map(|(path, tags)| (path, tags.into_iter().collect())).collect()
+    }
+
+    fn is_empty(&self) -> bool {
+        self.0.is_none()
+    }
+}
+
+impl Serialize for PackedTags {
+    fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
+        self.lists().serialize(to)
+    }
+}
+
+impl<'de> Deserialize<'de> for PackedTags {
+    fn deserialize<D: Deserializer<'de>>(from: D) -> Result<PackedTags, D::Error> {
+        or_default(from).map(|tags| PackedTags::of(&tags))
+    }
+}
+
 impl SchemaMetadata {
+    /// The strings that it holds, each of which is an allocation and an entry of a tree.
+    pub(crate) fn string_count(&self) -> usize {
+        2 * self.properties.len() + self.sensitive.len()
+    }
+
     /// Later layers go over earlier ones; `None` if there is none.
     pub(crate) fn merged(layers: [Option<&SchemaMetadata>; 3]) -> Option<SchemaMetadata> {
         layers.into_iter().flatten().cloned().reduce(|mut below, above| {
-            below.tags.extend(above.tags);
+            below.tags = PackedTags::of(&below.tags.tree().into_iter().chain(above.tags.tree()).collect());
             below.properties.extend(above.properties);
             below.sensitive.extend(above.sensitive);
             below
@@ -119,7 +172,8 @@ impl SchemaMetadata {
     }
 
     pub(crate) fn hash(&self, md5: &mut Md5) {
-        let tags = self.tags.iter().flat_map(|(path, tags)| [path].into_iter().chain(tags));
+        let tags = self.tags.lists();
+        let tags = tags.iter().flat_map(|(path, tags)| [path].into_iter().chain(tags));
         let properties = self.properties.iter().flat_map(|(key, value)| [key, value]);
         tags.chain(properties).chain(&self.sensitive).for_each(|text| md5.update(text));
     }
@@ -159,6 +213,11 @@ impl RuleSet {
             return Err(WebError::new(42210, format!("Invalid ruleSet: rule '{:.64}': {why}", rule.name)));
         }
         Ok(())
+    }
+
+    /// As [`SchemaMetadata::string_count`]. A rule itself counts as sixteen.
+    pub(crate) fn string_count(&self) -> usize {
+        self.rules().map(|rule| 16 + rule.tags.len() + 2 * rule.params.len()).sum()
     }
 
     pub(crate) fn has_type(&self, rule_type: &str) -> bool {

@@ -83,7 +83,7 @@ pub(crate) fn put_config(call: &RegistryCall, state: &RegistryState) -> Decided 
     }
     check_writable(state, scope)?;
     let config: ScopeConfig = serde_json::from_value(fields.into()).expect("each field was read alone");
-    state.check_room(scope.len() + json_bytes(&config))?;
+    state.check_room(call.rights.owner(), 0, (scope.len() + json_bytes(&config), config.overhead_bytes()))?;
     let mut answer = fields_of(&config);
     answer.remove(LEVEL_NAMES.1).map(|level| answer.insert(LEVEL_NAMES.0.into(), level));
     let record = RegistryKey::Config(scope.clone()).with(&RegistryValue::Config(config.into()));
@@ -129,7 +129,7 @@ pub(crate) fn put_mode(call: &RegistryCall, state: &RegistryState) -> Decided {
         records.push(RegistryKey::ClearSubject(scope.clone()).with(&RegistryValue::Present));
     }
     if state.own_mode(scope).is_none() && !is_top(scope) {
-        state.check_room(scope.len())?;
+        state.check_room(call.rights.owner(), 0, (scope.len(), 0))?;
     }
     records.push(RegistryKey::Mode(scope.clone()).with(&RegistryValue::Mode(mode)));
     Ok(RegistryDecision { records, answer: json(&json!({ "mode": name })) })
@@ -184,6 +184,9 @@ fn checked_field(name: &str, value: Value) -> Result<Value, WebError> {
     let text = value.as_str().unwrap_or_default().to_uppercase();
     let why = match name {
         _ if value.is_null() => return Ok(value),
+        "aliasForDeks" => {
+            return Err(WebError::new(422, "aliasForDeks is not supported: this registry stores no keys"));
+        }
         "compatibilityLevel" if CompatibilityLevel::named(&text).is_none() => {
             "Invalid compatibility level. Valid values are none, backward, forward, full, backward_transitive, \
              forward_transitive, and full_transitive"

@@ -5,7 +5,7 @@ use std::sync::{Arc, OnceLock};
 use md5::{Digest, Md5};
 use serde::{Deserialize, Serialize};
 
-use crate::annotations::{RuleSet, SchemaMetadata, or_default};
+use crate::annotations::{RuleSet, SchemaMetadata, number, or_default};
 use crate::errors;
 use ottla_base::ids::WallMillis;
 use ottla_schemas::SchemaType;
@@ -17,6 +17,13 @@ pub(crate) type Guid = [u8; 16];
 /// The version that stands for the latest.
 pub(crate) const LATEST: i32 = -1;
 
+/// The memory of a string in a tree, besides its text.
+pub(crate) const STRING_BYTES: usize = 80;
+/// The memory of a version in the indexes of the state.
+pub(crate) const VERSION_BYTES: usize = 1536;
+/// What parsing a schema takes for each name, value or statement.
+const TOKEN_BYTES: usize = 400;
+
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Default, Debug, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct SchemaReference {
@@ -25,7 +32,7 @@ pub(crate) struct SchemaReference {
     /// Without a context: in that of the schema that refers to it.
     #[serde(deserialize_with = "or_default")]
     pub subject: String,
-    #[serde(deserialize_with = "or_default")]
+    #[serde(deserialize_with = "number")]
     pub version: i32,
 }
 
@@ -107,6 +114,18 @@ impl SchemaContent {
         let is_bare = self.references.is_empty() && self.metadata.is_none() && self.rule_set.is_none();
         self.schema.len() + if is_bare { 0 } else { json_bytes(&(&self.references, &self.metadata, &self.rule_set)) }
     }
+
+    /// Its memory besides [`SchemaContent::bytes`].
+    pub(crate) fn overhead_bytes(&self) -> usize {
+        let annotations =
+            self.metadata.iter().map(|it| it.string_count()).chain(self.rule_set.iter().map(|it| it.string_count()));
+        STRING_BYTES * (4 * self.references.len() + annotations.sum::<usize>())
+    }
+}
+
+/// About the memory for parsing and comparing the schema in a text.
+pub(crate) fn schema_cost(text: &[u8]) -> usize {
+    4 * text.len() + TOKEN_BYTES * text.iter().filter(|byte| b",{[;=".contains(byte)).count().min(1_000_000)
 }
 
 /// The size of a value as JSON.

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use crate::call::RegistryDecision;
-use crate::content::{LATEST, SchemaContent};
+use crate::content::{LATEST, SchemaContent, schema_cost};
 use crate::framing::{Framed, prefix};
 use crate::reads::{find_id, find_version, readable};
 use crate::registering::{SchemaRequest, SentSchema, SubjectView};
@@ -72,7 +72,9 @@ impl SchemaRegistry {
             }
             WantedSchema::Text { subject, schema_type, text } => {
                 self.check_size(text.as_bytes())?;
-                Box::pin(self.register(rights.clone(), subject::normalized(subject), bare(schema_type, text))).await
+                let (registry, _room) =
+                    (self.on_behalf_of(caller), caller.memory().reserve(schema_cost(text.as_bytes())).await?);
+                Box::pin(registry.register(rights.clone(), subject::normalized(subject), bare(schema_type, text))).await
             }
         }
     }

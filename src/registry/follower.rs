@@ -93,7 +93,10 @@ impl RegistryParts {
 impl TopicFollower {
     pub(crate) fn new(parts: RegistryParts) -> Arc<TopicFollower> {
         let config = parts.config.load_full();
-        let state = Arc::new(RegistryState::new(Arc::new(RegistrySettings::of(config.broker()))));
+        let state = Arc::new(RegistryState::new(Arc::new(RegistrySettings::of(
+            config.broker(),
+            parts.env.memory().shares().limit_bytes,
+        ))));
         Arc::new(TopicFollower {
             asker: parts.client("ottla-registry"),
             parts,

@@ -16,6 +16,7 @@ use crate::worker::SchemaWorker;
 use ottla_web::{Operation, WebError};
 
 type Answered = Result<Vec<u8>, WebError>;
+pub(crate) type ResponsePieces = Box<dyn Iterator<Item = Vec<u8>> + Send>;
 
 /// Most entries in a page of schemas or of referrers.
 const SCHEMAS_A_PAGE: usize = 1000;
@@ -117,6 +118,11 @@ pub(crate) fn ids_of_guid(call: &RegistryCall, state: &RegistryState, _: &mut Sc
 }
 
 pub(crate) fn schemas(call: &RegistryCall, state: &RegistryState, _: &mut SchemaWorker) -> Answered {
+    Ok(schema_list(call, state)?.flatten().collect())
+}
+
+/// The response to `GET /schemas` in pieces, each of which is made when it is needed.
+pub(crate) fn schema_list(call: &RegistryCall, state: &RegistryState) -> Result<ResponsePieces, WebError> {
     let prefix = subject::normalized(call.query.get("subjectPrefix").unwrap_or_default());
     let mut aliases: BTreeMap<String, Vec<&str>> = BTreeMap::new();
     let shown = |alias: &&str| call.query.flag("aliases") && call.rights.allow(Operation::Describe, alias);
@@ -142,12 +148,15 @@ pub(crate) fn schemas(call: &RegistryCall, state: &RegistryState, _: &mut Schema
     if page.iter().map(|one| one.content.bytes()).sum::<usize>() > PAGE_BYTES_MAX {
         return Err(WebError::new(422, "These schemas have more than 64 MiB: ask for fewer, by limit and offset"));
     }
-    let entries = page.into_iter().map(|one| {
-        let mut entry = SchemaEntry::of(one);
-        entry.aliases = aliases.get(&*one.subject).cloned().unwrap_or_default();
-        entry
+    let aliases_of =
+        |one: &Stored| aliases.get(&*one.subject).into_iter().flatten().map(|it| (*it).to_owned()).collect();
+    let page: Vec<(Stored, Vec<String>)> = page.into_iter().map(|one| (one.clone(), aliases_of(one))).collect();
+    let entries = page.into_iter().enumerate().map(|(place, (one, aliases))| {
+        let mut entry = SchemaEntry::of(&one);
+        entry.aliases = aliases.iter().map(String::as_str).collect();
+        [&b","[..place.min(1)], &json(&entry)].concat()
     });
-    Ok(json(&entries.collect::<Vec<_>>()))
+    Ok(Box::new([b"[".to_vec()].into_iter().chain(entries).chain([b"]".to_vec()])))
 }
 
 pub(crate) fn config(call: &RegistryCall, state: &RegistryState, _: &mut SchemaWorker) -> Answered {
@@ -215,10 +224,10 @@ pub(crate) fn readable<'a>(
 ) -> Result<&'a Stored, WebError> {
     let first = holders.next().ok_or_else(|| errors::schema_not_found(&id))?;
     let found = [first].into_iter().chain(holders).find(|one| rights.allow(Operation::Read, &one.subject));
-    // The audit log names a subject; the caller must not learn it.
-    let denied =
-        |_| WebError::new(40301, format!("Schema {id} is denied: it needs Read on the topic of one of its subjects"));
-    found.map_or_else(|| rights.demand(Operation::Read, &first.subject).map(|()| first).map_err(denied), Ok)
+    found.ok_or_else(|| {
+        rights.audit_hidden(Operation::Read, &first.subject);
+        WebError::new(40301, format!("Schema {id} is denied: it needs Read on the topic of one of its subjects"))
+    })
 }
 
 /// `otherwise`, unless the subject itself is missing.

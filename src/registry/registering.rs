@@ -7,13 +7,15 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use serde::Deserialize;
+use serde::de::IgnoredAny;
 use serde_json::json;
 
-use crate::annotations::{RuleSet, SchemaMetadata, VERSION_PROPERTY, or_default};
+use crate::annotations::{RuleSet, SchemaMetadata, VERSION_PROPERTY, number};
 use crate::call::{RegistryCall, RegistryDecision, json};
 use crate::content::{Guid, LATEST, SchemaContent, SchemaVersion};
 use crate::entry::SchemaEntry;
 use crate::errors;
+use crate::inline_tags;
 use crate::reads::missing;
 use crate::record::{RegistryKey, RegistryValue};
 use crate::scope::{CompatibilityLevel, RegistryMode, ScopeConfig};
@@ -25,15 +27,20 @@ use ottla_web::{Operation, WebError};
 
 /// The body of a request.
 #[derive(Default, Deserialize)]
-#[serde(default)]
+#[serde(default, rename_all = "camelCase")]
 pub(crate) struct SchemaRequest {
     #[serde(flatten)]
     pub content: SchemaContent,
     /// Only for an import.
+    #[serde(deserialize_with = "number")]
     pub id: Option<i32>,
     /// 0 if the client names none; [`LATEST`] if the schema has to become the latest.
-    #[serde(deserialize_with = "or_default")]
+    #[serde(deserialize_with = "number")]
     pub version: i32,
+    pub propagate_schema_tags: Option<bool>,
+    /// These two are only read to reject them.
+    pub schema_tags_to_add: Option<Vec<IgnoredAny>>,
+    pub schema_tags_to_remove: Option<Vec<IgnoredAny>>,
 }
 
 /// A request's schema, with the work that was done on it.
@@ -163,7 +170,12 @@ impl<'a> SubjectView<'a> {
 
 impl SentSchema {
     pub(crate) fn of(call: &RegistryCall) -> Result<SentSchema, WebError> {
-        Ok(SentSchema::new(call.json()?, call.rights.clone(), call.query.flag("normalize")))
+        let request: SchemaRequest = call.json()?;
+        if request.schema_tags_to_add.iter().chain(&request.schema_tags_to_remove).any(|edits| !edits.is_empty()) {
+            let why = "schemaTagsToAdd and schemaTagsToRemove are not supported: write the tags into the schema";
+            return Err(errors::invalid_schema(why));
+        }
+        Ok(SentSchema::new(request, call.rights.clone(), call.query.flag("normalize")))
     }
 
     pub(crate) fn new(mut request: SchemaRequest, rights: SubjectRights, normalizes: bool) -> SentSchema {
@@ -216,7 +228,7 @@ impl SentSchema {
             at_ms: 0,
             unknown,
         };
-        check_room(state, &new)?;
+        state.check_room(self.rights.owner(), 1, state.own_bytes(&new))?;
         Ok(RegistryDecision { records: records_of(state, &new), answer: Arc::new(new) })
     }
 
@@ -245,7 +257,7 @@ impl SentSchema {
         worker: &mut SchemaWorker,
         printed: &PrintedSchema,
     ) -> Result<Option<Stored>, WebError> {
-        let SchemaRequest { id, version, content: sent } = &self.request;
+        let SchemaRequest { id, version, content: sent, .. } = &self.request;
         if *version > 0 && id.is_none() {
             return Ok(None);
         }
@@ -328,6 +340,12 @@ impl SentSchema {
             Some(latest) => SchemaContent::clone(&latest.content),
             None => return Err(errors::empty_schema()),
         };
+        let propagates = self.request.propagate_schema_tags == Some(true) && subject.mode != RegistryMode::Import;
+        if let Some(latest) = subject.latest.filter(|_| propagates)
+            && let Some(tagged) = inline_tags::propagated(&latest.content, &content)?
+        {
+            content.schema = tagged;
+        }
         for reference in &mut content.references {
             if reference.name.is_empty() || reference.subject.is_empty() || reference.version == 0 {
                 return Err(errors::invalid_schema("a reference needs a name, a subject and a version"));
@@ -482,14 +500,6 @@ fn reserved_fields(parsed: &ParsedSchema, content: &SchemaContent, latest: Optio
     let used = reserved.iter().filter(|field| parsed.has_field(field));
     let used = used.map(|field| format!("The new schema has field that conflicts with the reserved field {field}."));
     removed.chain(used).take(ottla_schemas::Incompatibility::COUNT_MAX).collect()
-}
-
-fn check_room(state: &RegistryState, new: &SchemaVersion) -> Result<(), WebError> {
-    if state.version_count() >= state.settings.versions_max {
-        let why = format!("The registry holds {} versions (ottla.registry.versions.max)", state.version_count());
-        return Err(errors::not_permitted(why));
-    }
-    state.check_room(new.subject.len() + new.content.bytes())
 }
 
 /// The records of a new version. It replaces the soft-deleted ones with its id, unless a schema refers to them.

@@ -9,11 +9,12 @@ use parking_lot::Mutex;
 use crate::errors;
 use crate::follower::{RegistryParts, TopicFollower};
 use crate::reads::is_id_settled;
+use crate::record_names::RecordNames;
 use crate::state::RegistryState;
 use crate::threads::SchemaThreads;
 use crate::worker::{ParsedSchemas, SchemaWorker};
 use crate::writer::{Decide, TopicWriter};
-use ottla_web::WebError;
+use ottla_web::{Caller, WebError};
 
 /// How long a request waits for the leader before it is answered with what this node knows, if that is enough.
 const LEADER_TIMEOUT: Duration = Duration::from_secs(1);
@@ -21,9 +22,10 @@ const LEADER_TIMEOUT: Duration = Duration::from_secs(1);
 /// A text that is parsed whatever the topic takes.
 const SMALL_BYTES: usize = 256 << 10;
 
-/// The schema registry of one node. Cheap to clone. It does nothing until it is asked or started.
+/// The schema registry of one node, and the principal for which it works. Cheap to clone. It does nothing until it
+/// is asked or started.
 #[derive(Clone)]
-pub struct SchemaRegistry(pub(crate) Arc<RegistryCore>);
+pub struct SchemaRegistry(pub(crate) Arc<RegistryCore>, Arc<str>);
 
 pub(crate) struct RegistryCore {
     pub follower: Arc<TopicFollower>,
@@ -35,6 +37,7 @@ pub(crate) struct RegistryCore {
     steps_max: u64,
     timeout: Duration,
     pub refused_records: AtomicU64,
+    pub validation: RecordNames,
 }
 
 /// What a node's registry holds, and has done.
@@ -64,7 +67,7 @@ impl SchemaRegistry {
     pub fn new(parts: RegistryParts) -> SchemaRegistry {
         let (config, env) = (parts.config.load_full(), parts.env.clone());
         let follower = TopicFollower::new(parts);
-        SchemaRegistry(Arc::new(RegistryCore {
+        let core = RegistryCore {
             writer: TopicWriter::new(&follower),
             follower,
             threads: SchemaThreads::new(&env, (env.memory().shares().blocking_threads / 8).clamp(2, 8)),
@@ -73,7 +76,14 @@ impl SchemaRegistry {
             steps_max: config.broker().ottla_registry_work_steps_max.unsigned_abs(),
             timeout: Duration::from_millis(config.broker().ottla_registry_timeout_ms.unsigned_abs().into()),
             refused_records: AtomicU64::new(0),
-        }))
+            validation: RecordNames::new(&env),
+        };
+        SchemaRegistry(Arc::new(core), Arc::default())
+    }
+
+    /// The same registry, whose jobs use the caller's share of the threads.
+    pub fn on_behalf_of(&self, caller: &Caller) -> SchemaRegistry {
+        SchemaRegistry(Arc::clone(&self.0), Arc::clone(caller.owner()))
     }
 
     /// Loads the topic in the background, so that the first request need not wait.
@@ -96,7 +106,7 @@ impl SchemaRegistry {
     /// Runs `job` off the async threads, on a large stack, a few at once.
     pub async fn work<T: Send + 'static>(&self, job: impl FnOnce(&mut SchemaWorker) -> T + Send + 'static) -> T {
         let mut worker = self.worker();
-        self.0.threads.run(move || job(&mut worker)).await
+        self.0.threads.run_for(&self.1, move || job(&mut worker)).await
     }
 
     /// Refuses a text that no record could hold, before its tree takes fifty times its size. Printing drops white

@@ -4,10 +4,12 @@
 
 use std::sync::Arc;
 
+use bytes::Bytes;
+use futures_util::{FutureExt, Stream, StreamExt, stream};
 use serde_json::json;
 
 use crate::call::{RegistryCall, RegistryDecision, json};
-use crate::content::LATEST;
+use crate::content::{LATEST, schema_cost};
 use crate::entry::SchemaEntry;
 use crate::registering::{self, SentSchema, SubjectView};
 use crate::registry::Freshness::{self, Any, Needed, Preferred};
@@ -108,12 +110,16 @@ impl WebService for SchemaRegistry {
                     return Err(WebError::new(415, format!("HTTP 415 Unsupported Media Type: use {}", TYPES[0])));
                 }
                 request.body.limit(BODY_BYTES_MAX);
-                call.body = request.body.whole().await?;
+                call.body = request.body.whole(schema_cost).await?;
                 self.check_size(&call.body)?;
+            }
+            let registry = self.on_behalf_of(&request.caller);
+            if found.path == "/schemas" {
+                return Ok(WebResponse::stream(content_type, registry.schema_stream(call).await?));
             }
             let change =
                 matches!(found.handler.1, Change(_)).then(|| (call.subject.clone(), call.query.flag("permanent")));
-            let body = self.handle(found.handler.1, call).await?;
+            let body = registry.handle(found.handler.1, call).await?;
             if let Some((subject, permanent)) = change {
                 let (principal, path) = (request.caller.name(), request.path.join("/"));
                 tracing::info!(?principal, ?subject, ?path, permanent, "schema registry changed: {}", found.method);
@@ -146,6 +152,14 @@ impl SchemaRegistry {
             self.work(move |worker| reading(&call, &state, worker)).await
         };
         self.read(freshness, answer).await
+    }
+
+    /// A page of schemas can have 64 MiB.
+    async fn schema_stream(&self, call: RegistryCall) -> Result<impl Stream<Item = Bytes> + use<>, WebError> {
+        let state = self.caught_up().await?;
+        let pieces = self.work(move |_| reads::schema_list(&call, &state)).await?;
+        // Other tasks of this worker get their turn between two pieces.
+        Ok(stream::iter(pieces).then(|piece| tokio::task::yield_now().map(|()| piece.into())))
     }
 
     /// Some parameters ask for more than their route does.
@@ -217,7 +231,7 @@ fn call_of(
     }
     let subject = subject::beside(&context.unwrap_or_default(), &named);
     let (operation, parameter) = (found.handler.0, parameters.pop().unwrap_or_default());
-    RegistryCall { rights, subject, operation, parameter, query, body: bytes::Bytes::new() }
+    RegistryCall { rights, subject, operation, parameter, query, body: Bytes::new() }
 }
 
 fn scope(cluster_id: &str) -> serde_json::Value {

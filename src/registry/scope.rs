@@ -3,16 +3,22 @@
 use serde::{Deserialize, Serialize};
 
 use crate::annotations::{RuleSet, SchemaMetadata};
+use crate::content::{STRING_BYTES, VERSION_BYTES};
+use ottla_base::memory::{StateAllowance, schema_bytes};
 use ottla_config::BrokerSettings;
 use ottla_schemas::ComparisonPolicy;
 
 /// What the settings of the broker say about the registry.
-#[derive(Clone, Debug)]
+#[derive(Debug)]
 pub(crate) struct RegistrySettings {
     pub level: String,
     pub modes_may_change: bool,
     pub versions_max: usize,
     pub bytes_max: usize,
+    /// The registry's part of `ottla.memory.bytes`.
+    pub memory_bytes_max: usize,
+    /// For these three limits.
+    pub allowances: [StateAllowance; 3],
 }
 
 macro_rules! scope_config {
@@ -70,12 +76,14 @@ pub(crate) enum RegistryMode {
 }
 
 impl RegistrySettings {
-    pub(crate) fn of(broker: &BrokerSettings) -> RegistrySettings {
+    pub(crate) fn of(broker: &BrokerSettings, memory_limit_bytes: usize) -> RegistrySettings {
         RegistrySettings {
             level: broker.ottla_registry_compatibility_level.to_uppercase(),
             modes_may_change: broker.ottla_registry_mode_mutability,
             versions_max: usize::try_from(broker.ottla_registry_versions_max).unwrap_or(usize::MAX),
             bytes_max: usize::try_from(broker.ottla_registry_bytes_max).unwrap_or(usize::MAX),
+            memory_bytes_max: schema_bytes(memory_limit_bytes),
+            allowances: Default::default(),
         }
     }
 }
@@ -85,6 +93,13 @@ impl ScopeConfig {
     pub(crate) fn level(&self) -> CompatibilityLevel {
         let strictest = CompatibilityLevel { backward: true, forward: true, transitive: true };
         self.compatibility_level.as_deref().and_then(CompatibilityLevel::named).unwrap_or(strictest)
+    }
+
+    /// Its memory besides its size as JSON.
+    pub(crate) fn overhead_bytes(&self) -> usize {
+        let metadata = self.default_metadata.iter().chain(&self.override_metadata).map(SchemaMetadata::string_count);
+        let rules = self.default_rule_set.iter().chain(&self.override_rule_set).map(RuleSet::string_count);
+        VERSION_BYTES + STRING_BYTES * metadata.chain(rules).sum::<usize>()
     }
 
     pub(crate) fn policy(&self) -> ComparisonPolicy {

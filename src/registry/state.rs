@@ -9,7 +9,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use imbl::{OrdMap, OrdSet};
 
-use crate::content::{Guid, LATEST, SchemaContent, SchemaVersion, json_bytes};
+use crate::content::{Guid, LATEST, STRING_BYTES, SchemaContent, SchemaVersion, VERSION_BYTES, json_bytes};
 use crate::errors;
 use crate::record::{RawRecord, RegistryKey, RegistryRecord, RegistryValue, claimed_id};
 use crate::scope::{RegistryMode, RegistrySettings, ScopeConfig};
@@ -47,6 +47,8 @@ pub(crate) struct RegistryState {
     pub subject_count: usize,
     /// Of all schemas, configs and modes.
     pub bytes: usize,
+    /// Their memory besides that.
+    overhead_bytes: usize,
 }
 
 fn first_place() -> Place {
@@ -72,6 +74,7 @@ impl RegistryState {
             last_sequence: None,
             subject_count: 0,
             bytes: 0,
+            overhead_bytes: 0,
         }
     }
 
@@ -156,7 +159,9 @@ impl RegistryState {
         self.subject_count += usize::from(sibling.is_none());
         new.subject = sibling.unwrap_or(new.subject);
         self.note_context(&context);
-        self.bytes += self.own_bytes(&new);
+        let (bytes, overhead_bytes) = self.own_bytes(&new);
+        self.bytes += bytes;
+        self.overhead_bytes += overhead_bytes;
         let (place, new) = ((new.subject.clone(), new.version), Arc::new(new));
         self.by_id.insert((context.clone(), new.id, new.is_deleted, place.clone()), new.clone());
         self.by_guid.insert((new.guid, context, place.clone()), new.clone());
@@ -172,19 +177,19 @@ impl RegistryState {
         self.by_guid.remove(&(old.guid, context, place.clone()));
         referred(&old).for_each(|target| drop(self.referrers.remove(&(target, place.clone()))));
         self.subject_count -= usize::from(!self.has_subject(&old.subject, true));
-        self.bytes = self.bytes.saturating_sub(self.own_bytes(&old));
-    }
-
-    /// What a version that is not in the state adds to it.
-    fn own_bytes(&self, one: &SchemaVersion) -> usize {
-        let is_shared = self.with_id(context_of(&one.subject), one.id).next().is_some();
-        one.subject.len() + if is_shared { 0 } else { one.content.bytes() }
+        let (bytes, overhead_bytes) = self.own_bytes(&old);
+        self.bytes = self.bytes.saturating_sub(bytes);
+        self.overhead_bytes = self.overhead_bytes.saturating_sub(overhead_bytes);
     }
 
     fn configure(&mut self, scope: String, value: Option<RegistryValue>) {
-        self.bytes -= self.configs.remove(&scope).map_or(0, |old| scope.len() + json_bytes(&*old));
+        if let Some(old) = self.configs.remove(&scope) {
+            self.bytes -= scope.len() + json_bytes(&*old);
+            self.overhead_bytes -= old.overhead_bytes();
+        }
         if let Some(RegistryValue::Config(config)) = value {
             self.bytes += scope.len() + json_bytes(&config);
+            self.overhead_bytes += config.overhead_bytes();
             self.configs.insert(scope, config.into());
         }
     }
@@ -215,10 +220,36 @@ impl RegistryState {
         self.versions.len()
     }
 
-    /// Refuses to store `bytes` more than the limit allows.
-    pub(crate) fn check_room(&self, bytes: usize) -> Result<(), WebError> {
-        let why = format!("The registry holds {} bytes, and is full (ottla.registry.bytes.max)", self.bytes);
-        if self.bytes + bytes > self.settings.bytes_max { Err(errors::not_permitted(why)) } else { Ok(()) }
+    /// The bytes and the overhead that a version adds, if it is not in the state.
+    pub(crate) fn own_bytes(&self, one: &SchemaVersion) -> (usize, usize) {
+        match self.with_id(context_of(&one.subject), one.id).next() {
+            Some(_) => (one.subject.len(), VERSION_BYTES),
+            None => (one.subject.len() + one.content.bytes(), VERSION_BYTES + one.content.overhead_bytes()),
+        }
+    }
+
+    /// Rejects what would exceed a limit, or the part of it that one principal may use.
+    pub(crate) fn check_room(
+        &self,
+        owner: &str,
+        versions: usize,
+        (bytes, overhead): (usize, usize),
+    ) -> Result<(), WebError> {
+        let RegistrySettings { versions_max, bytes_max, memory_bytes_max, allowances, .. } = &*self.settings;
+        let memory = self.bytes + self.overhead_bytes + 2 * STRING_BYTES * self.modes.len();
+        let limits = [
+            (versions, self.version_count(), *versions_max, "versions", "ottla.registry.versions.max"),
+            (bytes, self.bytes, *bytes_max, "bytes", "ottla.registry.bytes.max"),
+            (bytes + overhead, memory, *memory_bytes_max, "bytes of memory", "an eighth of ottla.memory.bytes"),
+        ];
+        for ((more, used, limit, unit, setting), allowance) in limits.into_iter().zip(allowances) {
+            if more > 0 && !allowance.admit(owner, more, (used, limit)) {
+                let why = format!("The registry holds {used} {unit}, and is full ({setting})");
+                let kept = if used + more <= limit { ". The rest is reserved for other principals" } else { "" };
+                return Err(errors::not_permitted(why + kept));
+            }
+        }
+        Ok(())
     }
 
     /// The versions of a subject, ascending.

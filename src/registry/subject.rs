@@ -73,26 +73,56 @@ pub(crate) fn check(subject: &str, is_scope: bool) -> Result<(), WebError> {
 pub(crate) struct SubjectRights(pub Option<Caller>);
 
 impl SubjectRights {
+    /// Whose share of the registry's limits is used.
+    pub(crate) fn owner(&self) -> &str {
+        self.0.as_ref().map_or("", |caller| caller.owner())
+    }
+
     /// True if an answer may show this subject.
     pub(crate) fn allow(&self, operation: Operation, subject: &str) -> bool {
         let Some(caller) = &self.0 else { return true };
         let (resource_type, name) = resource(subject);
         // A producer has to find its schema, and a refusal to register would show the schema to it anyway.
-        caller.may_see(operation, resource_type, name)
-            || operation == Operation::Read && caller.may_see(Operation::Write, resource_type, name)
+        let allows = |operation| {
+            caller.may_see(operation, resource_type, name) && denied_topic(caller, operation, subject).is_none()
+        };
+        allows(operation) || operation == Operation::Read && allows(Operation::Write)
     }
 
     /// Refuses the request unless the caller has this right; the audit log is told.
     pub(crate) fn demand(&self, operation: Operation, subject: &str) -> Result<(), WebError> {
         let Some(caller) = &self.0 else { return Ok(()) };
-        let (resource_type, name) = resource(subject);
-        let may_write = || operation == Operation::Read && caller.may_see(Operation::Write, resource_type, name);
-        if may_write() || caller.may(operation, resource_type, name) {
+        if self.allow(operation, subject) {
+            // For the audit log, which can also record what is allowed.
+            let (resource_type, name) = resource(subject);
+            _ = caller.may_see(operation, resource_type, name) && caller.may(operation, resource_type, name);
             return Ok(());
         }
+        let (resource_type, name) = denying_resource(caller, operation, subject);
+        caller.may(operation, resource_type, name);
         let on = if resource_type == ResourceType::Cluster { "the cluster".into() } else { format!("topic '{name}'") };
         Err(WebError::new(40301, format!("{} is denied this: it needs {operation:?} on {on}", caller.name())))
     }
+
+    /// Audits the denial of a subject that the caller has not named, and must not learn.
+    pub(crate) fn audit_hidden(&self, operation: Operation, subject: &str) {
+        if let Some(caller) = &self.0 {
+            caller.audit_hidden_denial(operation, denying_resource(caller, operation, subject).1);
+        }
+    }
+}
+
+fn denying_resource<'a>(caller: &Caller, operation: Operation, subject: &'a str) -> (ResourceType, &'a str) {
+    denied_topic(caller, operation, subject).map_or_else(|| resource(subject), |topic| (ResourceType::Topic, topic))
+}
+
+/// The topic of a subject, if an ACL denies it. That holds in every context, and under `TopicRecordNameStrategy`.
+fn denied_topic<'a>(caller: &Caller, operation: Operation, subject: &'a str) -> Option<&'a str> {
+    let name = split(subject).1;
+    let is_record_name = |it: &str| (it.contains('.') || it.starts_with(char::is_uppercase)) && !it.ends_with(".proto");
+    let parts = name.rsplit_once('-').filter(|(_, last)| matches!(*last, "key" | "value") || is_record_name(last));
+    let topic = parts.map_or(name, |(topic, _)| topic);
+    (!topic.is_empty() && topic != resource(subject).1 && caller.is_denied(operation, topic)).then_some(topic)
 }
 
 /// The resource whose ACLs hold for a subject: its topic, or the cluster for a context and for the whole registry.

@@ -23,7 +23,14 @@ struct RegistryStage {
 impl RegistryStage {
     fn new() -> RegistryStage {
         let (level, bytes_max) = ("BACKWARD".into(), 20_000);
-        let settings = RegistrySettings { level, modes_may_change: true, versions_max: 100, bytes_max };
+        let settings = RegistrySettings {
+            level,
+            modes_may_change: true,
+            versions_max: 100,
+            bytes_max,
+            memory_bytes_max: usize::MAX,
+            allowances: Default::default(),
+        };
         let worker = SchemaWorker::new(&Arc::default(), WorkBudget::STEPS_DEFAULT);
         RegistryStage { state: RegistryState::new(settings.into()), log: Vec::new(), worker }
     }

@@ -7,30 +7,40 @@ use std::sync::Arc;
 use std::sync::mpsc::{SyncSender, sync_channel};
 
 use parking_lot::Mutex;
-use tokio::sync::{Semaphore, oneshot};
+use tokio::sync::oneshot;
 
 use ottla_base::env::Env;
+use ottla_base::memory::FairPool;
 use ottla_schemas::STACK_BYTES;
 
 type SchemaJob = Box<dyn FnOnce() + Send>;
 
 pub(crate) struct SchemaThreads {
     env: Env,
-    turns: Arc<Semaphore>,
+    turns: FairPool,
     idle: Arc<Mutex<Vec<SyncSender<SchemaJob>>>>,
 }
 
 impl SchemaThreads {
     pub(crate) fn new(env: &Env, jobs_max: usize) -> SchemaThreads {
-        SchemaThreads { env: env.clone(), turns: Arc::new(Semaphore::new(jobs_max)), idle: Arc::default() }
+        SchemaThreads { env: env.clone(), turns: FairPool::new(jobs_max), idle: Arc::default() }
     }
 
     /// Runs a job when its turn has come; inline in the simulation. It keeps its turn if the caller stops waiting.
     pub(crate) async fn run<T: Send + 'static>(&self, job: impl FnOnce() -> T + Send + 'static) -> T {
+        self.run_for(&Arc::default(), job).await
+    }
+
+    /// As [`SchemaThreads::run`], within the share of one principal.
+    pub(crate) async fn run_for<T: Send + 'static>(
+        &self,
+        owner: &Arc<str>,
+        job: impl FnOnce() -> T + Send + 'static,
+    ) -> T {
         if self.env.is_simulated() {
             return job();
         }
-        let turn = Arc::clone(&self.turns).acquire_owned().await;
+        let turn = self.turns.take(owner, 1).await;
         let thread = self.idle.lock().pop().unwrap_or_else(|| self.start());
         let (idle, same_thread, (done, outcome)) = (Arc::clone(&self.idle), thread.clone(), oneshot::channel());
         let sent = thread.send(Box::new(move || {

@@ -1,7 +1,7 @@
 //! Validation in the broker: every key or value of a batch must name a schema that is registered under its subject.
 //!
 //! Invariants: the payload is never read, and null passes. A batch is refused for an unknown schema only from a state
-//! that has caught up; if there is none, the error is one that producers retry.
+//! that has caught up; if there is none, the error is one that producers retry. Nothing waits for HTTP work.
 
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;
@@ -11,8 +11,9 @@ use std::sync::atomic::Ordering;
 use bytes::Bytes;
 
 use crate::framing::{Framed, SchemaRef};
+use crate::record_names::NameSource;
 use crate::registry::SchemaRegistry;
-use crate::state::{RegistryState, Stored};
+use crate::state::RegistryState;
 use crate::worker::SchemaWorker;
 use ottla_base::env::BoxFuture;
 use ottla_base::error::ErrorCode;
@@ -70,29 +71,27 @@ impl SchemaRegistry {
     ) -> Result<Vec<(i32, Option<String>)>, ProduceRefused> {
         let is_plain = BatchHeader::parse(&check.batch).is_ok_and(|header| header.codec() == Ok(Codec::None));
         let parses = check.strategies.iter().flatten().any(|strategy| *strategy != SubjectStrategy::Topic);
-        let (is_quick, check, mut worker) =
-            (is_plain && check.batch.len() <= INLINE_BYTES_MAX, Arc::clone(check), self.worker());
-        if parses {
-            self.work(move |worker| check.faults(&state, worker)).await
-        } else if is_quick {
-            check.faults(&state, &mut worker)
-        } else {
-            self.0.follower.parts.env.blocking(move || check.faults(&state, &mut worker)).await
+        let faults = |worker: Option<SchemaWorker>| {
+            let (registry, check, state) = (self.clone(), Arc::clone(check), Arc::clone(&state));
+            move || check.faults(&mut NameSource { names: &registry.0.validation, state: &state, worker })
+        };
+        let found = match is_plain && check.batch.len() <= INLINE_BYTES_MAX {
+            true => faults(None)()?,
+            false => self.0.follower.parts.env.blocking(faults(None)).await?,
+        };
+        if parses && !found.is_empty() {
+            return self.0.validation.thread.run(faults(Some(self.worker()))).await;
         }
+        Ok(found)
     }
 }
 
 impl BatchCheck {
     /// The records at fault, by their index in the batch.
-    fn faults(
-        &self,
-        state: &RegistryState,
-        worker: &mut SchemaWorker,
-    ) -> Result<Vec<(i32, Option<String>)>, ProduceRefused> {
+    fn faults(&self, names: &mut NameSource<'_>) -> Result<Vec<(i32, Option<String>)>, ProduceRefused> {
         let (mut faults, mut verdicts, mut index) = (Vec::new(), Verdicts::new(), 0);
         visit_records(&self.batch, &RecordChoice::since(i64::MIN), |record| {
-            let checked =
-                |part: usize| self.check(state, worker, &mut verdicts, (&record, part)).map_err(|why| (part, why));
+            let checked = |part: usize| self.check(names, &mut verdicts, (&record, part)).map_err(|why| (part, why));
             if let Err((part, why)) = (0..2).try_for_each(checked) {
                 faults.push((index, Some(format!("The {} of record {index} is refused: {why}", PARTS[part]))));
             }
@@ -104,14 +103,14 @@ impl BatchCheck {
 
     fn check(
         &self,
-        state: &RegistryState,
-        worker: &mut SchemaWorker,
+        names: &mut NameSource<'_>,
         verdicts: &mut Verdicts,
         (record, part): (&Record, usize),
     ) -> Result<(), String> {
         let (Some(strategy), Some(data)) = (self.strategies[part], [&record.key, &record.value][part]) else {
             return Ok(());
         };
+        let state = names.state;
         let header = record.headers.iter().rfind(|header| header.key == Framed::HEADERS[part]);
         let framed = Framed::parse(data, header.and_then(|header| header.value.as_deref())).map_err(|why| why.0)?;
         let known = || match framed.schema {
@@ -128,8 +127,8 @@ impl BatchCheck {
             let one = known().ok_or_else(|| format!("schema {schema} is not registered"))?;
             let subject = match strategy {
                 SubjectStrategy::Topic => format!("{}-{}", self.topic, PARTS[part]),
-                SubjectStrategy::Record => record_name(state, worker, one, indexes)?,
-                SubjectStrategy::TopicRecord => format!("{}-{}", self.topic, record_name(state, worker, one, indexes)?),
+                SubjectStrategy::Record => names.record_name(one, indexes)?,
+                SubjectStrategy::TopicRecord => format!("{}-{}", self.topic, names.record_name(one, indexes)?),
             };
             let target = state.aliased(&subject);
             let is_there = match *schema {
@@ -140,14 +139,4 @@ impl BatchCheck {
         });
         verdict.clone()
     }
-}
-
-fn record_name(
-    state: &RegistryState,
-    worker: &mut SchemaWorker,
-    one: &Stored,
-    indexes: &[i32],
-) -> Result<String, String> {
-    let name = worker.stored(state, one).ok().and_then(|parsed| parsed.record_name(indexes));
-    name.ok_or_else(|| format!("schema {} gives no record's name for it", one.id))
 }

@@ -16,6 +16,7 @@ use tokio::time::Instant;
 
 use crate::format::EmbeddedFormat;
 use ottla_base::env::Env;
+use ottla_base::memory::{FairPermit, FairPool};
 use ottla_client::GroupConsumer;
 use ottla_web::WebError;
 
@@ -27,7 +28,7 @@ const MEMORY_BYTES_MAX: usize = 256 << 20;
 const WORK_BYTES: usize = 8 << 20;
 
 /// The limits of consumer instances.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Debug)]
 pub struct RestSettings {
     /// An instance ends after so long without a request.
     pub instance_timeout: Duration,
@@ -36,6 +37,10 @@ pub struct RestSettings {
     pub instances_max: usize,
     /// Most bytes of keys and values that a read returns.
     pub response_bytes_max: usize,
+    /// The default isolation level is `read_committed`.
+    pub reads_committed: bool,
+    /// `ottla.rest.url`.
+    pub url: Option<String>,
 }
 
 pub(crate) struct RestInstances {
@@ -44,14 +49,16 @@ pub(crate) struct RestInstances {
     /// One permit for each byte.
     pub(crate) memory: Arc<Semaphore>,
     /// One permit for each read that turns records into JSON, or whose answer has no room in `memory`.
-    pub(crate) at_work: Arc<Semaphore>,
+    pub(crate) at_work: FairPool,
+    /// One for each instance.
+    slots: FairPool,
     table: Arc<Mutex<InstanceTable>>,
     pub consumed_records: AtomicU64,
 }
 
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct InstanceKey {
-    pub principal: String,
+    pub principal: Arc<str>,
     pub group: String,
     pub name: String,
 }
@@ -71,6 +78,7 @@ pub(crate) struct RestInstance {
     consumer: Arc<tokio::sync::Mutex<GroupConsumer>>,
     used_at: Mutex<Instant>,
     has_ended: watch::Sender<bool>,
+    slot: Mutex<FairPermit>,
 }
 
 /// The consumer of an instance, for one request.
@@ -92,8 +100,8 @@ impl RestInstances {
     pub(crate) fn new(env: &Env, settings: RestSettings) -> RestInstances {
         let bytes = env.memory().shares().consumer_response_bytes.clamp(MEMORY_BYTES_MIN, MEMORY_BYTES_MAX);
         let (memory, table, consumed_records) = (Arc::new(Semaphore::new(bytes)), Arc::default(), AtomicU64::new(0));
-        let at_work = Arc::new(Semaphore::new(bytes / WORK_BYTES));
-        RestInstances { env: env.clone(), settings, memory, at_work, table, consumed_records }
+        let (at_work, slots) = (FairPool::new(bytes / WORK_BYTES), FairPool::new(settings.instances_max));
+        RestInstances { env: env.clone(), settings, memory, at_work, slots, table, consumed_records }
     }
 
     pub(crate) fn count(&self) -> usize {
@@ -120,12 +128,13 @@ impl RestInstances {
             let InstanceKey { group, name, .. } = key;
             return Err(WebError::new(40902, format!("A consumer instance {name} already exists in group {group}.")));
         }
-        if table.instances.len() >= most {
-            let why = format!("This node has {most} consumer instances (ottla.rest.consumer.instances.max).");
-            return Err(WebError::new(42901, why));
-        }
+        let slot = self.slots.try_take(&key.principal, 1).ok_or_else(|| {
+            let why = format!("This node allows {most} consumer instances (ottla.rest.consumer.instances.max)");
+            WebError::new(42901, format!("{why}, and one principal four fifths of those that others leave."))
+        })?;
         let (consumer, used_at) = (Arc::new(consumer.into()), Mutex::new(self.env.now()));
-        let instance = RestInstance { habits, consumer, used_at, has_ended: watch::Sender::new(false) };
+        let instance =
+            RestInstance { habits, consumer, used_at, has_ended: watch::Sender::new(false), slot: slot.into() };
         table.instances.insert(key, Arc::new(instance));
         if !std::mem::replace(&mut table.is_swept, true) {
             self.env.spawn(sweep(self.env.clone(), Arc::clone(&self.table), self.settings.instance_timeout));
@@ -166,6 +175,7 @@ impl RestInstance {
 
     async fn end(self: Arc<Self>) {
         self.has_ended.send_replace(true);
+        self.slot.lock().force(0);
         self.consumer.lock().await.unsubscribe().await;
     }
 }

@@ -3,20 +3,14 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
-
 use crate::instances::{RestInstances, RestSettings};
 use crate::producing::ProxyProducers;
 use ottla_base::env::{BoxFuture, Env};
 use ottla_registry::SchemaRegistry;
+use ottla_web::ServedRequest;
 
 /// Bytes of JSON or of records up to which the work on them is shorter than a change of threads.
 const INLINE_BYTES_MAX: usize = 32 << 10;
-
-/// What a value of parsed JSON takes, with its key.
-const VALUE_BYTES: usize = 80;
-const PARSED_BYTES_MIN: usize = 64 << 20;
-const PARSED_BYTES_MAX: usize = 512 << 20;
 
 /// What the proxy holds now, and what it has done since the start.
 #[derive(Clone, Copy, Default, Debug)]
@@ -34,16 +28,12 @@ pub struct RestProxy {
     pub(crate) registry: SchemaRegistry,
     pub(crate) producers: ProxyProducers,
     pub(crate) instances: RestInstances,
-    /// One permit for each byte of parsed JSON, and their number.
-    parsed: (Arc<Semaphore>, usize),
 }
 
 impl RestProxy {
     pub fn new(env: &Env, cluster_id: String, registry: SchemaRegistry, settings: RestSettings) -> Arc<RestProxy> {
         let (producers, instances) = (ProxyProducers::default(), RestInstances::new(env, settings));
-        let bytes = env.memory().shares().request_bytes.clamp(PARSED_BYTES_MIN, PARSED_BYTES_MAX);
-        let parsed = (Arc::new(Semaphore::new(bytes)), bytes);
-        Arc::new(RestProxy { env: env.clone(), cluster_id, registry, producers, instances, parsed })
+        Arc::new(RestProxy { env: env.clone(), cluster_id, registry, producers, instances })
     }
 
     pub fn figures(&self) -> RestFigures {
@@ -60,11 +50,9 @@ impl RestProxy {
         Box::pin(self.instances.stop())
     }
 
-    /// Waits for the memory that `json` takes when it is parsed, up to forty times its size. Keep it until the parsed
-    /// value is dropped, and do not ask for more meanwhile. A short text needs none.
-    pub(crate) async fn room_to_parse(&self, json: &[u8]) -> Option<OwnedSemaphorePermit> {
-        let bytes = Some(json).filter(|json| json.len() > INLINE_BYTES_MAX).map(parsed_bytes)?;
-        Arc::clone(&self.parsed.0).acquire_many_owned(bytes.min(self.parsed.1) as u32).await.ok()
+    /// The URL under which a client reaches this node's proxy.
+    pub(crate) fn base_url(&self, request: &ServedRequest) -> String {
+        self.instances.settings.url.clone().unwrap_or_else(|| request.base_url())
     }
 
     /// Runs `work` on so many bytes: here if they are few, else off the async threads.
@@ -75,9 +63,4 @@ impl RestProxy {
     ) -> T {
         if bytes <= INLINE_BYTES_MAX { work() } else { self.env.blocking(work).await }
     }
-}
-
-/// About the memory of JSON when it is parsed. Every value but the first follows a comma or a bracket.
-pub(crate) fn parsed_bytes(json: &[u8]) -> usize {
-    json.len() + VALUE_BYTES * json.iter().filter(|byte| matches!(byte, b',' | b'[' | b'{')).count()
 }

@@ -70,6 +70,7 @@ fn settings(config: &Config) -> SiteSettings {
         id: broker.ottla_console_oidc_client_id.clone(),
         secret: secret.map(|secret| Secret(secret.reveal().into())),
         scope: broker.ottla_console_oidc_scope.clone(),
+        prefers_id_token: broker.ottla_console_oidc_id_token_enable,
     };
     SiteSettings {
         url: PublicUrl::parse(&broker.ottla_console_url),

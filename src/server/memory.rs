@@ -1,7 +1,7 @@
 //! Finds the memory limit of a broker that starts, and divides it.
 
 use ottla_base::env::Env;
-use ottla_base::memory::{ASSUMED_LIMIT_BYTES, MemorySettings, MemoryShares};
+use ottla_base::memory::{ASSUMED_LIMIT_BYTES, MemorySettings, MemoryShares, http_bytes, schema_bytes};
 use ottla_config::Config;
 use ottla_storage::idle_memory::MemoryLimit;
 
@@ -25,7 +25,10 @@ pub(super) fn divide(env: &Env, config: &Config, of_machine: Option<MemoryLimit>
         read_cache_bytes: set(READ_CACHE, broker.ottla_read_cache_bytes),
         compaction_bytes: set(COMPACTION, broker.log_cleaner_dedupe_buffer_size),
     };
-    let shares = MemoryShares::of(usize::try_from(limit.bytes).unwrap_or(usize::MAX), &settings);
+    let limit_bytes = usize::try_from(limit.bytes).unwrap_or(usize::MAX);
+    let has_services = !broker.ottla_registry_listener.is_empty() || !broker.ottla_rest_listener.is_empty();
+    let of_services = if has_services { http_bytes(limit_bytes) + schema_bytes(limit_bytes) } else { 0 };
+    let shares = MemoryShares { limit_bytes, ..MemoryShares::of(limit_bytes - of_services, &settings) };
     tracing::info!(limit_bytes = limit.bytes, source = limit.source, "memory limit");
     for (setting, asked, bytes) in [
         (REQUESTS, settings.request_bytes, shares.request_bytes),

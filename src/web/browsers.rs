@@ -3,6 +3,7 @@
 //! A page reaches a port on the operator's machine in two ways. It names the port, and the browser says so in `Origin`
 //! or `Sec-Fetch-Site`. Or it has its own name resolve to the port's address (DNS rebinding), which only `Host` shows.
 //! Programs on other machines may use any name: they run no pages, and the names that they use cannot all be known.
+//! A page can hide that it runs in a browser, so the name is checked for every local client of a port without logins.
 
 use std::net::IpAddr;
 
@@ -43,10 +44,10 @@ fn header<'a>(headers: &'a HeaderMap, name: &str) -> Option<&'a str> {
 }
 
 impl OwnNames {
-    pub(crate) fn check(&self, headers: &HeaderMap, peer: IpAddr) -> Result<(), WebError> {
+    pub(crate) fn check(&self, headers: &HeaderMap, peer: IpAddr, needs_login: bool) -> Result<(), WebError> {
         let is_browser = header(headers, "user-agent").is_some_and(|agent| agent.starts_with("Mozilla/"))
             || ["origin", "referer", "sec-fetch-site"].iter().any(|name| headers.contains_key(*name));
-        if is_browser || peer.to_canonical().is_loopback() {
+        if is_browser || !needs_login && peer.to_canonical().is_loopback() {
             self.check_host(headers)?;
         }
         self.check_origin(headers)
@@ -90,7 +91,7 @@ mod tests {
     fn status(peer: &str, headers: &[(&'static str, &str)]) -> u16 {
         let headers = headers.iter().map(|(name, value)| (name.parse().unwrap(), value.parse().unwrap())).collect();
         let names = OwnNames { hosts: vec!["kafka.example.com".into()], origin: None };
-        let checked = names.check(&headers, peer.parse().unwrap());
+        let checked = names.check(&headers, peer.parse().unwrap(), false);
         checked.map_or_else(|refused| refused.status, |()| 200)
     }
 

@@ -10,11 +10,15 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
+use crate::logins::{Channel, LoginProof, WebLogins};
+use crate::memory::HttpMemory;
+use crate::response::WebError;
 use ottla_api::{Services, in_process_client};
+use ottla_base::env::BoxFuture;
 use ottla_broker::authorizer::{Question, Requester};
 use ottla_broker::principal::Principal;
 use ottla_client::KafkaClient;
-use ottla_security::acl::{Operation, ResourceType};
+use ottla_security::acl::{Acl, Operation, Permission, ResourceType};
 
 const CLIENTS_MAX: usize = 256;
 const CLIENT_IDLE_MAX: Duration = Duration::from_secs(300);
@@ -24,7 +28,13 @@ const CLIENT_IDLE_MAX: Duration = Duration::from_secs(300);
 pub struct Caller {
     requester: Requester,
     callers: Arc<Callers>,
+    owner: Arc<str>,
+    /// `None` if nothing can end the login: there is none, or it is by a certificate.
+    login: Option<LoginCheck>,
 }
+
+/// Tells whether a login is still valid.
+pub(crate) type LoginCheck = Arc<dyn Fn() -> BoxFuture<'static, bool> + Send + Sync>;
 
 /// What the callers of one service share.
 pub(crate) struct Callers {
@@ -43,12 +53,31 @@ impl Callers {
         Arc::new(Callers { services: Arc::clone(services), service, clients: Mutex::default() })
     }
 
+    /// The caller of a request with this `Authorization`.
+    pub(crate) async fn authenticate(
+        self: &Arc<Self>,
+        logins: &Arc<WebLogins>,
+        channel: &Channel,
+        peer: SocketAddr,
+        header: Option<&[u8]>,
+    ) -> Result<Caller, WebError> {
+        let Some(header) = header.filter(|_| logins.takes_credentials(channel)) else {
+            return Ok(self.admit(logins.principal_of(channel)?, peer, None));
+        };
+        let login = logins.prove(channel, peer, LoginProof::Header(header)).await?;
+        let (principal, logins, channel) = (login.principal.clone(), Arc::clone(logins), channel.clone());
+        let check = move || Box::pin(std::future::ready(logins.holds(&login, &channel))) as _;
+        Ok(self.admit(principal, peer, Some(Arc::new(check))))
+    }
+
     /// The caller that has logged in as `principal`.
-    pub(crate) fn admit(self: &Arc<Self>, principal: Principal, peer: SocketAddr) -> Caller {
+    pub(crate) fn admit(self: &Arc<Self>, principal: Principal, peer: SocketAddr, login: Option<LoginCheck>) -> Caller {
         let host = peer.ip().to_canonical();
         Caller {
+            owner: principal.owner().into(),
             requester: Requester { principal: principal.into(), host, request: self.service },
             callers: self.clone(),
+            login,
         }
     }
 }
@@ -57,6 +86,25 @@ impl Caller {
     /// The principal, such as `User:alice`.
     pub fn name(&self) -> String {
         self.requester.principal.to_string()
+    }
+
+    /// Whose share of a pool the caller uses.
+    pub fn owner(&self) -> &Arc<str> {
+        &self.owner
+    }
+
+    /// The caller's part of the memory for HTTP.
+    pub fn memory(&self) -> HttpMemory {
+        HttpMemory::new(&self.callers.services.env, &self.owner)
+    }
+
+    /// Fails once the login has ended. A request that lasts asks before each step.
+    pub async fn check_login(&self) -> Result<(), WebError> {
+        const ENDED: &str = "Unauthorized: the session has ended, the token has expired, or the credentials changed";
+        match &self.login {
+            Some(is_valid) if !is_valid().await => Err(WebError::new(40101, ENDED)),
+            _ => Ok(()),
+        }
     }
 
     /// The groups that the caller's token has named.
@@ -77,6 +125,20 @@ impl Caller {
     /// As [`Caller::may`], to choose what an answer shows: not for the audit log.
     pub fn may_see(&self, operation: Operation, resource_type: ResourceType, name: &str) -> bool {
         self.ask(Question { operation, resource_type, name, is_explicit: false })
+    }
+
+    /// Audits a denial on a topic that the caller has not named. Its own list of refusals hides the name.
+    pub fn audit_hidden_denial(&self, operation: Operation, topic: &str) {
+        self.callers.services.deny_hidden_topic(&self.requester, operation, topic);
+    }
+
+    /// True if an ACL explicitly denies the operation on a topic.
+    pub fn is_denied(&self, operation: Operation, topic: &str) -> bool {
+        let question = Question { operation, resource_type: ResourceType::Topic, name: topic, is_explicit: false };
+        let Some(authorizer) = self.callers.services.authorizer.get() else { return false };
+        let is_deny = |acl: &Acl| acl.rule.permission == Permission::Deny;
+        // ACLs do not apply to super users.
+        authorizer.matching_acls(&self.requester, question).iter().any(is_deny) && !self.ask(question)
     }
 
     /// A client with this caller's rights and quotas, which its other requests use too.

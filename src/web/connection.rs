@@ -1,10 +1,11 @@
 //! The connections of one port. Clients that hang, idle or read nothing never keep others out.
 //!
-//! Invariants: at most [`CONNECTIONS_MAX`] connections. A further one takes the place of one that has no request in
+//! Invariants: the number of connections is bounded. A further one takes the place of one that has no request in
 //! progress, if there is any, and of these the one whose last request is the oldest.
 
 use std::collections::BTreeMap;
 use std::io;
+use std::net::IpAddr;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -18,15 +19,17 @@ use tokio::time::Instant;
 
 use ottla_base::env::{Duplex, Env};
 
-pub(crate) const CONNECTIONS_MAX: usize = 1024;
 /// A connection on which no byte has moved for this long, or at most twice as long, is closed.
-const IDLE_MAX: Duration = Duration::from_secs(120);
+pub(crate) const IDLE_MAX: Duration = Duration::from_secs(120);
 
 /// The open connections, by their number.
-#[derive(Default)]
-pub(crate) struct WebConnections(Mutex<BTreeMap<u64, Arc<WebConnection>>>);
+pub(crate) struct WebConnections {
+    count_max: usize,
+    open: Mutex<BTreeMap<u64, Arc<WebConnection>>>,
+}
 
 pub(crate) struct WebConnection {
+    host: IpAddr,
     last_request: Mutex<Instant>,
     /// Has a further owner while a request is in progress.
     in_progress: Arc<()>,
@@ -42,25 +45,39 @@ pub(crate) struct WatchedStream {
 }
 
 impl WebConnections {
-    pub(crate) fn admit(&self, number: u64, now: Instant) -> Arc<WebConnection> {
-        let mut open = self.0.lock();
-        if open.len() >= CONNECTIONS_MAX {
+    pub(crate) fn new(count_max: usize) -> Arc<WebConnections> {
+        Arc::new(WebConnections { count_max, open: Mutex::default() })
+    }
+
+    /// `None` if `host` already has `per_host_max` connections.
+    pub(crate) fn admit(
+        &self,
+        number: u64,
+        (host, per_host_max): (IpAddr, usize),
+        now: Instant,
+    ) -> Option<Arc<WebConnection>> {
+        let mut open = self.open.lock();
+        if open.len() >= per_host_max && open.values().filter(|one| one.host == host).count() >= per_host_max {
+            return None;
+        }
+        if open.len() >= self.count_max {
             let rank = |one: &WebConnection| (Arc::strong_count(&one.in_progress) > 1, *one.last_request.lock());
             let least = open.iter().min_by_key(|(_, one)| rank(one)).map(|(number, _)| *number);
             least.and_then(|number| open.remove(&number)).inspect(|least| least.replaced.notify_one());
         }
         let (in_progress, has_moved, replaced) = Default::default();
-        let connection = Arc::new(WebConnection { last_request: Mutex::new(now), in_progress, has_moved, replaced });
+        let last_request = Mutex::new(now);
+        let connection = Arc::new(WebConnection { host, last_request, in_progress, has_moved, replaced });
         open.insert(number, Arc::clone(&connection));
-        connection
+        Some(connection)
     }
 
     pub(crate) fn forget(&self, number: u64) {
-        self.0.lock().remove(&number);
+        self.open.lock().remove(&number);
     }
 
     pub(crate) fn count(&self) -> usize {
-        self.0.lock().len()
+        self.open.lock().len()
     }
 }
 
@@ -141,12 +158,12 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn idle_connections_make_room_and_end() {
         let env = Env::simulated(1, 0, MemoryNetwork::new().host("node"));
-        let (open, began) = (WebConnections::default(), env.now());
-        let admit = |number| open.admit(number, began + Duration::from_millis(number));
+        let (open, began, host) = (WebConnections::new(16), env.now(), IpAddr::from([10, 0, 0, 1]));
+        let admit = |number| open.admit(number, (host, 17), began + Duration::from_millis(number)).unwrap();
         let (busy, idle) = (admit(0), admit(1));
         let _request = busy.begin_request(began);
-        (2..=CONNECTIONS_MAX as u64).for_each(|number| drop(admit(number)));
-        assert_eq!(open.count(), CONNECTIONS_MAX);
+        (2..=16).for_each(|number| drop(admit(number)));
+        assert!(open.count() == 16 && open.admit(17, (host, 16), began).is_none());
         assert_eq!(idle.expired(&env).now_or_never(), Some("too many connections"));
         busy.has_moved.store(true, Ordering::Relaxed);
         assert_eq!(busy.expired(&env).await, "idle for too long");

@@ -1,7 +1,9 @@
 //! The HTTP listener of services that have users: the console, the schema registry and the REST proxy.
 //!
 //! ```text
-//!  listener   accepts, encrypts, and bounds connections
+//!  server     connection            HTTP/1.1 and bounded connections, also for metrics and `ottla dev`
+//!  listener   a port with TLS and logins
+//!  memory     what requests and responses reserve
 //!  browsers   refuses what a foreign web page makes a browser send
 //!  logins     who the caller is, by the logins of the Kafka listeners
 //!  visitor    sessions  oidc        the same for a person in a browser, who logs in once
@@ -17,19 +19,23 @@ mod caller;
 mod connection;
 mod listener;
 mod logins;
+mod memory;
 mod oidc;
 mod request;
 mod response;
 mod routes;
+mod server;
 mod sessions;
 mod visitor;
 
 pub use caller::Caller;
 pub use hyper::Method;
 pub use listener::{WebFigures, WebListener, WebService, WebSite};
+pub use memory::{HttpMemory, json_cost, json_tree_cost};
 pub use oidc::OidcClient;
 pub use ottla_security::acl::{CLUSTER_NAME, Operation, ResourceType};
 pub use request::{RequestBody, ServedRequest, WebQuery};
 pub use response::{WebError, WebResponse};
 pub use routes::{WebRoute, encode_segment, route, route_of};
+pub use server::{PlainRequest, serve_plain};
 pub use visitor::{LoginWays, SiteGate, SiteRequest, SiteSettings, Visitor};

@@ -4,38 +4,31 @@
 //! in a broker that opens no port.
 
 use std::collections::BTreeMap;
-use std::convert::Infallible;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
-use std::time::Duration;
 
-use http_body_util::BodyExt;
-use hyper::body::{Body, Incoming};
-use hyper::header::{CONNECTION, HeaderValue};
 use hyper::http::request::Parts;
-use hyper::service::service_fn;
-use hyper::{Request, Response};
-use hyper_util::rt::TokioIo;
 use parking_lot::Mutex;
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::io::AsyncReadExt;
 
 use crate::browsers::{OwnNames, is_from_elsewhere, without_port};
-use crate::caller::Callers;
+use crate::caller::{Caller, Callers};
 use crate::connection::{WatchedStream, WebConnection, WebConnections};
 use crate::logins::{Channel, WebLogins};
-use crate::request::{BodyPool, RequestBody, ServedRequest, WebQuery, segments};
-use crate::response::{ResponseBody, WebError, WebResponse};
+use crate::memory::HttpMemory;
+use crate::request::{RequestBody, ServedRequest};
+use crate::response::{WebError, WebResponse};
+use crate::server::{self, IncomingBody};
 use crate::visitor::{SiteGate, SiteRequest, SiteSettings};
 use ottla_api::Services;
 use ottla_base::env::{BoxFuture, Duplex, Env, Listener};
+use ottla_base::memory::{FairPermit, FairPool};
 use ottla_config::HttpAddress;
+use ottla_network::NetworkLimits;
 use ottla_security::tls::HANDSHAKE;
 
-/// Pause after an accept that failed: the process may have no file descriptor left.
-const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
-/// How long a client may go on sending after the last answer. To close at once would reset the connection, and the
-/// client would not get to read why its request was refused.
-const LINGER: Duration = Duration::from_secs(2);
+/// One principal gets 1,024 of them for its requests.
+const CONNECTIONS_MAX: usize = 1280;
 /// Most segments and parameters in the address of a page. Each takes memory, also before a login.
 const ADDRESS_PARTS_MAX: usize = 1000;
 
@@ -70,8 +63,11 @@ pub struct WebListener {
     names: OwnNames,
     logins: Arc<WebLogins>,
     callers: Arc<Callers>,
-    bodies: BodyPool,
-    connections: WebConnections,
+    request_bytes_max: usize,
+    connections: Arc<WebConnections>,
+    per_ip_max: Box<dyn Fn(IpAddr) -> usize + Send + Sync>,
+    /// One for each request in progress.
+    slots: FairPool,
     answers: Mutex<BTreeMap<u16, u64>>,
 }
 
@@ -147,6 +143,7 @@ impl WebListener {
         let advertised = config.listeners().iter().filter_map(|listener| Some(&listener.advertised.as_ref()?.0));
         let names = advertised.chain([&at.host]).chain(&config.broker().ottla_http_allowed_hosts);
         let hosts = names.filter(|name| !name.is_empty()).map(|name| name.to_lowercase()).collect();
+        let connections_max = (env.memory().http.size() / server::BUFFER_BYTES_MAX).min(CONNECTIONS_MAX);
         Ok(WebListener {
             env: env.clone(),
             address: socket.local_addr().map_err(|failure| failure.to_string())?,
@@ -155,8 +152,10 @@ impl WebListener {
             names: OwnNames { hosts, origin: None },
             logins: Arc::new(logins),
             callers: Callers::new(services, service),
-            bodies: BodyPool::new(env, config.broker().ottla_http_request_bytes_max.unsigned_abs() as usize),
-            connections: WebConnections::default(),
+            request_bytes_max: config.broker().ottla_http_request_bytes_max.unsigned_abs() as usize,
+            connections: WebConnections::new(connections_max),
+            per_ip_max: per_ip_max(services),
+            slots: FairPool::new(connections_max),
             answers: Mutex::default(),
         })
     }
@@ -174,34 +173,22 @@ impl WebListener {
     }
 
     async fn accept(self: Arc<Self>, answerer: Answerer) {
-        for number in 0.. {
-            let (stream, peer) = match self.socket.accept().await {
-                Ok(accepted) => accepted,
-                Err(failure) => {
-                    tracing::warn!(%failure, address = %self.address, "error while accepting connection");
-                    self.env.sleep(ACCEPT_PAUSE).await;
-                    continue;
-                }
-            };
-            let (listener, connection) = (Arc::clone(&self), self.connections.admit(number, self.env.now()));
-            let client = WebClient {
-                listener: Arc::clone(&self),
-                answerer: answerer.clone(),
-                connection: Arc::clone(&connection),
-                peer,
-                channel: Channel::default(),
-            };
-            self.env.spawn(async move {
-                let why = tokio::select! {
-                    biased;
-                    served = Box::pin(client.serve(stream)) => served.err(),
-                    why = connection.expired(&listener.env) => Some(why.to_owned()),
-                };
-                why.inspect(|why| tracing::debug!(%peer, "HTTP connection closed: {why}"));
-                listener.connections.forget(number);
-            });
-        }
+        let serve = |stream, peer, connection| {
+            let (listener, answerer, channel) = (Arc::clone(&self), answerer.clone(), Channel::default());
+            Box::pin(WebClient { listener, answerer, connection, peer, channel }.serve(stream)) as _
+        };
+        server::accept(&self.env, &*self.socket, &self.connections, &*self.per_ip_max, &serve).await;
     }
+}
+
+/// The current `max.connections.per.ip` of an address.
+fn per_ip_max(services: &Services) -> Box<dyn Fn(IpAddr) -> usize + Send + Sync> {
+    let (config, known) = (Arc::clone(&services.config), Mutex::new(None));
+    Box::new(move |host| {
+        let (current, mut known) = (config.load_full(), known.lock());
+        known.take_if(|(from, _)| !Arc::ptr_eq(from, &current));
+        known.get_or_insert_with(|| (Arc::clone(&current), NetworkLimits::of(&current))).1.per_ip(host)
+    })
 }
 
 impl WebClient {
@@ -215,71 +202,51 @@ impl WebClient {
             (stream, self.channel.certified) = tls.accept_any_client(stream).await.inspect_err(refused)?;
             self.channel.is_encrypted = true;
         }
-        let (env, client) = (self.listener.env.clone(), Arc::new(self));
-        let service = service_fn(move |request| Arc::clone(&client).answer(request));
-        let served = hyper::server::conn::http1::Builder::new().serve_connection(TokioIo::new(&mut stream), service);
-        let served = served.await.map_err(|why| why.to_string());
-        let linger = async { stream.shutdown().await.and(tokio::io::copy(&mut stream, &mut tokio::io::sink()).await) };
-        env.timeout(LINGER, linger).await;
-        served
+        let client = Arc::new(self);
+        let answer = |head, body| Box::pin(Arc::clone(&client).answer(head, body)) as _;
+        server::speak(&client.listener.env, stream, &client.connection, &answer).await
     }
 
-    async fn answer(self: Arc<Self>, request: Request<Incoming>) -> Result<Response<ResponseBody>, Infallible> {
-        let in_progress = self.connection.begin_request(self.listener.env.now());
-        let (head, body) = request.into_parts();
-        let body = Arc::new(Mutex::new(body));
-        let WebResponse(mut response) = match &self.answerer {
-            Answerer::Service(service) => self.ask_service(service, head, self.listener.bodies.body(&body)).await,
+    async fn answer(self: Arc<Self>, head: Parts, body: IncomingBody) -> WebResponse {
+        let has_credentials = head.headers.contains_key("authorization");
+        let response = match &self.answerer {
+            Answerer::Service(service) => {
+                let error_type = service.error_type(head.uri.path());
+                self.ask_service(service, head, body).await.unwrap_or_else(|error| refusal(error_type, &error))
+            }
             Answerer::Site(site, gate) => {
-                match self.admit_visitor(gate, head, self.listener.bodies.body(&body)).await {
-                    Ok(request) => Arc::clone(site).answer(request).await,
-                    Err(refused) => site.refusal(&refused),
-                }
+                self.ask_site((site, gate), head, body).await.unwrap_or_else(|error| site.refusal(&error))
             }
         };
-        *self.listener.answers.lock().entry(response.status().as_u16()).or_default() += 1;
-        if response.body().size_hint().exact().is_some() {
-            let is_read = body.lock().is_end_stream();
-            if !is_read && !self.listener.bodies.body(&body).discard().await {
-                // Else the client would send its next request into a connection that is closing.
-                response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
-            }
-            return Ok(response);
-        }
-        // A stream is a request in progress for as long as it lasts.
-        Ok(response.map(|body| body.map_frame(move |frame| (frame, &in_progress).0).boxed_unsync()))
+        let status = response.0.status().as_u16();
+        *self.listener.answers.lock().entry(status).or_default() += 1;
+        // As on a Kafka listener, each guess of a password costs a connection.
+        if status == 401 && has_credentials { response.with_header("connection", "close") } else { response }
     }
 
-    async fn ask_service(&self, service: &Arc<dyn WebService>, head: Parts, body: RequestBody) -> WebResponse {
-        let error_type = service.error_type(head.uri.path());
-        let answered = match self.admit(head, body).await {
-            Ok(request) => Arc::clone(service).answer(request).await,
-            Err(refused) => Err(refused),
-        };
-        answered.unwrap_or_else(|error| {
-            let response = WebResponse::json(error_type, &error).with_status(error.status);
-            match error.status {
-                401 => response.with_header("www-authenticate", "Basic realm=\"Ottla\", charset=\"UTF-8\""),
-                _ => response,
-            }
-        })
-    }
-
-    async fn admit(&self, head: Parts, body: RequestBody) -> Result<ServedRequest, WebError> {
+    async fn ask_service(
+        &self,
+        service: &Arc<dyn WebService>,
+        head: Parts,
+        body: IncomingBody,
+    ) -> Result<WebResponse, WebError> {
         let listener = &self.listener;
         self.check_encryption()?;
-        listener.names.check(&head.headers, self.peer.ip())?;
+        listener.names.check(&head.headers, self.peer.ip(), listener.needs_login())?;
         let authorization = head.headers.get("authorization").map(|value| value.as_bytes());
-        let principal = listener.logins.principal(&self.channel, self.peer, authorization).await?;
-        self.served(head, body, listener.callers.admit(principal, self.peer))
+        let caller = listener.callers.authenticate(&listener.logins, &self.channel, self.peer, authorization).await?;
+        let (memory, is_safe) = (caller.memory(), head.method.is_safe());
+        let slot = self.slot(Some(&caller))?;
+        let request = self.served(head, (body, &memory), caller)?;
+        Ok(memory.charge(Arc::clone(service).answer(request).await?, is_safe)?.keeping(slot))
     }
 
-    async fn admit_visitor(
+    async fn ask_site(
         &self,
-        gate: &Arc<SiteGate>,
+        (site, gate): (&Arc<dyn WebSite>, &Arc<SiteGate>),
         head: Parts,
-        body: RequestBody,
-    ) -> Result<SiteRequest, WebError> {
+        body: IncomingBody,
+    ) -> Result<WebResponse, WebError> {
         self.check_encryption()?;
         self.listener.names.check_host(&head.headers)?;
         if !is_from_elsewhere(&head.method, &head.headers) {
@@ -290,10 +257,21 @@ impl WebClient {
             return Err(WebError::new(414, format!("The address has more than {ADDRESS_PARTS_MAX} parts")));
         }
         let visitor = gate.admit(&head, &self.channel, self.peer).await?;
-        let skipped = gate.prefix_segments(head.uri.path());
-        let mut request = self.served(head, body, visitor)?;
+        let (skipped, is_safe) = (gate.prefix_segments(head.uri.path()), head.method.is_safe());
+        let memory = visitor.caller.as_ref().map_or_else(|| HttpMemory::of_guests(&self.listener.env), Caller::memory);
+        let slot = self.slot(visitor.caller.as_ref())?;
+        let mut request = self.served(head, (body, &memory), visitor)?;
         request.path.drain(..skipped);
-        Ok(request)
+        Ok(memory.charge(Arc::clone(site).answer(request).await, is_safe)?.keeping(slot))
+    }
+
+    /// Keeps a principal from occupying every connection with requests that last.
+    fn slot(&self, caller: Option<&Caller>) -> Result<Option<FairPermit>, WebError> {
+        let take = |caller: &Caller| {
+            let busy = || format!("Too many requests of {} are in progress on this port. Try again", caller.name());
+            self.listener.slots.try_take(caller.owner(), 1).ok_or_else(|| WebError::new(42901, busy()))
+        };
+        caller.filter(|caller| !caller.owner().is_empty()).map(take).transpose()
     }
 
     fn check_encryption(&self) -> Result<(), WebError> {
@@ -301,15 +279,22 @@ impl WebClient {
         is_allowed.then_some(()).ok_or_else(|| WebError::new(400, "This port speaks only TLS: use https"))
     }
 
-    fn served<C>(&self, head: Parts, body: RequestBody, caller: C) -> Result<ServedRequest<C>, WebError> {
-        Ok(ServedRequest {
-            method: head.method,
-            path: segments(head.uri.path())?,
-            query: WebQuery::parse(head.uri.query().unwrap_or_default()),
-            caller,
-            body,
-            headers: head.headers,
-            is_encrypted: self.channel.is_encrypted,
-        })
+    fn served<C>(
+        &self,
+        head: Parts,
+        (body, memory): (IncomingBody, &HttpMemory),
+        caller: C,
+    ) -> Result<ServedRequest<C>, WebError> {
+        let body = RequestBody::new(body, memory, self.listener.request_bytes_max);
+        ServedRequest::new(head, body, caller, self.channel.is_encrypted)
+    }
+}
+
+fn refusal(error_type: &'static str, error: &WebError) -> WebResponse {
+    let response = WebResponse::json(error_type, error).with_status(error.status);
+    match error.status {
+        401 => response.with_header("www-authenticate", "Basic realm=\"Ottla\", charset=\"UTF-8\""),
+        429 => response.with_header("retry-after", "1"),
+        _ => response,
     }
 }

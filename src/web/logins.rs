@@ -29,7 +29,6 @@ use ottla_security::tls::TlsServer;
 const KEY: &str = "ottla.http.login.listeners";
 /// Most passwords that are remembered as right.
 const PROVEN_MAX: usize = 4096;
-/// A name that fails is logged.
 const USER_BYTES_MAX: usize = 1024;
 
 /// What a connection has shown.
@@ -67,6 +66,11 @@ pub(crate) enum LoginProof<'a> {
         password: &'a str,
     },
     Token(&'a str),
+    /// An ID token that the provider has given to the console, whose client id is its audience.
+    IdToken {
+        token: &'a str,
+        client_id: &'a str,
+    },
 }
 
 impl ProvenLogin {
@@ -86,7 +90,7 @@ impl LoginProof<'_> {
         match self {
             LoginProof::Header(header) => Some(basic(std::str::from_utf8(header).ok()?.split_once(' ')?.1.trim())?.0),
             LoginProof::Password { user, .. } => Some(user.to_owned()),
-            LoginProof::Token(_) => None,
+            LoginProof::Token(_) | LoginProof::IdToken { .. } => None,
         }
     }
 }
@@ -170,17 +174,14 @@ impl WebLogins {
         self.listeners.iter().find_map(|listener| listener.tls.as_ref())
     }
 
-    /// The principal of a request with this `Authorization`. A refusal comes after a pause.
-    pub(crate) async fn principal(
-        &self,
-        channel: &Channel,
-        peer: SocketAddr,
-        header: Option<&[u8]>,
-    ) -> Result<Principal, WebError> {
+    /// True if a connection may log in by a password or a token.
+    pub(crate) fn takes_credentials(&self, channel: &Channel) -> bool {
+        self.met_by(channel).any(|listener| listener.has_sasl)
+    }
+
+    /// The principal of a request without credentials.
+    pub(crate) fn principal_of(&self, channel: &Channel) -> Result<Principal, WebError> {
         let (with_sasl, without): (Vec<_>, Vec<_>) = self.met_by(channel).partition(|listener| listener.has_sasl);
-        if let Some(header) = header.filter(|_| !with_sasl.is_empty()) {
-            return Ok(self.prove(channel, peer, LoginProof::Header(header)).await?.principal);
-        }
         match &channel.certified {
             Some(user) if without.iter().any(|listener| self.lends_tls(listener)) => Ok(Principal::user(user)),
             _ if !self.needs_login() => Ok(Principal::anonymous()),
@@ -200,7 +201,8 @@ impl WebLogins {
         let proven = match proof {
             LoginProof::Header(header) => self.by_header(&offered, header).await,
             LoginProof::Password { user, password } => self.by_password(&offered, user, password).await,
-            LoginProof::Token(token) => self.by_token(&offered, token),
+            LoginProof::Token(token) => self.by_token(&offered, token, None),
+            LoginProof::IdToken { token, client_id } => self.by_token(&offered, token, Some(client_id)),
         };
         let listener = self.met_by(channel).find(|listener| listener.has_sasl).map(|listener| &*listener.name);
         match proven {
@@ -263,15 +265,24 @@ impl WebLogins {
                 let (user, password) = basic(proof).ok_or("Basic is not followed by user:password in base64")?;
                 self.by_password(offered, &user, &password).await
             }
-            Some((scheme, token)) if scheme == "bearer" => self.by_token(offered, token),
+            Some((scheme, token)) if scheme == "bearer" => self.by_token(offered, token, None),
             _ => Err("Authorization is neither Basic nor Bearer".into()),
         }
     }
 
-    fn by_token(&self, offered: &[EnabledMechanism], token: &str) -> Result<ProvenLogin, String> {
+    fn by_token(
+        &self,
+        offered: &[EnabledMechanism],
+        token: &str,
+        audience: Option<&str>,
+    ) -> Result<ProvenLogin, String> {
         let rules = offered.iter().filter_map(|mechanism| mechanism.token_rules.as_ref());
         let rules = rules.filter(|rules| rules.keys.is_some() || self.believes_unsigned);
-        let holders = rules.map(|rules| rules.holder(token, self.services.env.wall_ms()));
+        let now_ms = self.services.env.wall_ms();
+        let holders = rules.map(|rules| match audience {
+            Some(id) => TokenRules { audiences: vec![id.into()], ..TokenRules::clone(rules) }.holder(token, now_ms),
+            None => rules.holder(token, now_ms),
+        });
         let holder = holders.reduce(Result::or).ok_or_else(|| format!("no listener of {KEY} checks tokens"))??;
         let basis = LoginBasis::Token { expires_ms: holder.expires_ms };
         Ok(ProvenLogin { principal: Principal::of_token(&holder), basis })
@@ -290,7 +301,9 @@ impl WebLogins {
             Some(plain) => plain.plain_users.get(user).cloned().map(LoginBasis::Plain),
             None => self.by_scram(offered, user, password).await,
         };
-        let basis = basis.ok_or_else(|| format!("invalid user name or password for {user:?}"))?;
+        // An unknown name may be a password that was typed into the wrong field.
+        let who = || if self.services.has_user(offered, user) { format!("{user:?}") } else { "an unknown user".into() };
+        let basis = basis.ok_or_else(|| format!("invalid user name or password for {}", who()))?;
         Ok(ProvenLogin { principal: Principal::user(user), basis })
     }
 

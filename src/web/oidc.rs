@@ -3,12 +3,16 @@
 //! Invariants: the provider is the one whose tokens a Kafka listener takes, and is trusted as it is there. This file
 //! believes nothing of a token: the rules of that listener judge it.
 
+use std::sync::Arc;
+
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use parking_lot::Mutex;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
+use tokio::time::Instant;
 
+use crate::logins::LoginProof;
 use ottla_base::env::Env;
 use ottla_peer::web::{self, WebRequest};
 use ottla_security::Secret;
@@ -16,12 +20,30 @@ use ottla_security::bearer::{TokenRules, code_challenge};
 use ottla_security::identity_provider::form_encoded;
 use ottla_security::web_access::WebAccess;
 
+/// The first pause and the total time of the retries of a refresh.
+const REFRESH_RETRY_MS: (i64, i64) = (100, 1000);
+
 /// What the provider knows of the console.
 pub struct OidcClient {
     pub id: String,
     /// `None` for a public client.
     pub secret: Option<Secret>,
     pub scope: String,
+    /// True if the ID token names the user even where the access token is a JWT.
+    pub prefers_id_token: bool,
+}
+
+/// What a session has from the provider. Locked during a refresh, because a provider may take the second use of a
+/// refresh token for theft.
+pub(crate) type ProviderGrant = Arc<tokio::sync::Mutex<GrantedTokens>>;
+
+#[derive(Default)]
+pub(crate) struct GrantedTokens {
+    pub refresh_token: Option<Secret>,
+    /// Names the session at the provider in a logout.
+    pub id_token: Option<Secret>,
+    /// When the last refresh ended, with or without success.
+    pub refreshed: Option<Instant>,
 }
 
 pub(crate) struct OidcProvider {
@@ -38,13 +60,35 @@ struct OidcEndpoints {
     issuer: String,
     authorization_endpoint: String,
     token_endpoint: String,
+    end_session_endpoint: Option<String>,
 }
 
 /// What the provider gives for a code or a refresh token.
 #[derive(Deserialize)]
 pub(crate) struct IssuedTokens {
-    pub access_token: String,
-    pub refresh_token: Option<String>,
+    access_token: String,
+    refresh_token: Option<String>,
+    id_token: Option<String>,
+    /// Seconds; some providers send a string.
+    #[serde(default)]
+    expires_in: serde_json::Value,
+}
+
+impl IssuedTokens {
+    /// The lifetime of the access token, if the provider states it.
+    pub(crate) fn lifetime_ms(&self) -> Option<i64> {
+        let seconds = self.expires_in.as_i64().or_else(|| self.expires_in.as_str()?.parse().ok())?;
+        Some(seconds.saturating_mul(1000))
+    }
+}
+
+impl GrantedTokens {
+    /// Keeps the earlier tokens where the provider has sent no new ones.
+    pub(crate) fn update(&mut self, issued: &IssuedTokens) {
+        let secret = |token: &Option<String>| token.as_deref().map(|token| Secret(token.into()));
+        self.refresh_token = secret(&issued.refresh_token).or(self.refresh_token.take());
+        self.id_token = secret(&issued.id_token).or(self.id_token.take());
+    }
 }
 
 impl OidcProvider {
@@ -72,19 +116,40 @@ impl OidcProvider {
             ("code_challenge", &code_challenge(verifier)),
             ("code_challenge_method", "S256"),
         ]);
-        Ok(format!("{page}{}{query}", if page.contains('?') { '&' } else { '?' }))
+        Ok(with_query(&page, &query))
+    }
+
+    /// The page that ends the provider's own session, and sends the browser to `redirect`; `None` if it has none.
+    pub(crate) fn logout_url(&self, granted: &GrantedTokens, redirect: &str) -> Option<String> {
+        let page = self.endpoints.lock().as_ref()?.end_session_endpoint.clone()?;
+        let hint = granted.id_token.as_ref().map(|token| String::from_utf8_lossy(&token.0));
+        let mut fields = vec![("client_id", self.client.id.as_str()), ("post_logout_redirect_uri", redirect)];
+        fields.extend(hint.as_deref().map(|token| ("id_token_hint", token)));
+        Some(with_query(&page, &form(&fields)))
+    }
+
+    /// The token that names the user. `None` if that is the ID token, and the provider has sent none.
+    pub(crate) fn proof<'a>(&'a self, issued: &'a IssuedTokens) -> Option<LoginProof<'a>> {
+        let is_opaque = issued.access_token.split('.').count() != 3;
+        match is_opaque || self.client.prefers_id_token {
+            true => Some(LoginProof::IdToken { token: issued.id_token.as_ref()?, client_id: &self.client.id }),
+            false => Some(LoginProof::Token(&issued.access_token)),
+        }
     }
 
     pub(crate) async fn redeem(&self, code: &str, redirect: &str, verifier: &str) -> Result<IssuedTokens, String> {
         let grant = ("grant_type", "authorization_code");
-        self.tokens(&[grant, ("code", code), ("redirect_uri", redirect), ("code_verifier", verifier)]).await
+        let fields = [grant, ("code", code), ("redirect_uri", redirect), ("code_verifier", verifier)];
+        self.tokens(&self.access, &fields).await
     }
 
     pub(crate) async fn refresh(&self, token: &Secret) -> Result<IssuedTokens, String> {
-        self.tokens(&[("grant_type", "refresh_token"), ("refresh_token", &String::from_utf8_lossy(&token.0))]).await
+        let access = self.access.clone().retrying(REFRESH_RETRY_MS.0, REFRESH_RETRY_MS.1);
+        let token = String::from_utf8_lossy(&token.0);
+        self.tokens(&access, &[("grant_type", "refresh_token"), ("refresh_token", &token)]).await
     }
 
-    async fn tokens(&self, grant: &[(&str, &str)]) -> Result<IssuedTokens, String> {
+    async fn tokens(&self, access: &WebAccess, grant: &[(&str, &str)]) -> Result<IssuedTokens, String> {
         let (url, id) = (self.endpoints().await?.token_endpoint, &self.client.id);
         let authorization = self.client.secret.as_ref().map(|secret| {
             let pair = format!("{}:{}", form_encoded(id), form_encoded(&String::from_utf8_lossy(&secret.0)));
@@ -92,7 +157,7 @@ impl OidcProvider {
         });
         let public = [("client_id", id.as_str())];
         let form = form(&[grant, if authorization.is_none() { &public } else { &[] }].concat());
-        self.ask(&WebRequest { url: &url, authorization: authorization.as_ref(), form: Some(&form) }).await
+        self.ask(access, &WebRequest { url: &url, authorization: authorization.as_ref(), form: Some(&form) }).await
     }
 
     async fn endpoints(&self) -> Result<OidcEndpoints, String> {
@@ -100,8 +165,10 @@ impl OidcProvider {
             return Ok(known);
         }
         let url = format!("{}/.well-known/openid-configuration", self.issuer.trim_end_matches('/'));
-        let found: OidcEndpoints = self.ask(&WebRequest { url: &url, ..WebRequest::default() }).await?;
+        let mut found: OidcEndpoints =
+            self.ask(&self.access, &WebRequest { url: &url, ..WebRequest::default() }).await?;
         let is_as_safe = |url: &str| is_url(url) && (url.starts_with("https:") || self.issuer.starts_with("http:"));
+        found.end_session_endpoint.take_if(|url| !is_as_safe(url));
         if found.issuer != self.issuer {
             return Err(format!("{url} names another issuer, {:?}", found.issuer));
         } else if !is_as_safe(&found.authorization_endpoint) || !is_as_safe(&found.token_endpoint) {
@@ -110,9 +177,8 @@ impl OidcProvider {
         Ok(self.endpoints.lock().insert(found).clone())
     }
 
-    async fn ask<T: DeserializeOwned>(&self, request: &WebRequest<'_>) -> Result<T, String> {
-        let body =
-            web::send(&self.env, &self.access, request).await.map_err(|why| format!("{}: {why}", request.url))?;
+    async fn ask<T: DeserializeOwned>(&self, access: &WebAccess, request: &WebRequest<'_>) -> Result<T, String> {
+        let body = web::send(&self.env, access, request).await.map_err(|why| format!("{}: {why}", request.url))?;
         // The message of the parser may quote a token.
         serde_json::from_slice(&body)
             .map_err(|_| format!("{}: the answer is not that of an OIDC provider", request.url))
@@ -121,6 +187,10 @@ impl OidcProvider {
 
 fn is_url(text: &str) -> bool {
     text.starts_with("https://") || text.starts_with("http://")
+}
+
+fn with_query(page: &str, query: &str) -> String {
+    format!("{page}{}{query}", if page.contains('?') { '&' } else { '?' })
 }
 
 fn form(fields: &[(&str, &str)]) -> String {

@@ -1,31 +1,28 @@
 //! A request as a service sees it: path, query, headers, and a body that is read within bounds.
 //!
-//! Invariant: the bodies that are held whole share one pool of bytes, but for small ones, which the number of
-//! connections bounds.
+//! Invariant: a body is read whole only after the memory for handling it is reserved.
 
-use std::future::poll_fn;
-use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::{Bytes, BytesMut};
-use hyper::body::{Body, Incoming};
-use hyper::{HeaderMap, Method};
-use parking_lot::Mutex;
+use bytes::Bytes;
+use hyper::http::request::Parts;
+use hyper::{HeaderMap, Method, Version};
 use percent_encoding::percent_decode_str;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use crate::caller::Caller;
+use crate::memory::{HttpMemory, UNCOUNTED_BYTES, WAIT_MAX, with_permit};
 use crate::response::WebError;
-use ottla_base::env::Env;
+use crate::server::IncomingBody;
+use ottla_base::memory::FairPermit;
+use ottla_security::acl::{Operation, ResourceType};
 
-/// A body up to this size takes nothing from the pool.
-const SMALL_BYTES: usize = 64 << 10;
-/// How long a body that is read whole may take, with the wait for the pool.
+/// How long a body that is read whole may take, with the wait for memory.
 const WHOLE_TIMEOUT: Duration = Duration::from_secs(30);
-/// The same for a body that its service has not read.
-const DISCARD_TIMEOUT: Duration = Duration::from_secs(1);
-const DISCARDED_BYTES_MAX: usize = 1 << 20;
+/// After such a pause, an upload keeps only the memory for what it has sent.
+const STALL: Duration = Duration::from_millis(250);
+/// A body, its parsed and its decoded form, and the batch that is made of it.
+const COPIES: usize = 4;
 
 /// A request whose caller has logged in; for a site, one of a visitor who need not have.
 pub struct ServedRequest<C = Caller> {
@@ -35,8 +32,10 @@ pub struct ServedRequest<C = Caller> {
     pub query: WebQuery,
     pub caller: C,
     pub body: RequestBody,
-    pub(crate) headers: HeaderMap,
-    pub(crate) is_encrypted: bool,
+    /// False for HTTP/1.0, in which a stream that fails looks like one that is complete.
+    pub has_chunks: bool,
+    headers: HeaderMap,
+    is_encrypted: bool,
 }
 
 /// The parameters behind the path, decoded.
@@ -45,22 +44,36 @@ pub struct WebQuery(Vec<(String, String)>);
 
 /// The body of a request; nothing of it is read before a service asks.
 pub struct RequestBody {
-    /// Shared with the connection, which reads what the service has left.
-    incoming: Arc<Mutex<Incoming>>,
-    pool: BodyPool,
+    incoming: IncomingBody,
+    memory: HttpMemory,
     bytes_max: usize,
-    held: Option<OwnedSemaphorePermit>,
-}
-
-/// The memory for the bodies of one listener.
-#[derive(Clone)]
-pub(crate) struct BodyPool {
-    env: Env,
-    bytes: Arc<Semaphore>,
-    request_bytes_max: usize,
+    /// The error for a body above `bytes_max`.
+    too_large: Box<dyn Fn() -> WebError + Send + Sync>,
+    /// For the part of a stream that is being read.
+    held: FairPermit,
+    /// For a whole body. The bytes share it, because work on them may outlast a request that is abandoned.
+    whole: Option<Arc<FairPermit>>,
 }
 
 impl<C> ServedRequest<C> {
+    pub(crate) fn new(head: Parts, body: RequestBody, caller: C, is_encrypted: bool) -> Result<Self, WebError> {
+        Ok(ServedRequest {
+            method: head.method,
+            path: segments(head.uri.path())?,
+            query: WebQuery::parse(head.uri.query().unwrap_or_default()),
+            caller,
+            body,
+            has_chunks: head.version >= Version::HTTP_11,
+            headers: head.headers,
+            is_encrypted,
+        })
+    }
+
+    /// True if there is a header of this name.
+    pub fn has_header(&self, name: &str) -> bool {
+        self.headers.contains_key(name)
+    }
+
     /// The first header of this name, if it is ASCII.
     pub fn header(&self, name: &str) -> Option<&str> {
         self.headers.get(name)?.to_str().ok()
@@ -85,8 +98,7 @@ impl<C> ServedRequest<C> {
 
     /// Scheme, host and port, as the client reached this node.
     pub fn base_url(&self) -> String {
-        let scheme = if self.is_encrypted { "https" } else { "http" };
-        format!("{scheme}://{}", self.header("host").unwrap_or("localhost"))
+        format!("{}://{}", scheme(&self.headers, self.is_encrypted), self.header("host").unwrap_or("localhost"))
     }
 }
 
@@ -132,39 +144,34 @@ impl WebQuery {
     }
 }
 
-impl BodyPool {
-    pub(crate) fn new(env: &Env, request_bytes_max: usize) -> BodyPool {
-        let bytes = env.memory().shares().request_bytes.clamp(request_bytes_max, u32::MAX as usize);
-        BodyPool { env: env.clone(), bytes: Arc::new(Semaphore::new(bytes)), request_bytes_max }
-    }
-
-    pub(crate) fn body(&self, incoming: &Arc<Mutex<Incoming>>) -> RequestBody {
-        RequestBody {
-            incoming: Arc::clone(incoming),
-            pool: self.clone(),
-            bytes_max: self.request_bytes_max,
-            held: None,
-        }
-    }
-}
-
 impl RequestBody {
-    /// All of the body. Its memory is counted until this is dropped.
-    pub async fn whole(&mut self) -> Result<Bytes, WebError> {
-        let env = self.pool.env.clone();
+    pub(crate) fn new(incoming: IncomingBody, memory: &HttpMemory, bytes_max: usize) -> RequestBody {
+        let too_large = too_large(bytes_max, " (ottla.http.request.bytes.max)");
+        RequestBody { incoming, memory: memory.clone(), bytes_max, too_large, held: memory.empty_permit(), whole: None }
+    }
+
+    /// All of the body. `cost` is the memory for handling it, besides its copies. All is reserved until both the
+    /// request and the bytes are dropped.
+    pub async fn whole(&mut self, cost: fn(&[u8]) -> usize) -> Result<Bytes, WebError> {
+        let (env, mut permit) = (self.memory.env().clone(), self.memory.empty_permit());
         let late = || WebError::new(408, format!("The request's body took more than {WHOLE_TIMEOUT:?} to arrive"));
-        env.timeout(WHOLE_TIMEOUT, self.collect()).await.ok_or_else(late)?
+        let body = env.timeout(WHOLE_TIMEOUT, self.collect(&mut permit)).await.ok_or_else(late)??;
+        let (cost, body) = match body.len() > UNCOUNTED_BYTES {
+            true => env.blocking(move || (cost(&body), body)).await,
+            false => (cost(&body), body),
+        };
+        let needed = COPIES * body.len() + cost;
+        if needed > UNCOUNTED_BYTES && !permit.try_resize(needed) {
+            // Uploads that wait with all that they have reserved would block each other.
+            permit.force(permit.amount().min(body.len()));
+            self.memory.resize(&mut permit, needed, WAIT_MAX).await?;
+        }
+        Ok(with_permit(body, Arc::clone(self.whole.insert(Arc::new(permit)))))
     }
 
     /// The next piece of a body of any length; `None` at its end.
     pub async fn chunk(&mut self) -> Result<Option<Bytes>, WebError> {
-        while let Some(frame) = poll_fn(|cx| Pin::new(&mut *self.incoming.lock()).poll_frame(cx)).await {
-            let frame = frame.map_err(|why| WebError::new(400, format!("The request's body is broken: {why}")))?;
-            if let Ok(data) = frame.into_data() {
-                return Ok(Some(data));
-            }
-        }
-        Ok(None)
+        self.incoming.chunk().await
     }
 
     /// Most bytes of a whole body.
@@ -174,60 +181,68 @@ impl RequestBody {
 
     /// Lowers [`RequestBody::bytes_max`].
     pub fn limit(&mut self, bytes_max: usize) {
-        self.bytes_max = self.bytes_max.min(bytes_max);
-    }
-
-    /// Reads and drops the rest, so that the connection can take another request; false if that is much or slow.
-    pub(crate) async fn discard(mut self) -> bool {
-        let (env, announced) = (self.pool.env.clone(), self.incoming.lock().size_hint().lower());
-        let discarded = async {
-            let mut left = DISCARDED_BYTES_MAX;
-            while let Some(chunk) = self.chunk().await.ok()? {
-                left = left.checked_sub(chunk.len())?;
-            }
-            Some(())
-        };
-        announced <= DISCARDED_BYTES_MAX as u64 && env.timeout(DISCARD_TIMEOUT, discarded).await.flatten().is_some()
-    }
-
-    async fn collect(&mut self) -> Result<Bytes, WebError> {
-        let announced = usize::try_from(self.incoming.lock().size_hint().lower()).unwrap_or(usize::MAX);
-        self.check_size(announced)?;
-        if announced > SMALL_BYTES {
-            self.held = Arc::clone(&self.pool.bytes).acquire_many_owned(announced as u32).await.ok();
+        if bytes_max < self.bytes_max {
+            (self.bytes_max, self.too_large) = (bytes_max, too_large(bytes_max, ""));
         }
-        let mut whole = BytesMut::with_capacity(announced);
-        while let Some(chunk) = self.chunk().await? {
-            self.hold(announced.max(whole.len() + chunk.len()))?;
+    }
+
+    /// Rejects a large body unread if the caller may not write to `topic`. A small one is still read, because the
+    /// protocol reports the denial for each record.
+    pub fn require_write(&mut self, caller: &Caller, topic: &str) {
+        if self.bytes_max > UNCOUNTED_BYTES && !caller.may_see(Operation::Write, ResourceType::Topic, topic) {
+            let (caller, topic) = (caller.clone(), topic.to_owned());
+            let denied = move || {
+                // For the audit log.
+                caller.may(Operation::Write, ResourceType::Topic, &topic);
+                WebError::new(40301, format!("Not authorized to access topics: [{topic}]"))
+            };
+            (self.bytes_max, self.too_large) = (UNCOUNTED_BYTES, Box::new(denied));
+        }
+    }
+
+    /// Reserves memory for `bytes` of a stream, in place of what was reserved before. Safe to cancel.
+    pub async fn hold(&mut self, bytes: usize) -> Result<(), WebError> {
+        self.check_size(bytes)?;
+        self.memory.resize(&mut self.held, bytes, WAIT_MAX).await
+    }
+
+    /// Waits for memory while it holds none, so that concurrent uploads do not starve each other.
+    async fn collect(&mut self, permit: &mut FairPermit) -> Result<Vec<u8>, WebError> {
+        let announced = self.incoming.announced_bytes();
+        self.check_size(announced)?;
+        self.memory.resize(permit, COPIES * announced, WAIT_MAX).await?;
+        let mut whole = Vec::with_capacity(announced);
+        loop {
+            let Some(chunk) = self.memory.env().timeout(STALL, self.incoming.chunk()).await else {
+                permit.force(permit.amount().min(whole.len()));
+                continue;
+            };
+            let Some(chunk) = chunk? else { return Ok(whole) };
+            let bytes = whole.len() + chunk.len();
+            self.check_size(bytes)?;
+            if bytes > permit.amount() {
+                self.memory.resize(permit, bytes, WAIT_MAX).await?;
+            }
             whole.extend_from_slice(&chunk);
         }
-        Ok(whole.freeze())
-    }
-
-    /// Counts `bytes` of the body as held, in place of what was before. It must not wait: those that it would wait for
-    /// may be waiting too.
-    pub fn hold(&mut self, bytes: usize) -> Result<(), WebError> {
-        self.check_size(bytes)?;
-        let held = self.held.as_ref().map_or(0, OwnedSemaphorePermit::num_permits);
-        if bytes <= held.max(SMALL_BYTES) {
-            self.held = self.held.take().and_then(|mut held| held.split(bytes));
-            return Ok(());
-        }
-        let more = Arc::clone(&self.pool.bytes).try_acquire_many_owned((bytes - held) as u32);
-        let mut more = more.map_err(|_| WebError::new(42901, "Too many large requests are in flight; try again"))?;
-        self.held.take().into_iter().for_each(|held| more.merge(held));
-        self.held = Some(more);
-        Ok(())
     }
 
     fn check_size(&self, bytes: usize) -> Result<(), WebError> {
-        let most = self.bytes_max;
-        let by = if most == self.pool.request_bytes_max { " (ottla.http.request.bytes.max)" } else { "" };
-        match bytes > most {
-            true => Err(WebError::new(413, format!("The request's body is larger than {most} bytes{by}"))),
-            false => Ok(()),
-        }
+        if bytes > self.bytes_max { Err((self.too_large)()) } else { Ok(()) }
     }
+}
+
+fn too_large(bytes_max: usize, setting: &'static str) -> Box<dyn Fn() -> WebError + Send + Sync> {
+    Box::new(move || WebError::new(413, format!("The request's body is larger than {bytes_max} bytes{setting}")))
+}
+
+/// The scheme that the client has used. A proxy that terminates TLS names it in a header, which needs no trust: it
+/// only changes links and cookies in the response to the same request.
+pub(crate) fn scheme(headers: &HeaderMap, is_encrypted: bool) -> &'static str {
+    let first = |name| headers.get(name)?.to_str().ok()?.split(',').next().map(str::to_ascii_lowercase);
+    let is_forwarded = first("x-forwarded-proto").is_some_and(|scheme| scheme.trim() == "https")
+        || first("forwarded").is_some_and(|hop| hop.replace('"', "").split(';').any(|it| it.trim() == "proto=https"));
+    if is_encrypted || is_forwarded { "https" } else { "http" }
 }
 
 /// The value of a cookie.
@@ -238,7 +253,7 @@ pub(crate) fn cookie<'a>(headers: &'a HeaderMap, name: &str) -> Option<&'a str> 
 }
 
 /// The segments of a path.
-pub(crate) fn segments(path: &str) -> Result<Vec<String>, WebError> {
+fn segments(path: &str) -> Result<Vec<String>, WebError> {
     let decoded = |segment| match percent_decode_str(segment).decode_utf8() {
         Ok(text) => Ok(text.into_owned()),
         Err(_) => Err(WebError::new(400, "The path is not UTF-8")),

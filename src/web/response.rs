@@ -6,7 +6,7 @@ use bytes::Bytes;
 use futures_util::{Stream, StreamExt};
 use http_body_util::combinators::UnsyncBoxBody;
 use http_body_util::{BodyExt, Full, StreamBody};
-use hyper::body::Frame;
+use hyper::body::{Body, Frame};
 use hyper::header::{CONTENT_TYPE, HeaderValue, X_CONTENT_TYPE_OPTIONS};
 use hyper::{Response, StatusCode};
 use serde::Serialize;
@@ -25,6 +25,10 @@ pub struct WebError {
 
 /// The answer to a request.
 pub struct WebResponse(pub(crate) Response<ResponseBody>);
+
+/// See [`WebResponse::irrevocable`].
+#[derive(Clone)]
+pub(crate) struct IrrevocableResponse;
 
 impl WebError {
     /// An error whose status is the first three digits of `code`.
@@ -82,6 +86,25 @@ impl WebResponse {
             self.0.headers_mut().append(name, value);
         }
         self
+    }
+
+    /// Marks the response to a GET that has had an effect, so that it is sent even if memory is short.
+    pub fn irrevocable(mut self) -> WebResponse {
+        self.0.extensions_mut().insert(IrrevocableResponse);
+        self
+    }
+
+    /// True if the body is in memory, and no stream.
+    pub(crate) fn is_whole(&self) -> bool {
+        self.0.body().size_hint().exact().is_some()
+    }
+
+    /// Keeps `guard` for as long as a stream lasts.
+    pub(crate) fn keeping(self, guard: impl Send + 'static) -> WebResponse {
+        if self.is_whole() {
+            return self;
+        }
+        WebResponse(self.0.map(|body| body.map_frame(move |frame| (frame, &guard).0).boxed_unsync()))
     }
 
     fn typed(content_type: &'static str, body: ResponseBody) -> WebResponse {

@@ -13,7 +13,7 @@ pub struct WebRoute<H> {
     pub handler: H,
 }
 
-/// The first row that fits a request, and its parameters. HEAD is not served, because some GETs move a consumer.
+/// The first row that fits a request, and its parameters. HEAD gets the row of GET, and hyper omits the body.
 pub fn route<'r, H>(
     routes: &'r [WebRoute<H>],
     request: &ServedRequest,
@@ -31,6 +31,7 @@ pub fn route_of<'r, H>(
     if fitting.peek().is_none() {
         return Err(WebError::new(404, "HTTP 404 Not Found"));
     }
+    let method = if method == "HEAD" { "GET" } else { method };
     let found = fitting.find(|route| route.method == method);
     let found = found.ok_or_else(|| WebError::new(405, "HTTP 405 Method Not Allowed"))?;
     let parameters = segments(found.path).zip(path).filter(|(wanted, _)| wanted.starts_with('{'));

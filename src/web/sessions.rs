@@ -9,8 +9,8 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use crate::logins::{LoginBasis, ProvenLogin};
+use crate::oidc::ProviderGrant;
 use ottla_base::ids::WallMillis;
-use ottla_security::Secret;
 use ottla_security::bearer::code_challenge;
 
 const SESSIONS_MAX: usize = 4096;
@@ -24,8 +24,7 @@ pub(crate) struct BrowserSessions {
 
 struct BrowserSession {
     login: ProvenLogin,
-    /// With it, the identity provider gives the next token.
-    refresh_token: Option<Secret>,
+    grant: Option<ProviderGrant>,
     began: Instant,
 }
 
@@ -34,11 +33,11 @@ impl BrowserSessions {
         BrowserSessions { lifetime, open: BTreeMap::new() }
     }
 
-    pub(crate) fn begin(&mut self, id: &str, login: ProvenLogin, refresh_token: Option<Secret>, now: Instant) {
+    pub(crate) fn begin(&mut self, id: &str, login: ProvenLogin, grant: Option<ProviderGrant>, now: Instant) {
         if self.open.len() >= SESSIONS_MAX {
             self.make_room(now);
         }
-        self.open.insert(code_challenge(id), BrowserSession { login, refresh_token, began: now });
+        self.open.insert(code_challenge(id), BrowserSession { login, grant, began: now });
     }
 
     pub(crate) fn login(&self, id: &str, now: Instant) -> Option<ProvenLogin> {
@@ -46,24 +45,24 @@ impl BrowserSessions {
         Some(session.login.clone())
     }
 
-    /// The refresh token of a session whose token is about to expire. Only one request gets it, because a provider may
-    /// take a second use for theft.
-    pub(crate) fn take_due(&mut self, id: &str, now_ms: WallMillis) -> Option<Secret> {
-        let session = self.open.get_mut(&code_challenge(id))?;
+    /// The grant of a session whose token is about to expire.
+    pub(crate) fn due(&self, id: &str, now_ms: WallMillis) -> Option<ProviderGrant> {
+        let session = self.open.get(&code_challenge(id))?;
         let LoginBasis::Token { expires_ms } = session.login.basis else { return None };
-        session.refresh_token.take_if(|_| now_ms + RENEWAL_LEAD_MS >= expires_ms)
+        session.grant.clone().filter(|_| now_ms + RENEWAL_LEAD_MS >= expires_ms)
     }
 
     /// A session keeps its user and its end.
-    pub(crate) fn renew(&mut self, id: &str, login: ProvenLogin, refresh_token: Secret) {
+    pub(crate) fn renew(&mut self, id: &str, login: ProvenLogin) {
         let session = self.open.get_mut(&code_challenge(id));
         if let Some(session) = session.filter(|session| session.login.principal.name == login.principal.name) {
-            (session.login, session.refresh_token) = (login, Some(refresh_token));
+            session.login = login;
         }
     }
 
-    pub(crate) fn end(&mut self, id: &str) {
-        self.open.remove(&code_challenge(id));
+    /// Returns the grant of the session.
+    pub(crate) fn end(&mut self, id: &str) -> Option<ProviderGrant> {
+        self.open.remove(&code_challenge(id))?.grant
     }
 
     fn make_room(&mut self, now: Instant) {
@@ -101,13 +100,13 @@ mod tests {
     }
 
     #[test]
-    fn a_refresh_token_is_used_once_and_changes_no_user() {
-        let (mut sessions, now, token) = (BrowserSessions::new(HOUR), Env::real().now(), Secret(b"r".to_vec()));
-        sessions.begin("id", login("alice", 100_000), Some(token.clone()), now);
-        assert_eq!([0, 70_000, 70_001].map(|ms| sessions.take_due("id", ms).is_some()), [false, true, false]);
-        sessions.renew("id", login("root", 200_000), token.clone());
+    fn a_renewal_changes_no_user() {
+        let (mut sessions, now) = (BrowserSessions::new(HOUR), Env::real().now());
+        sessions.begin("id", login("alice", 100_000), Some(ProviderGrant::default()), now);
+        assert_eq!([0, 70_000, 70_001].map(|ms| sessions.due("id", ms).is_some()), [false, true, true]);
+        sessions.renew("id", login("root", 200_000));
         assert_eq!(&*sessions.login("id", now).unwrap().principal.name, "alice");
-        sessions.renew("id", login("alice", 200_000), token);
-        assert_eq!([100_000, 200_000].map(|ms| sessions.take_due("id", ms).is_some()), [false, true]);
+        sessions.renew("id", login("alice", 200_000));
+        assert_eq!([100_000, 200_000].map(|ms| sessions.due("id", ms).is_some()), [false, true]);
     }
 }

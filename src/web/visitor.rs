@@ -7,24 +7,26 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::FutureExt;
 use hyper::http::request::Parts;
 use parking_lot::Mutex;
 
 use crate::browsers::is_from_elsewhere;
 use crate::caller::{Caller, Callers};
-use crate::logins::{Channel, LoginProof, ProvenLogin, WebLogins};
-use crate::oidc::{OidcClient, OidcProvider};
-use crate::request::{ServedRequest, WebQuery, cookie};
+use crate::logins::{Channel, LoginBasis, LoginProof, ProvenLogin, WebLogins};
+use crate::oidc::{GrantedTokens, OidcClient, OidcProvider, ProviderGrant};
+use crate::request::{ServedRequest, WebQuery, cookie, scheme};
 use crate::response::WebError;
 use crate::routes::encode_segment;
 use crate::sessions::BrowserSessions;
 use ottla_base::env::Env;
 use ottla_config::PublicUrl;
-use ottla_security::Secret;
 use ottla_security::sasl::SaslMechanism;
 
 /// How long a person may take at the identity provider.
 const PROVIDER_SECONDS_MAX: u32 = 600;
+/// How long a refresh extends a session if the provider states no lifetime.
+const ASSUMED_LIFETIME_MS: i64 = 300_000;
 
 /// A request for a page. Its path lacks the prefix of the site.
 pub type SiteRequest = ServedRequest<Visitor>;
@@ -62,7 +64,9 @@ pub struct Visitor {
     peer: SocketAddr,
     /// Scheme, host and port, as the browser sees them.
     origin: String,
+    /// The id in the cookie, which may be that of no valid session.
     session: Option<String>,
+    has_session: bool,
 }
 
 /// The logins that a visitor can use on this connection. A certificate needs no page.
@@ -108,23 +112,76 @@ impl SiteGate {
             peer,
             origin: self.origin(head, channel),
             session: None,
+            has_session: false,
         };
         if visitor.is_from_elsewhere {
             return Ok(visitor);
         }
         let authorization = head.headers.get("authorization").map(|value| value.as_bytes());
         // A proxy with a login of its own may pass its header on.
-        let login = match cookie(&head.headers, &visitor.cookie_name("session")) {
-            Some(id) => visitor.resume(id).await,
-            None => None,
+        visitor.session = cookie(&head.headers, &visitor.cookie_name("session")).map(str::to_owned);
+        if let Some(id) = visitor.session.clone() {
+            let (gate, channel) = (Arc::clone(self), channel.clone());
+            let resume = move || Arc::clone(&gate).resume(id.clone(), channel.clone(), peer);
+            if let Some(login) = resume().await {
+                let check = move || Box::pin(resume().map(|login| login.is_some())) as _;
+                visitor.caller = Some(self.callers.admit(login.principal, peer, Some(Arc::new(check))));
+                visitor.has_session = true;
+                return Ok(visitor);
+            }
+        }
+        visitor.caller = match self.callers.authenticate(&self.logins, channel, peer, authorization).await {
+            Err(refused) if authorization.is_some() => return Err(refused),
+            caller => caller.ok(),
         };
-        let principal = match login {
-            Some(login) => Some(login.principal),
-            None if authorization.is_some() => Some(self.logins.principal(channel, peer, authorization).await?),
-            None => self.logins.principal(channel, peer, None).await.ok(),
-        };
-        visitor.caller = principal.map(|principal| self.callers.admit(principal, peer));
         Ok(visitor)
+    }
+
+    /// The login of a session that is still valid. A token that is about to expire is refreshed first.
+    async fn resume(self: Arc<Self>, id: String, channel: Channel, peer: SocketAddr) -> Option<ProvenLogin> {
+        let began = self.env.now();
+        self.sessions.lock().login(&id, began)?;
+        let due = self.sessions.lock().due(&id, self.env.wall_ms());
+        if let Some(grant) = due {
+            let (gate, id, channel) = (Arc::clone(&self), id.clone(), channel.clone());
+            // In a task, because a request that is abandoned would lose the next refresh token.
+            let refresh = self.env.spawn(async move {
+                let mut granted = grant.lock().await;
+                if granted.refreshed.is_none_or(|ended| ended < began) {
+                    if let Err(why) = gate.refresh(&id, &mut granted, &channel, peer).await {
+                        tracing::info!(%peer, "a session of the console is not renewed: {why}");
+                    }
+                    granted.refreshed = Some(gate.env.now());
+                }
+            });
+            refresh.await.ok()?;
+        }
+        let login = self.sessions.lock().login(&id, self.env.now());
+        login.filter(|login| self.logins.holds(login, &channel))
+    }
+
+    /// After a failure the session keeps its refresh token, and the next request tries again.
+    async fn refresh(
+        &self,
+        id: &str,
+        granted: &mut GrantedTokens,
+        channel: &Channel,
+        peer: SocketAddr,
+    ) -> Result<(), String> {
+        let Some((provider, token)) = self.provider.as_ref().zip(granted.refresh_token.as_ref()) else { return Ok(()) };
+        let issued = provider.refresh(token).await?;
+        granted.update(&issued);
+        let login = match provider.proof(&issued) {
+            Some(proof) => self.logins.prove(channel, peer, proof).await.map_err(|refused| refused.message)?,
+            // A refresh need not return an ID token.
+            None => {
+                let lifetime_ms = issued.lifetime_ms().unwrap_or(ASSUMED_LIFETIME_MS);
+                let basis = LoginBasis::Token { expires_ms: self.env.wall_ms().saturating_add(lifetime_ms) };
+                ProvenLogin { basis, ..self.sessions.lock().login(id, self.env.now()).ok_or("it has ended")? }
+            }
+        };
+        self.sessions.lock().renew(id, login);
+        Ok(())
     }
 
     /// The segments of the public prefix, if the proxy has left it in `path`.
@@ -148,7 +205,7 @@ impl SiteGate {
 
     fn origin(&self, head: &Parts, channel: &Channel) -> String {
         let host = head.headers.get("host").and_then(|host| host.to_str().ok()).unwrap_or_default();
-        let direct = || format!("{}://{host}", if channel.is_encrypted { "https" } else { "http" });
+        let direct = || format!("{}://{host}", scheme(&head.headers, channel.is_encrypted));
         self.url.as_ref().map_or_else(direct, |url| url.origin.clone())
     }
 }
@@ -164,7 +221,7 @@ impl Visitor {
 
     /// True if there is a session to end.
     pub fn has_session(&self) -> bool {
-        self.session.is_some()
+        self.has_session
     }
 
     /// Begins a session; returns its `Set-Cookie`.
@@ -201,16 +258,23 @@ impl Visitor {
         };
         let issued = visitor.provider()?.redeem(code, &visitor.redirect_uri(), verifier).await.map_err(unreachable)?;
         let refused = "The broker does not accept the token of the identity provider. Its log says why";
-        let login = visitor.prove(LoginProof::Token(&issued.access_token)).await;
-        let login = login.map_err(|_| WebError::new(401, refused))?;
+        let opaque = "The identity provider has sent no ID token: add openid to ottla.console.oidc.scope";
+        let proof = visitor.provider()?.proof(&issued).ok_or_else(|| WebError::new(401, opaque))?;
+        let login = visitor.prove(proof).await.map_err(|_| WebError::new(401, refused))?;
+        let mut granted = GrantedTokens::default();
+        granted.update(&issued);
         let next = WebQuery::parse(&format!("next={next}")).get("next").unwrap_or_default().to_owned();
-        Ok((visitor.begin(login, issued.refresh_token.map(|token| Secret(token.into()))), next))
+        Ok((visitor.begin(login, Some(Arc::new(granted.into()))), next))
     }
 
-    /// Ends the session; returns a `Set-Cookie` that removes it.
-    pub fn log_out(&self) -> String {
-        self.session.iter().for_each(|id| self.gate.sessions.lock().end(id));
-        self.set_cookie("session", "")
+    /// Ends the session. Returns a `Set-Cookie` that removes it, and the logout page of the identity provider.
+    pub async fn log_out(&self) -> (String, Option<String>) {
+        let grant = self.session.as_ref().and_then(|id| self.gate.sessions.lock().end(id));
+        let page = match self.gate.provider.as_ref().zip(grant) {
+            Some((provider, grant)) => provider.logout_url(&*grant.lock().await, &self.redirect_uri()),
+            None => None,
+        };
+        (self.set_cookie("session", ""), page)
     }
 
     /// The name under which the browser sends a cookie of this site.
@@ -234,33 +298,12 @@ impl Visitor {
         self.gate.logins.prove(&self.channel, self.peer, proof).await
     }
 
-    fn begin(&self, login: ProvenLogin, refresh_token: Option<Secret>) -> String {
+    fn begin(&self, login: ProvenLogin, grant: Option<ProviderGrant>) -> String {
         tracing::info!(principal = ?login.principal.to_string(), peer = %self.peer, "logged in to the console");
         let (id, mut sessions) = (self.secret_text(), self.gate.sessions.lock());
-        self.session.iter().for_each(|earlier| sessions.end(earlier));
-        sessions.begin(&id, login, refresh_token, self.gate.env.now());
+        self.session.iter().for_each(|earlier| drop(sessions.end(earlier)));
+        sessions.begin(&id, login, grant, self.gate.env.now());
         self.set_cookie("session", &id)
-    }
-
-    /// The login of a session that still holds.
-    async fn resume(&mut self, id: &str) -> Option<ProvenLogin> {
-        let gate = &self.gate;
-        gate.sessions.lock().login(id, gate.env.now())?;
-        let due = gate.sessions.lock().take_due(id, gate.env.wall_ms());
-        if let Some((provider, token)) = gate.provider.as_ref().zip(due) {
-            match provider.refresh(&token).await {
-                Ok(issued) => {
-                    let login = self.prove(LoginProof::Token(&issued.access_token)).await.ok()?;
-                    let token = issued.refresh_token.map_or(token, |next| Secret(next.into()));
-                    gate.sessions.lock().renew(id, login, token);
-                }
-                Err(why) => tracing::info!(peer = %self.peer, "a session of the console is not renewed: {why}"),
-            }
-        }
-        let login = gate.sessions.lock().login(id, gate.env.now());
-        let login = login.filter(|login| gate.logins.holds(login, &self.channel))?;
-        self.session = Some(id.to_owned());
-        Some(login)
     }
 
     fn provider(&self) -> Result<&OidcProvider, WebError> {

@@ -26,6 +26,7 @@ pub(crate) enum PageAnswer {
     /// An error among the chunks makes the browser's download fail.
     Download {
         name: String,
+        length: Option<usize>,
         chunks: BoxStream<'static, Result<Bytes, String>>,
     },
     /// For the script. It asks when a page has an element with `data-updates="URL"`, and in place of sending a form

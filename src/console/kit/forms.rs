@@ -38,7 +38,7 @@ pub(crate) async fn read_form(request: &mut SiteRequest, bytes_max: usize) -> Re
         return Err(WebError::new(415, "The console takes forms as application/x-www-form-urlencoded"));
     }
     request.body.limit(bytes_max);
-    let body = request.body.whole().await?;
+    let body = request.body.whole(|_| 0).await?;
     if body.iter().filter(|byte| **byte == b'&').count() >= FIELDS_MAX {
         return Err(WebError::new(413, format!("The form has more than {FIELDS_MAX} fields")));
     }

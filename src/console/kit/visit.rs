@@ -4,12 +4,11 @@ use std::str::FromStr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
-
 use super::answer::{PageFailure, UPDATES};
 use super::link::Link;
 use ottla_base::env::Env;
 use ottla_base::ids::WallMillis;
+use ottla_base::memory::{FairPermit, FairPool, http_record_bytes};
 use ottla_client::{KafkaClient, RetryPolicy};
 use ottla_registry::SchemaRegistry;
 use ottla_web::{Caller, SiteRequest, WebQuery};
@@ -17,8 +16,8 @@ use ottla_web::{Caller, SiteRequest, WebQuery};
 /// A person is waiting, and can try again.
 const RETRIES: RetryPolicy = RetryPolicy { timeout: Duration::from_secs(5), ..RetryPolicy::DEFAULT };
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(15);
-/// Searches, downloads, redrives and followed topics on one node.
-const READERS_MAX: usize = 32;
+/// Searches, downloads, redrives and followed topics on one node. One principal gets 32 of them.
+const READERS_MAX: usize = 40;
 /// Pages of records that one node makes at a time.
 const RECORD_PAGES_MAX: usize = 8;
 
@@ -28,8 +27,8 @@ pub(crate) struct ConsoleState {
     pub node: i32,
     pub cluster_id: String,
     registry: Box<dyn Fn() -> SchemaRegistry + Send + Sync>,
-    readers: Arc<Semaphore>,
-    record_pages: Arc<Semaphore>,
+    readers: FairPool,
+    record_pages: FairPool,
 }
 
 /// Cheap enough to clone into a stream.
@@ -44,6 +43,8 @@ pub(crate) struct Visit {
     pub form: Option<Arc<WebQuery>>,
     /// True if the script asks, and takes [`super::PageAnswer::Updates`].
     pub wants_updates: bool,
+    /// False for HTTP/1.0, in which only its length shows that a download is complete.
+    pub has_chunks: bool,
     root: String,
     here: Link,
 }
@@ -55,7 +56,7 @@ impl ConsoleState {
         cluster_id: String,
         registry: Box<dyn Fn() -> SchemaRegistry + Send + Sync>,
     ) -> ConsoleState {
-        let [readers, record_pages] = [READERS_MAX, RECORD_PAGES_MAX].map(|most| Arc::new(Semaphore::new(most)));
+        let [readers, record_pages] = [READERS_MAX, RECORD_PAGES_MAX].map(FairPool::new);
         ConsoleState { env, node, cluster_id, registry, readers, record_pages }
     }
 }
@@ -75,6 +76,7 @@ impl Visit {
             query: request.query.clone(),
             form: form.map(Arc::new),
             wants_updates: request.header("accept") == Some(UPDATES),
+            has_chunks: request.has_chunks,
             root: request.caller.root.clone(),
             here: Link::of_request(&request.caller.root, request),
         }
@@ -86,20 +88,25 @@ impl Visit {
     }
 
     /// A client of its own for work that lasts, such as a search. The work keeps the permit until it ends.
-    pub(crate) fn reader(&self) -> Result<(KafkaClient, OwnedSemaphorePermit), PageFailure> {
-        let busy = format!("This node already runs {READERS_MAX} searches, downloads and live views. Try again soon");
-        let permit = Arc::clone(&self.state.readers).try_acquire_owned().map_err(|_| PageFailure::new(429, busy))?;
+    pub(crate) fn reader(&self) -> Result<(KafkaClient, FairPermit), PageFailure> {
+        let busy = "Too many searches, downloads and live views are running on this node. Try again soon";
+        let permit = self.state.readers.try_take(self.caller.owner(), 1).ok_or_else(|| PageFailure::new(429, busy))?;
         let client = self.caller.own_client(self.caller.client_id());
         Ok((client.with_retries(RETRIES).with_request_timeout(REQUEST_TIMEOUT), permit))
     }
 
     /// Waits until this page may hold records, which can be a thousand times larger than their batches.
-    pub(crate) async fn turn_for_records(&self) -> Option<OwnedSemaphorePermit> {
-        Arc::clone(&self.state.record_pages).acquire_owned().await.ok()
+    pub(crate) async fn turn_for_records(&self) -> FairPermit {
+        self.state.record_pages.take(self.caller.owner(), 1).await
+    }
+
+    /// A larger record is named, and not read.
+    pub(crate) fn record_bytes_max(&self) -> usize {
+        http_record_bytes(self.state.env.memory().shares().limit_bytes)
     }
 
     pub(crate) fn registry(&self) -> SchemaRegistry {
-        (self.state.registry)()
+        (self.state.registry)().on_behalf_of(&self.caller)
     }
 
     pub(crate) fn now_ms(&self) -> WallMillis {

@@ -5,14 +5,14 @@ use std::sync::Arc;
 use serde::Serialize;
 
 use crate::format::{EmbeddedFormat, PLAIN};
-use crate::proxy::{RestProxy, parsed_bytes};
+use crate::proxy::RestProxy;
 use ottla_schemas::json::Json;
-use ottla_web::{ServedRequest, WebError, WebResponse};
+use ottla_web::{ServedRequest, WebError, WebResponse, json_cost};
 
 /// Most bytes of a body that has no records.
 const BODY_BYTES_MAX: usize = 1 << 20;
-/// The same when it is parsed: enough for 10,000 offsets.
-const PARSED_BYTES_MAX: usize = 8 << 20;
+/// The same when it is parsed: enough for 25,000 offsets.
+const PARSED_BYTES_MAX: usize = 24 << 20;
 const JSON: &str = "application/json";
 
 pub(super) type V2Answer = Result<WebResponse, WebError>;
@@ -40,11 +40,11 @@ impl V2Call {
     /// A body without records; null if there is none.
     pub async fn body(&mut self) -> Result<Json, WebError> {
         self.request.body.limit(BODY_BYTES_MAX);
-        let body = self.request.body.whole().await?;
+        let body = self.request.body.whole(json_cost).await?;
         if !body.is_empty() && self.request.content_type().is_some_and(|sent| !media_types().contains(&&*sent)) {
             return Err(WebError::new(415, format!("HTTP 415 Unsupported Media Type: Content-Type must be {PLAIN}")));
         }
-        if parsed_bytes(&body) > PARSED_BYTES_MAX {
+        if json_cost(&body) > PARSED_BYTES_MAX {
             return Err(WebError::new(413, "The request's body has too many values"));
         }
         self.proxy.compute(body.len(), move || parse(&body)).await

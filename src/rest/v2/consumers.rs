@@ -20,6 +20,7 @@ const NAME_BYTES_MAX: usize = 1000;
 /// Most topics of a subscription, and most partitions of a manual assignment.
 const LISTED_MAX: usize = 10_000;
 const BYTES_MIN: [&str; 2] = ["fetch.min.bytes", "responseMinBytes"];
+const BYTES_MIN_MAX: i32 = 10_000_000;
 const TIMEOUT: [&str; 2] = ["consumer.request.timeout.ms", "requestWaitMs"];
 const SETTINGS: &[&str] = &[
     "id",
@@ -27,6 +28,7 @@ const SETTINGS: &[&str] = &[
     "format",
     "auto.offset.reset",
     "auto.commit.enable",
+    "isolation.level",
     BYTES_MIN[0],
     BYTES_MIN[1],
     TIMEOUT[0],
@@ -34,12 +36,12 @@ const SETTINGS: &[&str] = &[
 ];
 
 pub(super) async fn create(mut call: V2Call) -> V2Answer {
-    let body = call.body().await?;
-    let (instances, caller, group) = (&call.proxy.instances, &call.request.caller, &call.parameters[0]);
-    if group.len() > NAME_BYTES_MAX {
+    if call.parameters[0].len() > NAME_BYTES_MAX {
         return Err(WebError::new(422, format!("The name of the group must not exceed {NAME_BYTES_MAX} bytes")));
     }
     may_consume(&call)?;
+    let body = call.body().await?;
+    let (instances, caller, group) = (&call.proxy.instances, &call.request.caller, &call.parameters[0]);
     let fields = BodyFields::of(&body, SETTINGS)?;
     let name = match fields.text("id")?.or(fields.text("name")?) {
         Some(name) if (1..=NAME_BYTES_MAX).contains(&name.len()) => name.to_owned(),
@@ -47,19 +49,21 @@ pub(super) async fn create(mut call: V2Call) -> V2Answer {
         None => format!("rest-consumer-{}", call.proxy.env.random_text()),
     };
     let resets = [("latest", ResetPolicy::Latest), ("earliest", ResetPolicy::Earliest), ("none", ResetPolicy::Fail)];
+    let mut levels = [("read_uncommitted", Visible::Everything), ("read_committed", Visible::Committed)];
+    levels.rotate_left(usize::from(instances.settings.reads_committed));
     let settings = GroupConsumerSettings {
         group: group.clone(),
         reset: choice(&fields, "auto.offset.reset", &resets)?,
         commits_itself: choice(&fields, "auto.commit.enable", &[("true", true), ("false", false)])?,
-        visible: Visible::Everything,
+        visible: choice(&fields, "isolation.level", &levels)?,
         memory: Arc::clone(&instances.memory),
     };
     let habits = habits(&fields, instances.settings.request_timeout)?;
     let [for_group, for_records] = [(); 2].map(|()| caller.own_client("ottla-rest-consumer"));
-    let key = InstanceKey { principal: caller.name(), group: group.clone(), name: name.clone() };
+    let key = InstanceKey { principal: Arc::clone(caller.owner()), group: group.clone(), name: name.clone() };
     instances.add(key, habits, GroupConsumer::new(for_group, for_records, settings))?;
     let path = format!("consumers/{}/instances/{}", encode_segment(group), encode_segment(&name));
-    call.json(&json!({ "instance_id": name, "base_uri": format!("{}/{path}", call.request.base_url()) }))
+    call.json(&json!({ "instance_id": name, "base_uri": format!("{}/{path}", call.proxy.base_url(&call.request)) }))
 }
 
 /// It needs no right, so that an instance which has lost its rights can be ended.
@@ -130,7 +134,7 @@ async fn turn_of(call: &V2Call) -> Result<InstanceTurn, WebError> {
 
 fn key_of(call: &V2Call) -> InstanceKey {
     let (group, name) = (call.parameters[0].clone(), call.parameters[1].clone());
-    InstanceKey { principal: call.request.caller.name(), group, name }
+    InstanceKey { principal: Arc::clone(call.request.caller.owner()), group, name }
 }
 
 fn may_consume(call: &V2Call) -> Result<(), WebError> {
@@ -158,9 +162,15 @@ fn habits(fields: &BodyFields<'_>, timeout: Duration) -> Result<ReadHabits, WebE
     let formats = EmbeddedFormat::ALL.map(|format| (format.name(), format));
     let number = |[name, alias]: [&str; 2]| Ok::<_, WebError>(fields.number::<i32>(name)?.or(fields.number(alias)?));
     let given = number(TIMEOUT)?.map(|timeout_ms| Duration::from_millis(timeout_ms.max(0) as u64));
+    let bytes_min = number(BYTES_MIN)?.unwrap_or(-1);
+    if !(-1..=BYTES_MIN_MAX).contains(&bytes_min) {
+        let why = format!("Invalid consumer configuration: fetch.min.bytes must be from -1 to {BYTES_MIN_MAX}");
+        // Confluent's code does not begin with its status.
+        return Err(WebError { status: 422, ..WebError::new(40001, why) });
+    }
     Ok(ReadHabits {
         format: choice(fields, "format", &formats).map_err(|error| WebError::new(422, error.message))?,
-        bytes_min: number(BYTES_MIN)?.and_then(|bytes| usize::try_from(bytes).ok()),
+        bytes_min: usize::try_from(bytes_min).ok(),
         timeout: given.unwrap_or(timeout),
     })
 }

@@ -17,7 +17,7 @@ use ottla_base::ids::check_topic_name;
 use ottla_registry::{FoundSchema, WantedSchema};
 use ottla_schemas::SchemaType;
 use ottla_schemas::json::Json;
-use ottla_web::WebError;
+use ottla_web::{WebError, json_cost};
 
 /// A record of three bytes takes hundreds in memory and in the answer.
 const RECORDS_MAX: usize = 100_000;
@@ -50,10 +50,11 @@ type SchemaPair = [Option<FoundSchema>; 2];
 
 pub(super) async fn produce(mut call: V2Call) -> V2Answer {
     let (format, partition) = (format_of(call.request.content_type())?, call.partition()?);
-    let body = call.request.body.whole().await?;
-    let (proxy, topic, bytes) = (&call.proxy, &call.parameters[0], body.len());
+    let (proxy, topic) = (&call.proxy, &call.parameters[0]);
     check_topic_name(topic).map_err(|why| WebError::new(40002, format!("Topic name is invalid: {why}")))?;
-    let room = proxy.room_to_parse(&body).await;
+    call.request.body.require_write(&call.request.caller, topic);
+    let body = call.request.body.whole(json_cost).await?;
+    let bytes = body.len();
     let (records, schemas) = match format {
         EmbeddedFormat::Schema(schema_type) => {
             let body = proxy.compute(bytes, move || call::parse(&body).and_then(with_records)).await?;
@@ -64,7 +65,6 @@ pub(super) async fn produce(mut call: V2Call) -> V2Answer {
             (proxy.compute(bytes, work).await?, [None, None])
         }
     };
-    drop(room);
     let count = records.len();
     let outcomes = match proxy.producers.produce(&call.request.caller, topic, records).await {
         Err(denied) if denied.status == 403 => vec![Err(denied); count],
@@ -144,7 +144,8 @@ async fn encode_by_schemas(
     let key = schema_of(call, schema_type, &fields, "key").await?;
     let schemas = Arc::new([key, schema_of(call, schema_type, &fields, "value").await?]);
     let shared = Arc::clone(&schemas);
-    let records = call.proxy.registry.work(move |worker| {
+    let registry = call.proxy.registry.on_behalf_of(&call.request.caller);
+    let records = registry.work(move |worker| {
         records_of(&body, partition, |record, name| {
             let (data, is_key) = (record.get(name), name == "key");
             let Some(schema) = &shared[usize::from(!is_key)] else {

@@ -19,12 +19,14 @@ use super::positions::instance_error;
 use super::rendering::{self, RecordSchemas, RenderedRecords};
 use crate::format::{EmbeddedFormat, PLAIN};
 use crate::instances::{ReadHabits, RestInstance};
+use ottla_base::memory::FairPermit;
 use ottla_client::{ConsumedRecord, ConsumerReading};
 use ottla_registry::{SchemaRef, WantedSchema};
-use ottla_web::{Operation, ResourceType, WebError, WebResponse};
+use ottla_web::{Method, Operation, ResourceType, WebError, WebResponse, json_tree_cost};
 
 /// Without it, reads with a short timeout would never get a schema that this node has to ask for, nor decode.
 const SCHEMA_GRACE: Duration = Duration::from_millis(500);
+const SMALL_RECORD_BYTES: usize = 16 << 10;
 
 /// The limits of one read.
 struct ReadBounds {
@@ -38,9 +40,14 @@ struct ReadBounds {
 struct RecordsBody {
     text: String,
     room: Vec<OwnedSemaphorePermit>,
+    /// Stands in for the last part of `room` if the pool has none.
+    at_work: Option<FairPermit>,
 }
 
 pub(super) async fn read(call: V2Call) -> V2Answer {
+    if call.request.method == Method::HEAD {
+        return Err(WebError::new(405, "HTTP 405 Method Not Allowed: a read moves the consumer"));
+    }
     let (instance, query) = (instance_of(&call)?, &call.request.query);
     let habits = instance.habits;
     let content_type = content_type(&call, habits.format)?;
@@ -57,7 +64,7 @@ pub(super) async fn read(call: V2Call) -> V2Answer {
     // Each record begins with a comma.
     body.text.replace_range(..body.text.len().min(1), "[");
     body.text.push(']');
-    Ok(WebResponse::new(200, content_type, Bytes::from_owner(body)))
+    Ok(WebResponse::new(200, content_type, Bytes::from_owner(body)).irrevocable())
 }
 
 /// As at Confluent, the three formats with a schema may stand for each other.
@@ -87,8 +94,9 @@ async fn gather(call: &V2Call, instance: &Arc<RestInstance>, bounds: &ReadBounds
         if !reading.wait(bounds.deadline).await.map_err(instance_error)? {
             break;
         }
-        let at_work = env.timeout(bounds.deadline - env.now(), Arc::clone(&instances.at_work).acquire_owned());
-        let Some(Ok(at_work)) = at_work.await else { break };
+        let at_work = env.timeout(bounds.deadline - env.now(), instances.at_work.take(call.request.caller.owner(), 1));
+        let Some(at_work) = at_work.await else { break };
+        call.request.caller.check_login().await?;
         let Some(records) = reading.take(bounds.bytes_max).await.map_err(instance_error)? else { break };
         data_bytes += records.iter().map(ConsumedRecord::data_bytes).sum::<usize>();
         let (rendered, is_whole) = render(call, bounds, &mut reading, records).await;
@@ -98,7 +106,8 @@ async fn gather(call: &V2Call, instance: &Arc<RestInstance>, bounds: &ReadBounds
         }
         let room = Arc::clone(&instances.memory).try_acquire_many_owned(rendered.text.len() as u32).ok();
         let has_enough = room.is_none() || bounds.habits.bytes_min.is_some_and(|bytes_min| data_bytes > bytes_min);
-        body.room.push(room.unwrap_or(at_work));
+        body.at_work = room.is_none().then_some(at_work);
+        body.room.extend(room);
         body.text.push_str(&rendered.text);
         if has_enough || !is_whole || env.now() >= bounds.deadline {
             break;
@@ -131,20 +140,40 @@ async fn render(
         EmbeddedFormat::Schema(_) => {
             let (env, end) = (call.proxy.env.clone(), bounds.deadline + SCHEMA_GRACE);
             let is_late = move || env.now() >= end;
-            let job =
-                call.proxy.registry.work(move |it| rendering::by_schemas(&shared[..ready], &schemas, it, is_late));
+            let registry = call.proxy.registry.on_behalf_of(&call.request.caller);
+            let job = registry.work(move |it| rendering::by_schemas(&shared[..ready], &schemas, it, is_late));
             let env = &call.proxy.env;
             env.timeout(end + SCHEMA_GRACE - env.now(), job).await.unwrap_or_default()
         }
         _ => {
             let bytes = records.iter().map(|record| record.data_bytes() + 100).sum();
-            call.proxy.compute(bytes, move || rendering::plain(&shared[..ready], format)).await
+            let (count, room) = room_to_parse(call, &records, format).await;
+            (ready, failure) = if count < ready { (count, room.as_ref().err().cloned()) } else { (ready, failure) };
+            call.proxy.compute(bytes, move || (rendering::plain(&shared[..ready], format), room).0).await
         }
     };
     rendered.failure = rendered.failure.or(failure.filter(|_| rendered.count == ready));
     reading.put_back(&records[rendered.count..]);
     let is_whole = rendered.count == records.len();
     (rendered, is_whole)
+}
+
+/// How many of the records can be parsed as JSON, and the memory for the largest. The permit of a read covers small ones.
+async fn room_to_parse(
+    call: &V2Call,
+    records: &Arc<Vec<ConsumedRecord>>,
+    format: EmbeddedFormat,
+) -> (usize, Result<Option<FairPermit>, WebError>) {
+    let is_large = |record: &ConsumedRecord| format == EmbeddedFormat::Json && record.data_bytes() > SMALL_RECORD_BYTES;
+    let Some(first_large) = records.iter().position(is_large) else { return (records.len(), Ok(None)) };
+    let (memory, shared) = (call.request.caller.memory(), Arc::clone(records));
+    let cost_of = |record: &ConsumedRecord| record.key.iter().chain(&record.value).map(|it| json_tree_cost(it)).sum();
+    let costs: Vec<usize> = call.proxy.env.blocking(move || shared.iter().map(cost_of).collect()).await;
+    if let Ok(room) = memory.reserve_within(costs.iter().copied().max().unwrap_or(0), Duration::ZERO).await {
+        return (records.len(), Ok(Some(room)));
+    }
+    let room = memory.reserve(costs[first_large]).await;
+    (first_large + usize::from(room.is_ok()), room.map(Some))
 }
 
 /// Checks that the caller of this request may read the record, which may have been fetched for an earlier one, and

@@ -3,8 +3,6 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::sync::OwnedSemaphorePermit;
-
 use super::fields::{ObjectFields, TEXT_BYTES_MAX};
 use super::resources::{JSON, ResourceJson, ResourceLink};
 use crate::errors::kafka_error;
@@ -12,7 +10,7 @@ use crate::proxy::RestProxy;
 use ottla_base::error::ErrorCode;
 use ottla_client::{ClientError, KafkaClient, RetryPolicy, TopicDescription, is_retriable};
 use ottla_schemas::json::Json;
-use ottla_web::{ServedRequest, WebError, WebResponse};
+use ottla_web::{ServedRequest, WebError, WebResponse, json_cost};
 
 /// Of a body that holds no records.
 const BODY_BYTES_MAX: usize = 4 << 20;
@@ -32,8 +30,6 @@ pub(super) struct ClusterCall {
     pub request: ServedRequest,
     pub client: KafkaClient,
     pub cluster: ResourceLink,
-    /// Counts the memory of the parsed body.
-    pub room: Option<OwnedSemaphorePermit>,
     /// The parameters of the path, by the names in its row.
     parameters: Vec<(&'static str, String)>,
 }
@@ -53,9 +49,8 @@ impl ClusterCall {
         let names = path.split('/').filter_map(|segment| segment.strip_prefix('{')?.strip_suffix('}'));
         let call = ClusterCall {
             client: request.caller.client().with_retries(RETRIES),
-            cluster: ResourceLink::of_cluster(&request.base_url(), &proxy.cluster_id),
+            cluster: ResourceLink::of_cluster(&proxy.base_url(&request), &proxy.cluster_id),
             parameters: names.zip(values).collect(),
-            room: None,
             proxy,
             request,
         };
@@ -109,11 +104,10 @@ impl ClusterCall {
     /// The whole body; `None` if it is empty or null.
     pub async fn json(&mut self) -> Result<Option<Json>, WebError> {
         self.check_content_type()?;
-        let body = self.request.body.whole().await?;
+        let body = self.request.body.whole(json_cost).await?;
         if body.trim_ascii().is_empty() {
             return Ok(None);
         }
-        self.room = self.proxy.room_to_parse(&body).await;
         let json = self.proxy.compute(body.len(), move || parse(&body)).await?;
         Ok(Some(json).filter(|json| *json != Json::Null))
     }

@@ -6,7 +6,7 @@
 //!  call      resources   fields                                  a request; the objects of an answer; those of a body
 //! ```
 //!
-//! Invariant: nothing here asks for a right. The broker refuses what the caller's client may not do.
+//! Invariant: nothing here decides a permission. The broker refuses what the caller's client may not do.
 
 mod acls;
 mod call;

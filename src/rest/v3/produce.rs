@@ -24,14 +24,18 @@ use super::resources::{JSON, write_json};
 use super::splitter::JsonSplitter;
 use ottla_base::env::Env;
 use ottla_base::ids::check_topic_name;
+use ottla_base::memory::FairPermit;
 use ottla_schemas::json::Json;
-use ottla_web::{RequestBody, WebError, WebResponse};
+use ottla_web::{RequestBody, WebError, WebResponse, json_cost};
 
-/// A window takes no further record beyond either.
-const WINDOW_BYTES: usize = 1 << 20;
+/// A window takes no further record beyond either. On a small node it has a thousandth of the memory for HTTP.
+const WINDOW_BYTES_MAX: usize = 1 << 20;
 const WINDOW_RECORDS: usize = 10_000;
 const BATCH_ENTRIES_MAX: usize = 10_000;
-/// A stream has one login, which must not hold for ever.
+/// How long a window waits for memory before its stream ends.
+const MEMORY_WAIT: Duration = Duration::from_secs(30);
+/// A text, its parsed and its decoded form, and its batch.
+const COPIES: usize = 4;
 const STREAM_DURATION_MAX: Duration = Duration::from_secs(24 * 3600);
 /// How long a body is read after its stream has ended. To close a socket with unread bytes may lose the last answer.
 const LINGER: Duration = Duration::from_secs(2);
@@ -44,6 +48,7 @@ struct RecordFeed {
     env: Env,
     body: RequestBody,
     deadline: Instant,
+    window_bytes: usize,
     splitter: JsonSplitter,
     window: TextWindow,
 }
@@ -77,15 +82,16 @@ struct BatchOutcomes<'a> {
     failures: Vec<BatchEntryOutcome<WebError>>,
 }
 
-pub(super) async fn stream(call: ClusterCall) -> CallOutcome {
+pub(super) async fn stream(mut call: ClusterCall) -> CallOutcome {
     call.check_content_type()?;
-    let (target, request) = (target(&call)?, call.request);
+    let (target, request) = (target(&mut call)?, call.request);
     if request.header("transfer-encoding").is_none() && request.header("content-length").is_none_or(|it| it == "0") {
         return Err(WebError { code: 422, ..empty_body() });
     }
     let (env, awaits_consent) = (target.proxy.env.clone(), request.header("expect").is_some());
     let (deadline, splitter, window) = (env.now() + STREAM_DURATION_MAX, Default::default(), Default::default());
-    let mut feed = RecordFeed { env, body: request.body, deadline, splitter, window };
+    let window_bytes = (env.memory().http.size() / 1024).min(WINDOW_BYTES_MAX);
+    let mut feed = RecordFeed { env, body: request.body, deadline, window_bytes, splitter, window };
     // The first read sends "100 Continue", which must come before the status.
     if awaits_consent {
         feed.read().await;
@@ -103,12 +109,12 @@ pub(super) async fn stream(call: ClusterCall) -> CallOutcome {
 }
 
 pub(super) async fn batch(mut call: ClusterCall) -> CallOutcome {
-    let target = target(&call)?;
+    let target = target(&mut call)?;
     let bytes = call.request.header("content-length").and_then(|length| length.parse().ok()).unwrap_or(usize::MAX);
     let body = call.json().await?.ok_or_else(|| WebError::new(42208, "Request body is empty. Data is required."))?;
     let (ids, inputs) = call.proxy.compute(bytes, move || read_batch(body)).await?;
     let mut outcomes = BatchOutcomes::default();
-    let stored = target.store(inputs.into_iter().map(Ok).collect(), bytes, call.room.take()).await;
+    let stored = target.store(inputs.into_iter().map(Ok).collect(), bytes).await;
     for (id, outcome) in ids.into_iter().zip(stored) {
         match outcome {
             Ok(outcome) => outcomes.successes.push(BatchEntryOutcome { id, outcome }),
@@ -122,7 +128,7 @@ impl RecordFeed {
     /// Reads until the window is full or the stream ends. Safe to cancel.
     async fn fill(&mut self) {
         while self.window.end.is_none()
-            && self.window.text.len() < WINDOW_BYTES
+            && self.window.text.len() < self.window_bytes
             && self.window.records.len() < WINDOW_RECORDS
         {
             self.read().await;
@@ -141,12 +147,12 @@ impl RecordFeed {
 
     async fn read_piece(&mut self) -> Result<(), WebError> {
         let (pending, most) = (self.splitter.pending_bytes(), self.body.bytes_max());
-        if pending > most {
-            return Err(bad_request(format_args!(
-                "a record is larger than {most} bytes (ottla.http.request.bytes.max)"
-            )));
-        }
-        self.body.hold(pending.saturating_sub(WINDOW_BYTES))?;
+        self.body.hold(pending).await.map_err(|error| match error.status {
+            413 if pending > most => {
+                bad_request(format_args!("a record is larger than {most} bytes (ottla.http.request.bytes.max)"))
+            }
+            _ => error,
+        })?;
         match self.body.chunk().await? {
             Some(_) if self.env.now() > self.deadline => {
                 return Err(WebError::new(408, "Streaming connection open for longer than allowed"));
@@ -191,9 +197,10 @@ impl TextWindow {
     }
 }
 
-fn target(call: &ClusterCall) -> Result<ProduceTarget, WebError> {
+fn target(call: &mut ClusterCall) -> Result<ProduceTarget, WebError> {
     let topic = call.name("topic").to_owned();
     check_topic_name(&topic).map_err(|why| WebError::new(40002, format!("Topic name is invalid: {why}")))?;
+    call.request.body.require_write(&call.request.caller, &topic);
     Ok(ProduceTarget { proxy: call.proxy.clone(), caller: call.request.caller.clone(), topic })
 }
 
@@ -214,10 +221,13 @@ async fn answer_window(target: &ProduceTarget, feed: &mut RecordFeed) -> (Bytes,
 }
 
 async fn store_window(target: &ProduceTarget, window: TextWindow) -> (Bytes, bool) {
-    let (bytes, room) = (window.text.len(), target.proxy.room_to_parse(&window.text).await);
-    let (inputs, end) = target.proxy.compute(bytes, move || window.read()).await;
+    let (bytes, room) = (window.text.len(), admit(target, &window).await);
+    let (inputs, end) = match &room {
+        Ok(_) => target.proxy.compute(bytes, move || window.read()).await,
+        Err(error) => (Vec::new(), Some(Err(error.clone()))),
+    };
     let (has_ended, mut answers) = (end.is_some(), Vec::new());
-    for outcome in target.store(inputs, bytes, room).await.into_iter().chain(end.and_then(Result::err).map(Err)) {
+    for outcome in target.store(inputs, bytes).await.into_iter().chain(end.and_then(Result::err).map(Err)) {
         match outcome {
             Ok(receipt) => write_json(&mut answers, &StreamSuccess { error_code: 200, receipt }),
             Err(error) => write_json(&mut answers, &error),
@@ -225,6 +235,16 @@ async fn store_window(target: &ProduceTarget, window: TextWindow) -> (Bytes, boo
         answers.extend_from_slice(b"\r\n");
     }
     (answers.into(), has_ended)
+}
+
+/// Reserves the memory for storing a window, if the login is still valid.
+async fn admit(target: &ProduceTarget, window: &TextWindow) -> Result<FairPermit, WebError> {
+    let cost = COPIES * window.text.len() + json_cost(&window.text);
+    let room = target.caller.memory().reserve_within(cost, MEMORY_WAIT).await?;
+    if !window.records.is_empty() {
+        target.caller.check_login().await?;
+    }
+    Ok(room)
 }
 
 /// The ids and the records of a batch. An entry that is malformed refuses all.

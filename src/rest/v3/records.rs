@@ -8,7 +8,6 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use serde::Serialize;
-use tokio::sync::OwnedSemaphorePermit;
 
 use super::call::bad_request;
 use super::record_input::{
@@ -67,20 +66,18 @@ type ChosenSchemas = BTreeMap<SchemaChoice, Result<FoundSchema, WebError>>;
 type EncodedRecord = (ProxyRecord, [Option<PartReceipt>; 2]);
 
 impl ProduceTarget {
-    /// The outcome of each record; one that is an error already keeps it. `bytes` is the size of their text, and
-    /// `room` counts their memory until they are encoded.
+    /// The outcome of each record; one that is an error already keeps it. `bytes` is the size of their text.
     pub async fn store(
         &self,
         inputs: Vec<Result<RecordInput, WebError>>,
         bytes: usize,
-        room: Option<OwnedSemaphorePermit>,
     ) -> Vec<Result<RecordReceipt<'_>, WebError>> {
         let schemas = self.choose_schemas(&inputs).await;
+        let registry = self.proxy.registry.on_behalf_of(&self.caller);
         let encoded = match schemas.is_empty() {
             true => self.proxy.compute(bytes, move || encode_all(inputs, &schemas, None)).await,
-            false => self.proxy.registry.work(move |worker| encode_all(inputs, &schemas, Some(worker))).await,
+            false => registry.work(move |worker| encode_all(inputs, &schemas, Some(worker))).await,
         };
-        drop(room);
         let (mut records, mut outcomes) = (Vec::new(), Vec::new());
         for outcome in encoded {
             outcomes.push(outcome.map(|(record, parts)| {

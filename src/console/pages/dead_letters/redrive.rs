@@ -119,7 +119,8 @@ pub(super) async fn send(visit: Visit) -> PageOutcome {
 /// The plan and the scope of a request whose caller may read the letters and remember what was sent.
 async fn requested(visit: &Visit) -> Result<(RedrivePlan, RedriveScope), PageFailure> {
     let (topic, to) = (visit.text("name"), Some(visit.text("to")).filter(|to| !to.is_empty()).map(str::to_owned));
-    let plan = RedrivePlan { to, again: visit.flag("again"), ..RedrivePlan::of(topic) };
+    let mut plan = RedrivePlan { to, again: visit.flag("again"), ..RedrivePlan::of(topic) };
+    plan.filter.origins.extend(Some(visit.text("from")).filter(|from| !from.is_empty()).map(str::to_owned));
     partition_count(&visit.client(), topic).await?;
     // Without its right on the group, a run would fail only after it has sent letters.
     for (kind, noun, named) in [(ResourceType::Topic, "topic", topic), (ResourceType::Group, "group", &plan.memory)] {
@@ -164,9 +165,13 @@ fn verdict(plan: &RedrivePlan, report: &RedriveReport) -> Markup {
 fn reasons(report: &RedriveReport) -> Markup {
     html! {
         @for (why, count) in report.reasons().iter().take(REASONS_SHOWN_MAX) {
-            p { (counted(*count, "letter")) ": " (name(&why.replace("--to can name", "you can choose"))) }
+            p { (counted(*count, "letter")) ": " (name(&in_form_terms(why))) }
         }
     }
+}
+
+fn in_form_terms(why: &str) -> String {
+    why.replace("--to can name", "you can choose").replace("with --from", "in the field Only from topic:")
 }
 
 fn sources(visit: &Visit, report: &RedriveReport) -> Markup {
@@ -184,6 +189,7 @@ fn options(visit: &Visit) -> Markup {
         form.stack {
             (choice(visit))
             @if !visit.text("offsets").is_empty() { (hidden("offsets", visit.text("offsets"))) }
+            (field(visit, "from", "Only from topic").placeholder("All topics").text())
             (field(visit, "to", "Send to").placeholder("The topic that each comes from").text())
             (field(visit, "again", "Also send letters that were sent back before").checkbox())
             div.row { button { "Preview again" } }
@@ -203,7 +209,7 @@ fn confirmation(visit: &Visit, plan: &RedrivePlan, report: &RedriveReport) -> Ma
     html! {
         form.stack method="post" action=(visit.link(&["dead-letters", "redrive"])) data-updates {
             (choice(visit))
-            (hidden("to", visit.text("to"))) (hidden("again", visit.text("again")))
+            (hidden("from", visit.text("from"))) (hidden("to", visit.text("to"))) (hidden("again", visit.text("again")))
             (hidden("offsets", &offsets.collect::<Vec<_>>().join(","))) (hidden("count", &report.sent().to_string()))
             (field(visit, "rate", "Letters a second").initial("100").hint("Empty: as fast as possible.").number())
             p.muted {

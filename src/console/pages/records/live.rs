@@ -8,7 +8,6 @@ use std::time::Duration;
 
 use futures_util::{StreamExt, stream};
 use maud::{Markup, html};
-use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::Instant;
 
 use super::filter::RecordFilter;
@@ -21,6 +20,7 @@ use crate::kit::parts::{Tone, badge, banner, name};
 use crate::kit::{PageAnswer, PageFailure, PageOutcome, PageUpdate, Visit};
 use crate::pages::topics::topic_page;
 use ottla_base::ids::{Offset, PartitionIndex};
+use ottla_base::memory::FairPermit;
 use ottla_base::phrases::{counted, grouped};
 use ottla_client::KafkaClient;
 
@@ -41,7 +41,7 @@ struct LiveView {
     /// What the page says of missing records.
     gaps: Markup,
     began: Instant,
-    _permit: OwnedSemaphorePermit,
+    _permit: FairPermit,
 }
 
 pub(super) async fn show(visit: Visit) -> PageOutcome {
@@ -101,7 +101,7 @@ impl LiveView {
                 updates.extend((!new.0.is_empty()).then(|| PageUpdate::prepend("rows", new)));
             }
             Err(failure) => {
-                goes_on &= failure.status >= 500;
+                goes_on &= failure.status >= 500 || failure.status == 429;
                 self.gaps = banner(if goes_on { Tone::Warn } else { Tone::Bad }, &failure.message, html! {});
             }
         }

@@ -18,7 +18,7 @@ use ottla_records::{Codec, Header};
 use ottla_registry::{Framed, WantedSchema};
 use ottla_schemas::json::Json;
 use ottla_tools::records::{OutgoingRecord, TopicProducer};
-use ottla_web::{Operation, ResourceType};
+use ottla_web::{Operation, ResourceType, json_tree_cost};
 
 const SUBJECTS_OFFERED_MAX: usize = 500;
 const COPIED_BYTES_MAX: usize = 1 << 20;
@@ -103,6 +103,7 @@ async fn encoded(visit: &Visit, part: KeyOrValue) -> Result<Bytes, PageFailure> 
     let Some(subject) = subject.filter(|subject| !subject.is_empty()) else { return Ok(text.into()) };
     let (registry, named) = (visit.registry(), format!("{}: for the schema {subject}", part.label()));
     let schema = registry.find(&visit.caller, WantedSchema::Version { subject, version: None }).await?;
+    let _room = visit.caller.memory().reserve(json_tree_cost(text.as_bytes())).await?;
     let encoded = registry.work(move |worker| worker.encode(&schema, &Json::parse(&text)?)).await;
     encoded.map(Bytes::from).map_err(|why| PageFailure::invalid(format!("{named}: {:.1000}", why.0)))
 }

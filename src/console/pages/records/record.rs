@@ -12,7 +12,7 @@ use super::merge::OffsetRanges;
 use super::scan::{RecordScan, RecordSieve, ScanLimits};
 use super::selection::{record_link, records_link};
 use super::values::{as_text, clock, excerpt, printable_lines, whole};
-use super::window::{RECORD_BYTES_MAX, ScanOrder, ScannedRecord};
+use super::window::{ScanOrder, ScannedRecord};
 use crate::kit::parts::{Tone, badge, banner, card, name, properties};
 use crate::kit::{ConsolePage, MenuEntry, PageFailure, PageOutcome, Visit};
 use ottla_base::ids::{Offset, PartitionIndex};
@@ -94,11 +94,17 @@ async fn read(
     let sieve = RecordSieve::new(visit, &client, topic, None).await;
     let found = first_of(&sieve, partition, offset..offset + 1, ScanOrder::OldestFirst).await?;
     let mut record = found.ok_or_else(|| missing("it is a marker, was aborted, or was compacted"))?;
-    let content = record.content.take().ok_or_else(|| {
-        let most = byte_size(RECORD_BYTES_MAX as u64);
-        PageFailure::invalid(format!("This record has more than {most}, or too many headers: use ottla consume"))
-    })?;
+    let content = record.content.take().ok_or_else(|| too_large("This record", &sieve))?;
+    // The record stays in memory for as long as the sieve that is returned with it.
+    _ = sieve.record_room.set(sieve.memory.reserve(content.held_bytes()).await?);
     Ok((record, content, sieve))
+}
+
+/// The error for a record that a scan has named and not read.
+pub(super) fn too_large(record: &str, sieve: &RecordSieve) -> PageFailure {
+    let most = byte_size(sieve.record_bytes_max as u64);
+    let why = format!("{record} is too large: it has more than {most} (see ottla.memory.bytes), or too many headers");
+    PageFailure::new(413, format!("{why}. Use ottla consume"))
 }
 
 async fn first_of(

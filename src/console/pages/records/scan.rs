@@ -14,14 +14,17 @@ use super::window::{ScanOrder, ScanWindow, ScannedRecord};
 use crate::kit::{PageFailure, Visit};
 use ottla_base::env::Env;
 use ottla_base::ids::PartitionIndex;
+use ottla_base::memory::FairPermit;
 use ottla_client::{FetchedBatches, KafkaClient};
 use ottla_registry::{SchemaRegistry, SchemaWorker};
+use ottla_web::HttpMemory;
 
 /// A filter that needs longer for the records of one fetch is given up.
 const STEP_TIME_MAX: Duration = Duration::from_secs(10);
 /// A leader that is short of memory answers without records. It is asked again so often, with this pause.
 const STALLS_MAX: u32 = 40;
 const STALL_PAUSE: Duration = Duration::from_millis(50);
+const MEMORY_WAIT: Duration = Duration::from_secs(5);
 /// More rows than this are a download.
 const PAGE_ROWS_MAX: usize = 1000;
 
@@ -35,6 +38,10 @@ pub(super) struct RecordSieve {
     pub filter: Option<RecordFilter>,
     /// The first record that the filter has seen as bytes although it names a schema.
     pub undecoded: OnceLock<String>,
+    pub record_bytes_max: usize,
+    pub memory: HttpMemory,
+    /// For the one record of a page that holds it whole.
+    pub record_room: OnceLock<FairPermit>,
     registry: SchemaRegistry,
     client: KafkaClient,
 }
@@ -46,6 +53,10 @@ pub(super) struct RecordScan<T> {
     pub failures: Vec<String>,
     /// Offsets that were deleted before the scan got to them.
     pub deleted: u64,
+    /// How long a step waits for memory.
+    pub memory_wait: Duration,
+    /// The memory for a record and its row, as a multiple of its size.
+    pub copies: usize,
     make_row: RowMaker<T>,
     is_long: bool,
     stalls: u32,
@@ -74,7 +85,18 @@ impl RecordSieve {
     ) -> Arc<Self> {
         let (decoder, registry) = (PartDecoder::new(visit, topic).await, visit.registry());
         let (topic, client) = (topic.to_owned(), client.clone());
-        Arc::new(RecordSieve { topic, decoder, filter, undecoded: OnceLock::new(), registry, client })
+        let (record_bytes_max, memory, undecoded) = (visit.record_bytes_max(), visit.caller.memory(), OnceLock::new());
+        Arc::new(RecordSieve {
+            topic,
+            decoder,
+            filter,
+            undecoded,
+            record_bytes_max,
+            memory,
+            record_room: OnceLock::new(),
+            registry,
+            client,
+        })
     }
 
     /// A record that is too large to be read is picked, so that no search misses it in silence.
@@ -106,7 +128,18 @@ impl<T: Send + 'static> RecordScan<T> {
     ) -> RecordScan<T> {
         let (windows, is_long) =
             (MergedWindows::new(ranges, order, rows), sieve.filter.is_some() || rows > PAGE_ROWS_MAX);
-        RecordScan { sieve: Arc::clone(sieve), windows, failures: Vec::new(), deleted: 0, make_row, is_long, stalls: 0 }
+        let (sieve, memory_wait) = (Arc::clone(sieve), MEMORY_WAIT);
+        RecordScan {
+            sieve,
+            windows,
+            failures: Vec::new(),
+            deleted: 0,
+            memory_wait,
+            copies: 2,
+            make_row,
+            is_long,
+            stalls: 0,
+        }
     }
 
     /// The next rows. At a limit of bytes or time it ends with all that it has read, even if others might come first.
@@ -168,7 +201,7 @@ impl<T: Send + 'static> RecordScan<T> {
             }
         }
         let is_stalled = fetched.iter().all(|(_, batches)| batches.records.is_empty());
-        self.take(fetched).await;
+        self.take(fetched).await?;
         self.stalls = if is_stalled { self.stalls + 1 } else { 0 };
         if self.stalls > STALLS_MAX {
             for (partition, (offset, _)) in asked {
@@ -183,10 +216,14 @@ impl<T: Send + 'static> RecordScan<T> {
         Ok(())
     }
 
-    async fn take(&mut self, fetched: Vec<(ScanWindow, FetchedBatches)>) {
+    async fn take(&mut self, fetched: Vec<(ScanWindow, FetchedBatches)>) -> Result<(), PageFailure> {
         for (mut window, batches) in fetched {
             let (sieve, make_row) = (Arc::clone(&self.sieve), self.make_row);
+            window.record_bytes_max = sieve.record_bytes_max;
+            let room =
+                sieve.memory.reserve_within(self.copies * window.held_bytes_max(&batches), self.memory_wait).await?;
             let job = move |worker: &mut SchemaWorker| {
+                let _room = room;
                 let deadline = sieve.env().now() + STEP_TIME_MAX;
                 let picked = window.take(batches, &mut |record| match sieve.filter {
                     Some(_) if sieve.env().now() > deadline => Err("the filter takes too long for its records".into()),
@@ -207,6 +244,7 @@ impl<T: Send + 'static> RecordScan<T> {
                 }
             }
         }
+        Ok(())
     }
 
     fn give_up(&mut self, partition: PartitionIndex, why: String) {

@@ -8,7 +8,6 @@ use std::time::Duration;
 
 use futures_util::{StreamExt, stream};
 use maud::{Markup, html};
-use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::Instant;
 
 use super::filter::RecordFilter;
@@ -19,6 +18,7 @@ use super::table::{RecordRow, gaps, make_row, record_rows, record_table};
 use crate::kit::parts::{Tone, banner, empty};
 use crate::kit::{Link, PageAnswer, PageFailure, PageOutcome, PageUpdate, Visit};
 use ottla_base::ids::PartitionIndex;
+use ottla_base::memory::FairPermit;
 use ottla_base::phrases::{byte_size, counted, grouped};
 use ottla_client::partition_of;
 
@@ -34,7 +34,7 @@ struct RecordSearch {
     before: [u64; 3],
     found: usize,
     began: Instant,
-    _permit: OwnedSemaphorePermit,
+    _permit: FairPermit,
 }
 
 /// The card of a search in a topic with `count` partitions.

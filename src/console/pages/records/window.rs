@@ -3,8 +3,8 @@
 //! A fetch reads only forward. To go backward, a window guesses how many offsets fit into one, and tries fewer if the
 //! response does not reach the place where it stands.
 //!
-//! Invariants: an offset leaves `left` only if a response has covered it. A step decompresses one batch, or about
-//! [`STEP_BYTES`] if that is more.
+//! Invariants: an offset leaves `left` only if a response has covered it. A step decompresses one batch, or about a
+//! quarter of the largest record if that is more.
 
 use std::collections::VecDeque;
 use std::ops::{ControlFlow, Range};
@@ -13,12 +13,10 @@ use bytes::Bytes;
 
 use ottla_base::ids::{Offset, PartitionIndex, WallMillis};
 use ottla_client::FetchedBatches;
-use ottla_records::{BatchHeader, Record, RecordChoice, batches, visit_bounded};
+use ottla_records::{BatchHeader, Codec, Record, RecordChoice, batches, visit_bounded};
 
-/// A larger record is named, and not read.
-pub(super) const RECORD_BYTES_MAX: usize = 32 << 20;
+/// A record with more is named, and not read.
 pub(super) const HEADERS_MAX: usize = 10_000;
-const STEP_BYTES: usize = 8 << 20;
 const FETCH_BYTES: i32 = 1 << 20;
 /// A page needs little of most partitions.
 const FIRST_FETCH_BYTES: i32 = 64 << 10;
@@ -52,6 +50,8 @@ pub(super) struct ScanWindow {
     pub reached_ms: Option<WallMillis>,
     /// Of the records that were looked at, decompressed.
     pub bytes: usize,
+    /// A larger record is named, and not read.
+    pub record_bytes_max: usize,
     order: ScanOrder,
     /// Most records that a step returns. It doubles whenever a step returns so many.
     keep: usize,
@@ -70,7 +70,20 @@ impl ScanWindow {
     pub(super) fn new(partition: PartitionIndex, left: Range<Offset>, order: ScanOrder, keep: usize) -> ScanWindow {
         // In a topic with transactions every other offset may be a marker.
         let span = i64::try_from(keep).unwrap_or(i64::MAX).saturating_mul(2);
-        ScanWindow { partition, left, reached_ms: None, bytes: 0, order, keep, span, fetch_bytes: FIRST_FETCH_BYTES }
+        let (record_bytes_max, fetch_bytes) = (32 << 20, FIRST_FETCH_BYTES);
+        ScanWindow { partition, left, reached_ms: None, bytes: 0, record_bytes_max, order, keep, span, fetch_bytes }
+    }
+
+    /// The most bytes of records that [`ScanWindow::take`] holds.
+    pub(super) fn held_bytes_max(&self, fetched: &FetchedBatches) -> usize {
+        let mut headers = batches(fetched.records.clone()).map_while(Result::ok).map(|(header, _)| header);
+        let is_compressed = headers.any(|header| header.codec() != Ok(Codec::None));
+        let most = self.record_bytes_max + self.step_bytes();
+        if is_compressed { most } else { most.min(2 * fetched.records.len()) }
+    }
+
+    fn step_bytes(&self) -> usize {
+        self.record_bytes_max / 4
     }
 
     /// Offset and bytes of the next fetch.
@@ -127,7 +140,7 @@ impl ScanWindow {
         next: Offset,
         picks: RecordPicker<'_>,
     ) -> Result<Vec<ScannedRecord>, String> {
-        let (mut picked, keep, bytes_max) = (Vec::new(), self.keep, self.bytes + STEP_BYTES);
+        let (mut picked, keep, bytes_max) = (Vec::new(), self.keep, self.bytes + self.step_bytes());
         for batch in data {
             let mut reached = None;
             let is_full = self.visit(batch, |record, bytes| {
@@ -152,17 +165,17 @@ impl ScanWindow {
         from: Offset,
         picks: RecordPicker<'_>,
     ) -> Result<Vec<ScannedRecord>, String> {
-        let (mut picked, bytes_max) = (Vec::new(), self.bytes + STEP_BYTES);
+        let (mut picked, bytes_max) = (Vec::new(), self.bytes + self.step_bytes());
         for batch in data.iter().rev() {
             let (room, mut last, mut held_bytes) = (self.keep - picked.len(), VecDeque::new(), 0);
-            let (mut first_ms, mut has_more) = (None, false);
+            let (mut first_ms, mut has_more, step_bytes) = (None, false, self.step_bytes());
             self.visit(batch, |record, _| {
                 first_ms.get_or_insert(record.timestamp_ms);
                 if picks(&record)? {
                     held_bytes += record.held_bytes();
                     last.push_back(record);
                 }
-                while last.len() > room || last.len() > 1 && held_bytes > STEP_BYTES {
+                while last.len() > room || last.len() > 1 && held_bytes > step_bytes {
                     held_bytes -= last.pop_front().map_or(0, |dropped| dropped.held_bytes());
                     has_more = true;
                 }
@@ -187,13 +200,14 @@ impl ScanWindow {
         (header, batch): &(BatchHeader, Bytes),
         mut take: impl FnMut(ScannedRecord, usize) -> Result<bool, String>,
     ) -> Result<bool, String> {
-        let choice = RecordChoice { offsets: self.left.start..=self.left.end - 1, record_bytes_max: RECORD_BYTES_MAX };
+        let choice =
+            RecordChoice { offsets: self.left.start..=self.left.end - 1, record_bytes_max: self.record_bytes_max };
         let ended = visit_bounded(batch, &choice, HEADERS_MAX, |found| {
             let (offset, timestamp_ms) = match &found {
                 Ok(record) => (record.offset(header), record.timestamp(header)),
                 Err(offset) => (*offset, header.max_timestamp),
             };
-            self.bytes += found.as_ref().map_or(STEP_BYTES, Record::held_bytes);
+            self.bytes += found.as_ref().map_or(self.step_bytes(), Record::held_bytes);
             let (partition, content) = (self.partition, found.ok());
             match take(ScannedRecord { partition, offset, timestamp_ms, batch: *header, content }, self.bytes) {
                 Ok(false) => ControlFlow::Continue(()),

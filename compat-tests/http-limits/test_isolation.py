@@ -1,0 +1,155 @@
+"""One principal cannot take a whole pool, outlast its login, direct an operator's permissions, or hide from the log."""
+
+import http.client
+import json
+import time
+from pathlib import Path
+
+import pytest
+from confluent_kafka import admin
+from tenants import (
+    FORM,
+    JSON_RECORDS,
+    MIB,
+    SMALL_NODE,
+    V2,
+    RecordStream,
+    create,
+    end_offset,
+    raw_request,
+    records_path,
+    response_on,
+    write,
+)
+
+from harness.cases import LIMIT_S, until
+from harness.web import SCRAM_USER, Site, Web, basic, bearer, password
+
+LIVE = "GET /topics/t/records/live HTTP/1.1"
+UPDATES: dict[str, object] = {"Accept": "application/x-ndjson"}
+
+
+def allow(site: Site, user: str, operations: str, topic: str, pattern: str = "LITERAL") -> None:
+    site.allow(user, operations, "TOPIC", topic, pattern)
+    site.allow(user, "DESCRIBE_CONFIGS", "TOPIC", f"after-{topic}")
+    until("the ACLs", lambda: site.registry(user=user).get(f"/config/after-{topic}").status != 403)
+
+
+def test_a_principal_leaves_a_part_of_each_pool(tmp_path: Path) -> None:
+    settings = {**SMALL_NODE, "ottla.rest.consumer.instances.max": "10", "ottla.registry.versions.max": "20"}
+    with Site(tmp_path, settings=settings, secured=True) as site:
+        create(site, "t")
+        allow(site, "nobody", "WRITE", "t", "PREFIXED")
+        made = [site.rest(user="reader").post("/consumers/g", {}, kind=V2).status for _ in range(9)]
+        assert made == [200] * 8 + [429]
+        site.rest().post("/consumers/g", {}, kind=V2).ok()
+
+        views = [response_on(raw_request(site.web("console", user="reader"), LIVE, UPDATES)) for _ in range(33)]
+        assert [view.status for view in views] == [200] * 32 + [429]
+        assert response_on(raw_request(site.web("console"), LIVE, UPDATES)).status == 200
+
+        tenant, schema = site.registry(user="nobody"), {"schema": '"int"'}
+        assert [tenant.post(f"/subjects/t{at}/versions", schema).status for at in range(17)] == [200] * 16 + [422]
+        site.registry().post("/subjects/other/versions", schema).ok()
+
+        announced: dict[str, object] = {"Content-Type": JSON_RECORDS, "Content-Length": 8 * MIB}
+        stalled = [raw_request(site.rest(user="nobody"), "POST /topics/t HTTP/1.1", announced, b"{") for _ in range(4)]
+        for user in ("admin", "nobody"):
+            site.rest(user=user).post("/topics/t", {"records": [{"value": "x" * 500_000}]}, kind=JSON_RECORDS).ok()
+        assert len(stalled) == 4
+
+
+def test_streams_end_with_their_login(tmp_path: Path) -> None:
+    with Site(tmp_path, secured=True) as site:
+        create(site, "t")
+        allow(site, SCRAM_USER, "WRITE", "t")
+        path, expiry = records_path(site, "t"), int(time.time()) + 4
+        by_token = RecordStream(Web(site.url("rest"), bearer("admin", life_s=3)), path)
+        by_password = RecordStream(site.rest(user=SCRAM_USER), path)
+        assert (by_token.send(), by_password.send()) == (200, 200)
+        console = site.web("console", user=None)
+        login = console.post("/login", f"username=reader&password={password('reader')}".encode(), kind=FORM)
+        cookie = {"Cookie": login.headers["Set-Cookie"].partition(";")[0]}
+        views = [response_on(raw_request(console, LIVE, {**UPDATES, **cookie})),
+                 response_on(raw_request(site.web("console", user=SCRAM_USER), LIVE, UPDATES))]
+        assert all(view.readline() for view in views)
+
+        assert console.post("/logout", b"", kind=FORM, headers=cookie).status == 303
+        deletion = admin.UserScramCredentialDeletion(SCRAM_USER, admin.ScramMechanism.SCRAM_SHA_256)
+        site.admin().alter_user_scram_credentials([deletion])[SCRAM_USER].result(LIMIT_S)
+        until("the deletion", lambda: site.rest(user=SCRAM_USER).get("/topics").status == 401)
+        write(site, "t", [b"written-afterwards"])
+        for view in views:
+            with pytest.raises(http.client.IncompleteRead) as broken:
+                view.read()
+            assert b"written-afterwards" not in broken.value.partial
+        until("the expiry", lambda: time.time() > expiry)
+        assert (by_token.send(), by_password.send(), end_offset(site, "t")) == (40101, 40101, 3)
+
+
+def test_forged_dead_letters_are_not_redriven(tmp_path: Path) -> None:
+    with Site(tmp_path, secured=True) as site:
+        for topic in ("t", "t-dlq", "t-retry", "salaries"):
+            create(site, topic)
+        site.registry().post("/subjects/s/versions", {"schema": '"int"'}).ok()
+        allow(site, "nobody", "READ WRITE", "t", "PREFIXED")
+        write(site, "salaries", [b"secret"])
+        for origin in ("t", "_schemas", "salaries", "\x1b[2Jevil"):
+            write(site, "t-dlq", [b"letter"], [("__connect.errors.topic", origin)])
+        schemas, redrive = end_offset(site, "_schemas"), ("redrive", "--topic", "t-dlq")
+        site.ottla(*redrive, code=1)
+        site.ottla(*redrive, "--from", "_schemas", code=1)
+        assert [end_offset(site, topic) for topic in ("t", "_schemas", "salaries")] == [1, schemas, 1]
+        report = site.ottla(*redrive, "--dry-run", "--from", "salaries")
+        assert "\\u{1b}[2Jevil" in report and "\x1b" not in report
+
+        place = [("__dlq.errors.topic", "salaries"), ("__dlq.errors.partition", "0"), ("__dlq.errors.offset", "0")]
+        write(site, "t-dlq", [None], place)
+        site.ottla(*redrive, "--to", "t-retry", "--memory", "other", code=1)
+        assert end_offset(site, "t-retry") == 4
+        site.ottla(*redrive, "--to", "t-retry", "--memory", "other", "--from", "salaries")
+        assert end_offset(site, "t-retry") == 5
+
+
+def test_an_open_dead_letter_topic_gives_no_access_to_a_protected_one(tmp_path: Path) -> None:
+    with Site(tmp_path, settings={"allow.everyone.if.no.acl.found": "true"}, secured=True) as site:
+        for topic in ("dlq", "open", "salaries"):
+            create(site, topic)
+            write(site, "dlq", [b"letter"], [("__connect.errors.topic", topic)])
+        site.ottla("kafka-acls", "--remove", "--force", "--topic", "*")
+        allow(site, "reader", "READ", "salaries")
+        site.ottla("redrive", "--topic", "dlq", code=1)
+        assert (end_offset(site, "open"), end_offset(site, "salaries")) == (1, 0)
+
+
+def test_denials_are_audited_and_reveal_nothing(tmp_path: Path) -> None:
+    with Site(tmp_path, secured=True) as site:
+        create(site, "t")
+        site.registry().post("/subjects/hidden-value/versions", {"schema": '"int"'}).ok()
+        site.ottla("erase", "--topic", "t", "--key", "k", "--yes", user="reader", code=1)
+        assert "Delete" in site.ottla("refusals", "--json", user="reader")
+        site.registry(user="nobody").get("/schemas/ids/1").refused(40301)
+        assert "hidden" not in site.ottla("refusals", "--json", user="nobody")
+        assert "hidden" in site.ottla("refusals", "--json")
+        site.registry(user="nobody").get("/subjects/a%0AFORGED/versions").refused(40301)
+        failed = Web(site.url("registry"), basic("typed-password", "x")).get("/subjects")
+        assert (failed.status, failed.headers["Connection"]) == (401, "close")
+        log = until("the log", lambda: "authentication failed" in (text := site.node().log.read_text()) and text)
+        assert "User:reader is Denied operation = DELETE" in log and "a\\nFORGED" in log
+        assert "\nFORGED" not in log and "typed-password" not in log
+
+
+def test_a_denied_topic_is_denied_under_every_subject(tmp_path: Path) -> None:
+    with Site(tmp_path, secured=True) as site:
+        denied, allowed = ["pay-value", ":.eu:pay-value", "pay-com.acme.Salary"], ["pay-common", "pay-eu-value"]
+        for subject in denied + allowed:
+            site.registry().post(f"/subjects/{subject}/versions", {"schema": '"int"'}).ok()
+        rule = admin.AclBinding("TOPIC", "pay", "LITERAL", "User:nobody", "*", "ALL", "DENY")  # type: ignore[arg-type]
+        site.admin().create_acls([rule])[rule].result(LIMIT_S)
+        allow(site, "nobody", "ALL", "*")
+        tenant = site.registry(user="nobody")
+        until("the ACLs", lambda: tenant.get("/subjects").ok() == allowed)
+        for subject in denied:
+            tenant.get(f"/subjects/{subject}/versions/1").refused(40301, "topic 'pay'")
+            tenant.delete(f"/subjects/{subject}").refused(40301)
+        assert json.loads(tenant.delete("/subjects/pay-eu-value").body) == [1]

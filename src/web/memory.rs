@@ -1,0 +1,175 @@
+//! The memory for HTTP work, which all services of a node take from one pool.
+//!
+//! Invariants: work reserves before it allocates, and a response is counted until it is written to the socket. Work
+//! that can never fit gets 413, and work that does not fit within a short wait gets 429. Small amounts are not counted,
+//! because the number of connections bounds them.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use http_body_util::BodyExt;
+use hyper::body::Body;
+
+use crate::response::{IrrevocableResponse, WebError, WebResponse};
+use ottla_base::env::Env;
+use ottla_base::memory::{FairPermit, FairPool};
+use ottla_base::phrases::byte_size;
+
+pub(crate) const UNCOUNTED_BYTES: usize = 64 << 10;
+pub(crate) const WAIT_MAX: Duration = Duration::from_secs(3);
+/// A parsed JSON value with its key, and the spare capacity of its list.
+const VALUE_BYTES: usize = 128;
+/// The parser rejects a text with more values.
+const VALUES_MAX: usize = 4_000_000;
+/// What an object costs in addition if it is a record: its outcome, and its part of the response.
+const RECORD_BYTES: usize = 384;
+const RECORDS_MAX: usize = 100_000;
+
+/// One principal's access to the pool. Cheap to clone.
+#[derive(Clone)]
+pub struct HttpMemory {
+    env: Env,
+    owner: Arc<str>,
+}
+
+/// Bytes that keep their reservation.
+struct ReservedBytes<B, P> {
+    bytes: B,
+    _permit: P,
+}
+
+impl HttpMemory {
+    pub(crate) fn new(env: &Env, owner: &Arc<str>) -> HttpMemory {
+        HttpMemory { env: env.clone(), owner: Arc::clone(owner) }
+    }
+
+    /// What all clients share that have not logged in.
+    pub(crate) fn of_guests(env: &Env) -> HttpMemory {
+        HttpMemory::new(env, &"guests".into())
+    }
+
+    /// Reserves `bytes`, after a short wait if necessary.
+    pub async fn reserve(&self, bytes: usize) -> Result<FairPermit, WebError> {
+        self.reserve_within(bytes, WAIT_MAX).await
+    }
+
+    /// As [`HttpMemory::reserve`], for a stream that has begun and should rather slow down than fail.
+    pub async fn reserve_within(&self, bytes: usize, wait: Duration) -> Result<FairPermit, WebError> {
+        let mut permit = self.empty_permit();
+        self.resize(&mut permit, bytes, wait).await.map(|()| permit)
+    }
+
+    pub(crate) fn env(&self) -> &Env {
+        &self.env
+    }
+
+    pub(crate) fn empty_permit(&self) -> FairPermit {
+        self.pool().empty_permit(&self.owner)
+    }
+
+    pub(crate) async fn resize(&self, permit: &mut FairPermit, bytes: usize, wait: Duration) -> Result<(), WebError> {
+        if permit.try_resize(if bytes > UNCOUNTED_BYTES { bytes } else { 0 }) {
+            return Ok(());
+        }
+        let bytes_max = self.pool().amount_max(&self.owner);
+        if bytes > bytes_max {
+            let [needed, most] = [bytes, bytes_max].map(|bytes| byte_size(bytes as u64));
+            let why = format!("The request needs about {needed} of memory, and this node allows {most} for one");
+            return Err(WebError::new(413, format!("{why}. Send a smaller request, or raise ottla.memory.bytes")));
+        }
+        self.env.timeout(wait, permit.resize(bytes)).await.ok_or_else(|| self.exhausted())
+    }
+
+    /// Counts a response until it is sent. That to a request without effect is dropped if it does not fit, unless the
+    /// principal holds nothing else.
+    pub(crate) fn charge(&self, response: WebResponse, is_safe: bool) -> Result<WebResponse, WebError> {
+        let mut permit = self.empty_permit();
+        if let Some(bytes) = response.0.body().size_hint().exact().map(|bytes| bytes as usize) {
+            if bytes <= UNCOUNTED_BYTES {
+                return Ok(response);
+            }
+            let is_revocable = is_safe && response.0.extensions().get::<IrrevocableResponse>().is_none();
+            if !permit.try_resize(bytes) && is_revocable && self.pool().held_by(&self.owner) > 0 {
+                return Err(self.exhausted());
+            }
+        }
+        let (memory, mut first) = (self.clone(), Some(permit));
+        let mut counted = move |chunk: Bytes| {
+            let mut permit = first.take().unwrap_or_else(|| memory.empty_permit());
+            permit.force(chunk.len());
+            with_permit(chunk, permit)
+        };
+        // Mapping a body drops its length.
+        let length = response.0.body().size_hint().exact();
+        let (head, body) = response.0.into_parts();
+        let body = match length {
+            Some(_) => WebResponse::new(200, "", counted(whole(body))).0.into_body(),
+            None => body.map_frame(move |frame| frame.map_data(&mut counted)).boxed_unsync(),
+        };
+        Ok(WebResponse(hyper::Response::from_parts(head, body)))
+    }
+
+    fn pool(&self) -> &FairPool {
+        &self.env.memory().http
+    }
+
+    fn exhausted(&self) -> WebError {
+        let size = byte_size(self.pool().size() as u64);
+        let why = format!("This node's {size} for HTTP requests, or your share of them, are in use");
+        WebError::new(42901, format!("{why}. Try again, or raise ottla.memory.bytes"))
+    }
+}
+
+/// About the memory that a JSON text takes when it is parsed and its records are produced, without its strings.
+pub fn json_cost(json: &[u8]) -> usize {
+    let (values, objects) = count_json(json);
+    VALUE_BYTES * values + RECORD_BYTES * RECORDS_MAX.min(objects)
+}
+
+/// The same for parsing alone.
+pub fn json_tree_cost(json: &[u8]) -> usize {
+    VALUE_BYTES * count_json(json).0
+}
+
+/// The values, and the objects among them.
+fn count_json(json: &[u8]) -> (usize, usize) {
+    let (mut values, mut objects, mut is_quoted, mut is_escaped) = (0, 0, false, false);
+    for byte in json {
+        match byte {
+            _ if is_escaped => is_escaped = false,
+            b'\\' => is_escaped = true,
+            b'"' => is_quoted = !is_quoted,
+            b'{' if !is_quoted => objects += 1,
+            b',' | b'[' if !is_quoted => values += 1,
+            _ => {}
+        }
+    }
+    (VALUES_MAX.min(values + objects), objects)
+}
+
+pub(crate) fn with_permit(bytes: impl AsRef<[u8]> + Send + 'static, permit: impl Send + 'static) -> Bytes {
+    Bytes::from_owner(ReservedBytes { bytes, _permit: permit })
+}
+
+/// The bytes of a body that is in memory.
+fn whole(body: crate::response::ResponseBody) -> Bytes {
+    let collected = futures_util::FutureExt::now_or_never(body.collect()).and_then(Result::ok);
+    collected.expect("a body with a length is in memory").to_bytes()
+}
+
+impl<B: AsRef<[u8]>, P> AsRef<[u8]> for ReservedBytes<B, P> {
+    fn as_ref(&self) -> &[u8] {
+        self.bytes.as_ref()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn punctuation_in_strings_costs_nothing() {
+        assert_eq!(json_cost(br#"{"a":"{,[\",","b":[1,2]}"#), 4 * VALUE_BYTES + RECORD_BYTES);
+    }
+}

@@ -1,0 +1,247 @@
+//! The HTTP/1.1 server of every port: the services, the metrics listener, and the faults of `ottla dev`.
+
+use std::convert::Infallible;
+use std::future::poll_fn;
+use std::net::{IpAddr, SocketAddr};
+use std::pin::Pin;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use hyper::Request;
+use hyper::body::{Body, Incoming};
+use hyper::header::{CONNECTION, HeaderValue};
+use hyper::http::request::Parts;
+use hyper::server::conn::http1;
+use hyper::service::service_fn;
+use hyper_util::rt::TokioIo;
+use parking_lot::Mutex;
+use tokio::io::AsyncWriteExt;
+
+use crate::connection::{WatchedStream, WebConnection, WebConnections};
+use crate::memory::{HttpMemory, UNCOUNTED_BYTES};
+use crate::request::{RequestBody, ServedRequest};
+use crate::response::{WebError, WebResponse};
+use ottla_base::env::{BoxFuture, Duplex, Env, Listener};
+
+/// What a connection buffers in each direction. The head of a request must fit.
+pub(crate) const BUFFER_BYTES_MAX: usize = 128 << 10;
+/// Of a port without logins.
+const PLAIN_CONNECTIONS_MAX: usize = 128;
+/// Pause after an accept that failed: the process may have no file descriptor left.
+const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
+/// How long a client may go on sending after the last response. To close at once would reset the connection, and the
+/// client could not read why its request was rejected.
+const LINGER: Duration = Duration::from_secs(2);
+/// Limits for reading a body that its service has left unread.
+const DISCARD_TIMEOUT: Duration = Duration::from_secs(1);
+const DISCARDED_BYTES_MAX: usize = 1 << 20;
+
+/// A request to a port without logins.
+pub type PlainRequest = ServedRequest<()>;
+
+type ConnectionServer<'a> =
+    dyn Fn(Box<dyn Duplex>, SocketAddr, Arc<WebConnection>) -> BoxFuture<'static, Result<(), String>> + Sync + 'a;
+
+/// The bytes of a body. Shared by the request and the connection, which reads what the service has left.
+#[derive(Clone)]
+pub(crate) struct IncomingBody(Arc<Mutex<Incoming>>);
+
+/// Serves a port without TLS and logins; never returns.
+pub fn serve_plain(
+    env: Env,
+    socket: Box<dyn Listener>,
+    respond: Arc<dyn Fn(PlainRequest) -> BoxFuture<'static, WebResponse> + Send + Sync>,
+) -> BoxFuture<'static, ()> {
+    Box::pin(async move {
+        let serve = |stream, _, connection: Arc<WebConnection>| {
+            let (env, respond) = (env.clone(), Arc::clone(&respond));
+            Box::pin(async move {
+                let stream = Box::new(WatchedStream { first: None, stream, connection: Arc::clone(&connection) });
+                let answer = |head, body| {
+                    let body = RequestBody::new(body, &HttpMemory::of_guests(&env), UNCOUNTED_BYTES);
+                    match ServedRequest::new(head, body, (), false) {
+                        Ok(request) => respond(request),
+                        Err(error) => Box::pin(async move { WebResponse::new(400, "text/plain", error.message) }),
+                    }
+                };
+                speak(&env, stream, &connection, &answer).await
+            }) as _
+        };
+        accept(&env, &*socket, &WebConnections::new(PLAIN_CONNECTIONS_MAX), &|_| usize::MAX, &serve).await;
+    })
+}
+
+/// Runs `serve` for each connection, until it ends, is idle or has to make way; never returns.
+pub(crate) async fn accept(
+    env: &Env,
+    socket: &dyn Listener,
+    connections: &Arc<WebConnections>,
+    per_ip_max: &(dyn Fn(IpAddr) -> usize + Send + Sync),
+    serve: &ConnectionServer<'_>,
+) {
+    for number in 0.. {
+        let (stream, peer) = match socket.accept().await {
+            Ok(accepted) => accepted,
+            Err(failure) => {
+                tracing::warn!(%failure, address = ?socket.local_addr().ok(), "error while accepting connection");
+                env.sleep(ACCEPT_PAUSE).await;
+                continue;
+            }
+        };
+        let host = peer.ip().to_canonical();
+        let Some(connection) = connections.admit(number, (host, per_ip_max(host)), env.now()) else {
+            tracing::debug!(%peer, "HTTP connection closed: max.connections.per.ip is reached");
+            continue;
+        };
+        let served = serve(stream, peer, Arc::clone(&connection));
+        let (clock, connections) = (env.clone(), Arc::clone(connections));
+        env.spawn(async move {
+            let why = tokio::select! {
+                biased;
+                served = served => served.err(),
+                why = connection.expired(&clock) => Some(why.to_owned()),
+            };
+            why.inspect(|why| tracing::debug!(%peer, "HTTP connection closed: {why}"));
+            connections.forget(number);
+        });
+    }
+}
+
+/// Responds to the requests of one connection.
+pub(crate) async fn speak(
+    env: &Env,
+    mut stream: Box<dyn Duplex>,
+    connection: &WebConnection,
+    answer: &(dyn Fn(Parts, IncomingBody) -> BoxFuture<'static, WebResponse> + Sync),
+) -> Result<(), String> {
+    let service = service_fn(|request: Request<Incoming>| {
+        let (in_progress, (head, body)) = (connection.begin_request(env.now()), request.into_parts());
+        let body = IncomingBody(Arc::new(Mutex::new(body)));
+        let (answering, env) = (answer(head, body.clone()), env.clone());
+        async move {
+            let mut response = answering.await;
+            if response.is_whole() && !body.discard(&env).await {
+                // Else the client would send its next request into a connection that is closing.
+                response.0.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
+            }
+            Ok::<_, Infallible>(response.keeping(in_progress).0)
+        }
+    });
+    let served =
+        http1::Builder::new().max_buf_size(BUFFER_BYTES_MAX).serve_connection(TokioIo::new(&mut stream), service);
+    let served = served.await.map_err(|why| why.to_string());
+    let linger = async { stream.shutdown().await.and(tokio::io::copy(&mut stream, &mut tokio::io::sink()).await) };
+    env.timeout(LINGER, linger).await;
+    served
+}
+
+impl IncomingBody {
+    /// The next piece; `None` at the end. Safe to cancel.
+    pub(crate) async fn chunk(&self) -> Result<Option<Bytes>, WebError> {
+        while let Some(frame) = poll_fn(|cx| Pin::new(&mut *self.0.lock()).poll_frame(cx)).await {
+            let frame = frame.map_err(|why| WebError::new(400, format!("The request's body is broken: {why}")))?;
+            if let Ok(data) = frame.into_data() {
+                return Ok(Some(data));
+            }
+        }
+        Ok(None)
+    }
+
+    /// What is left of `Content-Length`; 0 without one.
+    pub(crate) fn announced_bytes(&self) -> usize {
+        usize::try_from(self.0.lock().size_hint().lower()).unwrap_or(usize::MAX)
+    }
+
+    /// Reads and drops the rest, so that the connection can take another request; false if that is much or slow.
+    async fn discard(&self, env: &Env) -> bool {
+        if self.0.lock().is_end_stream() {
+            return true;
+        }
+        let discarded = async {
+            let mut left = DISCARDED_BYTES_MAX;
+            while let Some(chunk) = self.chunk().await.ok()? {
+                left = left.checked_sub(chunk.len())?;
+            }
+            Some(())
+        };
+        let is_short = self.announced_bytes() <= DISCARDED_BYTES_MAX;
+        is_short && env.timeout(DISCARD_TIMEOUT, discarded).await.flatten().is_some()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::io::AsyncReadExt;
+
+    use super::*;
+    use crate::connection::IDLE_MAX;
+    use ottla_base::env::memory::MemoryNetwork;
+
+    const PORT: u16 = 9404;
+
+    async fn start(text: &'static str) -> Env {
+        let env = Env::simulated(1, 0, MemoryNetwork::new().host("node"));
+        let listener = env.net().bind("", PORT).await.unwrap();
+        let page = move |_| Box::pin(async move { WebResponse::new(200, "text/plain", text) }) as _;
+        env.spawn(serve_plain(env.clone(), listener, Arc::new(page)));
+        env
+    }
+
+    async fn connect(env: &Env) -> Box<dyn Duplex> {
+        env.net().connect("node", PORT).await.unwrap()
+    }
+
+    /// Asks on a connection that stays open.
+    async fn ask(connection: &mut Box<dyn Duplex>) -> String {
+        connection.write_all(b"GET / HTTP/1.1\r\nhost: node\r\n\r\n").await.unwrap();
+        let mut answer = Vec::new();
+        while !answer.ends_with(b"live") {
+            answer.push(connection.read_u8().await.expect("an answer"));
+        }
+        String::from_utf8(answer).unwrap()
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn idle_connections_make_room_for_new_ones() {
+        let env = start("live").await;
+        let mut in_use = connect(&env).await;
+        let mut idle = Vec::new();
+        for count in 0..4 * PLAIN_CONNECTIONS_MAX {
+            tokio::time::advance(Duration::from_millis(1)).await;
+            idle.push(connect(&env).await);
+            if count % (PLAIN_CONNECTIONS_MAX / 2) == 0 {
+                assert!(ask(&mut in_use).await.starts_with("HTTP/1.1 200 OK"), "a connection in use stays");
+            }
+        }
+        assert!(ask(&mut connect(&env).await).await.ends_with("live"));
+        assert_eq!(idle[0].read(&mut [0]).await.unwrap(), 0, "the oldest had to go");
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn idle_connections_are_closed() {
+        let env = start("live").await;
+        let (mut silent, mut halting, mut asking) = (connect(&env).await, connect(&env).await, connect(&env).await);
+        halting.write_all(b"GET / HTT").await.unwrap();
+        let began = env.now();
+        env.sleep(IDLE_MAX / 2).await;
+        ask(&mut asking).await;
+        assert_eq!(silent.read(&mut [0]).await.unwrap(), 0);
+        assert_eq!(env.now() - began, IDLE_MAX);
+        ask(&mut asking).await;
+        assert_eq!(halting.read(&mut [0]).await.unwrap(), 0);
+        assert_eq!(env.now() - began, 2 * IDLE_MAX);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_client_that_reads_nothing_is_disconnected() {
+        let env = start(Box::leak("x".repeat(4 << 20).into_boxed_str())).await;
+        let mut stuck = connect(&env).await;
+        stuck.write_all(b"GET / HTTP/1.1\r\nhost: node\r\n\r\n").await.unwrap();
+        env.sleep(3 * IDLE_MAX).await;
+        let mut read = Vec::new();
+        // What was on the way arrives; the rest does not.
+        let _ = stuck.read_to_end(&mut read).await;
+        assert!(read.len() < 4 << 20, "{}", read.len());
+    }
+}
