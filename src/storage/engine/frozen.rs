@@ -20,7 +20,7 @@ use super::batch_rows::{BatchId, BatchRow, id_of, key_of};
 use super::disk::{Disk, DiskFile, KernelDisk, OpenMode};
 use super::groups::{StoredFile, ValueGroup};
 use super::plan::{BatchSource, PlanLimits, plan};
-use super::rocks::{FAMILIES, everything, failed, family_of, open_read_only, quiet_options};
+use super::rocks::{FAMILIES, everything, examine_in_use, failed, family_of, open_read_only, quiet_options};
 use super::row_changes::{self, RowChange};
 use super::rows::{RowView, RowVisitor};
 use super::sealed_file::examine_sealed;
@@ -222,7 +222,7 @@ impl Frozen {
                 findings.push(Finding::damage(&self.folder.join("rows"), None, failure.to_string()));
             }
         }
-        findings.extend(examine(&self.folder.join("rows"))?);
+        findings.extend(examine_in_use(&self.rows)?);
         Ok(())
     }
 
@@ -371,10 +371,6 @@ fn apply(overlays: &mut BTreeMap<Family, Overlay>, changes: &[RowChange<'_>]) {
     }
 }
 
-fn examine(folder: &Path) -> Result<Vec<Finding>, StorageFailure> {
-    rocks_files::examine(folder).map_err(|e| StorageFailure(format!("{}: {e}", folder.display())))
-}
-
 /// The flushed rows of an index that may be damaged. A table that cannot be opened fails the reads that need it.
 pub(super) struct DamagedRows(DB);
 
@@ -382,7 +378,8 @@ impl DamagedRows {
     pub(super) fn open(folder: &Path) -> Result<DamagedRows, StorageFailure> {
         // RocksDB would drop the damaged end of its manifest, and with it tables, without an error.
         let is_manifest = |it: &Finding| it.severity == Severity::Damage && it.file.extension().is_none();
-        if let Some(finding) = examine(folder)?.into_iter().find(is_manifest) {
+        let found = rocks_files::examine(folder).map_err(|e| StorageFailure(format!("{}: {e}", folder.display())))?;
+        if let Some(finding) = found.into_iter().find(is_manifest) {
             return Err(StorageFailure(finding.to_string()));
         }
         let mut options = quiet_options();
@@ -408,7 +405,6 @@ impl RowView for DamagedRows {
 
 /// The metadata store (see [`super::SmallStore`]) of a broker that is not running.
 pub struct FrozenStore {
-    folder: PathBuf,
     rows: DB,
 }
 
@@ -417,7 +413,7 @@ impl FrozenStore {
         rocks_files::check_openable(folder)?;
         let rows = DB::open_for_read_only(&quiet_options(), folder, false);
         let rows = rows.map_err(|failure| StorageFailure(format!("{}: {failure}", folder.display())))?;
-        Ok(FrozenStore { folder: folder.to_owned(), rows })
+        Ok(FrozenStore { rows })
     }
 
     /// Every row, in order.
@@ -435,7 +431,7 @@ impl FrozenStore {
 
     /// Checks the parts of the files that RocksDB does not verify.
     pub fn check_files(&self, findings: &mut Vec<Finding>) -> Result<(), StorageFailure> {
-        findings.extend(examine(&self.folder)?);
+        findings.extend(examine_in_use(&self.rows)?);
         Ok(())
     }
 }

@@ -22,7 +22,7 @@ use super::row_changes::RowChange;
 use super::rows::{ChangeList, RowStore, RowView, RowVisitor};
 use super::write::StorageFailure;
 use super::{rocks_files, volume};
-use crate::findings::Severity;
+use crate::findings::{Finding, Severity};
 use crate::keys::{Family, Key};
 
 pub(super) const FAMILIES: [Family; 3] = [Family::Blocks, Family::State, Family::Batches];
@@ -326,20 +326,25 @@ pub(super) fn open_read_only(folder: &Path, options: &Options) -> Result<DB, Sto
     opened.map_err(|failure| StorageFailure(format!("{}: {failure}", folder.display())))
 }
 
+/// Checks the files that `db` uses. A flush or a compaction writes its table under the final name, so an incomplete
+/// table that the manifest does not list is in progress or was interrupted. The next start deletes it.
+pub(super) fn examine_in_use(db: &DB) -> Result<Vec<Finding>, StorageFailure> {
+    let live = db.live_files().map_err(failed("list of tables"))?;
+    let is_used = |file: &Path| {
+        file.extension().is_none_or(|it| it != "sst") || live.iter().any(|it| file.ends_with(it.name.trim_matches('/')))
+    };
+    let found = rocks_files::examine(db.path()).map_err(|e| StorageFailure(format!("{}: {e}", db.path().display())))?;
+    Ok(found.into_iter().filter(|it| is_used(&it.file)).collect())
+}
+
 /// Checks the files of a RocksDB as a new process would read them. The open one has parts of each table in memory, and
 /// would not notice that they are damaged on disk.
 fn find_damage(open: &DB, pace: &dyn Fn(u64) -> bool) -> Option<String> {
     const STEP_BYTES: usize = 256 << 10;
-    let (folder, live) = (open.path(), open.live_files().ok()?);
-    // A flush or a compaction writes its table under the final name.
-    let is_complete = |file: &Path| {
-        file.extension().is_none_or(|it| it != "sst") || live.iter().any(|it| file.ends_with(it.name.trim_matches('/')))
-    };
-    let mut findings = rocks_files::examine(folder).ok()?.into_iter();
-    if let Some(finding) = findings.find(|it| it.severity == Severity::Damage && is_complete(&it.file)) {
+    if let Some(finding) = examine_in_use(open).ok()?.into_iter().find(|it| it.severity == Severity::Damage) {
         return Some(finding.to_string());
     }
-    let db = match open_read_only(folder, &quiet_options()) {
+    let db = match open_read_only(open.path(), &quiet_options()) {
         Ok(db) => db,
         Err(failure) => return disk_trouble(failure.0),
     };

@@ -13,7 +13,7 @@ use rocksdb::{
 };
 
 use super::full::{Fullness, retry_while_full};
-use super::rocks::{checkpoint, failed, failure, shared_options, small_tables};
+use super::rocks::{checkpoint, examine_in_use, failed, failure, quiet_options, shared_options, small_tables};
 use super::rocks_files;
 use super::write::StorageFailure;
 use crate::findings::Severity;
@@ -37,7 +37,14 @@ fn check_files(folder: &Path) -> Result<(), StorageFailure> {
         // RocksDB would create a new, empty database.
         return Err(StorageFailure(format!("{}: is missing", folder.join("CURRENT").display())));
     }
-    let findings = rocks_files::examine(folder).map_err(unreadable)?;
+    let mut findings = rocks_files::examine(folder).map_err(unreadable)?;
+    if findings.iter().any(|finding| finding.file.extension().is_some_and(|it| it == "sst")) {
+        // Only the manifest can tell a damaged table from one that a crash interrupted.
+        rocks_files::check_openable(folder)?;
+        if let Ok(db) = DB::open_for_read_only(&quiet_options(), folder, false) {
+            findings = examine_in_use(&db)?;
+        }
+    }
     match findings.into_iter().find(|finding| finding.severity == Severity::Damage) {
         Some(finding) => Err(StorageFailure(finding.to_string())),
         None => Ok(()),
@@ -141,5 +148,39 @@ impl SmallStore {
         let rows = self.0.iterator_opt(mode, options);
         rows.map(|row| row.map(|(key, value)| (key.into_vec(), value.into_vec())).map_err(failed("scan metadata")))
             .collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::engine::FrozenStore;
+
+    fn store_with_a_table(folder: &Path) -> std::path::PathBuf {
+        let store = SmallStore::open(folder).unwrap();
+        store.put_many(vec![(b"key".to_vec(), Some(b"value".to_vec()))], true).unwrap();
+        store.0.flush().unwrap();
+        folder.join(store.0.live_files().unwrap()[0].name.trim_matches('/'))
+    }
+
+    #[test]
+    fn a_table_that_a_crash_interrupted_is_not_damage() {
+        let folder = tempfile::tempdir().unwrap();
+        let table = fs::read(store_with_a_table(folder.path())).unwrap();
+        fs::write(folder.path().join("000099.sst"), &table[..table.len() / 2]).unwrap();
+        let mut findings = Vec::new();
+        FrozenStore::open(folder.path()).unwrap().check_files(&mut findings).unwrap();
+        assert!(findings.is_empty(), "{findings:?}");
+        assert_eq!(SmallStore::open(folder.path()).unwrap().value(b"key").unwrap(), Some(b"value".to_vec()));
+    }
+
+    #[test]
+    fn a_table_in_use_that_ends_early_fails_the_open() {
+        let folder = tempfile::tempdir().unwrap();
+        let path = store_with_a_table(folder.path());
+        let table = fs::read(&path).unwrap();
+        fs::write(&path, &table[..table.len() / 2]).unwrap();
+        let refusal = SmallStore::open(folder.path()).err().unwrap().0;
+        assert!(refusal.contains(path.to_str().unwrap()), "{refusal}");
     }
 }
