@@ -39,6 +39,7 @@ pub mod handlers;
 mod in_process;
 mod inquiries;
 mod mirror_desk;
+mod new_state;
 mod node_reporter;
 pub mod offset_commits;
 pub mod operations;

@@ -4,7 +4,7 @@
 //! partition of the request, in its order.
 
 use ottla_base::error::ErrorCode;
-use ottla_base::ids::TopicId;
+use ottla_base::ids::{PartitionIndex, TopicId, TopicName};
 use ottla_coordinator::group::{CommitPartition, CommitTopic, TopicOutcome};
 use ottla_metadata::ClusterImage;
 
@@ -43,6 +43,19 @@ impl CheckedOffsets {
             }
         }
         CheckedOffsets { known, refused: RefusedOffsets(refused) }
+    }
+
+    /// Takes the chosen partitions out of the commit, and answers them with `code`.
+    pub(crate) fn reject(&mut self, code: ErrorCode, is_chosen: impl Fn(&TopicName, PartitionIndex) -> bool) {
+        let mut places = self.refused.0.iter_mut().filter(|refused| refused.is_none());
+        for CommitTopic { name, partitions, .. } in &mut self.known {
+            partitions.retain(|partition| {
+                let refused = is_chosen(name, partition.index).then_some(code);
+                places.next().into_iter().for_each(|place| *place = refused);
+                refused.is_none()
+            });
+        }
+        self.known.retain(|topic| !topic.partitions.is_empty());
     }
 }
 

@@ -7,13 +7,17 @@ mod allowance;
 mod fair_pool;
 mod pool;
 mod shares;
+mod state_limit;
+
+use std::sync::atomic::{AtomicI64, Ordering};
 
 use parking_lot::Mutex;
 
 pub use allowance::StateAllowance;
 pub use fair_pool::{FairPermit, FairPool};
 pub use pool::{Reservation, ResponsePool};
-pub use shares::{MemorySettings, MemoryShares, http_bytes, http_record_bytes, schema_bytes, sorting_bytes};
+pub use shares::{MemorySettings, MemoryShares, acl_bytes, http_bytes, http_record_bytes, schema_bytes, sorting_bytes};
+pub use state_limit::StateLimit;
 
 /// The limit if none is known, as in a simulation.
 pub const ASSUMED_LIMIT_BYTES: usize = 8 << 30;
@@ -27,17 +31,30 @@ pub struct MemoryBudget {
     pub followers: ResponsePool,
     /// For the requests and responses of the console, the schema registry and the REST proxy.
     pub http: FairPool,
+    /// For the producer state of all partitions, and for transactional IDs.
+    pub producers: StateLimit,
+    /// For the groups and offsets of the coordinator.
+    pub groups: StateLimit,
+    /// For ACLs, whose size the metadata image knows.
+    pub acls: StateAllowance,
+    rejection_logged_ms: AtomicI64,
 }
 
 impl Default for MemoryBudget {
     fn default() -> MemoryBudget {
         let shares = MemoryShares::of(ASSUMED_LIMIT_BYTES, &MemorySettings::default());
-        MemoryBudget {
+        let budget = MemoryBudget {
             consumers: ResponsePool::new(shares.consumer_response_bytes),
             followers: ResponsePool::new(shares.follower_response_bytes),
             http: FairPool::new(http_bytes(shares.limit_bytes)),
             shares: Mutex::new(shares),
-        }
+            producers: StateLimit::default(),
+            groups: StateLimit::default(),
+            acls: StateAllowance::default(),
+            rejection_logged_ms: AtomicI64::new(0),
+        };
+        budget.limit_state(shares.limit_bytes);
+        budget
     }
 }
 
@@ -57,5 +74,17 @@ impl MemoryBudget {
         self.consumers.resize(shares.consumer_response_bytes);
         self.followers.resize(shares.follower_response_bytes);
         self.http.set_size(http_bytes(shares.limit_bytes));
+        self.limit_state(shares.limit_bytes);
+    }
+
+    fn limit_state(&self, limit_bytes: usize) {
+        self.producers.set_limit(limit_bytes / 8);
+        self.groups.set_limit(limit_bytes / 8);
+    }
+
+    /// True once every ten seconds: a client whose new state is rejected may repeat its request without a pause.
+    pub fn should_log_rejection(&self, now_ms: i64) -> bool {
+        let is_due = |last_ms: i64| (now_ms.abs_diff(last_ms) >= 10_000).then_some(now_ms);
+        self.rejection_logged_ms.fetch_update(Ordering::Relaxed, Ordering::Relaxed, is_due).is_ok()
     }
 }

@@ -232,6 +232,16 @@ struct ServingShard<'a, S: Shard> {
     parked: VecDeque<Parked>,
     /// The wait for the offset of the first parked answer.
     wait: Option<CommitWait>,
+    /// What the memory budget has counted for the shard.
+    counted_bytes: usize,
+}
+
+impl<S: Shard> Drop for ServingShard<'_, S> {
+    fn drop(&mut self) {
+        if let Some((state, _)) = self.shard.memory(self.context.env().memory()) {
+            state.change(self.counted_bytes, 0);
+        }
+    }
 }
 
 struct Parked {
@@ -251,7 +261,18 @@ impl<'a, S: Shard> ServingShard<'a, S> {
     fn new(context: &'a ShardContext, shard: S) -> ServingShard<'a, S> {
         let (appended, committed) = (context.journal.log_end(), context.journal.log_start());
         let (timers, replies, parked) = (Timers::default(), BTreeMap::new(), VecDeque::new());
-        ServingShard { context, shard, timers, replies, last_id: 0, appended, committed, parked, wait: None }
+        ServingShard {
+            context,
+            shard,
+            timers,
+            replies,
+            last_id: 0,
+            appended,
+            committed,
+            parked,
+            wait: None,
+            counted_bytes: 0,
+        }
     }
 
     async fn serve(mut self, mailbox: &mut mpsc::Receiver<ShardMessage<S>>) -> ShardEnd {
@@ -259,6 +280,9 @@ impl<'a, S: Shard> ServingShard<'a, S> {
         let timers = self.context.in_context(|context| self.shard.loaded(context));
         self.change_timers(timers);
         loop {
+            if let Some((state, bytes)) = self.shard.memory(self.context.env().memory()) {
+                state.change(std::mem::replace(&mut self.counted_bytes, bytes), bytes);
+            }
             let timer_deadline = self.timers.first_deadline();
             let commit_deadline = self.parked.front().map(|first| first.deadline);
             // In this fixed order answers leave before new requests are read.

@@ -2,7 +2,7 @@
 
 use crate::series::set;
 use ottla_api::Services;
-use ottla_base::memory::sorting_bytes;
+use ottla_base::memory::{acl_bytes, sorting_bytes};
 use ottla_metrics as table;
 use ottla_network::Stats;
 use ottla_partitions::DiskCare;
@@ -22,6 +22,9 @@ pub(super) fn collect(services: &Services, network: &Stats) {
         ("read_cache", shares.read_cache_bytes * storage.directories, Some(storage.read_cache_bytes)),
         ("sorting", sorting_bytes(&shares) * storage.directories, Some(held_bytes as usize)),
         ("compaction", shares.compaction_bytes, None),
+        ("producers", memory.producers.limit(), Some(memory.producers.used())),
+        ("groups", memory.groups.limit(), Some(memory.groups.used())),
+        ("acls", acl_bytes(shares.limit_bytes), Some(services.metadata.image().acls.bytes())),
     ] {
         set(&table::MEMORY_SHARE, &[kind], share as f64);
         if let Some(used) = used {

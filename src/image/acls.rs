@@ -19,9 +19,36 @@ pub struct Acls {
     by_pattern: OrdMap<ResourcePattern, Arc<BTreeSet<AclRule>>>,
     marks: OrdSet<RoleMembership>,
     members: RoleMembers,
+    bytes: usize,
+}
+
+/// The node of a pattern's set has room for eleven rules, however few it holds.
+const PATTERN_BYTES: usize = 12 * size_of::<AclRule>() + 2 * size_of::<ResourcePattern>();
+
+fn rule_size(rule: &AclRule) -> usize {
+    2 * size_of::<AclRule>() + rule.principal.len() + rule.host.len()
+}
+
+/// The memory that an ACL takes if it is the first of its pattern.
+fn acl_size(acl: &Acl) -> usize {
+    PATTERN_BYTES + acl.pattern.name.len() + rule_size(&acl.rule)
 }
 
 impl Acls {
+    /// The memory that the ACLs take.
+    pub fn bytes(&self) -> usize {
+        self.bytes
+    }
+
+    /// The memory that adding `acl` would take.
+    pub fn bytes_to_add(&self, acl: &Acl) -> usize {
+        match self.by_pattern.get(&acl.pattern) {
+            Some(rules) if rules.contains(&acl.rule) => 0,
+            Some(_) => rule_size(&acl.rule),
+            None => acl_size(acl),
+        }
+    }
+
     /// Every ACL, in order.
     pub fn iter(&self) -> impl Iterator<Item = (&ResourcePattern, &AclRule)> {
         self.by_pattern.iter().flat_map(|(pattern, rules)| rules.iter().map(move |rule| (pattern, rule)))
@@ -105,10 +132,11 @@ impl Acls {
     fn set_rule(&mut self, acl: &Acl, exists: bool) {
         let mut rules = self.by_pattern.get(&acl.pattern).cloned().unwrap_or_default();
         let set = Arc::make_mut(&mut rules);
-        match exists {
-            true => set.insert(acl.rule.clone()),
-            false => set.remove(&acl.rule),
-        };
+        let is_changed = if exists { set.insert(acl.rule.clone()) } else { set.remove(&acl.rule) };
+        if is_changed {
+            let bytes = if set.len() == usize::from(exists) { acl_size(acl) } else { rule_size(&acl.rule) };
+            self.bytes = if exists { self.bytes + bytes } else { self.bytes - bytes };
+        }
         if rules.is_empty() {
             self.by_pattern.remove(&acl.pattern);
         } else {

@@ -323,7 +323,7 @@ metrics! {
         "The memory that the broker may use: the least of ottla.memory.bytes, the machine's and the container's.";
     MEMORY_SHARE Gauge "ottla_memory_share_bytes" ["kind"]
         "The share of the memory limit for one use. Caches may exceed theirs while memory is idle.";
-    MEMORY_USED Gauge "ottla_memory_used_bytes" ["kind"] "Memory in use for requests, responses, writes and caches.";
+    MEMORY_USED Gauge "ottla_memory_used_bytes" ["kind"] "Memory in use for requests, responses, caches and state.";
     MEMORY_WAITING Gauge "ottla_memory_waiting_fetch_count" [] "Fetches that wait for memory for their responses.";
     FULL_DIRECTORIES Gauge "ottla_full_log_directory_count" []
         "Data directories that refuse records for want of room: less than ottla.disk.reserve.bytes is left.";

@@ -20,6 +20,7 @@ mod log_move;
 mod log_work;
 pub(super) mod mirroring;
 pub(super) mod moving;
+mod producer_state;
 pub(super) mod reading;
 pub(super) mod repairing;
 mod running_work;
@@ -111,6 +112,8 @@ struct Core {
     erasures: Erasures,
     /// The newest order that the log lacks and that has yet to be loaded from the archive; 0 if there is none.
     lacked_order: u32,
+    /// The producers that the memory budget knows of.
+    counted_producers: u32,
     work: RunningWork,
     /// The set of [`withdrawing::WithdrawalCause`]s that hold.
     withdrawals: u8,
@@ -163,7 +166,8 @@ impl Partition {
         log: Option<PartitionLog>,
         settings: Arc<TopicSettings>,
     ) -> Partition {
-        let core = log.map_or_else(|| Core::without_log(ErrorCode::KafkaStorageError), Core::with_log);
+        let mut core = log.map_or_else(|| Core::without_log(ErrorCode::KafkaStorageError), Core::with_log);
+        core.count_producers(env);
         Partition {
             id,
             topic,
@@ -317,17 +321,6 @@ impl Partition {
         log.is_some_and(|log| log.first_unstable().is_some() && log.producers().iter().any(|(_, known)| is_late(known)))
     }
 
-    /// Forgets producers that were idle too long.
-    pub fn forget_producers(&self, idle_ms_max: i64) {
-        let now_ms = self.env.wall_ms();
-        let mut core = self.core.lock();
-        core.verifications.expire(now_ms, idle_ms_max);
-        if let Some(log) = core.log.as_mut() {
-            // A refused write means a failed directory, which the engine has reported.
-            let _ = log.expire_producers(now_ms, idle_ms_max);
-        }
-    }
-
     /// Refuses every request from now on, because the disk failed.
     pub fn take_offline(&self) {
         self.core.lock().go_offline(ErrorCode::KafkaStorageError);
@@ -407,6 +400,7 @@ impl Core {
             verifications: Verifications::default(),
             tier: None,
             lacked_order: 0,
+            counted_producers: 0,
         }
     }
 

@@ -11,11 +11,14 @@ use futures_util::future::join_all;
 use super::partition::Partition;
 use super::registry::Partitions;
 use ottla_base::env::Env;
-use ottla_base::ids::KafkaUuid;
+use ottla_base::ids::{KafkaUuid, ProducerId};
 use ottla_config::Config;
 
 /// Kafka's `LogManager.InitialTaskDelayMs`.
 const FIRST_SWEEP: Duration = Duration::from_secs(30);
+/// Expired producers are deleted in steps, because their rows share the write queue with the batches of all partitions.
+const PRODUCERS_AT_ONCE: usize = 1000;
+const PRODUCERS_PAUSE: Duration = Duration::from_millis(10);
 /// Partitions whose deletions may share a sync. Producers wait behind no more than these.
 const PARTITIONS_AT_ONCE: usize = 64;
 
@@ -51,8 +54,19 @@ impl RetentionSweep {
             let interval_ms = self.config.load().broker().producer_id_expiration_check_interval_ms.max(1) as u64;
             self.env.sleep(Duration::from_millis(interval_ms)).await;
             let idle_ms_max = i64::from(self.config.load().broker().producer_id_expiration_ms);
+            let mut forgotten = 0;
             for partition in self.partitions.all() {
-                partition.forget_producers(idle_ms_max);
+                let mut next = Some(ProducerId::MIN);
+                while let Some(from) = next {
+                    let count;
+                    (count, next) = partition.forget_some_producers(idle_ms_max, (from, PRODUCERS_AT_ONCE));
+                    forgotten += count;
+                    if forgotten >= PRODUCERS_AT_ONCE {
+                        forgotten = 0;
+                        self.env.sleep(PRODUCERS_PAUSE).await;
+                    }
+                    tokio::task::coop::consume_budget().await;
+                }
             }
         }
     }

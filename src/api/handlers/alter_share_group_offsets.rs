@@ -8,6 +8,7 @@ use kafka_protocol::messages::alter_share_group_offsets_response::{
 use kafka_protocol::messages::{AlterShareGroupOffsetsRequest, AlterShareGroupOffsetsResponse};
 
 use crate::context::Context;
+use crate::new_state::admit_group;
 use crate::reply::Reply;
 use crate::translate::message;
 use ottla_base::error::ErrorCode;
@@ -18,6 +19,10 @@ use ottla_metadata::ClusterImage;
 
 /// Sets the offsets of partitions that exist; the others get an error.
 pub async fn handle(ctx: &Context, request: AlterShareGroupOffsetsRequest) -> Reply<AlterShareGroupOffsetsResponse> {
+    if let Err(rejected) = admit_group(ctx, &request.group_id).await {
+        let answer = AlterShareGroupOffsetsResponse::default().with_error_code(rejected.code.code());
+        return Reply::Now(answer.with_error_message(message(&rejected)));
+    }
     Reply::Later(Box::pin(ctx.administer(|services, log| async move {
         let image = services.metadata.image();
         let group = GroupId::from(request.group_id.as_str());

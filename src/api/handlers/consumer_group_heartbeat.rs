@@ -13,6 +13,7 @@ use kafka_protocol::protocol::StrBytes;
 use crate::authorizer::ResourceType;
 use crate::context::Context;
 use crate::departures::DepartureWatch;
+use crate::new_state::admit_group;
 use crate::reply::Reply;
 use crate::translate::{message, text};
 use ottla_base::error::{ApiError, ErrorCode};
@@ -31,6 +32,11 @@ pub async fn handle(ctx: &Context, request: ConsumerGroupHeartbeatRequest) -> Re
     }
     let heartbeat = heartbeat(ctx, &request);
     let group = heartbeat.group.clone();
+    if heartbeat.epoch == 0
+        && let Err(rejected) = admit_group(ctx, &group).await
+    {
+        return Reply::Now(refused(&rejected));
+    }
     let watch = (heartbeat.epoch < 0).then(|| DepartureWatch::new(ctx, &group, &heartbeat.member_id));
     let answer = ctx.services.groups.send(&group, heartbeat);
     Reply::Later(Box::pin(async move {

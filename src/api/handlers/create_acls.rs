@@ -10,6 +10,7 @@ use kafka_protocol::messages::{CreateAclsRequest, CreateAclsResponse};
 use crate::acl_views::{self, AclNumbers, NO_AUTHORIZER};
 use crate::context::Context;
 use crate::gated_requests;
+use crate::new_state::admit_acls;
 use crate::reply::Reply;
 use crate::translate::message;
 use ottla_base::error::{ApiError, ErrorCode};
@@ -22,7 +23,7 @@ pub async fn handle(ctx: &Context, request: CreateAclsRequest) -> Reply<CreateAc
     let valid: Vec<Acl> = wanted.iter().flatten().cloned().collect();
     let count = valid.len();
     let timeout_ms = ctx.services.config.load().broker().request_timeout_ms;
-    let outcomes = match gated_requests::check_acls(ctx, &request) {
+    let outcomes = match gated_requests::check_acls(ctx, &request).and_then(|()| admit_acls(ctx, &valid)) {
         _ if count == 0 => Vec::new(),
         Err(rejected) => vec![Err(rejected); count],
         Ok(()) => match ctx.within(timeout_ms, create(ctx, valid)).await {

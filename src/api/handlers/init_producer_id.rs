@@ -14,6 +14,7 @@ use std::time::Duration;
 use kafka_protocol::messages::{InitProducerIdRequest, InitProducerIdResponse, ProducerId as WireProducerId};
 
 use crate::context::{Context, Services};
+use crate::new_state::admit_transactional_id;
 use crate::reply::Reply;
 use ottla_base::error::ErrorCode;
 use ottla_base::ids::ProducerIdentity;
@@ -41,6 +42,11 @@ pub async fn handle(ctx: &Context, request: InitProducerIdRequest) -> Reply<Init
     let two_phase = services.config.load().broker().transaction_two_phase_commit_enable;
     if let Err(code) = check(&request, two_phase) {
         return Reply::Now(refuse(answer, code));
+    }
+    if let Some(id) = &request.transactional_id
+        && let Err(rejected) = admit_transactional_id(ctx, id).await
+    {
+        return Reply::Now(refuse(answer, rejected.code));
     }
     Reply::Later(Box::pin(async move {
         let producer = match request.transactional_id.clone() {

@@ -16,6 +16,7 @@ use kafka_protocol::messages::offset_commit_response::{OffsetCommitResponseParti
 use kafka_protocol::messages::{OffsetCommitRequest, OffsetCommitResponse};
 
 use crate::context::Context;
+use crate::new_state::admit_offsets;
 use crate::offset_commits::{CheckedOffsets, RequestedOffsets, offset_messages};
 use crate::reply::Reply;
 use ottla_base::env::BoxFuture;
@@ -42,7 +43,8 @@ pub async fn handle(ctx: &Context, request: OffsetCommitRequest) -> Reply<Offset
         return Reply::Now(response(request.topics, std::iter::repeat(ErrorCode::UnsupportedVersion)));
     }
     let requested = requested(&request.topics, ctx.request.version >= TOPIC_IDS);
-    let CheckedOffsets { known, refused } = CheckedOffsets::new(&ctx.services.metadata.image(), requested);
+    let checked = CheckedOffsets::new(&ctx.services.metadata.image(), requested);
+    let CheckedOffsets { known, refused } = admit_offsets(ctx, &request.group_id, checked).await;
     if known.is_empty() {
         return Reply::Now(response(request.topics, refused.codes(Ok(Vec::new()))));
     }

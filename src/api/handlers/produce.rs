@@ -27,6 +27,7 @@ use kafka_protocol::messages::{ProduceRequest, ProduceResponse, TopicName};
 
 use crate::authorizer::{Operation, ResourceType};
 use crate::context::Context;
+use crate::new_state::admit_producer;
 use crate::produce_response::{Appending, TopicAppends, respond, wait_for_acks};
 use crate::refusals::batches::SentBatch;
 use crate::reply::Reply;
@@ -36,7 +37,7 @@ use ottla_base::error::ErrorCode;
 use ottla_base::ids::internal_topics;
 use ottla_broker::deadlines::write_timeout;
 use ottla_metadata::{ClusterImage, Topic};
-use ottla_partitions::{Acks, Verified};
+use ottla_partitions::{Acks, AppendRefused, Verified};
 use ottla_records::{BatchHeader, Codec, restored};
 use ottla_wire::frame::SMALL_FRAME_BYTES;
 
@@ -149,6 +150,9 @@ async fn append(
     let codec = || BatchHeader::parse(&records).ok().and_then(|header| header.codec().ok());
     if ctx.request.version < ZSTD_SINCE && codec() == Some(Codec::Zstd) {
         return Err(ErrorCode::UnsupportedCompressionType.into());
+    }
+    if let Err(rejected) = admit_producer(ctx, &partition, &records) {
+        return Err(AppendRefused { code: rejected.code, message: rejected.message, records: Vec::new() });
     }
     if let Some(strategies) = partition.schema_validation() {
         let check_schemas = ctx.services.schema_check.get().ok_or(ErrorCode::NotEnoughReplicas)?;

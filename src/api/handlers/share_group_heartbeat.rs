@@ -10,6 +10,7 @@ use kafka_protocol::messages::{ShareGroupHeartbeatRequest, ShareGroupHeartbeatRe
 
 use crate::context::Context;
 use crate::departures::DepartureWatch;
+use crate::new_state::admit_group;
 use crate::reply::Reply;
 use crate::translate::{message, text};
 use ottla_base::error::{ApiError, ErrorCode};
@@ -32,6 +33,11 @@ pub async fn handle(ctx: &Context, request: ShareGroupHeartbeatRequest) -> Reply
         topics: topics.map(|topics| topics.iter().map(|topic| TopicName::from(topic.as_str())).collect()),
     };
     let group = heartbeat.group.clone();
+    if heartbeat.epoch == 0
+        && let Err(rejected) = admit_group(ctx, &group).await
+    {
+        return Reply::Now(refused(&rejected));
+    }
     let watch = (heartbeat.epoch < 0).then(|| DepartureWatch::new(ctx, &group, &heartbeat.member_id));
     let (answer, services) = (ctx.services.groups.send(&group, heartbeat), ctx.services.clone());
     Reply::Later(Box::pin(async move {

@@ -9,6 +9,7 @@ use std::sync::Arc;
 
 use crate::context::Context;
 use crate::departures::DepartureWatch;
+use crate::new_state::admit_group;
 use crate::reply::Reply;
 use crate::streams_messages::{
     EndpointPartitionsValue, QueryablePartitions, StatusValue, StreamsGroupHeartbeatRequest,
@@ -35,6 +36,11 @@ pub async fn handle(ctx: &Context, request: StreamsGroupHeartbeatRequest) -> Rep
     }
     let heartbeat = heartbeat(ctx, request);
     let group = heartbeat.group.clone();
+    if heartbeat.epoch == 0
+        && let Err(rejected) = admit_group(ctx, &group).await
+    {
+        return Reply::Now(refused(rejected));
+    }
     let watch = (heartbeat.epoch < 0).then(|| DepartureWatch::new(ctx, &group, &heartbeat.member_id));
     let answer = ctx.services.groups.send(&group, heartbeat);
     let ctx = ctx.clone();

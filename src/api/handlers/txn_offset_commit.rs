@@ -15,6 +15,7 @@ use kafka_protocol::messages::txn_offset_commit_response::{
 use kafka_protocol::messages::{TxnOffsetCommitRequest, TxnOffsetCommitResponse};
 
 use crate::context::Context;
+use crate::new_state::admit_offsets;
 use crate::offset_commits::{CheckedOffsets, RequestedOffsets, offset_messages};
 use crate::reply::Reply;
 use ottla_base::error::ErrorCode;
@@ -39,7 +40,8 @@ offset_messages! {
 pub async fn handle(ctx: &Context, request: TxnOffsetCommitRequest) -> Reply<TxnOffsetCommitResponse> {
     let version = ctx.request.version;
     let requested = requested(&request.topics, version >= TOPIC_IDS);
-    let CheckedOffsets { known, refused } = CheckedOffsets::new(&ctx.services.metadata.image(), requested);
+    let checked = CheckedOffsets::new(&ctx.services.metadata.image(), requested);
+    let CheckedOffsets { known, refused } = admit_offsets(ctx, &request.group_id, checked).await;
     if request.group_id.is_empty() {
         return Reply::Now(response(request.topics, refused.codes(Err(ErrorCode::InvalidGroupId))));
     }

@@ -31,6 +31,11 @@ impl StateAllowance {
         }
         fits
     }
+
+    /// Forgets who has added how much.
+    pub(super) fn forget(&self) {
+        self.0.lock().clear();
+    }
 }
 
 #[cfg(test)]

@@ -136,6 +136,11 @@ pub fn schema_bytes(limit_bytes: usize) -> usize {
     (limit_bytes / 8).min(2048 * MIB)
 }
 
+/// The memory for the ACLs of the cluster within a limit.
+pub fn acl_bytes(limit_bytes: usize) -> usize {
+    limit_bytes / 8
+}
+
 /// The bytes for each claim, together at most `available`.
 fn grant<const N: usize>(available: usize, claims: [Claim; N]) -> [usize; N] {
     let weights: usize = claims.iter().map(|claim| claim.weight).sum();

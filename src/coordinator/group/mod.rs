@@ -66,6 +66,7 @@ use self::decisions::{change, not_found};
 pub use self::history::GroupRebalance;
 use self::history::{GroupAfter, RebalanceHistory};
 use self::limits::{GroupLimits, after};
+pub use self::offsets::OFFSET_BYTES;
 use self::offsets::{Committed, Offsets};
 pub use self::pace::OffsetPace;
 pub use self::partitions::{PartitionSet, PartitionsByTopic};
@@ -85,6 +86,7 @@ use self::update::ClassicUpdate;
 use super::shard::{Decision, DecisionContext, RequestId, Shard, TimerChange, codec_of};
 use ottla_base::error::{ApiError, ErrorCode};
 use ottla_base::ids::{Offset, PartitionIndex, ProducerId, TopicIdPartition, TopicName, WallMillis};
+use ottla_base::memory::{MemoryBudget, StateLimit};
 use ottla_config::Config;
 use ottla_records::Codec;
 
@@ -94,7 +96,14 @@ pub struct GroupShard {
     groups: BTreeMap<GroupId, GroupEntry>,
     offsets: Offsets,
     history: RebalanceHistory,
+    /// The memory that `groups` takes.
+    group_bytes: usize,
 }
+
+/// The memory that a group takes besides its name, members and offsets. The nodes of a map are at least half full.
+pub const GROUP_BYTES: usize = 2 * size_of::<GroupEntry>() + 128;
+/// The memory that a member takes with a subscription and an assignment of the usual size.
+const MEMBER_BYTES: usize = 2048;
 
 /// A group of the shard.
 struct GroupEntry {
@@ -395,6 +404,38 @@ impl GroupShard {
         }
     }
 
+    /// Makes a change to one group, and counts its memory anew.
+    fn counting(&mut self, id: &GroupId, change: impl FnOnce(&mut GroupShard)) {
+        let bytes = |entry: &GroupEntry| GROUP_BYTES + id.len() + entry.group.size() * MEMBER_BYTES;
+        self.group_bytes -= self.groups.get(id).map_or(0, bytes);
+        change(self);
+        self.group_bytes += self.groups.get(id).map_or(0, bytes);
+    }
+
+    fn apply(&mut self, offset: Offset, record: GroupRecord, transaction: Option<ProducerId>) {
+        match record {
+            GroupRecord::ClassicGroup(id, None)
+                if self.type_of(&id).is_some_and(|known| known != GroupType::Classic) => {}
+            GroupRecord::ClassicGroup(id, value) => {
+                self.replay_group(id, value.map(|value| Group::Classic(ClassicGroup::from_value(&value))));
+            }
+            GroupRecord::Offset(key, value) => {
+                if value.is_some() {
+                    self.groups.entry(key.group.clone()).or_insert_with(GroupEntry::unknown);
+                }
+                self.offsets.replay(offset, key, value, transaction);
+            }
+            GroupRecord::ConsumerGroup(_, None)
+            | GroupRecord::ShareGroup(_, None)
+            | GroupRecord::StreamsGroup(_, None) => {
+                if self.type_of(record.group()) == record.group_type() {
+                    self.replay_group(record.group().clone(), None);
+                }
+            }
+            record => self.replay_modern(&record),
+        }
+    }
+
     /// Forgets a group without members, record and offsets.
     fn forget_unused(&mut self, id: &GroupId) {
         let is_unused = |entry: &GroupEntry| !entry.is_stored && entry.group.is_deserted();
@@ -505,32 +546,16 @@ impl Shard for GroupShard {
     }
 
     fn replay(&mut self, offset: Offset, record: GroupRecord, transaction: Option<ProducerId>) {
-        match record {
-            GroupRecord::ClassicGroup(id, None)
-                if self.type_of(&id).is_some_and(|known| known != GroupType::Classic) => {}
-            GroupRecord::ClassicGroup(id, value) => {
-                self.replay_group(id, value.map(|value| Group::Classic(ClassicGroup::from_value(&value))));
-            }
-            GroupRecord::Offset(key, value) => {
-                if value.is_some() {
-                    self.groups.entry(key.group.clone()).or_insert_with(GroupEntry::unknown);
-                }
-                self.offsets.replay(offset, key, value, transaction);
-            }
-            GroupRecord::ConsumerGroup(_, None)
-            | GroupRecord::ShareGroup(_, None)
-            | GroupRecord::StreamsGroup(_, None) => {
-                if self.type_of(record.group()) == record.group_type() {
-                    self.replay_group(record.group().clone(), None);
-                }
-            }
-            record => self.replay_modern(&record),
-        }
+        self.counting(&record.group().clone(), |shard| shard.apply(offset, record, transaction));
+    }
+
+    fn memory<'a>(&self, budget: &'a MemoryBudget) -> Option<(&'a StateLimit, usize)> {
+        Some((&budget.groups, self.group_bytes + self.offsets.bytes()))
     }
 
     fn end_transaction(&mut self, _offset: Offset, producer: ProducerId, committed: bool) {
         for group in self.offsets.end_transaction(producer, committed) {
-            self.forget_unused(&group);
+            self.counting(&group, |shard| shard.forget_unused(&group));
         }
     }
 
@@ -542,15 +567,16 @@ impl Shard for GroupShard {
         let (members, is_settled) = (group.size(), || group.is_settled());
         let after = GroupAfter { id: &id, now, members, is_settled: &is_settled, moved_ms: &moved_ms };
         let trigger = self.history.note(&after, notes);
-        let entry = self.groups.entry(id.clone()).or_insert_with(GroupEntry::unknown);
         if was != group.state() {
             let (state, generation, trigger) = (group.state().name(), group.generation(), trigger.as_ref());
             let (cause, reason) = (trigger.map(RebalanceTrigger::name), trigger.and_then(|it| it.reason.as_deref()));
             let member = trigger.and_then(|trigger| trigger.member.as_ref()).map(|member| &*member.member_id);
             tracing::info!(group = &*id, state, generation, members, cause, member, reason, "group changed state");
         }
-        entry.group = group;
-        self.forget_unused(&id);
+        self.counting(&id, |shard| {
+            shard.groups.entry(id.clone()).or_insert_with(GroupEntry::unknown).group = group;
+            shard.forget_unused(&id);
+        });
     }
 
     fn begin(&mut self, now: WallMillis) {

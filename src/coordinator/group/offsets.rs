@@ -89,9 +89,43 @@ pub struct Offsets {
     groups: BTreeMap<Arc<str>, OffsetsByTopic>,
     /// The partitions with a pending offset of each open transaction.
     transactions: BTreeMap<ProducerId, BTreeSet<OffsetKey>>,
+    bytes: usize,
 }
 
+/// The memory that an offset takes besides its metadata. The nodes of a map are at least half full.
+pub const OFFSET_BYTES: usize = 2 * size_of::<PartitionOffsets>() + size_of::<OffsetPace>() + 32;
+/// The first node of a map has room for eleven entries.
+const NODE_ENTRIES: usize = 12;
+
 impl Offsets {
+    /// The memory that the offsets take.
+    pub fn bytes(&self) -> usize {
+        self.bytes
+    }
+
+    /// The memory of the entries on the way to one offset, and of that offset.
+    fn bytes_at(&self, key: &OffsetKey) -> usize {
+        let Some(topics) = self.groups.get(&key.group) else { return 0 };
+        let of_pending = |it: &Committed| NODE_ENTRIES * size_of::<Committed>() + it.metadata.len();
+        let of_partition = |it: &PartitionOffsets| {
+            let metadata = it.committed.as_ref().map_or(0, |it| it.metadata.len());
+            OFFSET_BYTES + metadata + it.pending.values().map(of_pending).sum::<usize>()
+        };
+        let of_topic = |partitions: &OffsetsByPartition| {
+            let own = NODE_ENTRIES * size_of::<PartitionOffsets>() + key.topic.len();
+            own + partitions.get(&key.partition).map_or(0, of_partition)
+        };
+        let own = NODE_ENTRIES * size_of::<(TopicName, OffsetsByPartition)>() + key.group.len();
+        own + topics.get(&key.topic).map_or(0, of_topic)
+    }
+
+    /// Makes a change to the offsets of one key, and counts their memory anew.
+    fn counting(&mut self, key: &OffsetKey, change: impl FnOnce(&mut Offsets)) {
+        self.bytes -= self.bytes_at(key);
+        change(self);
+        self.bytes += self.bytes_at(key);
+    }
+
     /// Applies an offset record that stands at `record_offset`. An offset that is part of a `transaction` is pending
     /// until the transaction ends. A record without a value deletes the offset, and all pending ones with it.
     pub fn replay(
@@ -101,18 +135,20 @@ impl Offsets {
         value: Option<OffsetValue>,
         transaction: Option<ProducerId>,
     ) {
-        let Some(value) = value else { return self.remove(&key) };
+        let Some(value) = value else { return self.counting(&key, |offsets| offsets.remove(&key)) };
         let OffsetValue { offset, leader_epoch, metadata, commit_ms, expire_ms, topic_id } = value;
         let next = Committed { offset, leader_epoch, metadata, commit_ms, expire_ms, topic_id, record_offset };
         if let Some(producer) = transaction {
             self.transactions.entry(producer).or_default().insert(key.clone());
         }
-        let partitions = self.groups.entry(key.group).or_default().entry(key.topic).or_default();
-        let offsets = partitions.entry(key.partition).or_default();
-        match transaction {
-            None => offsets.commit(next),
-            Some(producer) => drop(offsets.pending.insert(producer, next)),
-        }
+        self.counting(&key, |all| {
+            let partitions = all.groups.entry(key.group.clone()).or_default().entry(key.topic.clone()).or_default();
+            let offsets = partitions.entry(key.partition).or_default();
+            match transaction {
+                None => offsets.commit(next),
+                Some(producer) => drop(offsets.pending.insert(producer, next)),
+            }
+        });
     }
 
     /// Ends the transaction of `producer`: its offsets are committed or dropped. Returns the groups that have no offset
@@ -120,20 +156,29 @@ impl Offsets {
     pub fn end_transaction(&mut self, producer: ProducerId, committed: bool) -> Vec<Arc<str>> {
         let mut emptied = Vec::new();
         for key in self.transactions.remove(&producer).unwrap_or_default() {
-            let Some(offsets) = self.partition_mut(&key) else { continue };
-            let Some(pending) = offsets.pending.remove(&producer) else { continue };
-            let is_newer = offsets.committed.as_ref().is_none_or(|at| at.record_offset < pending.record_offset);
-            if committed && is_newer {
-                offsets.commit(pending);
-            }
-            if offsets.is_empty() {
-                self.remove(&key);
-                if !self.has_group(&key.group) {
-                    emptied.push(key.group);
-                }
+            let had_offsets = self.has_group(&key.group);
+            self.counting(&key, |offsets| offsets.end_pending(&key, producer, committed));
+            if had_offsets && !self.has_group(&key.group) {
+                emptied.push(key.group);
             }
         }
         emptied
+    }
+
+    fn end_pending(&mut self, key: &OffsetKey, producer: ProducerId, committed: bool) {
+        let Some(offsets) = self.partition_mut(key) else { return };
+        let Some(pending) = offsets.pending.remove(&producer) else { return };
+        if offsets.pending.is_empty() {
+            // An emptied map keeps its node.
+            offsets.pending = BTreeMap::new();
+        }
+        let is_newer = offsets.committed.as_ref().is_none_or(|at| at.record_offset < pending.record_offset);
+        if committed && is_newer {
+            offsets.commit(pending);
+        }
+        if offsets.is_empty() {
+            self.remove(key);
+        }
     }
 
     fn partition_mut(&mut self, key: &OffsetKey) -> Option<&mut PartitionOffsets> {
@@ -305,6 +350,22 @@ mod tests {
             of_group.map(|(topic, index, at)| format!("{group} {topic}-{index} {}", at.offset)).collect::<Vec<_>>()
         };
         offsets.groups.keys().flat_map(show).collect()
+    }
+
+    #[test]
+    fn the_memory_of_offsets_is_counted_until_they_are_gone() {
+        let mut offsets = sample();
+        let before = offsets.bytes();
+        offsets.replay(4, key("a", "t", 0), Some(OffsetValue { metadata: "12345".into(), ..value(20, 0) }), None);
+        assert_eq!(offsets.bytes(), before + 5);
+        offsets.replay(5, key("c", "t", 0), Some(value(21, 0)), Some(7));
+        offsets.replay(6, key("a", "t", 1), Some(value(21, 0)), Some(7));
+        assert!(offsets.bytes() > before + 2 * OFFSET_BYTES);
+        offsets.end_transaction(7, false);
+        assert_eq!(offsets.bytes(), before + 5);
+        let tombstones = ["a", "b"].map(|group| offsets.tombstones_of_group(group)).concat();
+        forget(&mut offsets, tombstones);
+        assert_eq!(offsets, Offsets::default());
     }
 
     #[test]

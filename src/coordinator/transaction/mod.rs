@@ -37,6 +37,7 @@ use super::message::STRING_BYTES_MAX;
 use super::shard::{Decision, DecisionContext, RequestId, Shard, TimerChange};
 use ottla_base::error::ErrorCode;
 use ottla_base::ids::{Offset, ProducerId, ProducerIdentity};
+use ottla_base::memory::{MemoryBudget, StateLimit};
 
 /// Requests that wait for one transaction to be complete; more are sent away at once.
 const WAITING_MAX: usize = 100;
@@ -51,7 +52,12 @@ pub struct TransactionShard {
     unsent: BTreeSet<TransactionalId>,
     /// The [`NextPrepared`] that waits.
     asking: Option<RequestId>,
+    /// The sum of the lengths of the keys of `ids`.
+    name_bytes: usize,
 }
+
+/// The memory that a transactional id takes besides its name, with its map entry and its timer.
+pub const TRANSACTIONAL_ID_BYTES: usize = 2 * size_of::<IdEntry>() + 128;
 
 /// A transactional id of the shard.
 struct IdEntry {
@@ -391,7 +397,7 @@ impl Shard for TransactionShard {
         let TransactionRecord::State(id, value) = record;
         let Some(value) = value else {
             self.unsent.remove(&id);
-            self.ids.remove(&id);
+            self.name_bytes -= self.ids.remove(&id).map_or(0, |_| id.len());
             return;
         };
         if value.state.is_prepared() {
@@ -401,8 +407,15 @@ impl Shard for TransactionShard {
         }
         match self.ids.get_mut(&id) {
             Some(entry) => entry.value = value,
-            None => drop(self.ids.insert(id, IdEntry { value, raised_epoch: None, waiting: Vec::new() })),
+            None => {
+                self.name_bytes += id.len();
+                self.ids.insert(id, IdEntry { value, raised_epoch: None, waiting: Vec::new() });
+            }
         }
+    }
+
+    fn memory<'a>(&self, budget: &'a MemoryBudget) -> Option<(&'a StateLimit, usize)> {
+        Some((&budget.producers, self.ids.len() * TRANSACTIONAL_ID_BYTES + self.name_bytes))
     }
 
     fn adopt(&mut self, changes: Vec<SoftTransactionChange>) {

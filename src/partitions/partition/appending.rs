@@ -327,6 +327,7 @@ impl Partition {
             self.meters.bytes_in.fetch_add(bytes, Ordering::Relaxed);
             let from_memory = !header.is_transactional() && restored_at.is_none() && self.acks_from_memory();
             core.note_append(appended.base_offset, from_memory);
+            core.count_producers(&self.env);
             if from_memory {
                 self.update_high_watermark(core);
             }
@@ -356,6 +357,7 @@ impl Partition {
         let appended = log.append_marker(marker, (epoch, now_ms, chunk_ms_max), high_watermark, done)?;
         core.verifications.ended(marker);
         core.note_append(appended.base_offset, false);
+        core.count_producers(&self.env);
         Ok(appended)
     }
 

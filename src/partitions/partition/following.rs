@@ -175,6 +175,7 @@ impl Partition {
             log.append_follower(batches, (sent.high_watermark.max(0), now_ms, chunk_ms_max), done)?;
             if !is_empty {
                 core.note_append(at.from, from_memory);
+                core.count_producers(&self.env);
                 core.follow_high_watermark();
             }
             // The log start cannot pass the high watermark, which waits for the sync.

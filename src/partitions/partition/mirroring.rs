@@ -86,6 +86,7 @@ impl Partition {
         let done = move |outcome| partition.written(directory, Some(end), &outcome);
         log.append_follower(batches, (core.high_watermark, now_ms, chunk_ms_max), done)?;
         core.note_append(at.from, false);
+        core.count_producers(&self.env);
         self.replication.traffic.note(self.id, &self.meters);
         self.meters.messages_in.fetch_add((end - at.from).unsigned_abs(), Ordering::Relaxed);
         self.meters.bytes_in.fetch_add(bytes, Ordering::Relaxed);

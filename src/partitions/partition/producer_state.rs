@@ -1,0 +1,59 @@
+//! The producer state of a partition in the memory budget, and its expiry.
+//!
+//! Invariant: the budget is told after every append and expiry. Rarer changes, such as a truncation, are counted with
+//! the next of those.
+
+use super::{Core, Partition};
+use ottla_base::env::Env;
+use ottla_base::ids::ProducerId;
+use ottla_storage::producers::PRODUCER_BYTES;
+
+impl Core {
+    pub(super) fn count_producers(&mut self, env: &Env) {
+        let count = self.log.as_ref().map_or(0, |log| u32::try_from(log.producers().len()).unwrap_or(u32::MAX));
+        let before = std::mem::replace(&mut self.counted_producers, count);
+        env.memory().producers.change(before as usize * PRODUCER_BYTES, count as usize * PRODUCER_BYTES);
+    }
+}
+
+impl Drop for Partition {
+    fn drop(&mut self) {
+        self.env.memory().producers.change(self.core.get_mut().counted_producers as usize * PRODUCER_BYTES, 0);
+    }
+}
+
+impl Partition {
+    /// The memory that the state of one producer takes.
+    pub const PRODUCER_BYTES: usize = PRODUCER_BYTES;
+
+    /// True if this broker leads the partition, and a batch of the producer would add to its state.
+    pub fn is_new_producer(&self, id: ProducerId) -> bool {
+        let core = self.core.lock();
+        core.leading().is_ok() && core.log.as_ref().is_some_and(|log| log.producers().by_id(id).is_none())
+    }
+
+    /// Forgets producers that were idle too long.
+    pub fn forget_producers(&self, idle_ms_max: i64) {
+        self.forget_some_producers(idle_ms_max, (ProducerId::MIN, usize::MAX));
+    }
+
+    /// The same among a number of producers, from an id on. Returns how many it forgot, and the id with which to
+    /// continue, if any is left.
+    pub(crate) fn forget_some_producers(
+        &self,
+        idle_ms_max: i64,
+        part: (ProducerId, usize),
+    ) -> (usize, Option<ProducerId>) {
+        let now_ms = self.env.wall_ms();
+        let core = &mut *self.core.lock();
+        core.verifications.expire(now_ms, idle_ms_max);
+        let outcome = core.log.as_mut().map_or((0, None), |log| {
+            let before = log.producers().len();
+            // A rejected write means a failed directory, which the engine has reported.
+            let next = log.expire_some_producers(now_ms, idle_ms_max, part).unwrap_or(None);
+            (before - log.producers().len(), next)
+        });
+        core.count_producers(&self.env);
+        outcome
+    }
+}
