@@ -261,6 +261,20 @@ mod tests {
     }
 
     #[test]
+    fn a_change_of_any_one_of_many_topics_is_told() {
+        let mut before = Topics::default();
+        (1..=500).for_each(|id| before.add(KafkaUuid(id), &format!("topic-{id}")).unwrap());
+        for id in (1..=500).map(KafkaUuid) {
+            let (mut grown, mut shrunk) = (before.clone(), before.clone());
+            grown.add_partition(id, 0, PartitionRegistration::default()).unwrap();
+            shrunk.remove(id).unwrap();
+            let (changed, gone) = (grown.changes_since(&before).changed, shrunk.changes_since(&before).gone);
+            assert_eq!(changed.iter().chain(&gone).map(|topic| topic.id).collect::<Vec<_>>(), [id, id]);
+            assert!(grown.by_name != before.by_name);
+        }
+    }
+
+    #[test]
     fn what_does_not_fit_is_not_replayed() {
         let mut topics = Topics::default();
         let id = KafkaUuid(1);
