@@ -20,7 +20,7 @@ use ottla_base::env::{BoxFuture, Env};
 use ottla_base::error::ErrorCode;
 use ottla_facts::framing::{INQUIRING_SOFTWARE, INQUIRY_API};
 use ottla_peer::{Address, PeerFailed};
-use ottla_wire::{bridge, schema};
+use ottla_wire::{bridge, guard, schema};
 
 /// Brokers whose versions are kept; beyond that all are asked again.
 const BROKERS_MAX: usize = 1000;
@@ -144,6 +144,10 @@ impl Negotiator {
         timeout: Duration,
     ) -> Result<Bytes, ClientError> {
         let body = ottla_peer::encode(version, request).map_err(ClientError::Invalid)?;
+        if schema::request(Q::KEY, version).is_some_and(|message| guard::has_oversized_string(message, &body)) {
+            let why = format!("a name or value is longer than {} bytes, the limit of Kafka", guard::STRING_BYTES_MAX);
+            return Err(ClientError::Invalid(why));
+        }
         self.send_encoded(broker, EncodedRequest { api_key: Q::KEY, version, body }, timeout).await
     }
 

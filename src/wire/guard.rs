@@ -27,12 +27,19 @@ const ANSWER_ELEMENTS_MAX: usize = 10 * ELEMENTS_MAX;
 /// and whoever compares the items of a list in a string may take the square of its length.
 pub const STRING_BYTES_MAX: usize = i16::MAX as usize;
 
+const STRING_TOO_LONG: &str = "string longer than any";
+
 /// An unknown tagged field counts as this many elements: the first one of a struct costs a map node of 400 bytes.
 const UNKNOWN_TAG_ELEMENTS: usize = 4;
 
 /// Checks that `body` can be decoded as `message` without surprise; returns the number of bytes that the body takes.
 pub fn walk(message: &Message, body: &[u8]) -> Result<usize, Malformed> {
     walk_within(message, body, ELEMENTS_MAX)
+}
+
+/// True if `body` has a string that only a flexible version can encode, and for which a broker closes the connection.
+pub fn has_oversized_string(message: &Message, body: &[u8]) -> bool {
+    body.len() > STRING_BYTES_MAX && walk(message, body).is_err_and(|malformed| malformed.reason == STRING_TOO_LONG)
 }
 
 /// As [`walk`], for the answer of a broker.
@@ -94,7 +101,7 @@ impl Walk<'_> {
             Kind::String { compact, nullable } => {
                 let length = self.cursor.string_length(*compact)?;
                 if length.is_some_and(|length| length > STRING_BYTES_MAX) {
-                    return Err(self.cursor.malformed("string longer than any"));
+                    return Err(self.cursor.malformed(STRING_TOO_LONG));
                 }
                 self.skip(length, *nullable)
             }
