@@ -24,7 +24,7 @@ def v3_produce(work: Path, report: Report) -> None:
     """All on one node."""
     with Site(work, settings={"ottla.http.request.bytes.max": str(REQUEST_BYTES_MAX)}) as site:
         api = Api(site.rest())
-        for check in (types, schemas, bad_records, open_stream, broken_stream, unread_stream, batches):
+        for check in (types, schemas, bad_records, whole_stream, open_stream, broken_stream, unread_stream, batches):
             with report.check(f"v3_{check.__name__}"):
                 api.create(check.__name__, 2)
                 check(site, api, check.__name__)
@@ -133,6 +133,12 @@ def bad_records(site: Site, api: Api, topic: str) -> None:
     api.call("POST", path, text("x"), kind="text/plain").refused(415)
     api.call("POST", "/topics/a%20b/records", text("x")).refused(40002, "name")
     same(api.produce("__consumer_offsets", text("x"))[0]["error_code"], 40002)
+
+
+def whole_stream(site: Site, api: Api, topic: str) -> None:
+    """A client that reads no answer before it has sent everything, as nginx, gets them all."""
+    answer = api.call("POST", f"/topics/{topic}/records", json.dumps(text("a" * 200)).encode() * 50_000)
+    same((answer.status, answer.body.count(b'"error_code":200')), (200, 50_000))
 
 
 def open_stream(site: Site, api: Api, topic: str) -> None:

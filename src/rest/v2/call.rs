@@ -7,7 +7,7 @@ use serde::Serialize;
 use crate::format::{EmbeddedFormat, PLAIN};
 use crate::proxy::RestProxy;
 use ottla_schemas::json::Json;
-use ottla_web::{ServedRequest, WebError, WebResponse, json_cost};
+use ottla_web::{ServedRequest, WebError, WebResponse, json_tree_cost};
 
 /// Most bytes of a body that has no records.
 const BODY_BYTES_MAX: usize = 1 << 20;
@@ -40,11 +40,11 @@ impl V2Call {
     /// A body without records; null if there is none.
     pub async fn body(&mut self) -> Result<Json, WebError> {
         self.request.body.limit(BODY_BYTES_MAX);
-        let body = self.request.body.whole(json_cost).await?;
+        let body = self.request.body.whole(json_tree_cost).await?;
         if !body.is_empty() && self.request.content_type().is_some_and(|sent| !media_types().contains(&&*sent)) {
             return Err(WebError::new(415, format!("HTTP 415 Unsupported Media Type: Content-Type must be {PLAIN}")));
         }
-        if json_cost(&body) > PARSED_BYTES_MAX {
+        if json_tree_cost(&body) > PARSED_BYTES_MAX {
             return Err(WebError::new(413, "The request's body has too many values"));
         }
         self.proxy.compute(body.len(), move || parse(&body)).await

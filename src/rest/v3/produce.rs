@@ -12,7 +12,7 @@ use std::pin::pin;
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures_util::{FutureExt, stream};
+use futures_util::{FutureExt, StreamExt, stream};
 use serde::Serialize;
 use tokio::time::Instant;
 
@@ -36,6 +36,8 @@ const BATCH_ENTRIES_MAX: usize = 10_000;
 const MEMORY_WAIT: Duration = Duration::from_secs(30);
 /// A text, its parsed and its decoded form, and its batch.
 const COPIES: usize = 4;
+/// A sender that pauses for this long may be waiting for its answers.
+const SENDER_PAUSE_MAX: Duration = Duration::from_secs(1);
 const STREAM_DURATION_MAX: Duration = Duration::from_secs(24 * 3600);
 /// How long a body is read after its stream has ended. To close a socket with unread bytes may lose the last answer.
 const LINGER: Duration = Duration::from_secs(2);
@@ -89,6 +91,7 @@ pub(super) async fn stream(mut call: ClusterCall) -> CallOutcome {
         return Err(WebError { code: 422, ..empty_body() });
     }
     let (env, awaits_consent) = (target.proxy.env.clone(), request.header("expect").is_some());
+    let has_length = request.header("content-length").is_some();
     let (deadline, splitter, window) = (env.now() + STREAM_DURATION_MAX, Default::default(), Default::default());
     let window_bytes = (env.memory().http.size() / 1024).min(WINDOW_BYTES_MAX);
     let mut feed = RecordFeed { env, body: request.body, deadline, window_bytes, splitter, window };
@@ -96,7 +99,14 @@ pub(super) async fn stream(mut call: ClusterCall) -> CallOutcome {
     if awaits_consent {
         feed.read().await;
     }
-    let answers = stream::unfold(Some((target, feed)), |open| async move {
+    let (held, has_ended) = if has_length { hold_answers(&target, &mut feed).await } else { (Vec::new(), false) };
+    let open = if has_ended {
+        feed.linger();
+        None
+    } else {
+        Some((target, feed))
+    };
+    let answers = stream::unfold(open, |open| async move {
         let (target, mut feed) = open?;
         let (answers, has_ended) = answer_window(&target, &mut feed).await;
         if has_ended {
@@ -105,7 +115,28 @@ pub(super) async fn stream(mut call: ClusterCall) -> CallOutcome {
         }
         Some((answers, Some((target, feed))))
     });
-    Ok(WebResponse::stream(JSON, answers))
+    Ok(WebResponse::stream(JSON, stream::iter(held).map(|(answers, _permit)| answers).chain(answers)))
+}
+
+/// Stores records without beginning the response, while they keep arriving and memory is ample. A proxy such as nginx
+/// stops sending a body when its response begins. Returns the answers, and whether these are the last.
+async fn hold_answers(target: &ProduceTarget, feed: &mut RecordFeed) -> (Vec<(Bytes, FairPermit)>, bool) {
+    let (env, mut held, mut bytes) = (&target.proxy.env, Vec::new(), 0);
+    let pool = &env.memory().http;
+    while bytes < pool.size() / 8 && pool.used() < pool.size() / 2 {
+        if env.timeout(SENDER_PAUSE_MAX, feed.await_record()).await.is_none() {
+            break;
+        }
+        let ((answers, has_ended), mut permit) =
+            (answer_window(target, feed).await, pool.empty_permit(target.caller.owner()));
+        permit.force(answers.len());
+        bytes += answers.len();
+        held.push((answers, permit));
+        if has_ended {
+            return (held, true);
+        }
+    }
+    (held, false)
 }
 
 pub(super) async fn batch(mut call: ClusterCall) -> CallOutcome {
@@ -125,6 +156,13 @@ pub(super) async fn batch(mut call: ClusterCall) -> CallOutcome {
 }
 
 impl RecordFeed {
+    /// Reads until the window has a record or the stream ends. Safe to cancel.
+    async fn await_record(&mut self) {
+        while self.window.records.is_empty() && self.window.end.is_none() {
+            self.read().await;
+        }
+    }
+
     /// Reads until the window is full or the stream ends. Safe to cancel.
     async fn fill(&mut self) {
         while self.window.end.is_none()
@@ -206,9 +244,7 @@ fn target(call: &mut ClusterCall) -> Result<ProduceTarget, WebError> {
 
 /// Waits for a record, and stores all that have come. Returns their answers, and whether these are the last.
 async fn answer_window(target: &ProduceTarget, feed: &mut RecordFeed) -> (Bytes, bool) {
-    while feed.window.records.is_empty() && feed.window.end.is_none() {
-        feed.read().await;
-    }
+    feed.await_record().await;
     feed.fill().now_or_never();
     let window = std::mem::take(&mut feed.window);
     let is_open = window.end.is_none();
