@@ -181,6 +181,8 @@ class FaultProxy(ThreadingHTTPServer):
         self.counts: Counter[str] = Counter()
         # Method and path of what the store has carried out.
         self.done: list[tuple[str, str]] = []
+        # The path and a hash of the body of each PUT among them.
+        self.written: set[tuple[str, int]] = set()
 
     def heal(self) -> None:
         """Passes every further request on."""
@@ -241,6 +243,8 @@ class Relay(BaseHTTPRequestHandler):
             headers = {name.lower(): value for name, value in answer.getheaders()
                        if name.lower() not in ("connection", "transfer-encoding")}
             if answer.status < 300:
+                if request.method == "PUT":
+                    self.server.written.add((request.path, hash(request.body)))
                 self.server.done.append((request.method, request.path))
             return answer.status, headers, answer.read()
         finally:

@@ -8,6 +8,7 @@ import urllib.request
 from contextlib import ExitStack
 from dataclasses import dataclass
 from enum import Enum
+from http.client import IncompleteRead
 from pathlib import Path
 
 from failures import LIMIT_S, NotYet, Violation, eventually, require
@@ -167,7 +168,8 @@ class Deployment(Cluster):
                 return str(response.read().decode())
         except urllib.error.HTTPError as error:
             raise NotYet(f"{path} of node {node.number}: {error.read().decode()}") from None
-        except OSError as error:
+        except (OSError, IncompleteRead) as error:
+            # A node that restarts to rebuild its index cuts off its responses.
             raise NotYet(f"{path} of node {node.number}: {error}") from None
 
     def metrics(self, node: Node) -> dict[str, float]:

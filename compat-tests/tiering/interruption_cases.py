@@ -16,6 +16,7 @@ from harness.report import Report, log
 
 LAG = "kafka_server_brokertopicmetrics_remotecopylagbytes"
 PUT_TIMEOUT_S = 16
+COPY_ERRORS = "kafka_server_brokertopicmetrics_remotecopyerrors_total"
 
 
 class Gate:
@@ -49,9 +50,9 @@ class Gate:
 
 
 def assert_nothing_leaks(bed: Bed, topic: str) -> None:
-    """No object was written twice, and all records leave the bucket with their topic."""
-    puts = Counter(path for method, path in bed.proxy.done if method == "PUT" and "/packs/" in path)
-    assert max(puts.values()) == 1, f"written twice: {puts.most_common(1)}"
+    """No object was changed, and all records leave the bucket with their topic. A retry repeats the same bytes."""
+    puts = Counter(path for path, _ in list(bed.proxy.written) if "/packs/" in path)
+    assert max(puts.values()) == 1, f"written with different contents: {puts.most_common(1)}"
     bed.delete(topic)
     bed.await_gone(topic)
 
@@ -135,14 +136,16 @@ def put_never_returns_and_bucket_is_away(work: Path, _: Report) -> None:
                 return fault
 
             bed.proxy.fault, end = spoil, bed.offset("t", LATEST_TIERED) + 1
+            errors = bed.metric(COPY_ERRORS)
             bed.write("t", 1000)
             until("an alarm", lambda: bed.has("tier_fails") and bed.metric(LAG) >= 1_000_000)
+            until("an upload fails after its retries", lambda: bed.metric(COPY_ERRORS) > errors)  # noqa: B023
             assert bed.offset("t", EARLIEST_LOCAL) <= end
             bed.check("t", end)
             bed.proxy.heal()
             bed.await_tiered("t")
             until("the alarms end", lambda: not (bed.has("tier_fails") or bed.has("tier_uploads_lag")))
-        assert bed.metric(LAG) == 0 and bed.metric("kafka_server_brokertopicmetrics_remotecopyerrors_total") >= 2
+        assert bed.metric(LAG) == 0
         bed.check("t")
         assert_nothing_leaks(bed, "t")
 

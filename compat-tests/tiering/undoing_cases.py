@@ -3,7 +3,7 @@
 import shutil
 from pathlib import Path
 
-from bed import EARLIEST, EARLIEST_LOCAL, LATEST, TIERED, Bed, tiered
+from bed import EARLIEST, EARLIEST_LOCAL, LATEST, LATEST_TIERED, TIERED, Bed, tiered
 from commands import offline, online, root_key
 from growth_cases import await_indexed
 from harness.cases import until
@@ -89,13 +89,17 @@ def indexed_tier_gets_a_proof_and_idles_with_a_hole(work: Path, _: Report) -> No
         for _round in range(2):
             bed.write("t", 2000)
             await_indexed(bed)
-        max((work / "bucket").glob("*/packs/*"), key=lambda it: it.stat().st_size).unlink()
+        # While a disk has records of the hole, no runs move to an index.
+        packs, end = list((work / "bucket").glob("*/packs/*")), bed.offset("t", LATEST_TIERED)
+        bed.write("t", 1000)
+        until("the records leave the disk", lambda: bed.offset("t", EARLIEST_LOCAL) > end)
+        max((it for it in packs if it.exists()), key=lambda it: it.stat().st_size).unlink()
         online(bed, "tier", "rebuild", "--yes", code=1)
         await_indexed(bed)
         bed.await_rounds()
-        packs = bed.store.objects("packs")
+        before = bed.store.objects("packs")
         bed.await_rounds()
-        assert len(bed.store.objects("packs").keys() - packs.keys()) <= 3
+        assert len(bed.store.objects("packs").keys() - before.keys()) <= 3
 
 
 def erasure_waits_for_a_bucket_of_another_owner(work: Path, _: Report) -> None:
