@@ -40,10 +40,15 @@ def _routes(src: Path) -> Iterator[str]:
     for service, pattern, prefix in ROUTE_TABLES:
         for method, path in re.findall(ROUTE, _production(src, pattern)):
             yield f"route {service} {method} {prefix + re.sub(r'{[^}]*}', '{}', path) or '/'}"
-    for path, method in re.findall(r'\.route\("(.*?)", (\w+)\(', _production(src, "http/*.rs")):
+    health = _production(src, "http/*.rs")
+    # Earlier releases have the second form.
+    found = re.findall(r'method: "(\w+)", path: "(.*?)"', health)
+    for method, path in found + [row[::-1] for row in re.findall(r'\.route\("(.*?)", (\w+)\(', health)]:
         yield f"route metrics {method.upper()} {path}"
     for method, path in re.findall(r'\("(GET|POST)", "([\w-]+)"\)', _production(src, "console/login.rs")):
         yield f"route console {method} /{path}"
+    for method in re.findall(r'\("(\w+)", (?:\[] \| )?\["faults"]\)', _production(src, "dev/routes.rs")):
+        yield f"route faults {method} /faults"
     for arm in re.findall(r'(?m)^ +"[\w-]+" =>|matches!\(order, .*', _production(src, "dev/routes.rs")):
         yield from (f"route faults POST /faults/{name}" for name in re.findall(r'"(.*?)"', arm))
 
