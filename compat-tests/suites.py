@@ -6,7 +6,7 @@ from argparse import Namespace
 from dataclasses import replace
 from pathlib import Path
 
-from harness import toolchain
+from harness import nginx, toolchain
 from runner.suite import Program
 
 HERE = Path(__file__).resolve().parent
@@ -222,6 +222,13 @@ def console(options: Namespace) -> list[Program]:
     toolchain.need("chromium")
     axe = toolchain.node_modules(HERE / "console") / "axe-core" / "axe.min.js"
     return [replace(program, env={"OTTLA_AXE": str(axe)}) for program in with_packages("console", options)]
+
+
+def behind_nginx(options: Namespace) -> list[Program]:
+    toolchain.need("openssl", "setpriv")
+    env = {"OTTLA_NGINX": str(nginx.install())}
+    programs = rest(options) + console(options)
+    return [replace(it, label=f"{it.label}-behind-nginx", env={**it.env, **env}) for it in programs]
 
 
 def fixtures(options: Namespace) -> list[Program]:

@@ -75,7 +75,7 @@ def single_sign_on(work: Path, _report: Report) -> None:
     with Provider(work / "provider") as provider, Proxy(strips=False) as front:
         settings = {**provider.settings(), "ottla.console.url": front.url}
         with Site(work, settings=settings, secured=True) as nodes, Tab(None, front.url) as tab:
-            front.console = nodes.url("console").removeprefix("http://")
+            front.console = nodes.listener("console")
             tab.page.goto(front.url.removesuffix("/"))
             tab.audit("login-sso")
             provider.claims = {"sub": "alice", "aud": "another program"}
@@ -127,7 +127,7 @@ def listening(work: Path, _report: Report) -> None:
             holder.listen()
         log = start("default", {})
     assert "Server started" in log and ("without the console" in log or f"127.0.0.1:{DEFAULT_PORT} (" in log), log
-    taken = site().url("console").removeprefix("http://")
+    taken = site().listener("console")
     assert "Server started" not in (log := start("taken", {"ottla.console.listener": taken})) and "cannot bind" in log
     port = free_ports(1)[0]
     assert f"console: http://127.0.0.1:{port} " in start("own", {"ottla.console.listener": f"127.0.0.1:{port}"})

@@ -6,14 +6,15 @@ A case takes names of its own for what it creates, because the nodes serve all c
 import os
 import shutil
 from collections.abc import Iterator
-from contextlib import ExitStack, contextmanager
+from contextlib import ExitStack, closing, contextmanager
 from functools import cache
 from pathlib import Path
 from typing import Any
 
+from harness import nginx
 from harness.web import Site, password
 from playwright.sync_api import expect, sync_playwright
-from proxy import Proxy
+from proxy import PREFIX, Proxy
 
 # Put into every field that a client can name. `Tab.audit` fails if it has become an element.
 MARKUP = "<img src=x onerror=alert(1) class=injected>\"'&amp;"
@@ -33,9 +34,12 @@ def site() -> Site:
 
 
 @cache
-def proxy() -> Proxy:
-    """The proxy before node 2."""
-    return OPEN.enter_context(Proxy(site().url("console", 2).removeprefix("http://")))
+def proxy_url() -> str:
+    """The address of the proxy before node 2."""
+    console = site().listener("console", 2)
+    if nginx.PROGRAM:
+        return OPEN.enter_context(closing(nginx.Nginx([console], PREFIX))).urls[console] + "/"
+    return OPEN.enter_context(Proxy(console)).url
 
 
 @cache
@@ -51,8 +55,9 @@ class Tab:
     """One person's browser; `page` is Playwright's. It fails at its end if the browser's console has had an error."""
 
     def __init__(self, user: str | None = "admin", url: str | None = None, **options: Any) -> None:
-        self.url = url or proxy().url
-        self.context = browser().new_context(**{"viewport": WIDE, **options})
+        self.url = url or proxy_url()
+        options = {"viewport": WIDE, "ignore_https_errors": bool(nginx.PROGRAM), **options}
+        self.context = browser().new_context(**options)
         self.context.set_default_timeout(LIMIT_MS)
         self.page = self.context.new_page()
         self.errors: list[str] = []

@@ -21,6 +21,7 @@ from pathlib import Path
 from typing import Any
 from urllib.parse import quote, urlsplit
 
+from harness import nginx
 from harness.broker import Broker, Target, free_ports
 from harness.cases import LIMIT_S, until
 from harness.cluster import Cluster
@@ -103,7 +104,7 @@ class Web:
         self.connection = http.client.HTTPConnection(urlsplit(url).netloc, timeout=LIMIT_S)
         if url.startswith("https:"):
             context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
-            context.load_verify_locations(authority)
+            context.load_verify_locations(authority if authority and authority.exists() else nginx.certificate())
             if identity:
                 context.load_cert_chain(identity)
             self.connection = http.client.HTTPSConnection(urlsplit(url).netloc, timeout=LIMIT_S, context=context)
@@ -168,6 +169,7 @@ class Site:
         self.nodes: list[Any] = self.cluster.nodes if self.cluster else [Broker(Target.from_env(), work)]
         self.authority = work / "ca.pem"
         self._admin: Any = None
+        self._front: nginx.Nginx | None = None
         if tls:
             must("openssl", "req", "-x509", *KEY, "-keyout", work / "ca.key", "-out", self.authority, "-subj", "/CN=ca")
         for node in self.nodes:
@@ -188,7 +190,14 @@ class Site:
 
     def url(self, service: str, node: int = 1) -> str:
         """The address of `console`, `registry` or `rest` on a node."""
-        return f"{'https' if self.has_tls else 'http'}://{self.node(node).settings[f'ottla.{service}.listener']}"
+        listener = self.listener(service, node)
+        if self._front and listener in self._front.urls:
+            return self._front.urls[listener]
+        return f"{'https' if self.has_tls else 'http'}://{listener}"
+
+    def listener(self, service: str, node: int = 1) -> str:
+        """The host and port of a service, without any proxy."""
+        return str(self.node(node).settings[f"ottla.{service}.listener"])
 
     def web(self, service: str, node: int = 1, user: str | None = "admin", login: str = "basic") -> Web:
         """A new client that logs in by `basic`, `bearer` or `certificate`; not at all without a user or security."""
@@ -266,6 +275,9 @@ class Site:
     def __enter__(self) -> "Site":
         try:
             (self.cluster or self.node()).start()
+            if nginx.PROGRAM and not self.has_tls:
+                served = [node.settings[f"ottla.{it}.listener"] for node in self.nodes for it in ("console", "rest")]
+                self._front = nginx.Nginx([listener for listener in served if listener])
             if self.is_secured:
                 self._make_readers()
         except BaseException:
@@ -282,6 +294,8 @@ class Site:
 
     def _kill(self) -> None:
         self._admin = None
+        if self._front:
+            self._front.close()
         for node in self.nodes:
             node.kill()
 

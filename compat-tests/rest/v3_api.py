@@ -11,6 +11,7 @@ from urllib.parse import urlsplit
 
 from confluent_kafka import OFFSET_BEGINNING, Consumer, TopicPartition
 
+from harness import nginx
 from harness.cases import LIMIT_S, until
 from harness.web import Answer, Site, Web
 
@@ -66,7 +67,8 @@ class Stream:
     """A chunked request for records on a socket of its own, whose answers are read while it is open."""
 
     def __init__(self, api: Api, topic: str, expect: bool = False) -> None:
-        address = urlsplit(api.web.url)
+        # nginx does not pass a request on once its response has begun.
+        address = urlsplit(nginx.upstream_of(api.web.url))
         self.socket = socket.create_connection((address.hostname, address.port), LIMIT_S)
         self.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         head = [f"POST {api.base}/topics/{topic}/records HTTP/1.1", f"Host: {address.netloc}",
