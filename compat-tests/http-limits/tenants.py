@@ -61,7 +61,7 @@ def statuses(clients: int, request: Callable[[], Answer]) -> Counter[int]:
 
 
 @contextmanager
-def within_limit(site: Site) -> Iterator[None]:
+def within_limit(site: Site, what: str = "") -> Iterator[None]:
     """Fails if the node's anonymous memory exceeds the limit during the block."""
     status, peak, done = Path(f"/proc/{site.node().pid}/status"), [0], threading.Event()
 
@@ -78,8 +78,8 @@ def within_limit(site: Site) -> Iterator[None]:
     finally:
         done.set()
         watcher.join()
-    print(f"peak: {peak[0] // MIB} MiB")
-    assert 0 < peak[0] <= LIMIT_BYTES, f"the node took {peak[0] // MIB} MiB"
+    print(f"peak: {peak[0] // MIB} MiB {what}")
+    assert 0 < peak[0] <= LIMIT_BYTES, f"the node took {peak[0] // MIB} MiB {what}"
 
 
 def raw_request(web: Web, line: str, headers: dict[str, object], body: bytes = b"") -> socket.socket:

@@ -39,7 +39,8 @@ def test_fields_are_honoured_or_rejected(tmp_path: Path) -> None:
         reference = {"name": "Person", "subject": "p", "version": "1"}
         registry.post("/subjects/q/versions", {"schema": '["null","Person"]', "references": [reference]}).ok()
         for bytes_min in (-2, 10_000_001):
-            assert site.rest().post("/consumers/g", {"fetch.min.bytes": bytes_min}, kind=V2).ok(422)["error_code"] == 40001
+            answer = site.rest().post("/consumers/g", {"fetch.min.bytes": bytes_min}, kind=V2)
+            assert answer.ok(422)["error_code"] == 40001
 
 
 @pytest.mark.parametrize(("default", "own", "seen"), [
@@ -109,7 +110,8 @@ def test_requests_through_a_proxy(tmp_path: Path) -> None:
 
 @pytest.mark.parametrize("is_opaque", [False, True])
 def test_single_sign_on_outlasts_failures_of_the_provider(tmp_path: Path, is_opaque: bool) -> None:
-    with Provider(tmp_path / "provider") as provider, Site(tmp_path, settings=provider.settings(), secured=True) as site:
+    with (Provider(tmp_path / "provider") as provider,
+          Site(tmp_path, settings=provider.settings(), secured=True) as site):
         provider.is_opaque, provider.life_s = is_opaque, 2
         console = site.web("console", user=None)
         left = console.get("/oidc-login")

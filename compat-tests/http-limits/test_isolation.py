@@ -134,7 +134,8 @@ def test_denials_are_audited_and_reveal_nothing(tmp_path: Path) -> None:
         site.registry(user="nobody").get("/subjects/a%0AFORGED/versions").refused(40301)
         failed = Web(site.url("registry"), basic("typed-password", "x")).get("/subjects")
         assert (failed.status, failed.headers["Connection"]) == (401, "close")
-        log = until("the log", lambda: "authentication failed" in (text := site.node().log.read_text()) and text)
+        until("the log", lambda: "authentication failed" in site.node().log.read_text())
+        log = site.node().log.read_text()
         assert "User:reader is Denied operation = DELETE" in log and "a\\nFORGED" in log
         assert "\nFORGED" not in log and "typed-password" not in log
 

@@ -66,7 +66,8 @@ def test_the_largest_documented_sizes_fit_a_large_node(tmp_path: Path) -> None:
 def test_a_body_without_permission_is_not_read(tmp_path: Path) -> None:
     with Site(tmp_path, secured=True) as site:
         create(site, "t")
-        targets = (("rest", "/topics/t", JSON_RECORDS), ("rest", records_path(site, "t") + ":batch", "application/json"),
+        targets = (("rest", "/topics/t", JSON_RECORDS),
+                   ("rest", records_path(site, "t") + ":batch", "application/json"),
                    ("rest", "/consumers/g", V2), ("registry", "/subjects/t-value/versions", "application/json"),
                    ("console", "/topics/t/records/new", "application/x-www-form-urlencoded"))
         for service, path, kind in targets:
