@@ -6,6 +6,7 @@
 //! the producers' rows, so the last stable offset is right after a restart.
 
 mod adoption;
+mod expiry;
 mod rewind;
 
 use std::collections::{BTreeMap, VecDeque};
@@ -327,29 +328,6 @@ impl Producers {
     /// The high watermark has reached `high_watermark`: transactions ended below it are stable.
     pub fn release_completed(&mut self, high_watermark: Offset) {
         self.unreplicated.retain(|_, marker| *marker >= high_watermark);
-    }
-
-    /// Forgets the producers without an open transaction that have been idle for `expiration_ms`
-    /// (`producer.id.expiration.ms`); returns their ids, so that their rows can be deleted.
-    pub fn expire(&mut self, now_ms: WallMillis, expiration_ms: i64) -> Vec<ProducerId> {
-        self.expire_some(now_ms, expiration_ms, (ProducerId::MIN, usize::MAX)).0
-    }
-
-    /// As [`Producers::expire`], among the first `count` producers from the id `from` on. Also returns the id with
-    /// which to continue, if any is left.
-    pub(crate) fn expire_some(
-        &mut self,
-        now_ms: WallMillis,
-        expiration_ms: i64,
-        (from, count): (ProducerId, usize),
-    ) -> (Vec<ProducerId>, Option<ProducerId>) {
-        let is_idle =
-            |it: &Producer| it.txn_first_offset.is_none() && now_ms.saturating_sub(it.last_seen_ms) >= expiration_ms;
-        let mut rest = self.producers.range(from..);
-        let expired: Vec<_> = rest.by_ref().take(count).filter(|(_, it)| is_idle(it)).map(|(id, _)| *id).collect();
-        let next = rest.next().map(|(id, _)| *id);
-        expired.iter().for_each(|id| drop(self.producers.remove(id)));
-        (expired, next)
     }
 
     /// Forgets what the chosen producers wrote below `offset`, and those of whom nothing else is known. Returns the ids

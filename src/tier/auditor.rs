@@ -23,8 +23,8 @@ const QUICK_LISTING: Duration = Duration::from_secs(5);
 /// The most unknown packs that are remembered, and that an error names.
 const UNKNOWN_MAX: usize = 1_000_000;
 const NAMES_MAX: usize = 20;
-const MISSING_OFFSETS: &str = "the bucket lacks the objects of some offsets, which the last adoption or rebuild has logged. \
-                               Put the objects back and run `ottla tier rebuild`, or delete those records";
+const MISSING_OFFSETS: &str = "the bucket lacks the objects of some offsets, which the last adoption or rebuild has \
+                               logged. Put the objects back and run `ottla tier rebuild`, or delete those records";
 
 /// What the last listing found.
 struct BucketListing {

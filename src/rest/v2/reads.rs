@@ -158,7 +158,7 @@ async fn render(
     (rendered, is_whole)
 }
 
-/// How many of the records can be parsed as JSON, and the memory for the largest. The permit of a read covers small ones.
+/// How many of the records can be parsed as JSON, and the memory for the largest. A read's permit covers small ones.
 async fn room_to_parse(
     call: &V2Call,
     records: &Arc<Vec<ConsumedRecord>>,

@@ -60,7 +60,7 @@ impl TrustedOrigins {
                 writer.map(|writer| format!("{writer} can write to {}, but has no access to {topic}", plan.topic))
             }
             Err(error) if error.code() == ErrorCode::SecurityDisabled => None,
-            // Without Describe on the cluster the operator is no administrator, and writes only where it was allowed to.
+            // Without Describe on the cluster the operator is no administrator, and writes only where permitted.
             Err(error) if error.code() == ErrorCode::ClusterAuthorizationFailed => {
                 (usage == OriginUse::Source).then(|| format!("the ACLs of {topic} cannot be checked"))
             }
