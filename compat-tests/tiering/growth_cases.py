@@ -158,6 +158,18 @@ def fill_runs(bed: Bed, rounds: int) -> None:
             log(f"{bed.offset('t', LATEST) * PARTITIONS} runs")
 
 
+def largest_point_bytes(bed: Bed) -> int:
+    """The metadata gains runs until some move to an index. This is the largest restore point of one such cycle."""
+    sizes = []
+    for _round in range(12):
+        fill_runs(bed, 1)
+        bed.await_uploaded("t", PARTITIONS - 1)
+        before = max(bed.store.objects("restore"))
+        until("a restore point", lambda old=before: max(bed.store.objects("restore")) > old)  # type: ignore[misc]
+        sizes.append(point_bytes(bed))
+    return max(sizes)
+
+
 def ten_times_the_runs(work: Path, report: Report) -> None:
     """Start time, memory and restore points with 1 and with 10 million runs differ by at most half."""
     calm = {"remote.log.manager.task.interval.ms": "500", "log.retention.check.interval.ms": "2000",
@@ -168,14 +180,14 @@ def ten_times_the_runs(work: Path, report: Report) -> None:
         for name, rounds in (("1M", 1000), ("10M", 9000)):
             fill_runs(bed, rounds)
             until("the runs leave the metadata", lambda: point_bytes(bed) < 1_500_000)
-            starts = []
+            starts, point = [], largest_point_bytes(bed)
             for _start in range(5):
                 assert node.stop() == 0
                 starts.append((node.start(), node.memory_bytes()))
             end = bed.offset("t", LATEST)
             until("a read", lambda at=end // 3: bed.fetch("t", at)["records"])  # type: ignore[misc]
             start_s, memory = (sorted(column)[2] for column in zip(*starts, strict=True))
-            figures.append((start_s, memory, point_bytes(bed)))
+            figures.append((start_s, memory, point))
             for what, value, unit in zip(("start", "memory", "restore-point"), figures[-1], "sBB", strict=True):
                 report.figure(f"{name}-runs-{what}", round(value, 2), unit)
         assert all(large <= 1.5 * small for small, large in zip(*figures, strict=True)), figures
