@@ -101,7 +101,7 @@ impl LoggingIn<'_> {
             SaslMechanism::Scram(_) => text.split(',').nth(2).and_then(|field| field.strip_prefix("n=")),
             SaslMechanism::OAuthBearer => None,
         };
-        let known = named.filter(|name| self.services.has_user(std::slice::from_ref(&login.offered), name));
+        let known = named.filter(|name| crate::has_user(self.services, std::slice::from_ref(&login.offered), name));
         login.user = login.user.take().or(known.map(str::to_owned));
         if let Some(user) = &login.user {
             self.user.get_or_init(|| user.clone());

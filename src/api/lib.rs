@@ -71,6 +71,8 @@ pub use in_process::in_process_client;
 pub use mirror_desk::MirrorDesk;
 pub use order_archive::keep_order_archive;
 pub use ottla_wire::reply::Body;
+pub use refusals::acls::deny_hidden_topic;
+pub use refusals::has_user;
 pub use reply::Reply;
 pub use settings_check::check_settings;
 pub use table::{apis, apis_markdown};

@@ -10,9 +10,11 @@ use crate::offset_commits::CheckedOffsets;
 use ottla_base::error::{ApiError, ErrorCode};
 use ottla_base::memory::{StateLimit, acl_bytes};
 use ottla_base::phrases::byte_size;
+use ottla_broker::principal::owner_of;
 use ottla_coordinator::group::{CommitTopic, FetchOffsets, GROUP_BYTES, OFFSET_BYTES, ReadGroupStandings};
 use ottla_coordinator::transaction::{DescribeTransaction, TRANSACTIONAL_ID_BYTES};
-use ottla_partitions::Partition;
+use ottla_metadata::{memory_of_acls, memory_of_new_acl};
+use ottla_partitions::{Partition, new_producer_bytes};
 use ottla_records::BatchHeader;
 use ottla_security::acl::Acl;
 
@@ -22,11 +24,12 @@ const GROUPS: &str = "groups and offsets";
 /// Rejects the first batch of a producer in a partition if there is no memory for its state.
 pub(crate) fn admit_producer(ctx: &Context, partition: &Partition, batch: &[u8]) -> Result<(), ApiError> {
     let state = &ctx.services.env.memory().producers;
-    let is_new = |header: BatchHeader| header.has_producer() && partition.is_new_producer(header.producer_id);
-    match state.is_ample() || !BatchHeader::parse(batch).is_ok_and(is_new) {
-        true => Ok(()),
-        false => admit(ctx, state, PRODUCERS, Partition::PRODUCER_BYTES),
+    if state.is_ample() {
+        return Ok(());
     }
+    let header = BatchHeader::parse(batch).ok().filter(BatchHeader::has_producer);
+    let more = header.and_then(|header| new_producer_bytes(partition, header.producer_id));
+    more.map_or(Ok(()), |more| admit(ctx, state, PRODUCERS, more))
 }
 
 pub(crate) async fn admit_transactional_id(ctx: &Context, id: &str) -> Result<(), ApiError> {
@@ -81,16 +84,16 @@ pub(crate) async fn admit_offsets(ctx: &Context, group: &str, mut offsets: Check
 /// Rejects a request if there is no memory for those of its ACLs that do not exist.
 pub(crate) fn admit_acls(ctx: &Context, acls: &[Acl]) -> Result<(), ApiError> {
     let (image, memory) = (ctx.services.metadata.image(), ctx.services.env.memory());
-    let more: usize = acls.iter().map(|acl| image.acls.bytes_to_add(acl)).sum();
-    let (used, limit) = (image.acls.bytes(), acl_bytes(memory.shares().limit_bytes));
-    match more == 0 || memory.acls.admit(&ctx.principal.owner(), more, (used, limit)) {
+    let more: usize = acls.iter().map(|acl| memory_of_new_acl(&image.acls, acl)).sum();
+    let (used, limit) = (memory_of_acls(&image.acls), acl_bytes(memory.shares().limit_bytes));
+    match more == 0 || memory.acls.admit(&owner_of(&ctx.principal), more, (used, limit)) {
         true => Ok(()),
         false => Err(rejection(ctx, "ACLs", (used, limit))),
     }
 }
 
 fn admit(ctx: &Context, state: &StateLimit, kind: &str, more: usize) -> Result<(), ApiError> {
-    match state.admit(&ctx.principal.owner(), more) {
+    match state.admit(&owner_of(&ctx.principal), more) {
         true => Ok(()),
         false => Err(rejection(ctx, kind, (state.used(), state.limit()))),
     }

@@ -49,11 +49,6 @@ impl Principal {
         *self.principal_type == *SERVICE && !self.is_by_token
     }
 
-    /// Whose share of a limited resource it uses. Empty without authentication, where all clients are one principal.
-    pub fn owner(&self) -> String {
-        if *self.name == *"ANONYMOUS" || self.is_service() { String::new() } else { self.to_string() }
-    }
-
     /// The user called `name`.
     pub fn user(name: &str) -> Principal {
         Principal::new(USER, name)
@@ -164,6 +159,11 @@ impl fmt::Display for Principal {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}:{}", self.principal_type, self.name)
     }
+}
+
+/// Whose share of a limited resource a principal uses. Empty without authentication, where all clients are one.
+pub fn owner_of(principal: &Principal) -> String {
+    if *principal.name == *"ANONYMOUS" || principal.is_service() { String::new() } else { principal.to_string() }
 }
 
 #[cfg(test)]

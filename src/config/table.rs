@@ -305,6 +305,20 @@ settings! {
         "ottla.tier.azure.client.id" ottla_tier_azure_client_id: String = "", Any, ReadOnly, Yes,
             "For the source instance on Azure: the client ID of a user-assigned managed identity.";
     }
+    section "Console" {
+        "ottla.console.oidc.id.token.enable" ottla_console_oidc_id_token_enable: bool = "false", Any, ReadOnly, Yes,
+            "Whether the console takes the user from the ID token even if the access token is a JWT. With an opaque \
+             access token it always does.";
+    }
+    section "Schema registry and REST proxy" {
+        "ottla.rest.url" ottla_rest_url: String = "",
+            Custom { check: rules::web_url, allowed: "a URL, or empty" }, ReadOnly, Yes,
+            "The URL of this node's REST proxy in links and in `base_uri`. Set it behind a load balancer. Empty: the \
+             host and scheme of the request.";
+        "ottla.rest.consumer.isolation.level" ottla_rest_consumer_isolation_level: String = "read_uncommitted",
+            OneOfAnyCase(&["read_uncommitted", "read_committed"]), ReadOnly, Yes,
+            "The isolation level of a consumer instance that does not set `isolation.level`.";
+    }
 }
 
 settings! {
@@ -1540,9 +1554,6 @@ settings! {
             "The secret of that client, unless it is a public one.";
         "ottla.console.oidc.scope" ottla_console_oidc_scope: String = "openid", Any, ReadOnly, Yes,
             "The scopes that the console asks for, with spaces between them.";
-        "ottla.console.oidc.id.token.enable" ottla_console_oidc_id_token_enable: bool = "false", Any, ReadOnly, Yes,
-            "Whether the console takes the user from the ID token even if the access token is a JWT. With an opaque \
-             access token it always does.";
     }
     section "Schema registry and REST proxy" {
         "ottla.registry.listener" ottla_registry_listener: String = "", WEB_ADDRESS, ReadOnly, Yes,
@@ -1571,13 +1582,6 @@ settings! {
              take about a second.";
         "ottla.rest.listener" ottla_rest_listener: String = "", WEB_ADDRESS, ReadOnly, Yes,
             "Where the REST proxy listens, usually on port 8082; empty turns it off.";
-        "ottla.rest.url" ottla_rest_url: String = "",
-            Custom { check: rules::web_url, allowed: "a URL, or empty" }, ReadOnly, Yes,
-            "The URL of this node's REST proxy in links and in `base_uri`. Set it behind a load balancer. Empty: the \
-             host and scheme of the request.";
-        "ottla.rest.consumer.isolation.level" ottla_rest_consumer_isolation_level: String = "read_uncommitted",
-            OneOfAnyCase(&["read_uncommitted", "read_committed"]), ReadOnly, Yes,
-            "The isolation level of a consumer instance that does not set `isolation.level`.";
         "ottla.rest.consumer.instance.timeout.ms" ottla_rest_consumer_instance_timeout_ms: i32 = "300000", AtLeast(1),
             ReadOnly, Yes,
             "How long a consumer instance lives without a request.";

@@ -35,6 +35,7 @@ pub mod group;
 #[cfg(test)]
 mod kafka_tests;
 mod load;
+mod memory;
 pub mod message;
 pub mod pattern;
 pub mod registry;

@@ -21,6 +21,7 @@ use tokio::task::AbortHandle;
 use tokio::time::Instant;
 
 use super::load::{LoadFailure, load};
+use super::memory::memory_of;
 use super::shard::{
     Decision, DecisionContext, Journal, OpenTransaction, RequestId, Shard, TimerChange, TransactionMarker,
 };
@@ -238,7 +239,7 @@ struct ServingShard<'a, S: Shard> {
 
 impl<S: Shard> Drop for ServingShard<'_, S> {
     fn drop(&mut self) {
-        if let Some((state, _)) = self.shard.memory(self.context.env().memory()) {
+        if let Some((state, _)) = memory_of(&self.shard, self.context.env().memory()) {
             state.change(self.counted_bytes, 0);
         }
     }
@@ -280,7 +281,7 @@ impl<'a, S: Shard> ServingShard<'a, S> {
         let timers = self.context.in_context(|context| self.shard.loaded(context));
         self.change_timers(timers);
         loop {
-            if let Some((state, bytes)) = self.shard.memory(self.context.env().memory()) {
+            if let Some((state, bytes)) = memory_of(&self.shard, self.context.env().memory()) {
                 state.change(std::mem::replace(&mut self.counted_bytes, bytes), bytes);
             }
             let timer_deadline = self.timers.first_deadline();

@@ -12,7 +12,6 @@ use bytes::Bytes;
 use ottla_base::env::BoxFuture;
 use ottla_base::error::ErrorCode;
 use ottla_base::ids::{Offset, ProducerId, ProducerIdentity, WallMillis};
-use ottla_base::memory::{MemoryBudget, StateLimit};
 use ottla_base::verified::Verified;
 use ottla_config::Config;
 use ottla_image::ClusterImage;
@@ -76,11 +75,6 @@ pub trait Shard: Default + Send + 'static {
             ErrorCode::MessageTooLarge | ErrorCode::RecordListTooLarge => ErrorCode::UnknownServerError,
             code => code,
         }
-    }
-
-    /// The part of the memory budget that the state counts against, if any, and its size. Called after every decision.
-    fn memory<'a>(&self, _budget: &'a MemoryBudget) -> Option<(&'a StateLimit, usize)> {
-        None
     }
 
     /// How the batches of the journal are compressed.

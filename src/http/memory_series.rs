@@ -3,6 +3,7 @@
 use crate::series::set;
 use ottla_api::Services;
 use ottla_base::memory::{acl_bytes, sorting_bytes};
+use ottla_metadata::memory_of_acls;
 use ottla_metrics as table;
 use ottla_network::Stats;
 use ottla_partitions::DiskCare;
@@ -24,7 +25,7 @@ pub(super) fn collect(services: &Services, network: &Stats) {
         ("compaction", shares.compaction_bytes, None),
         ("producers", memory.producers.limit(), Some(memory.producers.used())),
         ("groups", memory.groups.limit(), Some(memory.groups.used())),
-        ("acls", acl_bytes(shares.limit_bytes), Some(services.metadata.image().acls.bytes())),
+        ("acls", acl_bytes(shares.limit_bytes), Some(memory_of_acls(&services.metadata.image().acls))),
     ] {
         set(&table::MEMORY_SHARE, &[kind], share as f64);
         if let Some(used) = used {

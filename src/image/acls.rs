@@ -34,21 +34,21 @@ fn acl_size(acl: &Acl) -> usize {
     PATTERN_BYTES + acl.pattern.name.len() + rule_size(&acl.rule)
 }
 
+/// The memory that the ACLs take.
+pub fn memory_of_acls(acls: &Acls) -> usize {
+    acls.bytes
+}
+
+/// The memory that adding `acl` would take.
+pub fn memory_of_new_acl(acls: &Acls, acl: &Acl) -> usize {
+    match acls.by_pattern.get(&acl.pattern) {
+        Some(rules) if rules.contains(&acl.rule) => 0,
+        Some(_) => rule_size(&acl.rule),
+        None => acl_size(acl),
+    }
+}
+
 impl Acls {
-    /// The memory that the ACLs take.
-    pub fn bytes(&self) -> usize {
-        self.bytes
-    }
-
-    /// The memory that adding `acl` would take.
-    pub fn bytes_to_add(&self, acl: &Acl) -> usize {
-        match self.by_pattern.get(&acl.pattern) {
-            Some(rules) if rules.contains(&acl.rule) => 0,
-            Some(_) => rule_size(&acl.rule),
-            None => acl_size(acl),
-        }
-    }
-
     /// Every ACL, in order.
     pub fn iter(&self) -> impl Iterator<Item = (&ResourcePattern, &AclRule)> {
         self.by_pattern.iter().flat_map(|(pattern, rules)| rules.iter().map(move |rule| (pattern, rule)))

@@ -20,7 +20,7 @@ mod log_move;
 mod log_work;
 pub(super) mod mirroring;
 pub(super) mod moving;
-mod producer_state;
+pub(super) mod producer_state;
 pub(super) mod reading;
 pub(super) mod repairing;
 mod running_work;

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use ottla_api::Services;
 use ottla_base::env::{Env, spawn_vital};
 use ottla_broker::deadlines::millis;
-use ottla_config::{Config, HttpAddress, PublicUrl};
+use ottla_config::{Config, HttpAddress, PublicUrl, later_settings};
 use ottla_console::{Console, ConsoleParts};
 use ottla_registry::SchemaRegistry;
 use ottla_security::Secret;
@@ -70,7 +70,7 @@ fn settings(config: &Config) -> SiteSettings {
         id: broker.ottla_console_oidc_client_id.clone(),
         secret: secret.map(|secret| Secret(secret.reveal().into())),
         scope: broker.ottla_console_oidc_scope.clone(),
-        prefers_id_token: broker.ottla_console_oidc_id_token_enable,
+        prefers_id_token: later_settings(config).ottla_console_oidc_id_token_enable,
     };
     SiteSettings {
         url: PublicUrl::parse(&broker.ottla_console_url),

@@ -11,7 +11,7 @@ use ottla_api::{Services, in_process_client};
 use ottla_base::env::spawn_vital;
 use ottla_broker::deadlines::millis;
 use ottla_broker::principal::Principal;
-use ottla_config::{HttpAddress, PublicUrl};
+use ottla_config::{HttpAddress, PublicUrl, later_settings};
 use ottla_http::ServiceSeries;
 use ottla_metrics as table;
 use ottla_registry::{RegistryParts, SchemaRegistry};
@@ -37,7 +37,7 @@ impl WebServices {
         is_program: bool,
     ) -> Result<Arc<WebServices>, String> {
         let (registry, config) = (registry(services, cluster_id), services.config.load_full());
-        let broker = config.broker();
+        let (broker, later) = (config.broker(), later_settings(&config));
         let registry_listener = listener(services, "registry", &broker.ottla_registry_listener).await?;
         let proxy = listener(services, "rest", &broker.ottla_rest_listener).await?.map(|listener| {
             let settings = RestSettings {
@@ -45,8 +45,8 @@ impl WebServices {
                 request_timeout: millis(broker.ottla_rest_consumer_request_timeout_ms),
                 instances_max: broker.ottla_rest_consumer_instances_max.unsigned_abs() as usize,
                 response_bytes_max: broker.ottla_rest_consumer_request_bytes_max.unsigned_abs() as usize,
-                reads_committed: broker.ottla_rest_consumer_isolation_level.eq_ignore_ascii_case("read_committed"),
-                url: PublicUrl::parse(&broker.ottla_rest_url).map(|url| url.origin + &url.prefix),
+                reads_committed: later.ottla_rest_consumer_isolation_level.eq_ignore_ascii_case("read_committed"),
+                url: PublicUrl::parse(&later.ottla_rest_url).map(|url| url.origin + &url.prefix),
             };
             (listener, RestProxy::new(&services.env, cluster_id.to_owned(), SchemaRegistry::clone(&registry), settings))
         });

@@ -504,26 +504,7 @@ impl PartitionLog {
 
     /// Forgets producers that were idle too long (`producer.id.expiration.ms`).
     pub fn expire_producers(&mut self, now_ms: WallMillis, idle_ms_max: i64) -> Result<(), StorageFailure> {
-        self.expire_some_producers(now_ms, idle_ms_max, (ProducerId::MIN, usize::MAX)).map(drop)
-    }
-
-    /// The same among a number of producers, from an id on. Returns the id with which to continue, if any is left.
-    pub fn expire_some_producers(
-        &mut self,
-        now_ms: WallMillis,
-        idle_ms_max: i64,
-        part: (ProducerId, usize),
-    ) -> Result<Option<ProducerId>, StorageFailure> {
-        self.aborted.forget_before(self.home.tail.first_offset(self.number));
-        let (expired, next) = self.producers.expire_some(now_ms, idle_ms_max, part);
-        if expired.is_empty() {
-            return Ok(next);
-        }
-        let mut write = Write::new();
-        for producer in expired {
-            write.delete(Family::State, keys::producer(self.number, producer));
-        }
-        self.home.engine.submit(write).map(|()| next)
+        expire_some_producers(self, now_ms, idle_ms_max, (ProducerId::MIN, usize::MAX)).map(drop)
     }
 
     /// See [`Producers::forget_before`].
@@ -568,6 +549,25 @@ fn deletion(number: LogNumber) -> Write {
     }
     write.delete_range(Family::Batches, (keys::batch(number, 0), keys::batches_end(number)));
     write
+}
+
+/// Expires among a number of producers, from an id on. Returns the id with which to continue, if any is left.
+pub fn expire_some_producers(
+    log: &mut PartitionLog,
+    now_ms: WallMillis,
+    idle_ms_max: i64,
+    part: (ProducerId, usize),
+) -> Result<Option<ProducerId>, StorageFailure> {
+    log.aborted.forget_before(log.home.tail.first_offset(log.number));
+    let (expired, next) = log.producers.expire_some(now_ms, idle_ms_max, part);
+    if expired.is_empty() {
+        return Ok(next);
+    }
+    let mut write = Write::new();
+    for producer in expired {
+        write.delete(Family::State, keys::producer(log.number, producer));
+    }
+    log.home.engine.submit(write).map(|()| next)
 }
 
 #[cfg(test)]

@@ -13,10 +13,10 @@ use tokio::time::Instant;
 use crate::logins::{Channel, LoginProof, WebLogins};
 use crate::memory::HttpMemory;
 use crate::response::WebError;
-use ottla_api::{Services, in_process_client};
+use ottla_api::{Services, deny_hidden_topic, in_process_client};
 use ottla_base::env::BoxFuture;
 use ottla_broker::authorizer::{Question, Requester};
-use ottla_broker::principal::Principal;
+use ottla_broker::principal::{Principal, owner_of};
 use ottla_client::KafkaClient;
 use ottla_security::acl::{Acl, Operation, Permission, ResourceType};
 
@@ -74,7 +74,7 @@ impl Callers {
     pub(crate) fn admit(self: &Arc<Self>, principal: Principal, peer: SocketAddr, login: Option<LoginCheck>) -> Caller {
         let host = peer.ip().to_canonical();
         Caller {
-            owner: principal.owner().into(),
+            owner: owner_of(&principal).into(),
             requester: Requester { principal: principal.into(), host, request: self.service },
             callers: self.clone(),
             login,
@@ -129,7 +129,7 @@ impl Caller {
 
     /// Audits a denial on a topic that the caller has not named. Its own list of refusals hides the name.
     pub fn audit_hidden_denial(&self, operation: Operation, topic: &str) {
-        self.callers.services.deny_hidden_topic(&self.requester, operation, topic);
+        deny_hidden_topic(&self.callers.services, &self.requester, operation, topic);
     }
 
     /// True if an ACL explicitly denies the operation on a topic.

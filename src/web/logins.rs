@@ -15,7 +15,7 @@ use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 
 use crate::response::WebError;
-use ottla_api::Services;
+use ottla_api::{Services, has_user};
 use ottla_base::ids::WallMillis;
 use ottla_broker::principal::Principal;
 use ottla_config::ClientCertificates;
@@ -302,7 +302,8 @@ impl WebLogins {
             None => self.by_scram(offered, user, password).await,
         };
         // An unknown name may be a password that was typed into the wrong field.
-        let who = || if self.services.has_user(offered, user) { format!("{user:?}") } else { "an unknown user".into() };
+        let who =
+            || if has_user(&self.services, offered, user) { format!("{user:?}") } else { "an unknown user".into() };
         let basis = basis.ok_or_else(|| format!("invalid user name or password for {}", who()))?;
         Ok(ProvenLogin { principal: Principal::user(user), basis })
     }

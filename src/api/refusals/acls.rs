@@ -37,14 +37,14 @@ impl Services {
         }
         is_allowed
     }
+}
 
-    /// Audits the denial of a topic that the caller of an HTTP service has reached by an id, and must not learn.
-    pub fn deny_hidden_topic(&self, requester: &Requester, operation: Operation, name: &str) {
-        let question = Question { operation, resource_type: ResourceType::Topic, name, is_explicit: true };
-        if self.authorizer.get().is_some_and(|authorizer| !authorizer.authorize(requester, question)) {
-            let client = DeniedClient { services: self, requester, client_id: requester.request, limit: None };
-            client.note(operation.on(ResourceType::Topic), name, true);
-        }
+/// Audits the denial of a topic that the caller of an HTTP service has reached by an id, and must not learn.
+pub fn deny_hidden_topic(services: &Services, requester: &Requester, operation: Operation, name: &str) {
+    let question = Question { operation, resource_type: ResourceType::Topic, name, is_explicit: true };
+    if services.authorizer.get().is_some_and(|authorizer| !authorizer.authorize(requester, question)) {
+        let client = DeniedClient { services, requester, client_id: requester.request, limit: None };
+        client.note(operation.on(ResourceType::Topic), name, true);
     }
 }
 

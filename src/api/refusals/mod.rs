@@ -109,17 +109,17 @@ impl Services {
     pub fn note_failed_web_login(&self, host: IpAddr, offered: &[EnabledMechanism], user: Option<&str>, why: &str) {
         let error = ErrorCode::SaslAuthenticationFailed.name();
         let key = RefusalKey { principal: None, client_id: "", host, api: "HTTP", resource: None, error };
-        self.note_failed_login(key, user.filter(|user| self.has_user(offered, user)), why);
+        self.note_failed_login(key, user.filter(|user| has_user(self, offered, user)), why);
     }
+}
 
-    /// True if one of these mechanisms has a password for the user.
-    pub fn has_user(&self, offered: &[EnabledMechanism], user: &str) -> bool {
-        offered.iter().any(|offered| match offered.mechanism {
-            SaslMechanism::Plain => offered.plain_users.contains_key(user),
-            SaslMechanism::Scram(scram) => self.metadata.image().scram_credentials.get(user, scram).is_some(),
-            SaslMechanism::OAuthBearer => false,
-        })
-    }
+/// True if one of these mechanisms has a password for the user.
+pub fn has_user(services: &Services, offered: &[EnabledMechanism], user: &str) -> bool {
+    offered.iter().any(|offered| match offered.mechanism {
+        SaslMechanism::Plain => offered.plain_users.contains_key(user),
+        SaslMechanism::Scram(scram) => services.metadata.image().scram_credentials.get(user, scram).is_some(),
+        SaslMechanism::OAuthBearer => false,
+    })
 }
 
 impl Context {

@@ -86,7 +86,6 @@ use self::update::ClassicUpdate;
 use super::shard::{Decision, DecisionContext, RequestId, Shard, TimerChange, codec_of};
 use ottla_base::error::{ApiError, ErrorCode};
 use ottla_base::ids::{Offset, PartitionIndex, ProducerId, TopicIdPartition, TopicName, WallMillis};
-use ottla_base::memory::{MemoryBudget, StateLimit};
 use ottla_config::Config;
 use ottla_records::Codec;
 
@@ -126,6 +125,11 @@ impl GroupEntry {
 }
 
 impl GroupShard {
+    /// The memory that the shard takes.
+    pub(crate) fn bytes(&self) -> usize {
+        self.group_bytes + self.offsets.bytes()
+    }
+
     fn classic(&self, id: &GroupId) -> Option<&ClassicGroup> {
         match &self.groups.get(id)?.group {
             Group::Classic(group) => Some(group),
@@ -547,10 +551,6 @@ impl Shard for GroupShard {
 
     fn replay(&mut self, offset: Offset, record: GroupRecord, transaction: Option<ProducerId>) {
         self.counting(&record.group().clone(), |shard| shard.apply(offset, record, transaction));
-    }
-
-    fn memory<'a>(&self, budget: &'a MemoryBudget) -> Option<(&'a StateLimit, usize)> {
-        Some((&budget.groups, self.group_bytes + self.offsets.bytes()))
     }
 
     fn end_transaction(&mut self, _offset: Offset, producer: ProducerId, committed: bool) {

@@ -37,7 +37,6 @@ use super::message::STRING_BYTES_MAX;
 use super::shard::{Decision, DecisionContext, RequestId, Shard, TimerChange};
 use ottla_base::error::ErrorCode;
 use ottla_base::ids::{Offset, ProducerId, ProducerIdentity};
-use ottla_base::memory::{MemoryBudget, StateLimit};
 
 /// Requests that wait for one transaction to be complete; more are sent away at once.
 const WAITING_MAX: usize = 100;
@@ -78,6 +77,11 @@ pub enum SoftTransactionChange {
 }
 
 impl TransactionShard {
+    /// The memory that the shard takes.
+    pub(crate) fn bytes(&self) -> usize {
+        self.ids.len() * TRANSACTIONAL_ID_BYTES + self.name_bytes
+    }
+
     fn init(&self, context: &DecisionContext<'_>, request: InitTransactionalId, id: RequestId) -> Decision<Self> {
         let (now, version) = (context.now, context.image.features.transaction_version());
         let allowed = 1..=context.config.broker().transaction_max_timeout_ms;
@@ -412,10 +416,6 @@ impl Shard for TransactionShard {
                 self.ids.insert(id, IdEntry { value, raised_epoch: None, waiting: Vec::new() });
             }
         }
-    }
-
-    fn memory<'a>(&self, budget: &'a MemoryBudget) -> Option<(&'a StateLimit, usize)> {
-        Some((&budget.producers, self.ids.len() * TRANSACTIONAL_ID_BYTES + self.name_bytes))
     }
 
     fn adopt(&mut self, changes: Vec<SoftTransactionChange>) {

@@ -6,6 +6,7 @@
 use super::{Core, Partition};
 use ottla_base::env::Env;
 use ottla_base::ids::ProducerId;
+use ottla_storage::log::expire_some_producers;
 use ottla_storage::producers::PRODUCER_BYTES;
 
 impl Core {
@@ -22,16 +23,14 @@ impl Drop for Partition {
     }
 }
 
+/// The memory that a batch of the producer would add: none if it is known, or if this broker does not lead.
+pub fn new_producer_bytes(partition: &Partition, id: ProducerId) -> Option<usize> {
+    let core = partition.core.lock();
+    let log = core.log.as_ref().filter(|_| core.leading().is_ok())?;
+    log.producers().by_id(id).is_none().then_some(PRODUCER_BYTES)
+}
+
 impl Partition {
-    /// The memory that the state of one producer takes.
-    pub const PRODUCER_BYTES: usize = PRODUCER_BYTES;
-
-    /// True if this broker leads the partition, and a batch of the producer would add to its state.
-    pub fn is_new_producer(&self, id: ProducerId) -> bool {
-        let core = self.core.lock();
-        core.leading().is_ok() && core.log.as_ref().is_some_and(|log| log.producers().by_id(id).is_none())
-    }
-
     /// Forgets producers that were idle too long.
     pub fn forget_producers(&self, idle_ms_max: i64) {
         self.forget_some_producers(idle_ms_max, (ProducerId::MIN, usize::MAX));
@@ -50,7 +49,7 @@ impl Partition {
         let outcome = core.log.as_mut().map_or((0, None), |log| {
             let before = log.producers().len();
             // A rejected write means a failed directory, which the engine has reported.
-            let next = log.expire_some_producers(now_ms, idle_ms_max, part).unwrap_or(None);
+            let next = expire_some_producers(log, now_ms, idle_ms_max, part).unwrap_or(None);
             (before - log.producers().len(), next)
         });
         core.count_producers(&self.env);
