@@ -24,6 +24,7 @@ use kafka_protocol::messages::{
 use crate::context::{Connection, Context, Services};
 use crate::dispatch::codec::{DispatchOutcome, decode, decode_in, encode, finish};
 use crate::handlers::api_versions;
+use crate::refusals::has_user;
 use crate::reply::Reply;
 pub use crate::sasl_session::{Admission, SaslSession};
 use crate::sasl_session::{LoginExchange, SASL_HANDSHAKE, SaslLogin, SaslState};
@@ -101,7 +102,7 @@ impl LoggingIn<'_> {
             SaslMechanism::Scram(_) => text.split(',').nth(2).and_then(|field| field.strip_prefix("n=")),
             SaslMechanism::OAuthBearer => None,
         };
-        let known = named.filter(|name| crate::has_user(self.services, std::slice::from_ref(&login.offered), name));
+        let known = named.filter(|name| has_user(self.services, std::slice::from_ref(&login.offered), name));
         login.user = login.user.take().or(known.map(str::to_owned));
         if let Some(user) = &login.user {
             self.user.get_or_init(|| user.clone());
