@@ -150,7 +150,8 @@ async fn audit(cluster: Rc<Cluster>, acknowledged: Rc<RefCell<Acknowledged>>) ->
 /// Status and body of the answer; `None` if none comes.
 async fn ask(node: usize, request: &str, body: Option<Value>) -> Option<(u16, Value)> {
     let body = body.map(|body| body.to_string()).unwrap_or_default();
-    let head = format!("{request} HTTP/1.1\r\nhost: node\r\nconnection: close\r\ncontent-length: {}", body.len());
+    // In HTTP/1.1, a list of schemas would come in chunks.
+    let head = format!("{request} HTTP/1.0\r\nhost: node\r\nconnection: close\r\ncontent-length: {}", body.len());
     let exchange = async {
         let (mut stream, mut answer) = (TcpStream::connect((NODES[node], PORT)).await.ok()?, String::new());
         stream.write_all(format!("{head}\r\n\r\n{body}").as_bytes()).await.ok()?;
