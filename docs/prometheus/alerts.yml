@@ -274,7 +274,7 @@ groups:
         labels:
           severity: warning
         annotations:
-          description: 'The bucket is away, or it refuses the credentials. Old records cannot be read, and nothing leaves the disks. The message has the cause. If it names no remedy, check the bucket and the credentials; the broker retries by itself.'
+          description: 'The bucket is unavailable, or it rejects the credentials. Old records cannot be read, and nothing leaves the disks. The message has the cause. If it names no remedy, check the bucket and the credentials; the broker retries by itself.'
       - alert: OttlaTierUploadsLag
         expr: 'max by (job) (ottla_health_condition{job=~"ottla.*",condition="tier_uploads_lag"}) > 0'
         for: 15m

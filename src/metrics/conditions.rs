@@ -195,8 +195,8 @@ impl Condition {
         text: "requests to the tier fail",
         sessions_unlogged: 1,
         alert: ("OttlaTierFails", "5m", "warning"),
-        cause: "The bucket is away, or it refuses the credentials. Old records cannot be read, and nothing leaves the \
-                disks",
+        cause: "The bucket is unavailable, or it rejects the credentials. Old records cannot be read, and nothing \
+                leaves the disks",
         solution: "The message has the cause. If it names no remedy, check the bucket and the credentials; the broker \
                    retries by itself",
     };

@@ -408,7 +408,7 @@ impl GroupShard {
         }
     }
 
-    /// Makes a change to one group, and counts its memory anew.
+    /// Makes a change to one group, and counts its memory again.
     fn counting(&mut self, id: &GroupId, change: impl FnOnce(&mut GroupShard)) {
         let bytes = |entry: &GroupEntry| GROUP_BYTES + id.len() + entry.group.size() * MEMBER_BYTES;
         self.group_bytes -= self.groups.get(id).map_or(0, bytes);

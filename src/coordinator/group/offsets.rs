@@ -119,7 +119,7 @@ impl Offsets {
         own + topics.get(&key.topic).map_or(0, of_topic)
     }
 
-    /// Makes a change to the offsets of one key, and counts their memory anew.
+    /// Makes a change to the offsets of one key, and counts their memory again.
     fn counting(&mut self, key: &OffsetKey, change: impl FnOnce(&mut Offsets)) {
         self.bytes -= self.bytes_at(key);
         change(self);
