@@ -122,6 +122,27 @@ def single_node_from_a_backup(work: Path, _: Report) -> None:
         assert_goes_on(bed)
 
 
+def archived_erasures_apply_to_a_restored_backup(work: Path, _: Report) -> None:
+    """The restore point no longer lists these jobs, so they come from its copy of the archive."""
+    with tiered(work, "folder") as bed:
+        (node,) = bed.nodes
+        bed.fill("t")
+        bed.create("local", {})
+        bed.write("local", 10, keys=[f"key-{number}" for number in range(10)])
+        backup = back_up(node)
+        for job in range(4):
+            (work / "keys").write_text("".join(f"other-{job}-{it}\n" for it in range(9999)) + f"key-{job}\n")
+            online(bed, "erase", "--topic", "local", "--keys-file", "keys", "--yes")
+        until("the archive", lambda: bed.layout("__ottla_orders") and bed.offset("__ottla_orders", LATEST) >= 4)
+        until("its copy", lambda: restorable_end(bed, "__ottla_orders") >= 4)
+        node.kill()
+        restore(node, backup)
+        node.start()
+        until("the jobs", lambda: online(bed, "erase", "--list").count("complete") == 4)
+        bed.books["local", 0] = bed.books["local", 0][4:]
+        bed.check("local")
+
+
 def impatient_take_over_after_a_restore(work: Path, _: Report) -> None:
     """The operator ends the wait for the last owner. Records in indexes, and after the last point, all stay."""
     with tiered(work, "folder", settings=FEW_RUNS) as bed:
@@ -278,6 +299,7 @@ def manifest_is_rebuilt_from_the_packs(work: Path, _: Report) -> None:
 
 
 CASES = [side_copy_changes_nothing, whole_cluster_from_backups, single_node_from_a_backup,
-         impatient_take_over_after_a_restore, rebuild_keeps_the_records_of_the_restored_cluster,
+         archived_erasures_apply_to_a_restored_backup, impatient_take_over_after_a_restore,
+         rebuild_keeps_the_records_of_the_restored_cluster,
          lost_majority_skips_nothing, take_over_keeps_the_way_back, older_restore_point_has_a_deleted_topic,
          manifest_is_rebuilt_from_the_packs]

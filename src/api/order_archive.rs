@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use crate::context::Services;
 use crate::in_process::in_process_client;
-use crate::order_facts::{erasure_of, facts_of};
+use crate::order_facts::facts_of;
 use ottla_base::error::{ApiError, ErrorCode};
 use ottla_base::ids::{ORDER_ARCHIVE_TOPIC as TOPIC, TopicId};
 use ottla_broker::principal::Principal;
@@ -20,7 +20,7 @@ use ottla_client::{ClientError, KafkaClient, TopicPlan, Visible};
 use ottla_facts::orders::OrderFacts;
 use ottla_metadata::gate::features::TIER_INDEXES;
 use ottla_metadata::local_gate::check_features;
-use ottla_metadata::{ClusterImage, OrderState, archive_orders, archived_up_to};
+use ottla_metadata::{ClusterImage, OrderState, archive_orders, archived_up_to, erasure_of};
 use ottla_partitions::ArchivedOrders;
 use ottla_records::{BatchBuilder, records};
 

@@ -1,8 +1,7 @@
-//! Converts between an order in the cluster metadata and its facts, which receipts and the archive hold. Pure.
+//! Converts an order in the cluster metadata into its facts, which receipts and the archive hold. Pure.
 
-use ottla_base::ids::KafkaUuid;
-use ottla_facts::orders::{OrderAction, OrderFacts, OrderWork, OrderedEnd, from_hex, to_hex};
-use ottla_metadata::{ClusterImage, Order, OrderKind, OrderReport, OrderState, awaited_by};
+use ottla_facts::orders::{OrderAction, OrderFacts, OrderWork, OrderedEnd, to_hex};
+use ottla_metadata::{ClusterImage, OrderKind, OrderReport, OrderState, awaited_by};
 
 /// All that is known of an order, its salt and hashes included.
 pub(crate) fn facts_of(image: &ClusterImage, state: &OrderState) -> OrderFacts {
@@ -38,25 +37,4 @@ pub(crate) fn facts_of(image: &ClusterImage, state: &OrderState) -> OrderFacts {
 fn work_of(report: &OrderReport) -> OrderWork {
     let OrderReport { at_ms, records_removed, places, keys_destroyed, is_given_up, root } = report.clone();
     OrderWork { at_ms, records_removed, places, keys_destroyed, is_given_up, root }
-}
-
-/// The order that `facts` describe, if it erases records.
-pub(crate) fn erasure_of(facts: &OrderFacts) -> Option<Order> {
-    let kind = match facts.action {
-        OrderAction::Erase => OrderKind::Erase,
-        OrderAction::EraseAndRetire => OrderKind::EraseAndRetire,
-        _ => return None,
-    };
-    let hashes: Vec<u128> = facts.hashes.iter().map(|hash| from_hex(hash)).collect::<Option<_>>()?;
-    Some(Order {
-        id: facts.id,
-        kind,
-        given_ms: facts.given_ms,
-        salt: from_hex(&facts.salt).filter(|_| hashes.is_sorted())?,
-        topic: KafkaUuid::parse(&facts.topic_id)?,
-        topic_name: facts.topic.clone(),
-        hashes: hashes.into(),
-        ends: facts.ends.iter().map(|it| (it.end, it.epoch)).collect(),
-        brokers: Vec::new(),
-    })
 }

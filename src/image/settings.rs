@@ -44,6 +44,19 @@ static NONE: LazyLock<Arc<SettingMap>> = LazyLock::new(Arc::default);
 #[derive(Clone, PartialEq, Default, Debug)]
 pub struct Settings {
     kinds: OrdMap<ResourceKind, OrdMap<Arc<str>, Arc<SettingMap>>>,
+    group_bytes: usize,
+}
+
+/// The memory that the settings of all groups take.
+pub fn memory_of_groups(settings: &Settings) -> usize {
+    settings.group_bytes
+}
+
+/// The memory that a group takes which has these settings, if there are any. Their text is also in the metadata log,
+/// and in a snapshot that is being encoded and written.
+pub fn memory_of_group(name: &str, settings: &SettingMap) -> usize {
+    let entries: usize = settings.iter().map(|(key, value)| 64 + key.len() + value.len()).sum();
+    if settings.is_empty() { 0 } else { 768 + 4 * (name.len() + entries) }
 }
 
 impl Settings {
@@ -85,15 +98,25 @@ impl Settings {
         if settings.is_empty() {
             self.forget(kind, name);
         } else {
+            self.count(kind, name, &settings);
             self.kinds.entry(kind).or_default().insert(name.into(), settings);
         }
     }
 
     pub(super) fn forget(&mut self, kind: ResourceKind, name: &str) {
+        self.count(kind, name, &NONE);
         let Some(resources) = self.kinds.get_mut(&kind) else { return };
         resources.remove(name);
         if resources.is_empty() {
             self.kinds.remove(&kind);
+        }
+    }
+
+    /// Notes that a resource is about to have `next`.
+    fn count(&mut self, kind: ResourceKind, name: &str, next: &SettingMap) {
+        if kind == ResourceKind::Group {
+            self.group_bytes =
+                self.group_bytes - memory_of_group(name, &self.of(kind, name)) + memory_of_group(name, next);
         }
     }
 

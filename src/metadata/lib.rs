@@ -4,6 +4,7 @@
 //! *controller* decides about requests (`controller`): the waiting requests form a *round*, which is one entry of the
 //! Raft log (`quorum`). `node` puts them together.
 
+mod archived_erasures;
 #[cfg(test)]
 mod cluster_tests;
 mod controller;
@@ -25,6 +26,7 @@ pub mod resigning;
 mod tests;
 mod voters;
 
+pub use archived_erasures::{erasure_in_record, erasure_of};
 pub use controller::acls::DeletedAcls;
 pub use controller::balancing::orders::BalancePolicy;
 pub use controller::balancing::usage::BrokerUsage;
@@ -71,7 +73,7 @@ pub use ottla_image::history::History;
 pub use ottla_image::orders::{Order, OrderChange, OrderKind, OrderReport, OrderState, Orders};
 pub use ottla_image::partitions::{PartitionChange, PartitionRegistration, directory};
 pub use ottla_image::record::MetadataRecord;
-pub use ottla_image::settings::{ResourceKind, SettingMap, Settings, all_settings};
+pub use ottla_image::settings::{ResourceKind, SettingMap, Settings, all_settings, memory_of_group, memory_of_groups};
 pub use ottla_image::tokens::{DelegationToken, DelegationTokens};
 pub use ottla_image::topics::{Topic, TopicChanges, Topics};
 pub use ottla_image::topics::{deleted_names, earlier_ids};

@@ -51,27 +51,26 @@ impl Packs {
         self.bucket.delete(&name).await.map_err(|error| TierError::of(&name, error))
     }
 
-    /// Every object in the folder of packs: its name there, its id if that is one, and its bytes.
-    pub async fn list(&self) -> Result<Vec<(String, Option<PackId>, u64)>, TierError> {
-        let listed = self.bucket.list("packs").await.map_err(|error| TierError::of("packs", error))?;
-        Ok(listed.into_iter().map(|object| (object.name.clone(), id_of(&object.name), object.bytes)).collect())
-    }
-
     /// Shows the id and the size of every pack, without holding the listing.
     pub async fn visit(&self, visit: &mut (dyn FnMut(PackId, u64) + Send)) -> Result<(), TierError> {
-        let mut objects = 0u64;
-        let mut visit = |object: StoredObject| match id_of(&object.name) {
-            Some(id) => visit(id, object.bytes),
-            None => objects += 1,
-        };
-        self.bucket.visit("packs", &mut visit).await.map_err(|error| TierError::of("packs", error))?;
-        if objects > 0 {
+        if let Some(example) = self.visit_all(visit).await? {
             tracing::warn!(
-                objects,
+                example,
                 "the folder packs in the bucket has objects that are not packs, leaving them alone"
             );
         }
         Ok(())
+    }
+
+    /// As [`Packs::visit`]. Returns the name of an object that is not a pack, if there is one.
+    pub async fn visit_all(&self, visit: &mut (dyn FnMut(PackId, u64) + Send)) -> Result<Option<String>, TierError> {
+        let mut other = None;
+        let mut visit = |object: StoredObject| match id_of(&object.name) {
+            Some(id) => visit(id, object.bytes),
+            None => other = Some(object.name),
+        };
+        self.bucket.visit("packs", &mut visit).await.map_err(|error| TierError::of("packs", error))?;
+        Ok(other)
     }
 
     /// As [`Packs::table`], for a pack whose runs are known to have `run_bytes`.

@@ -4,6 +4,7 @@
 //! Invariants: the bucket is only read. The manifest changes log by log, while the cluster may neither upload nor
 //! delete, and an interrupted adoption can be repeated.
 
+mod archive;
 mod catalog;
 mod chain;
 mod wanted;
@@ -18,12 +19,14 @@ use crate::tier_parts::TierParts;
 use chain::FoundRuns;
 use ottla_base::ids::{Offset, TopicIdPartition, WallMillis};
 use ottla_metadata::fields::FieldWriter;
+use ottla_metadata::orders::with_archived;
 use ottla_metadata::tier::{PackId, PackState, RemoteKind, TierNote, indexes_of};
 use ottla_metadata::{ClusterImage, ClusterRecord, ManifestChange};
 use ottla_packs::{RestorePointName, TierError};
 use wanted::{AdoptionSources, WantedManifest};
 
 const TABLES_AT_ONCE: usize = 32;
+const INDEXES_AT_ONCE: usize = 8;
 /// The most partitions that the log names.
 const NAMED_MAX: usize = 100;
 /// A request to the controller ends with the group of records that brings it to this size.
@@ -59,7 +62,9 @@ pub async fn adopt(parts: &TierParts, scope: AdoptionScope) -> Result<WallMillis
     let extends = scope.extends();
     if let Some(newer) = &newer {
         let (own, config) = (parts.metadata.image(), parts.config.load_full());
-        submit(parts, catalog::records((&own, newer), &config, extends, parts.partitions.node())).await?;
+        let archived = archive::erasures_after(parts, newer, own.orders.latest()).await?;
+        let orders = with_archived(&newer.orders, &archived);
+        submit(parts, catalog::records((&own, newer), &orders, &config, extends, parts.partitions.node())).await?;
     }
     let (own, mut stored) = (parts.metadata.image(), BTreeMap::new());
     parts.packs().visit(&mut |id, bytes| _ = stored.insert(id, bytes)).await?;
@@ -175,9 +180,11 @@ async fn indexed_packs(
     image: &ClusterImage,
     scope: AdoptionScope,
 ) -> Result<BTreeSet<PackId>, TierError> {
+    let places: Vec<_> = indexes_of(&image.tier).summaries().map(|(_, summary)| summary.place).collect();
+    let mut lists = stream::iter(places).map(|place| parts.tier.indexes().packs_of(place)).buffered(INDEXES_AT_ONCE);
     let mut packs = BTreeSet::new();
-    for (_, summary) in indexes_of(&image.tier).summaries() {
-        match parts.tier.indexes().packs_of(summary.place).await {
+    while let Some(listed) = lists.next().await {
+        match listed {
             Err(TierError::Missing(_) | TierError::Unreadable(_)) if scope.is_rebuild() => {}
             Err(TierError::Missing(name)) => {
                 return Err(TierError::Unreadable(format!("the index {name} is missing; run `ottla tier rebuild`")));

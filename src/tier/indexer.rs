@@ -6,6 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{DefaultHasher, Hash, Hasher};
 
+use futures_util::future::join_all;
 use tokio::time::Instant;
 
 use crate::index_edit::{EditedIndex, IndexAddition, IndexEdit};
@@ -21,7 +22,7 @@ use ottla_base::ids::{Offset, TopicId, TopicIdPartition, WallMillis};
 use ottla_config::{TopicSettings, later_settings};
 use ottla_metadata::tier::{FirstRun, IndexSummary, MISSING_PACK, PackId, RemoteKind, indexes_of, topic_bit};
 use ottla_metadata::{ClusterImage, LogChange, ManifestChange, TierChange};
-use ottla_packs::{IndexContents, PackWriter, RunQuery, TierError};
+use ottla_packs::{IndexContents, PACK_BYTES, PackWriter, RunQuery, TierError};
 
 /// Runs are moved once the image has one part in this many more than it should.
 const EXCESS_SHARE: usize = 4;
@@ -29,6 +30,11 @@ const EXCESS_SHARE: usize = 4;
 const INDEX_FACTOR: usize = 8;
 /// With more runs than this in the image, the upgrade that allows indexes is overdue.
 const UNINDEXED_RUNS_MAX: usize = 1_000_000;
+/// With more dead packs than this in the image, no index gives up further ones until the keeper has deleted some.
+const DEAD_PACKS_MAX: usize = 500_000;
+/// Each visit writes the index again, so the limits of a search are multiplied for each so many runs in it.
+const RUNS_PER_SEARCH: usize = 16_384;
+const SEARCHES_AT_ONCE: usize = 4;
 
 /// What a broker remembers of the indexes.
 #[derive(Default)]
@@ -39,6 +45,8 @@ pub struct Indexer {
     encrypted: BTreeMap<u32, u64>,
     /// Why an index cannot be read.
     unreadable: BTreeMap<u32, TierError>,
+    /// Since when visits have been waiting for dead packs to be deleted.
+    pub paused_since_ms: Option<WallMillis>,
 }
 
 impl Indexer {
@@ -95,6 +103,11 @@ impl Indexer {
         self.visited.retain(|number, _| indexes.summary(*number).is_some());
         self.encrypted.retain(|number, _| indexes.summary(*number).is_some());
         self.unreadable.retain(|number, _| indexes.summary(*number).is_some());
+        let is_paused = search.is_none() && image.tier.packs().filter(|(_, it)| it.is_dead()).count() > DEAD_PACKS_MAX;
+        self.paused_since_ms = is_paused.then(|| self.paused_since_ms.unwrap_or(parts.env.wall_ms()));
+        if is_paused {
+            return Ok(false);
+        }
         let Some((number, summary, needs_reading)) = self.next_due(parts, &image, search.as_ref()) else {
             return self.unreadable.values().next().cloned().map_or(Ok(false), Err);
         };
@@ -131,13 +144,14 @@ impl Indexer {
             let since = |time| self.visited.get(&number).is_none_or(|(then, _)| now >= *then + time);
             let has_failed =
                 self.visited.get(&number).is_some_and(|(_, has_failed)| *has_failed) && !since(parts.pause(image));
-            let is_stale = it.removals > 0 || deleted.contains(&number);
+            let is_stale = it.removals > 0
+                || deleted.contains(&number)
+                || it.garbage_since_ms.is_some_and(|since_ms| since_ms <= oldest_garbage_ms)
+                || (expired.contains(&number) && since(parts.restore_point_interval()));
             let is_awaited = search.is_some_and(|search| search.waits_for(it.order));
             let needs_reading = is_stale
                 || search.is_some_and(|search| search.concerns(it.order, it.topics, it.garbage_since_ms.is_some()))
-                || it.garbage_since_ms.is_some_and(|since_ms| since_ms <= oldest_garbage_ms)
-                || digest(&encrypted, it).is_some_and(|digest| self.encrypted.get(&number) != Some(&digest))
-                || (expired.contains(&number) && since(parts.restore_point_interval()));
+                || digest(&encrypted, it).is_some_and(|digest| self.encrypted.get(&number) != Some(&digest));
             let visited = self.visited.get(&number).map(|(then, _)| *then);
             // Under a stream of orders, those that no order waits for still get their turn.
             let rank = (needs_reading, is_awaited && !is_stale, if is_awaited { it.order } else { 0 }, visited);
@@ -276,18 +290,29 @@ async fn search_packs(
 ) -> (Vec<PackId>, Result<(), TierError>) {
     let (mut matches, mut outcome) = (Vec::new(), Ok(()));
     let Some(search) = PackSearch::of(image) else { return (matches, outcome) };
-    let (deadline, live) = (parts.env.now() + SEARCH_TIME_MAX, edit.note_garbage(parts.env.wall_ms()));
+    let scale = 1 + edit.contents.logs.values().map(|log| log.runs.len()).sum::<usize>() / RUNS_PER_SEARCH;
+    let (deadline, live) = (parts.env.now() + SEARCH_TIME_MAX * scale as u32, edit.note_garbage(parts.env.wall_ms()));
     let waiting = edit.contents.packs.iter().filter(|(id, pack)| search.waits_for(pack.order) && live.contains_key(id));
-    let mut waiting: Vec<_> = waiting.map(|(id, pack)| (*id, *pack)).collect();
-    waiting.sort_by_key(|(_, pack)| pack.order);
-    for (id, pack) in waiting {
-        if !search.concerns(pack.order, pack.topics, pack.garbage_since_ms.is_some()) {
-            edit.note_searched(id, search.latest);
-        } else if outcome.is_ok() && matches.len() < MATCHES_MAX && parts.env.now() < deadline {
-            match search.has_match(parts, id, (pack.order, pack.bytes)).await {
-                Ok(false) => edit.note_searched(id, search.latest),
+    let (mut suspects, clean): (Vec<_>, Vec<_>) = waiting
+        .map(|(id, pack)| (*id, *pack))
+        .partition(|(_, pack)| search.concerns(pack.order, pack.topics, pack.garbage_since_ms.is_some()));
+    clean.iter().for_each(|(id, _)| edit.note_searched(*id, search.latest));
+    suspects.sort_by_key(|(_, pack)| pack.order);
+    // A match that this visit does not rewrite would be searched, and counted, again.
+    let (mut matched_bytes, bytes_max) = (0, MATCHES_MAX * PACK_BYTES);
+    for some in suspects.chunks(SEARCHES_AT_ONCE) {
+        let is_full = |matches: usize, bytes: usize| matches >= MATCHES_MAX * scale || bytes >= bytes_max;
+        if outcome.is_err() || is_full(matches.len(), matched_bytes) || parts.env.now() >= deadline {
+            break;
+        }
+        let searches: Vec<_> = some.iter().map(|(id, it)| search.has_match(parts, *id, (it.order, it.bytes))).collect();
+        for ((id, pack), found) in some.iter().zip(join_all(searches).await) {
+            match found {
+                Ok(false) => edit.note_searched(*id, search.latest),
+                Ok(true) if is_full(matches.len(), matched_bytes) => {}
                 Ok(true) => {
-                    matches.push(id);
+                    matches.push(*id);
+                    matched_bytes += pack.bytes as usize;
                     tally.add_pack(&search, pack.order, pack.topics);
                 }
                 Err(why) => outcome = Err(why),

@@ -19,7 +19,8 @@ use crate::search::PackSearch;
 use crate::tally::OrderTally;
 use crate::tier_parts::{TierParts, has_indexes};
 use ottla_base::ids::WallMillis;
-use ottla_metadata::tier::{Pack, PackId, PackState, TierNote};
+use ottla_base::phrases::time_span;
+use ottla_metadata::tier::{Pack, PackId, PackState, TierNote, indexes_of};
 use ottla_metadata::{ClusterImage, ManifestChange};
 use ottla_packs::{TierError, TierWork};
 
@@ -28,6 +29,8 @@ const HALF_DEAD_DELAYS: u32 = 6;
 /// A round starts no further search after this time, or with so many packs to rewrite.
 pub const SEARCH_TIME_MAX: Duration = Duration::from_secs(5);
 pub const MATCHES_MAX: usize = 8;
+/// A restart can exceed a shorter `ottla.reclaim.delay.max.ms`, which is no reason for an alert.
+const OVERDUE_MIN: Duration = Duration::from_secs(3600);
 
 /// What a broker remembers between rounds. A new one needs none of it.
 #[derive(Default)]
@@ -59,6 +62,7 @@ impl Reclaimer {
         let outcome = self.reclaim(parts, &image).await;
         let has_more = outcome == Ok(true);
         let lasting = self.lost_key.as_ref().or(self.rewriter.unreadable.values().next()).cloned();
+        let lasting = lasting.or_else(|| self.overdue(parts, &image));
         parts.note(TierWork::Rewrite, &outcome.and(self.rewriter.skipped.take().or(lasting).map_or(Ok(()), Err)));
         if has_more { Duration::ZERO } else { parts.pause(&image) }
     }
@@ -86,6 +90,20 @@ impl Reclaimer {
         let (has_filled, blockers) = self.indexer.fill(parts, garbage).await?;
         self.unwanted.extend(blockers);
         Ok(searched? | rewritten? | visited? | has_filled)
+    }
+
+    /// An error once deleted records have stayed in the bucket for longer than was promised.
+    fn overdue(&self, parts: &TierParts, image: &ClusterImage) -> Option<TierError> {
+        let in_indexes = indexes_of(&image.tier).summaries().filter_map(|(_, summary)| summary.garbage_since_ms);
+        let in_image = self.garbage.iter().flatten().map(|(_, since_ms)| *since_ms);
+        let age_ms = parts.env.wall_ms() - in_indexes.chain(in_image).chain(self.indexer.paused_since_ms).min()?;
+        (age_ms > parts.reclaim_delay().max(OVERDUE_MIN).as_millis() as i64).then(|| {
+            TierError::Unavailable(format!(
+                "deleted records have been in the bucket for {}, which exceeds ottla.reclaim.delay.max.ms. Their \
+                 removal continues",
+                time_span(age_ms)
+            ))
+        })
     }
 
     /// Notes the packs that have got dead bytes.

@@ -5,12 +5,16 @@
 
 use std::collections::BTreeMap;
 
-use futures_util::{StreamExt, stream};
+use bytes::Bytes;
+use futures_util::future::Shared;
+use futures_util::{FutureExt, StreamExt, stream};
 
 use crate::pack_keys::PackKeys;
 use crate::rewrite_plan::{RunGroup, lifetime_class};
+use crate::search::neighbours;
 use crate::shipping::Shipment;
 use crate::tier_parts::{TierParts, has_indexes};
+use ottla_base::env::BoxFuture;
 use ottla_metadata::orders::erasures_in_tier;
 use ottla_metadata::tier::{PackId, RemoteKind, Run};
 use ottla_metadata::{ClusterImage, RunRewrite};
@@ -22,6 +26,9 @@ const GROUPS_PER_PACK: usize = 5000;
 const GROUPS_AT_ONCE: usize = 16;
 /// After so many failed reads in a row, the bucket counts as unavailable.
 const FAILURES_MAX: usize = 4;
+
+/// One request for neighbouring runs, with its position in their pack. It is sent when the first of them is needed.
+type SharedRead<'a> = (u32, Shared<BoxFuture<'a, Result<Bytes, TierError>>>);
 
 /// What a broker remembers of its rewrites.
 #[derive(Default)]
@@ -67,7 +74,7 @@ impl Rewriter {
         groups: &[RunGroup],
     ) -> Result<Option<RewrittenPack>, TierError> {
         let (mut pack, mut reads) = (PackWriter::new(parts.env.random_uuid()), Vec::new());
-        for (remote, runs) in groups {
+        for ((remote, runs), read) in groups.iter().zip(shared_reads(parts, groups)) {
             let key = self.keys.of(parts, image, remote.1.topic, runs.iter().any(|run| run.key != 0)).await;
             if let Err(failure @ TierError::Unavailable(_)) = key {
                 return Err(failure);
@@ -75,7 +82,7 @@ impl Rewriter {
             let start = image.tier.log(*remote).filter(|_| has_indexes(image)).map_or(0, |log| log.start);
             let (from, now_ms) = (runs[0].from.max(start), runs.iter().map(|run| run.max_timestamp).max().unwrap_or(0));
             let (pack, id, order) = (pack.id(), remote.1, image.orders.latest());
-            reads.push(copy(parts, image, key.map(|key| RunPlan { pack, id, from, order, key, now_ms }), runs));
+            reads.push(copy(parts, image, key.map(|key| RunPlan { pack, id, from, order, key, now_ms }), runs, read));
         }
         let (mut copies, mut rewrites, mut failures) = (stream::iter(reads).buffered(GROUPS_AT_ONCE), Vec::new(), 0);
         for (id, runs) in groups {
@@ -115,17 +122,41 @@ fn fitting(groups: &[RunGroup], packs: usize) -> usize {
     fits.count().max(1).min(groups.len())
 }
 
+/// For each group, the request that it shares with its neighbours in a pack, if it has any.
+fn shared_reads<'a>(parts: &'a TierParts, groups: &[RunGroup]) -> Vec<Option<SharedRead<'a>>> {
+    let mut reads = Vec::with_capacity(groups.len());
+    for of_pack in groups.chunk_by(|(_, one), (_, next)| one.len() + next.len() == 2 && one[0].pack == next[0].pack) {
+        for together in neighbours(of_pack, |(_, runs)| &runs[0]) {
+            let (first, last) = (together[0].1[0], together[together.len() - 1].1[0]);
+            let range = first.position.into()..u64::from(last.position) + u64::from(last.length);
+            let read =
+                (together.len() > 1).then(|| (first.position, parts.packs().get(first.pack, range).boxed().shared()));
+            reads.extend(std::iter::repeat_n(read, together.len()));
+        }
+    }
+    reads
+}
+
 /// Reads `runs` and writes them as one, unless there was no key to plan that with.
 async fn copy(
     parts: &TierParts,
     image: &ClusterImage,
     plan: Result<RunPlan, TierError>,
     runs: &[Run],
+    shared: Option<SharedRead<'_>>,
 ) -> Result<(WrittenRun, RemovedRecords), TierError> {
     let plan = plan?;
     let (id, from, mut writer, mut removed) = (plan.id, plan.from, RunWriter::new(plan), RemovedRecords::new());
     for run in runs {
-        let (head, blocks) = parts.packs().whole(id, run).await?;
+        let (head, blocks) = match shared.clone() {
+            Some((position, read)) => {
+                let at = (run.position - position) as usize;
+                // A copy, so that a small run does not keep the whole response in memory.
+                let stored = Bytes::copy_from_slice(&read.await?[at..at + run.length as usize]);
+                parts.packs().open(id, run, stored).await?
+            }
+            None => parts.packs().whole(id, run).await?,
+        };
         let erasures = erasures_in_tier(&image.orders, id, run.order);
         let push = move || {
             for mut batches in blocks {

@@ -97,7 +97,7 @@ impl PackSearch {
             let Some(erasures) = self.erasures(id, &run, order.max(run.order)) else { return Ok(true) };
             suspects.extend((!erasures.is_empty()).then_some((id, run, erasures)));
         }
-        let reads: Vec<_> = neighbours(&suspects).map(|runs| search_runs(parts, runs)).collect();
+        let reads: Vec<_> = neighbours(&suspects, |(_, run, _)| run).map(|runs| search_runs(parts, runs)).collect();
         let mut outcomes = stream::iter(reads).buffered(READS_AT_ONCE);
         while let Some(outcome) = outcomes.next().await {
             if outcome? {
@@ -131,13 +131,13 @@ impl PackSearch {
     }
 }
 
-/// Splits runs, which ascend in their pack, into those that one request reads.
-fn neighbours(mut runs: &[SuspectRun]) -> impl Iterator<Item = &[SuspectRun]> {
+/// Splits the runs of one pack into those that one request reads. Only ascending ones are joined.
+pub fn neighbours<T>(mut runs: &[T], run_of: fn(&T) -> &Run) -> impl Iterator<Item = &[T]> {
     std::iter::from_fn(move || {
-        let start = runs.first()?.1.position;
-        let joins = |pair: &&[SuspectRun]| {
-            let (last, next) = (&pair[0].1, &pair[1].1);
-            next.position - (last.position + last.length) <= GAP_BYTES_MAX
+        let start = run_of(runs.first()?).position;
+        let joins = |pair: &&[T]| {
+            let (last, next) = (run_of(&pair[0]), run_of(&pair[1]));
+            next.position.checked_sub(last.position.saturating_add(last.length)).is_some_and(|gap| gap <= GAP_BYTES_MAX)
                 && (next.position - start).saturating_add(next.length) <= READ_BYTES_MAX
         };
         let (together, rest) = runs.split_at(1 + runs.windows(2).take_while(joins).count());

@@ -132,7 +132,7 @@ impl TierParts {
         (self.reclaim_delay() / 32).max(Duration::from_millis(500))
     }
 
-    fn reclaim_delay(&self) -> Duration {
+    pub(crate) fn reclaim_delay(&self) -> Duration {
         millis(self.config.load().broker().ottla_reclaim_delay_max_ms)
     }
 

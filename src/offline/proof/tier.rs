@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::Bytes;
+use futures_util::future::join_all;
 
 use super::topic_names::{TopicNames, TopicRelation};
 use super::{ErasureClaim, Proof};
@@ -14,9 +15,10 @@ use ottla_base::ids::{TopicId, TopicIdPartition};
 use ottla_bucket::{Bucket, BucketError};
 use ottla_config::Config;
 use ottla_encryption::RootKeys;
-use ottla_metadata::tier::{PackId, Run};
+use ottla_metadata::tier::Run;
 use ottla_packs::{Packs, TierError};
 
+const TABLES_AT_ONCE: usize = 32;
 const NAME_REMEDY: &str = "Verify again after the next restore point if the topic is new, or after its objects are \
                            reclaimed if it was deleted";
 
@@ -45,25 +47,33 @@ pub async fn prove_tier(
     if packs.owner().await.map_err(failed)?.0 == 0 {
         return Err(format!("ottla.tier.url: {bucket} has nothing of cluster {}", claim.cluster_id));
     }
-    let (keys, objects) = (packs.keys().list().await.map_err(failed)?, packs.list().await.map_err(failed)?);
+    let (keys, mut objects) = (packs.keys().list().await.map_err(failed)?, Vec::new());
+    if let Some(name) = packs.visit_all(&mut |id, bytes| objects.push((id, bytes))).await.map_err(failed)? {
+        return Err(format!("{bucket}: packs/{name} cannot be searched: it is no pack"));
+    }
     let kept = claim.destroyed_keys.iter().filter(|id| keys.contains(id));
     let findings = kept.map(|id| format!("{bucket} still has the key {id:016x}")).collect();
     let (names, proof) = (topic_names(claim, &packs).await.map_err(failed)?, Proof { findings, ..Proof::default() });
     let mut search = PackProof { claim, packs: &packs, names, proof, unnamed: BTreeSet::new() };
     total_bytes.fetch_add(objects.iter().map(|(.., bytes)| bytes).sum(), Ordering::Relaxed);
-    for (name, pack, bytes) in objects {
-        let searched = match pack {
-            Some(pack) => search.pack(pack, bytes).await,
-            None => Err(TierError::Unreadable("it is no pack".into())),
-        };
-        match searched {
-            Ok(records) => search.proof.note(format_args!("packs/{name}"), records),
-            // A running cluster has deleted it since the listing.
-            Err(TierError::Missing(_)) => {}
-            Err(error) => return Err(format!("{bucket}: packs/{name} cannot be searched: {error}")),
+    objects.sort_unstable();
+    for some in objects.chunks(TABLES_AT_ONCE) {
+        let tables = join_all(some.iter().map(|(pack, bytes)| packs.table(*pack, *bytes))).await;
+        for (&(pack, bytes), table) in some.iter().zip(tables) {
+            let name = format!("{:032x}", { pack.0 });
+            let searched = match table {
+                Ok(table) => search.pack(table).await,
+                Err(error) => Err(error),
+            };
+            match searched {
+                Ok(records) => search.proof.note(format_args!("packs/{name}"), records),
+                // A running cluster has deleted it since the listing.
+                Err(TierError::Missing(_)) => {}
+                Err(error) => return Err(format!("{bucket}: packs/{name} cannot be searched: {error}")),
+            }
+            search.proof.places += 1;
+            done_bytes.fetch_add(bytes, Ordering::Relaxed);
         }
-        search.proof.places += 1;
-        done_bytes.fetch_add(bytes, Ordering::Relaxed);
     }
     claim.conclude(search.proof, &search.unnamed, NAME_REMEDY).map(Some)
 }
@@ -99,10 +109,10 @@ async fn topic_names<'a>(claim: &'a ErasureClaim, packs: &Packs) -> Result<Topic
 }
 
 impl PackProof<'_> {
-    /// The erased records in a pack of so many bytes.
-    async fn pack(&mut self, pack: PackId, bytes: u64) -> Result<u64, TierError> {
+    /// The erased records in the pack with this table.
+    async fn pack(&mut self, table: Vec<(TopicIdPartition, Run)>) -> Result<u64, TierError> {
         let mut records = 0;
-        for (id, run) in self.packs.table(pack, bytes).await? {
+        for (id, run) in table {
             let relation = self.names.relation(id.topic);
             // The run of no topic is an index, which holds no records.
             if relation == TopicRelation::Unrelated || id.topic.is_zero() {

@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use ottla_base::ids::BrokerId;
 use ottla_config::Config;
-use ottla_metadata::orders::is_summary;
+use ottla_metadata::orders::{Orders, is_summary};
 use ottla_metadata::tier::RemoteKind;
 use ottla_metadata::{
     ClusterImage, ClusterRecord, MetadataRecord, Order, OrderChange, OrderKind, PartitionRegistration, ResourceKind,
@@ -19,9 +19,11 @@ use ottla_metadata::{
 const EPOCH_STRIDE: i32 = 1_000_000;
 
 /// The records that bring `own` up to `newer`, in groups. Topics and settings are taken only if the cluster `extends`
-/// its logs to those of `newer`. `keeper` leads a partition none of whose brokers is active.
+/// its logs to those of `newer`. `keeper` leads a partition none of whose brokers is active. `orders` are those of
+/// `newer`, with the archived ones.
 pub fn records(
     (own, newer): (&ClusterImage, &ClusterImage),
+    orders: &Orders,
     config: &Config,
     extends: bool,
     keeper: BrokerId,
@@ -42,9 +44,13 @@ pub fn records(
     let is_known = |order: &Order| {
         order.kind.erases() && (adopted.contains(&order.topic) || own.topics.by_id(order.topic).is_some())
     };
-    for order in newer.orders.after(own.orders.latest()).map(|state| &state.order).filter(|order| is_known(order)) {
+    for order in orders.after(own.orders.latest()).map(|state| &state.order).filter(|order| is_known(order)) {
         if is_summary(order) {
-            tracing::warn!(order = order.id, topic = order.topic_name, "an archived erasure is not adopted; repeat it");
+            tracing::error!(
+                order = order.id,
+                topic = order.topic_name,
+                "the bucket lacks this archived erasure; repeat it, and the topic's others since the backup"
+            );
             continue;
         }
         let brokers = own.brokers.iter().map(|broker| broker.id).collect();

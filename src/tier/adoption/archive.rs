@@ -1,0 +1,35 @@
+//! Reads the erasures that a restore point no longer lists from its copy of the archive topic.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use crate::tier_parts::TierParts;
+use ottla_base::ids::{ORDER_ARCHIVE_TOPIC, TopicIdPartition};
+use ottla_metadata::tier::RemoteKind;
+use ottla_metadata::{ClusterImage, Order, archived_up_to, erasure_in_record};
+use ottla_packs::TierError;
+use ottla_records::records;
+
+/// The archived erasures of `newer` with an ID above `after`, in ascending order.
+pub async fn erasures_after(parts: &TierParts, newer: &ClusterImage, after: u32) -> Result<Vec<Arc<Order>>, TierError> {
+    let topic = newer.topics.by_name(ORDER_ARCHIVE_TOPIC).filter(|_| archived_up_to(newer) > after);
+    let Some(id) = topic.map(|topic| TopicIdPartition { topic: topic.id, partition: 0 }) else { return Ok(Vec::new()) };
+    let copies = [RemoteKind::Copy, RemoteKind::Draft].into_iter().filter_map(|kind| newer.tier.log((kind, id)));
+    // The timestamp of a record is the ID of its order.
+    let runs: Vec<_> = copies.flat_map(|log| log.runs.iter()).filter(|run| run.max_timestamp > after.into()).collect();
+    let mut orders = BTreeMap::new();
+    for run in runs {
+        let batches = match parts.packs().whole(id, run).await {
+            Ok((_, blocks)) => blocks.concat(),
+            Err(failure @ TierError::Unavailable(_)) => return Err(failure),
+            Err(failure) => {
+                tracing::error!(%failure, "archived erasures cannot be adopted; repeat those since the backup");
+                continue;
+            }
+        };
+        let values = batches.iter().flat_map(|batch| records(batch).into_iter().flatten()).filter_map(|it| it.value);
+        let later = values.filter_map(|value| erasure_in_record(&value)).filter(|order| order.id > after);
+        orders.extend(later.map(|order| (order.id, Arc::new(order))));
+    }
+    Ok(orders.into_values().collect())
+}
