@@ -407,6 +407,20 @@ pub async fn delayable_blocking<T: Send + 'static>(env: &Env, work: impl FnOnce(
     env.blocking(move || (work(), permit).0).await
 }
 
+/// As [`Env::blocking`], for work that HTTP requests cause. It has threads of its own, which principals share fairly,
+/// so no Kafka request waits for it.
+pub async fn fair_blocking<T: Send + 'static>(
+    env: &Env,
+    owner: &Arc<str>,
+    work: impl FnOnce() -> T + Send + 'static,
+) -> T {
+    if env.0.simulated {
+        return work();
+    }
+    let permit = env.memory().http_threads.take(owner, 1).await;
+    env.priority_blocking(move || (work(), permit).0).await
+}
+
 /// A Unix socket listener for processes of the same user and of root.
 pub struct LocalListener {
     listener: tokio::net::UnixListener,

@@ -31,11 +31,15 @@ pub struct MemoryBudget {
     pub followers: ResponsePool,
     /// For the requests and responses of the console, the schema registry and the REST proxy.
     pub http: FairPool,
+    /// The threads that parse and convert for them.
+    pub(crate) http_threads: FairPool,
     /// For the producer state of all partitions, and for transactional IDs.
     pub producers: StateLimit,
     /// For the groups and offsets of the coordinator.
     pub groups: StateLimit,
-    /// For ACLs, whose size the metadata image knows.
+    /// For the members of those groups. A full `groups` therefore stops no consumer.
+    pub members: StateLimit,
+    /// For ACLs and the settings of groups, whose size the metadata image knows.
     pub acls: StateAllowance,
     rejection_logged_ms: AtomicI64,
 }
@@ -47,9 +51,11 @@ impl Default for MemoryBudget {
             consumers: ResponsePool::new(shares.consumer_response_bytes),
             followers: ResponsePool::new(shares.follower_response_bytes),
             http: FairPool::new(http_bytes(shares.limit_bytes)),
+            http_threads: FairPool::new(http_threads(&shares)),
             shares: Mutex::new(shares),
             producers: StateLimit::default(),
             groups: StateLimit::default(),
+            members: StateLimit::default(),
             acls: StateAllowance::default(),
             rejection_logged_ms: AtomicI64::new(0),
         };
@@ -74,12 +80,14 @@ impl MemoryBudget {
         self.consumers.resize(shares.consumer_response_bytes);
         self.followers.resize(shares.follower_response_bytes);
         self.http.set_size(http_bytes(shares.limit_bytes));
+        self.http_threads.set_size(http_threads(&shares));
         self.limit_state(shares.limit_bytes);
     }
 
     fn limit_state(&self, limit_bytes: usize) {
         self.producers.set_limit(limit_bytes / 8);
         self.groups.set_limit(limit_bytes / 8);
+        self.members.set_limit(limit_bytes / 8);
     }
 
     /// True once every ten seconds: a client whose new state is rejected may repeat its request without a pause.
@@ -87,4 +95,8 @@ impl MemoryBudget {
         let is_due = |last_ms: i64| (now_ms.abs_diff(last_ms) >= 10_000).then_some(now_ms);
         self.rejection_logged_ms.fetch_update(Ordering::Relaxed, Ordering::Relaxed, is_due).is_ok()
     }
+}
+
+fn http_threads(shares: &MemoryShares) -> usize {
+    (shares.blocking_threads / 4).min(32)
 }

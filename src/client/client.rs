@@ -30,6 +30,11 @@ pub struct KafkaClient {
     pub(crate) request_timeout: Duration,
 }
 
+/// Runs a client's own computation off the async threads. In a broker, no Kafka request waits for it.
+pub async fn client_blocking<T: Send + 'static>(env: &Env, work: impl FnOnce() -> T + Send + 'static) -> T {
+    ottla_base::env::fair_blocking(env, &"clients".into(), work).await
+}
+
 impl KafkaClient {
     /// A client over the network that learns the cluster from the first `bootstrap` address that answers.
     pub fn new(connector: Connector, bootstrap: Vec<Address>, client_id: &str) -> KafkaClient {

@@ -48,10 +48,10 @@ pub use admin::{
 pub use admin::{CoordinatedTransaction, PartitionProducer, StoredCommit, StoredCommits};
 pub use admin::{GroupFamily, KeptOffset, ListChange, PartitionCodes, QuorumDescription};
 pub use admin::{QuotaKind, QuotaOwner, QuotaRates, ReplicationHealth};
-pub use client::KafkaClient;
+pub use client::{KafkaClient, client_blocking};
 pub use consumer::{
     ConsumedRecord, ConsumerReading, GroupConsumer, GroupConsumerSettings, GroupPosition, ResetPolicy, SeekTarget,
-    TopicInterest,
+    TopicInterest, matching_within, take_within,
 };
 pub use error::{BrokerAddress, ClientError, Refusal};
 pub use fetcher::{EARLIEST, FetchedBatches, LATEST, Visible};

@@ -6,7 +6,7 @@
 use std::iter::Peekable;
 use std::str::Chars;
 
-use fancy_regex::Regex;
+use fancy_regex::{Regex, RegexBuilder};
 
 /// A pattern of Java.
 #[derive(Clone, Debug)]
@@ -27,9 +27,12 @@ pub enum Replacement {
 impl JavaPattern {
     /// The error says what is not understood.
     pub fn new(pattern: &str) -> Result<JavaPattern, String> {
+        JavaPattern::compile(pattern, &|text| Regex::new(text).map_err(|why| why.to_string()))
+    }
+
+    fn compile(pattern: &str, compile: &dyn Fn(&str) -> Result<Regex, String>) -> Result<JavaPattern, String> {
         let mut syntax = JavaSyntax { left: pattern.chars().peekable(), text: String::new(), depth: 0 };
         let flags = syntax.run()?;
-        let compile = |text: &str| Regex::new(text).map_err(|why| why.to_string());
         let (anywhere, whole) = (compile(&syntax.text)?, compile(&format!(r"\A(?:{})\z", syntax.text))?);
         Ok(JavaPattern { anywhere, whole, folds_ascii: flags.contains('i') && !flags.contains('u') })
     }
@@ -71,6 +74,14 @@ impl JavaPattern {
         }
         Some(replaced + &text[copied..])
     }
+}
+
+/// As [`JavaPattern::new`], but each of its automata and their caches takes at most `bytes`.
+pub fn java_pattern_within(pattern: &str, bytes: usize) -> Result<JavaPattern, String> {
+    JavaPattern::compile(pattern, &|text| {
+        let built = RegexBuilder::new(text).delegate_size_limit(bytes).delegate_dfa_size_limit(bytes).build();
+        built.map_err(|why| why.to_string())
+    })
 }
 
 const WORD: &str = "a-zA-Z0-9_";

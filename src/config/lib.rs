@@ -60,7 +60,7 @@ pub use encoding::decode;
 pub use env_vars::cluster_id;
 pub use groups::OffsetReset;
 pub use java_options::{JavaOptions, Proxy, file_of_url};
-pub use java_pattern::{JavaPattern, Replacement};
+pub use java_pattern::{JavaPattern, Replacement, java_pattern_within};
 pub use layers::{Config, ConfigError, Loaded, SettingSource, Sources, later_settings};
 pub use listeners::{ListenerSetting, SecurityProtocol};
 pub use manual::configuration_markdown;

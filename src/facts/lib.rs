@@ -11,6 +11,7 @@ pub mod balancing;
 pub mod clients;
 pub mod damage;
 pub mod framing;
+pub mod group_pages;
 pub mod groups;
 pub mod loads;
 pub mod mirror_findings;

@@ -1,7 +1,8 @@
 //! A limit on state that clients create and that outlasts their requests, such as schemas.
 //!
 //! Stored state has no owner, so this remembers who has added how much since the limit was half used. The last fifth
-//! is kept for principals that have added less than is still free. The unnamed owner may use all of it.
+//! is kept for principals that have added less than is still free. The unnamed owner may use all of it. When state
+//! has expired or was deleted, all principals are credited in proportion.
 
 use std::collections::BTreeMap;
 
@@ -13,28 +14,49 @@ const OTHERS: &str = "(others)";
 
 /// Decides whether state may grow.
 #[derive(Default, Debug)]
-pub struct StateAllowance(Mutex<BTreeMap<String, usize>>);
+pub struct StateAllowance(Mutex<AddedState>);
+
+#[derive(Default, Debug)]
+struct AddedState {
+    by_owner: BTreeMap<String, usize>,
+    total: usize,
+}
 
 impl StateAllowance {
     /// True if `owner` may add `more` to `used`, which is then counted for it.
     pub fn admit(&self, owner: &str, more: usize, (used, limit): (usize, usize)) -> bool {
         let (after, mut added) = (used.saturating_add(more), self.0.lock());
         if after <= limit / 2 {
-            added.clear();
+            *added = AddedState::default();
             return true;
         }
-        let owner = if added.len() < OWNERS_MAX || added.contains_key(owner) { owner } else { OTHERS };
-        let own = added.get(owner).copied().unwrap_or(0).saturating_add(more);
+        added.shrink_to(after - limit / 2);
+        let is_listed = added.by_owner.len() < OWNERS_MAX || added.by_owner.contains_key(owner);
+        let owner = if is_listed { owner } else { OTHERS };
+        let own = added.by_owner.get(owner).copied().unwrap_or(0).saturating_add(more);
         let fits = after <= limit && (owner.is_empty() || after <= limit - limit / 5 || own <= limit - after);
         if fits {
-            added.insert(owner.to_owned(), own);
+            added.by_owner.insert(owner.to_owned(), own);
+            added.total += more;
         }
         fits
     }
 
     /// Forgets who has added how much.
     pub(super) fn forget(&self) {
-        self.0.lock().clear();
+        *self.0.lock() = AddedState::default();
+    }
+}
+
+impl AddedState {
+    /// Scales all amounts down once their total is a quarter above what is `left` of them.
+    fn shrink_to(&mut self, left: usize) {
+        if self.total > left + left / 4 {
+            let total = self.total as u128;
+            self.by_owner.values_mut().for_each(|own| *own = (*own as u128 * left as u128 / total) as usize);
+            self.by_owner.retain(|_, own| *own > 0);
+            self.total = self.by_owner.values().sum();
+        }
     }
 }
 
@@ -53,5 +75,14 @@ mod tests {
         });
         assert_eq!(reached, [800, 900, 900, 950, 1000]);
         assert!(allowance.admit("a", 1, (0, 1000)) && allowance.admit("a", 1, (900, 1000)));
+    }
+
+    #[test]
+    fn state_that_has_expired_is_not_held_against_its_owner() {
+        let allowance = StateAllowance::default();
+        assert!((0..10_000).all(|_| allowance.admit("steady", 1, (550, 1000))));
+        let filled = (550..).find(|used| !allowance.admit("greedy", 1, (*used, 1000)));
+        assert_eq!(filled, Some(800));
+        assert!(allowance.admit("steady", 1, (800, 1000)));
     }
 }

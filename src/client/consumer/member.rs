@@ -18,7 +18,7 @@ use tokio::time::Instant;
 
 use super::embedded;
 use super::state::{ConsumerCore, ConsumerStanding, PartitionCursor, TopicInterest};
-use crate::client::KafkaClient;
+use crate::client::{KafkaClient, client_blocking};
 use crate::error::{ClientError, Refusal};
 use crate::leaders::PartitionName;
 use crate::retry::is_retriable;
@@ -260,7 +260,7 @@ impl MemberTask {
                 }
             }
             TopicInterest::Matching(text, pattern) => {
-                let matched = self.core.env().blocking(move || {
+                let matched = client_blocking(self.core.env(), move || {
                     let mut topics = BTreeSet::new();
                     for (name, topic) in found {
                         if !topic.is_internal && pattern.matches(&name)? {

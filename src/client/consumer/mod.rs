@@ -32,8 +32,8 @@ use ottla_base::ids::{Offset, WallMillis};
 use state::{ConsumerCore, PartitionCursor};
 
 pub use commits::GroupPosition;
-pub use reading::{ConsumedRecord, ConsumerReading};
-pub use state::{GroupConsumerSettings, ResetPolicy, TopicInterest};
+pub use reading::{ConsumedRecord, ConsumerReading, take_within};
+pub use state::{GroupConsumerSettings, ResetPolicy, TopicInterest, matching_within};
 
 /// How long a commit waits for a join to end.
 const COMMIT_WAIT: Duration = Duration::from_secs(10);

@@ -12,6 +12,7 @@ use tokio::time::Instant;
 
 use super::fetching::REST;
 use super::state::{ConsumerCore, ConsumerStanding, CursorPosition};
+use crate::client::client_blocking;
 use crate::error::ClientError;
 use crate::leaders::PartitionName;
 use ottla_base::error::ErrorCode;
@@ -114,8 +115,15 @@ impl<'a> ConsumerReading<'a> {
     /// values would exceed `bytes_max` in it, or a record cannot be read. Its first record may be larger, and only a
     /// read without records fails. The caller answers for about 4 MiB, and 2 MiB for each leader.
     pub async fn take(&mut self, bytes_max: usize) -> Result<Option<Vec<ConsumedRecord>>, ClientError> {
+        self.take_up_to(bytes_max, http_record_bytes(self.core.env().memory().shares().limit_bytes)).await
+    }
+
+    async fn take_up_to(
+        &mut self,
+        bytes_max: usize,
+        record_bytes_max: usize,
+    ) -> Result<Option<Vec<ConsumedRecord>>, ClientError> {
         let runs = self.buffered().await;
-        let record_bytes_max = http_record_bytes(self.core.env().memory().shares().limit_bytes);
         let mut taken =
             TakenRecords { taken_bytes: self.taken_bytes, bytes_max, record_bytes_max, ..TakenRecords::default() };
         let cost = |(header, batch): &(BatchHeader, Bytes)| match header.codec() {
@@ -127,7 +135,7 @@ impl<'a> ConsumerReading<'a> {
             let is_cut = runs.into_iter().try_for_each(|run| taken.read_run(run)).is_break();
             (taken, is_cut)
         };
-        let (taken, is_cut) = if is_small { work() } else { self.core.env().blocking(work).await };
+        let (taken, is_cut) = if is_small { work() } else { client_blocking(self.core.env(), work).await };
         self.taken_bytes = taken.taken_bytes;
         self.core.change(|state| {
             state.has_taken = self.taken_bytes.is_some();
@@ -179,6 +187,15 @@ impl<'a> ConsumerReading<'a> {
         };
         core.wait(core.env().now() + REFETCH_WAIT, look).await.unwrap_or_default()
     }
+}
+
+/// As [`ConsumerReading::take`], for a caller that has the memory for a record of `record_bytes_max`.
+pub async fn take_within(
+    reading: &mut ConsumerReading<'_>,
+    bytes_max: usize,
+    record_bytes_max: usize,
+) -> Result<Option<Vec<ConsumedRecord>>, ClientError> {
+    reading.take_up_to(bytes_max, record_bytes_max).await
 }
 
 impl Drop for ConsumerReading<'_> {

@@ -20,7 +20,7 @@ use crate::leaders::PartitionName;
 use crate::retry::RetryPolicy;
 use ottla_base::env::Env;
 use ottla_base::ids::Offset;
-use ottla_config::JavaPattern;
+use ottla_config::{JavaPattern, java_pattern_within};
 use ottla_records::BatchHeader;
 
 /// Shorter than the session timeout, so that a member which cannot reach its coordinator stops before it is replaced.
@@ -140,6 +140,11 @@ impl PartialEq for TopicInterest {
             _ => false,
         }
     }
+}
+
+/// As [`TopicInterest::matching`], but fails if an automaton of the pattern would take more than `bytes`.
+pub fn matching_within(pattern: &str, bytes: usize) -> Result<TopicInterest, String> {
+    Ok(TopicInterest::Matching(pattern.to_owned(), Arc::new(java_pattern_within(pattern, bytes)?)))
 }
 
 impl TopicInterest {

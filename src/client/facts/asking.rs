@@ -29,9 +29,17 @@ impl KafkaClient {
     /// error only if none answers.
     pub async fn ask_all<I: Inquiry>(&self, inquiry: &I) -> Result<Gathered<I::Answer>, ClientError> {
         let body = question(inquiry)?;
+        self.gather(|node| self.ask_briefly::<I>(node, body.clone())).await
+    }
+
+    /// As [`KafkaClient::ask_all`], with what `ask` does for each broker.
+    pub(super) async fn gather<T, F: Future<Output = Result<T, ClientError>>>(
+        &self,
+        ask: impl Fn(BrokerId) -> F,
+    ) -> Result<Gathered<T>, ClientError> {
         let mut nodes: Vec<i32> = self.metadata(Some(&[])).await?.brokers.iter().map(|it| it.node_id.0).collect();
         nodes.sort_unstable();
-        let outcomes = join_all(nodes.iter().map(|node| self.ask_briefly::<I>(BrokerId(*node), body.clone()))).await;
+        let outcomes = join_all(nodes.iter().map(|node| ask(BrokerId(*node)))).await;
         let (mut answers, mut failures) = (Vec::new(), Vec::new());
         for (node, outcome) in nodes.into_iter().zip(outcomes) {
             match outcome {
@@ -48,7 +56,7 @@ impl KafkaClient {
         Ok(Gathered { answers, silent })
     }
 
-    async fn ask_briefly<I: Inquiry>(&self, node: BrokerId, body: Bytes) -> Result<I::Answer, ClientError> {
+    pub(super) async fn ask_briefly<I: Inquiry>(&self, node: BrokerId, body: Bytes) -> Result<I::Answer, ClientError> {
         let answer = self.env().timeout(ANSWER_TIMEOUT, self.ask_once::<I>(Destination::Node(node), body)).await;
         let late = || unavailable(format!("broker {node} did not answer within {} seconds", ANSWER_TIMEOUT.as_secs()));
         answer.unwrap_or_else(|| Err(late()))
@@ -78,7 +86,7 @@ impl KafkaClient {
     }
 }
 
-fn question<I: Inquiry>(inquiry: &I) -> Result<Bytes, ClientError> {
+pub(super) fn question<I: Inquiry>(inquiry: &I) -> Result<Bytes, ClientError> {
     let json = serde_json::to_vec(inquiry).map_err(|why| ClientError::Invalid(why.to_string()))?;
     Ok(join_question(I::NAME, &json).into())
 }

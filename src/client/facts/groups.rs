@@ -1,15 +1,21 @@
 //! The lag and the rebalances of groups, from their coordinators.
 
-use std::collections::BTreeMap;
+use std::ops::Range;
 
 use serde::Serialize;
 
+use super::asking::question;
 use crate::client::KafkaClient;
 use crate::error::ClientError;
 use crate::routes::{CoordinatorType, Destination};
-use ottla_base::phrases::counted;
-use ottla_facts::groups::{CoordinatedGroups, GroupFacts, GroupOverview, InspectGroup, ListGroupOverviews};
+use ottla_base::ids::BrokerId;
+use ottla_facts::group_pages::{GroupCounts, GroupPage, GroupPageInquiry};
+use ottla_facts::groups::{GroupFacts, GroupOverview, InspectGroup, ListGroupOverviews};
 use ottla_facts::{Gathered, SilentNode};
+
+/// The most rows that are requested from one broker at a time.
+const ROWS_A_REQUEST: usize = 20_000;
+const LOADING: &str = "some of its groups are being loaded";
 
 /// The groups of a cluster.
 #[derive(Clone, Default, Debug, Serialize)]
@@ -21,10 +27,10 @@ pub struct GroupOverviews {
 }
 
 impl KafkaClient {
-    /// Every group that the client may describe; or those that read `topic`, with their lag in it alone. One question
-    /// goes to each broker.
+    /// Every group that the client may describe; or those that read `topic`, with their lag in it alone.
     pub async fn group_overviews(&self, topic: Option<&str>) -> Result<GroupOverviews, ClientError> {
-        Ok(joined(self.ask_all(&ListGroupOverviews { topic: topic.map(str::to_owned) }).await?))
+        let inquiry = GroupPageInquiry { topic: topic.map(str::to_owned), ..GroupPageInquiry::default() };
+        Ok(group_rows(self, inquiry, 0..usize::MAX).await?.0)
     }
 
     /// The lag of a group in each partition, and its last rebalances; `None` if there is no such group.
@@ -35,18 +41,42 @@ impl KafkaClient {
     }
 }
 
-fn joined(Gathered { answers, mut silent }: Gathered<CoordinatedGroups>) -> GroupOverviews {
-    // While a group moves to another coordinator, two brokers may name it.
-    let mut groups = BTreeMap::new();
-    for (node, answer) in answers {
-        groups.extend(answer.groups.into_iter().map(|overview| (overview.group.clone(), overview)));
-        if answer.is_loading {
-            silent.push(SilentNode { node, why: "some of its groups are being loaded".into() });
-        } else if answer.left_out > 0 {
-            let why = format!("its answer has no room for {}", counted(answer.left_out, "group"));
-            silent.push(SilentNode { node, why });
+/// The `rows` of the list that `inquiry` selects and sorts. The brokers send no later rows, and earlier ones in pieces.
+pub async fn group_rows(
+    client: &KafkaClient,
+    mut inquiry: GroupPageInquiry,
+    rows: Range<usize>,
+) -> Result<(GroupOverviews, GroupCounts), ClientError> {
+    let (mut found, mut passed) = (GroupOverviews::default(), 0);
+    loop {
+        inquiry.limit = ROWS_A_REQUEST.min(rows.end - passed);
+        let Gathered { answers, silent } = client.gather(|node| page_of(client, node, &inquiry)).await?;
+        let loading = answers.iter().filter(|(_, page)| page.is_loading);
+        let loading = loading.map(|(node, _)| SilentNode { node: *node, why: LOADING.into() });
+        found.silent.extend(silent.into_iter().chain(loading));
+        let page = GroupPage::join(&inquiry, answers.into_iter().map(|(_, page)| page).collect());
+        let count = page.groups.len();
+        inquiry.after = page.groups.last().cloned();
+        found.groups.extend(page.groups.into_iter().take(rows.end - passed).skip(rows.start.saturating_sub(passed)));
+        passed += count;
+        if !page.has_more || passed >= rows.end || rows.start >= page.counts.matching {
+            found.silent.sort_by_key(|silent| silent.node);
+            found.silent.dedup_by_key(|silent| silent.node);
+            return Ok((found, page.counts));
         }
     }
-    silent.sort_by_key(|silent| silent.node);
-    GroupOverviews { groups: groups.into_values().collect(), silent }
+}
+
+/// A broker that predates pages sends its whole list.
+async fn page_of(client: &KafkaClient, node: BrokerId, inquiry: &GroupPageInquiry) -> Result<GroupPage, ClientError> {
+    match client.ask_briefly::<GroupPageInquiry>(node, question(inquiry)?).await {
+        Err(error) if error.lacks_facts() => {
+            let all = question(&ListGroupOverviews { topic: inquiry.topic.clone() })?;
+            let all = client.ask_briefly::<ListGroupOverviews>(node, all).await?;
+            let mut page = GroupPage { is_loading: all.is_loading || all.left_out > 0, ..GroupPage::default() };
+            page.add(inquiry, all.groups);
+            Ok(page)
+        }
+        page => page,
+    }
 }

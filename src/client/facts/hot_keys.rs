@@ -16,7 +16,7 @@ use serde::Serialize;
 
 use super::key_sample::{CountedKey, KeyCounts, SampledStretch, stretches};
 use super::loads::{PartitionSkew, RECORDS_TO_JUDGE, percent};
-use crate::client::KafkaClient;
+use crate::client::{KafkaClient, client_blocking};
 use crate::error::{ClientError, Refusal};
 use crate::fetcher::{CONSUMER, EARLIEST, FETCH_VERSIONS, FetchedBatches, LATEST, Visible, stored_batches};
 use crate::leaders::PartitionName;
@@ -88,7 +88,7 @@ impl KafkaClient {
                 fetched => fetched.unwrap_or_default(),
             };
             let is_read;
-            (is_read, counts) = self.env().blocking(move || (counts.add(&stretch, batches), counts)).await;
+            (is_read, counts) = client_blocking(self.env(), move || (counts.add(&stretch, batches), counts)).await;
             read += usize::from(is_read);
         }
         if read < planned {

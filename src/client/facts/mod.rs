@@ -18,7 +18,7 @@ mod transactions;
 mod verdict;
 
 pub use clients::ConnectedClients;
-pub use groups::GroupOverviews;
+pub use groups::{GroupOverviews, group_rows};
 pub use hot_keys::{FrequentKey, HotKeys};
 pub use loads::{PartitionLoads, PartitionSkew, TopicLoads, percent};
 pub use mirrors::{ClusterMirrors, MirrorFigures};

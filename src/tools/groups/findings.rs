@@ -5,6 +5,7 @@ use serde::Serialize;
 use super::report::GroupReport;
 use ottla_base::ids::WallMillis;
 use ottla_base::phrases::{counted, time_span};
+use ottla_facts::group_pages::is_rebalancing;
 use ottla_facts::groups::{GroupLag, GroupOverview, LagTrend, RECENT_REBALANCES_MS, Rebalance};
 
 /// Retention that is further away than this is no finding.
@@ -79,19 +80,6 @@ impl GroupReport {
             }
             Some(_) => pace(lag),
         }
-    }
-}
-
-/// True for the states between two assignments, by Kafka's names.
-pub fn is_rebalancing(state: &str) -> bool {
-    matches!(state, "PreparingRebalance" | "CompletingRebalance" | "Assigning" | "Reconciling")
-}
-
-/// The type of a group; of a classic one whose members are no consumers also their protocol: `classic (connect)`.
-pub fn type_name(group: &GroupOverview) -> String {
-    match (group.group_type.as_str(), group.protocol_type.as_str()) {
-        ("classic", protocol) if !["", "consumer"].contains(&protocol) => format!("classic ({protocol})"),
-        (name, _) => name.to_owned(),
     }
 }
 
