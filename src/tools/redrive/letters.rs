@@ -42,7 +42,8 @@ pub async fn read_letters(
     };
     let unreadable =
         |why| ClientError::Unavailable { code: ErrorCode::CorruptMessage, why: format!("{topic}-{partition}: {why}") };
-    let (mut letters, next) = client.env().blocking(move || letters(fetched, start)).await.map_err(unreadable)?;
+    let (mut letters, next) =
+        ottla_client::client_blocking(client.env(), move || letters(fetched, start)).await.map_err(unreadable)?;
     letters.retain(|letter| letter.offset < end);
     Ok((letters, next.min(end)))
 }

@@ -306,18 +306,31 @@ impl RedriveRun<'_> {
             return Ok(Some(Err(format!("topic {to} does not exist"))));
         };
         let is_copied = origin.lacks_headers && letter.key.is_none() && letter.value.is_none();
-        let usage = if plan.to.is_none() { OriginUse::Destination } else { OriginUse::Source };
-        if (plan.to.is_none() || is_copied && *to != origin.topic)
-            && let Some(why) = self.trusted.objection(&self.client, plan, (&origin.topic, usage)).await?
+        let usage = match plan.to {
+            None => Some(if is_copied { OriginUse::Repetition } else { OriginUse::Destination }),
+            Some(_) => (is_copied && *to != origin.topic).then_some(OriginUse::Source),
+        };
+        let mut original = None;
+        if let Some(usage) = usage
+            && let Some(objection) = self.trusted.objection(&self.client, plan, (&origin.topic, usage)).await?
         {
-            return Ok(Some(Err(why)));
+            if objection.allows_copies {
+                original = self.originals.copied_by(&self.client, letter, origin).await;
+            }
+            if original.is_none() {
+                return Ok(Some(Err(objection.why)));
+            }
         }
         if *to != origin.topic
             && let Some(why) = self.encrypted.objection(&self.client, [&plan.topic, &origin.topic], to).await?
         {
             return Ok(Some(Err(why)));
         }
-        let mut record = match self.originals.record_of(&self.client, letter, origin).await? {
+        let found = match original {
+            Some(original) => Ok(original),
+            None => self.originals.record_of(&self.client, letter, origin).await?,
+        };
+        let mut record = match found {
             Ok(record) => record,
             Err(why) => return Ok(Some(Err(why))),
         };
@@ -375,7 +388,7 @@ impl RedriveRun<'_> {
             }
             builder.build_compressed(records.first().map_or(Codec::None, |record| record.codec))
         };
-        self.env.blocking(build).await.map_err(|why| why.to_string())
+        ottla_client::client_blocking(&self.env, build).await.map_err(|why| why.to_string())
     }
 }
 

@@ -65,6 +65,12 @@ impl OriginalRecords {
         })
     }
 
+    /// The record that the headers of a dead letter name, if it can be read and has the same key and value.
+    pub async fn copied_by(&mut self, client: &KafkaClient, letter: &Letter, origin: &LetterOrigin) -> Option<Letter> {
+        let found = self.find(client, (origin.topic.clone(), origin.partition?), origin.offset?).await.ok()?;
+        found.filter(|found| (&found.key, &found.value) == (&letter.key, &letter.value))
+    }
+
     /// True if `record` was written after `letter`. A little is put down to clocks, if the partition was there before.
     async fn is_younger(&self, client: &KafkaClient, record: &Letter, letter: &Letter) -> Result<bool, String> {
         match record.timestamp_ms.saturating_sub(letter.timestamp_ms) {
@@ -113,7 +119,8 @@ impl OriginalRecords {
         if are_unstable {
             fetched = client.fetch(topic, partition, from, Visible::Everything).await?;
         }
-        let found = client.env().blocking(move || letters(fetched.unwrap_or_default(), from)).await;
+        let found =
+            ottla_client::client_blocking(client.env(), move || letters(fetched.unwrap_or_default(), from)).await;
         let records = found.map_err(|why| format!("{topic}-{partition}: {why}"))?.0;
         (self.place, self.from, self.records, self.are_unstable) = (place, from, records, are_unstable);
         Ok(())

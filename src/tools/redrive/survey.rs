@@ -68,7 +68,7 @@ pub async fn survey(
             let read = letters.len();
             letters.retain(|letter| !memory.has(letter.offset));
             survey.sent_before += (read - letters.len()) as u64;
-            (survey, at) = (client.env().blocking(move || survey.with(&letters)).await, next);
+            (survey, at) = (ottla_client::client_blocking(client.env(), move || survey.with(&letters)).await, next);
         }
         survey.unread += end.saturating_sub(at).max(0) as u64;
     }
