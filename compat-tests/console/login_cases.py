@@ -5,6 +5,7 @@ import socket
 from pathlib import Path
 
 from confluent_kafka import admin
+from harness import nginx
 from harness.broker import Broker, Target, free_ports
 from harness.cases import LIMIT_S, until
 from harness.report import Report
@@ -21,7 +22,8 @@ DEFAULT_PORT = 9480
 def foreign_sites(_work: Path, _report: Report) -> None:
     """A foreign Host or Origin is refused; a link from another site works."""
     console = site().web("console")
-    for host in ("evil.example", "127.0.0.1.evil.example:80", ""):
+    # nginx rejects an empty Host itself.
+    for host in ("evil.example", "127.0.0.1.evil.example:80", *([] if nginx.PROGRAM else [""])):
         for path in ("/topics", "/login", "/assets/console.css"):
             answer = console.get(path, headers={"Host": host})
             assert answer.status == 421 and b"ottla.http.allowed.hosts" in answer.body, answer

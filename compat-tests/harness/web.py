@@ -124,7 +124,7 @@ class Web:
         try:
             try:
                 self.connection.request(method, path, data, {k: v for k, v in wanted.items() if v is not None})
-            except (BrokenPipeError, ConnectionResetError):
+            except (BrokenPipeError, ConnectionResetError, ssl.SSLEOFError):
                 pass  # a server may answer before it has read the body
             response = self.connection.getresponse()
             shown = f"{method} {path[:200]} {(data or b'')[:400].decode(errors='replace')}".strip()

@@ -36,6 +36,7 @@ def test_fields_are_honoured_or_rejected(tmp_path: Path) -> None:
         for field in ("schemaTagsToAdd", "schemaTagsToRemove"):
             registry.post(versions, {"schema": person(ssn), field: edit}).refused(42201, field)
         registry.put("/config/p", {"aliasForDeks": "other"}).refused(422, "aliasForDeks")
+        registry.get("/subjects/p/versions/1?findTags=PII").refused(422, "findTags")
         reference = {"name": "Person", "subject": "p", "version": "1"}
         registry.post("/subjects/q/versions", {"schema": '["null","Person"]', "references": [reference]}).ok()
         for bytes_min in (-2, 10_000_001):

@@ -3,10 +3,11 @@
 import http.client
 import json
 import time
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
-from confluent_kafka import admin
+from confluent_kafka import Producer, admin
 from tenants import (
     FORM,
     JSON_RECORDS,
@@ -109,6 +110,57 @@ def test_forged_dead_letters_are_not_redriven(tmp_path: Path) -> None:
         assert end_offset(site, "t-retry") == 4
         site.ottla(*redrive, "--to", "t-retry", "--memory", "other", "--from", "salaries")
         assert end_offset(site, "t-retry") == 5
+
+
+def test_a_consumer_cannot_write_through_its_dead_letters(tmp_path: Path) -> None:
+    """Two consumers share a dead-letter topic. Only copies of real records go back, without forged headers."""
+    with Site(tmp_path, secured=True) as site:
+        for topic in ("payments", "dlq"):
+            create(site, topic)
+        allow(site, "nobody", "READ", "payments")
+        allow(site, "nobody", "WRITE", "dlq")
+        write(site, "payments", [b"real"])
+        place = [("__connect.errors.topic", "payments"), ("__connect.errors.partition", "0"),
+                 ("__connect.errors.offset", "0"), ("approved-by", "forged")]
+        write(site, "dlq", [b"forged", b"real"], place)
+        write(site, "dlq", [b"forged"], place[:1])
+        site.ottla("redrive", "--topic", "dlq", code=1)
+        site.allow("another", "WRITE", "TOPIC", "dlq")
+        site.ottla("redrive", "--topic", "dlq", "--memory", "again", code=1)
+        stored = site.ottla("consume", "payments", "--from", "start", "--until", "end", "--json")
+        assert stored.count("real") == 3 and "forged" not in stored
+
+
+def test_stalled_logins_do_not_end_a_live_view(tmp_path: Path) -> None:
+    with Site(tmp_path, settings=SMALL_NODE, secured=True) as site:
+        create(site, "t")
+        view = response_on(raw_request(site.web("console", user="reader"), LIVE, UPDATES))
+        guest, stalled = site.web("console", user=None), []
+        announced: dict[str, object] = {"Content-Type": FORM, "Content-Length": 100, "Expect": "100-continue"}
+        for _connection in range(400):
+            stalled.append(raw_request(guest, "POST /login HTTP/1.1", announced))
+            assert b"100 Continue" in stalled[-1].recv(100)
+        write(site, "t", [b"written-afterwards"])
+        assert any(b"written-afterwards" in line for line in view)
+
+
+def test_validation_does_not_wait_for_console_pages(tmp_path: Path) -> None:
+    """Many validated writes are acknowledged while a few pages are built."""
+    fields = [{"name": f"field_{number}", "type": ["null", "int"]} for number in range(10_000)]
+    with Site(tmp_path, settings=SMALL_NODE) as site:
+        schema = json.dumps({"type": "record", "name": "Sparse", "fields": fields})
+        site.registry().post("/subjects/Sparse/versions", {"schema": schema}).ok()
+        create(site, "sparse")
+        create(site, "t", confluent_value_schema_validation="true",
+               confluent_value_subject_name_strategy="io.confluent.kafka.serializers.subject.RecordNameStrategy")
+        record, producer = b"\0\0\0\0\1" + bytes(len(fields)), Producer({**site.kafka(), "linger.ms": 0})
+        write(site, "sparse", [record] * 50)
+        with ThreadPoolExecutor(8) as pool:
+            pages = [pool.submit(lambda: site.web("console").get("/topics/sparse/records").status) for _ in range(16)]
+            while not all(page.done() for page in pages):
+                producer.produce("t", record)
+                assert not producer.flush(LIMIT_S)
+        assert {page.result() for page in pages} == {200} and end_offset(site, "t") > 4 * len(pages)
 
 
 def test_an_open_dead_letter_topic_gives_no_access_to_a_protected_one(tmp_path: Path) -> None:

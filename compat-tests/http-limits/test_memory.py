@@ -20,6 +20,7 @@ from tenants import (
     write,
 )
 
+from harness.cases import until
 from harness.web import Site
 
 DOWNLOAD = "/topics/t/records/download"
@@ -87,10 +88,53 @@ def test_downloads_and_reads_of_large_records(tmp_path: Path) -> None:
         for path in ("download", "0/0", "0/0/value"):
             found = statuses(6, lambda: site.web("console").get(f"/topics/large/records/{path}"))  # noqa: B023
             assert found == {413: 6}
-        rest, own = site.rest(), "/consumers/g/instances/i"
-        rest.post("/consumers/g", {"name": "i", "auto.offset.reset": "earliest"}, kind=V2).ok()
-        rest.post(f"{own}/assignments", {"partitions": [{"topic": "large", "partition": 0}]}, kind=V2).ok(204)
-        rest.get(f"{own}/records").refused(40801, "ottla.memory.bytes")
+        site.rest().get(f"{instance(site, 'large')}/records").refused(40801, "ottla.memory.bytes")
+
+
+def instance(site: Site, topic: str, form: str = "binary") -> str:
+    """The path of a new consumer instance that reads a topic from its start."""
+    rest, own = site.rest(), f"/consumers/g/instances/{topic}"
+    rest.post("/consumers/g", {"name": topic, "format": form, "auto.offset.reset": "earliest"}, kind=V2).ok()
+    rest.post(f"{own}/assignments", {"partitions": [{"topic": topic, "partition": 0}]}, kind=V2).ok(204)
+    return own
+
+
+def test_a_single_large_record_is_read_under_a_reservation(tmp_path: Path) -> None:
+    with Site(tmp_path, settings={"ottla.memory.bytes": str(1024 * MIB)}) as site:
+        create(site, "t")
+        write(site, "t", [bytes(30 * MIB)], compression_type="zstd")
+        own = instance(site, "t")
+        (record,) = until("the record", lambda: site.rest().get(f"{own}/records").ok())
+        assert base64.b64decode(record["value"]) == bytes(30 * MIB)
+
+
+def test_small_inputs_that_stand_for_large_responses(tmp_path: Path) -> None:
+    with Site(tmp_path, settings=SMALL_NODE) as site, within_limit(site):
+        rest = site.rest()
+        create(site, "t")
+        schema = {"type": "array", "items": {"type": "enum", "name": "E", "symbols": ["S" * 250]}}
+        site.registry().post("/subjects/t-value/versions", {"schema": json.dumps(schema)}).ok()
+        count = b"\x80\x80\x7a"  # 999,424 items of one byte, and the end of the array
+        write(site, "t", [b"\0\0\0\0\1" + count + bytes(999_425)])
+        own, avro = instance(site, "t", "avro"), {"Accept": "application/vnd.kafka.avro.v2+json"}
+        until("the record", lambda: rest.get(f"{own}/records", headers=avro).status != 200)
+        rest.get(f"{own}/records", headers=avro).refused(40801, "ottla.memory.bytes")
+        assert site.web("console").get("/topics/t/records").status == 200
+
+        partition = {"topic": "t", "partition": 0}
+        rest.post(f"{own}/offsets", {"offsets": [{**partition, "offset": 0, "metadata": "m" * 4000}]}, kind=V2).ok()
+        assert len(rest.get(f"{own}/offsets", {"partitions": [partition] * 2}, kind=V2).ok()["offsets"]) == 2
+        rest.get(f"{own}/offsets", {"partitions": [partition] * 30_000}, kind=V2).refused(413, "ottla.memory.bytes")
+
+        for service in ("console", "registry", "rest"):
+            assert site.web(service).get("/?" + "a&" * 30_000).status == 414
+
+        def subscribe(number: int) -> int:
+            rest.post("/consumers/p", {"name": f"i{number}"}, kind=V2).ok()
+            return rest.post(f"/consumers/p/instances/i{number}/subscription", {"topic_pattern": ".{1,999}"},
+                             kind=V2).status
+
+        assert [subscribe(number) for number in range(3)] == [204, 204, 429]
 
 
 def test_lists_of_schemas_are_streamed(tmp_path: Path) -> None:

@@ -56,16 +56,16 @@ def codes_of(results: list[Any]) -> set[int]:
     return {it["error_code"] for it in results}
 
 
-def commit(client: Speaker, group: str, partitions: range) -> list[Any]:
-    offsets = [{"partition_index": index, "committed_offset": 1, "committed_metadata": ""} for index in partitions]
+def commit(client: Speaker, group: str, partitions: range, metadata: str = "") -> list[Any]:
+    offsets = [{"partition_index": at, "committed_offset": 1, "committed_metadata": metadata} for at in partitions]
     answer = client.call("OffsetCommit", 5, group_id=group, generation_id_or_member_epoch=-1, member_id="",
                          topics=[{"name": "t", "partitions": offsets}])
     return list(answer["topics"][0]["partitions"])
 
 
-def join(client: Speaker, group: str) -> int:
-    answer = client.call("JoinGroup", 4, group_id=group, session_timeout_ms=10_000, rebalance_timeout_ms=1000,
-                         member_id="", protocol_type="p", protocols=[{"name": "p", "metadata": b""}])
+def join(client: Speaker, group: str, version: int = 4, metadata: bytes = b"") -> int:
+    answer = client.call("JoinGroup", version, group_id=group, session_timeout_ms=600_000, rebalance_timeout_ms=600_000,
+                         member_id="", protocol_type="p", protocols=[{"name": "p", "metadata": metadata}])
     return int(answer["error_code"])
 
 
@@ -92,6 +92,11 @@ def test_producer_ids_are_limited_until_they_expire(tmp_path: Path) -> None:
             assert "ottla.memory.bytes" in produce(client, last + 1)[0]["error_message"]
             assert codes_of(produce(client, 1, sequence=1)) == {0}
             assert (begin(client, "known"), begin(client, "new")) == (0, POLICY_VIOLATION)
+            added = client.call("AddPartitionsToTxn", 0, v3_and_below_transactional_id="known",
+                                v3_and_below_producer_id=last + 9, v3_and_below_producer_epoch=0,
+                                v3_and_below_topics=[{"name": "t", "partitions": list(range(PARTITIONS))}])
+            (of_topic,) = added["results_by_topic_v3_and_below"]
+            assert {it["partition_error_code"] for it in of_topic["results_by_partition"]} == {POLICY_VIOLATION}
             assert codes_of(produce(login(site), last + 2)) == {0}
             assert "new client state rejected" in site.node().log.read_text()
         restart(site, ottla_memory_bytes=str(160 * MIB))
@@ -142,3 +147,43 @@ def test_acls_are_limited(tmp_path: Path) -> None:
         assert last > 25
         assert "ottla.memory.bytes" in create(last)[0]["error_message"]
         assert codes_of(create(1)) == {0}
+
+def test_existing_offsets_cannot_fill_the_node_with_metadata(tmp_path: Path) -> None:
+    too_large, every = 12, range(PARTITIONS)
+    with Site(tmp_path, settings={**SMALL_NODE, "offsets.topic.num.partitions": "1"}, secured=True) as site:
+        create_wide_topic(site)
+        client = login(site, "nobody")
+        client.call("FindCoordinator", 0, key="g0")
+        until("the coordinator", lambda: codes_of(commit(client, "g0", every)) == {0})
+        with within_limit(site):
+            assert all(codes_of(commit(client, f"g{number}", every)) == {0} for number in range(300))
+            grown = [codes_of(commit(client, f"g{number}", every, "m" * 4096)) for number in range(300)]
+            assert grown[0] == {0} and grown[-1] == {too_large}
+            assert codes_of(commit(client, "g0", every, "n" * 4096) + commit(client, "g299", every, "n" * 256)) == {0}
+
+
+def test_members_are_limited_at_their_real_size(tmp_path: Path) -> None:
+    settings = {**SMALL_NODE, "offsets.topic.num.partitions": "1", "group.initial.rebalance.delay.ms": "0"}
+    with Site(tmp_path, settings=settings, secured=True) as site, within_limit(site):
+        create_wide_topic(site)
+        client = login(site, "nobody")
+        client.call("FindCoordinator", 0, key="g0")
+        until("the coordinator", lambda: join(client, "g0", 3) == 0)
+        assert first_rejected(lambda number: {join(client, f"g{number}", 3, bytes(500_000))}, 100) > 40
+        assert join(login(site), "another", 3) == 0
+        assert codes_of(commit(client, "offsets", range(1))) == {0}
+
+
+def test_settings_of_groups_are_limited(tmp_path: Path) -> None:
+    with Site(tmp_path, settings=SMALL_NODE, secured=True) as site, within_limit(site):
+        client, group = login(site), 32
+
+        def alter(number: int, value: str = "50000") -> set[int]:
+            configs = [{"name": "consumer.session.timeout.ms", "config_operation": 0, "value": value}]
+            resources = [{"resource_type": group, "resource_name": f"{number}-{index}".ljust(20_000, "g"),
+                          "configs": configs} for index in range(50)]
+            answer = client.call("IncrementalAlterConfigs", 0, resources=resources, validate_only=False)
+            return codes_of(answer["responses"])
+
+        assert first_rejected(alter, 100) > 5
+        assert alter(1, "55000") == {0}

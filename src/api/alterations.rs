@@ -15,6 +15,7 @@ use crate::context::Context;
 use crate::forward;
 use crate::forwarded_alterations::forward_alterations;
 use crate::gated_requests;
+use crate::new_state::admit_settings;
 use ottla_base::error::{ApiError, ErrorCode};
 use ottla_base::ids::{BrokerId, check_topic_name};
 use ottla_broker::admin_log::{listed, made};
@@ -37,6 +38,7 @@ pub struct RequestedAlteration<'a> {
 pub async fn alter(ctx: &Context, asked: &[RequestedAlteration<'_>], validate_only: bool) -> Vec<Result<(), ApiError>> {
     let image = ctx.services.metadata.image();
     let repeated = repeated(asked);
+    let mut added_bytes = 0;
     let check = |asked: &RequestedAlteration<'_>| {
         if repeated.contains(&(asked.kind, asked.name)) {
             return Err(invalid("Each resource must appear at most once."));
@@ -54,6 +56,7 @@ pub async fn alter(ctx: &Context, asked: &[RequestedAlteration<'_>], validate_on
         }
         let alteration = alteration(ctx, &image, asked, changes)?;
         gated_requests::check_alteration(ctx, &image, &alteration)?;
+        admit_settings(ctx, &alteration, &mut added_bytes)?;
         Ok(Some(alteration))
     };
     let mut checked: Vec<Result<Option<SettingAlteration>, ApiError>> = asked.iter().map(check).collect();

@@ -1,25 +1,35 @@
-//! Admission of state that outlasts a request: producer IDs, transactional IDs, groups, offsets and ACLs.
+//! Admission of state that outlasts a request: producer IDs, transactional IDs, groups, members, offsets, ACLs and
+//! the settings of groups.
 //!
 //! Invariants: only what does not exist yet is rejected. While half of a limit is free, nothing is looked up. If a
 //! coordinator cannot say what exists, the request goes on and gets the coordinator's own error.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use crate::context::Context;
 use crate::offset_commits::CheckedOffsets;
 use ottla_base::error::{ApiError, ErrorCode};
+use ottla_base::ids::{ProducerId, TopicIdPartition};
 use ottla_base::memory::{StateLimit, acl_bytes};
 use ottla_base::phrases::byte_size;
 use ottla_broker::principal::owner_of;
-use ottla_coordinator::group::{CommitTopic, FetchOffsets, GROUP_BYTES, OFFSET_BYTES, ReadGroupStandings};
-use ottla_coordinator::transaction::{DescribeTransaction, TRANSACTIONAL_ID_BYTES};
-use ottla_metadata::{memory_of_acls, memory_of_new_acl};
+use ottla_coordinator::group::{
+    CommitTopic, FetchOffsets, FetchedTopic, GROUP_BYTES, MEMBER_BYTES, OFFSET_BYTES, ReadGroupStandings,
+};
+use ottla_coordinator::transaction::{DescribeTransaction, TRANSACTIONAL_ID_BYTES, TransactionTopic};
+use ottla_metadata::{
+    ClusterImage, ResourceKind, SettingAlteration, memory_of_acls, memory_of_group, memory_of_groups, memory_of_new_acl,
+};
 use ottla_partitions::{Partition, new_producer_bytes};
 use ottla_records::BatchHeader;
 use ottla_security::acl::Acl;
 
 const PRODUCERS: &str = "producer IDs and transactional IDs";
 const GROUPS: &str = "groups and offsets";
+/// The metadata of an existing offset may always grow to this size.
+const USUAL_METADATA_BYTES: usize = 256;
+/// An existing member may always join again with this much metadata.
+const USUAL_OFFER_BYTES: usize = 16 << 10;
 
 /// Rejects the first batch of a producer in a partition if there is no memory for its state.
 pub(crate) fn admit_producer(ctx: &Context, partition: &Partition, batch: &[u8]) -> Result<(), ApiError> {
@@ -32,12 +42,44 @@ pub(crate) fn admit_producer(ctx: &Context, partition: &Partition, batch: &[u8])
     more.map_or(Ok(()), |more| admit(ctx, state, PRODUCERS, more))
 }
 
+/// Rejects partitions for a transaction if there is no memory for the state that its markers would create. Only the
+/// partitions that this broker leads are known here.
+pub(crate) fn admit_transaction(
+    ctx: &Context,
+    producer: ProducerId,
+    topics: &[TransactionTopic],
+) -> Result<(), ApiError> {
+    let (state, image) = (&ctx.services.env.memory().producers, ctx.services.metadata.image());
+    let ids =
+        topics.iter().filter(|_| !state.is_ample()).filter_map(|it| Some((image.topics.by_name(&it.topic)?.id, it)));
+    let ids =
+        ids.flat_map(|(topic, it)| it.partitions.iter().map(move |&partition| TopicIdPartition { topic, partition }));
+    match ids.filter_map(|id| new_producer_bytes(&*ctx.services.partitions.hosted(id).ok()?, producer)).sum() {
+        0 => Ok(()),
+        more => admit(ctx, state, PRODUCERS, more),
+    }
+}
+
 pub(crate) async fn admit_transactional_id(ctx: &Context, id: &str) -> Result<(), ApiError> {
     let (state, coordinator) = (&ctx.services.env.memory().producers, &ctx.services.transactions.coordinator);
     if state.is_ample() || !matches!(coordinator.send(id, DescribeTransaction(id.into())).await, Ok(None)) {
         return Ok(());
     }
     admit(ctx, state, PRODUCERS, TRANSACTIONAL_ID_BYTES + id.len())
+}
+
+/// Rejects a new member, or an unusual amount of `offered_bytes` of any, if there is no memory for it or its group.
+pub(crate) async fn admit_member(
+    ctx: &Context,
+    group: &str,
+    is_new: bool,
+    offered_bytes: usize,
+) -> Result<(), ApiError> {
+    let state = &ctx.services.env.memory().members;
+    if !state.is_ample() && (is_new || offered_bytes > USUAL_OFFER_BYTES) {
+        admit(ctx, state, "group members", MEMBER_BYTES + offered_bytes)?;
+    }
+    if is_new { admit_group(ctx, group).await } else { Ok(()) }
 }
 
 /// Rejects a request that would create `group` if there is no memory for it.
@@ -67,6 +109,9 @@ pub(crate) async fn admit_offsets(ctx: &Context, group: &str, mut offsets: Check
         let absent = topic.partitions.iter().filter(|it| it.offset == -1 && it.code == ErrorCode::None);
         new.extend(absent.map(|it| (topic.topic.clone(), it.index)));
     }
+    if state.used() > state.limit() / 2 * 3 {
+        reject_grown_metadata(&stored, &mut offsets);
+    }
     let mut more = 0;
     for topic in &offsets.known {
         let added = topic.partitions.iter().filter(|it| new.contains(&(topic.name.clone(), it.index)));
@@ -81,14 +126,46 @@ pub(crate) async fn admit_offsets(ctx: &Context, group: &str, mut offsets: Check
     offsets
 }
 
+/// The last resort against offsets that were admitted small, and then filled with metadata.
+fn reject_grown_metadata(stored: &[FetchedTopic], offsets: &mut CheckedOffsets) {
+    let sizes =
+        stored.iter().flat_map(|topic| topic.partitions.iter().map(|it| ((&topic.topic, it.index), it.metadata.len())));
+    let (sizes, mut grown): (BTreeMap<_, _>, _) = (sizes.collect(), BTreeSet::new());
+    for topic in &offsets.known {
+        let bytes_max = |index| sizes.get(&(&topic.name, index)).map_or(0, |bytes| *bytes).max(USUAL_METADATA_BYTES);
+        let larger = topic.partitions.iter().filter(|it| it.metadata.len() > bytes_max(it.index));
+        grown.extend(larger.map(|it| (topic.name.clone(), it.index)));
+    }
+    offsets.reject(ErrorCode::OffsetMetadataTooLarge, |topic, index| grown.contains(&(topic.clone(), index)));
+}
+
 /// Rejects a request if there is no memory for those of its ACLs that do not exist.
 pub(crate) fn admit_acls(ctx: &Context, acls: &[Acl]) -> Result<(), ApiError> {
-    let (image, memory) = (ctx.services.metadata.image(), ctx.services.env.memory());
-    let more: usize = acls.iter().map(|acl| memory_of_new_acl(&image.acls, acl)).sum();
-    let (used, limit) = (memory_of_acls(&image.acls), acl_bytes(memory.shares().limit_bytes));
+    let image = ctx.services.metadata.image();
+    admit_to_image(ctx, &image, acls.iter().map(|acl| memory_of_new_acl(&image.acls, acl)).sum(), 0)
+}
+
+/// Rejects the settings of a group that has none if there is no memory for them. `pending` is what the request has
+/// added so far.
+pub(crate) fn admit_settings(ctx: &Context, asked: &SettingAlteration, pending: &mut usize) -> Result<(), ApiError> {
+    let image = ctx.services.metadata.image();
+    let current = image.settings.of(asked.kind, &asked.name);
+    if asked.kind != ResourceKind::Group {
+        return Ok(());
+    }
+    let [before, after] = [&*current, &asked.alteration.applied(&current)].map(|it| memory_of_group(&asked.name, it));
+    let more =
+        Some(after.saturating_sub(before)).filter(|more| before == 0 || *more > USUAL_METADATA_BYTES).unwrap_or(0);
+    admit_to_image(ctx, &image, more, *pending).inspect(|()| *pending += more)
+}
+
+fn admit_to_image(ctx: &Context, image: &ClusterImage, more: usize, pending: usize) -> Result<(), ApiError> {
+    let memory = ctx.services.env.memory();
+    let used = memory_of_acls(&image.acls) + memory_of_groups(&image.settings) + pending;
+    let limit = acl_bytes(memory.shares().limit_bytes);
     match more == 0 || memory.acls.admit(&owner_of(&ctx.principal), more, (used, limit)) {
         true => Ok(()),
-        false => Err(rejection(ctx, "ACLs", (used, limit))),
+        false => Err(rejection(ctx, "ACLs and group settings", (used, limit))),
     }
 }
 

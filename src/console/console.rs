@@ -13,6 +13,7 @@ use crate::kit::frame::PageFrame;
 use crate::kit::{ConsolePage, ConsoleState, Link, MenuEntry, PageAnswer, PageFailure, PageOutcome, UPDATES, Visit};
 use crate::{assets, login, pages};
 use ottla_base::env::{BoxFuture, Env};
+use ottla_base::memory::FairPermit;
 use ottla_registry::SchemaRegistry;
 use ottla_web::{Caller, Method, SiteRequest, WebError, WebResponse, WebRoute, WebSite, route_of};
 
@@ -78,7 +79,7 @@ impl Console {
 
     async fn visit(&self, mut request: SiteRequest, caller: Caller) -> WebResponse {
         let outcome = match self.admit(&mut request, caller.clone()).await {
-            Ok((handler, visit)) => self.state.env.aside(handler(visit)).await,
+            Ok((handler, visit, _memory)) => self.state.env.aside(handler(visit)).await,
             Err(refused) => Err(refused.into()),
         };
         if request.method == Method::POST {
@@ -103,7 +104,11 @@ impl Console {
         }
     }
 
-    async fn admit(&self, request: &mut SiteRequest, caller: Caller) -> Result<(pages::PageHandler, Visit), WebError> {
+    async fn admit(
+        &self,
+        request: &mut SiteRequest,
+        caller: Caller,
+    ) -> Result<(pages::PageHandler, Visit, Option<FairPermit>), WebError> {
         let routes = self.routes.get_or_init(pages::routes);
         let (route, parameters) = route_of(routes, request.method.as_str(), &request.path)?;
         let bytes_max = if route.path.ends_with("/records/new") { RECORD_FORM_BYTES_MAX } else { FORM_BYTES_MAX };
@@ -114,7 +119,11 @@ impl Console {
             true => Some(read_form(request, bytes_max).await?),
             false => None,
         };
-        Ok((route.handler, Visit::new(&self.state, request, caller, parameters, form)))
+        let memory = match pages::list_of(route.path) {
+            Some(list) => Some(caller.reserve_list(list).await?),
+            None => None,
+        };
+        Ok((route.handler, Visit::new(&self.state, request, caller, parameters, form), memory))
     }
 }
 

@@ -21,7 +21,7 @@ use tokio::task::AbortHandle;
 use tokio::time::Instant;
 
 use super::load::{LoadFailure, load};
-use super::memory::memory_of;
+use super::memory::CountedMemory;
 use super::shard::{
     Decision, DecisionContext, Journal, OpenTransaction, RequestId, Shard, TimerChange, TransactionMarker,
 };
@@ -234,14 +234,12 @@ struct ServingShard<'a, S: Shard> {
     /// The wait for the offset of the first parked answer.
     wait: Option<CommitWait>,
     /// What the memory budget has counted for the shard.
-    counted_bytes: usize,
+    counted: CountedMemory,
 }
 
 impl<S: Shard> Drop for ServingShard<'_, S> {
     fn drop(&mut self) {
-        if let Some((state, _)) = memory_of(&self.shard, self.context.env().memory()) {
-            state.change(self.counted_bytes, 0);
-        }
+        self.counted.update(&(), self.context.env().memory());
     }
 }
 
@@ -272,7 +270,7 @@ impl<'a, S: Shard> ServingShard<'a, S> {
             committed,
             parked,
             wait: None,
-            counted_bytes: 0,
+            counted: CountedMemory::default(),
         }
     }
 
@@ -281,9 +279,7 @@ impl<'a, S: Shard> ServingShard<'a, S> {
         let timers = self.context.in_context(|context| self.shard.loaded(context));
         self.change_timers(timers);
         loop {
-            if let Some((state, bytes)) = memory_of(&self.shard, self.context.env().memory()) {
-                state.change(std::mem::replace(&mut self.counted_bytes, bytes), bytes);
-            }
+            self.counted.update(&self.shard, self.context.env().memory());
             let timer_deadline = self.timers.first_deadline();
             let commit_deadline = self.parked.front().map(|first| first.deadline);
             // In this fixed order answers leave before new requests are read.

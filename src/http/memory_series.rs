@@ -3,7 +3,7 @@
 use crate::series::set;
 use ottla_api::Services;
 use ottla_base::memory::{acl_bytes, sorting_bytes};
-use ottla_metadata::memory_of_acls;
+use ottla_metadata::{memory_of_acls, memory_of_groups};
 use ottla_metrics as table;
 use ottla_network::Stats;
 use ottla_partitions::DiskCare;
@@ -13,6 +13,7 @@ pub(super) fn collect(services: &Services, network: &Stats) {
     let (shares, held_bytes) = (memory.shares(), DiskCare(&services.partitions).layout().held_bytes);
     set(&table::MEMORY_LIMIT, &[], shares.limit_bytes as f64);
     set(&table::MEMORY_WAITING, &[], (memory.consumers.waiting() + memory.followers.waiting()) as f64);
+    let image = services.metadata.image();
     for (kind, share, used) in [
         ("requests", shares.request_bytes + shares.request_bytes / 3, Some(network.request_bytes())),
         ("write_queue", shares.write_queue_bytes * storage.directories, Some(storage.queued_bytes)),
@@ -25,7 +26,8 @@ pub(super) fn collect(services: &Services, network: &Stats) {
         ("compaction", shares.compaction_bytes, None),
         ("producers", memory.producers.limit(), Some(memory.producers.used())),
         ("groups", memory.groups.limit(), Some(memory.groups.used())),
-        ("acls", acl_bytes(shares.limit_bytes), Some(memory_of_acls(&services.metadata.image().acls))),
+        ("members", memory.members.limit(), Some(memory.members.used())),
+        ("acls", acl_bytes(shares.limit_bytes), Some(memory_of_acls(&image.acls) + memory_of_groups(&image.settings))),
     ] {
         set(&table::MEMORY_SHARE, &[kind], share as f64);
         if let Some(used) = used {

@@ -90,8 +90,14 @@ impl SchemaRegistry {
     }
 
     /// The name that RecordNameStrategy gives to a schema without references.
-    pub async fn record_name(&self, schema_type: SchemaType, text: &str) -> Result<Option<String>, WebError> {
+    pub async fn record_name(
+        &self,
+        caller: &Caller,
+        schema_type: SchemaType,
+        text: &str,
+    ) -> Result<Option<String>, WebError> {
         self.check_size(text.as_bytes())?;
+        let _room = caller.memory().reserve(schema_cost(text.as_bytes())).await?;
         let linked = LinkedSchema { content: Arc::new(bare(schema_type, text)), referenced: Vec::new() };
         self.work(move |worker| Ok(worker.parse(&linked, Strictness::Stored)?.record_name(&[]))).await
     }

@@ -122,7 +122,10 @@ impl SchemaRegistry {
 
     /// A worker for this thread, whose stack is too small to parse a schema.
     pub(crate) fn worker(&self) -> SchemaWorker {
-        SchemaWorker::new(&self.0.cache, self.0.steps_max)
+        let mut worker = SchemaWorker::new(&self.0.cache, self.0.steps_max);
+        let limit_bytes = self.0.follower.parts.env.memory().shares().limit_bytes;
+        worker.text_bytes_max = 6 * ottla_base::memory::http_record_bytes(limit_bytes);
+        worker
     }
 
     pub(crate) async fn caught_up(&self) -> Result<Arc<RegistryState>, WebError> {

@@ -104,6 +104,9 @@ impl WebService for SchemaRegistry {
             let rights = SubjectRights(Some(request.caller.clone()));
             let mut call = call_of(found, parameters, (context, std::mem::take(&mut request.query)), rights);
             call.demand()?;
+            if call.query.all("findTags").any(|tags| !tags.is_empty()) {
+                return Err(WebError::new(422, "findTags is not supported: read the tags from the schema"));
+            }
             if matches!(found.method, "POST" | "PUT") {
                 let is_known = |sent: String| TYPES.contains(&sent.as_str()) || sent == "application/octet-stream";
                 if !request.content_type().is_none_or(is_known) {

@@ -53,6 +53,8 @@ pub struct SchemaWorker {
     cache: Arc<Mutex<ParsedSchemas>>,
     steps_max: u64,
     steps: u64,
+    /// The most text that one key or value may become.
+    pub(crate) text_bytes_max: usize,
 }
 
 impl LinkedSchema {
@@ -120,7 +122,7 @@ impl ParsedSchemas {
 
 impl SchemaWorker {
     pub(crate) fn new(cache: &Arc<Mutex<ParsedSchemas>>, steps_max: u64) -> SchemaWorker {
-        SchemaWorker { cache: Arc::clone(cache), steps_max, steps: 0 }
+        SchemaWorker { cache: Arc::clone(cache), steps_max, steps: 0, text_bytes_max: usize::MAX }
     }
 
     /// Runs one job within its budget.
@@ -167,6 +169,7 @@ impl SchemaWorker {
             codec
         });
         let mut budget = WorkBudget::new(self.steps_max);
+        budget.limit_text(self.text_bytes_max);
         let converted = convert(codec.as_ref().map_err(SchemaError::clone)?, &mut budget);
         self.steps = self.steps.saturating_add(budget.spent());
         converted

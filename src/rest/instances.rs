@@ -75,6 +75,8 @@ pub(crate) struct ReadHabits {
 
 pub(crate) struct RestInstance {
     pub habits: ReadHabits,
+    /// Reserved for the compiled pattern of its last subscription.
+    pub subscription_memory: Mutex<Option<FairPermit>>,
     consumer: Arc<tokio::sync::Mutex<GroupConsumer>>,
     used_at: Mutex<Instant>,
     has_ended: watch::Sender<bool>,
@@ -133,8 +135,14 @@ impl RestInstances {
             WebError::new(42901, format!("{why}, and one principal four fifths of those that others leave."))
         })?;
         let (consumer, used_at) = (Arc::new(consumer.into()), Mutex::new(self.env.now()));
-        let instance =
-            RestInstance { habits, consumer, used_at, has_ended: watch::Sender::new(false), slot: slot.into() };
+        let instance = RestInstance {
+            habits,
+            subscription_memory: Mutex::default(),
+            consumer,
+            used_at,
+            has_ended: watch::Sender::new(false),
+            slot: slot.into(),
+        };
         table.instances.insert(key, Arc::new(instance));
         if !std::mem::replace(&mut table.is_swept, true) {
             self.env.spawn(sweep(self.env.clone(), Arc::clone(&self.table), self.settings.instance_timeout));

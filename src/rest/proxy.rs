@@ -7,7 +7,7 @@ use crate::instances::{RestInstances, RestSettings};
 use crate::producing::ProxyProducers;
 use ottla_base::env::{BoxFuture, Env};
 use ottla_registry::SchemaRegistry;
-use ottla_web::ServedRequest;
+use ottla_web::{Caller, ServedRequest};
 
 /// Bytes of JSON or of records up to which the work on them is shorter than a change of threads.
 const INLINE_BYTES_MAX: usize = 32 << 10;
@@ -54,13 +54,13 @@ impl RestProxy {
     pub(crate) fn base_url(&self, request: &ServedRequest) -> String {
         self.instances.settings.url.clone().unwrap_or_else(|| request.base_url())
     }
+}
 
-    /// Runs `work` on so many bytes: here if they are few, else off the async threads.
-    pub(crate) async fn compute<T: Send + 'static>(
-        &self,
-        bytes: usize,
-        work: impl FnOnce() -> T + Send + 'static,
-    ) -> T {
-        if bytes <= INLINE_BYTES_MAX { work() } else { self.env.blocking(work).await }
-    }
+/// Runs a caller's `work` on so many bytes: here if they are few, else off the async threads.
+pub(crate) async fn compute<T: Send + 'static>(
+    caller: &Caller,
+    bytes: usize,
+    work: impl FnOnce() -> T + Send + 'static,
+) -> T {
+    if bytes <= INLINE_BYTES_MAX { work() } else { caller.memory().compute(work).await }
 }

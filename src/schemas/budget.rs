@@ -11,6 +11,8 @@ pub struct WorkBudget {
     steps_max: u64,
     steps: u64,
     depth: usize,
+    text_bytes: usize,
+    text_bytes_max: usize,
 }
 
 impl WorkBudget {
@@ -20,7 +22,24 @@ impl WorkBudget {
     pub const DEPTH_MAX: usize = 10_000;
 
     pub fn new(steps_max: u64) -> WorkBudget {
-        WorkBudget { steps_max, steps: 0, depth: 0 }
+        WorkBudget { steps_max, steps: 0, depth: 0, text_bytes: 0, text_bytes_max: usize::MAX }
+    }
+
+    /// Limits the text that a record may become.
+    pub fn limit_text(&mut self, bytes_max: usize) {
+        self.text_bytes_max = bytes_max;
+    }
+
+    /// Counts one step, and text that was made.
+    pub(crate) fn spend_text(&mut self, bytes: usize) -> Result<(), SchemaError> {
+        self.text_bytes += bytes;
+        if self.text_bytes > self.text_bytes_max {
+            let most = self.text_bytes_max;
+            return Err(SchemaError(format!(
+                "as JSON, the record has more than {most} bytes (see ottla.memory.bytes)"
+            )));
+        }
+        self.spend(1 + bytes / 16)
     }
 
     /// Counts steps. Once it has failed, it always does.

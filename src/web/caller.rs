@@ -13,8 +13,9 @@ use tokio::time::Instant;
 use crate::logins::{Channel, LoginProof, WebLogins};
 use crate::memory::HttpMemory;
 use crate::response::WebError;
-use ottla_api::{Services, deny_hidden_topic, in_process_client};
+use ottla_api::{ClusterList, Services, deny_hidden_topic, in_process_client};
 use ottla_base::env::BoxFuture;
+use ottla_base::memory::FairPermit;
 use ottla_broker::authorizer::{Question, Requester};
 use ottla_broker::principal::{Principal, owner_of};
 use ottla_client::KafkaClient;
@@ -96,6 +97,13 @@ impl Caller {
     /// The caller's part of the memory for HTTP.
     pub fn memory(&self) -> HttpMemory {
         HttpMemory::new(&self.callers.services.env, &self.owner)
+    }
+
+    /// Reserves the memory to build a list. The caller cannot make the cluster smaller, so a list that would never fit
+    /// gets more than half of the caller's share, and is therefore built one at a time.
+    pub async fn reserve_list(&self, list: ClusterList) -> Result<FairPermit, WebError> {
+        let most = self.callers.services.env.memory().http.amount_max(&self.owner) / 5 * 3;
+        self.memory().reserve(list.bytes(&self.callers.services).min(most)).await
     }
 
     /// Fails once the login has ended. A request that lasts asks before each step.

@@ -1,7 +1,7 @@
 //! The connections of one port. Clients that hang, idle or read nothing never keep others out.
 //!
 //! Invariants: the number of connections is bounded. A further one takes the place of one that has no request in
-//! progress, if there is any, and of these the one whose last request is the oldest.
+//! progress, or else of a guest's, and of these the one whose last request is the oldest.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -33,6 +33,8 @@ pub(crate) struct WebConnection {
     last_request: Mutex<Instant>,
     /// Has a further owner while a request is in progress.
     in_progress: Arc<()>,
+    /// Its last request had no login, so it makes way before the request of a user does.
+    is_guest: AtomicBool,
     has_moved: AtomicBool,
     replaced: Notify,
 }
@@ -61,13 +63,16 @@ impl WebConnections {
             return None;
         }
         if open.len() >= self.count_max {
-            let rank = |one: &WebConnection| (Arc::strong_count(&one.in_progress) > 1, *one.last_request.lock());
+            let rank = |one: &WebConnection| {
+                let is_busy = Arc::strong_count(&one.in_progress) > 1;
+                (is_busy && !one.is_guest.load(Ordering::Relaxed), is_busy, *one.last_request.lock())
+            };
             let least = open.iter().min_by_key(|(_, one)| rank(one)).map(|(number, _)| *number);
             least.and_then(|number| open.remove(&number)).inspect(|least| least.replaced.notify_one());
         }
-        let (in_progress, has_moved, replaced) = Default::default();
+        let (in_progress, is_guest, has_moved, replaced) = Default::default();
         let last_request = Mutex::new(now);
-        let connection = Arc::new(WebConnection { host, last_request, in_progress, has_moved, replaced });
+        let connection = Arc::new(WebConnection { host, last_request, in_progress, is_guest, has_moved, replaced });
         open.insert(number, Arc::clone(&connection));
         Some(connection)
     }
@@ -86,6 +91,10 @@ impl WebConnection {
     pub(crate) fn begin_request(&self, now: Instant) -> Arc<()> {
         *self.last_request.lock() = now;
         Arc::clone(&self.in_progress)
+    }
+
+    pub(crate) fn set_guest(&self, is_guest: bool) {
+        self.is_guest.store(is_guest, Ordering::Relaxed);
     }
 
     /// Waits until the connection has to go, and says why.

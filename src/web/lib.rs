@@ -33,6 +33,7 @@ pub use hyper::Method;
 pub use listener::{WebFigures, WebListener, WebService, WebSite};
 pub use memory::{HttpMemory, json_cost, json_tree_cost};
 pub use oidc::OidcClient;
+pub use ottla_api::ClusterList;
 pub use ottla_security::acl::{CLUSTER_NAME, Operation, ResourceType};
 pub use request::{RequestBody, ServedRequest, WebQuery};
 pub use response::{WebError, WebResponse};

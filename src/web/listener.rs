@@ -16,7 +16,7 @@ use crate::caller::{Caller, Callers};
 use crate::connection::{WatchedStream, WebConnection, WebConnections};
 use crate::logins::{Channel, WebLogins};
 use crate::memory::HttpMemory;
-use crate::request::{RequestBody, ServedRequest};
+use crate::request::{RequestBody, ServedRequest, check_address};
 use crate::response::{WebError, WebResponse};
 use crate::server::{self, IncomingBody};
 use crate::visitor::{SiteGate, SiteRequest, SiteSettings};
@@ -29,8 +29,6 @@ use ottla_security::tls::HANDSHAKE;
 
 /// One principal gets 1,024 of them for its requests.
 const CONNECTIONS_MAX: usize = 1280;
-/// Most segments and parameters in the address of a page. Each takes memory, also before a login.
-const ADDRESS_PARTS_MAX: usize = 1000;
 
 /// What answers the requests of a port.
 pub trait WebService: Send + Sync + 'static {
@@ -252,11 +250,9 @@ impl WebClient {
         if !is_from_elsewhere(&head.method, &head.headers) {
             self.listener.names.check_origin(&head.headers)?;
         }
-        let address = head.uri.path_and_query().map_or("", |address| address.as_str());
-        if address.matches(['/', '&']).count() > ADDRESS_PARTS_MAX {
-            return Err(WebError::new(414, format!("The address has more than {ADDRESS_PARTS_MAX} parts")));
-        }
+        check_address(&head)?;
         let visitor = gate.admit(&head, &self.channel, self.peer).await?;
+        self.connection.set_guest(visitor.caller.is_none());
         let (skipped, is_safe) = (gate.prefix_segments(head.uri.path()), head.method.is_safe());
         let memory = visitor.caller.as_ref().map_or_else(|| HttpMemory::of_guests(&self.listener.env), Caller::memory);
         let slot = self.slot(visitor.caller.as_ref())?;

@@ -12,7 +12,7 @@ use http_body_util::BodyExt;
 use hyper::body::Body;
 
 use crate::response::{IrrevocableResponse, WebError, WebResponse};
-use ottla_base::env::Env;
+use ottla_base::env::{Env, fair_blocking};
 use ottla_base::memory::{FairPermit, FairPool};
 use ottla_base::phrases::byte_size;
 
@@ -58,6 +58,11 @@ impl HttpMemory {
     pub async fn reserve_within(&self, bytes: usize, wait: Duration) -> Result<FairPermit, WebError> {
         let mut permit = self.empty_permit();
         self.resize(&mut permit, bytes, wait).await.map(|()| permit)
+    }
+
+    /// Runs `work` off the async threads, within this principal's share of those for HTTP.
+    pub async fn compute<T: Send + 'static>(&self, work: impl FnOnce() -> T + Send + 'static) -> T {
+        fair_blocking(&self.env, &self.owner, work).await
     }
 
     pub(crate) fn env(&self) -> &Env {

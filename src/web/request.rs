@@ -23,6 +23,8 @@ const WHOLE_TIMEOUT: Duration = Duration::from_secs(30);
 const STALL: Duration = Duration::from_millis(250);
 /// A body, its parsed and its decoded form, and the batch that is made of it.
 const COPIES: usize = 4;
+/// The most segments and parameters in an address. Each takes memory that is not reserved.
+const ADDRESS_PARTS_MAX: usize = 1000;
 
 /// A request whose caller has logged in; for a site, one of a visitor who need not have.
 pub struct ServedRequest<C = Caller> {
@@ -57,6 +59,7 @@ pub struct RequestBody {
 
 impl<C> ServedRequest<C> {
     pub(crate) fn new(head: Parts, body: RequestBody, caller: C, is_encrypted: bool) -> Result<Self, WebError> {
+        check_address(&head)?;
         Ok(ServedRequest {
             method: head.method,
             path: segments(head.uri.path())?,
@@ -157,7 +160,7 @@ impl RequestBody {
         let late = || WebError::new(408, format!("The request's body took more than {WHOLE_TIMEOUT:?} to arrive"));
         let body = env.timeout(WHOLE_TIMEOUT, self.collect(&mut permit)).await.ok_or_else(late)??;
         let (cost, body) = match body.len() > UNCOUNTED_BYTES {
-            true => env.blocking(move || (cost(&body), body)).await,
+            true => self.memory.compute(move || (cost(&body), body)).await,
             false => (cost(&body), body),
         };
         let needed = COPIES * body.len() + cost;
@@ -229,6 +232,14 @@ impl RequestBody {
 
     fn check_size(&self, bytes: usize) -> Result<(), WebError> {
         if bytes > self.bytes_max { Err((self.too_large)()) } else { Ok(()) }
+    }
+}
+
+pub(crate) fn check_address(head: &Parts) -> Result<(), WebError> {
+    let address = head.uri.path_and_query().map_or("", |address| address.as_str());
+    match address.matches(['/', '&']).count() {
+        ..=ADDRESS_PARTS_MAX => Ok(()),
+        _ => Err(WebError::new(414, format!("The address has more than {ADDRESS_PARTS_MAX} parts"))),
     }
 }
 

@@ -15,6 +15,7 @@ use kafka_protocol::messages::add_partitions_to_txn_response::{
 use kafka_protocol::messages::{AddPartitionsToTxnRequest, AddPartitionsToTxnResponse};
 
 use crate::context::{Context, Services};
+use crate::new_state::admit_transaction;
 use crate::reply::Reply;
 use ottla_base::error::ErrorCode;
 use ottla_base::ids::ProducerIdentity;
@@ -29,6 +30,12 @@ const CLIENT_VERSION: i16 = 0;
 
 pub async fn handle(ctx: &Context, request: AddPartitionsToTxnRequest) -> Reply<AddPartitionsToTxnResponse> {
     let (version, services) = (ctx.request.version, ctx.services.clone());
+    let added: Vec<_> = request.v3_and_below_topics.iter().map(topic).collect();
+    if let Err(rejected) = admit_transaction(ctx, request.v3_and_below_producer_id.0, &added) {
+        let codes = vec![rejected.code; added.iter().map(|topic| topic.partitions.len()).sum()];
+        let results = results(request.v3_and_below_topics, codes);
+        return Reply::Now(AddPartitionsToTxnResponse::default().with_results_by_topic_v3_and_below(results));
+    }
     Reply::Later(Box::pin(async move {
         if version < OF_BROKERS {
             let results = of_producer(&services, request, version).await;

@@ -15,7 +15,7 @@ use kafka_protocol::messages::join_group_response::JoinGroupResponseMember;
 use kafka_protocol::messages::{JoinGroupRequest, JoinGroupResponse};
 
 use crate::context::Context;
-use crate::new_state::admit_group;
+use crate::new_state::admit_member;
 use crate::reply::Reply;
 use crate::translate::text;
 use ottla_base::error::ErrorCode;
@@ -35,9 +35,8 @@ pub async fn handle(ctx: &Context, request: JoinGroupRequest) -> Reply<JoinGroup
         let member_id = Arc::from(request.member_id.as_str());
         return Reply::Now(refused(version, JoinRefused { code: ErrorCode::InvalidGroupId, member_id }));
     }
-    if request.member_id.is_empty()
-        && let Err(rejected) = admit_group(ctx, &request.group_id).await
-    {
+    let offered_bytes = request.protocols.iter().map(|offered| offered.metadata.len()).sum();
+    if let Err(rejected) = admit_member(ctx, &request.group_id, request.member_id.is_empty(), offered_bytes).await {
         return Reply::Now(refused(version, JoinRefused { code: rejected.code, member_id: "".into() }));
     }
     let join = join(ctx, &request);

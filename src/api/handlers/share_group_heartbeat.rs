@@ -10,7 +10,7 @@ use kafka_protocol::messages::{ShareGroupHeartbeatRequest, ShareGroupHeartbeatRe
 
 use crate::context::Context;
 use crate::departures::DepartureWatch;
-use crate::new_state::admit_group;
+use crate::new_state::admit_member;
 use crate::reply::Reply;
 use crate::translate::{message, text};
 use ottla_base::error::{ApiError, ErrorCode};
@@ -34,7 +34,7 @@ pub async fn handle(ctx: &Context, request: ShareGroupHeartbeatRequest) -> Reply
     };
     let group = heartbeat.group.clone();
     if heartbeat.epoch == 0
-        && let Err(rejected) = admit_group(ctx, &group).await
+        && let Err(rejected) = admit_member(ctx, &group, true, 0).await
     {
         return Reply::Now(refused(&rejected));
     }

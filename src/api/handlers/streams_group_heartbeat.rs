@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use crate::context::Context;
 use crate::departures::DepartureWatch;
-use crate::new_state::admit_group;
+use crate::new_state::admit_member;
 use crate::reply::Reply;
 use crate::streams_messages::{
     EndpointPartitionsValue, QueryablePartitions, StatusValue, StreamsGroupHeartbeatRequest,
@@ -37,7 +37,7 @@ pub async fn handle(ctx: &Context, request: StreamsGroupHeartbeatRequest) -> Rep
     let heartbeat = heartbeat(ctx, request);
     let group = heartbeat.group.clone();
     if heartbeat.epoch == 0
-        && let Err(rejected) = admit_group(ctx, &group).await
+        && let Err(rejected) = admit_member(ctx, &group, true, 0).await
     {
         return Reply::Now(refused(rejected));
     }

@@ -5,10 +5,18 @@
 use crate::context::Context;
 use ottla_base::error::{ApiError, ErrorCode};
 use ottla_base::ids::{KafkaUuid, Offset, PartitionIndex, TopicIdPartition};
+use ottla_facts::group_pages::{GroupPage, GroupPageInquiry};
 use ottla_facts::groups::{CoordinatedGroups, FindUnread, GroupFacts, InspectGroup, ListGroupOverviews, UnreadRecords};
 use ottla_security::acl::{CLUSTER_NAME, Operation, ResourceType};
 
+/// For clients that predate pages.
 pub(super) async fn list(ctx: &Context, question: ListGroupOverviews) -> Result<CoordinatedGroups, ApiError> {
+    let inquiry = GroupPageInquiry { topic: question.topic, limit: usize::MAX, ..GroupPageInquiry::default() };
+    let GroupPage { groups, counts, is_loading, .. } = page(ctx, inquiry).await?;
+    Ok(CoordinatedGroups { left_out: counts.all - groups.len(), groups, is_loading })
+}
+
+pub(super) async fn page(ctx: &Context, question: GroupPageInquiry) -> Result<GroupPage, ApiError> {
     let access = ctx.access();
     let may = |resource, name: &str| access.as_ref().is_none_or(|it| it.may(Operation::Describe, resource, name));
     let only = question.topic.as_deref();
@@ -18,7 +26,7 @@ pub(super) async fn list(ctx: &Context, question: ListGroupOverviews) -> Result<
     let may_list = may(ResourceType::Cluster, CLUSTER_NAME);
     let groups = |group: &str| may_list || may(ResourceType::Group, group);
     let topics = |topic: &str| only.map_or_else(|| may(ResourceType::Topic, topic), |only| only == topic);
-    Ok(ctx.services.group_lags.overviews(&groups, &topics, only).await)
+    Ok(ctx.services.group_lags.page(&question, &groups, &topics).await)
 }
 
 pub(super) async fn inspect(ctx: &Context, question: InspectGroup) -> Result<Option<GroupFacts>, ApiError> {

@@ -32,6 +32,7 @@ use ottla_facts::balancing::BalancingInquiry;
 use ottla_facts::clients::ClientsInquiry;
 use ottla_facts::damage::SkipDamaged;
 use ottla_facts::framing::{ANSWER_BYTES_MAX, AnswerHead, INQUIRY_API, QUESTION_BYTES_MAX, split_question};
+use ottla_facts::group_pages::GroupPageInquiry;
 use ottla_facts::groups::{FindUnread, InspectGroup, ListGroupOverviews};
 use ottla_facts::loads::{PartitionLoadsInquiry, TopicLoadsInquiry};
 use ottla_facts::mirrors::{MirrorOrder, MirrorsInquiry};
@@ -56,6 +57,7 @@ async fn route(ctx: &Context, name: &str, json: &[u8]) -> Result<Vec<u8>, ApiErr
         UnstableWritesInquiry::NAME => run(ctx, json, transactions::unstable).await,
         TransactionOwnersInquiry::NAME => run(ctx, json, transactions::owners).await,
         ListGroupOverviews::NAME => run(ctx, json, groups::list).await,
+        GroupPageInquiry::NAME => run(ctx, json, groups::page).await,
         InspectGroup::NAME => run(ctx, json, groups::inspect).await,
         FindUnread::NAME => run(ctx, json, groups::unread).await,
         RolesInquiry::NAME => run(ctx, json, roles::answer).await,

@@ -1,7 +1,7 @@
 //! The lag and the rebalances of the groups that this broker coordinates.
 //!
 //! Invariants: all work is done for a question; nothing runs in the background. The leaders of the partitions are
-//! asked once for all groups, and one that does not answer in time leaves the lag in its partitions unknown.
+//! asked once for each batch of groups. One that does not answer in time leaves the lag in its partitions unknown.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{DefaultHasher, Hash, Hasher};
@@ -18,12 +18,14 @@ use crate::handles::BrokerHandles;
 use crate::share::ShareOffsets;
 use ottla_base::env::Env;
 use ottla_base::error::ErrorCode;
-use ottla_base::ids::{BrokerId, TopicIdPartition, TopicName, WallMillis};
+use ottla_base::ids::internal_topics::CONSUMER_OFFSETS;
+use ottla_base::ids::{BrokerId, PartitionIndex, TopicIdPartition, TopicName, WallMillis};
 use ottla_client::{Destination, KafkaClient, RetryPolicy};
 use ottla_coordinator::GroupCoordinator;
 use ottla_coordinator::group::{GroupId, GroupStanding, OffsetPace, PacedOffset, ReadGroupStandings};
+use ottla_facts::group_pages::{GroupPage, GroupPageInquiry};
 use ottla_facts::groups::{
-    CoordinatedGroups, FindUnread, GroupFacts, GroupOverview, GroupPartitionLag, RECENT_REBALANCES_MS, UnreadRecords,
+    FindUnread, GroupFacts, GroupOverview, GroupPartitionLag, RECENT_REBALANCES_MS, UnreadRecords,
 };
 use ottla_metadata::Metadata;
 
@@ -35,10 +37,8 @@ const SCRAPE_TIMEOUT: Duration = Duration::from_millis(250);
 const POSITIONS_MAX: usize = 10_000;
 const TOPICS_NAMED_MAX: usize = 20;
 const PARTITIONS_SHOWN_MAX: usize = 20_000;
-/// Of a list of groups. JSON may need six bytes for one of a name, and that fits the limit of answers.
-const LIST_BYTES_MAX: usize = 10 << 20;
-/// What counts for a group in a list besides its names: a sixth of its fields as JSON.
-const OVERVIEW_BYTES: usize = 100;
+/// The groups and offsets that are measured at a time, in whole shards. Each takes about 500 bytes meanwhile.
+const BATCH_ENTRIES: usize = 25_000;
 const SHARE_PACES_MAX: usize = 100_000;
 
 /// True for the names of groups or topics that an answer may show.
@@ -70,6 +70,19 @@ struct MeasuredPartition {
     unread: Option<UnreadRecords>,
 }
 
+/// How long one request waits for other brokers. One that was late is not asked about the remaining groups.
+struct LagWaits {
+    timeout: Duration,
+    late_leaders: BTreeSet<BrokerId>,
+    are_shares_late: bool,
+}
+
+impl LagWaits {
+    fn new(timeout: Duration) -> LagWaits {
+        LagWaits { timeout, late_leaders: BTreeSet::new(), are_shares_late: false }
+    }
+}
+
 impl GroupLags {
     pub fn new(handles: &BrokerHandles, share_offsets: &Arc<ShareOffsets>) -> GroupLags {
         GroupLags {
@@ -84,35 +97,29 @@ impl GroupLags {
         }
     }
 
-    /// The groups that `groups` lets pass, as if there were only the `topics`. With `only`, they are those that read
-    /// this topic, and the others cost next to nothing.
-    pub async fn overviews(
-        &self,
-        groups: NameFilter<'_>,
-        topics: NameFilter<'_>,
-        only: Option<&str>,
-    ) -> CoordinatedGroups {
+    /// A page of the groups that `groups` lets pass, as if there were only the `topics`. If the inquiry names a topic,
+    /// the groups that do not read it cost next to nothing.
+    pub async fn page(&self, inquiry: &GroupPageInquiry, groups: NameFilter<'_>, topics: NameFilter<'_>) -> GroupPage {
+        let only = inquiry.topic.as_deref();
         let asked = only.map_or(ReadGroupStandings::All, |topic| ReadGroupStandings::Reading(topic.into()));
-        let (mut standings, is_loading) = self.standings(asked).await;
-        standings.retain(|standing| groups(&standing.listed.group));
-        let measured = self.measure(standings, topics, STEP_TIMEOUT).await;
-        let (now, mut bytes) = (self.env.wall_ms(), 0);
-        let mut answer = CoordinatedGroups { is_loading, ..CoordinatedGroups::default() };
-        for overview in measured.iter().map(|group| group.overview(now)) {
-            if only.is_some() && overview.topic_count == 0 {
-                continue;
-            }
-            let names = overview.topics.iter().chain([&overview.group, &overview.protocol_type]);
-            bytes += OVERVIEW_BYTES + names.map(String::len).sum::<usize>();
-            if bytes <= LIST_BYTES_MAX { answer.groups.push(overview) } else { answer.left_out += 1 }
+        let (mut shards, is_loading) = self.ready_shards().await;
+        let (mut page, mut waits) = (GroupPage { is_loading, ..GroupPage::default() }, LagWaits::new(STEP_TIMEOUT));
+        while !shards.is_empty() {
+            let (mut standings, is_incomplete) = self.next_standings(&mut shards, &asked).await;
+            standings.retain(|standing| groups(&standing.listed.group));
+            let (measured, now) = (self.measure(standings, topics, &mut waits).await, self.env.wall_ms());
+            let overviews = measured.into_iter().map(|group| group.overview(now));
+            page.add(inquiry, overviews.filter(|overview| only.is_none() || overview.topic_count > 0));
+            page.is_loading |= is_incomplete;
         }
-        answer
+        page
     }
 
     /// One group, as if there were only the `topics`; `None` if there is no such group.
     pub async fn inspect(&self, group: &str, topics: NameFilter<'_>) -> Result<Option<GroupFacts>, ErrorCode> {
         let standings = self.groups.send(group, ReadGroupStandings::Of(group.into())).await?;
-        let Some(measured) = self.measure(standings, topics, STEP_TIMEOUT).await.pop() else { return Ok(None) };
+        let measured = self.measure(standings, topics, &mut LagWaits::new(STEP_TIMEOUT)).await.pop();
+        let Some(measured) = measured else { return Ok(None) };
         let now = self.env.wall_ms();
         let shown = |partition: &MeasuredPartition| GroupPartitionLag {
             topic: partition.at.topic.to_string(),
@@ -132,27 +139,63 @@ impl GroupLags {
 
     /// The age of the oldest unread record of each group in each topic, in milliseconds, where it is known.
     pub async fn lag_times(&self) -> Vec<(GroupId, TopicName, i64)> {
-        let measured = self.measure(self.standings(ReadGroupStandings::All).await.0, &|_| true, SCRAPE_TIMEOUT).await;
-        let (now, mut times) = (self.env.wall_ms(), Vec::new());
-        for group in &measured {
-            for of_topic in group.partitions.chunk_by(|one, next| one.at.topic == next.at.topic) {
-                let oldest = of_topic.iter().try_fold(0, |oldest, it| Some(it.lag(now).lag.time_ms?.max(oldest)));
-                let (group, topic) = (&group.standing.listed.group, &of_topic[0].at.topic);
-                times.extend(oldest.map(|time_ms| (group.clone(), topic.clone(), time_ms)));
+        let (mut shards, mut waits, mut times) = (self.ready_shards().await.0, LagWaits::new(SCRAPE_TIMEOUT), vec![]);
+        while !shards.is_empty() {
+            let standings = self.next_standings(&mut shards, &ReadGroupStandings::All).await.0;
+            let (measured, now) = (self.measure(standings, &|_| true, &mut waits).await, self.env.wall_ms());
+            for group in &measured {
+                for of_topic in group.partitions.chunk_by(|one, next| one.at.topic == next.at.topic) {
+                    let oldest = of_topic.iter().try_fold(0, |oldest, it| Some(it.lag(now).lag.time_ms?.max(oldest)));
+                    let (group, topic) = (&group.standing.listed.group, &of_topic[0].at.topic);
+                    times.extend(oldest.map(|time_ms| (group.clone(), topic.clone(), time_ms)));
+                }
             }
         }
         times
     }
 
-    /// The groups of all shards that answer in time, and whether any does not.
-    async fn standings(&self, asked: ReadGroupStandings) -> (Vec<GroupStanding>, bool) {
-        let answers = self.env.timeout(STEP_TIMEOUT, self.groups.send_to_all(&asked)).await;
-        let Some(answers) = answers else { return (Vec::new(), true) };
-        let is_loading = answers.iter().any(|it| it.as_ref().is_err_and(|code| *code != ErrorCode::NotCoordinator));
-        (answers.into_iter().flatten().flatten().collect(), is_loading)
+    /// The shards of this broker that respond in time, and whether any does not.
+    async fn ready_shards(&self) -> (Vec<PartitionIndex>, bool) {
+        let count = self.metadata.image().topics.by_name(CONSUMER_OFFSETS).map_or(0, |topic| topic.partitions.len());
+        let probe = ReadGroupStandings::Of("".into());
+        let responses = join_all((0..).take(count).map(|shard| self.standings(shard, &probe))).await;
+        let is_loading = responses.iter().any(|it| it.as_ref().is_err_and(|code| *code != ErrorCode::NotCoordinator));
+        ((0..).zip(responses).filter_map(|(shard, response)| response.ok().map(|_| shard)).collect(), is_loading)
     }
 
-    async fn measure(&self, all: Vec<GroupStanding>, topics: NameFilter<'_>, timeout: Duration) -> Vec<MeasuredGroup> {
+    /// Takes shards until their groups fill a batch. Returns the groups, and whether those of a shard are missing.
+    async fn next_standings(
+        &self,
+        shards: &mut Vec<PartitionIndex>,
+        asked: &ReadGroupStandings,
+    ) -> (Vec<GroupStanding>, bool) {
+        let (mut standings, mut entries, mut is_incomplete) = (Vec::new(), 0, false);
+        while entries < BATCH_ENTRIES
+            && let Some(shard) = shards.pop()
+        {
+            let found = self.standings(shard, asked).await;
+            is_incomplete |= found.is_err();
+            entries += found.iter().flatten().map(|it| 1 + it.offsets.len() + it.shared.len()).sum::<usize>();
+            standings.extend(found.unwrap_or_default());
+        }
+        (standings, is_incomplete)
+    }
+
+    async fn standings(
+        &self,
+        shard: PartitionIndex,
+        asked: &ReadGroupStandings,
+    ) -> Result<Vec<GroupStanding>, ErrorCode> {
+        let response = self.env.timeout(STEP_TIMEOUT, self.groups.send_to_partition(shard, asked.clone())).await;
+        response.unwrap_or(Err(ErrorCode::CoordinatorLoadInProgress))
+    }
+
+    async fn measure(
+        &self,
+        all: Vec<GroupStanding>,
+        topics: NameFilter<'_>,
+        waits: &mut LagWaits,
+    ) -> Vec<MeasuredGroup> {
         let visible = |mut standing: GroupStanding| {
             standing.subscribed.retain(|topic| topics(topic));
             standing.shared.retain(|shared| topics(&shared.topic));
@@ -166,8 +209,10 @@ impl GroupLags {
         let now = self.env.wall_ms();
         self.share_paces.lock().retain(|_, pace| (0..OffsetPace::WINDOW_MS).contains(&(now - pace.sampled_ms())));
         let shares = groups.iter_mut().filter(|group| !group.standing.shared.is_empty());
-        let shares: Vec<_> = shares.map(|group| self.add_share_offsets(group)).collect();
-        self.env.timeout(timeout, join_all(shares)).await;
+        if !waits.are_shares_late {
+            let shares: Vec<_> = shares.map(|group| self.add_share_offsets(group)).collect();
+            waits.are_shares_late = self.env.timeout(waits.timeout, join_all(shares)).await.is_none();
+        }
 
         let image = self.metadata.image();
         let mut by_leader: BTreeMap<BrokerId, Vec<&mut MeasuredPartition>> = BTreeMap::new();
@@ -178,8 +223,14 @@ impl GroupLags {
                 by_leader.entry(leader).or_default().push(partition);
             }
         }
-        let asked: Vec<_> = by_leader.into_iter().map(|(leader, led)| self.ask_leader(leader, led)).collect();
-        self.env.timeout(timeout, join_all(asked)).await;
+        by_leader.retain(|leader, _| !waits.late_leaders.contains(leader));
+        let leaders: Vec<BrokerId> = by_leader.keys().copied().collect();
+        let mut asked = Vec::new();
+        for (leader, led) in by_leader {
+            asked.push(self.env.timeout(waits.timeout, self.ask_leader(leader, led)));
+        }
+        let outcomes = leaders.into_iter().zip(join_all(asked).await);
+        waits.late_leaders.extend(outcomes.filter(|(_, outcome)| outcome.is_none()).map(|(leader, _)| leader));
         groups
     }
 

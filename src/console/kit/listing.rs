@@ -1,8 +1,10 @@
 //! A table that the server filters, sorts and cuts into pages, by the parameters `q`, `sort` and `page`. Pure.
 //!
-//! Only the rows of one page are rendered, so a list of any length costs its sort.
+//! Only the rows of one page are rendered, so a list of any length costs its sort. A list that the brokers filter and
+//! sort themselves comes as one page; see [`Listing::paged`].
 
 use std::cmp::Ordering;
+use std::ops::Range;
 
 use maud::{Markup, Render, html};
 
@@ -30,6 +32,32 @@ pub(crate) struct Listing<'a, T> {
     is_titled: bool,
     tools: Markup,
     empty: Markup,
+    /// If `rows` are one page: how many rows there are in all, and how many match the filter.
+    totals: Option<(usize, usize)>,
+}
+
+/// The part of a list that the person asks for.
+pub(crate) struct ListQuery<'a> {
+    pub filter: &'a str,
+    /// The slug of a column's heading, after a `-` for descending order.
+    pub sort: &'a str,
+    page: usize,
+}
+
+impl<'a> ListQuery<'a> {
+    /// Of the main list of a page, or of the one with this title.
+    pub(crate) fn new(visit: &'a Visit, title: Option<&str>) -> Self {
+        let prefix = title.map(prefix_of).unwrap_or_default();
+        let [filter, sort, page] = ["q", "sort", "page"].map(|name| visit.query.get(&format!("{prefix}{name}")));
+        let page = page.and_then(|page| page.parse().ok()).unwrap_or(1);
+        ListQuery { filter: filter.unwrap_or_default(), sort: sort.unwrap_or_default(), page }
+    }
+
+    /// The rows to show if so many match. A page beyond the end stands for the last.
+    pub(crate) fn rows(&self, matching: usize) -> Range<usize> {
+        let start = (self.page.clamp(1, matching.div_ceil(ROWS_PER_PAGE).max(1)) - 1) * ROWS_PER_PAGE;
+        start..matching.min(start.saturating_add(ROWS_PER_PAGE))
+    }
 }
 
 struct ListedColumn<'a, T> {
@@ -44,12 +72,12 @@ impl<'a, T> Listing<'a, T> {
     pub(crate) fn new(title: &'a str, rows: impl IntoIterator<Item = &'a T>) -> Self {
         let (columns, prefix, tools) = Default::default();
         let (rows, empty) = (rows.into_iter().collect(), empty("None", html! {}));
-        Listing { title, rows, columns, searched: None, prefix, is_titled: false, tools, empty }
+        Listing { title, rows, columns, searched: None, prefix, is_titled: false, tools, empty, totals: None }
     }
 
     /// One of several lists of a page: it shows its title, and has parameters of its own.
     pub(crate) fn titled(title: &'a str, rows: impl IntoIterator<Item = &'a T>) -> Self {
-        Listing { prefix: format!("{}.", slug(title)), is_titled: true, ..Listing::new(title, rows) }
+        Listing { prefix: prefix_of(title), is_titled: true, ..Listing::new(title, rows) }
     }
 
     pub(crate) fn column<R: Render>(mut self, heading: &'a str, cell: impl Fn(&T) -> R + 'a) -> Self {
@@ -85,6 +113,11 @@ impl<'a, T> Listing<'a, T> {
         Listing { searched: Some(Box::new(text)), ..self }
     }
 
+    /// The rows are those that [`ListQuery::rows`] names, already filtered and sorted.
+    pub(crate) fn paged(self, all: usize, matching: usize) -> Self {
+        Listing { totals: Some((all, matching)), ..self }
+    }
+
     /// Links or small buttons above the table, to the right.
     pub(crate) fn tools(self, tools: Markup) -> Self {
         Listing { tools, ..self }
@@ -96,11 +129,9 @@ impl<'a, T> Listing<'a, T> {
     }
 
     pub(crate) fn render(mut self, visit: &Visit) -> Markup {
-        let [filter, sort, page] = ["q", "sort", "page"].map(|name| visit.query.get(&self.parameter(name)));
-        let (had_rows, filter, sort) = (!self.rows.is_empty(), filter.unwrap_or_default(), sort.unwrap_or_default());
-        self.arrange(filter, sort);
-        let pages = self.rows.len().div_ceil(ROWS_PER_PAGE).max(1);
-        let page = page.and_then(|page| page.parse().ok()).unwrap_or(1).clamp(1, pages);
+        let query = ListQuery::new(visit, self.is_titled.then_some(self.title));
+        let (all, matching) = self.totals.unwrap_or_else(|| self.cut_to_page(&query));
+        let (had_rows, ListQuery { filter, sort, .. }) = (all > 0, &query);
         let first_page = visit.here().with(&self.parameter("page"), "");
         let is_searched = self.searched.is_some() && had_rows;
         html! {
@@ -119,8 +150,8 @@ impl<'a, T> Listing<'a, T> {
                         a href=(first_page.clone().with(&self.parameter("q"), "")) { "Show all" }
                     }))
                 } @else {
-                    (self.table(&first_page, sort, page))
-                    @if pages > 1 { (self.pager(&first_page, page, pages)) }
+                    (self.table(&first_page, sort))
+                    @if matching > ROWS_PER_PAGE { (self.pager(&first_page, &query.rows(matching), matching)) }
                 }
             }
         }
@@ -128,6 +159,15 @@ impl<'a, T> Listing<'a, T> {
 
     fn parameter(&self, name: &str) -> String {
         format!("{}{name}", self.prefix)
+    }
+
+    /// Returns the number of all rows, and of those that match.
+    fn cut_to_page(&mut self, query: &ListQuery<'_>) -> (usize, usize) {
+        let all = self.rows.len();
+        self.arrange(query.filter, query.sort);
+        let matching = self.rows.len();
+        self.rows = self.rows[query.rows(matching)].to_vec();
+        (all, matching)
     }
 
     fn arrange(&mut self, filter: &str, sort: &str) {
@@ -156,12 +196,12 @@ impl<'a, T> Listing<'a, T> {
         }
     }
 
-    fn table(&self, first_page: &Link, sort: &str, page: usize) -> Markup {
+    fn table(&self, first_page: &Link, sort: &str) -> Markup {
         html! {
             div.scroll role="region" aria-label=(self.title) tabindex="0" { table {
                 thead { tr { @for column in &self.columns { (self.heading(column, first_page, sort)) } } }
                 tbody {
-                    @for row in self.rows.iter().skip((page - 1) * ROWS_PER_PAGE).take(ROWS_PER_PAGE) {
+                    @for row in &self.rows {
                         tr { @for column in &self.columns { td.number[column.is_number] { ((column.cell)(row)) } } }
                     }
                 }
@@ -189,20 +229,25 @@ impl<'a, T> Listing<'a, T> {
         }
     }
 
-    fn pager(&self, first_page: &Link, page: usize, pages: usize) -> Markup {
+    fn pager(&self, first_page: &Link, shown: &Range<usize>, matching: usize) -> Markup {
         let to = |page: usize| first_page.clone().with(&self.parameter("page"), page);
-        let range = [(page - 1) * ROWS_PER_PAGE + 1, (page * ROWS_PER_PAGE).min(self.rows.len()), self.rows.len()];
-        let [first, last, all] = range.map(|number| grouped(number as u64));
+        let page = shown.start / ROWS_PER_PAGE + 1;
+        let [first, last, all] = [shown.start + 1, shown.end, matching].map(|number| grouped(number as u64));
         html! {
             footer {
                 span.muted { (first) "–" (last) " of " (all) }
                 div.tools {
                     @if page > 1 { a.button.small href=(to(page - 1)) rel="prev" { "Previous" } }
-                    @if page < pages { a.button.small href=(to(page + 1)) rel="next" { "Next" } }
+                    @if shown.end < matching { a.button.small href=(to(page + 1)) rel="next" { "Next" } }
                 }
             }
         }
     }
+}
+
+/// What stands before the parameters of a titled list.
+fn prefix_of(title: &str) -> String {
+    format!("{}.", slug(title))
 }
 
 fn slug(heading: &str) -> String {

@@ -12,6 +12,6 @@ mod visit;
 
 pub(crate) use answer::{ConsolePage, PageAnswer, PageFailure, PageOutcome, PageUpdate, UPDATES};
 pub(crate) use link::Link;
-pub(crate) use listing::Listing;
+pub(crate) use listing::{ListQuery, Listing};
 pub(crate) use menu::MenuEntry;
 pub(crate) use visit::{ConsoleState, Visit};

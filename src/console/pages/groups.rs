@@ -10,10 +10,13 @@ use maud::{Markup, html};
 use self::cells::{state_badge, trend_badge};
 use super::PageRoutes;
 use crate::kit::parts::{Tone, banner, card, command, empty, name, silent_nodes};
-use crate::kit::{ConsolePage, Listing, MenuEntry, PageOutcome, Visit};
+use crate::kit::{ConsolePage, ListQuery, Listing, MenuEntry, PageFailure, PageOutcome, Visit};
 use ottla_base::phrases::{counted, grouped, shell_word, time_span};
-use ottla_facts::groups::{GroupOverview, LagTrend};
-use ottla_tools::groups::{is_rebalancing, topic_list, type_name};
+use ottla_client::facts::{GroupOverviews, group_rows};
+use ottla_facts::group_pages::{GROUP_TROUBLES, GroupCounts, GroupPageInquiry, GroupSort};
+use ottla_facts::groups::GroupOverview;
+use ottla_tools::groups::{topic_list, type_name};
+use ottla_web::ClusterList;
 
 pub(super) fn routes() -> PageRoutes {
     routes![
@@ -28,14 +31,15 @@ pub(super) fn routes() -> PageRoutes {
 
 /// The groups that read a topic, with their lag in it.
 pub(super) async fn of_topic(visit: &Visit, topic: &str) -> Markup {
-    let found = match visit.client().group_overviews(Some(topic)).await {
+    let (found, counts) = match find(visit, Some("Groups"), Some(topic)).await {
         Ok(found) => found,
         Err(error) => {
-            let why = html! { p { (name(&String::from(error))) } };
+            let why = html! { p { (name(&error.message)) } };
             return card("Groups", banner(Tone::Warn, "The groups of this topic are not known", why));
         }
     };
     let table = Listing::titled("Groups", &found.groups)
+        .paged(counts.all, counts.matching)
         .column("Group", |group| html! { a href=(visit.group_link(&group.group)) { (name(&group.group)) } });
     let line = format!("ottla consume {} --group NAME", shell_word(topic));
     let next = html! { p { "You see the groups that you may describe. A consumer starts one:" } (command(&line)) };
@@ -44,8 +48,9 @@ pub(super) async fn of_topic(visit: &Visit, topic: &str) -> Markup {
 }
 
 async fn list(visit: Visit) -> PageOutcome {
-    let found = visit.client().group_overviews(None).await?;
-    let table = Listing::new("Groups", &found.groups).searched(words).column("Group", |group| {
+    let (found, counts) = find(&visit, None, None).await?;
+    let table = Listing::new("Groups", &found.groups).paged(counts.all, counts.matching);
+    let table = table.searched(|group| group.group.clone()).column("Group", |group| {
         html! {
             a href=(visit.group_link(&group.group)) { (name(&group.group)) }
             small.clip { (name(&topic_list(group))) }
@@ -57,7 +62,7 @@ async fn list(visit: Visit) -> PageOutcome {
     };
     let table = with_columns(table).or_else(empty("No groups", next)).render(&visit);
     ConsolePage::new(MenuEntry::GROUPS, "Groups")
-        .summary(summary(&visit, &found.groups))
+        .summary(summary(&visit, &counts))
         .body(html! { (silent_nodes(&found.silent)) (table) })
         .live()
         .show()
@@ -78,40 +83,42 @@ fn with_columns(table: Listing<'_, GroupOverview>) -> Listing<'_, GroupOverview>
         .number("Rebalances in 1 h", |group| Some(group.recent_rebalances as u64).filter(|count| *count > 0), grouped)
 }
 
-/// How many groups there are, and how many need attention. Each of those is a link to them.
-fn summary(visit: &Visit, groups: &[GroupOverview]) -> Markup {
-    let count = |word| groups.iter().filter(|group| troubles(group).any(|trouble| trouble == word)).count() as u64;
-    let counts = TROUBLES.iter().map(|(word, _)| (*word, count(*word))).filter(|(_, count)| *count > 0);
-    let counts: Vec<_> = counts.collect();
-    let is_judged = |group: &GroupOverview| group.lag.trend != LagTrend::Unknown || group.topic_count == 0;
-    html! {
-        (counted(groups.len(), "group"))
-        @if counts.is_empty() && !groups.is_empty() && groups.iter().all(is_judged) { ", and none is falling behind" }
-        @for (place, (word, count)) in counts.iter().enumerate() {
-            (if place == 0 { ": " } else { ", " })
-            a href=(visit.link(&["groups"]).with("q", word)) { (grouped(*count)) " " (word) }
-        }
+/// The page of groups that the parameters of a list ask for. The brokers filter, sort and count.
+pub(super) async fn find(
+    visit: &Visit,
+    title: Option<&str>,
+    topic: Option<&str>,
+) -> Result<(GroupOverviews, GroupCounts), PageFailure> {
+    let query = ListQuery::new(visit, title);
+    let sort = match query.sort.trim_start_matches('-') {
+        "type" => GroupSort::Type,
+        "state" => GroupSort::State,
+        "members" => GroupSort::Members,
+        "lag" | "unread-offsets" => GroupSort::Lag,
+        "behind-by" => GroupSort::LagTime,
+        "rebalances-in-1-h" => GroupSort::Rebalances,
+        _ => GroupSort::Id,
+    };
+    let (topic, filter, is_descending) = (topic.map(str::to_owned), query.filter.into(), query.sort.starts_with('-'));
+    let inquiry = GroupPageInquiry { topic, filter, sort, is_descending, ..GroupPageInquiry::default() };
+    let _memory = visit.caller.reserve_list(ClusterList::GroupPage).await?;
+    let (client, wanted) = (visit.client(), query.rows(usize::MAX));
+    let (found, counts) = group_rows(&client, inquiry.clone(), wanted.clone()).await?;
+    match query.rows(counts.matching) {
+        last if last.start < wanted.start => Ok(group_rows(&client, inquiry, last).await?),
+        _ => Ok((found, counts)),
     }
 }
 
-type GroupTest = fn(&GroupOverview) -> bool;
-
-const TROUBLES: [(&str, GroupTest); 4] = [
-    ("losing records", |group| group.lag.lost > 0),
-    ("stalled", |group| group.lag.trend == LagTrend::Stalled),
-    ("falling behind", |group| group.lag.trend == LagTrend::Growing),
-    ("rebalancing", |group| is_rebalancing(&group.state)),
-];
-
-fn troubles(group: &GroupOverview) -> impl Iterator<Item = &'static str> {
-    TROUBLES.iter().filter(move |(_, has)| has(group)).map(|(word, _)| *word)
-}
-
-/// What the filter searches.
-fn words(group: &GroupOverview) -> String {
-    let own = [&group.group, &group.group_type, &group.state].into_iter().chain(&group.topics).map(String::as_str);
-    let kind = type_name(group);
-    let mut words: Vec<&str> = own.chain([kind.as_str(), group.lag.trend.name()]).collect();
-    troubles(group).for_each(|trouble| words.push(trouble));
-    words.join(" ")
+/// How many groups there are, and how many need attention. Each of those is a link to them.
+fn summary(visit: &Visit, counts: &GroupCounts) -> Markup {
+    let troubles: Vec<_> = GROUP_TROUBLES.iter().zip(counts.troubled).filter(|(_, count)| *count > 0).collect();
+    html! {
+        (counted(counts.all, "group"))
+        @if troubles.is_empty() && counts.all > 0 && counts.without_trend == 0 { ", and none is falling behind" }
+        @for (place, (word, count)) in troubles.iter().enumerate() {
+            (if place == 0 { ": " } else { ", " })
+            a href=(visit.link(&["groups"]).with("q", word)) { (grouped(*count as u64)) " " (word) }
+        }
+    }
 }

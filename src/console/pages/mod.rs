@@ -2,7 +2,7 @@
 
 use crate::kit::{PageOutcome, Visit};
 use ottla_base::env::BoxFuture;
-use ottla_web::WebRoute;
+use ottla_web::{ClusterList, WebRoute};
 
 pub(crate) type PageHandler = fn(Visit) -> BoxFuture<'static, PageOutcome>;
 type PageRoutes = Vec<WebRoute<PageHandler>>;
@@ -52,4 +52,13 @@ pub(crate) fn routes() -> PageRoutes {
         quotas::routes(),
     ];
     parts.into_iter().flatten().collect()
+}
+
+/// The list of the whole cluster that the page of a route reads, if any.
+pub(crate) fn list_of(path: &str) -> Option<ClusterList> {
+    match (path, path.split('/').nth(1)) {
+        ("/" | "/topics" | "/dead-letters", _) | (_, Some("balancing")) => Some(ClusterList::Topics),
+        (_, Some("acls" | "roles" | "users")) => Some(ClusterList::Acls),
+        _ => None,
+    }
 }

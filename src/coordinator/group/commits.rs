@@ -111,9 +111,16 @@ impl GroupShard {
         let Some(topics) = request.topics else {
             return Ok(self.all_offsets(&request.group, request.require_stable));
         };
+        // Four bytes of a request could otherwise stand for kilobytes of metadata any number of times.
+        let mut with_metadata = BTreeSet::new();
         let fetch = |(topic, indexes): (TopicName, Vec<PartitionIndex>)| {
-            let offset = |index| self.offset(&request.group, &topic, index, request.require_stable);
-            let partitions = indexes.into_iter().map(offset).collect();
+            let mut partitions = Vec::with_capacity(indexes.len());
+            for index in indexes {
+                let fetched = self.offset(&request.group, &topic, index, request.require_stable);
+                if fetched.metadata.is_empty() || with_metadata.insert((topic.clone(), index)) {
+                    partitions.push(fetched);
+                }
+            }
             FetchedTopic { topic, partitions }
         };
         Ok(topics.into_iter().map(fetch).collect())

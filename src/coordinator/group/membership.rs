@@ -20,6 +20,8 @@ pub(super) struct ClassicMembers {
     joining: usize,
     /// How many offer each protocol.
     offers: OrdMap<Arc<str>, usize>,
+    /// The size of all that they offer.
+    offered_bytes: usize,
 }
 
 impl ClassicMembers {
@@ -48,6 +50,11 @@ impl ClassicMembers {
     /// How many have a join parked.
     pub(super) fn joining_count(&self) -> usize {
         self.joining
+    }
+
+    /// The size of the metadata that they have joined with.
+    pub(super) fn offered_bytes(&self) -> usize {
+        self.offered_bytes
     }
 
     /// True if every member offers the protocol.
@@ -89,6 +96,8 @@ impl ClassicMembers {
     }
 
     fn count_offers(&mut self, protocols: &[Protocol], is_new: bool) {
+        let bytes: usize = protocols.iter().map(|offered| offered.name.len() + offered.metadata.len()).sum();
+        self.offered_bytes = if is_new { self.offered_bytes + bytes } else { self.offered_bytes - bytes };
         // A client may name a protocol twice.
         let names: BTreeSet<&Arc<str>> = protocols.iter().map(|offered| &offered.name).collect();
         names.into_iter().for_each(|name| count(&mut self.offers, name, is_new));

@@ -95,14 +95,14 @@ pub struct GroupShard {
     groups: BTreeMap<GroupId, GroupEntry>,
     offsets: Offsets,
     history: RebalanceHistory,
-    /// The memory that `groups` takes.
-    group_bytes: usize,
+    /// The memory that `groups` takes without their members, and that of the members.
+    group_bytes: [usize; 2],
 }
 
 /// The memory that a group takes besides its name, members and offsets. The nodes of a map are at least half full.
 pub const GROUP_BYTES: usize = 2 * size_of::<GroupEntry>() + 128;
 /// The memory that a member takes with a subscription and an assignment of the usual size.
-const MEMBER_BYTES: usize = 2048;
+pub const MEMBER_BYTES: usize = 2048;
 
 /// A group of the shard.
 struct GroupEntry {
@@ -125,9 +125,9 @@ impl GroupEntry {
 }
 
 impl GroupShard {
-    /// The memory that the shard takes.
-    pub(crate) fn bytes(&self) -> usize {
-        self.group_bytes + self.offsets.bytes()
+    /// The memory of groups and offsets, and that of members.
+    pub(crate) fn bytes(&self) -> [usize; 2] {
+        [self.group_bytes[0] + self.offsets.bytes(), self.group_bytes[1]]
     }
 
     fn classic(&self, id: &GroupId) -> Option<&ClassicGroup> {
@@ -410,10 +410,14 @@ impl GroupShard {
 
     /// Makes a change to one group, and counts its memory again.
     fn counting(&mut self, id: &GroupId, change: impl FnOnce(&mut GroupShard)) {
-        let bytes = |entry: &GroupEntry| GROUP_BYTES + id.len() + entry.group.size() * MEMBER_BYTES;
-        self.group_bytes -= self.groups.get(id).map_or(0, bytes);
+        let bytes = |shard: &GroupShard| {
+            let offered = shard.classic(id).map_or(0, |group| group.members.offered_bytes());
+            shard.groups.get(id).map_or([0, 0], |it| [GROUP_BYTES + id.len(), it.group.size() * MEMBER_BYTES + offered])
+        };
+        let before = bytes(self);
         change(self);
-        self.group_bytes += self.groups.get(id).map_or(0, bytes);
+        let after = bytes(self);
+        self.group_bytes = [0, 1].map(|part| self.group_bytes[part] - before[part] + after[part]);
     }
 
     fn apply(&mut self, offset: Offset, record: GroupRecord, transaction: Option<ProducerId>) {

@@ -59,6 +59,11 @@ pub enum ShareStateTimer {
 type ShareStateDecision = Decision<ShareStateShard>;
 
 impl ShareStateShard {
+    /// The memory that the shard takes, with a few ranges in flight for each share partition.
+    pub(crate) fn bytes(&self) -> usize {
+        self.states.len() * (2 * size_of::<(SharePartitionKey, ShareState)>() + 128)
+    }
+
     fn initialize(&self, context: &DecisionContext<'_>, request: InitializeShareState) -> Outcome {
         let InitializeShareState { key, state_epoch, start } = request;
         check_partition(context, &key)?;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use serde::Serialize;
 
 use crate::format::{EmbeddedFormat, PLAIN};
-use crate::proxy::RestProxy;
+use crate::proxy::{RestProxy, compute};
 use ottla_schemas::json::Json;
 use ottla_web::{ServedRequest, WebError, WebResponse, json_tree_cost};
 
@@ -47,7 +47,7 @@ impl V2Call {
         if json_tree_cost(&body) > PARSED_BYTES_MAX {
             return Err(WebError::new(413, "The request's body has too many values"));
         }
-        self.proxy.compute(body.len(), move || parse(&body)).await
+        compute(&self.request.caller, body.len(), move || parse(&body)).await
     }
 
     /// The partition in the path, if the route has one.

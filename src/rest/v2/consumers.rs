@@ -11,7 +11,7 @@ use super::fields::{self, BodyFields};
 use crate::format::EmbeddedFormat;
 use crate::instances::{InstanceKey, InstanceTurn, ReadHabits, RestInstance};
 use ottla_base::ids::check_topic_name;
-use ottla_client::{GroupConsumer, GroupConsumerSettings, ResetPolicy, TopicInterest, Visible};
+use ottla_client::{GroupConsumer, GroupConsumerSettings, ResetPolicy, TopicInterest, Visible, matching_within};
 use ottla_schemas::json::Json;
 use ottla_web::{Operation, ResourceType, WebError, WebResponse, encode_segment};
 
@@ -75,7 +75,9 @@ pub(super) async fn delete(call: V2Call) -> V2Answer {
 pub(super) async fn subscribe(mut call: V2Call) -> V2Answer {
     let (instance, body) = (instance_of(&call)?, call.body().await?);
     // A short pattern can take long to compile.
-    let interest = call.proxy.env.blocking(move || interest_of(&body)).await?;
+    let memory = call.request.caller.memory();
+    let (interest, bytes) = memory.compute(move || smallest_interest(&body)).await?;
+    let held = memory.reserve(bytes).await?;
     let mut turn = instance.turn(&call.proxy.env).await?;
     match (turn.consumer.interest(), interest) {
         (_, TopicInterest::Listed(topics)) if topics.is_empty() => turn.consumer.unsubscribe().await,
@@ -84,6 +86,7 @@ pub(super) async fn subscribe(mut call: V2Call) -> V2Answer {
         | (Some(TopicInterest::Matching(..)), TopicInterest::Listed(_)) => return Err(exclusive()),
         (_, interest) => turn.consumer.subscribe(interest),
     }
+    *instance.subscription_memory.lock() = Some(held);
     Ok(WebResponse::empty(204))
 }
 
@@ -175,7 +178,13 @@ fn habits(fields: &BodyFields<'_>, timeout: Duration) -> Result<ReadHabits, WebE
     })
 }
 
-fn interest_of(body: &Json) -> Result<TopicInterest, WebError> {
+/// The subscription, and about the memory that its compiled pattern takes at most.
+fn smallest_interest(body: &Json) -> Result<(TopicInterest, usize), WebError> {
+    let within = |bytes| interest_of(body, bytes).map(|interest| (interest, 4 * bytes));
+    within(16 << 10).or_else(|_| within(256 << 10)).or_else(|_| within(4 << 20))
+}
+
+fn interest_of(body: &Json, automaton_bytes: usize) -> Result<TopicInterest, WebError> {
     let fields = BodyFields::of(body, &["topics", "topic_pattern"])?;
     match (fields.list("topics")?, fields.text("topic_pattern")?) {
         (Some(topics), _) if topics.len() > LISTED_MAX => {
@@ -189,8 +198,10 @@ fn interest_of(body: &Json) -> Result<TopicInterest, WebError> {
             });
             Ok(TopicInterest::Listed(named.collect::<Result<BTreeSet<_>, WebError>>()?))
         }
-        (None, Some(pattern)) if (1..=NAME_BYTES_MAX).contains(&pattern.len()) => TopicInterest::matching(pattern)
-            .map_err(|why| fields.wrong("topic_pattern", format_args!("be a regular expression: {why}"))),
+        (None, Some(pattern)) if (1..=NAME_BYTES_MAX).contains(&pattern.len()) => {
+            matching_within(pattern, automaton_bytes)
+                .map_err(|why| fields.wrong("topic_pattern", format_args!("be a regular expression: {why}")))
+        }
         (None, Some(_)) => Err(fields.wrong("topic_pattern", format_args!("have 1 to {NAME_BYTES_MAX} bytes"))),
         (None, None) => Err(fields.wrong("topics", "be given, or topic_pattern")),
     }

@@ -10,7 +10,7 @@ use super::call::{V2Answer, V2Call};
 use crate::errors::{kafka_error, partition_not_found};
 use ottla_base::ids::check_topic_name;
 use ottla_client::{PartitionName, Visible};
-use ottla_web::WebError;
+use ottla_web::{ClusterList, WebError};
 
 #[derive(Serialize)]
 struct V2Partition {
@@ -37,6 +37,7 @@ pub(super) async fn brokers(call: V2Call) -> V2Answer {
 }
 
 pub(super) async fn topics(call: V2Call) -> V2Answer {
+    let _memory = call.request.caller.reserve_list(ClusterList::Topics).await?;
     let found = call.request.caller.client().metadata(None).await.map_err(kafka_error)?;
     let shown = found.topics.iter().filter(|topic| !topic.is_internal);
     let mut names: Vec<&str> = shown.filter_map(|topic| Some(topic.name.as_ref()?.as_str())).collect();

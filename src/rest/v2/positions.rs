@@ -42,6 +42,9 @@ pub(super) async fn committed(mut call: V2Call) -> V2Answer {
     }
     let names = fields::partitions(&body)?;
     let found = instance.turn(&call.proxy.env).await?.consumer.committed(&names).await.map_err(instance_error)?;
+    // A partition can be named many times. Its metadata is then held as a value, and as text with escapes.
+    let metadata_bytes: usize = names.iter().filter_map(|name| Some(found.get(name)?.metadata.len())).sum();
+    let _memory = call.request.caller.memory().reserve(8 * metadata_bytes).await?;
     let offsets = names.iter().filter_map(|name| {
         let GroupPosition { offset, metadata } = found.get(name)?;
         Some(json!({ "topic": name.topic, "partition": name.partition, "offset": offset, "metadata": metadata }))

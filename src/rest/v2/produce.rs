@@ -13,6 +13,7 @@ use super::call::{self, V2Answer, V2Call};
 use super::fields::BodyFields;
 use crate::format::EmbeddedFormat;
 use crate::producing::{ProxyRecord, StoredRecord};
+use crate::proxy::compute;
 use ottla_base::ids::check_topic_name;
 use ottla_registry::{FoundSchema, WantedSchema};
 use ottla_schemas::SchemaType;
@@ -57,12 +58,12 @@ pub(super) async fn produce(mut call: V2Call) -> V2Answer {
     let bytes = body.len();
     let (records, schemas) = match format {
         EmbeddedFormat::Schema(schema_type) => {
-            let body = proxy.compute(bytes, move || call::parse(&body).and_then(with_records)).await?;
+            let body = compute(&call.request.caller, bytes, move || call::parse(&body).and_then(with_records)).await?;
             encode_by_schemas(&call, schema_type, body, partition).await?
         }
         _ => {
             let work = move || records_of(&call::parse(&body)?, partition, |record, name| plain(format, record, name));
-            (proxy.compute(bytes, work).await?, [None, None])
+            (compute(&call.request.caller, bytes, work).await?, [None, None])
         }
     };
     let count = records.len();

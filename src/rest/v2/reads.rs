@@ -19,14 +19,19 @@ use super::positions::instance_error;
 use super::rendering::{self, RecordSchemas, RenderedRecords};
 use crate::format::{EmbeddedFormat, PLAIN};
 use crate::instances::{ReadHabits, RestInstance};
-use ottla_base::memory::FairPermit;
-use ottla_client::{ConsumedRecord, ConsumerReading};
+use crate::proxy::compute;
+use ottla_base::error::ErrorCode;
+use ottla_base::memory::{FairPermit, http_record_bytes};
+use ottla_client::{ConsumedRecord, ConsumerReading, take_within};
 use ottla_registry::{SchemaRef, WantedSchema};
 use ottla_web::{Method, Operation, ResourceType, WebError, WebResponse, json_tree_cost};
 
 /// Without it, reads with a short timeout would never get a schema that this node has to ask for, nor decode.
 const SCHEMA_GRACE: Duration = Duration::from_millis(500);
 const SMALL_RECORD_BYTES: usize = 16 << 10;
+const RECORD_BYTES_MAX: usize = 32 << 20;
+/// A record, its batch, and its text in Base64.
+const RECORD_COPIES: usize = 4;
 
 /// The limits of one read.
 struct ReadBounds {
@@ -42,6 +47,8 @@ struct RecordsBody {
     room: Vec<OwnedSemaphorePermit>,
     /// Stands in for the last part of `room` if the pool has none.
     at_work: Option<FairPermit>,
+    /// For a first record that is larger than `at_work` covers.
+    of_large: Option<FairPermit>,
 }
 
 pub(super) async fn read(call: V2Call) -> V2Answer {
@@ -97,7 +104,7 @@ async fn gather(call: &V2Call, instance: &Arc<RestInstance>, bounds: &ReadBounds
         let at_work = env.timeout(bounds.deadline - env.now(), instances.at_work.take(call.request.caller.owner(), 1));
         let Some(at_work) = at_work.await else { break };
         call.request.caller.check_login().await?;
-        let Some(records) = reading.take(bounds.bytes_max).await.map_err(instance_error)? else { break };
+        let Some(records) = take(call, &mut reading, bounds.bytes_max, &mut body.of_large).await? else { break };
         data_bytes += records.iter().map(ConsumedRecord::data_bytes).sum::<usize>();
         let (rendered, is_whole) = render(call, bounds, &mut reading, records).await;
         count += rendered.count;
@@ -108,7 +115,7 @@ async fn gather(call: &V2Call, instance: &Arc<RestInstance>, bounds: &ReadBounds
         let has_enough = room.is_none() || bounds.habits.bytes_min.is_some_and(|bytes_min| data_bytes > bytes_min);
         body.at_work = room.is_none().then_some(at_work);
         body.room.extend(room);
-        body.text.push_str(&rendered.text);
+        body.text = if body.text.is_empty() { rendered.text } else { body.text + &rendered.text };
         if has_enough || !is_whole || env.now() >= bounds.deadline {
             break;
         }
@@ -116,6 +123,28 @@ async fn gather(call: &V2Call, instance: &Arc<RestInstance>, bounds: &ReadBounds
     reading.finish();
     instances.consumed_records.fetch_add(count as u64, Ordering::Relaxed);
     Ok(body)
+}
+
+/// The next records. If the first is too large for an ordinary read, `memory` gets a reservation for it.
+async fn take(
+    call: &V2Call,
+    reading: &mut ConsumerReading<'_>,
+    bytes_max: usize,
+    memory: &mut Option<FairPermit>,
+) -> Result<Option<Vec<ConsumedRecord>>, WebError> {
+    let mut record_bytes_max = http_record_bytes(call.proxy.env.memory().shares().limit_bytes);
+    let mut taken = reading.take(bytes_max).await;
+    while taken.as_ref().is_err_and(|error| error.code() == ErrorCode::MessageTooLarge)
+        && record_bytes_max < RECORD_BYTES_MAX
+    {
+        (record_bytes_max, *memory) = (RECORD_BYTES_MAX.min(2 * record_bytes_max), None);
+        match call.request.caller.memory().reserve(RECORD_COPIES * record_bytes_max).await {
+            Err(error) if error.status == 413 => break,
+            reserved => *memory = Some(reserved?),
+        }
+        taken = take_within(reading, bytes_max, record_bytes_max).await;
+    }
+    taken.map_err(instance_error)
 }
 
 /// The JSON of as many records as can be shown, and whether that is all. The others are put back.
@@ -149,7 +178,7 @@ async fn render(
             let bytes = records.iter().map(|record| record.data_bytes() + 100).sum();
             let (count, room) = room_to_parse(call, &records, format).await;
             (ready, failure) = if count < ready { (count, room.as_ref().err().cloned()) } else { (ready, failure) };
-            call.proxy.compute(bytes, move || (rendering::plain(&shared[..ready], format), room).0).await
+            compute(&call.request.caller, bytes, move || (rendering::plain(&shared[..ready], format), room).0).await
         }
     };
     rendered.failure = rendered.failure.or(failure.filter(|_| rendered.count == ready));
@@ -168,7 +197,7 @@ async fn room_to_parse(
     let Some(first_large) = records.iter().position(is_large) else { return (records.len(), Ok(None)) };
     let (memory, shared) = (call.request.caller.memory(), Arc::clone(records));
     let cost_of = |record: &ConsumedRecord| record.key.iter().chain(&record.value).map(|it| json_tree_cost(it)).sum();
-    let costs: Vec<usize> = call.proxy.env.blocking(move || shared.iter().map(cost_of).collect()).await;
+    let costs: Vec<usize> = memory.compute(move || shared.iter().map(cost_of).collect()).await;
     if let Ok(room) = memory.reserve_within(costs.iter().copied().max().unwrap_or(0), Duration::ZERO).await {
         return (records.len(), Ok(Some(room)));
     }

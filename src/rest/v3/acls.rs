@@ -3,10 +3,11 @@
 use super::call::{CallOutcome, ClusterCall, bad_request, refused};
 use super::fields::{ObjectFields, TEXT_BYTES_MAX, choose};
 use super::resources::{ResourceJson, ResourceLink, ResourceList};
+use ottla_base::memory::FairPermit;
 use ottla_security::acl::{
     Acl, AclFilter, AclRule, NameMatch, Operation, PatternType, Permission, ResourcePattern, ResourceType,
 };
-use ottla_web::{WebError, WebQuery, WebResponse, encode_segment};
+use ottla_web::{ClusterList, WebError, WebQuery, WebResponse, encode_segment};
 
 const ACL: &str = "KafkaAcl";
 const ANY: &str = "ANY";
@@ -25,6 +26,7 @@ struct FilterQuery<'a> {
 
 pub(super) async fn search(call: ClusterCall) -> CallOutcome {
     let filter = FilterQuery { query: &call.request.query, is_strict: false }.filter()?;
+    let memory = call.request.caller.reserve_list(ClusterList::Acls).await?;
     let found = call.client.describe_acls(&filter).await.map_err(refused)?;
     let values = [
         filter.resource_type.map_or(ANY, ResourceType::name),
@@ -35,7 +37,8 @@ pub(super) async fn search(call: ClusterCall) -> CallOutcome {
         filter.operation.map_or(ANY, Operation::name),
         filter.permission.map_or(ANY, Permission::name),
     ];
-    Ok(listed(&call, ResourceList::new(ACL, &url(&call, values)), found))
+    let list = ResourceList::new(ACL, &url(&call, values));
+    Ok(listed(call, list, found, memory))
 }
 
 pub(super) async fn create(mut call: ClusterCall) -> CallOutcome {
@@ -53,7 +56,9 @@ pub(super) async fn create_many(mut call: ClusterCall) -> CallOutcome {
 
 pub(super) async fn delete(call: ClusterCall) -> CallOutcome {
     let filter = FilterQuery { query: &call.request.query, is_strict: true }.filter()?;
-    Ok(listed(&call, ResourceList::bare(), call.client.delete_acls(&filter).await.map_err(refused)?))
+    let memory = call.request.caller.reserve_list(ClusterList::Acls).await?;
+    let deleted = call.client.delete_acls(&filter).await.map_err(refused)?;
+    Ok(listed(call, ResourceList::bare(), deleted, memory))
 }
 
 impl FilterQuery<'_> {
@@ -122,12 +127,12 @@ fn match_name(name_match: NameMatch) -> &'static str {
 }
 
 /// The answer with these ACLs, sorted by their fields.
-fn listed(call: &ClusterCall, list: ResourceList, mut acls: Vec<Acl>) -> WebResponse {
+fn listed(call: ClusterCall, list: ResourceList, mut acls: Vec<Acl>, memory: FairPermit) -> WebResponse {
     fn order(Acl { pattern, rule }: &Acl) -> (ResourceType, &str, PatternType, &AclRule) {
         (pattern.resource_type, &pattern.name, pattern.pattern_type, rule)
     }
     acls.sort_by(|a, b| order(a).cmp(&order(b)));
-    list.answer(acls.iter().map(|it| acl(call, it)))
+    list.stream(acls.into_iter().map(move |it| acl(&call, &it)), memory)
 }
 
 fn acl(call: &ClusterCall, acl: &Acl) -> ResourceJson {

@@ -6,7 +6,7 @@ use std::time::Duration;
 use super::fields::{ObjectFields, TEXT_BYTES_MAX};
 use super::resources::{JSON, ResourceJson, ResourceLink};
 use crate::errors::kafka_error;
-use crate::proxy::RestProxy;
+use crate::proxy::{RestProxy, compute};
 use ottla_base::error::ErrorCode;
 use ottla_client::{ClientError, KafkaClient, RetryPolicy, TopicDescription, is_retriable};
 use ottla_schemas::json::Json;
@@ -108,7 +108,7 @@ impl ClusterCall {
         if body.trim_ascii().is_empty() {
             return Ok(None);
         }
-        let json = self.proxy.compute(body.len(), move || parse(&body)).await?;
+        let json = compute(&self.request.caller, body.len(), move || parse(&body)).await?;
         Ok(Some(json).filter(|json| *json != Json::Null))
     }
 

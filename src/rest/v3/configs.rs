@@ -12,7 +12,7 @@ use super::clusters::live_broker;
 use super::fields::ObjectFields;
 use super::resources::{JSON, ResourceJson, ResourceLink, ResourceList};
 use ottla_client::{ConfigChange, ConfigDescription, ConfigResource, ConfigSource};
-use ottla_web::{WebError, WebResponse};
+use ottla_web::{ClusterList, WebError, WebResponse};
 
 const OF_TOPIC: &str = "KafkaTopicConfig";
 const OF_BROKER: &str = "KafkaBrokerConfig";
@@ -61,6 +61,7 @@ pub(super) async fn list_of_brokers(call: ClusterCall) -> CallOutcome {
 /// Topics whose settings the caller may not see are left out. An error after the first piece ends the answer with its
 /// list still open, which no client takes for whole.
 pub(super) async fn list_of_topics(call: ClusterCall) -> CallOutcome {
+    let _memory = call.request.caller.reserve_list(ClusterList::Topics).await?;
     let topics = call.client.describe_topics(None, false).await.map_err(refused)?;
     let topics: Vec<_> = topics.into_iter().filter(|topic| !topic.is_internal).map(|topic| topic.name).collect();
     let list = Some(ResourceList::new(OF_TOPIC, &call.cluster.below("topics/-/configs")));

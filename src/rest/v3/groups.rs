@@ -7,18 +7,19 @@ use super::call::{CallOutcome, ClusterCall, not_found, refused};
 use super::resources::{ResourceJson, ResourceLink, ResourceList};
 use ottla_base::error::ErrorCode;
 use ottla_client::{GroupListing, GroupMembership, MemberDescription, PartitionName};
-use ottla_web::WebError;
+use ottla_web::{ClusterList, WebError};
 
 const GROUP: &str = "KafkaConsumerGroup";
 const CONSUMER: &str = "KafkaConsumer";
 const ASSIGNMENT: &str = "KafkaConsumerAssignment";
 
 pub(super) async fn list(call: ClusterCall) -> CallOutcome {
+    let memory = call.request.caller.reserve_list(ClusterList::Groups).await?;
     let mut listed = call.client.list_groups().await.map_err(refused)?;
     listed.retain(GroupListing::is_of_consumers);
     let groups = call.client.describe_groups(&listed).await.map_err(refused)?;
-    Ok(ResourceList::new(GROUP, &call.cluster.below("consumer-groups"))
-        .answer(groups.iter().map(|it| group(&call, it))))
+    let list = ResourceList::new(GROUP, &call.cluster.below("consumer-groups"));
+    Ok(list.stream(groups.into_iter().map(move |it| group(&call, &it)), memory))
 }
 
 pub(super) async fn describe(call: ClusterCall) -> CallOutcome {

@@ -11,7 +11,7 @@ use super::resources::{ResourceJson, ResourceLink, ResourceList};
 use crate::errors::partition_not_found;
 use ottla_base::ids::{BrokerId, PartitionIndex};
 use ottla_client::{PartitionDescription, PartitionName, Visible};
-use ottla_web::WebError;
+use ottla_web::{ClusterList, WebError};
 
 const PARTITION: &str = "KafkaPartition";
 const REPLICA: &str = "KafkaReplica";
@@ -66,12 +66,12 @@ pub(super) async fn describe_replica(call: ClusterCall) -> CallOutcome {
 /// Only of the topics that the caller may describe.
 pub(super) async fn list_replicas_of_broker(call: ClusterCall) -> CallOutcome {
     let broker = live_broker(&call).await?.id;
-    let mut list = ResourceList::new(REPLICA, &call.cluster.broker(broker).below("partition-replicas"));
-    for topic in call.client.describe_topics(None, false).await.map_err(refused)? {
-        let hosted = topic.partitions.iter().filter(|partition| partition.replicas.contains(&broker));
-        list.extend(hosted.map(|partition| replica(&call, &topic.name, partition, broker)));
-    }
-    Ok(list.answer([]))
+    let memory = call.request.caller.reserve_list(ClusterList::Topics).await?;
+    let list = ResourceList::new(REPLICA, &call.cluster.broker(broker).below("partition-replicas"));
+    let topics = call.client.describe_topics(None, false).await.map_err(refused)?;
+    let partitions = topics.into_iter().flat_map(|topic| std::iter::repeat(topic.name).zip(topic.partitions));
+    let hosted = partitions.filter(move |(_, partition)| partition.replicas.contains(&broker));
+    Ok(list.stream(hosted.map(move |(topic, partition)| replica(&call, &topic, &partition, broker)), memory))
 }
 
 /// Of one topic, or of all. Confluent's lists put `reassignments` into their names, though no route has that plural.

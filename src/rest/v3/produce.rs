@@ -22,6 +22,7 @@ use super::record_input::{ENTRY_FIELDS, RecordInput};
 use super::records::{ProduceTarget, RecordReceipt};
 use super::resources::{JSON, write_json};
 use super::splitter::JsonSplitter;
+use crate::proxy::compute;
 use ottla_base::env::Env;
 use ottla_base::ids::check_topic_name;
 use ottla_base::memory::FairPermit;
@@ -123,7 +124,7 @@ pub(super) async fn stream(mut call: ClusterCall) -> CallOutcome {
 async fn hold_answers(target: &ProduceTarget, feed: &mut RecordFeed) -> (Vec<(Bytes, FairPermit)>, bool) {
     let (env, mut held, mut bytes) = (&target.proxy.env, Vec::new(), 0);
     let pool = &env.memory().http;
-    while bytes < pool.size() / 8 && pool.used() < pool.size() / 2 {
+    while bytes < pool.size() / 8 && pool.try_take(target.caller.owner(), pool.size() / 16).is_some() {
         if env.timeout(SENDER_PAUSE_MAX, feed.await_record()).await.is_none() {
             break;
         }
@@ -143,7 +144,7 @@ pub(super) async fn batch(mut call: ClusterCall) -> CallOutcome {
     let target = target(&mut call)?;
     let bytes = call.request.header("content-length").and_then(|length| length.parse().ok()).unwrap_or(usize::MAX);
     let body = call.json().await?.ok_or_else(|| WebError::new(42208, "Request body is empty. Data is required."))?;
-    let (ids, inputs) = call.proxy.compute(bytes, move || read_batch(body)).await?;
+    let (ids, inputs) = compute(&call.request.caller, bytes, move || read_batch(body)).await?;
     let mut outcomes = BatchOutcomes::default();
     let stored = target.store(inputs.into_iter().map(Ok).collect(), bytes).await;
     for (id, outcome) in ids.into_iter().zip(stored) {
@@ -259,7 +260,7 @@ async fn answer_window(target: &ProduceTarget, feed: &mut RecordFeed) -> (Bytes,
 async fn store_window(target: &ProduceTarget, window: TextWindow) -> (Bytes, bool) {
     let (bytes, room) = (window.text.len(), admit(target, &window).await);
     let (inputs, end) = match &room {
-        Ok(_) => target.proxy.compute(bytes, move || window.read()).await,
+        Ok(_) => compute(&target.caller, bytes, move || window.read()).await,
         Err(error) => (Vec::new(), Some(Err(error.clone()))),
     };
     let (has_ended, mut answers) = (end.is_some(), Vec::new());

@@ -14,7 +14,7 @@ use super::record_input::{
     PartEncoding, PartType, RecordInput, RecordPart, SchemaChoice, SchemaSource, SubjectChoice, base64,
 };
 use crate::producing::{ProxyRecord, StoredRecord};
-use crate::proxy::RestProxy;
+use crate::proxy::{RestProxy, compute};
 use ottla_base::ids::{Offset, PartitionIndex};
 use ottla_base::timestamps::timestamp_text;
 use ottla_registry::{FoundSchema, SchemaWorker, WantedSchema};
@@ -75,7 +75,7 @@ impl ProduceTarget {
         let schemas = self.choose_schemas(&inputs).await;
         let registry = self.proxy.registry.on_behalf_of(&self.caller);
         let encoded = match schemas.is_empty() {
-            true => self.proxy.compute(bytes, move || encode_all(inputs, &schemas, None)).await,
+            true => compute(&self.caller, bytes, move || encode_all(inputs, &schemas, None)).await,
             false => registry.work(move |worker| encode_all(inputs, &schemas, Some(worker))).await,
         };
         let (mut records, mut outcomes) = (Vec::new(), Vec::new());
@@ -135,13 +135,13 @@ impl ProduceTarget {
     }
 
     async fn record_name(&self, schema: &SchemaSource) -> Result<String, WebError> {
-        let registry = &self.proxy.registry;
+        let registry = self.proxy.registry.on_behalf_of(&self.caller);
         let name = match schema {
             SchemaSource::Id(id) => {
                 let found = registry.find(&self.caller, WantedSchema::Id { id: *id, subject: "" }).await?;
                 registry.record_name_of(&found).await?
             }
-            SchemaSource::Text(schema_type, text) => registry.record_name(*schema_type, text).await?,
+            SchemaSource::Text(schema_type, text) => registry.record_name(&self.caller, *schema_type, text).await?,
             SchemaSource::Version(_) => return Err(bad_request("subject_name_strategy needs schema_id or schema")),
         };
         name.ok_or_else(|| bad_request("subject_name_strategy needs a schema that has a name"))

@@ -5,13 +5,16 @@
 use std::fmt::Display;
 
 use bytes::Bytes;
+use futures_util::stream;
 use serde::Serialize;
 
 use ottla_base::ids::{BrokerId, PartitionIndex};
+use ottla_base::memory::FairPermit;
 use ottla_web::{WebResponse, encode_segment};
 
 /// The one media type of v3.
 pub(super) const JSON: &str = "application/json";
+const RESOURCES_A_PIECE: usize = 200;
 
 /// Where an object is found, and what it is called.
 #[derive(Clone, Debug)]
@@ -144,6 +147,26 @@ impl ResourceList {
     pub fn close(mut self) -> Bytes {
         self.text.extend_from_slice(b"]}");
         self.text.into()
+    }
+
+    /// This list with further objects that are written as the client reads. `memory` is that of their source.
+    pub fn stream(
+        mut self,
+        resources: impl Iterator<Item = ResourceJson> + Send + 'static,
+        memory: FairPermit,
+    ) -> WebResponse {
+        let mut resources = resources.peekable();
+        self.extend(resources.by_ref().take(RESOURCES_A_PIECE));
+        if resources.peek().is_none() {
+            return self.answer([]);
+        }
+        let mut open = Some((self, memory));
+        let pieces = std::iter::from_fn(move || {
+            let (list, _) = open.as_mut()?;
+            list.extend(resources.by_ref().take(RESOURCES_A_PIECE));
+            Some(if resources.peek().is_some() { list.take() } else { open.take()?.0.close() })
+        });
+        WebResponse::stream(JSON, stream::iter(pieces))
     }
 
     /// This list with these further objects, as an answer with status 200.

@@ -12,7 +12,7 @@ use super::resources::{ResourceJson, ResourceList};
 use ottla_base::ids::check_topic_name;
 use ottla_client::{NewPartitions, RetryPolicy, TopicDescription, TopicPlan, TopicSize};
 use ottla_schemas::json::Json;
-use ottla_web::{WebError, WebResponse};
+use ottla_web::{ClusterList, WebError, WebResponse};
 
 const TOPIC: &str = "KafkaTopic";
 const PLAN_FIELDS: &[&str] =
@@ -27,9 +27,11 @@ const CATCHING_UP: RetryPolicy = RetryPolicy {
 
 /// Internal topics are left out, though each can be described.
 pub(super) async fn list(call: ClusterCall) -> CallOutcome {
+    let memory = call.request.caller.reserve_list(ClusterList::Topics).await?;
     let topics = call.client.describe_topics(None, asks_for_operations(&call)).await.map_err(refused)?;
-    let topics = topics.iter().filter(|topic| !topic.is_internal).map(|topic| described(&call, topic));
-    Ok(ResourceList::new(TOPIC, &call.cluster.below("topics")).answer(topics))
+    let list = ResourceList::new(TOPIC, &call.cluster.below("topics"));
+    let topics = topics.into_iter().filter(|topic| !topic.is_internal);
+    Ok(list.stream(topics.map(move |topic| described(&call, &topic)), memory))
 }
 
 pub(super) async fn describe(call: ClusterCall) -> CallOutcome {

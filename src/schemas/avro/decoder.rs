@@ -129,7 +129,7 @@ impl<'a> AvroDecoder<'a> {
             return Err(SchemaError(format!("as JSON, the record has more than {} bytes", self.text_bytes_max)));
         }
         let unpaid = text_bytes - std::mem::replace(&mut self.paid_bytes, text_bytes);
-        self.budget.spend(1 + unpaid / 16)
+        self.budget.spend_text(unpaid)
     }
 
     fn double(&mut self, number: f64) {

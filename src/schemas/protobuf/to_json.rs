@@ -208,7 +208,7 @@ impl ProtoDecoder<'_> {
     fn string(&mut self, text: &str) -> Result<(), SchemaError> {
         let before = self.out.len();
         write_string(text, self.out);
-        self.budget.spend(1 + (self.out.len() - before) / 16)
+        self.budget.spend_text(self.out.len() - before)
     }
 }
 

@@ -10,6 +10,7 @@ use super::shared::{action_page, missing_loads, named_topic, partitions_of, unti
 use crate::kit::forms::{field, hidden};
 use crate::kit::parts::{Tone, banner, card, name, silent_nodes, stat};
 use crate::kit::{ConsolePage, Listing, PageAnswer, PageFailure, PageOutcome, Visit};
+use crate::pages::groups;
 use ottla_base::error::ErrorCode;
 use ottla_base::ids::{Offset, PartitionIndex};
 use ottla_base::phrases::{byte_size, counted, grouped};
@@ -173,11 +174,12 @@ async fn topic_deletion_page(visit: &Visit, topic: &TopicDescription) -> Console
 
 async fn readers(visit: &Visit, topic: &str) -> Markup {
     const TITLE: &str = "Groups that read it";
-    let found = match visit.client().group_overviews(Some(topic)).await {
+    let (found, counts) = match groups::find(visit, Some(TITLE), Some(topic)).await {
         Ok(found) => found,
-        Err(error) => return card(TITLE, html! { p.muted { "They are not known: " (name(&error.to_string())) } }),
+        Err(error) => return card(TITLE, html! { p.muted { "They are not known: " (name(&error.message)) } }),
     };
     let table = Listing::titled(TITLE, &found.groups)
+        .paged(counts.all, counts.matching)
         .column("Group", |it| html! { a href=(visit.group_link(&it.group)) { (name(&it.group)) } })
         .number("Members", |it| Some(it.members as u64), grouped)
         .number("Unread offsets", |it| it.lag.offsets, grouped)

@@ -1,0 +1,35 @@
+//! About how much memory a list of the whole cluster takes while an HTTP service builds it.
+//!
+//! Each entry exists several times meanwhile: in the broker's response, on the wire, decoded, and as a row.
+
+use crate::context::Services;
+use ottla_metadata::memory_of_acls;
+
+const TOPIC_BYTES: usize = 1536;
+const PARTITION_BYTES: usize = 512;
+/// A coordinator measures its groups in batches.
+const GROUP_PAGE_BYTES_MAX: usize = 32 << 20;
+
+/// A list whose cost follows from the size of the cluster, not from the request.
+#[derive(Clone, Copy, Debug)]
+pub enum ClusterList {
+    /// Topics with their partitions.
+    Topics,
+    Acls,
+    Groups,
+    /// One page of groups with their lag.
+    GroupPage,
+}
+
+impl ClusterList {
+    /// The estimate for this cluster, as this broker knows it.
+    pub fn bytes(self, services: &Services) -> usize {
+        let (image, groups) = (services.metadata.image(), services.env.memory().groups.used());
+        match self {
+            ClusterList::Topics => TOPIC_BYTES * image.topics.len() + PARTITION_BYTES * image.topics.partition_count(),
+            ClusterList::Acls => 3 * memory_of_acls(&image.acls),
+            ClusterList::Groups => groups * image.brokers.len(),
+            ClusterList::GroupPage => GROUP_PAGE_BYTES_MAX.min(2 * groups),
+        }
+    }
+}
