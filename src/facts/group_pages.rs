@@ -7,7 +7,7 @@ use std::cmp::Ordering;
 use serde::{Deserialize, Serialize};
 
 use crate::Inquiry;
-use crate::groups::{GroupOverview, LagTrend};
+use crate::groups::{CoordinatedGroups, GroupOverview, LagTrend};
 
 /// The words for what needs attention in a group. A filter finds them.
 pub const GROUP_TROUBLES: [&str; 4] = ["losing records", "stalled", "falling behind", "rebalancing"];
@@ -88,6 +88,12 @@ impl GroupPageInquiry {
             GroupSort::Rebalances => a.recent_rebalances.cmp(&b.recent_rebalances),
         };
         (if self.is_descending { ascending.reverse() } else { ascending }).then_with(|| a.group.cmp(&b.group))
+    }
+}
+
+impl From<GroupPage> for CoordinatedGroups {
+    fn from(GroupPage { groups, counts, is_loading, .. }: GroupPage) -> CoordinatedGroups {
+        CoordinatedGroups { left_out: counts.all - groups.len(), groups, is_loading }
     }
 }
 

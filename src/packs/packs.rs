@@ -51,6 +51,12 @@ impl Packs {
         self.bucket.delete(&name).await.map_err(|error| TierError::of(&name, error))
     }
 
+    /// Every object in the folder of packs: its name there, its id if that is one, and its bytes.
+    pub async fn list(&self) -> Result<Vec<(String, Option<PackId>, u64)>, TierError> {
+        let listed = self.bucket.list("packs").await.map_err(|error| TierError::of("packs", error))?;
+        Ok(listed.into_iter().map(|object| (object.name.clone(), id_of(&object.name), object.bytes)).collect())
+    }
+
     /// Shows the id and the size of every pack, without holding the listing.
     pub async fn visit(&self, visit: &mut (dyn FnMut(PackId, u64) + Send)) -> Result<(), TierError> {
         if let Some(example) = self.visit_all(visit).await? {

@@ -28,7 +28,7 @@ const GROUPS_AT_ONCE: usize = 16;
 const FAILURES_MAX: usize = 4;
 
 /// One request for neighbouring runs, with its position in their pack. It is sent when the first of them is needed.
-type SharedRead<'a> = (u32, Shared<BoxFuture<'a, Result<Bytes, TierError>>>);
+type CoalescedRead<'a> = (u32, Shared<BoxFuture<'a, Result<Bytes, TierError>>>);
 
 /// What a broker remembers of its rewrites.
 #[derive(Default)]
@@ -123,7 +123,7 @@ fn fitting(groups: &[RunGroup], packs: usize) -> usize {
 }
 
 /// For each group, the request that it shares with its neighbours in a pack, if it has any.
-fn shared_reads<'a>(parts: &'a TierParts, groups: &[RunGroup]) -> Vec<Option<SharedRead<'a>>> {
+fn shared_reads<'a>(parts: &'a TierParts, groups: &[RunGroup]) -> Vec<Option<CoalescedRead<'a>>> {
     let mut reads = Vec::with_capacity(groups.len());
     for of_pack in groups.chunk_by(|(_, one), (_, next)| one.len() + next.len() == 2 && one[0].pack == next[0].pack) {
         for together in neighbours(of_pack, |(_, runs)| &runs[0]) {
@@ -143,7 +143,7 @@ async fn copy(
     image: &ClusterImage,
     plan: Result<RunPlan, TierError>,
     runs: &[Run],
-    shared: Option<SharedRead<'_>>,
+    shared: Option<CoalescedRead<'_>>,
 ) -> Result<(WrittenRun, RemovedRecords), TierError> {
     let plan = plan?;
     let (id, from, mut writer, mut removed) = (plan.id, plan.from, RunWriter::new(plan), RemovedRecords::new());

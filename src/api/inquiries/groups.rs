@@ -12,8 +12,7 @@ use ottla_security::acl::{CLUSTER_NAME, Operation, ResourceType};
 /// For clients that predate pages.
 pub(super) async fn list(ctx: &Context, question: ListGroupOverviews) -> Result<CoordinatedGroups, ApiError> {
     let inquiry = GroupPageInquiry { topic: question.topic, limit: usize::MAX, ..GroupPageInquiry::default() };
-    let GroupPage { groups, counts, is_loading, .. } = page(ctx, inquiry).await?;
-    Ok(CoordinatedGroups { left_out: counts.all - groups.len(), groups, is_loading })
+    Ok(page(ctx, inquiry).await?.into())
 }
 
 pub(super) async fn page(ctx: &Context, question: GroupPageInquiry) -> Result<GroupPage, ApiError> {

@@ -25,7 +25,7 @@ use ottla_coordinator::GroupCoordinator;
 use ottla_coordinator::group::{GroupId, GroupStanding, OffsetPace, PacedOffset, ReadGroupStandings};
 use ottla_facts::group_pages::{GroupPage, GroupPageInquiry};
 use ottla_facts::groups::{
-    FindUnread, GroupFacts, GroupOverview, GroupPartitionLag, RECENT_REBALANCES_MS, UnreadRecords,
+    CoordinatedGroups, FindUnread, GroupFacts, GroupOverview, GroupPartitionLag, RECENT_REBALANCES_MS, UnreadRecords,
 };
 use ottla_metadata::Metadata;
 
@@ -113,6 +113,17 @@ impl GroupLags {
             page.is_loading |= is_incomplete;
         }
         page
+    }
+
+    /// As many groups as fit one response, in the same way. With `only`, they are those that read this topic.
+    pub async fn overviews(
+        &self,
+        groups: NameFilter<'_>,
+        topics: NameFilter<'_>,
+        only: Option<&str>,
+    ) -> CoordinatedGroups {
+        let inquiry = GroupPageInquiry { topic: only.map(str::to_owned), limit: usize::MAX, ..Default::default() };
+        self.page(&inquiry, groups, topics).await.into()
     }
 
     /// One group, as if there were only the `topics`; `None` if there is no such group.
