@@ -181,6 +181,9 @@ def ten_times_the_runs(work: Path, report: Report) -> None:
             fill_runs(bed, rounds)
             until("the runs leave the metadata", lambda: point_bytes(bed) < 1_500_000)
             starts, point = [], largest_point_bytes(bed)
+            # The fill's own batches would count towards the start, if the disk still had them.
+            until("the batches leave the disk", lambda: bed.offset("t", EARLIEST_LOCAL) == bed.offset("t", LATEST)
+                  and sum(file.stat().st_size for file in node.data.rglob("*.values")) < 2 << 20)
             for _start in range(5):
                 assert node.stop() == 0
                 starts.append((node.start(), node.memory_bytes()))
