@@ -26,7 +26,7 @@ pub struct ClientSettings {
 impl ClientSettings {
     /// Reads the text of a file. The error names the setting.
     pub fn load(text: &str, environment: &[(String, String)], machine: Machine) -> Result<ClientSettings, String> {
-        let values = resolve(text, environment, machine, is_about_security)?;
+        let values = security_values(text, environment, machine)?;
         Ok(ClientSettings { java: JavaOptions::of(environment), ..ClientSettings::of(&values)? })
     }
 
@@ -53,6 +53,15 @@ impl ClientSettings {
         })?;
         Ok(ClientSettings { protocol, mechanism, security: security_settings(values)?, java: JavaOptions::default() })
     }
+}
+
+/// The settings about security in the text of a file, with their placeholders resolved.
+pub fn security_values(
+    text: &str,
+    environment: &[(String, String)],
+    machine: Machine,
+) -> Result<BTreeMap<String, String>, String> {
+    resolve(text, environment, machine, is_about_security)
 }
 
 /// The settings of a file that are `wanted`.

@@ -25,6 +25,7 @@ mod dynamic;
 mod encoding;
 mod encryption;
 mod env_vars;
+mod foreign_topics;
 mod group_limits;
 mod groups;
 mod honoured_values;
@@ -53,6 +54,7 @@ mod unknown;
 mod value;
 
 pub use bitnami::FirstUser;
+pub use client::security_values;
 pub use client::{ClientSettings, security_settings};
 pub use describe::{Described, Synonym};
 pub use dynamic::DynamicScope;

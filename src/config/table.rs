@@ -278,6 +278,11 @@ settings! {
     struct LaterSettings;
     rows LATER_ROWS;
 
+    section "Log" {
+        "log.initial.task.delay.ms" log_initial_task_delay_ms: i64 = "30000", AtLeast(0), ReadOnly, Yes,
+            "How long after startup retention is first applied. Up to the default, a shorter \
+             log.retention.check.interval.ms takes its place.";
+    }
     section "Disk health" {
         "ottla.disk.stall.timeout.ms" ottla_disk_stall_timeout_ms: i64 = "8000", AtLeast(0), ClusterWide, Yes,
             "How long a read or write may take before its data directory counts as stalled, and its replicas give up \

@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 
 use super::describe::{Described, Synonym};
+use super::foreign_topics;
 use super::layers::{Config, SettingSource};
 use super::schema_settings::SubjectStrategy;
 use super::startup::{NO_ROOT_KEY, lag_conflict};
@@ -30,15 +31,15 @@ impl Config {
 
     /// Checks all values that a topic will have of its own; the error is Kafka's sentence for INVALID_CONFIG.
     pub fn check_topic(&self, overrides: &BTreeMap<String, String>) -> Result<(), String> {
-        if let Some(name) = overrides.keys().find(|name| topic_row(name).is_none()) {
-            return Err(format!("Unknown topic config name: {name}"));
+        let topic = self.topic(overrides);
+        for (name, value) in overrides.iter().filter(|(name, _)| topic_row(name).is_none()) {
+            foreign_topics::check(name, value, &topic, self.broker().ottla_old_request_versions_enable)?;
         }
         for row in TOPIC_ROWS {
             if let Some(text) = overrides.get(row.name) {
                 row.parse(row.name, text)?;
             }
         }
-        let topic = self.topic(overrides);
         let (least_ms, most_ms) = (topic.min_compaction_lag_ms, topic.max_compaction_lag_ms);
         if least_ms > most_ms {
             return Err(lag_conflict(least_ms, most_ms));
@@ -52,7 +53,13 @@ impl Config {
     /// Every setting of a topic with these values of its own, as DescribeConfigs answers.
     pub fn describe_topic(&self, overrides: &BTreeMap<String, String>) -> Vec<Described> {
         let listed = TOPIC_ROWS.iter().filter(|row| !row.is_hidden || overrides.contains_key(row.name));
-        listed.map(|row| self.describe_own(row, overrides, SettingSource::Topic)).collect()
+        let foreign = overrides.iter().filter(|(name, _)| foreign_topics::is_foreign(name)).map(|(name, value)| {
+            let (name, value, source) = (name.clone(), Some(value.clone()), SettingSource::Topic.code());
+            let synonyms = vec![Synonym { name: name.clone(), value: value.clone(), source }];
+            let (kind, documentation) = (SettingType::String.code(), "A setting of another broker. It has no effect.");
+            Described { name, value, read_only: false, source, sensitive: false, kind, documentation, synonyms }
+        });
+        listed.map(|row| self.describe_own(row, overrides, SettingSource::Topic)).chain(foreign).collect()
     }
 
     /// One setting of a resource that has values of its own, which come from `of`.

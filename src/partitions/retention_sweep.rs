@@ -12,9 +12,9 @@ use super::partition::Partition;
 use super::registry::Partitions;
 use ottla_base::env::Env;
 use ottla_base::ids::{KafkaUuid, ProducerId};
-use ottla_config::Config;
+use ottla_config::{Config, later_settings};
 
-/// Kafka's `LogManager.InitialTaskDelayMs`.
+/// The default of `log.initial.task.delay.ms`.
 const FIRST_SWEEP: Duration = Duration::from_secs(30);
 /// Expired producers are deleted in steps, because their rows share the write queue with the batches of all partitions.
 const PRODUCERS_AT_ONCE: usize = 1000;
@@ -39,7 +39,9 @@ impl RetentionSweep {
     async fn sweep_for_ever(&self, directory: KafkaUuid) {
         let interval =
             |config: &Config| Duration::from_millis(config.broker().log_retention_check_interval_ms.max(1) as u64);
-        self.env.sleep(FIRST_SWEEP.min(interval(&self.config.load()))).await;
+        let delay = Duration::from_millis(later_settings(&self.config.load()).log_initial_task_delay_ms.unsigned_abs());
+        let first = if delay > FIRST_SWEEP { delay } else { delay.min(interval(&self.config.load())) };
+        self.env.sleep(first).await;
         loop {
             let mut partitions = self.partitions.all();
             partitions.retain(|partition| partition.directory() == Some(directory));

@@ -183,7 +183,7 @@ impl Server {
             snapshot_log_bytes: disks.snapshot_log_bytes,
         };
         let parts = (&partitions, quorum_disk, &security.to_controllers);
-        let metadata = start_metadata(&env, &shared_config.load(), parts, &addresses).await?;
+        let metadata = start_metadata(&env, &shared_config, parts, &addresses).await?;
         let is_broker = shared_config.load().has_role("broker");
         let incarnation = is_broker.then(|| metadata.incarnation());
         let reconciler = start_reconciler(&env, &partitions, &shared_config, incarnation).await?;
@@ -433,12 +433,24 @@ struct QuorumDisk {
     snapshot_log_bytes: u64,
 }
 
+/// Checks with the settings of the start, unless the switch for old clients has changed: it admits further keys.
+fn settings_check(live: &Arc<ArcSwap<Config>>) -> ottla_metadata::SettingsCheck {
+    let (first, live) = (live.load_full(), live.clone());
+    Arc::new(move |kind: ResourceKind, name: &str, settings: &SettingMap| {
+        let now = live.load_full();
+        let is_same =
+            now.broker().ottla_old_request_versions_enable == first.broker().ottla_old_request_versions_enable;
+        ottla_api::check_settings(if is_same { &first } else { &now }, kind, name, settings)
+    })
+}
+
 async fn start_metadata(
     env: &Env,
-    config: &Config,
+    live: &Arc<ArcSwap<Config>>,
     (partitions, disk, security): (&Partitions, QuorumDisk, &OutgoingSecurity),
     addresses: &[(String, SocketAddr)],
 ) -> Result<Metadata, String> {
+    let config = &live.load_full();
     let broker = config.broker();
     let ports: BTreeMap<&str, u16> = addresses.iter().map(|(name, address)| (name.as_str(), address.port())).collect();
     let mut endpoints = Vec::new();
@@ -458,10 +470,7 @@ async fn start_metadata(
         partitions: broker.num_partitions,
         replication_factor: i16::try_from(broker.default_replication_factor).unwrap_or(i16::MAX),
     };
-    let checked = config.clone();
-    let settings_check = Arc::new(move |kind: ResourceKind, name: &str, settings: &SettingMap| {
-        ottla_api::check_settings(&checked, kind, name, settings)
-    });
+    let settings_check = settings_check(live);
     // Without syncs a crash may have taken what was acknowledged, whatever the directories remember.
     let remembering = broker.ottla_sync_before_ack.then(|| partitions.log_dirs().clone());
     let remembered = env.blocking(move || remembering?.last_registration()).await;

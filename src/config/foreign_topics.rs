@@ -1,0 +1,68 @@
+//! Topic settings of Redpanda, Confluent and Kafka 3. A value that asks for nothing is stored and described unchanged,
+//! so that a topic's definition moves as it is. Any other is rejected with the name of Ottla's setting. Pure.
+
+use super::table::TopicSettings;
+
+/// The values of a key that change nothing here.
+enum Harmless {
+    Any,
+    OneOf(&'static [&'static str]),
+    /// Any while the topic is not tiered; else only one that sets no limit.
+    Untiered,
+}
+
+use Harmless::{Any, OneOf, Untiered};
+
+const OFF: Harmless = OneOf(&["false"]);
+const TIERING: &str = "set remote.storage.enable=true instead";
+const LOCAL_MS: &str = "set local.retention.ms instead";
+const LOCAL_BYTES: &str = "set local.retention.bytes instead";
+
+/// Each key, with what to do about another value.
+const OF_VENDORS: [(&str, Harmless, &str); 17] = [
+    ("redpanda.remote.write", OFF, TIERING),
+    ("redpanda.remote.read", OFF, TIERING),
+    ("redpanda.remote.recovery", OFF, "`ottla restore` restores from the tier"),
+    ("redpanda.remote.delete", OneOf(&["true"]), "the tier deletes the records of a deleted topic"),
+    ("redpanda.iceberg.mode", OneOf(&["disabled"]), "Ottla writes no Iceberg tables"),
+    ("redpanda.iceberg.delete", Any, ""),
+    ("redpanda.leaders.preference", OneOf(&["none"]), "the first replica of a partition is its preferred leader"),
+    ("write.caching", OneOf(&["false", "disabled"]), "set ottla.ack.from.memory=true instead"),
+    ("flush.bytes", Any, ""),
+    ("retention.local.target.ms", Untiered, LOCAL_MS),
+    ("retention.local.target.bytes", Untiered, LOCAL_BYTES),
+    ("initial.retention.local.target.ms", Any, ""),
+    ("initial.retention.local.target.bytes", Any, ""),
+    ("confluent.tier.enable", OFF, TIERING),
+    ("confluent.tier.local.hotset.ms", Untiered, LOCAL_MS),
+    ("confluent.tier.local.hotset.bytes", Untiered, LOCAL_BYTES),
+    ("confluent.placement.constraints", OneOf(&[""]), "replicas are spread by broker.rack"),
+];
+
+/// Kafka 4 rejects these, so they need `ottla.old.request.versions.enable`.
+const OF_KAFKA_3: [(&str, Harmless, &str); 3] = [
+    ("message.format.version", Any, ""),
+    ("message.downconversion.enable", OneOf(&["true", "false"]), "expected true or false"),
+    (
+        "message.timestamp.difference.max.ms",
+        OneOf(&["9223372036854775807"]),
+        "set message.timestamp.before.max.ms and message.timestamp.after.max.ms instead",
+    ),
+];
+
+pub(super) fn is_foreign(name: &str) -> bool {
+    OF_VENDORS.iter().chain(&OF_KAFKA_3).any(|(key, ..)| *key == name)
+}
+
+/// Checks a key that is not Ottla's.
+pub(super) fn check(name: &str, value: &str, topic: &TopicSettings, has_old_clients: bool) -> Result<(), String> {
+    let mut known = OF_VENDORS.iter().chain(OF_KAFKA_3.iter().filter(|_| has_old_clients));
+    let (_, harmless, instead) =
+        known.find(|(key, ..)| *key == name).ok_or(format!("Unknown topic config name: {name}"))?;
+    let is_harmless = match harmless {
+        Any => true,
+        OneOf(values) => values.iter().any(|it| it.eq_ignore_ascii_case(value.trim())),
+        Untiered => !topic.remote_storage_enable || value.trim() == "-1",
+    };
+    if is_harmless { Ok(()) } else { Err(format!("Invalid value {value} for configuration {name}: {instead}")) }
+}
