@@ -62,6 +62,20 @@ pub(crate) fn store(env: &Env, config: &Config, place: &CloudPlace) -> Result<Ar
     }
 }
 
+/// The credentials of AWS from `source`, for another service than a bucket. Sends nothing.
+pub(crate) fn aws_credentials(
+    env: &Env,
+    source: CredentialSource,
+    region: &str,
+) -> Result<SharedCredentials<AwsCredential>, String> {
+    let access = WebAccess::to("https:", &BTreeMap::new(), &Default::default(), &|path| std::fs::read(path))?;
+    let place = CloudPlace { cloud: Cloud::S3, bucket: "none".into(), prefix: String::new(), endpoint: None, source };
+    let parts = StoreParts { env, place: &place, connections: StoreConnections::new(env, access) };
+    let builder = AmazonS3Builder::new().with_bucket_name(&place.bucket).with_region(region).with_retry(no_retries());
+    let store = parts.with_aws_source(builder.with_http_connector(parts.connections.clone()))?.build();
+    Ok(Arc::clone(store.map_err(|why| why.to_string())?.credentials()))
+}
+
 impl StoreParts<'_> {
     fn s3(&self, region: &str, settings: &LaterSettings) -> Result<Arc<dyn ObjectStore>, String> {
         let builder = AmazonS3Builder::new().with_bucket_name(&self.place.bucket).with_region(region);
@@ -72,7 +86,12 @@ impl StoreParts<'_> {
             // AWS's certificate does not cover a name with dots.
             None => builder.with_virtual_hosted_style_request(!self.place.bucket.contains('.')),
         };
-        let builder = match &self.place.source {
+        // Not every compatible store has DeleteObjects.
+        Ok(Arc::new(self.with_aws_source(builder)?.with_disable_bulk_delete(true).build().map_err(refused)?))
+    }
+
+    fn with_aws_source(&self, builder: AmazonS3Builder) -> Result<AmazonS3Builder, String> {
+        Ok(match &self.place.source {
             CredentialSource::Keys(_) | CredentialSource::File(_) => {
                 builder.with_credentials(self.of_keys(Box::new(|keys| Ok(fixed(aws_credential(keys)))))?)
             }
@@ -88,9 +107,7 @@ impl StoreParts<'_> {
                 .with_config(AmazonS3ConfigKey::ContainerCredentialsFullUri, url)
                 .with_config(AmazonS3ConfigKey::ContainerAuthorizationTokenFile, token_file),
             CredentialSource::Instance(address) => builder.with_metadata_endpoint(address),
-        };
-        // Not every compatible store has DeleteObjects.
-        Ok(Arc::new(builder.with_disable_bulk_delete(true).build().map_err(refused)?))
+        })
     }
 
     fn google(&self) -> Result<Arc<dyn ObjectStore>, String> {

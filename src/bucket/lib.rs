@@ -8,6 +8,7 @@ mod clouds;
 mod connections;
 mod credentials;
 mod folder;
+mod iam_login;
 mod objects;
 mod settings;
 mod shelf;
@@ -31,6 +32,7 @@ use ottla_config::Config;
 use settings::{BucketPlace, Cloud};
 use shelf::{Shelf, TIMED_OUT, TIMEOUT, failed, is_path, time_for, within};
 
+pub use iam_login::with_iam_login;
 pub use object_store;
 pub use shelf::{BucketError, StoredObject};
 

@@ -43,6 +43,15 @@ pub(crate) struct WrittenKeys {
     pub token: Option<String>,
 }
 
+/// The settings about credentials, whose keys begin with `prefix`.
+pub(crate) struct SourceSettings<'a> {
+    pub prefix: &'static str,
+    pub name: &'a str,
+    pub keys: WrittenKeys,
+    pub file: &'a str,
+    pub endpoint: &'a str,
+}
+
 #[derive(PartialEq, Eq)]
 pub(crate) enum CredentialSource {
     Keys(WrittenKeys),
@@ -105,26 +114,40 @@ impl BucketPlace {
 impl CredentialSource {
     fn of(config: &Config, cloud: Cloud) -> Result<CredentialSource, String> {
         let settings = config.broker();
-        let name = settings.ottla_tier_credentials.as_deref().unwrap_or_default();
-        let lacks = |what: &str| format!("ottla.tier.credentials={name} needs {what}");
-        let optional = |variable: &str| config.cloud_variable(variable).map(str::to_owned);
+        let secrets = [&settings.ottla_tier_secret_access_key, &settings.ottla_tier_session_token];
+        let [secret, token] = secrets.map(|secret| filled(secret.as_ref()?.reveal()));
+        let written = SourceSettings {
+            prefix: "ottla.tier",
+            name: settings.ottla_tier_credentials.as_deref().unwrap_or_default(),
+            keys: WrittenKeys { id: filled(&settings.ottla_tier_access_key_id), secret, token },
+            file: &settings.ottla_tier_credentials_file,
+            endpoint: &settings.ottla_tier_credentials_endpoint,
+        };
+        CredentialSource::named(written, cloud, &|variable| config.cloud_variable(variable).map(str::to_owned))
+    }
+
+    /// `optional` gives the variables of the process.
+    pub fn named(
+        SourceSettings { prefix, name, keys, file, endpoint }: SourceSettings<'_>,
+        cloud: Cloud,
+        optional: &dyn Fn(&str) -> Option<String>,
+    ) -> Result<CredentialSource, String> {
+        let lacks = |what: &str| format!("{prefix}.credentials={name} needs {what}");
         let needed = |variable: &str| optional(variable).ok_or_else(|| lacks(&format!("the variable {variable}")));
-        let endpoint = address("ottla.tier.credentials.endpoint", &settings.ottla_tier_credentials_endpoint)?;
+        let endpoint = address(&format!("{prefix}.credentials.endpoint"), endpoint)?;
         Ok(match (name, cloud) {
             ("keys", _) => {
-                let secrets = [&settings.ottla_tier_secret_access_key, &settings.ottla_tier_session_token];
-                let [secret, token] = secrets.map(|secret| filled(secret.as_ref()?.reveal()));
-                let keys = WrittenKeys { id: filled(&settings.ottla_tier_access_key_id), secret, token };
-                let names = ["ottla.tier.access.key.id", "ottla.tier.secret.access.key", "ottla.tier.session.token"];
-                CredentialSource::Keys(keys.complete(cloud, names).map_err(|what| lacks(&what))?)
+                let names =
+                    ["access.key.id", "secret.access.key", "session.token"].map(|key| format!("{prefix}.{key}"));
+                let keys = keys.complete(cloud, names.each_ref().map(String::as_str));
+                CredentialSource::Keys(keys.map_err(|what| lacks(&what))?)
             }
             ("environment", Cloud::Google) => CredentialSource::File(needed("GOOGLE_APPLICATION_CREDENTIALS")?.into()),
             ("environment", _) => {
                 CredentialSource::Keys(WrittenKeys::named(cloud, optional).map_err(|what| lacks(&what))?)
             }
             ("file", _) => {
-                let path = filled(&settings.ottla_tier_credentials_file);
-                CredentialSource::File(path.ok_or_else(|| lacks("ottla.tier.credentials.file"))?.into())
+                CredentialSource::File(filled(file).ok_or_else(|| lacks(&format!("{prefix}.credentials.file")))?.into())
             }
             ("web-identity", Cloud::S3) => CredentialSource::WebIdentity {
                 token_file: needed("AWS_WEB_IDENTITY_TOKEN_FILE")?,
@@ -153,9 +176,7 @@ impl CredentialSource {
                     Cloud::Google => "keys, environment, file or instance",
                     Cloud::Azure => "keys, environment, file, web-identity or instance",
                 };
-                return Err(format!(
-                    "ottla.tier.credentials must name the source of credentials for {cloud}: {sources}"
-                ));
+                return Err(format!("{prefix}.credentials must name the source of credentials for {cloud}: {sources}"));
             }
         })
     }

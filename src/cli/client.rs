@@ -14,8 +14,10 @@ use clap::Args;
 use super::{MACHINE, environment, profiles, read_text, refuse};
 use ottla_base::env::Env;
 use ottla_base::phrases::printable;
+use ottla_bucket::with_iam_login;
 use ottla_client::{Address, Connector, KafkaClient, RetryPolicy};
-use ottla_config::{ClientSettings, parse_properties};
+use ottla_config::{ClientSettings, JavaOptions, parse_properties, security_values};
+use ottla_security::aws_iam;
 use ottla_tools::kafka_tools::Entry;
 
 const LOCAL_BROKER: &str = "localhost:9092";
@@ -124,10 +126,18 @@ impl ClientProperties {
             return Ok(Connector::plaintext(env));
         }
         // Not on this thread, because a provider may run a runtime of its own.
-        let load = || ClientSettings::load(&self.text, &environment(), MACHINE);
-        let settings = std::thread::scope(|scope| scope.spawn(load).join());
+        let load = || {
+            let values = security_values(&self.text, &environment(), MACHINE)?;
+            let settings = ClientSettings::of(&aws_iam::without_login(&values))?;
+            Ok((ClientSettings { java: JavaOptions::of(&environment()), ..settings }, values))
+        };
+        let settings: std::thread::Result<Result<_, String>> = std::thread::scope(|scope| scope.spawn(load).join());
         let settings = settings.unwrap_or_else(|panic| std::panic::resume_unwind(panic));
-        settings.and_then(|settings| ottla_client::connector(env, &settings)).map_err(|why| self.blame(&why))
+        let variable =
+            |name: &str| environment().into_iter().find(|(key, it)| key == name && !it.is_empty()).map(|(_, it)| it);
+        let connector =
+            |(settings, values)| with_iam_login(ottla_client::connector(env, &settings)?, &values, &variable);
+        settings.and_then(connector).map_err(|why| self.blame(&why))
     }
 
     /// The addresses of the flag, or else those of `bootstrap.servers`, or else the broker on this machine. Not empty.

@@ -81,6 +81,18 @@ impl std::error::Error for PeerFailed {}
 pub struct Connector {
     env: Env,
     security: Arc<OutgoingSecurity>,
+    signer: Option<Arc<dyn LoginSigner>>,
+}
+
+/// Makes the only message of a SASL login, anew for each connection.
+pub trait LoginSigner: Send + Sync {
+    fn mechanism(&self) -> &'static str;
+    fn message<'a>(&'a self, host: &'a str) -> BoxFuture<'a, Result<Vec<u8>, String>>;
+}
+
+/// A connector that logs in by `signer`.
+pub fn with_signer(connector: Connector, signer: Arc<dyn LoginSigner>) -> Connector {
+    Connector { signer: Some(signer), ..connector }
 }
 
 /// A connection, and the lifetime of its SASL session if that is limited.
@@ -89,7 +101,7 @@ type OpenedConnection = (Box<dyn Duplex>, Option<Duration>);
 impl Connector {
     /// Connects to listeners that have this security.
     pub fn new(env: &Env, security: &OutgoingSecurity) -> Connector {
-        Connector { env: env.clone(), security: Arc::new(security.clone()) }
+        Connector { env: env.clone(), security: Arc::new(security.clone()), signer: None }
     }
 
     /// Connects without encryption and authentication, as to listeners of the protocol PLAINTEXT.
@@ -129,9 +141,10 @@ impl Connector {
             if let Some(tls) = &self.security.tls {
                 stream = tls.connect(&address.host, stream).await?;
             }
-            let session = match self.security.credentials() {
-                Some(credentials) => login::log_in(&self.env, &mut *stream, &credentials).await?,
-                None => None,
+            let session = match (&self.signer, self.security.credentials()) {
+                (Some(signer), _) => login::log_in_signed(&mut *stream, &**signer, &address.host).await?,
+                (None, Some(credentials)) => login::log_in(&self.env, &mut *stream, &credentials).await?,
+                (None, None) => None,
             };
             Ok((stream, session))
         })

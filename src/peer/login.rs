@@ -9,7 +9,7 @@ use kafka_protocol::messages::{SaslAuthenticateRequest, SaslHandshakeRequest};
 use kafka_protocol::protocol::{Request, StrBytes};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-use super::{decode, encode, tokens};
+use super::{LoginSigner, decode, encode, tokens};
 use ottla_base::env::{Duplex, Env};
 use ottla_security::bearer;
 use ottla_security::listeners::{Credentials, Login};
@@ -19,7 +19,8 @@ use ottla_wire::frame::FrameBuffer;
 use ottla_wire::header::{self, RequestHead};
 
 const HANDSHAKE_VERSION: i16 = 1;
-const AUTHENTICATE_VERSION: i16 = 2;
+/// Version 2 adds nothing, and older Kafka-compatible services lack it.
+const AUTHENTICATE_VERSION: i16 = 1;
 
 /// The largest answer during a login (`sasl.server.max.receive.size`).
 const ANSWER_BYTES_MAX: usize = 512 * 1024;
@@ -31,7 +32,7 @@ pub async fn log_in(env: &Env, stream: &mut dyn Duplex, credentials: &Credential
         Credentials::Missing(why) => return Err(refused(why)),
         Credentials::Token(source) => {
             let token = Box::pin(tokens::token(env, source)).await.map_err(refused)?;
-            connection.shake_hands(SaslMechanism::OAuthBearer).await?;
+            connection.shake_hands(SaslMechanism::OAuthBearer.name()).await?;
             // A refusal comes as a text, which is acknowledged before the error follows.
             let refusal = connection.token(bearer::message(&token, &source.extensions)).await?;
             if !refusal.is_empty() {
@@ -41,18 +42,36 @@ pub async fn log_in(env: &Env, stream: &mut dyn Duplex, credentials: &Credential
             }
         }
         Credentials::Password(Login { mechanism: SaslMechanism::Scram(mechanism), user, password }) => {
-            connection.shake_hands(SaslMechanism::Scram(*mechanism)).await?;
+            connection.shake_hands(mechanism.name()).await?;
             let mut client = ScramClient::new(*mechanism, user, password.clone(), env.random_text());
             let challenge = connection.token(client.first()).await?;
             let proof = connection.token(client.last(&challenge).map_err(refused)?).await?;
             client.verify(&proof).map_err(refused)?;
         }
         Credentials::Password(Login { mechanism, user, password }) => {
-            connection.shake_hands(*mechanism).await?;
+            connection.shake_hands(mechanism.name()).await?;
             connection.token([b"\0", user.as_bytes(), b"\0", &password.0].concat()).await?;
         }
     }
-    Ok(u64::try_from(connection.session_ms).ok().filter(|millis| *millis > 0).map(Duration::from_millis))
+    Ok(connection.session())
+}
+
+/// The same with one message, which `signer` makes for this `host`.
+pub async fn log_in_signed(
+    stream: &mut dyn Duplex,
+    signer: &dyn LoginSigner,
+    host: &str,
+) -> io::Result<Option<Duration>> {
+    let (mut connection, mechanism) =
+        (LoginConnection { stream, correlation_id: 0, session_ms: 0 }, signer.mechanism());
+    let message = signer.message(host).await.map_err(refused)?;
+    connection.shake_hands(mechanism).await?;
+    let response = connection.token(message).await?;
+    if mechanism == SaslMechanism::OAuthBearer.name() && !response.is_empty() {
+        connection.token(bearer::ACKNOWLEDGED.to_vec()).await?;
+        return Err(refused("the token is refused"));
+    }
+    Ok(connection.session())
 }
 
 fn refused(why: impl Display) -> io::Error {
@@ -68,8 +87,12 @@ struct LoginConnection<'a> {
 }
 
 impl LoginConnection<'_> {
-    async fn shake_hands(&mut self, mechanism: SaslMechanism) -> io::Result<()> {
-        let request = SaslHandshakeRequest::default().with_mechanism(StrBytes::from_static_str(mechanism.name()));
+    fn session(&self) -> Option<Duration> {
+        u64::try_from(self.session_ms).ok().filter(|millis| *millis > 0).map(Duration::from_millis)
+    }
+
+    async fn shake_hands(&mut self, mechanism: &'static str) -> io::Result<()> {
+        let request = SaslHandshakeRequest::default().with_mechanism(StrBytes::from_static_str(mechanism));
         let answer = self.call(HANDSHAKE_VERSION, &request).await?;
         if answer.error_code != 0 {
             let offered: Vec<&str> = answer.mechanisms.iter().map(|name| name.as_str()).collect();

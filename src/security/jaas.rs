@@ -82,6 +82,11 @@ pub fn entry(text: &str) -> Result<LoginEntry, JaasError> {
     }
 }
 
+/// The names of the options in a `sasl.jaas.config`, whatever its module is.
+pub(crate) fn option_names(text: &str) -> Result<Vec<String>, JaasError> {
+    Ok(Tokens::new(text).entry()?.options.into_keys().collect())
+}
+
 /// All sections of a file that needs no options of Java.
 pub fn file(text: &str) -> Result<BTreeMap<String, Vec<LoginEntry>>, JaasError> {
     let (file, none) = (LoginFile::parse(text)?, JavaOptions::default());

@@ -11,6 +11,7 @@
 //! never print.
 
 pub mod acl;
+pub mod aws_iam;
 pub mod bearer;
 pub mod delegation;
 mod der;

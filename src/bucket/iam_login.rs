@@ -1,0 +1,81 @@
+//! Logins to Amazon MSK with the tier's sources of credentials, from the properties `sasl.aws.*` of a client.
+//!
+//! Invariant: only the environment and written keys are used without being named.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use object_store::aws::AwsCredential;
+
+use crate::clouds::aws_credentials;
+use crate::credentials::SharedCredentials;
+use crate::settings::{Cloud, CredentialSource, SourceSettings, WrittenKeys};
+use ottla_base::env::{BoxFuture, Env};
+use ottla_peer::{Connector, LoginSigner, with_signer};
+use ottla_security::aws_iam::{AwsKeys, IamMechanism, check_login_options, region_of};
+
+const PREFIX: &str = "sasl.aws";
+const KEYS: [&str; 7] = [
+    "region",
+    "credentials",
+    "credentials.file",
+    "credentials.endpoint",
+    "access.key.id",
+    "secret.access.key",
+    "session.token",
+];
+
+struct IamSigner {
+    env: Env,
+    mechanism: IamMechanism,
+    credentials: SharedCredentials<AwsCredential>,
+    /// That of the properties, which overrides a broker's name, and that of the environment, which does not.
+    regions: [Option<String>; 2],
+}
+
+/// `connector`, with a login by IAM if the properties ask for one. `variable` gives the environment.
+pub fn with_iam_login(
+    connector: Connector,
+    values: &BTreeMap<String, String>,
+    variable: &dyn Fn(&str) -> Option<String>,
+) -> Result<Connector, String> {
+    let Some(mechanism) = IamMechanism::of(values) else { return Ok(connector) };
+    check_login_options(values)?;
+    if let Some(key) = values.keys().find(|key| key.strip_prefix("sasl.aws.").is_some_and(|it| !KEYS.contains(&it))) {
+        return Err(format!("{key} is not a setting; {PREFIX} has {}", KEYS.join(", ")));
+    }
+    let text = |key: &str| values.get(&format!("{PREFIX}.{key}")).map(|it| it.trim()).filter(|it| !it.is_empty());
+    let [id, secret, token] =
+        ["access.key.id", "secret.access.key", "session.token"].map(|key| text(key).map(str::to_owned));
+    let name = text("credentials").unwrap_or(if id.is_some() || secret.is_some() { "keys" } else { "environment" });
+    let [file, endpoint] = ["credentials.file", "credentials.endpoint"].map(|key| text(key).unwrap_or_default());
+    let written = SourceSettings { prefix: PREFIX, name, keys: WrittenKeys { id, secret, token }, file, endpoint };
+    let source = CredentialSource::named(written, Cloud::S3, variable)?;
+    let regions =
+        [text("region").map(str::to_owned), variable("AWS_REGION").or_else(|| variable("AWS_DEFAULT_REGION"))];
+    // It becomes part of the address of AWS's token service.
+    if regions.iter().flatten().any(|it| !it.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'-')) {
+        return Err(format!("{PREFIX}.region and AWS_REGION take a name such as us-east-1"));
+    }
+    let env = connector.env().clone();
+    let credentials =
+        aws_credentials(&env, source, regions.iter().flatten().next().map_or("us-east-1", String::as_str))?;
+    Ok(with_signer(connector, Arc::new(IamSigner { env, mechanism, credentials, regions })))
+}
+
+impl LoginSigner for IamSigner {
+    fn mechanism(&self) -> &'static str {
+        self.mechanism.name()
+    }
+
+    fn message<'a>(&'a self, host: &'a str) -> BoxFuture<'a, Result<Vec<u8>, String>> {
+        Box::pin(async move {
+            let region = self.regions[0].as_deref().or(region_of(host)).or(self.regions[1].as_deref());
+            let region = region.ok_or_else(|| format!("{host} names no region: set {PREFIX}.region"))?;
+            let found =
+                self.credentials.get_credential().await.map_err(|why| format!("{PREFIX}.credentials: {why}"))?;
+            let keys = AwsKeys { id: &found.key_id, secret: &found.secret_key, session_token: found.token.as_deref() };
+            Ok(self.mechanism.message((host, region), &keys, self.env.wall_ms()))
+        })
+    }
+}

@@ -1,0 +1,149 @@
+//! Logins to Amazon MSK with IAM, as a client. Both mechanisms carry a request that is signed with AWS's Signature
+//! Version 4, and that only AWS can verify. Pure.
+
+use std::collections::BTreeMap;
+
+use aws_lc_rs::{digest, hmac};
+use base64::Engine;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+
+use super::{bearer, jaas};
+use ottla_base::ids::WallMillis;
+use ottla_base::timestamps::timestamp_text;
+
+const MECHANISM: &str = "AWS_MSK_IAM";
+const SERVICE: &str = "kafka-cluster";
+const ALGORITHM: &str = "AWS4-HMAC-SHA256";
+const USER_AGENT: &str = concat!("ottla/", env!("CARGO_PKG_VERSION"));
+/// The options of AWS's login module that choose no credentials.
+const IDLE_OPTIONS: [&str; 3] = ["awsDebugCreds", "awsMaxRetries", "awsMaxBackOffTimeMs"];
+
+/// How the signed request travels.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum IamMechanism {
+    /// `AWS_MSK_IAM`: as JSON, signed for the broker.
+    Json,
+    /// `OAUTHBEARER`: as a URL, signed for the region.
+    Bearer,
+}
+
+/// What a request is signed with.
+pub struct AwsKeys<'a> {
+    pub id: &'a str,
+    pub secret: &'a str,
+    pub session_token: Option<&'a str>,
+}
+
+impl IamMechanism {
+    /// The mechanism that the properties of a client ask for; `None` if they have another login, or none.
+    pub fn of(values: &BTreeMap<String, String>) -> Option<IamMechanism> {
+        let text = |key: &str| values.get(key).map_or("", |text| text.trim());
+        let has_handler = text("sasl.login.callback.handler.class").ends_with(".IAMOAuthBearerLoginCallbackHandler");
+        let mechanism = match text("sasl.mechanism").to_uppercase().as_str() {
+            MECHANISM => IamMechanism::Json,
+            "OAUTHBEARER" if has_handler => IamMechanism::Bearer,
+            _ => return None,
+        };
+        text("security.protocol").to_uppercase().starts_with("SASL_").then_some(mechanism)
+    }
+
+    pub fn name(self) -> &'static str {
+        if self == IamMechanism::Json { MECHANISM } else { "OAUTHBEARER" }
+    }
+
+    /// The only message of a login at the broker `host`.
+    pub fn message(self, (host, region): (&str, &str), keys: &AwsKeys<'_>, now_ms: WallMillis) -> Vec<u8> {
+        if self == IamMechanism::Json {
+            let head = [("version", "2020_10_22"), ("host", host), ("user-agent", USER_AGENT)];
+            let head = head.into_iter().map(|(key, value)| (key.to_owned(), value.into()));
+            let query = signed_query(host, region, keys, now_ms).into_iter();
+            let fields = head.chain(query.map(|(key, value)| (key.to_lowercase(), value.into())));
+            return serde_json::Value::Object(fields.collect()).to_string().into_bytes();
+        }
+        let host = format!("kafka.{region}.amazonaws.com");
+        let mut query = signed_query(&host, region, keys, now_ms);
+        query.push(("User-Agent", USER_AGENT.to_owned()));
+        bearer::message(&URL_SAFE_NO_PAD.encode(format!("https://{host}/?{}", encoded(&query))), &BTreeMap::new())
+    }
+}
+
+/// The properties for all but the login, if that is by IAM; else all of them.
+pub fn without_login(values: &BTreeMap<String, String>) -> BTreeMap<String, String> {
+    let mut values = values.clone();
+    if IamMechanism::of(&values).is_some() {
+        values.retain(|key, _| !key.starts_with("sasl."));
+        values.entry("security.protocol".into()).and_modify(|it| *it = it.trim().to_uppercase().replace("SASL_", ""));
+    }
+    values
+}
+
+/// Fails if `sasl.jaas.config` chooses credentials, which would else be ignored.
+pub fn check_login_options(values: &BTreeMap<String, String>) -> Result<(), String> {
+    let Some(text) = values.get("sasl.jaas.config") else { return Ok(()) };
+    let names = jaas::option_names(text).map_err(|why| format!("sasl.jaas.config: {why}"))?;
+    match names.iter().find(|name| !IDLE_OPTIONS.contains(&name.as_str())) {
+        Some(name) => {
+            Err(format!("sasl.jaas.config: {name} is not supported; sasl.aws.credentials names the credentials"))
+        }
+        None => Ok(()),
+    }
+}
+
+/// The region in the name of a broker, such as `b-1.x.c2.kafka.us-east-1.amazonaws.com`.
+pub fn region_of(host: &str) -> Option<&str> {
+    let name = host.strip_suffix(".cn").unwrap_or(host).strip_suffix(".amazonaws.com")?;
+    name.rsplit_once('.').map(|(_, region)| region).filter(|region| region.contains('-'))
+}
+
+fn signed_query(host: &str, region: &str, keys: &AwsKeys<'_>, now_ms: WallMillis) -> Vec<(&'static str, String)> {
+    let digits: String = timestamp_text(now_ms).chars().filter(char::is_ascii_digit).take(14).collect();
+    let (day, time) = digits.split_at(digits.len().min(8));
+    let (date, scope) = (format!("{day}T{time}Z"), format!("{day}/{region}/{SERVICE}/aws4_request"));
+    let mut query = vec![
+        ("Action", format!("{SERVICE}:Connect")),
+        ("X-Amz-Algorithm", ALGORITHM.to_owned()),
+        ("X-Amz-Credential", format!("{}/{scope}", keys.id)),
+        ("X-Amz-Date", date.clone()),
+        ("X-Amz-Expires", "900".to_owned()),
+        ("X-Amz-SignedHeaders", "host".to_owned()),
+    ];
+    query.extend(keys.session_token.map(|token| ("X-Amz-Security-Token", token.to_owned())));
+    let mut sorted = query.clone();
+    sorted.sort();
+    let hash = |text: &str| hex(digest::digest(&digest::SHA256, text.as_bytes()).as_ref());
+    let request = format!("GET\n/\n{}\nhost:{host}\n\nhost\n{}", encoded(&sorted), hash(""));
+    let signed = format!("{ALGORITHM}\n{date}\n{scope}\n{}", hash(&request));
+    let sign = |key: Vec<u8>, text: &str| {
+        hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, &key), text.as_bytes()).as_ref().to_vec()
+    };
+    let signature = [day, region, SERVICE, "aws4_request", &signed]
+        .into_iter()
+        .fold(format!("AWS4{}", keys.secret).into_bytes(), sign);
+    query.push(("X-Amz-Signature", hex(&signature)));
+    query
+}
+
+fn encoded(query: &[(&str, String)]) -> String {
+    let escape = |byte: u8| match byte.is_ascii_alphanumeric() || b"-_.~".contains(&byte) {
+        true => char::from(byte).to_string(),
+        false => format!("%{byte:02X}"),
+    };
+    Vec::from_iter(query.iter().map(|(key, value)| format!("{key}={}", String::from_iter(value.bytes().map(escape)))))
+        .join("&")
+}
+
+fn hex(bytes: &[u8]) -> String {
+    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_name_of_aws_has_a_region() {
+        assert_eq!(region_of("boot-x.c1.kafka-serverless.eu-west-1.amazonaws.com"), Some("eu-west-1"));
+        assert_eq!(region_of("b-1.x.c2.kafka.cn-north-1.amazonaws.com.cn"), Some("cn-north-1"));
+        assert_eq!(["kafka.example.com", "s3.amazonaws.com", "a.s3.amazonaws.com"].map(region_of), [None; 3]);
+    }
+}
