@@ -2,6 +2,7 @@
 
 import json
 import os
+import re
 import shutil
 import subprocess
 import sys
@@ -201,6 +202,26 @@ def old_formats(work: Path, _: Report) -> None:
         assert all(read(ottla.bootstrap, name, 1) == expected for name in formats)
 
 
+def quiet_topics(work: Path, _: Report) -> None:
+    """Kafka keeps a whole segment. The import names the unread records that retention deletes, and what keeps them."""
+    kafka = KafkaCluster(work, "4.4.0")
+    node = kafka.node(1)
+    with running(kafka):
+        create(kafka.bootstrap, "quiet", 1, {"retention.bytes": "2000000"})
+        write(kafka.bootstrap, "quiet", [(0, None, os.urandom(100_000)) for _ in range(200)])
+        kafka.tool("kafka-consumer-groups", "--bootstrap-server", kafka.bootstrap, "--group", "slow", "--topic", "quiet",
+                   "--reset-offsets", "--to-earliest", "--execute")
+        run([os.environ["OTTLA_BIN"], "migrate", "check", kafka.bootstrap], 1, "retention.bytes=-1 keeps them in quiet")
+    ottla = successor(node)
+    said = run(importing(log_dirs(node), settings_of(node), ottla.data), says="that group slow has not read")
+    (doomed,) = map(int, re.findall(r"will delete (\d+) records of topic quiet", said))
+    assert "log.initial.task.delay.ms" in said and "retention.bytes=-1" in said and doomed > 150
+    with settings_of(node).open("a") as settings:
+        settings.write("\nlog.initial.task.delay.ms=0\n")
+    with ottla:
+        until("retention", lambda: len(read(ottla.bootstrap, "quiet", 1)) == 200 - doomed)
+
+
 def kill_when(command: list[str], target: Path, pattern: str, size_min: int = 0) -> None:
     """Kills a command as soon as its target has such a file. It may end before."""
     with subprocess.Popen(command, stdout=subprocess.DEVNULL) as process:
@@ -250,7 +271,7 @@ def interrupted(work: Path, _: Report) -> None:
 
 
 CASES = [from_kafka_4_4, from_kafka_3_9, from_zookeeper, founded_by_ottla, old_formats, killed_at_work, three_brokers,
-         separate_controllers, interrupted, ten_times_the_data, ten_times_the_partitions]
+         separate_controllers, interrupted, quiet_topics, ten_times_the_data, ten_times_the_partitions]
 
 if __name__ == "__main__":
     sys.exit(run_cases({case.__name__: case for case in CASES}, {}))

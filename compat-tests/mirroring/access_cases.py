@@ -20,6 +20,8 @@ from harness.volume import await_state
 from harness.web import SCRAM_USER, Site, password
 
 SESSION_S = 1
+# For a target without an authorizer.
+NO_ACLS = "acls.exclude=*\n"
 
 
 def acls_and_quotas_follow(work: Path, _: Report) -> None:
@@ -31,12 +33,12 @@ def acls_and_quotas_follow(work: Path, _: Report) -> None:
             theirs.allow(user, "WRITE", "TOPIC", "orders")
         for user in ("own", "both"):
             ours.allow(user, "WRITE", "TOPIC", "orders")
-        theirs.ottla("acls", "add", "--principal", "User:*", "--deny", "--operation", "write", "--topic", "orders")
         for whose in ("--user alice", "--user both", "--client-id ottla-mirror-old"):
             theirs.ottla("configs", "set", *whose.split(), "consumer_byte_rate=7777777")
         ours.ottla("configs", "set", "--user", "both", "consumer_byte_rate=5555555")
         mirror.lines = theirs.client_properties("reader").read_text()
         mirror.start()
+        theirs.ottla("acls", "add", "--principal", "User:*", "--deny", "--operation", "write", "--topic", "orders")
         mirror.await_notice("fence", area="acls")
         mirror.await_notice("keeps the quotas", area="quotas")
         assert _writers(target) == {"alice", "bob", "both", "own"}
@@ -88,6 +90,7 @@ def login_expires(work: Path, _: Report) -> None:
     """The copy outlasts several sessions. With a new password it waits, until --alter brings that."""
     theirs = site(work / "source", 1, {"connections.max.reauth.ms": str(SESSION_S * 1000)}, secured=True)
     with stage(work, theirs) as (source, _target, mirror):
+        mirror.lines += NO_ACLS
         source.create("orders")
         scram = ("sasl.mechanism=SCRAM-SHA-256\nsasl.jaas.config=org.apache.kafka.common.security.scram."
                  f'ScramLoginModule required username="{SCRAM_USER}" password="%s";')
@@ -109,6 +112,7 @@ def certificates_change(work: Path, _: Report) -> None:
     """A new one of the same authority needs nothing. One of another is refused, until --alter brings the trust."""
     theirs = site(work / "source", tls=True)
     with stage(work, theirs) as (source, target, mirror):
+        mirror.lines += NO_ACLS
         # Without a `Speaker`, which has no TLS.
         theirs.ottla("topics", "create", "orders")
         mirror.start()
@@ -141,7 +145,7 @@ def one_topic_is_denied(work: Path, _: Report) -> None:
             source.create(topic)
             source.write(topic)
         source.commit("billing", "denied", Commit(1))
-        mirror.lines = theirs.client_properties("reader").read_text()
+        mirror.lines = theirs.client_properties("reader").read_text() + NO_ACLS
         mirror.start()
         for operation in ("read", "all"):
             mirror.await_level("denied")

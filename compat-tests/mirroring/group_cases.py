@@ -32,7 +32,7 @@ def offsets_beyond_the_copy(work: Path, _: Report) -> None:
 
 
 def group_on_both_sides(work: Path, _: Report) -> None:
-    """With a member here it keeps its offsets, and the stop says so. Without one, it repeats nothing."""
+    """A group with a member here, and one that has read further here, hold up the stop until someone decides."""
     with stage(work) as (source, target, mirror):
         source.create("orders")
         source.write("orders", 10)
@@ -44,9 +44,15 @@ def group_on_both_sides(work: Path, _: Report) -> None:
         source.commit("gone", "orders", Commit(4))
         mirror.await_notice("has members in this cluster", group="active")
         theirs.close()
-        said = mirror.stop()
-        assert "group active: it has members in this cluster" in said and "group gone: " in said, said
-        assert [target.position(group, "orders") for group in ("active", "gone")] == [3, 8]
+        mirror.await_notice("at offset 8 of orders-0 here, and at 4 at the source", group="gone")
+        mirror.await_unhealthy()
+        mirror.begin_stop()
+        mirror.await_obstacle("has members in this cluster")
+        mirror.define("--alter", "groups.exclude=active")
+        mirror.await_obstacle("at offset 8")
+        done(target.admin.delete_consumer_groups(["gone"]))
+        mirror.stop()
+        assert [target.position(group, "orders") for group in ("active", "gone")] == [3, 4]
         assert until("the next record", lambda: active.poll(0.1)).offset() == 3
         active.close()
 

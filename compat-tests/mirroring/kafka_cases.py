@@ -1,13 +1,16 @@
 """What only a real Kafka can show. The checks of one release share its cluster, and each has a target of its own."""
 
+import re
 from collections.abc import Callable
 from contextlib import closing
 from pathlib import Path
 
 from batches import MAGIC, codec_of
+from confluent_kafka import ShareConsumer
+from confluent_kafka.admin import AlterConfigOpType, ConfigEntry, ConfigResource
 from log_cases import EAGER, miss_a_tombstone
 from mirror import Mirror, copy_of, site
-from side import Record, Side, send
+from side import Record, Side, done, send
 from source_cases import make_topics_again
 from traffic import Traffic
 
@@ -30,7 +33,7 @@ def kafka_2_8(work: Path, report: Report) -> None:
 def kafka_4_4(work: Path, report: Report) -> None:
     """Three brokers. The last check leaves one of them down."""
     kafka = KafkaCluster(work / "kafka", "4.4.0", 3, {**EAGER, "auto.leader.rebalance.enable": "false"})
-    _share(kafka, work, report, [thirty_elections, miss_a_tombstone, unclean_election])
+    _share(kafka, work, report, [share_groups_go_on, thirty_elections, miss_a_tombstone, unclean_election])
 
 
 def _share(kafka: KafkaCluster, work: Path, report: Report, checks: list[Callable[[Mirror], None]]) -> None:
@@ -75,6 +78,43 @@ def _write_old(source: Side, topic: str, codec: int, records: list[Record]) -> i
     records += [Record(codec, offset, b"key", value, BASE_MS if stored[MAGIC] else 0, None)
                 for offset, value in enumerate(values, first)]
     return stored[MAGIC]
+
+
+def share_groups_go_on(mirror: Mirror) -> None:
+    """One without lag gets the same jobs on both sides. One with lag skips nothing, and its repeats are announced."""
+    source, target, jobs = mirror.source, mirror.target, 1000
+    for group in ("done", "lagging"):
+        source.create(group)
+        setting = ConfigEntry("share.auto.offset.reset", "earliest", incremental_operation=AlterConfigOpType.SET)
+        done(source.admin.incremental_alter_configs([ConfigResource("group", group, incremental_configs=[setting])]))
+        send(source.producer({"batch.num.messages": 100}), group, ["job"] * jobs)
+        assert _work_off(source, group, jobs - 1) == list(range(jobs))
+    source.write("lagging", 3)
+    mirror.define()
+    mirror.order("--start", "--topics", "done,lagging")
+    said = mirror.stop()
+    for side in (source, target):
+        side.write("done", 3)
+        assert _work_off(side, "done", jobs + 2) == [jobs, jobs + 1, jobs + 2]
+    theirs, ours = (_work_off(side, "lagging", jobs + 2) for side in (source, target))
+    announced = re.search(r"group lagging: up to ([\d,]+) record", said)
+    assert theirs == ours[-3:] and len(ours) - 3 == (int(announced[1].replace(",", "")) if announced else 0), said
+    assert "group done" not in said
+
+
+def _work_off(side: Side, name: str, last: int) -> list[int]:
+    """The offsets that the share group of a topic's name accepts, up to the `last`."""
+    offsets: list[int] = []
+    with ShareConsumer({"bootstrap.servers": side.settings["bootstrap.servers"], "group.id": name}) as consumer:
+        consumer.subscribe([name])
+
+        def has_last() -> bool:
+            offsets.extend(message.offset() or 0 for message in consumer.poll(0.2))
+            return last in offsets
+
+        until(f"offset {last} of {name}", has_last)
+        assert not any(consumer.commit_sync().values())
+    return sorted(offsets)
 
 
 def thirty_elections(mirror: Mirror) -> None:

@@ -83,8 +83,8 @@ class Stretch:
     """Shows the mirror the one partition of a source with other offsets: 1 as `START`, and a `GAP` before 5."""
 
     START, GAP, BEHIND_GAP = 10**12, 2**32 + 7, 5
-    # In Fetch 13 with one partition: the fetch offset in the body; the high watermark and the records in the answer.
-    ASKED, WATERMARK, RECORDS = 51, 39, 68
+    # By the version of a Fetch of one partition: the fetch offset in the body; the high watermark in the answer.
+    ASKED, WATERMARK, RECORDS = {10: 48, 13: 51}, {10: 36, 13: 39}, 68
 
     def shown(self, offset: int) -> int:
         """The offset of a record as the mirror sees it."""
@@ -98,10 +98,10 @@ class Stretch:
         """Asks for the real offset."""
         frame = bytearray(request.frame)
         if request.is_mirror and request.key == FETCH:
-            assert request.version == 13
-            offset = struct.unpack_from(">q", frame, request.body + self.ASKED)[0] + 1 - self.START
+            at = request.body + self.ASKED[request.version]
+            offset = struct.unpack_from(">q", frame, at)[0] + 1 - self.START
             real = max(offset - self.GAP, min(offset, self.BEHIND_GAP), 0)
-            struct.pack_into(">q", frame, request.body + self.ASKED, real)
+            struct.pack_into(">q", frame, at, real)
         return bytes(frame)
 
     def answer(self, request: Request, answer: bytes) -> bytes:
@@ -110,9 +110,11 @@ class Stretch:
         if request.is_mirror and request.key == LIST_OFFSETS:
             ends = [len(frame) - 15]
         if request.is_mirror and request.key == FETCH:
-            ends = [self.WATERMARK, self.WATERMARK + 8, self.WATERMARK + 16]
-            # The records begin behind their length, whose last byte is below 128.
-            at = next(at for at in range(self.RECORDS, len(frame)) if frame[at] < 128) + 1
+            ends = [self.WATERMARK[request.version] + 8 * place for place in range(3)]
+            # In version 13 the records begin behind their length, whose last byte is below 128.
+            at = self.RECORDS
+            if request.version == 13:
+                at = next(at for at in range(self.RECORDS, len(frame)) if frame[at] < 128) + 1
             log = b"".join(moved(batch, self.shown(offset_of(batch))) for batch in split(answer[at:]))
             frame[at:at + len(log)] = log
         for at in ends:

@@ -26,8 +26,8 @@ NOT_ENOUGH_REPLICAS = 19
 class Mirror:
     """`lines` are its settings. `site` is the cluster that gets the copy."""
 
-    def __init__(self, source: Side, site: Site, lines: str) -> None:
-        self.source, self.site, self.lines = source, site, lines
+    def __init__(self, source: Side, site: Site, lines: str, name: str = "old") -> None:
+        self.source, self.site, self.lines, self.name = source, site, lines, name
         self.target = Side(site.nodes, site.kafka())
         self.file = site.work / "source.properties"
 
@@ -39,7 +39,7 @@ class Mirror:
 
     def order(self, *words: object, code: int | None = 0, user: str = "admin") -> str:
         """Runs `ottla cluster-mirrors` for this mirror."""
-        return self.ottla("cluster-mirrors", "--mirror", "old", *words, code=code, user=user)
+        return self.ottla("cluster-mirrors", "--mirror", self.name, *words, code=code, user=user)
 
     def define(self, action: str = "--create", more: str = "", code: int = 0) -> str:
         """Sends the settings, with `more` lines behind them."""
@@ -67,7 +67,7 @@ class Mirror:
 
     def describe(self) -> Any:
         """The JSON of --describe."""
-        words = ("cluster-mirrors", "--mirror", "old", "--describe", "--json")
+        words = ("cluster-mirrors", "--mirror", self.name, "--describe", "--json")
         return json.loads(until("--describe", lambda: self._run(words, "admin").stdout))["mirrors"][0]
 
     def states(self) -> dict[str, str]:
@@ -88,6 +88,10 @@ class Mirror:
         failure = until(f"the failure of {topic}", lambda: self.partitions(topic)[0]["failure"])
         assert words in failure, failure
         assert words in self.order("--describe", "--failed", code=1)
+
+    def await_unhealthy(self) -> None:
+        """Waits until `ottla status` says that the copy is incomplete."""
+        until("the condition", lambda: "a mirror lacks" in self.ottla("status", code=None))
 
     def await_error(self, topic: str, words: str = "") -> None:
         """Waits for an error of partition 0 that is retried. The lag is unknown then."""

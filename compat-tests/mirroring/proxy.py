@@ -7,12 +7,13 @@ import queue
 import socket
 import struct
 import threading
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from contextlib import suppress
 from typing import BinaryIO, NamedTuple
 
 from harness.broker import Broker, free_ports
 
+API_VERSIONS = 18
 FETCH, LIST_OFFSETS, OFFSET_FETCH, LIST_GROUPS, WRITE_MARKERS = 1, 2, 9, 16, 27
 DESCRIBE_ACLS, DESCRIBE_CONFIGS, DESCRIBE_QUOTAS, LIST_CONFIG_RESOURCES = 29, 32, 48, 74
 
@@ -57,6 +58,18 @@ class Proxy:
         """Holds requests back from now on, in place of the hold before. What that has caught waits for its release."""
         self._holds.append(Hold(is_chosen))
         return self._holds[-1]
+
+    def serve_only(self, newest: Mapping[int, int]) -> None:
+        """Tells Ottla's clients that the source has only these APIs, up to these versions."""
+        def on_answer(request: Request, answer: bytes) -> bytes:
+            if request.key != API_VERSIONS or request.version < 3 or not request.frame.startswith(b"ottla", 10):
+                return answer
+            # A count of one byte, and seven bytes for each API.
+            served = [struct.unpack_from(">hhh", answer, 7 + 7 * place) for place in range(answer[6] - 1)]
+            kept = [struct.pack(">hhhx", key, low, min(high, newest[key])) for key, low, high in served if key in newest]
+            return answer[:6] + bytes([len(kept) + 1]) + b"".join(kept) + bytes(5)
+
+        self.on_answer = on_answer
 
     def close(self) -> None:
         """Takes no more connections. The others end with their nodes."""

@@ -33,7 +33,7 @@ def lost_page_cache(work: Path, _: Report) -> None:
             source.write(topic, 4, value="lost")
             mirror.await_level(topic)
             mirror.pause(topic)
-        _swap_data(node, work / "synced", work / "newer")
+        swap_data(node, work / "synced", work / "newer")
         for topic in topics:
             for _batch in range(3):
                 source.write(topic, 2, value="new")
@@ -97,7 +97,7 @@ def another_cluster_at_the_address(work: Path, _: Report) -> None:
         mirror.start()
         mirror.await_level("orders")
         (work / "empty").mkdir()
-        _swap_data(source.nodes[0], work / "empty", work / "original")
+        swap_data(source.nodes[0], work / "empty", work / "original")
         for topic in ("orders", "foreign"):
             source.create(topic)
             source.write(topic, 3)
@@ -110,7 +110,7 @@ def another_cluster_at_the_address(work: Path, _: Report) -> None:
         mirror.await_obstacle("answers at the address of the source")
         assert (target.topics(), target.ends("orders"), target.commits("foreign")) == ({"orders"}, [3], {})
         mirror.order("--resume")
-        _swap_data(source.nodes[0], work / "original", work / "foreign")
+        swap_data(source.nodes[0], work / "original", work / "foreign")
         source.write("orders")
         mirror.stop()
         mirror.await_same("orders")
@@ -153,7 +153,7 @@ def changes_during_the_stop(work: Path, _: Report) -> None:
         assert [target.position(group, "orders") for group in ("billing", "new")] == [2, 3]
 
 
-def _swap_data(node: Broker, other: Path, aside: Path) -> None:
+def swap_data(node: Broker, other: Path, aside: Path) -> None:
     """Kills a node, and starts it on other data."""
     node.kill()
     node.data.rename(aside)

@@ -68,7 +68,7 @@ class Traffic:
         self.mirror = mirror
         for topic, partitions in TOPICS.items():
             mirror.source.create(topic, partitions)
-        self.producers = [Worker("idempotent", mirror.source, _produce),
+        self.producers = [Worker("idempotent", mirror.source, produce),
                           Worker("transactional", mirror.source, _transact)]
         self.movers = Worker("movers", mirror.source, _consume)
         self.workers = [*self.producers, self.movers]
@@ -122,7 +122,8 @@ class Traffic:
         assert set(self.readers.records) == set(acked), "readers has got records that were not committed"
 
 
-def _produce(worker: Worker) -> None:
+def produce(worker: Worker) -> None:
+    """Writes to every partition in turn, as an idempotent producer."""
     producer = worker.side.producer({"enable.idempotence": True, "linger.ms": 5, "compression.type": "lz4"})
     for number, (topic, index) in enumerate(itertools.cycle(PLACES)):
         if worker.ending.wait(PAUSE_S):

@@ -19,6 +19,7 @@ use super::{MACHINE, environment, read_text, refuse};
 use ottla_client::KafkaClient;
 use ottla_config::ClientSettings;
 use ottla_facts::mirrors::{MirrorSource, TopicPatterns};
+use ottla_security::aws_iam;
 use ottla_security::listeners::OutgoingSecurity;
 use ottla_tools::mirrors::MirrorTopicChoice;
 
@@ -30,7 +31,7 @@ const STOP_TIMEOUT: Duration = Duration::from_secs(600);
 ///
 /// The brokers of this cluster fetch from the source, which may be any Kafka, and only read it. Topic settings, ACLs,
 /// quotas and the offsets of groups follow. A mirrored topic can be read here, and written once it is stopped. A stop
-/// cannot be undone.
+/// cannot be undone. From another Ottla cluster, users and erasures follow too, and --failback reverses the direction.
 ///
 /// --list and --describe need Describe on the cluster, all else needs Alter.
 #[derive(Args)]
@@ -40,10 +41,14 @@ are regular expressions for whole names. This command resolves placeholders (con
 reads the stores that the file names. It sends all that to the cluster, which keeps it.
   bootstrap.servers                      the source, as the brokers reach it; required
   security.protocol, sasl.*, ssl.*       as for any client
+  sasl.aws.*                             region and credentials for Amazon MSK with IAM
   topics.include, topics.exclude         what --start may take [.*] [__.*]
   groups.include, groups.exclude         whose offsets are copied [.*] []
   acls.include, acls.exclude             rules of type;name;operation;permission;principal [*] []
+  users.include, users.exclude           the SCRAM users that are copied from Ottla [.*] []
+  erasures.include, erasures.exclude     the topics whose erasures are repeated [.*] []
   topic.properties.exclude               topic settings that are not copied
+  replication.factor                     of the copies [the source's, or default.replication.factor if higher]
   fetch.max.bytes                        of one partition in a response [1048576]
   fetch.response.max.bytes               [10485760]
   fetch.wait.max.ms, fetch.backoff.ms    [500] [250]
@@ -87,7 +92,11 @@ pub(super) struct ClusterMirrorsArgs {
     #[arg(long)]
     force: bool,
 
-    /// How long --start and --stop wait, such as 90s or 1h. The order stays in force [default: 30s and 10m]
+    /// With --failback: a new file for the records that the source never got, in the format of `consume --json`
+    #[arg(long, value_name = "FILE")]
+    save: Option<PathBuf>,
+
+    /// How long to wait, such as 90s or 1h. The order stays in force [default: 30s for --start, else 10m]
     #[arg(long, value_name = "SPAN", value_parser = span)]
     timeout: Option<Duration>,
 
@@ -126,6 +135,11 @@ struct MirrorActionArgs {
     /// Wait until the source is quiet and all of it is here, then make the topics writable together
     #[arg(long, help_heading = ACTIONS)]
     stop: bool,
+
+    /// Follow the Ottla cluster that took these topics over from this one, and copy only what they lack. It closes
+    /// them, and drops the records that the source never got, after --save has saved them
+    #[arg(long, help_heading = ACTIONS)]
+    failback: bool,
 
     /// Fetch no records until --resume
     #[arg(long, help_heading = ACTIONS)]
@@ -190,6 +204,9 @@ impl ClusterMirrorsArgs {
             MirrorActionArgs { create: true, .. } => command.create(source).await,
             MirrorActionArgs { alter: true, .. } => command.alter(source).await,
             MirrorActionArgs { start: true, .. } => command.start(self.timeout.unwrap_or(START_TIMEOUT)).await,
+            MirrorActionArgs { failback: true, .. } => {
+                Box::pin(command.fail_back(self.save.as_deref(), self.timeout.unwrap_or(STOP_TIMEOUT))).await
+            }
             MirrorActionArgs { pause: true, .. } => command.pause().await,
             MirrorActionArgs { resume: true, .. } => command.resume().await,
             MirrorActionArgs { recover: true, .. } => command.recover().await,
@@ -202,13 +219,17 @@ impl ClusterMirrorsArgs {
 
     /// Clap's `requires` does not hold where the required flag conflicts with one that is given.
     fn check_flags(&self) -> Result<(), String> {
-        let MirrorActionArgs { create, alter, start, stop, delete, list, describe, .. } = self.action;
+        let MirrorActionArgs { create, alter, start, stop, failback, delete, list, describe, .. } = self.action;
         let (defines, has_patterns) = (create || alter, !self.topics.is_empty() || !self.exclude.is_empty());
         let mistakes = [
             (defines && self.mirror_config.is_none(), "--create and --alter need --mirror-config FILE"),
             (!defines && self.mirror_config.is_some(), "--mirror-config goes with --create or --alter"),
             (self.force && !stop, "--force goes with --stop"),
-            (self.timeout.is_some() && !start && !stop, "--timeout goes with --start or --stop"),
+            (self.save.is_some() && !failback, "--save goes with --failback"),
+            (
+                self.timeout.is_some() && !start && !stop && !failback,
+                "--timeout goes with --start or --stop, or --failback",
+            ),
             ((self.failed || self.partitions) && !describe, "--failed and --partitions go with --describe"),
             (
                 has_patterns && (defines || delete || list),
@@ -240,6 +261,8 @@ fn read_source(file: &Path) -> Result<MirrorSource, String> {
             files.borrow_mut().insert(path.to_owned(), bytes.clone());
         })
     };
-    ClientSettings::of(&settings).and_then(|client| OutgoingSecurity::of_command(&client, &record)).map_err(blame)?;
+    ClientSettings::of(&aws_iam::without_login(&settings))
+        .and_then(|client| OutgoingSecurity::of_command(&client, &record))
+        .map_err(blame)?;
     Ok(MirrorSource { settings, files: files.into_inner() })
 }

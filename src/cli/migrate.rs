@@ -110,6 +110,10 @@ struct CompareArgs {
     #[arg(long, conflicts_with = "groups")]
     no_groups: bool,
 
+    /// Do not compare ACLs. Nor are they with --topics, --groups, --no-groups or --after-stop
+    #[arg(long)]
+    no_acls: bool,
+
     /// The source is in use: the target may lack its newest records and commits
     #[arg(long, conflicts_with = "after_stop")]
     while_mirroring: bool,
@@ -142,20 +146,24 @@ impl MigrateArgs {
     async fn act(&self, env: &Env) -> Result<ExitCode, String> {
         let topics = MovedTopics { include: self.topics.clone(), exclude: self.exclude.clone() };
         let source = async |cluster: &str| connect(env, "source", cluster, self.source_config.as_deref()).await;
-        let target = async |cluster: &str| connect(env, "target", cluster, self.target_config.as_deref()).await;
+        let target =
+            async |cluster: &str| connect(env, "target", cluster, self.target_config.as_deref()).await.map(|it| it.0);
         match &self.action {
             MigrateAction::Check { target: None, .. } if self.target_config.is_some() => {
                 Err("--target-config: name the cluster with --target".into())
             }
             MigrateAction::Check { source: from, target: to, rate } => {
-                let source = source(from).await?;
+                let (source, uses_iam) = source(from).await?;
                 let target = if let Some(to) = to { Some(target(to).await?) } else { None };
-                let report = check::run(&source, target.as_ref(), &topics, *rate).await?;
+                let mut report = check::run(&source, target.as_ref(), &topics, *rate).await?;
+                if uses_iam {
+                    check::note_iam(&mut report);
+                }
                 Ok(self.print(!report.is_blocked(), report))
             }
             MigrateAction::Compare(args) => {
                 let to = args.target.as_deref().or(args.bootstrap_server.as_deref()).unwrap_or_default();
-                let (source, target) = (source(&args.source).await?, target(to).await?);
+                let (source, target) = (source(&args.source).await?.0, target(to).await?);
                 let mut line = ProgressLine::new("compare", env.now());
                 let mut show = move |progress| line.show(env.now(), &figures(progress), Vec::new());
                 let report = compare::run(&source, &target, &args.plan(topics), &mut show).await?;
@@ -182,19 +190,23 @@ impl CompareArgs {
             _ => MoveMoment::AtRest,
         };
         let groups = (!self.no_groups).then(|| self.groups.clone());
-        ComparisonPlan { topics, groups, moment, named_max: self.max_differences.into() }
+        let is_of_all = topics.include.is_empty() && self.groups.is_empty() && !self.no_groups;
+        let has_acls = is_of_all && !self.no_acls && !self.after_stop;
+        ComparisonPlan { topics, groups, has_acls, moment, named_max: self.max_differences.into() }
     }
 }
 
-/// A client of the `side` that is called `cluster` on the command line.
-async fn connect(env: &Env, side: &str, cluster: &str, config: Option<&Path>) -> Result<KafkaClient, String> {
+/// A client of the `side` that is called `cluster` on the command line, and whether it logs in with IAM.
+async fn connect(env: &Env, side: &str, cluster: &str, config: Option<&Path>) -> Result<(KafkaClient, bool), String> {
     let is_address = cluster.contains("://") || (cluster.contains(':') && !cluster.contains('/'));
     let connected = match config {
         _ if is_address => connect_with(env, Some(cluster), config, &[]).await,
         Some(_) => Err(format!("{cluster} names client properties, and so does --{side}-config: give HOST:PORT")),
         None => async { connect_with(env, None, None, &properties_of(cluster)?).await }.await,
     };
-    connected.map(|(client, _)| client).map_err(|why| format!("the {side}: {why}"))
+    connected
+        .map(|(client, properties)| (client, ottla_security::aws_iam::IamMechanism::of(&properties).is_some()))
+        .map_err(|why| format!("the {side}: {why}"))
 }
 
 /// The properties of a profile or a file, which must say where the cluster is.

@@ -46,7 +46,12 @@ impl MirrorCommand<'_> {
 
     pub(super) async fn start(&self, timeout: Duration) -> Result<(), String> {
         let topics = BTreeSet::from_iter(self.give(MirrorAction::Start(self.choice.patterns.clone())).await?);
-        let (mirror, missing) = mirrors::await_start(self.client, self.name, &topics, (self.began, timeout)).await?;
+        self.report_start(&topics, timeout).await
+    }
+
+    /// Waits until the `topics` are being copied.
+    pub(super) async fn report_start(&self, topics: &BTreeSet<String>, timeout: Duration) -> Result<(), String> {
+        let (mirror, missing) = mirrors::await_start(self.client, self.name, topics, (self.began, timeout)).await?;
         if !missing.is_empty() {
             let (count, of, lines) = (missing.len(), counted(topics.len(), "topic"), missing.join(".\n  "));
             return Err(format!(
@@ -139,7 +144,11 @@ impl MirrorCommand<'_> {
             let waited = time_span(timeout.as_millis() as i64);
             return Err(format!("The topics are not stopped after {waited}.{reason}\n{GOES_ON}"));
         };
-        let notices = mirror.sync.iter().flat_map(|sync| &sync.notices).filter(|notice| notice.area == "groups");
+        let notices = mirror
+            .sync
+            .iter()
+            .flat_map(|sync| &sync.notices)
+            .filter(|it| ["groups", "retention", "users"].contains(&&*it.area));
         notices.for_each(|notice| self.say(words::notice(notice)));
         let stopped = BTreeSet::from_iter(mirror.topics.iter().map(|topic| topic.name.clone()));
         if let Some(gone) = stop.topics.difference(&stopped).next() {
@@ -171,7 +180,7 @@ impl MirrorCommand<'_> {
         mirrors::find(mirrors::look(self.client).await?.mirrors, self.name, self.choice)
     }
 
-    async fn give(&self, action: MirrorAction) -> Result<Vec<String>, String> {
+    pub(super) async fn give(&self, action: MirrorAction) -> Result<Vec<String>, String> {
         mirrors::give(self.client, self.name, action).await
     }
 
@@ -191,7 +200,7 @@ impl MirrorCommand<'_> {
     }
 
     /// Prints a sentence, and adds its full stop.
-    fn say(&self, sentence: impl AsRef<str>) {
+    pub(super) fn say(&self, sentence: impl AsRef<str>) {
         let line = format!("{}.", printable(sentence.as_ref()));
         if self.json { print_error(&line) } else { print_line(line) }
     }

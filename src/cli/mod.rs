@@ -42,6 +42,7 @@ mod kafka_dirs;
 mod keys;
 mod logging;
 mod migrate;
+mod mirror_failback;
 mod mirror_orders;
 mod mirror_view;
 mod offline_keys;

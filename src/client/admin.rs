@@ -6,7 +6,7 @@
 
 mod acls;
 mod cluster;
-mod commits;
+pub(crate) mod commits;
 mod configs;
 mod group_offsets;
 mod groups;

@@ -26,6 +26,7 @@ mod fetcher;
 mod leaders;
 mod login;
 mod metadata;
+pub mod migration;
 mod network;
 mod offsets;
 mod placement;

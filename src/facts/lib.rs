@@ -21,6 +21,7 @@ pub mod nodes;
 pub mod orders;
 pub mod refusals;
 pub mod roles;
+pub mod standby;
 pub mod tier;
 pub mod transactions;
 pub mod upgrade;

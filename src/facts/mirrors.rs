@@ -5,6 +5,7 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
+use std::ops::Range;
 
 use serde::{Deserialize, Serialize};
 
@@ -43,6 +44,11 @@ pub enum MirrorAction {
     Resume(TopicPatterns),
     /// Goes on with failed partitions, and accepts the loss that their failures name.
     Recover(TopicPatterns),
+    /// As `Start`, and the matching topics that the source has taken over from this cluster become mirrors of it. They
+    /// copy nothing before `DropDiverged`.
+    FailBack(TopicPatterns),
+    /// Lets these topics of a failback drop the records that the source never got.
+    DropDiverged(Vec<String>),
     /// Needs all topics stopped or deleted. It ends the watch for late records.
     Delete,
 }
@@ -78,6 +84,17 @@ pub struct MirrorsInquiry {}
 impl Inquiry for MirrorsInquiry {
     const NAME: &'static str = "mirrors";
     type Answer = MirrorsReport;
+}
+
+/// Asks whether a broker process belongs to the cluster that responds. Two clusters can have the same ID.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct MembershipInquiry {
+    pub incarnation: u128,
+}
+
+impl Inquiry for MembershipInquiry {
+    const NAME: &'static str = "membership";
+    type Answer = bool;
 }
 
 /// The answer of one broker.
@@ -127,8 +144,24 @@ pub struct MirroredTopicFacts {
     pub state: MirrorState,
     /// It was stopped with `force`, or is about to be.
     pub is_forced: bool,
+    /// `None` unless it is in a failback, and does not copy yet.
+    pub failback: Option<FailbackPhase>,
     /// All of them, by index.
     pub partitions: Vec<MirroredPartitionFacts>,
+}
+
+/// How far the failback of a topic is.
+#[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum FailbackPhase {
+    /// The topic is closed, and gets the erasures of the source.
+    #[default]
+    Erasing,
+    /// It waits until the records that have diverged are saved.
+    Saving,
+    /// Groups are set back, and the mirror takes over ACLs, quotas and users.
+    Resetting,
+    Truncating,
 }
 
 /// One partition.
@@ -163,6 +196,38 @@ pub struct MirrorProgress {
     pub open_transaction: Option<Offset>,
     /// Why the last fetch failed. It is tried again.
     pub error: Option<String>,
+    /// Offsets that the source deleted during the first copy, before they were fetched.
+    pub skipped: i64,
+    /// What retention would delete after the stop.
+    pub expiring: Option<RetentionForecast>,
+    /// In [`FailbackPhase::Saving`], the offsets that the source never got, once all of them can be read.
+    pub diverged: Option<Range<Offset>>,
+}
+
+/// What the first check of retention would delete from one log.
+#[derive(Clone, Default, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(default)]
+pub struct RetentionForecast {
+    pub offsets: Range<Offset>,
+    /// Which limits would delete something.
+    pub by_time: bool,
+    pub by_size: bool,
+}
+
+impl RetentionForecast {
+    /// How many of the offsets a group has not read that has committed this one.
+    pub fn unread(&self, committed: Offset) -> i64 {
+        (self.offsets.end - committed.max(self.offsets.start)).max(0)
+    }
+
+    /// The topic settings that keep the records.
+    pub fn remedy(&self) -> &'static str {
+        match (self.by_time, self.by_size) {
+            (true, true) => "retention.ms=-1 and retention.bytes=-1",
+            (true, false) => "retention.ms=-1",
+            (false, _) => "retention.bytes=-1",
+        }
+    }
 }
 
 /// The copying of topics, settings, ACLs, quotas and group offsets.
@@ -183,10 +248,12 @@ pub struct MirrorSyncFacts {
 #[derive(Clone, Default, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(default)]
 pub struct MirrorNotice {
-    /// `source`, `topics`, `settings`, `acls`, `quotas` or `groups`.
+    /// `source`, `topics`, `settings`, `acls`, `quotas`, `groups`, `retention`, `erasures`, `users` or `failback`.
     pub area: String,
     /// False for what is left out on purpose.
     pub is_error: bool,
+    /// Something of the source is missing here, and not only for a moment.
+    pub is_incomplete: bool,
     pub topic: Option<String>,
     pub group: Option<String>,
     /// A sentence without a full stop, to be printed after the topic or group.

@@ -103,7 +103,8 @@ pub struct OrderFacts {
     pub topic_id: String,
     /// How many record keys it erases.
     pub keys: usize,
-    /// Salt and hashes confirm a guess of a key, so they are empty unless the client may delete the topic.
+    /// Salt and hashes confirm a guess of a key, so they are empty unless the client may delete the topic, or
+    /// has ClusterAction.
     pub salt: String,
     pub hashes: Vec<String>,
     /// Records are erased below these ends, and in all earlier leader epochs.

@@ -22,7 +22,7 @@ use ottla_coordinator::group::{GroupSummary, SummarizeGroups};
 use ottla_coordinator::transaction::{CountTransactions, TransactionCounts, TransactionState};
 use ottla_metadata::removed_incarnation;
 use ottla_metadata::{ClusterImage, PartitionRegistration, Topic};
-use ottla_metrics::{self as table, Condition};
+use ottla_metrics as table;
 use ottla_network::Stats;
 use ottla_partitions::{DiskCare, LogOffsets, Partition};
 
@@ -190,7 +190,7 @@ impl Collector {
 
     fn conditions(&self) {
         let found = self.health.findings();
-        for condition in Condition::ALL {
+        for condition in ottla_metrics::all_conditions() {
             flag(&table::CONDITION, &[condition.name], found.iter().any(|finding| finding.condition == condition));
         }
         flag(&table::CAUGHT_UP, &[], self.not_caught_up().is_none());

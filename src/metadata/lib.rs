@@ -38,7 +38,8 @@ pub use controller::features::{FeatureUpdate, UpgradeType};
 pub use controller::heartbeats::HeartbeatAnswer;
 pub use controller::isr::{AlterPartition, Altered, AlteredPartition};
 pub use controller::manifest::{IndexCommit, ManifestChange, SpanChange};
-pub use controller::mirrors::{MIRROR_EPOCH_LEAD, MirrorChange, MirrorOutcome, SourceTopic};
+pub use controller::mirror_edits::{MirrorEdit, credentials_of};
+pub use controller::mirrors::{MIRROR_EPOCH_LEAD, MirrorChange, MirrorOutcome, SourceTopic, brokers_for_copies};
 pub use controller::order_archive::archived_up_to;
 pub use controller::orders::{NewOrder, awaited_by, has_bucket};
 pub use controller::partition_change::Election;
@@ -53,7 +54,7 @@ pub use controller::tokens::TokenChange;
 pub use controller::topics::{CreatedTopic, NewTopic};
 pub use inquiry::{QuorumInquiry, Unreached};
 pub use mirror_notes::{
-    MirrorCure, MirrorDefinition, MirrorFailure, MirroredTopic, PartitionStop, ProducerIdSpace, WHOLE_TOPIC,
+    Failback, MirrorCure, MirrorDefinition, MirrorFailure, MirroredTopic, PartitionStop, ProducerIdSpace, WHOLE_TOPIC,
     mirrored_copies, mirrors_without_secrets,
 };
 pub use node::{BrokerProfile, Metadata, MetadataOptions, SNAPSHOT_LOG_BYTES};
@@ -79,7 +80,7 @@ pub use ottla_image::topics::{Topic, TopicChanges, Topics};
 pub use ottla_image::topics::{deleted_names, earlier_ids};
 pub use ottla_image::{ActiveController, ClusterImage, ImageIndex, ReplayError};
 pub use ottla_image::{ClusterRecord, fields, later_records, orders, replay_records};
-pub use private_requests::{archive_orders, change_manifest};
+pub use private_requests::{archive_orders, change_manifest, edit_mirror};
 pub use quorum::describe::{QuorumReplica, QuorumState};
 pub use quorum::figures::QuorumFigures;
 pub use quorum::rewrite::{write_joining, write_only_voter};

@@ -8,7 +8,7 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use ottla_base::ids::{LeaderEpoch, Offset, PartitionIndex, ProducerId, WallMillis};
-use ottla_facts::mirrors::{MirrorSource, MirrorState, TopicPatterns};
+use ottla_facts::mirrors::{FailbackPhase, MirrorSource, MirrorState, TopicPatterns};
 use ottla_image::ClusterImage;
 use ottla_image::record::MetadataRecord;
 use ottla_image::settings::{ResourceKind, Settings};
@@ -19,6 +19,8 @@ const TOPICS: &str = "mirror.topic.";
 const COPIES: &str = "mirror.copies.";
 const PRODUCERS: &str = "mirror.producers";
 const VALUE: &str = "value";
+/// The second key of a topic's note.
+const FAILBACK: &str = "failback";
 
 /// Stands for every partition in [`MirroredTopic::failures`].
 pub const WHOLE_TOPIC: PartitionIndex = -1;
@@ -55,6 +57,19 @@ pub struct MirroredTopic {
     pub stops: Vec<PartitionStop>,
     /// The ends of the source that are beyond their stop.
     pub late: BTreeMap<PartitionIndex, Offset>,
+}
+
+/// The last failback of a topic: it became a mirror of the cluster that had taken it over.
+#[derive(Clone, Default, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Failback {
+    /// Of the topic here.
+    pub id: u128,
+    /// The first epoch of the source's own records in partition 0, which tells two failbacks apart.
+    pub epoch: LeaderEpoch,
+    pub phase: FailbackPhase,
+    /// Where the logs part, for each partition that is not truncated yet.
+    pub cuts: BTreeMap<PartitionIndex, Offset>,
 }
 
 /// Why a partition is not copied any further.
@@ -174,6 +189,25 @@ impl MirroredTopic {
 
     pub(crate) fn record(name: &str, note: Option<&MirroredTopic>) -> MetadataRecord {
         record(format!("{TOPICS}{name}"), note)
+    }
+}
+
+impl Failback {
+    /// That of this very topic, also if it is over.
+    pub fn last(image: &ClusterImage, topic: &Topic) -> Option<Failback> {
+        let settings = image.settings.of(ResourceKind::Broker, &format!("{TOPICS}{}", topic.name));
+        serde_json::from_str(settings.get(FAILBACK)?).ok().filter(|it: &Failback| it.id == topic.id.0)
+    }
+
+    /// The same while a partition has yet to be truncated. A forced stop ends it.
+    pub fn running(image: &ClusterImage, topic: &Topic) -> Option<Failback> {
+        let is_closed = || MirroredTopic::of(image, topic).is_some_and(|note| note.is_closed());
+        Failback::last(image, topic).filter(|it| !it.cuts.is_empty() && is_closed())
+    }
+
+    pub(crate) fn record(name: &str, failback: Option<&Failback>) -> MetadataRecord {
+        let (name, value) = (format!("{TOPICS}{name}"), failback.and_then(|it| serde_json::to_string(it).ok()));
+        MetadataRecord::Config { kind: ResourceKind::Broker, name, key: FAILBACK.to_owned(), value }
     }
 }
 

@@ -13,6 +13,7 @@ use serde::{Deserialize, Serialize};
 use crate::controller::balancing::orders::BalancePolicy;
 use crate::controller::balancing::usage::BrokerUsage;
 use crate::controller::manifest::ManifestChange;
+use crate::controller::mirror_edits::{EditMirror, MirrorEdit};
 use crate::controller::mirrors::{ChangeMirror, MirrorChange, MirrorOutcome};
 use crate::controller::order_archive::ArchiveOrders;
 use crate::controller::orders::{ChangeOrders, NewOrder, OrderRequest};
@@ -44,6 +45,7 @@ enum PrivateRequest {
     Resign(Resign),
     Manifest(ManifestChange),
     ArchiveOrders(u32),
+    MirrorEdit(EditMirror),
 }
 
 impl PrivateRequest {
@@ -51,7 +53,7 @@ impl PrivateRequest {
     fn feature(&self) -> Option<&'static GatedFeature> {
         match self {
             PrivateRequest::Usage { .. } | PrivateRequest::Inquiry(_) | PrivateRequest::Resign(_) => None,
-            PrivateRequest::Mirror { .. } => Some(&MIRRORING),
+            PrivateRequest::Mirror { .. } | PrivateRequest::MirrorEdit(_) => Some(&MIRRORING),
             PrivateRequest::Order(_) | PrivateRequest::ArchiveOrders(_) => Some(&ERASURE),
             PrivateRequest::Tier(_) | PrivateRequest::Manifest(_) => Some(&TIERING),
         }
@@ -226,6 +228,10 @@ impl Metadata {
                 let id = tasks.requests.request(ChangeOrders { request, now_ms: env.wall_ms() }).await??;
                 Ok(PrivateAnswer::Order(id, self.image().index.next_offset))
             }
+            PrivateRequest::MirrorEdit(edit) => {
+                tasks.requests.request(edit).await??;
+                Ok(PrivateAnswer::Changed(self.image().index.next_offset))
+            }
             PrivateRequest::Mirror { name: mirror, change } => {
                 let request = ChangeMirror { mirror, change, fresh_id: env.random_uuid(), now_ms: env.wall_ms() };
                 let outcome = tasks.requests.request(request).await??;
@@ -255,4 +261,11 @@ fn decode<T: DeserializeOwned>(body: &[u8]) -> Option<T> {
 
 fn other_release() -> ApiError {
     ApiError::new(ErrorCode::UnsupportedVersion, "the active controller runs a release that cannot do this")
+}
+
+/// Changes a mirror. Returns once this broker's image has the change.
+pub async fn edit_mirror(metadata: &Metadata, name: &str, edit: MirrorEdit) -> Result<(), ApiError> {
+    let answer = metadata.ask_privately(PrivateRequest::MirrorEdit(EditMirror(name.to_owned(), edit))).await?;
+    let PrivateAnswer::Changed(end) = answer else { return Err(other_release()) };
+    metadata.receive_until(end).await
 }

@@ -66,7 +66,7 @@ fn alerts() -> impl Iterator<Item = AlertRow<String>> {
     let listed = ALERTS.iter().map(|&(name, lasts, severity, query, meaning)| {
         (name, lasts, severity, query.replace("JOB", JOB), meaning.to_owned())
     });
-    let conditions = Condition::ALL.into_iter().map(|Condition { name, alert, cause, solution, .. }| {
+    let conditions = crate::all_conditions().map(|Condition { name, alert, cause, solution, .. }| {
         let query = format!(r#"max by (job) (ottla_health_condition{{{JOB},condition="{name}"}}) > 0"#);
         (alert.0, alert.1, alert.2, query, format!("{cause}. {solution}"))
     });

@@ -261,10 +261,27 @@ impl Condition {
 /// The table of `docs/troubleshooting.md`.
 pub fn conditions_markdown() -> String {
     let mut page = String::from("| Line | `condition` | Warning after | Cause | Solution |\n|---|---|---|---|---|\n");
-    for Condition { name, text, sessions_unlogged, cause, solution, .. } in Condition::ALL {
+    for Condition { name, text, sessions_unlogged, cause, solution, .. } in all_conditions() {
         // The default of `broker.session.timeout.ms`.
         let seconds = sessions_unlogged * 9;
         page += &format!("| `{text}` | `{name}` | {seconds} s | {cause} | {solution} |\n");
     }
     page
+}
+
+/// It is not a constant of [`Condition`], which is exported.
+pub const MIRROR_INCOMPLETE: Condition = Condition {
+    name: "mirror_incomplete",
+    text: "a mirror lacks a topic, a group offset or an ACL of its source",
+    sessions_unlogged: 3,
+    alert: ("OttlaMirrorIncomplete", "5m", "warning"),
+    cause: "It cannot be created here, or this cluster has a different one. A stop waits for it, and a failover would \
+            lack it",
+    solution: "`ottla cluster-mirrors --describe` names each item and its remedy. To leave one out, exclude it with \
+               `--alter`",
+};
+
+/// [`Condition::ALL`], whose length is exported, and the conditions that came later.
+pub fn all_conditions() -> impl Iterator<Item = &'static Condition> {
+    Condition::ALL.into_iter().chain([&MIRROR_INCOMPLETE])
 }

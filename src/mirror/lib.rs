@@ -10,6 +10,7 @@
 //! without mirrors has one task, which waits for images.
 
 mod copying;
+mod identity;
 mod link;
 mod orders;
 mod patterns;

@@ -14,11 +14,13 @@ use crate::copying::progress::PartitionCopy;
 use crate::settings::MirrorSettings;
 use ottla_base::env::{Env, spawn_vital};
 use ottla_base::ids::TopicIdPartition;
-use ottla_client::KafkaClient;
+use ottla_client::{KafkaClient, RetryPolicy};
 use ottla_config::Config;
 use ottla_facts::mirrors::MirrorNotice;
 use ottla_metadata::{Metadata, MirrorChange, MirrorDefinition, MirrorOutcome};
 use ottla_partitions::Partitions;
+
+const LOCAL_RETRY_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// What mirrors need of their broker.
 pub struct MirrorParts {
@@ -72,7 +74,7 @@ impl MirrorLink {
         definition: &MirrorDefinition,
         status: &Arc<MirrorStatus>,
     ) -> Result<Arc<MirrorLink>, String> {
-        let settings = MirrorSettings::read(&parts.env, name, &definition.source)?;
+        let settings = MirrorSettings::read(&parts.env, &parts.config.load(), name, &definition.source)?;
         let (source, cluster_id) = (settings.client(), definition.cluster_id.clone());
         let (parts, name, status) = (parts.clone(), name.to_owned(), status.clone());
         Ok(Arc::new(MirrorLink { parts, name, cluster_id, settings, source, status }))
@@ -80,6 +82,11 @@ impl MirrorLink {
 
     pub fn env(&self) -> &Env {
         &self.parts.env
+    }
+
+    /// A client of this cluster; `None` once the broker has stopped.
+    pub fn local_client(&self) -> Option<KafkaClient> {
+        Some((self.parts.client)()?.with_retries(RetryPolicy { timeout: LOCAL_RETRY_TIMEOUT, ..RetryPolicy::DEFAULT }))
     }
 
     pub async fn change(&self, change: MirrorChange) -> Result<MirrorOutcome, String> {

@@ -1,22 +1,27 @@
 //! An order of a user, checked against the source where it needs that, as a change for the controller.
 
+use std::sync::Arc;
 use std::time::Duration;
 
-use crate::link::MirrorParts;
+use crate::link::{MirrorLink, MirrorParts};
 use crate::patterns::NameChoice;
 use crate::settings::MirrorSettings;
 use crate::source::SourceView;
+use crate::syncing::note_older_denials;
 use ottla_base::error::{ApiError, ErrorCode};
-use ottla_base::ids::check_topic_name;
-use ottla_facts::mirrors::{MirrorAction, MirrorOrder, MirrorSource, MirrorState, TopicPatterns};
-use ottla_metadata::{MirrorChange, MirrorDefinition, MirroredTopic};
+use ottla_base::ids::{KafkaUuid, check_topic_name};
+use ottla_client::Destination;
+use ottla_facts::mirrors::{FailbackPhase, MirrorAction, MirrorOrder, MirrorSource, MirrorState, TopicPatterns};
+use ottla_facts::standby::{TakenTopic, TakeoverInquiry};
+use ottla_metadata::{MirrorChange, MirrorDefinition, MirrorEdit, MirroredTopic, edit_mirror};
 
 /// Shorter than the timeout of the client that gives the order.
 const SOURCE_TIMEOUT: Duration = Duration::from_secs(15);
+const DENIALS_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Returns the topics that the order concerns.
 pub async fn carry_out(
-    parts: &MirrorParts,
+    parts: &Arc<MirrorParts>,
     MirrorOrder { mirror, action }: MirrorOrder,
 ) -> Result<Vec<String>, ApiError> {
     if check_topic_name(&mirror).is_err() {
@@ -30,7 +35,18 @@ pub async fn carry_out(
         MirrorAction::Alter(source) => (define(parts, &mirror, source, false).await?, None),
         MirrorAction::Start(topics) => {
             let matching = at_source(parts, &mirror, &topics).await?;
+            forget_deleted(parts, &mirror, &matching).await?;
             (MirrorChange::Start(topics), Some(matching))
+        }
+        MirrorAction::FailBack(topics) => {
+            let matching = at_source(parts, &mirror, &topics).await?;
+            forget_deleted(parts, &mirror, &matching).await?;
+            fail_back(parts, &mirror, &matching).await?;
+            (MirrorChange::Start(topics), Some(matching))
+        }
+        MirrorAction::DropDiverged(topics) => {
+            let edit = MirrorEdit::Advance(topics.clone(), FailbackPhase::Saving, FailbackPhase::Resetting);
+            return edit_mirror(&parts.metadata, &mirror, edit).await.map(|()| topics);
         }
         MirrorAction::Stop { topics, force } => (order(topics, MirrorState::Stopping, force)?, None),
         MirrorAction::Pause(topics) => (order(topics, MirrorState::Paused, false)?, None),
@@ -38,7 +54,13 @@ pub async fn carry_out(
         MirrorAction::Recover(topics) => (MirrorChange::Recover(chosen(parts, &mirror, &topics)?), None),
         MirrorAction::Delete => (MirrorChange::Delete, None),
     };
+    let is_new = matches!(change, MirrorChange::Define { is_new: true, .. });
     let concerned = parts.metadata.change_mirror(&mirror, change).await?;
+    let definition = MirrorDefinition::of(&parts.metadata.image(), &mirror).filter(|_| is_new);
+    if let Some(link) = definition.and_then(|it| MirrorLink::new(parts, &mirror, &it, &Arc::default()).ok()) {
+        // If this fails, the first round of syncing does it.
+        parts.env.timeout(DENIALS_TIMEOUT, note_older_denials(&link)).await;
+    }
     Ok(matching.unwrap_or_else(|| concerned.into_iter().map(|(topic, _)| topic).collect()))
 }
 
@@ -48,16 +70,55 @@ async fn define(
     source: MirrorSource,
     is_new: bool,
 ) -> Result<MirrorChange, ApiError> {
-    let settings = MirrorSettings::read(&parts.env, mirror, &source).map_err(invalid)?;
+    let settings = MirrorSettings::read(&parts.env, &parts.config.load(), mirror, &source).map_err(invalid)?;
     let SourceView { cluster_id, .. } = look(parts, &settings, Some(&[])).await?;
     Ok(MirrorChange::Define { source, cluster_id, is_new })
+}
+
+/// A start copies a topic again that was stopped and then deleted here.
+async fn forget_deleted(parts: &MirrorParts, mirror: &str, names: &[String]) -> Result<(), ApiError> {
+    let image = parts.metadata.image();
+    let is_deleted = |note: MirroredTopic| note.mirror == mirror && image.topics.by_id(KafkaUuid(note.id)).is_none();
+    let deleted = names.iter().filter(|name| MirroredTopic::named(&image, name).is_some_and(is_deleted));
+    match Vec::from_iter(deleted.cloned()) {
+        deleted if deleted.is_empty() => Ok(()),
+        deleted => edit_mirror(&parts.metadata, mirror, MirrorEdit::Forget(deleted)).await,
+    }
+}
+
+/// Closes those of the topics, in order, that the source has taken over from this cluster.
+async fn fail_back(parts: &MirrorParts, mirror: &str, names: &[String]) -> Result<(), ApiError> {
+    let image = parts.metadata.image();
+    let definition = MirrorDefinition::of(&image, mirror).unwrap_or_default();
+    if definition.state == MirrorState::Stopping {
+        return Err(invalid("the mirror is stopping: wait for that, or end it with --resume".into()));
+    }
+    let settings =
+        MirrorSettings::read(&parts.env, &parts.config.load(), mirror, &definition.source).map_err(invalid)?;
+    let (source, asked) = (settings.client(), TakeoverInquiry { cluster_id: image.cluster_id.to_string() });
+    let mut topics = match source.ask(Destination::Any, &asked).await {
+        Err(why) if why.lacks_facts() => Err("a failback needs a source that runs this release of Ottla".to_owned()),
+        answer => answer.map(|it| it.topics).map_err(|why| format!("the source: {}", String::from(why))),
+    }
+    .map_err(invalid)?;
+    let is_original = |it: &TakenTopic| image.topics.by_name(&it.name).is_some_and(|own| own.id.0 == it.source_id);
+    topics.retain(|taken| names.binary_search(&taken.name).is_ok() && is_original(taken));
+    if topics.is_empty() {
+        return Err(invalid(
+            "the source has no stopped mirror of these topics. Run the failback on the cluster that was left, after \
+             --stop on the one that took over. --start copies topics that this cluster does not have"
+                .into(),
+        ));
+    }
+    edit_mirror(&parts.metadata, mirror, MirrorEdit::FailBack(topics)).await
 }
 
 /// The topics of the source that a start takes.
 async fn at_source(parts: &MirrorParts, mirror: &str, topics: &TopicPatterns) -> Result<Vec<String>, ApiError> {
     let unknown = || ApiError::new(ErrorCode::ResourceNotFound, format!("there is no mirror {mirror:?}"));
     let definition = MirrorDefinition::of(&parts.metadata.image(), mirror).ok_or_else(unknown)?;
-    let settings = MirrorSettings::read(&parts.env, mirror, &definition.source).map_err(invalid)?;
+    let settings =
+        MirrorSettings::read(&parts.env, &parts.config.load(), mirror, &definition.source).map_err(invalid)?;
     let choice = NameChoice::of_topics(topics).map_err(invalid)?;
     let view = look(parts, &settings, None).await?;
     if view.cluster_id != definition.cluster_id {
@@ -71,7 +132,12 @@ async fn at_source(parts: &MirrorParts, mirror: &str, topics: &TopicPatterns) ->
 }
 
 async fn look(parts: &MirrorParts, settings: &MirrorSettings, topics: Option<&[&str]>) -> Result<SourceView, ApiError> {
-    let view = parts.env.timeout(SOURCE_TIMEOUT, SourceView::ask(&settings.client(), topics)).await;
+    let (source, env) = (settings.client(), &parts.env);
+    let ask = async {
+        let view = SourceView::ask(&source, topics).await?;
+        view.check_other_cluster(parts, &source).await.map(|()| view)
+    };
+    let view = env.timeout(SOURCE_TIMEOUT, ask).await;
     let view = view.unwrap_or_else(|| Err(format!("no answer within {} seconds", SOURCE_TIMEOUT.as_secs())));
     view.map_err(|why| invalid(format!("broker {} cannot read the source: {why}", parts.partitions.node())))
 }

@@ -2,6 +2,7 @@
 
 use regex::{RegexSet, RegexSetBuilder};
 
+use ottla_client::migration::{INTERNAL_PATTERN, is_connect_state};
 use ottla_facts::mirrors::TopicPatterns;
 use ottla_security::acl::Acl;
 
@@ -10,6 +11,8 @@ use ottla_security::acl::Acl;
 pub struct NameChoice {
     include: RegexSet,
     exclude: RegexSet,
+    /// The place in `exclude` of the pattern for internal topics.
+    internal: Option<usize>,
 }
 
 /// ACLs by rules of the form `type;name;operation;permission;principal`. A field is an expression, or `*` for any.
@@ -30,7 +33,8 @@ impl NameChoice {
             let whole = patterns.iter().map(|pattern| format!("^(?:{pattern})$"));
             RegexSetBuilder::new(whole).dot_matches_new_line(true).build().map_err(|why| format!("{what}: {why}"))
         };
-        Ok(NameChoice { include: set(include)?, exclude: set(exclude)? })
+        let internal = exclude.iter().position(|pattern| pattern == INTERNAL_PATTERN);
+        Ok(NameChoice { include: set(include)?, exclude: set(exclude)?, internal })
     }
 
     pub fn of_topics(patterns: &TopicPatterns) -> Result<NameChoice, String> {
@@ -38,7 +42,11 @@ impl NameChoice {
     }
 
     pub fn has(&self, name: &str) -> bool {
-        (self.include.is_empty() || self.include.is_match(name)) && !self.exclude.is_match(name)
+        let is_excluded = match is_connect_state(name) {
+            true => self.exclude.matches(name).iter().any(|place| Some(place) != self.internal),
+            false => self.exclude.is_match(name),
+        };
+        (self.include.is_empty() || self.include.is_match(name)) && !is_excluded
     }
 }
 

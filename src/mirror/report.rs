@@ -5,10 +5,13 @@ use std::sync::atomic::Ordering;
 use crate::link::{MirrorParts, MirrorStatus, SyncStatus};
 use crate::settings::BOOTSTRAP_SERVERS;
 use ottla_base::ids::{PartitionIndex, TopicIdPartition};
+use ottla_config::TopicSettings;
 use ottla_facts::mirrors::{
     MirrorFacts, MirrorProgress, MirrorState, MirrorSyncFacts, MirroredPartitionFacts, MirroredTopicFacts,
+    RetentionForecast,
 };
-use ottla_metadata::{ClusterImage, MirrorDefinition, MirroredTopic, Topic};
+use ottla_metadata::{ClusterImage, Failback, MirrorDefinition, MirroredTopic, ResourceKind, Topic};
+use ottla_partitions::retention_forecast;
 
 const NOTICES_MAX: usize = 1000;
 
@@ -18,21 +21,29 @@ pub fn mirror(
     (name, definition): (&str, MirrorDefinition),
     status: &MirrorStatus,
 ) -> MirrorFacts {
+    let config = parts.config.load_full();
     let topic = |(topic, note): (&Topic, MirroredTopic)| {
         // The source may have got partitions since the stop.
         let with_late = note.late.last_key_value().map_or(0, |(index, _)| *index as usize + 1);
         let count = if note.is_closed() { topic.partitions.len() } else { note.stops.len().max(with_late) };
+        let settings = note.is_closed().then(|| config.topic(&image.settings.of(ResourceKind::Topic, &topic.name)));
         let partition = |index: PartitionIndex| MirroredPartitionFacts {
             partition: index,
             state: note.failure(index).map_or(note.state, |_| MirrorState::Failed),
             failure: note.failure(index).map(|failure| failure.why.clone()),
             stop_offset: note.stops.get(index as usize).map(|stop| stop.offset),
             late_end: note.late.get(&index).copied(),
-            progress: progress(parts, TopicIdPartition { topic: topic.id, partition: index }, status)
-                .map(|it| MirrorProgress { lag: it.lag.filter(|_| !note.is_halted()), ..it }),
+            progress: progress(
+                parts,
+                TopicIdPartition { topic: topic.id, partition: index },
+                status,
+                settings.as_ref(),
+            )
+            .map(|it| MirrorProgress { lag: it.lag.filter(|_| !note.is_halted()), ..it }),
         };
         let partitions = (0..count as PartitionIndex).map(partition).collect();
-        MirroredTopicFacts { name: topic.name.to_string(), state: note.state, is_forced: note.is_forced, partitions }
+        let (name, failback) = (topic.name.to_string(), Failback::running(image, topic).map(|it| it.phase));
+        MirroredTopicFacts { name, state: note.state, is_forced: note.is_forced, failback, partitions }
     };
     let sync = |sync: SyncStatus| MirrorSyncFacts {
         answered_ms: sync.answered.map(|at| (parts.env.now() - at).as_millis() as u64),
@@ -52,12 +63,19 @@ pub fn mirror(
     }
 }
 
-fn progress(parts: &MirrorParts, id: TopicIdPartition, status: &MirrorStatus) -> Option<MirrorProgress> {
+fn progress(
+    parts: &MirrorParts,
+    id: TopicIdPartition,
+    status: &MirrorStatus,
+    settings: Option<&TopicSettings>,
+) -> Option<MirrorProgress> {
     let partition = parts.partitions.hosted(id).ok()?;
     let (offsets, _) = partition.offsets().ok().zip(partition.mirrored_epoch())?;
     let known = status.partitions.lock().get(&id).cloned();
     let told = known.map(|progress| progress.lock().told(offsets.high_watermark, parts.env.now()));
     let told = told.unwrap_or_else(|| MirrorProgress { error: status.unusable.lock().clone(), ..Default::default() });
     let open_transaction = Some(offsets.last_stable).filter(|stable| *stable < offsets.high_watermark);
-    Some(MirrorProgress { high_watermark: offsets.high_watermark, open_transaction, ..told })
+    let expiring = settings.and_then(|settings| retention_forecast(&partition, settings));
+    let expiring = expiring.map(|(offsets, [by_time, by_size])| RetentionForecast { offsets, by_time, by_size });
+    Some(MirrorProgress { high_watermark: offsets.high_watermark, open_transaction, expiring, ..told })
 }

@@ -8,15 +8,18 @@ use std::time::Duration;
 
 use crate::patterns::{AclChoice, NameChoice};
 use ottla_base::env::Env;
+use ottla_bucket::with_iam_login;
 use ottla_client::{Address, BrokerAddress, Connector, KafkaClient, RetryPolicy};
-use ottla_config::ClientSettings;
+use ottla_config::{ClientSettings, Config};
 use ottla_facts::mirrors::MirrorSource;
+use ottla_security::aws_iam;
 use ottla_security::listeners::OutgoingSecurity;
 
 pub const BOOTSTRAP_SERVERS: &str = "bootstrap.servers";
+const REPLICATION_FACTOR: &str = "replication.factor";
 
 /// The keys beside those of security, with their defaults.
-const KEYS: [(&str, &str); 15] = [
+const KEYS: [(&str, &str); 20] = [
     (BOOTSTRAP_SERVERS, ""),
     ("client.id", ""),
     ("request.timeout.ms", "30000"),
@@ -26,7 +29,12 @@ const KEYS: [(&str, &str); 15] = [
     ("groups.exclude", ""),
     ("acls.include", "*"),
     ("acls.exclude", ""),
+    ("users.include", ".*"),
+    ("users.exclude", ""),
+    ("erasures.include", ".*"),
+    ("erasures.exclude", ""),
     ("topic.properties.exclude", ""),
+    (REPLICATION_FACTOR, ""),
     ("fetch.max.bytes", "1048576"),
     ("fetch.response.max.bytes", "10485760"),
     ("fetch.wait.max.ms", "500"),
@@ -47,8 +55,14 @@ pub struct MirrorSettings {
     pub topics: NameChoice,
     pub groups: NameChoice,
     pub acls: AclChoice,
+    /// `None` if all are excluded.
+    pub users: Option<NameChoice>,
+    /// The topics whose erasures are repeated.
+    pub erasures: NameChoice,
     /// The keys of topics that are copied.
     pub properties: NameChoice,
+    /// Of the copies; `None`: that of the source, or this cluster's default if that is higher.
+    pub replication_factor: Option<usize>,
     pub partition_bytes_max: i32,
     pub response_bytes_max: i32,
     pub wait_ms: i32,
@@ -58,14 +72,22 @@ pub struct MirrorSettings {
 
 impl MirrorSettings {
     /// The error names the key.
-    pub fn read(env: &Env, mirror: &str, source: &MirrorSource) -> Result<MirrorSettings, String> {
+    pub fn read(env: &Env, config: &Config, mirror: &str, source: &MirrorSource) -> Result<MirrorSettings, String> {
         let values = MirrorValues(&source.settings);
         values.check_keys()?;
         let shipped = |path: &str| {
             let missing = || io::Error::new(io::ErrorKind::NotFound, "the file did not come with the settings");
             source.files.get(path).cloned().ok_or_else(missing)
         };
-        let security = OutgoingSecurity::of_command(&ClientSettings::of(&source.settings)?, &shipped)?;
+        let security =
+            OutgoingSecurity::of_command(&ClientSettings::of(&aws_iam::without_login(&source.settings))?, &shipped)?;
+        if let Some(key) =
+            ["sasl.aws.credentials.file", "sasl.aws.credentials.endpoint"].iter().find(|it| !values.text(it).is_empty())
+        {
+            return Err(format!("{key}: a mirror takes no credentials from a file or an address that it names"));
+        }
+        let variable = |name: &str| config.cloud_variable(name).map(str::to_owned);
+        let connector = with_iam_login(Connector::new(env, &security), &source.settings, &variable)?;
         if security.reads_files() {
             return Err("sasl.oauthbearer: a mirror takes no token or assertion from a file".into());
         }
@@ -76,13 +98,19 @@ impl MirrorSettings {
         let timeout_ms = values.number("request.timeout.ms", 600_000)?;
         Ok(MirrorSettings {
             bootstrap: values.addresses()?,
-            connector: Connector::new(env, &security),
+            connector,
             request_timeout: Duration::from_millis((timeout_ms + wait_ms).unsigned_abs().into()),
             client_id: if client_id.is_empty() { format!("ottla-mirror-{mirror}") } else { client_id.to_owned() },
             topics: choice("topics")?,
             groups: choice("groups")?,
             acls: AclChoice::new(&values.list("acls.include"), &values.list("acls.exclude"))?,
+            users: Some(choice("users")?).filter(|_| values.text("users.exclude") != ".*"),
+            erasures: choice("erasures")?,
             properties: choice("topic.properties")?,
+            replication_factor: match values.text(REPLICATION_FACTOR) {
+                "" | "-1" => None,
+                _ => Some(values.number(REPLICATION_FACTOR, i16::MAX.into())?.unsigned_abs() as usize),
+            },
             partition_bytes_max: values.number("fetch.max.bytes", RESPONSE_BYTES_MAX)?,
             response_bytes_max: values.number("fetch.response.max.bytes", RESPONSE_BYTES_MAX)?,
             wait_ms,
@@ -152,7 +180,9 @@ mod tests {
         let pairs = ["bootstrap.servers=h:1"].into_iter().chain(lines.lines()).filter_map(|line| line.split_once('='));
         let settings = pairs.map(|(key, value)| (key.to_owned(), value.to_owned())).collect();
         let source = MirrorSource { settings, files: BTreeMap::new() };
-        MirrorSettings::read(&Env::real(), "m", &source).err().unwrap_or_default()
+        MirrorSettings::read(&Env::real(), &Config::load(Default::default()).unwrap().config, "m", &source)
+            .err()
+            .unwrap_or_default()
     }
 
     #[tokio::test]
@@ -165,6 +195,10 @@ mod tests {
 
     #[tokio::test]
     async fn no_file_of_the_broker_is_read() {
+        let iam = "security.protocol=SASL_SSL\nsasl.mechanism=AWS_MSK_IAM\nsasl.aws.credentials=file";
+        assert!(
+            refusal(&format!("{iam}\nsasl.aws.credentials.file=/keys")).contains("takes no credentials from a file")
+        );
         let store = format!("security.protocol=SSL\nssl.truststore.location={}/lib.rs", env!("CARGO_MANIFEST_DIR"));
         assert!(refusal(&store).contains("did not come with the settings"));
         let token = "security.protocol=SASL_PLAINTEXT\nsasl.mechanism=OAUTHBEARER\n\

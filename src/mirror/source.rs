@@ -4,9 +4,11 @@ use std::collections::BTreeMap;
 
 use kafka_protocol::messages::metadata_response::MetadataResponseTopic;
 
+use crate::link::{MirrorLink, MirrorParts};
 use ottla_base::error::ErrorCode;
 use ottla_base::ids::{BrokerId, KafkaUuid, LeaderEpoch, PartitionIndex, TopicId};
-use ottla_client::{Address, BrokerAddress, KafkaClient};
+use ottla_client::{Address, BrokerAddress, Destination, KafkaClient};
+use ottla_facts::mirrors::MembershipInquiry;
 use ottla_metadata::MirroredTopic;
 
 /// One answer to Metadata.
@@ -42,14 +44,25 @@ impl SourceView {
         Ok(SourceView { cluster_id, brokers: brokers.collect(), topics: topics.collect() })
     }
 
-    /// The same, of the cluster with this id alone.
-    pub async fn of(source: &KafkaClient, cluster_id: &str, topics: Option<&[&str]>) -> Result<SourceView, String> {
+    /// The same, of the mirror's source alone.
+    pub async fn of(link: &MirrorLink, source: &KafkaClient, topics: Option<&[&str]>) -> Result<SourceView, String> {
         let view = SourceView::ask(source, topics).await?;
-        match view.cluster_id == cluster_id {
-            true => Ok(view),
-            false => {
-                Err(format!("cluster {:?} answers at the address of the source, not {cluster_id}", view.cluster_id))
-            }
+        if view.cluster_id != link.cluster_id {
+            let (found, wanted) = (&view.cluster_id, &link.cluster_id);
+            return Err(format!("cluster {found:?} answers at the address of the source, not {wanted}"));
+        }
+        view.check_other_cluster(&link.parts, source).await.map(|()| view)
+    }
+
+    /// Fails if the view is of this cluster. Its ID does not tell: an image or a chart gives many clusters the same.
+    pub async fn check_other_cluster(&self, parts: &MirrorParts, source: &KafkaClient) -> Result<(), String> {
+        if self.cluster_id != parts.metadata.image().cluster_id.to_string() {
+            return Ok(());
+        }
+        match source.ask(Destination::Any, &MembershipInquiry { incarnation: parts.metadata.incarnation().0 }).await {
+            Ok(true) => Err("the address of the source leads to this cluster itself".into()),
+            Err(error) if !error.lacks_facts() => Err(error.into()),
+            _ => Ok(()),
         }
     }
 

@@ -25,6 +25,7 @@ pub use directory::{is_encrypted, key_settings};
 pub use dump::{DumpRequest, dump, dump_with_keys};
 pub use format::{FormatRequest, Quorum, format, format_with_keys, info};
 pub use kafka::{Transfer, TransferProgress, TransferReport, export, export_with_keys, import};
+pub use ottla_storage::retention::{Chunk, RetentionSettings, forecast};
 pub use proof::{ErasureClaim, Proof, prove_directories, prove_tier, tier_keeps_versions};
 pub use recover::{RecoverRequest, Rescue, RescueKind};
 pub use restore::{is_backup, own_bytes, restore, stored_bytes};

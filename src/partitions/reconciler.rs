@@ -39,8 +39,8 @@ use ottla_config::{Config, TopicSettings};
 use ottla_metadata::gate::levels::finalized_level;
 use ottla_metadata::tier::{TierManifest, TierStanding};
 use ottla_metadata::{
-    ClusterImage, MirroredTopic, Orders, PartitionRegistration, ProducerIdSpace, ResourceKind, Settings, Topic,
-    TopicChanges, Topics, directory,
+    ClusterImage, Failback, MirroredTopic, Orders, PartitionRegistration, ProducerIdSpace, ResourceKind, Settings,
+    Topic, TopicChanges, Topics, directory,
 };
 use ottla_storage::dirs::{DataDir, DirCare};
 use ottla_storage::log::PartitionLog;
@@ -55,8 +55,8 @@ pub enum PartitionEvent {
     Gone(Arc<Partition>),
 }
 
-/// The overrides of a topic and whether it is a mirror, and the settings that result from them and the broker's.
-type Configured = ((Arc<BTreeMap<String, String>>, bool), Arc<TopicSettings>);
+/// The overrides of a topic, whether it is a mirror and in a failback, and the settings that result.
+type Configured = ((Arc<BTreeMap<String, String>>, [bool; 2]), Arc<TopicSettings>);
 
 /// The reconciling task's state.
 pub struct Reconciler {
@@ -242,7 +242,8 @@ impl Reconciler {
         topic: &Topic,
         is_mirror: bool,
     ) -> (Arc<TopicSettings>, bool) {
-        let made_of = (image.settings.of(ResourceKind::Topic, &topic.name), is_mirror);
+        let is_failing_back = is_mirror && Failback::running(image, topic).is_some();
+        let made_of = (image.settings.of(ResourceKind::Topic, &topic.name), [is_mirror, is_failing_back]);
         if let Some((held, settings)) = self.configured.get(&topic.id)
             && *held == made_of
         {
@@ -250,12 +251,15 @@ impl Reconciler {
         }
         let mut settings = defaults.topic(&made_of.0);
         if is_mirror {
-            // It deletes what its source has deleted, and nothing else.
-            (settings.cleanup_policy.compact, settings.cleanup_policy.delete) = (false, false);
+            // Its log start follows that of its source.
+            settings.cleanup_policy.delete = false;
             settings.ottla_ack_from_memory = false;
         }
-        settings.remote_storage_enable &=
-            defaults.has_tier() && !is_mirror && !internal_topics::is_internal(&topic.name);
+        if is_failing_back {
+            // Records that are about to be dropped must neither reach the tier nor replace others.
+            (settings.remote_log_copy_disable, settings.cleanup_policy.compact) = (true, false);
+        }
+        settings.remote_storage_enable &= defaults.has_tier() && !internal_topics::is_internal(&topic.name);
         // A default of this broker may ask for compaction, which would drop tombstones of values that are in the tier.
         settings.cleanup_policy.compact &= !settings.remote_storage_enable;
         let settings = Arc::new(settings);

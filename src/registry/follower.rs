@@ -21,11 +21,12 @@ use crate::state::RegistryState;
 use crate::topic_client::{ClientMaker, REQUEST_TIMEOUT, TopicClient};
 use ottla_base::env::{Env, spawn_vital};
 use ottla_base::error::ErrorCode;
-use ottla_base::ids::{Offset, TopicId};
+use ottla_base::ids::{LeaderEpoch, Offset, TopicId};
 use ottla_base::sabotage;
 use ottla_client::{ClientError, KafkaClient, Visible};
 use ottla_config::{Config, TopicSettings};
 use ottla_image::{ClusterImage, ResourceKind};
+use ottla_metadata::{Failback, MirroredTopic};
 use ottla_records::{BatchHeader, records};
 use ottla_web::WebError;
 
@@ -144,6 +145,22 @@ impl TopicFollower {
         self.image().topics.by_name(&self.topic).map(|topic| topic.id)
     }
 
+    /// The first epoch after the stop of the topic's mirror, if records of another cluster may have been left behind.
+    pub(crate) fn failover_epoch(&self) -> Option<LeaderEpoch> {
+        let image = self.image();
+        let topic = image.topics.by_name(&self.topic)?;
+        let note =
+            MirroredTopic::of(&image, topic).filter(|it| it.is_forced || Failback::last(&image, topic).is_some());
+        Some(note?.stops.first()?.epoch)
+    }
+
+    /// Tells the failbacks apart that have truncated the topic. It may have grown again before the next fetch.
+    fn last_failback(&self) -> Option<LeaderEpoch> {
+        let image = self.image();
+        let failback = Failback::last(&image, image.topics.by_name(&self.topic)?);
+        failback.filter(|it| it.cuts.is_empty()).map(|it| it.epoch)
+    }
+
     async fn catch_up(&self) -> Replayed {
         if sabotage::on(sabotage::SchemasReadBehind) && self.loaded().is_some() && self.topic_id().is_some() {
             return self.replayed.borrow().clone();
@@ -191,10 +208,12 @@ impl TopicFollower {
     /// Never returns while the broker runs.
     async fn follow(self: Arc<Self>) {
         let (client, mut images) = (self.parts.client("ottla-registry-follower"), self.parts.images.clone());
+        let mut failback = self.last_failback();
         loop {
             images.mark_unchanged();
             let (topic, now) = (self.topic_id(), self.replayed.borrow().clone());
-            if topic != now.topic {
+            let newest = self.last_failback().or(failback);
+            if std::mem::replace(&mut failback, newest) != newest || topic != now.topic {
                 self.begin_anew(topic);
             } else if topic.is_none() {
                 if images.changed().await.is_err() {
@@ -261,6 +280,7 @@ impl TopicFollower {
     }
 
     fn replay(&self, state: &mut RegistryState, header: &BatchHeader, batch: &Bytes) {
+        state.epoch = header.leader_epoch;
         let all = records(batch).inspect_err(|why| self.skip(header.base_offset, &why.to_string()));
         for record in all.unwrap_or_default() {
             let (offset, at_ms) = (record.offset(header), record.timestamp(header));

@@ -158,8 +158,7 @@ impl<'a> SubjectView<'a> {
     fn id_for(&self, content: &SchemaContent, imported: Option<i32>) -> Result<i32, WebError> {
         let (state, context) = (self.state, context_of(self.name));
         let Some(id) = imported.or_else(|| state.id_of(context, content)) else {
-            let next = state.max_id(context).checked_add(1);
-            return next.ok_or_else(|| errors::not_permitted("The context has no id left"));
+            return state.next_id(context).ok_or_else(|| errors::not_permitted("The context has no id left"));
         };
         match state.with_id(context, id).next().is_none_or(|holder| holder.content.is_same(content)) {
             true => Ok(id),

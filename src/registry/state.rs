@@ -14,8 +14,10 @@ use crate::errors;
 use crate::record::{RawRecord, RegistryKey, RegistryRecord, RegistryValue, claimed_id};
 use crate::scope::{RegistryMode, RegistrySettings, ScopeConfig};
 use crate::subject::{self, GLOBAL_CONTEXT, context_of};
-use ottla_base::ids::{Offset, WallMillis};
+use ottla_base::ids::{LeaderEpoch, Offset, WallMillis};
 use ottla_web::WebError;
+
+const FAILOVER_GAP: i32 = 100_000;
 
 /// A subject and a version.
 type Place = (Arc<str>, i32);
@@ -33,7 +35,12 @@ pub(crate) struct RegistryState {
     by_guid: OrdMap<(Guid, Arc<str>, Place), Stored>,
     /// What is referred to, and by which version.
     referrers: OrdMap<(Place, Place), Stored>,
-    max_ids: OrdMap<Arc<str>, i32>,
+    /// By context, with the leader epoch of the batch that brought it.
+    max_ids: OrdMap<Arc<str>, (i32, LeaderEpoch)>,
+    /// That of the batch that is being replayed.
+    pub epoch: LeaderEpoch,
+    /// Another cluster may have given out further IDs before this epoch. It is known only while writes are decided.
+    pub failover_epoch: Option<LeaderEpoch>,
     contexts: OrdSet<String>,
     configs: OrdMap<String, Arc<ScopeConfig>>,
     modes: OrdMap<String, RegistryMode>,
@@ -66,6 +73,8 @@ impl RegistryState {
             by_guid,
             referrers,
             max_ids,
+            epoch: -1,
+            failover_epoch: None,
             contexts,
             configs,
             modes,
@@ -197,8 +206,8 @@ impl RegistryState {
     /// Returns the context, shared.
     fn note_id(&mut self, context: &str, id: i32) -> Arc<str> {
         let known = self.max_ids.get_key_value(context).map(|(context, max_id)| (context.clone(), *max_id));
-        let (context, max_id) = known.unwrap_or_else(|| (context.into(), 0));
-        self.max_ids.insert(context.clone(), max_id.max(id));
+        let (context, highest) = known.unwrap_or_else(|| (context.into(), (0, -1)));
+        self.max_ids.insert(context.clone(), if id > highest.0 { (id, self.epoch) } else { highest });
         context
     }
 
@@ -319,7 +328,14 @@ impl RegistryState {
     }
 
     pub(crate) fn max_id(&self, context: &str) -> i32 {
-        self.max_ids.get(context).copied().unwrap_or(0)
+        self.max_ids.get(context).map_or(0, |(id, _)| *id)
+    }
+
+    /// The ID for a new schema. Clients cache IDs, so the first one after a failover leaves room for those that the
+    /// other cluster gave out and this one never got.
+    pub(crate) fn next_id(&self, context: &str) -> Option<i32> {
+        let (id, epoch) = self.max_ids.get(context).copied().unwrap_or((0, -1));
+        id.checked_add(if Some(epoch) < self.failover_epoch { FAILOVER_GAP } else { 1 })
     }
 
     /// The versions that refer to one.

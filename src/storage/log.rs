@@ -21,7 +21,7 @@ mod stored;
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-pub use following::{FollowerBatches, FollowerRefused, PreparedTruncation, TruncationPlan};
+pub use following::{FollowerBatches, FollowerRefused, PreparedTruncation, TruncationPlan, is_compacted_beyond};
 pub use home::LogHome;
 pub use moving::{Copied, CopyRead, CopyStep, Extent, next_step};
 pub use reading::{Batches, ColdRead, FoundRecord, ReadFailure, TimestampLookup, lacks_key};

@@ -57,6 +57,31 @@ pub fn plan(
     new_start
 }
 
+/// Where [`plan`] would have a log of so many `bytes` start, and whether its age and its size would each delete
+/// something. It looks only at the chunks that go, and at the next one.
+pub fn forecast(
+    chunks: impl Iterator<Item = Chunk>,
+    bytes: u64,
+    settings: &RetentionSettings,
+    now_ms: WallMillis,
+) -> Option<(Offset, [bool; 2])> {
+    let (mut head, mut left) = (Vec::new(), bytes);
+    for chunk in chunks {
+        left = left.max(chunk.bytes);
+        if !is_too_old(&chunk, settings.retention_ms, now_ms) && !is_too_much(&chunk, settings.retention_bytes, left) {
+            break;
+        }
+        left -= chunk.bytes;
+        head.push(chunk);
+    }
+    let start = head.first()?.base_offset;
+    head.push(Chunk { base_offset: Offset::MAX, next_offset: Offset::MAX, bytes: left, max_timestamp: -1 });
+    let planned = |settings| plan(&head, &settings, now_ms, Offset::MAX - 1, start);
+    let alone =
+        [RetentionSettings { retention_bytes: -1, ..*settings }, RetentionSettings { retention_ms: -1, ..*settings }];
+    Some((planned(*settings)?, alone.map(|settings| planned(settings).is_some())))
+}
+
 fn is_too_old(chunk: &Chunk, retention_ms: i64, now_ms: WallMillis) -> bool {
     retention_ms >= 0 && chunk.max_timestamp >= 0 && now_ms.saturating_sub(chunk.max_timestamp) > retention_ms
 }
@@ -126,6 +151,19 @@ mod tests {
     fn time_and_size_add_up() {
         let both = RetentionSettings { retention_ms: 7 * DAY, retention_bytes: 200, delete: true };
         assert_eq!(planned(&aged(&[9 * DAY, 0, 0, 0]), both), Some(20));
+    }
+
+    #[test]
+    fn a_forecast_agrees_with_the_plan_and_names_the_limits() {
+        let chunks = aged(&[9 * DAY, 0, 0, 0]);
+        for (retention_ms, retention_bytes, limits) in
+            [(DAY, 200, [true; 2]), (DAY, -1, [true, false]), (-1, 0, [false, true])]
+        {
+            let rules = RetentionSettings { retention_ms, retention_bytes, delete: true };
+            let expected = planned(&chunks, rules).map(|start| (start, limits));
+            assert_eq!(forecast(chunks.iter().copied(), 400, &rules, 100 * DAY), expected);
+        }
+        assert_eq!(forecast(chunks.iter().copied(), 400, &KEEP, 100 * DAY), None);
     }
 
     #[test]

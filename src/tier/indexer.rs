@@ -234,8 +234,14 @@ impl<'a> SpanRetention<'a> {
     fn new_start(&mut self, id: TopicIdPartition, runs: impl IntoIterator<Item = FirstRun>) -> Option<Offset> {
         let (log, now_ms) = (self.image.tier.tiered(id)?, self.parts.env.wall_ms());
         self.settings.take_if(|(topic, _)| *topic != id.topic);
-        let (_, settings) =
-            self.settings.get_or_insert_with(|| (id.topic, self.parts.settings_of(self.image, id.topic)));
+        let (_, settings) = self.settings.get_or_insert_with(|| {
+            let mut settings = self.parts.settings_of(self.image, id.topic);
+            // The log start of a mirror follows that of its source.
+            let note =
+                self.image.topics.by_id(id.topic).and_then(|it| ottla_metadata::MirroredTopic::of(self.image, it));
+            settings.cleanup_policy.delete &= !note.is_some_and(|note| note.is_closed());
+            (id.topic, settings)
+        });
         let bytes_kept = u64::try_from(settings.retention_bytes).ok().filter(|_| self.knows_bytes);
         let (mut bytes, mut start) = (log.bytes, log.start);
         for run in runs {

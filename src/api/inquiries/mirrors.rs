@@ -3,7 +3,9 @@
 use crate::context::Context;
 use crate::mirror_desk::MirrorDesk;
 use ottla_base::error::{ApiError, ErrorCode};
-use ottla_facts::mirrors::{MirrorAction, MirrorNotice, MirrorOrder, MirrorsInquiry, MirrorsReport};
+use ottla_facts::mirrors::{MembershipInquiry, MirrorAction, MirrorNotice, MirrorOrder, MirrorsInquiry, MirrorsReport};
+use ottla_facts::standby::{CredentialsInquiry, TakenTopic, Takeover, TakeoverInquiry, UserCredential};
+use ottla_metadata::{MirrorDefinition, MirroredTopic, credentials_of, mirrored_copies};
 use ottla_security::acl::{CLUSTER_NAME, Operation, ResourceType};
 
 /// A mirror creates ACLs, so an order needs the right to do that.
@@ -12,6 +14,7 @@ pub(super) async fn order(ctx: &Context, order: MirrorOrder) -> Result<Vec<Strin
         MirrorAction::Create(_) => "created".to_owned(),
         MirrorAction::Alter(_) => "altered".to_owned(),
         MirrorAction::Delete => "deleted".to_owned(),
+        MirrorAction::DropDiverged(topics) => format!("drops the diverged records of {} topics", topics.len()),
         other => format!("ordered: {other:?}"),
     };
     let (mirror, taken) = (order.mirror.clone(), (desk(ctx, Operation::Alter)?.order)(order));
@@ -40,6 +43,42 @@ pub(super) async fn report(ctx: &Context, _: MirrorsInquiry) -> Result<MirrorsRe
         }
     }
     Ok(report)
+}
+
+/// Needs no permission: only a process itself knows its incarnation.
+pub(super) async fn membership(ctx: &Context, asked: MembershipInquiry) -> Result<bool, ApiError> {
+    let metadata = &ctx.services.metadata;
+    let is_registered = metadata.image().brokers.iter().any(|broker| broker.incarnation.0 == asked.incarnation);
+    Ok(is_registered || metadata.incarnation().0 == asked.incarnation)
+}
+
+pub(super) async fn takeover(ctx: &Context, asked: TakeoverInquiry) -> Result<Takeover, ApiError> {
+    ctx.require(Operation::Describe, ResourceType::Cluster, CLUSTER_NAME)?;
+    let image = ctx.services.metadata.image();
+    let notes = image.topics.iter().filter_map(|topic| Some((topic, MirroredTopic::of(&image, topic)?)));
+    let stopped =
+        notes.filter(|(it, note)| !note.is_closed() && ctx.may(Operation::Describe, ResourceType::Topic, &it.name));
+    let topics = stopped.map(|(topic, note)| TakenTopic {
+        name: topic.name.to_string(),
+        id: note.id,
+        source_id: note.source_id,
+        stops: note.stops.iter().map(|stop| (stop.offset, stop.epoch)).collect(),
+        caught_up_ms: note.caught_up_ms,
+    });
+    let mirrors = MirrorDefinition::all(&image).filter(|(_, mirror)| mirror.cluster_id == asked.cluster_id);
+    Ok(Takeover {
+        topics: topics.collect(),
+        copies: mirrors.flat_map(|(name, _)| mirrored_copies(&image, name)).collect(),
+    })
+}
+
+pub(super) async fn credentials(ctx: &Context, _: CredentialsInquiry) -> Result<Vec<UserCredential>, ApiError> {
+    ctx.require(Operation::ClusterAction, ResourceType::Cluster, CLUSTER_NAME)?;
+    // Without an authorizer, anyone who can connect would get them.
+    if ctx.services.config.load().broker().authorizer_class_name.is_empty() {
+        return Err(ApiError::new(ErrorCode::SecurityDisabled, "credentials leave only a cluster with an authorizer"));
+    }
+    Ok(credentials_of(&ctx.services.metadata.image()).collect())
 }
 
 fn desk(ctx: &Context, needed: Operation) -> Result<&MirrorDesk, ApiError> {

@@ -35,11 +35,12 @@ use ottla_facts::framing::{ANSWER_BYTES_MAX, AnswerHead, INQUIRY_API, QUESTION_B
 use ottla_facts::group_pages::GroupPageInquiry;
 use ottla_facts::groups::{FindUnread, InspectGroup, ListGroupOverviews};
 use ottla_facts::loads::{PartitionLoadsInquiry, TopicLoadsInquiry};
-use ottla_facts::mirrors::{MirrorOrder, MirrorsInquiry};
+use ottla_facts::mirrors::{MembershipInquiry, MirrorOrder, MirrorsInquiry};
 use ottla_facts::nodes::NodeStatusInquiry;
 use ottla_facts::orders::{GiveOrder, KeysInquiry, LedEndsInquiry, OrderPageInquiry, OrdersInquiry};
 use ottla_facts::refusals::RefusalsInquiry;
 use ottla_facts::roles::RolesInquiry;
+use ottla_facts::standby::{CredentialsInquiry, TakeoverInquiry};
 use ottla_facts::tier::{RebuildTier, TierInquiry};
 use ottla_facts::transactions::{TransactionOwnersInquiry, UnstableWritesInquiry};
 use ottla_facts::upgrade::UpgradeInquiry;
@@ -66,6 +67,9 @@ async fn route(ctx: &Context, name: &str, json: &[u8]) -> Result<Vec<u8>, ApiErr
         BalancingInquiry::NAME => run(ctx, json, balancing::answer).await,
         MirrorsInquiry::NAME => run(ctx, json, mirrors::report).await,
         MirrorOrder::NAME => run(ctx, json, mirrors::order).await,
+        MembershipInquiry::NAME => run(ctx, json, mirrors::membership).await,
+        TakeoverInquiry::NAME => run(ctx, json, mirrors::takeover).await,
+        CredentialsInquiry::NAME => run(ctx, json, mirrors::credentials).await,
         GiveOrder::NAME => run(ctx, json, orders::give).await,
         OrdersInquiry::NAME => run(ctx, json, orders::list).await,
         OrderPageInquiry::NAME => run(ctx, json, orders::page).await,

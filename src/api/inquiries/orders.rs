@@ -170,7 +170,8 @@ fn visible_facts(ctx: &Context, mut facts: OrderFacts, asked: &OrderPageInquiry)
     };
     let is_asked =
         asked.topics.is_empty() || asked.topics.iter().any(|it| [&facts.topic, &facts.topic_id].contains(&it));
-    if !asked.with_hashes || !ctx.may(Operation::Delete, ResourceType::Topic, &facts.topic) {
+    let is_broker = || ctx.may(Operation::ClusterAction, ResourceType::Cluster, CLUSTER_NAME);
+    if !asked.with_hashes || !(ctx.may(Operation::Delete, ResourceType::Topic, &facts.topic) || is_broker()) {
         (facts.salt, facts.hashes) = Default::default();
     }
     if !asked.with_hashes {

@@ -7,7 +7,7 @@ use crate::health::finding::{HealthFinding, counted};
 use ottla_api::Services;
 use ottla_facts::mirror_findings::{MirrorFinding, MirrorTrouble};
 use ottla_facts::mirrors::{MirrorFacts, MirrorProgress, MirrorState, MirroredPartitionFacts};
-use ottla_metrics::Condition;
+use ottla_metrics::{Condition, MIRROR_INCOMPLETE};
 
 /// A report walks all mirrored partitions, so its findings are kept for this many times as long as it took.
 const KEPT_FACTOR: u32 = 100;
@@ -39,6 +39,7 @@ fn of_mirror(mirror: &MirrorFacts) -> Vec<HealthFinding> {
         (&Condition::MIRROR_LATE, having(MirrorTrouble::Late)),
         (&Condition::MIRROR_FAILED, having(MirrorTrouble::Failed)),
         (&Condition::MIRROR_SOURCE_SILENT, source_error(mirror).or_else(|| unfetched(mirror))),
+        (&MIRROR_INCOMPLETE, incomplete(mirror)),
     ];
     let finding = |(condition, details): (_, Option<String>)| {
         Some(HealthFinding { condition, details: format!("mirror {}: {}", mirror.name, details?) })
@@ -51,6 +52,15 @@ fn source_error(mirror: &MirrorFacts) -> Option<String> {
     let error = mirror.sync.as_ref()?.notices.iter().find(|notice| notice.is_error && notice.area == "source")?;
     let is_needed = mirror.topics.iter().any(|topic| is_fetched(topic.state));
     is_needed.then(|| error.text.clone())
+}
+
+/// Names no topic or group, because the viewer may not be allowed to describe them.
+fn incomplete(mirror: &MirrorFacts) -> Option<String> {
+    let is_active = !mirror.started.is_empty() || mirror.topics.iter().any(|topic| topic.state != MirrorState::Stopped);
+    let lacking = mirror.sync.as_ref()?.notices.iter().filter(|it| it.is_incomplete && it.area != "source");
+    let areas: Vec<&str> = lacking.filter(|_| is_active).map(|notice| notice.area.as_str()).collect();
+    let of_area = |same: &[&str]| format!("{} in {}", counted(same.len(), "error"), same[0]);
+    (!areas.is_empty()).then(|| Vec::from_iter(areas.chunk_by(|one, next| one == next).map(of_area)).join(", "))
 }
 
 fn unfetched(mirror: &MirrorFacts) -> Option<String> {

@@ -9,7 +9,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use crate::health::finding::{HealthFinding, counted};
-use ottla_metrics::Condition;
+use ottla_metrics::all_conditions;
 
 const REPEAT_AFTER: Duration = Duration::from_secs(300);
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(5);
@@ -21,7 +21,7 @@ pub struct ConditionLog(BTreeMap<&'static str, (Instant, Option<Instant>)>);
 impl ConditionLog {
     /// Takes what holds now. `session` is `broker.session.timeout.ms`.
     pub fn note(&mut self, found: &[HealthFinding], now: Instant, session: Duration) {
-        for condition in Condition::ALL {
+        for condition in all_conditions() {
             let mut lines = found.iter().filter(|finding| finding.condition.name == condition.name).peekable();
             if lines.peek().is_none() {
                 if let Some((since, Some(_))) = self.0.remove(condition.name) {

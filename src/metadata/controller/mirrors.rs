@@ -5,8 +5,8 @@
 //!     ^─────────────resume──────────┘
 //! ```
 //!
-//! Invariants: a topic is a mirror from its creation on, and never again after its stop. Its leader epochs begin above
-//! the source's, and the producer ids of this cluster far above. Every change may be repeated. Pure.
+//! Invariants: a topic is a mirror from its creation on, and after its stop only by a failback. Its leader epochs begin
+//! above the source's, and the producer ids of this cluster far above. Every change may be repeated. Pure.
 
 use std::collections::BTreeMap;
 
@@ -19,12 +19,13 @@ use crate::controller::round::{ControllerRequest, REQUEST_RECORDS_MAX, Round};
 use crate::controller::topics::{NewTopic, create};
 use crate::gate::capabilities::ReplicaRequirements;
 use crate::mirror_notes::{
-    MirrorCure, MirrorDefinition, MirrorFailure, MirroredTopic, PartitionStop, ProducerIdSpace, copies_record,
+    Failback, MirrorCure, MirrorDefinition, MirrorFailure, MirroredTopic, PartitionStop, ProducerIdSpace, copies_record,
 };
 use ottla_base::error::{ApiError, ErrorCode};
 use ottla_base::ids::{KafkaUuid, LeaderEpoch, Offset, PartitionIndex, ProducerId, TopicId, WallMillis};
 use ottla_base::sabotage;
 use ottla_facts::mirrors::{MirrorSource, MirrorState, TopicPatterns};
+use ottla_image::ClusterImage;
 use ottla_image::partitions::PartitionChange;
 use ottla_image::record::MetadataRecord;
 use ottla_image::settings::ResourceKind;
@@ -232,6 +233,7 @@ impl MirrorRound<'_> {
             let exists = image.topics.by_id(KafkaUuid(note.id)).is_some();
             let kept = MirroredTopic { mirror: String::new(), late: BTreeMap::new(), ..note };
             records.push(MirroredTopic::record(name, exists.then_some(&kept)));
+            records.extend((!exists).then(|| Failback::record(name, None)));
         }
         self.round.accept(records);
         Ok(())
@@ -266,8 +268,7 @@ impl MirrorRound<'_> {
         // A broker that was away may still have a log under the id of a deleted topic.
         let own = KafkaUuid(source.id);
         let is_free = !own.is_zero() && image.topics.by_id(own).is_none() && !image.topics.was_deleted(own);
-        let (id, draining) = (if is_free { own } else { fresh_id }, draining(image));
-        let brokers = image.brokers.iter().filter(|it| it.takes_partitions() && !draining.contains(&it.id)).count();
+        let (id, brokers) = (if is_free { own } else { fresh_id }, brokers_for_copies(image));
         let topic = NewTopic {
             name: source.name.clone(),
             partitions: i32::try_from(source.epochs.len()).unwrap_or(0),
@@ -379,8 +380,14 @@ impl MirrorRound<'_> {
     }
 }
 
+/// The most replicas that a new copy can get now.
+pub fn brokers_for_copies(image: &ClusterImage) -> usize {
+    let draining = draining(image);
+    image.brokers.iter().filter(|it| it.takes_partitions() && !draining.contains(&it.id)).count()
+}
+
 /// Moves the producer ids of this cluster far above one of a source, unless they are there.
-fn avoid_producer(round: &mut Round, mirrored: ProducerId) {
+pub(super) fn avoid_producer(round: &mut Round, mirrored: ProducerId) {
     let (mut space, next) = (ProducerIdSpace::of(round.image()), round.image().producer_ids);
     if space.is_clear_of(mirrored) {
         return;
@@ -402,12 +409,12 @@ fn ahead_of(source: &SourceTopic, mut record: MetadataRecord) -> MetadataRecord 
     record
 }
 
-fn next_epoch(topic: &Topic, index: PartitionIndex) -> MetadataRecord {
+pub(super) fn next_epoch(topic: &Topic, index: PartitionIndex) -> MetadataRecord {
     let leader = topic.partition(index).map(|partition| partition.leader);
     MetadataRecord::PartitionChange { topic: topic.id, index, change: PartitionChange { leader, ..Default::default() } }
 }
 
-fn invalid(why: impl Into<String>) -> ApiError {
+pub(super) fn invalid(why: impl Into<String>) -> ApiError {
     ApiError::new(ErrorCode::InvalidRequest, why)
 }
 

@@ -13,6 +13,7 @@ pub mod features;
 pub mod heartbeats;
 pub mod isr;
 pub mod manifest;
+pub(crate) mod mirror_edits;
 pub mod mirrored;
 pub mod mirrors;
 pub mod order_archive;

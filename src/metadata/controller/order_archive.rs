@@ -11,6 +11,8 @@ use ottla_image::{ClusterImage, ClusterRecord, MetadataRecord, ResourceKind};
 
 /// The controller's note with the id up to which the archive has all orders.
 const NOTE: (&str, &str) = ("orders", "archived");
+/// Its note with the ids of the orders that mirrors have repeated.
+const REPEATED: &str = "mirror.orders";
 
 /// The archive topic has all orders up to this id.
 pub struct ArchiveOrders(pub u32);
@@ -27,7 +29,11 @@ impl ControllerRequest for ArchiveOrders {
         let image = round.image();
         let up_to = archived_up_to(image).max(self.0);
         let stored = image.orders.iter().take_while(|it| it.order.id <= up_to && it.completed_ms.is_some());
-        let mut records: Vec<ClusterRecord> = stored.filter_map(|state| archived(image, state, up_to)).collect();
+        let mut records = Vec::new();
+        for (id, record) in stored.filter_map(|state| Some((state.order.id, archived(image, state, up_to)?))) {
+            records.push(record);
+            records.extend(is_repeated(image, id).then(|| repeated_order(id, false).into()));
+        }
         let (name, key, value) = (NOTE.0.to_owned(), NOTE.1.to_owned(), Some(up_to.to_string()));
         records.push(MetadataRecord::Config { kind: ResourceKind::Broker, name, key, value }.into());
         round.accept_any(records);
@@ -35,10 +41,21 @@ impl ControllerRequest for ArchiveOrders {
     }
 }
 
+/// Notes that an order repeats one of a mirror's source, or forgets that.
+pub(super) fn repeated_order(id: u32, is_noted: bool) -> MetadataRecord {
+    let (name, key, value) = (REPEATED.to_owned(), id.to_string(), is_noted.then(String::new));
+    MetadataRecord::Config { kind: ResourceKind::Broker, name, key, value }
+}
+
+fn is_repeated(image: &ClusterImage, id: u32) -> bool {
+    image.settings.of(ResourceKind::Broker, REPEATED).contains_key(&id.to_string())
+}
+
 fn archived(image: &ClusterImage, state: &OrderState, up_to: u32) -> Option<ClusterRecord> {
     let (order, topic) = (&state.order, image.topics.by_id(state.order.topic));
-    // A mirror's source still has the records, and so has a tier that was not reached.
+    // A mirror's source still has the records unless the order is its own, and so has a tier that was not reached.
     let is_mirror = topic.and_then(|topic| MirroredTopic::of(image, topic)).is_some_and(|it| it.is_closed());
+    let is_mirror = is_mirror && !is_repeated(image, order.id) && !is_summary(order);
     let is_in_tier = state.tier.as_ref().is_some_and(|it| it.is_given_up) && image.tier.has_runs(order.topic);
     // A later order that stays in the image does not tell a log that it lacks this one.
     let newest = image.orders.of_topic(order.topic).rfind(|it| it.order.kind == order.kind && it.order.id <= up_to);
@@ -56,6 +73,24 @@ mod tests {
     use crate::controller::rules::Rules;
     use ottla_base::ids::KafkaUuid;
     use ottla_image::orders::{Order, OrderChange, OrderKind, newest_archived};
+
+    #[test]
+    fn a_mirror_keeps_only_the_orders_that_its_source_lacks() {
+        let (topic, kind) = (KafkaUuid(7), OrderKind::Erase);
+        let note = MirroredTopic::record("t", Some(&MirroredTopic { id: 7, ..MirroredTopic::default() }));
+        let mut records = vec![MetadataRecord::Topic { id: topic, name: "t".into() }, note];
+        for id in 1..=3 {
+            let (topic_name, hashes, ends, brokers) = ("t".into(), [5].into(), vec![(9, 0)], Vec::new());
+            let order = Order { id, kind, given_ms: 0, salt: id.into(), topic, topic_name, hashes, ends, brokers };
+            let changes = [OrderChange::Given(Arc::new(order)), OrderChange::Completed { id, at_ms: 1 }];
+            records.extend(changes.map(MetadataRecord::Order).into_iter().chain([repeated_order(id, id > 1)]));
+        }
+        let round = &mut Round::new(ClusterImage::default().replay(&records), Rules::plain());
+        ArchiveOrders(3).decide(round).unwrap();
+        let kept = round.image().orders.iter().map(|it| (it.order.id, it.order.hashes.len()));
+        assert_eq!(kept.collect::<Vec<_>>(), [(1, 1), (3, 0)]);
+        assert!(round.image().settings.of(ResourceKind::Broker, REPEATED).is_empty());
+    }
 
     #[test]
     fn a_summary_stays_also_while_a_later_order_is_open() {

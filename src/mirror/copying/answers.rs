@@ -5,24 +5,28 @@
 
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::join_all;
 use kafka_protocol::messages::fetch_response::PartitionData;
 
 use super::item::{CopyItem, CopyShared};
+use crate::identity::check_last_batches;
 use ottla_base::error::ErrorCode;
 use ottla_base::ids::{LeaderEpoch, Offset, PartitionIndex, TopicId};
 use ottla_base::sabotage;
-use ottla_client::{EARLIEST, KafkaClient, LATEST, PartitionName, Visible};
+use ottla_client::{EARLIEST, KafkaClient, LATEST, Visible};
 use ottla_metadata::{MIRROR_EPOCH_LEAD, MirrorChange, MirrorCure, MirrorFailure, ProducerIdSpace};
-use ottla_partitions::{Divergence, FetchPosition, FollowerError};
+use ottla_partitions::{Divergence, FetchPosition, FollowerError, missing_offsets};
 use ottla_records::old_formats;
 
 /// A batch counts as damaged at the source when so many answers in a row have begun with it.
 const DAMAGED_ANSWERS: u32 = 3;
 /// A leader epoch rises by one record of the metadata at a time, so it does not follow a batch that is further ahead.
 const EPOCH_JUMP_MAX: LeaderEpoch = 100_000;
+/// How long a partition waits for its last batch to be committed, so that it can be compared.
+const COMMIT_PAUSE: Duration = Duration::from_millis(20);
 
 /// A partition in a fetch.
 #[derive(Clone, Copy)]
@@ -63,13 +67,45 @@ impl<'a> AnswerRound<'a> {
         }
     }
 
+    /// Finds out whether the source still has the logs of those partitions whose copying was interrupted.
+    pub async fn verify(&mut self, served: Vec<&'a AskedPartition<'a>>) {
+        let (link, now) = (&self.shared.link, self.shared.link.env().now());
+        let mut doubted = BTreeMap::new();
+        for asked in served.into_iter().filter(|it| !it.item.progress.lock().is_verified(it.item.source_epoch, now)) {
+            let (AskedPartition { item, at, .. }, mut progress) = (asked, asked.item.progress.lock());
+            // A tiered log that has just begun anew has yet to raise its start in the tier.
+            let start = missing_offsets(&item.partition).map_or(at.log_start, |missing| missing.end);
+            progress.verified_in = (at.from <= start).then_some(item.source_epoch);
+            // Only committed batches can be read.
+            let is_readable = item.partition.mirror_position().is_some_and(|now| now.high_watermark >= at.from);
+            match progress.verified_in {
+                None if is_readable => drop(doubted.insert(item.name(), asked)),
+                None => progress.not_before = Some(now + COMMIT_PAUSE),
+                Some(_) => {}
+            }
+        }
+        let ends = doubted.iter().map(|(name, asked)| (name.clone(), asked.at.from)).collect();
+        for (name, verdict) in Box::pin(check_last_batches(link, &self.shared.local, ends)).await {
+            let asked = doubted[&name];
+            match verdict {
+                Ok(true) => asked.item.progress.lock().verified_in = Some(asked.item.source_epoch),
+                Ok(false) => drop(self.fail(asked, MirrorCure::CopyAnew, another_log(asked.at.from - 1))),
+                Err(why) => self.shared.retry(asked.item, why),
+            }
+        }
+    }
+
     /// True if the log has grown.
     pub async fn take(&mut self, asked: &'a AskedPartition<'a>, answer: PartitionData) -> bool {
-        let parting = &answer.diverging_epoch;
+        let (parting, is_verified) = (&answer.diverging_epoch, asked.item.progress.lock().verified_in.is_some());
+        if asked.at.from == 0 && !asked.item.progress.lock().has_begun() {
+            asked.item.progress.lock().is_first_copy = true;
+        }
         match ErrorCode::from_code(answer.error_code) {
             ErrorCode::None if parting.epoch >= 0 && parting.end_offset >= 0 => {
                 self.diverged.push((asked, Divergence { epoch: parting.epoch, end_offset: parting.end_offset }));
             }
+            ErrorCode::None if !is_verified => {}
             ErrorCode::None => match self.append(asked, answer).await {
                 Ok(has_grown) => return has_grown,
                 Err(why) => self.shared.retry(asked.item, why),
@@ -175,7 +211,7 @@ impl<'a> AnswerRound<'a> {
         if self.out_of_range.is_empty() {
             return;
         }
-        let name = |asked: &AskedPartition<'_>| PartitionName::new(asked.item.topic(), asked.item.partition.index());
+        let name = |asked: &AskedPartition<'_>| asked.item.name();
         let times = |time| self.out_of_range.iter().map(|asked| (name(asked), time)).collect::<BTreeMap<_, _>>();
         let mut starts = self.client.offsets_at(&times(EARLIEST), Visible::Everything).await;
         let mut ends = self.client.offsets_at(&times(LATEST), Visible::Everything).await;
@@ -202,6 +238,13 @@ impl<'a> AnswerRound<'a> {
         if is_beginning || is_accepted(asked) || sabotage::on(sabotage::MirrorSkipsSilently) {
             return true;
         }
+        if asked.item.progress.lock().is_first_copy {
+            // The copy follows the source's log start, so it would have deleted these records too.
+            let (mirror, partition) = (&self.shared.link.name, &asked.item.partition);
+            tracing::warn!(mirror, ?partition, from, start, "the source deleted records during the first copy");
+            asked.item.progress.lock().skipped += start - from;
+            return true;
+        }
         // Streams deletes from these what it has processed, moments later, and sets no other limit.
         if asked.item.topic().ends_with("-repartition") && asked.item.partition.settings().retention_ms < 0 {
             let (mirror, partition) = (&self.shared.link.name, &asked.item.partition);
@@ -222,18 +265,26 @@ impl<'a> AnswerRound<'a> {
         let AskedPartition { item, at, .. } = asked;
         let is_allowed = self.shared.link.settings.follows_unclean_elections
             || item.partition.settings().mirror_unclean_leader_election_enable;
-        if is_allowed || is_accepted(asked) || at.last_epoch < 0 {
+        let is_tiered = item.partition.tier_figures().is_some();
+        if (!is_tiered && (is_allowed || is_accepted(asked))) || at.last_epoch < 0 {
             return true;
         }
         let own_end = item.partition.offset_for_epoch(parting.epoch, -1).map_or(-1, |(_, end)| end);
         let first = if own_end < 0 { parting.end_offset } else { parting.end_offset.min(own_end) };
+        if first >= at.from {
+            // Only an epoch without records is dropped.
+            return true;
+        }
+        let (cure, effect) = match is_tiered {
+            true => (MirrorCure::CopyAnew, "copies the topic anew, since a tier cannot be truncated"),
+            false => (MirrorCure::AcceptLoss, "drops them here too"),
+        };
         let why = format!(
-            "The source has lost offsets {} to {}, which were copied, as after an unclean leader election. --recover \
-             drops them here too; --stop --force keeps them.",
-            first.min(at.from - 1),
+            "The source has lost offsets {first} to {}, which were copied, as after an unclean leader election. \
+             --recover {effect}; --stop --force keeps them.",
             at.from - 1
         );
-        self.fail(asked, MirrorCure::AcceptLoss, why);
+        self.fail(asked, cure, why);
         false
     }
 
@@ -259,6 +310,13 @@ impl<'a> AnswerRound<'a> {
         self.failures.entry(item.partition.topic_id()).or_default().insert(item.partition.index(), Some(failure));
         why
     }
+}
+
+fn another_log(offset: Offset) -> String {
+    format!(
+        "The source has other records at offset {offset} than were copied: the topic was created again, or the source \
+         was restored. --recover deletes the copy and copies the topic again; --stop --force keeps the copy."
+    )
 }
 
 fn is_accepted(AskedPartition { item, at, .. }: &AskedPartition<'_>) -> bool {

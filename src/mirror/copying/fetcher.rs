@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
+use kafka_protocol::messages::fetch_response::PartitionData;
 use kafka_protocol::messages::{ApiKey, FetchRequest, FetchResponse};
 use tokio::sync::watch;
 use tokio::time::Instant;
@@ -22,6 +23,8 @@ use ottla_base::sabotage;
 use ottla_client::{BrokerAddress, Destination, KafkaClient, Refusal, text};
 use ottla_records::gaps::STORED_BATCHES;
 
+/// The oldest version of Fetch that is used, which Azure Event Hubs serves.
+const OLDEST: i16 = 4;
 /// The first versions of Fetch with the leader's epoch, with the last fetched epoch, and with topic ids.
 const WITH_LEADER_EPOCH: i16 = 9;
 const WITH_LAST_EPOCH: i16 = 12;
@@ -99,7 +102,7 @@ impl SourceFetcher<'_> {
         let served = self.client.versions(Destination::Any).await?;
         let newest = served.get(&(ApiKey::Fetch as i16)).map_or(0, |versions| *versions.end());
         let have_ids = asked.iter().all(|asked| asked.item.note.source_id != 0);
-        let version = newest.clamp(WITH_LEADER_EPOCH, if have_ids { WITH_TOPIC_IDS } else { WITH_LAST_EPOCH });
+        let version = newest.clamp(OLDEST, if have_ids { WITH_TOPIC_IDS } else { WITH_LAST_EPOCH });
         let asked: Vec<_> = asked.iter().map(|asked| with_last_epoch(*asked, version)).collect();
         let response = self.client.send(Destination::Any, version..=version, &self.request(&asked, version)).await?;
         Refusal::check(response.error_code, "Fetch").map_err(|refused| refused.to_string())?;
@@ -124,7 +127,7 @@ impl SourceFetcher<'_> {
         let partition = |asked: &AskedPartition<'_>| {
             FetchPartition::default()
                 .with_partition(asked.item.partition.index())
-                .with_current_leader_epoch(asked.item.source_epoch)
+                .with_current_leader_epoch(if version >= WITH_LEADER_EPOCH { asked.item.source_epoch } else { -1 })
                 .with_fetch_offset(asked.at.from)
                 .with_log_start_offset(STORED_BATCHES)
                 .with_last_fetched_epoch(if asked.names_last_epoch { asked.at.last_epoch } else { -1 })
@@ -152,7 +155,7 @@ impl SourceFetcher<'_> {
     async fn check_names(&self, asked: &[AskedPartition<'_>]) -> Result<(), String> {
         let notes: BTreeMap<&str, _> = asked.iter().map(|asked| (&**asked.item.topic(), &asked.item.note)).collect();
         let names: Vec<&str> = notes.keys().copied().collect();
-        let view = SourceView::of(&self.client, &self.shared.link.cluster_id, Some(&names)).await?;
+        let view = SourceView::of(&self.shared.link, &self.client, Some(&names)).await?;
         let is_other = |name: &str| matches!(view.original(name, notes[name]), Err(ErrorCode::InconsistentTopicId));
         names.iter().find(|name| is_other(name)).map_or(Ok(()), |name| Err(format!("{name} is another topic now")))
     }
@@ -164,17 +167,21 @@ impl SourceFetcher<'_> {
             |item: &'_ CopyItem| if by_id { (item.note.source_id, None) } else { (0, Some(item.topic().clone())) };
         let mut open: BTreeMap<_, _> = asked.iter().map(|it| ((key(it.item), it.item.partition.index()), it)).collect();
         let (mut round, mut bytes, mut passed_over) = (AnswerRound::new(self.shared, &self.client), 0, None);
+        let mut answers = Vec::new();
         for topic in response.responses {
             let key = if by_id { (KafkaUuid::from(topic.topic_id).0, None) } else { (0, Some((**topic.topic).into())) };
-            for answer in topic.partitions {
-                let Some(asked) = open.remove(&(key.clone(), answer.partition_index)) else { continue };
-                let received = answer.records.as_ref().map_or(0, |records| records.len());
-                bytes += received;
-                if round.take(asked, answer).await {
-                    self.turn = asked.place + 1;
-                } else if passed_over.is_none() && asked.item.progress.lock().is_behind(asked.at.from) {
-                    passed_over = Some(asked.place);
-                }
+            let with_asked =
+                |answer: PartitionData| Some((open.remove(&(key.clone(), answer.partition_index))?, answer));
+            answers.extend(topic.partitions.into_iter().filter_map(with_asked));
+        }
+        let served = answers.iter().filter(|(_, it)| it.error_code == 0 && it.diverging_epoch.epoch < 0);
+        round.verify(Vec::from_iter(served.map(|(asked, _)| *asked))).await;
+        for (asked, answer) in answers {
+            bytes += answer.records.as_ref().map_or(0, |records| records.len());
+            if round.take(asked, answer).await {
+                self.turn = asked.place + 1;
+            } else if passed_over.is_none() && asked.item.progress.lock().is_behind(asked.at.from) {
+                passed_over = Some(asked.place);
             }
         }
         // Only the first partition of a response gets a batch that is larger than the limits.

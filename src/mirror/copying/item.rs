@@ -10,6 +10,7 @@ use tokio::time::Instant;
 use super::progress::PartitionCopy;
 use crate::link::MirrorLink;
 use ottla_base::ids::{LeaderEpoch, Offset, TopicName};
+use ottla_client::{KafkaClient, PartitionName};
 use ottla_metadata::{ClusterImage, MirroredTopic};
 use ottla_partitions::Partition;
 
@@ -33,6 +34,7 @@ pub struct CopyItem {
 /// The same for all fetchers.
 pub struct CopyShared {
     pub link: Arc<MirrorLink>,
+    pub local: KafkaClient,
     /// The source may have other leaders, or other topics.
     pub is_stale: Notify,
     /// When what was fetched is paid for, and at which `mirror.replication.throttled.rate`.
@@ -44,6 +46,10 @@ impl CopyItem {
         self.partition.topic()
     }
 
+    pub fn name(&self) -> PartitionName {
+        PartitionName::new(self.topic(), self.partition.index())
+    }
+
     /// True if an order since then has ended the fetching.
     pub fn is_halted(&self, image: &ClusterImage) -> bool {
         image.index.next_offset != self.noted_at
@@ -52,8 +58,8 @@ impl CopyItem {
 }
 
 impl CopyShared {
-    pub fn new(link: Arc<MirrorLink>) -> Arc<CopyShared> {
-        Arc::new(CopyShared { link, is_stale: Notify::new(), debt: Mutex::default() })
+    pub fn new(link: Arc<MirrorLink>, local: KafkaClient) -> Arc<CopyShared> {
+        Arc::new(CopyShared { link, local, is_stale: Notify::new(), debt: Mutex::default() })
     }
 
     /// Bytes per second; `None` without a limit.
@@ -79,6 +85,7 @@ impl CopyShared {
     pub fn retry(&self, item: &CopyItem, why: String) {
         let mut progress = item.progress.lock();
         (progress.error, progress.not_before) = (Some(why), Some(self.link.env().now() + self.link.settings.backoff));
+        progress.verified_in = None;
         self.is_stale.notify_one();
     }
 }

@@ -7,6 +7,7 @@ mod answers;
 mod fetcher;
 mod item;
 pub mod progress;
+mod truncation;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -22,7 +23,7 @@ use crate::source::SourceView;
 use ottla_base::ids::LeaderEpoch;
 use ottla_base::sabotage;
 use ottla_client::BrokerAddress;
-use ottla_metadata::{ClusterImage, MIRROR_EPOCH_LEAD, MirrorChange, MirroredTopic, ResourceKind};
+use ottla_metadata::{ClusterImage, Failback, MIRROR_EPOCH_LEAD, MirrorChange, MirroredTopic, ResourceKind};
 
 /// The least time between two looks, each of which walks all partitions of the mirror.
 const LOOK_PAUSE: Duration = Duration::from_millis(50);
@@ -38,12 +39,14 @@ type SourceFetcherHandle = (watch::Sender<Arc<Vec<CopyItem>>>, OwnedTask);
 /// Runs for ever.
 pub async fn run(link: Arc<MirrorLink>) {
     let (env, mut images) = (link.env().clone(), link.parts.metadata.watch());
+    let Some(local) = link.local_client() else { return };
     let mut copier =
-        MirrorCopier { shared: CopyShared::new(link), view: Err(String::new()), fetchers: BTreeMap::new() };
+        MirrorCopier { shared: CopyShared::new(link, local), view: Err(String::new()), fetchers: BTreeMap::new() };
     let (mut ask_at, shared) = (env.now(), copier.shared.clone());
     loop {
         let image = images.borrow_and_update().clone();
         shared.link.parts.partitions.reconciled_to(image.index.next_offset).await;
+        let is_truncating = truncation::advance(&shared.link, &image).await;
         let items = copier.items(&image);
         let is_unknown =
             |item: &CopyItem| copier.view.as_ref().is_ok_and(|it| !it.topics.contains_key(&**item.topic()));
@@ -52,7 +55,7 @@ pub async fn run(link: Arc<MirrorLink>) {
             copier.assign(items.clone());
             let mut names: Vec<&str> = items.iter().map(|item| &**item.topic()).collect();
             names.dedup();
-            copier.view = SourceView::of(&shared.link.source, &shared.link.cluster_id, Some(&names)).await;
+            copier.view = SourceView::of(&shared.link, &shared.link.source, Some(&names)).await;
             let pause = if copier.view.is_ok() { shared.link.refresh_interval() } else { shared.link.settings.backoff };
             ask_at = env.now() + pause;
         }
@@ -72,6 +75,7 @@ pub async fn run(link: Arc<MirrorLink>) {
             () = shared.is_stale.notified() => ask_at = env.now(),
             changed = images.changed() => if changed.is_err() { return },
             () = env.sleep_until(ask_at), if !is_idle => {}
+            () = env.sleep(LOOK_PAUSE), if is_truncating => {}
         }
     }
 }
@@ -93,12 +97,18 @@ impl MirrorCopier {
             let (note, overrides) = (Arc::new(note), image.settings.of(ResourceKind::Topic, &topic.name));
             let is_compacted =
                 overrides.get("cleanup.policy").map_or(is_compacted_by_default, |it| it.contains("compact"));
+            let cuts = Failback::running(image, topic).unwrap_or_default().cuts;
             for partition in link.parts.partitions.of_topic(topic.id) {
                 let Some(epoch) = partition.leader_epoch() else { continue };
                 let new = || Arc::new(Mutex::new(PartitionCopy::new(now, note.caught_up_ms)));
                 let progress = known.get(&partition.id()).cloned().unwrap_or_else(new);
                 led.insert(partition.id(), progress.clone());
-                if !note.is_halted() && note.failure(partition.index()).is_none() {
+                if note.is_halted()
+                    || note.failure(partition.index()).is_some()
+                    || cuts.contains_key(&partition.index())
+                {
+                    progress.lock().verified_in = None;
+                } else {
                     items.push(CopyItem {
                         partition,
                         epoch,
@@ -124,7 +134,8 @@ impl MirrorCopier {
             let (leader, source_epoch) = match self.leader_of(&item) {
                 Ok(found) => found,
                 Err(why) => {
-                    item.progress.lock().error = Some(why).filter(|why| !why.is_empty());
+                    let mut progress = item.progress.lock();
+                    (progress.error, progress.verified_in) = (Some(why).filter(|why| !why.is_empty()), None);
                     are_all_led = false;
                     continue;
                 }

@@ -37,6 +37,14 @@ pub struct PartitionCopy {
     pub is_without_epochs: Option<LeaderEpoch>,
     /// Answers in a row that began with a damaged batch.
     pub damaged: u32,
+    /// In which epoch of the source it was found to have the copied log; `None` after an interruption.
+    pub verified_in: Option<LeaderEpoch>,
+    /// This leader began with an empty log, and has not reached the source's end yet.
+    pub is_first_copy: bool,
+    /// The offsets that the source deleted meanwhile, before they were fetched.
+    pub skipped: i64,
+    /// See `MirrorProgress::diverged`.
+    pub diverged: Option<std::ops::Range<Offset>>,
 }
 
 impl PartitionCopy {
@@ -53,12 +61,21 @@ impl PartitionCopy {
             appended: [0; 2],
             is_without_epochs: None,
             damaged: 0,
+            verified_in: None,
+            is_first_copy: false,
+            skipped: 0,
+            diverged: None,
         }
     }
 
     /// True if the source had more when it last answered.
     pub fn is_behind(&self, log_end: Offset) -> bool {
         self.source_end.is_some_and(|(end, _)| end > log_end)
+    }
+
+    /// True if the copying has gone on without a break since the source was found to have the copied log.
+    pub fn is_verified(&self, source_epoch: LeaderEpoch, now: Instant) -> bool {
+        self.verified_in == Some(source_epoch) && self.source_end.is_some_and(|(_, at)| now - at < SILENCE)
     }
 
     /// True once the source has served a fetch.
@@ -102,7 +119,7 @@ impl PartitionCopy {
         (self.error, self.not_before, self.damaged) = (None, None, 0);
         self.appended = [self.appended[1].min(log_end), log_end];
         if log_end >= source_end {
-            (self.level, self.caught_up_ms) = (now, now_ms);
+            (self.level, self.caught_up_ms, self.is_first_copy) = (now, now_ms, false);
         }
     }
 
@@ -116,6 +133,9 @@ impl PartitionCopy {
             behind_ms: (now - self.level).as_millis() as u64,
             open_transaction: None,
             error: self.error.clone(),
+            skipped: self.skipped,
+            expiring: None,
+            diverged: self.diverged.clone(),
         }
     }
 }

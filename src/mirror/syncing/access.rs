@@ -1,29 +1,92 @@
 //! Copies the ACLs and the quotas of the source.
 //!
 //! Invariant: the mirror changes and deletes only what it has made itself. It notes that in the metadata before it
-//! makes it.
+//! makes it. When its last topic is stopped, it hands all of that over: those ACLs never follow the source again.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::notices::{Area, Notices};
 use crate::link::MirrorLink;
 use ottla_base::error::ErrorCode;
+use ottla_client::migration::{is_cluster_fence, may_be_fence};
 use ottla_client::{KafkaClient, QuotaKind, QuotaOwner};
 use ottla_facts::mirrors::MirrorNotice;
 use ottla_metadata::{MirrorChange, MirroredTopic, mirrored_copies};
-use ottla_security::acl::{
-    Acl, AclFilter, EVERYBODY, Operation, PatternType, Permission, ResourcePattern, ResourceType,
-};
+use ottla_security::acl::{Acl, AclFilter, PatternType, ResourcePattern, ResourceType};
 
 /// The ACLs that one request creates or deletes.
 const ACLS_AT_ONCE: usize = 1000;
 
-/// How the notes of the two kinds begin.
+/// How the notes of each kind begin.
 const ACL: &str = "StandardAcl";
 const QUOTA: &str = "Quota";
+pub const USER: &str = "User ";
+/// How the notes begin of the ACLs that were handed over, and of the denials that the source had before the mirror. The
+/// latter alone says that these were looked for.
+pub const HANDED_OVER: &str = "HandedOver ";
+const OLDER: &str = "Older ";
+
+/// Brings the notes up to date that no later round could make.
+pub async fn prepare(link: &MirrorLink, local: &KafkaClient) -> Result<(), String> {
+    // The error shows when ACLs are copied.
+    let _ = note_older_denials(link).await;
+    let before = mirrored_copies(&link.parts.metadata.image(), &link.name);
+    let (own, kept): (Vec<String>, Vec<String>) = before.into_iter().partition(|note| is_of_a_copy(note));
+    if own.is_empty() || !has_stopped_all(link) {
+        return Ok(());
+    }
+    let has = BTreeSet::from_iter(local.describe_acls(&AclFilter::ALL).await.unwrap_or_default());
+    let of_source = link.source.describe_acls(&AclFilter::ALL).await.unwrap_or_default();
+    let shared = of_source.iter().filter(|acl| has.contains(acl)).map(Acl::to_string);
+    let handed = own.into_iter().chain(shared).map(|it| format!("{HANDED_OVER}{it}"));
+    link.change(MirrorChange::Copies(Vec::from_iter(BTreeSet::from_iter(kept.into_iter().chain(handed)))))
+        .await
+        .map(drop)
+}
+
+/// For a failback: what either cluster had copied from the other follows the source again, also its deletion. `copies`
+/// are the notes of the source's mirrors.
+pub async fn take_back(link: &MirrorLink, local: &KafkaClient, copies: Vec<String>) -> Result<(), String> {
+    let has = match local.describe_acls(&AclFilter::ALL).await {
+        Err(why) if why.code() == ErrorCode::SecurityDisabled => Vec::new(),
+        described => described?,
+    };
+    let in_scope = BTreeSet::from_iter(has.iter().filter(|acl| link.settings.acls.has(acl)).map(Acl::to_string));
+    let before = mirrored_copies(&link.parts.metadata.image(), &link.name);
+    let (handed, kept): (Vec<String>, Vec<String>) = before.into_iter().partition(|it| it.starts_with(HANDED_OVER));
+    let all = handed.iter().chain(&copies).map(|it| it.strip_prefix(HANDED_OVER).unwrap_or(it));
+    let own = all.filter(|it| is_of_a_copy(it) && (!it.starts_with(ACL) || in_scope.contains(*it))).map(str::to_owned);
+    link.change(MirrorChange::Copies(Vec::from_iter(BTreeSet::from_iter(own.chain(kept))))).await.map(drop)
+}
+
+fn is_of_a_copy(note: &str) -> bool {
+    [ACL, QUOTA, USER].iter().any(|kind| note.starts_with(kind))
+}
+
+/// Notes, once, the denials of the source that look like a fence but are older than the mirror.
+pub async fn note_older_denials(link: &MirrorLink) -> Result<(), String> {
+    if link.settings.acls.is_empty() || !made(link, OLDER).is_empty() {
+        return Ok(());
+    }
+    // A mirror that an earlier release has run may be in the middle of its cutover.
+    let has_run = MirroredTopic::all(&link.parts.metadata.image(), &link.name).next().is_some();
+    let acls = if has_run { Vec::new() } else { source_acls(link).await?.unwrap_or_default() };
+    let older = acls.iter().filter(|acl| may_be_fence(acl) && !is_cluster_fence(acl)).map(|it| format!("{OLDER}{it}"));
+    note(link, OLDER, older.chain([OLDER.to_owned()])).await
+}
+
+/// True once the mirror has stopped a topic, and copies none.
+pub fn has_stopped_all(link: &MirrorLink) -> bool {
+    let image = link.parts.metadata.image();
+    let mut notes = MirroredTopic::all(&image, &link.name).peekable();
+    notes.peek().is_some() && notes.all(|(_, note)| !note.is_closed())
+}
 
 pub async fn copy(link: &MirrorLink, local: &KafkaClient) -> Result<(), MirrorNotice> {
     let mut notices = Notices::of(Area::Acls);
+    if has_stopped_all(link) {
+        return notices.publish(link).and(Notices::of(Area::Quotas).publish(link));
+    }
     copy_acls(link, local, &mut notices).await.unwrap_or_else(|why| notices.fail(None, why));
     let acls = notices.publish(link);
     let mut notices = Notices::of(Area::Quotas);
@@ -35,22 +98,27 @@ async fn copy_acls(link: &MirrorLink, local: &KafkaClient, notices: &mut Notices
     if link.settings.acls.is_empty() {
         return Ok(());
     }
-    let mut wanted = match link.source.describe_acls(&AclFilter::ALL).await {
-        Err(why) if why.code() == ErrorCode::SecurityDisabled => return Ok(()),
-        described => described.map_err(|why| format!("{why}; acls.exclude=* leaves the ACLs out"))?,
+    let Some(mut wanted) = source_acls(link).await? else {
+        notices.leave_out(None, "the source has no API for ACLs, so no permissions are copied");
+        return Ok(());
     };
-    wanted.retain(|acl| link.settings.acls.has(acl));
-    for fence in wanted.extract_if(.., |acl| is_fence(acl)) {
-        notices.leave_out(
-            Some(&fence.pattern.name),
-            "the ACL that denies Write to User:* is taken for the source's fence",
-        );
-    }
+    let (older, handed_over) = (made(link, OLDER), made(link, HANDED_OVER));
+    wanted.retain(|acl| link.settings.acls.has(acl) && !handed_over.contains(&format!("{HANDED_OVER}{acl}")));
+    wanted.retain(|acl| {
+        let is_older = may_be_fence(acl) && older.contains(&format!("{OLDER}{acl}"));
+        let fate = if is_older { "older than the mirror, so it is copied" } else { "taken for the source's fence" };
+        if may_be_fence(acl) {
+            notices.leave_out(Some(&acl.pattern.name), format!("the ACL that denies Write to User:* is {fate}"));
+        }
+        is_older || !may_be_fence(acl)
+    });
     let has = match local.describe_acls(&AclFilter::ALL).await {
         Err(why) if why.code() == ErrorCode::SecurityDisabled && !wanted.is_empty() => {
-            notices
-                .leave_out(None, format!("this cluster has no authorizer for the {} ACLs of the source", wanted.len()));
-            return Ok(());
+            let count = wanted.len();
+            return Err(format!(
+                "this cluster has no authorizer for the {count} ACLs of the source: set authorizer.class.name, or \
+                 acls.exclude=* with --alter"
+            ));
         }
         Err(why) if why.code() == ErrorCode::SecurityDisabled => return Ok(()),
         described => described?,
@@ -74,9 +142,19 @@ async fn copy_acls(link: &MirrorLink, local: &KafkaClient, notices: &mut Notices
     note(link, ACL, own.map(Acl::to_string)).await
 }
 
+/// `None` if the source does not serve DescribeAcls.
+async fn source_acls(link: &MirrorLink) -> Result<Option<Vec<Acl>>, String> {
+    match link.source.describe_acls(&AclFilter::ALL).await {
+        Err(why) if why.code() == ErrorCode::SecurityDisabled => Ok(Some(Vec::new())),
+        Err(why) if why.code() == ErrorCode::UnsupportedVersion => Ok(None),
+        described => described.map(Some).map_err(|why| format!("{why}; acls.exclude=* leaves the ACLs out")),
+    }
+}
+
 async fn copy_quotas(link: &MirrorLink, local: &KafkaClient, notices: &mut Notices) -> Result<(), String> {
     let mut wanted = match link.source.describe_quotas().await {
-        Err(why) if [ErrorCode::ClusterAuthorizationFailed, ErrorCode::UnsupportedVersion].contains(&why.code()) => {
+        Err(why) if why.code() == ErrorCode::UnsupportedVersion => return Ok(()),
+        Err(why) if why.code() == ErrorCode::ClusterAuthorizationFailed => {
             notices.add(Area::Quotas.error(None, format!("{why}; they need DescribeConfigs on the cluster")), false);
             return Ok(());
         }
@@ -117,13 +195,6 @@ fn is_of_stopped_topics(pattern: &ResourcePattern, topics: &BTreeMap<String, boo
     pattern.resource_type == ResourceType::Topic && meant.peek().is_some() && meant.all(|(_, is_copied)| !is_copied)
 }
 
-/// Kafka has no read-only topic, so this is how a source is closed to producers. Here it would close the copy for good.
-fn is_fence(Acl { pattern, rule }: &Acl) -> bool {
-    (pattern.resource_type, rule.operation, rule.permission)
-        == (ResourceType::Topic, Operation::Write, Permission::Deny)
-        && rule.principal == EVERYBODY
-}
-
 fn quota_note(QuotaOwner(parts): &QuotaOwner) -> String {
     let part = |(kind, name): (&QuotaKind, &Option<String>)| match name {
         Some(name) => format!(" {}={}:{name}", kind.name(), name.len()),
@@ -133,11 +204,11 @@ fn quota_note(QuotaOwner(parts): &QuotaOwner) -> String {
 }
 
 /// What the mirror has made of one kind.
-fn made(link: &MirrorLink, kind: &str) -> BTreeSet<String> {
+pub fn made(link: &MirrorLink, kind: &str) -> BTreeSet<String> {
     mirrored_copies(&link.parts.metadata.image(), &link.name).into_iter().filter(|it| it.starts_with(kind)).collect()
 }
 
-async fn note(link: &MirrorLink, kind: &str, made: impl Iterator<Item = String>) -> Result<(), String> {
+pub async fn note(link: &MirrorLink, kind: &str, made: impl Iterator<Item = String>) -> Result<(), String> {
     let before = mirrored_copies(&link.parts.metadata.image(), &link.name);
     let after: BTreeSet<String> = before.iter().filter(|it| !it.starts_with(kind)).cloned().chain(made).collect();
     if after.iter().eq(&before) {

@@ -1,8 +1,8 @@
 //! Copies the committed offsets of the source's groups, and their settings.
 //!
 //! Invariants: an offset is committed here only when the copy has reached it, and never for a group that has members
-//! here. A group that has read on here keeps its offset, and repeats nothing. In doubt it gets that of the source, and
-//! skips nothing.
+//! here. A group that has read on here keeps its offset, and the stop waits until someone resolves that. In doubt it
+//! gets the offset of the source, and skips nothing.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -10,6 +10,7 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use tokio::time::Instant;
 
+use super::access::has_stopped_all;
 use super::ends::{PartitionEnds, known_ends};
 use super::notices::{Area, Notices};
 use super::topic_settings::alter;
@@ -17,7 +18,9 @@ use crate::link::MirrorLink;
 use crate::source::SourceView;
 use ottla_base::error::ErrorCode;
 use ottla_base::ids::Offset;
+use ottla_base::phrases::counted;
 use ottla_base::sabotage;
+use ottla_client::migration::share_positions;
 use ottla_client::{
     ClientError, ConfigResource, ConfigSource, GroupFamily, GroupListing, KafkaClient, PartitionName, StoredCommit,
     StoredCommits,
@@ -26,6 +29,8 @@ use ottla_facts::mirrors::MirrorNotice;
 use ottla_metadata::{ClusterImage, MirroredTopic, ResourceKind};
 
 const GROUPS_AT_ONCE: usize = 64;
+const RESOLVE: &str = "Stop its members here and delete its offsets with `ottla groups delete`, or keep them by adding \
+                       it to groups.exclude with --alter";
 
 /// Which copy of the offsets this is.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -79,9 +84,33 @@ impl GroupCopier {
             Ok(_) => self.write(link, local, round, &mut notices).await,
             Err(why) => notices.fail(None, why),
         }
-        copy_settings(link, local, &mut notices).await.unwrap_or_else(|why| notices.fail(None, why));
+        self.announce_repeats(link, &mut notices).await;
+        if !has_stopped_all(link) {
+            copy_settings(link, local, &mut notices).await.unwrap_or_else(|why| notices.fail(None, why));
+        }
         link.status.sync.lock().get_or_insert_default().groups = self.groups.len();
         notices.publish(link)
+    }
+
+    /// The groups of the source, with their offsets in the topics that are copied.
+    pub fn commits(&self) -> impl Iterator<Item = (&str, &StoredCommits)> {
+        self.groups.iter().map(|(id, seen)| (id.as_str(), &seen.commits))
+    }
+
+    /// A source does not say which records after its start offset a share group has completed.
+    async fn announce_repeats(&self, link: &MirrorLink, notices: &mut Notices) {
+        for seen in self.groups.values().filter(|seen| seen.listing.family == GroupFamily::Share) {
+            let positions = share_positions(&link.source, &seen.listing).await.unwrap_or_default();
+            let copied = positions.iter().filter(|(name, _)| seen.commits.contains_key(*name));
+            if let repeats @ 1.. = copied.map(|(_, position)| position.repeats).sum::<i64>() {
+                let text = format!(
+                    "up to {} that it has completed at the source will be delivered again here, unless it finishes all \
+                     its records before the stop",
+                    counted(repeats, "record")
+                );
+                notices.add(MirrorNotice { is_error: false, ..about(&seen.listing.id, text) }, false);
+            }
+        }
     }
 
     /// Fails if a group has committed for a stopping topic since the last copy.
@@ -129,7 +158,7 @@ impl GroupCopier {
         let found = link.source.commits_of_groups(&listings, &stable).await;
         // Offsets also vanish with their topic, or with the right to see it. Then the copy keeps its own.
         let names: Vec<&str> = topics.keys().map(String::as_str).collect();
-        let view = SourceView::of(&link.source, &link.cluster_id, Some(&names)).await?;
+        let view = SourceView::of(link, &link.source, Some(&names)).await?;
         let (mut before, mut moved) = (std::mem::take(&mut self.groups), None);
         let copies = std::mem::replace(&mut self.topics, topics.values().map(|note| note.id).collect());
         if !copies.is_subset(&self.topics) {
@@ -199,18 +228,17 @@ impl GroupCopier {
                 let id = &seen.listing.id;
                 let hint = |why| MirrorNotice { is_error: false, ..about(id, why) };
                 match outcome {
+                    Ok(LeftOffsets { kept, .. }) if !kept.is_empty() => {
+                        for (topic, why) in kept {
+                            let why = format!("{why}. {RESOLVE}");
+                            notices.add(MirrorNotice { topic: Some(topic), ..about(id, why) }, true);
+                        }
+                    }
                     Ok(LeftOffsets { waiting, .. }) if !waiting.is_empty() => {
                         let why = format!("its offset for {} waits until the copy has reached it", waiting[0]);
                         notices.add(hint(why), waiting.iter().any(|name| writer.stopping.contains(&name.topic)));
                     }
-                    Ok(LeftOffsets { kept: Some(name), .. }) => {
-                        notices.add(hint(format!("it has read on in {name} here, and keeps that offset")), false);
-                    }
                     Ok(_) => seen.settled = Some(now),
-                    Err((ErrorCode::UnknownMemberId | ErrorCode::NonEmptyGroup, _)) => {
-                        notices
-                            .add(about(id, "it has members in this cluster, and keeps its own offsets".into()), false);
-                    }
                     Err((_, why)) => notices.add(about(id, why), true),
                 }
             }
@@ -254,7 +282,8 @@ struct OffsetWriter<'a> {
 #[derive(Default)]
 struct LeftOffsets {
     waiting: Vec<PartitionName>,
-    kept: Option<PartitionName>,
+    /// By topic, why the group keeps another offset here.
+    kept: BTreeMap<String, String>,
 }
 
 impl OffsetWriter<'_> {
@@ -312,7 +341,11 @@ impl OffsetWriter<'_> {
                     let (leader_epoch, metadata) = (commit.leader_epoch.filter(is_known), commit.metadata.clone());
                     commits.insert(name.clone(), StoredCommit { offset, leader_epoch, metadata });
                 }
-                OffsetFate::Keep => left.kept = Some(name.clone()),
+                OffsetFate::Keep => {
+                    let (here, source) = (here.unwrap_or(-1), commit.offset);
+                    let why = format!("it is at offset {here} of {name} here, and at {source} at the source");
+                    left.kept.insert(name.topic.clone(), why);
+                }
                 OffsetFate::Wait => {}
             }
         }
@@ -324,8 +357,23 @@ impl OffsetWriter<'_> {
             true => self.local.alter_share_offsets(id, &offsets).await,
             false => self.local.alter_commits(id, &commits).await,
         };
-        if let Some((name, code)) = codes.map_err(failed)?.into_iter().find(|(_, code)| code.is_error()) {
-            return Err((code, format!("this cluster answers {} for {name}", code.name())));
+        let rejected = match codes {
+            Ok(codes) => codes
+                .into_iter()
+                .find(|(_, code)| code.is_error())
+                .map(|(name, code)| (code, format!("this cluster answers {} for {name}", code.name()))),
+            Err(why) => Some(failed(why)),
+        };
+        match rejected {
+            Some((ErrorCode::UnknownMemberId | ErrorCode::NonEmptyGroup, _)) => {
+                let differing =
+                    offsets.iter().filter(|(name, offset)| here.get(*name).map(|it| it.offset) != Some(**offset));
+                let why = |name| format!("it has members in this cluster, so it cannot get its offset for {name}");
+                left.kept.extend(differing.map(|(name, _)| (name.topic.clone(), why(name))));
+                return Ok(left);
+            }
+            Some(failure) => return Err(failure),
+            None => {}
         }
         seen.written.extend(offsets);
         Ok(left)
@@ -361,6 +409,7 @@ async fn copy_settings(link: &MirrorLink, local: &KafkaClient, notices: &mut Not
 fn copied_topics(link: &MirrorLink) -> BTreeMap<String, MirroredTopic> {
     let image = link.parts.metadata.image();
     let topics = MirroredTopic::existing(&image, &link.name).filter(|(_, note)| note.is_closed() && !note.is_orphan());
+    let topics = topics.filter(|(topic, _)| ottla_metadata::Failback::running(&image, topic).is_none());
     topics.map(|(topic, note)| (topic.name.to_string(), note)).collect()
 }
 

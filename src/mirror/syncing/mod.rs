@@ -5,17 +5,22 @@
 
 mod access;
 mod ends;
+mod erasures;
+mod expiry;
+mod failback;
 mod groups;
 mod notices;
 mod stop;
 mod topic_settings;
 mod topics;
+mod users;
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::time::Instant;
 
+pub use self::access::note_older_denials;
 use self::ends::{CatchUpMarks, known_ends, source_ends};
 use self::groups::{GroupCopier, GroupRound};
 use self::notices::{Area, Notices};
@@ -23,8 +28,8 @@ use self::stop::DrainedStop;
 use self::topics::TopicAdopter;
 use crate::link::{MirrorLink, SyncStatus};
 use crate::source::SourceView;
-use ottla_client::{KafkaClient, RetryPolicy, Visible};
-use ottla_facts::mirrors::{MirrorNotice, MirrorState};
+use ottla_client::{KafkaClient, Visible};
+use ottla_facts::mirrors::{FailbackPhase, MirrorNotice, MirrorState};
 use ottla_metadata::{ClusterImage, MirrorDefinition, MirroredTopic};
 
 /// The pause between two rounds while a stop waits, and the least at all.
@@ -34,12 +39,10 @@ const PAUSE_PER_ROUND: u32 = 9;
 const PAUSE_MAX: Duration = Duration::from_secs(20);
 /// For so long, at least, a stop has the task to itself.
 const STOP_HEAD_START: Duration = Duration::from_secs(2);
-const LOCAL_RETRY_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Runs for ever.
 pub async fn run(link: Arc<MirrorLink>) {
-    let Some(local) = (link.parts.client)() else { return };
-    let local = local.with_retries(RetryPolicy { timeout: LOCAL_RETRY_TIMEOUT, ..RetryPolicy::DEFAULT });
+    let Some(local) = link.local_client() else { return };
     *link.status.sync.lock() = Some(SyncStatus::default());
     let (env, mut images) = (link.env().clone(), link.parts.metadata.watch());
     let mut syncer = MirrorSyncer {
@@ -78,6 +81,7 @@ struct SyncOrders {
     closed: usize,
     is_stopping: bool,
     is_forced: bool,
+    failbacks: Vec<FailbackPhase>,
 }
 
 impl SyncOrders {
@@ -88,7 +92,8 @@ impl SyncOrders {
         let all = || states.iter().copied().chain([(definition.state, definition.is_forced)]);
         let is_stopping = all().any(|(state, _)| state == MirrorState::Stopping);
         let is_forced = all().any(|state| state == (MirrorState::Stopping, true));
-        SyncOrders { closed: states.len(), is_stopping, is_forced, definition }
+        let failbacks = failback::running(image, mirror).map(|(_, it)| it.phase).collect();
+        SyncOrders { closed: states.len(), is_stopping, is_forced, failbacks, definition }
     }
 }
 
@@ -110,12 +115,18 @@ impl MirrorSyncer<'_> {
         if orders.is_forced {
             return stop::force(link, &self.local, &mut self.groups).await.err();
         }
-        let view = SourceView::of(&link.source, &link.cluster_id, None).await;
+        let view = SourceView::of(link, &link.source, None).await;
         let view = match Notices::of(Area::Source).publish_result(link, view) {
             Ok(view) => view,
             Err(failure) => return orders.is_stopping.then_some(failure),
         };
         link.status.sync.lock().get_or_insert_default().answered = Some(link.env().now());
+        // Both come before a topic is adopted, which would hide that the last one was stopped.
+        if let Err(why) = access::prepare(link, &self.local).await {
+            let failure = Notices::of(Area::Acls).publish_result::<()>(link, Err(why)).err();
+            return failure.filter(|_| orders.is_stopping);
+        }
+        failback::advance(link, &self.local).await;
         let mut waits_for = None;
         if orders.is_stopping {
             let due = *self.ordinary_at.get_or_insert(link.env().now() + link.refresh_interval().max(STOP_HEAD_START));
@@ -136,7 +147,7 @@ impl MirrorSyncer<'_> {
         waits_for
     }
 
-    /// Copies topics, settings, ACLs, quotas and groups. The error is the first that would make a stop incomplete.
+    /// Copies all but the records. The error is the first that would make a stop incomplete.
     async fn copy_all(
         &mut self,
         view: &SourceView,
@@ -146,9 +157,12 @@ impl MirrorSyncer<'_> {
         let (link, local) = (self.link, &self.local);
         let topics = self.topics.follow(link, view, &orders.definition).await;
         let settings = topic_settings::copy(link, local, view).await;
+        let erasures = erasures::copy(link, local).await;
         let access = access::copy(link, local).await;
+        users::copy(link).await;
         let groups = self.groups.copy(link, local, round).await;
-        topics.and(settings).and(access).and(groups)
+        expiry::announce(link, local, &self.groups).await;
+        topics.and(settings).and(erasures).and(access).and(groups)
     }
 
     /// One attempt of a stop that loses nothing.
@@ -160,9 +174,15 @@ impl MirrorSyncer<'_> {
         let stable = source_ends(link, &stopping, Visible::Committed).await?;
         let copied = known_ends(&self.local, &stopping).await;
         self.stop.check(link, (&ends, &stable, &copied))?;
+        stop::check_identity(link, &self.local, &copied).await?;
+        if orders.definition.state == MirrorState::Stopping {
+            // This stop speaks for all of the source.
+            stop::watch(link, view).await;
+            self.topics.forget_hidden();
+        }
         self.copy_all(view, orders, GroupRound::Last).await?;
         // Nothing may have changed at the source while the rest was copied.
-        let view = SourceView::of(&link.source, &link.cluster_id, None).await;
+        let view = SourceView::of(link, &link.source, None).await;
         self.topics.follow(link, &Notices::of(Area::Source).publish_result(link, view)?, &orders.definition).await?;
         let again = source_ends(link, &stop::partitions(link, false)?, Visible::Everything).await?;
         self.stop.check(link, (&again, &stable, &copied))?;

@@ -15,6 +15,10 @@ pub enum Area {
     Acls,
     Quotas,
     Groups,
+    Retention,
+    Erasures,
+    Users,
+    Failback,
 }
 
 /// The notices of one area in one round.
@@ -27,13 +31,15 @@ pub struct Notices {
 
 impl Area {
     pub fn word(self) -> &'static str {
-        ["source", "topics", "settings", "acls", "quotas", "groups"][self as usize]
+        const WORDS: [&str; 10] =
+            ["source", "topics", "settings", "acls", "quotas", "groups", "retention", "erasures", "users", "failback"];
+        WORDS[self as usize]
     }
 
     /// An error of this area, about a topic or none.
     pub fn error(self, topic: Option<&str>, text: impl Into<String>) -> MirrorNotice {
         let (area, topic) = (self.word().to_owned(), topic.map(str::to_owned));
-        MirrorNotice { area, is_error: true, topic, group: None, text: text.into() }
+        MirrorNotice { area, is_error: true, is_incomplete: false, topic, group: None, text: text.into() }
     }
 }
 
@@ -54,7 +60,11 @@ impl Notices {
 
     pub fn add(&mut self, notice: MirrorNotice, is_blocking: bool) {
         self.blocking.extend(is_blocking.then(|| notice.clone()));
-        self.all.push(notice);
+        self.all.push(MirrorNotice { is_incomplete: is_blocking && notice.is_error, ..notice });
+    }
+
+    pub fn is_blocking(&self) -> bool {
+        !self.blocking.is_empty()
     }
 
     /// The first notice that a stop waits for.
@@ -63,7 +73,7 @@ impl Notices {
     }
 
     /// Replaces the notices of the area. Fails with the first that a stop waits for.
-    pub fn publish(self, link: &MirrorLink) -> Result<(), MirrorNotice> {
+    pub fn publish(mut self, link: &MirrorLink) -> Result<(), MirrorNotice> {
         let mut status = link.status.sync.lock();
         let notices = status.get_or_insert_default().notices.entry(self.area.word()).or_default();
         // A text may name a time or an offset, so only a new subject is logged.
@@ -71,6 +81,10 @@ impl Notices {
         for new in self.all.iter().filter(|it| it.is_error && !known.contains(&(&it.topic, &it.group))).take(10) {
             let MirrorNotice { area, topic, group, text, .. } = new;
             tracing::warn!(mirror = link.name, area, topic, group, why = text, "a mirror cannot copy something");
+        }
+        if let Area::Groups = self.area {
+            // A coordinator that is loading fails one round.
+            self.all.iter_mut().for_each(|it| it.is_incomplete &= known.contains(&(&it.topic, &it.group)));
         }
         *notices = self.all;
         drop(status);

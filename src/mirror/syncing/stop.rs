@@ -9,13 +9,14 @@ use tokio::time::Instant;
 use super::ends::{PartitionEnds, known_ends, partitions_of};
 use super::groups::GroupCopier;
 use super::notices::Area;
+use crate::identity::check_last_batches;
 use crate::link::MirrorLink;
 use crate::source::SourceView;
 use ottla_base::ids::Offset;
 use ottla_base::sabotage;
 use ottla_client::{KafkaClient, PartitionName};
 use ottla_facts::mirrors::MirrorNotice;
-use ottla_metadata::{MirrorChange, MirroredTopic};
+use ottla_metadata::{Failback, MirrorChange, MirroredTopic};
 
 /// A stop that waits for its source.
 #[derive(Default)]
@@ -72,9 +73,26 @@ pub fn partitions(link: &MirrorLink, is_forced: bool) -> Result<Vec<PartitionNam
             let why = format!("it has failed: {}", failure.why.trim_end_matches('.'));
             return Err(Area::Topics.error(Some(&topic.name), why));
         }
+        if !is_forced && Failback::running(&image, topic).is_some() {
+            return Err(Area::Failback.error(Some(&topic.name), "its failback has not ended: run --failback again"));
+        }
         partitions.extend(partitions_of(topic));
     }
     Ok(partitions)
+}
+
+/// Fails unless the source has the last batch of each of these copies. Equal ends alone prove nothing.
+pub async fn check_identity(link: &MirrorLink, local: &KafkaClient, ends: &PartitionEnds) -> Result<(), MirrorNotice> {
+    let filled = ends.iter().filter(|(_, end)| **end > 0).map(|(name, end)| (name.clone(), *end));
+    for (name, verdict) in Box::pin(check_last_batches(link, local, filled.collect())).await {
+        let why = match verdict {
+            Ok(true) => continue,
+            Ok(false) => "ends with other records at the source".into(),
+            Err(why) => format!("cannot be compared with the source: {why}"),
+        };
+        return Err(Area::Source.error(Some(&name.topic), format!("partition {} {why}", name.partition)));
+    }
+    Ok(())
 }
 
 /// Makes the stopping topics writable, which end at `ends`.

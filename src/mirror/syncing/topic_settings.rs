@@ -8,11 +8,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::notices::{Area, Notices};
 use crate::link::MirrorLink;
 use crate::source::SourceView;
+use ottla_base::error::ErrorCode;
 use ottla_client::{
     ClientError, ConfigChange, ConfigDescription, ConfigResource, ConfigSource, Destination, KafkaClient, is_retriable,
 };
 use ottla_config::{Honoured, topic_row};
-use ottla_facts::mirror_settings::{is_of_the_cluster, is_of_the_source};
+use ottla_facts::mirror_settings::{is_of_the_cluster, is_of_the_source, is_of_the_tier};
 use ottla_facts::mirrors::MirrorNotice;
 use ottla_facts::orders::KeysInquiry;
 use ottla_metadata::{MirroredTopic, ResourceKind, SettingMap};
@@ -28,7 +29,8 @@ pub async fn copy(link: &MirrorLink, local: &KafkaClient, view: &SourceView) -> 
     for (name, wanted) in wanted(link, topics.iter().map(|(topic, _)| &*topic.name), &mut notices).await {
         let mut has = (*image.settings.of(ResourceKind::Topic, name)).clone();
         has.retain(|key, _| {
-            is_copied(link, key) && (!key.starts_with("ottla.") || wanted.iter().any(|it| it.contains_key(key)))
+            let may_be_own = key.starts_with("ottla.") || is_of_the_tier(key);
+            is_copied(link, key) && (!may_be_own || wanted.iter().any(|it| it.contains_key(key)))
         });
         let altered = match wanted {
             Ok(wanted) => alter(local, ConfigResource::Topic(name.to_owned()), &has, &wanted).await,
@@ -55,6 +57,11 @@ pub async fn wanted<'a>(
     };
     let (described, encrypted) = match ask.await {
         Ok(answers) => answers,
+        Err(why) if why.code() == ErrorCode::UnsupportedVersion => {
+            notices
+                .leave_out(None, "the source has no API for the settings of topics, so this cluster's defaults apply");
+            return topics.into_iter().map(|name| (name, Ok(SettingMap::new()))).collect();
+        }
         Err(why) => return topics.into_iter().map(|name| (name, Err(why.to_string()))).collect(),
     };
     let defaults = config.describe_topic(&BTreeMap::new()).into_iter().map(|it| (it.name, it.value)).collect();
@@ -62,6 +69,10 @@ pub async fn wanted<'a>(
         let described = described.map_err(|why: ottla_client::Refusal| why.to_string());
         let wanted = described.map(|described| {
             let (mut wanted, left_out) = translate(&defaults, described, |key| is_copied(link, key));
+            // A topic that the source does not tier may be tiered here.
+            if wanted.get("remote.storage.enable").is_none_or(|is_on| !is_on.eq_ignore_ascii_case("true")) {
+                wanted.retain(|key, _| !is_of_the_tier(key));
+            }
             if encrypted.contains(name) && !config.is_own_topic(name) {
                 wanted.entry(ENCRYPT.to_owned()).or_insert_with(|| "true".to_owned());
             }
@@ -104,7 +115,8 @@ async fn encrypted_topics(link: &MirrorLink) -> Result<BTreeSet<String>, ClientE
 }
 
 fn is_copied(link: &MirrorLink, key: &str) -> bool {
-    link.settings.properties.has(key) && !is_of_the_source(key)
+    let is_for_this_tier = is_of_the_tier(key) && link.parts.config.load().has_tier();
+    link.settings.properties.has(key) && (!is_of_the_source(key) || is_for_this_tier)
 }
 
 /// The settings for the copy of a topic, and the keys of those that the topic sets and the copy does not get.

@@ -1,6 +1,9 @@
 //! Follows the topics of the source: creates the copies of new ones, adds partitions, and fails those that are gone.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use tokio::time::Instant;
 
 use super::notices::{Area, Notices};
 use super::topic_settings::wanted;
@@ -9,14 +12,19 @@ use crate::patterns::NameChoice;
 use crate::source::{SourceView, ViewedTopic};
 use ottla_base::error::ErrorCode;
 use ottla_base::ids::internal_topics;
-use ottla_facts::mirrors::MirrorNotice;
+use ottla_client::migration::{denied_topics, stored_topics};
+use ottla_facts::mirrors::{MirrorNotice, MirrorState};
 use ottla_metadata::{
     ClusterImage, MirrorChange, MirrorCure, MirrorDefinition, MirrorFailure, MirroredTopic, SourceTopic, WHOLE_TOPIC,
+    brokers_for_copies,
 };
 
 /// About the partitions that one change of the metadata creates.
 const PARTITIONS_AT_ONCE: usize = 2000;
+/// Finding hidden topics lists every replica of the source.
+const HIDDEN_INTERVAL: Duration = Duration::from_secs(300);
 
+const EXCLUDE: &str = "add it to topics.exclude with --alter";
 const DELETED: &str = "The topic was deleted at the source. --stop --force keeps the copy; else delete it.";
 const REPLACED: &str = "The topic was deleted at the source and created again. --stop --force keeps the copy of the \
                         old one; delete it to copy the new one.";
@@ -26,6 +34,8 @@ const REPLACED: &str = "The topic was deleted at the source and created again. -
 pub struct TopicAdopter {
     /// The topics that the source lacked. One broker that lags behind proves nothing.
     missing: BTreeSet<String>,
+    /// The topics that the source stores and hides from the login, and when it was asked for them.
+    hidden: Option<(Vec<String>, Instant)>,
 }
 
 impl TopicAdopter {
@@ -38,15 +48,24 @@ impl TopicAdopter {
         let (image, mut notices) = (link.parts.metadata.image(), Notices::of(Area::Topics));
         let grown = MirroredTopic::existing(&image, &link.name).filter_map(|(topic, note)| {
             let original = view.original(&topic.name, &note).ok().filter(|_| note.is_closed())?;
-            let told = || SourceTopic { id: note.source_id, ..told(&topic.name, original, BTreeMap::new()) };
+            let told = || SourceTopic { id: note.source_id, ..told(link, &topic.name, original, BTreeMap::new()) };
             (original.partitions.len() > topic.partitions.len()).then(told)
         });
         let mut adopted: Vec<SourceTopic> = grown.collect();
-        let new = new_topics(link, &image, (view, definition), &mut notices);
+        let started: Vec<_> = definition.started.iter().filter_map(|it| NameChoice::of_topics(it).ok()).collect();
+        let is_chosen = |name: &str| {
+            !internal_topics::is_internal(name)
+                && link.settings.topics.has(name)
+                && started.iter().any(|it| it.has(name))
+        };
+        let new = new_topics(link, &image, (view, definition), &is_chosen, &mut notices);
+        for name in self.hidden(link, view, &is_chosen).await {
+            notices.fail(Some(name), format!("the mirror's login may not describe it: allow that, or {EXCLUDE}"));
+        }
         // A topic must not exist without its settings even for a moment.
         for (name, settings) in wanted(link, new.keys().copied(), &mut Notices::of(Area::Settings)).await {
             match settings {
-                Ok(settings) => adopted.push(told(name, new[name], settings)),
+                Ok(settings) => adopted.push(told(link, name, new[name], settings)),
                 Err(why) => notices.fail(Some(name), format!("it is not copied, since its settings are not: {why}")),
             }
         }
@@ -66,6 +85,35 @@ impl TopicAdopter {
         notices.publish(link)
     }
 
+    /// Has the next round look for hidden topics.
+    pub fn forget_hidden(&mut self) {
+        self.hidden.take_if(|(names, _)| names.is_empty());
+    }
+
+    /// The chosen topics without a copy that the source hides. Only a login with Describe on the cluster can find any.
+    async fn hidden(
+        &mut self,
+        link: &MirrorLink,
+        view: &SourceView,
+        is_chosen: &(dyn Fn(&str) -> bool + Sync),
+    ) -> Vec<&String> {
+        let (now, image) = (link.env().now(), link.parts.metadata.image());
+        let is_lacking = |name: &str| {
+            is_chosen(name) && !view.topics.contains_key(name) && MirroredTopic::named(&image, name).is_none()
+        };
+        let stored = match self.hidden.take().filter(|(_, at)| now < *at + HIDDEN_INTERVAL) {
+            Some(known) => known,
+            None => (stored_topics(&link.source).await.into_iter().flatten().collect(), now),
+        };
+        let unlisted: Vec<&str> = stored.0.iter().map(String::as_str).filter(|name| is_lacking(name)).collect();
+        let denied = match unlisted.is_empty() {
+            true => Vec::new(),
+            false => (denied_topics(&link.source, &unlisted).await)
+                .unwrap_or_else(|_| unlisted.iter().map(|name| (*name).to_owned()).collect()),
+        };
+        self.hidden.insert((denied, stored.1)).0.iter().collect()
+    }
+
     /// Fails the topics that the source no longer has, and ends that failure for one that it has after all.
     async fn note_deletions(
         &mut self,
@@ -80,12 +128,14 @@ impl TopicAdopter {
             closed.iter().map(|(it, _)| &*it.name).filter(|it| !view.topics.contains_key(*it)).collect();
         let named = match names.is_empty() {
             true => SourceView::default(),
-            false => SourceView::of(&link.source, &link.cluster_id, Some(&names)).await?,
+            false => SourceView::of(link, &link.source, Some(&names)).await?,
         };
         let before = std::mem::take(&mut self.missing);
         for (topic, note) in &closed {
             let view = if named.topics.contains_key(&*topic.name) { &named } else { view };
             let why = match view.original(&topic.name, note) {
+                // Without an ID, a topic that is back after its deletion is another one.
+                Ok(_) if note.source_id == 0 && note.is_orphan() => Some(REPLACED),
                 Ok(_) => None,
                 Err(ErrorCode::InconsistentTopicId) => Some(REPLACED),
                 Err(ErrorCode::UnknownTopicOrPartition) => {
@@ -115,32 +165,61 @@ impl TopicAdopter {
     }
 }
 
-/// The topics of the source that are to be copied, and have no copy yet.
+/// The topics of the source that are to be copied, and have no copy yet. Every other chosen one must have a whole copy.
 fn new_topics<'a>(
     link: &MirrorLink,
     image: &ClusterImage,
     (view, definition): (&'a SourceView, &MirrorDefinition),
+    is_chosen: &dyn Fn(&str) -> bool,
     notices: &mut Notices,
 ) -> BTreeMap<&'a str, &'a ViewedTopic> {
-    let started: Vec<NameChoice> = definition.started.iter().filter_map(|it| NameChoice::of_topics(it).ok()).collect();
-    let is_chosen = |name: &str| link.settings.topics.has(name) && started.iter().any(|choice| choice.has(name));
-    let mut new = BTreeMap::new();
-    for (name, topic) in view.topics.iter().filter_map(|(name, topic)| Some((name.as_str(), topic.as_ref().ok()?))) {
-        let is_known = || MirroredTopic::named(image, name).is_some_and(|note| note.mirror == link.name);
-        if topic.is_internal || internal_topics::is_internal(name) || !is_chosen(name) || is_known() {
-            continue;
-        }
-        if image.topics.by_name(name).is_some() {
-            let why = "it is not copied, since this cluster has a topic of that name: delete that, or exclude it";
-            notices.fail(Some(name), why);
-        } else {
-            new.insert(name, topic);
-        }
+    let (mut new, brokers) = (BTreeMap::new(), brokers_for_copies(image));
+    for (name, topic) in view.topics.iter().filter(|(name, _)| is_chosen(name)) {
+        let (note, here) =
+            (MirroredTopic::named(image, name).filter(|it| it.mirror == link.name), image.topics.by_name(name));
+        let why = match (topic, here, note) {
+            (Ok(topic), ..) if topic.is_internal => continue,
+            (_, Some(here), Some(note)) if here.id.0 == note.id && !note.is_closed() => {
+                if note.late.is_empty() || note.is_forced || definition.state != MirrorState::Stopping {
+                    continue;
+                }
+                format!("records reached the source after its stop. Delete it here and --start it again, or {EXCLUDE}")
+            }
+            (topic, Some(here), Some(note)) if here.id.0 == note.id => {
+                let has = here.partitions.iter().map(|it| it.replicas.len()).min().unwrap_or(0);
+                if let Some(wanted) = topic.as_ref().ok().map(|it| factor(link, it)).filter(|wanted| *wanted > has) {
+                    let remedy = format!("`ottla balance --replication-factor {wanted}` raises it");
+                    notices.leave_out(Some(name), format!("its replication factor is {has}, not {wanted}. {remedy}"));
+                }
+                continue;
+            }
+            (_, Some(_), _) => {
+                "it is not copied, since this cluster has a topic of that name: delete that, or exclude it".into()
+            }
+            (_, None, Some(_)) => {
+                format!("it was stopped and then deleted here. --start copies it again; else {EXCLUDE}")
+            }
+            (Err(code), ..) => format!("it is not copied, since the source answers {}", code.name()),
+            (Ok(_), ..) if link.settings.replication_factor > Some(brokers) => {
+                format!("it is not copied, since replication.factor is above the {brokers} brokers that take replicas")
+            }
+            (Ok(topic), ..) => {
+                new.insert(name.as_str(), topic);
+                continue;
+            }
+        };
+        notices.fail(Some(name), why);
     }
     new
 }
 
-fn told(name: &str, topic: &ViewedTopic, settings: BTreeMap<String, String>) -> SourceTopic {
+/// The replicas that the copy of a topic should have. A source without disks reports one.
+fn factor(link: &MirrorLink, topic: &ViewedTopic) -> usize {
+    let default = usize::try_from(link.parts.config.load().broker().default_replication_factor).unwrap_or(1);
+    link.settings.replication_factor.unwrap_or(topic.factor.max(default))
+}
+
+fn told(link: &MirrorLink, name: &str, topic: &ViewedTopic, settings: BTreeMap<String, String>) -> SourceTopic {
     let epochs = topic.partitions.iter().map(|(_, epoch)| *epoch).collect();
-    SourceTopic { name: name.to_owned(), id: topic.id.0, epochs, factor: topic.factor, settings }
+    SourceTopic { name: name.to_owned(), id: topic.id.0, epochs, factor: factor(link, topic), settings }
 }

@@ -7,6 +7,7 @@ use std::collections::BTreeSet;
 use std::path::PathBuf;
 
 use super::carried::{Heir, KRAFT_VERSION, Placement, replication_factor};
+use super::expiry::ExpiringRecords;
 use super::import_log::{ImportedLog, LogImport, NotCopied};
 use super::log_dir::{KafkaDir, KafkaLog, METADATA_LOG};
 use super::metadata_log::read_metadata;
@@ -21,7 +22,7 @@ use crate::recover::only_voter;
 use ottla_base::env::Env;
 use ottla_base::ids::{BrokerId, LeaderEpoch, Offset, ProducerId, TopicIdPartition};
 use ottla_base::version::OTTLA_VERSION;
-use ottla_config::{Config, broker_row, topic_row};
+use ottla_config::{Config, TopicSettings, broker_row, topic_row};
 use ottla_encryption::{KeyRing, RootKeys};
 use ottla_metadata::gate::levels::declared_level;
 use ottla_metadata::{
@@ -40,6 +41,7 @@ struct Import<'a> {
     ring: Option<KeyRing>,
     placement: Placement,
     next_producer_id: ProducerId,
+    expiring: ExpiringRecords,
     notes: Vec<String>,
 }
 
@@ -60,8 +62,9 @@ pub async fn import(env: &Env, transfer: &Transfer<'_>) -> Result<TransferReport
     keys.root_source.as_deref().map(RootKeys::load).transpose().map_err(|why| why.to_string())?;
     let targets = TargetDirs::take(env, transfer, UnfinishedMark::Import, (&source.cluster_id.to_string(), bytes))?;
     let ring = keys.take_ring(&transfer.targets(), &targets.directories[0].path).map_err(|why| why.to_string())?;
-    let (directories, placement) = Default::default();
-    let mut import = Import { env, transfer, source, directories, ring, placement, next_producer_id: 0, notes };
+    let (directories, placement, expiring) = Default::default();
+    let mut import =
+        Import { env, transfer, source, directories, ring, placement, next_producer_id: 0, expiring, notes };
     let copied = import.copy(&targets, logs).await;
     TargetDirs::close(import.directories.iter().map(|(directory, _)| directory), copied)?;
     let report = import.write_metadata(&targets)?;
@@ -198,12 +201,13 @@ impl Import<'_> {
         let config = self.config();
         self.prepare_keys(&config)?;
         for topic in self.source.topics.iter() {
-            let segment_ms = config.topic(&self.source.settings.of(ResourceKind::Topic, &topic.name)).segment_ms;
+            let settings = config.topic(&self.source.settings.of(ResourceKind::Topic, &topic.name));
             for (index, partition) in (0..).zip(&topic.partitions) {
                 let id = TopicIdPartition { topic: topic.id, partition: index };
-                self.copy_partition((topic, id, partition), logs.remove(&id).unwrap_or_default(), segment_ms).await?;
+                self.copy_partition((topic, id, partition), logs.remove(&id).unwrap_or_default(), &settings).await?;
             }
         }
+        self.notes.extend(self.expiring.notes());
         for (directory, _) in &self.directories {
             let registration = LastRegistration { epoch: self.broker_epoch(), begun: None };
             directory.put_registration(registration).await.map_err(at(&directory.path))?;
@@ -228,14 +232,14 @@ impl Import<'_> {
         &mut self,
         (topic, id, partition): (&Topic, TopicIdPartition, &PartitionRegistration),
         mut logs: Vec<KafkaLog<'_>>,
-        segment_ms: i64,
+        settings: &TopicSettings,
     ) -> Result<(), String> {
         let name = format!("{}-{}", topic.name, id.partition);
         let (target, bytes) = self.directories.iter_mut().min_by_key(|(_, bytes)| *bytes).ok_or("log.dirs is empty")?;
         let mut damage = Vec::new();
         while let Some(source) = &take_best(partition, &mut logs) {
             let (progress, now_ms) = (self.transfer.progress, self.env.wall_ms());
-            match (LogImport { source, target, progress, now_ms, segment_ms }).run(id).await {
+            match (LogImport { source, target, progress, now_ms, settings }).run(id).await {
                 Err(NotCopied::Target(why)) => return Err(at(&target.path)(why)),
                 Err(NotCopied::Source(why)) => damage.push(why),
                 Ok(log @ ImportedLog { torn_bytes, .. }) => {
@@ -247,6 +251,8 @@ impl Import<'_> {
                     *bytes += log.bytes;
                     self.next_producer_id = self.next_producer_id.max(log.next_producer_id);
                     self.placement.insert(id, (target.id, log.epoch));
+                    self.expiring.forecasts.extend(log.expiring.map(|it| ((topic.name.clone(), id.partition), it)));
+                    self.expiring.commits.push(log.commits);
                     return Ok(());
                 }
             }

@@ -8,10 +8,14 @@ use std::collections::BTreeSet;
 use bytes::Bytes;
 
 use super::batches::{empty_batch, put};
+use super::expiry::{ImportedCommits, forecast_of};
 use super::log_dir::KafkaLog;
 use super::segments::{SegmentReader, from_offset, segments_in};
 use super::transfer::{TransferProgress, at};
+use ottla_base::ids::internal_topics::CONSUMER_OFFSETS;
 use ottla_base::ids::{LeaderEpoch, Offset, ProducerId, TopicIdPartition, WallMillis};
+use ottla_config::TopicSettings;
+use ottla_facts::mirrors::RetentionForecast;
 use ottla_records::{layout, old_formats};
 use ottla_storage::dirs::DataDir;
 use ottla_storage::engine::StorageFailure;
@@ -33,7 +37,7 @@ pub(super) struct LogImport<'a> {
     pub target: &'a DataDir,
     pub progress: &'a TransferProgress,
     pub now_ms: WallMillis,
-    pub segment_ms: i64,
+    pub settings: &'a TopicSettings,
 }
 
 /// What is known of a log after its batches were copied.
@@ -45,6 +49,8 @@ pub(super) struct ImportedLog {
     pub bytes: u64,
     pub torn_bytes: u64,
     pub has_gaps: bool,
+    pub expiring: Option<RetentionForecast>,
+    pub commits: ImportedCommits,
     /// The producers that Kafka would know: those of the snapshot, and those that wrote after it.
     producers: BTreeSet<ProducerId>,
     snapshot_offset: Offset,
@@ -108,7 +114,12 @@ impl LogImport<'_> {
             log.finish_pass(cleaned_to.min(log.log_end()), |_| {})?;
         }
         self.target.engine().wait_for_capacity().await;
-        Ok(ImportedLog { torn_bytes, bytes: log.bytes(), ..imported })
+        Ok(ImportedLog {
+            torn_bytes,
+            bytes: log.bytes(),
+            expiring: forecast_of(log, self.settings, self.now_ms),
+            ..imported
+        })
     }
 
     fn append(&self, log: &mut PartitionLog, entries: Bytes, imported: &mut ImportedLog) -> Result<(), NotCopied> {
@@ -118,8 +129,12 @@ impl LogImport<'_> {
         if batches.is_empty() {
             return Ok(());
         }
-        let appended = FollowerBatches::check(batches, LeaderEpoch::MAX)
-            .and_then(|batches| log.append_follower(batches, (Offset::MAX, self.now_ms, self.segment_ms), |_| {}));
+        if self.source.topic == CONSUMER_OFFSETS {
+            imported.commits.replay(&batches);
+        }
+        let appended = FollowerBatches::check(batches, LeaderEpoch::MAX).and_then(|batches| {
+            log.append_follower(batches, (Offset::MAX, self.now_ms, self.settings.segment_ms), |_| {})
+        });
         let end = appended.map_err(|refused| match refused {
             FollowerRefused::Unsound(why) => NotCopied::Source(at(folder)(why)),
             FollowerRefused::Overlap { base, .. } => NotCopied::Source(at(folder)(format!("has offset {base} twice"))),

@@ -9,6 +9,7 @@
 
 mod batches;
 mod carried;
+mod expiry;
 mod export;
 mod import;
 mod import_log;

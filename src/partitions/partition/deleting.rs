@@ -23,11 +23,12 @@ impl Partition {
     /// Raises the log start (DeleteRecords); -1 means the high watermark. Returns the low watermark once every active
     /// replica has deleted what lies below.
     pub async fn delete_records(self: &Arc<Self>, before: Offset) -> Result<Offset, ErrorCode> {
+        let may_delete = |core: &Core| core.leading().and_then(|_| core.check_unmirrored());
+        may_delete(&self.core.lock())?;
         let before = self.delete_from_tier(before).await?;
         let (done, reached, low_watermark) = {
             let mut core = self.core.lock();
-            core.leading()?;
-            core.check_unmirrored()?;
+            may_delete(&core)?;
             let high_watermark = core.high_watermark;
             let before = if before == -1 { high_watermark } else { before };
             if before < 0 || before > high_watermark {

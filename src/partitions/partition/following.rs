@@ -197,6 +197,13 @@ impl Partition {
 
     /// Deletes what the leader has deleted, or the source of a mirror.
     pub async fn follow_log_start(self: &Arc<Self>, log_start: Offset) -> Result<(), FollowerError> {
+        let of_mirror = |core: &Core| core.tier.as_ref().and_then(|_| core.mirror_position());
+        let tiered = of_mirror(&self.core.lock());
+        if let Some(at) = tiered {
+            Box::pin(self.delete_from_tier(log_start.clamp(0, at.high_watermark)))
+                .await
+                .map_err(FollowerError::Storage)?;
+        }
         let done = {
             let mut core = self.core.lock();
             let own = core.log.as_ref().map_or(0, PartitionLog::log_start);
@@ -235,12 +242,17 @@ impl Partition {
     }
 
     /// Truncates the log so that it ends at `to`, or at the start of the batch that contains `to`.
-    pub async fn truncate_to(self: &Arc<Self>, at: &FetchPosition, to: Offset) -> Result<(), FollowerError> {
+    pub async fn truncate_to(self: &Arc<Self>, at: &FetchPosition, mut to: Offset) -> Result<(), FollowerError> {
         loop {
             let truncation = {
                 let mut core = self.core.lock();
                 core.check_position(at)?;
+                let is_mirror = core.mirror != MirrorMode::Off;
                 let Some(log) = core.log.as_mut() else { return Err(FollowerError::Outdated) };
+                if is_mirror && to < log.log_end() && ottla_storage::log::is_compacted_beyond(log, to) {
+                    // The rest would lack the earlier values of the keys that are dropped, and its source has them.
+                    to = 0;
+                }
                 if to >= log.log_end() {
                     let (done, write) = DiskWrite::new();
                     log.drop_unused_epochs(done).map_err(|_| OFFLINE)?;
@@ -409,7 +421,7 @@ impl Core {
             from: log.log_end(),
             durable_end: self.durable_end,
             last_epoch: log.epochs().latest().unwrap_or(-1),
-            log_start: log.log_start(),
+            log_start: self.remote().map_or(log.log_start(), |remote| remote.start),
             high_watermark: self.high_watermark,
         })
     }

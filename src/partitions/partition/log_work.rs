@@ -3,7 +3,7 @@
 //! Each kind reads without the partition's lock and then writes under it. There are two ways to keep that safe:
 //! * A kind *waits* while another one runs ([`LogWork::waits_for`]).
 //! * A kind *interrupts* the others by raising the log version: what they have read is then discarded. All do, except
-//!   compaction, mirroring and uploads.
+//!   compaction and uploads.
 
 /// One kind of work on a log.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -13,8 +13,6 @@ pub(super) enum LogWork {
     Erasure,
     /// The copy to another data directory, until it has replaced the log.
     Move,
-    /// The log is a copy of one in another cluster.
-    Mirroring,
     /// Records from the tier are put before the log start. Uploads only read, and exclude nothing.
     TierFetchBack,
     /// Damaged batches are replaced.
@@ -33,8 +31,6 @@ impl LogWork {
             (Compaction | Erasure | TierFetchBack, Move) => true,
             // Both replace batches, and what one has read would undo the other.
             (Compaction, Erasure) | (Compaction | Erasure | TierFetchBack | Repair, Repair) => true,
-            // A mirror keeps what its source has.
-            (Compaction, Mirroring) => true,
             // The disk still has the batches that are being replaced.
             (Compaction | Move | Truncation, Replacement) => true,
             // In particular a repair waits for no other kind: they may be unable to finish without it.
@@ -61,7 +57,7 @@ impl RunningWork {
 mod tests {
     use super::LogWork::{self, *};
 
-    const ALL: [LogWork; 8] = [Compaction, Erasure, Move, Mirroring, TierFetchBack, Repair, Truncation, Replacement];
+    const ALL: [LogWork; 7] = [Compaction, Erasure, Move, TierFetchBack, Repair, Truncation, Replacement];
 
     #[test]
     fn no_two_kinds_wait_for_each_other() {

@@ -15,12 +15,14 @@ use super::leading::NewRole;
 use super::topic_settings::chunk_span;
 use super::{Core, MirrorMode, Partition};
 use ottla_base::error::ErrorCode;
-use ottla_base::ids::{LeaderEpoch, Offset, ProducerId};
+use ottla_base::ids::{BrokerId, LeaderEpoch, Offset, ProducerId};
 use ottla_base::sabotage;
+use ottla_config::TopicSettings;
 use ottla_metadata::{PartitionRegistration, PartitionStop};
 use ottla_records::EndMarker;
 use ottla_storage::log::FollowerBatches;
 use ottla_storage::producers::TransactionMarker;
+use ottla_storage::retention::{RetentionSettings, forecast};
 
 /// What the metadata says of a partition's mirror.
 #[derive(Clone, Copy, Debug)]
@@ -33,6 +35,33 @@ pub(crate) enum MirrorStanding<'a> {
         at: PartitionStop,
         given: &'a [Range<ProducerId>],
     },
+}
+
+/// The offsets that retention would delete from a mirror if it had these `settings`, as it will after its stop, and
+/// whether their age and the log's size are each a reason.
+pub fn retention_forecast(partition: &Partition, settings: &TopicSettings) -> Option<(Range<Offset>, [bool; 2])> {
+    let (retention_ms, retention_bytes) = (settings.retention_ms, settings.retention_bytes);
+    let rules = RetentionSettings { retention_ms, retention_bytes, delete: settings.cleanup_policy.delete };
+    let core = partition.core.lock();
+    let log = core.log.as_ref()?;
+    if core.tier.is_some() {
+        let plan = |retention_ms, retention_bytes| {
+            let settings = TopicSettings { retention_ms, retention_bytes, ..settings.clone() };
+            core.total_retention_plan(&settings, partition.env.wall_ms())
+        };
+        let limits = [plan(retention_ms, -1).is_some(), plan(-1, retention_bytes).is_some()];
+        return Some((core.log_start()..plan(retention_ms, retention_bytes)?, limits));
+    }
+    let (end, limits) = forecast(log.chunks_from(log.log_start()), log.bytes(), &rules, partition.env.wall_ms())?;
+    Some((log.log_start()..end, limits))
+}
+
+/// Of a leader, those of the `replicas` that are not known to end where its log does.
+pub fn unlevel_replicas(partition: &Partition, replicas: &[BrokerId]) -> Vec<BrokerId> {
+    let core = partition.core.lock();
+    let known = core.replicas.as_ref().zip(core.log.as_ref());
+    let is_level = |id: BrokerId| known.is_some_and(|(it, log)| it.leader() == id || it.is_level(id, log.log_end()));
+    replicas.iter().copied().filter(|id| !is_level(*id)).collect()
 }
 
 impl Partition {

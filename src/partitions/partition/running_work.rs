@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use super::disk_write::DiskWrite;
 use super::log_work::LogWork;
-use super::{Core, MirrorMode, Partition};
+use super::{Core, Partition};
 use ottla_storage::engine::StorageFailure;
 
 /// Work that is running. It ends when this is dropped, also if its task is cancelled.
@@ -18,9 +18,9 @@ impl Core {
     pub(super) fn may_run(&self, work: LogWork) -> bool {
         // An erasure also waits until the log that a move has replaced is deleted.
         let is_moving = !self.moving.is_over() || (work == LogWork::Erasure && self.moving.replaced.is_some());
-        let derived = [(LogWork::Move, is_moving), (LogWork::Mirroring, self.mirror != MirrorMode::Off)];
         let noted = [LogWork::Erasure, LogWork::Repair, LogWork::Replacement].map(|kind| (kind, self.work.has(kind)));
-        !derived.into_iter().chain(noted).any(|(kind, is_running)| is_running && work.waits_for(kind))
+        let mut kinds = noted.into_iter().chain([(LogWork::Move, is_moving)]);
+        !kinds.any(|(kind, is_running)| is_running && work.waits_for(kind))
     }
 
     /// Discards what other work has read from the log.

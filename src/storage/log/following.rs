@@ -333,6 +333,11 @@ impl PartitionLog {
     }
 }
 
+/// True if compaction may have removed records for the sake of those from `offset` on.
+pub fn is_compacted_beyond(log: &PartitionLog, offset: Offset) -> bool {
+    log.cleaned_to > offset
+}
+
 impl PreparedTruncation {
     /// Where the log will end.
     pub fn to(&self) -> Offset {

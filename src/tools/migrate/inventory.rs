@@ -8,8 +8,8 @@ use std::str::FromStr;
 use futures_util::future::join_all;
 use regex::Regex;
 
-use ottla_base::error::ErrorCode;
 use ottla_base::ids::{BrokerId, Offset};
+use ottla_client::migration::{INTERNAL_PATTERN, denied_topics, is_connect_state};
 use ottla_client::{
     ClientError, ClusterDescription, ConfigDescription, ConfigResource, EARLIEST, KafkaClient, LATEST, PartitionName,
     Refusal, TopicDescription, Visible,
@@ -71,7 +71,8 @@ impl fmt::Display for WholeNamePattern {
 
 impl MovedTopics {
     pub(super) fn has(&self, topic: &str) -> bool {
-        is_included(&self.include, topic) && !self.exclude.iter().any(|pattern| pattern.matches(topic))
+        let applies = |pattern: &&WholeNamePattern| pattern.text != INTERNAL_PATTERN || !is_connect_state(topic);
+        is_included(&self.include, topic) && !self.exclude.iter().filter(applies).any(|pattern| pattern.matches(topic))
     }
 }
 
@@ -90,10 +91,7 @@ impl TopicInventory {
         let stored: BTreeSet<&str> = stored.map(|name| name.topic.as_str()).collect();
         let is_unlisted = |name: &&str| topics.binary_search_by_key(name, |topic| topic.name.as_str()).is_err();
         let unlisted: Vec<&str> = stored.into_iter().filter(is_unlisted).filter(|name| choice.has(name)).collect();
-        // A topic that was deleted meanwhile is not listed either.
-        let asked = client.metadata(Some(&unlisted)).await?.topics.into_iter();
-        let denied = asked.filter(|topic| topic.error_code == ErrorCode::TopicAuthorizationFailed.code());
-        let hidden = denied.filter_map(|topic| Some(topic.name?.to_string())).collect();
+        let hidden = denied_topics(client, &unlisted).await?;
         Ok(TopicInventory { cluster, topics, excluded, hidden, sizes })
     }
 

@@ -34,7 +34,7 @@ pub struct MirrorStop<'a> {
 }
 
 /// Reports of one mirror, none older than the one before it.
-struct MirrorWatch<'a> {
+pub(super) struct MirrorWatch<'a> {
     client: KafkaClient,
     mirror: &'a str,
     metadata_offset: Offset,
@@ -117,14 +117,14 @@ fn missing<'a>(
 }
 
 impl<'a> MirrorWatch<'a> {
-    fn new(client: &KafkaClient, mirror: &'a str) -> MirrorWatch<'a> {
+    pub(super) fn new(client: &KafkaClient, mirror: &'a str) -> MirrorWatch<'a> {
         let client = client.with_request_timeout(REQUEST_TIMEOUT);
         let client = client.with_retries(RetryPolicy { timeout: REQUEST_TIMEOUT, ..RetryPolicy::DEFAULT });
         MirrorWatch { client, mirror, metadata_offset: 0, pause: Duration::ZERO }
     }
 
     /// Asks until brokers answer; `retried` gets the errors until then.
-    async fn next(&mut self, mut retried: impl FnMut(String)) -> Result<MirrorFacts, String> {
+    pub(super) async fn next(&mut self, mut retried: impl FnMut(String)) -> Result<MirrorFacts, String> {
         let env = self.client.env();
         loop {
             env.sleep(self.pause).await;

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::report::MoveReport;
+use super::retention::ExpiringLogs;
 use super::rules::{MISSING_USERS, OLD_CLIENTS, OLD_SOURCE, OLD_VERSIONS, SHARE_GROUPS, TOKENS, USERS};
 use ottla_base::error::ErrorCode;
 use ottla_client::{Destination, GroupFamily, KafkaClient};
@@ -15,7 +16,7 @@ const FETCH_VERSION_MIN: i16 = 4;
 const GROUPS_AT_ONCE: usize = 256;
 
 /// Adds what the groups and the served versions tell.
-pub(super) async fn find_groups(client: &KafkaClient, report: &mut MoveReport) {
+pub(super) async fn find_groups(client: &KafkaClient, expiring: &ExpiringLogs, report: &mut MoveReport) {
     let versions = report.told("the served versions", client.versions(Destination::Any).await);
     if versions.as_ref().is_some_and(|versions| !versions.contains_key(&DESCRIBE_PRODUCERS)) {
         report.find(OLD_SOURCE, "it does not serve DescribeProducers");
@@ -35,8 +36,9 @@ pub(super) async fn find_groups(client: &KafkaClient, report: &mut MoveReport) {
     report.groups = Some(groups.len());
     for groups in groups.chunks(GROUPS_AT_ONCE) {
         for (group, commits) in groups.iter().zip(client.commits_of_groups(groups, &BTreeSet::new()).await) {
-            if let Err(error) = commits {
-                report.lacks("Describe on groups", error.code()).insert(group.id.clone());
+            match commits {
+                Ok(commits) => expiring.judge_group(&group.id, &commits, report),
+                Err(error) => drop(report.lacks("Describe on groups", error.code()).insert(group.id.clone())),
             }
             if group.family == GroupFamily::Share {
                 report.find(SHARE_GROUPS, &group.id);

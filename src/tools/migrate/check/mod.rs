@@ -5,18 +5,23 @@
 mod clients;
 mod logs;
 mod report;
+mod retention;
 mod rules;
 mod settings;
 mod target;
 mod transactions;
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use super::inventory::{MovedTopics, SAME_CLUSTER, TopicInventory};
 use ottla_base::error::ErrorCode;
+use ottla_client::migration::{is_cluster_fence, may_be_fence};
 use ottla_client::{ConfigDescription, ConfigResource, ConfigSource, KafkaClient, RetryPolicy};
+use ottla_offline::RetentionSettings;
 use ottla_security::acl::AclFilter;
-use rules::{DENIED, EXCLUDED};
+use retention::ExpiringLogs;
+use rules::{DENIED, EXCLUDED, FENCES, HOSTED_RIGHTS};
 use transactions::TransactionEvidence;
 
 pub use report::{CopyRate, MoveFinding, MoveReport};
@@ -44,6 +49,7 @@ pub async fn run(
     let (cluster_id, brokers) = (inventory.cluster.id.clone(), inventory.cluster.brokers.len());
     let mut report = MoveReport { cluster_id, brokers, topics: inventory.topics.len(), ..MoveReport::default() };
     let has_authorizer = count_rights(source, &mut report).await;
+    judge_service(&inventory, &mut report);
 
     let mut target_settings = Vec::new();
     if let Some(target) = &target {
@@ -57,22 +63,40 @@ pub async fn run(
             target_settings = report.told("the settings of the target", described).flatten().unwrap_or_default();
         }
     }
-    judge_topics(source, &inventory, &mut report).await;
+    let retentions = judge_topics(source, &inventory, &mut report).await;
     let of_broker = judge_brokers(source, &inventory, &target_settings, &mut report).await;
     let has_token_secret = of_broker.iter().any(|ConfigDescription { effective, .. }| {
         ["delegation.token.secret.key", "delegation.token.master.key"].contains(&effective.name.as_str())
             && effective.source != ConfigSource::Default
     });
     clients::find_users(source, target.as_ref(), has_token_secret, &mut report).await;
-    clients::find_groups(source, &mut report).await;
 
     let readable = logs::probe(source, &inventory, &mut report).await;
+    let expiring = ExpiringLogs::find(source, (&inventory, &readable), &retentions, &mut report).await;
+    clients::find_groups(source, &expiring, &mut report).await;
+    expiring.finish(&mut report);
     logs::estimate(source, &inventory, &readable, rate, &mut report).await;
     let timeout_max_ms = settings::value_of(&of_broker, "transaction.max.timeout.ms").and_then(|it| it.parse().ok());
     let timeout_max_ms = timeout_max_ms.unwrap_or(TRANSACTION_TIMEOUT_MAX_MS);
     let evidence = TransactionEvidence { is_list_complete: !has_authorizer, timeout_max_ms };
     transactions::find(source, &readable, evidence, &mut report).await;
     Ok(report)
+}
+
+/// Hosted services keep permissions outside Kafka's ACLs.
+fn judge_service(inventory: &TopicInventory, report: &mut MoveReport) {
+    let is_at = |domain| inventory.cluster.brokers.iter().any(|broker| broker.host.ends_with(domain));
+    if inventory.cluster.id.starts_with("lkc-") || is_at(".confluent.cloud") {
+        report.find(HOSTED_RIGHTS, "role bindings and API keys of Confluent Cloud");
+    }
+    if is_at(".servicebus.windows.net") {
+        report.find(HOSTED_RIGHTS, "shared access policies and roles of Azure Event Hubs");
+    }
+}
+
+/// Notes that the source was reached with IAM authentication.
+pub fn note_iam(report: &mut MoveReport) {
+    report.find(HOSTED_RIGHTS, "IAM policies of Amazon MSK");
 }
 
 /// Counts ACLs and quotas. False if the source is known to have no authorizer.
@@ -84,7 +108,16 @@ async fn count_rights(source: &KafkaClient, report: &mut MoveReport) -> bool {
         quotas => report.quotas = report.told("quotas", quotas).map(|quotas| quotas.len()),
     }
     match source.describe_acls(&AclFilter::ALL).await {
-        Ok(acls) => report.acls = Some(acls.len()),
+        Ok(acls) => {
+            acls.iter()
+                .filter(|acl| may_be_fence(acl))
+                .for_each(|acl| report.find_at(FENCES, "topics", &acl.pattern.name));
+            report.acls = Some(acls.iter().filter(|acl| !is_cluster_fence(acl)).count());
+        }
+        Err(error) if error.code() == ErrorCode::UnsupportedVersion => {
+            report.find(HOSTED_RIGHTS, "the source does not serve DescribeAcls");
+            report.acls = Some(0);
+        }
         Err(error) if error.code() == ErrorCode::SecurityDisabled => {
             report.acls = Some(0);
             return false;
@@ -96,7 +129,12 @@ async fn count_rights(source: &KafkaClient, report: &mut MoveReport) -> bool {
     true
 }
 
-async fn judge_topics(source: &KafkaClient, inventory: &TopicInventory, report: &mut MoveReport) {
+/// Returns the retention of each topic whose settings are known.
+async fn judge_topics(
+    source: &KafkaClient,
+    inventory: &TopicInventory,
+    report: &mut MoveReport,
+) -> BTreeMap<String, RetentionSettings> {
     const RIGHT: &str = "DescribeConfigs on topics";
     inventory.hidden.iter().for_each(|topic| report.find_at(DENIED, "Describe on topics", topic));
     for topic in &inventory.excluded {
@@ -106,12 +144,17 @@ async fn judge_topics(source: &KafkaClient, inventory: &TopicInventory, report: 
         report.lacks(RIGHT, error.code());
         Vec::new()
     });
+    let mut retentions = BTreeMap::new();
     for (topic, described) in inventory.topics.iter().zip(described) {
         match described {
-            Ok(described) => settings::judge_topic(report, &topic.name, &described),
+            Ok(described) => {
+                settings::judge_topic(report, &topic.name, &described);
+                retentions.insert(topic.name.clone(), retention::rules_of(&described));
+            }
             Err(refusal) => drop(report.lacks(RIGHT, refusal.code).insert(topic.name.clone())),
         }
     }
+    retentions
 }
 
 /// Returns the settings of one of the brokers; none if no broker tells them.

@@ -78,6 +78,7 @@ impl MoveReport {
         use ErrorCode::{ClusterAuthorizationFailed, GroupAuthorizationFailed, TopicAuthorizationFailed};
         match code {
             TopicAuthorizationFailed | GroupAuthorizationFailed | ClusterAuthorizationFailed => self.find(DENIED, what),
+            ErrorCode::UnsupportedVersion => self.find(UNCHECKED, format!("{what}: the source lacks that API")),
             _ => self.find(UNREADABLE, format!("{what} ({code})")),
         }
     }

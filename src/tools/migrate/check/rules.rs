@@ -49,7 +49,16 @@ rules! {
         "Delete them at the target, or leave them out with --exclude.";
     NO_AUTHORIZER Blocker "no-authorizer" "The source has ACLs, and the target would allow everything",
         "Start the target with authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer.";
+    EXPIRING Blocker "unread-records-expire"
+        "Retention would delete unread records after the move: Kafka deletes whole segments, Ottla 1 MiB at a time",
+        "Give each topic the named setting at the source, or let its groups catch up, or delete unused groups.";
+    LOST_ENCRYPTION Blocker "lost-encryption" "The source encrypts these topics, and the target has no root key",
+        "Set ottla.encryption.root.key at the target. For plaintext copies, add ottla.encrypt to the mirror's \
+         topic.properties.exclude.";
 
+    HOSTED_RIGHTS Task "hosted-permissions" "These permissions are not Kafka ACLs, so they do not move",
+        "Create users and ACLs for the applications at the target (`ottla users`, `ottla acls`). A hosted service also \
+         encrypts its disks; at the target that needs ottla.encrypt.";
     UNCHECKED Task "unchecked" "Not everything could be checked",
         "Check again with a login that may read it, or look it up by hand.";
     OLD_SOURCE Task "old-source" "The source is older than Kafka 2.8, or is not Kafka",
@@ -75,8 +84,9 @@ rules! {
     REFUSED_VALUE Task "refused-value" "Ottla refuses these values, so its own defaults would hold",
         "Change them at the source to values that `ottla docs configuration` allows.";
     SHARE_GROUPS Task "share-groups"
-        "Of share groups only the start offsets move: records that were acknowledged behind them are delivered again",
-        "Stop the producers, and let the groups acknowledge all records before the stop.";
+        "Of a share group with lag only the start offsets move: records completed after them are delivered again",
+        "Stop the producers, and let the groups acknowledge all records before the stop. Before Kafka 4.2, a source \
+         reports no lag, and that does not help.";
     LONG_TRANSACTION Task "open-transaction" "Transactions stay open, and the source does not tell whether they hang",
         "Check again later. One that is still open at the same offset after transaction.max.timeout.ms hangs.";
     OLD_CLIENTS Task "old-clients"
@@ -102,9 +112,14 @@ rules! {
         "Like Kafka 4, Ottla refuses a new record whose timestamp is more than an hour ahead of its clock",
         "If producers send such records, raise log.message.timestamp.after.max.ms at the target.";
     EXCLUDED Note "excluded-topics" "These topics are excluded, and stay behind",
-        "To move them, give another --exclude here and to the mirror.";
+        "To move them, give another --exclude here, and the same patterns as topics.exclude in the mirror's settings.";
+    EXPIRING_READ Note "records-expire"
+        "Retention will delete about so many records after the move. No group has yet to read them",
+        "To keep them, give each topic the named setting at the source.";
+    FENCES Note "fences" "These ACLs deny Write to all users",
+        "The mirror copies one that is older than itself, unless it is for all topics. Any other is a fence.";
     MIRRORED Note "already-there" "The target has these topics with the source's ids: they were mirrored or imported",
         "`ottla migrate compare` tells whether they are complete.";
-    FEWER_REPLICAS Note "fewer-replicas" "Topics have more replicas than the target has brokers, and get fewer",
+    FEWER_REPLICAS Task "fewer-replicas" "Topics have more replicas than the target has brokers, and get fewer",
         "Add brokers first, or raise the factor later with `ottla balance --replication-factor`.";
 }

@@ -158,7 +158,7 @@ mod tests {
             ("local.retention.ms=5", Topic, "settings-left-out"),
             ("segment.bytes=1000", Topic, "refused-value"),
             ("flush.ms=1", Topic, "no-effect"),
-            ("confluent.value.schema.validation=true", Topic, "settings-left-out"),
+            ("confluent.value.schema.validation=true", Topic, ""),
             ("leader.replication.throttled.replicas=*", Topic, "settings-left-out"),
             ("message.downconversion.enable=true", Unset, ""),
             ("message.format.version=2.8-IV1", Topic, "settings-left-out"),

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::report::MoveReport;
-use super::rules::{CLASH, FEWER_REPLICAS, MIRRORED, NO_AUTHORIZER, UNCHECKED};
+use super::rules::{CLASH, FEWER_REPLICAS, LOST_ENCRYPTION, MIRRORED, NO_AUTHORIZER, UNCHECKED};
 use crate::migrate::inventory::TopicInventory;
 use ottla_base::error::ErrorCode;
 use ottla_base::phrases::counted;
@@ -33,6 +33,14 @@ pub(super) async fn find(clients: [&KafkaClient; 2], [source, target]: [&TopicIn
             &topic.name,
         );
     }
+    if let Some(encrypted) = encrypted_topics(clients[0]).await.filter(|names| !names.is_empty())
+        && clients[1].keys().await.is_ok_and(|keys| keys.answers.iter().any(|(_, it)| it.root.is_empty()))
+    {
+        encrypted
+            .iter()
+            .filter(|name| source.topic(name).is_some())
+            .for_each(|name| _ = report.find(LOST_ENCRYPTION, name));
+    }
     if let Some(acls) = report.acls.filter(|acls| *acls > 0) {
         match clients[1].describe_acls(&AclFilter::ALL).await {
             Err(error) if error.code() == ErrorCode::SecurityDisabled => {
@@ -41,6 +49,12 @@ pub(super) async fn find(clients: [&KafkaClient; 2], [source, target]: [&TopicIn
             other => drop(report.told("the authorizer of the target", other)),
         }
     }
+}
+
+/// `None` unless the cluster is Ottla, and says which it encrypts.
+async fn encrypted_topics(client: &KafkaClient) -> Option<Vec<String>> {
+    let answers = client.keys().await.ok()?.answers;
+    Some(answers.into_iter().flat_map(|(_, keys)| keys.topics).map(|topic| topic.name).collect())
 }
 
 async fn topic_ids(client: &KafkaClient) -> Result<TopicIds, ClientError> {

@@ -8,7 +8,8 @@ use super::report::ComparedSide::{Source, Target};
 use super::report::{ComparedSide, ComparisonReport, Discrepancy, DiscrepancyKind};
 use crate::migrate::inventory::{WholeNamePattern, is_included};
 use ottla_base::phrases::counted;
-use ottla_client::{ClientError, GroupListing, KafkaClient, PartitionName, StoredCommit, StoredCommits};
+use ottla_client::migration::share_positions;
+use ottla_client::{ClientError, GroupFamily, GroupListing, KafkaClient, PartitionName, StoredCommit, StoredCommits};
 
 /// Groups whose offsets are in memory together.
 const GROUPS_AT_ONCE: usize = 256;
@@ -48,6 +49,14 @@ pub(super) async fn compare_groups(
                     source.retain(|name, _| is_compared(&name.topic));
                     target.retain(|name, _| is_compared(&name.topic));
                     report.add(compare_commits(id, &source, &target, plan));
+                    if let Some(group) = listed[0].get(*id).filter(|group| group.family == GroupFamily::Share) {
+                        let positions = share_positions(clients[0], group).await.unwrap_or_default();
+                        let compared = positions.iter().filter(|(name, _)| is_compared(&name.topic));
+                        if let repeats @ 1.. = compared.map(|(_, position)| position.repeats).sum::<i64>() {
+                            let why = format!("the target may deliver {} again", counted(repeats, "completed record"));
+                            report.leave_out(format_args!("group {id}"), why);
+                        }
+                    }
                 }
             }
         }

@@ -1,9 +1,10 @@
-//! Whether two clusters hold the same records at the same offsets, and the same offsets of groups.
+//! Whether two clusters hold the same records at the same offsets, the same offsets of groups, and the same ACLs.
 //!
 //! Invariants: whatever is chosen ends up in one of four places of the report: equal, different, unread, or not
 //! compared with its reason. Records are read as a `read_uncommitted` consumer gets them, with markers, up to the high
 //! watermarks at the start. The target is asked first, so that a running mirror never seems to be ahead.
 
+mod acls;
 mod compaction;
 mod groups;
 mod partition;
@@ -46,6 +47,9 @@ pub async fn run(
         report.add(groups::compare_groups(clients, patterns, is_compared, plan).await);
     } else {
         report.leave_out("the offsets of groups", "--no-groups leaves them out");
+    }
+    if plan.has_acls {
+        report.add(Box::pin(acls::compare_acls(clients, plan)).await);
     }
     report.add(reading::walk_all(clients, walks, progress).await);
     report.differences.sort_by(|a, b| (&a.group, &a.topic, a.partition).cmp(&(&b.group, &b.topic, b.partition)));

@@ -119,7 +119,10 @@ impl PartitionWalk {
             self.found.leave_out(&self.name, format_args!("{}: the source has deleted them", span(&gone)));
         }
         let lacking = self.at.max(source)..target.min(self.ends[Source as usize]);
-        if !lacking.is_empty() && self.moment == MoveMoment::AfterStop {
+        let is_emptied = lacking.start == source && lacking.end == self.ends[Source as usize];
+        if !lacking.is_empty() && self.moment == MoveMoment::AfterStop && is_emptied {
+            self.found.could_not_read(&self.name, Target, format_args!("it has deleted all of {}", span(&lacking)));
+        } else if !lacking.is_empty() && self.moment == MoveMoment::AfterStop {
             self.found.leave_out(&self.name, format_args!("{}: the target has deleted them", span(&lacking)));
         } else if !lacking.is_empty() {
             let detail = format!("the target begins after {}, which the source has; {AFTER_STOP}", span(&lacking));

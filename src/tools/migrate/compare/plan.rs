@@ -8,6 +8,7 @@ pub struct ComparisonPlan {
     pub topics: MovedTopics,
     /// Empty: all groups. `None`: no group.
     pub groups: Option<Vec<WholeNamePattern>>,
+    pub has_acls: bool,
     pub moment: MoveMoment,
     /// The differences that are named for each partition and each group.
     pub named_max: usize,

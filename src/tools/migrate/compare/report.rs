@@ -72,6 +72,7 @@ pub enum DiscrepancyKind {
     Timestamp,
     GroupOffset,
     GroupMetadata,
+    Acl,
 }
 
 /// A sentence about a topic, a partition or a group.
@@ -176,6 +177,7 @@ impl DiscrepancyKind {
             DiscrepancyKind::Timestamp => "timestamp",
             DiscrepancyKind::GroupOffset => "group-offset",
             DiscrepancyKind::GroupMetadata => "group-metadata",
+            DiscrepancyKind::Acl => "acl",
         }
     }
 }

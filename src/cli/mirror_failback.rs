@@ -1,0 +1,65 @@
+//! `ottla cluster-mirrors --failback`.
+//!
+//! Invariant: no record is dropped before the file that holds it is on disk.
+
+use std::collections::BTreeSet;
+use std::fs::{File, OpenOptions};
+use std::io::{self, BufWriter};
+use std::os::unix::fs::OpenOptionsExt;
+use std::path::Path;
+use std::time::Duration;
+
+use super::mirror_orders::MirrorCommand;
+use ottla_base::phrases::{counted, time_span};
+use ottla_facts::mirrors::MirrorAction;
+use ottla_tools::mirrors::{DivergedOffsets, await_diverged, await_truncated, save_diverged};
+
+const GOES_ON: &str = "The topics stay closed, and the same command continues. --stop --force opens them as they are";
+
+impl MirrorCommand<'_> {
+    pub(super) async fn fail_back(&self, file: Option<&Path>, timeout: Duration) -> Result<(), String> {
+        let topics = BTreeSet::from_iter(self.give(MirrorAction::FailBack(self.choice.patterns.clone())).await?);
+        let (env, chosen, mut reason) = (self.client.env(), (self.name, &topics), String::new());
+        let late = |reason: &str| {
+            format!("The failback has not ended after {}: {reason}.\n{GOES_ON}.", time_span(timeout.as_millis() as i64))
+        };
+        let diverged = env.timeout(timeout, Box::pin(await_diverged(self.client, chosen, &mut reason))).await;
+        let diverged = diverged.ok_or_else(|| late(&reason))??;
+        Box::pin(self.save(&diverged, file)).await.map_err(|why| format!("{why}.\n{GOES_ON}."))?;
+        let saved = BTreeSet::from_iter(diverged.into_keys().map(|name| name.topic));
+        self.give(MirrorAction::DropDiverged(Vec::from_iter(saved))).await?;
+        let truncated = env.timeout(timeout, Box::pin(await_truncated(self.client, chosen, &mut reason))).await;
+        truncated.ok_or_else(|| late(&reason))??;
+        Box::pin(self.report_start(&topics, timeout)).await
+    }
+
+    async fn save(&self, diverged: &DivergedOffsets, file: Option<&Path>) -> Result<(), String> {
+        let offsets: i64 = diverged.values().map(|range| range.end - range.start).sum();
+        if offsets == 0 {
+            self.say("No records have diverged");
+            return Ok(());
+        }
+        let lacks = || {
+            format!(
+                "This cluster has {} that the source never got: name a file for them with --save",
+                counted(offsets, "offset")
+            )
+        };
+        let path = file.ok_or_else(lacks)?;
+        let failed = |why: io::Error| format!("--save {}: {why}", path.display());
+        let created = OpenOptions::new().write(true).create_new(true).mode(0o600).open(path);
+        let mut out = BufWriter::new(created.map_err(failed)?);
+        let written = async {
+            let count = save_diverged(self.client, diverged, &mut out).await?;
+            out.into_inner()
+                .map_err(io::IntoInnerError::into_error)
+                .and_then(|file| file.sync_all())
+                .map_err(failed)?;
+            let folder = path.parent().filter(|it| !it.as_os_str().is_empty()).unwrap_or(Path::new("."));
+            File::open(folder).and_then(|folder| folder.sync_all()).map(|()| count).map_err(failed)
+        };
+        let count = written.await.inspect_err(|_: &String| drop(std::fs::remove_file(path)))?;
+        self.say(format!("Saved {} that the source never got to {}", counted(count, "record"), path.display()));
+        Ok(())
+    }
+}

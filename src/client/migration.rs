@@ -1,0 +1,51 @@
+//! What belongs to the inventory of a cluster that is copied. The mirror, `migrate check` and `migrate compare` share
+//! these rules, so that they judge the same topics, offsets and ACLs.
+
+use std::collections::BTreeSet;
+
+use futures_util::future::join_all;
+
+pub use crate::admin::commits::{SharePosition, share_positions};
+use crate::client::KafkaClient;
+use crate::error::ClientError;
+use ottla_base::error::ErrorCode;
+use ottla_security::acl::{Acl, EVERYBODY, Operation, PatternType, Permission, ResourceType, WILDCARD};
+
+/// The pattern that leaves internal topics out by default.
+pub const INTERNAL_PATTERN: &str = "__.*";
+
+/// True for a topic that [`INTERNAL_PATTERN`] does not leave out: MSK Connect keeps its connectors' state in these.
+pub fn is_connect_state(topic: &str) -> bool {
+    topic.starts_with("__amazon_msk_connect_")
+}
+
+/// True for an ACL that closes topics to all producers. Kafka has no read-only topic, so a source is fenced this way.
+pub fn may_be_fence(Acl { pattern, rule }: &Acl) -> bool {
+    let denies_writes = rule.operation == Operation::Write && rule.permission == Permission::Deny;
+    pattern.resource_type == ResourceType::Topic
+        && denies_writes
+        && rule.principal == EVERYBODY
+        && rule.host == WILDCARD
+}
+
+/// True for such an ACL on every topic, which can only be a fence.
+pub fn is_cluster_fence(acl: &Acl) -> bool {
+    may_be_fence(acl) && acl.pattern.pattern_type == PatternType::Literal && acl.pattern.name == WILDCARD
+}
+
+/// Those of the `stored` topics that the client may not describe. The others were deleted meanwhile.
+pub async fn denied_topics(client: &KafkaClient, stored: &[&str]) -> Result<Vec<String>, ClientError> {
+    let asked = client.metadata(Some(stored)).await?.topics.into_iter();
+    let denied = asked.filter(|topic| topic.error_code == ErrorCode::TopicAuthorizationFailed.code());
+    Ok(denied.filter_map(|topic| Some(topic.name?.to_string())).collect())
+}
+
+/// The topics that have replicas on the brokers' disks, whether or not the client may describe them.
+pub async fn stored_topics(client: &KafkaClient) -> Result<BTreeSet<String>, ClientError> {
+    let (brokers, mut topics) = (client.describe_cluster().await?.brokers, BTreeSet::new());
+    let asked: Vec<_> = brokers.iter().map(|broker| client.replica_sizes(broker.id)).collect();
+    for sizes in join_all(asked).await {
+        topics.extend(sizes?.into_keys().map(|name| name.topic));
+    }
+    Ok(topics)
+}

@@ -1,0 +1,157 @@
+//! Changes of a mirror that came after the exported [`super::mirrors::MirrorChange`] was frozen, chiefly the failback.
+//!
+//! Invariants: every change may be repeated. A topic fails back only to a cluster that has stopped it later than this
+//! one did. Pure.
+
+use serde::{Deserialize, Serialize};
+
+use crate::controller::mirrors::{avoid_producer, invalid, next_epoch};
+use crate::controller::order_archive::repeated_order;
+use crate::controller::orders::{ChangeOrders, NewOrder, OrderRequest};
+use crate::controller::round::{ControllerRequest, Round};
+use crate::mirror_notes::{Failback, MirrorDefinition, MirroredTopic};
+use ottla_base::error::ApiError;
+use ottla_base::ids::{KafkaUuid, PartitionIndex, WallMillis};
+use ottla_facts::mirrors::FailbackPhase;
+use ottla_facts::standby::{TakenTopic, UserCredential};
+use ottla_image::ClusterImage;
+use ottla_image::record::MetadataRecord;
+use ottla_image::topics::Topic;
+use ottla_security::Secret;
+use ottla_security::scram::{ITERATIONS_MAX, ITERATIONS_MIN, ScramCredential, ScramMechanism};
+
+/// One such change.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub enum MirrorEdit {
+    /// Forgets that these topics were stopped and then deleted here, so that they are copied again.
+    Forget(Vec<String>),
+    /// Closes those of the topics that the source has copied from here, all or none, and begins their failback.
+    FailBack(Vec<TakenTopic>),
+    /// Moves the failbacks of these topics from the first phase to the second.
+    Advance(Vec<String>, FailbackPhase, FailbackPhase),
+    /// All replicas of these partitions are truncated.
+    Truncated(Vec<(String, Vec<PartitionIndex>)>),
+    /// Repeats an erasure of the source, at this time.
+    Erase(NewOrder, WallMillis),
+    /// Stores credentials, and deletes those of the other users and mechanisms.
+    Users(Vec<UserCredential>, Vec<(String, i8)>),
+}
+
+/// A [`MirrorEdit`] of the named mirror.
+#[derive(Serialize, Deserialize)]
+pub struct EditMirror(pub String, pub MirrorEdit);
+
+impl ControllerRequest for EditMirror {
+    type Answer = Result<(), ApiError>;
+
+    fn decide(self, round: &mut Round) -> Self::Answer {
+        let (EditMirror(mirror, edit), image) = (self, round.image().clone());
+        MirrorDefinition::of(&image, &mirror).ok_or_else(|| invalid(format!("there is no mirror {mirror:?}")))?;
+        let running = |name: &str| {
+            let topic = image.topics.by_name(name)?;
+            MirroredTopic::of(&image, topic).filter(|note| note.mirror == mirror)?;
+            Some((topic, Failback::running(&image, topic)?))
+        };
+        let mut records = Vec::new();
+        match edit {
+            MirrorEdit::Forget(names) => {
+                let is_deleted = |note: MirroredTopic| {
+                    note.mirror == mirror && !note.is_closed() && image.topics.by_id(KafkaUuid(note.id)).is_none()
+                };
+                for name in names.iter().filter(|name| MirroredTopic::named(&image, name).is_some_and(is_deleted)) {
+                    records.extend([MirroredTopic::record(name, None), Failback::record(name, None)]);
+                }
+            }
+            MirrorEdit::FailBack(topics) => {
+                for taken in &topics {
+                    records.extend(closing(&image, &mirror, taken)?);
+                }
+                avoid_producer(round, 0);
+            }
+            MirrorEdit::Advance(names, from, phase) => {
+                let due = names.iter().filter_map(|name| running(name)).filter(|(_, it)| it.phase == from);
+                records.extend(due.map(|(topic, it)| Failback::record(&topic.name, Some(&Failback { phase, ..it }))));
+            }
+            MirrorEdit::Truncated(topics) => {
+                for (name, partitions) in &topics {
+                    let due = running(name).filter(|(_, it)| it.phase == FailbackPhase::Truncating);
+                    let Some((topic, mut failback)) = due else { continue };
+                    // Consumers check their positions when they see a new epoch.
+                    let done = partitions.iter().filter(|index| failback.cuts.remove(index).is_some());
+                    records.extend(done.map(|index| next_epoch(topic, *index)));
+                    records.push(Failback::record(name, Some(&failback)));
+                }
+            }
+            MirrorEdit::Erase(order, now_ms) => {
+                let id = ChangeOrders { request: OrderRequest::Give(order), now_ms }.decide(round)?;
+                records.extend((id > image.orders.latest()).then(|| repeated_order(id, true)));
+            }
+            MirrorEdit::Users(stored, deleted) => records = user_records(stored, deleted)?,
+        }
+        round.accept(records);
+        Ok(())
+    }
+}
+
+/// The records that begin a failback; none for a topic that is a mirror already, or is not the source's original.
+fn closing(image: &ClusterImage, mirror: &str, taken: &TakenTopic) -> Result<Vec<MetadataRecord>, ApiError> {
+    let name = &taken.name;
+    let Some(topic) = image.topics.by_name(name).filter(|it| it.id.0 == taken.source_id) else { return Ok(Vec::new()) };
+    let (own, epoch) = (MirroredTopic::of(image, topic), taken.stops.first().map_or(0, |(_, epoch)| *epoch));
+    match own {
+        Some(own) if own.is_closed() => return Ok(Vec::new()),
+        Some(own) if own.stops.first().is_some_and(|stop| stop.epoch >= epoch) => {
+            return Err(invalid(format!(
+                "this cluster took {name} over after the source did, so it has the newer records. Run the failback on \
+                 the other cluster"
+            )));
+        }
+        _ if topic.partitions.len() != taken.stops.len() => {
+            let (here, there) = (topic.partitions.len(), taken.stops.len());
+            return Err(invalid(format!(
+                "{name} has {here} partitions here, and the source had copied {there}. Save its records and delete it \
+                 here, so that it is copied anew, or leave it out with --exclude"
+            )));
+        }
+        _ => {}
+    }
+    let (id, source_id, caught_up_ms) = (topic.id.0, taken.id, taken.caught_up_ms);
+    let note = MirroredTopic { mirror: mirror.to_owned(), id, source_id, caught_up_ms, ..MirroredTopic::default() };
+    let cuts = (0..).zip(&taken.stops).map(|(index, (offset, _))| (index, (*offset).max(0))).collect();
+    let failback = Failback { id, epoch, phase: FailbackPhase::Erasing, cuts };
+    let notes = [MirroredTopic::record(name, Some(&note)), Failback::record(name, Some(&failback))];
+    Ok(notes.into_iter().chain(new_epochs(topic)).collect())
+}
+
+/// A new epoch ends the uploads to the tier that are under way.
+fn new_epochs(topic: &Topic) -> impl Iterator<Item = MetadataRecord> {
+    (0..).zip(&topic.partitions).map(|(index, _)| next_epoch(topic, index))
+}
+
+fn user_records(stored: Vec<UserCredential>, deleted: Vec<(String, i8)>) -> Result<Vec<MetadataRecord>, ApiError> {
+    let stored =
+        stored.into_iter().map(|UserCredential { user, mechanism, iterations, salt, stored_key, server_key }| {
+            let (stored_key, server_key) = (Secret(stored_key), Secret(server_key));
+            (user, mechanism, Some(ScramCredential { salt, stored_key, server_key, iterations }))
+        });
+    let record = |(user, mechanism, credential): (String, i8, Option<ScramCredential>)| {
+        let is_sound = credential.as_ref().is_none_or(|it| (ITERATIONS_MIN..=ITERATIONS_MAX).contains(&it.iterations));
+        match ScramMechanism::from_code(mechanism).filter(|_| is_sound && !user.is_empty()) {
+            Some(mechanism) => Ok(MetadataRecord::ScramCredential { user, mechanism, credential }),
+            None => Err(invalid(format!("the credential of user {user:?} is not valid"))),
+        }
+    };
+    stored.chain(deleted.into_iter().map(|(user, mechanism)| (user, mechanism, None))).map(record).collect()
+}
+
+/// The SCRAM credentials of a cluster, by user.
+pub fn credentials_of(image: &ClusterImage) -> impl Iterator<Item = UserCredential> {
+    image.scram_credentials.iter().map(|(user, mechanism, it)| UserCredential {
+        user: user.to_owned(),
+        mechanism: mechanism.code(),
+        iterations: it.iterations,
+        salt: it.salt.clone(),
+        stored_key: it.stored_key.0.clone(),
+        server_key: it.server_key.0.clone(),
+    })
+}

@@ -1,0 +1,46 @@
+//! Names the records that the source deleted during the first copy, and the unread ones that retention would delete
+//! after the stop. Kafka deletes whole segments, so a quiet topic holds far more there than its retention says.
+
+use std::collections::BTreeMap;
+
+use super::groups::GroupCopier;
+use super::notices::{Area, Notices};
+use crate::link::MirrorLink;
+use ottla_base::phrases::counted;
+use ottla_client::{KafkaClient, PartitionName};
+use ottla_facts::mirrors::{MirrorNotice, RetentionForecast};
+
+/// Publishes these notices. No stop waits for them.
+pub async fn announce(link: &MirrorLink, local: &KafkaClient, groups: &GroupCopier) {
+    let Ok(all) = local.mirrors().await else { return };
+    let (mut notices, mut forecasts) = (Notices::of(Area::Retention), BTreeMap::new());
+    for topic in all.mirrors.iter().filter(|mirror| mirror.name == link.name).flat_map(|mirror| &mirror.topics) {
+        let reported = || topic.partitions.iter().filter_map(|it| Some((it.partition, it.progress.as_ref()?)));
+        let expiring = reported().filter_map(|(index, it)| Some((index, it.expiring.as_ref()?)));
+        forecasts.extend(expiring.map(|(index, forecast)| (PartitionName::new(&topic.name, index), forecast)));
+        if let skipped @ 1.. = reported().map(|(_, progress)| progress.skipped).sum::<i64>() {
+            let why = format!("the source deleted {} during the first copy", counted(skipped, "offset"));
+            notices.leave_out(Some(&topic.name), why);
+        }
+    }
+    for (group, commits) in groups.commits().filter(|_| !forecasts.is_empty()) {
+        let mut by_topic: BTreeMap<&str, (i64, RetentionForecast)> = BTreeMap::new();
+        for (name, commit) in commits {
+            let Some(forecast) = forecasts.get(name) else { continue };
+            let (unread, limits) = by_topic.entry(&name.topic).or_default();
+            *unread += forecast.unread(commit.offset);
+            (limits.by_time, limits.by_size) = (limits.by_time | forecast.by_time, limits.by_size | forecast.by_size);
+        }
+        for (topic, (unread, limits)) in by_topic.into_iter().filter(|(_, (unread, _))| *unread > 0) {
+            let text = format!(
+                "after the stop, retention deletes {} of {topic} that it has not read. {} on the topic at the source \
+                 keeps them",
+                counted(unread, "record"),
+                limits.remedy()
+            );
+            let notice = Area::Retention.error(Some(topic), text);
+            notices.add(MirrorNotice { is_error: false, group: Some(group.to_owned()), ..notice }, false);
+        }
+    }
+    let _ = notices.publish(link);
+}

@@ -1,0 +1,73 @@
+//! Copies the SCRAM users of a source that is Ottla.
+//!
+//! Invariant: as with ACLs, the mirror changes and deletes only what it has made. It never deletes a super user.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::access::{HANDED_OVER, USER, has_stopped_all, made, note};
+use super::notices::{Area, Notices};
+use crate::link::MirrorLink;
+use ottla_base::error::ErrorCode;
+use ottla_client::Destination;
+use ottla_facts::standby::{CredentialsInquiry, UserCredential};
+use ottla_metadata::{MirrorEdit, credentials_of, edit_mirror};
+
+/// The credentials that one change of the metadata stores or deletes.
+const USERS_AT_ONCE: usize = 1000;
+const NAMED_MAX: usize = 10;
+
+/// No stop waits for users: a source that is Kafka cannot give them at all.
+pub async fn copy(link: &MirrorLink) {
+    let mut notices = Notices::of(Area::Users);
+    if !has_stopped_all(link)
+        && let Err(why) = copy_users(link, &mut notices).await
+    {
+        notices.add(Area::Users.error(None, why), false);
+    }
+    let _ = notices.publish(link);
+}
+
+async fn copy_users(link: &MirrorLink, notices: &mut Notices) -> Result<(), String> {
+    let Some(choice) = &link.settings.users else { return Ok(()) };
+    let wanted = match link.source.ask(Destination::Any, &CredentialsInquiry {}).await {
+        Err(why) if why.lacks_facts() => return Ok(()),
+        Err(why) if [ErrorCode::SecurityDisabled, ErrorCode::ClusterAuthorizationFailed].contains(&why.code()) => {
+            if link.source.describe_users(None).await.is_ok_and(|users| !users.is_empty()) {
+                notices
+                    .leave_out(None, "they are copied only if the source's authorizer gives the login ClusterAction");
+            }
+            return Ok(());
+        }
+        answer => answer?,
+    };
+    let by_note = |it: UserCredential| (format!("{USER}{} {}", it.mechanism, it.user), it);
+    let wanted: BTreeMap<_, _> = wanted.into_iter().filter(|it| choice.has(&it.user)).map(by_note).collect();
+    let has: BTreeMap<_, _> = credentials_of(&link.parts.metadata.image()).map(by_note).collect();
+    let (made, handed_over, config) = (made(link, USER), made(link, HANDED_OVER), link.parts.config.load_full());
+    let own_users = BTreeSet::from_iter(has.iter().filter(|(note, _)| !made.contains(*note)).map(|(_, it)| &it.user));
+    let follows = |(note, it): &(&String, &UserCredential)| {
+        !own_users.contains(&it.user) && !handed_over.contains(&format!("{HANDED_OVER}{note}"))
+    };
+    let differing = || wanted.iter().filter(|(note, it)| has.get(*note) != Some(it));
+    let kept = BTreeSet::from_iter(differing().filter(|it| !follows(it)).map(|(_, it)| it.user.as_str()));
+    if !kept.is_empty() {
+        let named = Vec::from_iter(kept.iter().take(NAMED_MAX).copied()).join(", ");
+        let more = if kept.len() > NAMED_MAX { " and others" } else { "" };
+        notices.leave_out(None, format!("this cluster keeps its own passwords for {named}{more}"));
+    }
+    let is_super =
+        |user: &str| config.broker().super_users.split(';').any(|it| it.trim().strip_prefix("User:") == Some(user));
+    let gone =
+        has.iter().filter(|(note, it)| made.contains(*note) && !wanted.contains_key(*note) && choice.has(&it.user));
+    let gone =
+        Vec::from_iter(gone.filter(|(_, it)| !is_super(&it.user)).map(|(_, it)| (it.user.clone(), it.mechanism)));
+    let stored = Vec::from_iter(differing().filter(follows).map(|(_, it)| it.clone()));
+    let owned = || wanted.iter().filter(follows).map(|(note, _)| note.clone());
+    note(link, USER, made.iter().cloned().chain(owned())).await?;
+    let edits = stored.chunks(USERS_AT_ONCE).map(|some| MirrorEdit::Users(some.to_vec(), Vec::new()));
+    let edits = edits.chain(gone.chunks(USERS_AT_ONCE).map(|some| MirrorEdit::Users(Vec::new(), some.to_vec())));
+    for edit in Vec::from_iter(edits) {
+        edit_mirror(&link.parts.metadata, &link.name, edit).await.map_err(|why| why.to_string())?;
+    }
+    note(link, USER, Vec::from_iter(owned()).into_iter()).await
+}
