@@ -32,7 +32,7 @@ use self::originals::OriginalRecords;
 pub use self::plan::{Filter, RedrivePlan, RedriveProgress, RedriveScope};
 pub use self::report::{LetterCounts, RedriveReport};
 pub use self::survey::{CauseCount, LetterSurvey, survey};
-use self::trust::{OriginUse, TrustedOrigins};
+use self::trust::{OriginUse, TrustedOrigins, suspicion_group};
 use ottla_base::env::Env;
 use ottla_base::error::ErrorCode;
 use ottla_base::ids::{Offset, PartitionIndex};
@@ -166,6 +166,12 @@ impl RedriveRun<'_> {
         offsets: std::ops::Range<Offset>,
     ) -> Result<(), String> {
         let (topic, mut at) = (&*self.plan.topic, offsets.start);
+        let group = suspicion_group(topic);
+        let mut noted = match self.client.committed(&group, topic, partition).await {
+            Err(error) if error.code() == ErrorCode::GroupAuthorizationFailed => Offset::MAX,
+            committed => committed?.offset,
+        };
+        self.trusted.suspect_before.insert(partition, [if noted == Offset::MAX { 0 } else { noted }, 0]);
         while at < offsets.end && !self.is_full() {
             let (letters, next) = read_letters(&self.client, (topic, partition), at..offsets.end).await?;
             if next == at {
@@ -176,6 +182,12 @@ impl RedriveRun<'_> {
                 let (slice, later) = rest.split_at(rest.len().min(self.slice_max()));
                 let end = later.first().map_or(next, |letter| letter.offset);
                 self.slice(partition, &mut memory, (slice, at..end)).await?;
+                let [_, offset] = self.trusted.suspect_before[&partition];
+                if offset > noted.max(0) && !self.plan.is_dry_run {
+                    let offsets = [CommittedOffset { partition, offset, metadata: String::new() }];
+                    self.client.commit(&group, topic, &offsets, Some(RETENTION)).await?;
+                    noted = offset;
+                }
                 self.progress.looked_at += end - at;
                 self.report.reach(partition, offsets.start..end);
                 (rest, at) = (later, end);
@@ -312,12 +324,16 @@ impl RedriveRun<'_> {
         };
         let mut original = None;
         if let Some(usage) = usage
-            && let Some(objection) = self.trusted.objection(&self.client, plan, (&origin.topic, usage)).await?
+            && let Some(objection) =
+                self.trusted.objection(&self.client, plan, (&origin.topic, usage), (lies_in, letter.offset)).await?
         {
             if objection.allows_copies {
                 original = self.originals.copied_by(&self.client, letter, origin).await;
             }
             if original.is_none() {
+                if objection.is_of_a_writer {
+                    self.trusted.suspect_before.entry(lies_in).or_default()[1] = letter.offset + 1;
+                }
                 return Ok(Some(Err(objection.why)));
             }
         }

@@ -8,8 +8,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::TOPICS_MAX;
 use super::plan::RedrivePlan;
 use ottla_base::error::ErrorCode;
+use ottla_base::ids::{Offset, PartitionIndex};
 use ottla_client::{ClientError, ConfigResource, KafkaClient, is_retriable};
 use ottla_security::acl::{AclFilter, AclRule, EVERYBODY, NameMatch, Operation, Permission, ResourceType, WILDCARD};
+use ottla_security::roles::{RoleMembership, is_collective, role_of};
 
 const INTERNAL_PREFIXES: [&str; 3] = ["__", "_schemas", "_confluent"];
 
@@ -30,19 +32,36 @@ pub(super) struct OriginObjection {
     pub why: String,
     /// It does not hold for a dead letter that is a copy of the record which its headers name.
     pub allows_copies: bool,
+    pub is_of_a_writer: bool,
 }
 
 /// The verdicts of one run.
 #[derive(Default)]
 pub(super) struct TrustedOrigins {
     verdicts: BTreeMap<(String, OriginUse), Option<OriginObjection>>,
+    /// By partition, the letters before this offset were there when an earlier run, and when this one, found a writer
+    /// that it did not trust. That writer may have lost its ACL since.
+    pub suspect_before: BTreeMap<PartitionIndex, [Offset; 2]>,
     /// Of one broker; empty if the operator may not see them.
     settings: Option<BTreeMap<String, String>>,
 }
 
 impl TrustedOrigins {
-    /// Why `topic` must not be used so.
+    /// Why the letter at this place must not use `topic` so.
     pub async fn objection(
+        &mut self,
+        client: &KafkaClient,
+        plan: &RedrivePlan,
+        (topic, usage): (&str, OriginUse),
+        (partition, offset): (PartitionIndex, Offset),
+    ) -> Result<Option<OriginObjection>, String> {
+        let objection = self.of_todays_writers(client, plan, (topic, usage)).await?;
+        let earlier = self.suspect_before.get(&partition).map_or(0, |[earlier, _]| *earlier);
+        let is_suspect = offset < earlier && !plan.filter.origins.iter().any(|named| named == topic);
+        Ok(objection.or(is_suspect.then(|| forgery("an earlier run found a writer that lacked access", topic, usage))))
+    }
+
+    async fn of_todays_writers(
         &mut self,
         client: &KafkaClient,
         plan: &RedrivePlan,
@@ -55,7 +74,7 @@ impl TrustedOrigins {
         let is = |key: &str, value: &str| settings.get(key).is_some_and(|it| it == value);
         if INTERNAL_PREFIXES.iter().any(|prefix| topic.starts_with(prefix)) || is("ottla.registry.topic", topic) {
             let why = format!("their headers name the internal topic {topic}");
-            return Ok(Some(OriginObjection { why, allows_copies: false }));
+            return Ok(Some(OriginObjection { why, allows_copies: false, is_of_a_writer: false }));
         } else if plan.filter.origins.iter().any(|named| named == topic) {
             return Ok(None);
         } else if let Some(known) = self.verdicts.get(&(topic.to_owned(), usage)) {
@@ -67,7 +86,8 @@ impl TrustedOrigins {
                 if is("allow.everyone.if.no.acl.found", "true") {
                     rules.iter_mut().filter(|it| it.is_empty()).for_each(|it| it.push(open_to_everyone()));
                 }
-                let writer = stranger(&rules[0], &rules[1], usage);
+                let has_roles = rules.iter().flatten().any(|rule| role_of(&rule.principal).is_some());
+                let writer = stranger(&rules, &if has_roles { memberships(client).await? } else { Vec::new() }, usage);
                 let lack = match usage {
                     OriginUse::Destination => format!("not to {topic}, which does not have these records"),
                     _ => format!("has no access to {topic}"),
@@ -81,15 +101,17 @@ impl TrustedOrigins {
             }
             Err(error) => return Err(error.into()),
         };
-        let objection = reason.map(|why| OriginObjection {
-            why: format!("their headers may be forged: {why}. Confirm it with --from {topic}"),
-            allows_copies: usage == OriginUse::Destination,
-        });
+        let objection = reason.map(|why| forgery(&why, topic, usage));
         if self.verdicts.len() < TOPICS_MAX {
             self.verdicts.insert((topic.to_owned(), usage), objection.clone());
         }
         Ok(objection)
     }
+}
+
+fn forgery(why: &str, topic: &str, usage: OriginUse) -> OriginObjection {
+    let why = format!("their headers may be forged: {why}. Confirm it with --from {topic}");
+    OriginObjection { why, allows_copies: usage == OriginUse::Destination, is_of_a_writer: true }
 }
 
 async fn broker_settings(client: &KafkaClient) -> Result<BTreeMap<String, String>, ClientError> {
@@ -112,23 +134,45 @@ async fn rules_of(client: &KafkaClient, topic: &str) -> Result<Vec<AclRule>, Cli
     Ok(client.describe_acls(&filter).await?.into_iter().map(|acl| acl.rule).collect())
 }
 
+async fn memberships(client: &KafkaClient) -> Result<Vec<RoleMembership>, ClientError> {
+    let filter = AclFilter { resource_type: Some(ResourceType::User), ..AclFilter::ALL };
+    let acls = match client.describe_acls(&filter).await {
+        // Older Kafka has no such type of resource.
+        Err(error) if [ErrorCode::UnsupportedVersion, ErrorCode::InvalidRequest].contains(&error.code()) => Vec::new(),
+        acls => acls?,
+    };
+    Ok(acls.iter().filter_map(|acl| RoleMembership::of_acl(&acl.pattern, &acl.rule)).collect())
+}
+
 /// A principal that can write dead letters, and would gain access to their origin by that. A consumer of a topic can
 /// have any of its records delivered again, so Read is enough for a repetition.
-fn stranger(of_letters: &[AclRule], of_origin: &[AclRule], usage: OriginUse) -> Option<String> {
-    let has = |rules: &[AclRule], principal: &str, operation| {
-        let about = rules.iter().filter(|rule| [principal, EVERYBODY].contains(&rule.principal.as_str()));
-        let permissions = about.filter(|rule| rule.operation.implies(operation)).map(|rule| rule.permission);
-        BTreeSet::from_iter(permissions) == BTreeSet::from([Permission::Allow])
+fn stranger([of_letters, of_origin]: &[Vec<AclRule>; 2], roles: &[RoleMembership], usage: OriginUse) -> Option<String> {
+    let permissions = |rules: &[AclRule], principal: &str, operation| {
+        let has_role = |role: &str| roles.iter().any(|it| it.role == role && it.member == principal);
+        let applies = |of: &str| [principal, EVERYBODY].contains(&of) || role_of(of).is_some_and(has_role);
+        let about = rules.iter().filter(|rule| applies(&rule.principal) && rule.operation.implies(operation));
+        BTreeSet::from_iter(about.map(|rule| rule.permission))
     };
-    let has_access = |principal: &str| {
-        usage != OriginUse::Destination && has(of_origin, principal, Operation::Read)
-            || usage != OriginUse::Source && has(of_origin, principal, Operation::Write)
+    let useful = [(Operation::Read, OriginUse::Destination), (Operation::Write, OriginUse::Source)];
+    let useful = || useful.into_iter().filter(|(_, useless)| usage != *useless).map(|(operation, _)| operation);
+    let named = of_letters.iter().chain(of_origin).map(|rule| rule.principal.as_str());
+    let named = named.filter(|it| role_of(it).is_none()).chain(roles.iter().map(|it| it.member.as_str()));
+    let principals = BTreeSet::from_iter(named);
+    let may_write =
+        |principal: &&str| permissions(of_letters, principal, Operation::Write).contains(&Permission::Allow);
+    let writers = Vec::from_iter(principals.iter().copied().filter(may_write));
+    let is_allowed = |principal, operation| permissions(of_origin, principal, operation) == [Permission::Allow].into();
+    let direct = writers.iter().find(|writer| !useful().any(|operation| is_allowed(writer, operation)));
+    // Only a token says who is in a group, so a group may stand for any user, and a user may be in any group.
+    let is_denied = |principal: &&&str| {
+        let may_overlap = writers.iter().any(|writer| is_collective(writer) || is_collective(principal));
+        may_overlap
+            && useful().any(|operation| permissions(of_origin, principal, operation).contains(&Permission::Deny))
     };
-    // A principal that writes through the wildcard may be denied the origin by name.
-    let mut principals = of_letters.iter().chain(of_origin).map(|rule| rule.principal.as_str());
-    let may_write = |principal: &str| {
-        let mut allowing = of_letters.iter().filter(|rule| rule.permission == Permission::Allow);
-        allowing.any(|it| it.operation.implies(Operation::Write) && [principal, EVERYBODY].contains(&&*it.principal))
-    };
-    principals.find(|principal| may_write(principal) && !has_access(principal)).map(str::to_owned)
+    direct.or_else(|| principals.iter().find(is_denied)).map(|principal| (*principal).to_owned())
+}
+
+/// The group whose offsets say up to where a dead-letter topic had a writer that was not trusted.
+pub(super) fn suspicion_group(topic: &str) -> String {
+    format!("redrive-{topic}.suspect")
 }
