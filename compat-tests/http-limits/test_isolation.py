@@ -131,6 +131,41 @@ def test_a_consumer_cannot_write_through_its_dead_letters(tmp_path: Path) -> Non
         assert stored.count("real") == 3 and "forged" not in stored
 
 
+def test_a_role_or_a_revoked_acl_does_not_make_a_forger_trusted(tmp_path: Path) -> None:
+    with Site(tmp_path, secured=True) as site:
+        for topic in ("hr-dlq", "hr-salaries"):
+            create(site, topic)
+        site.ottla("roles", "create", "hr", "--preset", "owner", "--prefix", "hr-")
+        site.ottla("roles", "assign", "hr", "nobody")
+        header, redrive = [("__connect.errors.topic", "hr-salaries")], ("redrive", "--topic", "hr-dlq")
+        write(site, "hr-dlq", [b"permitted"], header)
+        site.ottla(*redrive)
+        denial = ("--principal", "User:nobody", "--deny", "--operation", "all", "--topic", "hr-salaries")
+        site.ottla("acls", "add", *denial)
+        write(site, "hr-dlq", [b"forged"], header)
+        site.ottla(*redrive, code=1)
+        site.ottla("roles", "delete", "hr", "--yes")
+        write(site, "hr-dlq", [b"later"], header)
+        site.ottla(*redrive, code=1)
+        stored = site.ottla("consume", "hr-salaries", "--from", "start", "--until", "end")
+        assert stored.split() == ["permitted", "later"]
+
+
+def test_a_consumer_instance_ends_with_its_login(tmp_path: Path) -> None:
+    with Site(tmp_path, secured=True) as site:
+        create(site, "t")
+        rest, kind = site.rest(user=SCRAM_USER), "application/vnd.kafka.v2+json"
+        rest.post("/consumers/g", {"name": "i"}, kind=kind).ok()
+        rest.post("/consumers/g/instances/i/subscription", {"topics": ["t"]}, kind=kind).ok(204)
+
+        def members() -> int:
+            return len(site.admin().describe_consumer_groups(["g"])["g"].result(LIMIT_S).members)
+
+        until("the instance joins", lambda: rest.get("/consumers/g/instances/i/records?timeout=100") and members())
+        site.ottla("users", "delete", SCRAM_USER, "--yes")
+        until("the instance leaves", lambda: not members())
+
+
 def test_stalled_logins_do_not_end_a_live_view(tmp_path: Path) -> None:
     with Site(tmp_path, settings=SMALL_NODE, secured=True) as site:
         create(site, "t")

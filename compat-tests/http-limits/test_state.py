@@ -1,6 +1,7 @@
 """Producer IDs, groups, offsets and ACLs have limits that follow from `ottla.memory.bytes`, with a reserve."""
 
 import itertools
+import os
 import struct
 import time
 from collections.abc import Callable
@@ -12,6 +13,7 @@ from tenants import MIB, SMALL_NODE, within_limit
 
 from harness.cases import LIMIT_S, until
 from harness.speaker import Speaker
+from harness.stores import run
 from harness.teller import crc32c
 from harness.web import Site, password
 
@@ -128,6 +130,8 @@ def test_groups_and_offsets_are_limited_until_they_are_deleted(tmp_path: Path) -
         client = login(site)
         until("the stored offsets", lambda: codes_of(commit(client, "g1", some)) == {0})
         assert codes_of(commit(client, "new", some)) == {POLICY_VIOLATION}
+        status = run(os.environ["OTTLA_BIN"], "status", "--command-config", site.client_properties())
+        assert status[0] and "groups or offsets are rejected" in status[1]
         deleted = client.call("DeleteGroups", 1, groups_names=[f"g{number}" for number in range(1, last)])
         assert codes_of(deleted["results"]) == {0}
         assert codes_of(commit(client, "new", some)) == {0}

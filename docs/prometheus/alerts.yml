@@ -296,3 +296,17 @@ groups:
           severity: warning
         annotations:
           description: 'A day after the order, a broker or the tier has not carried it out. The records or the old keys are still stored there. Start the broker that the line names, or unregister it and destroy its disks. For the tier, mend the bucket.'
+      - alert: OttlaMirrorIncomplete
+        expr: 'max by (job) (ottla_health_condition{job=~"ottla.*",condition="mirror_incomplete"}) > 0'
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          description: 'It cannot be created here, or this cluster has a different one. A stop waits for it, and a failover would lack it. `ottla cluster-mirrors --describe` names each item and its remedy. To leave one out, exclude it with `--alter`.'
+      - alert: OttlaStateLimited
+        expr: 'max by (job) (ottla_health_condition{job=~"ottla.*",condition="state_limited"}) > 0'
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          description: 'They have reached their share of `ottla.memory.bytes`, for one principal or for all. Clients get `POLICY_VIOLATION`; those that the node knows keep working. The log names the limit and the principal. Delete unused groups, fix a client that keeps creating producers, or raise `ottla.memory.bytes`.'

@@ -90,6 +90,12 @@ impl MemoryBudget {
         self.members.set_limit(limit_bytes / 8);
     }
 
+    /// True if new state was rejected in the last minute.
+    pub fn has_rejected_lately(&self, now_ms: i64) -> bool {
+        let last_ms = self.rejection_logged_ms.load(Ordering::Relaxed);
+        last_ms != 0 && now_ms.abs_diff(last_ms) < 60_000
+    }
+
     /// True once every ten seconds: a client whose new state is rejected may repeat its request without a pause.
     pub fn should_log_rejection(&self, now_ms: i64) -> bool {
         let is_due = |last_ms: i64| (now_ms.abs_diff(last_ms) >= 10_000).then_some(now_ms);

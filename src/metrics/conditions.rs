@@ -283,5 +283,17 @@ pub const MIRROR_INCOMPLETE: Condition = Condition {
 
 /// [`Condition::ALL`], whose length is exported, and the conditions that came later.
 pub fn all_conditions() -> impl Iterator<Item = &'static Condition> {
-    Condition::ALL.into_iter().chain([&MIRROR_INCOMPLETE])
+    Condition::ALL.into_iter().chain([&MIRROR_INCOMPLETE, &STATE_LIMITED])
 }
+
+/// Likewise.
+pub const STATE_LIMITED: Condition = Condition {
+    name: "state_limited",
+    text: "new producers, groups or offsets are rejected",
+    sessions_unlogged: 0,
+    alert: ("OttlaStateLimited", "5m", "warning"),
+    cause: "They have reached their share of `ottla.memory.bytes`, for one principal or for all. Clients get \
+            `POLICY_VIOLATION`; those that the node knows keep working",
+    solution: "The log names the limit and the principal. Delete unused groups, fix a client that keeps creating \
+               producers, or raise `ottla.memory.bytes`",
+};

@@ -4,7 +4,7 @@
 //! it has been idle for the timeout, never during a request. All instances share one pool of memory for the records
 //! that they have fetched ahead and for answers; only the few reads that are at work hold more.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 use std::time::Duration;
@@ -18,10 +18,12 @@ use crate::format::EmbeddedFormat;
 use ottla_base::env::Env;
 use ottla_base::memory::{FairPermit, FairPool};
 use ottla_client::GroupConsumer;
-use ottla_web::WebError;
+use ottla_web::{Caller, WebError};
 
 const STOP_TIMEOUT: Duration = Duration::from_secs(2);
 const SWEEP_INTERVAL: Duration = Duration::from_secs(1);
+/// An instance outlasts its login by so long without a request, so that its client can come back with a new token.
+const LOGIN_GRACE: Duration = Duration::from_secs(10);
 const MEMORY_BYTES_MIN: usize = 16 << 20;
 const MEMORY_BYTES_MAX: usize = 256 << 20;
 /// One more read may be at work for so much of that memory.
@@ -79,6 +81,8 @@ pub(crate) struct RestInstance {
     pub subscription_memory: Mutex<Option<FairPermit>>,
     consumer: Arc<tokio::sync::Mutex<GroupConsumer>>,
     used_at: Mutex<Instant>,
+    /// Of the last request.
+    caller: Mutex<Caller>,
     has_ended: watch::Sender<bool>,
     slot: Mutex<FairPermit>,
 }
@@ -121,7 +125,12 @@ impl RestInstances {
         self.env.timeout(STOP_TIMEOUT, join_all(ends)).await;
     }
 
-    pub(crate) fn add(&self, key: InstanceKey, habits: ReadHabits, consumer: GroupConsumer) -> Result<(), WebError> {
+    pub(crate) fn add(
+        &self,
+        (key, caller): (InstanceKey, &Caller),
+        habits: ReadHabits,
+        consumer: GroupConsumer,
+    ) -> Result<(), WebError> {
         let (mut table, most) = (self.table.lock(), self.settings.instances_max);
         if table.has_stopped {
             return Err(WebError::new(50302, "This node is stopping."));
@@ -140,6 +149,7 @@ impl RestInstances {
             subscription_memory: Mutex::default(),
             consumer,
             used_at,
+            caller: Mutex::new(caller.clone()),
             has_ended: watch::Sender::new(false),
             slot: slot.into(),
         };
@@ -150,10 +160,10 @@ impl RestInstances {
         Ok(())
     }
 
-    pub(crate) fn find(&self, key: &InstanceKey) -> Result<Arc<RestInstance>, WebError> {
+    pub(crate) fn find(&self, key: &InstanceKey, caller: &Caller) -> Result<Arc<RestInstance>, WebError> {
         let table = self.table.lock();
         let instance = table.instances.get(key).ok_or_else(not_found)?;
-        *instance.used_at.lock() = self.env.now();
+        (*instance.used_at.lock(), *instance.caller.lock()) = (self.env.now(), caller.clone());
         Ok(Arc::clone(instance))
     }
 
@@ -197,9 +207,19 @@ impl Drop for InstanceTurn {
 async fn sweep(env: Env, table: Arc<Mutex<InstanceTable>>, timeout: Duration) {
     loop {
         env.sleep(SWEEP_INTERVAL).await;
+        let idle_for = |instance: &RestInstance| env.now() - *instance.used_at.lock();
+        let quiet = |(key, it): (&InstanceKey, &Arc<RestInstance>)| {
+            (idle_for(it) >= LOGIN_GRACE).then(|| (key.clone(), it.caller.lock().clone()))
+        };
+        let (callers, mut logged_out) =
+            (Vec::from_iter(table.lock().instances.iter().filter_map(quiet)), BTreeSet::new());
+        for (key, caller) in callers {
+            logged_out.extend(caller.check_login().await.is_err().then_some(key));
+        }
         let mut table = table.lock();
         table.instances.retain(|key, instance| {
-            let is_idle = env.now() - *instance.used_at.lock() >= timeout && instance.consumer.try_lock().is_ok();
+            let timeout = if logged_out.contains(key) { timeout.min(LOGIN_GRACE) } else { timeout };
+            let is_idle = idle_for(instance) >= timeout && instance.consumer.try_lock().is_ok();
             if is_idle {
                 tracing::info!("REST consumer {:?} of group {:?} had no request for {timeout:?}", key.name, key.group);
                 env.spawn(Arc::clone(instance).end());

@@ -105,6 +105,10 @@ impl Health {
             let details = format!("{replicas} not in sync, at least {records} records behind");
             found.push(HealthFinding { condition: &Condition::CATCHING_UP, details });
         }
+        if self.services.env.memory().has_rejected_lately(self.services.env.wall_ms()) {
+            let details = "in the last minute; this node's log names the limit".to_owned();
+            found.push(HealthFinding { condition: &ottla_metrics::STATE_LIMITED, details });
+        }
         found.extend(disks::findings(&self.services));
         found.extend(self.users.findings(&self.services, &image));
         found.extend(self.mirrors.findings(&self.services));

@@ -61,7 +61,7 @@ pub(super) async fn create(mut call: V2Call) -> V2Answer {
     let habits = habits(&fields, instances.settings.request_timeout)?;
     let [for_group, for_records] = [(); 2].map(|()| caller.own_client("ottla-rest-consumer"));
     let key = InstanceKey { principal: Arc::clone(caller.owner()), group: group.clone(), name: name.clone() };
-    instances.add(key, habits, GroupConsumer::new(for_group, for_records, settings))?;
+    instances.add((key, caller), habits, GroupConsumer::new(for_group, for_records, settings))?;
     let path = format!("consumers/{}/instances/{}", encode_segment(group), encode_segment(&name));
     call.json(&json!({ "instance_id": name, "base_uri": format!("{}/{path}", call.proxy.base_url(&call.request)) }))
 }
@@ -122,7 +122,7 @@ pub(super) async fn assignment(call: V2Call) -> V2Answer {
 
 /// The instance in the path. Its clients have the address of the request that made it, so this one is checked too.
 pub(super) fn instance_of(call: &V2Call) -> Result<Arc<RestInstance>, WebError> {
-    let instance = call.proxy.instances.find(&key_of(call))?;
+    let instance = call.proxy.instances.find(&key_of(call), &call.request.caller)?;
     may_consume(call).map(|()| instance)
 }
 
