@@ -59,8 +59,9 @@ impl Packs {
 
     /// Shows the id and the size of every pack, without holding the listing.
     pub async fn visit(&self, visit: &mut (dyn FnMut(PackId, u64) + Send)) -> Result<(), TierError> {
-        if let Some(example) = self.visit_all(visit).await? {
+        if let Some((objects, example)) = self.visit_all(visit).await? {
             tracing::warn!(
+                objects,
                 example,
                 "the folder packs in the bucket has objects that are not packs, leaving them alone"
             );
@@ -68,12 +69,15 @@ impl Packs {
         Ok(())
     }
 
-    /// As [`Packs::visit`]. Returns the name of an object that is not a pack, if there is one.
-    pub async fn visit_all(&self, visit: &mut (dyn FnMut(PackId, u64) + Send)) -> Result<Option<String>, TierError> {
-        let mut other = None;
+    /// As [`Packs::visit`]. Returns how many objects are not packs, and the name of one, if there are any.
+    pub async fn visit_all(
+        &self,
+        visit: &mut (dyn FnMut(PackId, u64) + Send),
+    ) -> Result<Option<(u64, String)>, TierError> {
+        let mut other: Option<(u64, String)> = None;
         let mut visit = |object: StoredObject| match id_of(&object.name) {
             Some(id) => visit(id, object.bytes),
-            None => other = Some(object.name),
+            None => other = Some((other.as_ref().map_or(1, |(count, _)| count + 1), object.name)),
         };
         self.bucket.visit("packs", &mut visit).await.map_err(|error| TierError::of("packs", error))?;
         Ok(other)

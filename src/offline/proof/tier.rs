@@ -48,7 +48,7 @@ pub async fn prove_tier(
         return Err(format!("ottla.tier.url: {bucket} has nothing of cluster {}", claim.cluster_id));
     }
     let (keys, mut objects) = (packs.keys().list().await.map_err(failed)?, Vec::new());
-    if let Some(name) = packs.visit_all(&mut |id, bytes| objects.push((id, bytes))).await.map_err(failed)? {
+    if let Some((_, name)) = packs.visit_all(&mut |id, bytes| objects.push((id, bytes))).await.map_err(failed)? {
         return Err(format!("{bucket}: packs/{name} cannot be searched: it is no pack"));
     }
     let kept = claim.destroyed_keys.iter().filter(|id| keys.contains(id));
