@@ -11,6 +11,7 @@ from random import Random
 
 import backup_actions
 import disk_actions
+import mirror_actions
 import node_actions
 import tier_actions
 import topic_actions
@@ -64,4 +65,10 @@ ACTIONS = {action.name: action for action in [
     Action("rotate-key", "tier", tier_actions.rotate_key, 3, Need.TIER),
     Action("side-copy", "tier", tier_actions.side_copy, 4, Need.TIER, after="backup"),
     Action("restore-cluster", "tier", tier_actions.restore_cluster, 2, Need.TIER, after="upload"),
+    Action("mirror-start", "mirror", mirror_actions.start, 2, Need.SECOND_CLUSTER),
+    Action("mirror-pause", "mirror", mirror_actions.pause, 5, Need.SECOND_CLUSTER),
+    Action("mirror-stop", "mirror", mirror_actions.stop_one, 4, Need.SECOND_CLUSTER),
+    Action("mirror-retry", "mirror", mirror_actions.retry, 6, Need.SECOND_CLUSTER, after="mirror-stop"),
+    Action("failover", "mirror", mirror_actions.fail_over, 6, Need.SECOND_CLUSTER),
+    Action("failback", "mirror", mirror_actions.fail_back, 10, Need.SECOND_CLUSTER, after="failover"),
 ]}

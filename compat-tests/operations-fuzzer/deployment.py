@@ -51,6 +51,7 @@ SETTINGS = {
     "ottla.disk.stall.timeout.ms": "3000",
     "ottla.scrub.interval.ms": "1000",
 }
+MIRROR_SETTINGS = {"mirror.metadata.refresh.interval.ms": "200", "ottla.mirror.stop.quiet.ms": "200"}
 
 
 class Need(Enum):
@@ -60,6 +61,7 @@ class Need(Enum):
     VOLUMES = "root, to mount small volumes"
     PREVIOUS_RELEASE = "OTTLA_PREVIOUS_BIN"
     TIER = "a folder as the tier, and a root key"
+    SECOND_CLUSTER = "a second cluster of three nodes"
 
 
 @dataclass(frozen=True)
@@ -74,7 +76,8 @@ class Deployment(Cluster):
 
     def __init__(self, work: Path, needs: set[Need], previous_binary: str | None) -> None:
         self.tier = TierBooks(work / "bucket", work / "root.key") if Need.TIER in needs else None
-        super().__init__(work, 3, {**SETTINGS, **(self.tier.settings() if self.tier else {})}, brokers=1)
+        settings = {**SETTINGS, **(MIRROR_SETTINGS if Need.SECOND_CLUSTER in needs else {})}
+        super().__init__(work, 3, {**settings, **(self.tier.settings() if self.tier else {})}, brokers=1)
         self.work = work
         self.needs = needs
         self.spare: Node = self.nodes.pop()
@@ -85,6 +88,8 @@ class Deployment(Cluster):
         self.volumes: dict[int, Volume] = {}
         self.backup: Backup | None = None
         self.drained: int | None = None
+        # The state of `mirror_actions`.
+        self.pair: object = None
         self.cleanup = ExitStack()
         if Need.PREVIOUS_RELEASE in needs:
             for node in self.nodes:

@@ -3,6 +3,7 @@
 
     fuzz.py --seeds 1-60 --jobs 2                   a long run
     fuzz.py --seeds 7 --exclude sick-disk           one seed, without a group of actions
+    fuzz.py --seeds 1-40 --only mirror nodes        seeds that all have a second cluster
     fuzz.py --steps 'backup:3 kill:41 restore:5'    the steps that a failure printed
     fuzz.py --seeds 7 --shorten                     after a failure, search for fewer steps that fail alike
 

@@ -13,6 +13,8 @@ LONG_RUN_SEEDS = 20
 UPGRADE_SHARE, UPGRADE_STEPS = 0.3, 3
 # One seed in so many has no tier and no encryption.
 PLAIN_SEEDS = 3
+# One seed in so many has a second cluster. It draws only from these groups, in which no cluster goes back in time.
+MIRROR_SEEDS, BESIDE_MIRRORS = 5, {"mirror", "nodes", "topics"}
 
 
 @dataclass(frozen=True)
@@ -29,6 +31,11 @@ def draw(seed: int, names: list[str], count: int = STEPS) -> list[Step]:
     """The same seed and the same actions give the same steps."""
     chance = Random(seed)
     drawn: list[str] = []
+    groups = {ACTIONS[name].group for name in names}
+    if "mirror" in groups and (seed % MIRROR_SEEDS == 0 or groups <= BESIDE_MIRRORS):
+        names = [name for name in names if ACTIONS[name].group in BESIDE_MIRRORS and name != "upgrade"]
+    else:
+        names = [name for name in names if ACTIONS[name].group != "mirror"]
     if seed % PLAIN_SEEDS == 0:
         names = [name for name in names if ACTIONS[name].group != "tier"] or names
 
