@@ -209,15 +209,15 @@ def quiet_topics(work: Path, _: Report) -> None:
     with running(kafka):
         create(kafka.bootstrap, "quiet", 1, {"retention.bytes": "2000000"})
         write(kafka.bootstrap, "quiet", [(0, None, os.urandom(100_000)) for _ in range(200)])
-        kafka.tool("kafka-consumer-groups", "--bootstrap-server", kafka.bootstrap, "--group", "slow", "--topic", "quiet",
-                   "--reset-offsets", "--to-earliest", "--execute")
+        kafka.tool("kafka-consumer-groups", "--bootstrap-server", kafka.bootstrap, "--group", "slow",
+                   "--topic", "quiet", "--reset-offsets", "--to-earliest", "--execute")
         run([os.environ["OTTLA_BIN"], "migrate", "check", kafka.bootstrap], 1, "retention.bytes=-1 keeps them in quiet")
     ottla = successor(node)
     said = run(importing(log_dirs(node), settings_of(node), ottla.data), says="that group slow has not read")
     (doomed,) = map(int, re.findall(r"will delete (\d+) records of topic quiet", said))
     assert "log.initial.task.delay.ms" in said and "retention.bytes=-1" in said and doomed > 150
     with settings_of(node).open("a") as settings:
-        settings.write("\nlog.initial.task.delay.ms=0\n")
+        settings.write("\nlog.initial.task.delay.ms=3000\n")
     with ottla:
         until("retention", lambda: len(read(ottla.bootstrap, "quiet", 1)) == 200 - doomed)
 

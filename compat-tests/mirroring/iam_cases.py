@@ -129,7 +129,7 @@ def mirror_logs_in_with_iam(work: Path, _: Report) -> None:
         source.write("orders", 5)
         mistakes = {"sasl.aws.credentials=keys": "sasl.aws.access.key.id", "sasl.aws.regoin=x": "sasl.aws.regoin",
                     "sasl.aws.credentials=file\nsasl.aws.credentials.file=/keys": "no credentials from a file",
-                    'sasl.jaas.config=software.amazon.msk.auth.iam.IAMLoginModule required awsRoleArn="x";': "awsRoleArn"}
+                    'sasl.jaas.config=IAMLoginModule required awsRoleArn="x";': "awsRoleArn"}
         for lines, words in mistakes.items():
             assert words in mirror.define(more=JSON_LOGIN + lines, code=1)
         assert "AWS_ACCESS_KEY_ID" in check(work, f"{mirror.lines}\n{JSON_LOGIN}", {}).stderr

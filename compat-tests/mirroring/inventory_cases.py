@@ -40,6 +40,15 @@ def second_attempt(work: Path, _: Report) -> None:
         mirror.await_unhealthy()
         mirror.order("--resume")
         mirror.order("--start", "--topics", "orders")
+        mirror.stop("--topics", "orders")
+        source.delete("orders")
+        source.create("orders")
+        source.write("orders")
+        mirror.begin_stop()
+        mirror.await_obstacle("created again at the source")
+        target.delete("orders")
+        mirror.order("--resume")
+        mirror.order("--start", "--topics", "orders")
         assert "2 topics STOPPED with all records" in mirror.stop()
         mirror.await_same("orders", "other")
 
@@ -161,12 +170,19 @@ def acls_after_the_last_stop(work: Path, _: Report) -> None:
         assert denials == {("ledger", "*"), ("orders", "127.0.0.9")}, denials
         theirs.ottla("acls", "remove", "--yes", "--principal", "User:shop", "--operation", "read", "--group", "shop")
         ours.ottla("acls", "remove", "--yes", "--principal", "User:leaver", "--operation", "read", "--topic", "*")
+        assert "acl: the target lacks" in migrate("compare", theirs.client_properties(), ours.client_properties())
         # A later topic makes the mirror copy ACLs again.
         theirs.allow("later", "READ", "TOPIC", "later")
         source.create("later")
         until("the ACL of a later topic", lambda: _acls(target, "later"))
         mirror.stop()
         assert _acls(target, "shop") and not _acls(target, "leaver")
+        # In a second attempt of everything, they follow again.
+        for topic in ("ledger", "orders", "later"):
+            target.delete(topic)
+        mirror.order("--start")
+        mirror.stop()
+        assert not _acls(target, "shop") and _acls(target, "leaver")
 
 
 def _acls(side: Side, user: str) -> list[AclBindingFilter]:
@@ -191,7 +207,6 @@ def what_cannot_be_copied(work: Path, _: Report) -> None:
             mirror.await_obstacle(words)
             mirror.define("--alter", f"topics.exclude={excluded}")
         mirror.await_obstacle("has no authorizer")
-        assert "acl: the target lacks" in migrate("compare", theirs.client_properties(), mirror.site.bootstrap)
         mirror.define("--alter", "topics.exclude=taken,hidden\nacls.exclude=*")
         assert "1 topic STOPPED" in mirror.stop()
 

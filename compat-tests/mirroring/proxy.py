@@ -66,7 +66,8 @@ class Proxy:
                 return answer
             # A count of one byte, and seven bytes for each API.
             served = [struct.unpack_from(">hhh", answer, 7 + 7 * place) for place in range(answer[6] - 1)]
-            kept = [struct.pack(">hhhx", key, low, min(high, newest[key])) for key, low, high in served if key in newest]
+            kept = [struct.pack(">hhhx", key, low, min(high, newest[key]))
+                    for key, low, high in served if key in newest]
             return answer[:6] + bytes([len(kept) + 1]) + b"".join(kept) + bytes(5)
 
         self.on_answer = on_answer

@@ -4,6 +4,7 @@ import json
 import os
 import re
 import subprocess
+import time
 from pathlib import Path
 from typing import Any
 
@@ -47,7 +48,8 @@ def saved(file: Path) -> list[Any]:
 
 def erase(cluster: Site, topic: str, key: str) -> None:
     """Erases a key, and waits for the receipt."""
-    cluster.ottla("erase", "--topic", topic, "--key", key, "--yes", "--receipt", str(cluster.work / f"{key}.json"))
+    cluster.ottla("erase", "--topic", topic, "--key", key, "--yes",
+                  "--receipt", str(cluster.work / f"{topic}-{key}.json"))
 
 
 def copies_are_compacted(work: Path, _: Report) -> None:
@@ -80,7 +82,8 @@ def copies_are_tiered(work: Path, _: Report) -> None:
         until("the uploads", lambda: tiered.local_starts(ours.bootstrap, "orders") == [100])
         mirror.await_same("orders")
         asked = [{"name": "orders", "partitions": [{"partition_index": 0, "offset": 90}]}]
-        denied = target.speaker(target.leader("orders").bootstrap).call("DeleteRecords", 1, topics=asked, timeout_ms=1000)
+        leader = target.speaker(target.leader("orders").bootstrap)
+        denied = leader.call("DeleteRecords", 1, topics=asked, timeout_ms=1000)
         assert denied["topics"][0]["partitions"][0]["error_code"] and target.ends("orders", EARLIEST) == [20]
         source.delete_before("orders", 50)
         mirror.await_same("orders")
@@ -115,7 +118,10 @@ def users_and_erasures_follow(work: Path, _: Report) -> None:
         send(source.producer(), "people", ["returned"], key="alice")
         mirror.await_notice("hides the keys", area="erasures")
         mirror.await_unhealthy()
+        mirror.define("--alter", "erasures.exclude=people")
+        until("a healthy mirror", lambda: "a mirror lacks" not in mirror.ottla("status", code=None))
         theirs.allow("reader", "CLUSTER_ACTION", "CLUSTER")
+        mirror.define("--alter")
         until("the erasure", lambda: target.values("people") == ["bob", "returned"])
         mirror.await_notice(f"keeps its own passwords for {SCRAM_USER}", area="users")
         theirs.ottla("users", "delete", "bob", "--yes")
@@ -165,12 +171,109 @@ def failback_guards(work: Path, _: Report) -> None:
         source.write("orders", value="again")
         assert "No records have diverged" in mirror.order("--failback")
         mirror.await_same("orders")
+        # The standby's copy of that record is not a late write at the primary's source.
+        asked = time.monotonic()
+        until("two rounds", lambda: (back.describe()["sync"] or {}).get("answered_ms", 1 << 30) / 1000 + 1
+              < time.monotonic() - asked)
+        back.order("--describe")
+
+
+def commit_that_was_not_copied(work: Path, _: Report) -> None:
+    """The standby aborts that transaction, so the file has its records, though they lie before the stop."""
+    theirs = site(work / "source")
+    with stage(work, theirs) as (source, _target, mirror):
+        source.create("orders")
+        writers = {name: source.transaction(name) for name in ("earlier", "committed", "aborted")}
+        for name, writer in writers.items():
+            send(writer, "orders", [name])
+        source.write("orders", value="common")
+        writers["earlier"].commit_transaction(LIMIT_S)
+        until("the marker", lambda: source.ends("orders") == [5])
+        mirror.start()
+        mirror.await_level("orders")
+        mirror.pause("orders")
+        writers["committed"].commit_transaction(LIMIT_S)
+        writers["aborted"].abort_transaction(LIMIT_S)
+        until("the markers", lambda: source.ends("orders") == [7])
+        mirror.stop("--force")
+        back = reverse(mirror, theirs)
+        back.order("--failback", "--save", work / "diverged.jsonl")
+        back.stop()
+        assert [it["value"] for it in saved(work / "diverged.jsonl")] == ["committed"]
+        assert source.values("orders") == ["earlier", "common"]
+
+
+def topics_change_during_the_outage(work: Path, _: Report) -> None:
+    """One grows, one is deleted and one is new. The first attempt is abandoned, and epochs pass the standby's."""
+    theirs = site(work / "source")
+    with stage(work, theirs) as (source, target, mirror):
+        for topic in ("grown", "gone"):
+            source.create(topic)
+            source.write(topic, value="common")
+        mirror.start()
+        diverge(mirror, "grown")
+        target.grow("grown", 3)
+        target.write("grown", partition=2)
+        target.delete("gone")
+        target.create("new")
+        back = reverse(mirror, theirs)
+        assert "the source deleted gone" in back.order("--failback", code=1)
+        source.delete("gone")
+        assert "--save" in back.order("--failback", code=1)
+        back.stop("--force", "--topics", "grown")
+        back.order("--failback", "--save", work / "diverged.jsonl")
+        back.stop()
+        back.await_same("grown", "new")
+        assert len(saved(work / "diverged.jsonl")) == 3
+
+
+def standby_dies_in_the_failback(work: Path, _: Report) -> None:
+    """The primary is opened again. The standby then saves all that it has written since the first failover."""
+    theirs = site(work / "source")
+    with stage(work, theirs) as (source, target, mirror):
+        source.create("orders")
+        source.write("orders", value="common")
+        mirror.start()
+        diverge(mirror, "orders")
+        back = reverse(mirror, theirs)
+        back.order("--failback", code=1)
+        back.stop("--force")
+        source.write("orders", value="live")
+        mirror.order("--failback", "--save", work / "diverged.jsonl")
+        mirror.await_same("orders")
+        assert [it["value"] for it in saved(work / "diverged.jsonl")] == ["later"] * 5
+        assert target.values("orders") == ["common", *["diverged"] * 3, "live"]
+
+
+def primary_has_deleted_more(work: Path, _: Report) -> None:
+    """Records that the standby keeps are copied again. An ACL and a user that the primary revoked stay revoked."""
+    theirs, ours = site(work / "source", 2, secured=True), site(work / "target", secured=True)
+    with stage(work, theirs, ours) as (source, _target, mirror):
+        source.create("orders")
+        source.write("orders", 3, value="common")
+        theirs.ottla("users", "create", "leaver", given=b"a-password\n")
+        theirs.allow("leaver", "READ", "GROUP")
+        mirror.start()
+        until("the user", lambda: "SCRAM" in ours.ottla("users", "describe", "leaver"))
+        diverge(mirror, "orders")
+        source.delete_before("orders", 2)
+        revoke = ("acls", "remove", "--yes", "--principal", "User:leaver", "--operation", "read", "--group", "*")
+        theirs.ottla(*revoke)
+        theirs.ottla("users", "delete", "leaver", "--yes")
+        back = reverse(mirror, theirs)
+        back.order("--failback", "--save", work / "diverged.jsonl")
+        back.begin_stop()
+        back.await_obstacle("before the failover")
+        ours.ottla(*revoke)
+        assert "deleted leaver before the failover" in back.stop()
+        source.hand_over("orders")
+        assert source.values("orders") == ["common"] * 3 + ["later"] * 5 and "leaver" not in theirs.ottla("users")
 
 
 def failback_after_compaction(work: Path, _: Report) -> None:
     """A diverged record has replaced the value of a key at the former primary, so that partition is copied anew."""
-    theirs = site(work / "source", 1, EAGER)
-    with stage(work, theirs, site(work / "target", 1, {"log.cleaner.backoff.ms": "86400000"})) as (source, _, mirror):
+    theirs, lazy = site(work / "source", 1, EAGER), site(work / "target", 1, {"log.cleaner.backoff.ms": "86400000"})
+    with stage(work, theirs, lazy) as (source, _target, mirror):
         source.create("table", 1, COMPACTED)
         send(source.producer(), "table", ["common"], key="key")
         mirror.start()
@@ -190,15 +293,18 @@ def failback_after_compaction(work: Path, _: Report) -> None:
 
 
 def failback_of_a_tiered_topic(work: Path, _: Report) -> None:
-    """It keeps its tier, unless diverged records have reached that."""
+    """It keeps its tier, unless diverged records have reached that. What only this cluster has erased stays erased."""
     theirs = site(work / "source", 1, tiered.tier_settings(work / "source"))
     with stage(work, theirs) as (source, _target, mirror):
         for topic in ("clean", "forked"):
             source.create(topic, 1, TIERED)
-            source.write(topic, 4, value="common")
+            source.write(topic, 3, value="common")
+            send(source.producer(), topic, ["erased"], key="alice")
         mirror.start()
         mirror.await_level("clean")
         diverge(mirror, "forked")
+        for topic in ("clean", "forked"):
+            erase(theirs, topic, "alice")
         mirror.target.write("clean", 5, value="later")
         for topic, end in (("clean", 4), ("forked", 7)):
             until("the uploads", lambda: tiered.local_starts(theirs.bootstrap, topic) == [end])  # noqa: B023
@@ -206,9 +312,9 @@ def failback_of_a_tiered_topic(work: Path, _: Report) -> None:
         assert "a tier cannot be truncated" in back.order("--failback", "--save", work / "diverged.jsonl", code=1)
         assert len(saved(work / "diverged.jsonl")) == 3
         back.order("--recover")
-        back.stop()
+        assert "topic clean: the source has missed an erasure" in back.stop()
         for topic in ("clean", "forked"):
-            assert source.values(topic) == ["common"] * 4 + ["later"] * 5
+            assert source.values(topic) == ["common"] * 3 + ["later"] * 5
         assert source.ends("clean", EARLIEST) == [0]
 
 
@@ -256,6 +362,7 @@ def _runbook(work: Path, stored_mb: int) -> int:
         ids = [register(primary, "common")]
         with Traffic(mirror) as traffic:
             mirror.await_level("archive", "people", "_schemas")
+            standby.registry().post("/subjects/s/versions", {"schema": '"int"'}).refused(42205, "is a mirror")
             until("the user", lambda: "leaver" in standby.ottla("users"))
             for topic in (*TOPICS, "people", "_schemas"):
                 mirror.pause(topic)
@@ -322,6 +429,7 @@ def ten_times_the_data(work: Path, report: Report) -> None:
     assert 1_000_000 < large <= 1.5 * small, (small, large)
 
 
-CASES = [copies_are_compacted, copies_are_tiered, users_and_erasures_follow, failback_guards, failback_after_compaction,
-         failback_of_a_tiered_topic, failover_and_failback]
+CASES = [copies_are_compacted, copies_are_tiered, users_and_erasures_follow, failback_guards,
+         commit_that_was_not_copied, topics_change_during_the_outage, standby_dies_in_the_failback,
+         primary_has_deleted_more, failback_after_compaction, failback_of_a_tiered_topic, failover_and_failback]
 FULL = [ten_times_the_data]

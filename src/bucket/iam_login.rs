@@ -12,7 +12,7 @@ use crate::credentials::SharedCredentials;
 use crate::settings::{Cloud, CredentialSource, SourceSettings, WrittenKeys};
 use ottla_base::env::{BoxFuture, Env};
 use ottla_peer::{Connector, LoginSigner, with_signer};
-use ottla_security::aws_iam::{AwsKeys, IamMechanism, check_login_options, region_of};
+use ottla_security::aws_iam::{AwsKeys, IamMechanism, check_login_options, is_of_msk, region_of};
 
 const PREFIX: &str = "sasl.aws";
 const KEYS: [&str; 7] = [
@@ -31,13 +31,17 @@ struct IamSigner {
     credentials: SharedCredentials<AwsCredential>,
     /// That of the properties, which overrides a broker's name, and that of the environment, which does not.
     regions: [Option<String>; 2],
+    /// The token would let any host that gets it act as this process.
+    is_only_for_msk: bool,
 }
 
-/// `connector`, with a login by IAM if the properties ask for one. `variable` gives the environment.
+/// `connector`, with a login by IAM if the properties ask for one. `variable` gives the environment. The
+/// properties `are_foreign` if someone else wrote them than who owns that environment.
 pub fn with_iam_login(
     connector: Connector,
     values: &BTreeMap<String, String>,
     variable: &dyn Fn(&str) -> Option<String>,
+    are_foreign: bool,
 ) -> Result<Connector, String> {
     let Some(mechanism) = IamMechanism::of(values) else { return Ok(connector) };
     check_login_options(values)?;
@@ -57,10 +61,11 @@ pub fn with_iam_login(
     if regions.iter().flatten().any(|it| !it.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'-')) {
         return Err(format!("{PREFIX}.region and AWS_REGION take a name such as us-east-1"));
     }
-    let env = connector.env().clone();
+    let (env, is_only_for_msk) =
+        (connector.env().clone(), are_foreign && name != "keys" && mechanism == IamMechanism::Bearer);
     let credentials =
         aws_credentials(&env, source, regions.iter().flatten().next().map_or("us-east-1", String::as_str))?;
-    Ok(with_signer(connector, Arc::new(IamSigner { env, mechanism, credentials, regions })))
+    Ok(with_signer(connector, Arc::new(IamSigner { env, mechanism, credentials, regions, is_only_for_msk })))
 }
 
 impl LoginSigner for IamSigner {
@@ -70,6 +75,14 @@ impl LoginSigner for IamSigner {
 
     fn message<'a>(&'a self, host: &'a str) -> BoxFuture<'a, Result<Vec<u8>, String>> {
         Box::pin(async move {
+            if self.is_only_for_msk
+                && !is_of_msk(host)
+                && !host.parse().is_ok_and(|ip: std::net::IpAddr| ip.is_loopback())
+            {
+                return Err(format!(
+                    "{host} is not a broker of MSK: use sasl.mechanism=AWS_MSK_IAM, or keys of its own"
+                ));
+            }
             let region = self.regions[0].as_deref().or(region_of(host)).or(self.regions[1].as_deref());
             let region = region.ok_or_else(|| format!("{host} names no region: set {PREFIX}.region"))?;
             let found =

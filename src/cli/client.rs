@@ -136,7 +136,7 @@ impl ClientProperties {
         let variable =
             |name: &str| environment().into_iter().find(|(key, it)| key == name && !it.is_empty()).map(|(_, it)| it);
         let connector =
-            |(settings, values)| with_iam_login(ottla_client::connector(env, &settings)?, &values, &variable);
+            |(settings, values)| with_iam_login(ottla_client::connector(env, &settings)?, &values, &variable, false);
         settings.and_then(connector).map_err(|why| self.blame(&why))
     }
 

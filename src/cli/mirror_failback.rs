@@ -11,10 +11,11 @@ use std::time::Duration;
 
 use super::mirror_orders::MirrorCommand;
 use ottla_base::phrases::{counted, time_span};
+use ottla_facts::mirror_findings::MirrorTrouble;
 use ottla_facts::mirrors::MirrorAction;
-use ottla_tools::mirrors::{DivergedOffsets, await_diverged, await_truncated, save_diverged};
+use ottla_tools::mirrors::{DivergedOffsets, await_diverged, await_truncated, save_diverged, words};
 
-const GOES_ON: &str = "The topics stay closed, and the same command continues. --stop --force opens them as they are";
+const GOES_ON: &str = "The topics stay closed until --failback is run again. --stop --force opens them as they are";
 
 impl MirrorCommand<'_> {
     pub(super) async fn fail_back(&self, file: Option<&Path>, timeout: Duration) -> Result<(), String> {
@@ -30,11 +31,18 @@ impl MirrorCommand<'_> {
         self.give(MirrorAction::DropDiverged(Vec::from_iter(saved))).await?;
         let truncated = env.timeout(timeout, Box::pin(await_truncated(self.client, chosen, &mut reason))).await;
         truncated.ok_or_else(|| late(&reason))??;
-        Box::pin(self.report_start(&topics, timeout)).await
+        let mirror = self.find().await?;
+        let notices = mirror.sync.iter().flat_map(|sync| &sync.notices).filter(|it| it.area == "erasures");
+        notices.for_each(|notice| self.say(words::notice(notice)));
+        Box::pin(self.report_start(&topics, timeout)).await?;
+        match self.tell_of(&self.find().await?, MirrorTrouble::Failed) {
+            0 => Ok(()),
+            failed => Err(format!("{} cannot be copied", counted(failed, "partition"))),
+        }
     }
 
     async fn save(&self, diverged: &DivergedOffsets, file: Option<&Path>) -> Result<(), String> {
-        let offsets: i64 = diverged.values().map(|range| range.end - range.start).sum();
+        let offsets: i64 = diverged.values().map(|(first, range)| range.end - range.start.min(*first)).sum();
         if offsets == 0 {
             self.say("No records have diverged");
             return Ok(());
@@ -47,7 +55,13 @@ impl MirrorCommand<'_> {
         };
         let path = file.ok_or_else(lacks)?;
         let failed = |why: io::Error| format!("--save {}: {why}", path.display());
-        let created = OpenOptions::new().write(true).create_new(true).mode(0o600).open(path);
+        if path.symlink_metadata().is_ok() {
+            return Err(format!("--save {}: the file exists; name another", path.display()));
+        }
+        // An earlier attempt may have left it.
+        let partial = path.with_added_extension("partial");
+        let _ = std::fs::remove_file(&partial);
+        let created = OpenOptions::new().write(true).create_new(true).mode(0o600).open(&partial);
         let mut out = BufWriter::new(created.map_err(failed)?);
         let written = async {
             let count = save_diverged(self.client, diverged, &mut out).await?;
@@ -55,10 +69,11 @@ impl MirrorCommand<'_> {
                 .map_err(io::IntoInnerError::into_error)
                 .and_then(|file| file.sync_all())
                 .map_err(failed)?;
+            std::fs::rename(&partial, path).map_err(failed)?;
             let folder = path.parent().filter(|it| !it.as_os_str().is_empty()).unwrap_or(Path::new("."));
             File::open(folder).and_then(|folder| folder.sync_all()).map(|()| count).map_err(failed)
         };
-        let count = written.await.inspect_err(|_: &String| drop(std::fs::remove_file(path)))?;
+        let count = written.await.inspect_err(|_: &String| drop(std::fs::remove_file(&partial)))?;
         self.say(format!("Saved {} that the source never got to {}", counted(count, "record"), path.display()));
         Ok(())
     }

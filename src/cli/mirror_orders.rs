@@ -148,7 +148,7 @@ impl MirrorCommand<'_> {
             .sync
             .iter()
             .flat_map(|sync| &sync.notices)
-            .filter(|it| ["groups", "retention", "users"].contains(&&*it.area));
+            .filter(|it| ["groups", "retention", "users", "erasures"].contains(&&*it.area));
         notices.for_each(|notice| self.say(words::notice(notice)));
         let stopped = BTreeSet::from_iter(mirror.topics.iter().map(|topic| topic.name.clone()));
         if let Some(gone) = stop.topics.difference(&stopped).next() {
@@ -176,7 +176,7 @@ impl MirrorCommand<'_> {
         self.done(format!("{} {}", counted(topics.len(), "topic"), state.word()), &topics)
     }
 
-    async fn find(&self) -> Result<MirrorFacts, String> {
+    pub(super) async fn find(&self) -> Result<MirrorFacts, String> {
         mirrors::find(mirrors::look(self.client).await?.mirrors, self.name, self.choice)
     }
 
@@ -185,7 +185,7 @@ impl MirrorCommand<'_> {
     }
 
     /// Prints the findings of one kind, and counts them.
-    fn tell_of(&self, mirror: &MirrorFacts, trouble: MirrorTrouble) -> usize {
+    pub(super) fn tell_of(&self, mirror: &MirrorFacts, trouble: MirrorTrouble) -> usize {
         let findings = Vec::from_iter(mirror.findings().into_iter().filter(|finding| finding.trouble == trouble));
         findings.iter().for_each(|finding| self.say(finding.to_string()));
         findings.len()

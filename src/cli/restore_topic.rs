@@ -112,11 +112,13 @@ impl RestoreTopic {
 /// The restored topic gets a new id, to which the cluster's orders do not apply. `names` are the old and the new one.
 async fn leave_out_erased(client: &KafkaClient, backup: &mut TopicBackup, names: [&str; 2]) -> Result<(), String> {
     let topics: Vec<String> = names.into_iter().map(String::from).chain([backup.id.to_string()]).collect();
-    let list = match all_orders(client, OrderPageInquiry { after: 0, topics: topics.clone(), with_hashes: true }).await
-    {
-        Err(error) if error.lacks_facts() => return Ok(()),
-        answer => answer?,
-    };
+    let list =
+        match all_orders(client, OrderPageInquiry { topics: topics.clone(), with_hashes: true, ..Default::default() })
+            .await
+        {
+            Err(error) if error.lacks_facts() => return Ok(()),
+            answer => answer?,
+        };
     for order in list.orders.iter().filter(|order| topics.contains(&order.topic) || topics.contains(&order.topic_id)) {
         leave_out_order(backup, &list.cluster_id, order)?;
     }

@@ -279,7 +279,7 @@ settings! {
     rows LATER_ROWS;
 
     section "Log" {
-        "log.initial.task.delay.ms" log_initial_task_delay_ms: i64 = "30000", AtLeast(0), ReadOnly, Yes,
+        hidden "log.initial.task.delay.ms" log_initial_task_delay_ms: i64 = "30000", AtLeast(0), ReadOnly, Yes,
             "How long after startup retention is first applied. Up to the default, a shorter \
              log.retention.check.interval.ms takes its place.";
     }

@@ -202,6 +202,8 @@ pub struct MirrorProgress {
     pub expiring: Option<RetentionForecast>,
     /// In [`FailbackPhase::Saving`], the offsets that the source never got, once all of them can be read.
     pub diverged: Option<Range<Offset>>,
+    /// With it, the first offset of the transactions that the source aborted when it took over.
+    pub aborted_from: Option<Offset>,
 }
 
 /// What the first check of retention would delete from one log.

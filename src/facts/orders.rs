@@ -75,6 +75,8 @@ pub struct OrderPageInquiry {
     pub topics: Vec<String>,
     /// Without it, salts, hashes and ends are left out.
     pub with_hashes: bool,
+    /// ClusterAction then does in place of Delete, so that a mirror needs no permission to change a topic.
+    pub is_for_mirror: bool,
 }
 
 impl Inquiry for OrderPageInquiry {
@@ -103,8 +105,7 @@ pub struct OrderFacts {
     pub topic_id: String,
     /// How many record keys it erases.
     pub keys: usize,
-    /// Salt and hashes confirm a guess of a key, so they are empty unless the client may delete the topic, or
-    /// has ClusterAction.
+    /// Salt and hashes confirm a guess of a key, so they are empty unless the client may delete the topic.
     pub salt: String,
     pub hashes: Vec<String>,
     /// Records are erased below these ends, and in all earlier leader epochs.

@@ -24,6 +24,10 @@ impl Inquiry for TakeoverInquiry {
 pub struct Takeover {
     /// Also those that were copied from other clusters; their IDs tell them apart.
     pub topics: Vec<TakenTopic>,
+    /// The IDs of the originals of the topics that are being copied.
+    pub following: Vec<u128>,
+    /// Those that were stopped and then deleted.
+    pub deleted: Vec<TakenTopic>,
     /// The ACLs, quotas and users that were copied, as the mirror notes them.
     pub copies: Vec<String>,
 }

@@ -205,6 +205,11 @@ impl Failback {
         Failback::last(image, topic).filter(|it| !it.cuts.is_empty() && is_closed())
     }
 
+    /// True if the topic was stopped in the middle of one. Its log then has records that the other cluster lacks.
+    pub fn was_abandoned(image: &ClusterImage, topic: &Topic) -> bool {
+        Failback::last(image, topic).is_some_and(|it| !it.cuts.is_empty())
+    }
+
     pub(crate) fn record(name: &str, failback: Option<&Failback>) -> MetadataRecord {
         let (name, value) = (format!("{TOPICS}{name}"), failback.and_then(|it| serde_json::to_string(it).ok()));
         MetadataRecord::Config { kind: ResourceKind::Broker, name, key: FAILBACK.to_owned(), value }

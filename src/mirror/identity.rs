@@ -71,6 +71,10 @@ async fn first_batches(
         for (name, fetched) in client.fetch_many(&wanted, Visible::Everything, link.settings.response_bytes_max).await {
             let Some((offset, bytes)) = wanted.get_mut(&name) else { continue };
             let batch = match fetched {
+                // A new leader may not know yet that the batch is committed.
+                Ok(Some(fetched)) if fetched.unstable.end <= *offset => {
+                    Some(Err(format!("offset {offset} is not committed yet")))
+                }
                 Ok(Some(fetched)) => first_batch(fetched.records, *offset).transpose(),
                 Ok(None) => Some(Ok(FoundBatch::OutOfRange)),
                 Err(error) => Some(Err(error.into())),

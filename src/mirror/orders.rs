@@ -12,7 +12,7 @@ use ottla_base::error::{ApiError, ErrorCode};
 use ottla_base::ids::{KafkaUuid, check_topic_name};
 use ottla_client::Destination;
 use ottla_facts::mirrors::{FailbackPhase, MirrorAction, MirrorOrder, MirrorSource, MirrorState, TopicPatterns};
-use ottla_facts::standby::{TakenTopic, TakeoverInquiry};
+use ottla_facts::standby::{TakenTopic, Takeover, TakeoverInquiry};
 use ottla_metadata::{MirrorChange, MirrorDefinition, MirrorEdit, MirroredTopic, edit_mirror};
 
 /// Shorter than the timeout of the client that gives the order.
@@ -40,8 +40,8 @@ pub async fn carry_out(
         }
         MirrorAction::FailBack(topics) => {
             let matching = at_source(parts, &mirror, &topics).await?;
+            fail_back(parts, &mirror, &topics).await?;
             forget_deleted(parts, &mirror, &matching).await?;
-            fail_back(parts, &mirror, &matching).await?;
             (MirrorChange::Start(topics), Some(matching))
         }
         MirrorAction::DropDiverged(topics) => {
@@ -86,9 +86,9 @@ async fn forget_deleted(parts: &MirrorParts, mirror: &str, names: &[String]) -> 
     }
 }
 
-/// Closes those of the topics, in order, that the source has taken over from this cluster.
-async fn fail_back(parts: &MirrorParts, mirror: &str, names: &[String]) -> Result<(), ApiError> {
-    let image = parts.metadata.image();
+/// Closes the matching topics that the source has taken over from this cluster.
+async fn fail_back(parts: &MirrorParts, mirror: &str, patterns: &TopicPatterns) -> Result<(), ApiError> {
+    let (image, choice) = (parts.metadata.image(), NameChoice::of_topics(patterns).map_err(invalid)?);
     let definition = MirrorDefinition::of(&image, mirror).unwrap_or_default();
     if definition.state == MirrorState::Stopping {
         return Err(invalid("the mirror is stopping: wait for that, or end it with --resume".into()));
@@ -96,19 +96,33 @@ async fn fail_back(parts: &MirrorParts, mirror: &str, names: &[String]) -> Resul
     let settings =
         MirrorSettings::read(&parts.env, &parts.config.load(), mirror, &definition.source).map_err(invalid)?;
     let (source, asked) = (settings.client(), TakeoverInquiry { cluster_id: image.cluster_id.to_string() });
-    let mut topics = match source.ask(Destination::Any, &asked).await {
+    let Takeover { mut topics, deleted, .. } = match source.ask(Destination::Any, &asked).await {
         Err(why) if why.lacks_facts() => Err("a failback needs a source that runs this release of Ottla".to_owned()),
-        answer => answer.map(|it| it.topics).map_err(|why| format!("the source: {}", String::from(why))),
+        answer => answer.map_err(|why| format!("the source: {}", String::from(why))),
     }
     .map_err(invalid)?;
-    let is_original = |it: &TakenTopic| image.topics.by_name(&it.name).is_some_and(|own| own.id.0 == it.source_id);
-    topics.retain(|taken| names.binary_search(&taken.name).is_ok() && is_original(taken));
+    let is_chosen = |it: &TakenTopic| {
+        let is_original = image.topics.by_name(&it.name).is_some_and(|own| own.id.0 == it.source_id);
+        is_original && choice.has(&it.name) && settings.topics.has(&it.name)
+    };
+    if let Some(TakenTopic { name, .. }) = deleted.iter().find(|it| is_chosen(it)) {
+        return Err(invalid(format!(
+            "the source deleted {name} after it took over. Delete it here too, or leave it out with --exclude"
+        )));
+    }
+    topics.retain(is_chosen);
     if topics.is_empty() {
         return Err(invalid(
             "the source has no stopped mirror of these topics. Run the failback on the cluster that was left, after \
              --stop on the one that took over. --start copies topics that this cluster does not have"
                 .into(),
         ));
+    }
+    // A leader of an earlier release would not wait for the records to be saved.
+    let local = (parts.client)().ok_or(ErrorCode::BrokerNotAvailable)?;
+    let silent = local.ask_all(&asked).await.map_err(|why| invalid(why.into()))?.silent;
+    if let Some((node, why)) = silent.first().map(|it| (it.node, &it.why)) {
+        return Err(invalid(format!("a failback needs this release on every broker, and broker {node} fails: {why}")));
     }
     edit_mirror(&parts.metadata, mirror, MirrorEdit::FailBack(topics)).await
 }

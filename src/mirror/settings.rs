@@ -59,6 +59,8 @@ pub struct MirrorSettings {
     pub users: Option<NameChoice>,
     /// The topics whose erasures are repeated.
     pub erasures: NameChoice,
+    /// Their patterns. When these change, all erasures are looked at again.
+    pub erasures_text: String,
     /// The keys of topics that are copied.
     pub properties: NameChoice,
     /// Of the copies; `None`: that of the source, or this cluster's default if that is higher.
@@ -87,7 +89,7 @@ impl MirrorSettings {
             return Err(format!("{key}: a mirror takes no credentials from a file or an address that it names"));
         }
         let variable = |name: &str| config.cloud_variable(name).map(str::to_owned);
-        let connector = with_iam_login(Connector::new(env, &security), &source.settings, &variable)?;
+        let connector = with_iam_login(Connector::new(env, &security), &source.settings, &variable, true)?;
         if security.reads_files() {
             return Err("sasl.oauthbearer: a mirror takes no token or assertion from a file".into());
         }
@@ -106,6 +108,7 @@ impl MirrorSettings {
             acls: AclChoice::new(&values.list("acls.include"), &values.list("acls.exclude"))?,
             users: Some(choice("users")?).filter(|_| values.text("users.exclude") != ".*"),
             erasures: choice("erasures")?,
+            erasures_text: format!("{} {}", values.text("erasures.include"), values.text("erasures.exclude")),
             properties: choice("topic.properties")?,
             replication_factor: match values.text(REPLICATION_FACTOR) {
                 "" | "-1" => None,

@@ -145,6 +145,13 @@ impl TopicFollower {
         self.image().topics.by_name(&self.topic).map(|topic| topic.id)
     }
 
+    /// True while the topic is copied from another cluster, and no stop is under way.
+    pub(crate) fn is_mirror(&self) -> bool {
+        let image = self.image();
+        let note = image.topics.by_name(&self.topic).and_then(|topic| MirroredTopic::of(&image, topic));
+        note.is_some_and(|note| note.is_closed() && !note.is_stopping())
+    }
+
     /// The first epoch after the stop of the topic's mirror, if records of another cluster may have been left behind.
     pub(crate) fn failover_epoch(&self) -> Option<LeaderEpoch> {
         let image = self.image();

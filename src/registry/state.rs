@@ -335,7 +335,9 @@ impl RegistryState {
     /// other cluster gave out and this one never got.
     pub(crate) fn next_id(&self, context: &str) -> Option<i32> {
         let (id, epoch) = self.max_ids.get(context).copied().unwrap_or((0, -1));
-        id.checked_add(if Some(epoch) < self.failover_epoch { FAILOVER_GAP } else { 1 })
+        // The other cluster may have made a jump of its own from the same ID, in another epoch.
+        let gap = self.failover_epoch.filter(|since| epoch < *since).map(|since| FAILOVER_GAP + since % 1000 * 1000);
+        id.checked_add(gap.unwrap_or(1))
     }
 
     /// The versions that refer to one.

@@ -251,6 +251,10 @@ impl WriteRounds {
     /// Creates the topic if there is none. Returns why nothing may be written, if that is so.
     async fn prepare(&self, on: &Replayed) -> Result<Option<WebError>, ClientError> {
         let (topic, config) = (&self.follower.topic, self.follower.parts.config.load_full());
+        if self.follower.is_mirror() {
+            let why = format!("{topic} is a mirror, and read-only until `ottla cluster-mirrors --stop`");
+            return Ok(Some(errors::not_permitted(why)));
+        }
         let group = &config.broker().ottla_registry_group_id;
         // To ask for a coordinator would create the topic of the offsets.
         let has_groups = self.follower.image().topics.by_name(internal_topics::CONSUMER_OFFSETS).is_some();

@@ -95,6 +95,12 @@ pub fn region_of(host: &str) -> Option<&str> {
     name.rsplit_once('.').map(|(_, region)| region).filter(|region| region.contains('-'))
 }
 
+/// True for a name that only Amazon MSK can have.
+pub fn is_of_msk(host: &str) -> bool {
+    let service = region_of(host).and_then(|region| host.rsplit('.').skip_while(|label| *label != region).nth(1));
+    matches!(service, Some("kafka" | "kafka-serverless"))
+}
+
 fn signed_query(host: &str, region: &str, keys: &AwsKeys<'_>, now_ms: WallMillis) -> Vec<(&'static str, String)> {
     let digits: String = timestamp_text(now_ms).chars().filter(char::is_ascii_digit).take(14).collect();
     let (day, time) = digits.split_at(digits.len().min(8));
@@ -145,5 +151,8 @@ mod tests {
         assert_eq!(region_of("boot-x.c1.kafka-serverless.eu-west-1.amazonaws.com"), Some("eu-west-1"));
         assert_eq!(region_of("b-1.x.c2.kafka.cn-north-1.amazonaws.com.cn"), Some("cn-north-1"));
         assert_eq!(["kafka.example.com", "s3.amazonaws.com", "a.s3.amazonaws.com"].map(region_of), [None; 3]);
+        let hosts =
+            ["b-1.x.c2.kafka.us-east-1.amazonaws.com", "x.kafka.s3.us-east-1.amazonaws.com", "kafka.a-b.example"];
+        assert_eq!(hosts.map(is_of_msk), [true, false, false]);
     }
 }

@@ -6,6 +6,9 @@
   <artifactId>iam</artifactId>
   <version>0</version>
   <packaging>pom</packaging>
+  <properties>
+    <kafka.version>4.4.0</kafka.version>
+  </properties>
   <dependencies>
     <dependency>
       <groupId>software.amazon.msk</groupId>

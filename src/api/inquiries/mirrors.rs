@@ -3,9 +3,10 @@
 use crate::context::Context;
 use crate::mirror_desk::MirrorDesk;
 use ottla_base::error::{ApiError, ErrorCode};
+use ottla_base::ids::KafkaUuid;
 use ottla_facts::mirrors::{MembershipInquiry, MirrorAction, MirrorNotice, MirrorOrder, MirrorsInquiry, MirrorsReport};
 use ottla_facts::standby::{CredentialsInquiry, TakenTopic, Takeover, TakeoverInquiry, UserCredential};
-use ottla_metadata::{MirrorDefinition, MirroredTopic, credentials_of, mirrored_copies};
+use ottla_metadata::{Failback, MirrorDefinition, MirroredTopic, credentials_of, mirrored_copies};
 use ottla_security::acl::{CLUSTER_NAME, Operation, ResourceType};
 
 /// A mirror creates ACLs, so an order needs the right to do that.
@@ -55,21 +56,32 @@ pub(super) async fn membership(ctx: &Context, asked: MembershipInquiry) -> Resul
 pub(super) async fn takeover(ctx: &Context, asked: TakeoverInquiry) -> Result<Takeover, ApiError> {
     ctx.require(Operation::Describe, ResourceType::Cluster, CLUSTER_NAME)?;
     let image = ctx.services.metadata.image();
-    let notes = image.topics.iter().filter_map(|topic| Some((topic, MirroredTopic::of(&image, topic)?)));
-    let stopped =
-        notes.filter(|(it, note)| !note.is_closed() && ctx.may(Operation::Describe, ResourceType::Topic, &it.name));
-    let topics = stopped.map(|(topic, note)| TakenTopic {
-        name: topic.name.to_string(),
-        id: note.id,
-        source_id: note.source_id,
-        stops: note.stops.iter().map(|stop| (stop.offset, stop.epoch)).collect(),
-        caught_up_ms: note.caught_up_ms,
-    });
-    let mirrors = MirrorDefinition::all(&image).filter(|(_, mirror)| mirror.cluster_id == asked.cluster_id);
-    Ok(Takeover {
-        topics: topics.collect(),
-        copies: mirrors.flat_map(|(name, _)| mirrored_copies(&image, name)).collect(),
-    })
+    let taken = |(name, note): (&str, MirroredTopic)| {
+        let MirroredTopic { id, source_id, caught_up_ms, .. } = note;
+        let stops = note.stops.iter().map(|stop| (stop.offset, stop.epoch)).collect();
+        let is_shown = !note.is_closed() && ctx.may(Operation::Describe, ResourceType::Topic, name);
+        is_shown.then(|| TakenTopic { name: name.to_owned(), id, source_id, stops, caught_up_ms })
+    };
+    let (mut topics, mut following) = (Vec::new(), Vec::new());
+    for (topic, mut note) in image.topics.iter().filter_map(|topic| Some((topic, MirroredTopic::of(&image, topic)?))) {
+        following.extend(note.is_closed().then_some(note.source_id));
+        // If it was stopped in the middle of a failback, its log still parts where that would have truncated it.
+        if let Some(Failback { cuts, epoch, .. }) = Failback::last(&image, topic).filter(|it| !it.cuts.is_empty()) {
+            for (index, stop) in (0..).zip(&mut note.stops) {
+                (stop.offset, stop.epoch) =
+                    (cuts.get(&index).copied().unwrap_or(stop.offset), stop.epoch.max(epoch + 1));
+            }
+        }
+        topics.extend(taken((&topic.name, note)));
+    }
+    let (mut deleted, mut copies) = (Vec::new(), Vec::new());
+    for (name, _) in MirrorDefinition::all(&image).filter(|(_, mirror)| mirror.cluster_id == asked.cluster_id) {
+        let gone =
+            MirroredTopic::all(&image, name).filter(|(_, note)| image.topics.by_id(KafkaUuid(note.id)).is_none());
+        deleted.extend(gone.filter_map(taken));
+        copies.extend(mirrored_copies(&image, name));
+    }
+    Ok(Takeover { topics, following, deleted, copies })
 }
 
 pub(super) async fn credentials(ctx: &Context, _: CredentialsInquiry) -> Result<Vec<UserCredential>, ApiError> {

@@ -170,7 +170,7 @@ fn visible_facts(ctx: &Context, mut facts: OrderFacts, asked: &OrderPageInquiry)
     };
     let is_asked =
         asked.topics.is_empty() || asked.topics.iter().any(|it| [&facts.topic, &facts.topic_id].contains(&it));
-    let is_broker = || ctx.may(Operation::ClusterAction, ResourceType::Cluster, CLUSTER_NAME);
+    let is_broker = || asked.is_for_mirror && ctx.may(Operation::ClusterAction, ResourceType::Cluster, CLUSTER_NAME);
     if !asked.with_hashes || !(ctx.may(Operation::Delete, ResourceType::Topic, &facts.topic) || is_broker()) {
         (facts.salt, facts.hashes) = Default::default();
     }

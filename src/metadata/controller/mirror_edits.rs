@@ -100,7 +100,9 @@ fn closing(image: &ClusterImage, mirror: &str, taken: &TakenTopic) -> Result<Vec
     let (own, epoch) = (MirroredTopic::of(image, topic), taken.stops.first().map_or(0, |(_, epoch)| *epoch));
     match own {
         Some(own) if own.is_closed() => return Ok(Vec::new()),
-        Some(own) if own.stops.first().is_some_and(|stop| stop.epoch >= epoch) => {
+        Some(own)
+            if !Failback::was_abandoned(image, topic) && own.stops.first().is_some_and(|stop| stop.epoch >= epoch) =>
+        {
             return Err(invalid(format!(
                 "this cluster took {name} over after the source did, so it has the newer records. Run the failback on \
                  the other cluster"
@@ -110,7 +112,7 @@ fn closing(image: &ClusterImage, mirror: &str, taken: &TakenTopic) -> Result<Vec
             let (here, there) = (topic.partitions.len(), taken.stops.len());
             return Err(invalid(format!(
                 "{name} has {here} partitions here, and the source had copied {there}. Save its records and delete it \
-                 here, so that it is copied anew, or leave it out with --exclude"
+                 here, so that --start copies it anew, or leave it out with --exclude"
             )));
         }
         _ => {}

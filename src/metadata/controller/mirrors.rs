@@ -13,6 +13,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use crate::controller::balancing::orders::draining;
+use crate::controller::orders::{ChangeOrders, NewOrder, OrderRequest};
 use crate::controller::partitions::new_partition;
 use crate::controller::placement::place_in;
 use crate::controller::round::{ControllerRequest, REQUEST_RECORDS_MAX, Round};
@@ -25,6 +26,7 @@ use ottla_base::error::{ApiError, ErrorCode};
 use ottla_base::ids::{KafkaUuid, LeaderEpoch, Offset, PartitionIndex, ProducerId, TopicId, WallMillis};
 use ottla_base::sabotage;
 use ottla_facts::mirrors::{MirrorSource, MirrorState, TopicPatterns};
+use ottla_facts::orders::OrderAction;
 use ottla_image::ClusterImage;
 use ottla_image::partitions::PartitionChange;
 use ottla_image::record::MetadataRecord;
@@ -214,11 +216,22 @@ impl MirrorRound<'_> {
             factor: topic.partitions.iter().map(|it| it.replicas.len()).min().unwrap_or(1),
             settings: (*image.settings.of(ResourceKind::Topic, &topic.name)).clone(),
         };
+        let erasures = Vec::from_iter(image.orders.of_topic(topic.id).map(|it| it.order.clone()));
         let removal = MetadataRecord::RemoveTopic { id: topic.id };
         self.round.accept(vec![removal, MirroredTopic::record(&source.name, None)]);
         // If this is refused, the topic is found at the source again.
         let records = self.creation(&source, (note.state, note.is_forced), fresh_id, now_ms).unwrap_or_default();
         self.round.accept(records.into_iter().map(|it| ahead_of(&source, it)).collect());
+        let Some(topic) = self.round.image().topics.by_name(&source.name).map(|topic| topic.id.0) else { return };
+        // The source may still have what was erased here.
+        for order in erasures.iter().filter(|order| order.kind.erases() && !order.hashes.is_empty()) {
+            let (salt, hashes, mut ends) = (order.salt, order.hashes.to_vec(), order.ends.clone());
+            ends.resize(source.epochs.len(), (0, -1));
+            let request = OrderRequest::Give(NewOrder { action: OrderAction::Erase, salt, topic, hashes, ends });
+            if let Err(why) = (ChangeOrders { request, now_ms }).decide(self.round) {
+                tracing::error!(topic = source.name, order = order.id, %why, "repeat this erasure for the new copy");
+            }
+        }
     }
 
     fn delete(&mut self) -> Result<(), ApiError> {

@@ -45,6 +45,8 @@ pub struct PartitionCopy {
     pub skipped: i64,
     /// See `MirrorProgress::diverged`.
     pub diverged: Option<std::ops::Range<Offset>>,
+    /// See `MirrorProgress::aborted_from`. It is where the logs part if there is no such transaction.
+    pub aborted_from: Option<Offset>,
 }
 
 impl PartitionCopy {
@@ -65,6 +67,7 @@ impl PartitionCopy {
             is_first_copy: false,
             skipped: 0,
             diverged: None,
+            aborted_from: None,
         }
     }
 
@@ -136,6 +139,7 @@ impl PartitionCopy {
             skipped: self.skipped,
             expiring: None,
             diverged: self.diverged.clone(),
+            aborted_from: self.aborted_from,
         }
     }
 }

@@ -9,23 +9,35 @@ use std::sync::Arc;
 use futures_util::future::join_all;
 
 use crate::link::MirrorLink;
-use ottla_base::ids::Offset;
+use ottla_base::ids::{Offset, PartitionIndex};
+use ottla_client::{EARLIEST, PartitionName, Visible};
 use ottla_facts::mirrors::FailbackPhase;
 use ottla_metadata::{
-    ClusterImage, Failback, MirrorChange, MirrorCure, MirrorEdit, MirrorFailure, MirroredTopic, Topic, edit_mirror,
+    ClusterImage, Failback, MirrorChange, MirrorCure, MirrorEdit, MirrorFailure, MirroredTopic, ResourceKind, Topic,
+    edit_mirror,
 };
 use ottla_partitions::{Partition, unlevel_replicas};
+
+/// Room for the markers of some 800 transactions, which follow the stop offset at the source.
+const MARKERS_BYTES: i32 = 64 << 10;
 
 /// Takes the next step for the partitions that this broker leads. True while one of them has more to do.
 pub async fn advance(link: &MirrorLink, image: &ClusterImage) -> bool {
     let (mut is_running, mut truncated) = (false, Vec::new());
     for (topic, note) in MirroredTopic::existing(image, &link.name).filter(|(_, note)| !note.is_forced) {
-        let Some(Failback { phase, cuts, .. }) = Failback::running(image, topic) else { continue };
+        let Some(Failback { phase, mut cuts, .. }) = Failback::running(image, topic) else { continue };
         let mut led = link.parts.partitions.of_topic(topic.id);
         led.retain(|it| {
             it.leader_epoch().is_some() && cuts.contains_key(&it.index()) && note.failure(it.index()).is_none()
         });
         is_running |= !led.is_empty();
+        if phase == FailbackPhase::Saving {
+            find_aborted(link, &led, &cuts).await;
+        } else if phase == FailbackPhase::Truncating {
+            let lacking = lacking_starts(link, image, &led).await;
+            led.retain(|partition| lacking.get(&partition.index()).is_none_or(Option::is_some));
+            cuts.extend(lacking.into_iter().filter(|(_, it)| *it == Some(true)).map(|(index, _)| (index, 0)));
+        }
         let steps: Vec<_> = led.iter().map(|it| step(link, topic, it, (phase, cuts[&it.index()]))).collect();
         let done = led.iter().zip(join_all(steps).await).filter(|(_, is_done)| *is_done);
         truncated.push((topic.name.to_string(), Vec::from_iter(done.map(|(partition, _)| partition.index()))));
@@ -39,6 +51,41 @@ pub async fn advance(link: &MirrorLink, image: &ClusterImage) -> bool {
     is_running
 }
 
+/// Asks the source which transactions it aborted at its stop. This cluster may have committed them afterwards.
+async fn find_aborted(link: &MirrorLink, led: &[Arc<Partition>], cuts: &BTreeMap<PartitionIndex, Offset>) {
+    let progress = |partition: &Partition| link.status.partitions.lock().get(&partition.id()).cloned();
+    let unknown = led.iter().filter_map(|it| Some((PartitionName::new(it.topic(), it.index()), progress(it)?)));
+    let unknown: BTreeMap<_, _> = unknown.filter(|(_, progress)| progress.lock().aborted_from.is_none()).collect();
+    let wanted = unknown.keys().map(|name| (name.clone(), (cuts[&name.partition], MARKERS_BYTES))).collect();
+    let fetched = Box::pin(link.source.fetch_many(&wanted, Visible::Committed, link.settings.response_bytes_max)).await;
+    for (name, fetched) in fetched {
+        let (Some(progress), Ok(fetched)) = (unknown.get(&name), fetched) else { continue };
+        let (cut, fetched) = (cuts[&name.partition], fetched.unwrap_or_default());
+        // The response may have had no room for this partition.
+        if !fetched.records.is_empty() || fetched.unstable.start <= cut {
+            progress.lock().aborted_from = Some(fetched.aborted.iter().fold(cut, |first, (_, it)| first.min(*it)));
+        }
+    }
+}
+
+/// For the partitions that have deleted records, whether the source has some of them that its `retention.ms` keeps;
+/// `None` if it does not say. They can only be copied by beginning anew.
+async fn lacking_starts(
+    link: &MirrorLink,
+    image: &ClusterImage,
+    led: &[Arc<Partition>],
+) -> BTreeMap<PartitionIndex, Option<bool>> {
+    let Some(topic) = led.first().map(|partition| partition.topic()) else { return BTreeMap::new() };
+    let settings = link.parts.config.load().topic(&image.settings.of(ResourceKind::Topic, topic));
+    let expires = settings.cleanup_policy.delete && settings.retention_ms >= 0;
+    let time = if expires { link.env().wall_ms().saturating_sub(settings.retention_ms).max(0) } else { EARLIEST };
+    let starts = led.iter().filter_map(|it| Some((it.index(), it.mirror_position()?.log_start)));
+    let starts: BTreeMap<_, _> = starts.filter(|(_, start)| *start > 0).collect();
+    let times = starts.keys().map(|index| (PartitionName::new(topic, *index), time)).collect();
+    let kept = Box::pin(link.source.offsets_at(&times, Visible::Everything)).await.into_iter();
+    kept.map(|(name, kept)| (name.partition, kept.ok().map(|it| (0..starts[&name.partition]).contains(&it)))).collect()
+}
+
 /// True once all replicas end at `cut` or before it.
 async fn step(
     link: &MirrorLink,
@@ -49,14 +96,19 @@ async fn step(
     let progress = link.status.partitions.lock().get(&partition.id()).cloned();
     let Some((at, progress)) = partition.mirror_position().zip(progress) else { return false };
     let is_readable = phase == FailbackPhase::Saving && at.high_watermark >= at.from;
-    progress.lock().diverged = is_readable.then(|| cut.max(at.log_start).min(at.from)..at.from);
+    {
+        let mut progress = progress.lock();
+        let first = progress.aborted_from.filter(|_| phase == FailbackPhase::Saving);
+        progress.aborted_from = first.map(|first| first.max(at.log_start));
+        progress.diverged = first.filter(|_| is_readable).map(|_| cut.max(at.log_start).min(at.from)..at.from);
+    }
     if phase != FailbackPhase::Truncating {
         return false;
     }
     if partition.tier_figures().is_some_and(|it| it.runs > 0 && it.tier_end > cut || it.log_start > cut) {
         let why = format!(
-            "The tier has records from offset {cut} on that the source never got, and a tier cannot be truncated. \
-             --recover deletes the topic here and copies it anew."
+            "The log differs from the source's from offset {cut} on, and a tier cannot be truncated. --recover \
+             deletes the topic here and copies it anew."
         );
         let failure = MirrorFailure { cure: MirrorCure::CopyAnew, at: at.from, why };
         let failures = BTreeMap::from([(partition.index(), Some(failure))]);

@@ -11,7 +11,8 @@ use ottla_base::error::ErrorCode;
 use ottla_client::migration::{is_cluster_fence, may_be_fence};
 use ottla_client::{KafkaClient, QuotaKind, QuotaOwner};
 use ottla_facts::mirrors::MirrorNotice;
-use ottla_metadata::{MirrorChange, MirroredTopic, mirrored_copies};
+use ottla_facts::standby::UserCredential;
+use ottla_metadata::{Failback, MirrorChange, MirroredTopic, credentials_of, mirrored_copies};
 use ottla_security::acl::{Acl, AclFilter, PatternType, ResourcePattern, ResourceType};
 
 /// The ACLs that one request creates or deletes.
@@ -25,16 +26,24 @@ pub const USER: &str = "User ";
 /// latter alone says that these were looked for.
 pub const HANDED_OVER: &str = "HandedOver ";
 const OLDER: &str = "Older ";
+/// Of what the source had copied from this cluster, and this cluster had deleted before its failback.
+pub const REVOKED: &str = "Revoked ";
+/// Of the erasures that this cluster had and the source had not, at a failback.
+pub const UNSHARED: &str = "Unshared ";
 
 /// Brings the notes up to date that no later round could make.
 pub async fn prepare(link: &MirrorLink, local: &KafkaClient) -> Result<(), String> {
     // The error shows when ACLs are copied.
     let _ = note_older_denials(link).await;
     let before = mirrored_copies(&link.parts.metadata.image(), &link.name);
+    if before.iter().any(|note| note.starts_with(HANDED_OVER)) && is_second_attempt(link) {
+        return take_back(link, local, Vec::new()).await;
+    }
     let (own, kept): (Vec<String>, Vec<String>) = before.into_iter().partition(|note| is_of_a_copy(note));
     if own.is_empty() || !has_stopped_all(link) {
         return Ok(());
     }
+    let kept = Vec::from_iter(kept.into_iter().filter(|it| !it.starts_with(REVOKED) && !it.starts_with(UNSHARED)));
     let has = BTreeSet::from_iter(local.describe_acls(&AclFilter::ALL).await.unwrap_or_default());
     let of_source = link.source.describe_acls(&AclFilter::ALL).await.unwrap_or_default();
     let shared = of_source.iter().filter(|acl| has.contains(acl)).map(Acl::to_string);
@@ -54,9 +63,29 @@ pub async fn take_back(link: &MirrorLink, local: &KafkaClient, copies: Vec<Strin
     let in_scope = BTreeSet::from_iter(has.iter().filter(|acl| link.settings.acls.has(acl)).map(Acl::to_string));
     let before = mirrored_copies(&link.parts.metadata.image(), &link.name);
     let (handed, kept): (Vec<String>, Vec<String>) = before.into_iter().partition(|it| it.starts_with(HANDED_OVER));
-    let all = handed.iter().chain(&copies).map(|it| it.strip_prefix(HANDED_OVER).unwrap_or(it));
-    let own = all.filter(|it| is_of_a_copy(it) && (!it.starts_with(ACL) || in_scope.contains(*it))).map(str::to_owned);
+    let users = BTreeSet::from_iter(credentials_of(&link.parts.metadata.image()).map(|it| user_note(&it)));
+    let is_gone = |note: &&str| match note.starts_with(ACL) {
+        true => !in_scope.contains(*note),
+        false => note.starts_with(USER) && !users.contains(*note),
+    };
+    let plain = |note: &String| note.strip_prefix(HANDED_OVER).unwrap_or(note).to_owned();
+    let (handed, copies) = (Vec::from_iter(handed.iter().map(plain)), Vec::from_iter(copies.iter().map(plain)));
+    let revoked = copies.iter().map(String::as_str).filter(is_gone).map(|note| format!("{REVOKED}{note}"));
+    let (all, kept) = (handed.iter().chain(&copies).map(String::as_str), kept.into_iter().chain(revoked));
+    let own = all.filter(|it| is_of_a_copy(it) && !is_gone(it)).map(str::to_owned);
     link.change(MirrorChange::Copies(Vec::from_iter(BTreeSet::from_iter(own.chain(kept))))).await.map(drop)
+}
+
+/// True if all topics are copied from the beginning, so that nothing of an earlier stop is in use.
+fn is_second_attempt(link: &MirrorLink) -> bool {
+    let image = link.parts.metadata.image();
+    let mut topics = MirroredTopic::existing(&image, &link.name).peekable();
+    topics.peek().is_some()
+        && topics.all(|(topic, note)| note.is_closed() && Failback::running(&image, topic).is_none())
+}
+
+pub fn user_note(credential: &UserCredential) -> String {
+    format!("{USER}{} {}", credential.mechanism, credential.user)
 }
 
 fn is_of_a_copy(note: &str) -> bool {
@@ -103,7 +132,17 @@ async fn copy_acls(link: &MirrorLink, local: &KafkaClient, notices: &mut Notices
         return Ok(());
     };
     let (older, handed_over) = (made(link, OLDER), made(link, HANDED_OVER));
-    wanted.retain(|acl| link.settings.acls.has(acl) && !handed_over.contains(&format!("{HANDED_OVER}{acl}")));
+    let image = link.parts.metadata.image();
+    let topics = MirroredTopic::existing(&image, &link.name).map(|(it, note)| (it.name.to_string(), note.is_closed()));
+    let topics: BTreeMap<String, bool> = topics.collect();
+    let was_revoked = made(link, REVOKED);
+    let was_handed_over = |acl: &Acl| handed_over.contains(&format!("{HANDED_OVER}{acl}"));
+    // Those of one topic follow again when it is copied again.
+    let is_of_a_mirror = |Acl { pattern, .. }: &Acl| {
+        (pattern.resource_type, pattern.pattern_type) == (ResourceType::Topic, PatternType::Literal)
+            && topics.get(&pattern.name) == Some(&true)
+    };
+    wanted.retain(|acl| link.settings.acls.has(acl) && (!was_handed_over(acl) || is_of_a_mirror(acl)));
     wanted.retain(|acl| {
         let is_older = may_be_fence(acl) && older.contains(&format!("{OLDER}{acl}"));
         let fate = if is_older { "older than the mirror, so it is copied" } else { "taken for the source's fence" };
@@ -123,12 +162,20 @@ async fn copy_acls(link: &MirrorLink, local: &KafkaClient, notices: &mut Notices
         Err(why) if why.code() == ErrorCode::SecurityDisabled => return Ok(()),
         described => described?,
     };
-    let (wanted, has, made) = (BTreeSet::from_iter(wanted), BTreeSet::from_iter(has), made(link, ACL));
-    let image = link.parts.metadata.image();
-    let topics = MirroredTopic::existing(&image, &link.name).map(|(it, note)| (it.name.to_string(), note.is_closed()));
-    let topics: BTreeMap<String, bool> = topics.collect();
+    let (wanted, has, mut made) = (BTreeSet::from_iter(wanted), BTreeSet::from_iter(has), made(link, ACL));
+    made.extend(has.iter().filter(|acl| is_of_a_mirror(acl) && was_handed_over(acl)).map(Acl::to_string));
     let follows = |acl: &&Acl| !is_of_stopped_topics(&acl.pattern, &topics);
-    let new: Vec<Acl> = wanted.difference(&has).filter(follows).cloned().collect();
+    let (revoked, new): (Vec<Acl>, Vec<Acl>) = wanted
+        .difference(&has)
+        .filter(follows)
+        .cloned()
+        .partition(|acl| was_revoked.contains(&format!("{REVOKED}{acl}")));
+    for acl in &revoked {
+        notices.fail(
+            None,
+            format!("this cluster deleted {acl} before the failover. Delete it at the source, or add it here"),
+        );
+    }
     let gone = has.difference(&wanted).filter(|acl| made.contains(&acl.to_string())).filter(follows);
     let gone: Vec<AclFilter> = gone.map(AclFilter::exactly).collect();
     note(link, ACL, made.iter().cloned().chain(new.iter().map(Acl::to_string))).await?;

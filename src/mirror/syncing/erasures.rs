@@ -4,59 +4,131 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::access::{made, note};
+use super::access::{UNSHARED, made, note};
 use super::notices::{Area, Notices};
 use crate::link::MirrorLink;
+use crate::source::SourceView;
 use ottla_base::ids::KafkaUuid;
 use ottla_client::{ClientError, Destination, KafkaClient};
 use ottla_facts::mirrors::MirrorNotice;
 use ottla_facts::orders::{OrderAction, OrderFacts, OrderPage, OrderPageInquiry, from_hex};
 use ottla_metadata::{MirrorEdit, MirroredTopic, NewOrder, ResourceKind, edit_mirror};
 
-/// How the note begins with the last order of the source that was looked at.
+/// How the note begins with the last order of the source that was looked at. The choice of topics follows.
 const LAST: &str = "Erasures ";
+/// So many orders are given without looking whether this cluster has had them. A new mirror also goes back so far.
+const FEW: u32 = 20;
+
+/// Before the first topic is copied: the source has already removed what its older orders erase.
+pub async fn skip_history(link: &MirrorLink) {
+    if made(link, LAST).is_empty()
+        && MirroredTopic::all(&link.parts.metadata.image(), &link.name).next().is_none()
+        && let Ok(list) = link.source.orders(Some(0)).await
+    {
+        // Without the note, all orders are repeated.
+        let _ = note_last(link, list.in_effect.saturating_sub(FEW)).await;
+    }
+}
 
 /// Repeats the orders that are new since the last round.
-pub async fn copy(link: &MirrorLink, local: &KafkaClient) -> Result<(), MirrorNotice> {
-    let last = made(link, LAST).first().and_then(|note| note[LAST.len()..].parse().ok()).unwrap_or(0);
+pub async fn copy(link: &MirrorLink, local: &KafkaClient, view: &SourceView) -> Result<(), MirrorNotice> {
+    let (image, notes) = (link.parts.metadata.image(), made(link, LAST));
+    let last = notes.iter().filter_map(|it| parse_last(it)).find(|(_, choice)| *choice == link.settings.erasures_text);
+    // The source hides the orders of a topic that it hides.
+    let mut copies = MirroredTopic::existing(&image, &link.name).filter(|(_, it)| it.is_closed() && !it.is_orphan());
+    let sees_all = copies.all(|(topic, _)| view.topics.contains_key(&*topic.name));
     let mut notices = Notices::of(Area::Erasures);
-    let copied = async {
-        let newest = repeat(link, local, (last, Vec::new())).await?;
-        if newest == last { Ok(()) } else { note(link, LAST, [format!("{LAST}{newest}")].into_iter()).await }
-    };
-    copied.await.unwrap_or_else(|why| notices.fail(None, why));
+    for note in made(link, UNSHARED) {
+        let why = "the source has missed an erasure of this cluster, and still serves those records. Repeat it there";
+        notices.leave_out(note.strip_prefix(UNSHARED), why);
+    }
+    let repeated = repeat(link, local, (last.map_or(0, |(id, _)| id), Vec::new()), sees_all).await;
+    repeated.unwrap_or_else(|why| notices.fail(None, why));
     notices.publish(link)
 }
 
-/// Repeats the source's erasures after the order `last`, in these topics or all. Returns the last order that it saw.
-pub async fn repeat(link: &MirrorLink, local: &KafkaClient, (last, topics): (u32, Vec<String>)) -> Result<u32, String> {
-    let mut asked = OrderPageInquiry { after: last, topics, with_hashes: true };
-    // From the beginning, the source also has the orders that it has copied from here.
-    let mut known = (last > 0).then(BTreeSet::new);
+/// For a failback of these topics: repeats all erasures of the source. Those of this cluster that the source never saw,
+/// by the notes of its mirrors, return from the archive, so that they filter what is copied.
+pub async fn exchange(
+    link: &MirrorLink,
+    local: &KafkaClient,
+    topics: Vec<String>,
+    copies: &[String],
+) -> Result<(), String> {
+    repeat(link, local, (0, topics.clone()), false).await?;
+    let after = copies.iter().filter_map(|note| parse_last(note)).map(|(id, _)| id).min().unwrap_or(0);
+    let shared = BTreeSet::from_iter(salts(&link.source, &topics).await?.into_iter().map(|(_, salt)| salt));
+    let (mut asked, mut unshared) =
+        (OrderPageInquiry { after, topics, with_hashes: true, is_for_mirror: true }, made(link, UNSHARED));
+    let latest = link.parts.metadata.image().orders.latest();
+    loop {
+        let OrderPage { orders, next, .. } = page(local, &asked).await?;
+        for order in orders.iter().filter(|order| order.id <= latest) {
+            let Some(new) = local_order(link, order, |note| note.id)?.filter(|it| !shared.contains(&it.salt)) else {
+                continue;
+            };
+            link.parts.metadata.give_order(new).await.map_err(|why| format!("order {}: {why}", order.id))?;
+            unshared.insert(format!("{UNSHARED}{}", order.topic));
+        }
+        let Some(next) = next.filter(|next| (asked.after + 1..latest).contains(next)) else { break };
+        asked.after = next;
+    }
+    note(link, UNSHARED, unshared.into_iter()).await
+}
+
+/// Repeats the source's erasures after the order `last`, in these topics or all, and notes how far if `is_noted`.
+async fn repeat(
+    link: &MirrorLink,
+    local: &KafkaClient,
+    (last, topics): (u32, Vec<String>),
+    is_noted: bool,
+) -> Result<(), String> {
+    let (mut asked, mut known) =
+        (OrderPageInquiry { after: last, topics, with_hashes: true, is_for_mirror: true }, None);
     loop {
         let OrderPage { orders, next, .. } = page(&link.source, &asked).await?;
+        // After a failover, the source also has the orders that it has copied from here.
+        if known.is_none() && !orders.is_empty() && (last == 0 || orders.len() > FEW as usize) {
+            known = Some(salts(local, &asked.topics).await?);
+        }
         for order in &orders {
-            let Some(new) = local_order(link, order)? else { continue };
-            if known.is_none() {
-                known = Some(salts(local, &asked.topics).await?);
-            }
-            if !known.as_ref().is_some_and(|known| known.contains(&new.salt)) {
+            let new = local_order(link, order, |note| note.source_id)?;
+            if let Some(new) = new.filter(|new| !known.as_ref().is_some_and(|it| it.contains(&(new.topic, new.salt)))) {
                 let given = edit_mirror(&link.parts.metadata, &link.name, MirrorEdit::Erase(new, link.env().wall_ms()));
                 given.await.map_err(|why| format!("order {}: {why}", order.id))?;
             }
         }
-        match next.filter(|next| *next > asked.after) {
-            Some(next) => asked.after = next,
-            None => return Ok(orders.last().map_or(asked.after, |order| order.id)),
+        let Some(seen) = next.or(orders.last().map(|it| it.id)).filter(|seen| *seen > asked.after) else {
+            return Ok(());
+        };
+        if is_noted {
+            note_last(link, seen).await?;
         }
+        if next.is_none() {
+            return Ok(());
+        }
+        asked.after = seen;
     }
 }
 
-/// `None` unless it erases records of a topic that is being copied.
-fn local_order(link: &MirrorLink, order: &OrderFacts) -> Result<Option<NewOrder>, String> {
+async fn note_last(link: &MirrorLink, id: u32) -> Result<(), String> {
+    note(link, LAST, [format!("{LAST}{id} {}", link.settings.erasures_text)].into_iter()).await
+}
+
+fn parse_last(note: &str) -> Option<(u32, &str)> {
+    let (id, choice) = note.strip_prefix(LAST)?.split_once(' ')?;
+    Some((id.parse().ok()?, choice))
+}
+
+/// `None` unless it erases records of a topic that is being copied. `id_of` gives its ID in the order's cluster.
+fn local_order(
+    link: &MirrorLink,
+    order: &OrderFacts,
+    id_of: fn(&MirroredTopic) -> u128,
+) -> Result<Option<NewOrder>, String> {
     let (image, name) = (link.parts.metadata.image(), &order.topic);
     let is_copy = |note: MirroredTopic| {
-        note.mirror == link.name && note.is_closed() && KafkaUuid(note.source_id).to_string() == order.topic_id
+        note.mirror == link.name && note.is_closed() && KafkaUuid(id_of(&note)).to_string() == order.topic_id
     };
     let topic = image.topics.by_name(name).filter(|topic| MirroredTopic::of(&image, topic).is_some_and(is_copy));
     let Some(topic) = topic.filter(|_| order.keys > 0 && link.settings.erasures.has(name)) else { return Ok(None) };
@@ -75,12 +147,15 @@ fn local_order(link: &MirrorLink, order: &OrderFacts) -> Result<Option<NewOrder>
     Ok(Some(NewOrder { action, salt, topic: topic.id.0, hashes, ends }))
 }
 
-async fn salts(local: &KafkaClient, topics: &[String]) -> Result<BTreeSet<u128>, ClientError> {
-    let (mut asked, mut salts) =
-        (OrderPageInquiry { after: 0, topics: topics.to_vec(), with_hashes: true }, BTreeSet::new());
+/// The topic ID and the salt of each order.
+async fn salts(local: &KafkaClient, topics: &[String]) -> Result<BTreeSet<(u128, u128)>, ClientError> {
+    let (mut asked, mut salts) = (
+        OrderPageInquiry { after: 0, topics: topics.to_vec(), with_hashes: true, is_for_mirror: true },
+        BTreeSet::new(),
+    );
     loop {
         let OrderPage { orders, next, .. } = page(local, &asked).await?;
-        salts.extend(orders.iter().filter_map(|order| from_hex(&order.salt)));
+        salts.extend(orders.iter().filter_map(|it| Some((KafkaUuid::parse(&it.topic_id)?.0, from_hex(&it.salt)?))));
         let Some(next) = next.filter(|next| *next > asked.after) else { return Ok(salts) };
         asked.after = next;
     }

@@ -4,8 +4,9 @@
 use std::collections::BTreeMap;
 
 use super::notices::{Area, Notices};
-use super::{access, erasures};
+use super::{access, erasures, topic_settings};
 use crate::link::MirrorLink;
+use crate::source::SourceView;
 use ottla_base::error::ErrorCode;
 use ottla_base::ids::Offset;
 use ottla_client::{Destination, GroupFamily, KafkaClient, PartitionName, StoredCommit};
@@ -21,8 +22,13 @@ pub fn running<'a>(image: &'a ClusterImage, mirror: &'a str) -> impl Iterator<It
     MirroredTopic::existing(image, mirror).filter_map(|(topic, _)| Some((topic, Failback::running(image, topic)?)))
 }
 
+/// True while a failback has yet to find out which ACLs and users this cluster has revoked.
+pub fn awaits_access(link: &MirrorLink) -> bool {
+    running(&link.parts.metadata.image(), &link.name).any(|(_, failback)| failback.phase < Truncating)
+}
+
 /// Takes the steps that are due. One that fails is a notice, and the next round tries again.
-pub async fn advance(link: &MirrorLink, local: &KafkaClient) {
+pub async fn advance(link: &MirrorLink, local: &KafkaClient, view: &SourceView) {
     let (image, mut notices) = (link.parts.metadata.image(), Notices::of(Area::Failback));
     let topics: Vec<_> = running(&image, &link.name).collect();
     let within = |phase| topics.iter().filter(move |(_, it)| it.phase == phase);
@@ -31,9 +37,11 @@ pub async fn advance(link: &MirrorLink, local: &KafkaClient) {
         let edited = edit_mirror(&link.parts.metadata, &link.name, MirrorEdit::Advance(names(from), from, to));
         edited.await.map_err(|why| why.to_string())
     };
+    let asked = TakeoverInquiry { cluster_id: image.cluster_id.to_string() };
+    let copies = async || link.source.ask(Destination::Any, &asked).await.map(|takeover| takeover.copies);
     let steps = async {
         if within(Erasing).next().is_some() {
-            erasures::repeat(link, local, (0, names(Erasing))).await?;
+            erasures::exchange(link, local, names(Erasing), &copies().await?).await?;
             next(Erasing, Saving).await?;
         }
         let mut cuts = BTreeMap::new();
@@ -41,8 +49,9 @@ pub async fn advance(link: &MirrorLink, local: &KafkaClient) {
             cuts.extend(failback.cuts.iter().map(|(index, cut)| (PartitionName::new(&topic.name, *index), *cut)));
         }
         if !cuts.is_empty() {
-            let asked = TakeoverInquiry { cluster_id: image.cluster_id.to_string() };
-            access::take_back(link, local, link.source.ask(Destination::Any, &asked).await?.copies).await?;
+            // The leaders judge by the source's retention whether they lack records.
+            topic_settings::copy(link, local, view).await.map_err(|notice| notice.text)?;
+            access::take_back(link, local, copies().await?).await?;
             rewind_groups(link, local, &cuts, &mut notices).await?;
             if !notices.is_blocking() {
                 next(Resetting, Truncating).await?;

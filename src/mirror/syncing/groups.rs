@@ -320,7 +320,10 @@ impl OffsetWriter<'_> {
         let (mut commits, mut left) = (StoredCommits::new(), LeftOffsets::default());
         for (name, newest) in &seen.commits {
             let (here, end) = (here.get(name).map(|kept| kept.offset), self.ends.get(name).copied());
-            let is_own = |here: &Offset| seen.written.get(name).map_or(self.joined.contains(id), |it| it != here);
+            // The mirror's own commit makes a share group look as if it had had members.
+            let written = seen.written.get(name).copied();
+            let is_own =
+                |here: &Offset| written.as_ref().map_or(!is_share && self.joined.contains(id), |it| it != here);
             let decide = |commit: &StoredCommit| fate(commit.offset, here.filter(is_own), end, self.round_of(name));
             let earlier = seen.awaited.remove(name).filter(|earlier| earlier.offset <= newest.offset);
             let mut commit = newest;
@@ -332,7 +335,9 @@ impl OffsetWriter<'_> {
             }
             match decide(commit) {
                 // Setting its start again would make a share group forget what it has completed behind it.
-                OffsetFate::Commit(offset) if is_share && here == Some(offset) => {}
+                OffsetFate::Commit(offset) if is_share && here == Some(offset) => {
+                    seen.written.insert(name.clone(), offset);
+                }
                 OffsetFate::Commit(offset) => {
                     // A consumer would wait for an epoch that this cluster has not reached.
                     let own = self.image.topics.by_name(&name.topic).and_then(|it| it.partition(name.partition));

@@ -50,6 +50,7 @@ pub async fn run(link: Arc<MirrorLink>) {
         local,
         topics: TopicAdopter::default(),
         groups: GroupCopier::default(),
+        users: users::UserCopier::default(),
         marks: CatchUpMarks::default(),
         stop: DrainedStop::default(),
         ordinary_at: None,
@@ -102,6 +103,7 @@ struct MirrorSyncer<'a> {
     local: KafkaClient,
     topics: TopicAdopter,
     groups: GroupCopier,
+    users: users::UserCopier,
     marks: CatchUpMarks,
     stop: DrainedStop,
     /// When a stop that waits next has to make way for an ordinary round.
@@ -126,7 +128,8 @@ impl MirrorSyncer<'_> {
             let failure = Notices::of(Area::Acls).publish_result::<()>(link, Err(why)).err();
             return failure.filter(|_| orders.is_stopping);
         }
-        failback::advance(link, &self.local).await;
+        erasures::skip_history(link).await;
+        failback::advance(link, &self.local, &view).await;
         let mut waits_for = None;
         if orders.is_stopping {
             let due = *self.ordinary_at.get_or_insert(link.env().now() + link.refresh_interval().max(STOP_HEAD_START));
@@ -157,9 +160,11 @@ impl MirrorSyncer<'_> {
         let (link, local) = (self.link, &self.local);
         let topics = self.topics.follow(link, view, &orders.definition).await;
         let settings = topic_settings::copy(link, local, view).await;
-        let erasures = erasures::copy(link, local).await;
-        let access = access::copy(link, local).await;
-        users::copy(link).await;
+        let erasures = erasures::copy(link, local, view).await;
+        let access = match failback::awaits_access(link) {
+            true => Err(Area::Failback.error(None, "ACLs and users wait until the failback has saved all records")),
+            false => access::copy(link, local).await.and(self.users.copy(link, round == GroupRound::Last).await),
+        };
         let groups = self.groups.copy(link, local, round).await;
         expiry::announce(link, local, &self.groups).await;
         topics.and(settings).and(erasures).and(access).and(groups)

@@ -12,11 +12,12 @@ use super::notices::Area;
 use crate::identity::check_last_batches;
 use crate::link::MirrorLink;
 use crate::source::SourceView;
-use ottla_base::ids::Offset;
+use ottla_base::ids::{LeaderEpoch, Offset};
 use ottla_base::sabotage;
-use ottla_client::{KafkaClient, PartitionName};
+use ottla_client::{Destination, KafkaClient, PartitionName, is_retriable};
 use ottla_facts::mirrors::MirrorNotice;
-use ottla_metadata::{Failback, MirrorChange, MirroredTopic};
+use ottla_facts::standby::{Takeover, TakeoverInquiry};
+use ottla_metadata::{ClusterImage, Failback, MirrorChange, MirroredTopic};
 
 /// A stop that waits for its source.
 #[derive(Default)]
@@ -124,7 +125,12 @@ pub async fn watch(link: &MirrorLink, view: &SourceView) {
         (0..).zip(&original.partitions).map(|(index, _)| PartitionName::new(&topic.name, index))
     });
     let (ends, mut changes) = (known_ends(&link.source, &names.collect::<Vec<_>>()).await, Vec::new());
+    let Some(reversed) = reversed_topics(link, &image, !stopped.is_empty()).await else { return };
     for (original, topic, note) in &stopped {
+        if reversed.get(&note.id).is_some_and(|epoch| note.stops.first().is_none_or(|stop| stop.epoch < *epoch)) {
+            changes.extend((!note.late.is_empty()).then(|| (topic.name.to_string(), BTreeMap::new())));
+            continue;
+        }
         let mut late = note.late.clone();
         for (index, _) in (0..).zip(&original.partitions) {
             // A partition that the source has got since the stop has no copy at all.
@@ -146,4 +152,21 @@ pub async fn watch(link: &MirrorLink, view: &SourceView) {
     {
         tracing::debug!(mirror = link.name, why, "late records of a mirror cannot be noted");
     }
+}
+
+/// The topics that the source has copied from here, by their ID here, with the epoch in which it took them over. While
+/// it still copies one, its new records are this cluster's own. `None` if the source does not respond.
+async fn reversed_topics(
+    link: &MirrorLink,
+    image: &ClusterImage,
+    is_needed: bool,
+) -> Option<BTreeMap<u128, LeaderEpoch>> {
+    let asked = TakeoverInquiry { cluster_id: image.cluster_id.to_string() };
+    let answer = if is_needed { link.source.ask(Destination::Any, &asked).await } else { Ok(Takeover::default()) };
+    let Takeover { topics, following, .. } = match answer {
+        Err(why) if why.lacks_facts() || !is_retriable(why.code()) => Takeover::default(),
+        answer => answer.ok()?,
+    };
+    let taken = topics.iter().filter_map(|topic| Some((topic.source_id, topic.stops.first()?.1)));
+    Some(taken.chain(following.into_iter().map(|id| (id, LeaderEpoch::MAX))).collect())
 }

@@ -48,6 +48,8 @@ impl TopicAdopter {
         let (image, mut notices) = (link.parts.metadata.image(), Notices::of(Area::Topics));
         let grown = MirroredTopic::existing(&image, &link.name).filter_map(|(topic, note)| {
             let original = view.original(&topic.name, &note).ok().filter(|_| note.is_closed())?;
+            // Its partitions have to be those that the source took over.
+            let original = Some(original).filter(|_| ottla_metadata::Failback::running(&image, topic).is_none())?;
             let told = || SourceTopic { id: note.source_id, ..told(link, &topic.name, original, BTreeMap::new()) };
             (original.partitions.len() > topic.partitions.len()).then(told)
         });
@@ -180,10 +182,13 @@ fn new_topics<'a>(
         let why = match (topic, here, note) {
             (Ok(topic), ..) if topic.is_internal => continue,
             (_, Some(here), Some(note)) if here.id.0 == note.id && !note.is_closed() => {
-                if note.late.is_empty() || note.is_forced || definition.state != MirrorState::Stopping {
+                let is_replaced = matches!(view.original(name, &note), Err(ErrorCode::InconsistentTopicId));
+                if (note.late.is_empty() && !is_replaced) || note.is_forced || definition.state != MirrorState::Stopping
+                {
                     continue;
                 }
-                format!("records reached the source after its stop. Delete it here and --start it again, or {EXCLUDE}")
+                let what = if is_replaced { "it was created again at" } else { "records reached" };
+                format!("{what} the source after its stop. Delete it here and --start it again, or {EXCLUDE}")
             }
             (topic, Some(here), Some(note)) if here.id.0 == note.id => {
                 let has = here.partitions.iter().map(|it| it.replicas.len()).min().unwrap_or(0);

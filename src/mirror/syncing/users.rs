@@ -3,46 +3,75 @@
 //! Invariant: as with ACLs, the mirror changes and deletes only what it has made. It never deletes a super user.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
-use super::access::{HANDED_OVER, USER, has_stopped_all, made, note};
+use tokio::time::Instant;
+
+use super::access::{HANDED_OVER, REVOKED, USER, has_stopped_all, made, note, user_note};
 use super::notices::{Area, Notices};
 use crate::link::MirrorLink;
+use crate::patterns::NameChoice;
 use ottla_base::error::ErrorCode;
 use ottla_client::Destination;
+use ottla_facts::mirrors::MirrorNotice;
 use ottla_facts::standby::{CredentialsInquiry, UserCredential};
 use ottla_metadata::{MirrorEdit, credentials_of, edit_mirror};
 
 /// The credentials that one change of the metadata stores or deletes.
 const USERS_AT_ONCE: usize = 1000;
 const NAMED_MAX: usize = 10;
+const DENIAL_PAUSE: Duration = Duration::from_secs(300);
 
-/// No stop waits for users: a source that is Kafka cannot give them at all.
-pub async fn copy(link: &MirrorLink) {
-    let mut notices = Notices::of(Area::Users);
-    if !has_stopped_all(link)
-        && let Err(why) = copy_users(link, &mut notices).await
-    {
-        notices.add(Area::Users.error(None, why), false);
-    }
-    let _ = notices.publish(link);
+/// Remembers a denial: the source audits each one.
+#[derive(Default)]
+pub struct UserCopier {
+    denied_at: Option<Instant>,
 }
 
-async fn copy_users(link: &MirrorLink, notices: &mut Notices) -> Result<(), String> {
-    let Some(choice) = &link.settings.users else { return Ok(()) };
-    let wanted = match link.source.ask(Destination::Any, &CredentialsInquiry {}).await {
-        Err(why) if why.lacks_facts() => return Ok(()),
-        Err(why) if [ErrorCode::SecurityDisabled, ErrorCode::ClusterAuthorizationFailed].contains(&why.code()) => {
-            if link.source.describe_users(None).await.is_ok_and(|users| !users.is_empty()) {
-                notices
-                    .leave_out(None, "they are copied only if the source's authorizer gives the login ClusterAction");
-            }
+impl UserCopier {
+    /// No stop waits for users: a source that is Kafka cannot give them at all. The last round always asks.
+    pub async fn copy(&mut self, link: &MirrorLink, is_last: bool) -> Result<(), MirrorNotice> {
+        if !is_last && self.denied_at.is_some_and(|at| link.env().now() < at + DENIAL_PAUSE) {
             return Ok(());
         }
-        answer => answer?,
-    };
-    let by_note = |it: UserCredential| (format!("{USER}{} {}", it.mechanism, it.user), it);
-    let wanted: BTreeMap<_, _> = wanted.into_iter().filter(|it| choice.has(&it.user)).map(by_note).collect();
+        let (mut notices, choice) = (Notices::of(Area::Users), link.settings.users.as_ref());
+        let Some(choice) = choice.filter(|_| !has_stopped_all(link)) else { return notices.publish(link) };
+        let copied = match link.source.ask(Destination::Any, &CredentialsInquiry {}).await {
+            Err(why) if why.lacks_facts() => Ok(()),
+            Err(why) if [ErrorCode::SecurityDisabled, ErrorCode::ClusterAuthorizationFailed].contains(&why.code()) => {
+                self.denied_at = Some(link.env().now());
+                if link.source.describe_users(None).await.is_ok_and(|users| !users.is_empty()) {
+                    notices.leave_out(
+                        None,
+                        "they are copied only if the source's authorizer gives the login ClusterAction",
+                    );
+                }
+                Ok(())
+            }
+            Err(why) => Err(why.into()),
+            Ok(wanted) => copy_users(link, choice, wanted, &mut notices).await,
+        };
+        copied.unwrap_or_else(|why| notices.add(Area::Users.error(None, why), false));
+        notices.publish(link)
+    }
+}
+
+async fn copy_users(
+    link: &MirrorLink,
+    choice: &NameChoice,
+    wanted: Vec<UserCredential>,
+    notices: &mut Notices,
+) -> Result<(), String> {
+    let by_note = |it: UserCredential| (user_note(&it), it);
+    let mut wanted: BTreeMap<_, _> = wanted.into_iter().filter(|it| choice.has(&it.user)).map(by_note).collect();
     let has: BTreeMap<_, _> = credentials_of(&link.parts.metadata.image()).map(by_note).collect();
+    let revoked = made(link, REVOKED);
+    let is_revoked = |note: &String, _: &mut UserCredential| {
+        !has.contains_key(note) && revoked.contains(&format!("{REVOKED}{note}"))
+    };
+    for (_, UserCredential { user, .. }) in wanted.extract_if(.., is_revoked) {
+        notices.leave_out(None, format!("this cluster deleted {user} before the failover, so that user is not copied"));
+    }
     let (made, handed_over, config) = (made(link, USER), made(link, HANDED_OVER), link.parts.config.load_full());
     let own_users = BTreeSet::from_iter(has.iter().filter(|(note, _)| !made.contains(*note)).map(|(_, it)| &it.user));
     let follows = |(note, it): &(&String, &UserCredential)| {

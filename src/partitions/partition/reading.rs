@@ -427,7 +427,10 @@ impl Core {
         let is_blank = self.mirror != MirrorMode::Off && log.epochs().latest().is_none() && ask.from == offsets.log_end;
         // Checked before the offset: a follower whose log is longer than this one must learn where they diverge.
         if ask.last_fetched_epoch >= 0 && !is_blank && !sabotage::on(sabotage::DivergenceIgnored) {
-            let (epoch, end_offset) = self.end_of_epoch(log, ask.last_fetched_epoch);
+            // A follower may have led this topic in a later epoch than the log has, before it became a mirror.
+            let newest = log.epochs().latest().filter(|_| is_follower && self.mirror != MirrorMode::Off);
+            let known = newest.map_or(ask.last_fetched_epoch, |newest| newest.min(ask.last_fetched_epoch));
+            let (epoch, end_offset) = self.end_of_epoch(log, known);
             if epoch < 0 || end_offset < 0 {
                 return Err(ErrorCode::OffsetOutOfRange);
             }

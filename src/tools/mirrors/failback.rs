@@ -14,8 +14,9 @@ use ottla_client::{KafkaClient, PartitionName, Visible};
 use ottla_facts::mirrors::{FailbackPhase, MirrorFacts, MirroredTopicFacts};
 use ottla_records::{BatchHeader, EndMarker, batches, records};
 
-/// The offsets of each partition that the source never got.
-pub type DivergedOffsets = BTreeMap<PartitionName, Range<Offset>>;
+/// For each partition, the first offset of the transactions that the source aborted when it took over, and the offsets
+/// that it never got.
+pub type DivergedOffsets = BTreeMap<PartitionName, (Offset, Range<Offset>)>;
 
 /// Waits until all `topics` that have yet to be saved can be read. `waits_for` is told why they cannot.
 pub async fn await_diverged(
@@ -33,7 +34,7 @@ pub async fn await_diverged(
                 let diverged = it.progress.as_ref().filter(|_| topic.failback == Some(FailbackPhase::Saving));
                 let name = PartitionName::new(&topic.name, it.partition);
                 let why = format!("{name} needs the source's erasures, a leader, and its last records committed");
-                diverged.and_then(|it| it.diverged.clone()).map(|range| (name, range)).ok_or(why)
+                diverged.and_then(|it| it.aborted_from.zip(it.diverged.clone())).map(|found| (name, found)).ok_or(why)
             })
         });
         match ranges.collect() {
@@ -74,14 +75,16 @@ fn obstacle(mirror: &MirrorFacts, is_saved: bool) -> Option<String> {
     errors.find(|it| ["source", "failback"].contains(&&*it.area) && (is_saved || it.group.is_none())).map(words::notice)
 }
 
-/// Writes the records at these offsets as lines of JSON, without those of aborted transactions, and counts them.
+/// Writes the records that the source lacks or has aborted as lines of JSON, and counts them. Those that are aborted
+/// here too are left out.
 pub async fn save_diverged(
     client: &KafkaClient,
     diverged: &DivergedOffsets,
     out: &mut dyn Write,
 ) -> Result<u64, String> {
     let mut count = 0;
-    for (name, offsets) in diverged {
+    for (name, (aborted_from, diverged)) in diverged {
+        let offsets = &(diverged.start.min(*aborted_from)..diverged.end);
         // A transaction that is still open may have been committed at its coordinator, so only a marker counts.
         let mut markers: BTreeMap<(ProducerId, Offset), bool> = BTreeMap::new();
         let mut note_marker = |header: &BatchHeader, batch: &Bytes| {
@@ -92,10 +95,14 @@ pub async fn save_diverged(
         };
         visit_batches(client, name, offsets, &mut note_marker).await?;
         let mut write = |header: &BatchHeader, batch: &Bytes| {
-            let mut ends = markers.range((header.producer_id, header.base_offset)..=(header.producer_id, Offset::MAX));
-            if header.is_control()
-                || (header.is_transactional() && ends.next().is_some_and(|(_, committed)| !committed))
-            {
+            let end =
+                markers.range((header.producer_id, header.base_offset)..=(header.producer_id, Offset::MAX)).next();
+            let is_lost = match end {
+                _ if !header.is_transactional() => header.next_offset() > diverged.start,
+                Some(((_, offset), committed)) => *committed && *offset >= diverged.start,
+                None => true,
+            };
+            if header.is_control() || !is_lost {
                 return Ok(());
             }
             let mut lines = Vec::new();

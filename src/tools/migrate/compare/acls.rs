@@ -10,14 +10,14 @@ use ottla_client::migration::may_be_fence;
 use ottla_security::acl::AclFilter;
 
 pub(super) async fn compare_acls([source, target]: [&KafkaClient; 2], plan: &ComparisonPlan) -> ComparisonReport {
-    let read = async |client: &KafkaClient| match client.describe_acls(&AclFilter::ALL).await {
+    let wanted = match source.describe_acls(&AclFilter::ALL).await {
         Err(why) if [ErrorCode::SecurityDisabled, ErrorCode::UnsupportedVersion].contains(&why.code()) => {
             Ok(Vec::new())
         }
         described => described,
     };
     let mut report = ComparisonReport::default();
-    let (wanted, has) = match (read(source).await, read(target).await) {
+    let (wanted, has) = match (wanted, target.describe_acls(&AclFilter::ALL).await) {
         (Ok(wanted), Ok(has)) => (wanted, BTreeSet::from_iter(has)),
         (Ok(wanted), Err(_)) if wanted.is_empty() => return report,
         (Err(why), _) | (_, Err(why)) => {

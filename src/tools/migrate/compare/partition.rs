@@ -119,7 +119,9 @@ impl PartitionWalk {
             self.found.leave_out(&self.name, format_args!("{}: the source has deleted them", span(&gone)));
         }
         let lacking = self.at.max(source)..target.min(self.ends[Source as usize]);
-        let is_emptied = lacking.start == source && lacking.end == self.ends[Source as usize];
+        // Streams deletes from these what it has processed.
+        let is_purged = self.name.topic.ends_with("-repartition");
+        let is_emptied = lacking.start == source && lacking.end == self.ends[Source as usize] && !is_purged;
         if !lacking.is_empty() && self.moment == MoveMoment::AfterStop && is_emptied {
             self.found.could_not_read(&self.name, Target, format_args!("it has deleted all of {}", span(&lacking)));
         } else if !lacking.is_empty() && self.moment == MoveMoment::AfterStop {
