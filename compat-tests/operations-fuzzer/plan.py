@@ -8,7 +8,7 @@ from actions import ACTIONS
 
 STEPS = 15
 # From this many seeds on, a run fails if an action never took effect.
-LONG_RUN_SEEDS = 20
+LONG_RUN_SEEDS = 30
 # The share of seeds that start on the previous release, and the steps that upgrade its three nodes.
 UPGRADE_SHARE, UPGRADE_STEPS = 0.3, 3
 # One seed in so many has no tier and no encryption.

@@ -73,9 +73,10 @@ pub fn export_with_keys(env: &Env, transfer: &Transfer<'_>, keys: &KeySettings) 
     write_logs(transfer, source, &logs, path)?;
     let placement: Placement = logs.iter().map(|(id, log)| (*id, (directory_id, log.epoch))).collect();
     // Kafka does not start with a tiered topic unless it has a tier of its own.
-    let knows = |_, key: &str, value: &str| {
+    let knows = |kind, key: &str, value: &str| {
+        let is_foreign = kind == ResourceKind::Topic && ottla_config::topic_row(key).is_none();
         let is_tiered = key == "remote.storage.enable" && value.trim().eq_ignore_ascii_case("true");
-        !is_tiered && !OWN_PREFIXES.iter().any(|prefix| key.starts_with(prefix))
+        !is_tiered && !is_foreign && !OWN_PREFIXES.iter().any(|prefix| key.starts_with(prefix))
     };
     let records = Heir { node: transfer.node(), placement: &placement, knows: &knows }.records(source, &mut notes);
     if source.acls.memberships().any(|membership| source.acls.is_marked(&membership)) {
