@@ -6,6 +6,7 @@ from typing import Any
 
 from confluent_kafka.admin import NewTopic
 
+from harness import nginx
 from harness.cases import LIMIT_S, until
 from harness.report import Report
 from harness.web import Site, segment
@@ -105,7 +106,8 @@ def bad_topics(site: Site, api: Api) -> None:
     api.call("POST", "/topics", name, kind="text/plain").refused(415)
     api.call("GET", "/topics/c").refused(40403)
     for path in ("/topics/a%20b", "/topics/a%20b/configs", "/topics/" + "x" * 40_000):
-        assert api.call("GET", path).status in (400, 404), path[:40]
+        # nginx itself rejects a request line of more than 8 KB.
+        assert api.call("GET", path).status in ((414,) if nginx.PROGRAM and len(path) > 8192 else (400, 404)), path[:40]
 
 
 def broker_id(api: Api) -> int:
