@@ -58,8 +58,7 @@ pub async fn exchange(
     repeat(link, local, (0, topics.clone()), false).await?;
     let after = copies.iter().filter_map(|note| parse_last(note)).map(|(id, _)| id).min().unwrap_or(0);
     let shared = BTreeSet::from_iter(salts(&link.source, &topics).await?.into_iter().map(|(_, salt)| salt));
-    let (mut asked, mut unshared) =
-        (OrderPageInquiry { after, topics, with_hashes: true, is_for_mirror: true }, made(link, UNSHARED));
+    let (mut asked, mut unshared) = (with_hashes(after, topics), made(link, UNSHARED));
     let latest = link.parts.metadata.image().orders.latest();
     loop {
         let OrderPage { orders, next, .. } = page(local, &asked).await?;
@@ -83,8 +82,7 @@ async fn repeat(
     (last, topics): (u32, Vec<String>),
     is_noted: bool,
 ) -> Result<(), String> {
-    let (mut asked, mut known) =
-        (OrderPageInquiry { after: last, topics, with_hashes: true, is_for_mirror: true }, None);
+    let (mut asked, mut known) = (with_hashes(last, topics), None);
     loop {
         let OrderPage { orders, next, .. } = page(&link.source, &asked).await?;
         // After a failover, the source also has the orders that it has copied from here.
@@ -148,17 +146,18 @@ fn local_order(
 }
 
 /// The topic ID and the salt of each order.
-async fn salts(local: &KafkaClient, topics: &[String]) -> Result<BTreeSet<(u128, u128)>, ClientError> {
-    let (mut asked, mut salts) = (
-        OrderPageInquiry { after: 0, topics: topics.to_vec(), with_hashes: true, is_for_mirror: true },
-        BTreeSet::new(),
-    );
+async fn salts(client: &KafkaClient, topics: &[String]) -> Result<BTreeSet<(u128, u128)>, ClientError> {
+    let (mut asked, mut salts) = (with_hashes(0, topics.to_vec()), BTreeSet::new());
     loop {
-        let OrderPage { orders, next, .. } = page(local, &asked).await?;
+        let OrderPage { orders, next, .. } = page(client, &asked).await?;
         salts.extend(orders.iter().filter_map(|it| Some((KafkaUuid::parse(&it.topic_id)?.0, from_hex(&it.salt)?))));
         let Some(next) = next.filter(|next| *next > asked.after) else { return Ok(salts) };
         asked.after = next;
     }
+}
+
+fn with_hashes(after: u32, topics: Vec<String>) -> OrderPageInquiry {
+    OrderPageInquiry { after, topics, with_hashes: true, is_for_mirror: true }
 }
 
 /// Kafka has no orders, and Ottla 0.1 has no pages.

@@ -121,11 +121,14 @@ pub async fn watch(link: &MirrorLink, view: &SourceView) {
     let stopped = MirroredTopic::existing(&image, &link.name).filter(|(_, note)| !note.is_closed());
     let stopped: Vec<_> =
         stopped.filter_map(|(it, note)| Some((view.original(&it.name, &note).ok()?, it, note))).collect();
+    if stopped.is_empty() {
+        return;
+    }
     let names = stopped.iter().flat_map(|(original, topic, _)| {
         (0..).zip(&original.partitions).map(|(index, _)| PartitionName::new(&topic.name, index))
     });
     let (ends, mut changes) = (known_ends(&link.source, &names.collect::<Vec<_>>()).await, Vec::new());
-    let Some(reversed) = reversed_topics(link, &image, !stopped.is_empty()).await else { return };
+    let Some(reversed) = reversed_topics(link, &image).await else { return };
     for (original, topic, note) in &stopped {
         if reversed.get(&note.id).is_some_and(|epoch| note.stops.first().is_none_or(|stop| stop.epoch < *epoch)) {
             changes.extend((!note.late.is_empty()).then(|| (topic.name.to_string(), BTreeMap::new())));
@@ -156,14 +159,9 @@ pub async fn watch(link: &MirrorLink, view: &SourceView) {
 
 /// The topics that the source has copied from here, by their ID here, with the epoch in which it took them over. While
 /// it still copies one, its new records are this cluster's own. `None` if the source does not respond.
-async fn reversed_topics(
-    link: &MirrorLink,
-    image: &ClusterImage,
-    is_needed: bool,
-) -> Option<BTreeMap<u128, LeaderEpoch>> {
+async fn reversed_topics(link: &MirrorLink, image: &ClusterImage) -> Option<BTreeMap<u128, LeaderEpoch>> {
     let asked = TakeoverInquiry { cluster_id: image.cluster_id.to_string() };
-    let answer = if is_needed { link.source.ask(Destination::Any, &asked).await } else { Ok(Takeover::default()) };
-    let Takeover { topics, following, .. } = match answer {
+    let Takeover { topics, following, .. } = match link.source.ask(Destination::Any, &asked).await {
         Err(why) if why.lacks_facts() || !is_retriable(why.code()) => Takeover::default(),
         answer => answer.ok()?,
     };
