@@ -271,7 +271,7 @@ def primary_has_deleted_more(work: Path, _: Report) -> None:
 
 
 def failback_after_compaction(work: Path, _: Report) -> None:
-    """A diverged record has replaced the value of a key at the former primary, so that partition is copied anew."""
+    """A diverged record has replaced the value of a key at the former primary, so that partition is copied again."""
     theirs, lazy = site(work / "source", 1, EAGER), site(work / "target", 1, {"log.cleaner.backoff.ms": "86400000"})
     with stage(work, theirs, lazy) as (source, _target, mirror):
         source.create("table", 1, COMPACTED)

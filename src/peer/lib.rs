@@ -84,7 +84,7 @@ pub struct Connector {
     signer: Option<Arc<dyn LoginSigner>>,
 }
 
-/// Makes the only message of a SASL login, anew for each connection.
+/// Makes the only message of a SASL login, once for each connection.
 pub trait LoginSigner: Send + Sync {
     fn mechanism(&self) -> &'static str;
     fn message<'a>(&'a self, host: &'a str) -> BoxFuture<'a, Result<Vec<u8>, String>>;

@@ -112,7 +112,7 @@ fn closing(image: &ClusterImage, mirror: &str, taken: &TakenTopic) -> Result<Vec
             let (here, there) = (topic.partitions.len(), taken.stops.len());
             return Err(invalid(format!(
                 "{name} has {here} partitions here, and the source had copied {there}. Save its records and delete it \
-                 here, so that --start copies it anew, or leave it out with --exclude"
+                 here, so that --start copies it again, or leave it out with --exclude"
             )));
         }
         _ => {}

@@ -73,7 +73,7 @@ impl<'a> AnswerRound<'a> {
         let mut doubted = BTreeMap::new();
         for asked in served.into_iter().filter(|it| !it.item.progress.lock().is_verified(it.item.source_epoch, now)) {
             let (AskedPartition { item, at, .. }, mut progress) = (asked, asked.item.progress.lock());
-            // A tiered log that has just begun anew has yet to raise its start in the tier.
+            // A tiered log that has just started empty has yet to raise its start in the tier.
             let start = missing_offsets(&item.partition).map_or(at.log_start, |missing| missing.end);
             progress.verified_in = (at.from <= start).then_some(item.source_epoch);
             // Only committed batches can be read.
@@ -276,7 +276,7 @@ impl<'a> AnswerRound<'a> {
             return true;
         }
         let (cure, effect) = match is_tiered {
-            true => (MirrorCure::CopyAnew, "copies the topic anew, since a tier cannot be truncated"),
+            true => (MirrorCure::CopyAnew, "recreates the topic, since a tier cannot be truncated"),
             false => (MirrorCure::AcceptLoss, "drops them here too"),
         };
         let why = format!(

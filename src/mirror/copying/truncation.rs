@@ -69,7 +69,7 @@ async fn find_aborted(link: &MirrorLink, led: &[Arc<Partition>], cuts: &BTreeMap
 }
 
 /// For the partitions that have deleted records, whether the source has some of them that its `retention.ms` keeps;
-/// `None` if it does not say. They can only be copied by beginning anew.
+/// `None` if it does not say. They can only be copied by starting empty.
 async fn lacking_starts(
     link: &MirrorLink,
     image: &ClusterImage,
@@ -108,7 +108,7 @@ async fn step(
     if partition.tier_figures().is_some_and(|it| it.runs > 0 && it.tier_end > cut || it.log_start > cut) {
         let why = format!(
             "The log differs from the source's from offset {cut} on, and a tier cannot be truncated. --recover \
-             deletes the topic here and copies it anew."
+             recreates the topic here and copies it again."
         );
         let failure = MirrorFailure { cure: MirrorCure::CopyAnew, at: at.from, why };
         let failures = BTreeMap::from([(partition.index(), Some(failure))]);
