@@ -13,7 +13,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
-use kafka_protocol::messages::ProduceRequest;
+use kafka_protocol::messages::{MetadataRequest, ProduceRequest};
 use kafka_protocol::protocol::{Decodable, Request};
 use parking_lot::Mutex;
 use tokio::time::Instant;
@@ -21,7 +21,7 @@ use tokio::time::Instant;
 use crate::context::{Connection, Services};
 use crate::dispatch::dispatch;
 use crate::{broker_envelope, forward, inquiries};
-use ottla_base::env::{BoxFuture, Env};
+use ottla_base::env::{BoxFuture, Env, spawn_at_same_priority};
 use ottla_base::error::ErrorCode;
 use ottla_base::ids::BrokerId;
 use ottla_broker::image_routes::{ImageRoutes, address_of};
@@ -135,7 +135,7 @@ impl Transport for DispatchTransport {
                         let sent = self.send_envelope(other, head.clone(), frame.freeze(), timeout).await;
                         sent.unwrap_or_else(|| Err(unanswered(STOPPED)))
                     }
-                    None => self.dispatch_here(frame.freeze()).await.map_err(failed),
+                    None => self.dispatch_here(api_key, frame.freeze()).await.map_err(failed),
                 }
             };
             let response =
@@ -148,7 +148,7 @@ impl Transport for DispatchTransport {
 
 impl DispatchTransport {
     /// Has this broker handle a request. Returns the header and body of its response.
-    async fn dispatch_here(&self, frame: Bytes) -> Result<Bytes, PeerFailed> {
+    async fn dispatch_here(&self, api_key: i16, frame: Bytes) -> Result<Bytes, PeerFailed> {
         let turn = Arc::clone(&self.turn).lock_owned().await;
         while let Some(until) = self.connection.throttled_until.get(|| self.env.now()) {
             self.env.sleep_until(until).await;
@@ -161,10 +161,13 @@ impl DispatchTransport {
             return Err(PeerFailed::NotSent(why));
         }
         let connection = Arc::clone(&self.connection);
-        let outcome = self.env.spawn(async move {
+        let task = Box::pin(async move {
             let _turn = turn;
             dispatch(services, connection, frame).await
         });
+        // Metadata costs CPU for every partition and holds no lock, so it need not compete with Kafka clients.
+        let is_metadata = api_key == MetadataRequest::KEY;
+        let outcome = if is_metadata { spawn_at_same_priority(&self.env, task) } else { self.env.spawn(task) };
         let response = match outcome.await {
             Ok(outcome) => outcome.response().await,
             Err(_) => None,

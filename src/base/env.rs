@@ -9,6 +9,7 @@
 mod aside;
 mod deferred;
 mod duplex;
+mod low_priority;
 #[doc(hidden)]
 pub mod memory;
 mod names;
@@ -22,7 +23,7 @@ use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::pin::Pin;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use std::sync::{Arc, mpsc};
+use std::sync::{Arc, OnceLock, mpsc};
 use std::task::{Poll, Waker};
 use std::time::Duration;
 
@@ -40,6 +41,7 @@ use crate::system;
 
 pub use deferred::{deferring, notify_soon};
 pub use duplex::Duplex;
+pub use low_priority::{spawn_at_same_priority, spawn_low_priority};
 pub use names::canonical_host_name;
 pub use supervision::{PanicRecord, record_panic, recorded_panics, run_vital, spawn_vital, vital_failure};
 pub use timer::ReusedTimer;
@@ -88,6 +90,8 @@ struct Inner {
     /// The part of them that [`delayable_blocking`] may take.
     delayable: Arc<Semaphore>,
     aside_turns: Semaphore,
+    /// `None` inside if the runtime could not be started.
+    low_priority: OnceLock<Option<tokio::runtime::Handle>>,
     memory: MemoryBudget,
     /// The first panic of a vital task.
     vital_failure: watch::Sender<Option<String>>,
@@ -148,6 +152,7 @@ impl Env {
             blocking,
             delayable,
             aside_turns: Semaphore::new(aside::TURNS as usize),
+            low_priority: OnceLock::new(),
             memory,
             vital_failure: watch::Sender::new(None),
         }))
@@ -230,8 +235,13 @@ impl Env {
                 if is_held { Poll::Pending } else { future.as_mut().poll(context) }
             }))
         } else {
-            tokio::spawn(future)
+            low_priority::main_runtime().spawn(future)
         };
+        self.track(handle)
+    }
+
+    /// Makes a task end with this `Env`.
+    fn track<T>(&self, handle: JoinHandle<T>) -> JoinHandle<T> {
         let mut tasks = self.0.tasks.lock();
         if tasks.len() >= 1024 && tasks.len().is_power_of_two() {
             tasks.retain(|task| !task.is_finished());

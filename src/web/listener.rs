@@ -21,7 +21,7 @@ use crate::response::{WebError, WebResponse};
 use crate::server::{self, IncomingBody};
 use crate::visitor::{SiteGate, SiteRequest, SiteSettings};
 use ottla_api::Services;
-use ottla_base::env::{BoxFuture, Duplex, Env, Listener};
+use ottla_base::env::{BoxFuture, Duplex, Env, Listener, spawn_low_priority};
 use ottla_base::memory::{FairPermit, FairPool};
 use ottla_config::HttpAddress;
 use ottla_network::NetworkLimits;
@@ -175,7 +175,8 @@ impl WebListener {
             let (listener, answerer, channel) = (Arc::clone(&self), answerer.clone(), Channel::default());
             Box::pin(WebClient { listener, answerer, connection, peer, channel }.serve(stream)) as _
         };
-        server::accept(&self.env, &*self.socket, &self.connections, &*self.per_ip_max, &serve).await;
+        let tasks = (&self.env, spawn_low_priority as _);
+        server::accept(tasks, &*self.socket, &self.connections, &*self.per_ip_max, &serve).await;
     }
 }
 

@@ -17,6 +17,7 @@ use hyper::service::service_fn;
 use hyper_util::rt::TokioIo;
 use parking_lot::Mutex;
 use tokio::io::AsyncWriteExt;
+use tokio::task::JoinHandle;
 
 use crate::connection::{WatchedStream, WebConnection, WebConnections};
 use crate::memory::{HttpMemory, UNCOUNTED_BYTES};
@@ -43,6 +44,8 @@ pub type PlainRequest = ServedRequest<()>;
 type ConnectionServer<'a> =
     dyn Fn(Box<dyn Duplex>, SocketAddr, Arc<WebConnection>) -> BoxFuture<'static, Result<(), String>> + Sync + 'a;
 
+type TaskSpawner = fn(&Env, BoxFuture<'static, ()>) -> JoinHandle<()>;
+
 /// The bytes of a body. Shared by the request and the connection, which reads what the service has left.
 #[derive(Clone)]
 pub(crate) struct IncomingBody(Arc<Mutex<Incoming>>);
@@ -68,13 +71,15 @@ pub fn serve_plain(
                 speak(&env, stream, &connection, &answer).await
             }) as _
         };
-        accept(&env, &*socket, &WebConnections::new(PLAIN_CONNECTIONS_MAX), &|_| usize::MAX, &serve).await;
+        // At normal priority: liveness probes must get a response on a saturated node.
+        let connections = WebConnections::new(PLAIN_CONNECTIONS_MAX);
+        accept((&env, |env, task| env.spawn(task)), &*socket, &connections, &|_| usize::MAX, &serve).await;
     })
 }
 
 /// Runs `serve` for each connection, until it ends, is idle or has to make way; never returns.
 pub(crate) async fn accept(
-    env: &Env,
+    (env, spawn): (&Env, TaskSpawner),
     socket: &dyn Listener,
     connections: &Arc<WebConnections>,
     per_ip_max: &(dyn Fn(IpAddr) -> usize + Send + Sync),
@@ -96,7 +101,7 @@ pub(crate) async fn accept(
         };
         let served = serve(stream, peer, Arc::clone(&connection));
         let (clock, connections) = (env.clone(), Arc::clone(connections));
-        env.spawn(async move {
+        let task = async move {
             let why = tokio::select! {
                 biased;
                 served = served => served.err(),
@@ -104,7 +109,8 @@ pub(crate) async fn accept(
             };
             why.inspect(|why| tracing::debug!(%peer, "HTTP connection closed: {why}"));
             connections.forget(number);
-        });
+        };
+        spawn(env, Box::pin(task));
     }
 }
 
