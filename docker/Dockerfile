@@ -1,5 +1,5 @@
 # A container image of the broker, with the paths, variables, user and scripts that users of apache/kafka, of
-# confluentinc/cp-kafka and of Testcontainers rely on: docs/image.md. From the root of the repository:
+# confluentinc/cp-kafka and of Testcontainers rely on: docs/operate/image.md. From the root of the repository:
 #
 #   docker build -f docker/Dockerfile -t ottla .
 #   docker build -f docker/Dockerfile --target with-tools -t ottla:tools .    # with Java and all of Kafka's tools

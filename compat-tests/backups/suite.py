@@ -1,4 +1,5 @@
-"""docs/backup.md on clusters: `ottla verify` on every kind of node, and `ottla restore-topic` with librdkafka."""
+"""docs/operate/backup.md on clusters: `ottla verify` on every kind of node, and `ottla restore-topic` with
+librdkafka."""
 
 import hashlib
 import os

@@ -1,4 +1,4 @@
-"""docs/encryption.md with librdkafka and raw requests. The cases are in the files `*_cases.py`."""
+"""docs/operate/encryption.md with librdkafka and raw requests. The cases are in the files `*_cases.py`."""
 
 import sys
 from pathlib import Path

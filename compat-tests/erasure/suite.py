@@ -1,4 +1,5 @@
-"""docs/erasure.md: erased records leave every file, all others stay, and keys change while the brokers serve."""
+"""docs/operate/erasure.md: erased records leave every file, all others stay, and keys change while the brokers
+serve."""
 
 import sys
 from pathlib import Path

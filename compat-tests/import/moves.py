@@ -1,4 +1,5 @@
-"""What the cases share: the commands as docs/import-export.md prints them, Ottla on Kafka's settings, and dumps."""
+"""What the cases share: the commands as docs/migrate/import-export.md prints them, Ottla on Kafka's settings, and
+dumps."""
 
 import hashlib
 import os
@@ -19,7 +20,7 @@ from harness.cluster import Node
 from harness.old_kafka import KafkaCluster, log_dirs
 
 NEWEST = old_kafka.VERSIONS[-1]
-PAGE = Path(__file__).resolve().parents[2] / "docs" / "import-export.md"
+PAGE = Path(__file__).resolve().parents[2] / "docs" / "migrate" / "import-export.md"
 # The paths of the page.
 KAFKA, OTTLA, BACK, SETTINGS = "/var/lib/kafka", "/var/lib/ottla", "/var/lib/kafka-again", "server.properties"
 Record = tuple[int, int, Any, Any]

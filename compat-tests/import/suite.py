@@ -1,4 +1,5 @@
-"""docs/import-export.md with real Kafka: to Ottla and back under running clients, after kills, and at two sizes."""
+"""docs/migrate/import-export.md with real Kafka: to Ottla and back under running clients, after kills, and at two
+sizes."""
 
 import json
 import os

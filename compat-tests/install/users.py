@@ -1,4 +1,5 @@
-"""What a user does with each file of a release, in a bare Debian: the commands of docs/install.md, then an example.
+"""What a user does with each file of a release, in a bare Debian: the commands of docs/operate/install.md, then an
+example.
 
 As a program, which scripts/debian/test starts, it tests one Debian package: users.py SUITE PACKAGE.
 """
@@ -75,8 +76,8 @@ def install(system: System, command: str) -> None:
 
 
 def printed(heading: str) -> str:
-    """The first commands under a heading of docs/install.md, for this machine's processor."""
-    section = (ROOT / "docs" / "install.md").read_text().split(f"\n## {heading}\n")[1]
+    """The first commands under a heading of docs/operate/install.md, for this machine's processor."""
+    section = (ROOT / "docs" / "operate" / "install.md").read_text().split(f"\n## {heading}\n")[1]
     commands = section.split("```")[1].strip()
     return commands.replace("x86_64", "aarch64").replace("amd64", "arm64") if is_arm() else commands
 

@@ -20,7 +20,7 @@ from harness.load import NOISE
 from harness.report import Report
 from harness.web import SCRAM_USER, Site
 
-PAGE = Path(__file__).resolve().parents[2] / "docs" / "mirroring.md"
+PAGE = Path(__file__).resolve().parents[2] / "docs" / "migrate" / "mirroring.md"
 COMPACTED = {"cleanup.policy": "compact", "segment.ms": "100", "min.cleanable.dirty.ratio": "0"}
 TIERED = {**tiered.TIERED, "local.retention.ms": "1"}
 

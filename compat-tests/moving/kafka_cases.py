@@ -1,4 +1,4 @@
-"""Applications move from real Kafka 2.8, 3.9 and 4.4 to Ottla, by the steps of docs/moving-from-kafka.md."""
+"""Applications move from real Kafka 2.8, 3.9 and 4.4 to Ottla, by the steps of docs/migrate/moving-from-kafka.md."""
 
 import json
 import shutil

@@ -1,4 +1,5 @@
-"""An operator who follows docs/moving-from-kafka.md: its commands run as printed, in a folder with its files."""
+"""An operator who follows docs/migrate/moving-from-kafka.md: its commands run as printed, in a folder with its
+files."""
 
 import os
 import re
@@ -10,7 +11,7 @@ from pathlib import Path
 from harness.cases import LIMIT_S
 from harness.report import log
 
-PAGE = Path(__file__).resolve().parents[2] / "docs" / "moving-from-kafka.md"
+PAGE = Path(__file__).resolve().parents[2] / "docs" / "migrate" / "moving-from-kafka.md"
 
 
 def printed(heading: str, language: str = "sh") -> str:

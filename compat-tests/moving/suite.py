@@ -1,4 +1,4 @@
-"""docs/moving-from-kafka.md as printed, and the mirror at two sizes. Each file `*_cases.py` has its `CASES`.
+"""docs/migrate/moving-from-kafka.md as printed, and the mirror at two sizes. Each file `*_cases.py` has its `CASES`.
 
     suite.py [--full] [CASE ...]
 """

@@ -17,7 +17,8 @@ FILLED = "filled"
 STEP_LIMIT_S = 60
 # A client whose Fetch is refused tries for ever.
 HOPELESS_LIMIT_S = 5
-# What fails without the setting, and with it: the step, and the request that is refused. docs/old-clients.md says so.
+# What fails without the setting, and with it: the step, and the request that is refused. docs/develop/old-clients.md
+# says so.
 NEVER = {"write": "Produce version 2", "read": "Fetch version 3"}
 FAILING = {
     "sarama": ({"create": "DescribeConfigs version 0", "commit": "OffsetCommit version 1"}, {}),

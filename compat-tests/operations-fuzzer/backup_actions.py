@@ -1,4 +1,4 @@
-"""Backups, restores and `ottla recover`, as in the runbooks of docs/operations.md."""
+"""Backups, restores and `ottla recover`, as in the runbooks of docs/operate/operations.md."""
 
 import copy
 import re

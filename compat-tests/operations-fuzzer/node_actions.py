@@ -1,4 +1,4 @@
-"""Actions on nodes: restarts, kills, upgrades, drains and lost disks, as in docs/operations.md."""
+"""Actions on nodes: restarts, kills, upgrades, drains and lost disks, as in docs/operate/operations.md."""
 
 import json
 from random import Random

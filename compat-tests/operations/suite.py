@@ -1,4 +1,5 @@
-"""docs/operations.md, step by step, as an operator takes it: official tools, HTTP, SIGTERM, SIGKILL, empty disks.
+"""docs/operate/operations.md, step by step, as an operator takes it: official tools, HTTP, SIGTERM, SIGKILL, empty
+disks.
 
 Records are written before every step and counted after it: none may be missing. Every wait ends when its condition
 holds, or fails at a deadline.

@@ -36,7 +36,7 @@ fn populate(broker: &Broker) {
     groups::commit(&mut client, "group", &first, 5);
 }
 
-/// Files in which a changed byte does nobody any harm: nothing ever reads them back (`docs/formats.md`).
+/// Files in which a changed byte does nobody any harm: nothing ever reads them back (`docs/internals/formats.md`).
 fn is_live(path: &Path) -> bool {
     let name = path.file_name().and_then(|name| name.to_str()).unwrap_or_default();
     !(name.starts_with("LOG") || name.starts_with("OPTIONS-") || name == "IDENTITY")

@@ -1,4 +1,4 @@
-"""`ottla schemas`, the variables of Confluent's image, and the commands of docs/schema-registry.md."""
+"""`ottla schemas`, the variables of Confluent's image, and the commands of docs/develop/schema-registry.md."""
 
 import json
 import os
@@ -20,7 +20,7 @@ from harness.stores import must
 from harness.web import Site, Web, bearer, password
 
 HERE = Path(__file__).resolve().parent
-MANUAL = (HERE.parent.parent / "docs" / "schema-registry.md").read_text()
+MANUAL = (HERE.parent.parent / "docs" / "develop" / "schema-registry.md").read_text()
 
 
 def schemas(url: str, *words: str | Path, code: int = 0, data: bytes = b"", **variables: str) -> tuple[str, str]:

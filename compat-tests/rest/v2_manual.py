@@ -1,4 +1,4 @@
-"""The commands of docs/rest-proxy.md as they are printed, in one shell."""
+"""The commands of docs/develop/rest-proxy.md as they are printed, in one shell."""
 
 import json
 import re
@@ -9,7 +9,7 @@ from harness.cases import LIMIT_S
 from harness.report import Report
 from harness.web import Site
 
-PAGE = Path(__file__).resolve().parents[2] / "docs" / "rest-proxy.md"
+PAGE = Path(__file__).resolve().parents[2] / "docs" / "develop" / "rest-proxy.md"
 # Commands, and what they print if the page shows that.
 BLOCK = re.compile(r"```sh\n(.*?)```\n(?:\n```json\n(.*?)```)?", re.DOTALL)
 END = "end-of-block"

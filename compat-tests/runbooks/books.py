@@ -1,4 +1,4 @@
-"""One case for each runbook of docs/operations.md. Each returns the number of records that it has counted."""
+"""One case for each runbook of docs/operate/operations.md. Each returns the number of records that it has counted."""
 
 from confluent_kafka import Producer
 from machines import LIMIT_S, Machine, Site, expect

@@ -203,7 +203,8 @@ def old_voters_are_refused(site: Site) -> int:
 
 
 def copy_served_alone(site: Site) -> int:
-    """The backup of node 2 is served beside the live cluster, as docs/backup.md says. Neither disturbs the other."""
+    """The backup of node 2 is served beside the live cluster, as docs/operate/backup.md says. Neither disturbs the
+    other."""
     site.found(dynamic=True)
     traffic = Traffic(site)
     commit(site.bootstrap, 7)
@@ -216,7 +217,7 @@ def copy_served_alone(site: Site) -> int:
     copy.await_refusal("ottla recover --alone")
     shutil.rmtree(copy.data)
     site.roles[1] = copy
-    site.follow("Serve a copy alone", on=(1,), page="backup.md")
+    site.follow("Serve a copy alone", on=(1,), page="operate/backup.md")
     site.start(copy)
     counted = expect_records(copy.address(), before)
     expect(committed(copy.address()) == 7, "the group has lost its offset")

@@ -137,7 +137,8 @@ class Machine:
 
 
 def with_key_ring(script: str, node: Machine) -> str:
-    """Adds the steps of docs/encryption.md: the ring is copied beside a backup, and given to what reads that."""
+    """Adds the steps of docs/operate/encryption.md: the ring is copied beside a backup, and given to what reads
+    that."""
     ring = node.folder / "copied.ring"
     script = re.sub(r"^(ottla backup .*)$", rf"\1\ncp {node.data}/key-ring {ring}", script, flags=re.MULTILINE)
     script = re.sub(r"^(ottla restore /.*)$", rf"\1\ncp {ring} {node.data}/key-ring", script, flags=re.MULTILINE)
@@ -214,7 +215,8 @@ class Site:
         expect(len(ends) == len(self.nodes), printed)
         self.roles = dict(enumerate(sorted(self.nodes, key=lambda node: -ends[node.number]), 1))
 
-    def follow(self, heading: str, block: int = 0, on: tuple[int, ...] = (), page: str = "operations.md") -> str:
+    def follow(self, heading: str, block: int = 0, on: tuple[int, ...] = (),
+               page: str = "operate/operations.md") -> str:
         """Runs one block of commands under a heading of the docs, on the nodes that it names or else `on` these."""
         section = re.split(r"\n#{2,3} ", (DOCS / page).read_text().split(f"# {heading}\n", 1)[1])[0]
         parts = re.split(r"^# on (.*)\n", section.split("```\n")[1 + 2 * block], flags=re.MULTILINE)

@@ -1,4 +1,4 @@
-"""The runbooks of docs/operations.md as they are printed, and the faults that they guard against.
+"""The runbooks of docs/operate/operations.md as they are printed, and the faults that they guard against.
 
     suite.py [CASE ...]
 """

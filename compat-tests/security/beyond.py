@@ -231,9 +231,9 @@ def log_lines(work: Path, pki: Pki) -> None:
 
 
 def manual(work: Path, _: Pki) -> None:
-    """The three nodes of docs/security.md, as printed."""
+    """The three nodes of docs/operate/security.md, as printed."""
     here = Path(__file__).resolve().parent
-    page = (here.parent.parent / "docs" / "security.md").read_text("utf-8")
+    page = (here.parent.parent / "docs" / "operate" / "security.md").read_text("utf-8")
     section = page.split("## Three secured nodes\n")[1].split("\n## ")[0]
     script = "".join(block.split("```")[0] for block in section.split("```bash\n")[1:])
     path = work / "bin"

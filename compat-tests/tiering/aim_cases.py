@@ -1,4 +1,5 @@
-"""Figures for docs/tiering.md. They need an optimised build and a quiet machine, so they are measured, not judged."""
+"""Figures for docs/operate/tiering.md. They need an optimised build and a quiet machine, so they are measured, not
+judged."""
 
 import itertools
 import subprocess

@@ -1,4 +1,5 @@
-"""Tiered storage with real S3 servers and real clients: docs/tiering.md. The cases are in the files `*_cases.py`."""
+"""Tiered storage with real S3 servers and real clients: docs/operate/tiering.md. The cases are in the files
+`*_cases.py`."""
 
 import sys
 from pathlib import Path

@@ -1,4 +1,4 @@
-# The Helm chart of Ottla: docs/kubernetes.md. Both versions are that of Cargo.toml, which scripts/lint checks.
+# The Helm chart of Ottla: docs/operate/kubernetes.md. Both versions are that of Cargo.toml, which scripts/lint checks.
 apiVersion: v2
 name: ottla
 description: A durable, drop-in Apache Kafka broker, with console and schema registry

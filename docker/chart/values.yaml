@@ -1,7 +1,7 @@
 # The values of the chart, with their defaults: three durable nodes with console and schema registry.
-# docs/kubernetes.md in Ottla's repository explains them. values.schema.json refuses every other key.
+# docs/operate/kubernetes.md in Ottla's repository explains them. values.schema.json refuses every other key.
 
-# The image is not published: build it (docs/image.md), push it to your registry, and name it here.
+# The image is not published: build it (docs/operate/image.md), push it to your registry, and name it here.
 image:
   repository: ottla
   # Empty: the version of the chart. It may end in @sha256:….

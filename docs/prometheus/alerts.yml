@@ -141,7 +141,7 @@ groups:
         labels:
           severity: critical
         annotations:
-          description: 'Most voters are down, or this node cannot reach them. No leader can be elected and no topic created. Start the voters that `/health/ready` names. If their disks are gone, follow "Lost majority" in docs/operations.md.'
+          description: 'Most voters are down, or this node cannot reach them. No leader can be elected and no topic created. Start the voters that `/health/ready` names. If their disks are gone, follow "Lost majority" in docs/operate/operations.md.'
       - alert: OttlaControllerRefuses
         expr: 'max by (job) (ottla_health_condition{job=~"ottla.*",condition="controller_refuses"}) > 0'
         for: 1m
@@ -197,7 +197,7 @@ groups:
         labels:
           severity: critical
         annotations:
-          description: 'The node restarts by itself to rebuild the index. The condition lasts if the disk has no room for that, or if a replica has lost its log and no other broker leads its partition. Free disk space, or start the brokers that have the other replicas. See "Damaged index" in docs/disk-faults.md.'
+          description: 'The node restarts by itself to rebuild the index. The condition lasts if the disk has no room for that, or if a replica has lost its log and no other broker leads its partition. Free disk space, or start the brokers that have the other replicas. See "Damaged index" in docs/operate/disk-faults.md.'
       - alert: OttlaReplicaDamaged
         expr: 'max by (job) (ottla_health_condition{job=~"ottla.*",condition="replica_damaged"}) > 0'
         for: 10m

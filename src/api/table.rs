@@ -1,7 +1,7 @@
 //! Every API that this broker serves: one row each, in the order of the keys.
 //!
-//! Dispatch, the answer to ApiVersions and `docs/apis.md` all read this table; nothing else registers an API. A row
-//! `api!(key, name, versions, route, handler(Request))` decodes with the protocol crate, awaits
+//! Dispatch, the answer to ApiVersions and `docs/reference/apis.md` all read this table; nothing else registers an API.
+//! A row `api!(key, name, versions, route, handler(Request))` decodes with the protocol crate, awaits
 //! `handlers::<handler>::handle(&Context, Request)` and encodes what that returns: a message of the crate, or a
 //! [`ottla_wire::reply::Body`] that the handler encoded itself.
 //!
@@ -505,13 +505,13 @@ pub fn apis() -> impl Iterator<Item = (i16, &'static str)> {
     APIS.iter().map(|api| (api.key, api.name))
 }
 
-/// The text of `docs/apis.md`: what is served, and what Kafka 4.4 serves beyond it.
+/// The text of `docs/reference/apis.md`: what is served, and what Kafka 4.4 serves beyond it.
 pub fn apis_markdown() -> String {
     let mut text = String::from(
         "# APIs\n\nGenerated from `src/api/table.rs`; do not edit. *Versions* are those that Ottla serves, *Kafka 4.4* \
          those that Kafka knows. *Listeners* are those of brokers, those of controllers, or both. *Decided by* says \
          which node answers: the broker that was asked, or a controller. *Old* versions are served only with \
-         `ottla.old.request.versions.enable`: see [old clients](old-clients.md).\n\n\
+         `ottla.old.request.versions.enable`: see [old clients](../develop/old-clients.md).\n\n\
          | key | name | versions | Kafka 4.4 | listeners | decided by | not done |\n|---|---|---|---|---|---|---|\n",
     );
     for api in APIS {

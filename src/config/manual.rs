@@ -1,4 +1,4 @@
-//! `docs/configuration.md`, written from the table.
+//! `docs/reference/configuration.md`, written from the table.
 //!
 //! Invariants: pure; the same table gives the same text.
 
@@ -25,7 +25,7 @@ one line of warning, so that an existing file starts as it is.
 a restart.
 ";
 
-/// The text of `docs/configuration.md`.
+/// The text of `docs/reference/configuration.md`.
 pub fn configuration_markdown() -> String {
     let mut text = INTRODUCTION.to_owned();
     let mut section = "";

@@ -16,7 +16,7 @@ const HEX: &str = "000102030405060708090a0b0c0d0e0f101112131415161718191a1b1c1d1
 const FINGERPRINT: &str = "b13ac6834cf68195";
 const TOPIC: KafkaUuid = KafkaUuid(7);
 
-/// Written by Python's `cryptography` from docs/formats.md.
+/// Written by Python's `cryptography` from docs/internals/formats.md.
 const GOLDEN_RING: &str = "\
     6f74746c616b7231000000000000000000000000000000090000000000000003b13ac6834cf6819572727272727272727272727272727272\
     0000000000000000059cae53922ead0b75bfd67a5666fe3f40b87ba4bf075a4df1fb4320477eb8d18d279d189e683fc52690ccd11e3d8851\

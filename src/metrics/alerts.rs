@@ -1,5 +1,5 @@
-//! Every alert, once. `docs/prometheus/alerts.yml` and the table in `docs/monitoring.md` are made of these rows and
-//! of the conditions of health.
+//! Every alert, once. `docs/prometheus/alerts.yml` and the table in `docs/operate/monitoring.md` are made of these rows
+//! and of the conditions of health.
 //!
 //! Invariant: an expression keeps the label `job`, so that one Prometheus can watch several clusters, a job each.
 
@@ -88,7 +88,7 @@ pub fn alert_rules() -> String {
     file
 }
 
-/// The table of `docs/monitoring.md`.
+/// The table of `docs/operate/monitoring.md`.
 pub fn alerts_markdown() -> String {
     let mut page = String::from("| Alert | Severity | After | Meaning and first step |\n|---|---|---|---|\n");
     for (name, lasts, severity, _, meaning) in alerts() {

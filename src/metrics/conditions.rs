@@ -1,7 +1,7 @@
 //! Every condition in which a node runs and yet something is wrong.
 //!
 //! A row gives the line of `/health/ready`, the warning in the log, the series of `ottla_health_condition`, the alert
-//! and the entry in `docs/troubleshooting.md`.
+//! and the entry in `docs/operate/troubleshooting.md`.
 
 /// One row of the table.
 #[derive(PartialEq, Eq, Debug)]
@@ -26,7 +26,7 @@ impl Condition {
         alert: ("OttlaQuorumLost", "1m", "critical"),
         cause: "Most voters are down, or this node cannot reach them. No leader can be elected and no topic created",
         solution: "Start the voters that `/health/ready` names. If their disks are gone, follow \"Lost majority\" in \
-                   docs/operations.md",
+                   docs/operate/operations.md",
     };
     pub const REFUSED: Condition = Condition {
         name: "controller_refuses",
@@ -107,7 +107,7 @@ impl Condition {
         cause: "The node restarts by itself to rebuild the index. The condition lasts if the disk has no room for \
                 that, or if a replica has lost its log and no other broker leads its partition",
         solution: "Free disk space, or start the brokers that have the other replicas. See \"Damaged index\" in \
-                   docs/disk-faults.md",
+                   docs/operate/disk-faults.md",
     };
     pub const REPLICA_DAMAGED: Condition = Condition {
         name: "replica_damaged",
@@ -258,7 +258,7 @@ impl Condition {
     ];
 }
 
-/// The table of `docs/troubleshooting.md`.
+/// The table of `docs/operate/troubleshooting.md`.
 pub fn conditions_markdown() -> String {
     let mut page = String::from("| Line | `condition` | Warning after | Cause | Solution |\n|---|---|---|---|---|\n");
     for Condition { name, text, sessions_unlogged, cause, solution, .. } in all_conditions() {

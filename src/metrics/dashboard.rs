@@ -1,5 +1,5 @@
-//! Every panel of the dashboard, once. `docs/grafana/dashboard.json` and the table in `docs/monitoring.md` are made of
-//! these rows.
+//! Every panel of the dashboard, once. `docs/grafana/dashboard.json` and the table in `docs/operate/monitoring.md` are
+//! made of these rows.
 
 use serde_json::{Value, json};
 
@@ -119,7 +119,7 @@ pub fn dashboard_json() -> String {
     format!("{dashboard:#}\n")
 }
 
-/// The table of `docs/monitoring.md`.
+/// The table of `docs/operate/monitoring.md`.
 pub fn panels_markdown() -> String {
     let mut page = String::from("| Section | Panels |\n|---|---|\n");
     for (section, rows) in SECTIONS {

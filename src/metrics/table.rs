@@ -1,4 +1,4 @@
-//! Every metric, once: name, kind, labels, help. The exporter and `docs/metrics.md` read this table.
+//! Every metric, once: name, kind, labels, help. The exporter and `docs/reference/metrics.md` read this table.
 //!
 //! Names are those that the common exporter rules make of Kafka's MBeans (lower case, `PerSec` meters as `_total`);
 //! `kafka_broker*`, `kafka_consumergroup_*` and `kafka_topic_*` are kafka_exporter's, from the broker itself;
@@ -121,7 +121,7 @@ metrics! {
     LOG_SEGMENTS Gauge "kafka_log_log_numlogsegments" ["topic" "partition"]
         "Chunks of the log's time index (Kafka: segments).";
     UNCLAIMED_PARTITIONS Gauge "ottla_unclaimed_partitions" []
-        "Partitions whose logs are kept although the metadata does not know them: see docs/operations.md.";
+        "Partitions whose logs are kept although the metadata does not know them: see docs/operate/operations.md.";
     OFFLINE_DIRECTORIES Gauge "kafka_log_logmanager_offlinelogdirectorycount" [] "Data directories that failed.";
     CLEANER_DIRTY Gauge "kafka_log_logcleanermanager_max_dirty_percent" []
         "Dirty share of the dirtiest compacted log, in percent of what could be compacted of it.";
@@ -305,7 +305,7 @@ metrics! {
     RAFT_BYTES_OUT Counter "kafka_server_raftchannelmetrics_outgoing_byte_total" [] "Bytes of those messages.";
     RAFT_BYTES_IN Counter "kafka_server_raftchannelmetrics_incoming_byte_total" [] "Bytes of those answers.";
     CONDITION Gauge "ottla_health_condition" ["condition"]
-        "1 while a condition of docs/troubleshooting.md holds, else 0.";
+        "1 while a condition of docs/operate/troubleshooting.md holds, else 0.";
     CAUGHT_UP Gauge "ottla_caught_up" [] "1 once this node has caught up since its start, as /health/caught-up.";
     MAY_STOP Gauge "ottla_may_stop" [] "1 if this node may be stopped, as /health/may-stop but some seconds late.";
     CATCH_UP_LAG Gauge "ottla_catch_up_lag_records" []
@@ -384,7 +384,7 @@ metrics! {
         "Records that the REST proxy has `produced`, `failed` to produce, or handed to a reader (`consumed`).";
 }
 
-/// `docs/metrics.md`.
+/// `docs/reference/metrics.md`.
 pub fn metrics_markdown() -> String {
     let mut text = String::from(
         "# Metrics\n\nGenerated from `src/metrics/table.rs`; do not edit. Served at `/metrics` of \

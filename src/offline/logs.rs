@@ -1,8 +1,8 @@
 //! The rows and batches of one data directory, checked against each other.
 //!
-//! What must hold is what `docs/formats.md` says and `storage/` relies on: every row decodes; a batch is the one its
-//! row names, with the right checksums and records that can be read; batches follow each other from the log's start to
-//! its end (with gaps only where keys are compacted), each in the leader epoch that the history names.
+//! What must hold is what `docs/internals/formats.md` says and `storage/` relies on: every row decodes; a batch is the
+//! one its row names, with the right checksums and records that can be read; batches follow each other from the log's
+//! start to its end (with gaps only where keys are compacted), each in the leader epoch that the history names.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};

@@ -35,14 +35,14 @@ fn has_current_table(name: &str, table: &str) {
 
 #[test]
 fn generated_documents_are_current() {
-    is_current("apis.md", &ottla_api::apis_markdown());
-    is_current("configuration.md", &ottla_config::configuration_markdown());
-    is_current("metrics.md", &ottla_metrics::metrics_markdown());
+    is_current("reference/apis.md", &ottla_api::apis_markdown());
+    is_current("reference/configuration.md", &ottla_config::configuration_markdown());
+    is_current("reference/metrics.md", &ottla_metrics::metrics_markdown());
     is_current("prometheus/alerts.yml", &ottla_metrics::alert_rules());
     is_current("grafana/dashboard.json", &ottla_metrics::dashboard_json());
-    has_current_table("monitoring.md", &ottla_metrics::alerts_markdown());
-    has_current_table("monitoring.md", &ottla_metrics::panels_markdown());
-    has_current_table("troubleshooting.md", &ottla_metrics::conditions_markdown());
+    has_current_table("operate/monitoring.md", &ottla_metrics::alerts_markdown());
+    has_current_table("operate/monitoring.md", &ottla_metrics::panels_markdown());
+    has_current_table("operate/troubleshooting.md", &ottla_metrics::conditions_markdown());
 }
 
 /// Texts in backticks.

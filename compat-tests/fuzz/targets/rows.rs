@@ -12,7 +12,7 @@ use ottla::storage::keys;
 use ottla::storage::producers::Producers;
 use ottla::storage::state::{self, LogState};
 
-/// The keys of docs/formats.md; `e` is followed by an index.
+/// The keys of docs/internals/formats.md; `e` is followed by an index.
 const METADATA_KEYS: &[u8] = b"bcepsv";
 
 fuzz_target!(|data: &[u8]| {

@@ -12,7 +12,7 @@ use std::sync::LazyLock;
 use libfuzzer_sys::fuzz_target;
 use ottla::storage::engine::examine_values;
 
-/// As in docs/formats.md.
+/// As in docs/internals/formats.md.
 const FILE_MAGIC: &[u8] = b"OVF2";
 const GROUP_MAGIC: &[u8] = b"OVG2";
 const SALT: u32 = 7;

@@ -1,9 +1,9 @@
 //! Checks the tier from outside: the manifest in each new image, the replicas' logs, and every change in the store.
 //!
-//! Invariants checked, with the numbers that docs/simulation.md gives them: (1) runs cover the start to the end of the
-//! tier once, below the last stable offset; (2) a replica lacks only what the committed manifest has; (3) an object is
-//! deleted only after it has been dead for the delay, and no restore point names it; (4) an abandoned pack stays so,
-//! and an unknown object stays; (5) runs die only by retention, by an order or with their topic.
+//! Invariants checked, with the numbers that docs/internals/simulation.md gives them: (1) runs cover the start to the
+//! end of the tier once, below the last stable offset; (2) a replica lacks only what the committed manifest has; (3) an
+//! object is deleted only after it has been dead for the delay, and no restore point names it; (4) an abandoned pack
+//! stays so, and an unknown object stays; (5) runs die only by retention, by an order or with their topic.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

@@ -58,7 +58,7 @@ impl Transfer<'_> {
             return Ok(());
         }
         Err("process.roles: one node gets both the metadata and the records. Give it the roles broker,controller and a \
-             controller listener; separate controllers can take over later (docs/import-export.md)"
+             controller listener; separate controllers can take over later (docs/migrate/import-export.md)"
             .into())
     }
 }

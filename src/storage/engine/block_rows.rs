@@ -1,5 +1,5 @@
 //! The rows of blocks. A plain row has one block. A *packed* row lists consecutive blocks of one log in one value
-//! file, in about 13 bytes each, so that batches can stay where they were written (`docs/formats.md`).
+//! file, in about 13 bytes each, so that batches can stay where they were written (`docs/internals/formats.md`).
 //!
 //! Invariant: a row's range reaches from its first block to its last, and overlaps that of no other row. A cut between
 //! two blocks therefore splits a packed row, as a cut inside a block does.

@@ -1,4 +1,4 @@
-//! The row changes that a group of the value log carries (`docs/formats.md`).
+//! The row changes that a group of the value log carries (`docs/internals/formats.md`).
 //!
 //! The encoding is the engine's own: RocksDB never sees these bytes, so no release of it can make them unreadable.
 //! Invariants: pure; reading never panics.

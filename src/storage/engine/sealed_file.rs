@@ -1,5 +1,5 @@
-//! The format of a sealed file (`docs/formats.md`): a header, blocks sorted by log, a table of the blocks, zeros, and
-//! a trailer that ends a disk block.
+//! The format of a sealed file (`docs/internals/formats.md`): a header, blocks sorted by log, a table of the blocks,
+//! zeros, and a trailer that ends a disk block.
 //!
 //! Invariants: a sealed file is written once, from its first byte to its last. Readers find its blocks by their rows;
 //! the table lets the file be checked and moved without them.

@@ -18,7 +18,7 @@ use ottla_records::{BatchBuilder, BatchHeader, Checked, crc_matches};
 const ID: TopicIdPartition = TopicIdPartition { topic: KafkaUuid(7), partition: 2 };
 const PLANTED: &[u8] = b"planted value";
 
-/// Written by Python's `cryptography` from docs/formats.md.
+/// Written by Python's `cryptography` from docs/internals/formats.md.
 const GOLDEN_ROOT: &str = "000102030405060708090a0b0c0d0e0f101112131415161718191a1b1c1d1e1f";
 const GOLDEN_RING: &str = "\
     6f74746c616b7231000000000000000000000000000000090000000000000003b13ac6834cf6819572727272727272727272727272727272\

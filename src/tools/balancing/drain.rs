@@ -61,7 +61,7 @@ impl Leavers {
             Some(id) => Err(BalancingError::Invalid(format!(
                 "Node {id} is a voter of a static quorum (controller.quorum.voters) and cannot be removed, so nothing \
                  was changed. Drain it without removing it, or follow \"Static quorum made dynamic\" in \
-                 docs/operations.md"
+                 docs/operate/operations.md"
             ))),
         }
     }

@@ -1,8 +1,8 @@
 //! Which files are rewritten for their dead bytes, and how urgently. Pure.
 //!
 //! The dead bytes of a directory are kept within a third of its live bytes plus one file, and within three times the
-//! live bytes plus one file while its disk is saturated (`docs/sizing.md`). Below that, files are left to die by
-//! themselves, because copying what retention is about to delete is wasted.
+//! live bytes plus one file while its disk is saturated (`docs/operate/sizing.md`). Below that, files are left to die
+//! by themselves, because copying what retention is about to delete is wasted.
 
 use std::time::Duration;
 
