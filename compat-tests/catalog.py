@@ -177,7 +177,7 @@ SUITES = [
           partial(suites.with_cases, "moving"), covers="src/mirror docs/migrate/moving-from-kafka.md"),
     Suite("operations", "docs/operate/operations.md, step by step: a node is down, added, drained, replaced, upgraded",
           suites.operations, covers="src/metadata docs/operate/operations.md"),
-    Suite("runbooks", "the runbooks of docs/operate/operations.md as printed, under load; the records are counted afterwards",
+    Suite("runbooks", "the manual's runbooks as printed, under load; the records are counted afterwards",
           partial(suites.with_cases, "runbooks"), covers="src/metadata/quorum docs/operate/operations.md",
           short=Part(cases="lost_majority_static old_voters_are_refused deleted_topic copy_served_alone")),
     # Kafka's own tools and tests

@@ -7,6 +7,7 @@ from dataclasses import replace
 from pathlib import Path
 
 from harness import nginx, toolchain
+from runner.folders import folder_of
 from runner.suite import Program
 
 HERE = Path(__file__).resolve().parent
@@ -58,7 +59,7 @@ def python_confluent(options):
 
 
 def protobuf(options):
-    folder = HERE / "protobuf"
+    folder = folder_of("protobuf")
     python = toolchain.python_with("protobuf", folder / "requirements.txt")
     return [Program("protobuf", [python, folder / "suite.py", "1000" if options.full else "50"])]
 
@@ -192,15 +193,15 @@ def operations(options):
 
 def with_cases(name: str, options: Namespace) -> list[Program]:
     python = toolchain.python_with("confluent", HERE / "python-confluent" / "requirements.txt")
-    command = [python, HERE / name / "suite.py", *(["--full"] if options.full else []), *(options.cases or "").split()]
-    return [Program(name, command, limit_s=3600)]
+    words = [*(["--full"] if options.full else []), *(options.cases or "").split()]
+    return [Program(name, [python, folder_of(name) / "suite.py", *words], limit_s=3600)]
 
 
 def with_packages(name: str, options: Namespace) -> list[Program]:
     """A suite of named cases with a requirements.txt."""
-    python = toolchain.python_with(name, HERE / name / "requirements.txt")
+    python = toolchain.python_with(name, folder_of(name) / "requirements.txt")
     words = [*(["--full"] if options.full else []), *(options.cases or "").split()]
-    return [Program(name, [python, HERE / name / "suite.py", *words], limit_s=3600)]
+    return [Program(name, [python, folder_of(name) / "suite.py", *words], limit_s=3600)]
 
 
 def migrate(options: Namespace) -> list[Program]:
@@ -220,7 +221,7 @@ def kubernetes(options: Namespace) -> list[Program]:
 
 def console(options: Namespace) -> list[Program]:
     toolchain.need("chromium")
-    axe = toolchain.node_modules(HERE / "console") / "axe-core" / "axe.min.js"
+    axe = toolchain.node_modules(folder_of("console")) / "axe-core" / "axe.min.js"
     return [replace(program, env={"OTTLA_AXE": str(axe)}) for program in with_packages("console", options)]
 
 
@@ -233,7 +234,7 @@ def behind_nginx(options: Namespace) -> list[Program]:
 
 def fixtures(options: Namespace) -> list[Program]:
     toolchain.need("cc", "objdump")
-    env = {"OTTLA_NODE_MODULES": str(toolchain.node_modules(HERE / "fixtures"))}
+    env = {"OTTLA_NODE_MODULES": str(toolchain.node_modules(folder_of("fixtures")))}
     return [replace(program, env=env) for program in with_packages("fixtures", options)]
 
 
@@ -244,7 +245,8 @@ def old_clients(options: Namespace) -> list[Program]:
 
 
 def registry(options: Namespace) -> list[Program]:
-    folder, cases, env = HERE / "registry", (options.cases or "").split(), {"KAFKAJS_NO_PARTITIONER_WARNING": "1"}
+    folder, cases = folder_of("registry"), (options.cases or "").split()
+    env = {"KAFKAJS_NO_PARTITIONER_WARNING": "1"}
     toolchain.need("openssl")
     if not cases or "javascript" in cases:
         env["NODE_PATH"] = str(toolchain.node_modules(folder / "js"))
@@ -278,14 +280,14 @@ def image(options):
 
 def package(options: Namespace) -> list[Program]:
     toolchain.need("cargo", "dpkg-deb", "dpkg-shlibdeps")
-    return [Program("package", [sys.executable, HERE / "package" / "suite.py"])]
+    return [Program("package", [sys.executable, folder_of("package") / "suite.py"])]
 
 
 def install(options: Namespace) -> list[Program]:
     release = os.environ.get("OTTLA_RELEASE")
     if not release:
         toolchain.need("cargo", "dpkg-deb", "dpkg-shlibdeps")
-    command = [sys.executable, HERE / "install" / "suite.py", *(options.cases or "").split()]
+    command = [sys.executable, folder_of("install") / "suite.py", *(options.cases or "").split()]
     env = {"OTTLA_RELEASE": os.path.abspath(release)} if release else {}
     return [Program("install", command, limit_s=3600, env=env)]
 
@@ -313,14 +315,14 @@ def endurance(options: Namespace) -> list[Program]:
     python = toolchain.python_with("confluent", HERE / "python-confluent" / "requirements.txt")
     # Among all suites it is short, unless the sizes of a release are wanted.
     minutes = options.minutes or ("60" if options.full or "endurance" in options.suites else "3")
-    command = [python, HERE / "endurance" / "suite.py", "--minutes", minutes]
+    command = [python, folder_of("endurance") / "suite.py", "--minutes", minutes]
     return [Program("endurance", command, limit_s=int(float(minutes) * 60) + 900)]
 
 
 def conversion(options: Namespace) -> list[Program]:
     python = toolchain.python_with("confluent", HERE / "python-confluent" / "requirements.txt")
     kills = options.rounds or ("50" if options.full else "20")
-    command = [python, HERE / "conversion" / "suite.py", "--size", options.size or "300M", "--kills", kills]
+    command = [python, folder_of("conversion") / "suite.py", "--size", options.size or "300M", "--kills", kills]
     return [Program("conversion", command)]
 
 
@@ -373,8 +375,8 @@ def coordinators(options: Namespace) -> list[Program]:
 
 
 def avro(options: Namespace) -> list[Program]:
-    env = {"OTTLA_AVRO_CLASSES": toolchain.java_classes(HERE / "avro", "1.12.1")}
-    command = [sys.executable, HERE / "avro" / "suite.py", "--pairs", "100000" if options.full else "3000"]
+    env = {"OTTLA_AVRO_CLASSES": toolchain.java_classes(folder_of("avro"), "1.12.1")}
+    command = [sys.executable, folder_of("avro") / "suite.py", "--pairs", "100000" if options.full else "3000"]
     return [Program("avro", command, limit_s=3600, env=env)]
 
 

@@ -1,6 +1,7 @@
 """Three real nodes under load, and what may happen to processes, networks, disks and clocks.
 
-Each check is one scenario of docs/internals/chaos.md in a cluster of its own: load, a fault, what must be seen while it lasts,
+Each check is one scenario of docs/internals/chaos.md in a cluster of its own:
+load, a fault, what must be seen while it lasts,
 its end, and the verdict (`bed.py`). A scenario's docstring begins with its number and says what would make it fail.
 """
 

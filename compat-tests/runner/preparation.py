@@ -9,19 +9,19 @@ from pathlib import Path
 
 from harness import toolchain
 from harness.report import Unavailable
+from runner.folders import TESTS, folder_of
 from runner.suite import Prepare, Program
 
-TESTS = Path(__file__).resolve().parent.parent
 # The commit that is built if the variable names no binary.
 RELEASES = {"OTTLA_OLD_BIN": "1c1c712", "OTTLA_PREVIOUS_BIN": "928d2afa"}
 
 
 def pytest_folder(name: str) -> Prepare:
-    """Runs pytest on compat-tests/NAME, with that folder's requirements.txt if it has one."""
+    """Runs pytest on the folder of a suite, with that folder's requirements.txt if it has one."""
     def prepare(options: Namespace) -> list[Program]:
-        owner = name if (TESTS / name / "requirements.txt").exists() else "runner"
-        python = toolchain.python_with(owner, TESTS / owner / "requirements.txt")
-        return [Program(name, pytest_command(TESTS / name, options.cases, python), limit_s=3600)]
+        owner = name if (folder_of(name) / "requirements.txt").exists() else "runner"
+        python = toolchain.python_with(owner, folder_of(owner) / "requirements.txt")
+        return [Program(name, pytest_command(folder_of(name), options.cases, python), limit_s=3600)]
 
     return prepare
 

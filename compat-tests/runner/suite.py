@@ -5,6 +5,8 @@ from collections.abc import Callable
 from dataclasses import dataclass, field, replace
 from pathlib import Path, PurePosixPath
 
+from runner.folders import TESTS, folder_of
+
 
 @dataclass
 class Program:
@@ -38,7 +40,7 @@ class Suite:
     name: str
     what: str
     prepare: Prepare
-    # The paths whose changes select the suite, besides compat-tests/NAME.
+    # The paths whose changes select the suite, besides its own folder.
     covers: str
     # Whether plain scripts/test runs its short part.
     plain: bool = False
@@ -59,5 +61,5 @@ class Suite:
     def is_affected_by(self, path: str) -> bool:
         """Whether `path`, relative to the repository, is inside a covered path or contains one."""
         changed = PurePosixPath(path)
-        covered = map(PurePosixPath, [f"compat-tests/{self.name}", *self.covers.split()])
+        covered = map(PurePosixPath, [folder_of(self.name).relative_to(TESTS.parent), *self.covers.split()])
         return any(changed.is_relative_to(other) or other.is_relative_to(changed) for other in covered)

@@ -4,11 +4,12 @@ import re
 from pathlib import Path
 
 from catalog import SUITES
+from runner.folders import AREAS
 
 ROOT = Path(__file__).resolve().parents[2]
 # Only Cargo's tests, scripts/fuzz or scripts/bench use these.
-WITHOUT_A_SUITE = {"src/tidy", "src/testing", "compat-tests/wire", "compat-tests/operator", "compat-tests/simulation",
-                   "compat-tests/fuzz", "compat-tests/bench"}
+WITHOUT_A_SUITE = {"src/tidy", "src/testing", "compat-tests/wire", "compat-tests/simulation", "compat-tests/fuzz",
+                   "compat-tests/bench"}
 
 
 def covering(path: str) -> set[str]:
@@ -16,8 +17,9 @@ def covering(path: str) -> set[str]:
 
 
 def test_every_crate_and_test_folder_has_a_suite() -> None:
-    folders = {f"{parent}/{path.name}" for parent in ("src", "compat-tests") for path in (ROOT / parent).iterdir()
-               if path.is_dir() and path.name[0] not in "._"}
+    areas = {f"compat-tests/{area}" for area in AREAS}
+    folders = {f"{parent}/{path.name}" for parent in ("src", "compat-tests", *areas)
+               for path in (ROOT / parent).iterdir() if path.is_dir() and path.name[0] not in "._"} - areas
     assert {folder for folder in folders if not covering(f"{folder}/any-file")} == WITHOUT_A_SUITE
 
 
@@ -27,10 +29,10 @@ def test_every_suite_covers_existing_paths() -> None:
 
 
 def test_paths_match_by_whole_components() -> None:
-    assert covering("compat-tests/image-run/suite.py") == {"image-run"}
+    assert covering("compat-tests/packaging/image-run/suite.py") == {"image-run"}
     assert "balancing" in covering("src/metadata") - covering("src/metadata/lib.rs")
 
 
 def test_one_version_of_confluent_kafka() -> None:
-    files = [*ROOT.glob("compat-tests/*/requirements.txt"), *ROOT.glob("scripts/**/requirements.txt")]
+    files = [*ROOT.glob("compat-tests/**/requirements.txt"), *ROOT.glob("scripts/**/requirements.txt")]
     assert len({it for file in files for it in re.findall(r"confluent-kafka.*==(.*)", file.read_text())}) == 1

@@ -1,4 +1,4 @@
-// The consumer of compat-tests/gaps. OTTLA_SARAMA_VERSION is the Kafka version that it assumes.
+// The consumer of compat-tests/storage/gaps. OTTLA_SARAMA_VERSION is the Kafka version that it assumes.
 
 package main
 

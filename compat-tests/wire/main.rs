@@ -18,7 +18,7 @@
 //! * `lag`: what coordinators tell of their groups beyond Kafka's APIs;
 //! * `metrics`: the port that operators and their probes ask;
 //! * `limits`, `absurd`, `hostile`, `hostile_batches`: clients that take too much, ask for too much, and lie;
-//! * `operator`, in the folder beside this one: the built program and its commands.
+//! * `operator`: the built binary and its commands.
 //!
 //! `OTTLA_FRAMES` is the number of hostile frames: 5,000 unless it says otherwise.
 //!
@@ -46,7 +46,6 @@ mod metrics;
 mod moves;
 mod offsets;
 mod old_versions;
-#[path = "../operator/mod.rs"]
 mod operator;
 mod order;
 mod produce_rules;

@@ -7,10 +7,10 @@ import (
 	"strings"
 )
 
-// FetchBytes is the most that a follower of compat-tests/gaps fetches from one partition at a time.
+// FetchBytes is the most that a follower of compat-tests/storage/gaps fetches from one partition at a time.
 const FetchBytes = 64 << 10
 
-// Follow serves compat-tests/gaps if OTTLA_POSITIONS is set: it runs `read` for partition 0 of each topic there, and
+// Follow serves compat-tests/storage/gaps if OTTLA_POSITIONS is set: it runs `read` for partition 0 of each topic there, and
 // prints the offsets that are delivered until the process is killed.
 func Follow(read func(topic string, from int64, deliver func(offset int64)) error) {
 	positions := strings.Fields(os.Getenv("OTTLA_POSITIONS"))

@@ -1,4 +1,4 @@
-// The consumers of compat-tests/gaps: client LIBRARY, with the environment that gaps/clients.py describes.
+// The consumers of compat-tests/storage/gaps: client LIBRARY, with the environment that gaps/clients.py describes.
 
 package main
 

@@ -1,4 +1,4 @@
-//! The consumer of compat-tests/gaps.
+//! The consumer of compat-tests/storage/gaps.
 
 use std::time::Duration;
 

@@ -1,5 +1,5 @@
 //! Avro as its Java library (1.12.1) understands it, because that is what Confluent's registry and serializers call.
-//! `compat-tests/avro` compares the two.
+//! `compat-tests/services/avro` compares the two.
 
 mod compatibility;
 mod decoder;

@@ -7,7 +7,7 @@ import org.apache.kafka.clients.consumer.KafkaConsumer;
 import org.apache.kafka.common.TopicPartition;
 import org.apache.kafka.common.serialization.ByteArrayDeserializer;
 
-/** The consumer of compat-tests/gaps: prints the offsets that it gets from OTTLA_POSITIONS on, until it is killed. */
+/** The consumer of compat-tests/storage/gaps: prints the offsets that it gets from OTTLA_POSITIONS on, until it is killed. */
 final class Follow {
     private Follow() {}
 

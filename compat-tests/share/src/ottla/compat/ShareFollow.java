@@ -6,7 +6,7 @@ import java.util.Map;
 import org.apache.kafka.clients.consumer.KafkaShareConsumer;
 import org.apache.kafka.common.serialization.ByteArrayDeserializer;
 
-/** The share consumer of compat-tests/gaps: prints the offsets that it accepts in OTTLA_GROUP, until it is killed. */
+/** The share consumer of compat-tests/storage/gaps: prints the offsets that it accepts in OTTLA_GROUP, until it is killed. */
 final class ShareFollow {
     private ShareFollow() {}
 

@@ -1,0 +1,435 @@
+"""A second Ottla as a standby: what follows the records, the failover, and the failback."""
+
+import json
+import os
+import re
+import subprocess
+import time
+from pathlib import Path
+from typing import Any
+
+from log_cases import EAGER
+from mirror import Mirror, site, stage
+from side import EARLIEST, Commit, Side, send
+from traffic import TOPICS, Traffic, Worker, produce
+
+from harness import tiered
+from harness.broker import free_ports
+from harness.cases import LIMIT_S, until
+from harness.load import NOISE
+from harness.report import Report
+from harness.web import SCRAM_USER, Site
+
+PAGE = Path(__file__).resolve().parents[3] / "docs" / "migrate" / "mirroring.md"
+COMPACTED = {"cleanup.policy": "compact", "segment.ms": "100", "min.cleanable.dirty.ratio": "0"}
+TIERED = {**tiered.TIERED, "local.retention.ms": "1"}
+
+
+def reverse(mirror: Mirror, of_source: Site) -> Mirror:
+    """The mirror that copies in the other direction, created and not started."""
+    back = Mirror(mirror.target, of_source, mirror.site.client_properties().read_text())
+    back.define()
+    return back
+
+
+def diverge(mirror: Mirror, topic: str, count: int = 3, **fields: Any) -> None:
+    """The source gets records that the copy does not, and the copy takes over and gets others."""
+    mirror.await_level(topic)
+    mirror.pause(topic)
+    send(mirror.source.producer(), topic, ["diverged"] * count, **fields)
+    mirror.stop("--force")
+    mirror.target.write(topic, 5, value="later")
+
+
+def saved(file: Path) -> list[Any]:
+    """The records in the file of --save."""
+    return [json.loads(line) for line in file.read_text().splitlines()]
+
+
+def erase(cluster: Site, topic: str, key: str) -> None:
+    """Erases a key, and waits for the receipt."""
+    cluster.ottla("erase", "--topic", topic, "--key", key, "--yes",
+                  "--receipt", str(cluster.work / f"{topic}-{key}.json"))
+
+
+def copies_are_compacted(work: Path, _: Report) -> None:
+    """The source keeps every value, as one that compacts rarely does."""
+    lazy = site(work / "source", 1, {"log.cleaner.backoff.ms": "86400000"})
+    with stage(work, lazy, site(work / "target", 1, EAGER)) as (source, target, mirror):
+        source.create("table", 1, COMPACTED)
+        mirror.start()
+        producer = source.producer()
+
+        def is_compacted() -> bool:
+            send(producer, "table", [NOISE[:1000]] * 100, key="one")
+            return len(target.read("table")) < source.ends("table")[0] / 5 and target.ends("table")[0] > 500
+
+        until("compaction", is_compacted)
+        mirror.stop()
+        assert target.read("table")[-1] == source.read("table")[-1]
+
+
+def copies_are_tiered(work: Path, _: Report) -> None:
+    """The copy leaves the disk, its start follows the source's, and it stays whole over a restart and the stop."""
+    theirs, ours = (site(work / name, size, tiered.tier_settings(work / name))
+                    for name, size in (("source", 1), ("target", 3)))
+    with stage(work, theirs, ours) as (source, target, mirror):
+        source.create("orders", 1, TIERED)
+        for _batch in range(10):
+            source.write("orders", 10)
+        source.delete_before("orders", 20)
+        mirror.start("replication.factor=3")
+        until("the uploads", lambda: tiered.local_starts(ours.bootstrap, "orders") == [100])
+        mirror.await_same("orders")
+        asked = [{"name": "orders", "partitions": [{"partition_index": 0, "offset": 90}]}]
+        leader = target.speaker(target.leader("orders").bootstrap)
+        denied = leader.call("DeleteRecords", 1, topics=asked, timeout_ms=1000)
+        assert denied["topics"][0]["partitions"][0]["error_code"] and target.ends("orders", EARLIEST) == [20]
+        source.delete_before("orders", 50)
+        mirror.await_same("orders")
+        mirror.pause("orders")
+        source.write("orders", 10)
+        source.write("orders", 10)
+        source.delete_before("orders", 110)
+        mirror.order("--resume")
+        mirror.await_failure("orders", "deleted offsets 100 to 109")
+        mirror.order("--recover")
+        mirror.await_same("orders")
+        target.hand_over("orders")
+        source.write("orders", 10)
+        mirror.stop()
+        target.write("orders")
+        assert [record.offset for record in target.read("orders")] == list(range(110, 131))
+
+
+def users_and_erasures_follow(work: Path, _: Report) -> None:
+    """Both need ClusterAction. Without it a user is a notice, and an erasure holds up the stop."""
+    theirs, ours = site(work / "source", secured=True), site(work / "target", secured=True)
+    with stage(work, theirs, ours) as (source, target, mirror):
+        source.create("people", 1, {"confluent.value.schema.validation": "false"})
+        for name in ("alice", "bob"):
+            send(source.producer(), "people", [name], key=name)
+            theirs.ottla("users", "create", name, given=b"a-password\n")
+        mirror.lines = theirs.client_properties("reader").read_text()
+        mirror.start()
+        mirror.await_level("people")
+        mirror.await_notice("ClusterAction", area="users")
+        erase(theirs, "people", "alice")
+        send(source.producer(), "people", ["returned"], key="alice")
+        mirror.await_notice("hides the keys", area="erasures")
+        mirror.await_unhealthy()
+        mirror.define("--alter", "erasures.exclude=people")
+        until("a healthy mirror", lambda: "a mirror lacks" not in mirror.ottla("status", code=None))
+        theirs.allow("reader", "CLUSTER_ACTION", "CLUSTER")
+        mirror.define("--alter")
+        until("the erasure", lambda: target.values("people") == ["bob", "returned"])
+        mirror.await_notice(f"keeps its own passwords for {SCRAM_USER}", area="users")
+        theirs.ottla("users", "delete", "bob", "--yes")
+        theirs.ottla("users", "set", "alice", given=b"another-password\n")
+        theirs.allow("alice", "READ", "TOPIC", "people")
+        theirs.allow("alice", "READ", "GROUP")
+        mirror.stop()
+        assert "bob" not in ours.ottla("users") and target.configs("people")["confluent.value.schema.validation"]
+        login = {"sasl.mechanism": "SCRAM-SHA-256", "sasl.username": "alice", "sasl.password": "another-password"}
+        assert Side(ours.nodes, {**ours.kafka(), **login}).values("people") == ["bob", "returned"]
+        assert len(json.loads(ours.ottla("erase", "--list", "--json"))) == 1
+
+
+def failback_guards(work: Path, _: Report) -> None:
+    """The wrong direction, no file, a file that exists, a group with a member, and a replica that is away."""
+    theirs = site(work / "source", 3)
+    with stage(work, theirs) as (source, target, mirror):
+        source.create("orders")
+        source.write("orders", 4, value="common")
+        mirror.start()
+        back = reverse(mirror, theirs)
+        assert "no stopped mirror" in back.order("--failback", code=1)
+        diverge(mirror, "orders")
+        source.commit("billing", "orders", Commit(7))
+        assert "no stopped mirror" in mirror.order("--failback", code=1)
+        assert "has 3 offsets that the source never got" in back.order("--failback", code=1)
+        file = work / "diverged.jsonl"
+        file.write_text("earlier")
+        assert "exists" in back.order("--failback", "--save", file, code=1) and file.read_text() == "earlier"
+        file.unlink()
+        back.begin_stop()
+        back.await_obstacle("failback has not ended")
+        back.order("--resume")
+        away = next(node for node in source.nodes if node is not source.leader("orders"))
+        away.stop()
+        said = back.order("--failback", "--save", file, "--timeout", "5s", code=1)
+        assert f"replica on broker {away.settings['node.id']}" in said, said
+        assert [(it["offset"], it["value"]) for it in saved(file)] == [(at, "diverged") for at in (4, 5, 6)]
+        away.start()
+        back.order("--failback")
+        back.stop()
+        assert source.position("billing", "orders") == 4
+        for _node in source.nodes:
+            source.hand_over("orders")
+            assert source.values("orders") == ["common"] * 4 + ["later"] * 5
+        assert "has the newer records" in back.order("--failback", code=1)
+        source.write("orders", value="again")
+        assert "No records have diverged" in mirror.order("--failback")
+        mirror.await_same("orders")
+        # The standby's copy of that record is not a late write at the primary's source.
+        asked = time.monotonic()
+        until("two rounds", lambda: (back.describe()["sync"] or {}).get("answered_ms", 1 << 30) / 1000 + 1
+              < time.monotonic() - asked)
+        back.order("--describe")
+
+
+def commit_that_was_not_copied(work: Path, _: Report) -> None:
+    """The standby aborts that transaction, so the file has its records, though they lie before the stop."""
+    theirs = site(work / "source")
+    with stage(work, theirs) as (source, _target, mirror):
+        source.create("orders")
+        writers = {name: source.transaction(name) for name in ("earlier", "committed", "aborted")}
+        for name, writer in writers.items():
+            send(writer, "orders", [name])
+        source.write("orders", value="common")
+        writers["earlier"].commit_transaction(LIMIT_S)
+        until("the marker", lambda: source.ends("orders") == [5])
+        mirror.start()
+        mirror.await_level("orders")
+        mirror.pause("orders")
+        writers["committed"].commit_transaction(LIMIT_S)
+        writers["aborted"].abort_transaction(LIMIT_S)
+        until("the markers", lambda: source.ends("orders") == [7])
+        mirror.stop("--force")
+        back = reverse(mirror, theirs)
+        back.order("--failback", "--save", work / "diverged.jsonl")
+        back.stop()
+        assert [it["value"] for it in saved(work / "diverged.jsonl")] == ["committed"]
+        assert source.values("orders") == ["earlier", "common"]
+
+
+def topics_change_during_the_outage(work: Path, _: Report) -> None:
+    """One grows, one is deleted and one is new. The first attempt is abandoned, and epochs pass the standby's."""
+    theirs = site(work / "source")
+    with stage(work, theirs) as (source, target, mirror):
+        for topic in ("grown", "gone"):
+            source.create(topic)
+            source.write(topic, value="common")
+        mirror.start()
+        diverge(mirror, "grown")
+        target.grow("grown", 3)
+        target.write("grown", partition=2)
+        target.delete("gone")
+        target.create("new")
+        back = reverse(mirror, theirs)
+        assert "the source deleted gone" in back.order("--failback", code=1)
+        source.delete("gone")
+        assert "--save" in back.order("--failback", code=1)
+        back.stop("--force", "--topics", "grown")
+        back.order("--failback", "--save", work / "diverged.jsonl")
+        back.stop()
+        back.await_same("grown", "new")
+        assert len(saved(work / "diverged.jsonl")) == 3
+
+
+def standby_dies_in_the_failback(work: Path, _: Report) -> None:
+    """The primary is opened again. The standby then saves all that it has written since the first failover."""
+    theirs = site(work / "source")
+    with stage(work, theirs) as (source, target, mirror):
+        source.create("orders")
+        source.write("orders", value="common")
+        mirror.start()
+        diverge(mirror, "orders")
+        back = reverse(mirror, theirs)
+        back.order("--failback", code=1)
+        back.stop("--force")
+        source.write("orders", value="live")
+        mirror.order("--failback", "--save", work / "diverged.jsonl")
+        mirror.await_same("orders")
+        assert [it["value"] for it in saved(work / "diverged.jsonl")] == ["later"] * 5
+        assert target.values("orders") == ["common", *["diverged"] * 3, "live"]
+
+
+def primary_has_deleted_more(work: Path, _: Report) -> None:
+    """Records that the standby keeps are copied again. An ACL and a user that the primary revoked stay revoked."""
+    theirs, ours = site(work / "source", 2, secured=True), site(work / "target", secured=True)
+    with stage(work, theirs, ours) as (source, _target, mirror):
+        source.create("orders")
+        source.write("orders", 3, value="common")
+        theirs.ottla("users", "create", "leaver", given=b"a-password\n")
+        theirs.allow("leaver", "READ", "GROUP")
+        mirror.start()
+        until("the user", lambda: "SCRAM" in ours.ottla("users", "describe", "leaver"))
+        diverge(mirror, "orders")
+        source.delete_before("orders", 2)
+        revoke = ("acls", "remove", "--yes", "--principal", "User:leaver", "--operation", "read", "--group", "*")
+        theirs.ottla(*revoke)
+        theirs.ottla("users", "delete", "leaver", "--yes")
+        back = reverse(mirror, theirs)
+        back.order("--failback", "--save", work / "diverged.jsonl")
+        back.begin_stop()
+        back.await_obstacle("before the failover")
+        ours.ottla(*revoke)
+        assert "deleted leaver before the failover" in back.stop()
+        source.hand_over("orders")
+        assert source.values("orders") == ["common"] * 3 + ["later"] * 5 and "leaver" not in theirs.ottla("users")
+
+
+def failback_after_compaction(work: Path, _: Report) -> None:
+    """A diverged record has replaced the value of a key at the former primary, so that partition is copied again."""
+    theirs, lazy = site(work / "source", 1, EAGER), site(work / "target", 1, {"log.cleaner.backoff.ms": "86400000"})
+    with stage(work, theirs, lazy) as (source, _target, mirror):
+        source.create("table", 1, COMPACTED)
+        send(source.producer(), "table", ["common"], key="key")
+        mirror.start()
+        mirror.await_level("table")
+        mirror.stop("--force")
+        producer = source.producer()
+
+        def is_replaced() -> bool:
+            send(producer, "table", ["diverged"], key="key")
+            return "common" not in source.values("table")
+
+        until("compaction", is_replaced)
+        back = reverse(mirror, theirs)
+        back.order("--failback", "--save", work / "diverged.jsonl")
+        back.stop()
+        assert source.values("table") == ["common"]
+
+
+def failback_of_a_tiered_topic(work: Path, _: Report) -> None:
+    """It keeps its tier, unless diverged records have reached that. What only this cluster has erased stays erased."""
+    theirs = site(work / "source", 1, tiered.tier_settings(work / "source"))
+    with stage(work, theirs) as (source, _target, mirror):
+        for topic in ("clean", "forked"):
+            source.create(topic, 1, TIERED)
+            source.write(topic, 3, value="common")
+            send(source.producer(), topic, ["erased"], key="alice")
+        mirror.start()
+        mirror.await_level("clean")
+        diverge(mirror, "forked")
+        for topic in ("clean", "forked"):
+            erase(theirs, topic, "alice")
+        mirror.target.write("clean", 5, value="later")
+        for topic, end in (("clean", 4), ("forked", 7)):
+            until("the uploads", lambda: tiered.local_starts(theirs.bootstrap, topic) == [end])  # noqa: B023
+        back = reverse(mirror, theirs)
+        assert "a tier cannot be truncated" in back.order("--failback", "--save", work / "diverged.jsonl", code=1)
+        assert len(saved(work / "diverged.jsonl")) == 3
+        back.order("--recover")
+        assert "topic clean: the source has missed an erasure" in back.stop()
+        for topic in ("clean", "forked"):
+            assert source.values(topic) == ["common"] * 3 + ["later"] * 5
+        assert source.ends("clean", EARLIEST) == [0]
+
+
+def follow(heading: str, folder: Path) -> str:
+    """Runs the commands below a heading of the runbook as they are printed."""
+    (section,) = re.findall(rf"^#+ {re.escape(heading)}\n(.*?)(?=^#|\Z)", PAGE.read_text(), re.M | re.S)
+    (commands,) = re.findall(r"^```sh\n(.*?)^```", section, re.M | re.S)
+    script = f'ottla() {{ "$OTTLA_BIN" "$@"; }}\n{commands}'
+    done = subprocess.run(["bash", "-ec", script], cwd=folder, env=os.environ, stdin=subprocess.DEVNULL, text=True,
+                          stdout=subprocess.PIPE, stderr=subprocess.STDOUT, timeout=LIMIT_S, check=False)
+    assert done.returncode == 0, f"{heading}: {done.stdout}"
+    return done.stdout
+
+
+class RunbookMirror(Mirror):
+    """A mirror that the runbook starts."""
+
+    def start(self, more: str = "") -> None:
+        follow("1. Start the standby", self.site.work.parent)
+
+
+def register(cluster: Site, subject: str) -> int:
+    """Registers a schema of its own under a subject, and returns the ID."""
+    schema = json.dumps({"type": "record", "name": subject, "fields": []})
+    return int(cluster.registry().post(f"/subjects/{subject}/versions", {"schema": schema}).ok()["id"])
+
+
+def _runbook(work: Path, stored_mb: int) -> int:
+    """Three secured nodes on each side. Returns the bytes that the failback has copied."""
+    primary, standby = (site(work / name, 3, secured=True) for name in ("primary", "standby"))
+    for name, cluster in (("primary", primary), ("standby", standby)):
+        for node in cluster.nodes:
+            node.settings["ottla.registry.listener"] = f"{node.host}:{free_ports(1)[0]}"
+        for file in (f"{name}.properties", f"from-{name}.properties"):
+            (work / file).write_text(cluster.client_properties().read_text())
+    with stage(work, primary, standby) as (source, target, plain):
+        mirror = RunbookMirror(source, standby, plain.lines, "primary")
+        source.create("archive")
+        send(source.producer({"linger.ms": 5}), "archive", [NOISE[:100_000]] * (10 * stored_mb))
+        source.create("people", 1, {"cleanup.policy": "compact"})
+        for name in ("alice", "bob", "carol"):
+            send(source.producer(), "people", [name], key=name)
+        primary.allow("leaver", "READ", "TOPIC")
+        primary.ottla("users", "create", "leaver", given=b"a-password\n")
+        ids = [register(primary, "common")]
+        with Traffic(mirror) as traffic:
+            mirror.await_level("archive", "people", "_schemas")
+            standby.registry().post("/subjects/s/versions", {"schema": '"int"'}).refused(42205, "is a mirror")
+            until("the user", lambda: "leaver" in standby.ottla("users"))
+            for topic in (*TOPICS, "people", "_schemas"):
+                mirror.pause(topic)
+            ids.append(register(primary, "lost"))
+            send(source.producer(), "people", ["diverged"], key="alice")
+            hanging = source.transaction("hanging")
+            send(hanging, "orders", ["open"])
+            for producer in traffic.producers:
+                producer.await_progress()
+            traffic.stop()
+            traffic.readers.finish()
+        acknowledged = {record for producer in traffic.producers for record in producer.records}
+        for node in primary.nodes:
+            node.kill()
+
+        follow("2. Fail over", work)
+        ids.append(register(standby, "later"))
+        assert ids[2] > ids[1] + 1000, ids
+        erase(standby, "people", "alice")
+        standby.ottla("acls", "remove", "--yes", "--principal", "User:leaver", "--operation", "read", "--topic", "*")
+        standby.ottla("users", "delete", "leaver", "--yes")
+        send(target.producer({"linger.ms": 5}), "orders", [NOISE[:100_000]] * 10)
+        assert primary.cluster
+        primary.cluster.start()
+        assert primary.registry().get("/subjects").ok() == ["common", "lost"]
+
+        back = Mirror(target, primary, "", "standby")
+        writer = Worker("writer", target, produce)
+        try:
+            follow("3. Copy the difference back", work)
+            writer.await_progress()
+        finally:
+            writer.finish()
+        follow("4. Switch back", work)
+        copied = back.describe()["copied_bytes"]
+        diverged = saved(work / "diverged.jsonl")
+        kept = {(it["topic"], it["partition"], it["value"].encode()) for it in diverged if it["topic"] in TOPICS}
+        stored = {(topic, it.partition, it.value) for topic in TOPICS for it in source.read(topic)}
+        assert kept & acknowledged and acknowledged | set(writer.records) <= stored | kept
+        assert source.values("people") == ["bob", "carol"] and "people" not in {it["topic"] for it in diverged}
+        assert "leaver" not in primary.ottla("users") + primary.ottla("acls")
+        assert primary.registry().get("/subjects").ok() == ["common", "later"]
+        assert register(primary, "again") > ids[2]
+        producer = source.transaction("hanging")
+        send(producer, "orders", ["closed"])
+        producer.commit_transaction(LIMIT_S)
+
+        follow("5. Arm the standby again", work)
+        mirror.await_same(*TOPICS, "_schemas")
+        assert target.read("orders") == source.read("orders")
+        return int(copied)
+
+
+def failover_and_failback(work: Path, _: Report) -> None:
+    """The runbook as printed, under load, with schemas, a compacted topic and an erasure in between."""
+    assert _runbook(work, 5) < 5_000_000
+
+
+def ten_times_the_data(work: Path, report: Report) -> None:
+    """The failback copies at most half as much again."""
+    small, large = (_runbook(work / str(size), size) for size in (20, 200))
+    for name, copied in (("20-MB", small), ("200-MB", large)):
+        report.figure(f"failback-with-{name}", copied, "B")
+    assert 1_000_000 < large <= 1.5 * small, (small, large)
+
+
+CASES = [copies_are_compacted, copies_are_tiered, users_and_erasures_follow, failback_guards,
+         commit_that_was_not_copied, topics_change_during_the_outage, standby_dies_in_the_failback,
+         primary_has_deleted_more, failback_after_compaction, failback_of_a_tiered_topic, failover_and_failback]
+FULL = [ten_times_the_data]
